@@ -42,6 +42,11 @@ pub(crate) trait Family: fmt::Debug + Send + Sync {
         false
     }
 
+    /// For [`Updates::Views`]: the event and the payload that replace a view when a site loses the core.
+    fn to_stale(&self, _view: &[u8]) -> Option<(&'static str, Bytes)> {
+        None
+    }
+
     /// An event, or without one the first value, as a typed message of gRPC. After `None`, the client gets the JSON.
     fn to_protobuf(&self, _name: &str, _event: Option<&str>, _json: &Bytes) -> Option<GrpcMessage> {
         None
@@ -58,7 +63,7 @@ pub(crate) trait Family: fmt::Debug + Send + Sync {
 pub(crate) enum Subject {
     /// The right to the topic itself.
     Itself,
-    /// The right to the ticker of this symbol.
+    /// The right to the ticker of this symbol. If the prefix has a [rule](Snapshot::prefix_of), also the right to `WORD:SYMBOL`.
     Symbol(Symbol),
     /// The right to all tickers.
     AllSymbols,
@@ -69,6 +74,9 @@ pub(crate) enum Subject {
 pub(crate) enum Updates {
     /// Each one replaces the earlier ones.
     Quotes,
+    /// Each one is a whole value with its `status`, as the first value is. A stale one is the [`Role::Snapshot`] of a new epoch, so that no rate
+    /// limit delays it.
+    Views,
     /// The reader needs all of them, but a new first value makes up for missed ones.
     Changes,
     /// A new first value lacks missed ones, so a returning reader must name its position.

@@ -18,7 +18,7 @@ use tonic::{Code, Request, Status};
 use super::{
     Answers, GrpcState, Incoming,
     call::Call,
-    encode::EncodedResponse,
+    encode::{EncodedResponse, SnapshotJson},
     error::GrpcError,
     keep_alive::{self, RepeatedStatus},
 };
@@ -135,12 +135,14 @@ impl SubscribeStream {
         let mut repeated = None;
         for permit in topics {
             let Opened { first, status, .. } = subscription.add(permit, Form::Stream, None).await?;
-            let status =
-                status.unwrap_or_else(|| tickwire_market::Status { state: State::Ok, since_us: Moment::now().unix_us });
+            let updates = permit.family().updates();
+            let view = first.as_deref().filter(|_| updates == Updates::Views);
+            let state = view.map_or(State::Ok, state_of_view);
+            let status = status.unwrap_or_else(|| tickwire_market::Status { state, since_us: Moment::now().unix_us });
             let to_repeat = || RepeatedStatus::new(permit.name().clone(), status);
             snapshots.extend(first.map(|first| EncodedResponse::first(permit, first)));
-            // Only the snapshot of a ticker has a field for its state.
-            if status.state != State::Ok && permit.family().updates() != Updates::Quotes {
+            // Only tickers and views have a field for their state.
+            if status.state != State::Ok && !matches!(updates, Updates::Quotes | Updates::Views) {
                 snapshots.push(to_repeat().message());
             }
             repeated.get_or_insert_with(to_repeat);
@@ -168,6 +170,11 @@ impl SubscribeStream {
         self.taken = Vec::new();
         None
     }
+}
+
+fn state_of_view(json: &[u8]) -> State {
+    let is_ok = serde_json::from_slice(json).is_ok_and(|SnapshotJson { status }| status == State::Ok.as_str());
+    if is_ok { State::Ok } else { State::Stale }
 }
 
 /// `GetQuote`: the latest quote of a symbol.

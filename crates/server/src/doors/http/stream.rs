@@ -249,7 +249,7 @@ fn build(message: &Broadcast) -> Option<Bytes> {
             out.extend_from_slice(format!("event: update\nid: {}/{}\ndata: ", stamp.epoch.tag(), stamp.seq).as_bytes());
             out.extend_from_slice(payload);
         }
-        (Class::Latest(Role::Snapshot), Some(stamp)) => {
+        (Class::Latest(Role::Snapshot), Some(stamp)) if &*message.event == "snapshot" => {
             out.extend_from_slice(
                 format!("event: snapshot\nid: {}/{}\ndata: ", stamp.epoch.tag(), stamp.seq).as_bytes(),
             );
@@ -257,6 +257,10 @@ fn build(message: &Broadcast) -> Option<Bytes> {
         }
         (Class::Latest(_), _) if &*message.event == "status" => {
             out.extend_from_slice(b"event: status\ndata: ");
+            write_with_topic(&mut out, &message.topic, payload);
+        }
+        (Class::Latest(Role::Update | Role::Snapshot), _) => {
+            out.extend_from_slice(format!("event: {}\ndata: ", message.event).as_bytes());
             write_with_topic(&mut out, &message.topic, payload);
         }
         // The sender chooses the name of a room event, so it must not become the name of the SSE event.

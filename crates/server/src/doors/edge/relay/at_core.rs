@@ -8,13 +8,13 @@ use std::{
 use futures_util::{FutureExt as _, future::Shared};
 use hashbrown::HashMap;
 use parking_lot::Mutex;
-use tickwire_pubsub::{Delivery, requests::Handlers};
+use tickwire_pubsub::{Delivery, Topic, requests::Handlers};
 use tokio::sync::oneshot;
 use tokio_util::sync::DropGuard;
 
 use super::wire::{FirstValue, LeaveTopic, OpenTopic, TopicMessages};
 use crate::{
-    access::live::LiveSettings,
+    access::{live::LiveSettings, topic_names::INTERNAL_PREFIX},
     doors::edge::links::Link,
     reading::{
         Form, Opened, ReadError, ReadParams, ReadPermit, Reader,
@@ -62,16 +62,19 @@ impl Relay {
     }
 
     fn permit(&self, name: &str) -> Result<ReadPermit, &'static str> {
-        self.streams
-            .catalog
-            .permit(&self.live.load(), Reader::Site(&self.link.site), name)
-            .map_err(|error| error.code())
+        let live = self.live.load();
+        let site = Reader::Site(&self.link.site);
+        let permit = match name.strip_prefix(INTERNAL_PREFIX) {
+            Some(name) => self.streams.catalog.permit_family(&live, site, name),
+            None => self.streams.catalog.permit(&live, site, name),
+        };
+        permit.map_err(|error| error.code())
     }
 
     /// Notes the topic at once, because the next request can leave it.
     fn open(self: &Arc<Self>, request: OpenTopic) -> impl Future<Output = Result<FirstValue, String>> + Send + use<> {
         let OpenTopic { id, name, form, limit, since } = request;
-        let followed = self.permit(&name).and_then(|permit| Ok((self.follow(id, &permit)?, permit)));
+        let followed = self.permit(&name).and_then(|permit| Ok((self.follow(id, &name, &permit)?, permit)));
         let live = self.live.load();
         let read = async move {
             let (following, permit) = followed?;
@@ -83,14 +86,17 @@ impl Relay {
         let site = Arc::clone(&self.link.site);
         async move {
             read.await.map_err(|code: &'static str| {
-                let cause = format_args!("{site:?} asks for {:?}", telemetry::truncated(&name));
+                let cause = format_args!(
+                    "{site:?} asks for {:?}",
+                    telemetry::truncated(name.trim_start_matches(INTERNAL_PREFIX))
+                );
                 telemetry::refused(code, "topic of a site refused", &cause);
                 code.to_owned()
             })
         }
     }
 
-    fn follow(self: &Arc<Self>, id: u64, permit: &ReadPermit) -> Result<Following, &'static str> {
+    fn follow(self: &Arc<Self>, id: u64, name: &Topic, permit: &ReadPermit) -> Result<Following, &'static str> {
         let mut topics = self.topics.lock();
         if let Some((following, _)) =
             topics.get(&id).filter(|(following, _)| !matches!(following.peek(), Some(Ok(Err(_)))))
@@ -104,18 +110,24 @@ impl Relay {
         let following = following.shared();
         let ended = self.link.ended.child_token();
         topics.insert(id, (following.clone(), ended.clone().drop_guard()));
-        let task = Box::pin(Arc::clone(self).run(id, permit.clone(), report));
+        let task = Box::pin(Arc::clone(self).run(id, name.clone(), permit.clone(), report));
         self.tasks.spawn("site topic", async move { _ = ended.run_until_cancelled(task).await });
         Ok(following)
     }
 
-    async fn run(self: Arc<Self>, id: u64, permit: ReadPermit, report: oneshot::Sender<Result<(), &'static str>>) {
+    async fn run(
+        self: Arc<Self>,
+        id: u64,
+        name: Topic,
+        permit: ReadPermit,
+        report: oneshot::Sender<Result<(), &'static str>>,
+    ) {
         let mut reloads = self.live.reloads();
         let stream = self.subscribe(&permit).await;
         let _ = report.send(stream.as_ref().map(drop).map_err(ReadError::code));
         let Ok(mut stream) = stream else { return };
         let mut taken = Vec::new();
-        while self.permit(permit.name()).is_ok() {
+        while self.permit(&name).is_ok() {
             self.send(id, std::mem::take(&mut taken)).await;
             let polled = tokio::select! {
                 Ok(()) = reloads.changed() => continue,

@@ -1,18 +1,22 @@
 //! Opens topics at the core, and publishes their messages to the readers of this edge node.
 
-use std::{fmt, sync::Arc, time::Duration};
+use std::{
+    sync::Arc,
+    time::{Duration, Instant},
+};
 
 use bytes::Bytes;
-use hashbrown::HashMap;
-use slab::Slab;
 use tickwire_market::Answer;
-use tickwire_pubsub::{Broadcast, Epoch, Pattern, Stamp, Topic, requests::CallError};
+use tickwire_pubsub::{Broadcast, Pattern, Topic, requests::CallError};
 
-use super::wire::{FirstValue, LeaveTopic, OpenTopic, TopicMessages};
+use super::{
+    topics::{EndNotice, local_stamp},
+    wire::{FirstValue, LeaveTopic, OpenTopic, TopicMessages},
+};
 use crate::{
-    access::live::Precedence,
+    access::{live::Precedence, topic_names::INTERNAL_PREFIX},
     doors::edge::Site,
-    reading::{Family, GrpcMessage, Interrupt, OpenRequest, Opened, Opening, ReadError, ReadParams, Subject, Updates},
+    reading::{Family, GrpcMessage, OpenRequest, Opened, Opening, ReadError, ReadParams, Subject, Updates},
     runtime::telemetry,
 };
 
@@ -23,19 +27,6 @@ const OPEN_TIMEOUT: Duration = Duration::from_secs(5);
 pub(crate) struct RelayedFamily {
     pub(crate) family: Arc<dyn Family>,
     pub(crate) site: Arc<Site>,
-}
-
-/// The topics that the active link relays.
-#[derive(Default)]
-pub(in crate::doors::edge) struct RelayedTopics {
-    last_id: u64,
-    ids: HashMap<Topic, u64>,
-    by_id: HashMap<u64, Relayed>,
-}
-
-struct Relayed {
-    topic: Topic,
-    readers: Slab<Interrupt>,
 }
 
 /// One reader. The last one leaves the topic at the core.
@@ -60,20 +51,25 @@ impl Family for RelayedFamily {
     }
 
     fn open(&self, OpenRequest { permit, form, params, new_interrupt, .. }: OpenRequest<'_>) -> Opening {
-        let (id, key) = self.site.relayed.lock().add_reader(permit.topic(), new_interrupt());
+        let at_core = match self.name_at_core(permit.name()) {
+            Ok(name) => name,
+            Err(error) => return Answer::Ready(Err(error)),
+        };
+        let has_views = self.updates() == Updates::Views;
+        let (id, key) = self.site.relayed.lock().add_reader(permit.topic(), &self.family, new_interrupt());
         let guard = ReaderGuard { site: Arc::clone(&self.site), id, key };
         let name = permit.name().clone();
         let limit = params.limit.map(|limit| limit as u64);
-        let answer =
-            self.site.ask(&OpenTopic { id, name: name.clone(), form, limit, since: params.since }, OPEN_TIMEOUT);
+        let answer = self.site.ask(&OpenTopic { id, name: at_core, form, limit, since: params.since }, OPEN_TIMEOUT);
         Answer::Waiting(Box::pin(async move {
             let FirstValue { first, floor } = first_value(&name, answer.await)?;
-            Ok(Opened {
-                first,
-                floor: floor.map(|floor| local_stamp(id, floor)),
-                status: None,
-                hold: Some(Box::new(guard)),
-            })
+            let floor = floor.map(|floor| local_stamp(id, floor));
+            if let Some(view) = first.as_ref().filter(|_| has_views) {
+                let mut topics = guard.site.relayed.lock();
+                topics.topic(id).ok_or_else(|| no_answer(&name))?;
+                topics.note_value(id, floor, view);
+            }
+            Ok(Opened { first, floor, status: None, hold: Some(Box::new(guard)) })
         }))
     }
 
@@ -84,6 +80,14 @@ impl Family for RelayedFamily {
     fn to_protobuf(&self, name: &str, event: Option<&str>, json: &Bytes) -> Option<GrpcMessage> {
         self.family.to_protobuf(name, event, json)
     }
+
+    fn to_grpc_response(&self, name: &str, event: Option<&str>, json: &Bytes) -> Option<Bytes> {
+        self.family.to_grpc_response(name, event, json)
+    }
+}
+
+fn no_answer(name: &Topic) -> ReadError {
+    ReadError::unavailable(name, "owner_unreachable", "the core does not answer")
 }
 
 fn first_value(name: &Topic, answer: Result<Result<FirstValue, String>, CallError>) -> Result<FirstValue, ReadError> {
@@ -92,7 +96,7 @@ fn first_value(name: &Topic, answer: Result<Result<FirstValue, String>, CallErro
         Ok(Err(code)) => code,
         // The core has version 0.4.0.
         Err(CallError::NotUnderstood) => return Err(ReadError::NotAtEdge { topic: name.to_string() }),
-        Err(_) => return Err(ReadError::unavailable(name, "owner_unreachable", "the core does not answer")),
+        Err(_) => return Err(no_answer(name)),
     };
     let cause = format!("the core answers {code:?}");
     telemetry::refused("refused_by_core", "the core does not send a topic", &format_args!("{name:?}: {cause}"));
@@ -104,28 +108,13 @@ fn first_value(name: &Topic, answer: Result<Result<FirstValue, String>, CallErro
     })
 }
 
-/// Each node of the core can have epochs of its own, but the stamps of a topic must never go back. A new link brings a higher id.
-fn local_stamp(id: u64, Stamp { epoch, seq }: Stamp) -> Stamp {
-    Stamp { epoch: Epoch { clock: id, incarnation: epoch.clock, node: epoch.incarnation }, seq }
-}
-
-impl RelayedTopics {
-    /// Returns the id of the topic, and the key of the reader.
-    fn add_reader(&mut self, topic: &Topic, interrupt: Interrupt) -> (u64, usize) {
-        self.last_id += 1;
-        let id = *self.ids.entry(topic.clone()).or_insert(self.last_id);
-        let relayed = self.by_id.entry(id).or_insert_with(|| Relayed { topic: topic.clone(), readers: Slab::new() });
-        (id, relayed.readers.insert(interrupt))
-    }
-
-    fn remove(&mut self, id: u64) -> Option<Relayed> {
-        self.by_id.remove(&id).inspect(|relayed| _ = self.ids.remove(&relayed.topic))
-    }
-}
-
-impl Relayed {
-    fn interrupt(self) {
-        self.readers.into_iter().for_each(|(_, interrupt)| interrupt());
+impl RelayedFamily {
+    /// The name for [`OpenTopic`].
+    fn name_at_core(&self, name: &Topic) -> Result<Topic, ReadError> {
+        if self.family.patterns().is_empty() {
+            return Ok(name.clone());
+        }
+        Topic::new(&format!("{INTERNAL_PREFIX}{name}")).map_err(|_| ReadError::unmatched(name))
     }
 }
 
@@ -133,16 +122,16 @@ impl Site {
     /// Returns the messages for the readers.
     pub(in crate::doors::edge) fn receive_relayed(&self, messages: TopicMessages) -> Vec<Arc<Broadcast>> {
         let id = messages.id();
-        let topic = self.relayed.lock().by_id.get(&id).map(|relayed| relayed.topic.clone());
-        let Some(topic) = topic.filter(|_| !messages.has_ended()) else {
-            let ended = self.relayed.lock().remove(id);
-            ended.into_iter().for_each(Relayed::interrupt);
+        let mut topics = self.relayed.lock();
+        let Some(topic) = topics.topic(id).filter(|_| !messages.has_ended()) else {
+            drop(topics);
             // A full link may have dropped an earlier request to leave.
-            self.tell(&LeaveTopic(id));
+            self.end_relayed(id);
             return Vec::new();
         };
         let stamped = |mut message: Broadcast| {
             message.stamp = message.stamp.map(|stamp| local_stamp(id, stamp));
+            topics.note_value(id, message.stamp, message.payload.bytes());
             Arc::new(message)
         };
         messages.into_broadcasts(&topic).map(stamped).collect()
@@ -150,28 +139,35 @@ impl Site {
 
     /// The active link has ended.
     pub(in crate::doors::edge) fn interrupt_relayed(&self) {
-        let mut relayed = self.relayed.lock();
-        relayed.ids.clear();
-        let ended = std::mem::take(&mut relayed.by_id);
-        drop(relayed);
-        ended.into_values().for_each(Relayed::interrupt);
+        let ids = self.relayed.lock().ids_where(|_| true);
+        ids.into_iter().for_each(|id| self.end_relayed(id));
+    }
+
+    /// Ends the views while the active link is too far behind. Otherwise it lets the readers of ended views open them again.
+    pub(in crate::doors::edge) fn check_relayed(&self, is_late: bool) {
+        if is_late {
+            let ids = self.relayed.lock().ids_where(|family| family.updates() == Updates::Views);
+            ids.into_iter().for_each(|id| self.end_relayed(id));
+        } else {
+            let readers = self.relayed.lock().take_stale_readers(Instant::now());
+            readers.iter().for_each(|interrupt| interrupt());
+        }
+    }
+
+    fn end_relayed(&self, id: u64) {
+        let notice = self.relayed.lock().end(id, Instant::now());
+        match notice {
+            EndNotice::Stale(view) => self.pubsub.dispatch(&[view]),
+            EndNotice::Interrupt(readers) => readers.iter().for_each(|interrupt| interrupt()),
+        }
+        self.tell(&LeaveTopic(id));
     }
 }
 
 impl Drop for ReaderGuard {
     fn drop(&mut self) {
-        let mut topics = self.site.relayed.lock();
-        let Some(relayed) = topics.by_id.get_mut(&self.id) else { return };
-        drop(relayed.readers.remove(self.key));
-        if relayed.readers.is_empty() {
-            topics.remove(self.id);
+        if self.site.relayed.lock().remove_reader(self.id, self.key) {
             self.site.tell(&LeaveTopic(self.id));
         }
-    }
-}
-
-impl fmt::Debug for RelayedTopics {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_set().entries(self.ids.keys()).finish()
     }
 }

@@ -21,6 +21,7 @@ const FORMS: [Form; 5] = [Form::Reply, Form::Stream, Form::Observation, Form::Re
 #[derive(Debug)]
 pub(crate) struct OpenTopic {
     pub(super) id: u64,
+    /// After the internal prefix, it means a family, even if an entry of the core owns the name.
     pub(super) name: Topic,
     pub(super) form: Form,
     pub(super) limit: Option<u64>,

@@ -50,7 +50,7 @@ pub(crate) struct Site {
     /// This node, and one that stands for the whole core.
     view: Arc<View>,
     core: NodeId,
-    pubsub: PubSub,
+    pub(super) pubsub: PubSub,
     followed: Mutex<Followed>,
     pub(super) relayed: Mutex<RelayedTopics>,
     has_new_interest: Notify,

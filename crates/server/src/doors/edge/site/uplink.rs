@@ -133,6 +133,7 @@ impl Task {
         let Some(active) = &self.active else { return };
         let Some(link) = self.links.get_mut(&active.number) else { return };
         let is_late = link.lag.is_late(self.site.config.heartbeat, Instant::now());
+        self.site.check_relayed(is_late);
         if std::mem::replace(&mut self.site.line.lock().is_late, is_late) == is_late {
             return;
         }
