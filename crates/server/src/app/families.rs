@@ -9,7 +9,9 @@ use tickwire_pubsub::{PubSub, requests::PeerClient};
 use crate::{
     doors::edge::{Site, relay::RelayedFamily},
     reading::{Catalog, EntryFamilies, Family},
+    runtime::lifecycle::Lifecycle,
     topics::{
+        books::BookFamily,
         derived::{DerivedFamily, DerivedTopics},
         messages::MessagesFamily,
         occupancy::OccupancyFamily,
@@ -27,11 +29,13 @@ pub(crate) type NewFamily = fn(&FamilyParts) -> Arc<dyn Family>;
 pub(crate) const FAMILIES: &[NewFamily] = &[
     |parts| Arc::new(TradesFamily(parts.market.clone())),
     |parts| Arc::new(DerivedFamily(Arc::clone(&parts.derived))),
+    |parts| Arc::new(BookFamily::start(&parts.market, &parts.pubsub, &parts.lifecycle)),
 ];
 
 /// The parts of the node that families use.
 #[derive(Debug)]
 pub(crate) struct FamilyParts {
+    pub(crate) lifecycle: Lifecycle,
     pub(crate) pubsub: PubSub,
     pub(crate) peers: PeerClient,
     pub(crate) market: Market,

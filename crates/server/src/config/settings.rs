@@ -10,7 +10,7 @@ use tickwire_market::{
     TradesConfig,
     bars::BarPrices,
     feed::unstable::{BookOptions, Venue},
-    unstable::Instruments,
+    unstable::{BooksConfig, Instruments},
 };
 use tickwire_sinks::{log::TickLogConfig, unstable::SinkSettings};
 use tickwire_sources::SourceConfig;
@@ -90,15 +90,6 @@ pub(crate) struct Settings {
     pub(crate) app_threads: usize,
     /// `runtime.app_request_timeout`
     pub(crate) app_request_timeout: Duration,
-}
-
-/// The limits of `[books]`.
-#[derive(Debug, Clone, Copy)]
-pub(crate) struct BooksConfig {
-    /// Of each side of a book.
-    pub(crate) levels: usize,
-    /// Of all books of a node.
-    pub(crate) bytes: usize,
 }
 
 /// `[balance]`.

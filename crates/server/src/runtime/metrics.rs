@@ -32,6 +32,8 @@ pub(crate) const SYMBOLS_CLOSED: &str = "tickwire_symbols_closed";
 pub(crate) const DERIVED_TOPICS: &str = "tickwire_derived_topics";
 /// Values of such topics that were not read, because the owner of the symbol did not answer.
 pub(crate) const DERIVED_UNREAD: &str = "tickwire_derived_unread_total";
+/// Different views of order books that clients of this node follow.
+pub(crate) const BOOK_VIEWS: &str = "tickwire_book_views";
 /// Panics caught, anywhere in the process.
 pub(crate) const PANICS: &str = "tickwire_panics_total";
 /// Tasks that ended unexpectedly, by `unit` and `outcome` (error, panic, gave_up).
@@ -134,6 +136,7 @@ pub(crate) fn describe() {
     describe_gauge!(SYMBOLS_CLOSED, Unit::Count, "Symbols of this node whose market is closed");
     describe_gauge!(DERIVED_TOPICS, Unit::Count, "Joined topics of bars, statistics and movers, by kind");
     describe_counter!(DERIVED_UNREAD, Unit::Count, "Values of these topics that their owner did not send in time");
+    describe_gauge!(BOOK_VIEWS, Unit::Count, "Different views of order books that clients follow");
     describe_counter!(PANICS, Unit::Count, "Panics caught");
     describe_counter!(UNITS, Unit::Count, "Tasks that ended before their time, by outcome");
     describe_counter!(RELOADS, Unit::Count, "Attempts to read the configuration anew, by outcome");

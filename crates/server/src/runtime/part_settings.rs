@@ -12,7 +12,7 @@ use tickwire_market::{
     AttractionConfig, Batch, Market, Quote, Symbol, TRADES_PREFIX,
     bars::{BarPrice, BarsConfig},
     feed::{Offered, QuoteSink, SinkError, unstable::Refusal},
-    unstable::book_of,
+    unstable::{BooksConfig, book_of},
 };
 use tickwire_timing::unstable::Throttle;
 
@@ -59,17 +59,39 @@ pub(crate) fn attraction(config: &Config, settings: &Settings) -> AttractionConf
 /// Gives the market the limits of `[trades]`, and logs the entry that keeps clients from the topics of trades.
 pub(crate) fn apply_trades(config: &Config, settings: &Settings, market: &Market) {
     market.remember_trades(settings.trades);
-    let overlaps = |pattern: &&Pattern| {
-        let (Pattern::Exact(names) | Pattern::Prefix(names)) = pattern;
-        pattern.matches(TRADES_PREFIX) || names.starts_with(TRADES_PREFIX)
-    };
-    let entry = config.channels.iter().map(|rule| &rule.pattern).find(overlaps);
+    let entry = entry_with_names_of(TRADES_PREFIX, config);
     if let Some(pattern) = entry.filter(|_| !settings.reserves_trade_topics && market.upstream().is_none()) {
         tracing::info!(
             %pattern,
             "a [[channel]] entry keeps the topics trades:SYMBOL for messages; set trades.topics = true to read trades there"
         );
     }
+}
+
+/// Logs the entries that keep clients from the topics of newer families.
+pub(crate) fn log_kept_prefixes(config: &Config, settings: &Settings) {
+    for prefix in settings.prefixes.iter().filter(|rule| !rule.is_reserved).map(|rule| rule.word) {
+        if let Some(pattern) = entry_with_names_of(&format!("{prefix}:"), config) {
+            tracing::info!(
+                %pattern,
+                prefix,
+                "a [[channel]] entry keeps the topics with this prefix, unless topics.reserved lists it"
+            );
+        }
+    }
+}
+
+fn entry_with_names_of<'c>(prefix: &str, config: &'c Config) -> Option<&'c Pattern> {
+    config.channels.iter().map(|rule| &rule.pattern).find(|pattern| {
+        let (Pattern::Exact(names) | Pattern::Prefix(names)) = pattern;
+        pattern.matches(prefix) || names.starts_with(prefix)
+    })
+}
+
+/// Books cannot shrink when the memory is short, so they get at most a quarter of it.
+pub(crate) fn books(settings: &Settings) -> BooksConfig {
+    let share = MemoryBudget::of(settings).and_then(|memory| usize::try_from(memory.limit / 4).ok());
+    BooksConfig { bytes_max: settings.books.bytes_max.min(share.unwrap_or(usize::MAX)), ..settings.books }
 }
 
 pub(crate) fn bars(config: &Config, settings: &Settings, layout: &Layout) -> BarsConfig {

@@ -1,5 +1,6 @@
 //! The kinds of topics. Each has a family for its readers, and a kind of channel if clients can write there.
 
+pub(crate) mod books;
 pub(crate) mod derived;
 pub(crate) mod doc;
 pub(crate) mod events;

@@ -12,6 +12,7 @@ use tickwire_market::{
     Clock, Market, MarketConfig, MarketSeams, UpdateTap, Upstream as _,
     bars::{Bars, BarsWorkers},
     statistics::StatisticsReader,
+    unstable::limit_books,
 };
 use tickwire_presence::Presence;
 use tickwire_pubsub::{PubSub, Tracer, requests::PeerClient};
@@ -187,6 +188,7 @@ fn market(
     }
     market.attract_symbols(part_settings::attraction(config, settings));
     part_settings::apply_trades(config, settings, &market);
+    limit_books(&market, part_settings::books(settings));
     market
 }
 
@@ -209,6 +211,7 @@ impl Topics {
         let compute = Compute::start(runtime.layout.compute_threads()).map_err(BuildError::of("computations"))?;
         let tasks = || runtime.lifecycle.backend.clone();
         let parts = FamilyParts {
+            lifecycle: runtime.lifecycle.clone(),
             pubsub: pubsub.clone(),
             peers: peers.clone(),
             market: market.market.clone(),
@@ -253,6 +256,7 @@ impl Access {
     pub(super) fn build(plan: &Plan<'_>, runtime: &Runtime, market: &MarketData, topics: &Topics) -> Self {
         let Plan { config, settings, program, .. } = plan;
         let live = live_settings(plan, market.site.as_deref(), &topics.catalog);
+        part_settings::log_kept_prefixes(config, settings);
         market.quotes.live.get_or_init(|| live.clone());
         occupancy::hide_from_catch_all(&topics.presence, live.clone());
         let connections = config.limits.connections_for(part_settings::open_files());

@@ -40,9 +40,10 @@ const fn kind(name: &'static str, unknown: &'static str) -> Kind {
 
 const STREAMS: &[Door] = &[Door::EventStream, Door::Grpc];
 
-const KINDS: [Kind; 11] = [
+const KINDS: [Kind; 12] = [
     kind("ticker:A", "ticker:"),
     kind("trades:A", "trades:"),
+    kind("book:A", "book:"),
     kind("bars:A:1d", "bars:A:7m"),
     kind("stats:A", "stats:"),
     kind("top:movers", "top:other"),
@@ -154,7 +155,8 @@ impl Answers {
 /// Changes all topics. The returned socket occupies a hall.
 async fn publish(nodes: &Nodes, value: &'static str) -> Received {
     let quote = json!({"symbol": "A", "bid": value, "ask": value, "last": value, "last_size": "1", "trade": true});
-    nodes.send("POST", "/v1/quotes", quote).await;
+    let book = json!({"symbol": "A", "book": "snapshot", "bids": [[value, "1"]], "asks": []});
+    nodes.send("POST", "/v1/quotes", json!([quote, book])).await;
     nodes.send("PATCH", "/v1/state/a", json!({"put": {"value": [value, fastrand::u32(..)]}})).await;
     nodes.send("POST", "/v1/topics/room:a/broadcast", json!({"event": "shout", "payload": {"value": value}})).await;
     // The messages of devices do not go from the core to a site.

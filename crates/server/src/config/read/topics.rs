@@ -1,17 +1,19 @@
 //! `[topics]` and `[books]`: the names that the server takes from `[[channel]]` entries, and the limits and readers of order books.
 
+use tickwire_market::unstable::{Book, BooksConfig};
+
 use crate::config::{
     Access, AnonymousRights,
     prefixes::{BOOK, PrefixRule},
     reader::Section,
-    settings::BooksConfig,
     values::Size,
 };
 
 pub(super) fn books(s: &Section<'_>, anonymous: AnonymousRights) -> (BooksConfig, Access) {
+    let BooksConfig { levels_max, bytes_max } = BooksConfig::default();
     let limits = s.until_restart(|s| BooksConfig {
-        levels: s.between("levels", 5_000, 1, 50_000),
-        bytes: s.between("memory", Size(256 << 20), Size(1 << 20), Size(1 << 40)).0,
+        levels_max: s.between("levels", levels_max, 1, Book::LEVELS_MAX),
+        bytes_max: s.between("memory", Size(bytes_max), Size(1 << 20), Size(1 << 40)).0,
     });
     let default = if anonymous.read { Access::Anyone } else { Access::Token };
     (limits, s.choice("join", default, &[("anyone", Access::Anyone), ("token", Access::Token)]))

@@ -2,6 +2,7 @@
 
 mod bars;
 pub(crate) mod body;
+mod books;
 mod broadcast;
 mod browser;
 mod control;
@@ -137,6 +138,7 @@ fn routes() -> Router<Arc<HttpState>> {
         .route("/v1/symbols", get(search::symbols))
         .route("/v1/bars/{*symbol}", get(bars::read).post(import::write))
         .route("/v1/trades/{*symbol}", get(trades::read))
+        .route("/v1/books/{*symbol}", get(books::read))
         .route("/v1/stream", get(stream::follow))
         .route("/v1/topics/{*rest}", get(topics::read).post(broadcast::publish).fallback(topics::wrong_method))
         .route("/v1/state/{*name}", get(state::read).patch(state::change))

@@ -52,12 +52,7 @@ pub(super) async fn read(
     let is_csv = wants_csv(params.format, &headers);
     let is_range = is_csv || params.from.is_some() || params.to.is_some() || params.before.is_some();
     let limit = limit(params.limit, if is_range || since.is_some() { LIMIT_MAX } else { SNAPSHOT_TRADES }, LIMIT_MAX)?;
-    let refused = |error| match error {
-        LatestError::UnknownSymbol => {
-            HttpProblem::not_found("unknown_symbol", format!("This server does not accept {symbol}."))
-        }
-        LatestError::OwnerUnreachable => owner_unreachable(&error),
-    };
+    let refused = |error| not_read(&symbol, error);
     if !is_range {
         return Ok(json_answer(state.market.trades(symbol.clone(), since, limit).await.map_err(refused)?.to_json()));
     }
@@ -74,6 +69,15 @@ pub(super) async fn read(
     set_header(&mut response, NEXT, next.as_deref());
     set_header(&mut response, "x-tickwire-forgotten", range.is_forgotten().then_some("true"));
     Ok(response)
+}
+
+pub(super) fn not_read(symbol: &Symbol, error: LatestError) -> HttpProblem {
+    match error {
+        LatestError::UnknownSymbol => {
+            HttpProblem::not_found("unknown_symbol", format!("This server does not accept {symbol}."))
+        }
+        LatestError::OwnerUnreachable => owner_unreachable(&error),
+    }
 }
 
 async fn read_range(market: &Market, symbol: &Symbol, query: TradeRangeQuery) -> Result<TradeRange, LatestError> {

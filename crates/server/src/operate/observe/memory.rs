@@ -123,6 +123,7 @@ impl Observer {
             ("updates", counted(tickwire_market::metrics::RING_BYTES)),
             ("bars", (self.quotes.bars.memory() + self.quotes.trade_bars.memory()) as u64),
             ("trades", counted(tickwire_market::metrics::TRADES_BYTES)),
+            ("books", counted(tickwire_market::metrics::BOOKS_BYTES)),
             ("rooms", self.rooms.rules.memory() as u64),
             ("states", self.states.memory() as u64),
             ("documents", self.documents.memory() as u64),
