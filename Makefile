@@ -419,6 +419,10 @@ bench-coap: build ## Measure CoAP: forwarded messages and their CPU time beside 
 bench-trades: build ## Measure the latency of trades on 100 sockets, and check a reader that stalls (1 minute)
 	python3 bench/bench_trades.py "$(TARGET)/release/tickwire"
 
+.PHONY: bench-books
+bench-books: build ## Measure the cost of order books, and the age of their views on 1,000 sockets (2 minutes)
+	python3 bench/bench_books.py "$(TARGET)/release/tickwire"
+
 .PHONY: bench-import
 bench-import: build ## Measure imports of one and ten years of minutes, and a start with many instruments (2 minutes)
 	python3 bench/bench_import.py "$(TARGET)/release/tickwire"
