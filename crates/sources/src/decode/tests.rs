@@ -252,3 +252,19 @@ fn key_does_not_replace_the_symbol_of_a_message_with_each() {
     assert_eq!(read(r#"{"ticks":[{"bid":1}]}"#), "FX 1");
     assert_eq!(read(r#"{"symbol":"A","ticks":[{"bid":1}]}"#), "missing_field [0]");
 }
+
+#[test]
+fn book_record_keeps_its_fields_under_any_names() {
+    let book = |decoder: Decoder, value: &str| {
+        let record = Record { key: Some("A".into()), ..record(value) };
+        tickwire_quotes::unstable::book_of(&quotes(&decoder, &record)[0]).cloned()
+    };
+    let rest = r#""book":"delta","book_prev":3,"book_seq":5,"bids":[["1.10","2"]],"asks":[[3,0]],"publisher":"x""#;
+    let expected = book(json(&[]), &format!(r#"{{"symbol":"A",{rest}}}"#));
+    assert_eq!(expected.as_ref().unwrap().level_count(), 2);
+    assert_eq!(book(json(&[]), &format!("{{{rest}}}")), expected, "the key is the symbol");
+    assert_eq!(book(json(&[]), &format!(r#"{{"bid":"","ask":null,{rest}}}"#)), expected);
+    let paths = [("book", "=delta"), ("book_prev", "pu"), ("book_seq", "u"), ("bids", "d.b"), ("asks", "d.a")];
+    assert_eq!(book(json(&paths), r#"{"pu":3,"u":5,"d":{"b":[["1.10","2"]],"a":[[3,0]]},"publisher":"x"}"#), expected);
+    assert_eq!(book(json(&[("bid", "bids.0.0")]), &format!("{{{rest}}}")), None, "a record with a price is a quote");
+}

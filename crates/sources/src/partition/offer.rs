@@ -131,9 +131,12 @@ impl Reading<'_> {
     }
 }
 
-/// Late quotes are in the tick log. `market.listed` is a filter for topics with more symbols than a cluster wants.
+/// Late quotes are in the tick log. `market.listed` is a filter for topics with more symbols than a cluster wants. A valid book record is
+/// of no use later, because only the next snapshot repairs its book.
 fn is_bad(rejection: &Rejection) -> bool {
-    !is_overtaken(rejection) && rejection.code() != "unknown_symbol"
+    let is_valid =
+        matches!(rejection.code(), "unknown_symbol" | "book_gap" | "book_taken" | "books_full" | "books_unsupported");
+    !is_overtaken(rejection) && !is_valid
 }
 
 /// A record gets one letter, however many of its quotes are bad.
