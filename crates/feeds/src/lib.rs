@@ -42,6 +42,7 @@ mod delivery;
 mod fixtures;
 pub mod metrics;
 mod pace;
+mod played_books;
 mod profile;
 pub mod replay;
 pub mod simulated;

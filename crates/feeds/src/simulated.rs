@@ -7,12 +7,14 @@
 //! - Spreads widen with volatility and return to their usual width.
 //! - Active symbols quote more often.
 //! - All symbols but currencies have trades.
+//! - On request, each symbol has an order book that begins with its bid and ask.
 //! - A weak force keeps prices near their start for months.
 //!
 //! Every quote has the source [`Source::Simulated`], so that clients can tell it from real data. The same seed produces the same quotes.
 //!
 //! A market continues from the prices that its sink still has, and offers it a [`SimulatedPast`] for the bars.
 
+mod books;
 mod past;
 mod trades;
 
@@ -27,8 +29,10 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 pub use self::past::SimulatedPast;
+use super::books::Numbering;
 use super::delivery::{Delivery, RetryLimit};
 use super::pace::{Pacer, Speed};
+use super::played_books::PlayedBooks;
 use super::{QuoteSink, SinkError, Tick, unix_us};
 
 /// The settings of the simulated market.
@@ -341,6 +345,8 @@ pub(super) async fn run<S: QuoteSink>(
     sink: &S,
     cancel: &CancellationToken,
 ) -> Result<(), SinkError> {
+    let delivery = Delivery::new(name, sink, RetryLimit::Unlimited);
+    let mut books = PlayedBooks::new(name, sink, Numbering::Own);
     let played = cancel.run_until_cancelled(async {
         let mut market = Simulation::new(*config);
         let prices = sink.last_prices(market.symbols().cloned().collect()).await;
@@ -351,21 +357,52 @@ pub(super) async fn run<S: QuoteSink>(
         }
         let past = SimulatedPast::new(config.seed, &market.instruments, unix_us());
         let filled = sink.fill_past(past).map(Ok);
-        tokio::try_join!(play(market, config.seed, name, sink), filled).map(drop)
+        let extras = Extras::new(config.seed, sink.books().is_some());
+        tokio::try_join!(play(market, extras, name, &delivery, &mut books), filled).map(drop)
     });
-    played.await.unwrap_or(Ok(()))
+    let result = played.await.unwrap_or(Ok(()));
+    books.close(&delivery).await;
+    result
 }
 
-/// Offers each quote when it is due, with its trade.
-async fn play<S: QuoteSink>(mut market: Simulation, seed: u64, name: &str, sink: &S) -> Result<(), SinkError> {
-    let delivery = Delivery::new(name, sink, RetryLimit::Unlimited);
+/// Generates the records that come with a quote. Trades and books have their own random numbers, so that they do not change the quotes of a seed.
+struct Extras {
+    trade_rng: fastrand::Rng,
+    book_rng: Option<fastrand::Rng>,
+}
+
+impl Extras {
+    fn new(seed: u64, has_books: bool) -> Self {
+        let book_rng = has_books.then(|| fastrand::Rng::with_seed(seed).fork());
+        Self { trade_rng: fastrand::Rng::with_seed(!seed), book_rng }
+    }
+
+    /// Appends a quote with the change of its book, and its trade.
+    fn append(&mut self, instrument: &Instrument, quote: Quote, books: &mut PlayedBooks, out: &mut Vec<Quote>) {
+        if let Some(rng) = &mut self.book_rng
+            && let Some(record) = instrument.listing.book_after(&quote, books.book(quote.symbol()), rng)
+        {
+            books.apply(&quote, record, out);
+        }
+        let trade = instrument.trade_after(&quote, &mut self.trade_rng);
+        out.push(quote);
+        out.extend(trade);
+    }
+}
+
+/// Offers each quote when it is due.
+async fn play<S: QuoteSink>(
+    mut market: Simulation,
+    mut extras: Extras,
+    name: &str,
+    delivery: &Delivery<'_, S>,
+    books: &mut PlayedBooks,
+) -> Result<(), SinkError> {
     let mut pacer = Pacer::new(Speed::RECORDED, Instant::now(), unix_us());
-    // Trades have their own random numbers, so that they do not change the quotes of a seed.
-    let mut trade_rng = fastrand::Rng::with_seed(!seed);
     let Some((mut index, mut tick)) = market.next_quote() else { return Ok(()) };
     loop {
         if let Some(due) = pacer.due(tick.at) {
-            tokio::time::sleep_until(due + OFFER_INTERVAL).await;
+            tokio::time::sleep_until(books.wake_at(due + OFFER_INTERVAL)).await;
             pacer.shift_start(due, Instant::now());
         }
         point(Unit::Feed, || name);
@@ -373,13 +410,11 @@ async fn play<S: QuoteSink>(mut market: Simulation, seed: u64, name: &str, sink:
         let mut quotes = Vec::new();
         while quotes.len() < OFFER_MAX && pacer.due(tick.at).is_none_or(|due| due <= now) {
             let quote = tick.quote.with_ts(pacer.stamp(tick.event, now));
-            let trade = market.instruments[index].trade_after(&quote, &mut trade_rng);
-            quotes.push(quote);
-            quotes.extend(trade);
+            extras.append(&market.instruments[index], quote, books, &mut quotes);
             let Some(next) = market.next_quote() else { return Ok(()) };
             (index, tick) = next;
         }
-        delivery.deliver(quotes).await?;
+        books.deliver(delivery, quotes).await?;
     }
 }
 
@@ -389,6 +424,8 @@ const OFFER_MAX: usize = 256;
 #[cfg(test)]
 mod tests {
     use std::collections::HashSet;
+
+    use tickwire_quotes::unstable::book_of;
 
     use super::*;
     use crate::fixtures::TestSink;
@@ -455,6 +492,24 @@ mod tests {
             let bid = tick.quote.sides().unwrap().bid.unwrap().to_f64();
             assert!((bid - expected).abs() < 0.01, "{} is at {bid}", tick.quote.symbol());
         }
+    }
+
+    #[test]
+    fn books_change_neither_the_quotes_nor_the_trades_of_a_seed() {
+        let records = |has_books| {
+            let mut market = Simulation::new(SimulatedConfig::default());
+            let mut extras = Extras::new(1, has_books);
+            let mut books = PlayedBooks::new("test", &TestSink::default(), Numbering::Own);
+            let mut records = Vec::new();
+            for ts in 0..300 {
+                let (index, tick) = market.next_quote().unwrap();
+                extras.append(&market.instruments[index], tick.quote.with_ts(ts), &mut books, &mut records);
+            }
+            records
+        };
+        let (books, others): (Vec<_>, Vec<_>) = records(true).into_iter().partition(|it| book_of(it).is_some());
+        assert_eq!(books.len(), 300);
+        assert_eq!(format!("{others:?}"), format!("{:?}", records(false)));
     }
 
     #[test]
