@@ -35,6 +35,8 @@ pub(super) struct TrackClock {
     left_out: Duration,
     /// The receive time minus the venue's time, for the first trade of this pass.
     trade_delay_ns: Option<i64>,
+    /// Whether this pass has had a book record.
+    has_books: bool,
     /// Whether the next tick is the first of another file.
     crosses_file: bool,
     /// The receive time from which the recording last went back by more than [`PAUSE_MAX`].
@@ -76,11 +78,23 @@ impl TrackClock {
         (self.at, (self.at + between(delay_ns, first_ns)).saturating_sub(between(first_ns, delay_ns)))
     }
 
+    /// Advances to the next book record. Like a trade, it does not move the event time of quotes.
+    pub(super) fn advance_to_book(&mut self, received_ns: i64) {
+        self.has_books = true;
+        self.receive(received_ns);
+    }
+
+    /// The offset of the newest tick, and the event time of the newest quote.
+    pub(super) fn position(&self) -> (Duration, Duration) {
+        (self.at, self.event)
+    }
+
     /// Advances the offset. Returns the receive time that belongs to it.
     fn receive(&mut self, recorded_ns: i64) -> i64 {
         let previous_ns = self.received_ns.unwrap_or(recorded_ns);
         // With only the venue's times, quotes and trades overtake each other all the time. Each step back and forth would delay the rest.
-        let is_overtaken = self.trade_delay_ns.is_some() && between(recorded_ns, previous_ns) <= DELAY_MAX;
+        let is_mixed = self.has_books || self.trade_delay_ns.is_some();
+        let is_overtaken = is_mixed && between(recorded_ns, previous_ns) <= DELAY_MAX;
         let received_ns = if is_overtaken { recorded_ns.max(previous_ns) } else { recorded_ns };
         self.received_ns = Some(received_ns);
         let recorded = between(previous_ns, received_ns);

@@ -5,7 +5,8 @@
 //! - **A table of quotes or trades** in one of the layouts of [`table`](tickwire_quotes::table), such as quote CSV: `milliseconds since local midnight,bid,ask`.
 //!   A row without a column for the symbol belongs to the instrument in the file's name.
 //! - **A recorded stream** of Binance, in one of the usual forms: a message on each line, usually after its receive time, or a list of
-//!   messages. Its `bookTicker` messages are played, and either `trade` or `aggTrade`.
+//!   messages. Its `bookTicker` messages are played, and either `trade` or `aggTrade`. A feed with `books = true` also plays its depth.
+//! - **Book records** in the JSON of `POST /v1/quotes`, with the quotes and trades between them.
 //!
 //! Files of one source with different days (`spot-btcusdt_20240808`, `EURUSD-2014-05-07`) form a *track* and are played in sequence. All
 //! tracks start together, each at its first tick. Only tables with times since midnight start at [`ReplayConfig::csv_start`], because a
@@ -19,9 +20,12 @@
 //! Invalid lines, truncated gzip files and incomplete last lines are counted and reported with file and line ([`Observer::problem`]). The
 //! rest is played. The needed memory does not depend on the size of the files, and the number of open files does not depend on their number.
 
+mod api_records;
+mod books;
 mod clock;
 pub(crate) mod file_name;
 mod json_values;
+mod message;
 mod naming;
 mod reader;
 mod recording;
@@ -39,14 +43,16 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use tickwire_quotes::{Quote, Symbol, table::Columns, text::Usage};
+use tickwire_quotes::{Quote, Symbol, table::Columns, text::Usage, unstable::book_of};
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
+use super::books::{Numbering, level_count};
 use super::delivery::{Delivery, RetryLimit};
 use super::pace::{Pacer, Speed};
+use super::played_books::PlayedBooks;
 use super::{QuoteSink, SinkError, Tick, unix_us};
 
 pub use naming::{MapOrigin, SymbolMap, UnnamedSource};
@@ -83,6 +89,8 @@ pub(crate) fn quote_of_line(format: Format, bytes: &[u8], ended: bool, symbol: S
 
 /// The number of ticks in a batch from the reader, and the most quotes in one offer.
 const BATCH: usize = 256;
+/// A batch also ends with this many levels, because one snapshot can have megabytes.
+const BATCH_LEVELS: usize = 100_000;
 /// The number of batches that the reader may be ahead of the playback.
 const BATCHES_AHEAD: usize = 4;
 /// The most tracks that keep their files open.
@@ -359,7 +367,10 @@ impl Replay {
         tracker: &TaskTracker,
         cancel: &CancellationToken,
     ) -> Result<Progress, ReplayError> {
-        let Self { tracks, source, skipped, speed, keep_times, bytes_read, bytes_total, .. } = self;
+        let Self { mut tracks, source, skipped, speed, keep_times, bytes_read, bytes_total, .. } = self;
+        if sink.books().is_some() {
+            tracks.iter_mut().for_each(Track::read_depth);
+        }
         let (sender, receiver) = mpsc::channel(BATCHES_AHEAD);
         let reader = tracker.spawn_blocking(move || match source {
             Some(mut source) => read(&mut *source, &sender),
@@ -367,6 +378,7 @@ impl Replay {
         });
         let mut playback = Playback {
             delivery: Delivery::new(name, sink, RetryLimit::Unlimited),
+            books: PlayedBooks::new(name, sink, Numbering::Venue),
             observer,
             cancel,
             pacer: Pacer::new(speed, Instant::now(), unix_us()),
@@ -415,12 +427,15 @@ struct Batch {
 fn read(timeline: &mut (impl TickSource + ?Sized), sender: &mpsc::Sender<Batch>) {
     loop {
         let mut ticks = Vec::with_capacity(BATCH);
+        let mut levels = 0;
         while ticks.len() < BATCH
+            && levels < BATCH_LEVELS
             && let Some(tick) = timeline.next_tick()
         {
+            levels += level_count(&tick.quote);
             ticks.push(tick);
         }
-        let over = ticks.len() < BATCH;
+        let over = ticks.len() < BATCH && levels < BATCH_LEVELS;
         let batch = Batch { ticks, problems: timeline.take_problems(), passes: timeline.passes() };
         if sender.blocking_send(batch).is_err() || over {
             return;
@@ -431,6 +446,7 @@ fn read(timeline: &mut (impl TickSource + ?Sized), sender: &mpsc::Sender<Batch>)
 /// The loop that waits until ticks are due and offers them.
 struct Playback<'a, S> {
     delivery: Delivery<'a, S>,
+    books: PlayedBooks,
     observer: &'a dyn Observer,
     cancel: &'a CancellationToken,
     pacer: Pacer,
@@ -452,8 +468,10 @@ impl<S: QuoteSink> Playback<'_, S> {
             }
             Ok::<_, SinkError>(())
         });
-        if let Some(outcome) = played.await {
-            outcome?;
+        let outcome = played.await;
+        match outcome {
+            Some(outcome) => outcome?,
+            None => self.books.close(&self.delivery).await,
         }
         self.report();
         Ok(self.progress)
@@ -471,7 +489,7 @@ impl<S: QuoteSink> Playback<'_, S> {
         let mut ticks = ticks.into_iter().peekable();
         while let Some(first) = ticks.peek() {
             if let Some(due) = self.pacer.due(first.at) {
-                tokio::time::sleep_until(due).await;
+                tokio::time::sleep_until(self.books.wake_at(due)).await;
                 self.pacer.shift_start(due, Instant::now());
             }
             let now = Instant::now();
@@ -479,9 +497,16 @@ impl<S: QuoteSink> Playback<'_, S> {
             while let Some(tick) = ticks.next_if(|tick| self.pacer.due(tick.at).is_none_or(|due| due <= now)) {
                 self.progress.position = tick.at;
                 let quote = tick.quote;
-                quotes.push(if self.keep_times { quote } else { quote.with_ts(self.pacer.stamp(tick.event, now)) });
+                let quote = if self.keep_times { quote } else { quote.with_ts(self.pacer.stamp(tick.event, now)) };
+                match book_of(&quote) {
+                    Some(record) => {
+                        let is_applied = self.books.apply(&quote, record.fields().clone(), &mut quotes);
+                        self.progress.rejected += u64::from(!is_applied);
+                    }
+                    None => quotes.push(quote),
+                }
             }
-            let delivered = self.delivery.deliver(quotes).await?;
+            let delivered = self.books.deliver(&self.delivery, quotes).await?;
             self.progress.accepted += delivered.accepted;
             self.progress.rejected += delivered.rejected;
             self.report();

@@ -1,4 +1,4 @@
-//! Reads the quotes and trades of one recorded file.
+//! Reads the quotes, trades and book records of one recorded file.
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
@@ -8,17 +8,19 @@ use tickwire_quotes::{
     Field, Quote, QuoteFields, Rejection, Symbol, TradeAction,
     table::{RowTime, Table, TableRecord, TableRow},
     text::{LINE_MAX, Line, Lines, ReadError, Text, Usage},
-    unstable::{Records, TableReader},
+    unstable::{BookRecord, Records, TableReader, book_quote},
 };
 
 use crate::venue_message::VenueMessage;
 use crate::venue_trade::TradeStream;
 
+use super::api_records;
 use super::json_values::JsonValues;
+use super::message::{Content, Message};
 use super::recording::{Layout, Recording};
-use super::stream::{StreamError, StreamParser, StreamQuote};
+use super::stream::{NO_TIME, StreamError, StreamParser, StreamQuote};
 
-/// A recorded quote or trade with its times in nanoseconds.
+/// A recorded quote, trade or book record with its times in nanoseconds.
 #[derive(Debug, Clone)]
 pub(super) struct Row<'a> {
     /// The receive time. Quotes are played in this order.
@@ -37,7 +39,8 @@ pub(super) struct Row<'a> {
 #[derive(Debug, Clone)]
 enum Values<'a> {
     Table(TableRecord),
-    Stream(VenueMessage<'a>),
+    Stream(Message<'a>),
+    Api(Box<Quote>),
 }
 
 /// The name of a row's instrument.
@@ -49,17 +52,27 @@ pub(super) enum Instrument<'a> {
     Cell(SmolStr),
     /// The venue's name in a message.
     Venue(&'a str),
+    /// A snapshot of the venue without a name.
+    Unnamed,
 }
 
 impl Row<'_> {
     pub(super) fn instrument(&self) -> Instrument<'_> {
         match &self.values {
             Values::Table(record) => record.row.symbol.clone().map_or(Instrument::OfFile, Instrument::Cell),
-            Values::Stream(message) => Instrument::Venue(message.instrument()),
+            Values::Stream(Message::Price(message)) => Instrument::Venue(message.instrument()),
+            Values::Stream(Message::Depth(depth)) => {
+                depth.instrument.as_deref().map_or(Instrument::Unnamed, Instrument::Venue)
+            }
+            Values::Api(record) => Instrument::Cell(record.symbol().as_str().into()),
         }
     }
 
-    /// Converts the row to a quote or trade of this symbol. Its time is set when it is played.
+    pub(super) fn has_time(&self) -> bool {
+        self.received_ns != NO_TIME
+    }
+
+    /// Converts the row to a record of this symbol. Its time is set when it is played.
     ///
     /// The ids of trades get the number of the pass, from the second one on. Otherwise a recording that is played again would have only
     /// repeated trades.
@@ -74,8 +87,10 @@ impl Row<'_> {
                     None => Quote::new(fields),
                 }
             }
-            Values::Stream(VenueMessage::Quote(ticker)) => ticker.record(QuoteFields::new(symbol)),
-            Values::Stream(VenueMessage::Trade(mut trade)) => {
+            Values::Api(record) => api_records::played(&record, symbol, record.id().cloned().map(in_pass)),
+            Values::Stream(Message::Depth(depth)) => book_quote(QuoteFields::new(symbol), BookRecord::new(depth.book)?),
+            Values::Stream(Message::Price(VenueMessage::Quote(ticker))) => ticker.record(QuoteFields::new(symbol)),
+            Values::Stream(Message::Price(VenueMessage::Trade(mut trade))) => {
                 trade.id = trade.id.map(in_pass);
                 trade.record(QuoteFields::new(symbol))
             }
@@ -101,6 +116,7 @@ enum Source {
 pub(super) enum Parser {
     Table(Box<TableReader>),
     Stream(StreamParser),
+    Api,
 }
 
 impl Reader {
@@ -117,7 +133,17 @@ impl Reader {
             }
             Layout::StreamLines => Self::of_stream(Source::Lines(Lines::of(text))),
             Layout::StreamValues => Self::of_stream(Source::Values(JsonValues::new(text))),
+            Layout::ApiLines => Self { source: Source::Lines(Lines::of(text)), parser: Parser::Api },
+            Layout::ApiValues => Self { source: Source::Values(JsonValues::new(text)), parser: Parser::Api },
         }
+    }
+
+    /// Chooses what is read from a stream.
+    pub(super) fn with_content(mut self, content: Content) -> Self {
+        if let Parser::Stream(parser) = &mut self.parser {
+            parser.content = content;
+        }
+        self
     }
 
     fn of_stream(source: Source) -> Self {
@@ -139,7 +165,7 @@ impl Reader {
         reader.next_warning()
     }
 
-    /// Whether one of the next messages has a quote or a trade, even one that cannot be played because no time is known.
+    /// Whether one of the next messages has something to play, even a quote that cannot be played because no time is known.
     pub(super) fn finds_quote(&mut self, messages: u64) -> bool {
         let Parser::Stream(parser) = &mut self.parser else { return false };
         for _ in 0..messages {
@@ -149,6 +175,32 @@ impl Reader {
             }
         }
         false
+    }
+
+    /// Whether one of the next messages is a book record in the format of the API.
+    pub(super) fn finds_book_record(&mut self, messages: u64) -> bool {
+        for _ in 0..messages {
+            let Ok(Some(line)) = self.source.next() else { return false };
+            if api_records::is_book_record(line.bytes) {
+                return true;
+            }
+        }
+        false
+    }
+
+    /// The venue's name of the instrument, if the next messages name exactly one.
+    pub(super) fn only_instrument(&mut self, messages: u64) -> Option<SmolStr> {
+        let mut only = None;
+        for _ in 0..messages {
+            let Ok(Some(row)) = self.next_row() else { break };
+            if let Ok(Some(row)) = row
+                && let Instrument::Venue(name) = row.instrument()
+                && only.get_or_insert_with(|| SmolStr::new(name)).as_str() != name
+            {
+                return None;
+            }
+        }
+        only
     }
 
     /// The next record: its quote, `None` if it has none, or the reason why it is invalid. The outer `None` is the end of the file.
@@ -188,6 +240,7 @@ impl Parser {
                 }
                 table_row(reader, record).map(Some)
             }
+            Self::Api => Ok(api_records::parse(line.bytes)?.map(api_row)),
             Self::Stream(parser) => {
                 let quote = parser.parse(line.bytes).map_err(|error| error.to_string())?;
                 Ok(quote.map(|quote| stream_row(quote, line.number)))
@@ -202,11 +255,23 @@ fn has_content(TableRecord { row, trade, .. }: &TableRecord) -> bool {
     row.time.is_some() || row.numbers.iter().any(Option::is_some) || is_cancellation
 }
 
+fn api_row(record: Quote) -> Row<'static> {
+    let time_ns = record.ts().map_or(NO_TIME, |ts| ts.saturating_mul(1_000));
+    Row {
+        received_ns: time_ns,
+        venue_ns: time_ns,
+        is_time_of_day: false,
+        dated: RowTime::Utc(time_ns),
+        trade: record.trade().map(|_| TradeStream::Single),
+        values: Values::Api(Box::new(record)),
+    }
+}
+
 fn stream_row(StreamQuote { received_ns, mut message }: StreamQuote<'_>, line: u64) -> Row<'_> {
     let venue_ns = message.venue_ns().unwrap_or(received_ns);
     let trade = match &mut message {
-        VenueMessage::Quote(_) => None,
-        VenueMessage::Trade(trade) => {
+        Message::Price(VenueMessage::Quote(_)) | Message::Depth(_) => None,
+        Message::Price(VenueMessage::Trade(trade)) => {
             // The time tells the files apart.
             trade.id.get_or_insert_with(|| format_smolstr!("{received_ns:x}-{line}"));
             Some(trade.stream)

@@ -13,8 +13,10 @@ use tickwire_quotes::{
     unstable::{FileOptions, Records, TableReader},
 };
 
+use super::api_records;
 use super::file_name::{FileName, describe_file};
 use super::json_values::JsonValues;
+use super::message::Content;
 use super::naming::{MapOrigin, SymbolMap};
 use super::reader::Reader;
 use super::stream;
@@ -101,6 +103,10 @@ pub(super) enum Layout {
     StreamLines,
     /// Messages of a WebSocket in a list or on several lines.
     StreamValues,
+    /// One record of `POST /v1/quotes` a line. Some are book records.
+    ApiLines,
+    /// Such records in a list or on several lines.
+    ApiValues,
 }
 
 /// A recorded file with a known layout.
@@ -252,11 +258,21 @@ fn examine(path: &Path, options: TableOptions<'_>) -> Result<Recording, Recordin
     if has_objects && !is_timed && JsonValues::are_in(first) {
         recording.layout = Layout::StreamValues;
     }
+    if has_objects && !is_timed && has_book_record(&recording, &first_lines).map_err(opened)? {
+        let layout = if JsonValues::are_in(first) { Layout::ApiValues } else { Layout::ApiLines };
+        return Ok(Recording { layout, ..recording });
+    }
     if is_timed || (has_objects && has_quote(&recording, SEARCHED_BYTES_MAX).map_err(opened)?) {
         return match stream::has_coarse_offsets(&first_lines) {
             true => Err(unknown(COARSE_OFFSETS.to_owned())),
             false => Ok(recording),
         };
+    }
+    if first_lines.iter().any(|line| matches!(line.trim_ascii().first(), Some(b'{' | b'[')))
+        && first_lines.iter().any(|line| api_records::names_book(line))
+        && let Some(problem) = problem_of_first_record(path)
+    {
+        return Err(unknown(format!("it seems to have book records, but the first record is invalid: {problem}")));
     }
     if has_objects && matches!(first.trim_ascii().first(), Some(b'{' | b'[')) {
         return Err(unknown(reason_without_quotes(&first_lines)));
@@ -282,7 +298,22 @@ fn examine(path: &Path, options: TableOptions<'_>) -> Result<Recording, Recordin
 /// Whether there is a quote in the first messages of a stream. Only its first `bytes_max` bytes are read.
 fn has_quote(recording: &Recording, bytes_max: u64) -> Result<bool, ReadError> {
     let text = Text::open(&recording.path)?.up_to(bytes_max);
-    Ok(Reader::new(&recording.layout, text).finds_quote(SEARCHED_MAX))
+    Ok(Reader::new(&recording.layout, text).with_content(Content::PricesAndDepth).finds_quote(SEARCHED_MAX))
+}
+
+/// Whether there is a book record in the first messages. The streams of Binance lack the keys of the API, and are not searched.
+fn has_book_record(recording: &Recording, first_lines: &[Vec<u8>]) -> Result<bool, ReadError> {
+    let has_key = |key: &str| first_lines.iter().any(|line| memchr::memmem::find(line, key.as_bytes()).is_some());
+    if !["\"symbol\"", "\"bids\"", "\"asks\""].into_iter().any(has_key) {
+        return Ok(false);
+    }
+    let text = Text::open(&recording.path)?.up_to(SEARCHED_BYTES_MAX);
+    Ok(Reader::new(&recording.layout, text).finds_book_record(SEARCHED_MAX))
+}
+
+fn problem_of_first_record(path: &Path) -> Option<String> {
+    let text = Text::open(path).ok()?.up_to(SEARCHED_BYTES_MAX);
+    Reader::new(&Layout::ApiValues, text).next_row().ok()??.err()
 }
 
 /// The reason why messages cannot be played.
@@ -327,8 +358,8 @@ mod tests {
     fn layout(recording: &Recording) -> &'static str {
         match recording.layout {
             Layout::Table(_) => "table",
-            Layout::StreamLines => "lines",
-            Layout::StreamValues => "values",
+            Layout::StreamLines | Layout::ApiLines => "lines",
+            Layout::StreamValues | Layout::ApiValues => "values",
         }
     }
 
@@ -449,6 +480,7 @@ mod tests {
         let own = r#"{"symbol":"EURUSD","bid":1.1,"ask":1.2,"ts":1704153601000}"#;
         for (content, reason) in [
             (format!("{okx}\n{okx}\n"), "expected bookTicker, trade or aggTrade messages of Binance"),
+            ("[\n{\"symbol\": \"A B\",\n\"book\": \"stale\"}]".to_owned(), "the first record is invalid: symbol"),
             (format!("{own}\n{own}\n"), "send them with tickwire publish --file"),
             (format!("[{own},{own}]\n"), "send them with tickwire publish --file"),
         ] {

@@ -17,6 +17,7 @@ use tickwire_quotes::{
     parse_ts,
 };
 
+use super::message::{Content, Message};
 use crate::book_ticker::{self, MessageError};
 use crate::venue_message::VenueMessage;
 
@@ -37,17 +38,18 @@ pub(super) enum StreamError {
     Message(#[from] MessageError),
 }
 
-/// A recorded quote or trade.
+/// A recorded quote, trade or book record.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct StreamQuote<'a> {
     /// The receive time in nanoseconds since the Unix epoch, or the venue's time if none was recorded.
     pub(super) received_ns: i64,
-    pub(super) message: VenueMessage<'a>,
+    pub(super) message: Message<'a>,
 }
 
 /// Parses the records of a stream in order.
 #[derive(Debug, Clone, Default)]
 pub(super) struct StreamParser {
+    pub(super) content: Content,
     /// The newest time of the venue in a record without a receive time.
     venue_clock_ns: Option<i64>,
     /// How many of the first [`COMPARED`] receive times were read, and how many of them count from the start of the recording.
@@ -59,6 +61,9 @@ pub(super) struct StreamParser {
 const COMPARED: u8 = 2;
 /// Times before this one are not dates, but count from the start of a recording.
 const FIRST_DATE_NS: i64 = 365 * 24 * 3600 * 1_000_000_000;
+
+/// The time of a record that has none, and is played together with the one before it.
+pub(super) const NO_TIME: i64 = i64::MIN;
 
 /// How deep a message can be in wrappers of the program that recorded it.
 const WRAPPERS_MAX: usize = 3;
@@ -74,7 +79,7 @@ enum Prefix {
 }
 
 impl StreamParser {
-    /// Parses a record. `None` for notes of the recorder and for complete messages that are neither quotes nor trades.
+    /// Parses a record. `None` for notes of the recorder and for complete messages that are not played.
     pub(super) fn parse<'a>(&mut self, record: &'a [u8]) -> Result<Option<StreamQuote<'a>>, StreamError> {
         let record = record.trim_ascii();
         let Some(start) = memchr::memchr(b'{', record) else {
@@ -95,8 +100,8 @@ impl StreamParser {
         }
         let message = unquoted(without_suffix(&record[start..]));
         let found = match message {
-            Cow::Borrowed(message) => find_quote(message, 0)?,
-            Cow::Owned(message) => find_quote(&message, 0)?.map(Found::into_owned),
+            Cow::Borrowed(message) => find_quote(message, self.content, 0)?,
+            Cow::Owned(message) => find_quote(&message, self.content, 0)?.map(Found::into_owned),
         };
         let outer = if let Prefix::Received(time) = prefix { Some(time) } else { None };
         let Some(Found { received_ns, message }) = found else {
@@ -108,11 +113,13 @@ impl StreamParser {
         let received_ns = match outer.or(received_ns) {
             Some(time) => time,
             None => {
-                // A trade is sent some time after it was made.
-                let is_trade = matches!(message, VenueMessage::Trade(_));
-                let sent_ns = is_trade.then(|| event_time(&record[start..])).flatten();
+                // Trades and depth are sent some time after they were made.
+                let is_delayed = !matches!(message, Message::Price(VenueMessage::Quote(_)));
+                let sent_ns = is_delayed.then(|| event_time(&record[start..])).flatten();
                 self.venue_clock_ns = sent_ns.or(message.venue_ns()).or(self.venue_clock_ns);
-                self.venue_clock_ns.ok_or(StreamError::NoTime)?
+                // A spot snapshot has no time, and no later message replaces it.
+                let fallback = matches!(message, Message::Depth(_)).then_some(NO_TIME);
+                self.venue_clock_ns.or(fallback).ok_or(StreamError::NoTime)?
             }
         };
         Ok(Some(StreamQuote { received_ns, message }))
@@ -247,7 +254,7 @@ fn unquoted(message: &[u8]) -> Cow<'_, [u8]> {
 struct Found<'a> {
     /// The receive time from a wrapper around the message.
     received_ns: Option<i64>,
-    message: VenueMessage<'a>,
+    message: Message<'a>,
 }
 
 impl Found<'_> {
@@ -257,20 +264,20 @@ impl Found<'_> {
 }
 
 /// Finds the quote or trade in a message, or in the message that a wrapper has in it.
-fn find_quote(message: &[u8], depth: usize) -> Result<Option<Found<'_>>, MessageError> {
-    let has_quote = || VenueMessage::is_candidate(message) || is_escaped(message);
+fn find_quote(message: &[u8], content: Content, depth: usize) -> Result<Option<Found<'_>>, MessageError> {
+    let has_quote = || VenueMessage::is_candidate(message) || is_escaped(message) || content.wants_depth_of(message);
     let is_plain = message.starts_with(b"{\"stream\":") || !has_quote();
     if !is_plain
         && depth < WRAPPERS_MAX
         && let Some((time, inner)) = without_wrapper(message)
     {
         let found = match inner {
-            Cow::Borrowed(inner) => find_quote(inner, depth + 1)?,
-            Cow::Owned(inner) => find_quote(&inner, depth + 1)?.map(Found::into_owned),
+            Cow::Borrowed(inner) => find_quote(inner, content, depth + 1)?,
+            Cow::Owned(inner) => find_quote(&inner, content, depth + 1)?.map(Found::into_owned),
         };
         return Ok(found.map(|found| Found { received_ns: found.received_ns.or(time), ..found }));
     }
-    Ok(VenueMessage::parse(message)?.map(|message| Found { received_ns: None, message }))
+    Ok(Message::parse(message, content)?.map(|message| Found { received_ns: None, message }))
 }
 
 /// Whether there may be a quote or a trade in a string of the message.
@@ -317,7 +324,7 @@ mod tests {
     fn parsed(record: &str) -> Option<(i64, String)> {
         let quote =
             StreamParser::default().parse(record.as_bytes()).unwrap_or_else(|error| panic!("{record}: {error}"))?;
-        let VenueMessage::Quote(ticker) = quote.message else { panic!("{record} is a trade") };
+        let Message::Price(VenueMessage::Quote(ticker)) = quote.message else { panic!("{record} is a trade") };
         assert_eq!(ticker.instrument, "X");
         Some((quote.received_ns, ticker.bid.unwrap().to_string()))
     }

@@ -1,21 +1,27 @@
 //! A track: all recordings of one source in order, as ticks on the time line of the playback.
 
-use std::collections::HashMap;
-use std::sync::Arc;
+mod depth;
+
+use std::collections::{HashMap, VecDeque};
 use std::sync::atomic::AtomicU64;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use parking_lot::Mutex;
+use smol_str::SmolStr;
 use tickwire_quotes::{
     Symbol,
     table::RowTime,
     text::{ReadError, Usage},
+    unstable::book_of,
 };
 
 use crate::Tick;
 use crate::venue_trade::TradeStream;
 
+use super::books::BookJoin;
 use super::clock::{PAUSE_SHORTENED, TrackClock};
+use super::message::Content;
 use super::naming::{self, SymbolMap, UnnamedSource};
 use super::reader::{Instrument, Reader, Row};
 use super::recording::{Layout, Recording};
@@ -54,7 +60,7 @@ pub struct Problems {
     pub total: u64,
 }
 
-/// Plays the files of one source in the order of their days. It reads line by line, and needs memory for only one line.
+/// Plays the files of one source in the order of their days. It reads line by line.
 pub(super) struct Track {
     recordings: Vec<Recording>,
     options: TrackOptions,
@@ -62,6 +68,13 @@ pub(super) struct Track {
     own_symbol: Option<Symbol>,
     /// The symbols of instruments that the records name. `None` if an instrument is not played.
     named_symbols: HashMap<Box<str>, Option<Symbol>>,
+    /// The venue's name of the only instrument in the open file. It is searched when a snapshot needs it.
+    instrument_of_file: OnceLock<Option<SmolStr>>,
+    content: Content,
+    books: BookJoin,
+    /// The ticks that are played before the next row is read.
+    ready: VecDeque<Tick>,
+    is_over: bool,
     clock: TrackClock,
     file: usize,
     reader: Option<Reader>,
@@ -92,6 +105,11 @@ impl Track {
             options,
             own_symbol,
             named_symbols: HashMap::new(),
+            instrument_of_file: OnceLock::new(),
+            content: Content::Prices,
+            books: BookJoin::default(),
+            ready: VecDeque::new(),
+            is_over: false,
             clock: TrackClock::default(),
             file: 0,
             reader: None,
@@ -125,13 +143,15 @@ impl Track {
 
     /// The next tick. `None` at the end of the track. A repeated track has no end, unless it has no ticks.
     pub(super) fn next_tick(&mut self, problems: &mut Problems) -> Option<Tick> {
-        loop {
+        while !self.is_over {
             if self.reader.is_none() && !self.open_file(problems) {
                 if self.file < self.recordings.len() {
                     continue;
                 }
+                self.report_missing_snapshots(problems);
                 if !self.begin_next_pass() {
-                    return None;
+                    self.is_over = true;
+                    self.end_books();
                 }
                 continue;
             }
@@ -141,6 +161,7 @@ impl Track {
             }
             self.end_file(problems);
         }
+        self.ready.pop_front()
     }
 
     /// Opens the next file. If this fails, reports it and skips the file.
@@ -148,11 +169,12 @@ impl Track {
         let Some(recording) = self.recordings.get(self.file) else { return false };
         self.problems_of_file = 0;
         self.quotes_in_file = 0;
+        self.instrument_of_file.take();
         self.pause_reported = false;
         self.skipped_start = false;
         match Reader::open(recording, self.options.bytes_read.clone(), self.options.usage) {
             Ok(reader) => {
-                self.reader = Some(reader);
+                self.reader = Some(reader.with_content(self.content));
                 true
             }
             Err(error) => {
@@ -169,7 +191,7 @@ impl Track {
             let what = match self.recordings[self.file].layout {
                 Layout::Table(_) => "has no quotes",
                 _ => {
-                    "has no best bid and ask, and no trades; of recorded streams, Binance's bookTicker, trade and aggTrade are played"
+                    "has no best bid and ask, and no trades; of recorded streams, Binance's bookTicker, trade and aggTrade are played, and its depth if books are on"
                 }
             };
             let file = self.recordings[self.file].shown.clone();
@@ -201,12 +223,16 @@ impl Track {
         }
         self.file = 0;
         self.clock.begin_pass();
+        self.books.begin_pass();
         true
     }
 
     /// The next tick of the open file. `None` at its end.
     fn read_tick(&mut self, problems: &mut Problems) -> Option<Tick> {
         loop {
+            if let Some(tick) = self.ready.pop_front() {
+                return Some(tick);
+            }
             let mut reader = self.reader.take()?;
             let step = match reader.next_row() {
                 Ok(Some(Ok(row))) => Ok(row.map_or(Ok(None), |row| self.tick_of(row))),
@@ -233,13 +259,13 @@ impl Track {
                     self.report_pause(problems, number);
                     return Some(tick);
                 }
-                Ok(None) => {}
+                Ok(None) => self.report_pause(problems, number),
                 Err(what) => self.report(problems, number, BadInput::Line, what),
             }
         }
     }
 
-    /// The tick of a row. `None` if the row is not played.
+    /// The tick of a row. `None` if the row is not played, or is a book record.
     fn tick_of(&mut self, row: Row<'_>) -> Result<Option<Tick>, String> {
         self.quotes_in_file += 1;
         if self.is_before_start(&row) {
@@ -251,9 +277,8 @@ impl Track {
             Instrument::Cell(cell) => {
                 self.named_symbol(&cell, |options, _, cell| options.symbols.symbol_of_cell(cell))?
             }
-            Instrument::Venue(name) => self.named_symbol(name, |options, recording, name| {
-                options.symbols.symbol_of(&recording.name.source_of_stream(name))
-            })?,
+            Instrument::Venue(name) => self.venue_symbol(name)?,
+            Instrument::Unnamed => self.only_instrument().and_then(|name| self.venue_symbol(&name))?,
         };
         let Some(symbol) = symbol else { return Ok(None) };
         if row.trade.is_some_and(|stream| !self.is_played(&symbol, stream)) {
@@ -263,19 +288,27 @@ impl Track {
         let day = if row.is_time_of_day { self.recordings[self.file].name.day } else { 0 };
         let day_ns = day.saturating_mul(DAY_NS);
         let (received_ns, venue_ns) = (row.received_ns.saturating_add(day_ns), row.venue_ns.saturating_add(day_ns));
-        let recorded_us = self.options.keep_times.then(|| self.recorded_us(&row)).transpose()?;
+        let has_time = row.has_time();
+        let recorded_us = (self.options.keep_times && has_time).then(|| self.recorded_us(&row)).transpose()?;
         // With its recorded time, a trade is the same in each pass.
         let pass = if self.options.keep_times { 0 } else { self.pass };
         let mut quote = row.quote(symbol, pass).map_err(|error| error.to_string())?;
         if let Some(ts) = recorded_us {
             quote = quote.with_ts(ts);
         }
+        if book_of(&quote).is_some() {
+            if has_time {
+                self.clock.advance_to_book(received_ns);
+            }
+            return self.join(quote).map(|()| None);
+        }
         let is_only_trade = quote.trade().is_some() && quote.sides().is_none();
         let (at, event) = match is_only_trade {
+            _ if !has_time => self.clock.position(),
             true => self.clock.advance_to_trade(received_ns, venue_ns),
             false => self.clock.advance(received_ns, venue_ns),
         };
-        Ok(Some(Tick { at, event, quote }))
+        self.check_depth(Tick { at, event, quote }).map(Some)
     }
 
     /// Whether the trades of a symbol are played from this kind of recording.
@@ -323,6 +356,12 @@ impl Track {
         }
         let local_start = nanos(start) + self.recordings[0].name.utc_offset_hours() * HOUR_NS;
         row.received_ns < local_start
+    }
+
+    fn venue_symbol(&mut self, name: &str) -> Result<Option<Symbol>, String> {
+        self.named_symbol(name, |options, recording, name| {
+            options.symbols.symbol_of(&recording.name.source_of_stream(name))
+        })
     }
 
     /// The symbol of an instrument that a record names. `None` if it is not played.

@@ -1,0 +1,55 @@
+//! Records in the JSON of `POST /v1/quotes`: book records, and the quotes and trades between them.
+
+use smol_str::SmolStr;
+use tickwire_quotes::{
+    Decimal, Quote, QuoteFields, Rejection, Sides, Symbol,
+    decode::decode_json,
+    internal::BatchParts,
+    text::without_padding,
+    unstable::{book_of, book_quote},
+};
+
+/// Parses one record. `None` for a blank line.
+pub(super) fn parse(text: &[u8]) -> Result<Option<Quote>, String> {
+    let text = without_padding(text).trim_ascii();
+    if text.is_empty() {
+        return Ok(None);
+    }
+    let BatchParts { mut quotes, rejected, .. } = decode_json(text, 1).map_err(|error| error.to_string())?.into();
+    match rejected.first() {
+        Some(rejected) => Err(rejected.rejection.to_string()),
+        None => Ok(quotes.pop().map(|indexed| indexed.quote)),
+    }
+}
+
+/// Whether a text has the key `book`.
+pub(super) fn names_book(text: &[u8]) -> bool {
+    const KEY: &[u8] = b"\"book\"";
+    memchr::memmem::find_iter(text, KEY).any(|at| text[at + KEY.len()..].trim_ascii_start().starts_with(b":"))
+}
+
+pub(super) fn is_book_record(text: &[u8]) -> bool {
+    names_book(text) && parse(text).ok().flatten().is_some_and(|it| book_of(&it).is_some())
+}
+
+/// The record as it is played. It has no `id` and no `pseq`, which would make its second pass a duplicate.
+pub(super) fn played(record: &Quote, symbol: Symbol, trade_id: Option<SmolStr>) -> Result<Quote, Rejection> {
+    if let Some(book) = book_of(record) {
+        return book_quote(QuoteFields::new(symbol), book.clone());
+    }
+    let Sides { bid, ask, bid_size, ask_size } = record.sides().copied().unwrap_or_default();
+    let fields = QuoteFields {
+        // Zero says that there are no orders.
+        bid: record.sides().map(|_| bid.unwrap_or(Decimal::ZERO)),
+        ask,
+        bid_size,
+        ask_size,
+        last: record.last().map(|last| last.price),
+        last_size: record.last().and_then(|last| last.size),
+        ..QuoteFields::new(symbol)
+    };
+    match record.trade() {
+        Some(terms) => Quote::new_trade(fields, trade_id, terms),
+        None => Quote::new(fields),
+    }
+}
