@@ -150,6 +150,10 @@ impl Runner {
     ///
     /// Computed symbols wait for all quotes of one time, so their lines come with the next later quote or with [`finish`](Self::finish).
     pub fn quote(&mut self, quote: &Quote, lines: &mut Vec<String>) {
+        // As on a node, scripts get no book records.
+        if tickwire_quotes::unstable::book_of(quote).is_some() {
+            return;
+        }
         let is_first = self.tickers.is_empty();
         let now_us = quote.ts().unwrap_or(0).max(if is_first { 0 } else { self.now_us });
         let now = Duration::from_micros(now_us.unsigned_abs());

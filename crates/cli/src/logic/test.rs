@@ -154,9 +154,14 @@ fn play(replay: Replay, runner: &mut Runner, results: &mut Results) -> Result<bo
         played.map(|()| problems == 0)
     });
     let mut lines = Vec::new();
+    let mut has_books = false;
     for quote in batches.iter().flatten() {
+        has_books |= tickwire_quotes::unstable::book_of(&quote).is_some();
         runner.quote(&quote, &mut lines);
         lines.drain(..).try_for_each(|line| results.add(&line))?;
+    }
+    if has_books {
+        output::print_warning("the recordings have book records, which scripts do not get");
     }
     runner.finish(&mut lines);
     lines.iter().try_for_each(|line| results.add(line))?;
