@@ -42,6 +42,7 @@ const RETRY_TIMEOUT: Duration = Duration::from_secs(60);
 
 Fields of a quote: symbol, bid, ask, bid_size, ask_size, last, last_size, ts, id, publisher, pseq.
 A trade also has: trade, side, effect, action, auction.
+A book record in JSON has: symbol, book, bids, asks, book_seq, book_prev, partial, window, ts, publisher.
 The exit code is 1 if a quote was rejected, or if there was none.")]
 pub(crate) struct Args {
     /// The symbol of a single quote, or of a file that names none

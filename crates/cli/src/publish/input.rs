@@ -26,6 +26,8 @@ const BATCH_ITEMS: usize = 500;
 const BATCH_BYTES: usize = 1 << 20;
 /// Largest number of quotes that wait during a request. Then the reader pauses.
 const WAITING_MAX: usize = BATCH_ITEMS;
+/// A larger record waits until the queue is empty. Otherwise the snapshots of books could fill gigabytes.
+const WAITING_RECORD_BYTES_MAX: usize = 64 << 10;
 
 /// The format of the input.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
@@ -167,7 +169,14 @@ impl Source {
     /// Starts a thread that reads. A blocked read of a terminal or a pipe cannot be cancelled, but it ends with the process.
     fn spawn(read: impl FnOnce(&mut Receiver<'_>) + Send + 'static) -> Self {
         let (sender, receiver) = mpsc::channel(WAITING_MAX);
-        std::thread::spawn(move || read(&mut |found| sender.blocking_send(found).is_ok()));
+        let runtime = tokio::runtime::Handle::current();
+        let mut send = move |found: Found| {
+            if matches!(&found, Found::Quote(quote) if quote.text.len() > WAITING_RECORD_BYTES_MAX) {
+                drop(runtime.block_on(sender.reserve_many(WAITING_MAX)));
+            }
+            sender.blocking_send(found).is_ok()
+        };
+        std::thread::spawn(move || read(&mut send));
         Self { receiver }
     }
 

@@ -9,14 +9,14 @@ use serde::Deserialize;
 use serde_json::value::RawValue;
 use tickwire_quotes::{
     Decimal,
-    text::{Text, is_padding},
+    text::{LINE_MAX, Text, is_padding},
 };
 
 use super::input::{Form, Found, InputQuote, ReadOptions, Receiver, shown};
 use crate::failure::Failure;
 
-/// Largest quote. A longer text cannot be a quote, and is not read into memory.
-const QUOTE_BYTES_MAX: usize = 64 << 10;
+/// Largest record, which is the snapshot of a deep book. A longer text is not read into memory.
+const QUOTE_BYTES_MAX: usize = LINE_MAX;
 
 /// Reads a JSON text to its end.
 pub(super) fn read(text: Text, options: &ReadOptions, receiver: &mut Receiver<'_>) {
@@ -98,6 +98,8 @@ struct Partial {
     /// The last byte that is not white space.
     last: u8,
     begins_line: bool,
+    /// Whether its first line has levels of a book. `None` until that line ends.
+    has_levels: Option<bool>,
 }
 
 /// What follows a byte.
@@ -135,6 +137,7 @@ impl Splitter {
             escaped: false,
             last: first,
             begins_line: false,
+            has_levels: None,
         });
     }
 
@@ -210,10 +213,11 @@ impl Partial {
             // Quotes are sent one per line.
             self.text.push(b' ');
             self.begins_line = true;
+            self.has_levels.get_or_insert_with(|| has_levels(&self.text));
             return Step::More;
         }
         // A line that begins with an object where none can be: the line before is broken.
-        if byte == b'{' && self.begins_line && self.open.last() == Some(&b'{') && self.last != b':' {
+        if byte == b'{' && self.begins_line && !self.may_nest_object() {
             return Step::EndedBefore;
         }
         self.text.push(byte);
@@ -229,6 +233,17 @@ impl Partial {
         }
         if self.open.is_empty() { Step::Complete } else { Step::More }
     }
+
+    fn may_nest_object(&self) -> bool {
+        self.has_levels != Some(true) && (self.open.last() == Some(&b'[') || self.last == b':')
+    }
+}
+
+/// Whether a text begins like a book record. Its lists contain no objects, but a quote may have anything under the same keys.
+fn has_levels(text: &[u8]) -> bool {
+    let text = String::from_utf8_lossy(text);
+    let has = |key: &str| text.contains(&format!("\"{key}\""));
+    ["bids", "asks"].into_iter().any(has) && !["bid", "ask", "last"].into_iter().any(has)
 }
 
 impl<R: BufRead> Iterator for JsonQuotes<R> {
@@ -316,6 +331,14 @@ mod tests {
         }
         assert_eq!(texts("[1,{\"a\":[1,{}]},x]"), ["1", "{\"a\":[1,{}]}", "x"]);
         assert_eq!(texts(""), [""; 0]);
+    }
+
+    #[test]
+    fn book_record_that_is_cut_in_its_levels_does_not_hide_the_next_one() {
+        let whole = r#"{"symbol":"A","book":"snapshot","bids":[["1","2"],[3,4]],"asks":[]}"#;
+        for end in whole.find('[').unwrap()..whole.len() {
+            assert_eq!(texts(&format!("{}\n{whole}\n", &whole[..end])), [&whole[..end], whole]);
+        }
     }
 
     #[test]
