@@ -32,8 +32,9 @@ const SOURCES_SHOWN_MAX: usize = 30;
 
 /// Publish recorded quotes and trades at their recorded speed
 ///
-/// PATH is a table of quotes or trades, or a recorded Binance stream, also in a gzip or zip file, or a folder of such files. All recordings
-/// start together, and the days of one instrument play one after the other. The times of the quotes are shifted to now, unless --keep-times is set.
+/// PATH is a table of quotes or trades, a recorded Binance stream, or JSON with book records, also in a gzip or zip file, or a folder of such files.
+/// All recordings start together, and the days of one instrument play one after the other. The times of the quotes are shifted to now, unless
+/// --keep-times is set.
 ///
 /// PATH can also be the folder of a tick log, or one of its segments. Several logs play as one market.
 #[derive(Debug, clap::Args)]
@@ -72,6 +73,9 @@ pub(crate) struct Args {
     /// Keep the recorded times instead of shifting them to now, so that bars are the same at every speed. Implies --from-start
     #[arg(long, conflicts_with = "repeat")]
     keep_times: bool,
+    /// Also publish the order books in recorded Binance streams
+    #[arg(long)]
+    books: bool,
     /// Print a JSON object at the end
     #[arg(long)]
     json: bool,
@@ -123,7 +127,7 @@ pub(crate) async fn run(args: Args) -> Outcome {
             config.csv_start = None;
         }
     })?;
-    let sink = ServerSink::connect(&args.to, args.key.find(&args.to)?, &args.ca).await?;
+    let sink = ServerSink::connect(&args.to, args.key.find(&args.to)?, &args.ca).await?.with_books(args.books);
     let view = ProgressView::new(&replay, &sink, args.repeat);
     let (tracker, cancel) = (TaskTracker::new(), CancellationToken::new());
     let began = Instant::now();

@@ -3,15 +3,19 @@
 use std::{
     collections::BTreeMap,
     fmt,
+    hash::{BuildHasher as _, RandomState},
     sync::{Mutex, PoisonError},
     time::Duration,
 };
 
 use bytes::Bytes;
 use futures_util::stream;
-use tickwire_feeds::{Offered, QuoteSink, SinkError};
+use tickwire_feeds::{
+    Offered, QuoteSink, SinkError,
+    unstable::{BookOptions, Refusal},
+};
 use tickwire_proto::unstable::v1::{PublishRequest, PublishResponse, market_service_client::MarketServiceClient};
-use tickwire_quotes::Quote;
+use tickwire_quotes::{Quote, Symbol, unstable::book_of};
 use tokio::sync::mpsc;
 use tonic::{Code, Request, Streaming, metadata::MetadataValue, transport::Endpoint};
 
@@ -32,6 +36,7 @@ const REASONS_MAX: usize = 64;
 /// A server that receives quotes.
 pub(crate) struct ServerSink {
     transport: Transport,
+    books: Option<BookOptions>,
     state: Mutex<SinkState>,
 }
 
@@ -76,7 +81,12 @@ impl ServerSink {
             Protocol::Http => Transport::Http(HttpPublisher::new(url, key, ca)?),
             Protocol::Grpc => Transport::Grpc(Box::new(tokio::sync::Mutex::new(GrpcStream::connect(url, key).await?))),
         };
-        Ok(Self { transport, state: Mutex::default() })
+        Ok(Self { transport, books: None, state: Mutex::default() })
+    }
+
+    /// Chooses whether it wants the depth of recorded streams.
+    pub(crate) fn with_books(self, books: bool) -> Self {
+        Self { books: books.then(BookOptions::default), ..self }
     }
 
     /// Returns the reason of a failed connection, once.
@@ -121,6 +131,10 @@ impl ServerSink {
 
 impl QuoteSink for ServerSink {
     async fn offer(&self, quotes: Vec<Quote>) -> Result<Offered, SinkError> {
+        Ok(self.offer_with_books(quotes).await?.0)
+    }
+
+    async fn offer_with_books(&self, quotes: Vec<Quote>) -> Result<(Offered, Vec<(Symbol, Refusal)>), SinkError> {
         let sent = match &self.transport {
             Transport::Http(publisher) => {
                 let lines: Vec<String> = quotes.iter().map(|quote| wire::quote_json(quote).to_string()).collect();
@@ -134,10 +148,22 @@ impl QuoteSink for ServerSink {
         })?;
         self.state().duplicates += report.duplicates;
         self.state().notices.add(report.notices.clone());
+        let mut refusals = Vec::new();
         for rejected_quote in report.rejected.iter().filter(|rejected_quote| !rejected_quote.retryable) {
             self.count_rejection(&quotes, rejected_quote);
+            let record = quotes.get(rejected_quote.index).filter(|quote| book_of(quote).is_some());
+            refusals.extend(record.map(|record| (record.symbol().clone(), Refusal::of_code(&rejected_quote.code))));
         }
-        Ok(split_by_retry(quotes, &report))
+        Ok((split_by_retry(quotes, &report), refusals))
+    }
+
+    fn books(&self) -> Option<&BookOptions> {
+        self.books.as_ref()
+    }
+
+    /// The name is random, so that two replays never write one book.
+    fn book_publisher(&self, feed: &str) -> String {
+        format!("{feed}-{:016x}", RandomState::new().hash_one(feed))
     }
 }
 
@@ -157,6 +183,8 @@ struct GrpcStream {
     address: String,
     requests: mpsc::Sender<PublishRequest>,
     responses: Streaming<PublishResponse>,
+    /// An interrupted replay leaves an answer unread, and then marks its books as stale.
+    awaits_answer: bool,
 }
 
 impl GrpcStream {
@@ -183,13 +211,23 @@ impl GrpcStream {
         }
         let opened = MarketServiceClient::new(channel).publish_acked(request).await;
         let responses = opened.map_err(|status| status_error(&address, &status))?.into_inner();
-        Ok(Self { address, requests, responses })
+        Ok(Self { address, requests, responses, awaits_answer: false })
     }
 
     async fn send(&mut self, quotes: &[Quote]) -> Result<PublishResult, Failure> {
+        if self.awaits_answer {
+            self.answer().await?;
+        }
         // If the stream is closed, the response has the reason.
         let _ = self.requests.send(wire::publish_request(quotes)).await;
-        match tokio::time::timeout(ANSWER_TIMEOUT, self.responses.message()).await {
+        self.awaits_answer = true;
+        self.answer().await
+    }
+
+    async fn answer(&mut self) -> Result<PublishResult, Failure> {
+        let answer = tokio::time::timeout(ANSWER_TIMEOUT, self.responses.message()).await;
+        self.awaits_answer = false;
+        match answer {
             Ok(Ok(Some(response))) => Ok(wire::publish_result(response)),
             Ok(Ok(None)) => Err(Failure::failed(format!("{}: the server closed the stream", self.address))),
             Ok(Err(status)) => Err(status_error(&self.address, &status)),

@@ -2,7 +2,10 @@
 
 use serde_json::{Value, json};
 use tickwire_proto::unstable::v1::{self, PublishRequest, PublishResponse};
-use tickwire_quotes::{Auction, Decimal, Quote, Sides, TradeEffect, TradeSide};
+use tickwire_quotes::{
+    Auction, Decimal, Quote, Sides, TradeEffect, TradeSide,
+    unstable::{BookFields, BookKind, BookRecord, Level, book_of},
+};
 
 use crate::remote::{Notices, PublishResult, RejectedQuote};
 
@@ -32,7 +35,56 @@ pub(crate) fn quote_json(quote: &Quote) -> Value {
             object[name] = json!(text);
         }
     }
+    if let Some(book) = book_of(quote) {
+        add_book(&mut object, book);
+    }
     object
+}
+
+fn add_book(object: &mut Value, book: &BookRecord) {
+    let message = book_message(book);
+    let pairs = |levels: &[v1::Level]| levels.iter().map(|level| json!([level.price, level.size])).collect::<Value>();
+    let members = [
+        ("book", json!(message.book)),
+        ("book_prev", json!(message.book_prev)),
+        ("book_seq", json!(message.book_seq)),
+        ("partial", json!(message.partial.then_some(true))),
+        ("window", json!(book.fields().window)),
+        ("publisher", json!(book.fields().publisher.as_deref())),
+        ("bids", pairs(&message.bids)),
+        ("asks", pairs(&message.asks)),
+    ];
+    for (name, value) in members.into_iter().filter(|(_, value)| !value.is_null()) {
+        object[name] = value;
+    }
+}
+
+fn book_message(book: &BookRecord) -> v1::Quote {
+    let BookFields { kind, bids, asks, seq, prev, known_to, window, publisher, .. } = book.fields();
+    let [lowest_bid, highest_ask] = if *kind == BookKind::Snapshot { *known_to } else { [None; 2] };
+    v1::Quote {
+        book: kind.as_str().to_owned(),
+        bids: known_levels(bids, lowest_bid, Decimal::ge),
+        asks: known_levels(asks, highest_ask, Decimal::le),
+        book_seq: *seq,
+        book_prev: *prev,
+        partial: lowest_bid.or(highest_ask).is_some(),
+        window: window.map_or(0, u32::from),
+        publisher: publisher.as_deref().unwrap_or_default().to_owned(),
+        ..v1::Quote::default()
+    }
+}
+
+/// A partial snapshot says that no level is missing up to its worst price. So it must end exactly at `known_to`, if need be with an empty level.
+fn known_levels(
+    levels: &[Level],
+    known_to: Option<Decimal>,
+    is_within: fn(&Decimal, &Decimal) -> bool,
+) -> Vec<v1::Level> {
+    let known = &levels[..levels.partition_point(|level| known_to.is_none_or(|end| is_within(&level.price, &end)))];
+    let end = known_to.filter(|end| known.last().is_none_or(|worst| worst.price != *end));
+    let levels = known.iter().copied().chain(end.map(|price| Level { price, size: Decimal::ZERO }));
+    levels.map(|Level { price, size }| v1::Level { price: price.to_string(), size: size.to_string() }).collect()
 }
 
 /// A market without orders is written as a bid of zero. Without any price, the server would keep the old bid and ask.
@@ -76,7 +128,7 @@ fn quote(quote: &Quote) -> v1::Quote {
         effect,
         action,
         auction,
-        ..v1::Quote::default()
+        ..book_of(quote).map(book_message).unwrap_or_default()
     }
 }
 
@@ -116,6 +168,31 @@ mod tests {
         assert_eq!(quote_json(&quote).to_string(), expected);
         let message = &publish_request(&[quote]).quotes[0];
         assert_eq!((message.bid.as_str(), message.ask.as_str(), message.ts), ("1.10840", "", 1_700_000_000_000_000));
+    }
+
+    fn decoded(json: &str) -> Quote {
+        tickwire_quotes::decode::decode_json(json.as_bytes(), 1).unwrap().quotes().next().unwrap().clone()
+    }
+
+    #[test]
+    fn book_record_keeps_all_its_fields() {
+        for json in [
+            r#"{"symbol":"A","book":"snapshot","book_seq":0,"partial":true,"window":5,"bids":[["1.10","2"]],"asks":[]}"#,
+            r#"{"symbol":"A","book":"delta","book_prev":0,"book_seq":7,"publisher":"p","bids":[],"asks":[["3","0"]]}"#,
+        ] {
+            assert_eq!(quote_json(&decoded(json)).to_string(), json);
+        }
+    }
+
+    #[test]
+    fn snapshot_of_a_copy_is_known_as_far_as_the_copy() {
+        let record = |json: &str| book_of(&decoded(json)).unwrap().clone();
+        let first = record(r#"{"symbol":"A","book":"snapshot","partial":true,"bids":[[5,1]],"asks":[[6,1],[7,1]]}"#);
+        let mut copy = tickwire_quotes::unstable::Book::new(&first, 10);
+        copy.apply(&record(r#"{"symbol":"A","book":"delta","book_seq":1,"bids":[[5,0],[3,1]],"asks":[[9,1]]}"#));
+        let mut repair = json!({"symbol": "A"});
+        add_book(&mut repair, &copy.snapshot(None));
+        assert_eq!(record(&repair.to_string()).fields().known_to, first.fields().known_to);
     }
 
     #[test]
