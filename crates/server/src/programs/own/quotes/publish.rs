@@ -2,7 +2,7 @@
 //!
 //! The taps recognise them by the name of their publisher, so that no result causes another call.
 
-use tickwire_market::{Answer, Quote};
+use tickwire_market::{Answer, IngestReport, Quote};
 
 use crate::programs::{
     effects::accepted,
@@ -28,16 +28,29 @@ impl Node {
     pub fn publish(&self, quote: impl Into<Payload>) -> Result<(), Error> {
         let own = &self.0;
         let _runtime = own.parts.gateway.runtime.enter();
-        match own
-            .publisher
-            .publish(&own.parts.market, quote.into().bytes(), spans::current())
-            .map_err(Error::of_effect)?
-        {
+        match self.offer_record(&quote.into())? {
             Answer::Ready(report) => accepted(&report).map_err(Error::of_effect),
             Answer::Waiting(report) => {
                 own.spawn_beside("app quote", async move { drop(accepted(&report.await).map_err(Error::of_effect)) });
                 Ok(())
             }
         }
+    }
+
+    /// Like [`publish`](Self::publish), but waits for the owner of the symbol. Use it for the deltas of an order book, such as
+    /// `json!({"symbol": "ACME", "book": "delta", "book_seq": 8, "bids": [["9.5", "0"]]})`, and answer `book_gap` with a snapshot.
+    ///
+    /// # Errors
+    /// The code of the rejection on any node, such as `invalid_book`, `book_gap`, `book_taken` or `busy`.
+    pub async fn publish_acked(&self, record: impl Into<Payload>) -> Result<(), Error> {
+        let answer = {
+            let _runtime = self.0.parts.gateway.runtime.enter();
+            self.offer_record(&record.into())?
+        };
+        accepted(&answer.wait().await).map_err(Error::of_effect)
+    }
+
+    fn offer_record(&self, record: &Payload) -> Result<Answer<IngestReport>, Error> {
+        self.0.publisher.publish(&self.0.parts.market, record.bytes(), spans::current()).map_err(Error::of_effect)
     }
 }
