@@ -26,7 +26,7 @@ pub(crate) type Found<M> = (M, Scenario, u64, &'static str);
 
 const FOUND: &[Found<Mutation>] = &[
     (Mutation::SeqAgain, rolling_restart, 0, "used for two quotes"),
-    (Mutation::NoRing, rolling_restart, 3, "lost updates"),
+    (Mutation::NoRing, rolling_restart, 7, "lost updates"),
     (Mutation::NoIds, rolling_restart, 0, "was accepted twice"),
     (Mutation::NoMarks, rolling_restart, 0, "was accepted twice"),
     (Mutation::NoCopies, successive_losses, 0, "is owned by []"),

@@ -15,7 +15,7 @@ const FOUND: &[Found<TakeoverMutation>] = &[
     (TakeoverMutation::ShownValueUnreported, late_updates, 0, "goes back"),
     (TakeoverMutation::FormerOwnerFollowed, late_updates, 0, "goes back"),
     (TakeoverMutation::RepeatedQuoteShown, repeated_quotes, 0, "goes back"),
-    (TakeoverMutation::WithheldSymbolHandedOver, quick_restart, 23, "no snapshot before"),
+    (TakeoverMutation::WithheldSymbolHandedOver, quick_restart, 47, "no snapshot before"),
     (TakeoverMutation::OlderSnapshotAccepted, unreachable_witness, 29, "goes back"),
 ];
 

@@ -314,7 +314,7 @@ const FOUND: &[Found<StateMutation>] = &[
     (StateMutation::UnconfirmedSaved, crash_before_the_confirmation, 0, "refused, but applied"),
     (StateMutation::StoreBeforeNodes, late_row, 0, "differs from"),
     (StateMutation::LateRequestEndsUpdates, overtaken_request, 0, "differs from"),
-    (StateMutation::LateAnswerIgnored, overtaken_request, 0, "differs from"),
+    (StateMutation::LateAnswerIgnored, overtaken_request, 4, "differs from"),
     (StateMutation::MergeKeepsEarlierPosition, splits, 205_142_252_810_421, "differs from"),
     (StateMutation::WithdrawnRecordWins, splits_while_changes_gather, 17_803_999_236_669, "lost confirmed"),
 ];

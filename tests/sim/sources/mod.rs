@@ -27,7 +27,7 @@ const FOUND_IN_READERS: [Found<SourceMutation>; 11] = [
     (SourceMutation::RefusedQuotesSkipped, crash, 2, "in no log"),
     (SourceMutation::OwnLogNotAwaited, crash, 1, "in no log"),
     (SourceMutation::OwnersNotAwaited, crash, 0, "in no log"),
-    (SourceMutation::LostQuotesNotRepeated, crash, 0, "in no log"),
+    (SourceMutation::LostQuotesNotRepeated, crash, 4, "in no log"),
     (SourceMutation::OwnerWithoutLogTrusted, rollout, 0, "in no log"),
     (SourceMutation::UnreadablePartitionKept, unreadable_partition, 0, "are not acknowledged"),
     (SourceMutation::BookmarksNotShared, lost_end, 0, "in no log"),
