@@ -12,6 +12,7 @@ mod health;
 mod keep_alive;
 mod publish;
 mod read;
+mod reflection;
 mod state;
 #[cfg(test)]
 mod tests;
@@ -80,16 +81,8 @@ pub(crate) struct GrpcState {
 pub(crate) fn router(state: &Arc<GrpcState>, is_ready: impl Fn() -> bool + Send + Sync + 'static) -> Router {
     let ended = state.lifecycle.frontend.cancelled().clone();
     let health = HealthServer::new(HealthService { is_ready: Arc::new(is_ready), ended });
-    let reflection = || {
-        tonic_reflection::server::Builder::configure()
-            .register_encoded_file_descriptor_set(tickwire_proto::FILE_DESCRIPTOR_SET)
-            .register_encoded_file_descriptor_set(tonic_health::pb::FILE_DESCRIPTOR_SET)
-    };
-    let v1 = reflection().build_v1().expect("a test checks the embedded descriptors");
-    let v1alpha = reflection().build_v1alpha().expect("a test checks the embedded descriptors");
-    let routes = Routes::default().add_service(health).add_service(v1).add_service(v1alpha);
     let quotes = state.market.config().batch_max;
-    let router = routes.prepare().into_axum_router();
+    let router = reflection::add_routes(Routes::new(health).prepare().into_axum_router());
     let router = method(router, state, (SERVICE_NAME, "Publish"), quotes, publish::once);
     let router = method(router, state, (SERVICE_NAME, "PublishAcked"), quotes, publish::acked);
     let router = method(router, state, (SERVICE_NAME, "Subscribe"), TOPICS_COUNTED, read::subscribe);
