@@ -74,8 +74,10 @@ const ALLOCATIONS: [&str; 3] = ["mi_malloc_aligned", "mi_zalloc_aligned", "mi_re
 /// instructions vary randomly and belong to no piece of work, so they are subtracted.
 const CALIBRATION: &str = "quanta::Calibration::calibrate";
 
-/// The server calls these functions on a timer. How often depends on the speed of the machine, so they are subtracted too.
-pub(crate) const PERIODIC: [&str; 3] = [
+/// The server calls these functions on a timer. How often depends on the speed of the machine, so they are subtracted too. None may call another.
+pub(crate) const PERIODIC: [&str; 5] = [
+    "tickwire_market::market::maintenance::<impl tickwire_market::market::Market>::sweep",
+    "tickwire_server::runtime::telemetry::counters::Counters::sum",
     "metrics_exporter_prometheus::recorder::PrometheusHandle::render",
     "tickwire_server::topics::events::Watch::count",
     "chitchat::server::spawn_chitchat::{{closure}}::{{closure}}",

@@ -18,6 +18,7 @@ mod publisher;
 mod scenarios;
 mod server;
 mod socket;
+mod symbols;
 mod windows;
 
 use std::{
@@ -88,6 +89,7 @@ fn run() -> Result<ExitCode> {
     if scenarios.is_empty() {
         bail!("no scenario has a name that contains {:?}", arguments.only);
     }
+    symbols::check(&arguments.binary)?;
     let mut rounds = Vec::with_capacity(arguments.repeat);
     for _ in 0..arguments.repeat {
         rounds.push(measure_all(&arguments, &scenarios)?);

@@ -22,10 +22,10 @@ const FOLLOWERS: usize = 3;
 /// Short rings are full before the count begins.
 const SETS: [&str; 1] = ["market.ring=4"];
 
-/// The thread of the bars, and the timers of the market. Under valgrind, nearly each quote would cause a replica. Callgrind misses names with wildcards.
-const LEFT_OUT: [&str; 3] = [
+/// The thread of the bars, and the replicas: under valgrind, nearly each quote would cause one. Callgrind misses names with wildcards.
+pub(crate) const LEFT_OUT: [&str; 3] = [
     "tickwire_market::bars::worker::inputs::apply_updates",
-    "tickwire_market::market::maintenance::<impl tickwire_market::market::Market>::run::{{closure}}::{{closure}}",
+    "tickwire_market::market::maintenance::<impl tickwire_market::market::Market>::replicate",
     "tickwire_market::market::cluster::<impl tickwire_market::market::Market>::receive",
 ];
 

@@ -250,6 +250,7 @@ impl Market {
     ///
     /// # Errors
     /// Never.
+    #[inline(never)] // `make guard` finds it by its name.
     pub fn receive(&self, from: &NodeId, batch: &[Bytes]) -> Result<(), WireError> {
         for bytes in batch {
             let decoded = decode_message(bytes, self.0.publisher.clock.now());

@@ -42,6 +42,7 @@ const CATCH_UPS_MAX: usize = 64;
 
 impl Market {
     /// Marks silent symbols stale, removes expired data and updates the gauges. [`run`](Self::run) calls it regularly.
+    #[inline(never)] // `make guard` finds it by its name.
     pub fn sweep(&self) {
         let mut live = 0;
         let mut ring_bytes = 0;
@@ -109,21 +110,26 @@ impl Market {
         self.0.publisher.pubsub.run_announcements(Self::has_owner, |topic| self.publishers_of(topic)).await;
     }
 
-    /// Sends new values to the replica nodes. Also sends the values that waited for room in a queue, and confirms updates that may be lost.
     async fn run_replication(&self, cancel: &CancellationToken) {
         let mut ticks = ticks_every(REPLICA_INTERVAL);
         while cancel.run_until_cancelled(ticks.tick()).await.is_some() {
-            let mut replicas = BTreeMap::<NodeId, Vec<SymbolReplica>>::new();
-            for shard in &self.0.shards {
-                for (replica_node, replica) in shard.lock().take_due_replicas() {
-                    replicas.entry(replica_node).or_default().push(replica);
-                }
-            }
-            self.send_replicas(replicas);
-            self.0.publisher.pubsub.flush_backlog();
-            self.confirm_relayed();
-            self.confirm_followers();
+            self.replicate();
         }
+    }
+
+    /// Sends new values to the replica nodes. Also sends the values that waited for room in a queue, and confirms updates that may be lost.
+    #[inline(never)] // `make guard` finds it by its name.
+    fn replicate(&self) {
+        let mut replicas = BTreeMap::<NodeId, Vec<SymbolReplica>>::new();
+        for shard in &self.0.shards {
+            for (replica_node, replica) in shard.lock().take_due_replicas() {
+                replicas.entry(replica_node).or_default().push(replica);
+            }
+        }
+        self.send_replicas(replicas);
+        self.0.publisher.pubsub.flush_backlog();
+        self.confirm_relayed();
+        self.confirm_followers();
     }
 
     /// This node did not run for a while, and others may own its symbols by now. It stamps nothing until its peers had time to send their

@@ -229,6 +229,7 @@ impl Watch {
     }
 
     /// The events of this node.
+    #[inline(never)] // `make guard` finds it by its name.
     fn count(&mut self, counters: &Counters, now: Instant) -> Vec<Event> {
         let is_first = self.counters.is_none();
         let known = self.counters.get_or_insert_default();

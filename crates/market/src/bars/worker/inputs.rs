@@ -136,6 +136,7 @@ fn count_refused(refused: u64) {
     }
 }
 
+#[inline(never)] // `make guard` finds it by its name.
 pub(super) fn apply_updates(builder: &mut BarBuilder, updates: &[BarInput]) -> Counts {
     let mut counts = Counts::default();
     for update in updates {

@@ -37,6 +37,7 @@ impl Counters {
     }
 
     /// The sum of a metric over all its labels.
+    #[inline(never)] // `make guard` finds it by its name.
     pub(crate) fn sum(&self, name: &str) -> f64 {
         self.labelled(name).map(|(_, value)| value).sum()
     }
