@@ -1,5 +1,6 @@
 //! Helpers of the fuzz targets: splitting input, measuring the memory of a decoder, and an independent JSON parser.
 
+pub mod books;
 mod json;
 pub mod quotes;
 

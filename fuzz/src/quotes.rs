@@ -8,6 +8,7 @@ use tickwire_quotes::{
     Batch, Decimal, Quote, TradeAction, TradeEffect, TradeSide,
     decode::{decode_csv, decode_json, decode_ndjson, decode_publish},
     unix_us_of,
+    unstable::book_of,
 };
 
 /// The maximum number of quotes in a body.
@@ -80,6 +81,10 @@ pub fn check_digits(quote: &Quote, data: &[u8]) {
 pub fn check_quote(quote: &Quote, csv: bool) {
     let symbol = quote.symbol().as_str();
     assert!((1..=64).contains(&symbol.len()) && symbol.bytes().all(|byte| byte.is_ascii_graphic()));
+    if let Some(record) = book_of(quote) {
+        assert!(quote.sides().is_none() && quote.last().is_none() && quote.trade().is_none());
+        return crate::books::check_record(record);
+    }
     let is_cancellation = quote.trade().is_some_and(|terms| terms.action == TradeAction::Cancel);
     assert!(quote.sides().is_some() || quote.last().is_some() || is_cancellation, "a quote must contain a price");
     assert!(quote.ts().is_none_or(|ts| (0..=Quote::TS_MAX).contains(&ts)));
