@@ -7,6 +7,7 @@ import { eventually } from "../clients/eventually.mjs";
 import {
   expectNewest, keepsContract, openConnection, passesQuotesOn, quotes, readsReplacedTopicAndRewinds, startRelay, survivesOutageAndCrash, tickLog, usesTlsAndPasswords,
 } from "./behaviours.mjs";
+import { readsBooks } from "./books.mjs";
 import { losesNothingInCrashes } from "./crashes.mjs";
 import { Kafka } from "./kafka.mjs";
 import { metric, startNode } from "./nodes.mjs";
@@ -19,6 +20,7 @@ const MECHANISMS = ['mechanism = "scram-sha-256"', 'mechanism = "scram-sha-512"'
 
 test("the client of Kafka keeps the contract", () => keepsContract(kafka, "contract"));
 test("quotes pass from Kafka to Kafka, and bad records go to the dead letters", (t) => passesQuotesOn(t, kafka));
+test("book records come from Kafka, and only malformed ones are dead letters", (t) => readsBooks(t, kafka));
 test("Kafka is reached with TLS and a password, and wrong ones are reported", (t) => usesTlsAndPasswords(t, kafka, MECHANISMS));
 
 test("aborted transactions are not read, and leave no lag", async (t) => {

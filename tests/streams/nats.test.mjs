@@ -6,6 +6,7 @@ import { eventually } from "../clients/eventually.mjs";
 import {
   expectNewest, keepsContract, openConnection, passesQuotesOn, quotes, readsReplacedTopicAndRewinds, startRelay, survivesOutageAndCrash, tickLog, usesTlsAndPasswords,
 } from "./behaviours.mjs";
+import { readsBooks } from "./books.mjs";
 import { Nats, creds } from "./nats.mjs";
 import { feedsOf, metric, rewind, startNode } from "./nodes.mjs";
 import { temporaryFolder } from "./programs.mjs";
@@ -14,6 +15,7 @@ const nats = await Nats.start();
 
 test("the client of NATS keeps the contract", () => keepsContract(nats, "contract"));
 test("quotes pass from NATS to NATS, and bad records go to the dead letters", (t) => passesQuotesOn(t, nats));
+test("book records come from NATS, and only malformed ones are dead letters", (t) => readsBooks(t, nats));
 test("NATS is reached with TLS and a password, and wrong ones are reported", async (t) => usesTlsAndPasswords(t, await Nats.start(true)));
 test("nodes wait for NATS, and the stream of a killed node moves", (t) => survivesOutageAndCrash(t, nats, [["moving"]]));
 

@@ -5,6 +5,7 @@ import { eventually } from "../clients/eventually.mjs";
 import {
   expectNewest, keepsContract, openConnection, passesQuotesOn, quotes, readsReplacedTopicAndRewinds, survivesOutageAndCrash, usesTlsAndPasswords,
 } from "./behaviours.mjs";
+import { readsBooks } from "./books.mjs";
 import { feedsOf, metric, startNode } from "./nodes.mjs";
 import { RabbitMq } from "./rabbitmq.mjs";
 
@@ -14,6 +15,7 @@ for (const type of ["stream", "classic", "quorum"]) {
   test(`the client of RabbitMQ keeps the contract with a ${type} queue`, () => keepsContract(rabbit, `contract-${type}`, type));
 }
 test("quotes pass from RabbitMQ to RabbitMQ, and bad records go to the dead letters", (t) => passesQuotesOn(t, rabbit));
+test("book records come from RabbitMQ, and only malformed ones are dead letters", (t) => readsBooks(t, rabbit));
 test("RabbitMQ is reached with TLS and a password, and wrong ones are reported", (t) => usesTlsAndPasswords(t, rabbit));
 test("nodes wait for RabbitMQ, and the queues of a killed node move", (t) => {
   return survivesOutageAndCrash(t, rabbit, [["moving-stream", "stream"], ["moving-queue", "quorum"]]);

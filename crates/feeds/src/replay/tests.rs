@@ -6,6 +6,7 @@ use std::path::Path;
 
 use parking_lot::Mutex;
 
+mod books;
 mod trades;
 
 use super::*;

@@ -2,6 +2,7 @@
 #![allow(clippy::unwrap_used, clippy::panic, reason = "a test fails by panicking")]
 
 mod async_channels;
+mod books;
 mod calls;
 mod channels;
 mod connect;
