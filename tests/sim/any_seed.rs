@@ -1,7 +1,11 @@
 //! Scenarios that must succeed with every seed. The test suite runs a few seeds, `make sim` many, and `make sim-long` new ones for hours.
 
 use tickwire_faults::{AttractionMutation, Mutation};
-use tickwire_market::{PartitionMutation, TakeoverMutation, TradeMutation, unstable::OwnerMutation};
+use tickwire_market::{
+    PartitionMutation, TakeoverMutation, TradeMutation,
+    feed::unstable::FeedBookMutation,
+    unstable::{BookMutation, OwnerMutation},
+};
 use tickwire_sources::SourceMutation;
 use tickwire_state::StateMutation;
 
@@ -19,6 +23,8 @@ pub(crate) fn try_all(scenario: Scenario) {
     let name = mutation_name().unwrap_or_default();
     let active = mutate_named(Mutation::ALL)
         .or_else(|| mutate_named(AttractionMutation::ALL))
+        .or_else(|| mutate_named(BookMutation::ALL))
+        .or_else(|| mutate_named(FeedBookMutation::ALL))
         .or_else(|| mutate_named(OwnerMutation::ALL))
         .or_else(|| mutate_named(PartitionMutation::ALL))
         .or_else(|| mutate_named(SourceMutation::ALL))

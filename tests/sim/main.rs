@@ -14,6 +14,7 @@
 mod any_seed;
 mod attraction;
 mod balance;
+mod books;
 mod broker;
 mod calls;
 mod coap;

@@ -146,7 +146,8 @@ pub(crate) struct World {
     pub(crate) topic: Option<Arc<Topic>>,
     /// The zone of each node name.
     zones: BTreeMap<String, Arc<str>>,
-    tasks: tokio::task::JoinSet<()>,
+    /// A panic in one of them fails the run.
+    pub(crate) tasks: tokio::task::JoinSet<()>,
 }
 
 /// Whether a node stands for one of an older version, which must know all symbols that others follow.

@@ -257,7 +257,7 @@ impl Network {
         self.state.lock().hands_over_sessions = hands_over_sessions;
     }
 
-    /// Sets which nodes [know trades](Peers::knows_trades). By default, all do.
+    /// Sets which nodes [know trades](Peers::knows_trades) and books. By default, all do.
     pub fn set_trade_support(&self, knows_trades: fn(&NodeId) -> bool) {
         self.state.lock().knows_trades = knows_trades;
     }
