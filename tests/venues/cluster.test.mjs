@@ -1,33 +1,25 @@
 // A feed runs once in a cluster, and moves when its node ends.
 import assert from "node:assert/strict";
-import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
-import { gunzipSync } from "node:zlib";
 import { freePorts } from "../clients/server.mjs";
 import { formCluster, startNode, startNodes, until } from "../logic/nodes.mjs";
 import { feedsOf, metric } from "../streams/nodes.mjs";
 import { TOOLS } from "../streams/programs.mjs";
 import { MockVenue } from "./mock.mjs";
 import { freshPrices, get, quoteOf, reload, runnerFirst, streamRows } from "./nodes.mjs";
+import { WITH_DATA, received } from "./recordings.mjs";
 
 const SYMBOLS = ["A", "B", "C", "D", "E", "F"];
 
-/** The messages with data in the recording of OKX. */
-function recording() {
-  const text = gunzipSync(readFileSync(join(process.env.TICKWIRE_DATA, "exchange-ws-raw/OKX.ws.1.0.gz"))).toString();
-  return [...text.matchAll(/^[\d.]+: (.+)$/gm)].map(([, message]) => message).filter((message) => JSON.parse(message).data);
-}
-
-test("another node has the recorded quotes and trades, from one connection", async (t) => {
-  if (!process.env.TICKWIRE_DATA) return t.skip("TICKWIRE_DATA does not name the recorded data");
+test("another node has the recorded quotes and trades, from one connection", WITH_DATA, async (t) => {
   const names = ["BTC-USDT", "BTC-USD-220527", "UNI-USD-SWAP"];
   const venue = await MockVenue.start(t);
   const [runner, other] = await runnerFirst(await startNodes(t, 3, venue.feed(`{ ${names.map((name) => `${name} = "OKX:${name}"`)} }`)));
   await until("all subscriptions", () => venue.open[0].topics.size === 2 * names.length);
 
   const trades = new Map(names.map((name) => [name, []]));
-  for (const text of recording()) {
+  for (const text of received("OKX.ws.1.0").filter((message) => JSON.parse(message).data)) {
     venue.publish(text);
     const { arg: { channel, instId }, data } = JSON.parse(text);
     if (channel === "trades") trades.get(instId).push(...data.map((it) => [it.tradeId, it.px, it.sz, it.side, it.ts * 1_000]));

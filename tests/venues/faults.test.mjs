@@ -5,7 +5,7 @@ import { test } from "node:test";
 import { fileWith, logged, startNodes, tickwire, until } from "../logic/nodes.mjs";
 import { feedsOf, metric } from "../streams/nodes.mjs";
 import { MockVenue, message } from "./mock.mjs";
-import { freshPrices, quoteOf, reload, runnerFirst, streamRows } from "./nodes.mjs";
+import { freshPrices, get, quoteOf, reload, runnerFirst, streamRows } from "./nodes.mjs";
 
 test("a mute socket is replaced, also if it answers pings", async (t) => {
   const venue = await MockVenue.start(t);
@@ -49,6 +49,24 @@ test("malformed messages and a refused symbol are counted, and stop no other sym
   await until("the rejection", () => logged(runner, "the market rejects a record of a feed")[0].code === "out_of_order", [runner]);
   venue.open[0].socket.close(4004, "too quiet");
   await until("the reason", () => logged(runner, "feed disconnected, reconnecting")[0].reason.endsWith("4004 too quiet"), [runner]);
+});
+
+test("the bars show a gap although the market rejects the first trade of a connection", async (t) => {
+  const venue = await MockVenue.start(t);
+  const [node] = await startNodes(t, 1, venue.feed('["A"]'));
+  await until("all subscriptions", () => venue.open[0].topics.size === 2);
+  const trade = (ts) => ({ tradeId: String(ts), px: "1", sz: "1", side: "buy", ts: String(ts) });
+  const newestBar = async () => (await get(node, "/v1/bars/A?interval=1s&price=trade")).bars.at(-1);
+  await until("a bar without a gap", async () => {
+    venue.publish(message("trades", "A", trade(Date.now())));
+    return !(await newestBar()).gap;
+  });
+  venue.open[0].socket.close();
+  await until("the next connection", () => venue.connections[1].topics.size === 2);
+  const nextWeek = Date.now() + 7 * 86_400_000;
+  venue.publish(message("trades", "A", trade(nextWeek), trade(Date.now())));
+  await until("a bar with a gap", async () => (await newestBar()).gap, [node]);
+  assert.equal(await metric(node, "tickwire_feed_rejected_total"), 1);
 });
 
 const PRIVATE_PROFILE = `

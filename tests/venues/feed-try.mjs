@@ -3,6 +3,7 @@ import { spawnSync } from "node:child_process";
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
+import { fileURLToPath } from "node:url";
 
 const folder = mkdtempSync(join(tmpdir(), "tickwire-profiles-"));
 process.on("exit", () => rmSync(folder, { recursive: true }));
@@ -14,6 +15,7 @@ export function file(content) {
   return path;
 }
 
+export const BITMEX = fileURLToPath(new URL("../../examples/venues/bitmex.toml", import.meta.url));
 export const URL_LINE = 'url = "ws://127.0.0.1"\n';
 export const profile = (text) => file(URL_LINE + text);
 

@@ -1,6 +1,7 @@
 // A local venue that speaks like OKX, and the settings of a feed that reads it. No test dials a real venue.
 import { once } from "node:events";
 import { createRequire } from "node:module";
+import { BookModel } from "./book-model.mjs";
 
 const { WebSocketServer } = createRequire(new URL("../clients/", import.meta.url))("ws");
 
@@ -13,6 +14,8 @@ export class MockVenue {
   openMax = 0;
   /** The price and the id of the newest generated trade. */
   price = 0;
+  /** By instrument: `{ model, last }`, with the last record. */
+  books = new Map();
   answersPings = true;
   pongs = 0;
 
@@ -53,11 +56,31 @@ export class MockVenue {
       if (this.answersPings) socket.send("pong", () => this.pongs++);
       return;
     }
-    for (const arg of JSON.parse(text).args) {
+    const { op, args } = JSON.parse(text);
+    for (const arg of args) {
+      const topic = `${arg.channel} ${arg.instId}`;
       const isKnown = arg.instId !== "UNKNOWN";
-      if (isKnown) topics.add(`${arg.channel} ${arg.instId}`);
-      socket.send(JSON.stringify(isKnown ? { event: "subscribe", arg } : { event: "error", msg: `no instrument ${arg.instId}` }));
+      socket.send(JSON.stringify(isKnown ? { event: op, arg } : { event: "error", msg: `no instrument ${arg.instId}` }));
+      if (op === "unsubscribe") {
+        topics.delete(topic);
+      } else if (isKnown && !topics.has(topic)) {
+        topics.add(topic);
+        if (arg.channel === "books" && this.books.has(arg.instId)) socket.send(this.#snapshot(arg));
+      }
     }
+  }
+
+  #snapshot(arg) {
+    const { model, last } = this.books.get(arg.instId);
+    return JSON.stringify({ arg, action: "snapshot", data: [{ ...last, ...model.view, prevSeqId: last.seqId && -1 }] });
+  }
+
+  /** Applies a message of the channel `books` to the venue's own book, and publishes it unless it `isLost`. */
+  changeBook(change, { isLost = false } = {}) {
+    const { arg: { instId }, action, data: [last] } = change;
+    const model = this.books.get(instId)?.model ?? new BookModel();
+    this.books.set(instId, { model: model.apply(last, action === "snapshot"), last });
+    if (!isLost) this.publish(JSON.stringify(change));
   }
 
   /** Sends a message to the connections that have subscribed to it. */

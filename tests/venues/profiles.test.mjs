@@ -1,21 +1,9 @@
 // Profiles read the same from recorded sessions as the functions here do. Venues without a recording get messages in their documented forms.
 import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
-import { join } from "node:path";
 import { test } from "node:test";
-import { fileURLToPath } from "node:url";
-import { gunzipSync } from "node:zlib";
-import { profile, tryFile, tryMessages } from "./feed-try.mjs";
-
-const DATA = process.env.TICKWIRE_DATA;
-const BITMEX = fileURLToPath(new URL("../../examples/venues/bitmex.toml", import.meta.url));
-
-/** The received messages, with each number as its text. */
-function received(path) {
-  const lines = String(gunzipSync(readFileSync(path))).matchAll(/^[\d.]+: (?:b')?(.*?)'?$/gm);
-  const quoted = (json) => json.replace(/"(?:[^"\\]|\\.)*"|(-?\d[\d.eE+-]*)/g, (text, number) => (number ? `"${text}"` : text));
-  return [...lines].map(([, json]) => JSON.parse(quoted(json)));
-}
+import { BITMEX, profile, tryFile, tryMessages } from "./feed-try.mjs";
+import { WITH_DATA, parseExactly, pathOf, plain, received } from "./recordings.mjs";
 
 function micros(time) {
   const [, seconds, fraction] = time.match(/^(.*T.*)\.(\d+)Z$/) ?? [];
@@ -23,7 +11,6 @@ function micros(time) {
   return Number(digits.padEnd(16, "0").slice(0, 16));
 }
 
-const plain = (text) => text.replace(/^(\d)\.?(\d*)e-(\d+)$/i, (_, first, rest, power) => `0.${"0".repeat(power - 1)}${first}${rest}`);
 const level = (name, price, size) => Number(price) > 0 && { [name]: plain(price), ...(size && { [`${name}_size`]: plain(size) }) };
 const orNoOrders = (sides) => (sides.bid || sides.ask ? sides : { bid: "0" });
 const quote = (symbol, time, bid, ask) => ({ symbol, ts: micros(time), ...orNoOrders({ ...level("bid", ...bid), ...level("ask", ...ask) }) });
@@ -127,12 +114,11 @@ const SESSIONS = {
 };
 
 for (const [session, { name, read }] of Object.entries(SESSIONS)) {
-  test(`a profile reads every digit of ${session}`, { skip: !DATA && "TICKWIRE_DATA is not set" }, (t) => {
-    const path = join(DATA, "exchange-ws-raw", `${session}.gz`);
-    const { status, records, stderr } = tryFile(name, path);
+  test(`a profile reads every digit of ${session}`, WITH_DATA, (t) => {
+    const { status, records, stderr } = tryFile(name, pathOf(session), "--no-books");
     assert.equal(status, 0, stderr);
     assert.doesNotMatch(stderr, /rejected|malformed/);
-    assert.deepEqual(records, received(path).map(read).flat(2).filter(Boolean));
+    assert.deepEqual(records, received(session).map(parseExactly).map(read).flat(2).filter(Boolean));
     t.diagnostic(stderr.trim().split("\n").at(-1));
   });
 }
@@ -173,7 +159,7 @@ test("bybit reads the best prices, an empty side, trades and errors", () => {
 
 test("a damaged message of bybit empties no side", () => {
   const messages = [null, 7, {}, { b: "x", a: [] }, { b: [], a: [[]] }].map((data) => ({ topic: "orderbook.1.A", type: "snapshot", data }));
-  assert.match(tryMessages("bybit", messages).stderr, /quotes: 0, trades: 0, unmatched: 5/);
+  assert.match(tryMessages("bybit", messages).stderr, /quotes: 0, trades: 0, books: 0, unmatched: 5/);
 });
 
 test("alpaca reads quotes, conditions, corrections and cancellations", () => {

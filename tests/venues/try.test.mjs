@@ -84,6 +84,10 @@ test("an error can be an array", () => {
   assert.match(tryMessages(profile(`error = { when.0 = "error", text = "1" }\n${RULE}`), [["error", "busy"]]).stderr, /venue error: busy/);
 });
 
+test("times are written as in the settings", () => {
+  assert.deepEqual(tryMessages(profile(`limits.lifetime = "1d"\n${RULE}`), [MESSAGE]).records, [RECORD]);
+});
+
 test("a profile can be saved on Windows", () => {
   const text = `\ufeff${URL_LINE}${RULE}`.replaceAll("\n", "\r\n");
   for (const bytes of [text, Buffer.from(text, "utf16le"), Buffer.from(text, "utf16le").swap16()]) {
