@@ -9,10 +9,20 @@ export const ROOT = fileURLToPath(new URL("../..", import.meta.url));
 export const CHART = join(ROOT, "deploy/helm/tickwire");
 export const TOOLS = resolve(process.env.CARGO_TARGET_DIR ?? join(ROOT, "target"), "tools");
 
-export const tool = (name, ...args) => execFileSync(join(TOOLS, name), args, { encoding: "utf8", stdio: ["ignore", "pipe", "pipe"], maxBuffer: 1 << 26 });
+// These programs end within seconds, so they need not collect garbage often.
+const env = { ...process.env, GOGC: "800" };
+export const tool = (name, ...args) => execFileSync(join(TOOLS, name), args, { env, encoding: "utf8", stdio: ["ignore", "pipe", "pipe"], maxBuffer: 1 << 26 });
+
+const parsed = new Map();
+
+/** Most documents are the same with other values, and parsing them takes as long as rendering. */
+function parseOnce(text) {
+  if (!parsed.has(text)) parsed.set(text, parseAllDocuments(text, { version: "1.1" }));
+  return parsed.get(text);
+}
 
 function objects(text) {
-  const documents = parseAllDocuments(text, { version: "1.1" });
+  const documents = text.split(/^(?=---$)/m).flatMap(parseOnce);
   // For example a duplicate key, which Helm accepts and other tools refuse.
   for (const [error] of documents.map(({ errors }) => errors)) if (error) throw error;
   return documents.map((document) => document.toJS()).filter(Boolean);
