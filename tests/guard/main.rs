@@ -124,15 +124,20 @@ fn run() -> Result<ExitCode> {
     Ok(code)
 }
 
-/// Measures as many scenarios at a time as there are cores. This does not change the results, because they share nothing and no times are measured.
+/// Measures the scenarios that run alone, and then as many at a time as there are cores.
 fn measure_all(arguments: &Arguments, scenarios: &[&Scenario]) -> Result<Vec<Count>> {
     let next = AtomicUsize::new(0);
-    let costs = Mutex::new(vec![None; scenarios.len()]);
+    let measure = |scenario: &Scenario| scenario.cost(&arguments.binary).with_context(|| scenario.name);
+    let alone = scenarios.iter().map(|scenario| scenario.runs_alone().then(|| measure(scenario)).transpose());
+    let costs = Mutex::new(alone.collect::<Result<Vec<_>>>()?);
     let take = || -> Result<()> {
         loop {
             let index = next.fetch_add(1, Ordering::Relaxed);
             let Some(scenario) = scenarios.get(index) else { return Ok(()) };
-            let cost = scenario.cost(&arguments.binary).with_context(|| scenario.name)?;
+            if scenario.runs_alone() {
+                continue;
+            }
+            let cost = measure(scenario)?;
             costs.lock().expect("no thread panics while it holds the lock")[index] = Some(cost);
         }
     };

@@ -35,6 +35,8 @@ enum Method {
     },
     /// The function starts its servers, and counts only while they work: see [`windows`].
     Windows(fn(&Path) -> Result<Count>),
+    /// The same, but no other scenario runs meanwhile: these servers need all cores, and longer windows count more timers.
+    WindowsAlone(fn(&Path) -> Result<Count>),
 }
 
 /// The number of sockets in a fan-out. With so many, publishing an update costs little compared with its deliveries.
@@ -205,7 +207,7 @@ pub(crate) const ALL: &[Scenario] = &[
     Scenario {
         name: "market_cluster",
         what: "as market, for three nodes with one of these sockets each",
-        method: Method::Windows(|binary| cluster::retry(|| market::quotes(binary, &["a", "b", "c"]))),
+        method: Method::WindowsAlone(|binary| cluster::retry(|| market::quotes(binary, &["a", "b", "c"]))),
     },
     Scenario {
         name: "mqtt_qos0",
@@ -225,6 +227,10 @@ pub(crate) const ALL: &[Scenario] = &[
 ];
 
 impl Scenario {
+    pub(crate) fn runs_alone(&self) -> bool {
+        matches!(self.method, Method::WindowsAlone(_))
+    }
+
     /// Measures the cost of one piece.
     pub(crate) fn cost(&self, binary: &Path) -> Result<Count> {
         match self.method {
@@ -236,7 +242,7 @@ impl Scenario {
                 };
                 Ok((run(more)? - run(some)?).per(((more - some) * pieces) as f64))
             }
-            Method::Windows(measure) => measure(binary),
+            Method::Windows(measure) | Method::WindowsAlone(measure) => measure(binary),
         }
     }
 }

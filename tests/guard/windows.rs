@@ -3,7 +3,7 @@
 //! The start of a cluster costs another amount each time, so the difference of two runs would not repeat. The timers of a node also add
 //! instructions for each second, and more seconds pass on a busy machine. Both only ever add, so the cheapest window is the result.
 
-use std::{net::SocketAddr, path::Path};
+use std::{net::SocketAddr, path::Path, thread};
 
 use anyhow::Result;
 use tickwire_proto::v1 as pb;
@@ -110,6 +110,10 @@ pub(crate) fn cheapest(
     Ok(lowest.per((window.steps * window.pieces_per_step) as f64))
 }
 
+/// All servers dump at once, because their timers count while they wait for each other.
 fn dump(servers: &mut [&mut Server]) -> Result<Count> {
-    servers.iter_mut().try_fold(Count::default(), |sum, server| Ok(sum + server.dump()?))
+    thread::scope(|scope| {
+        let dumps: Vec<_> = servers.iter_mut().map(|server| scope.spawn(move || server.dump())).collect();
+        dumps.into_iter().try_fold(Count::default(), |sum, dump| Ok(sum + dump.join().expect("a dump does not panic")?))
+    })
 }

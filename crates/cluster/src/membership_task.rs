@@ -428,6 +428,7 @@ impl MembershipTask {
         ready.map(|member| (member.node.clone(), Arc::clone(&member.zone))).collect()
     }
 
+    #[inline(never)] // `make guard` finds it by its name.
     fn tick(&mut self) {
         let now = self.now();
         self.membership.tick(now);

@@ -35,6 +35,7 @@ pub(crate) struct ResidentMemory {
 }
 
 /// For regular measurements. `telemetry::resident_bytes` knows the sum on more systems, but does not work under valgrind.
+#[inline(never)] // `make guard` finds it by its name.
 pub(crate) fn resident() -> Option<ResidentMemory> {
     let status = fs::read_to_string("/proc/self/status").ok()?;
     // Some sandboxes report only the sum.
@@ -43,6 +44,7 @@ pub(crate) fn resident() -> Option<ResidentMemory> {
 }
 
 /// The memory of socket buffers in the kernel, in the control group of the process. `None` without version 2 of control groups.
+#[inline(never)] // `make guard` finds it by its name.
 pub(crate) fn socket_buffers() -> Option<u64> {
     let groups = fs::read_to_string("/proc/self/cgroup").unwrap_or_default();
     let path = groups.lines().find_map(|line| line.strip_prefix("0::")).unwrap_or_default();

@@ -256,6 +256,7 @@ impl Watch {
     }
 
     /// The nodes that have come, gone or changed their state. Only one node of the cluster reports them: the first one that was ready before.
+    #[inline(never)] // `make guard` finds it by its name.
     fn follow(&mut self, mode: &ClusterMode) -> Vec<Event> {
         let view = mode.members().view();
         // A node can drain and leave between two looks.
