@@ -140,6 +140,7 @@ impl FeedBooks {
     /// Feeds that run at the same time need different names. A name that is too long for a record loses its end.
     #[must_use]
     pub fn new(publisher: &str, numbering: Numbering) -> Self {
+        let publisher = [BookRecord::FEED_PREFIX, publisher].concat();
         let publisher = publisher[..publisher.floor_char_boundary(Quote::MARK_BYTES_MAX)].into();
         Self { publisher, numbering, copies: BTreeMap::new(), bytes: 0, bytes_max: BYTES_MAX, has_news: false }
     }

@@ -187,7 +187,7 @@ fn split(seed: u64) -> u64 {
     })
 }
 
-/// A feed restarts and loses its first snapshot, and then the venue loses a delta.
+/// A feed restarts and loses its first snapshot, the venue loses a delta, and the feed crashes.
 fn feed_faults(seed: u64) -> u64 {
     World::run(4 * seed, async |world| {
         let case = Case::start(world).await;
@@ -204,6 +204,9 @@ fn feed_faults(seed: u64) -> u64 {
         assert_eq!(play(&mut feed, world, 21).await, (10, Some(StaleReason::Gap)));
         assert_eq!(play(&mut feed, world, 22).await, (22, None), "after a repair");
         assert_eq!(play(&mut feed, world, 24).await, (22, Some(StaleReason::Source)), "after a gap at the venue");
+        assert_eq!(play(&mut feed, world, 25).await, (25, None));
+        world.advance(2_000..2_001).await;
+        assert_eq!(case.shown(world).await, (25, Some(StaleReason::Silent)), "without its feed");
     })
 }
 

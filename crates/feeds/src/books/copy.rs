@@ -55,7 +55,7 @@ impl BookCopy {
     pub(super) fn new(symbol: Symbol, publisher: &SmolStr, numbering: Numbering) -> Self {
         Self {
             fields: QuoteFields::new(symbol),
-            publisher: (!publisher.is_empty()).then(|| publisher.clone()),
+            publisher: Some(publisher.clone()),
             numbering,
             book: None,
             repeats_since: None,

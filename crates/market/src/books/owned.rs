@@ -19,7 +19,7 @@ use crate::{
     partitions::is_of_partition,
 };
 
-/// After this time without a record, another publisher may take the book.
+/// After this time without a record, another publisher may take the book, and that of a feed is stale.
 const PUBLISHER_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// A record, and what the rules need to know about its arrival.
@@ -181,7 +181,9 @@ impl OwnedBook {
     }
 
     pub(crate) fn stale_reason(&self, now: Moment, stale_after: Duration) -> Option<StaleReason> {
-        let is_silent = self.silence(now) >= stale_after && !mutated(BookMutation::LiveInSilence);
+        let is_of_feed = self.publisher.as_ref().is_some_and(|name| name.starts_with(BookRecord::FEED_PREFIX));
+        let timeout = if is_of_feed { stale_after.min(PUBLISHER_TIMEOUT) } else { stale_after };
+        let is_silent = self.silence(now) >= timeout && !mutated(BookMutation::LiveInSilence);
         self.stale.or(is_silent.then_some(StaleReason::Silent))
     }
 

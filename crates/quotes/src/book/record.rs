@@ -71,6 +71,8 @@ pub struct BookRecord(pub(super) BookFields);
 impl BookRecord {
     /// The most levels of both sides together.
     pub const LEVELS_MAX: usize = 100_000;
+    /// A publisher whose name begins with this sends a record each second, so its silence shows sooner.
+    pub const FEED_PREFIX: &str = "tickwire/";
 
     /// Validates the fields, whose levels may have any order. If a delta has a price twice, the last one counts.
     ///
