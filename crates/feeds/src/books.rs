@@ -231,6 +231,9 @@ impl FeedBooks {
             if levels < REPAIR_LEVELS_MAX || copy.is_published() {
                 let start = out.len();
                 copy.poll(now, is_alive, out);
+                if levels < REPAIR_LEVELS_MAX {
+                    copy.refresh(now, out);
+                }
                 levels += out[start..].iter().map(level_count).sum::<usize>();
             }
         }

@@ -270,27 +270,27 @@ impl<S: QuoteSink, P: Protocol> Connection<'_, S, P> {
             let awaits_login = self.protocol.awaits_login() && outbox.is_empty();
             let has_books = self.protocol.books().is_some();
             tokio::select! {
-                            message = socket.next() => {
-                                let mut burst = self.take_burst(socket, message);
-                                outbox.extend(std::mem::take(&mut burst.requests));
-                                self.apply(burst, socket, &mut liveness).await?;
-                            }
-                            () = tokio::time::sleep_until(self.poll_at), if has_books => {
-                                let mut burst = self.tick();
-                                outbox.extend(std::mem::take(&mut burst.requests));
-                                self.apply(burst, socket, &mut liveness).await?;
-                                self.poll_books(&liveness).await?;
-                            }
-                            request = outbox.next() => {
-                                socket::send(socket, request, policy.silence).await?;
-            self.protocol.note_request_sent();
-            last_request = Instant::now();
-                            }
-                            () = tokio::time::sleep_until(last_request + policy.silence), if awaits_login => {
-                                return Err(Disconnect::Refused("no answer to the login".to_owned()).into());
-                            }
-                            () = tokio::time::sleep_until(liveness.next_check()) => {}
-                        }
+                message = socket.next() => {
+                    let mut burst = self.take_burst(socket, message);
+                    outbox.extend(std::mem::take(&mut burst.requests));
+                    self.apply(burst, socket, &mut liveness).await?;
+                }
+                () = tokio::time::sleep_until(self.poll_at), if has_books => {
+                    let mut burst = self.tick();
+                    outbox.extend(std::mem::take(&mut burst.requests));
+                    self.apply(burst, socket, &mut liveness).await?;
+                    self.poll_books(&liveness).await?;
+                }
+                request = outbox.next() => {
+                    socket::send(socket, request, policy.silence).await?;
+                    self.protocol.note_request_sent();
+                    last_request = Instant::now();
+                }
+                () = tokio::time::sleep_until(last_request + policy.silence), if awaits_login => {
+                    return Err(Disconnect::Refused("no answer to the login".to_owned()).into());
+                }
+                () = tokio::time::sleep_until(liveness.next_check()) => {}
+            }
             self.keep_alive(socket, &mut liveness).await?;
         }
     }

@@ -1,6 +1,8 @@
 //! Joins the deltas of an instrument with snapshots from the REST API, and decides when it needs another snapshot.
 
 use std::collections::VecDeque;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use tickwire_quotes::unstable::{Book, BookFields, BookRecord, DeltaPlace};
@@ -16,6 +18,8 @@ use crate::venue_depth::Depth;
 
 /// The memory for the deltas that wait for a snapshot: about 20 s of the busiest instrument. Beyond it, the oldest are dropped.
 const BUFFER_BYTES_MAX: usize = 1 << 20;
+/// The same before the request is sent. Hundreds of instruments can wait, and a snapshot is only slightly older than its request.
+const QUEUED_BYTES_MAX: usize = 32 << 10;
 /// The deltas have stopped if the best prices are ahead of an unchanged book for this long.
 const LAG_MAX: Duration = Duration::from_secs(5);
 /// The pauses after failed snapshots. An unknown instrument must not use up the requests of the others.
@@ -24,7 +28,7 @@ const BACK_OFF: Backoff = Backoff { first: Duration::from_millis(125), cap: Dura
 enum Snapshot {
     Unneeded,
     WantedAt(Instant),
-    Requested(oneshot::Receiver<Depth>),
+    Requested { has_begun: Arc<AtomicBool>, receiver: oneshot::Receiver<Depth> },
 }
 
 /// The order book of one instrument on one connection.
@@ -102,14 +106,15 @@ impl DepthSync {
             && let Ok(permit) = requests.try_reserve()
         {
             let (answer, receiver) = oneshot::channel();
-            permit.send(Request { instrument: instrument.to_owned(), answer });
-            self.snapshot = Snapshot::Requested(receiver);
+            let has_begun = Arc::new(AtomicBool::new(false));
+            permit.send(Request { instrument: instrument.to_owned(), has_begun: Arc::clone(&has_begun), answer });
+            self.snapshot = Snapshot::Requested { has_begun, receiver };
         }
     }
 
     /// Applies the snapshot if it has arrived.
     pub(super) fn receive(&mut self, books: &mut FeedBooks, out: &mut Vec<Quote>) -> Result<(), BookFault> {
-        let Snapshot::Requested(receiver) = &mut self.snapshot else { return Ok(()) };
+        let Snapshot::Requested { receiver, .. } = &mut self.snapshot else { return Ok(()) };
         match receiver.try_recv() {
             Ok(snapshot) => self.join(snapshot, books, out).inspect_err(|_| self.retry_later())?,
             Err(TryRecvError::Closed) => self.retry_later(),
@@ -155,7 +160,9 @@ impl DepthSync {
     fn keep(&mut self, delta: BookFields) {
         self.buffer_bytes += bytes_of(&delta);
         self.buffer.push_back(delta);
-        self.trim(BUFFER_BYTES_MAX);
+        let is_sent =
+            matches!(&self.snapshot, Snapshot::Requested { has_begun, .. } if has_begun.load(Ordering::Relaxed));
+        self.trim(if is_sent { BUFFER_BYTES_MAX } else { QUEUED_BYTES_MAX });
     }
 
     fn trim(&mut self, bytes_max: usize) {

@@ -1,9 +1,13 @@
 //! Fetches snapshots of order books from the REST API, one at a time and within the venue's limits.
 
+use std::collections::BTreeMap;
 use std::error::Error;
 use std::num::NonZeroU32;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use reqwest::{Client, Response, StatusCode, Url, header::RETRY_AFTER};
 use tickwire_quotes::internal::excerpt;
 use tickwire_timing::{RateLimit, unstable::Throttle};
@@ -24,9 +28,32 @@ const MINUTE: Duration = Duration::from_secs(60);
 /// The longest ban of the venue.
 const RETRY_AFTER_MAX: Duration = Duration::from_secs(3 * 24 * 3_600);
 
+/// The venue counts by IP address. So all feeds of the process share the limits of a host, also across reloads.
+static HOSTS: Mutex<BTreeMap<String, Host>> = Mutex::new(BTreeMap::new());
+
+struct Host {
+    used_until: Instant,
+    /// The end of the pause that the host has demanded.
+    held_until: Instant,
+}
+
+impl Host {
+    /// The error says how long to wait.
+    fn take_turn(&mut self, limit: RateLimit) -> Result<(), Duration> {
+        let now = Instant::now();
+        if now < self.held_until {
+            return Err(self.held_until - now);
+        }
+        self.used_until = limit.take(self.used_until, now, 1)?;
+        Ok(())
+    }
+}
+
 /// A request for a snapshot. If it fails, `answer` is dropped.
 pub(super) struct Request {
     pub(super) instrument: String,
+    /// Set when the request leaves the queue.
+    pub(super) has_begun: Arc<AtomicBool>,
     pub(super) answer: oneshot::Sender<Depth>,
 }
 
@@ -72,12 +99,10 @@ impl<'a> SnapshotClient<'a> {
 
     /// Answers the requests in order, until all senders are gone.
     pub(super) async fn run(mut self, mut requests: mpsc::Receiver<Request>) {
-        let mut used_until = Instant::now();
         while let Some(request) = requests.recv().await {
             while !request.answer.is_closed() {
-                match self.limit.take(used_until, Instant::now(), 1) {
-                    Ok(next) => {
-                        used_until = next;
+                match self.with_host(|host| host.take_turn(self.limit)) {
+                    Ok(()) => {
                         self.answer(request).await;
                         break;
                     }
@@ -87,7 +112,18 @@ impl<'a> SnapshotClient<'a> {
         }
     }
 
-    async fn answer(&mut self, Request { instrument, answer }: Request) {
+    fn with_host<T>(&self, change: impl FnOnce(&mut Host) -> T) -> T {
+        let now = Instant::now();
+        change(
+            HOSTS
+                .lock()
+                .entry(self.url.origin().ascii_serialization())
+                .or_insert(Host { used_until: now, held_until: now }),
+        )
+    }
+
+    async fn answer(&mut self, Request { instrument, has_begun, answer }: Request) {
+        has_begun.store(true, Ordering::Relaxed);
         match self.fetch(&instrument).await {
             Ok(snapshot) => {
                 self.count("ok");
@@ -95,9 +131,8 @@ impl<'a> SnapshotClient<'a> {
                 let _ = answer.send(snapshot);
             }
             Err(error @ FetchError::Limited { pause, .. }) => {
-                drop(answer);
+                self.with_host(|host| host.held_until = host.held_until.max(Instant::now() + pause));
                 self.report("limited", &instrument, &error);
-                tokio::time::sleep(pause).await;
             }
             Err(error) => self.report("failed", &instrument, &error),
         }

@@ -10,11 +10,13 @@ use super::{BookFault, FeedBookMutation, Numbering, Refusal};
 /// The most levels on a side. This is twice the depth of the largest view.
 const LEVELS_MAX: usize = 10_000;
 const HEARTBEAT_EVERY_US: i64 = 1_000_000;
-/// The pause between repairs doubles from the first value to the second while they fail.
+/// The pause between repairs doubles from the first value to the second while records get lost.
 const REPAIR_PAUSE_FIRST_US: i64 = 100_000;
 const REPAIR_PAUSE_MAX_US: i64 = 1_000_000;
-/// The pause after `books_full`. No pause is longer.
+/// The pause after `books_full`, and after other refusals that last. No pause is longer.
 const FULL_PAUSE_US: i64 = 10_000_000;
+/// A changed book is sent whole after this time. The owner may keep fewer levels, and only a snapshot restores those that it has cut off.
+const REFRESH_AFTER_US: i64 = 60_000_000;
 /// A venue that sends only old numbers for this long has restarted them.
 const REPEATS_MAX_US: i64 = 10_000_000;
 
@@ -49,6 +51,8 @@ pub(super) struct BookCopy {
     /// The earliest time of the next repair.
     repair_at: i64,
     repair_pause_us: i64,
+    /// `None` if no delta has followed the last snapshot.
+    refresh_at: Option<i64>,
 }
 
 impl BookCopy {
@@ -63,6 +67,7 @@ impl BookCopy {
             owner: OwnerState::Unknown,
             due_at: 0,
             repair_at: 0,
+            refresh_at: None,
             repair_pause_us: REPAIR_PAUSE_FIRST_US,
         }
     }
@@ -106,6 +111,7 @@ impl BookCopy {
                 self.fields = fields;
                 if self.is_published() {
                     self.send_delta(&delta, out)?;
+                    self.refresh_at.get_or_insert(now + REFRESH_AFTER_US);
                 }
             }
             BookKind::Stale => self.invalidate(out),
@@ -158,6 +164,12 @@ impl BookCopy {
         }
     }
 
+    pub(super) fn refresh(&mut self, now: i64, out: &mut Vec<Quote>) {
+        if self.is_published() && self.refresh_at.is_some_and(|at| now >= at) {
+            self.repair(now, true, out);
+        }
+    }
+
     pub(super) fn refused(&mut self, refusal: Refusal, now: i64) {
         if mutated(FeedBookMutation::RefusalIgnored) {
             return;
@@ -180,8 +192,9 @@ impl BookCopy {
     }
 
     fn repair(&mut self, now: i64, is_right: bool, out: &mut Vec<Quote>) {
-        self.repair_at = now + self.repair_pause_us;
-        self.repair_pause_us = (self.repair_pause_us * 2).min(REPAIR_PAUSE_MAX_US);
+        let pause_max = if self.owner == OwnerState::Conflicting { FULL_PAUSE_US } else { REPAIR_PAUSE_MAX_US };
+        self.repair_at = now + self.repair_pause_us.min(pause_max);
+        self.repair_pause_us = (self.repair_pause_us * 2).min(pause_max);
         if !is_right || self.owner == OwnerState::Conflicting {
             self.send_stale(out);
         }
@@ -196,6 +209,7 @@ impl BookCopy {
         self.seq = self.venue_seq().unwrap_or(first.max(self.seq.wrapping_add(1)));
         out.push(self.record(self.fields.ts, BookFields { seq: Some(self.seq), ..snapshot.fields().clone() })?);
         self.owner = OwnerState::Equal;
+        self.refresh_at = None;
         self.due_at = now + HEARTBEAT_EVERY_US;
         Ok(())
     }

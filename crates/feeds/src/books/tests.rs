@@ -108,6 +108,14 @@ fn heartbeats_need_a_living_venue() {
 }
 
 #[test]
+fn changed_book_is_sent_whole_after_a_minute() {
+    let mut feed = Feed::live();
+    feed.read(Delta, 11).unwrap();
+    assert_eq!(feed.poll_after(60_000), ["delta 11", "heartbeat", "snapshot 11"]);
+    assert_eq!(feed.poll_after(60_000), ["heartbeat"]);
+}
+
+#[test]
 fn new_run_repeats_stale_until_it_arrives() {
     let mut feed = Feed::new(Numbering::Own);
     feed.books.announce(symbol());
@@ -119,7 +127,7 @@ fn new_run_repeats_stale_until_it_arrives() {
 
 #[test]
 fn failing_repairs_slow_down() {
-    for (code, expected) in [("book_gap", 23), ("books_full", 2)] {
+    for (code, expected) in [("book_gap", 23), ("books_full", 2), ("unknown_symbol", 8)] {
         let mut feed = Feed::live();
         feed.refuse(code);
         feed.read(Delta, 11).unwrap();
@@ -127,6 +135,7 @@ fn failing_repairs_slow_down() {
         for _ in 0..200 {
             sent.extend(feed.poll_after(100).into_iter().inspect(|_| feed.refuse(code)));
         }
+        sent.retain(|record| record != "stale");
         assert_eq!(sent, vec!["snapshot 11"; expected], "{code}");
     }
 }
