@@ -1,6 +1,7 @@
 // The Binance feed marks its books as stale after each fault, and repairs them.
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
+import { setTimeout as sleep } from "node:timers/promises";
 import { logged, startNode, startNodes, until } from "../logic/nodes.mjs";
 import { metric } from "../streams/nodes.mjs";
 import { MockBinance } from "./binance-mock.mjs";
@@ -42,7 +43,11 @@ describe("books of Binance", { concurrency: 4, timeout: 180_000 }, () => {
     const skipDelta = () => venue.next() && venue.send(venue.next());
     const damageDelta = () => venue.send({ ...venue.next(), b: [["x", "1"]] });
     const disconnect = () => venue.stream.open[0].socket.terminate();
-    for (const fault of [skipDelta, damageDelta, disconnect]) {
+    const restartIds = () => {
+      venue.seq = 10;
+      venue.send(venue.next());
+    };
+    for (const fault of [skipDelta, damageDelta, disconnect, restartIds]) {
       const held = holdSnapshot(venue);
       fault();
       const release = await held;
@@ -51,7 +56,7 @@ describe("books of Binance", { concurrency: 4, timeout: 180_000 }, () => {
       release();
       await venue.view(node);
     }
-    assert.equal(venue.requests.length, 4);
+    assert.equal(venue.requests.length, 5);
     reload(node, (text) => text.replace("books = true", ""));
     await venue.view(node, isStale);
   });
@@ -94,6 +99,17 @@ describe("books of Binance", { concurrency: 4, timeout: 180_000 }, () => {
     assert.equal(await metric(node, "tickwire_feed_snapshots_total", { outcome: "limited" }), 1);
   });
 
+  test("an unknown instrument is not requested again after a reconnect", async (t) => {
+    const venue = await startVenue(t);
+    venue.answer = (response) => response.writeHead(400).end('{"code":-1121}');
+    const node = await startNode(t, venue.feed);
+    await until("the request", () => venue.requests.length > 0, [node]);
+    venue.stream.open[0].socket.terminate();
+    await until("the next connection", () => venue.stream.connections.length === 2, [node]);
+    await sleep(1_000);
+    assert.equal(venue.requests.length, 1);
+  });
+
   test("a book is stale while the venue answers no ping", async (t) => {
     const { venue, node } = await startLive(t, 'silence = "5m"\n');
     const [{ socket }] = venue.stream.open;
@@ -106,8 +122,10 @@ describe("books of Binance", { concurrency: 4, timeout: 180_000 }, () => {
 
   test("a book is stale if the best prices change without deltas", async (t) => {
     const { venue, node } = await startLive(t, 'silence = "5m"\n');
-    venue.send({ u: venue.next().u, s: "BTCUSDT", b: "5000", B: "100", a: "5001", A: "2" }, "bookTicker");
-    await venue.view(node, isStale);
+    await venue.view(node, (view) => {
+      venue.send({ u: venue.next().u, s: "BTCUSDT", b: "5000", B: "100", a: "5001", A: "2" }, "bookTicker");
+      return isStale(view);
+    });
     venue.send(venue.next());
     await venue.view(node);
   });

@@ -238,6 +238,9 @@ impl Protocol for StreamReader<'_> {
 
     fn note_overlap(&mut self) {
         self.replaced_until = Some(Instant::now() + REPEATED_FOR);
+        if let Some(books) = &mut self.books {
+            books.note_overlap();
+        }
     }
 }
 

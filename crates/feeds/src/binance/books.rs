@@ -42,10 +42,11 @@ impl StreamBooks {
 
     /// A connection has opened. Snapshots that were requested before are too old, and a quiet instrument sends no first delta.
     pub(super) fn begin(&mut self) {
-        for (symbol, sync) in self.instruments.values_mut() {
-            *sync = DepthSync::new(symbol.clone());
-            sync.want_snapshot();
-        }
+        self.instruments.values_mut().for_each(|(_, sync)| sync.restart());
+    }
+
+    pub(super) fn note_overlap(&mut self) {
+        self.instruments.values_mut().for_each(|(_, sync)| sync.note_overlap());
     }
 
     pub(super) fn read_delta(&mut self, message: &[u8], out: &mut Vec<Quote>) -> Result<(), MessageError> {
@@ -71,8 +72,7 @@ impl StreamBooks {
         for (name, (symbol, sync)) in &mut self.instruments {
             if memmem::find(message, format!("\"{name}\"").as_bytes()).is_some() {
                 self.copies.invalidate(symbol, out);
-                *sync = DepthSync::new(symbol.clone());
-                sync.want_snapshot();
+                sync.restart();
             }
         }
     }

@@ -22,6 +22,8 @@ const BUFFER_BYTES_MAX: usize = 1 << 20;
 const QUEUED_BYTES_MAX: usize = 32 << 10;
 /// The deltas have stopped if the best prices are ahead of an unchanged book for this long.
 const LAG_MAX: Duration = Duration::from_secs(5);
+/// They must also have changed at this many checks. A venue that only pauses is often ahead with its last best prices.
+const LAG_CHANGES_MIN: u32 = 4;
 /// The pauses after failed snapshots. An unknown instrument must not use up the requests of the others.
 const BACK_OFF: Backoff = Backoff { first: Duration::from_millis(125), cap: Duration::from_secs(60) };
 
@@ -29,6 +31,13 @@ enum Snapshot {
     Unneeded,
     WantedAt(Instant),
     Requested { has_begun: Arc<AtomicBool>, receiver: oneshot::Receiver<Depth> },
+}
+
+/// The best prices that have come since the last delta.
+struct Lag {
+    since: Instant,
+    ticker_id: u64,
+    changes: u32,
 }
 
 /// The order book of one instrument on one connection.
@@ -42,7 +51,9 @@ pub(super) struct DepthSync {
     ts: Option<i64>,
     /// The known bids and asks below which the next snapshot is needed. Zero for a complete side.
     known_min: [usize; 2],
-    behind_since: Option<Instant>,
+    lag: Option<Lag>,
+    /// The number of the last delta on this connection.
+    last_id: Option<u64>,
 }
 
 impl DepthSync {
@@ -56,11 +67,23 @@ impl DepthSync {
             buffer_bytes: 0,
             ts: None,
             known_min: [0; 2],
-            behind_since: None,
+            lag: None,
+            last_id: None,
         }
     }
 
-    pub(super) fn want_snapshot(&mut self) {
+    /// Forgets the deltas and the request so far, and asks for a snapshot.
+    pub(super) fn restart(&mut self) {
+        *self = Self::new(self.symbol.clone());
+        self.want_snapshot();
+    }
+
+    /// The next connection begins with deltas that the last one has delivered.
+    pub(super) fn note_overlap(&mut self) {
+        self.last_id = None;
+    }
+
+    fn want_snapshot(&mut self) {
         if matches!(self.snapshot, Snapshot::Unneeded) {
             self.snapshot = Snapshot::WantedAt(Instant::now());
         }
@@ -72,7 +95,13 @@ impl DepthSync {
         books: &mut FeedBooks,
         out: &mut Vec<Quote>,
     ) -> Result<(), BookFault> {
-        self.behind_since = None;
+        if delta.book.seq < self.last_id {
+            books.invalidate(&self.symbol, out);
+            self.restart();
+            return Err(BookFault::Gap);
+        }
+        self.last_id = delta.book.seq;
+        self.lag = None;
         self.ts = venue_us(&delta);
         let result = books.apply(self.fields(venue_us(&delta)), delta.book.clone(), unix_us(), out);
         if books.book(&self.symbol).is_none_or(|book| self.is_shallow(book)) {
@@ -92,8 +121,12 @@ impl DepthSync {
         out: &mut Vec<Quote>,
     ) -> Result<(), BookFault> {
         if books.book(&self.symbol).and_then(Book::seq).is_none_or(|seq| seq >= ticker_id) {
-            self.behind_since = None;
-        } else if self.behind_since.get_or_insert_with(Instant::now).elapsed() >= LAG_MAX {
+            self.lag = None;
+            return Ok(());
+        }
+        let lag = self.lag.get_or_insert_with(|| Lag { since: Instant::now(), ticker_id, changes: 0 });
+        lag.changes += u32::from(std::mem::replace(&mut lag.ticker_id, ticker_id) != ticker_id);
+        if lag.changes >= LAG_CHANGES_MIN && lag.since.elapsed() >= LAG_MAX {
             books.invalidate(&self.symbol, out);
             return Err(BookFault::Gap);
         }
@@ -141,7 +174,7 @@ impl DepthSync {
             }
         }
         books.apply(self.fields(ts), book.snapshot(None).fields().clone(), unix_us(), out)?;
-        *self = Self { known_min, ..Self::new(self.symbol.clone()) };
+        *self = Self { known_min, last_id: self.last_id, ..Self::new(self.symbol.clone()) };
         Ok(())
     }
 

@@ -89,17 +89,29 @@ pub(super) struct SnapshotClient<'a> {
     reporter: &'a Reporter,
     /// Built at the first request, so that missing certificate authorities do not stop the quotes.
     client: Option<Client>,
+    /// When the venue last said that it does not know an instrument.
+    unknown: BTreeMap<String, Instant>,
     log_limit: Throttle,
 }
 
 impl<'a> SnapshotClient<'a> {
     pub(super) fn new(url: Url, per_minute: NonZeroU32, reporter: &'a Reporter) -> Self {
-        Self { url, limit: rate_limit(per_minute), reporter, client: None, log_limit: Throttle::lines_per(5, MINUTE) }
+        Self {
+            url,
+            limit: rate_limit(per_minute),
+            reporter,
+            client: None,
+            unknown: BTreeMap::new(),
+            log_limit: Throttle::lines_per(5, MINUTE),
+        }
     }
 
     /// Answers the requests in order, until all senders are gone.
     pub(super) async fn run(mut self, mut requests: mpsc::Receiver<Request>) {
         while let Some(request) = requests.recv().await {
+            if self.unknown.get(&request.instrument).is_some_and(|since| since.elapsed() < MINUTE) {
+                continue;
+            }
             while !request.answer.is_closed() {
                 match self.with_host(|host| host.take_turn(self.limit)) {
                     Ok(()) => {
@@ -153,6 +165,9 @@ impl<'a> SnapshotClient<'a> {
                 return Err(FetchError::TooLarge);
             }
             body.extend_from_slice(&chunk);
+        }
+        if status == StatusCode::BAD_REQUEST {
+            self.unknown.insert(instrument.to_owned(), Instant::now());
         }
         if !status.is_success() {
             return Err(FetchError::Status { status, text: excerpt(&body) });
