@@ -116,14 +116,13 @@ pub(super) async fn run<S: QuoteSink>(
 ) -> Result<(), RunError> {
     let mut endpoints = Vec::new();
     let urls = connection_urls(config, sink.books().is_some())?;
-    let count = urls.len();
     let publisher = sink.book_publisher(&reporter.name());
     // An instrument has one request at a time.
     let (requests, queue) = mpsc::channel(config.symbols.len());
     for url in urls {
         let mut reader = StreamReader::new(config, &url, reporter);
         reader.books = sink.books().map(|_| {
-            let copies = FeedBooks::new(&publisher, Numbering::Venue).shared_by(count);
+            let copies = FeedBooks::new(&publisher, Numbering::Venue).with_budget(sink.book_budget());
             StreamBooks::new(reporter.name(), with_depth(&url, &config.symbols), copies, requests.clone())
         });
         endpoints.push((Endpoint { url, ..Endpoint::default() }, reader));

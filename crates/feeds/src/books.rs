@@ -8,18 +8,17 @@ mod tests;
 
 use std::collections::BTreeMap;
 use std::num::NonZeroU32;
+use std::sync::Arc;
 use std::time::Duration;
 
 use smol_str::SmolStr;
-use tickwire_quotes::unstable::{Book, BookFields, BookRecord, book_of};
+use tickwire_quotes::unstable::{Book, BookBudget, BookFields, BookRecord, Reservation, book_of};
 use tickwire_quotes::{Quote, QuoteFields, Rejection, Symbol};
 
 use self::copy::BookCopy;
 
 /// How often a feed calls [`FeedBooks::poll`].
 pub(crate) const POLL_EVERY: Duration = Duration::from_millis(100);
-/// The memory for the copies of one feed.
-const BYTES_MAX: usize = 256 << 20;
 /// After this many levels in snapshots, further repairs wait for the next poll. The feed must also read its venue.
 const REPAIR_LEVELS_MAX: usize = 200_000;
 
@@ -78,7 +77,7 @@ pub enum BookFault {
     #[error(transparent)]
     Invalid(#[from] Rejection),
     /// The copies need too much memory.
-    #[error("the feed has no memory for more books; divide the symbols over several feeds")]
+    #[error("the feed has no memory for more books; raise books.memory")]
     Full,
 }
 
@@ -131,8 +130,7 @@ pub struct FeedBooks {
     publisher: SmolStr,
     numbering: Numbering,
     copies: BTreeMap<Symbol, BookCopy>,
-    bytes: usize,
-    bytes_max: usize,
+    memory: Reservation,
     has_news: bool,
 }
 
@@ -142,18 +140,24 @@ impl FeedBooks {
     pub fn new(publisher: &str, numbering: Numbering) -> Self {
         let publisher = [BookRecord::FEED_PREFIX, publisher].concat();
         let publisher = publisher[..publisher.floor_char_boundary(Quote::MARK_BYTES_MAX)].into();
-        Self { publisher, numbering, copies: BTreeMap::new(), bytes: 0, bytes_max: BYTES_MAX, has_news: false }
+        Self {
+            publisher,
+            numbering,
+            copies: BTreeMap::new(),
+            memory: Reservation::new(Arc::default()),
+            has_news: false,
+        }
     }
 
-    /// Limits the memory to the share of one of the feed's connections.
+    /// Takes the memory from the budget of a node. Call it before the first record.
     #[must_use]
-    pub fn shared_by(self, connections: usize) -> Self {
-        Self { bytes_max: BYTES_MAX / connections.max(1), ..self }
+    pub fn with_budget(self, budget: Arc<BookBudget>) -> Self {
+        Self { memory: Reservation::new(budget), ..self }
     }
 
     /// Lets the next poll mark a book as stale that an earlier run may have left.
     pub fn announce(&mut self, symbol: Symbol) {
-        self.copy_mut(symbol);
+        self.copies.entry(symbol.clone()).or_insert_with(|| BookCopy::new(symbol, &self.publisher, self.numbering));
     }
 
     /// Applies a record with the venue's numbers, or without any. `fields` has its symbol, time and source.
@@ -182,18 +186,17 @@ impl FeedBooks {
         now: i64,
         out: &mut Vec<Quote>,
     ) -> Result<(), BookFault> {
-        let room = self.bytes_max.saturating_sub(self.bytes);
-        let copy = self.copy_mut(fields.symbol.clone());
-        let before = copy.bytes();
+        let new = |symbol: &Symbol| BookCopy::new(symbol.clone(), &self.publisher, self.numbering);
+        let copy = self.copies.entry(fields.symbol.clone()).or_insert_with_key(new);
+        let others = self.memory.bytes() - copy.bytes();
         let check = |book: &Book| {
-            if book.bytes() > before + room {
+            if !self.memory.can_have(others + book.bytes()) {
                 return Err(BookFault::Full);
             }
             is_right(book).then_some(()).ok_or(BookFault::Checksum)
         };
         let result = copy.apply(fields, book, check, now, out).inspect_err(|_| copy.invalidate(out));
-        let after = copy.bytes();
-        self.bytes = self.bytes - before + after;
+        self.memory.resize(others + copy.bytes());
         self.has_news |= result.is_ok();
         result
     }
@@ -207,7 +210,7 @@ impl FeedBooks {
     /// Drops a copy that may be wrong, and marks the book as stale.
     pub fn invalidate(&mut self, symbol: &Symbol, out: &mut Vec<Quote>) {
         if let Some(copy) = self.copies.get_mut(symbol) {
-            self.bytes -= copy.bytes();
+            self.memory.resize(self.memory.bytes() - copy.bytes());
             copy.invalidate(out);
         }
     }
@@ -215,7 +218,7 @@ impl FeedBooks {
     /// The source of all books has ended.
     pub fn invalidate_all(&mut self, out: &mut Vec<Quote>) {
         self.copies.values_mut().for_each(|copy| copy.invalidate(out));
-        self.bytes = 0;
+        self.memory.resize(0);
     }
 
     /// The feed stops. This repeats `stale` for lost books, because the stop may have cancelled its delivery.
@@ -249,11 +252,6 @@ impl FeedBooks {
     /// Whether the venue has sent a valid record since the last call.
     pub(crate) fn take_news(&mut self) -> bool {
         std::mem::take(&mut self.has_news)
-    }
-
-    fn copy_mut(&mut self, symbol: Symbol) -> &mut BookCopy {
-        let new = |symbol: &Symbol| BookCopy::new(symbol.clone(), &self.publisher, self.numbering);
-        self.copies.entry(symbol).or_insert_with_key(new)
     }
 }
 

@@ -56,9 +56,10 @@ mod venue_message;
 mod venue_trade;
 mod websocket;
 
+use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use tickwire_quotes::{Decimal, Quote, Symbol};
+use tickwire_quotes::{Decimal, Quote, Symbol, unstable::BookBudget};
 
 pub use pace::{Speed, SpeedError};
 pub use supervisor::{FeedConfig, FeedKind, FeedState, FeedStatus, Feeds, RestartPolicy};
@@ -123,6 +124,12 @@ pub trait QuoteSink: Send + Sync + 'static {
     #[doc(hidden)]
     fn books(&self) -> Option<&BookOptions> {
         None
+    }
+
+    /// The memory for the feed's copies of books.
+    #[doc(hidden)]
+    fn book_budget(&self) -> Arc<BookBudget> {
+        Arc::default()
     }
 
     /// The publisher in the book records of a feed that can run on several nodes at once.

@@ -21,7 +21,7 @@ pub(crate) struct PlayedBooks {
 
 impl PlayedBooks {
     pub(crate) fn new(feed: &str, sink: &impl QuoteSink, numbering: Numbering) -> Self {
-        let copies = FeedBooks::new(&sink.book_publisher(feed), numbering);
+        let copies = FeedBooks::new(&sink.book_publisher(feed), numbering).with_budget(sink.book_budget());
         Self { feed: feed.to_owned(), copies, poll_at: None, has_warned: false }
     }
 

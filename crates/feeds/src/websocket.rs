@@ -104,7 +104,8 @@ impl WebSocketFeed {
         self.reporter.set_error(None);
         let run_once = |rng| async move {
             let name = self.reporter.name();
-            let mut readers: Vec<_> = venue.groups.iter().map(|group| venue.reader(group, &name)).collect();
+            let mut readers: Vec<_> =
+                venue.groups.iter().map(|group| venue.reader(group, &name, sink.book_budget())).collect();
             let mut endpoints = Vec::new();
             for (group, reader) in venue.groups.iter().zip(&mut readers) {
                 let report = Report::new(venue, &self.reporter, activity);

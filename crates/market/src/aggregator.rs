@@ -18,13 +18,13 @@ use tickwire_pubsub::{
     Epoch, EpochTag, NodeId, Role, Stamp, Topic,
     unstable::{DenseMap, Recipients, places_of},
 };
-use tickwire_quotes::unstable::book_of;
+use tickwire_quotes::unstable::{BookBudget, book_of};
 
 pub(crate) use self::ownership::Needs;
 use crate::{
     JoinSnapshot, Latest, MarketConfig, Moment, OutOfOrder, PublisherMark, Quote, Rejection, Resume, Sides, Since,
     State, Status, Symbol, TapUpdate, TradesConfig,
-    books::{budget::BookBudget, owned::OwnedBook},
+    books::owned::OwnedBook,
     computed::ComputedTerms,
     dedupe::{PublisherMarks, RecentIds},
     history_share::HistoryShare,

@@ -64,7 +64,7 @@ pub const TRADES_OVERLAPS: &str = "tickwire_trades_overlaps_total";
 
 /// The books that this node owns, by `status`: `ok` or `stale`.
 pub const BOOKS: &str = "tickwire_books";
-/// The memory of these books.
+/// The memory of these books, and of the copies in feeds.
 pub const BOOKS_BYTES: &str = "tickwire_books_bytes";
 /// Books that could not move with their symbols, by `reason`.
 pub const BOOKS_DROPPED: &str = "tickwire_books_dropped_total";
@@ -78,7 +78,7 @@ pub fn describe() {
     describe_counter!(QUOTES_AHEAD, Unit::Count, "Quotes whose time is ahead of this node's clock, by publisher");
     describe_counter!(QUOTES_FORWARDED, Unit::Count, "Quotes forwarded to the owners of their symbols");
     describe_gauge!(BOOKS, Unit::Count, "Order books that this node owns, by status");
-    describe_gauge!(BOOKS_BYTES, Unit::Bytes, "Memory of the order books that this node owns");
+    describe_gauge!(BOOKS_BYTES, Unit::Bytes, "Memory of the order books on this node");
     describe_counter!(BOOKS_DROPPED, Unit::Count, "Order books that could not move with their symbols, by reason");
     describe_gauge!(INGEST_LAG, Unit::Seconds, "Longest time from the ts of a new quote to its acceptance");
     describe_gauge!(SYMBOLS, Unit::Count, "Symbols that this node owns");

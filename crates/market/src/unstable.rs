@@ -3,8 +3,8 @@
 pub use tickwire_feeds::unstable::describe_file;
 pub use tickwire_quotes::Auction;
 pub use tickwire_quotes::unstable::{
-    BarBody, BodyNotes, Book, BookFields, BookKind, BookRecord, FileOptions, Level, PriceStep, TableBar, ViewShape,
-    book_of, book_quote, decode_body, decode_file, read_bar_body,
+    BarBody, BodyNotes, Book, BookBudget, BookFields, BookKind, BookRecord, BooksConfig, FileOptions, Level, PriceStep,
+    TableBar, ViewShape, book_of, book_quote, decode_body, decode_file, read_bar_body,
 };
 
 pub use crate::{
@@ -12,7 +12,6 @@ pub use crate::{
     bars::row_union::ArchivedRow,
     books::{
         BookMutation,
-        budget::BooksConfig,
         follower::BookFollower,
         reading::{BookAnswer, BookQuery, BookReading, StaleReason},
     },
@@ -23,7 +22,7 @@ pub use crate::{
     computed::{ComputedKind, ComputedTerms, InputAge},
     history_share::HistoryShare,
     instruments::{Instrument, Instruments, InstrumentsError, InstrumentsFile, SplitRatio, Splits},
-    market::books::{limit_books, read_book, read_books},
+    market::books::{book_budget, read_book, read_books},
     market::unstable::{
         await_folders, give_up_unloaded, has_live_bars, is_kept, limit_memory, read_live_bars, set_kept, set_read,
         set_removed, shorten_bars, unread_symbols,

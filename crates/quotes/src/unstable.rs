@@ -7,6 +7,7 @@ pub use crate::table::bars::{
 pub use crate::{
     book::{
         Book, DeltaPlace,
+        budget::{BookBudget, BooksConfig, Reservation},
         record::{BookFields, BookKind, BookRecord, invalid_book},
         side::{BookSide, Level},
         view::{PriceStep, ViewShape},

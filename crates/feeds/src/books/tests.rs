@@ -1,6 +1,6 @@
 //! The records that a feed sends for one book.
 
-use tickwire_quotes::unstable::{BookKind, BookKind::*, Level};
+use tickwire_quotes::unstable::{BookKind, BookKind::*, BooksConfig, Level};
 
 use super::*;
 
@@ -163,8 +163,12 @@ fn excluded_feed_sends_only_heartbeats_until_the_book_is_free() {
 
 #[test]
 fn copy_beyond_the_memory_is_dropped() {
-    let mut feed = Feed::live();
-    feed.books.bytes_max = feed.books.bytes;
+    let budget = Arc::<BookBudget>::default();
+    let mut feed = Feed::new(Numbering::Venue);
+    feed.books = feed.books.with_budget(Arc::clone(&budget));
+    feed.read(Snapshot, 10).unwrap();
+    feed.out.clear();
+    budget.configure(BooksConfig { bytes_max: budget.bytes(), ..BooksConfig::default() });
     assert!(matches!(feed.read(Delta, 11), Err(BookFault::Full)));
     assert_eq!(feed.sent(), ["stale"]);
     feed.read(Snapshot, 12).unwrap();

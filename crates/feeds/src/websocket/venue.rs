@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use tickwire_quotes::Symbol;
+use tickwire_quotes::unstable::BookBudget;
 use tokio_tungstenite::tungstenite::http::{HeaderName, HeaderValue};
 use tokio_tungstenite::tungstenite::{Message, client::IntoClientRequest};
 
@@ -90,8 +91,8 @@ impl Venue {
         self.groups.iter().flat_map(|group| &group.symbols).map(|(_, symbol)| symbol)
     }
 
-    pub(super) fn reader(&self, group: &SymbolGroup, feed: &str) -> Reader {
-        let mut copies = FeedBooks::new(feed, Numbering::Own).shared_by(self.groups.len());
+    pub(super) fn reader(&self, group: &SymbolGroup, feed: &str, budget: Arc<BookBudget>) -> Reader {
+        let mut copies = FeedBooks::new(feed, Numbering::Own).with_budget(budget);
         for (_, symbol) in &group.symbols {
             copies.announce(symbol.clone());
         }

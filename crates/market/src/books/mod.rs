@@ -2,7 +2,6 @@
 //!
 //! The owner of a symbol keeps its only book ([`owned`]). Other nodes ask for views ([`reading`]), and a [`follower`] decides what their clients see.
 
-pub(crate) mod budget;
 pub(crate) mod follower;
 pub(crate) mod owned;
 pub(crate) mod reading;

@@ -6,11 +6,12 @@ use bytes::Bytes;
 use smol_str::SmolStr;
 use tickwire_faults::mutated;
 use tickwire_pubsub::{Epoch, Stamp};
-use tickwire_quotes::unstable::{Book, BookKind, BookRecord, DeltaPlace, Level, ViewShape, book_of, book_quote};
+use tickwire_quotes::unstable::{
+    Book, BookBudget, BookKind, BookRecord, DeltaPlace, Level, Reservation, ViewShape, book_of, book_quote,
+};
 
 use super::{
     BookMutation,
-    budget::{BookBudget, Reservation},
     reading::{BookQuery, BookReading, StaleReason},
     refusal,
 };
@@ -82,10 +83,14 @@ impl OwnedBook {
     fn new(arrival: Arrival<'_>, replaced: Option<&Self>) -> Result<Self, Rejection> {
         let Arrival { quote, record, now, budget, .. } = arrival;
         let levels = Book::new(record, budget.config().levels_max);
-        let memory = Reservation::new(budget, bytes_of(&levels), replaced.map(|book| &book.memory));
+        let mut memory = Reservation::new(Arc::clone(budget));
+        if !replaced.map_or(&memory, |book| &book.memory).can_have(bytes_of(&levels)) {
+            return Err(refusal::full());
+        }
+        memory.resize(bytes_of(&levels));
         Ok(Self {
             levels,
-            memory: memory.ok_or_else(refusal::full)?,
+            memory,
             publisher: record.fields().publisher.clone(),
             mark: quote.mark().cloned(),
             source: quote.source(),

@@ -1,14 +1,13 @@
 use std::time::Duration;
 
 use serde_json::{Value, json};
-use tickwire_quotes::unstable::ViewShape;
+use tickwire_quotes::unstable::{BooksConfig, ViewShape};
 
-use super::budget::BooksConfig;
 use crate::{
     LatestError, Market, MarketConfig,
     decode::decode_json,
     fixtures::{lone_market, symbol},
-    market::books::{limit_books, read_book},
+    market::books::{book_budget, read_book},
     partition_publisher,
 };
 
@@ -78,7 +77,7 @@ async fn broker_neither_repeats_a_snapshot_nor_makes_an_old_one_live() {
 #[tokio::test]
 async fn full_memory_refuses_only_records_that_need_more() {
     let (market, ..) = lone_market(MarketConfig::default());
-    limit_books(&market, BooksConfig { bytes_max: 4_000, ..BooksConfig::default() });
+    book_budget(&market).configure(BooksConfig { bytes_max: 4_000, ..BooksConfig::default() });
     for (name, kind, record, result) in [
         ("A", "snapshot", bids(100, 1), "ok"),
         ("B", "snapshot", bids(100, 1), "books_full"),

@@ -1,10 +1,12 @@
 //! Reads books from the owners of their symbols, and keeps book records away from owners without books.
 
+use std::sync::Arc;
+
 use bytes::Bytes;
 use tickwire_pubsub::{Lane, NodeId, Part, RequestError};
 use tickwire_quotes::{
     internal::Indexed,
-    unstable::{ViewShape, book_of},
+    unstable::{BookBudget, ViewShape, book_of},
 };
 
 use super::{Market, count_rejected, trades::RETRY_PAUSE};
@@ -12,7 +14,6 @@ use crate::{
     LatestError, Rejected, Rejection, Symbol,
     aggregator::books::BookCounts,
     books::{
-        budget::BooksConfig,
         follower::{ANSWER_TIMEOUT, BookFollower},
         reading::{BookAnswer, BookQuery},
         refusal, wire,
@@ -24,9 +25,10 @@ use crate::{
 /// The most rows in the answer to one request, about 1 MiB.
 const ROWS_PER_REQUEST: usize = 20_000;
 
-/// Sets the limits for books. Call it once, before the first record arrives.
-pub fn limit_books(market: &Market, config: BooksConfig) {
-    market.0.budget.books.configure(config);
+/// The memory for books. Configure it before the first record arrives.
+#[must_use]
+pub fn book_budget(market: &Market) -> Arc<BookBudget> {
+    Arc::clone(&market.0.budget.books)
 }
 
 /// Asks another node, or else this one. Returns one answer for each query. [`Market::owner_elsewhere`] names the node.

@@ -1,5 +1,6 @@
 //! Order books by price level. The owner of a symbol and the feeds keep the same [`Book`].
 
+pub(crate) mod budget;
 pub(crate) mod record;
 pub(crate) mod side;
 #[cfg(test)]

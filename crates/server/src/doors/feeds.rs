@@ -12,6 +12,7 @@ use tickwire_market::{
         simulated::SimulatedPast,
         unstable::{BookOptions, Refusal, WebSocketFeed},
     },
+    unstable::BookBudget,
 };
 use tickwire_sources::Sources;
 
@@ -173,6 +174,10 @@ impl QuoteSink for NodeSink {
 
     fn books(&self) -> Option<&BookOptions> {
         self.books.as_ref()
+    }
+
+    fn book_budget(&self) -> Arc<BookBudget> {
+        self.quotes.book_budget()
     }
 
     fn book_publisher(&self, feed: &str) -> String {

@@ -12,7 +12,7 @@ use tickwire_market::{
     AttractionConfig, Batch, Market, Quote, Symbol, TRADES_PREFIX,
     bars::{BarPrice, BarsConfig},
     feed::{Offered, QuoteSink, SinkError, unstable::Refusal},
-    unstable::{BooksConfig, book_of},
+    unstable::{BookBudget, BooksConfig, book_budget, book_of},
 };
 use tickwire_timing::unstable::Throttle;
 
@@ -185,6 +185,10 @@ impl FeedSink {
 impl QuoteSink for FeedSink {
     async fn offer(&self, quotes: Vec<Quote>) -> Result<Offered, SinkError> {
         Ok(self.offer_with_books(quotes).await?.0)
+    }
+
+    fn book_budget(&self) -> Arc<BookBudget> {
+        book_budget(&self.market)
     }
 
     async fn offer_with_books(&self, quotes: Vec<Quote>) -> Result<(Offered, Vec<(Symbol, Refusal)>), SinkError> {

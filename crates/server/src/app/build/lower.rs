@@ -12,7 +12,7 @@ use tickwire_market::{
     Clock, Market, MarketConfig, MarketSeams, UpdateTap, Upstream as _,
     bars::{Bars, BarsWorkers},
     statistics::StatisticsReader,
-    unstable::limit_books,
+    unstable::book_budget,
 };
 use tickwire_presence::Presence;
 use tickwire_pubsub::{PubSub, Tracer, requests::PeerClient};
@@ -188,7 +188,7 @@ fn market(
     }
     market.attract_symbols(part_settings::attraction(config, settings));
     part_settings::apply_trades(config, settings, &market);
-    limit_books(&market, part_settings::books(settings));
+    book_budget(&market).configure(part_settings::books(settings));
     market
 }
 

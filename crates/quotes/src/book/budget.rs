@@ -1,4 +1,4 @@
-//! The memory that the books of all shards share.
+//! The memory that all books of a node share: those of its symbols, and the copies of its feeds.
 
 use std::sync::{
     Arc, OnceLock,
@@ -20,8 +20,9 @@ impl Default for BooksConfig {
     }
 }
 
+/// The limits, and the memory in use.
 #[derive(Debug, Default)]
-pub(crate) struct BookBudget {
+pub struct BookBudget {
     config: OnceLock<BooksConfig>,
     bytes: AtomicUsize,
     /// While the memory of the whole node is full, only existing books get more.
@@ -30,50 +31,64 @@ pub(crate) struct BookBudget {
 
 impl BookBudget {
     /// Only the first call counts.
-    pub(crate) fn configure(&self, config: BooksConfig) {
+    pub fn configure(&self, config: BooksConfig) {
         self.config.get_or_init(|| config);
     }
 
-    pub(crate) fn set_node_full(&self, is_full: bool) {
+    /// Says whether the memory of the whole node is full.
+    pub fn set_node_full(&self, is_full: bool) {
         self.is_node_full.store(is_full, Ordering::Relaxed);
     }
 
-    pub(super) fn is_node_full(&self) -> bool {
+    /// Whether new books are refused for that reason.
+    pub fn is_node_full(&self) -> bool {
         self.is_node_full.load(Ordering::Relaxed)
     }
 
-    pub(super) fn config(&self) -> BooksConfig {
+    /// The limits.
+    pub fn config(&self) -> BooksConfig {
         self.config.get().copied().unwrap_or_default()
     }
 
-    pub(crate) fn bytes(&self) -> usize {
+    /// The memory in use.
+    pub fn bytes(&self) -> usize {
         self.bytes.load(Ordering::Relaxed)
     }
 
-    /// Shards ask at the same time, so each can exceed the limit by one book.
-    pub(super) fn has_room(&self, bytes: usize) -> bool {
+    /// Threads ask at the same time, so each can exceed the limit by one book.
+    pub fn has_room(&self, bytes: usize) -> bool {
         bytes <= self.config().bytes_max.saturating_sub(self.bytes())
     }
 }
 
-/// The memory of one book. It returns to the budget however the book ends.
+/// The memory of some books. It returns to the budget however they end.
 #[derive(Debug)]
-pub(super) struct Reservation {
+pub struct Reservation {
     budget: Arc<BookBudget>,
     bytes: usize,
 }
 
 impl Reservation {
-    /// `None` if there is no room, even after the end of the replaced reservation.
-    pub(super) fn new(budget: &Arc<BookBudget>, bytes: usize, replaced: Option<&Self>) -> Option<Self> {
-        if !budget.has_room(bytes.saturating_sub(replaced.map_or(0, |replaced| replaced.bytes))) {
-            return None;
-        }
-        budget.bytes.fetch_add(bytes, Ordering::Relaxed);
-        Some(Self { budget: Arc::clone(budget), bytes })
+    /// An empty one.
+    #[must_use]
+    pub fn new(budget: Arc<BookBudget>) -> Self {
+        Self { budget, bytes: 0 }
     }
 
-    pub(super) fn resize(&mut self, bytes: usize) {
+    /// Its size.
+    #[must_use]
+    pub fn bytes(&self) -> usize {
+        self.bytes
+    }
+
+    /// Whether the budget has room for this size instead of the present one.
+    #[must_use]
+    pub fn can_have(&self, bytes: usize) -> bool {
+        self.budget.has_room(bytes.saturating_sub(self.bytes))
+    }
+
+    /// Sets its size, also beyond the limit.
+    pub fn resize(&mut self, bytes: usize) {
         if bytes != self.bytes {
             self.budget.bytes.fetch_add(bytes.wrapping_sub(self.bytes), Ordering::Relaxed);
             self.bytes = bytes;
