@@ -329,9 +329,9 @@ test-clients: runner ## Test client libraries and the browser against a debug bu
 	@$(RUNNER) clients
 
 .PHONY: test-books
-test-books: build $(CLIENTS)/$(NODE_MODULES) ## Compare the books of the whole Binance recordings with the venue's best prices, on three nodes (DATA=path)
+test-books: build $(CLIENTS)/$(NODE_MODULES) ## Compare the books of the whole recordings of Binance and Kraken with their own statements, on three nodes (DATA=path)
 	TICKWIRE_WHOLE_RECORDINGS=1 TICKWIRE_DATA="$(DATA)" TICKWIRE_BIN="$$(realpath "$(TARGET)/release/tickwire")" \
-	  tests/run-node 1 30 tests/venues/binance-recorded.test.mjs
+	  tests/run-node 1 30 tests/venues/binance-recorded.test.mjs tests/books/kraken.test.mjs
 
 .PHONY: test-streams
 test-streams: dist broker-contract $(STREAMS)/$(NODE_MODULES) ## Test the binary that ships with real brokers at 10,000 quotes/s, and with QuestDB and Flink (DATA=path; ONLY=pattern)
