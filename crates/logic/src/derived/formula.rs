@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use tickwire_quotes::{Decimal, Quote, QuoteFields, Sides, Symbol};
+use tickwire_quotes::{Decimal, LastTrade, Quote, QuoteFields, Sides, Symbol};
 
 use super::{ChangeCause, InputChange, InputValue, value::Provenance};
 use crate::{Answer, Call, answer::decode_quote};
@@ -45,6 +45,7 @@ pub(super) struct Formula {
     /// Whether the value belongs to the present inputs. If not, other formulas must not use it.
     is_valid: bool,
     newest: Option<Quote>,
+    pub(super) was_planned: bool,
     pub(super) was_called: bool,
     /// The steps whose calls have no answers yet.
     planned: Vec<PlannedStep>,
@@ -67,6 +68,7 @@ impl Formula {
             value: InputValue::new(symbol.clone()),
             is_valid: false,
             newest: None,
+            was_planned: false,
             was_called: false,
             planned: Vec::new(),
             late_changes: 0,
@@ -107,6 +109,7 @@ impl Formula {
             let inputs = self.inputs.iter().map(|input| input.provenance).reduce(Provenance::with);
             self.planned.push(PlannedStep { step: of_step[0].1.step, cause, inputs: inputs.filter(|_| is_complete) });
         }
+        self.was_planned = true;
         self.was_called |= !calls.is_empty();
         calls
     }
@@ -116,6 +119,12 @@ impl Formula {
         let first = self.planned.iter().find_map(|step| step.inputs);
         if first.is_some_and(|inputs| published.ts.unwrap_or(published.accepted_us) <= inputs.time_us) {
             self.value.apply(published);
+        }
+        // Without a quote, the formula could not say that the published value has become stale.
+        if self.newest.is_none() {
+            self.value.provenance.oldest_us = published.accepted_us;
+            let origin = Provenance { ts: published.ts, source: published.source, ..Provenance::default() };
+            self.newest = quote_of(self.symbol(), published.sides, published.last.flatten(), origin);
         }
     }
 
@@ -181,18 +190,23 @@ impl Formula {
 
 /// The quote of a script with the source of its inputs, and with their time unless it has one.
 fn inherit(quote: &Quote, inputs: Provenance) -> Option<Quote> {
-    let Sides { bid, ask, bid_size, ask_size } = quote.sides().copied().unwrap_or_default();
+    let origin = Provenance { ts: quote.ts().or(inputs.ts), ..inputs };
+    quote_of(quote.symbol(), quote.sides().copied(), quote.last().copied(), origin)
+}
+
+fn quote_of(symbol: &Symbol, sides: Option<Sides>, last: Option<LastTrade>, origin: Provenance) -> Option<Quote> {
+    let Sides { bid, ask, bid_size, ask_size } = sides.unwrap_or_default();
     let fields = QuoteFields {
         // A price of zero empties a side.
-        bid: bid.or(quote.sides().map(|_| Decimal::ZERO)),
+        bid: bid.or(sides.map(|_| Decimal::ZERO)),
         ask,
         bid_size,
         ask_size,
-        last: quote.last().map(|last| last.price),
-        last_size: quote.last().and_then(|last| last.size),
-        ts: quote.ts().or(inputs.ts),
-        source: inputs.source,
-        ..QuoteFields::new(quote.symbol().clone())
+        last: last.map(|last| last.price),
+        last_size: last.and_then(|last| last.size),
+        ts: origin.ts,
+        source: origin.source,
+        ..QuoteFields::new(symbol.clone())
     };
     Quote::new(fields).ok()
 }

@@ -91,7 +91,7 @@ impl Group {
         let (index, values) = self.pending.pop_first()?;
         self.called = Some(index);
         let formula = &mut self.formulas[index];
-        let needs_seed = !formula.was_called && !self.users[formula.symbol()].is_empty();
+        let needs_seed = !formula.was_planned || (!formula.was_called && !self.users[formula.symbol()].is_empty());
         let calls = formula.plan(values);
         let late_changes = std::mem::take(&mut formula.late_changes);
         Some(FormulaCalls { group: id, symbol: formula.symbol().clone(), calls, late_changes, needs_seed })

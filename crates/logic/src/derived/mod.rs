@@ -65,7 +65,7 @@ pub struct FormulaCalls {
     pub calls: Vec<Call>,
     /// The changes of its inputs that have arrived after newer ones were computed, since its last calls.
     pub late_changes: u64,
-    /// Whether other formulas need its [published value](Computation::seed) if the first call returns no quote.
+    /// Whether its [published value](Computation::seed) is needed, unless the first call returns a quote.
     pub needs_seed: bool,
 }
 

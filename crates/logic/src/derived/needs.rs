@@ -6,6 +6,9 @@ use tickwire_quotes::Symbol;
 
 use crate::{Answer, Call, Effects, Failure, FailureKind};
 
+/// The engines name this setting in the error for an absent side.
+const SETTING: &str = "optional_sides";
+
 /// The symbols that a script has computed from last prices, in any version. Their failures are real ones.
 #[derive(Debug, Default)]
 pub struct FormulaNeeds(BTreeSet<Symbol>);
@@ -19,7 +22,7 @@ impl FormulaNeeds {
             self.0.insert(symbol.clone());
         }
         let Failure { kind, message } = result.as_ref().err()?;
-        (matches!(kind, FailureKind::Error | FailureKind::Trap) && !self.0.contains(symbol))
+        (*kind == FailureKind::Error && message.contains(SETTING) && !self.0.contains(symbol))
             .then(|| format!("{symbol} is not computed while {input} lacks bid or ask: {message}"))
     }
 }

@@ -106,6 +106,18 @@ fn failed_formula_makes_its_users_stale_until_it_has_a_result() {
 }
 
 #[test]
+fn published_value_becomes_stale_if_a_new_formula_lacks_an_input() {
+    let mut bench = Bench::new("X=A+B");
+    bench.offer("A", [(1, 1)]);
+    let FormulaCalls { group, calls, needs_seed, .. } = bench.computation.take(bench.now_us + WAIT_US).unwrap();
+    assert!(calls.is_empty() && needs_seed);
+    let sides = Some(Sides { bid: "7".parse().ok(), ask: "8".parse().ok(), ..Sides::default() });
+    bench.computation.seed(group, &InputChange { sides, accepted_us: bench.now_us, ..InputChange::default() });
+    let [status] = bench.computation.answer(group, Vec::new()).try_into().unwrap();
+    assert_eq!((status.cause, status.is_stale, status.quote.sides().copied()), (ChangeCause::Status, true, sides));
+}
+
+#[test]
 fn overdue_changes_are_merged_and_keep_their_peaks() {
     let mut bench = Bench::new("X=A");
     bench.offer("A", (0..).zip([5, 6, 9, 4, 1, 3, 2]));

@@ -162,7 +162,7 @@ impl ComputationTask {
                 answers.push(verdict.await.ok());
             }
             answers.reverse();
-            let lacks_quote = answers.first().is_some_and(|first| !matches!(first, Some(Answer::Quote(_))));
+            let lacks_quote = !matches!(answers.first(), Some(Some(Answer::Quote(_))));
             let seed = match published {
                 Some(read) if lacks_quote => read.await.map(Box::new),
                 _ => None,
