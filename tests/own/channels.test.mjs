@@ -73,6 +73,8 @@ describe("channels of own code", { concurrency: 2 }, () => {
       assert.deepEqual(newest("deal"), [{ symbol, firm: "north", user: "ann" }, { symbol }]);
     };
     await trade("A");
+    await bob.push("dealer", "watch", { symbol: "B" });
+    await until("the status of a symbol without a price", () => topics[1].of("status").some((it) => it.topic === "ticker:B" && it.state !== "ok"), nodes);
     assert.equal(bob.present("dealer").north.metas[0].role, "customer");
     await killFirst(nodes);
     await trade("B");

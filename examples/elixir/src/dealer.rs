@@ -22,6 +22,7 @@ struct Request {
 #[derive(Deserialize)]
 struct Snapshot {
     quote: Option<Quote>,
+    status: Option<String>,
 }
 
 async fn join(_: Arc<()>, client: Client, _params: Payload) -> Result<Joined, Error> {
@@ -47,6 +48,7 @@ impl AsyncChannel for Customer {
             _ if !self.symbols.contains(&symbol) => return Err(Error::refused("not your symbol")),
             "watch" => {
                 let snapshot: Snapshot = client.subscribe(&format!("ticker:{symbol}")).await?.parse()?;
+                client.push("status", json!({"topic": format!("ticker:{symbol}"), "state": snapshot.status}))?;
                 self.show(snapshot.quote, client)?;
             }
             "unwatch" => client.unsubscribe(&format!("ticker:{symbol}")),
@@ -57,9 +59,10 @@ impl AsyncChannel for Customer {
     }
 
     async fn handle_info(&mut self, event: &Event, client: &Client) -> Result<(), Error> {
-        if event.name() == "status" {
-            let status: Value = event.payload().parse()?;
-            client.push("status", json!({"topic": event.topic(), "state": status["state"]}))?;
+        if matches!(event.name(), "status" | "snapshot") {
+            let payload: Value = event.payload().parse()?;
+            let state = payload.get("state").or(payload.get("status"));
+            client.push("status", json!({"topic": event.topic(), "state": state}))?;
         }
         self.show(event.quote()?, client)
     }

@@ -85,6 +85,23 @@ async fn waiting_events_are_limited_and_handled_in_order_after_their_client_has_
 }
 
 #[tokio::test]
+async fn waiting_events_of_many_clients_share_the_memory_of_the_node() {
+    let cluster = start(1, app).await;
+    let large = json!("x".repeat(900 << 10));
+    let mut clients = Vec::new();
+    // Each channel stays below its own 16 MiB, and together they have more than half of the node's 256 MiB.
+    for _ in 0..10 {
+        let client = cluster.join(0, "own:a").await;
+        client.send("wait", json!({})).await;
+        for _ in 0..16 {
+            client.send("note", large.clone()).await;
+        }
+        clients.push(client);
+    }
+    assert_eq!(clients[9].push("note", json!(0)).await, Err(json!({"reason": "busy"})));
+}
+
+#[tokio::test]
 async fn close_drops_the_later_events_of_a_client_that_has_left() {
     let cluster = start(1, app).await;
     let desk = cluster.value(0);

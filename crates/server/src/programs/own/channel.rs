@@ -205,10 +205,10 @@ pub(super) struct PendingReply {
 
 impl PendingReply {
     /// `None` if the event has been refused with `busy`.
-    fn reserve(own: &Own, context: &mut Context<'_>) -> Option<Self> {
+    fn reserve(own: &Own, bytes: usize, context: &mut Context<'_>) -> Option<Self> {
         let reserved =
             context.reserve_reply().ok_or_else(|| Error::busy("too many replies of an own channel are pending"));
-        let pending = reserved.and_then(|reserved| Ok(Self { reserved, _permit: own.job_permit()? }));
+        let pending = reserved.and_then(|reserved| Ok(Self { reserved, _permit: own.job_permit_for(bytes)? }));
         pending.inspect_err(|busy| context.reply(Status::Error, busy.to_reply().0)).ok()
     }
 
@@ -254,7 +254,7 @@ impl channels::Channel for OwnChannel {
         let channel = match channel {
             Some(Handler::Worker(channel)) => channel,
             Some(Handler::Task(task)) => {
-                if let Some(reply) = PendingReply::reserve(&client.own, context) {
+                if let Some(reply) = PendingReply::reserve(&client.own, payload.bytes().len(), context) {
                     task.send(client, ClientEvent { name: event.to_owned(), payload, reply });
                 }
                 return Flow::Continue;
@@ -269,7 +269,7 @@ impl channels::Channel for OwnChannel {
             Ok(Timing::Never) => {}
             Ok(Timing::Now(status, response)) => context.reply(status, response.0),
             Ok(Timing::Later(reply)) => {
-                if let Some(pending) = PendingReply::reserve(&client.own, context) {
+                if let Some(pending) = PendingReply::reserve(&client.own, 0, context) {
                     pending.defer(reply, client.clone(), Arc::clone(function));
                 }
             }

@@ -14,6 +14,9 @@ use super::{Error, Node, Own, TaskEntry, function::Function, spans};
 /// The most futures of [`Node::spawn`] that run at the same time.
 pub(super) const JOBS_MAX: usize = 65_536;
 
+/// All places together hold 256 MiB.
+const PLACE_BYTES: usize = 4_096;
+
 /// 100 ms, 200 ms and so on, up to a minute.
 const PAUSES: Backoff = Backoff { first: Duration::from_millis(50), cap: Duration::from_mins(1) };
 
@@ -56,7 +59,13 @@ impl Own {
 
     /// Reserves the place of a spawned future, a pending join or a deferred reply.
     pub(super) fn job_permit(&self) -> Result<OwnedSemaphorePermit, Error> {
-        let permit = Arc::clone(&self.job_permits).try_acquire_owned();
+        self.job_permit_for(0)
+    }
+
+    /// Reserves more places for a job that holds many bytes, so that the places also bound the memory.
+    pub(super) fn job_permit_for(&self, bytes: usize) -> Result<OwnedSemaphorePermit, Error> {
+        let places = u32::try_from(1 + bytes / PLACE_BYTES).unwrap_or(u32::MAX);
+        let permit = Arc::clone(&self.job_permits).try_acquire_many_owned(places);
         permit.map_err(|_| Error::busy(format!("{JOBS_MAX} futures of own code are running")))
     }
 
