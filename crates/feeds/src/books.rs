@@ -28,6 +28,8 @@ tickwire_faults::mutations! {
 
     /// A feed applies a delta after a gap in the venue's numbers.
     VenueGapIgnored,
+    /// A feed publishes a book whose checksum is wrong.
+    ChecksumIgnored,
     /// A feed sends no snapshot after a refusal.
     RefusalIgnored,
     /// Each run of a feed numbers its records from 1.
@@ -193,7 +195,9 @@ impl FeedBooks {
             if !self.memory.can_have(others + book.bytes()) {
                 return Err(BookFault::Full);
             }
-            is_right(book).then_some(()).ok_or(BookFault::Checksum)
+            (is_right(book) || tickwire_faults::mutated(FeedBookMutation::ChecksumIgnored))
+                .then_some(())
+                .ok_or(BookFault::Checksum)
         };
         let result = copy.apply(fields, book, check, now, out).inspect_err(|_| copy.invalidate(out));
         self.memory.resize(others + copy.bytes());

@@ -5,6 +5,7 @@ use std::{sync::Arc, time::Duration};
 use tickwire_market::{
     Quote, QuoteFields, Symbol,
     feed::unstable::{FeedBooks, Numbering, Refusal},
+    unstable::{Book, BookFields},
 };
 use tokio::time::{Instant, sleep};
 
@@ -41,9 +42,21 @@ impl Feed {
 
     /// Reads a step of the venue, which sends a snapshot if the feed has no copy.
     pub(super) fn read(&mut self, step: u64) {
-        let record = if self.books.book(&self.symbol).is_some() { venue::delta(step) } else { venue::snapshot(step) };
+        let record = self.record(step);
         let now = self.now_us();
         self.books.apply(QuoteFields::new(self.symbol.clone()), record, now, &mut self.unsent).ok();
+    }
+
+    /// Reads a step that has no number, but states its bids.
+    pub(super) fn read_with_checksum(&mut self, step: u64) {
+        let record = BookFields { seq: None, ..self.record(step) };
+        let is_right = |book: &Book| book.bids().levels().eq(venue::snapshot(step).bids);
+        let now = self.now_us();
+        self.books.apply_checked(QuoteFields::new(self.symbol.clone()), record, is_right, now, &mut self.unsent).ok();
+    }
+
+    fn record(&self, step: u64) -> BookFields {
+        if self.books.book(&self.symbol).is_some() { venue::delta(step) } else { venue::snapshot(step) }
     }
 
     pub(super) async fn deliver(&mut self, node: &Node) {

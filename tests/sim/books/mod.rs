@@ -31,6 +31,8 @@ const FOUND: &[Found<BookMutation>] = &[
     (BookMutation::LiveAfterGap, gap_before_a_move, 0, "after a gap"),
     (BookMutation::StalenessNotHandedOver, gap_before_a_move, 0, "after a move"),
     (BookMutation::RepeatApplied, rolling_restart, 0, "wrong book"),
+    (BookMutation::HeartbeatHidesGap, hidden_gaps, 0, "a heartbeat after a lost delta"),
+    (BookMutation::RestartUnnoticed, hidden_gaps, 0, "a restart without its snapshot"),
     (BookMutation::BookNotHandedOver, rolling_restart, 0, "book_gap"),
     (BookMutation::PublishersMixed, silent_publisher, 0, "a second publisher"),
     (BookMutation::LiveInSilence, silent_publisher, 0, "in silence"),
@@ -41,6 +43,7 @@ const FOUND: &[Found<BookMutation>] = &[
 
 const FOUND_IN_FEEDS: &[Found<FeedBookMutation>] = &[
     (FeedBookMutation::VenueGapIgnored, feed_faults, 0, "wrong book"),
+    (FeedBookMutation::ChecksumIgnored, wrong_checksum, 0, "wrong book"),
     (FeedBookMutation::LossUnreported, feed_faults, 0, "after a gap at the venue"),
     (FeedBookMutation::NumberingRepeated, feed_faults, 0, "wrong book"),
     (FeedBookMutation::RefusalIgnored, feed_faults, 0, "after a repair"),
@@ -136,6 +139,20 @@ fn gap_before_a_move(seed: u64) -> u64 {
     })
 }
 
+fn hidden_gaps(seed: u64) -> u64 {
+    World::run(seed, async |world| {
+        let case = Case::start(world).await;
+        case.publish(snapshot(10)).await;
+        let heartbeat = BookFields { bids: Vec::new(), asks: Vec::new(), ..delta(11) };
+        assert_eq!(case.publish(heartbeat).await, "book_gap", "a heartbeat after a lost delta");
+        assert_eq!(case.shown(world).await, (10, Some(StaleReason::Gap)));
+        case.publish(snapshot(20)).await;
+        world.advance(3_000..3_001).await;
+        assert_eq!(case.publish(delta(2)).await, "book_gap", "a restart without its snapshot");
+        assert_eq!(case.shown(world).await, (20, Some(StaleReason::Gap)));
+    })
+}
+
 fn silent_publisher(seed: u64) -> u64 {
     World::run(seed, async |world| {
         let case = Case::start(world).await;
@@ -210,6 +227,21 @@ fn feed_faults(seed: u64) -> u64 {
     })
 }
 
+/// A venue with checksums and without numbers loses a delta.
+fn wrong_checksum(seed: u64) -> u64 {
+    World::run(4 * seed, async |world| {
+        let case = Case::start(world).await;
+        let mut feed = Feed::new(&case.symbol);
+        for (step, shown) in
+            [(10, (10, None)), (11, (11, None)), (13, (11, Some(StaleReason::Source))), (14, (14, None))]
+        {
+            feed.read_with_checksum(step);
+            feed.deliver(&case.entrance).await;
+            assert_eq!(case.shown(world).await, shown, "a wrong book after step {step}");
+        }
+    })
+}
+
 /// Any faults of nodes, links, venue and feed. The readers check each view, and all books are right at the end.
 fn random_faults(seed: u64) -> u64 {
     World::run(seed, async |world| {
@@ -233,6 +265,16 @@ fn any_seed_book_moves_unnoticed() {
 #[test]
 fn any_seed_book_is_stale_from_a_gap_to_a_snapshot() {
     try_all(gap_before_a_move);
+}
+
+#[test]
+fn any_seed_heartbeats_and_restarts_hide_no_gap() {
+    try_all(hidden_gaps);
+}
+
+#[test]
+fn any_seed_wrong_checksum_makes_a_book_stale() {
+    try_all(wrong_checksum);
 }
 
 #[test]

@@ -21,6 +21,10 @@ tickwire_faults::mutations! {
     LiveAfterGap,
     /// An owner applies a delta again.
     RepeatApplied,
+    /// A heartbeat with the number of a lost delta advances the book.
+    HeartbeatHidesGap,
+    /// An owner takes the deltas of a restarted publisher for duplicates.
+    RestartUnnoticed,
     /// An owner applies the records of two publishers to one book.
     PublishersMixed,
     /// A book without records stays live.

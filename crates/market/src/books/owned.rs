@@ -145,6 +145,11 @@ impl OwnedBook {
             return Err(refusal::gap("the book is stale"));
         }
         match self.levels.place_of(arrival.record) {
+            // It may be a heartbeat with the number of a lost delta.
+            DeltaPlace::Next if is_bare(arrival.record) && !mutated(BookMutation::HeartbeatHidesGap) => {
+                return Err(self.note_gap());
+            }
+            DeltaPlace::Repeated if self.is_renumbered(arrival) => return Err(self.note_gap()),
             // Its publisher has another numbering, and would send duplicates for ever.
             DeltaPlace::Repeated if is_heartbeat(arrival.record) => {
                 return Err(refusal::gap("the book has a later number"));
@@ -157,6 +162,12 @@ impl OwnedBook {
         self.last_record = record_time(arrival);
         self.mark = arrival.quote.mark().cloned();
         Ok(Effect::Applied)
+    }
+
+    /// Whether a delta with an old number may be from a publisher that has restarted, and whose snapshot was lost.
+    fn is_renumbered(&self, Arrival { quote, now, .. }: Arrival<'_>) -> bool {
+        let is_old = quote.ts().is_some() && quote.ts() <= self.ts;
+        !is_old && self.silence(now) >= PUBLISHER_TIMEOUT && !mutated(BookMutation::RestartUnnoticed)
     }
 
     fn note_gap(&mut self) -> Rejection {
@@ -239,6 +250,10 @@ fn record_time(Arrival { quote, now, config, .. }: Arrival<'_>) -> Moment {
 
 fn is_heartbeat(delta: &BookRecord) -> bool {
     delta.level_count() == 0 && delta.fields().prev == delta.fields().seq
+}
+
+fn is_bare(delta: &BookRecord) -> bool {
+    delta.level_count() == 0 && delta.fields().prev.is_none()
 }
 
 fn bytes_of(levels: &Book) -> usize {

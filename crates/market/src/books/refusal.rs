@@ -18,7 +18,8 @@ pub(super) fn taken() -> Rejection {
 pub(super) fn full() -> Rejection {
     refusal(
         "books_full",
-        "the memory for books is full; raise books.memory, lower books.levels, or add nodes".to_owned(),
+        "the memory for books is full; raise books.memory and limits.memory, lower books.levels, or add nodes"
+            .to_owned(),
     )
 }
 

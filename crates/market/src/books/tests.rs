@@ -43,9 +43,11 @@ async fn book_has_a_view_and_no_ticker() {
 #[tokio::test]
 async fn heartbeat_ends_silence_and_a_duplicate_does_not() {
     let (market, _, clock) = lone_market(MarketConfig::default());
-    publish(&market, "A", "snapshot", bids(1, 7)).await;
+    let mut record = bids(1, 7);
+    record["ts"] = clock.now().unix_us.into();
+    publish(&market, "A", "snapshot", record.clone()).await;
     clock.advance(market.config().stale_after);
-    assert_eq!(publish(&market, "A", "delta", bids(1, 7)).await, "duplicate");
+    assert_eq!(publish(&market, "A", "delta", record).await, "duplicate");
     assert_eq!(view(&market, "A").await["reason"], "silent");
     assert_eq!(publish(&market, "A", "delta", bids(0, 7)).await, "ok");
     assert_eq!(view(&market, "A").await["status"], "ok");

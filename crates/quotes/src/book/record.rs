@@ -119,6 +119,10 @@ fn sort_levels(levels: &mut Vec<Level>, side: Side, kind: BookKind) -> Result<()
     levels.sort_by(|left, right| side.compare(right.price, left.price));
     if kind != BookKind::Snapshot {
         Level::keep_last_of_each_price(levels);
+        // The record can wait for its owner.
+        if levels.capacity() > 4 * levels.len() + 64 {
+            levels.shrink_to_fit();
+        }
         return Ok(());
     }
     if let Some(pair) = levels.windows(2).find(|pair| pair[0].price == pair[1].price) {
