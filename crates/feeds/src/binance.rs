@@ -128,7 +128,7 @@ pub(super) async fn run<S: QuoteSink>(
         endpoints.push((Endpoint { url, ..Endpoint::default() }, reader));
     }
     let turns = Turns::default();
-    let connections = Connections::new(policy(config), &turns, sink, reporter);
+    let connections = Connections::new(policy(config, endpoints.len()), &turns, sink, reporter);
     let streams = connections.run(endpoints, rng, cancel);
     let Some(options) = sink.books() else { return Ok(streams.await?) };
     let refused = |problem| BinanceError::Url { url: origin(&config.url), problem: format!("books {problem}") };
@@ -140,7 +140,7 @@ pub(super) async fn run<S: QuoteSink>(
     }
 }
 
-fn policy(config: &BinanceConfig) -> Policy {
+fn policy(config: &BinanceConfig, connections: usize) -> Policy {
     Policy {
         connect_timeout: config.connect_timeout,
         message_bytes_max: MESSAGE_MAX,
@@ -150,7 +150,8 @@ fn policy(config: &BinanceConfig) -> Policy {
         overlaps: true,
         ping: Message::Ping(Bytes::new()),
         ping_every: None,
-        dial_every: Duration::ZERO,
+        // The venue allows 300 attempts in five minutes. The back-off of a single connection stays far below that.
+        dial_every: if connections > 1 { Duration::from_secs(1) } else { Duration::ZERO },
         message_every: Duration::ZERO,
         settled_after: config.settled_after,
         back_off: config.back_off,

@@ -19,7 +19,7 @@ use tickwire_quotes::{
 };
 use tickwire_timing::Backoff;
 use tokio::time::Instant;
-use tokio_tungstenite::tungstenite::{self, Message};
+use tokio_tungstenite::tungstenite::{self, Message, http::StatusCode};
 use tokio_util::sync::CancellationToken;
 
 use self::gaps::GapMarks;
@@ -42,6 +42,8 @@ const OVERLAP: Duration = Duration::from_secs(1);
 const RENEWAL_PAUSE: Duration = Duration::from_secs(10);
 /// The pause of all dials after a refusal. Venues ban an address that repeats a wrong login.
 const REFUSAL_PAUSE: Duration = Duration::from_secs(60);
+/// The answers to a handshake after too many attempts. Binance bans with 418.
+const RATE_LIMITS: [StatusCode; 2] = [StatusCode::TOO_MANY_REQUESTS, StatusCode::IM_A_TEAPOT];
 /// How long a quote may wait while the market is busy.
 const DELIVERY_TIMEOUT: Duration = Duration::from_secs(1);
 
@@ -247,7 +249,7 @@ impl<S: QuoteSink, P: Protocol> Connection<'_, S, P> {
         let Policy { connect_timeout, message_bytes_max, .. } = self.feed.policy;
         let mut socket = match self.endpoint.connect(connect_timeout, message_bytes_max).await {
             Ok(socket) => socket,
-            Err(ended) => return Ok(self.protocol.explain(ended)),
+            Err(ended) => return Ok(self.protocol.explain(ended.refused_by(&RATE_LIMITS))),
         };
         let url = origin(&self.protocol.redact(&self.endpoint.url));
         tracing::info!(feed = &*self.feed.reporter.name(), url, "feed connected");

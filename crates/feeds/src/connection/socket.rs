@@ -60,6 +60,15 @@ pub(crate) enum Disconnect {
 }
 
 impl Disconnect {
+    /// Turns a handshake that was answered with one of these statuses into a refusal.
+    pub(crate) fn refused_by(self, statuses: &[tungstenite::http::StatusCode]) -> Self {
+        let Self::Connect(error) = &self else { return self };
+        match &**error {
+            tungstenite::Error::Http(answer) if statuses.contains(&answer.status()) => Self::Refused(error.to_string()),
+            _ => self,
+        }
+    }
+
     /// Venues explain refusals in the close frame.
     pub(super) fn closed(frame: Option<CloseFrame>) -> Self {
         let detail = frame.map(|frame| format!(": {} {}", u16::from(frame.code), frame.reason.as_str()));

@@ -8,6 +8,7 @@ use serde::de::IgnoredAny;
 use tickwire_quotes::{
     Quote, Rejection, Sides, Symbol, TradeAction,
     internal::quote_numbers,
+    parse_whole,
     text::Text,
     unstable::{JsonMessage, json_elements, json_text, mark_gap},
 };
@@ -20,6 +21,9 @@ const UNPACKED_BYTES_MAX: usize = 32 << 20;
 
 /// The longest name of an instrument at a venue. All records of a message can share one, so looking it up must be quick.
 const NAME_BYTES_MAX: usize = 256;
+
+/// The most records in a message. They wait in memory until all of it is read.
+const RECORDS_MAX: usize = 100_000;
 
 /// The reader of one connection. It remembers bid, ask and book of each symbol.
 #[derive(Debug)]
@@ -35,6 +39,8 @@ pub struct Reader {
     now_us: i64,
     /// Whether the current message may have had a book record of an unknown symbol.
     has_lost_record: bool,
+    /// The number of records in the current message.
+    records: usize,
 }
 
 #[derive(Debug)]
@@ -42,11 +48,25 @@ struct Instrument {
     symbol: Symbol,
     sides: Sides,
     has_gap: bool,
+    /// The highest id of a trade, if the ids are consecutive.
+    last_trade: Option<u64>,
+    /// How often bid or ask has changed.
+    moves: u64,
 }
 
 impl Instrument {
     fn new(symbol: Symbol) -> Self {
-        Self { symbol, sides: Sides::default(), has_gap: false }
+        Self { symbol, sides: Sides::default(), has_gap: false, last_trade: None, moves: 0 }
+    }
+
+    fn note_trade_id(&mut self, id: Option<u64>) {
+        self.has_gap |= id.zip(self.last_trade).is_some_and(|(id, last)| id > last.saturating_add(1));
+        self.last_trade = self.last_trade.max(id);
+    }
+
+    fn note_sides(&mut self, sides: Sides) {
+        self.moves += u64::from((sides.bid, sides.ask) != (self.sides.bid, self.sides.ask));
+        self.sides = sides;
     }
 }
 
@@ -73,6 +93,7 @@ impl Reader {
             books: Books::new(copies),
             now_us: 0,
             has_lost_record: false,
+            records: 0,
         }
     }
 
@@ -93,6 +114,11 @@ impl Reader {
         self.instruments.values_mut().for_each(|instrument| instrument.has_gap = true);
     }
 
+    /// How often the bid or ask of an instrument has changed.
+    pub(crate) fn moves(&self, name: &str) -> u64 {
+        self.instruments.get(name).map_or(0, |instrument| instrument.moves)
+    }
+
     /// The fields of a rule that no record has had so far. Their paths may be wrong.
     #[must_use]
     pub fn unseen_fields(&self, rule: usize) -> &[String] {
@@ -110,6 +136,11 @@ impl Reader {
         } else {
             self.read_text(message, emit)
         };
+        if std::mem::take(&mut self.records) > RECORDS_MAX {
+            emit(Event::Malformed("the message has more than 100,000 records; the others are dropped"));
+            self.has_lost_record = true;
+            self.mark_gap();
+        }
         if let Err(problem) = result {
             emit(Event::Malformed(&problem));
             self.has_lost_record = true;
@@ -207,6 +238,10 @@ impl Reader {
             if !rule.keep.matches(source) {
                 return emit(Event::Ignored);
             }
+            self.records += 1;
+            if self.records > RECORDS_MAX {
+                return;
+            }
             self.unseen[number].retain(|name| !rule.finds(name, source));
             let result = if rule.is_book() {
                 self.read_book(number, rule, source, captured.as_deref(), emit)
@@ -239,8 +274,12 @@ impl Reader {
         let mut record = Record::read(rule, source)?;
         let instrument = self.instrument(record.get("symbol").or(captured))?;
         record.complete(rule, &instrument.sides);
-        let mut quote = record.into_quote(&instrument.symbol)?;
-        instrument.sides = quote.sides().copied().unwrap_or(instrument.sides);
+        if rule.consecutive_ids {
+            instrument.note_trade_id(record.get("trade").and_then(|id| parse_whole(id.as_bytes())));
+        }
+        let mut quote =
+            record.into_quote(&instrument.symbol).inspect_err(|_| instrument.has_gap |= rule.has("trade"))?;
+        instrument.note_sides(quote.sides().copied().unwrap_or(instrument.sides));
         if quote.trade().is_some_and(|terms| terms.action == TradeAction::New)
             && std::mem::take(&mut instrument.has_gap)
         {

@@ -12,7 +12,7 @@ use super::{
 
 /// Stands for all secrets in a list of allowed placeholders.
 const ANY_SECRET: &str = "secret.NAME";
-const IN_SUBSCRIPTIONS: &[&str] = &["items", "symbol", "id", ANY_SECRET];
+const IN_SUBSCRIPTIONS: &[&str] = &["items", "symbol", "id", "time", "time_ms", ANY_SECRET];
 
 impl Profile {
     /// Replaces the address.
@@ -58,11 +58,15 @@ impl Profile {
         self.login.as_ref().is_some_and(|login| login.accepted.is_some())
     }
 
-    /// The messages that subscribe to these symbols of the venue.
+    /// The messages that subscribe to these symbols of the venue. Their times are 0.
     #[must_use]
     pub fn subscriptions(&self, symbols: &[String], secrets: &Secrets) -> Vec<String> {
+        self.subscriptions_at(symbols, secrets, 0)
+    }
+
+    pub(crate) fn subscriptions_at(&self, symbols: &[String], secrets: &Secrets, now_us: i64) -> Vec<String> {
         let templates = self.read.iter().flat_map(|rule| rule.subscribe.iter().map(move |template| (rule, template)));
-        self.requests(templates, symbols, secrets, 1)
+        self.requests(templates, symbols, secrets, 1, now_us)
     }
 
     /// The messages that make the venue send a new snapshot of a book. If there are none, only a new connection does.
@@ -70,7 +74,7 @@ impl Profile {
         let templates = self.book_rules().filter(|rule| !rule.unsubscribe.is_empty()).flat_map(|rule| {
             rule.unsubscribe.iter().chain(rule.subscribe.iter()).map(move |template| (rule, template))
         });
-        self.requests(templates, &[symbol.to_owned()], secrets, first_id)
+        self.requests(templates, &[symbol.to_owned()], secrets, first_id, crate::unix_us())
     }
 
     fn requests<'a>(
@@ -79,6 +83,7 @@ impl Profile {
         symbols: &[String],
         secrets: &Secrets,
         first_id: usize,
+        now_us: i64,
     ) -> Vec<String> {
         let mut messages = Vec::new();
         for (rule, template) in templates {
@@ -87,6 +92,8 @@ impl Profile {
                 let id = first_id + messages.len();
                 messages.push(template.fill(&|name| match name {
                     "id" => id.to_string(),
+                    "time" => (now_us / 1_000_000).to_string(),
+                    "time_ms" => (now_us / 1_000).to_string(),
                     "symbol" => place.escape(&chunk[0]),
                     "items" => items(rule.item.as_ref(), chunk, place).join(","),
                     _ => secret(name, secrets, place),

@@ -43,6 +43,8 @@ pub(super) struct Rule {
     pub(super) window: Option<NonZeroU32>,
     pub(super) checksum: Option<Checksum>,
     pub(super) top: bool,
+    /// The ids of a symbol's trades rise by one, so a jump shows a loss.
+    pub(super) consecutive_ids: bool,
 }
 
 impl Rule {
@@ -96,6 +98,8 @@ impl Rule {
             "the symbol is missing; add it to fields, or {symbol} to a pattern of `when`"
         } else if self.item.is_some() && !self.subscribe.iter().any(|it| it.has("items")) {
             "item is not used; add {items} to subscribe"
+        } else if self.consecutive_ids && !self.fields.contains_key("trade") {
+            "consecutive_ids needs fields.trade"
         } else {
             return Ok(());
         };

@@ -65,3 +65,32 @@ fn first_valid_trade_of_each_symbol_follows_the_gap() {
     });
     assert_eq!(gaps, [true, false, true]);
 }
+
+fn reader_of_coinbase() -> Reader {
+    Reader::new(Arc::new(Profile::load("coinbase").unwrap()), [], FeedBooks::new("test", Numbering::Own))
+}
+
+#[test]
+fn skipped_id_and_invalid_trade_leave_a_gap() {
+    let mut reader = reader_of_coinbase();
+    let mut gaps = Vec::new();
+    for (id, price) in [(1, "1"), (2, "1"), (4, "1"), (5, "1"), (6, "-1"), (7, "1")] {
+        let message = format!(r#"{{"type":"match","product_id":"A","trade_id":{id},"price":"{price}"}}"#);
+        reader.read(message.as_bytes(), 0, &mut |event| {
+            if let Event::Record { quote, .. } = event {
+                gaps.push(quote.trade().unwrap().follows_gap);
+            }
+        });
+    }
+    assert_eq!(gaps, [false, false, true, false, true]);
+}
+
+#[test]
+fn message_gives_at_most_100_000_records_and_reports_the_rest() {
+    let message = format!("[{}]", [r#"{"type":"ticker","product_id":"A","best_bid":1}"#].repeat(100_001).join(","));
+    let mut counts = [0, 0];
+    reader_of_coinbase().read(message.as_bytes(), 0, &mut |event| {
+        counts[usize::from(matches!(event, Event::Malformed(_)))] += 1;
+    });
+    assert_eq!(counts, [100_000, 1]);
+}

@@ -11,6 +11,8 @@ use crate::profile::BookCounts;
 
 /// A book that is crossed for longer has probably lost a removal.
 const CROSSED_MAX: Duration = Duration::from_secs(5);
+/// A book without a record has lost its subscription if bid and ask move for this time.
+const FROZEN_AFTER: Duration = Duration::from_secs(5);
 const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(10);
 /// After this many repairs that did not last, the pauses begin. A book that is always wrong must not flood the venue.
 const QUICK_REPAIRS: u32 = 10;
@@ -23,6 +25,9 @@ const HOUR: Duration = Duration::from_secs(3_600);
 pub(super) struct BookWatch {
     seen: BookCounts,
     last_record: Instant,
+    seen_moves: u64,
+    /// The first and the last move of bid or ask since the last record.
+    moved: Option<(Instant, Instant)>,
     crossed_since: Option<Instant>,
     repair_at: Option<Instant>,
     last_stale: Instant,
@@ -36,6 +41,8 @@ impl BookWatch {
         Self {
             seen: BookCounts::default(),
             last_record: now,
+            seen_moves: 0,
+            moved: None,
             crossed_since: None,
             repair_at: None,
             last_stale: now,
@@ -54,6 +61,7 @@ impl BookWatch {
         let before = std::mem::replace(&mut self.seen, counts);
         if counts.records > before.records {
             self.last_record = now;
+            self.moved = None;
         }
         self.crossed_since = book.is_some_and(Book::is_crossed).then(|| self.crossed_since.unwrap_or(now));
         if book.is_none() {
@@ -69,6 +77,17 @@ impl BookWatch {
         } else if counts.records > 0 {
             self.repair_at.get_or_insert(now + SNAPSHOT_TIMEOUT);
         }
+    }
+
+    /// Takes the number of changes of the symbol's bid or ask. Call it before [`observe`](Self::observe).
+    pub(super) fn observe_moves(&mut self, moves: u64, now: Instant) {
+        if std::mem::replace(&mut self.seen_moves, moves) != moves {
+            self.moved = Some((self.moved.map_or(now, |(first, _)| first), now));
+        }
+    }
+
+    pub(super) fn is_frozen(&self) -> bool {
+        self.moved.is_some_and(|(first, last)| last >= first + FROZEN_AFTER)
     }
 
     pub(super) fn is_crossed_too_long(&self, now: Instant) -> bool {
@@ -131,5 +150,20 @@ impl RequestLog {
 
     fn expired(&self, now: Instant) -> usize {
         self.recent.partition_point(|at| *at + HOUR < now)
+    }
+}
+
+#[test]
+fn book_without_records_is_frozen_if_its_quotes_keep_moving() {
+    let start = Instant::now();
+    let mut watch = BookWatch::new(start);
+    // The second, the number of moves, the number of book records, and the result.
+    for (second, moves, records, is_frozen) in
+        [(1, 1, 0, false), (9, 1, 0, false), (10, 2, 1, false), (11, 3, 1, false), (16, 4, 1, true)]
+    {
+        let now = start + Duration::from_secs(second);
+        watch.observe_moves(moves, now);
+        watch.observe(None, BookCounts { records, faults: 0 }, now);
+        assert_eq!(watch.is_frozen(), is_frozen, "after {second} s");
     }
 }

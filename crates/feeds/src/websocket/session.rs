@@ -1,7 +1,7 @@
 //! The dialogue on one connection: the login, the subscriptions, and then the records.
 
 use tokio::time::Instant;
-use tokio_tungstenite::tungstenite::{self, http::StatusCode};
+use tokio_tungstenite::tungstenite::http::StatusCode;
 
 use super::IsOpen;
 use super::repairs::{BookWatch, RequestLog, is_shallow};
@@ -11,8 +11,8 @@ use crate::books::FeedBooks;
 use crate::connection::{Burst, Disconnect, Protocol};
 use crate::profile::{Event, Reader};
 
-/// The answers to a handshake that a quick second attempt makes worse.
-const REFUSALS: [StatusCode; 3] = [StatusCode::UNAUTHORIZED, StatusCode::FORBIDDEN, StatusCode::TOO_MANY_REQUESTS];
+/// The answers to a handshake with a wrong login.
+const REFUSALS: [StatusCode; 2] = [StatusCode::UNAUTHORIZED, StatusCode::FORBIDDEN];
 
 /// Gets each event with the number of its message.
 type Listener<'a> = &'a mut (dyn FnMut(u64, &Event<'_>) + Send);
@@ -66,15 +66,21 @@ impl<'a> Session<'a> {
     fn check_books(&mut self, now: Instant, burst: &mut Burst) {
         let venue = self.dialogue.report.venue;
         let group = self.dialogue.group;
-        let books = &mut self.reader.books;
-        for ((_, symbol), watch) in group.symbols.iter().zip(&mut self.watches) {
+        for ((name, symbol), watch) in group.symbols.iter().zip(&mut self.watches) {
+            // A venue may send snapshots rarely.
+            if venue.profile.has_deltas() {
+                watch.observe_moves(self.reader.moves(name), now);
+            }
+            let books = &mut self.reader.books;
             let book = books.copies.book(symbol);
             watch.observe(book, books.counts(symbol), now);
             let reason = if watch.is_crossed_too_long(now) && venue.profile.has_deltas() {
                 "book_crossed"
             } else if book.is_some_and(is_shallow) {
                 "book_shallow"
-            } else if book.is_some() && watch.silence(now) >= venue.mute_after && (self.is_open)(symbol) {
+            } else if book.is_some()
+                && (watch.is_frozen() || (watch.silence(now) >= venue.mute_after && (self.is_open)(symbol)))
+            {
                 "book_mute"
             } else {
                 continue;
@@ -114,11 +120,18 @@ impl Dialogue<'_> {
         }
         let has_login = login.is_some() || venue.has_secrets();
         self.login = if has_login { Login::Unconfirmed(None) } else { Login::Done };
-        login.iter().chain(subscriptions).cloned().collect()
+        login.iter().cloned().chain(self.subscriptions()).collect()
+    }
+
+    /// They can contain the present time.
+    fn subscriptions(&self) -> Vec<String> {
+        let Venue { profile, secrets, .. } = self.report.venue;
+        let names: Vec<_> = self.group.symbols.iter().map(|(name, _)| name.clone()).collect();
+        profile.subscriptions_at(&names, secrets, crate::unix_us())
     }
 
     fn handle(&mut self, event: Event<'_>, message: &[u8], burst: &mut Burst) {
-        let Self { group, login, messages, report, listener, .. } = self;
+        let Self { login, messages, report, listener, .. } = self;
         if let Some(listener) = listener {
             listener(*messages, &event);
         }
@@ -132,7 +145,7 @@ impl Dialogue<'_> {
             }
             Event::LoggedIn if *login == Login::Awaited => {
                 *login = Login::Done;
-                burst.requests.clone_from(&group.subscriptions);
+                burst.requests = self.subscriptions();
             }
             Event::Error(text) => {
                 let text = report.venue_error(text);
@@ -215,16 +228,11 @@ impl Protocol for Session<'_> {
                 Disconnect::Refused(format!("closed during the login{detail}"))
             }
             (Login::Unconfirmed(Some(error)), _) => Disconnect::Refused(error),
-            (_, Disconnect::Connect(error)) if is_refusal(error) => Disconnect::Refused(error.to_string()),
-            _ => ended,
+            _ => ended.refused_by(&REFUSALS),
         }
     }
 
     fn redact(&self, text: &str) -> String {
         self.dialogue.report.venue.secrets.redact(text)
     }
-}
-
-fn is_refusal(error: &tungstenite::Error) -> bool {
-    matches!(error, tungstenite::Error::Http(response) if REFUSALS.contains(&response.status()))
 }

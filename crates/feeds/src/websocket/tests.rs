@@ -231,3 +231,12 @@ async fn profile_without_unsubscribe_repairs_by_reconnecting() {
     let mock = run_books(&BOOK_RULE.replace("unsubscribe", "#"), &[SNAPSHOT, CROSSING_DELTA], 22).await;
     assert_eq!(mock.dial_count(), 2);
 }
+
+#[tokio::test(start_paused = true)]
+async fn subscription_has_the_time_of_its_connection() {
+    let mock = Mock::default();
+    let before = crate::unix_us() / 1_000;
+    mock.run(Profile::parse(&RULES.replace("{items}", "{time_ms}")).unwrap(), 1, Duration::from_secs(2)).await;
+    let request: serde_json::Value = serde_json::from_str(&mock.requests.lock()[0].1).unwrap();
+    assert!((before..=crate::unix_us() / 1_000).contains(&request["subscribe"][0].as_i64().unwrap()), "{request}");
+}
