@@ -45,7 +45,8 @@ pub(super) struct Formula {
     /// Whether the value belongs to the present inputs. If not, other formulas must not use it.
     is_valid: bool,
     newest: Option<Quote>,
-    pub(super) was_planned: bool,
+    /// Whether it has asked for its published value while it could not be called.
+    pub(super) was_blocked: bool,
     pub(super) was_called: bool,
     /// The steps whose calls have no answers yet.
     planned: Vec<PlannedStep>,
@@ -68,7 +69,7 @@ impl Formula {
             value: InputValue::new(symbol.clone()),
             is_valid: false,
             newest: None,
-            was_planned: false,
+            was_blocked: false,
             was_called: false,
             planned: Vec::new(),
             late_changes: 0,
@@ -109,7 +110,6 @@ impl Formula {
             let inputs = self.inputs.iter().map(|input| input.provenance).reduce(Provenance::with);
             self.planned.push(PlannedStep { step: of_step[0].1.step, cause, inputs: inputs.filter(|_| is_complete) });
         }
-        self.was_planned = true;
         self.was_called |= !calls.is_empty();
         calls
     }
@@ -123,6 +123,7 @@ impl Formula {
         // Without a quote, the formula could not say that the published value has become stale.
         if self.newest.is_none() {
             self.value.provenance.oldest_us = published.accepted_us;
+            self.value.provenance.is_stale = false;
             let origin = Provenance { ts: published.ts, source: published.source, ..Provenance::default() };
             self.newest = quote_of(self.symbol(), published.sides, published.last.flatten(), origin);
         }

@@ -83,16 +83,27 @@ impl Group {
         self.timeline.due_us().or((!self.statuses.is_empty()).then_some(i64::MIN))
     }
 
-    /// The next formula with its calls.
-    pub(super) fn take(&mut self, id: GroupId, now_us: i64, stale_after_us: i64) -> Option<FormulaCalls> {
+    /// The next formula with its calls. `is_absent` says whether an input has no price even after its waiting changes.
+    pub(super) fn take(
+        &mut self,
+        id: GroupId,
+        now_us: i64,
+        stale_after_us: i64,
+        is_absent: impl Fn(&Symbol) -> bool,
+    ) -> Option<FormulaCalls> {
         if self.pending.is_empty() {
             self.begin_steps(now_us, stale_after_us);
         }
         let (index, values) = self.pending.pop_first()?;
         self.called = Some(index);
         let formula = &mut self.formulas[index];
-        let needs_seed = !formula.was_planned || (!formula.was_called && !self.users[formula.symbol()].is_empty());
+        let was_called = formula.was_called;
         let calls = formula.plan(values);
+        let is_newly_blocked = !formula.was_called
+            && !formula.was_blocked
+            && self.inputs.iter().any(|input| is_absent(&input.quote.symbol));
+        formula.was_blocked |= is_newly_blocked;
+        let needs_seed = is_newly_blocked || (formula.was_called && !was_called);
         let late_changes = std::mem::take(&mut formula.late_changes);
         Some(FormulaCalls { group: id, symbol: formula.symbol().clone(), calls, late_changes, needs_seed })
     }

@@ -262,7 +262,8 @@ impl Computation {
             let (_, id) = *self.due.first().filter(|(due_us, _)| *due_us <= now_us)?;
             let ScheduledGroup { group, is_resting, .. } = self.groups.get_mut(&id)?;
             self.merged_steps += group.timeline.merge_overdue(now_us);
-            let taken = group.take(id, now_us, micros(self.limits.stale_after));
+            let is_absent = |symbol: &Symbol| self.inputs.get(symbol).is_none_or(|input| !input.newest.has_price());
+            let taken = group.take(id, now_us, micros(self.limits.stale_after), is_absent);
             *is_resting = taken.is_some();
             self.schedule(id);
             if taken.is_some() {

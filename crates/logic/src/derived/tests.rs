@@ -118,6 +118,15 @@ fn published_value_becomes_stale_if_a_new_formula_lacks_an_input() {
 }
 
 #[test]
+fn published_value_stays_live_while_the_first_prices_wait_for_their_turn() {
+    let mut bench = Bench::new("X=A+B");
+    bench.offer("A", [(1, 1)]);
+    bench.offer("B", [(2, 1)]);
+    let FormulaCalls { calls, needs_seed, .. } = bench.computation.take(bench.now_us).unwrap();
+    assert!(calls.is_empty() && !needs_seed);
+}
+
+#[test]
 fn overdue_changes_are_merged_and_keep_their_peaks() {
     let mut bench = Bench::new("X=A");
     bench.offer("A", (0..).zip([5, 6, 9, 4, 1, 3, 2]));
