@@ -144,3 +144,12 @@ test("a live try fails without a secret, without records, or if the venue closes
   const closing = await MockVenue.start(t, (_, { socket }) => socket.close());
   await assert.rejects(tryLive("okx", closing), { code: 1, stderr: /closed/ });
 });
+
+test("swapped sides get a warning, and deltas without any snapshot are a failure", () => {
+  const book = (type, b, a) => ({ topic: "orderbook.50.A", type, ts: 1_700_000_000_000, data: { b: [[b, "1"]], a: [[a, "1"]], u: 1 } });
+  assert.match(tryMessages("bybit", [book("snapshot", "2", "1")]).stderr, /whether the sides are swapped/);
+  const trade = { topic: "publicTrade.A", data: [{ i: "1", p: "1", v: "1" }] };
+  const { status, stderr } = tryMessages("bybit", [trade, book("delta", "1", "2")]);
+  assert.match(stderr, /no book has had a snapshot/);
+  assert.equal(status, 1);
+});

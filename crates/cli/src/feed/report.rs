@@ -3,7 +3,10 @@
 use std::collections::BTreeMap;
 
 use tickwire_feeds::unstable::{Event, Profile, Reader, Secrets};
-use tickwire_quotes::Quote;
+use tickwire_quotes::{
+    Quote,
+    unstable::{BookRecord, Level, book_of},
+};
 
 use super::TryArgs;
 use crate::{
@@ -17,6 +20,7 @@ const SHOWN_MAX: u64 = 10;
 const SHOWN_CHARS_MAX: usize = 400;
 
 const STALE: &str = "stale";
+const NO_SNAPSHOT: &str = "deltas without a snapshot";
 
 pub(super) struct Report {
     /// The name of each rule, and the number of its records.
@@ -24,6 +28,8 @@ pub(super) struct Report {
     /// The numbers of the other events.
     others: BTreeMap<&'static str, u64>,
     records_left: u64,
+    has_book: bool,
+    has_crossed_book: bool,
     shows_all: bool,
     secrets: Secrets,
     /// Why standard output takes no more.
@@ -36,6 +42,8 @@ impl Report {
             rules: profile.rule_names().map(|name| (name.to_owned(), 0)).collect(),
             others: BTreeMap::new(),
             records_left: args.count.unwrap_or(u64::MAX),
+            has_book: false,
+            has_crossed_book: false,
             shows_all: args.all,
             secrets,
             failure: None,
@@ -44,7 +52,7 @@ impl Report {
 
     /// Prints the summary.
     pub(super) fn finish(self, reader: &Reader) -> Outcome {
-        let Self { rules, mut others, failure, .. } = self;
+        let Self { rules, mut others, failure, has_book, has_crossed_book, .. } = self;
         if reader.checksums() > 0 {
             others.insert("right checksums", reader.checksums());
         }
@@ -53,6 +61,11 @@ impl Report {
             for field in reader.unseen_fields(number) {
                 output::print_warning(format!("no record of {name} had {field}; check its path"));
             }
+        }
+        if has_crossed_book {
+            output::print_warning(
+                "a book record has its best bid above its best ask; check whether the sides are swapped",
+            );
         }
         let counts = rules
             .iter()
@@ -64,6 +77,9 @@ impl Report {
         }
         if others.contains_key(STALE) {
             return Err(Failure::failed("a book became stale; check the rules for books"));
+        }
+        if others.contains_key(NO_SNAPSHOT) && !has_book {
+            return Err(Failure::failed("no book has had a snapshot; check the rule that reads them"));
         }
         Ok(())
     }
@@ -78,13 +94,19 @@ impl Report {
             Event::Record { rule, quote } => {
                 self.rules[*rule].1 += 1;
                 self.records_left -= 1;
+                if let Some(book) = book_of(quote).map(BookRecord::fields) {
+                    let best =
+                        |side: &[Level]| side.iter().find(|level| !level.size.is_zero()).map(|level| level.price);
+                    self.has_book = true;
+                    self.has_crossed_book |= best(&book.bids).zip(best(&book.asks)).is_some_and(|(bid, ask)| bid > ask);
+                }
                 self.failure = print_record(quote).err();
             }
             Event::Stale { symbol, reason, records } => {
                 self.failure = records.iter().try_for_each(print_record).err();
                 self.note(place, STALE, &format!("{symbol}: {reason}"));
             }
-            Event::NoSnapshot => *self.others.entry("deltas without a snapshot").or_default() += 1,
+            Event::NoSnapshot => *self.others.entry(NO_SNAPSHOT).or_default() += 1,
             Event::Rejected { rule, rejection } => {
                 // The explanation has the start of a value, and a part of a secret cannot be recognised.
                 let why = if self.secrets == Secrets::default() {

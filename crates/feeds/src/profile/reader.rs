@@ -50,7 +50,7 @@ struct Instrument {
     has_gap: bool,
     /// The highest id of a trade, if the ids are consecutive.
     last_trade: Option<u64>,
-    /// How often bid or ask has changed.
+    /// How often bid, ask or their sizes have changed.
     moves: u64,
 }
 
@@ -65,7 +65,7 @@ impl Instrument {
     }
 
     fn note_sides(&mut self, sides: Sides) {
-        self.moves += u64::from((sides.bid, sides.ask) != (self.sides.bid, self.sides.ask));
+        self.moves += u64::from(sides != self.sides);
         self.sides = sides;
     }
 }

@@ -169,3 +169,9 @@ proptest! {
         }
     }
 }
+
+#[test]
+fn sides_can_have_capitals_and_asks_can_be_offers() {
+    let usual = record("snapshot", r#""bids":[[1,1]],"asks":[[2,1]]"#);
+    assert_eq!(record("snapshot", r#""Bids":[[1,1]],"offers":[[2,1]]"#), usual);
+}

@@ -26,9 +26,10 @@ use crate::{
 struct BookTexts<'a> {
     #[serde(borrow, deserialize_with = "raw")]
     book: Option<&'a str>,
-    #[serde(borrow, deserialize_with = "raw")]
+    // A record can have one side, so a side under another key would be lost in silence.
+    #[serde(borrow, deserialize_with = "raw", alias = "Bids", alias = "BIDS")]
     bids: Option<&'a str>,
-    #[serde(borrow, deserialize_with = "raw")]
+    #[serde(borrow, deserialize_with = "raw", alias = "Asks", alias = "ASKS", alias = "offers", alias = "Offers")]
     asks: Option<&'a str>,
     #[serde(borrow, deserialize_with = "raw")]
     book_seq: Option<&'a str>,
