@@ -1,0 +1,131 @@
+/** The bars of one series. After a long absence, the missing ones are fetched. */
+
+import { guarded, TickwireError } from "./error.js";
+import type { Http, Query } from "./http.js";
+import type { Live } from "./live.js";
+import { Topic } from "./topic.js";
+import type { Bar, Price } from "./wire.js";
+
+/** Its value begins with the newest 100 bars, oldest first, and grows to 1,000. */
+export interface BarsLive extends Live<readonly Bar[]> {
+  /**
+   * Reports the known bars, and then new and changed ones, oldest first. Each replaces the bar with the same `start`.
+   * `onReset` says that any earlier bar may have changed, as after an import.
+   */
+  each(onBars: (bars: readonly Bar[]) => void, onReset?: () => void, onError?: (error: TickwireError) => void): () => void;
+}
+
+interface BarsPage {
+  readonly symbol: string;
+  readonly interval: string;
+  readonly price: Price;
+  readonly bars: readonly Bar[];
+  readonly next?: string | number;
+  readonly missing?: readonly string[];
+}
+
+const KEPT_MAX = 1000;
+const PAGE_MAX = 10_000;
+
+/** Reads the newest `limit` bars of a range, page by page. */
+export async function readBars(http: Http, symbol: string, query: Query, limit: number, isPartial = false): Promise<Bar[]> {
+  const pages: (readonly Bar[])[] = [];
+  let page: BarsPage | undefined;
+  for (let left = limit; left > 0 && (page === undefined || page.next !== undefined); left -= page.bars.length) {
+    const place: Query = page === undefined ? {} : { before: page.next, price: page.price };
+    page = await http.get<BarsPage>(`/v1/bars/${encodeURIComponent(symbol)}`, { ...query, ...place, limit: Math.min(left, PAGE_MAX) });
+    if (page.missing?.length && !isPartial) throw new TickwireError("nodes_missing", `The bars of ${symbol} lack those of ${page.missing.join(", ")}. Set partial to get the others.`);
+    pages.unshift(page.bars);
+  }
+  return pages.flat();
+}
+
+function merge(older: readonly Bar[], newer: readonly Bar[]): Bar[] {
+  return [...new Map([...older, ...newer].map((bar) => [bar.start, bar])).values()].sort((one, other) => one.start - other.start);
+}
+
+export class BarsTopic extends Topic<readonly Bar[]> {
+  protected readonly events = ["bar_update", "bar", "history"];
+  readonly #listeners = new Set<{ onBars: (bars: readonly Bar[]) => void; onReset: (() => void) | undefined }>();
+  #series: BarsPage | undefined;
+  /** The start of the first bar that must be fetched, and the later bars that wait for it. */
+  #hole: { readonly from: number; waiting: readonly Bar[] } | undefined;
+
+  override live(rateMs: number): BarsLive {
+    const each: BarsLive["each"] = (onBars, onReset, onError) => {
+      if (this.#series !== undefined) guarded(onBars, this.value ?? []);
+      return this.listen(this.#listeners, { onBars, onReset }, rateMs, onError);
+    };
+    return { ...super.live(rateMs), each };
+  }
+
+  protected accepts(reply: object): boolean {
+    return "bars" in reply;
+  }
+
+  protected override reset(): void {
+    this.#series = undefined;
+    this.#hole = undefined;
+  }
+
+  protected receive(event: string, payload: Bar & BarsPage & { from: number; to: number }): void {
+    if (event === "reply") this.#resume(payload);
+    else if (event === "history") this.#reload(payload.from, payload.to);
+    else this.#apply([payload], this.value?.[0]?.start);
+  }
+
+  #resume(reply: BarsPage): void {
+    const before = this.#series;
+    this.#series = reply;
+    if (before === undefined || before.price !== reply.price) {
+      this.value = [];
+      this.#hole = undefined;
+      if (before !== undefined) this.#reportReset();
+    }
+    const [first] = reply.bars;
+    const newest = this.#hole?.waiting.at(-1) ?? this.value?.at(-1);
+    if (first !== undefined && newest !== undefined && first.start > newest.start) this.#fetchFrom(newest.start);
+    this.#apply(reply.bars);
+  }
+
+  #reload(from: number, to: number): void {
+    const oldest = this.value?.[0]?.start ?? from;
+    this.value = this.value?.filter(({ start }) => start < from || start >= to);
+    this.#reportReset();
+    if (to > oldest) this.#fetchFrom(Math.max(from, oldest));
+  }
+
+  #reportReset(): void {
+    for (const { onReset } of this.#listeners) if (onReset) guarded(onReset);
+  }
+
+  #fetchFrom(from: number): void {
+    this.#hole = { from: Math.min(from, this.#hole?.from ?? from), waiting: this.#hole?.waiting ?? [] };
+    void this.catchUp(() => this.#hole === undefined, async () => {
+      const hole = this.#hole!;
+      const { symbol, interval, price } = this.#series!;
+      const bars = await readBars(this.connection.http, symbol, { interval, price, from: hole.from }, Infinity, true).catch((error: TickwireError) => {
+        if (error.code === "unknown_symbol") return [];
+        throw error;
+      });
+      if (hole !== this.#hole) return;
+      this.#hole = undefined;
+      // The channel sends each later change of its bars, so they win.
+      this.#apply(merge(bars, hole.waiting));
+    });
+  }
+
+  /** Bars before `oldest` are only reported. A late change of a much older bar would leave a hole in the list. */
+  #apply(bars: readonly Bar[], oldest = -Infinity): void {
+    if (this.#hole !== undefined) {
+      this.#hole.waiting = merge(this.#hole.waiting, bars);
+      return;
+    }
+    const known = this.value ?? [];
+    const byStart = new Map(known.map((bar) => [bar.start, bar]));
+    const changed = bars.filter((bar) => JSON.stringify(bar) !== JSON.stringify(byStart.get(bar.start)));
+    if (changed.length === 0) return;
+    this.value = merge(known, changed.filter(({ start }) => start >= oldest)).slice(-KEPT_MAX);
+    for (const { onBars } of this.#listeners) guarded(onBars, changed);
+  }
+}

@@ -1,0 +1,193 @@
+/** The one socket of a client. It is open while topics are followed, renews its token, and finds out why it cannot connect. */
+
+import { Socket, type Channel, type SocketConnectOption } from "phoenix";
+import { backoffMs } from "./backoff.js";
+import { isRefusal, TickwireError } from "./error.js";
+import type { Http } from "./http.js";
+
+export type Transport = new (address: string, protocols?: string[]) => unknown;
+
+export interface Follower {
+  /** The socket cannot open. */
+  interrupted(error: TickwireError, isRefused: boolean): void;
+  tokenChanged(): void;
+}
+
+/** The parts of phoenix.js that its type definitions lack. */
+interface Internals {
+  readonly conn: { close(): void } | null;
+  readonly channels: readonly Channel[];
+}
+
+const HEARTBEAT_MS = 10_000;
+const DIAL_TIMEOUT_MS = 10_000;
+/** Timers overflow after 24 days. */
+const TIMER_MAX_MS = 86_400_000;
+
+export class Connection {
+  readonly http: Http;
+  readonly #path: string;
+  readonly #transport: Transport | undefined;
+  readonly #followers = new Set<Follower>();
+  #socket: (Socket & Internals) | undefined;
+  /** Counts dials and disconnects. A late result of an earlier one is ignored. */
+  #attempt = 0;
+  #isWanted = false;
+  #isPinned = false;
+  #hasOpened = false;
+  /** The token that the server has for this socket. */
+  #sentToken = "";
+  #problem: [TickwireError, boolean] | undefined;
+  #dialTimer: ReturnType<typeof setTimeout> | undefined;
+  #tokenTimer: ReturnType<typeof setTimeout> | undefined;
+
+  constructor(http: Http, path: string, transport: Transport | undefined) {
+    this.http = http;
+    this.#path = path;
+    this.#transport = transport;
+  }
+
+  get socket(): Socket & Internals {
+    return (this.#socket ??= this.#create());
+  }
+
+  /** Keeps the socket open for the application's own channels. */
+  pin(): Socket {
+    if (!this.#isPinned && !this.#isWanted) this.socket.connect();
+    this.#isPinned = true;
+    return this.socket;
+  }
+
+  add(follower: Follower): void {
+    if (!this.#isWanted) this.socket.connect();
+    this.#followers.add(follower);
+    if (this.#problem !== undefined) follower.interrupted(...this.#problem);
+  }
+
+  remove(follower: Follower): void {
+    this.#followers.delete(follower);
+    if (this.#followers.size === 0 && !this.#isPinned) this.close();
+  }
+
+  close(): void {
+    this.#isPinned = false;
+    this.#socket?.disconnect();
+  }
+
+  #create(): Socket & Internals {
+    const transport = this.#transport ?? globalThis.WebSocket;
+    if (transport === undefined) throw new TickwireError("no_transport", 'There is no WebSocket here. Set the option transport to that of the package "ws".');
+    const { token } = this.http;
+    const options = {
+      transport,
+      heartbeatIntervalMs: HEARTBEAT_MS,
+      reconnectAfterMs: backoffMs,
+      rejoinAfterMs: backoffMs,
+      // A parameter would be part of the address, and so appear in the logs of proxies.
+      ...(token.isGiven && { authToken: () => (this.#sentToken = token.text) }),
+    };
+    const socket = new Socket(this.http.url(this.#path).replace(/^http/, "ws"), options as unknown as Partial<SocketConnectOption>);
+    const connect = socket.connect.bind(socket);
+    const disconnect = socket.disconnect.bind(socket);
+    // phoenix.js calls this for each reconnect too, and cannot wait for a token itself.
+    socket.connect = () => void this.#dial(connect);
+    socket.disconnect = (...values) => {
+      this.#stop();
+      disconnect(...values);
+    };
+    socket.onOpen(() => this.#opened());
+    socket.onClose(() => void this.#closed());
+    // A new token needs a joined channel, so it may have waited for this message.
+    socket.onMessage(() => this.#sendToken());
+    return socket as Socket & Internals;
+  }
+
+  async #dial(connect: () => void): Promise<void> {
+    if (this.#isWanted && this.socket.isConnected()) return;
+    const attempt = ++this.#attempt;
+    this.#isWanted = true;
+    for (let tries = 1; !(await this.#renewToken()); tries += 1) {
+      await new Promise((resolve) => setTimeout(resolve, backoffMs(tries)));
+      if (attempt !== this.#attempt) return;
+    }
+    if (attempt !== this.#attempt) return;
+    this.#hasOpened = false;
+    clearTimeout(this.#dialTimer);
+    this.#dialTimer = setTimeout(() => this.socket.conn?.close(), DIAL_TIMEOUT_MS);
+    connect();
+  }
+
+  #stop(): void {
+    this.#attempt += 1;
+    this.#isWanted = false;
+    this.#problem = undefined;
+    clearTimeout(this.#dialTimer);
+    clearTimeout(this.#tokenTimer);
+  }
+
+  #opened(): void {
+    clearTimeout(this.#dialTimer);
+    this.#hasOpened = true;
+    this.#problem = undefined;
+    this.#scheduleToken(0);
+  }
+
+  async #closed(): Promise<void> {
+    clearTimeout(this.#dialTimer);
+    clearTimeout(this.#tokenTimer);
+    if (this.#hasOpened || !this.#isWanted) return;
+    const token = this.#sentToken;
+    // Browsers hide why an upgrade has failed. A request gets the reason.
+    const error = await this.http.get("/v1/symbols", { limit: 1 }).then(
+      () => new TickwireError("socket_failed", "The server answers requests, but its socket does not open. Check socketPath, the setting origins, and proxies."),
+      (error: TickwireError) => error,
+    );
+    const hasBetterToken = error.code === "socket_failed" && token !== this.http.token.text;
+    if (!hasBetterToken) this.#report(error);
+  }
+
+  #report(error: TickwireError): void {
+    if (!this.#isWanted || this.socket.isConnected()) return;
+    this.#problem = [error, isRefusal(error)];
+    for (const follower of this.#followers) follower.interrupted(...this.#problem);
+  }
+
+  async #renewToken(): Promise<boolean> {
+    try {
+      await this.http.token.get();
+      return true;
+    } catch (error) {
+      this.#report(error as TickwireError);
+      return false;
+    }
+  }
+
+  #scheduleToken(failures: number): void {
+    clearTimeout(this.#tokenTimer);
+    const { token } = this.http;
+    if (!token.isRenewable || !this.#isWanted || !this.socket.isConnected()) return;
+    const renew = async (): Promise<void> => {
+      const isRenewed = await this.#renewToken();
+      this.#sendToken();
+      this.#scheduleToken(isRenewed ? 0 : failures + 1);
+    };
+    this.#tokenTimer = setTimeout(renew, failures > 0 ? backoffMs(failures) : Math.min(token.dueAt - Date.now(), TIMER_MAX_MS));
+  }
+
+  #sendToken(): void {
+    const { socket } = this;
+    const { text } = this.http.token;
+    if (text === this.#sentToken || !socket.isConnected()) return;
+    const channel = socket.channels.find(({ state }) => state === "joined");
+    if (channel === undefined && socket.channels.some(({ state }) => state === "joining")) return;
+    this.#sentToken = text;
+    const announce = (): void => this.#followers.forEach((follower) => follower.tokenChanged());
+    const reconnect = (): void => {
+      socket.conn?.close();
+      announce();
+    };
+    // Without a joined channel, only a new socket can bring the token.
+    if (channel === undefined) return reconnect();
+    channel.push("access_token", { access_token: text }).receive("ok", announce).receive("error", reconnect);
+  }
+}

@@ -1,0 +1,27 @@
+export class TickwireError extends Error {
+  override readonly name = "TickwireError";
+  /** The server's code, or one of those in the README. */
+  readonly code: string;
+  /** The status of the answer to a request. */
+  readonly httpStatus: number | undefined;
+
+  constructor(code: string, message: string, httpStatus?: number) {
+    super(message);
+    this.code = code;
+    this.httpStatus = httpStatus;
+  }
+}
+
+/** Whether the same request will fail again. */
+export function isRefusal({ httpStatus = 500 }: TickwireError): boolean {
+  return httpStatus < 500 && httpStatus !== 408 && httpStatus !== 429;
+}
+
+/** Calls a function of the application. Its error must not stop other listeners. */
+export function guarded<A extends unknown[]>(listener: (...values: A) => void, ...values: A): void {
+  try {
+    listener(...values);
+  } catch (error) {
+    console.error(error);
+  }
+}

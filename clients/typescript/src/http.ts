@@ -1,0 +1,66 @@
+/** Reads the HTTP API. */
+
+import { TickwireError } from "./error.js";
+import type { Token } from "./token.js";
+
+export type Query = Readonly<Record<string, string | number | boolean | undefined>>;
+
+const TIMEOUT_MS = 30_000;
+
+export class Http {
+  readonly token: Token;
+  readonly #address: string;
+
+  constructor(address: string, token: Token) {
+    if (!/^((http|ws)s?:\/\/[^/?#@]+|(?=\/))[^?#]*$/i.test(address)) {
+      throw new TickwireError("invalid_address", 'Expected an address without a query or a password, such as "https://quotes.example" or "/".');
+    }
+    this.#address = address.replace(/^ws/i, "http").replace(/(\/socket)?\/*$/, "");
+    this.token = token;
+  }
+
+  /** A path needs the address of the page, which a rendering server does not have. So it is resolved late. */
+  url(path: string): string {
+    return new URL(this.#address + path, globalThis.location?.href).href;
+  }
+
+  /** A refused token is renewed once. */
+  async get<T>(path: string, query: Query = {}, signal?: AbortSignal): Promise<T> {
+    const token = await this.token.get();
+    try {
+      return await this.#request(path, query, token, signal);
+    } catch (error) {
+      if ((error as TickwireError).httpStatus !== 401 || !this.token.isRenewable) throw error;
+      this.token.reject(token);
+      return this.#request(path, query, await this.token.get(), signal);
+    }
+  }
+
+  async #request<T>(path: string, query: Query, token: string, signal: AbortSignal | undefined): Promise<T> {
+    const given = Object.entries(query).flatMap(([name, value]) => (value === undefined ? [] : [[name, String(value)]]));
+    let answer: Response;
+    let text: string;
+    try {
+      const headers = token === "" ? {} : { authorization: `Bearer ${token}` };
+      answer = await fetch(this.url(`${path}?${new URLSearchParams(given)}`), { headers, signal: signal ?? AbortSignal.timeout(TIMEOUT_MS) });
+      text = await answer.text();
+    } catch (error) {
+      if (signal?.aborted) throw error;
+      throw new TickwireError("unreachable", `Cannot reach ${this.#address || "the server"}. Check the address, and the server's setting origins.`);
+    }
+    const body = parse(text);
+    if (answer.ok && body !== undefined) return body as T;
+    const { code, detail } = (body ?? {}) as { code?: string; detail?: string };
+    if (typeof code === "string") throw new TickwireError(code, detail ?? code, answer.status);
+    const message = `The answer for ${this.#address}${path} has the status ${answer.status}, and is not from Tickwire.`;
+    throw new TickwireError(answer.status < 500 ? "not_tickwire" : "unreachable", message, answer.status);
+  }
+}
+
+function parse(text: string): unknown {
+  try {
+    return JSON.parse(text);
+  } catch {
+    return undefined;
+  }
+}

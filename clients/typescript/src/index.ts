@@ -1,0 +1,8 @@
+export type { BarsLive } from "./bars.js";
+export { TickwireError } from "./error.js";
+export type { Live, LiveState, Status } from "./live.js";
+export type { TickerChange, TickerLive } from "./ticker.js";
+export { Tickwire, type BarOptions, type BookOptions, type HistoryOptions, type RateOptions, type TickwireOptions } from "./tickwire.js";
+export type { TradeGap, TradesLive } from "./trades.js";
+export { RESOLUTIONS } from "./wire.js";
+export type { Bar, Book, Interval, Level, Listing, Price, Quote, Stats, Trade } from "./wire.js";

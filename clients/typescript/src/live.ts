@@ -1,0 +1,54 @@
+/** Values that change, with one status. */
+
+import { guarded, type TickwireError } from "./error.js";
+
+/** From the best to the worst. */
+const STATUSES = ["live", "stale", "connecting", "offline", "refused"] as const;
+export type Status = (typeof STATUSES)[number];
+
+export interface LiveState<T> {
+  /** The last value. It stays whatever the status is. */
+  readonly value: T | undefined;
+  readonly status: Status;
+  /** Why the status is not `live`, if that is known. */
+  readonly error: TickwireError | undefined;
+}
+
+export interface Live<T> {
+  /** Returns the same object until something changes. */
+  get(): LiveState<T>;
+  /** Calls the listener now and after each change, until the returned function is called. */
+  subscribe(listener: (state: LiveState<T>) => void): () => void;
+}
+
+export const CONNECTING: LiveState<never> = { value: undefined, status: "connecting", error: undefined };
+
+/** Several values by their names, with the worst of their statuses. */
+export function combine<T>(parts: ReadonlyMap<string, Live<T>>): Live<Readonly<Record<string, LiveState<T>>>> {
+  let state: LiveState<Record<string, LiveState<T>>> = CONNECTING;
+  const get = (): typeof state => {
+    const entries = [...parts].map(([name, part]) => [name, part.get()] as const);
+    if (entries.every(([name, part]) => part === (state.value?.[name] ?? CONNECTING))) return state;
+    const rank = ({ status, error }: LiveState<T>): number => 2 * STATUSES.indexOf(status) + Number(error !== undefined);
+    const { status, error } = entries.map(([, part]) => part).reduce((worst, part) => (rank(part) > rank(worst) ? part : worst));
+    return (state = { value: Object.fromEntries(entries), status, error });
+  };
+  return {
+    get,
+    subscribe(listener) {
+      let timer: ReturnType<typeof setTimeout> | undefined;
+      const notify = (): void => {
+        timer = undefined;
+        guarded(listener, get());
+      };
+      // Each call copies all parts, so changes that arrive together share one.
+      const stops = [...parts.values()].map((part) => part.subscribe(() => (timer ??= setTimeout(notify))));
+      clearTimeout(timer);
+      notify();
+      return () => {
+        clearTimeout(timer);
+        for (const stop of stops) stop();
+      };
+    },
+  };
+}

@@ -1,0 +1,143 @@
+/** The client. Equal arguments give the same `Live`, and nothing connects before the first subscriber. */
+
+import type { Socket } from "phoenix";
+import { BarsTopic, readBars, type BarsLive } from "./bars.js";
+import { WeakCache } from "./cache.js";
+import { Connection, type Transport } from "./connection.js";
+import { Http, type Query } from "./http.js";
+import { combine, type Live, type LiveState } from "./live.js";
+import { TickerTopic, type TickerLive } from "./ticker.js";
+import { Token, type TokenSource } from "./token.js";
+import { Topic } from "./topic.js";
+import { TradesTopic, type TradesLive } from "./trades.js";
+import { BookTopic, ViewTopic } from "./views.js";
+import type { Bar, Book, Interval, Listing, Price, Quote, Stats } from "./wire.js";
+
+export interface TickwireOptions {
+  /** A function is called before its token expires. */
+  readonly token?: TokenSource | undefined;
+  /** The class of WebSockets, for Node.js 20. */
+  readonly transport?: Transport | undefined;
+  /** The `path` of the server's `[[socket]]`. The default is `/socket`. */
+  readonly socketPath?: string | undefined;
+}
+
+export interface RateOptions {
+  /** The shortest time between two messages, such as `"250ms"` or `"1s"`. A topic has the fastest rate of its subscribers. */
+  readonly maxRate?: string | undefined;
+}
+
+export interface BarOptions {
+  /** The default is the mid price, or trades if the symbol has only these. */
+  readonly price?: Price | undefined;
+}
+
+export interface BookOptions extends RateOptions {
+  readonly depth?: 5 | 10 | 20 | 50 | 100 | undefined;
+  /** Groups the prices in steps, such as `"0.5"`. */
+  readonly step?: string | undefined;
+}
+
+export interface HistoryOptions extends BarOptions {
+  /** A time, a trading day such as `"2026-01-02"`, or the `start` of a bar. */
+  readonly from?: Date | string | number | undefined;
+  readonly to?: Date | string | number | undefined;
+  /** The default is all bars since `from`, or else the newest 100. */
+  readonly limit?: number | undefined;
+  readonly adjusted?: boolean | undefined;
+  /** Accepts an answer that lacks the bars of absent nodes. */
+  readonly partial?: boolean | undefined;
+}
+
+const UNITS_MS = { ms: 1, s: 1000, m: 60_000 };
+
+function parseRate({ maxRate = "0s" }: RateOptions): number {
+  const [, number, unit] = /^(\d+(?:\.\d+)?) ?(ms|s|m)$/.exec(maxRate) ?? [];
+  const rateMs = Math.round(Number(number) * UNITS_MS[unit as keyof typeof UNITS_MS]);
+  if (rateMs <= UNITS_MS.m) return rateMs;
+  throw new RangeError(`maxRate is ${JSON.stringify(maxRate)}, expected a time such as "250ms", up to "1m"`);
+}
+
+export class Tickwire {
+  readonly #connection: Connection;
+  readonly #topics = new WeakCache();
+  readonly #lives = new WeakCache();
+
+  /** `address` is that of the HTTP API, or a path such as `"/"` on the host of the page. */
+  constructor(address: string, { token, transport, socketPath = "/socket" }: TickwireOptions = {}) {
+    this.#connection = new Connection(new Http(address, new Token(token)), socketPath, transport);
+  }
+
+  ticker(symbol: string, options: RateOptions = {}): TickerLive {
+    return this.#live(`ticker:${symbol}`, options, (name) => new TickerTopic(this.#connection, name));
+  }
+
+  /** The state of each symbol by its name. The status is the worst of theirs. */
+  tickers(symbols: readonly string[], options: RateOptions = {}): Live<Readonly<Record<string, LiveState<Quote>>>> {
+    const parts = (): Map<string, Live<Quote>> => new Map(symbols.map((symbol) => [symbol, this.ticker(symbol, options)]));
+    return this.#lives.get(JSON.stringify([symbols, parseRate(options)]), () => combine(parts()));
+  }
+
+  trades(symbol: string, options: RateOptions = {}): TradesLive {
+    return this.#live(`trades:${symbol}`, options, (name) => new TradesTopic(this.#connection, name, this.#statusOf(symbol)));
+  }
+
+  bars(symbol: string, interval: Interval, { price }: BarOptions = {}): BarsLive {
+    const topic = `bars:${symbol}:${interval}${price ? `:${price}` : ""}`;
+    return this.#live(topic, {}, (name) => new BarsTopic(this.#connection, name, this.#statusOf(symbol)));
+  }
+
+  stats(symbol: string): Live<Stats> {
+    return this.#live(`stats:${symbol}`, {}, (name) => new ViewTopic<Stats>(this.#connection, name, "stats", this.#statusOf(symbol)));
+  }
+
+  book(symbol: string, options: BookOptions = {}): Live<Book> {
+    // With the depth in the name, the client does not appear among the members of a room `book:SYMBOL`.
+    const topic = `book:${symbol}@${options.depth ?? 20}${options.step ? `@${options.step}` : ""}`;
+    return this.#live(topic, options, (name) => new BookTopic(this.#connection, name, "book"));
+  }
+
+  /** Any other topic whose reply and whose `event` have the whole value, such as `top:movers` with `movers`. */
+  follow<T>(topic: string, event: string): Live<T> {
+    return this.#live(topic, {}, (name) => new ViewTopic<T>(this.#connection, name, event));
+  }
+
+  /** The symbols whose names or instruments match best. */
+  async search(query: string, limit = 20): Promise<Listing[]> {
+    const { quotes, unquoted = [] } = await this.request<{ quotes: Listing[]; unquoted?: Listing[] }>("/v1/symbols", { query, limit });
+    return [...quotes, ...unquoted];
+  }
+
+  /** Past bars, oldest first. */
+  history(symbol: string, interval: Interval, { from, to, limit, price, adjusted, partial }: HistoryOptions = {}): Promise<Bar[]> {
+    const [start, end] = [from, to].map((time) => (time instanceof Date ? time.toISOString() : time));
+    const query = { interval, price, adjusted, from: start, to: end };
+    return readBars(this.#connection.http, symbol, query, limit ?? (from === undefined ? 100 : Infinity), partial);
+  }
+
+  /** Reads any path of the HTTP API with the token. */
+  request<T>(path: string, query: Query = {}, signal?: AbortSignal): Promise<T> {
+    return this.#connection.http.get(path, query, signal);
+  }
+
+  /** The socket of phoenix.js, for rooms and states. It connects, and stays open until `close`. */
+  get socket(): Socket {
+    return this.#connection.pin();
+  }
+
+  /** Ends all subscriptions, and closes the socket. */
+  close(): void {
+    for (const topic of this.#topics.values()) if (topic instanceof Topic) topic.close();
+    this.#connection.close();
+  }
+
+  /** Only the ticker says whether the prices of a symbol arrive. Its status does not wait for the rate. */
+  #statusOf(symbol: string): Live<unknown> {
+    return this.ticker(symbol, { maxRate: "1m" });
+  }
+
+  #live<L extends object>(name: string, options: RateOptions, create: (name: string) => { live(rateMs: number): L }): L {
+    const rateMs = parseRate(options);
+    return this.#lives.get(`${rateMs} ${name}`, () => this.#topics.get(name, () => create(name)).live(rateMs));
+  }
+}

@@ -1,0 +1,69 @@
+/** Keeps the newest token, and knows when the next one is due. */
+
+import { TickwireError } from "./error.js";
+
+export type TokenSource = string | (() => string | Promise<string>);
+
+const RENEWAL_PAUSE_MIN_MS = 1000;
+/** A token is renewed after half of its time, but at most this long before its end. */
+const RENEWAL_LEAD_MAX_MS = 60_000;
+const SOURCE_TIMEOUT_MS = 10_000;
+
+/** The remaining time of a JSON Web Token. Other tokens last until the server refuses them. */
+function lifetimeMs(token: string): number {
+  try {
+    const { exp, iat } = JSON.parse(atob(token.split(".")[1]!.replaceAll("-", "+").replaceAll("_", "/"))) as { exp: number; iat: number };
+    // A wrong clock of this machine makes the first one too long, or negative.
+    const times = [exp * 1000 - Date.now(), (exp - iat) * 1000].filter((time) => time > 0);
+    return times.length > 0 || exp === undefined ? Math.min(...times) : 0;
+  } catch {
+    return Infinity;
+  }
+}
+
+export class Token {
+  text = "";
+  /** When `get` asks the application again. */
+  dueAt = 0;
+  readonly #source: TokenSource | undefined;
+  #pending: Promise<string> | undefined;
+
+  constructor(source: TokenSource | undefined) {
+    this.#source = source;
+  }
+
+  get isGiven(): boolean {
+    return this.#source !== undefined;
+  }
+
+  get isRenewable(): boolean {
+    return typeof this.#source === "function";
+  }
+
+  /** The token, or an empty text if the application has none. */
+  async get(): Promise<string> {
+    if (this.#source === undefined || Date.now() < this.dueAt) return this.text;
+    return (this.#pending ??= this.#renew(this.#source).finally(() => (this.#pending = undefined)));
+  }
+
+  /** The server has refused this token. */
+  reject(text: string): void {
+    if (text === this.text) this.dueAt = 0;
+  }
+
+  async #renew(source: TokenSource): Promise<string> {
+    let timer: ReturnType<typeof setTimeout> | undefined;
+    const late = new Promise<never>((_, reject) => (timer = setTimeout(reject, SOURCE_TIMEOUT_MS, "no result within 10 s")));
+    try {
+      const text = String((await Promise.race([typeof source === "function" ? source() : source, late])) ?? "").trim();
+      if (!/^[!-~]+$/.test(text)) throw new TypeError("it is empty, or has blanks or other characters than ASCII");
+      const lifetime = this.isRenewable ? lifetimeMs(text) : Infinity;
+      this.dueAt = Date.now() + Math.max(lifetime / 2, lifetime - RENEWAL_LEAD_MAX_MS, RENEWAL_PAUSE_MIN_MS);
+      return (this.text = text);
+    } catch (error) {
+      throw new TickwireError("token_unavailable", `The option token has given no token: ${String(error)}`);
+    } finally {
+      clearTimeout(timer);
+    }
+  }
+}

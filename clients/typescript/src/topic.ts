@@ -1,0 +1,226 @@
+/** One channel that all subscribers of a topic share, because a second join of a topic closes the first. */
+
+import type { Channel } from "phoenix";
+import { backoffMs } from "./backoff.js";
+import type { Connection, Follower } from "./connection.js";
+import { guarded, TickwireError } from "./error.js";
+import { CONNECTING, type Live, type LiveState, type Status } from "./live.js";
+
+/** After these refusals, a later join can succeed. */
+const TEMPORARY = new Set(["busy", "owner_unreachable", "join timeout", "join crashed", "logic_unavailable", "too_many_derived_topics", "too_many_book_views"]);
+
+/** A channel and its rate stay this long after a subscriber has left. React's strict mode subscribes twice. */
+const LINGER_MS = 1000;
+
+interface Subscriber<T> {
+  readonly listener: (state: LiveState<T>) => void;
+  readonly rateMs: number;
+}
+
+export abstract class Topic<T> implements Follower {
+  state: LiveState<T> = CONNECTING;
+  protected readonly connection: Connection;
+  protected readonly name: string;
+  protected value: T | undefined;
+  /** Counts the ends of the subscription. A request of an earlier one is ignored. */
+  protected run = 0;
+  readonly #subscribers = new Set<Subscriber<T>>();
+  /** The ticker of the symbol, for topics without their own status. */
+  readonly #ticker: Live<unknown> | undefined;
+  #stopTicker: (() => void) | undefined;
+  #channel: Channel | undefined;
+  #isActive = false;
+  #rateMs = 0;
+  /** The status while the channel is not joined. */
+  #link: [Status, TickwireError?] | undefined = ["connecting"];
+  /** Set while missed values are fetched. */
+  #backlog: { error?: TickwireError } | undefined;
+  #lingerTimer: ReturnType<typeof setTimeout> | undefined;
+
+  constructor(connection: Connection, name: string, ticker?: Live<unknown>) {
+    this.connection = connection;
+    this.name = name;
+    this.#ticker = ticker;
+  }
+
+  /** The pushes of the topic. */
+  protected abstract readonly events: readonly string[];
+
+  /** Takes a push, or the event `reply` of a join. */
+  protected abstract receive(event: string, payload: never): void;
+
+  /** Whether a reply is from this kind of topic. An application can give the name to a room. */
+  protected abstract accepts(reply: Readonly<Record<string, unknown>>): boolean;
+
+  /** The parameters of the next join. */
+  protected params(): object {
+    return {};
+  }
+
+  /** Forgets the position, so that a later subscriber begins with the present value. */
+  protected reset(): void {}
+
+  /** The status of a joined channel. */
+  protected freshness(): [Status, (TickwireError | undefined)?] {
+    const { status = "live", error } = this.#ticker?.get() ?? {};
+    return [status === "live" || status === "connecting" ? status : "stale", error];
+  }
+
+  live(rateMs: number): Live<T> {
+    return { get: () => this.state, subscribe: (listener) => this.#subscribe({ listener, rateMs }) };
+  }
+
+  /** Adds a listener of single messages. Its topic stays joined, and a refusal is reported to `onError`. */
+  protected listen<L>(listeners: Set<L>, listener: L, rateMs: number, onError: (error: TickwireError) => void = console.error): () => void {
+    let reported: string | undefined;
+    const report = ({ status, error }: LiveState<T>): void => {
+      if (error !== undefined && error.code !== reported) onError(error);
+      if (error !== undefined || status === "live") reported = error?.code;
+    };
+    const stop = this.#subscribe({ listener: report, rateMs });
+    listeners.add(listener);
+    return () => {
+      listeners.delete(listener);
+      stop();
+    };
+  }
+
+  interrupted(error: TickwireError, isRefused: boolean): void {
+    // A refused topic keeps its own reason.
+    if (this.#channel !== undefined) this.#setLink([isRefused ? "refused" : "offline", error]);
+  }
+
+  tokenChanged(): void {
+    if (this.#channel === undefined && this.#link?.[1]?.code === "unauthorized") this.#join();
+  }
+
+  /** Leaves the channel, and ends all subscriptions. */
+  close(): void {
+    if (!this.#isActive) return;
+    this.#isActive = false;
+    this.run += 1;
+    clearTimeout(this.#lingerTimer);
+    this.#leave();
+    this.#stopTicker?.();
+    this.connection.remove(this);
+    this.#backlog = undefined;
+    this.reset();
+    this.#setLink([this.#subscribers.size > 0 ? "offline" : "connecting"]);
+    this.#subscribers.clear();
+  }
+
+  /** Repeats a step until `isDone`, also after failures. The topic is stale in the meantime. */
+  protected async catchUp(isDone: () => boolean, step: () => Promise<void>): Promise<void> {
+    if (this.#backlog !== undefined) return;
+    const { run } = this;
+    this.#backlog = {};
+    for (let failures = 0; !isDone(); ) {
+      const error = await step().then(() => undefined, (error: TickwireError) => error);
+      if (run !== this.run) return;
+      failures = error === undefined ? 0 : failures + 1;
+      this.#backlog = error === undefined ? {} : { error };
+      this.#publish();
+      if (error !== undefined) await new Promise((resolve) => setTimeout(resolve, backoffMs(failures)));
+      if (run !== this.run) return;
+    }
+    this.#backlog = undefined;
+    this.#publish();
+  }
+
+  #subscribe(subscriber: Subscriber<T>): () => void {
+    if (!this.#isActive) this.#start(subscriber.rateMs);
+    if (this.#subscribers.size === 0 || subscriber.rateMs < this.#rateMs) this.#setRate(subscriber.rateMs);
+    if (this.#subscribers.size === 0) this.#stopTicker = this.#ticker?.subscribe(() => this.#publish());
+    this.#subscribers.add(subscriber);
+    guarded(subscriber.listener, this.state);
+    return () => {
+      if (!this.#subscribers.delete(subscriber)) return;
+      if (this.#subscribers.size === 0) this.#stopTicker?.();
+      clearTimeout(this.#lingerTimer);
+      this.#lingerTimer = setTimeout(() => this.#settle(), LINGER_MS);
+    };
+  }
+
+  #settle(): void {
+    if (this.#subscribers.size === 0) this.close();
+    else this.#setRate([...this.#subscribers].reduce((fastest, { rateMs }) => Math.min(fastest, rateMs), Infinity));
+  }
+
+  #start(rateMs: number): void {
+    this.#rateMs = rateMs;
+    this.#link = ["connecting"];
+    this.#join();
+    this.#isActive = true;
+    this.connection.add(this);
+    this.#publish();
+  }
+
+  /** The rate is a parameter of a join. */
+  #setRate(rateMs: number): void {
+    if (rateMs === this.#rateMs) return;
+    this.#rateMs = rateMs;
+    if (this.#channel !== undefined) this.#join();
+  }
+
+  #leave(): void {
+    const channel = this.#channel;
+    this.#channel = undefined;
+    channel?.leave();
+  }
+
+  #join(): void {
+    this.#leave();
+    const channel = this.connection.socket.channel(this.name, () => ({ ...this.params(), ...(this.#rateMs > 0 && { max_rate: `${this.#rateMs}ms` }) }));
+    this.#channel = channel;
+    const ifCurrent = <P>(handle: (payload: P) => void) => (payload?: P): void => {
+      if (this.#channel === channel) handle(payload as P);
+    };
+    for (const event of this.events) {
+      // A push before the reply belongs to the previous join, and the reply contains it.
+      channel.on(event, ifCurrent((payload) => channel.state === "joined" && this.#receive(event, payload)));
+    }
+    // The reason of a failed dial stays until the next result.
+    const interrupt = ifCurrent(() => this.#link?.[1] === undefined && this.#setLink(["offline"]));
+    channel.onError(interrupt);
+    channel.onClose(ifCurrent(() => this.#refuse("unauthorized", "the right to it has ended")));
+    channel
+      .join()
+      .receive("ok", ifCurrent((reply: Record<string, unknown>) => this.#joined(reply)))
+      .receive("timeout", interrupt)
+      .receive("error", ifCurrent(({ reason, message }: { reason?: string; message?: string }) => this.#refuse(reason ?? "refused", message)));
+  }
+
+  #joined(reply: Readonly<Record<string, unknown>>): void {
+    if (!this.accepts(reply)) return this.#refuse("wrong_topic", "a [[channel]] of the server uses this name for something else");
+    this.#link = undefined;
+    this.#receive("reply", reply);
+  }
+
+  #receive(event: string, payload: unknown): void {
+    this.receive(event, payload as never);
+    this.#publish();
+  }
+
+  #refuse(code: string, detail = code): void {
+    const isTemporary = TEMPORARY.has(code);
+    // phoenix.js repeats a refused join until the channel is left.
+    if (!isTemporary) this.#leave();
+    this.#setLink([isTemporary ? "offline" : "refused", new TickwireError(code, `The server refused ${this.name}: ${detail}`)]);
+  }
+
+  #setLink(link: [Status, TickwireError?]): void {
+    this.#link = link;
+    this.#publish();
+  }
+
+  #publish(): void {
+    const [status, error] = this.#link ?? (this.#backlog ? ["stale", this.#backlog.error] : this.freshness());
+    const { value, state: before } = this;
+    if (value === before.value && status === before.status && error?.code === before.error?.code) return;
+    this.state = { value, status, error };
+    // A listener can subscribe again, and has its first call then.
+    for (const subscriber of Array.from(this.#subscribers)) {
+      if (this.#subscribers.has(subscriber)) guarded(subscriber.listener, this.state);
+    }
+  }
+}

@@ -1,0 +1,74 @@
+/** The trades of a symbol, each once and in order. Missed ones are fetched. */
+
+import { guarded, type TickwireError } from "./error.js";
+import type { Live } from "./live.js";
+import { Topic } from "./topic.js";
+import { TradeOrder, type Step, type TradeGap, type TradeMessage } from "./trade-order.js";
+import type { Trade } from "./wire.js";
+
+export type { TradeGap };
+
+/** Its value has the last 50 trades, newest first, with their corrections and without cancelled ones. */
+export interface TradesLive extends Live<readonly Trade[]> {
+  /** Reports each trade, correction and cancellation after the join. A loss is reported before the next trade. */
+  each(onTrade: (trade: Trade) => void, onGap: (gap: TradeGap) => void, onError?: (error: TickwireError) => void): () => void;
+}
+
+const SHOWN_MAX = 50;
+/** The most trades of a reply. After a new epoch, the server has no other way to tell the missed ones. */
+const REPLY_MAX = 1000;
+
+function withTrades(before: readonly Trade[], changes: readonly Trade[]): Trade[] {
+  let trades = before.toReversed();
+  for (const change of changes) {
+    if (change.action === "new") trades.push(change);
+    else trades = trades.slice(-2 * SHOWN_MAX).flatMap((known) => (known.trade !== change.trade ? known : change.action === "correct" ? change : []));
+  }
+  return trades.slice(-SHOWN_MAX).reverse();
+}
+
+export class TradesTopic extends Topic<readonly Trade[]> {
+  protected readonly events = ["trades"];
+  readonly #listeners = new Set<{ onTrade: (trade: Trade) => void; onGap: (gap: TradeGap) => void }>();
+  #order: TradeOrder | undefined;
+
+  override live(rateMs: number): TradesLive {
+    return { ...super.live(rateMs), each: (onTrade, onGap = console.error, onError) => this.listen(this.#listeners, { onTrade, onGap }, rateMs, onError) };
+  }
+
+  protected accepts(reply: object): boolean {
+    return "trades" in reply;
+  }
+
+  protected override params(): object {
+    return this.#order === undefined ? { limit: SHOWN_MAX } : { limit: REPLY_MAX, since: this.#order.position };
+  }
+
+  protected override reset(): void {
+    this.#order = undefined;
+  }
+
+  protected receive(_: string, message: TradeMessage): void {
+    const order = this.#order;
+    if (order === undefined) {
+      this.#order = new TradeOrder(message);
+      this.value = withTrades([], message.trades);
+      return;
+    }
+    this.#deliver(order.receive(message));
+    if (order.waiting !== undefined) void this.catchUp(() => order.waiting === undefined, () => this.#fetch(order));
+  }
+
+  async #fetch(order: TradeOrder): Promise<void> {
+    const { position } = order;
+    const symbol = encodeURIComponent(this.name.slice("trades:".length));
+    const page = await this.connection.http.get<TradeMessage>(`/v1/trades/${symbol}`, { since: `${position.epoch}/${position.seq}` });
+    if (order === this.#order && position === order.position) order.fill(page).forEach((step) => this.#deliver(step));
+  }
+
+  #deliver({ gap, trades }: Step): void {
+    if (trades.length > 0) this.value = withTrades(this.value ?? [], trades);
+    if (gap !== undefined) for (const { onGap } of this.#listeners) guarded(onGap, gap);
+    for (const trade of trades) for (const { onTrade } of this.#listeners) guarded(onTrade, trade);
+  }
+}
