@@ -1,5 +1,6 @@
 /** Loads the symbols that the page shows from `GET /v1/quotes` and `GET /v1/symbols`. */
 
+import { TickwireError, type Tickwire } from "@tickwire/client";
 import { parseListingPage, type Listing } from "./protocol";
 
 export interface Catalog {
@@ -8,33 +9,19 @@ export interface Catalog {
   readonly truncated: boolean;
 }
 
-/** The list could not be loaded. The message is shown to the user. */
-export class CatalogError extends Error {
-  /** Whether the server wants a token, or another one. */
-  readonly needsToken: boolean;
-
-  constructor(message: string, needsToken = false) {
-    super(message);
-    this.needsToken = needsToken;
-  }
+/** Whether the server has answered with this error. Otherwise the state of the connection explains it. */
+export function isFromServer(error: unknown): error is TickwireError {
+  return error instanceof TickwireError && error.httpStatus !== undefined;
 }
 
 /** The longest list of names in one request. Proxies refuse addresses of more than 8 KiB. */
 const NAMES_PER_REQUEST = 40;
 
-async function describeProblem(response: Response): Promise<string> {
-  const problem: unknown = await response.json().catch(() => null);
-  const { title, detail } = (problem ?? {}) as { title?: unknown; detail?: unknown };
-  const words = [title, detail].filter((part) => typeof part === "string" && part !== "");
-  return words.length > 0 ? words.join(": ") : `the server responded with status ${response.status}`;
-}
-
-/** All methods reject with a `CatalogError`, or with the error of `fetch` if the server cannot be reached. */
 export class CatalogReader {
-  readonly #headers: Readonly<Record<string, string>>;
+  readonly #client: Tickwire;
 
-  constructor(token: string | null) {
-    this.#headers = token === null ? {} : { authorization: `Bearer ${token}` };
+  constructor(client: Tickwire) {
+    this.#client = client;
   }
 
   /** The first `max` symbols by name. */
@@ -59,10 +46,8 @@ export class CatalogReader {
   }
 
   async #read(path: string, params: Readonly<Record<string, string>>): Promise<Catalog> {
-    const response = await fetch(`${path}?${new URLSearchParams(params)}`, { headers: this.#headers });
-    if (!response.ok) throw new CatalogError(await describeProblem(response), response.status === 401);
-    const page = parseListingPage(await response.json().catch(() => null));
-    if (page === null) throw new CatalogError(`the response of ${path} is not a list of quotes`);
+    const page = parseListingPage(await this.#client.request(path, params));
+    if (page === null) throw new TickwireError("not_tickwire", `the response of ${path} is not a list of quotes`, 200);
     return { listings: page.quotes, truncated: page.next !== null || page.more };
   }
 }

@@ -141,7 +141,7 @@ export class Dock {
 
   async #load(): Promise<ChartPanel> {
     const [{ ChartPanel }, { Ladder }] = await Promise.all([import("./chart/panel"), import("./book/ladder")]);
-    this.#ladder ??= new Ladder(this.#elements.book, this.#source);
+    this.#ladder ??= new Ladder(this.#elements.book, this.#source.client);
     return new ChartPanel(this.#elements, this.#buttons, this.#source);
   }
 }

@@ -3,7 +3,8 @@
  * them.
  */
 
-import { CatalogError, CatalogReader, type Catalog } from "./catalog";
+import { Tickwire, type TickerChange } from "@tickwire/client";
+import { CatalogReader, isFromServer, type Catalog } from "./catalog";
 import { bindClock } from "./clock";
 import { Dock } from "./dock";
 import { lastTrade } from "./figures";
@@ -13,10 +14,10 @@ import { isShortcut } from "./keys";
 import { arrange, TABS, type Tab } from "./lists";
 import { RateMeter } from "./meter";
 import { parseRanking, parseStats, type Listing } from "./protocol";
-import { applySnapshot, applyState, applyUpdate, middle, tickerFromListing, withListing, type TickerChange, type Ticker } from "./quotes";
+import { middle, tickerFromListing, withChange, withListing, type Ticker } from "./quotes";
 import { RadioButtons } from "./radio";
 import { describe, EMPTY_SUMMARY, isRecovered, withReply } from "./resume";
-import { Session, type Connection, type Rate } from "./session";
+import { Session, type Connection } from "./session";
 import { SignIn } from "./signin";
 import { describeClosed, describeStatus, isFresh, SIGNED_OUT } from "./status";
 import { bindTheme } from "./theme";
@@ -75,8 +76,8 @@ const signIn = new SignIn({
   reason: find("signin-reason", HTMLElement),
   field: find("token", HTMLInputElement),
 });
-const { token } = signIn;
-const catalog = new CatalogReader(token);
+const client = new Tickwire("/", { token: signIn.token ?? undefined });
+const catalog = new CatalogReader(client);
 const tickers = new Map<string, Ticker>();
 const watchlist = new Watchlist(browserStorage());
 const zoneOf = bindClock(find("zone", HTMLSelectElement), () => {
@@ -87,8 +88,8 @@ const zoneOf = bindClock(find("zone", HTMLSelectElement), () => {
 const grid = new Grid(find("rows", HTMLElement), tickers, watchlist, { open: (symbol) => dock.open(symbol), scrolled: joinVisible, zoneOf });
 const labels = { all: "All", movers: "Movers", active: "Most active" };
 const tabs = new RadioButtons(find("tabs", HTMLElement), { name: "tab", values: TABS, labels }, showTab);
-/** The joined symbols: how to leave their statistics, and whether these have arrived. */
-const joined = new Map<string, { leave(): void; hasStats: boolean }>();
+/** The joined symbols: how to leave their topics, and whether their statistics have arrived. */
+const joined = new Map<string, { leaveTicker(): void; leaveStats(): void; hasStats: boolean }>();
 const meter = new RateMeter();
 const totals = { received: 0, conflated: 0, lost: 0 };
 let rejoins = EMPTY_SUMMARY;
@@ -115,19 +116,26 @@ function store(ticker: Ticker): void {
   dock.describe(ticker);
 }
 
-/** Applies a message to its symbol. Returns the number of updates in it. */
-function apply(symbol: string, change: (ticker: Ticker, nowMs: number) => TickerChange): number {
+function apply(symbol: string, change: TickerChange): void {
   const before = tickers.get(symbol);
-  if (before === undefined) return 0;
+  if (before === undefined) return;
   const now = performance.now();
-  const { ticker, tally } = change(before, now);
-  totals.received += tally.received;
-  totals.conflated += tally.conflated;
-  totals.lost += tally.lost;
-  meter.add(tally.received);
+  const ticker = withChange(before, change, now);
+  totals.received += change.received;
+  totals.conflated += change.merged;
+  totals.lost += change.lost;
+  meter.add(change.received);
+  grid.row(symbol)?.refuse(null);
   grid.row(symbol)?.remember(ticker, now);
   store(ticker);
-  return tally.received;
+  if (change.recovered === undefined) return;
+  rejoins = withReply(rejoins, change.recovered, change.received);
+  showRejoins();
+}
+
+function forgetRejoins(): void {
+  rejoins = EMPTY_SUMMARY;
+  showRejoins();
 }
 
 function showRejoins(): void {
@@ -157,37 +165,13 @@ function showStatus(): void {
   page.drop.disabled = connection !== "connected";
 }
 
-const session = new Session(
-  { endpoint: "/socket", token, rate: page.rate.value as Rate },
-  {
-    position: (symbol) => tickers.get(symbol)?.position ?? null,
-    connection(state) {
-      connection = state;
-      showStatus();
-    },
-    interrupted() {
-      rejoins = EMPTY_SUMMARY;
-      showRejoins();
-    },
-    joined(symbol, snapshot, resuming) {
-      grid.row(symbol)?.refuse(null);
-      const missed = apply(symbol, (ticker, now) => applySnapshot(ticker, snapshot, now));
-      if (!resuming) return;
-      rejoins = withReply(rejoins, snapshot.recovered, missed);
-      showRejoins();
-    },
-    refused(symbol, reason) {
-      grid.row(symbol)?.refuse(reason);
-      grid.invalidate(symbol);
-    },
-    update: (symbol, update) => void apply(symbol, (ticker, now) => applyUpdate(ticker, update, now)),
-    snapshot: (symbol, snapshot) => void apply(symbol, (ticker, now) => applySnapshot(ticker, snapshot, now)),
-    feedState(symbol, state) {
-      const ticker = tickers.get(symbol);
-      if (ticker !== undefined) store(applyState(ticker, state));
-    },
+const session = new Session(client, {
+  connection(state) {
+    connection = state;
+    showStatus();
   },
-);
+  interrupted: forgetRejoins,
+});
 
 const dock = new Dock(
   {
@@ -204,7 +188,7 @@ const dock = new Dock(
     newest: find("newest", HTMLButtonElement),
     status: find("chart-status", HTMLElement),
   },
-  { token, catalog, zoneOf, channel: (topic, params) => session.channel(topic, params) },
+  { client, catalog, zoneOf },
   (symbol) => {
     document.title = symbol === null ? "Tickwire" : `${symbol} – Tickwire`;
     grid.markOpen(symbol);
@@ -216,23 +200,43 @@ const dock = new Dock(
 
 bindTheme(find("theme", HTMLButtonElement), () => dock.recolour());
 
+function followTicker(symbol: string): () => void {
+  const live = client.ticker(symbol, { maxRate: page.rate.value === "raw" ? undefined : page.rate.value });
+  return live.each(
+    (change) => apply(symbol, change),
+    ({ code }) => {
+      if (live.get().status !== "refused") return;
+      grid.row(symbol)?.refuse(code);
+      grid.invalidate(symbol);
+    },
+  );
+}
+
 function join(symbol: string): void {
-  session.add(symbol);
-  const leave = session.follow(`stats:${symbol}`, "stats", (payload) => {
+  const entry = { leaveTicker: followTicker(symbol), leaveStats: () => {}, hasStats: false };
+  joined.set(symbol, entry);
+  entry.leaveStats = client.stats(symbol).subscribe(({ value, status }) => {
     const ticker = tickers.get(symbol);
-    joined.set(symbol, { leave, hasStats: true });
-    if (ticker !== undefined) store({ ...ticker, stats: parseStats(payload) });
+    if (value === undefined || status === "connecting" || ticker === undefined) return;
+    entry.hasStats = true;
+    store({ ...ticker, stats: parseStats(value) });
   });
-  joined.set(symbol, { leave, hasStats: false });
 }
 
 function leave(symbol: string): void {
-  session.remove(symbol);
-  joined.get(symbol)?.leave();
+  joined.get(symbol)?.leaveTicker();
+  joined.get(symbol)?.leaveStats();
   joined.delete(symbol);
   const ticker = tickers.get(symbol);
-  // The updates until the next join are not wanted, so it must not resume.
   if (ticker !== undefined) store({ ...ticker, position: null });
+}
+
+function changeRate(): void {
+  forgetRejoins();
+  for (const [symbol, entry] of joined) {
+    entry.leaveTicker();
+    entry.leaveTicker = followTicker(symbol);
+  }
 }
 
 /** Joins the symbols in the window, and leaves all others. Their rows follow the catalog. */
@@ -335,31 +339,31 @@ function showTab(tab: Tab): void {
   if (tab === "all") return applyFilter();
   showRanking([], "Loading…");
   const note = tab === "movers" ? "No symbol has moved today." : "No symbol has trades today.";
-  const refused = (reason: string): void => showRanking([], `The server refused this list: ${reason}`);
   // On a server's first day, no symbol has a previous close. Then the movers are those of 24 hours.
   const topics = tab === "movers" ? ["top:movers:day", "top:movers"] : ["top:active:day"];
   const lists: string[][] = [];
-  rankingLeaves = topics.map((topic, index) => {
-    const changed = (payload: unknown): void => {
-      lists[index] = parseRanking(payload);
+  rankingLeaves = topics.map((topic, index) =>
+    client.follow(topic, tab).subscribe(({ value, status, error }) => {
+      if (status === "refused") return showRanking([], `The server refused this list: ${error?.code}`);
+      if (status !== "live") return;
+      lists[index] = parseRanking(value);
       const [ofDay, rolling = []] = lists;
       if (ofDay !== undefined) showRanking(ofDay.length > 0 ? ofDay : rolling, note);
-    };
-    return session.follow(topic, tab, changed, refused);
-  });
+    }),
+  );
 }
 
 /** Shows why a request for symbols has failed, or removes the last reason. */
 async function reporting(request: Promise<void>): Promise<void> {
   // If the server cannot be reached, the connection state says so. Show only errors that the server sent.
   const error: unknown = await request.catch((error: unknown) => error);
-  if (error !== undefined && !(error instanceof CatalogError)) return;
+  if (error !== undefined && !isFromServer(error)) return;
   const neededToken = needsToken;
-  needsToken = error?.needsToken ?? false;
+  needsToken = error?.httpStatus === 401;
   page.problem.hidden = error === undefined || needsToken;
   page.problem.textContent = error?.message ?? "";
   document.documentElement.toggleAttribute("data-signed-out", needsToken);
-  if (error?.needsToken === true) {
+  if (error?.httpStatus === 401) {
     signIn.demand(error.message);
     session.disconnect();
   } else if (neededToken) {
@@ -428,7 +432,7 @@ function onKey(event: KeyboardEvent): void {
   }
 }
 
-page.rate.addEventListener("change", () => session.setRate(page.rate.value as Rate));
+page.rate.addEventListener("change", changeRate);
 page.drop.addEventListener("click", () => session.drop());
 page.watched.addEventListener("click", () => {
   watchlist.only = !watchlist.only;
@@ -453,6 +457,6 @@ setInterval(() => {
 }, 1000);
 
 tabs.mark("all");
-session.connect();
+session.report();
 dock.followAddress();
 void pollCatalog();

@@ -1,5 +1,5 @@
 /**
- * Parses the payloads of `ticker`, `stats` and `top` channels, and of the lists of quotes.
+ * Takes what the page shows from quotes, statistics, rankings and lists.
  *
  * A parser returns `null` for invalid data and ignores unknown fields, because the server can be newer than the page.
  */
@@ -22,24 +22,6 @@ export interface Quote {
   readonly last?: string;
   /** The publisher's time of the newest quote or trade, in seconds since 1970. */
   readonly time?: number;
-}
-
-export interface Update {
-  readonly position: Position;
-  readonly quote: Quote;
-  /** The number of published updates that this one represents, including itself. */
-  readonly n: number;
-}
-
-/** The reply to a join, or the event that replaces it when the epoch changes. */
-export interface Snapshot {
-  readonly position: Position | null;
-  readonly quote: Quote | null;
-  readonly recovered: boolean;
-  readonly missed: readonly Update[];
-  /** The time since the newest quote was accepted. Older servers do not send it. */
-  readonly ageMs?: number;
-  readonly state: FeedState | null;
 }
 
 export interface PriceRange {
@@ -131,7 +113,7 @@ function parsePosition(from: Fields): Position | null {
   return typeof epoch === "string" && typeof seq === "number" ? { epoch, seq } : null;
 }
 
-function parseQuote(from: Fields): Quote {
+export function parseQuote(from: Fields): Quote {
   const price = (name: "bid" | "ask" | "last"): Quote => {
     const value = decimal(from[name]);
     return value === undefined ? {} : { [name]: value };
@@ -140,32 +122,8 @@ function parseQuote(from: Fields): Quote {
   return { ...price("bid"), ...price("ask"), ...price("last"), ...(times.length > 0 && { time: Math.max(...times) / 1e6 }) };
 }
 
-/** Parses a state, which is a string in a list, or part of `{state, since_us}` in an event. */
-export function parseFeedState(value: unknown): FeedState | null {
-  const state = fields(value)?.state ?? value;
+function parseFeedState(state: unknown): FeedState | null {
   return state === "ok" || state === "stale" || state === "halted" || state === "closed" ? state : null;
-}
-
-export function parseUpdate(payload: unknown): Update | null {
-  const from = fields(payload);
-  const position = from && parsePosition(from);
-  if (!from || !position) return null;
-  return { position, quote: parseQuote(from), n: typeof from.n === "number" ? from.n : 1 };
-}
-
-export function parseSnapshot(payload: unknown): Snapshot | null {
-  const from = fields(payload);
-  if (!from) return null;
-  const quote = fields(from.quote);
-  const missed = Array.isArray(from.missed) ? from.missed.map(parseUpdate) : [];
-  return {
-    position: parsePosition(from),
-    quote: quote && parseQuote(quote),
-    recovered: from.recovered === true,
-    missed: missed.filter((update) => update !== null),
-    state: parseFeedState(from.status),
-    ...(typeof from.age_us === "number" && { ageMs: from.age_us / 1000 }),
-  };
 }
 
 function parseRange(from: Fields | null): PriceRange | undefined {

@@ -1,16 +1,12 @@
-/**
- * The data of one symbol, and how messages change it. Time is an argument.
- *
- * Within an epoch, `seq` increases by one with each update. `n` explains larger steps, which are merged updates. If a
- * step is larger than `n`, updates were lost. The page counts both.
- */
+/** The data of one row, and how lists and messages change it. Time is an argument. */
 
-import type { FeedState, Instrument, Listing, Position, Quote, Snapshot, Stats, Update } from "./protocol";
+import type { TickerChange } from "@tickwire/client";
+import { parseQuote, type FeedState, type Instrument, type Listing, type Position, type Quote, type Stats } from "./protocol";
 
 export interface Ticker {
   readonly symbol: string;
   readonly quote: Quote | null;
-  /** The position of the last applied update, from which a join resumes. */
+  /** The position of the last update. It is `null` while the row follows the list. */
   readonly position: Position | null;
   /** The last state from the server. See `shownState`. */
   readonly state: FeedState;
@@ -23,24 +19,6 @@ export interface Ticker {
   readonly stats: Stats;
   readonly instrument: Instrument;
   readonly simulated: boolean;
-}
-
-/** The number of updates in a message: received (including merged ones), merged, and lost. */
-export interface Tally {
-  readonly received: number;
-  readonly conflated: number;
-  readonly lost: number;
-}
-
-export interface TickerChange {
-  readonly ticker: Ticker;
-  readonly tally: Tally;
-}
-
-const EMPTY_TALLY: Tally = { received: 0, conflated: 0, lost: 0 };
-
-function add(a: Tally, b: Tally): Tally {
-  return { received: a.received + b.received, conflated: a.conflated + b.conflated, lost: a.lost + b.lost };
 }
 
 /** The mid price, or any known price. It is a floating-point number, so it is only for percentages and drawings. */
@@ -58,12 +36,7 @@ export function shownState(ticker: Ticker): FeedState {
   return ticker.orphaned ? "stale" : ticker.state;
 }
 
-function withQuote(ticker: Ticker, quote: Quote, position: Position, nowMs: number): Ticker {
-  const firstMid = ticker.firstMid ?? middle(quote);
-  return { ...ticker, quote, position, orphaned: false, acceptedAtMs: nowMs, firstMid };
-}
-
-/** Creates a ticker from an item of the list. It has no position, because only a join can be resumed. */
+/** Creates a ticker from an item of the list. */
 export function tickerFromListing(listing: Listing, nowMs: number): Ticker {
   return {
     symbol: listing.symbol,
@@ -89,46 +62,14 @@ export function withListing(ticker: Ticker, listing: Listing, nowMs: number): Ti
   return { ...ticker, acceptedAtMs, simulated: listing.simulated, stats: listing.stats, instrument: listing.instrument };
 }
 
-export function applyUpdate(ticker: Ticker, update: Update, nowMs: number): TickerChange {
-  const { position, quote, n } = update;
-  const before = ticker.position;
-  if (before === null || before.epoch !== position.epoch) {
-    const tally = { received: n, conflated: n - 1, lost: 0 };
-    return { ticker: withQuote(ticker, quote, position, nowMs), tally };
-  }
-  const gap = position.seq - before.seq;
-  // A resume has already applied this update.
-  if (gap <= 0) return { ticker, tally: EMPTY_TALLY };
-  const received = Math.min(n, gap);
-  const tally = { received, conflated: received - 1, lost: gap - received };
-  return { ticker: withQuote(ticker, quote, position, nowMs), tally };
-}
-
-export function applySnapshot(ticker: Ticker, snapshot: Snapshot, nowMs: number): TickerChange {
-  const current = { ...ticker, state: snapshot.state ?? ticker.state };
-  const newestAtMs = snapshot.ageMs === undefined ? null : nowMs - snapshot.ageMs;
-  if (snapshot.recovered) {
-    return snapshot.missed.reduce<TickerChange>(
-      (step, update) => {
-        const next = applyUpdate(step.ticker, update, newestAtMs ?? nowMs);
-        return { ticker: next.ticker, tally: add(step.tally, next.tally) };
-      },
-      { ticker: current, tally: EMPTY_TALLY },
-    );
-  }
-  const { quote, position } = snapshot;
-  // The server has no quote. Keep showing the old price, marked as stale, and start without a position at the next
-  // join.
-  if (quote === null || position === null) {
-    return { ticker: { ...current, position: null, orphaned: middle(ticker.quote) !== null }, tally: EMPTY_TALLY };
-  }
-  const known = ticker.position?.epoch === position.epoch && ticker.position.seq === position.seq;
+export function withChange(ticker: Ticker, change: TickerChange, nowMs: number): Ticker {
+  const state = change.isStale ? "stale" : "ok";
+  // The server has no quote. Keep showing the old price, marked as stale.
+  if (change.quote === null) return { ...ticker, state, position: null, orphaned: middle(ticker.quote) !== null };
+  const quote = parseQuote(change.quote);
+  const position = { epoch: change.quote.epoch, seq: change.quote.seq };
   // Without an age, the same price as in the list, or as before a restart of the server, is not a new one.
-  const isSame = middle(ticker.quote) === middle(quote);
-  const acceptedAtMs = newestAtMs ?? (known || isSame ? (ticker.acceptedAtMs ?? nowMs) : nowMs);
-  return { ticker: withQuote(current, quote, position, acceptedAtMs), tally: EMPTY_TALLY };
-}
-
-export function applyState(ticker: Ticker, state: FeedState): Ticker {
-  return { ...ticker, state };
+  const unknownAtMs = middle(ticker.quote) === middle(quote) ? (ticker.acceptedAtMs ?? nowMs) : nowMs;
+  const acceptedAtMs = change.ageMs === undefined ? unknownAtMs : nowMs - change.ageMs;
+  return { ...ticker, state, quote, position, orphaned: false, acceptedAtMs, firstMid: ticker.firstMid ?? middle(quote) };
 }

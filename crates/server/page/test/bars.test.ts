@@ -1,5 +1,5 @@
 import { expect, it } from "vitest";
-import { merge, parseBar, parseBars, pause, type Bar } from "../src/chart/bars";
+import { merge, parseBar, pause, type Bar } from "../src/chart/bars";
 import { describeBar, formatTime, readAloud } from "../src/chart/legend";
 import { parseHistory, parseSymbol } from "../src/chart/udf";
 import { zoneNamed } from "../src/zone";
@@ -22,8 +22,7 @@ it("parses the digits and the intervals of a symbol", () => {
 it("parses the bars of a channel", () => {
   const payload = { start: 60_000_000, open: "1", high: "2", low: "0.5", close: "1.5", count: 3, revision: 1, gap: true };
   expect(parseBar(payload)).toEqual({ ...bar(60, 1.5), gap: true });
-  expect(parseBars({ symbol: "A", interval: "1m", bars: [payload, { start: 1 }, null] })).toHaveLength(1);
-  expect(parseBars({})).toEqual([]);
+  expect([{ start: 1 }, null].map(parseBar)).toEqual([null, null]);
 });
 
 it("merges lists by time, and the newer list wins", () => {

@@ -1,6 +1,4 @@
-import { Socket } from "phoenix";
 import { describe, expect, it } from "vitest";
-import { followBook } from "../src/book/live";
 import { describeSpread, growScales, NO_SCALES, parseView, stepsFor, withTotals, type View } from "../src/book/view";
 
 const PAYLOAD = { bids: [["99.50", "0.1"], ["99", "0.2000"]], asks: [["100", "3"]], status: "ok" };
@@ -36,24 +34,5 @@ describe("a view", () => {
     expect(stepsFor("250.25", 2)).toEqual(["0.02", "0.05", "0.1", "0.2", "0.5", "1", "2"]);
     expect(stepsFor("0.00000081", 8)).toEqual(["0.00000002", "0.00000005", "0.0000001"]);
     expect(stepsFor("2500", 0)).toEqual(["2", "5", "10", "20"]);
-  });
-});
-
-describe("the channel of a book", () => {
-  it.each([
-    ["a view", "ok", PAYLOAD, "changed", "joined"],
-    ["the reply of a room", "ok", {}, "ended", "closed"],
-    ["a missing right", "error", { reason: "unauthorized" }, "ended", "closed"],
-    ["a busy server", "error", { reason: "busy" }, "interrupted", "errored"],
-  ])("handles %s", (_, status, response, event, state) => {
-    const channel = new Socket("ws://127.0.0.1/socket").channel("book:A@20");
-    const seen: string[] = [];
-    const events = { changed: () => seen.push("changed"), interrupted: () => seen.push("interrupted"), ended: () => seen.push("ended") };
-    const leave = followBook({ channel: () => channel }, { symbol: "A", step: "" }, events);
-    // The socket is not connected, so the test gives the reply.
-    (channel as unknown as { joinPush: { trigger(status: string, response: object): void } }).joinPush.trigger(status, response);
-    expect(channel.state).toBe(state);
-    leave();
-    expect(seen).toEqual([event]);
   });
 });

@@ -17,10 +17,14 @@ it("has the chart and the ladder in files of their own, so that the page itself 
   const assets = Object.entries(files(join(PAGE, "dist", "assets"))).filter(([name]) => name.endsWith(".js"));
   const [page, chart, ladder] = ["index-", "panel-", "ladder-"].map((prefix) => assets.find(([name]) => name.startsWith(prefix))?.[1] ?? "");
   expect(assets).toHaveLength(3);
-  expect(page?.length).toBeLessThan(64 * 1024);
+  expect(page?.length).toBeLessThan(80 * 1024);
   expect(chart?.length).toBeLessThan(192 * 1024);
   expect(ladder?.length).toBeLessThan(8 * 1024);
   expect(chart).toContain("TradingView Lightweight Charts™, Copyright");
+});
+
+it("leaves the protocol to the client package", () => {
+  expect(Object.entries(files(join(PAGE, "src"))).filter(([, text]) => /from "phoenix"/.test(text))).toEqual([]);
 });
 
 it("has its current build in the repository; `make page` updates it", () => {

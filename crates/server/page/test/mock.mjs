@@ -123,7 +123,7 @@ export class MockNode {
     const recovered = since?.epoch === epoch && since.seq <= seq && since.seq + 1 >= oldest;
     let missed = recovered ? ring.filter((update) => update.seq > since.seq) : [];
     if (max_rate && missed.length > 1) missed = [{ ...missed.at(-1), n: missed.length }];
-    return { quote: recovered ? null : quote, epoch, seq, recovered, missed, status };
+    return { quote, epoch, seq, recovered, missed, status };
   }
 
   /** Sends an update, or keeps it until the interval of `max_rate` has passed. */

@@ -1,17 +1,8 @@
 import { expect, it } from "vitest";
-import { parseFeedState, parseListingPage, parseSnapshot, parseUpdate } from "../src/protocol";
+import { parseListingPage, parseQuote } from "../src/protocol";
 
-it("parses an update, with 1 as default for n", () => {
-  const payload = { symbol: "X", bid: "1.10", ask: "1.20", ts: 2_000_000, epoch: "a", seq: 3 };
-  expect(parseUpdate(payload)).toEqual({ position: { epoch: "a", seq: 3 }, quote: { bid: "1.10", ask: "1.20", time: 2 }, n: 1 });
-  expect(parseUpdate({ ...payload, n: 7 })?.n).toBe(7);
-});
-
-it("parses a join reply with a status string or object", () => {
-  const reply = { quote: null, epoch: "a", seq: 0, recovered: true, missed: [{ epoch: "a", seq: 1, bid: "2" }, 5] };
-  expect(parseSnapshot({ ...reply, status: "stale" })).toMatchObject({ recovered: true, quote: null, state: "stale" });
-  expect(parseSnapshot({ ...reply, status: { state: "ok", since_us: 1 } })?.state).toBe("ok");
-  expect(parseSnapshot(reply)?.missed).toHaveLength(1);
+it("takes the prices and the time of a quote", () => {
+  expect(parseQuote({ symbol: "X", bid: "1.10", ask: "1.20", ts: 2_000_000, epoch: "a", seq: 3 })).toEqual({ bid: "1.10", ask: "1.20", time: 2 });
 });
 
 it("parses a list and skips invalid items", () => {
@@ -41,7 +32,5 @@ it("parses the statistics of a symbol", () => {
 });
 
 it.each([null, undefined, 5, "x", [], {}])("rejects %j", (payload) => {
-  expect(parseUpdate(payload)).toBeNull();
   expect(parseListingPage(payload)).toBeNull();
-  expect(parseFeedState(payload)).toBeNull();
 });

@@ -1,9 +1,9 @@
-// Tests the session and the `phoenix` client against a fake node.
+// Tests the page's use of the client package against a fake node.
 
+import { Tickwire, type TickerChange } from "@tickwire/client";
 import { afterEach, beforeEach, describe, expect, it, vi } from "vitest";
 import { WebSocket } from "ws";
-import { applySnapshot, applyState, applyUpdate, tickerFromListing, type TickerChange, type Ticker } from "../src/quotes";
-import type { Position } from "../src/protocol";
+import { tickerFromListing, withChange, type Ticker } from "../src/quotes";
 import type { Bar } from "../src/chart/bars";
 import { followBars } from "../src/chart/live";
 import { Session, type Connection } from "../src/session";
@@ -13,18 +13,20 @@ const SYMBOL = "EURUSD";
 const WITHIN = { timeout: 10_000, interval: 10 };
 
 let node: MockNode;
+let client: Tickwire;
 let session: Session;
+let leave: () => void;
 let ticker: Ticker;
 let connection: Connection;
-let replies: { recovered: boolean; missed: number; resuming: boolean }[];
+let rejoins: { recovered: boolean; missed: number }[];
 let total: { received: number; conflated: number; lost: number };
 
-function apply({ ticker: next, tally }: TickerChange): number {
-  ticker = next;
-  total.received += tally.received;
-  total.conflated += tally.conflated;
-  total.lost += tally.lost;
-  return tally.received;
+function apply(change: TickerChange): void {
+  ticker = withChange(ticker, change, 0);
+  total.received += change.received;
+  total.conflated += change.merged;
+  total.lost += change.lost;
+  if (change.recovered !== undefined) rejoins.push({ recovered: change.recovered, missed: change.received });
 }
 
 beforeEach(async () => {
@@ -34,30 +36,16 @@ beforeEach(async () => {
   const nothing = { symbol: SYMBOL, position: null, quote: {}, state: null, ageMs: null, simulated: false, stats: {}, instrument: {} };
   ticker = tickerFromListing(nothing, 0);
   connection = "connecting";
-  replies = [];
+  rejoins = [];
   total = { received: 0, conflated: 0, lost: 0 };
-  const transport = WebSocket as unknown as new (endpoint: string) => object;
-  const options = { endpoint: `ws://127.0.0.1:${port}/socket`, token: "secret", rate: "raw", transport } as const;
-  session = new Session(options, {
-    position: (): Position | null => ticker.position,
-    connection: (state) => (connection = state),
-    interrupted: () => {},
-    joined(_, snapshot, resuming) {
-      const missed = apply(applySnapshot(ticker, snapshot, 0));
-      replies.push({ recovered: snapshot.recovered, missed, resuming });
-    },
-    refused: () => {},
-    update: (_, update) => void apply(applyUpdate(ticker, update, 0)),
-    snapshot: (_, snapshot) => void apply(applySnapshot(ticker, snapshot, 0)),
-    feedState: (_, state) => (ticker = applyState(ticker, state)),
-  });
-  session.add(SYMBOL);
-  session.connect();
-  await vi.waitFor(() => expect(replies).toHaveLength(1), WITHIN);
+  client = new Tickwire(`http://127.0.0.1:${port}`, { token: "secret", transport: WebSocket });
+  session = new Session(client, { connection: (state) => (connection = state), interrupted: () => {} });
+  leave = client.ticker(SYMBOL).each(apply);
+  await vi.waitFor(() => expect(ticker.position).not.toBeNull(), WITHIN);
 });
 
 afterEach(async () => {
-  session.disconnect();
+  client.close();
   await node.close();
 });
 
@@ -67,7 +55,7 @@ function publish(count: number): void {
 
 it("receives a snapshot and then updates", async () => {
   expect(node.seen).toEqual([{ symbol: SYMBOL, params: {} }]);
-  expect(replies).toEqual([{ recovered: false, missed: 0, resuming: false }]);
+  expect(rejoins).toEqual([]);
   expect(connection).toBe("connected");
   publish(5);
   await vi.waitFor(() => expect(ticker.position).toEqual({ epoch: "e1", seq: 6 }), WITHIN);
@@ -80,9 +68,9 @@ it("resumes from the last applied update after a lost connection", async () => {
   session.drop();
   await vi.waitFor(() => expect(connection).toBe("reconnecting"), WITHIN);
   publish(7);
-  await vi.waitFor(() => expect(replies).toHaveLength(2), WITHIN);
+  await vi.waitFor(() => expect(rejoins).toHaveLength(1), WITHIN);
   expect(node.seen.at(-1)?.params).toEqual({ since: { epoch: "e1", seq: 3 } });
-  expect(replies[1]).toEqual({ recovered: true, missed: 7, resuming: true });
+  expect(rejoins[0]).toEqual({ recovered: true, missed: 7 });
   expect(total).toEqual({ received: 9, conflated: 0, lost: 0 });
 });
 
@@ -91,15 +79,16 @@ it("receives a snapshot if the epoch has changed", async () => {
   await vi.waitFor(() => expect(connection).toBe("reconnecting"), WITHIN);
   node.reopen(SYMBOL);
   publish(2);
-  await vi.waitFor(() => expect(replies).toHaveLength(2), WITHIN);
-  expect(replies[1]).toEqual({ recovered: false, missed: 0, resuming: true });
+  await vi.waitFor(() => expect(rejoins).toHaveLength(1), WITHIN);
+  expect(rejoins[0]).toEqual({ recovered: false, missed: 0 });
   expect(ticker.position).toEqual({ epoch: "e1'", seq: 2 });
 });
 
 it("loses no updates when the rate changes", async () => {
-  session.setRate("100ms");
+  leave();
+  client.ticker(SYMBOL, { maxRate: "100ms" }).each(apply);
   publish(20);
-  await vi.waitFor(() => expect(replies).toHaveLength(2), WITHIN);
+  await vi.waitFor(() => expect(rejoins).toHaveLength(1), WITHIN);
   publish(20);
   await vi.waitFor(() => expect(ticker.position?.seq).toBe(41), WITHIN);
   expect(node.seen.at(-1)?.params).toMatchObject({ max_rate: "100ms", since: { epoch: "e1" } });
@@ -133,7 +122,7 @@ describe("bars", () => {
       polls += 1;
       return [{ time: 60, open: 1, high: 2, low: 1, close: 7, count: 1, gap: false }];
     };
-    const source = { channel: (topic: string, params: object) => session.channel(topic, params), newest, range: newest };
+    const source = { client, newest, range: newest };
     const changed = (bars: readonly Bar[]) => seen.push(...bars.map(({ time, close }) => [time, close] as const));
     stop = followBars(source, { symbol: SYMBOL, interval: "1m", price: "mid", adjustedUntil }, { changed, outdated });
   }

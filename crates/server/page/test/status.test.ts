@@ -1,8 +1,6 @@
 import { expect, it } from "vitest";
 import { shownScale } from "../src/decimal";
 import { quoteForShell } from "../src/format";
-import { parseSnapshot } from "../src/protocol";
-import { applySnapshot, tickerFromListing } from "../src/quotes";
 import { parseToken } from "../src/signin";
 import { describeStatus } from "../src/status";
 
@@ -11,15 +9,6 @@ it("is live only while prices arrive on an open socket", () => {
   expect(describeStatus("connected", 40_000)).toEqual({ state: "quiet", label: "no new prices", age: "for 40 s" });
   expect(describeStatus("connected", null)).toEqual({ state: "connected", label: "connected", age: "" });
   expect(describeStatus("offline", 2000)).toEqual({ state: "offline", label: "offline", age: "prices 2 s old" });
-});
-
-it("does not take the price in a snapshot for a new one", () => {
-  const listed = tickerFromListing({ symbol: "A", position: null, quote: { bid: "1" }, state: null, ageMs: 0, simulated: false, stats: {}, instrument: {} }, 100);
-  const ticker = { ...listed, position: { epoch: "before", seq: 1 } };
-  const acceptedAtMs = (reply: object) => applySnapshot(ticker, parseSnapshot({ epoch: "after", seq: 1, ...reply })!, 9000).ticker.acceptedAtMs;
-  expect(acceptedAtMs({ quote: { bid: "1" } })).toBe(100);
-  expect(acceptedAtMs({ quote: { bid: "2" }, age_us: 7_000_000 })).toBe(2000);
-  expect(acceptedAtMs({ recovered: true, missed: [{ epoch: "before", seq: 2, bid: "2" }], age_us: 7_000_000 })).toBe(2000);
 });
 
 it("reads a token as it is pasted", () => {

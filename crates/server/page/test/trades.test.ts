@@ -1,7 +1,6 @@
 import { expect, it } from "vitest";
 import { parseBar, type Bar } from "../src/chart/bars";
 import { describeBar, readAloud } from "../src/chart/legend";
-import { applyTrades, TRADES_MAX } from "../src/chart/trades";
 import { parseHistory } from "../src/chart/udf";
 import { firstWholeMinute, readDayStart, vwaps } from "../src/chart/vwap";
 
@@ -36,13 +35,4 @@ it("adds up the day before the loaded bars without a hole or an overlap", async 
   const start = await readDayStart(async (...range) => (asked.push(range), [bar(range[1], 3, 2)]), DAY + 720);
   expect(asked).toEqual([["5m", DAY, DAY + 600], ["1m", DAY + 600, DAY + 720]]);
   expect(start).toEqual({ until: DAY + 720, volume: 4, turnover: 12 });
-});
-
-it("lists the newest trades first, with their corrections and without cancelled ones", () => {
-  const trade = (id: number, price: string, action = "new") => ({ trade: String(id), price, action, ts: id });
-  const before = applyTrades([], { trades: [trade(1, "1"), trade(2, "2"), trade(3, "3"), null, { price: "x", ts: 1 }] });
-  const after = applyTrades(before, { trades: [trade(1, "1.5", "correct"), trade(2, "2", "cancel"), trade(9, "9", "correct")] });
-  expect(after.map(({ price }) => price)).toEqual(["3", "1.5"]);
-  expect(applyTrades([], { trades: Array.from({ length: 99 }, (_, id) => trade(id, "1")) })).toHaveLength(TRADES_MAX);
-  expect(applyTrades([], {})).toEqual([]);
 });

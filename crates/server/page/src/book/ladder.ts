@@ -1,7 +1,13 @@
 /** The order book beside the chart, with asks above bids. It is hidden until its symbol has levels. */
 
-import { DEPTH, followBook, type BookSource } from "./live";
-import { describeSpread, growScales, NO_SCALES, stepsFor, withTotals, type Cells, type View } from "./view";
+import type { Tickwire } from "@tickwire/client";
+import { describeSpread, growScales, NO_SCALES, parseView, stepsFor, withTotals, type Cells, type View } from "./view";
+
+/** The levels on each side. */
+const DEPTH = 20;
+
+/** People cannot read a faster ladder. */
+const MAX_RATE = "250ms";
 
 /** The height of a level, and that of the titles and the spread together, as in `styles.css`. */
 const LEVEL_PX = 20;
@@ -25,7 +31,7 @@ function drawSide(body: HTMLTableSectionElement, levels: readonly (Cells | undef
 
 export class Ladder {
   private readonly element: HTMLElement;
-  private readonly source: BookSource;
+  private readonly client: Tickwire;
   private readonly step: HTMLSelectElement;
   private leave: (() => void) | null = null;
   private symbol: string | null = null;
@@ -36,13 +42,13 @@ export class Ladder {
   private widths: number[] = [];
   /** Why the channel has no current view. */
   private interruption: "offline" | "loading" | null = null;
-  /** A socket stays open for a minute after the network is gone. */
+  /** A socket stays open for a while after the network is gone. */
   private isOffline = false;
   private framePending = false;
 
-  constructor(element: HTMLElement, source: BookSource) {
+  constructor(element: HTMLElement, client: Tickwire) {
     this.element = element;
-    this.source = source;
+    this.client = client;
     this.step = this.part("select");
     this.step.addEventListener("change", () => this.join());
     new ResizeObserver(() => this.draw()).observe(this.part(".levels"));
@@ -76,17 +82,15 @@ export class Ladder {
     this.interrupt("loading");
     if (symbol === null) return;
     let isFirst = true;
-    this.leave = followBook(this.source, { symbol, step: this.step.value }, {
-      changed: (view) => {
-        if (isFirst) this.scales = NO_SCALES;
-        isFirst = false;
-        this.show(view);
-      },
-      interrupted: () => this.interrupt("offline"),
-      ended: () => {
-        this.view = null;
-        this.draw();
-      },
+    this.leave = this.client.book(symbol, { depth: DEPTH, step: this.step.value, maxRate: MAX_RATE }).subscribe(({ value, status }) => {
+      if (status === "connecting") return;
+      if (status === "offline") return this.interrupt("offline");
+      const view = status === "refused" ? null : parseView(value);
+      if (isFirst) this.scales = NO_SCALES;
+      isFirst = false;
+      if (view !== null) return this.show(view);
+      this.view = null;
+      this.draw();
     });
   }
 

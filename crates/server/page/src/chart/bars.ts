@@ -77,9 +77,3 @@ export function parseBar(payload: unknown): Bar | null {
     ...(typeof volume === "string" && { traded: { volume: Number(volume), turnover: Number(turnover ?? Number.NaN) } }),
   };
 }
-
-/** Parses the reply to a join of a `bars` channel. */
-export function parseBars(reply: unknown): Bar[] {
-  const bars: unknown = (reply as { bars?: unknown } | null)?.bars;
-  return Array.isArray(bars) ? bars.map(parseBar).filter((bar) => bar !== null) : [];
-}

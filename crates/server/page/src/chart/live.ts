@@ -1,14 +1,13 @@
 /** Follows the newest bars of a symbol. */
 
-import type { Channel } from "phoenix";
-import { parseBar, parseBars, SECONDS, type Bar, type Interval, type Price } from "./bars";
+import type { Tickwire } from "@tickwire/client";
+import { parseBar, SECONDS, type Bar, type Interval, type Price } from "./bars";
 
 /** How often to ask for the newest bars if the server has no channel for them. */
 const POLL_MS = 2000;
 
 export interface BarSource {
-  /** A channel that is not joined yet. */
-  channel(topic: string, params: object): Channel;
+  readonly client: Tickwire;
   /** Reads the newest bars. */
   newest(): Promise<readonly Bar[]>;
   /** Reads the bars that begin in a range. */
@@ -36,15 +35,13 @@ export function endOfSplits(dates: readonly string[], now: number): number {
   return Math.max(...dates.map((date) => Date.parse(date) / 1000).filter((time) => time < now + day)) + day / 2;
 }
 
-/**
- * Reports new and changed bars until the returned function is called. The reply to each join has the newest bars, so none
- * is missed after a reconnect.
- */
+/** Reports new and changed bars until the returned function is called. */
 export function followBars(source: BarSource, { symbol, interval, price, adjustedUntil }: Series, { changed, outdated }: BarEvents): () => void {
-  const channel = source.channel(`bars:${symbol}:${interval}:${price}`, {});
+  const live = source.client.bars(symbol, interval, { price });
   let timer: ReturnType<typeof setTimeout> | undefined;
   let ended = false;
-  let wasJoined = false;
+  let isPolling = false;
+  let wasInterrupted = false;
   let isReading = false;
   const unread = new Set<number>();
 
@@ -77,29 +74,19 @@ export function followBars(source: BarSource, { symbol, interval, price, adjuste
     timer = setTimeout(() => void poll(), POLL_MS);
   };
 
-  for (const event of ["bar_update", "bar"]) {
-    channel.on(event, (payload: unknown) => {
-      const bar = parseBar(payload);
-      if (bar !== null) receive([bar]);
-    });
-  }
-  channel.on("history", outdated);
-  channel
-    .join()
-    .receive("ok", (reply: unknown) => {
-      receive(parseBars(reply));
-      // The reply does not tell of an import during the interruption.
-      if (wasJoined) outdated();
-      wasJoined = true;
-    })
-    .receive("error", () => {
-      channel.leave();
-      if (!ended && timer === undefined) void poll();
-    });
+  const stopBars = live.each((bars) => receive(bars.map(parseBar).filter((bar) => bar !== null)), outdated, () => {});
+  const stopStatus = live.subscribe(({ status }) => {
+    // The reply does not tell of an import during the interruption.
+    if (wasInterrupted && (status === "live" || status === "stale")) outdated();
+    wasInterrupted = status === "offline" || (wasInterrupted && status === "connecting");
+    if (status === "refused" && !isPolling) void poll();
+    isPolling ||= status === "refused";
+  });
 
   return () => {
     ended = true;
     clearTimeout(timer);
-    channel.leave();
+    stopBars();
+    stopStatus();
   };
 }

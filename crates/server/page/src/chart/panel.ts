@@ -3,9 +3,9 @@
  * library are loaded when the first chart opens.
  */
 
-import type { Channel } from "phoenix";
+import type { Tickwire } from "@tickwire/client";
 import { DEFAULT_INTERVAL, type Selection } from "../address";
-import { CatalogError, type CatalogReader } from "../catalog";
+import { isFromServer, type CatalogReader } from "../catalog";
 import { exchangeZone, type ZoneOf } from "../clock";
 import { isShortcut } from "../keys";
 import type { RadioButtons } from "../radio";
@@ -16,7 +16,7 @@ import { BarHistory } from "./history";
 import { describeBar, readAloud, type Legend } from "./legend";
 import { endOfSplits, followBars } from "./live";
 import { Tape } from "./tape";
-import { seriesName, Udf, UdfError, type SymbolInfo } from "./udf";
+import { seriesName, Udf, type SymbolInfo } from "./udf";
 import type { Drawn } from "./volume";
 import { firstWholeMinute, readDayStart, startOf, tradingDays, UTC_DAYS, vwaps, type DayOf, type DayStart } from "./vwap";
 
@@ -56,10 +56,9 @@ export interface PanelButtons {
 }
 
 export interface PanelSource {
-  readonly token: string | null;
+  readonly client: Tickwire;
   readonly catalog: CatalogReader;
   readonly zoneOf: ZoneOf;
-  channel(topic: string, params: object): Channel;
 }
 
 /** The chart that is shown. A new symbol, interval or price starts a new one. */
@@ -103,9 +102,9 @@ export class ChartPanel {
   constructor(elements: PanelElements, buttons: PanelButtons, source: PanelSource) {
     this.elements = elements;
     this.buttons = buttons;
-    this.tape = new Tape(elements.tape, source, () => this.offerTrades());
+    this.tape = new Tape(elements.tape, source.client, () => this.offerTrades());
     this.source = source;
-    this.udf = new Udf(source.token);
+    this.udf = new Udf(source.client);
     this.candles = new Candles(elements.plot, {
       pointed: (time) => this.select(time === null ? null : (this.bars[this.indexAt(time)] ?? null)),
       scrolled: () => {
@@ -157,7 +156,7 @@ export class ChartPanel {
         return;
       } catch (error) {
         if (signal.aborted) return;
-        this.report(error instanceof UdfError || error instanceof CatalogError ? error.message : "The server cannot be reached. Trying again…");
+        this.report(isFromServer(error) ? error.message : "The server cannot be reached. Trying again…");
         await new Promise((resolve) => setTimeout(resolve, RETRY_MS));
       }
     }
@@ -263,7 +262,7 @@ export class ChartPanel {
 
   private follow({ selection: { symbol }, name, interval, price, adjustedUntil, signal }: Shown): void {
     const feed = {
-      channel: (topic: string, params: object) => this.source.channel(topic, params),
+      client: this.source.client,
       newest: () => this.udf.bars(name, interval, FUTURE, SKIPPED, signal),
       range: (from: number, to: number) => this.udf.range(name, interval, from, to, signal),
     };

@@ -1,34 +1,28 @@
 /** The table of the last trades beside the chart. It is hidden for symbols without trades. */
 
-import type { Channel } from "phoenix";
+import type { Tickwire, Trade } from "@tickwire/client";
 import { shownScale, withScale } from "../decimal";
 import { UTC, type Zone } from "../zone";
-import { applyTrades, TRADES_MAX, type Trade } from "./trades";
 
 /** People cannot read a faster table. */
 const MAX_RATE = "250ms";
 
-export interface TapeSource {
-  /** A channel that is not joined yet. */
-  channel(topic: string, params: object): Channel;
-}
-
 export class Tape {
   private readonly element: HTMLElement;
   private readonly body: HTMLElement;
-  private readonly source: TapeSource;
+  private readonly client: Tickwire;
   private readonly appeared: () => void;
-  private channel: Channel | null = null;
+  private leave: (() => void) | null = null;
   private symbol: string | null = null;
   private trades: readonly Trade[] = [];
   private zone = UTC;
   private tickSize = "1";
 
   /** Calls `appeared` with the first trades of a symbol. */
-  constructor(element: HTMLElement, source: TapeSource, appeared: () => void) {
+  constructor(element: HTMLElement, client: Tickwire, appeared: () => void) {
     this.element = element;
     this.body = element.querySelector("table")?.createTBody() ?? element;
-    this.source = source;
+    this.client = client;
     this.appeared = appeared;
   }
 
@@ -36,21 +30,17 @@ export class Tape {
     return this.trades.length > 0;
   }
 
-  /** Shows the trades of a symbol, or none. The reply to each join has the last trades, so none is missing after a reconnect. */
+  /** Shows the trades of a symbol, or none. */
   follow(symbol: string | null): void {
     if (symbol === this.symbol) return;
     this.symbol = symbol;
-    this.channel?.leave();
-    this.channel = null;
+    this.leave?.();
+    this.leave = null;
     this.show([]);
     if (symbol === null) return;
-    const channel = this.source.channel(`trades:${symbol}`, { limit: TRADES_MAX, max_rate: MAX_RATE });
-    this.channel = channel;
-    const apply = (before: readonly Trade[], payload: unknown): void => {
-      if (this.channel === channel && channel.state === "joined") this.show(applyTrades(before, payload));
-    };
-    channel.on("trades", (payload: unknown) => apply(this.trades, payload));
-    channel.join().receive("ok", (reply: unknown) => apply([], reply));
+    this.leave = this.client.trades(symbol, { maxRate: MAX_RATE }).subscribe(({ value }) => {
+      if (value !== undefined && value !== this.trades) this.show(value);
+    });
   }
 
   /** Sets the zone of the times, and the tick size, whose digits all prices get. */
@@ -70,10 +60,10 @@ export class Tape {
     const row = ({ ts, price, size, side, action }: Trade): HTMLElement => {
       const element = document.createElement("tr");
       const time = this.zone.clock(ts / 1e6);
-      for (const text of [time, withScale(price, scales.price), size === null ? "–" : withScale(size, scales.size)]) {
+      for (const text of [time, withScale(price, scales.price), size === undefined ? "–" : withScale(size, scales.size)]) {
         element.insertCell().textContent = text;
       }
-      if (side !== null) element.dataset.side = side;
+      if (side !== undefined) element.dataset.side = side;
       element.dataset.action = action;
       element.title = [this.zone.date(ts / 1e6), side ?? [], action === "correct" ? "corrected" : []].flat().join(", ");
       return element;

@@ -1,20 +1,7 @@
 /** Reads the history of a symbol from `/udf`, TradingView's protocol for charts. Bars are adjusted for splits. */
 
+import { RESOLUTIONS, type Tickwire } from "@tickwire/client";
 import { INTERVALS, PRICES, type Bar, type Interval, type Price } from "./bars";
-
-/** The names that the protocol has for the intervals. */
-const RESOLUTIONS: Readonly<Record<Interval, string>> = {
-  "1s": "1S",
-  "5s": "5S",
-  "1m": "1",
-  "5m": "5",
-  "15m": "15",
-  "1h": "60",
-  "1d": "1D",
-};
-
-/** The server refused a request. The message is shown to the user. */
-export class UdfError extends Error {}
 
 /** What a chart must know of a symbol before it draws. */
 export interface SymbolInfo {
@@ -76,10 +63,10 @@ export function parseSymbol(body: Fields): SymbolInfo {
 }
 
 export class Udf {
-  private readonly headers: Readonly<Record<string, string>>;
+  private readonly client: Tickwire;
 
-  constructor(token: string | null) {
-    this.headers = token === null ? {} : { authorization: `Bearer ${token}` };
+  constructor(client: Tickwire) {
+    this.client = client;
   }
 
   async symbol(symbol: string, signal: AbortSignal): Promise<SymbolInfo> {
@@ -98,13 +85,7 @@ export class Udf {
     return parseHistory(await this.read("history", { ...params, adjusted: "true" }, signal));
   }
 
-  private async read(path: string, params: Readonly<Record<string, string>>, signal: AbortSignal): Promise<Fields> {
-    const response = await fetch(`/udf/${path}?${new URLSearchParams(params)}`, { headers: this.headers, signal });
-    const body = (await response.json().catch(() => null)) as Fields | null;
-    if (!response.ok || body === null || body.s === "error") {
-      const message = body?.errmsg ?? body?.detail ?? `The server responded with status ${response.status}.`;
-      throw new UdfError(String(message));
-    }
-    return body;
+  private read(path: string, params: Readonly<Record<string, string>>, signal: AbortSignal): Promise<Fields> {
+    return this.client.request(`/udf/${path}`, params, signal);
   }
 }
