@@ -1,0 +1,74 @@
+"""The client that reads."""
+
+import re
+from collections.abc import AsyncIterator, Callable, Iterable
+from contextlib import asynccontextmanager
+
+import aiohttp
+
+from ._bars import BarsSource
+from ._connection import Connection
+from ._errors import TradesMissed
+from ._newest import BookSource, TickerSource
+from ._requests import base_address
+from ._stream import Stream
+from ._token import Token, TokenSource
+from ._trades import TradesSource
+from ._values import Bar, Book, Quote, Trade
+
+Symbols = str | Iterable[str]
+
+UNITS_MS = {"ms": 1, "s": 1000, "m": 60_000}
+
+
+def _names(symbols: Symbols) -> list[str]:
+    names = [symbols] if isinstance(symbols, str) else list(dict.fromkeys(symbols))
+    if not names:
+        raise ValueError("a stream needs at least one symbol")
+    return names
+
+
+def _rate_ms(max_rate: str) -> int:
+    match = re.fullmatch(r"(\d+(?:\.\d+)?) ?(ms|s|m)", str(max_rate))
+    if match is None or (rate_ms := round(float(match[1]) * UNITS_MS[match[2]])) > UNITS_MS["m"]:
+        raise ValueError(f'max_rate is {max_rate!r}, expected a time such as "250ms", up to "1m"')
+    return rate_ms
+
+
+class Client:
+    """Its streams share one socket, and continue after a reconnect."""
+
+    def __init__(self, connection: Connection) -> None:
+        self._connection = connection
+
+    def tickers(self, symbols: Symbols, *, max_rate: str = "0s") -> Stream[Quote]:
+        """The newest quote of each symbol, also when only its status changes."""
+        rate_ms = _rate_ms(max_rate)
+        return Stream(TickerSource(self._connection, symbol, f"ticker:{symbol}", rate_ms) for symbol in _names(symbols))
+
+    def trades(self, symbols: Symbols, *, on_gap: Callable[[TradesMissed], object] | None = None) -> Stream[Trade]:
+        """Each trade, correction and cancellation after the join. A loss raises `TradesMissed`, or goes to `on_gap`."""
+        return Stream(TradesSource(self._connection, symbol, on_gap) for symbol in _names(symbols))
+
+    def bars(self, symbols: Symbols, interval: str = "1m", *, price: str | None = None) -> Stream[Bar]:
+        """The newest 100 bars, and then new and changed ones. `price` is `mid` or `trade`."""
+        return Stream(BarsSource(self._connection, symbol, interval, price) for symbol in _names(symbols))
+
+    def books(self, symbols: Symbols, *, depth: int = 20, step: str | None = None, max_rate: str = "0s") -> Stream[Book]:
+        """The newest view of each book. `step` groups the prices."""
+        rate_ms = _rate_ms(max_rate)
+        view = f"@{depth}@{step}" if step else f"@{depth}"
+        return Stream(BookSource(self._connection, symbol, f"book:{symbol}{view}", rate_ms) for symbol in _names(symbols))
+
+
+@asynccontextmanager
+async def connect(url: str, *, token: TokenSource = None, socket_path: str = "/socket") -> AsyncIterator[Client]:
+    """Opens the socket, or raises why that fails. `token` can be a function, also an async one. It is called before its token expires."""
+    address = base_address(url)
+    async with aiohttp.ClientSession(trust_env=True) as session:
+        connection = Connection(session, address, socket_path, Token(token))
+        try:
+            await connection.open()
+            yield Client(connection)
+        finally:
+            await connection.close()

@@ -1,0 +1,265 @@
+"""The socket of a client: the Phoenix format, joins, heartbeats, tokens and reconnects."""
+
+import asyncio
+import base64
+import itertools
+import json
+import logging
+import time
+from collections.abc import Coroutine, Mapping
+from typing import Any
+
+import aiohttp
+
+from ._channel import Channel, Listener
+from ._errors import TickwireError
+from ._requests import authorization, backoff, parse_object, problem, unreachable
+from ._token import Token
+from ._values import Fields
+
+log = logging.getLogger("tickwire")
+
+HEARTBEAT = 10.0
+DIAL_TIMEOUT = 10.0
+REQUEST_TIMEOUT = aiohttp.ClientTimeout(total=30)
+MESSAGE_BYTES_MAX = 32 << 20
+# After these refusals, a later join can succeed.
+TEMPORARY = {"busy", "owner_unreachable", "join timeout", "join crashed", "logic_unavailable", "too_many_derived_topics", "too_many_book_views"}
+
+
+class Connection:
+    def __init__(self, session: aiohttp.ClientSession, address: str, socket_path: str, token: Token) -> None:
+        self._session = session
+        self._address = address
+        self._socket_path = socket_path
+        self._token = token
+        self._channels: dict[str, Channel] = {}
+        self._refs = map(str, itertools.count(1))
+        self._tasks: set[asyncio.Task[None]] = set()
+        self._socket: aiohttp.ClientWebSocketResponse | None = None
+        # It has a few messages for each topic, and ends with its socket.
+        self._outbox: asyncio.Queue[str] = asyncio.Queue()
+        self._has_news = False
+        # The token that the server has for this socket, and the reference of the message that has brought it.
+        self._sent_token = ""
+        self._token_ref: str | None = None
+        self._is_closed = False
+
+    async def open(self) -> None:
+        """The first dial. Only its failure is raised."""
+        self.spawn(self._run(await self._dial()))
+
+    async def close(self) -> None:
+        self._is_closed = True
+        for task in self._tasks:
+            task.cancel()
+        await asyncio.gather(*self._tasks, return_exceptions=True)
+        for channel in self._channels.values():
+            channel.interrupt("refused", TickwireError("closed", "the client is closed"))
+
+    def spawn(self, work: Coroutine[Any, Any, None]) -> asyncio.Task[None]:
+        task = asyncio.create_task(work)
+        self._tasks.add(task)
+        task.add_done_callback(self._tasks.discard)
+        return task
+
+    async def get(self, path: str, query: Mapping[str, str | int]) -> Fields:
+        token = await self._token.get()
+        try:
+            async with self._session.get(self._address + path, params=query, headers=authorization(token), timeout=REQUEST_TIMEOUT) as answer:
+                body = await answer.read()
+        except (aiohttp.ClientError, TimeoutError) as error:
+            raise unreachable(self._address, error) from None
+        if answer.status == 200 and (fields := parse_object(body)):
+            return fields
+        if answer.status == 401:
+            self._token.reject(token)
+        raise problem(self._address, answer.status, body)
+
+    def listen(self, topic: str, reply_key: str, params: Fields, listener: Listener, rate_ms: int) -> None:
+        if self._is_closed:
+            raise TickwireError("closed", "the client is closed; read its streams inside `async with tickwire.connect(...)`")
+        channel = self._channels.setdefault(topic, Channel(topic, reply_key, params))
+        channel.listeners[listener] = rate_ms
+        # The new listener needs a reply. The others skip what they know of it.
+        self._join(channel)
+
+    def leave(self, topic: str, listener: Listener) -> None:
+        channel = self._channels[topic]
+        rate_ms = channel.listeners.pop(listener)
+        if not channel.listeners:
+            del self._channels[topic]
+            if channel.join_ref:
+                self._send(channel.join_ref, topic, "phx_leave", {})
+        elif rate_ms < channel.rate_ms and not channel.refusal:
+            self._join(channel)
+
+    async def _dial(self) -> aiohttp.ClientWebSocketResponse:
+        token = await self._token.get()
+        try:
+            return await self._dial_with(token)
+        except TickwireError as error:
+            if error.http_status not in (401, 403) or not self._token.reject(token):
+                raise
+        return await self._dial_with(await self._token.get())
+
+    async def _dial_with(self, token: str) -> aiohttp.ClientWebSocketResponse:
+        # A parameter would be part of the address, and so appear in the logs of proxies.
+        protocols = ["phoenix", "base64url.bearer.phx." + base64.b64encode(token.encode()).decode().rstrip("=")] if token else []
+        url = f"{self._address}{self._socket_path}/websocket?vsn=2.0.0"
+        self._sent_token = token
+        try:
+            async with asyncio.timeout(DIAL_TIMEOUT):
+                closing = aiohttp.ClientWSTimeout(ws_close=1)
+                return await self._session.ws_connect(url, protocols=protocols, max_msg_size=MESSAGE_BYTES_MAX, timeout=closing)
+        except aiohttp.WSServerHandshakeError as error:
+            # Its text and its request contain the token.
+            reason = error.headers.get("x-tickwire-reason") if error.headers else None
+            code = reason or ("socket_failed" if error.status < 500 else "unreachable")
+            raise TickwireError(code, f"{url} has answered the upgrade with the status {error.status}", error.status) from None
+        except (aiohttp.ClientError, TimeoutError) as error:
+            raise unreachable(self._address, error) from None
+
+    async def _run(self, socket: aiohttp.ClientWebSocketResponse) -> None:
+        tries = 0
+        while True:
+            opened = time.monotonic()
+            await self._serve(socket)
+            tries = 0 if time.monotonic() - opened > 1 else tries
+            self._interrupt(None)
+            while True:
+                tries += 1
+                await asyncio.sleep(backoff(tries))
+                try:
+                    socket = await self._dial()
+                    break
+                except TickwireError as error:
+                    self._interrupt(error)
+
+    def _interrupt(self, error: TickwireError | None) -> None:
+        for channel in self._channels.values():
+            if not channel.refusal:
+                channel.interrupt("refused" if error and error.is_refusal else "offline", error)
+
+    async def _serve(self, socket: aiohttp.ClientWebSocketResponse) -> None:
+        """Returns when the socket has ended."""
+        self._socket = socket
+        self._outbox = asyncio.Queue()
+        for channel in self._channels.values():
+            if channel.refusal in (None, "unauthorized"):
+                self._join(channel)
+        tasks = [asyncio.create_task(work) for work in (self._read(socket), self._write(socket), self._watch(), self._renew_tokens())]
+        try:
+            done, _ = await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
+            for error in (task.exception() for task in done):
+                if error and not isinstance(error, aiohttp.ClientError | OSError):
+                    log.error("the socket has failed, and connects again", exc_info=error)
+        finally:
+            self._socket = None
+            for task in tasks:
+                task.cancel()
+            await asyncio.gather(*tasks, socket.close(), return_exceptions=True)
+
+    async def _read(self, socket: aiohttp.ClientWebSocketResponse) -> None:
+        async for message in socket:
+            self._has_news = True
+            if message.type is aiohttp.WSMsgType.TEXT:
+                self._receive(*json.loads(message.data))
+
+    async def _write(self, socket: aiohttp.ClientWebSocketResponse) -> None:
+        while True:
+            await socket.send_str(await self._outbox.get())
+
+    async def _watch(self) -> None:
+        """Returns if a heartbeat has no answer. Short sleeps keep a blocked event loop from counting as silence."""
+        self._has_news = True
+        while self._has_news:
+            self._has_news = False
+            self._send(None, "phoenix", "heartbeat", {})
+            for _ in range(10):
+                await asyncio.sleep(HEARTBEAT / 10)
+
+    async def _renew_tokens(self) -> None:
+        """Returns if only a new socket can bring the token."""
+        failures = 0
+        while True:
+            await asyncio.sleep(backoff(failures) if failures else min(self._token.due_at - time.time(), 1))
+            try:
+                token = await self._token.get()
+                failures = 0
+            except TickwireError as error:
+                log.warning("%s", error)
+                failures += 1
+                continue
+            if token == self._sent_token:
+                continue
+            channels = self._channels.values()
+            if joined := next((channel for channel in channels if channel.is_joined), None):
+                self._sent_token = token
+                self._token_ref = self._send(joined.join_ref, joined.topic, "access_token", {"access_token": token})
+            elif not any(channel.join_ref for channel in channels):
+                return
+
+    def _send(self, join_ref: str | None, topic: str, event: str, payload: Fields) -> str:
+        ref = next(self._refs)
+        if self._socket:
+            self._outbox.put_nowait(json.dumps([ref if event == "phx_join" else join_ref, ref, topic, event, payload]))
+        return ref
+
+    def _join(self, channel: Channel) -> None:
+        channel.is_joined = False
+        channel.refusal = None
+        if self._socket:
+            channel.join_ref = self._send(None, channel.topic, "phx_join", channel.join_params())
+
+    def _receive(self, join_ref: str | None, ref: str | None, topic: str, event: str, payload: Fields) -> None:
+        if ref and ref == self._token_ref and event == "phx_reply":
+            return self._token_answered(payload["status"] == "ok")
+        channel = self._channels.get(topic)
+        if channel is None or join_ref not in (None, channel.join_ref):
+            return
+        if event == "phx_reply":
+            if ref == channel.join_ref:
+                self._join_answered(channel, payload["status"] == "ok", payload["response"])
+        elif event == "phx_close":
+            self._refuse(channel, "unauthorized", "the right to it has ended")
+        elif event == "phx_error":
+            self._retry(channel, None)
+        # A push before the reply belongs to the previous join, and the reply contains it.
+        elif channel.is_joined:
+            channel.deliver(event, payload)
+
+    def _token_answered(self, is_accepted: bool) -> None:
+        if not is_accepted:
+            raise ConnectionResetError("a new socket must bring the token")
+        for channel in self._channels.values():
+            if channel.refusal == "unauthorized":
+                self._join(channel)
+
+    def _join_answered(self, channel: Channel, is_ok: bool, reply: Fields) -> None:
+        if not is_ok:
+            self._refuse(channel, reply.get("reason", "refused"), reply.get("message", ""))
+        elif channel.reply_key not in reply:
+            self._send(channel.join_ref, channel.topic, "phx_leave", {})
+            self._refuse(channel, "wrong_topic", "a [[channel]] of the server uses this name for something else")
+        else:
+            channel.is_joined = True
+            channel.tries = 0
+            channel.deliver("reply", reply)
+
+    def _refuse(self, channel: Channel, code: str, detail: str) -> None:
+        error = TickwireError(code, f"the server refused {channel.topic}. {detail}".strip())
+        if code in TEMPORARY:
+            return self._retry(channel, error)
+        channel.refusal = code
+        channel.interrupt("refused", error)
+
+    def _retry(self, channel: Channel, error: TickwireError | None) -> None:
+        async def rejoin() -> None:
+            await asyncio.sleep(backoff(channel.tries))
+            if channel.listeners and not (channel.join_ref or channel.refusal):
+                self._join(channel)
+
+        channel.tries += 1
+        channel.interrupt("offline", error)
+        self.spawn(rejoin())

@@ -1,0 +1,59 @@
+"""The base of trades and bars. What the socket has not brought is fetched, and the symbol's ticker says whether prices arrive."""
+
+import asyncio
+from abc import abstractmethod
+
+from ._connection import Connection
+from ._errors import TickwireError
+from ._newest import TickerSource
+from ._requests import backoff
+from ._stream import Source, T, log
+
+# The status of a ticker does not wait for its rate.
+STATUS_RATE_MS = 60_000
+
+
+class Lossless(Source[T]):
+    def __init__(self, connection: Connection, symbol: str, topic: str, rate_ms: int = 0) -> None:
+        super().__init__(connection, symbol, topic, rate_ms)
+        self._ticker = TickerSource(connection, symbol, f"ticker:{symbol}", STATUS_RATE_MS)
+        self._fetching: asyncio.Task[None] | None = None
+
+    def start(self) -> None:
+        self._ticker.start()
+        super().start()
+
+    def stop(self) -> None:
+        super().stop()
+        self._ticker.stop()
+        if self._fetching:
+            self._fetching.cancel()
+
+    def _is_fresh(self) -> bool:
+        return self._ticker.status == "live" and not self._is_behind()
+
+    def _catch_up(self) -> None:
+        if self._fetching is None and self._can_fetch():
+            self._fetching = self._connection.spawn(self._fetch_all())
+
+    async def _fetch_all(self) -> None:
+        failures = 0
+        while self._can_fetch():
+            try:
+                await self._fetch()
+                failures = 0
+                self.wake(self)
+            except TickwireError as error:
+                log.warning("cannot fetch what %s has missed, and will try again: %s", self._topic, error)
+                failures += 1
+                await asyncio.sleep(backoff(failures))
+        self._fetching = None
+
+    def _can_fetch(self) -> bool:
+        return self._is_behind()
+
+    @abstractmethod
+    def _is_behind(self) -> bool: ...
+
+    @abstractmethod
+    async def _fetch(self) -> None: ...
