@@ -12,6 +12,7 @@ MONITORING := tests/monitoring
 STREAMS := tests/streams
 COAP := tests/coap
 LINT := tests/lint
+TYPESCRIPT := clients/typescript
 CLIENT_TOOLS := $(TARGET)/client-tools
 PEERS := $(TARGET)/peers
 # The optional parts of the program. Released binaries have all of them.
@@ -134,6 +135,10 @@ push-image: ## Push the image of a release for all architectures to REPOSITORY=r
 page: $(PAGE)/$(NODE_MODULES) ## Rebuild the web page after a change of its sources. The repository contains the result
 	npm run --prefix $(PAGE) --silent build
 
+.PHONY: packages
+packages: $(TYPESCRIPT)/$(NODE_MODULES) ## Pack the packages for TypeScript and Python into target/packages. Needs Node.js and Python, but no Rust
+	@clients/pack "$(TARGET)/packages" "$(TARGET)/tools"
+
 .PHONY: proto
 proto: ## Regenerate the protobuf code
 	TICKWIRE_REGENERATE=1 $(CARGO) test --quiet $(TEST_FEATURES) --package tickwire-proto --test generated
@@ -147,12 +152,13 @@ fmt: ## Format the code
 	$(CARGO) fmt --all
 
 .PHONY: lint
-lint: $(PAGE)/$(NODE_MODULES) $(LINT)/$(NODE_MODULES) ## Run the linters of all languages and the type checkers, and check formatting, licences and advisories
+lint: $(PAGE)/$(NODE_MODULES) $(TYPESCRIPT)/$(NODE_MODULES) $(LINT)/$(NODE_MODULES) ## Run the linters of all languages and the type checkers, and check formatting, licences and advisories
 	@$(CPLUSPLUS)
 	$(CARGO) fmt --all --check
 	@echo "checking all crates with clippy (usually 7 minutes the first time)"
 	$(CLIPPY) -- --deny warnings
 	npm run --prefix $(PAGE) --silent check
+	npm run --prefix $(TYPESCRIPT) --silent check
 	@tests/install/linters "$(TARGET)/tools"
 	$(LINT)/run "$(TARGET)/tools"
 	tests/run-deny "$(TARGET)/tools/cargo-deny"
@@ -233,6 +239,11 @@ tools-clients: $(CLIENTS)/$(NODE_MODULES) $(PAGE)/$(NODE_MODULES)
 	@tests/install/nginx "$(TARGET)/tools"
 	@tests/install/clients "$(CLIENT_TOOLS)"
 
+.PHONY: tools-packages
+tools-packages: packages $(CLIENTS)/$(NODE_MODULES)
+	@$(DEBIAN) chromium chromium "1 minute"
+	@$(HAPROXY)
+
 .PHONY: tools-streams
 tools-streams: $(CLIENTS)/$(NODE_MODULES) $(STREAMS)/$(NODE_MODULES)
 	@tests/install/streams "$(TARGET)/tools"
@@ -274,7 +285,7 @@ tools-guard:
 	@$(VALGRIND)
 
 .PHONY: test-tools
-test-tools: $(addprefix tools-,programs page streams coap logic own edge chart monitoring image guard clients) ## Install the other programs that `make test-all` needs
+test-tools: $(addprefix tools-,programs page packages streams coap logic own edge chart monitoring image guard clients) ## Install the other programs that `make test-all` needs
 
 .PHONY: dashboards
 dashboards: ## Regenerate Grafana's dashboards in the chart from deploy/monitoring/dashboards.mjs
