@@ -1,4 +1,4 @@
-// The example of the README in Chromium, on a developer's own page at localhost, with a server at 127.0.0.1 that has no `origins`.
+// The example of the guide in Chromium, on a developer's own page at localhost, with a server at 127.0.0.1 that has no `origins`.
 import assert from "node:assert/strict";
 import { once } from "node:events";
 import { readFileSync } from "node:fs";
@@ -11,8 +11,8 @@ import { eventually } from "./eventually.mjs";
 import { Server } from "./server.mjs";
 
 const phoenix = readFileSync(createRequire(import.meta.url).resolve("phoenix18").replace("phoenix.cjs.js", "phoenix.mjs"), "utf8");
-const readme = readFileSync(new URL("../../README.md", import.meta.url), "utf8");
-const example = [...readme.matchAll(/^```js.*\n([^]*?)^```/gm)].map((block) => block[1]).find((code) => code.includes("new Socket("));
+const guide = readFileSync(new URL("../../docs/web-page.md", import.meta.url), "utf8");
+const example = [...guide.matchAll(/^```js.*\n([^]*?)^```/gm)].map((block) => block[1]).find((code) => code.includes("new Socket("));
 
 /** A page that runs a script, which shows a price in the title. */
 const pageWith = (script) => `<title></title>
@@ -55,7 +55,7 @@ describe("a developer's page in Chromium", () => {
     source.onerror = () => show("refused", "stream");`;
   const polling = example.replace("{ Socket }", "{ LongPoll, Socket }").replace('/socket")', '/socket", { transport: LongPoll })');
 
-  for (const [name, code] of Object.entries({ "the example of the README": example, "long polling": polling, "an event stream": stream })) {
+  for (const [name, code] of Object.entries({ "the example of the guide": example, "long polling": polling, "an event stream": stream })) {
     test(`${name} shows prices at localhost`, async () => {
       await server.publish({ symbol: "EURUSD", bid: "1.1", ask: "1.2" });
       const page = await open("localhost", code);
@@ -66,7 +66,7 @@ describe("a developer's page in Chromium", () => {
     });
   }
 
-  test("the example for long polling differs from that of the README", () => assert.match(polling, /LongPoll, Socket[^]*transport: LongPoll/));
+  test("the example for long polling differs from that of the guide", () => assert.match(polling, /LongPoll, Socket[^]*transport: LongPoll/));
 
   test("a page of a public host is refused", async () => {
     const page = await open("app.example", example);
