@@ -64,7 +64,7 @@ const defined = (fields) => JSON.parse(JSON.stringify(fields));
 const READERS = {
   ticker: (tw, symbol, show) => tw.ticker(symbol).subscribe(({ value, status, error }) => show(defined({ status, bid: value?.bid, code: error?.code }))),
   book: (tw, symbol, show) => tw.book(symbol).subscribe(({ value, status, error }) => show(defined({ status, bid: value?.bids[0][0], code: error?.code }))),
-  bars: (tw, symbol, show) => tw.bars(symbol, "1m").subscribe(({ value }) => show(value?.map(({ start, close }) => `${start / 60e6} ${close}`))),
+  bars: (tw, symbol, show) => tw.bars(symbol, "1m").subscribe(({ value }) => show(value?.map(({ start, close, gap }) => `${start / 60e6} ${close}${gap ? " gap" : ""}`))),
   trades(tw, symbol, show) {
     const seen = [];
     show(seen);

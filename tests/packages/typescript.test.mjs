@@ -104,6 +104,25 @@ test("on three nodes", { concurrency: true }, async (t) => {
       assert.deepEqual(seen, ids);
     },
 
+    async "a listener can subscribe again, and ends with close"(t) {
+      const tw = client(t, node.url(), { token });
+      const live = tw.trades("AGAIN");
+      const seen = [];
+      let stop = () => {};
+      const listen = () => {
+        stop();
+        stop = live.each(({ trade }) => seen.push(trade) < 9 && listen(), assert.fail, () => {});
+      };
+      listen();
+      tw.close();
+      stop = () => {};
+      listen();
+      await reaches(live, "stale");
+      await writer.publish({ symbol: "AGAIN", trade: 1, last: "1" }, { symbol: "AGAIN", trade: 2, last: "1" });
+      await eventually(() => seen.length >= 2);
+      assert.deepEqual(seen, ["1", "2"]);
+    },
+
     async "a wrong address, token or symbol has its code"(t) {
       const [closed] = await freePorts(1);
       const other = await serve(t, (_, response) => response.end("<html>"));

@@ -1,6 +1,6 @@
 /** The bars of one series. After a long absence, the missing ones are fetched. */
 
-import { guarded, TickwireError } from "./error.js";
+import { callEach, guarded, type TickwireError } from "./error.js";
 import type { Http, Query } from "./http.js";
 import type { Live } from "./live.js";
 import { Topic } from "./topic.js";
@@ -27,17 +27,16 @@ interface BarsPage {
 const KEPT_MAX = 1000;
 const PAGE_MAX = 10_000;
 
-/** Reads the newest `limit` bars of a range, page by page. */
-export async function readBars(http: Http, symbol: string, query: Query, limit: number, isPartial = false): Promise<Bar[]> {
-  const pages: (readonly Bar[])[] = [];
+/** Reads the newest `limit` bars of a range, page by page. `missing` has the absent nodes that may have further ones. */
+export async function readBars(http: Http, symbol: string, query: Query, limit: number): Promise<{ bars: Bar[]; missing: readonly string[] }> {
+  const pages: BarsPage[] = [];
   let page: BarsPage | undefined;
   for (let left = limit; left > 0 && (page === undefined || page.next !== undefined); left -= page.bars.length) {
     const place: Query = page === undefined ? {} : { before: page.next, price: page.price };
     page = await http.get<BarsPage>(`/v1/bars/${encodeURIComponent(symbol)}`, { ...query, ...place, limit: Math.min(left, PAGE_MAX) });
-    if (page.missing?.length && !isPartial) throw new TickwireError("nodes_missing", `The bars of ${symbol} lack those of ${page.missing.join(", ")}. Set partial to get the others.`);
-    pages.unshift(page.bars);
+    pages.unshift(page);
   }
-  return pages.flat();
+  return { bars: pages.flatMap(({ bars }) => bars), missing: [...new Set(pages.flatMap(({ missing = [] }) => missing))] };
 }
 
 function merge(older: readonly Bar[], newer: readonly Bar[]): Bar[] {
@@ -65,6 +64,7 @@ export class BarsTopic extends Topic<readonly Bar[]> {
 
   protected override reset(): void {
     this.#series = undefined;
+    this.#listeners.clear();
     this.#hole = undefined;
   }
 
@@ -96,7 +96,7 @@ export class BarsTopic extends Topic<readonly Bar[]> {
   }
 
   #reportReset(): void {
-    for (const { onReset } of this.#listeners) if (onReset) guarded(onReset);
+    callEach(this.#listeners, ({ onReset }) => onReset?.());
   }
 
   #fetchFrom(from: number): void {
@@ -104,14 +104,15 @@ export class BarsTopic extends Topic<readonly Bar[]> {
     void this.catchUp(() => this.#hole === undefined, async () => {
       const hole = this.#hole!;
       const { symbol, interval, price } = this.#series!;
-      const bars = await readBars(this.connection.http, symbol, { interval, price, from: hole.from }, Infinity, true).catch((error: TickwireError) => {
-        if (error.code === "unknown_symbol") return [];
+      const { bars, missing } = await readBars(this.connection.http, symbol, { interval, price, from: hole.from }, Infinity).catch((error: TickwireError) => {
+        if (error.code === "unknown_symbol") return { bars: [], missing: [] };
         throw error;
       });
       if (hole !== this.#hole) return;
       this.#hole = undefined;
       // The channel sends each later change of its bars, so they win.
-      this.#apply(merge(bars, hole.waiting));
+      const all = merge(bars, hole.waiting);
+      this.#apply(missing.length > 0 && all[0] ? all.with(0, { ...all[0], gap: true }) : all);
     });
   }
 
@@ -126,6 +127,6 @@ export class BarsTopic extends Topic<readonly Bar[]> {
     const changed = bars.filter((bar) => JSON.stringify(bar) !== JSON.stringify(byStart.get(bar.start)));
     if (changed.length === 0) return;
     this.value = merge(known, changed.filter(({ start }) => start >= oldest)).slice(-KEPT_MAX);
-    for (const { onBars } of this.#listeners) guarded(onBars, changed);
+    callEach(this.#listeners, ({ onBars }) => onBars(changed));
   }
 }

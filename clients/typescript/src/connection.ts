@@ -15,12 +15,13 @@ export interface Follower {
 
 /** The parts of phoenix.js that its type definitions lack. */
 interface Internals {
-  readonly conn: { close(): void } | null;
+  readonly conn: { close(): void; terminate?(): void } | null;
   readonly channels: readonly Channel[];
 }
 
 const HEARTBEAT_MS = 10_000;
 const DIAL_TIMEOUT_MS = 10_000;
+const CLOSE_TIMEOUT_MS = 1000;
 /** Timers overflow after 24 days. */
 const TIMER_MAX_MS = 86_400_000;
 
@@ -71,7 +72,10 @@ export class Connection {
 
   close(): void {
     this.#isPinned = false;
+    const conn = this.#socket?.conn;
     this.#socket?.disconnect();
+    // The package ws would keep Node.js running for 30 s if the server does not answer.
+    if (conn?.terminate) (setTimeout(() => conn.terminate?.(), CLOSE_TIMEOUT_MS) as unknown as { unref?(): void }).unref?.();
   }
 
   #create(): Socket & Internals {
@@ -95,6 +99,8 @@ export class Connection {
       this.#stop();
       disconnect(...values);
     };
+    // phoenix.js does not reconnect in a hidden tab, and the server would forget its missed trades.
+    Object.defineProperty(socket, "pageHidden", { value: false });
     socket.onOpen(() => this.#opened());
     socket.onClose(() => void this.#closed());
     // A new token needs a joined channel, so it may have waited for this message.
@@ -114,7 +120,12 @@ export class Connection {
     this.#hasOpened = false;
     clearTimeout(this.#dialTimer);
     this.#dialTimer = setTimeout(() => this.socket.conn?.close(), DIAL_TIMEOUT_MS);
-    connect();
+    try {
+      connect();
+    } catch (error) {
+      // For example, a page from https may not use ws.
+      this.#report(new TickwireError("socket_failed", String(error)));
+    }
   }
 
   #stop(): void {

@@ -25,3 +25,8 @@ export function guarded<A extends unknown[]>(listener: (...values: A) => void, .
     console.error(error);
   }
 }
+
+/** Listeners that are added or removed in the meantime are left out. */
+export function callEach<L>(listeners: ReadonlySet<L>, call: (listener: L) => void): void {
+  for (const listener of Array.from(listeners)) if (listeners.has(listener)) guarded(call, listener);
+}

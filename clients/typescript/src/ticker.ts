@@ -1,6 +1,6 @@
 /** The newest quote of a symbol. Each join resumes after the last update. */
 
-import { guarded, TickwireError } from "./error.js";
+import { callEach, guarded, TickwireError } from "./error.js";
 import type { Live, Status } from "./live.js";
 import { Topic } from "./topic.js";
 import type { Position, Quote } from "./wire.js";
@@ -61,6 +61,7 @@ export class TickerTopic extends Topic<Quote> {
 
   protected override reset(): void {
     this.#position = null;
+    this.#listeners.clear();
   }
 
   protected override freshness(): [Status, TickwireError?] {
@@ -75,7 +76,7 @@ export class TickerTopic extends Topic<Quote> {
     else details = this.#applySnapshot(payload, event === "reply");
     if (this.#listeners.size === 0) return;
     const change = this.#change(details);
-    for (const { onChange } of this.#listeners) guarded(onChange, change);
+    callEach(this.#listeners, ({ onChange }) => onChange(change));
   }
 
   #change(details: Partial<TickerChange>): TickerChange {

@@ -4,6 +4,7 @@ import type { Socket } from "phoenix";
 import { BarsTopic, readBars, type BarsLive } from "./bars.js";
 import { WeakCache } from "./cache.js";
 import { Connection, type Transport } from "./connection.js";
+import { TickwireError } from "./error.js";
 import { Http, type Query } from "./http.js";
 import { combine, type Live, type LiveState } from "./live.js";
 import { TickerTopic, type TickerLive } from "./ticker.js";
@@ -109,10 +110,12 @@ export class Tickwire {
   }
 
   /** Past bars, oldest first. */
-  history(symbol: string, interval: Interval, { from, to, limit, price, adjusted, partial }: HistoryOptions = {}): Promise<Bar[]> {
+  async history(symbol: string, interval: Interval, { from, to, limit, price, adjusted, partial }: HistoryOptions = {}): Promise<Bar[]> {
     const [start, end] = [from, to].map((time) => (time instanceof Date ? time.toISOString() : time));
     const query = { interval, price, adjusted, from: start, to: end };
-    return readBars(this.#connection.http, symbol, query, limit ?? (from === undefined ? 100 : Infinity), partial);
+    const { bars, missing } = await readBars(this.#connection.http, symbol, query, limit ?? (from === undefined ? 100 : Infinity));
+    if (missing.length === 0 || partial) return bars;
+    throw new TickwireError("nodes_missing", `The bars of ${symbol} lack those of ${missing.join(", ")}. Set partial to get the others.`);
   }
 
   /** Reads any path of the HTTP API with the token. */
@@ -131,9 +134,9 @@ export class Tickwire {
     this.#connection.close();
   }
 
-  /** Only the ticker says whether the prices of a symbol arrive. Its status does not wait for the rate. */
+  /** Only the ticker says whether the prices of a symbol arrive. Its later subscribers begin with its value, so it must not be much slower. */
   #statusOf(symbol: string): Live<unknown> {
-    return this.ticker(symbol, { maxRate: "1m" });
+    return this.ticker(symbol, { maxRate: "1s" });
   }
 
   #live<L extends object>(name: string, options: RateOptions, create: (name: string) => { live(rateMs: number): L }): L {

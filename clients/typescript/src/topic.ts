@@ -3,7 +3,7 @@
 import type { Channel } from "phoenix";
 import { backoffMs } from "./backoff.js";
 import type { Connection, Follower } from "./connection.js";
-import { guarded, TickwireError } from "./error.js";
+import { callEach, guarded, TickwireError } from "./error.js";
 import { CONNECTING, type Live, type LiveState, type Status } from "./live.js";
 
 /** After these refusals, a later join can succeed. */
@@ -57,7 +57,7 @@ export abstract class Topic<T> implements Follower {
     return {};
   }
 
-  /** Forgets the position, so that a later subscriber begins with the present value. */
+  /** Forgets the listeners and the position, so that a later subscriber begins with the present value. */
   protected reset(): void {}
 
   /** The status of a joined channel. */
@@ -218,9 +218,6 @@ export abstract class Topic<T> implements Follower {
     const { value, state: before } = this;
     if (value === before.value && status === before.status && error?.code === before.error?.code) return;
     this.state = { value, status, error };
-    // A listener can subscribe again, and has its first call then.
-    for (const subscriber of Array.from(this.#subscribers)) {
-      if (this.#subscribers.has(subscriber)) guarded(subscriber.listener, this.state);
-    }
+    callEach(this.#subscribers, ({ listener }) => listener(this.state));
   }
 }

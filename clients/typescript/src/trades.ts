@@ -1,6 +1,6 @@
 /** The trades of a symbol, each once and in order. Missed ones are fetched. */
 
-import { guarded, type TickwireError } from "./error.js";
+import { callEach, type TickwireError } from "./error.js";
 import type { Live } from "./live.js";
 import { Topic } from "./topic.js";
 import { TradeOrder, type Step, type TradeGap, type TradeMessage } from "./trade-order.js";
@@ -46,6 +46,7 @@ export class TradesTopic extends Topic<readonly Trade[]> {
 
   protected override reset(): void {
     this.#order = undefined;
+    this.#listeners.clear();
   }
 
   protected receive(_: string, message: TradeMessage): void {
@@ -60,15 +61,16 @@ export class TradesTopic extends Topic<readonly Trade[]> {
   }
 
   async #fetch(order: TradeOrder): Promise<void> {
-    const { position } = order;
+    const place = (): string => `${order.position.epoch}/${order.position.seq}`;
+    const since = place();
     const symbol = encodeURIComponent(this.name.slice("trades:".length));
-    const page = await this.connection.http.get<TradeMessage>(`/v1/trades/${symbol}`, { since: `${position.epoch}/${position.seq}` });
-    if (order === this.#order && position === order.position) order.fill(page).forEach((step) => this.#deliver(step));
+    const page = await this.connection.http.get<TradeMessage>(`/v1/trades/${symbol}`, { since });
+    if (order === this.#order && since === place()) order.fill(page).forEach((step) => this.#deliver(step));
   }
 
   #deliver({ gap, trades }: Step): void {
     if (trades.length > 0) this.value = withTrades(this.value ?? [], trades);
-    if (gap !== undefined) for (const { onGap } of this.#listeners) guarded(onGap, gap);
-    for (const trade of trades) for (const { onTrade } of this.#listeners) guarded(onTrade, trade);
+    if (gap !== undefined) callEach(this.#listeners, ({ onGap }) => onGap(gap));
+    for (const trade of trades) callEach(this.#listeners, ({ onTrade }) => onTrade(trade));
   }
 }

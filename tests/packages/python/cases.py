@@ -28,7 +28,7 @@ def book(tw, symbol):
 async def bars(tw, symbol):
     closes = {}
     async for bar in tw.bars(symbol, "1m"):
-        closes[bar.start // 60_000_000] = bar.close
+        closes[bar.start // 60_000_000] = f"{bar.close} gap" if bar.gap else bar.close
         yield [f"{start} {close}" for start, close in closes.items()]
 
 

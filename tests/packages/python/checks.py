@@ -125,6 +125,16 @@ async def check_retry_counts_trades_without_ids_once():
     assert len(trades_of("ONCE")) == 3
 
 
+async def check_publisher_sends_although_its_caller_blocks():
+    async with tickwire.publisher(WRITER, key=KEY) as out:
+        for _ in range(5_000):
+            await out.trade("BLOCKING", price=1)
+            # This request blocks the event loop.
+            if trades_of("BLOCKING"):
+                return
+        raise AssertionError("no trade has arrived")
+
+
 async def check_retryable_record_is_repeated_before_newer_ones():
     async def change(number, pass_on):
         if number > 1:
@@ -165,6 +175,10 @@ async def check_numbers_and_times_reach_a_data_frame():
         prices = [0.1, numpy.float32(0.3), numpy.float64(1e-05), Decimal("1E+2")]
         for minute, price in enumerate(prices):
             await out.trade("FRAME", price=price, size=numpy.int64(2), id=numpy.int64(minute), ts=noon + pandas.Timedelta(minutes=minute))
+        for id in [pandas.NA, pandas.NA, numpy.nan, numpy.float64(7)]:
+            await out.trade("HOLES", price=1, size=pandas.NA, id=id)
+        await out.flush()
+        assert [trade["trade"][0] for trade in trades_of("HOLES")] == ["p", "p", "p", "7"]
         try:
             await out.trade("FRAME", price=1, ts=noon.tz_localize(None))
             raise AssertionError("a time without a zone is accepted")
@@ -179,7 +193,8 @@ async def check_numbers_and_times_reach_a_data_frame():
     assert list(frame.close) == [0.1, 0.3, 1e-05, 100] and list(frame.volume) == [2] * 4 and not frame.gap.any(), frame
     assert list(exact.close) == [Decimal(text) for text in ("0.1", "0.3", "0.00001", "100")], exact
     assert frame.index[0] == noon and frame.index.equals(exact.index) and list(frame) == list(exact)
-    assert tickwire.read_bars(URL, "FRAME", end="2020-01-01").empty
+    empty = tickwire.read_bars(URL, "FRAME", end="2020-01-01")
+    assert empty.empty and list(empty) == list(frame), empty
     with raises("unknown_symbol"):
         tickwire.read_bars(URL, "NONE")
 

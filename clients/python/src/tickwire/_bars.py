@@ -74,18 +74,19 @@ class BarsSource(Lossless[Bar]):
         newest = self._newest
         query: dict[str, str | int] = {"interval": self._interval, "price": self._price, "from": start, "to": end, "limit": PAGE_MAX}
         try:
-            bars = (await self._connection.get(f"/v1/bars/{urllib.parse.quote(self.symbol, safe='')}", query))["bars"]
+            page = await self._connection.get(f"/v1/bars/{urllib.parse.quote(self.symbol, safe='')}", query)
         except TickwireError as error:
             if error.code != "unknown_symbol":
                 raise
-            bars = []
+            page = {"bars": []}
         if start != self._hole:
             return
         self._hole = None if end > newest else end
         # The channel sends each later change of its bars, so they win.
         held = {at: self._held.pop(at) for at in list(self._held) if self._hole is None or at < end}
-        for _, bar in sorted(({bar["start"]: bar for bar in bars} | held).items()):
-            self._offer(bar)
+        for index, (_, bar) in enumerate(sorted(({bar["start"]: bar for bar in page["bars"]} | held).items())):
+            # An absent node may have further bars of this time.
+            self._offer(bar | {"gap": True} if index == 0 and page.get("missing") else bar)
 
     def _take(self) -> Bar | None:
         bar = self._waiting.pop(next(iter(self._waiting))) if self._waiting else None

@@ -137,9 +137,12 @@ class Connection:
                     self._interrupt(error)
 
     def _interrupt(self, error: TickwireError | None) -> None:
+        # During an outage, a proxy can answer with any status. A function for tokens can return a newer one later.
+        temporary = ("socket_failed", "token_expired") if self._token.is_renewable else ("socket_failed",)
+        is_refused = error is not None and error.is_refusal and error.code not in temporary
         for channel in self._channels.values():
             if not channel.refusal:
-                channel.interrupt("refused" if error and error.is_refusal else "offline", error)
+                channel.interrupt("refused" if is_refused else "offline", error)
 
     async def _serve(self, socket: aiohttp.ClientWebSocketResponse) -> None:
         """Returns when the socket has ended."""

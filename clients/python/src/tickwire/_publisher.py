@@ -1,6 +1,7 @@
 """Publishes quotes, trades and books. A record keeps its marks in each retry, so it never counts twice."""
 
 import asyncio
+import contextlib
 import itertools
 import json
 import logging
@@ -8,7 +9,6 @@ import secrets
 import time
 from collections import deque
 from collections.abc import AsyncIterator, Callable, Iterable, Sequence
-from contextlib import asynccontextmanager
 from dataclasses import dataclass
 from datetime import datetime
 from decimal import Decimal
@@ -38,6 +38,9 @@ Time = datetime | str | int | float
 BATCH_MAX = 1000
 BATCH_BYTES = 1 << 20
 QUEUED_MAX = 10_000
+# A caller that awaits nothing else would never let the sender run. After BLOCKED_MAX, a call waits for it for up to SENDER_TURN.
+BLOCKED_MAX = 0.05
+SENDER_TURN = 0.25
 REQUEST_TIMEOUT = aiohttp.ClientTimeout(total=10)
 # For a record that may have arrived before, these refusals can mean that it has.
 AMBIGUOUS = {"too_late", "unknown_trade"}
@@ -46,6 +49,11 @@ AMBIGUOUS = {"too_late", "unknown_trade"}
 def _plain(value: Any) -> Any:
     """Decimals and NumPy's numbers keep their shortest form. Other objects get the server's refusal."""
     return microseconds(value) if isinstance(value, datetime) else str(value)
+
+
+def _is_missing(value: Any) -> bool:
+    """Whether it stands for an empty cell of a DataFrame."""
+    return value is None or (type(value) not in (str, int, bool, list, Decimal) and str(value) in ("nan", "NaT", "<NA>"))
 
 
 _encode = json.JSONEncoder(separators=(",", ":"), default=_plain).encode
@@ -74,6 +82,7 @@ class Publisher:
         self._name = f"python-{secrets.token_hex(8)}"
         self._numbers = itertools.count(1)
         self._last_ts = 0
+        self._blocked_since: float | None = None
         self._queue: deque[_Record] = deque()
         # The records of the request under way, or of its next try.
         self._batch: list[_Record] = []
@@ -104,7 +113,7 @@ class Publisher:
         *,
         price: Number | None = None,
         size: Number | None = None,
-        id: str | int | None = None,
+        id: str | float | None = None,
         side: str | None = None,
         ts: Time | None = None,
         action: str | None = None,
@@ -112,8 +121,11 @@ class Publisher:
         auction: str | None = None,
     ) -> None:
         """`id` is that of the venue. Only with it, a trade also counts once if another publisher repeats it."""
+        # A column of ids with empty cells has floats.
+        if isinstance(id, float) and id.is_integer():
+            id = int(id)
         terms = {"side": side, "action": action, "effect": effect, "auction": auction}
-        await self._add(symbol, ts, {"trade": True if id is None else id, "last": price, "last_size": size, **terms})
+        await self._add(symbol, ts, {"trade": True if _is_missing(id) else id, "last": price, "last_size": size, **terms})
 
     async def book(
         self, symbol: str, *, bids: Iterable[Sequence[Number]], asks: Iterable[Sequence[Number]], partial: bool = False, ts: Time | None = None
@@ -124,8 +136,7 @@ class Publisher:
 
     async def flush(self) -> None:
         """Waits until each record has its result, and raises if one is not confirmed."""
-        while self._queue or self._batch:
-            await self._progress()
+        await self._drain()
         self._raise_failure()
 
     async def _add(self, symbol: str, ts: Time | None, fields: Fields) -> None:
@@ -136,9 +147,22 @@ class Publisher:
         if ts is None:
             # A clock that is set back must not make quotes out of order.
             ts = self._last_ts = max(self._last_ts, time.time_ns() // 1000)
-        record = {name: value for name, value in fields.items() if value is not None}
+        elif _is_missing(ts):
+            raise ValueError(f"ts is {ts}; give a time, or None for the present one")
+        record = {name: value for name, value in fields.items() if value is not None and not _is_missing(value)}
         self._queue.append(_Record(_encode({"symbol": symbol, **record, "ts": ts, "publisher": self._name, "pseq": next(self._numbers)})))
         self._has_records.set()
+        if self._blocked_since is not None and time.monotonic() - self._blocked_since > BLOCKED_MAX:
+            with contextlib.suppress(TimeoutError):
+                async with asyncio.timeout(SENDER_TURN):
+                    await self._drain()
+        if self._blocked_since is None:
+            self._blocked_since = time.monotonic()
+            asyncio.get_running_loop().call_soon(setattr, self, "_blocked_since", None)
+
+    async def _drain(self) -> None:
+        while self._queue or self._batch:
+            await self._progress()
 
     async def _progress(self) -> None:
         self._check_running()
@@ -270,7 +294,7 @@ class Publisher:
             raise TickwireError("closed", "the publisher is closed; use it inside `async with tickwire.publisher(...)`") from cause
 
 
-@asynccontextmanager
+@contextlib.asynccontextmanager
 async def publisher(
     url: str, *, key: str | None = None, on_rejected: Callable[[Rejection], object] | None = None, retry_for: float = 30.0
 ) -> AsyncIterator[Publisher]:

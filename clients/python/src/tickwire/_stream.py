@@ -14,6 +14,8 @@ log = logging.getLogger("tickwire")
 
 T = TypeVar("T")
 
+REFUSAL_PAUSE = 0.25
+
 # From the best to the worst.
 STATUSES: tuple[Status, ...] = ("live", "stale", "connecting", "offline", "refused")
 
@@ -132,6 +134,10 @@ class Stream(Generic[T]):
                     return value
                 del sources.due[source]
             if all(source.status == "refused" for source in sources.all) and (error := sources.all[0].error):
+                # A reader that catches the refusal and reads on must not block the event loop.
+                await asyncio.sleep(REFUSAL_PAUSE)
+                if sources.due:
+                    continue
                 raise error
             sources.changed.clear()
             await sources.changed.wait()

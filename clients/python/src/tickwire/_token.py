@@ -37,6 +37,10 @@ class Token:
         # By the wall clock, because the monotonic one stands still while a laptop sleeps.
         self.due_at = 0.0 if self._renew else math.inf
 
+    @property
+    def is_renewable(self) -> bool:
+        return self._renew is not None
+
     async def get(self) -> str:
         async with self._lock:
             if self._renew and time.time() >= self.due_at:
@@ -49,7 +53,7 @@ class Token:
         """The server has refused this token. Returns whether there can be another one."""
         if self._renew and text == self.text:
             self.due_at = 0.0
-        return self._renew is not None
+        return self.is_renewable
 
 
 async def _call(renew: Callable[[], str | Awaitable[str]]) -> str:

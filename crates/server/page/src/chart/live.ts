@@ -6,6 +6,9 @@ import { parseBar, SECONDS, type Bar, type Interval, type Price } from "./bars";
 /** How often to ask for the newest bars if the server has no channel for them. */
 const POLL_MS = 2000;
 
+/** The number of bars in the reply to a join. */
+const REPLY_BARS = 100;
+
 export interface BarSource {
   readonly client: Tickwire;
   /** Reads the newest bars. */
@@ -70,17 +73,20 @@ export function followBars(source: BarSource, { symbol, interval, price, adjuste
     // A request that fails is repeated with the next one.
     const bars = await source.newest().catch(() => []);
     if (ended) return;
-    changed(bars);
-    timer = setTimeout(() => void poll(), POLL_MS);
+    if (isPolling) changed(bars);
+    timer = isPolling ? setTimeout(() => void poll(), POLL_MS) : undefined;
   };
 
-  const stopBars = live.each((bars) => receive(bars.map(parseBar).filter((bar) => bar !== null)), outdated, () => {});
-  const stopStatus = live.subscribe(({ status }) => {
+  // The first call can have bars from an earlier chart. The newest ones are enough, and the others may be outdated.
+  let limit = REPLY_BARS;
+  const stopBars = live.each((bars) => receive(bars.slice(-limit).map(parseBar).filter((bar) => bar !== null)), outdated, () => {});
+  limit = Infinity;
+  const stopStatus = live.subscribe(({ status, error }) => {
     // The reply does not tell of an import during the interruption.
     if (wasInterrupted && (status === "live" || status === "stale")) outdated();
     wasInterrupted = status === "offline" || (wasInterrupted && status === "connecting");
-    if (status === "refused" && !isPolling) void poll();
-    isPolling ||= status === "refused";
+    isPolling = error !== undefined && (status === "refused" || status === "offline");
+    if (isPolling) timer ??= setTimeout(() => void poll());
   });
 
   return () => {
