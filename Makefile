@@ -434,6 +434,11 @@ bench-trades: build ## Measure the latency of trades on 100 sockets, and check a
 bench-books: build ## Measure the cost of order books, and the age of their views on 1,000 sockets (2 minutes)
 	python3 bench/bench_books.py "$(TARGET)/release/tickwire"
 
+.PHONY: bench-packages
+bench-packages: build ## Compare the package for Python with bare loops of aiohttp, and time a year of minutes as a DataFrame (1 minute)
+	@deploy/install-python "$(TARGET)/tools/pandas" aiohttp==3.14.5 pandas==3.1.2
+	PYTHONPATH=clients/python/src "$(TARGET)/tools/pandas/bin/python" bench/bench_packages.py "$(TARGET)/release/tickwire"
+
 .PHONY: bench-import
 bench-import: build ## Measure imports of one and ten years of minutes, and a start with many instruments (2 minutes)
 	python3 bench/bench_import.py "$(TARGET)/release/tickwire"
