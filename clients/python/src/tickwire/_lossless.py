@@ -1,4 +1,4 @@
-"""The base of trades and bars. What the socket has not brought is fetched, and the symbol's ticker says whether prices arrive."""
+"""The base of trades and bars. Missed values are fetched, and the symbol's ticker says whether prices arrive."""
 
 import asyncio
 from abc import abstractmethod
