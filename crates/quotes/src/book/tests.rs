@@ -58,7 +58,7 @@ fn malformed_record_is_refused_with_its_cause() {
         (r#""book":"delta","bids":[]"#, "needs book_seq"),
         (r#""book":"delta","book_seq":-1"#, "whole number"),
         (r#""book":"delta","book_prev":1,"book_seq":2,"b":[]"#, "needs bids or asks"),
-        (r#""book":"snapshot","Bids":[]"#, "needs bids or asks"),
+        (r#""book":"snapshot","buys":[]"#, "needs bids or asks"),
         (r#""book":"snapshot","bids":[[0,1]]"#, "price in bids is 0"),
         (r#""book":"snapshot","asks":[[1,-1]]"#, "size in asks is below zero"),
         (r#""book":"snapshot","asks":[[1,NaN]]"#, "size in asks is not a number"),
