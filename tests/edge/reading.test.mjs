@@ -231,13 +231,14 @@ async function resumesAhead(t, core, kind) {
   // This change needs half a second to the edge node, and the client is there sooner.
   await send(core[0], name, 2);
   await reaches(near, near.first.seq + 1, core);
-  const since = positionOf(payloadsOf(near).at(-1));
+  // A status can follow the update, and has no position.
+  const since = positionOf(payloadsOf(near).findLast((it) => it.seq !== undefined));
   const resumed = await joinPatiently(moving, topic, { since });
   assert.deepEqual([resumed.first.recovered, positionOf(resumed.first)], [true, since], JSON.stringify(resumed.first));
   assert.deepEqual(missed(resumed.first), []);
   await send(core[0], name, 3);
   await reaches(resumed, since.seq + 1, [edge]);
-  assert.deepEqual(resumed.messages.map(({ payload }) => [payload.seq, payload.n ?? 1]), [[since.seq + 1, 1]]);
+  assert.deepEqual(resumed.messages.filter(({ event }) => event !== "status").map(({ payload }) => [payload.seq, payload.n ?? 1]), [[since.seq + 1, 1]]);
 }
 
 async function mergesUpdates(t, core) {
