@@ -64,16 +64,15 @@ def read_bars(
     address = f"{base_address(url)}/v1/bars/{urllib.parse.quote(symbol, safe='')}"
     query = {"interval": interval, "from": _time(start), "to": _time(end), "price": price, "adjusted": "true" if adjusted else None}
     query["limit"] = str(PAGE_MAX if exact else BINARY_PAGE_MAX)
-    headers = {**authorization(token), "accept": "application/json" if exact else BINARY}
     pages: list[pandas.DataFrame] = []
     while True:
-        body, fields = _read_page(address, query, headers)
+        body, fields = _read_page(address, query, "application/json" if exact else BINARY, token)
         if not body.startswith(b"{" if exact else b"TWBARS01"):
             raise problem(address, 200, b"")
         columns, missing = _from_json(body) if exact else (_from_binary(body), fields["x-tickwire-missing"])
         if not pages and price is None and not len(columns["start"]):
             # For an empty range, the server does not say which series the symbol has.
-            newest, _ = _read_page(address, {"interval": "1d", "limit": "1"}, {**headers, "accept": BINARY})
+            newest, _ = _read_page(address, {"interval": "1d", "limit": "1"}, BINARY, token)
             columns = {name: values[:0] for name, values in _from_binary(newest).items()}
         if missing and not partial:
             raise TickwireError("nodes_missing", f"the bars of {symbol} lack those of {missing}; set partial=True to get the others")
@@ -90,15 +89,15 @@ def _time(value: Time) -> str | None:
     return value.isoformat() if isinstance(value, date) else None if value is None else str(value)
 
 
-def _read_page(address: str, query: dict[str, str | None], headers: dict[str, str]) -> tuple[bytes, Message]:
+def _read_page(address: str, query: dict[str, str | None], accept: str, token: str | None) -> tuple[bytes, Message]:
     tries = 0
     while True:
         tries += 1
         given = urllib.parse.urlencode({name: value for name, value in query.items() if value is not None})
-        request = urllib.request.Request(f"{address}?{given}", headers={"accept": headers["accept"]})
-        if "authorization" in headers:
+        request = urllib.request.Request(f"{address}?{given}", headers={"accept": accept})
+        for name, value in authorization(token).items():
             # Another host must not get the token through a redirect.
-            request.add_unredirected_header("authorization", headers["authorization"])
+            request.add_unredirected_header(name, value)
         try:
             with urllib.request.urlopen(request, timeout=TIMEOUT) as answer:
                 return answer.read(), answer.headers

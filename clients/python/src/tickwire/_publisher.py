@@ -212,16 +212,15 @@ class Publisher:
 
     async def _send(self) -> tuple[TickwireError | None, float]:
         """Leaves the records to repeat in the batch. Returns the reason for that, and the pause that the server wants."""
+        pause = 0.0
         try:
             status, body, pause = await self._post("\n".join(record.line for record in self._batch))
         except TickwireError as error:
-            status, body, pause = 0, b"", 0.0
             failure = error
         else:
+            if status in (202, 429) and isinstance(rejections := parse_object(body).get("rejected"), list):
+                return self._take_answer(rejections), pause
             failure = problem(self._address, status, body) if status != 202 else TickwireError("unreachable", "the answer cannot be read")
-        rejections = parse_object(body).get("rejected")
-        if status in (202, 429) and isinstance(rejections, list):
-            return self._take_answer(rejections), pause
         for record in self._batch:
             record.may_have_arrived |= not failure.is_refusal
         return failure, pause
