@@ -76,11 +76,12 @@ edge: ## Start a core node with quotes playing, and an edge node behind a slow n
 
 # The crate whose tests run, without `tickwire-`.
 CRATE ?=
+CRATES = $(sort $(notdir $(patsubst %/Cargo.toml,%,$(wildcard crates/*/Cargo.toml crates/*/*/Cargo.toml))))
 PACKAGE = $(patsubst tickwire-tickwire,tickwire,tickwire-$(CRATE))
 
 .PHONY: check
 check: ## Format, lint and test one crate, and run the suites that tests/suites.toml lists for it: CRATE=market
-	@test -d "crates/$(CRATE)" -a -n "$(CRATE)" || { echo "make check needs a crate: CRATE=$$(ls crates | paste -sd '|')" >&2; exit 2; }
+	@test -n "$(filter $(CRATE),$(CRATES))" || { echo "make check needs CRATE=name, one of: $(CRATES)" >&2; exit 2; }
 	$(CARGO) fmt --package $(PACKAGE)
 	$(CLIPPY) --exclude tickwire-fuzz -- --deny warnings
 	@$(MAKE) --no-print-directory test SUITES="without-tools related"

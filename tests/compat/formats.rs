@@ -6,9 +6,9 @@ use crate::{markdown, sources};
 
 /// The file of each back end that says which format it writes.
 const BACK_ENDS: [(&str, &str); 3] = [
-    ("embedded", "crates/store/src/embedded/engine.rs"),
-    ("postgres", "crates/store/src/postgres/table.rs"),
-    ("redis", "crates/store/src/redis/session.rs"),
+    ("embedded", "crates/core/store/src/embedded/engine.rs"),
+    ("postgres", "crates/core/store/src/postgres/table.rs"),
+    ("redis", "crates/core/store/src/redis/session.rs"),
 ];
 
 /// The number in `const WRITTEN: FormatVersions = FormatVersions { format: 1, …`.
@@ -42,7 +42,7 @@ fn documented_commits_wrote_the_formats() {
         for (row, format) in documented.iter().zip(formats).filter(|_| has_history) {
             let commit = text(row, "commit");
             // The constant may have been in another file of the back end.
-            let files = format!("crates/store/src/{kind}*");
+            let files = format!("crates/*store/src/{kind}*");
             let source = git(&["grep", "-h", "-A1", "const WRITTEN: FormatVersions", &commit, "--", &files]);
             let source = source.unwrap_or_else(|| panic!("there is no commit {commit} with a format of {kind}"));
             assert_eq!(written(&source), format, "{kind}: commit {commit} wrote another format");
@@ -58,7 +58,7 @@ fn each_format_of_the_tick_log_has_a_commit_and_a_fixture() {
         let row = rows.iter().find(|row| row.cell("tick log format") == Some(format.to_string().as_str()));
         let commit = row.and_then(|row| row.cell("commit")).expect("docs/upgrades.md lists the format");
         let constant = format!("pub const FORMAT: u16 = {format};");
-        let search = ["grep", "-F", &constant, commit.trim_matches('`'), "--", "crates/store/src/segments*"];
+        let search = ["grep", "-F", &constant, commit.trim_matches('`'), "--", "crates/*store/src/segments*"];
         assert!(!has_history() || git(&search).is_some(), "commit {commit} did not write format {format}");
         assert!(sources::root().join(format!("tests/compat/tick_log/format-{format}/head")).exists());
     }

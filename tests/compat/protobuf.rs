@@ -12,7 +12,7 @@ use crate::{release::List, sources};
 
 /// `tickwire.v1.Quote.bid = 2 string`, `tickwire.v1.Market/Publish(stream .tickwire.v1.Quote) .tickwire.v1.Report`.
 pub(crate) fn list() -> List {
-    let path = sources::root().join("crates/proto/src/generated/descriptors.bin");
+    let path = sources::root().join("crates/core/proto/src/generated/descriptors.bin");
     let descriptors = FileDescriptorSet::decode(fs::read(path).unwrap().as_slice()).unwrap();
     let own = descriptors.file.iter().filter(|file| file.package().starts_with("tickwire."));
     own.flat_map(file_lines).collect()

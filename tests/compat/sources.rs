@@ -6,6 +6,8 @@ use std::{
     sync::LazyLock,
 };
 
+use tickwire_tests::workspace::CRATES;
+
 /// The root of the work tree.
 pub(crate) fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap().to_owned()
@@ -37,8 +39,7 @@ pub(crate) fn rust_files(folder: &str) -> Vec<(PathBuf, String)> {
 /// Whether the code of the server contains this name as a text literal.
 pub(crate) fn is_in_code(name: &str) -> bool {
     static CODE: LazyLock<String> = LazyLock::new(|| {
-        let crates = fs::read_dir(root().join("crates")).unwrap().map(|entry| entry.unwrap().file_name());
-        let folders = crates.map(|name| format!("crates/{}/src", name.to_string_lossy()));
+        let folders = CRATES.values().map(|folder| folder.join("src").display().to_string());
         folders.flat_map(|folder| rust_files(&folder)).map(|(_, text)| text).collect()
     });
     CODE.contains(&format!("\"{name}\""))

@@ -2,6 +2,8 @@
 
 use std::{fs, path::Path};
 
+use tickwire_tests::workspace::CRATES;
+
 fn manifest(path: &str) -> toml::Table {
     fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join("..").join(path)).unwrap().parse().unwrap()
 }
@@ -44,11 +46,10 @@ fn own_crates_depend_on_each_other_in_the_version_of_the_workspace() {
 #[test]
 fn each_crate_has_the_licences() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
-    for folder in fs::read_dir(root.join("crates")).unwrap() {
-        let folder = folder.unwrap().path();
+    for folder in CRATES.values() {
         for name in ["LICENSE-APACHE", "LICENSE-MIT"] {
             let has_it = fs::read(folder.join(name)).is_ok_and(|text| text == fs::read(root.join(name)).unwrap());
-            assert!(has_it, "run in {}: ln -s ../../{name}", folder.display());
+            assert!(has_it, "{} needs a relative link to {name}", folder.display());
         }
     }
 }

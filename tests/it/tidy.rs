@@ -6,6 +6,8 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use tickwire_tests::workspace::CRATES;
+
 fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap().to_owned()
 }
@@ -16,17 +18,12 @@ fn manifest(path: &Path) -> toml::Table {
 
 /// The dependencies of a crate, without those of its tests.
 fn dependencies(krate: &str) -> BTreeSet<String> {
-    let manifest = manifest(&root().join("crates").join(krate).join("Cargo.toml"));
+    let manifest = manifest(&CRATES[krate].join("Cargo.toml"));
     manifest["dependencies"].as_table().unwrap().keys().cloned().collect()
 }
 
 fn crates() -> Vec<String> {
-    let mut names: Vec<_> = fs::read_dir(root().join("crates"))
-        .unwrap()
-        .map(|entry| entry.unwrap().file_name().into_string().unwrap())
-        .collect();
-    names.sort();
-    names
+    CRATES.keys().cloned().collect()
 }
 
 /// All files in a folder whose names end with this suffix.
@@ -240,7 +237,7 @@ fn no_open_tasks_in_comments() {
 #[test]
 fn protobuf_types_stay_in_wire_modules() {
     // The messages between nodes are not domain types.
-    let allowed_crates = ["crates/cluster", "crates/bench", "crates/cli", "tests", "fuzz"];
+    let allowed_crates = ["crates/core/cluster", "crates/tools/bench", "crates/cli", "tests", "fuzz"];
     let edge = |path: &Path| {
         let path = path.strip_prefix(root()).unwrap();
         let text = path.to_string_lossy();
@@ -263,7 +260,7 @@ fn documented_metrics_match_emitted_metrics() {
     let documented = names(&fs::read_to_string(root().join("docs/metrics.md")).unwrap());
     let mut emitted = BTreeSet::new();
     for krate in crates() {
-        let sources = files(&root().join("crates").join(krate).join("src"), ".rs");
+        let sources = files(&CRATES[&krate].join("src"), ".rs");
         for path in sources.into_iter().filter(|path| !path.parent().unwrap().ends_with("tests")) {
             let text = fs::read_to_string(path).unwrap();
             let code = text.split("#[cfg(test)]\nmod tests {").next().unwrap();
@@ -285,7 +282,7 @@ fn documented_metrics_match_emitted_metrics() {
 
 fn is_metric(name: &str) -> bool {
     // Filters of the log name crates.
-    name.strip_prefix("tickwire_").is_some_and(|rest| !root().join("crates").join(rest).is_dir())
+    name.strip_prefix("tickwire_").is_some_and(|rest| !CRATES.contains_key(rest))
         && name.bytes().all(|byte| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'_')
 }
 

@@ -44,7 +44,7 @@ pub(crate) fn steps<'a>(
         }
     }
     if let Some(package) = package {
-        ensure!(!steps.is_empty(), "these suites have no tests of {package}; CRATE takes a folder of crates/");
+        ensure!(!steps.is_empty(), "these suites have no tests of {package}; CRATE takes a name such as market");
     }
     steps.sort_by_key(|step| Reverse(step.suite.minutes));
     Ok(steps)

@@ -98,7 +98,8 @@ mod tests {
         let table = Table::read();
         let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
         for name in table.suites.iter().flat_map(|suite| &suite.crates) {
-            assert!(root.join("crates").join(name).is_dir(), "{name}");
+            let groups = ["crates", "crates/core", "crates/extensions", "crates/tools"];
+            assert!(groups.iter().any(|group| root.join(group).join(name).is_dir()), "{name}");
         }
         let makefile = std::fs::read_to_string(root.join("Makefile")).unwrap();
         for target in table.suites.iter().flat_map(|suite| &suite.needs) {

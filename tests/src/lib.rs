@@ -28,6 +28,7 @@ mod process;
 pub mod relay;
 pub mod socket;
 pub mod versions;
+pub mod workspace;
 
 pub use eventually::{PATIENCE, eventually, eventually_or, soon};
 pub use process::{PUBLISH_KEY, Process, Signal, TOKEN_SECRET, binary, command, ready_addresses};

@@ -186,7 +186,7 @@ fn config_check_lists_all_errors() {
 
 #[test]
 fn tokens_are_signed_with_private_keys() {
-    let keys = concat!(env!("CARGO_MANIFEST_DIR"), "/../auth/tests/keys");
+    let keys = concat!(env!("CARGO_MANIFEST_DIR"), "/../core/auth/tests/keys");
     for (name, algorithm) in [("rsa", "RS256"), ("p256", "ES256"), ("ed25519", "EdDSA")] {
         let file = format!("{keys}/{name}.pem");
         let args = ["token", "--sub", "alice", "--key", &file, "--alg", algorithm, "--kid", "2030"];

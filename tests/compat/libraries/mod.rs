@@ -12,18 +12,19 @@
 mod modules;
 mod signature;
 
-use std::{collections::BTreeMap, fs, sync::LazyLock};
+use std::{collections::BTreeMap, sync::LazyLock};
 
 use syn::{
     Field, Fields, ImplItem, Item, ItemEnum, ItemStruct, ItemTrait, ItemType, Meta, TraitItem, Type, Visibility,
     punctuated::Punctuated, token::Comma,
 };
+use tickwire_tests::workspace::CRATES;
 
 use self::{
     modules::{Modules, Target, is_hidden, is_optional, is_public, segments},
     signature::{Writer, text},
 };
-use crate::{release::List, sources};
+use crate::release::List;
 
 /// The surface of one library.
 #[derive(Default)]
@@ -80,10 +81,9 @@ fn surfaces() -> BTreeMap<String, Surface> {
 
 /// The names of all crates that are libraries.
 fn libraries() -> Vec<String> {
-    let folders = fs::read_dir(sources::root().join("crates")).unwrap().map(|entry| entry.unwrap());
-    let libraries = folders.filter(|folder| folder.path().join("src/lib.rs").is_file());
+    let libraries = CRATES.iter().filter(|(_, folder)| folder.join("src/lib.rs").is_file());
     let name = |folder: String| if folder == "tickwire" { folder } else { format!("tickwire-{folder}") };
-    libraries.map(|folder| name(folder.file_name().display().to_string())).collect()
+    libraries.map(|(folder, _)| name(folder.clone())).collect()
 }
 
 /// The public paths of a library, each with the item that it leads to.

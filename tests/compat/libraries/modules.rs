@@ -9,8 +9,7 @@ use std::{
 };
 
 use syn::{Attribute, Item, ItemImpl, Type, UseTree, Visibility};
-
-use crate::sources;
+use tickwire_tests::workspace::CRATES;
 
 /// All modules of some libraries.
 #[derive(Default)]
@@ -49,8 +48,8 @@ impl Modules {
     pub(crate) fn read(libraries: &[String]) -> Self {
         let mut modules = Self::default();
         for library in libraries {
-            let root = format!("crates/{}/src/lib.rs", library.trim_start_matches("tickwire-"));
-            modules.add_file(&library.replace('-', "_"), &sources::root().join(root), true);
+            let root = CRATES[library.trim_start_matches("tickwire-")].join("src/lib.rs");
+            modules.add_file(&library.replace('-', "_"), &root, true);
         }
         modules.index_impls();
         modules

@@ -602,7 +602,7 @@ fn read_all(text: &str) -> super::reader::Findings {
 /// Invalid token keys are found before a node starts.
 #[test]
 fn token_keys_are_validated() {
-    let keys = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../auth/tests/keys");
+    let keys = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../core/auth/tests/keys");
     let text = format!(
         "[auth.jwt]\npem_file = '{0}/rsa.pem'\njwks_file = '{0}/tokens.json'\njwks_url = 'http://id.example/x'\n\
          [[auth.jwt.pem]]\nfile = '{0}/rsa.pub.pem'\nalgorithm = 'ES256'\n[[auth.jwt.pem]]\nfile = '{0}/none.pem'\n\

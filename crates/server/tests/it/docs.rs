@@ -55,8 +55,20 @@ fn documented_metrics_match_code() {
 fn sources() -> Vec<String> {
     let mut files = Vec::new();
     for krate in [
-        "pubsub", "auth", "quotes", "feeds", "market", "broker", "coap", "state", "yjs", "workers", "channels",
-        "sources", "sinks", "server",
+        "core/pubsub",
+        "core/auth",
+        "core/quotes",
+        "core/feeds",
+        "core/market",
+        "extensions/broker",
+        "extensions/coap",
+        "extensions/state",
+        "extensions/yjs",
+        "core/workers",
+        "core/channels",
+        "extensions/sources",
+        "extensions/sinks",
+        "server",
     ] {
         sources_below(&root().join("crates").join(krate).join("src"), &mut files);
     }

@@ -220,7 +220,7 @@ async fn streams_end_when_token_expires() {
 }
 
 fn key_file(name: &str) -> String {
-    std::fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join("../auth/tests/keys").join(name)).unwrap()
+    std::fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join("../core/auth/tests/keys").join(name)).unwrap()
 }
 
 /// A token for `ann`, signed with a private key of the tests.

@@ -156,7 +156,7 @@ fn variables_in_small_letters_are_read_but_yield_to_capital_ones() {
 
 #[test]
 fn keys_whose_name_ends_in_file_can_be_set_by_variables() {
-    let keys = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../auth/tests/keys");
+    let keys = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../core/auth/tests/keys");
     let (pem, jwks) = (keys.join("rsa.pub.pem"), keys.join("jwks.json"));
     let env = [
         ("TICKWIRE_AUTH__JWT__PEM_FILE", pem.to_str().unwrap()),
