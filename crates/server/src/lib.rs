@@ -9,13 +9,14 @@ mod access;
 mod app;
 pub mod auth;
 pub mod config;
-mod doors;
+mod extensions;
 mod operate;
+mod protocols;
 #[doc(hidden)]
 pub mod own {
-    pub use crate::programs::own::*;
+    pub use crate::extensions::user_code::*;
 }
-mod programs;
+
 mod reading;
 mod runtime;
 mod storage;
@@ -27,7 +28,7 @@ pub mod unstable;
 pub use app::testing;
 pub use app::{Addresses, App, BuildError};
 pub use config::{certificates::IdentityError, network::Network};
-pub use doors::listener::BindError;
+pub use protocols::listener::BindError;
 pub use runtime::{
     layout::Layout,
     lifecycle::{Failed, Stop},

@@ -23,8 +23,8 @@ use tokio_util::sync::CancellationToken;
 
 use self::catch_up::NewPeers;
 pub(crate) use self::catch_up::OVERLAP;
-use super::{gate, live::LiveSettings};
-use crate::{auth::Principal, runtime::cluster::find_node};
+use super::gate;
+use crate::{access::settings::LiveSettings, auth::Principal, runtime::cluster::find_node};
 
 /// The disconnects that wait for the link of a site. A link that is further behind reads the log.
 const WAITING_MAX: usize = 256;

@@ -71,7 +71,7 @@ mod tests {
     use http_body_util::BodyExt as _;
 
     use super::*;
-    use crate::doors::problem::HttpProblem;
+    use crate::protocols::problem::HttpProblem;
 
     fn headers(fields: &[(&'static str, &'static str)]) -> HeaderMap {
         fields.iter().map(|(name, value)| (name.parse().unwrap(), HeaderValue::from_static(value))).collect()

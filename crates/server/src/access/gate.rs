@@ -12,8 +12,9 @@ use tickwire_channels::{SocketInfo, handshake::AuthToken};
 use tickwire_timing::RateLimit;
 
 use crate::{
-    access::{admission::SocketPermit, scripts::GuardRefusal},
+    access::admission::SocketPermit,
     auth::{AuthError, Principal, unix_now},
+    extensions::scripts::runner::GuardRefusal,
     runtime::telemetry,
 };
 

@@ -21,12 +21,15 @@ use super::{
 };
 use crate::{
     config::{Config, Settings, certificates::IdentityError},
-    doors::{
-        coap::{CoapParts, CoapTask},
+    extensions::{
+        devices::coap::{CoapParts, CoapTask},
         edge,
-        listener::{self, BindError, Bound, HttpTimeouts, Port, PortKind, PortParts},
+        user_code::{OwnPort, Program},
     },
-    programs::own::{OwnPort, Program},
+    protocols::{
+        listener,
+        listener::{BindError, Bound, HttpTimeouts, Port, PortKind, PortParts},
+    },
     runtime::{
         cluster::{ClusterMode, SimulatedCluster, SimulatedNode},
         idempotency::IdempotencyKeys,
@@ -158,7 +161,7 @@ impl App {
             timeouts: HttpTimeouts { header: limits.header_timeout, keep_alive: limits.keep_alive_timeout },
         };
         let state = node.http_state();
-        let router = crate::doors::http::router(Arc::clone(&state), node.lifecycle.frontend.clone());
+        let router = crate::protocols::http::router(Arc::clone(&state), node.lifecycle.frontend.clone());
         let port = |kind, Bound { listener, .. }, router| Port::new(kind, listener, router, &parts);
         let mut ports = vec![
             port(PortKind::Http, http, router).with_direct(state).with_sockets(node.sockets.upgrades()),
@@ -261,7 +264,7 @@ fn describe_metrics() {
     static DESCRIBED: Once = Once::new();
     telemetry::recorder();
     DESCRIBED.call_once(|| {
-        crate::topics::messages::metrics::describe();
+        crate::extensions::devices::messages::metrics::describe();
         tickwire_coap::metrics::describe();
         edge::metrics::describe();
     });

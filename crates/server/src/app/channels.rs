@@ -7,22 +7,24 @@ use tickwire_presence::Presence;
 
 use crate::{
     access::{
-        live::{ChannelSetting, Route, Snapshot},
         permissions::Gate,
+        settings::{ChannelSetting, Route, Snapshot},
     },
     config::{ChannelKind, ChannelRule},
-    doors::phoenix::{demo, reading::FamilyKind, renewal::Renewer},
-    programs::{
-        logic::GuardedKind,
-        own::{Own, OwnKind},
+    extensions::{
+        devices::messages::{Hub, MessagesKind},
+        scripts::GuardedKind,
+        shared::{
+            doc::{DocKind, Documents},
+            state::{StateKind, States},
+        },
+        user_code::{Own, OwnKind},
     },
+    protocols::phoenix::{demo, reading::FamilyKind, renewal::Renewer},
     reading::Catalog,
     topics::{
-        doc::{DocKind, Documents},
-        messages::{Hub, MessagesKind},
         presence::TrackedKind,
         room::{RoomKind, Rooms},
-        state::{StateKind, States},
     },
 };
 

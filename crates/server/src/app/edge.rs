@@ -7,9 +7,9 @@ use tokio::sync::watch;
 
 use super::Node;
 use crate::{
-    access::live::{self, Snapshot},
+    access::{settings, settings::Snapshot},
     config::DevKey,
-    doors::edge::SiteParts,
+    extensions::edge::SiteParts,
 };
 
 /// How long the first clients of a new edge node wait for the rules. Without these, they are refused.
@@ -56,8 +56,13 @@ impl Node {
             let changing = self.live.changing.lock().await;
             let old = self.live.load();
             if let Some(core) = core_rules.filter(|core| !old.core_rules.iter().any(|old| Arc::ptr_eq(old, core))) {
-                let auth =
-                    Arc::new(live::new_auth(&old.config, &old.settings, Some(&core), key.as_ref(), Some(&old.auth)));
+                let auth = Arc::new(settings::new_auth(
+                    &old.config,
+                    &old.settings,
+                    Some(&core),
+                    key.as_ref(),
+                    Some(&old.auth),
+                ));
                 let snapshot = Arc::new(Snapshot::new(
                     old.config.clone(),
                     old.settings.clone(),

@@ -7,16 +7,18 @@ use tickwire_presence::Presence;
 use tickwire_pubsub::{PubSub, requests::PeerClient};
 
 use crate::{
-    doors::edge::{Site, relay::RelayedFamily},
+    extensions::{
+        devices::messages::MessagesFamily,
+        edge::{Site, relay::RelayedFamily},
+        shared::state::{StateFamily, States},
+    },
     reading::{Catalog, EntryFamilies, Family},
     runtime::lifecycle::Lifecycle,
     topics::{
+        aggregates::{DerivedFamily, DerivedTopics},
         books::BookFamily,
-        derived::{DerivedFamily, DerivedTopics},
-        messages::MessagesFamily,
         occupancy::OccupancyFamily,
         room::{RoomFamily, Rooms},
-        state::{StateFamily, States},
         ticker::TickerFamily,
         trades::TradesFamily,
     },

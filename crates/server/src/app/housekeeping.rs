@@ -14,7 +14,7 @@ use tokio_util::sync::CancellationToken;
 use super::Node;
 use crate::{
     auth::update_token_keys,
-    programs::logic::keep_of_receipts,
+    extensions::scripts::keep_of_receipts,
     runtime::{
         cluster::{ClusterHealthMonitor, HealthChange},
         layout::Layout,

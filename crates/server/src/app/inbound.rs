@@ -14,7 +14,7 @@ use tickwire_pubsub::{
 };
 
 use super::Node;
-use crate::{programs::own, topics::shared};
+use crate::extensions::{shared::replication, user_code};
 
 /// Passes the messages of other nodes to pubsub, market, presence and the subsystems of the server.
 #[derive(Debug)]
@@ -31,7 +31,7 @@ impl PeerMessageHandler {
         let mut handlers = Handlers::default();
         node.mqtt.hub.broker.register(&mut handlers);
         node.rooms.rules.register(&mut handlers);
-        shared::register(&node.states, &node.documents, &mut handlers);
+        replication::register(&node.states, &node.documents, &mut handlers);
         node.quotes.register(&mut handlers);
         node.derived_source.register(&mut handlers);
         node.persistence.register(&mut handlers);
@@ -41,12 +41,12 @@ impl PeerMessageHandler {
         node.remote_polls.register(&node.workers, &mut handlers);
         node.observer.register(&mut handlers);
         node.feeds.sources.register(&mut handlers);
-        crate::operate::rewind::register(&node.feeds.sources, &node.sinks, &mut handlers);
+        crate::extensions::pipelines::rewind::register(&node.feeds.sources, &node.sinks, &mut handlers);
         node.singletons.register(&mut handlers);
         node.logic.register(&mut handlers);
         node.formation.register(&mut handlers);
         node.site_links.register(&mut handlers);
-        own::register(node.own.as_ref(), &mut handlers);
+        user_code::register(node.own.as_ref(), &mut handlers);
         Self { pubsub: node.pubsub.clone(), market: node.market.clone(), presence: node.presence.clone(), handlers }
     }
 }

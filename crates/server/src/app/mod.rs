@@ -29,11 +29,8 @@ pub(crate) use self::node::Node;
 use self::{development_key::DevelopmentKey, reload::Reloader};
 use crate::{
     config::Sources,
-    doors::{
-        coap::CoapTask,
-        listener::{self, Port},
-    },
-    programs::own,
+    extensions::{devices::coap::CoapTask, user_code},
+    protocols::{listener, listener::Port},
     runtime::lifecycle::{Failed, Stop, Tasks},
 };
 
@@ -90,7 +87,7 @@ impl App {
     /// The value of a program that has [started](Self::start_program).
     #[doc(hidden)]
     #[must_use]
-    pub fn program_value(&self) -> Option<own::Value> {
+    pub fn program_value(&self) -> Option<user_code::Value> {
         self.node.own.as_ref()?.value().ok()
     }
 
@@ -110,7 +107,7 @@ impl App {
     /// # Errors
     /// If the program fails, or the node is asked to stop before it has finished.
     #[doc(hidden)]
-    pub async fn start_program(self) -> Result<Self, own::Error> {
+    pub async fn start_program(self) -> Result<Self, user_code::Error> {
         let Some(own) = &self.node.own else { return Ok(self) };
         let created = tokio::select! {
             created = own.create_value() => created,

@@ -13,23 +13,27 @@ use tokio_util::sync::CancellationToken;
 
 use super::channels::ChannelParts;
 use crate::{
-    access::{admission::ConnectionLimiter, disconnect::Disconnects, live::LiveSettings},
-    doors::{
-        coap::CoapGateway,
+    access::{admission::ConnectionLimiter, disconnect::Disconnects, settings::LiveSettings, singletons::Singletons},
+    extensions::{
+        devices::{coap::CoapGateway, mqtt::Gateway},
         edge::{Site, SiteLinks},
-        feeds::RunningFeeds,
-        grpc::{self, GrpcState},
-        http::{HttpState, SocketGateway, longpoll::RemotePolls},
-        mqtt::Gateway,
+        scripts::Logic,
+        shared::{
+            doc::{DocSockets, Documents},
+            state::States,
+        },
+        user_code::{Own, Program},
     },
     operate::{
-        admin::{self, AdminState},
+        admin,
+        admin::AdminState,
         observe::{Observer, is_ready},
     },
-    programs::{
-        logic::Logic,
-        own::{Own, Program},
-        singletons::Singletons,
+    protocols::{
+        feeds::RunningFeeds,
+        grpc,
+        grpc::GrpcState,
+        http::{HttpState, SocketGateway, longpoll::RemotePolls},
     },
     reading::streams::StreamRegistry,
     runtime::{
@@ -41,11 +45,9 @@ use crate::{
     },
     storage::{bar_history::BarReader, persistence::Persistence},
     topics::{
-        derived::{DerivedSource, DerivedTopics},
-        doc::{DocSockets, Documents},
+        aggregates::{DerivedSource, DerivedTopics},
         quotes::Quotes,
         room::Rooms,
-        state::States,
     },
 };
 

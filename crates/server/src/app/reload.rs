@@ -29,11 +29,13 @@ use crate::{
     access::{
         admission::ConnectionLimiter,
         disconnect::Disconnects,
-        live::{self, LiveSettings, Snapshot},
+        settings,
+        settings::{LiveSettings, Snapshot},
     },
-    config::{self, Config, ConfigErrors, DevKey, Entry, FileRole, MountedFile, Origin, Problem, Settings, Sources},
-    doors::feeds::RunningFeeds,
-    programs::own::{ApplySettings, Program},
+    config,
+    config::{Config, ConfigErrors, DevKey, Entry, FileRole, MountedFile, Origin, Problem, Settings, Sources},
+    extensions::user_code::{ApplySettings, Program},
+    protocols::feeds::RunningFeeds,
     runtime::{lifecycle::Stop, metrics, part_settings, telemetry, tls::Tls},
 };
 
@@ -298,7 +300,7 @@ impl Reloader {
         let is_same = config.auth == old.config.auth && settings.rights_script == old.rights_script;
         let auth = match is_same && settings.site_keys == old.settings.site_keys && core_rules.is_none() {
             true => Arc::clone(&old.auth),
-            false => Arc::new(live::new_auth(
+            false => Arc::new(settings::new_auth(
                 &config,
                 &settings,
                 core_rules.as_deref(),

@@ -8,7 +8,7 @@ use tickwire_pubsub::NodeId;
 
 use crate::{
     access::admission,
-    doors::{grpc, http::longpoll::SessionTokens},
+    protocols::{grpc, http::longpoll::SessionTokens},
     reading::params::read_max_rate,
 };
 

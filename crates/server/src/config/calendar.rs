@@ -6,8 +6,10 @@ use flate2::read::MultiGzDecoder;
 use tickwire_auth::files::{read_file_of, unreadable};
 use tickwire_market::calendar::{Calendar, CalendarError};
 
-use super::file::FENCE_HINT;
-use super::layers::{BYTE_ORDER_MARK, decode_text};
+use super::{
+    file::FENCE_HINT,
+    layers::{BYTE_ORDER_MARK, decode_text},
+};
 
 /// LEAN's calendar of more than 500 markets and symbols has 4 MB. A larger file is probably a mistake.
 const CALENDAR_BYTES_MAX: u64 = 64 << 20;

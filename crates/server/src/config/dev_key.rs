@@ -7,18 +7,21 @@
 //! If the system chose the port, no restart will use it again. The file then contains the id of the server's process in a third line. The server
 //! removes the file when it ends. If it crashes, the next server of the user removes it.
 
-use std::fs::{self, DirBuilder, File, OpenOptions};
-use std::io::{self, Read as _, Write as _};
-use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _, OpenOptionsExt as _};
-use std::path::{Path, PathBuf};
+use std::{
+    fs::{self, DirBuilder, File, OpenOptions},
+    io::{self, Read as _, Write as _},
+    os::unix::fs::{DirBuilderExt as _, MetadataExt as _, OpenOptionsExt as _},
+    path::{Path, PathBuf},
+};
 
-use base64::Engine as _;
-use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
 use http::Uri;
 use ring::rand::{SecureRandom as _, SystemRandom};
 
-use super::sections::{ApiKeyConfig, AuthConfig, PublishMode, Scope, Secret};
-use super::{Config, JwtConfig};
+use super::{
+    Config, JwtConfig,
+    sections::{ApiKeyConfig, AuthConfig, PublishMode, Scope, Secret},
+};
 
 /// The key and secret that a loopback server shares with the command line.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -1,14 +1,15 @@
 //! Parses the TOML file, keeps the line and column of each value, and explains syntax errors.
 
-use std::collections::HashSet;
-use std::sync::Arc;
+use std::{collections::HashSet, sync::Arc};
 
 use toml::de::{DeTable, DeValue};
 
-use super::PROBLEMS_MAX;
-use super::flow::DEPTH_MAX;
-use super::layers::{BYTE_ORDER_MARK, Item, TreeNode, excerpt};
-use super::problem::{Origin, Problem};
+use super::{
+    PROBLEMS_MAX,
+    flow::DEPTH_MAX,
+    layers::{BYTE_ORDER_MARK, Item, TreeNode, excerpt},
+    problem::{Origin, Problem},
+};
 
 /// Parses the text of a file. Reports the syntax errors, and returns the parts that are valid.
 pub(super) fn parse_file(name: &str, text: &str, problems: &mut Vec<Problem>) -> TreeNode {

@@ -2,9 +2,11 @@
 //!
 //! JSON and TOML are strict about these, and shells remove quotes. `[{kind=simulated}]` and `{"read": true,}` can mean only one thing.
 
-use super::file::parse_value;
-use super::layers::{Item, LINE_ENDS, TreeNode};
-use super::problem::Origin;
+use super::{
+    file::parse_value,
+    layers::{Item, LINE_ENDS, TreeNode},
+    problem::Origin,
+};
 
 /// Settings have at most four levels. This limit keeps a long row of brackets from using the whole stack.
 pub(super) const DEPTH_MAX: usize = 16;

@@ -1,7 +1,9 @@
 //! Finds the addresses of this machine.
 
-use std::fs;
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
+use std::{
+    fs,
+    net::{IpAddr, Ipv4Addr, Ipv6Addr},
+};
 
 /// The addresses at which other machines may reach this one: either all IPv4 addresses, or the global IPv6 addresses. Empty on systems other than
 /// Linux, which do not list them in files.

@@ -1,14 +1,11 @@
 //! Merges the sources of a configuration into one tree, in which each value has its source.
 
-use std::borrow::Cow;
-use std::collections::HashMap;
-use std::path::Path;
+use std::{borrow::Cow, collections::HashMap, path::Path};
 
 use tickwire_auth::files::{read_file_of, unreadable};
 use tickwire_market::text::to_utf8;
 
-use super::flow;
-use super::problem::Origin;
+use super::{flow, problem::Origin};
 
 /// A secret has at most a few lines. This limit keeps a wrong path from filling the memory.
 const SECRET_FILE_BYTES_MAX: u64 = 256 * 1024;

@@ -40,25 +40,31 @@ use std::path::PathBuf;
 pub use tickwire_auth::files::read_bounded;
 use tickwire_auth::files::{read_file_of, unreadable};
 
-pub(crate) use self::app::AppTable;
-pub(crate) use self::coap::CoapConfig;
-pub use self::dev_key::{DevKey, DevPort};
-pub(crate) use self::otlp::OtlpVariables;
-pub use self::overrides::inside_quotes;
-pub use self::problem::{ConfigErrors, Origin, Problem};
-pub(crate) use self::read::{
-    DEFAULT_STATE,
-    mounted::{FileRole, MountedFile, reread},
+pub(crate) use self::{
+    app::AppTable,
+    coap::CoapConfig,
+    otlp::OtlpVariables,
+    read::{
+        DEFAULT_STATE,
+        mounted::{FileRole, MountedFile, reread},
+    },
+    settings::{BalanceConfig, Settings},
 };
-pub use self::reader::Entry;
-pub use self::sections::*;
-pub(crate) use self::settings::{BalanceConfig, Settings};
-pub use self::units::{parse_duration, parse_size, show_duration, show_size};
+pub use self::{
+    dev_key::{DevKey, DevPort},
+    overrides::inside_quotes,
+    problem::{ConfigErrors, Origin, Problem},
+    reader::Entry,
+    sections::*,
+    units::{parse_duration, parse_size, show_duration, show_size},
+};
 
-use self::file::parse_file;
-use self::layers::{TreeNode, decode_text, merge};
-use self::overrides::{from_env, from_set};
-use self::reader::Reader;
+use self::{
+    file::parse_file,
+    layers::{TreeNode, decode_text, merge},
+    overrides::{from_env, from_set},
+    reader::Reader,
+};
 
 /// Enough for 60,000 API keys. A larger file is probably a mistake.
 const FILE_BYTES_MAX: u64 = 8 * 1024 * 1024;

@@ -2,9 +2,11 @@
 
 use serde_json::Value as Json;
 
-use super::file::parse_value;
-use super::layers::{BYTE_ORDER_MARK, Item, TreeNode, at_path, merge, read_secret, without_line_end};
-use super::problem::{Origin, Problem};
+use super::{
+    file::parse_value,
+    layers::{BYTE_ORDER_MARK, Item, TreeNode, at_path, merge, read_secret, without_line_end},
+    problem::{Origin, Problem},
+};
 
 /// Environment variables that the command line and the tests read. They are not settings.
 const RESERVED: [&str; 11] = [

@@ -1,7 +1,6 @@
 //! Errors in a configuration, and the position or source of each value.
 
-use std::fmt;
-use std::sync::Arc;
+use std::{fmt, sync::Arc};
 
 /// The source of a value. Later sources override earlier ones: default, file, environment, `--set`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

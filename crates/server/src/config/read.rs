@@ -24,22 +24,14 @@ mod store;
 mod tick_log;
 mod topics;
 
-use std::collections::BTreeMap;
-use std::net::SocketAddr;
-use std::num::NonZeroU32;
-use std::sync::Arc;
-use std::time::Duration;
+use std::{collections::BTreeMap, net::SocketAddr, num::NonZeroU32, sync::Arc, time::Duration};
 
 use tickwire_presence::PresenceConfig;
 use tracing_subscriber::EnvFilter;
 
 pub(crate) use self::channel::STATE as DEFAULT_STATE;
 pub(super) use self::edition::KEY as EDITION;
-use super::layers::TreeNode;
-use super::reader::Section;
-use super::sections::*;
-use super::values::Setting;
-use super::{Config, Settings};
+use super::{Config, Settings, layers::TreeNode, reader::Section, sections::*, values::Setting};
 
 /// The sections of the file. An environment variable can set one of them as a whole, for example `TICKWIRE_FEED`.
 pub(super) const SECTIONS: [&str; 30] = [

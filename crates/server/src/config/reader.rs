@@ -3,14 +3,18 @@
 
 mod secret;
 
-use std::cell::{Cell, OnceCell, RefCell};
-use std::collections::HashSet;
+use std::{
+    cell::{Cell, OnceCell, RefCell},
+    collections::HashSet,
+};
 
-use super::layers::{Item, TreeNode, excerpt};
-use super::overrides::raw_value;
-use super::problem::{Origin, Problem};
-use super::values::Setting;
-use super::{Config, PROBLEMS_MAX};
+use super::{
+    Config, PROBLEMS_MAX,
+    layers::{Item, TreeNode, excerpt},
+    overrides::raw_value,
+    problem::{Origin, Problem},
+    values::Setting,
+};
 
 /// A setting and its value.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -4,8 +4,7 @@ use std::fmt::Write as _;
 
 use serde_json::{Value as Json, json};
 
-use super::problem::Origin;
-use super::{Config, Entry};
+use super::{Config, Entry, problem::Origin};
 
 impl Config {
     /// The effective settings as a valid TOML file. A comment names the source of each value. Unset keys are commented out. So are secrets, which

@@ -58,8 +58,7 @@ impl Config {
 mod tests {
     use std::path::Path;
 
-    use super::super::Sources;
-    use super::*;
+    use super::{super::Sources, *};
 
     fn config(sets: &[&str]) -> Config {
         let sets = sets.iter().map(|set| (*set).to_owned()).collect();

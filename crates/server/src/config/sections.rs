@@ -1,10 +1,7 @@
 //! The types of the fields of `Config`. Durations and sizes are plain values without a unit in the name: [`Duration`] and bytes. `default.toml` explains each
 //! key to users.
 
-use std::net::SocketAddr;
-use std::num::NonZeroU32;
-use std::sync::Arc;
-use std::time::Duration;
+use std::{net::SocketAddr, num::NonZeroU32, sync::Arc, time::Duration};
 
 use http::HeaderName;
 pub use tickwire_auth::{
@@ -12,9 +9,11 @@ pub use tickwire_auth::{
 };
 use tickwire_channels::{Pattern, handshake::Origins};
 use tickwire_cluster::{DiscoveryConfig, MeshTls};
-use tickwire_market::Symbol;
-use tickwire_market::bars::BarAges;
-use tickwire_market::calendar::{Calendar, MarketHours};
+use tickwire_market::{
+    Symbol,
+    bars::BarAges,
+    calendar::{Calendar, MarketHours},
+};
 use tickwire_store::{RedisConfig, StoreConfig};
 
 use super::network::Network;

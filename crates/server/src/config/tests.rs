@@ -1,12 +1,9 @@
 //! Tests the configuration through its public interface: sources, positions, suggestions, error messages and masked secrets.
 
-use std::collections::BTreeMap;
-use std::io::Write as _;
-use std::path::PathBuf;
+use std::{collections::BTreeMap, io::Write as _, path::PathBuf};
 
 use tickwire_channels::handshake::Origins;
-use tickwire_market::feed::FeedKind;
-use tickwire_market::{Symbol, Symbols};
+use tickwire_market::{Symbol, Symbols, feed::FeedKind};
 
 use super::*;
 

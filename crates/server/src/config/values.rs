@@ -1,13 +1,12 @@
 //! The types of settings. Each type can say which values it expects.
 
-use std::fmt::Display;
-use std::net::SocketAddr;
-use std::path::PathBuf;
-use std::time::Duration;
+use std::{fmt::Display, net::SocketAddr, path::PathBuf, time::Duration};
 
-use super::layers::{Item, TreeNode};
-use super::overrides::without_quotes;
-use super::units::{is_ambiguous_size, parse_duration, parse_size, show_duration, show_size};
+use super::{
+    layers::{Item, TreeNode},
+    overrides::without_quotes,
+    units::{is_ambiguous_size, parse_duration, parse_size, show_duration, show_size},
+};
 
 /// A type of settings.
 pub(super) trait Setting: Sized {

@@ -2,4 +2,3 @@
 
 pub(crate) mod admin;
 pub(crate) mod observe;
-pub(crate) mod rewind;

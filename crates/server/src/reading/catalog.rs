@@ -10,8 +10,8 @@ use super::{
 };
 use crate::{
     access::{
-        live::{FamilyPattern, Route, Snapshot},
         permissions::{Action, Actor, Gate},
+        settings::{FamilyPattern, Route, Snapshot},
         topic_names::{ALL_TICKERS, DEVICE_PREFIX, INTERNAL_PREFIX, OWN_STATE_PREFIX},
     },
     auth::Principal,

@@ -4,10 +4,7 @@ use std::fmt::Display;
 
 use tickwire_pubsub::Topic;
 
-use crate::{
-    access::{permissions::FORBIDDEN, scripts::GuardRefusal},
-    auth::AuthError,
-};
+use crate::{access::permissions::FORBIDDEN, auth::AuthError, extensions::scripts::runner::GuardRefusal};
 
 /// The maximum number of topics of one stream.
 pub(crate) const TOPICS_MAX: usize = 1_000;

@@ -7,7 +7,7 @@ use tickwire_market::{Answer, Status, Symbol};
 use tickwire_pubsub::{Broadcast, Class, Pattern, Role, Stamp, Topic};
 
 use super::{ReadError, ReadParams, ReadPermit, wire::GrpcMessage};
-use crate::access::live::{Precedence, Snapshot};
+use crate::access::settings::{Precedence, Snapshot};
 
 /// How long a door without a time limit of its own waits for a first value.
 const OPEN_TIMEOUT: Duration = Duration::from_secs(10);

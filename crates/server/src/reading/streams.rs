@@ -28,16 +28,13 @@ use crate::{
     access::{
         admission::{ConnectionLimiter, ConnectionPermit},
         gate,
-        live::{LiveSettings, Snapshot},
         permissions::Actor,
         revocations::{RightsEnd, RightsWatch},
-        scripts::client_of,
+        settings::{LiveSettings, Snapshot},
     },
     auth::Principal,
-    runtime::{
-        metrics::{self, Counted},
-        telemetry,
-    },
+    extensions::scripts::runner::client_of,
+    runtime::{metrics, metrics::Counted, telemetry},
 };
 
 /// How many room messages may wait for a slow reader. They cannot be merged, so a stream with more of them is closed.

@@ -2,5 +2,4 @@
 
 pub(crate) mod bar_history;
 pub(crate) mod persistence;
-pub(crate) mod sink_bars;
 pub(crate) mod stored_data;

@@ -24,12 +24,8 @@ use tickwire_workers::survey::ClosedSocket;
 use tokio_util::sync::CancellationToken;
 
 use crate::{
-    access::{live::EVENTS_ROOM, topic_names::CLUSTER_EVENTS},
-    runtime::{
-        cluster::ClusterMode,
-        metrics,
-        telemetry::{self, Counters},
-    },
+    access::{settings::EVENTS_ROOM, topic_names::CLUSTER_EVENTS},
+    runtime::{cluster::ClusterMode, metrics, telemetry, telemetry::Counters},
     topics::room::{PublishError, RoomMessage, Rooms},
 };
 

@@ -9,7 +9,7 @@ use tickwire_presence::{OCCUPANCY_PREFIX, Presence, unstable::filter_occupancy};
 use tickwire_pubsub::Topic;
 
 use crate::{
-    access::live::LiveSettings,
+    access::settings::LiveSettings,
     reading::{Family, Form, OpenRequest, Opened, Opening, ReadError, ReadParams},
 };
 

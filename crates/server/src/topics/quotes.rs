@@ -39,7 +39,7 @@ pub(crate) use self::{
     refresh::Refreshed,
     sessions::Sessions,
 };
-use crate::access::live::LiveSettings;
+use crate::access::settings::LiveSettings;
 
 /// How long a node may take to answer.
 const DEADLINE: Duration = Duration::from_secs(2);

@@ -8,8 +8,10 @@ use tickwire_market::{
 };
 use tickwire_pubsub::Topic;
 
-use super::messages::marked;
-use crate::reading::{Family, Form, GrpcMessage, OpenRequest, Opened, Opening, ReadError, Subject, Updates};
+use crate::{
+    extensions::devices::messages::marked,
+    reading::{Family, Form, GrpcMessage, OpenRequest, Opened, Opening, ReadError, Subject, Updates},
+};
 
 #[derive(Debug)]
 pub(crate) struct TickerFamily(pub(crate) Market);

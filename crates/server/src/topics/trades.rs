@@ -8,7 +8,7 @@ use tickwire_pubsub::Pattern;
 
 use super::ticker::{not_read, symbol_after};
 use crate::{
-    access::live::Precedence,
+    access::settings::Precedence,
     reading::{Family, OpenRequest, Opened, Opening, ReadError, ReadParams, Subject, Updates, params::read_limit},
 };
 

@@ -26,15 +26,17 @@ use super::BuildError;
 use crate::{
     access::{
         admission::ConnectionLimiter,
-        live::{self, FixedParts, LiveSettings, Snapshot},
-        scripts::Scripts,
+        settings,
+        settings::{FixedParts, LiveSettings, Snapshot},
     },
     app::families::{FamilyParts, NewFamily},
     config::{Config, DevKey, Settings},
-    doors::edge::Site,
-    programs::{
-        logic::ScriptTap,
-        own::{Program, QuoteTap},
+    extensions::{
+        devices::messages::{Hub, HubParts, MessagesFamily},
+        edge::Site,
+        scripts::{ScriptTap, runner::Scripts},
+        shared::{doc::Documents, state::States},
+        user_code::{Program, QuoteTap},
     },
     reading::{Catalog, streams::StreamRegistry},
     runtime::{
@@ -47,13 +49,10 @@ use crate::{
         traces::Traces,
     },
     topics::{
-        derived::DerivedTopics,
-        doc::Documents,
-        messages::{Hub, HubParts, MessagesFamily},
+        aggregates::DerivedTopics,
         occupancy,
         quotes::{ImportedList, Quotes, Sessions},
         room::Rooms,
-        state::States,
     },
 };
 
@@ -285,7 +284,7 @@ impl Access {
 fn live_settings(plan: &Plan<'_>, site: Option<&Site>, catalog: &Catalog) -> LiveSettings {
     let Plan { config, settings, program, .. } = plan;
     let core_rules = site.map(|site| site.rules().borrow().clone().unwrap_or_default());
-    let auth = live::new_auth(config, settings, core_rules.as_deref(), plan.development_key, None);
+    let auth = settings::new_auth(config, settings, core_rules.as_deref(), plan.development_key, None);
     let auth = Arc::new(if program.has_own_code() { auth.keeping_claims() } else { auth });
     let fixed = FixedParts {
         own_patterns: program.patterns(),

@@ -13,32 +13,31 @@ use tokio::runtime::Handle;
 
 use super::{BuildError, lower::Lower};
 use crate::{
-    access::disconnect::Disconnects,
+    access::{disconnect::Disconnects, singletons::Singletons},
     app::channels::ChannelParts,
     config::Config,
-    doors::{
-        coap::CoapGateway,
+    extensions::{
+        devices::{
+            coap::CoapGateway,
+            messages::BrokerRows,
+            mqtt::{AllTickers, Gateway, MqttWorker},
+        },
         edge::{LinkParts, SiteLinks},
-        feeds::{RunningFeeds, SavedMarket},
-        http::{SocketGateway, longpoll::SessionTokens},
-        mqtt::{AllTickers, Gateway, MqttWorker},
+        pipelines::sink_bars,
+        scripts::{Logic, LogicParts},
+        user_code::{Own, OwnGateway, OwnParts},
     },
     operate::observe::{Departures, MemoryHistory, Observer},
-    programs::{
-        logic::{Logic, LogicParts},
-        own::{Own, OwnGateway, OwnParts},
-        singletons::Singletons,
+    protocols::{
+        feeds::{RunningFeeds, SavedMarket},
+        http::{SocketGateway, longpoll::SessionTokens},
     },
     runtime::{cluster::secrets, lifecycle::Lifecycle, part_settings, saved_rows::SavedRows},
     storage::{
         bar_history::{BarReader, imports::Imports},
         persistence::{BarRows, Persistence, RemovedSymbols, RoomRows, SharedRows},
-        sink_bars,
     },
-    topics::{
-        derived::{AbsentNodes, DerivedSource},
-        messages::BrokerRows,
-    },
+    topics::aggregates::{AbsentNodes, DerivedSource},
 };
 
 /// The store, and the readers that need it.

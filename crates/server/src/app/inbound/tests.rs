@@ -22,16 +22,22 @@ use tickwire_pubsub::{
 
 use super::*;
 use crate::{
-    access::disconnect::{Disconnect, wire::ReadDisconnects},
-    doors::{
+    access::{
+        disconnect::{Disconnect, wire::ReadDisconnects},
+        singletons::wire::AskForSingleton,
+    },
+    extensions::{
         edge::{
             relay::wire::{LeaveTopic, OpenTopic, TopicMessages},
             wire::SiteRequest,
         },
-        http::longpoll::wire::{Poll, PollLeft, PollPublish},
+        pipelines::rewind::Rewind,
+        scripts::wire::ScriptRequest,
+        shared::replication::wire::SharedRequest,
+        user_code::calls::CallRequest,
     },
-    operate::{observe::ViewQuery, rewind::Rewind},
-    programs::{logic::wire::ScriptRequest, own::calls::CallRequest, singletons::wire::AskForSingleton},
+    operate::observe::ViewQuery,
+    protocols::http::longpoll::wire::{Poll, PollLeft, PollPublish},
     runtime::{
         cluster::{
             tests::TestCluster,
@@ -44,9 +50,8 @@ use crate::{
         persistence::wire::{AwaitSaved, ReadBarRows, ShareFolders},
     },
     topics::{
-        derived::wire::ReadDerived,
+        aggregates::wire::ReadDerived,
         quotes::wire::{ListQuotes, ReadBars, Refresh},
-        shared::wire::SharedRequest,
     },
 };
 

@@ -18,7 +18,7 @@ use tokio::{
 use tokio_tungstenite::tungstenite::Message;
 
 use super::nodes::RunningNode;
-use crate::topics::messages::topic_of;
+use crate::extensions::devices::messages::topic_of;
 
 /// The texts that a reader gets. An error is the answer with which the server ends them.
 pub(super) type Received = BoxStream<'static, Result<String, String>>;

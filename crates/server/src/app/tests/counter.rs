@@ -14,7 +14,7 @@ use tickwire_pubsub::{Broadcast, Epoch, Pattern, Payload, PubSub, Role, Stamp, T
 use tokio_util::task::TaskTracker;
 
 use crate::{
-    access::live::Precedence,
+    access::settings::Precedence,
     app::families::FamilyParts,
     reading::{Family, OpenRequest, Opened, Opening, ReadError, Subject},
 };

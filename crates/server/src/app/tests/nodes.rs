@@ -17,7 +17,7 @@ use crate::{
     },
     auth::{Grant, Signer, SigningKey, mint_with, unix_now},
     config::Sources,
-    programs::own::{self, Program},
+    extensions::{user_code, user_code::Program},
     runtime::cluster::{
         ClusterMode, SimulatedNode,
         tests::{ADMIN, eventually},

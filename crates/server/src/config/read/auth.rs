@@ -2,18 +2,22 @@
 
 mod jwt;
 
-use std::collections::{BTreeMap, HashSet};
-use std::sync::Arc;
+use std::{
+    collections::{BTreeMap, HashSet},
+    sync::Arc,
+};
 
 use tickwire_auth::{Secret, digest_of};
 use tickwire_market::parse_ts;
 
-use crate::config::edge::SiteKey;
-use crate::config::pre_shared_keys::{PskEncodings, decode_hex};
-use crate::config::reader::Section;
-use crate::config::sections::{AnonymousRights, ApiKeyConfig, AuthConfig, PublishMode, Scope};
-use crate::config::units::{UNIX_SECONDS_MAX, show_time};
-use crate::config::values::Setting;
+use crate::config::{
+    edge::SiteKey,
+    pre_shared_keys::{PskEncodings, decode_hex},
+    reader::Section,
+    sections::{AnonymousRights, ApiKeyConfig, AuthConfig, PublishMode, Scope},
+    units::{UNIX_SECONDS_MAX, show_time},
+    values::Setting,
+};
 
 /// The minimum length of an API key. Shorter keys could be guessed over the network.
 const API_KEY_BYTES: usize = 16;

@@ -1,22 +1,27 @@
 //! `[[channel]]`: which channel serves which topics.
 
-use std::collections::{BTreeMap, HashSet};
-use std::sync::Arc;
-use std::time::Duration;
+use std::{
+    collections::{BTreeMap, HashSet},
+    sync::Arc,
+    time::Duration,
+};
 
 use tickwire_broker::rooms::HISTORY_KEEP;
 use tickwire_channels::Pattern;
 use tickwire_market::TICKER_PREFIX;
 use tickwire_presence::OCCUPANCY_PREFIX;
 
-use super::built_in::{self, Groups};
-use super::{DAY, secs};
-use crate::config::layers::TreeNode;
-use crate::config::reader::Section;
-use crate::config::sections::{
-    Access, AnonymousRights, ChannelKind, ChannelRule, DocConfig, KeyAccess, KeyConfig, StateConfig,
+use super::{
+    DAY,
+    built_in::{self, Groups},
+    secs,
 };
-use crate::config::values::{Setting, Size};
+use crate::config::{
+    layers::TreeNode,
+    reader::Section,
+    sections::{Access, AnonymousRights, ChannelKind, ChannelRule, DocConfig, KeyAccess, KeyConfig, StateConfig},
+    values::{Setting, Size},
+};
 
 impl Setting for Pattern {
     fn read(node: &TreeNode) -> Result<Self, String> {

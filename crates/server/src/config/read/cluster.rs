@@ -2,19 +2,23 @@
 
 mod reachability;
 
-use std::net::{IpAddr, SocketAddr};
-use std::path::PathBuf;
-use std::time::Duration;
+use std::{
+    net::{IpAddr, SocketAddr},
+    path::PathBuf,
+    time::Duration,
+};
 
 use tickwire_auth::STRONG_SECRET_BYTES;
 use tickwire_cluster::{DiscoveryConfig, MeshTls};
 
 use super::{HOUR, Section, millis, secs};
-use crate::config::certificates::{Identity, check_authority};
-use crate::config::interfaces;
-use crate::config::layers::TreeNode;
-use crate::config::sections::{ClusterConfig, TlsFiles};
-use crate::config::values::Setting;
+use crate::config::{
+    certificates::{Identity, check_authority},
+    interfaces,
+    layers::TreeNode,
+    sections::{ClusterConfig, TlsFiles},
+    values::Setting,
+};
 
 /// The hint for a missing secret.
 const CREATE_SECRET: &str = "Create one with: openssl rand -hex 32";

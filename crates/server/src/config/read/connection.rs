@@ -2,14 +2,18 @@
 
 use std::path::PathBuf;
 
-use tickwire_connectors::unstable::{Compression, ConnectionOptions, OAuth, TokenSource};
-use tickwire_connectors::{BrokerKind, ClientCertificate, ConnectionSettings, Credentials, Mechanism, TlsSettings};
+use tickwire_connectors::{
+    BrokerKind, ClientCertificate, ConnectionSettings, Credentials, Mechanism, TlsSettings,
+    unstable::{Compression, ConnectionOptions, OAuth, TokenSource},
+};
 
 use super::Section;
-use crate::config::certificates::{Identity, check_authority};
-use crate::config::layers::{TreeNode, read_secret};
-use crate::config::sections::TlsFiles;
-use crate::config::values::Setting;
+use crate::config::{
+    certificates::{Identity, check_authority},
+    layers::{TreeNode, read_secret},
+    sections::TlsFiles,
+    values::Setting,
+};
 
 const COMPRESSIONS: [(&str, Compression); 4] = [
     ("lz4", Compression::Lz4),

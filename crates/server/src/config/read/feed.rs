@@ -1,26 +1,36 @@
 //! `[[feed]]`: sources of quotes other than publishers.
 
-use std::collections::{BTreeMap, HashMap, HashSet};
-use std::num::NonZeroU32;
-use std::path::{Path, PathBuf};
-use std::time::Duration;
+use std::{
+    collections::{BTreeMap, HashMap, HashSet},
+    num::NonZeroU32,
+    path::{Path, PathBuf},
+    time::Duration,
+};
 
 use tickwire_connectors::BrokerKind;
-use tickwire_market::Symbol;
-use tickwire_market::feed::binance::BinanceConfig;
-use tickwire_market::feed::replay::{ReplayConfig, SymbolMap};
-use tickwire_market::feed::simulated::SimulatedConfig;
-use tickwire_market::feed::unstable::{BookOptions, Venue, WebSocketFeed, snapshot_url};
-use tickwire_market::feed::{FeedConfig, FeedKind, RestartPolicy, Speed};
-use tickwire_market::table::{Columns, TableError};
+use tickwire_market::{
+    Symbol,
+    feed::{
+        FeedConfig, FeedKind, RestartPolicy, Speed,
+        binance::BinanceConfig,
+        replay::{ReplayConfig, SymbolMap},
+        simulated::SimulatedConfig,
+        unstable::{BookOptions, Venue, WebSocketFeed, snapshot_url},
+    },
+    table::{Columns, TableError},
+};
 use tickwire_sources::SourceConfig;
 
-use super::source::{Surroundings, source};
-use super::{DAY, HOUR, secs};
-use crate::config::layers::{Item, TreeNode};
-use crate::config::reader::Section;
-use crate::config::values::Setting;
-use crate::config::venues::VenueSettings;
+use super::{
+    DAY, HOUR, secs,
+    source::{Surroundings, source},
+};
+use crate::config::{
+    layers::{Item, TreeNode},
+    reader::Section,
+    values::Setting,
+    venues::VenueSettings,
+};
 
 const KINDS: &str = "\"replay\", \"binance\", \"websocket\", \"simulated\", \"kafka\", \"nats\", \"rabbitmq\"";
 

@@ -1,18 +1,19 @@
 //! `[limits]` and `[listen.tls]`.
 
-use std::path::PathBuf;
-use std::time::Duration;
+use std::{path::PathBuf, time::Duration};
 
 use http::HeaderName;
 use tickwire_broker::rooms::RoomBounds;
 use tickwire_channels::WorkersConfig;
 
 use super::{DAY, HOUR, Section, millis, secs};
-use crate::config::certificates::{Identity, check_authority};
-use crate::config::layers::{Item, TreeNode};
-use crate::config::network::Network;
-use crate::config::sections::{LimitsConfig, TlsFiles};
-use crate::config::values::{Setting, Size};
+use crate::config::{
+    certificates::{Identity, check_authority},
+    layers::{Item, TreeNode},
+    network::Network,
+    sections::{LimitsConfig, TlsFiles},
+    values::{Setting, Size},
+};
 
 /// The limits that [`LimitsConfig`] does not have.
 pub(super) struct MemoryLimits {

@@ -7,12 +7,12 @@ use tickwire_market::{
     AttractionConfig, MarketConfig, OutOfOrder, Symbol, Symbols, TradesConfig, unstable::InstrumentsFile,
 };
 
-use super::channel::{Channels, Gateways};
-use super::{DAY, millis, secs};
-use crate::config::instruments::read_instruments;
-use crate::config::reader::Section;
-use crate::config::sections::DeliveryConfig;
-use crate::config::values::Size;
+use super::{
+    DAY,
+    channel::{Channels, Gateways},
+    millis, secs,
+};
+use crate::config::{instruments::read_instruments, reader::Section, sections::DeliveryConfig, values::Size};
 
 /// The defaults are those of the crate `tickwire-market`.
 pub(super) fn market(s: &Section<'_>) -> MarketConfig {

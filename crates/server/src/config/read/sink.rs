@@ -1,23 +1,28 @@
 //! `[[sink]]`: receivers of quotes, trades, latest values and bars.
 
-use std::collections::HashSet;
-use std::path::PathBuf;
+use std::{collections::HashSet, path::PathBuf};
 
 use tickwire_connectors::{BrokerKind, unstable::ConnectionOptions};
-use tickwire_market::Symbol;
-use tickwire_market::bars::Interval;
+use tickwire_market::{Symbol, bars::Interval};
 use tickwire_pubsub::Pattern;
-use tickwire_sinks::sink::{
-    AllRefused, Destination, Format, HttpSettings, SinkConfig, SinkStart, UrlSetting, What, check_headers, check_url,
-    has_secret,
+use tickwire_sinks::{
+    sink::{
+        AllRefused, Destination, Format, HttpSettings, SinkConfig, SinkStart, UrlSetting, What, check_headers,
+        check_url, has_secret,
+    },
+    unstable::{PointTime, SinkSettings},
 };
-use tickwire_sinks::unstable::{PointTime, SinkSettings};
 
-use super::connection::{connection, login, only_with, read_destination, tls_files};
-use super::{HOUR, millis, secs};
-use crate::config::layers::{BYTE_ORDER_MARK, TreeNode, read_secret};
-use crate::config::reader::Section;
-use crate::config::values::Setting;
+use super::{
+    HOUR,
+    connection::{connection, login, only_with, read_destination, tls_files},
+    millis, secs,
+};
+use crate::config::{
+    layers::{BYTE_ORDER_MARK, TreeNode, read_secret},
+    reader::Section,
+    values::Setting,
+};
 
 const KINDS: &str = "\"http\", \"kafka\", \"nats\" or \"rabbitmq\"";
 

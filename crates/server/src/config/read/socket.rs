@@ -1,15 +1,16 @@
 //! `[[socket]]`: endpoints for Phoenix Channels clients.
 
-use std::collections::HashSet;
-use std::net::SocketAddr;
+use std::{collections::HashSet, net::SocketAddr};
 
 use tickwire_channels::handshake::{OriginRule, Origins};
 
 use super::{DAY, millis, secs};
-use crate::config::layers::{Item, TreeNode};
-use crate::config::reader::Section;
-use crate::config::sections::SocketMount;
-use crate::config::values::{Setting, Size};
+use crate::config::{
+    layers::{Item, TreeNode},
+    reader::Section,
+    sections::SocketMount,
+    values::{Setting, Size},
+};
 
 pub(super) fn sockets(root: &Section<'_>, http: SocketAddr) -> Vec<SocketMount> {
     let socket = |s: &Section<'_>| socket(s, default_origins(http));

@@ -1,19 +1,21 @@
 //! `[[feed]]` entries that read from a message broker.
 
-use std::collections::HashSet;
-use std::num::NonZeroU32;
+use std::{collections::HashSet, num::NonZeroU32};
 
 use tickwire_connectors::{BrokerKind, ConnectionSettings, Start};
 use tickwire_market::{decode::decode_csv, parse_ts};
-use tickwire_sinks::log::{TickLogConfig, WhenFull};
-use tickwire_sinks::{sink::Destination, unstable::SinkSettings};
-use tickwire_sources::unstable::{Filter, SourceOptions};
-use tickwire_sources::{Ack, DeadLetterPlace, Fields, Format, SourceConfig};
+use tickwire_sinks::{
+    log::{TickLogConfig, WhenFull},
+    sink::Destination,
+    unstable::SinkSettings,
+};
+use tickwire_sources::{
+    Ack, DeadLetterPlace, Fields, Format, SourceConfig,
+    unstable::{Filter, SourceOptions},
+};
 
 use super::connection::{connection, only_with, read_destination};
-use crate::config::layers::TreeNode;
-use crate::config::reader::Section;
-use crate::config::values::Setting;
+use crate::config::{layers::TreeNode, reader::Section, values::Setting};
 
 /// The parts of the configuration that a feed must fit.
 pub(super) struct Surroundings<'a> {

@@ -4,11 +4,13 @@
 //! that an upgrade changes no key.
 
 use super::Section;
-use crate::config::Secret;
-use crate::config::layers::{Item, TreeNode, read_secret, without_line_end};
-use crate::config::problem::Origin;
-use crate::config::render::MASK;
-use crate::config::values::Setting as _;
+use crate::config::{
+    Secret,
+    layers::{Item, TreeNode, read_secret, without_line_end},
+    problem::Origin,
+    render::MASK,
+    values::Setting as _,
+};
 
 /// What a source says about a secret.
 struct Written<'a> {

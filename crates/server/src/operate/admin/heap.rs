@@ -11,7 +11,7 @@ use serde::Deserialize;
 use tokio::sync::Mutex;
 
 use super::CalledByAddress;
-use crate::doors::problem::HttpProblem;
+use crate::protocols::problem::HttpProblem;
 
 const SECONDS: u64 = 10;
 const SECONDS_MAX: u64 = 3_600;

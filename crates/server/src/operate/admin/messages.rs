@@ -18,7 +18,7 @@ use tokio::time::{Instant, timeout_at};
 use super::{AdminState, CalledByAddress, Operator};
 use crate::{
     access::permissions::Actor,
-    doors::problem::HttpProblem,
+    protocols::problem::HttpProblem,
     reading::{Form, ReadError, streams::StreamSubscription},
 };
 

@@ -1,13 +1,10 @@
 //! The admin port: health, metrics and administration.
 
-mod calls;
 #[cfg(heap_profile)]
 mod heap;
-mod logic;
 mod messages;
 mod observe;
 mod retirement;
-mod rewind;
 
 use std::{collections::BTreeMap, fmt::Write as _, net::IpAddr, sync::Arc, time::Duration};
 
@@ -25,21 +22,27 @@ use tickwire_cluster::MemberReport;
 use tickwire_pubsub::MemberState;
 
 use crate::{
-    access::{admission::ConnectionLimiter, disconnect::Disconnects, live::LiveSettings},
+    access::{admission::ConnectionLimiter, disconnect::Disconnects, settings::LiveSettings},
     auth::Principal,
     config::DrainConfig,
-    doors::{
-        feeds::{NodeFeedStatus, RunningFeeds},
-        http::{page, path},
-        problem::{self, HttpProblem},
+    extensions::{
+        pipelines::admin as rewind,
+        scripts::{Logic, admin as logic},
+        user_code::admin as calls,
     },
     operate::observe::{Observer, is_ready},
-    programs::logic::Logic,
+    protocols::{
+        feeds::{NodeFeedStatus, RunningFeeds},
+        http::{page, path},
+        problem,
+        problem::HttpProblem,
+    },
     reading::streams::StreamRegistry,
     runtime::{
         cluster::{ClusterMode, wire::NodeLoad},
         lifecycle::{Check, Lifecycle, TaskCount},
-        telemetry::{self, truncated},
+        telemetry,
+        telemetry::truncated,
     },
     storage::{persistence::Persistence, stored_data::export_stream},
 };
@@ -178,7 +181,7 @@ impl FromRequestParts<Arc<AdminState>> for Operator {
 }
 
 /// An operator who was not led here by the name of another host.
-struct CalledByAddress(Operator);
+pub(crate) struct CalledByAddress(Operator);
 
 impl FromRequestParts<Arc<AdminState>> for CalledByAddress {
     type Rejection = HttpProblem;
@@ -404,6 +407,6 @@ async fn drain(State(state): State<Arc<AdminState>>, _: Operator) -> Response {
     (StatusCode::ACCEPTED, no_store(answer)).into_response()
 }
 
-fn no_store(answer: serde_json::Value) -> Response {
+pub(crate) fn no_store(answer: serde_json::Value) -> Response {
     ([(header::CACHE_CONTROL, "no-store")], axum::Json(answer)).into_response()
 }

@@ -13,8 +13,8 @@ use tickwire_channels::survey::SocketNumber;
 
 use super::{AdminState, CalledByAddress, no_store};
 use crate::{
-    doors::{http::limit, problem::HttpProblem},
     operate::observe::{Observed, View, ViewQuery},
+    protocols::{http::limit, problem::HttpProblem},
     runtime::telemetry::truncated,
 };
 

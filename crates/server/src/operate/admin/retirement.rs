@@ -11,8 +11,8 @@ use serde_json::json;
 
 use super::{AdminState, CalledByAddress, no_store, store_problem};
 use crate::{
-    doors::problem::HttpProblem,
-    runtime::telemetry::{self, truncated},
+    protocols::problem::HttpProblem,
+    runtime::{telemetry, telemetry::truncated},
 };
 
 /// Begins the retirement, unless it has begun, and says how far it has come.

@@ -5,7 +5,7 @@ use tickwire_sources::{SourceState, SourceStatus};
 
 use super::Observer;
 use crate::{
-    doors::feeds::NodeFeedStatus,
+    protocols::feeds::NodeFeedStatus,
     runtime::{
         cluster::ClusterHealth,
         lifecycle::Check,

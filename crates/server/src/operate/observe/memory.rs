@@ -12,13 +12,9 @@ use tokio::time::MissedTickBehavior;
 use tokio_util::sync::CancellationToken;
 
 use super::Observer;
-use crate::runtime::telemetry::Counters;
 use crate::{
-    runtime::{
-        memory::{self, ResidentMemory},
-        metrics, telemetry,
-    },
-    topics::messages,
+    extensions::devices::messages,
+    runtime::{memory, memory::ResidentMemory, metrics, telemetry, telemetry::Counters},
 };
 
 /// How often the memory is measured, and how many measurements show its growth.

@@ -6,14 +6,12 @@ mod checks;
 mod cluster;
 mod columns;
 mod departures;
-mod logic;
 mod memory;
 mod metrics;
-mod rates;
-mod rows;
+pub(crate) mod rates;
+pub(crate) mod rows;
 mod slow;
-mod streams;
-mod table;
+pub(crate) mod table;
 mod threads;
 mod view;
 pub(crate) mod wire;
@@ -33,19 +31,20 @@ pub(crate) use self::{
     view::{View, ViewQuery},
 };
 use crate::{
-    access::live::LiveSettings,
-    doors::{
-        coap::CoapGateway,
+    access::settings::LiveSettings,
+    extensions::{
+        devices::{coap::CoapGateway, messages::Hub},
         edge::{Site, SiteLinks},
-        feeds::RunningFeeds,
+        shared::{doc::Documents, state::States},
+        user_code::Own,
     },
-    programs::own::Own,
+    protocols::feeds::RunningFeeds,
     runtime::{
         cluster::ClusterMode,
         lifecycle::{Check, Lifecycle},
     },
     storage::persistence::Persistence,
-    topics::{doc::Documents, messages::Hub, quotes::Quotes, room::Rooms, state::States},
+    topics::{quotes::Quotes, room::Rooms},
 };
 
 /// Reads the state of this node.

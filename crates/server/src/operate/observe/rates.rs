@@ -10,7 +10,7 @@ use tickwire_channels::LagSnapshot;
 use super::{Observer, threads};
 use crate::runtime::telemetry::Counters;
 
-pub(super) const WINDOW: Duration = Duration::from_millis(500);
+pub(crate) const WINDOW: Duration = Duration::from_millis(500);
 
 struct Sample {
     at: Instant,

@@ -17,16 +17,12 @@ use super::{
     table::{matches, number},
 };
 use crate::{
-    doors::{
-        coap::{CoapGateway, CoapReport},
-        feeds::NodeFeedStatus,
+    extensions::{
+        devices::coap::{CoapGateway, CoapReport},
+        user_code::ConnectionReport,
     },
-    programs::own::ConnectionReport,
-    runtime::{
-        memory,
-        metrics::REFUSED,
-        telemetry::{self, Counters},
-    },
+    protocols::feeds::NodeFeedStatus,
+    runtime::{memory, metrics::REFUSED, telemetry, telemetry::Counters},
 };
 
 /// The topics that are shown of each socket.
@@ -182,7 +178,7 @@ impl Observer {
 }
 
 /// A row without the columns that are `null`.
-pub(super) fn row(columns: Value) -> Row {
+pub(crate) fn row(columns: Value) -> Row {
     match columns {
         Value::Object(mut row) => {
             row.retain(|_, value| !value.is_null());
@@ -197,7 +193,7 @@ pub(super) fn row(columns: Value) -> Row {
     }
 }
 
-pub(super) fn seconds(duration: Duration) -> Value {
+pub(crate) fn seconds(duration: Duration) -> Value {
     number((duration.as_secs_f64() * 1000.0).round() / 1000.0)
 }
 

@@ -58,7 +58,7 @@ pub(crate) fn merge(rows: Vec<Row>, column: &str) -> Vec<Row> {
 
 /// A whole number without a decimal point.
 #[expect(clippy::cast_possible_truncation, reason = "the range is checked")]
-pub(super) fn number(value: f64) -> Value {
+pub(crate) fn number(value: f64) -> Value {
     if value.fract() == 0.0 && value.abs() < 9e15 { (value as i64).into() } else { value.into() }
 }
 

@@ -28,8 +28,7 @@ use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 use super::bar_history::key_range;
-use crate::runtime::metrics;
-use crate::runtime::saved_rows::SavedRows;
+use crate::runtime::{metrics, saved_rows::SavedRows};
 
 /// The beginning of the keys of a series. Bars of trades have their own, because nodes up to 0.3.0 would drop their sums when they write a row again.
 pub(super) const fn prefix(price: BarPrice) -> &'static [u8] {

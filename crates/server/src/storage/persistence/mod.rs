@@ -17,7 +17,6 @@ mod removal;
 mod removed_symbols;
 mod retirement;
 mod rooms;
-mod shared;
 mod sinks;
 mod status;
 mod union;
@@ -53,10 +52,10 @@ pub(crate) use self::{
     readable::is_readable,
     removed_symbols::RemovedSymbols,
     rooms::RoomRows,
-    shared::SharedRows,
     status::describe,
     union::add_rows,
 };
+pub(crate) use crate::extensions::shared::rows::SharedRows;
 use crate::{
     config::StoreSettings,
     runtime::{metrics, saved_rows::SavedRows},

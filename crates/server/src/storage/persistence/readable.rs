@@ -7,8 +7,8 @@ use tickwire_market::{
 use tickwire_state::{Records, SharedDocument};
 use tickwire_store::Entry;
 
-use super::{QUOTES, bars, imported, rooms, shared};
-use crate::topics::shared::Content;
+use super::{QUOTES, bars, imported, rooms};
+use crate::extensions::shared::{replication::Content, rows};
 
 /// Whether the node can read a row. Those of other programs count as readable.
 pub(crate) fn is_readable(row: &Entry) -> bool {
@@ -23,9 +23,9 @@ pub(crate) fn is_readable(row: &Entry) -> bool {
     } else if row.key.starts_with(imported::wire::PREFIX) {
         imported::wire::is_readable(row)
     } else if row.key.starts_with(<Records as Content>::ROWS) {
-        shared::is_readable::<Records>(row)
+        rows::is_readable::<Records>(row)
     } else if row.key.starts_with(<SharedDocument as Content>::ROWS) {
-        shared::is_readable::<SharedDocument>(row)
+        rows::is_readable::<SharedDocument>(row)
     } else if row.key.starts_with(tickwire_broker::ROWS) {
         tickwire_broker::is_readable_row(&row.key, &row.value)
     } else {

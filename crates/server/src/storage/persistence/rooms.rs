@@ -11,7 +11,7 @@ use tickwire_pubsub::{Epoch, Stamp, Topic};
 use tickwire_store::{Change, Entry, Store, StoreError, StoreStamp};
 
 use crate::{
-    access::live::LiveSettings,
+    access::settings::LiveSettings,
     runtime::saved_rows::SavedRows,
     topics::room::{ReadSaved, Rooms, to_now},
 };

@@ -9,7 +9,7 @@ use tickwire_pubsub::{Pattern, PubSub, Topic};
 
 use super::{EVENT, ViewName, board::TooManyViews, polling::Poller, wire};
 use crate::{
-    access::live::Precedence,
+    access::settings::Precedence,
     config::prefixes::BOOK,
     reading::{Family, OpenRequest, Opened, Opening, ReadError, ReadPermit, Subject, Updates},
     runtime::{lifecycle::Lifecycle, telemetry},

@@ -22,7 +22,7 @@ pub(crate) use self::{
     host::{ReadSaved, to_now},
     rooms::Rooms,
 };
-use crate::access::{live::RoomRule, permissions::Gate};
+use crate::access::{permissions::Gate, settings::RoomRule};
 
 /// A channel of the kind `room`.
 #[derive(Debug)]

@@ -1,17 +1,18 @@
 //! `[auth.jwt]`: the keys that verify client tokens. Key files are read here too, so that errors in them are found before a node starts.
 
-use std::path::PathBuf;
-use std::time::Duration;
+use std::{path::PathBuf, time::Duration};
 
 use http::Uri;
 
 use tickwire_auth::{KeyError, STRONG_SECRET_BYTES, TokenAlgorithm, check_jwks_file, check_pem, files::read_key_file};
 
-use crate::config::layers::{Item, TreeNode};
-use crate::config::read::{DAY, secs};
-use crate::config::reader::Section;
-use crate::config::sections::{JwtConfig, PemConfig};
-use crate::config::values::Setting;
+use crate::config::{
+    layers::{Item, TreeNode},
+    read::{DAY, secs},
+    reader::Section,
+    sections::{JwtConfig, PemConfig},
+    values::Setting,
+};
 
 /// The maximum number of PEM files. Rotating keys needs only a few.
 const PEM_MAX: usize = 16;

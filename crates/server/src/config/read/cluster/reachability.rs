@@ -5,9 +5,7 @@ use std::net::{IpAddr, Ipv6Addr, SocketAddr};
 use tickwire_cluster::DiscoveryConfig;
 
 use super::Section;
-use crate::config::interfaces;
-use crate::config::sections::ClusterConfig;
-use crate::config::values::Setting as _;
+use crate::config::{interfaces, sections::ClusterConfig, values::Setting as _};
 
 /// Where the other nodes are, according to `cluster.discovery`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -28,7 +28,7 @@ use tokio::sync::Semaphore;
 use self::wire::{ImportAnswer, ImportRequest};
 use super::BarReader;
 use crate::{
-    access::live::LiveSettings,
+    access::settings::LiveSettings,
     runtime::lifecycle::Tasks,
     storage::persistence::imported::{ImportError, wire as keys},
     topics::quotes::{Imported, Quotes, SeriesName},

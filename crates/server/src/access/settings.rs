@@ -1,0 +1,450 @@
+//! The settings that a reload can change, with everything derived from them.
+
+mod core_rules;
+mod gates;
+mod routes;
+
+use std::{net::IpAddr, sync::Arc, time::Duration};
+
+use arc_swap::ArcSwap;
+use http::HeaderMap;
+use tickwire_auth::unstable::is_key_withdrawn;
+use tickwire_edge::Rules;
+use tickwire_pubsub::Pattern;
+use tokio::sync::watch;
+
+pub(crate) use self::routes::{FamilyPattern, Precedence, Route};
+use self::routes::{Reserved, Routes};
+use crate::{
+    access::{
+        gate::Denied,
+        mount::{Mount, Transport},
+        permissions::Gate,
+        revocations::{Revocations, RightsEnd, RightsWatch},
+        topic_names::{DEVICE_PREFIX, INTERNAL_PREFIX},
+    },
+    auth::{Auth, AuthError, Identity, Principal, TokenError, is_credential},
+    config::{
+        Access, AnonymousRights, AuthConfig, ChannelKind, ChannelRule, Config, DevKey, DocConfig, Settings,
+        StateConfig, prefixes::PrefixRule,
+    },
+    extensions::scripts::runner::{GuardRefusal, Scripts, client_of},
+};
+
+/// The settings of the room with the events of the cluster. Its history is kept for a week after the end of all nodes.
+pub(crate) static EVENTS_ROOM: RoomRule =
+    RoomRule { broadcast: Vec::new(), echo: Vec::new(), history: 1_000, history_keep: Duration::from_hours(7 * 24) };
+
+/// The settings in force. A reload replaces them as a whole. Clones share them.
+#[derive(Debug, Clone)]
+pub(crate) struct LiveSettings {
+    current: Arc<ArcSwap<Snapshot>>,
+    reloads: watch::Sender<()>,
+    /// Held from the reading of the settings in force until they are replaced.
+    pub(crate) changing: Arc<tokio::sync::Mutex<()>>,
+}
+
+impl LiveSettings {
+    pub(crate) fn new(snapshot: Snapshot) -> Self {
+        Self {
+            current: Arc::new(ArcSwap::from_pointee(snapshot)),
+            reloads: watch::Sender::new(()),
+            changing: Arc::default(),
+        }
+    }
+
+    /// The current settings. Load them once for each request, so that the request sees one consistent state.
+    pub(crate) fn load(&self) -> Arc<Snapshot> {
+        self.current.load_full()
+    }
+
+    pub(crate) fn replace(&self, snapshot: Arc<Snapshot>) {
+        self.current.store(snapshot);
+        self.reloads.send_replace(());
+    }
+
+    /// Reports the end of a client's rights, also one that has happened since its login.
+    pub(crate) fn watch_rights(&self, principal: &Principal) -> Option<RightsWatch> {
+        self.load().fixed.revocations.watch(principal, |principal| self.load().end_of(principal))
+    }
+
+    /// Changes with each later reload.
+    pub(crate) fn reloads(&self) -> watch::Receiver<()> {
+        self.reloads.subscribe()
+    }
+}
+
+/// One consistent state of all settings that a reload can change.
+#[derive(Debug)]
+pub(crate) struct Snapshot {
+    pub(crate) config: Config,
+    pub(crate) settings: Settings,
+    pub(crate) auth: Arc<Auth>,
+    /// The rights of clients without a token.
+    pub(crate) anonymous: AnonymousRights,
+    /// At an edge node, the rules of the core. They allow nothing until the core has sent them.
+    pub(crate) core_rules: Option<Arc<Rules>>,
+    /// `auth.logic`
+    pub(crate) rights_script: Option<Arc<str>>,
+    pub(crate) mounts: Vec<Arc<Mount>>,
+    /// All `[[channel]]` entries. [`channel_of`](Self::channel_of) finds the entry of a topic.
+    pub(crate) channels: Vec<ChannelSetting>,
+    /// The rules of the program's own channels, in their order. Only Phoenix clients can use their topics.
+    pub(crate) own_channels: Vec<ChannelRule>,
+    pub(crate) fixed: FixedParts,
+    prefixes: Vec<PrefixRule>,
+    routes: Routes,
+    /// The rule of the room with the events of the cluster.
+    events: Arc<RoomRule>,
+}
+
+/// The parts of a snapshot that no reload changes.
+#[derive(Debug, Clone)]
+pub(crate) struct FixedParts {
+    /// The patterns of the program's own channels.
+    pub(crate) own_patterns: Vec<Pattern>,
+    pub(crate) families: Vec<FamilyPattern>,
+    pub(crate) revocations: Arc<Revocations>,
+    /// The scripts that the guards name. They change without a reload.
+    pub(crate) scripts: Arc<Scripts>,
+}
+
+/// A `[[channel]]` entry, ready for use.
+#[derive(Debug)]
+pub(crate) struct ChannelSetting {
+    pub(crate) rule: ChannelRule,
+    /// Decides which clients may join and send.
+    pub(crate) gate: Gate,
+    /// The settings of the rooms, if the kind is `room`.
+    pub(crate) room: Option<Arc<RoomRule>>,
+    /// The script that each way into its topics must ask.
+    pub(crate) guard: Option<Arc<str>>,
+}
+
+/// The settings of a `[[channel]]` entry for its rooms.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct RoomRule {
+    /// Events that are sent to everyone else in the room.
+    pub(crate) broadcast: Vec<String>,
+    /// Events whose payload is returned in the reply.
+    pub(crate) echo: Vec<String>,
+    /// Number of recent messages that a client gets when it joins.
+    pub(crate) history: usize,
+    /// An empty room is forgotten when its newest message has this age.
+    pub(crate) history_keep: Duration,
+}
+
+impl Snapshot {
+    pub(crate) fn new(
+        config: Config,
+        settings: Settings,
+        core_rules: Option<Arc<Rules>>,
+        auth: Arc<Auth>,
+        fixed: FixedParts,
+    ) -> Self {
+        let mounts = Mount::all(&config);
+        let configured = &settings.own_channels;
+        let rule = |pattern| {
+            let rule = configured.iter().find(|rule| rule.pattern == pattern);
+            rule.cloned().unwrap_or_else(|| ChannelRule::of_own_channel(pattern))
+        };
+        let mut own_channels: Vec<_> = fixed.own_patterns.iter().cloned().map(rule).collect();
+        let at_site = core_rules.as_deref().map(|core| core_rules::prefixes(&settings, core));
+        let prefixes = at_site.unwrap_or_else(|| settings.prefixes.clone());
+        let (channels, routes) = match core_rules.as_deref() {
+            None => {
+                let guards = &settings.channel_guards;
+                let setting = |rule| ChannelSetting::new(rule, guards.get(&rule.pattern.to_string()).cloned());
+                (
+                    config.channels.iter().map(setting).collect(),
+                    Routes::new(&config, &settings, &fixed.families, &own_channels),
+                )
+            }
+            Some(core) => {
+                let (rules, guards): (Vec<_>, Vec<_>) =
+                    core_rules::channels(&config, &settings, core).into_iter().unzip();
+                let absent = core_rules::narrow_own_channels(&mut own_channels, core);
+                let reserved = Reserved { trades: core_rules::has_trade_topics(core), prefixes: &prefixes };
+                let routes = Routes::at_edge(&rules, &fixed.families, &own_channels, absent, reserved);
+                (rules.iter().zip(guards).map(|(rule, guard)| ChannelSetting::new(rule, guard)).collect(), routes)
+            }
+        };
+        Self {
+            anonymous: anonymous(&config, &settings, core_rules.as_deref()),
+            rights_script: rights_script(&settings, core_rules.as_deref()),
+            core_rules,
+            fixed,
+            config,
+            settings,
+            auth,
+            mounts,
+            channels,
+            own_channels,
+            prefixes,
+            routes,
+            events: Arc::new(EVENTS_ROOM.clone()),
+        }
+    }
+
+    /// Whether this is an edge node.
+    pub(crate) fn is_edge(&self) -> bool {
+        self.core_rules.is_some()
+    }
+
+    /// The entry or the part of the server that serves a topic.
+    pub(crate) fn route_of(&self, topic: &str) -> Option<Route> {
+        self.routes.find(topic)
+    }
+
+    /// The rule for the prefix of a topic, if its family has one.
+    pub(crate) fn prefix_of(&self, topic: &str) -> Option<&PrefixRule> {
+        self.prefixes.iter().find(|rule| rule.matches(topic))
+    }
+
+    /// The `[[channel]]` entry of a topic. Topics that the server or own code serves have none.
+    pub(crate) fn channel_of(&self, topic: &str) -> Option<&ChannelSetting> {
+        match self.routes.find(topic)? {
+            Route::Channel(index) => Some(&self.channels[index]),
+            Route::Own(_)
+            | Route::Family(_)
+            | Route::Occupancy
+            | Route::Operators
+            | Route::Internal
+            | Route::CoreRoom(_)
+            | Route::NotAtEdge => None,
+        }
+    }
+
+    /// The `[[channel]]` entry of a topic for MQTT clients.
+    ///
+    /// Devices use names such as `stats/cpu` for their messages. So a catch-all of the kind `topic`
+    /// covers these names here. Their messages must stay among MQTT clients.
+    pub(crate) fn mqtt_channel_of(&self, topic: &str) -> Option<&ChannelSetting> {
+        match self.routes.find(topic)? {
+            Route::Channel(index) => Some(&self.channels[index]),
+            Route::Family(_) | Route::Occupancy => {
+                let catch_all = self.channels.iter().find(|setting| setting.rule.pattern.matches(topic));
+                catch_all.filter(|setting| matches!(setting.rule.kind, ChannelKind::Topic { .. }))
+            }
+            Route::Own(_) | Route::Operators | Route::Internal | Route::CoreRoom(_) | Route::NotAtEdge => None,
+        }
+    }
+
+    /// The route and the plain name of a topic that a device names as `$PREFIX:REST`. `None` if an entry gives that name another meaning.
+    pub(crate) fn device_route<'n>(&self, name: &'n str) -> Option<(Route, &'n str)> {
+        let plain = name.strip_prefix(DEVICE_PREFIX)?;
+        let entry = self.channel_of(name);
+        let is_spelled_out = entry.is_some_and(|entry| entry.rule.pattern != Pattern::all());
+        let route = match self.fixed.families.iter().find(|names| names.pattern.matches(plain)) {
+            Some(names) if is_spelled_out && names.precedence != Precedence::WithTrades => return None,
+            Some(names) => Route::Family(names.family),
+            None if is_spelled_out || entry.is_some_and(|entry| entry.room.is_some()) => return None,
+            None if self.channel_of(plain).is_some_and(|it| matches!(it.rule.kind, ChannelKind::Topic { .. })) => {
+                return None;
+            }
+            None => self.route_of(plain)?,
+        };
+        Some((route, plain))
+    }
+
+    /// Whether `limits.max_connection_age` applies to the sockets of the workers.
+    pub(crate) fn sockets_have_max_age(&self) -> bool {
+        !self.settings.balance.is_some_and(|balance| balance.replaces_max_age)
+    }
+
+    /// The settings of a room. `None` if the topic is not a room.
+    pub(crate) fn room_rule(&self, topic: &str) -> Option<&Arc<RoomRule>> {
+        match self.routes.find(topic)? {
+            Route::Channel(index) => self.channels[index].room.as_ref(),
+            Route::Operators => Some(&self.events),
+            Route::Own(_)
+            | Route::Family(_)
+            | Route::Occupancy
+            | Route::Internal
+            | Route::CoreRoom(_)
+            | Route::NotAtEdge => None,
+        }
+    }
+
+    /// The settings of a state. `None` if the topic is not a state.
+    pub(crate) fn state_rule(&self, topic: &str) -> Option<&StateConfig> {
+        match &self.channel_of(topic)?.rule.kind {
+            ChannelKind::State(rule) => Some(rule),
+            _ => None,
+        }
+    }
+
+    /// The settings of a document. `None` if the topic is not a document.
+    pub(crate) fn doc_rule(&self, topic: &str) -> Option<DocConfig> {
+        match self.channel_of(topic)?.rule.kind {
+            ChannelKind::Doc(rule) => Some(rule),
+            _ => None,
+        }
+    }
+
+    /// The mount and transport of a path.
+    pub(crate) fn transport(&self, path: &str) -> Option<(Arc<Mount>, Transport)> {
+        Mount::find(&self.mounts, path)
+    }
+
+    /// The routes of all topics. The first one that matches a topic applies.
+    pub(crate) fn routes(&self) -> impl Iterator<Item = (Pattern, Route)> {
+        self.routes.iter()
+    }
+
+    /// Identifies the user of a socket by a token or API key.
+    pub(crate) async fn identify_token(&self, token: &str, address: IpAddr) -> Result<Principal, Denied> {
+        match self.auth.identify_bearer(token).await {
+            // The demo endpoint accepts any text as a token. A text that is not a credential gives the rights of an anonymous client.
+            Err(error) if self.config.demo.enabled && self.is_not_a_credential(&error) => Ok(self.auth.anonymous()),
+            outcome => self.apply_rights(outcome?, Some(address)).await,
+        }
+    }
+
+    /// Identifies a device by its API key or token. Without one, its certificate names it. `None` for an anonymous client without any right.
+    pub(crate) async fn identify_device(
+        &self,
+        token: Option<&str>,
+        certificate: Option<String>,
+        address: IpAddr,
+    ) -> Result<Option<Principal>, Denied> {
+        let principal = match (token.filter(|token| is_credential(token)), certificate) {
+            (Some(token), _) => Box::pin(self.identify_token(token, address)).await?,
+            (None, Some(name)) => self.fixed.revocations.identified(Principal::of_certificate(name.into())),
+            (None, None) => self.auth.anonymous(),
+        };
+        let rights = self.anonymous;
+        Ok((*principal.identity() != Identity::Anonymous || rights.read || rights.write).then_some(principal))
+    }
+
+    /// Identifies the sender of a request that reads or joins topics.
+    pub(crate) async fn identify_request(
+        &self,
+        headers: &HeaderMap,
+        address: Option<IpAddr>,
+    ) -> Result<Principal, Denied> {
+        self.apply_rights(self.auth.identify_request(headers).await?, address).await
+    }
+
+    /// Asks the script of `auth.logic` for the topics of a client. Until then, the client may use none.
+    pub(crate) async fn apply_rights(
+        &self,
+        principal: Principal,
+        address: Option<IpAddr>,
+    ) -> Result<Principal, Denied> {
+        let principal = self.fixed.revocations.identified(principal);
+        let Some(script) = self.rights_script.as_ref().filter(|_| principal.awaits_limit()) else {
+            return Ok(principal);
+        };
+        // Nodes without the script must not pay for the size of this future.
+        let patterns = Box::pin(self.fixed.scripts.rights(script, &principal, address)).await?;
+        if self.fixed.revocations.is_disconnected(&principal) {
+            // The script may have read the rights that have just ended. The client tries again.
+            return Err(GuardRefusal::Busy.into());
+        }
+        Ok(self.auth.apply_limit(principal, patterns))
+    }
+
+    /// Why the rights of a client have ended since its login.
+    pub(crate) fn end_of(&self, principal: &Principal) -> Option<RightsEnd> {
+        if is_key_withdrawn(&self.auth, principal) {
+            return Some(RightsEnd::KeyWithdrawn);
+        }
+        self.fixed.revocations.is_disconnected(principal).then_some(RightsEnd::Disconnected)
+    }
+
+    /// The guard of a topic.
+    pub(crate) fn guard_of(&self, topic: &str) -> Option<&Arc<str>> {
+        self.channel_of(topic)?.guard.as_ref()
+    }
+
+    /// Whether the members of a topic must join again, because it has another guard than `before`, or may be closed to them now.
+    pub(crate) fn needs_new_join(&self, before: &Self, topic: &str) -> bool {
+        let is_closed = |live: &Self| live.channel_of(topic).is_some_and(|setting| setting.rule.join == Access::Nobody);
+        self.guard_of(topic) != before.guard_of(topic)
+            || (is_closed(self) && !is_closed(before))
+            || self.may_have_left_site(before, topic)
+            || self.has_other_owner(before, topic)
+    }
+
+    /// Whether a name has passed between a family and an entry. The clients of one must not get the messages of the other.
+    fn has_other_owner(&self, before: &Self, topic: &str) -> bool {
+        let has_family = |live: &Self| matches!(live.route_of(topic), Some(Route::Family(_)));
+        self.prefix_of(topic).is_some() && has_family(self) != has_family(before)
+    }
+
+    /// Whether the key of this site has lost a pattern, which a topic of a family may have needed. A new join decides that.
+    fn may_have_left_site(&self, before: &Self, topic: &str) -> bool {
+        let Some((now, before)) = self.core_rules.as_ref().zip(before.core_rules.as_ref()) else { return false };
+        let name = topic.trim_start_matches(INTERNAL_PREFIX).trim_start_matches(DEVICE_PREFIX);
+        self.fixed.families.iter().any(|names| names.pattern.matches(name))
+            && before.allow.iter().any(|pattern| !now.allow.contains(pattern))
+    }
+
+    /// Asks the guard of a topic whether a client of the HTTP API may read it once. To the script, the client joins and leaves.
+    pub(crate) async fn pass_guard(
+        &self,
+        principal: &Principal,
+        address: Option<IpAddr>,
+        topic: &str,
+    ) -> Result<(), GuardRefusal> {
+        let Some(guard) = self.guard_of(topic).filter(|_| !principal.is_server()) else { return Ok(()) };
+        self.fixed.scripts.pass(guard, client_of(principal, address), topic).await
+    }
+
+    /// Whether a refused token cannot be a credential of this node. If keys for tokens are configured, everything with the form of a token counts as
+    /// a credential.
+    fn is_not_a_credential(&self, error: &AuthError) -> bool {
+        match error {
+            AuthError::KeyUnknown
+            | AuthError::TokensOff
+            | AuthError::TokenInvalid(TokenError::Malformed | TokenError::TooLong { .. }) => true,
+            AuthError::TokenInvalid(_) => !self.config.has_token_keys(),
+            _ => false,
+        }
+    }
+}
+
+impl ChannelSetting {
+    fn new(rule: &ChannelRule, guard: Option<Arc<str>>) -> Self {
+        let room = match &rule.kind {
+            ChannelKind::Ticker
+            | ChannelKind::Occupancy
+            | ChannelKind::State(_)
+            | ChannelKind::Doc(_)
+            | ChannelKind::Topic { .. } => None,
+            ChannelKind::Room { broadcast, echo, history, history_keep } => Some(Arc::new(RoomRule {
+                broadcast: broadcast.clone(),
+                echo: echo.clone(),
+                history: *history,
+                history_keep: *history_keep,
+            })),
+        };
+        Self { gate: Gate::of_rule(rule, guard.is_some()), rule: rule.clone(), room, guard }
+    }
+}
+
+fn anonymous(config: &Config, settings: &Settings, core_rules: Option<&Rules>) -> AnonymousRights {
+    core_rules.map_or(config.auth.anonymous, |core| core_rules::anonymous(config, settings, core))
+}
+
+fn rights_script(settings: &Settings, core_rules: Option<&Rules>) -> Option<Arc<str>> {
+    core_rules.map_or_else(|| settings.rights_script.clone(), |core| core.rights_script.as_deref().map(Arc::from))
+}
+
+/// Verifies the credentials that the node accepts. If no API key is configured, the development key is one of them.
+pub(crate) fn new_auth(
+    config: &Config,
+    settings: &Settings,
+    core_rules: Option<&Rules>,
+    development_key: Option<&DevKey>,
+    before: Option<&Auth>,
+) -> Auth {
+    let mut accepted = AuthConfig { anonymous: anonymous(config, settings, core_rules), ..config.auth.clone() };
+    if let Some(key) = development_key.filter(|_| DevKey::is_wanted(config)) {
+        key.allow(&mut accepted);
+    }
+    let sites = settings.site_keys.iter().map(|(name, site)| (name.clone(), Arc::clone(&site.allow))).collect();
+    let auth = before.map_or_else(|| Auth::new(&accepted), |before| before.with_config(&accepted));
+    auth.with_limits(rights_script(settings, core_rules).is_some()).with_sites(sites)
+}

@@ -1,0 +1,355 @@
+//! Gives the gateway credentials, rights, and the topics of families.
+
+use std::{
+    future::ready,
+    net::{IpAddr, SocketAddr},
+    num::NonZeroU32,
+    sync::Arc,
+    task::{Context, Poll},
+    time::{Duration, Instant},
+};
+
+use bytes::Bytes;
+use futures_util::future::BoxFuture;
+use ring::rand::{SecureRandom as _, SystemRandom};
+use tickwire_broker::{Credential, Filter, Message, Published, Route, SessionId, UserDelivery};
+use tickwire_coap::{Followed, Host, LiveTopic, Peer, Permit, Refusal, RefusalKind};
+use tickwire_market::Moment;
+use tickwire_mqtt::Reason;
+use tickwire_pubsub::{MemberState, NodeId, Topic};
+
+use crate::{
+    access::{
+        admission::{ConnectionLimiter, LimitExceeded},
+        gate::Denied,
+        revocations::{RightsEnd, RightsWatch},
+        settings::RoomRule,
+    },
+    auth::{Auth, Identity, Principal, unix_now},
+    extensions::devices::messages::{
+        FollowedTopic, GUARD_MISSING, Hub, RoomSender, ShownTopic, Topics, is_to_user, principal_of, room_event,
+        route_of, session_id, with_sender,
+    },
+    reading::{
+        Form, ReadError, ReadParams, ReadPermit, Updates,
+        streams::{StreamEnd, StreamRegistry, StreamSubscription},
+    },
+    runtime::telemetry,
+};
+
+/// The parts of the node that the gateway uses in addition to the hub.
+#[derive(Debug)]
+pub(crate) struct CoapParts {
+    pub(crate) streams: Arc<StreamRegistry>,
+    pub(crate) limiter: Arc<ConnectionLimiter>,
+}
+
+/// The node, as its CoAP gateway sees it.
+#[derive(Debug)]
+pub(super) struct CoapHost {
+    hub: Arc<Hub>,
+    parts: CoapParts,
+    node: u64,
+}
+
+type Answer<T> = BoxFuture<'static, Result<T, Refusal>>;
+
+/// A node that has restarted has none of its former clients.
+fn number_of(node: &NodeId) -> u64 {
+    (node.fingerprint() ^ node.incarnation).max(1)
+}
+
+fn denied(reason: Reason, topic: &str) -> Refusal {
+    let topic = ShownTopic(topic);
+    match reason {
+        Reason::NotAuthorized => RefusalKind::Forbidden.because(format!("the client has no permission for {topic}")),
+        GUARD_MISSING => RefusalKind::Busy.because(format!("the node does not have the guard of {topic}")),
+        _ => RefusalKind::BadRequest.because(format!("{topic} is not a topic such as \"ticker/EURUSD\"")),
+    }
+}
+
+fn revoked(end: RightsEnd) -> Refusal {
+    RefusalKind::Unauthorized.because(match end {
+        RightsEnd::Disconnected => "an operator has ended the login",
+        RightsEnd::KeyWithdrawn => "the API key was removed or has fewer permissions",
+    })
+}
+
+fn over_limit(exceeded: LimitExceeded) -> Refusal {
+    RefusalKind::TooManyRequests.because(format!("{}; see {}", exceeded.code(), exceeded.key()))
+}
+
+fn not_followed(error: ReadError) -> Refusal {
+    let kind = match error {
+        ReadError::Denied { .. } | ReadError::NotAtEdge { .. } => RefusalKind::Forbidden,
+        ReadError::Guard { ref cause, .. } if !cause.is_temporary() => RefusalKind::Forbidden,
+        _ if error.wrong_name().is_some() => RefusalKind::NotFound,
+        _ => RefusalKind::Busy,
+    };
+    kind.because(error.to_string())
+}
+
+fn credential_of(identified: Result<Principal, Denied>) -> Result<Credential, Refusal> {
+    match identified {
+        Ok(principal) => Ok(Arc::new(principal)),
+        Err(error) if error.is_temporary() => Err(RefusalKind::Busy.because(error.to_string())),
+        Err(error) => Err(RefusalKind::Unauthorized.because(error.to_string())),
+    }
+}
+
+fn when_published(published: Published) -> Answer<()> {
+    Box::pin(async move { Ok(published.result().await.map(drop)?) })
+}
+
+impl CoapHost {
+    pub(super) fn new(hub: Arc<Hub>, parts: CoapParts) -> Self {
+        Self { node: number_of(hub.parts.peers.local()), hub, parts }
+    }
+
+    /// The secret and the owner of the API key with this name.
+    pub(super) fn pre_shared_key(&self, name: &str) -> Option<(Vec<u8>, Credential)> {
+        let live = self.hub.live();
+        let (secret, principal) = live.auth.pre_shared_key(name, unix_now())?;
+        Some((live.settings.psk_encodings.decode(name, secret)?, Arc::new(principal)))
+    }
+
+    /// Asks the script for the rights of a pre-shared key. `None` if no script limits it.
+    pub(super) fn apply_rights(&self, credential: &Credential, peer: Peer) -> Option<Answer<Credential>> {
+        let principal = Some(principal_of(credential)).filter(|principal| principal.awaits_limit())?.clone();
+        let live = self.hub.live();
+        Some(Box::pin(async move { credential_of(live.apply_rights(principal, Some(peer.address.ip())).await) }))
+    }
+
+    /// Reports when the script must be asked again for the rights of a pre-shared key.
+    pub(super) fn watch_rights(&self, credential: &Credential) -> Option<RightsWatch> {
+        self.hub.parts.live.watch_rights(principal_of(credential))
+    }
+
+    /// Asks the script again after a disconnect. A withdrawn key gets no new rights.
+    pub(super) fn renew_rights(&self, rights: &RightsWatch, peer: Peer) -> Option<Answer<Credential>> {
+        let before = rights.end().map(|_| rights.principal())?;
+        let is_valid = self.hub.live().end_of(before) != Some(RightsEnd::KeyWithdrawn);
+        let (_, key) = self.pre_shared_key(before.name().filter(|_| is_valid)?)?;
+        Some(self.apply_rights(&key, peer).unwrap_or_else(|| Box::pin(ready(Ok(key)))))
+    }
+
+    /// A client whose session is on another node has no connection here that a reload could close.
+    fn client_of<'c>(&self, credential: &'c Credential) -> Result<&'c Principal, Refusal> {
+        let principal = principal_of(credential);
+        let is_withdrawn = self.hub.live().end_of(principal) == Some(RightsEnd::KeyWithdrawn);
+        if is_withdrawn { Err(revoked(RightsEnd::KeyWithdrawn)) } else { Ok(principal) }
+    }
+
+    /// `None` if the messages come from the broker.
+    fn permit(&self, credential: &Credential, filter: &Filter) -> Result<Option<ReadPermit>, Refusal> {
+        let permit = self.hub.may_subscribe(self.client_of(credential)?, filter);
+        let permit = permit.map_err(|reason| denied(reason, filter.as_str()))?;
+        let is_live = permit.is_some() || filter.levels().starts_with("ticker/");
+        if is_live && (filter.has_wildcard() || filter.group().is_some()) {
+            return Err(RefusalKind::BadRequest.because("observe each ticker and room by its name"));
+        }
+        if Topics(&self.hub.live()).is_family_wildcard(filter) {
+            return Err(RefusalKind::NotFound.because("wildcards select no topic with $; observe each by its name"));
+        }
+        Ok(permit)
+    }
+
+    fn new_stream(
+        &self,
+        credential: &Credential,
+        filter: &Filter,
+    ) -> Result<(StreamSubscription, ReadPermit), Refusal> {
+        let permit = self.permit(credential, filter)?.ok_or_else(|| denied(Reason::NotAuthorized, filter.as_str()))?;
+        let streams = &self.parts.streams;
+        streams.catalog.check_symbol(&permit).map_err(not_followed)?;
+        let stream = StreamSubscription::new(streams, Some(principal_of(credential)), "coap", None);
+        Ok((stream.map_err(not_followed)?.without_max_age(), permit))
+    }
+
+    fn send(
+        &self,
+        credential: &Credential,
+        mut message: Message,
+        event: Option<&str>,
+        address: IpAddr,
+    ) -> Result<Answer<()>, Refusal> {
+        let principal = self.client_of(credential)?;
+        let topic = Arc::clone(&message.topic);
+        let live = self.hub.live();
+        let (name, room) = Topics(&live).may_publish(principal, &topic).map_err(|reason| denied(reason, &topic))?;
+        if let Some(rule) = room {
+            return self.send_in_room(&rule, &name, &message, event, RoomSender { principal, address, origin: None });
+        }
+        if !is_to_user(&name) || message.retain && message.is_empty() {
+            return Ok(when_published(self.hub.broker.publish(message)));
+        }
+        let invalid =
+            || RefusalKind::BadRequest.because("a message to a user is JSON or text, from a client with a name");
+        message.payload = with_sender(&message.payload, principal).ok_or_else(invalid)?;
+        let sent = self.hub.broker.send_to_user(message);
+        Ok(Box::pin(async move {
+            match sent.await? {
+                UserDelivery::Delivered | UserDelivery::Kept => Ok(()),
+                UserDelivery::Offline => Err(RefusalKind::Offline.because("the user has no connection and no session")),
+            }
+        }))
+    }
+
+    fn send_in_room(
+        &self,
+        rule: &RoomRule,
+        name: &str,
+        message: &Message,
+        event: Option<&str>,
+        from: RoomSender<'_>,
+    ) -> Result<Answer<()>, Refusal> {
+        if message.retain {
+            return Err(RefusalKind::BadRequest.because("a room retains nothing"));
+        }
+        let unknown = || RefusalKind::Forbidden.because(format!("the room sends only the events {:?}", rule.broadcast));
+        let event = room_event(rule, event).ok_or_else(unknown)?;
+        let room = Topic::new(name).map_err(|_| denied(Reason::InvalidTopic, &message.topic))?;
+        Ok(when_published(self.hub.send_in_room(rule, &room, event, &message.payload, from)))
+    }
+}
+
+impl Host for CoapHost {
+    fn fill_random(&self, bytes: &mut [u8]) {
+        SystemRandom::new().fill(bytes).expect("the system has given random bytes at the start");
+    }
+
+    fn unix_us(&self) -> i64 {
+        Moment::now().unix_us
+    }
+
+    fn node(&self) -> u64 {
+        self.node
+    }
+
+    fn is_serving(&self, node: u64) -> bool {
+        let view = self.hub.parts.peers.view();
+        view.members().iter().any(|it| number_of(&it.node) == node && it.linked && it.state != MemberState::Draining)
+    }
+
+    fn identify(&self, secret: &str, from: SocketAddr) -> Answer<Credential> {
+        let live = self.hub.live();
+        let secret = secret.to_owned();
+        Box::pin(async move {
+            let identified =
+                async { live.apply_rights(live.auth.identify_bearer(&secret).await?, Some(from.ip())).await };
+            credential_of(identified.await)
+        })
+    }
+
+    fn anonymous(&self) -> Option<Credential> {
+        let live = self.hub.live();
+        let rights = live.anonymous;
+        (rights.read || rights.write).then(|| Arc::new(live.auth.anonymous()) as _)
+    }
+
+    fn session_id(&self, credential: &Credential, client_id: &str) -> SessionId {
+        session_id(principal_of(credential), client_id)
+    }
+
+    fn name_of<'a>(&self, credential: &'a Credential) -> Option<&'a str> {
+        principal_of(credential).name().map(|name| &**name)
+    }
+
+    fn valid_for(&self, credential: &Credential) -> Option<Duration> {
+        Some(Duration::from_secs(principal_of(credential).expires_at()?.saturating_sub(unix_now())))
+    }
+
+    fn save(&self, credential: &Credential) -> Vec<u8> {
+        Auth::save_login(principal_of(credential))
+    }
+
+    fn restore(&self, saved: &[u8]) -> Option<Credential> {
+        let live = self.hub.live();
+        Some(Arc::new(live.fixed.revocations.identified(live.auth.restore_login(saved, unix_now())?)))
+    }
+
+    fn pace_login(&self, address: SocketAddr) -> Result<(), Refusal> {
+        let admission = &self.parts.limiter.admission;
+        if admission.is_direct(address.ip()) {
+            admission.pace(address.ip(), Instant::now()).map_err(over_limit)
+        } else {
+            Ok(())
+        }
+    }
+
+    fn admit(&self, credential: &Credential, peer: Peer) -> Result<Option<Permit>, Refusal> {
+        let admission = &self.parts.limiter.admission;
+        // The listener has counted a connection for its address.
+        let is_counted = peer.transport.is_reliable() || !admission.is_direct(peer.address.ip());
+        let address = if is_counted { None } else { admission.request(peer.address.ip()).map_err(over_limit)? };
+        let user = match principal_of(credential).identity() {
+            Identity::User(Some(user)) => admission.user(user).map_err(over_limit)?,
+            _ => None,
+        };
+        Ok((address.is_some() || user.is_some()).then(|| Box::new((address, user)) as _))
+    }
+
+    fn requests_per_second(&self) -> Option<NonZeroU32> {
+        NonZeroU32::new(self.hub.live().config.limits.messages_per_second)
+    }
+
+    fn route(&self, credential: &Credential, filter: &Filter) -> Result<Route, Refusal> {
+        Ok(route_of(principal_of(credential), filter, self.permit(credential, filter)?.as_ref()))
+    }
+
+    fn newest(&self, credential: &Credential, filter: &Filter) -> Answer<Option<Bytes>> {
+        let permit = self.permit(credential, filter);
+        let catalog = Arc::clone(&self.parts.streams.catalog);
+        let live = self.hub.live();
+        Box::pin(async move {
+            let Some(permit) = permit?.filter(|permit| catalog.check_symbol(permit).is_ok()) else { return Ok(None) };
+            permit.read(&live, Form::Value, ReadParams::default()).await.map(|opened| opened.first).map_err(|error| {
+                match error {
+                    ReadError::Unavailable { cause, .. } => RefusalKind::Busy.because(cause),
+                    other => not_followed(other),
+                }
+            })
+        })
+    }
+
+    fn follow(&self, credential: &Credential, filter: &Filter) -> Answer<Followed> {
+        let created = self.new_stream(credential, filter);
+        Box::pin(async move {
+            let (stream, permit) = created?;
+            let is_ticker = permit.family().updates() == Updates::Quotes;
+            let mut topic = FollowedTopic::open(stream, permit).await.map_err(not_followed)?;
+            Ok(Followed { first: topic.payloads.pop_front(), is_ticker, topic: Box::new(topic) })
+        })
+    }
+
+    fn may_publish(&self, credential: &Credential, topic: &str) -> Result<(), Refusal> {
+        let live = self.hub.live();
+        Topics(&live).may_publish(principal_of(credential), topic).map(drop).map_err(|reason| denied(reason, topic))
+    }
+
+    fn publish(&self, credential: &Credential, message: Message, event: Option<&str>, from: SocketAddr) -> Answer<()> {
+        self.send(credential, message, event, from.ip()).unwrap_or_else(|refusal| Box::pin(ready(Err(refusal))))
+    }
+
+    fn refused(&self, address: SocketAddr, refusal: &Refusal) {
+        telemetry::refused(
+            refusal.kind.code(),
+            "a CoAP client is refused",
+            &format_args!("{address}: {}", refusal.detail),
+        );
+    }
+
+    fn warn(&self, address: SocketAddr, reason: &'static str, what: &'static str) {
+        telemetry::warn(reason, what, &address);
+    }
+}
+
+impl LiveTopic for FollowedTopic {
+    fn poll_next(&mut self, context: &mut Context<'_>) -> Poll<Result<Bytes, Refusal>> {
+        Self::poll_next(self, context).map_err(|end| match end {
+            StreamEnd::TokenExpired => RefusalKind::Unauthorized.because("the token has expired; log in again"),
+            StreamEnd::Revoked(end) => revoked(end),
+            end => RefusalKind::Busy.because(format!("{}; observe again", end.as_str())),
+        })
+    }
+}

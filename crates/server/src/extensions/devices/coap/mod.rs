@@ -1,0 +1,96 @@
+//! CoAP over UDP, DTLS, TCP and TLS.
+//!
+//! One [task](CoapTask) of the node owns the gateway of `tickwire-coap` and the two UDP sockets. Each [connection](connection) has a task of its own,
+//! which passes frames on. [`host`] gives the gateway credentials, rights, tickers and rooms.
+
+mod connection;
+mod datagrams;
+mod host;
+mod overflow;
+mod reports;
+mod task;
+
+use std::sync::{
+    Arc,
+    atomic::{AtomicU32, AtomicUsize, Ordering},
+};
+
+use bytes::Bytes;
+use parking_lot::Mutex;
+use tickwire_broker::Credential;
+use tickwire_coap::{Peer, Refusal, Server};
+use tokio::sync::{mpsc, oneshot};
+
+pub(crate) use self::{host::CoapParts, reports::CoapReport, task::CoapTask};
+use super::messages::Hub;
+use crate::config::CoapConfig;
+
+/// How many commands may wait for the task. Connections stop reading while there are more.
+const COMMANDS_MAX: usize = 64;
+
+/// The way to the task of the gateway. Clones share it.
+#[derive(Debug, Clone)]
+pub(crate) struct CoapGateway(Arc<Shared>);
+
+#[derive(Debug)]
+struct Shared {
+    hub: Arc<Hub>,
+    config: CoapConfig,
+    commands: mpsc::Sender<Command>,
+    /// The task takes it.
+    receiver: Mutex<Option<mpsc::Receiver<Command>>>,
+    last_link: AtomicU32,
+    clients: AtomicUsize,
+}
+
+enum Command {
+    /// A client has connected. The gateway limits the frames that wait in `frames`.
+    Opened {
+        peer: Peer,
+        identity: Option<Credential>,
+        frames: mpsc::UnboundedSender<Bytes>,
+    },
+    Frame(Peer, Bytes),
+    /// A connection has written so many bytes.
+    Written(Peer, usize),
+    Abort(Peer, Refusal),
+    Closed(Peer),
+    /// Answers a question of an operator.
+    Inspect(Box<dyn FnOnce(&Server) + Send>),
+}
+
+impl CoapGateway {
+    pub(crate) fn new(hub: Arc<Hub>, config: CoapConfig) -> Self {
+        let (commands, receiver) = mpsc::channel(COMMANDS_MAX);
+        Self(Arc::new(Shared {
+            hub,
+            config,
+            commands,
+            receiver: Mutex::new(Some(receiver)),
+            last_link: AtomicU32::new(0),
+            clients: AtomicUsize::new(0),
+        }))
+    }
+
+    /// Whether connections may begin with a header of the PROXY protocol.
+    pub(crate) fn has_proxy_protocol(&self) -> bool {
+        self.0.hub.limits.proxy_protocol
+    }
+
+    /// The clients that have their session at this node, and the anonymous observers.
+    pub(crate) fn client_count(&self) -> usize {
+        self.0.clients.load(Ordering::Relaxed)
+    }
+
+    /// Reads something from the gateway, in its task.
+    async fn inspect<T: Default + Send + 'static>(&self, read: impl FnOnce(&Server) -> T + Send + 'static) -> T {
+        let (answer, answered) = oneshot::channel();
+        // The operator may have given up.
+        let command = Command::Inspect(Box::new(|server| drop(answer.send(read(server)))));
+        // A node that starts has no task yet that could answer.
+        if self.client_count() == 0 || self.0.commands.send(command).await.is_err() {
+            return T::default();
+        }
+        answered.await.unwrap_or_default()
+    }
+}

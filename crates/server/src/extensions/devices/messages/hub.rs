@@ -1,0 +1,191 @@
+//! The broker of a node, with the parts of the node that its gateways use.
+
+use std::{
+    cmp::Reverse,
+    sync::Arc,
+    time::{Duration, Instant},
+};
+
+use ::metrics::gauge;
+use futures_util::future::join_all;
+use hashbrown::HashSet;
+use tickwire_broker::{
+    Broker, BrokerParts, Limits, Published, SessionId, StoreKind,
+    unstable::{overrun_slow_clients, slow_clients},
+};
+use tickwire_market::Market;
+use tickwire_mqtt::{Filter, Reason};
+use tickwire_pubsub::{Broadcast, PubSub, Sink, Subscription, Topic, requests::PeerClient};
+
+use super::{
+    host::{NodeHost, principal_of},
+    metrics,
+    rights::{Topics, name_of},
+};
+use crate::{
+    access::{
+        disconnect::{Selection, Sessions},
+        settings::{LiveSettings, Snapshot},
+    },
+    auth::Principal,
+    config::MqttConfig,
+    reading::{Catalog, ReadPermit},
+    runtime::lifecycle::Tasks,
+    topics::room::Rooms,
+};
+
+/// How long a command may take, if the sender says nothing else.
+pub(crate) const COMMAND_DEADLINE: Duration = Duration::from_secs(10);
+pub(crate) const COMMAND_DEADLINE_MAX: Duration = Duration::from_secs(300);
+
+/// The parts of the node that devices use.
+#[derive(Debug, Clone)]
+pub(crate) struct HubParts {
+    pub(crate) live: LiveSettings,
+    pub(crate) catalog: Arc<Catalog>,
+    pub(crate) pubsub: PubSub,
+    pub(crate) market: Market,
+    pub(crate) rooms: Arc<Rooms>,
+    pub(crate) peers: PeerClient,
+    /// For work that continues after the request that caused it.
+    pub(crate) tasks: Tasks,
+}
+
+/// The sessions and messages of a node.
+#[derive(Debug)]
+pub(crate) struct Hub {
+    pub(crate) broker: Arc<Broker>,
+    pub(crate) parts: HubParts,
+    pub(crate) limits: MqttConfig,
+    /// Whether the node can have sessions, for MQTT, CoAP or own code.
+    pub(crate) has_gateways: bool,
+    /// Tells the nodes of version 0.3.0 that this one has gateways.
+    _subscription: Option<Subscription>,
+}
+
+/// Receives nothing, because nothing is published on the topic of the nodes.
+#[derive(Debug)]
+struct Nobody;
+
+impl Sink for Nobody {
+    fn deliver(&self, _: &[Arc<Broadcast>]) {}
+}
+
+impl Hub {
+    /// Call it within the runtime. A reload does not change the settings that it reads.
+    pub(crate) fn new(parts: HubParts, has_gateways: bool) -> Self {
+        let live = parts.live.load();
+        let limits = live.config.mqtt.clone();
+        let store = live.config.store.place.as_ref();
+        let broker = Broker::new(BrokerParts {
+            host: Arc::new(NodeHost {
+                parts: parts.clone(),
+                scripts: Arc::clone(&live.fixed.scripts),
+                runtime: tokio::runtime::Handle::current(),
+                started_at: Instant::now(),
+            }),
+            peers: parts.peers.clone(),
+            limits: broker_limits(&limits),
+            has_gateways,
+            store: store.map(|store| if store.is_shared() { StoreKind::Shared } else { StoreKind::Own }),
+        });
+        if live.settings.overruns_slow_clients {
+            overrun_slow_clients(&broker);
+        }
+        let subscription = (has_gateways && !parts.peers.is_single_node()).then(|| {
+            let topic = Topic::new("\u{1}mqtt").expect("the topic is short");
+            parts.pubsub.subscribe(&topic, parts.pubsub.attach(Arc::new(Nobody)))
+        });
+        Self { broker, parts, limits, has_gateways, _subscription: subscription }
+    }
+
+    /// The longest command to a device. Its packet also has a topic.
+    pub(crate) fn command_bytes(&self) -> usize {
+        self.limits.packet_bytes / 2
+    }
+
+    /// Whether clients can connect over WebSocket. A reload does not change it.
+    pub(crate) fn accepts_websockets(&self) -> bool {
+        self.limits.websocket
+    }
+
+    /// The settings in force.
+    pub(crate) fn live(&self) -> Arc<Snapshot> {
+        self.parts.live.load()
+    }
+
+    /// Checks whether a device may subscribe to a filter. There is no permit if the messages come from the broker.
+    pub(crate) fn may_subscribe(&self, principal: &Principal, filter: &Filter) -> Result<Option<ReadPermit>, Reason> {
+        Topics(&self.live()).may_subscribe(&self.parts.catalog, principal, filter)
+    }
+
+    /// The topics with subscribers by name, by their names elsewhere, and how many there are. Those with most subscribers come first.
+    pub(crate) fn topics(&self, filter: &str, only: Option<&HashSet<Topic>>, limit: usize) -> Vec<(Topic, usize)> {
+        let mut topics = Vec::new();
+        self.broker.subscribed_topics(|topic, subscribers| {
+            let Some(topic) = name_of(topic).and_then(|name| Topic::new(&name).ok()) else { return };
+            if only.map_or_else(|| topic.as_str().to_lowercase().contains(filter), |only| only.contains(&topic)) {
+                topics.push((topic, subscribers));
+            }
+        });
+        topics.sort_by_key(|(_, count)| Reverse(*count));
+        topics.truncate(limit);
+        topics
+    }
+
+    /// Updates the gauges. Call it when metrics are read.
+    pub(crate) fn sample(&self) {
+        let usage = self.broker.usage();
+        for (name, value) in [
+            (metrics::SESSIONS, usage.sessions),
+            (metrics::SUBSCRIPTIONS, usage.subscriptions),
+            (metrics::SLOW, slow_clients(&self.broker)),
+            (metrics::QUEUED, usage.queued_messages),
+            (metrics::QUEUED_BYTES, usage.queued_bytes),
+            (metrics::SENDING_BYTES, usage.sending_bytes),
+            (metrics::MISSED_BYTES, usage.missed_bytes),
+            (metrics::KNOWN_BYTES, usage.known_bytes),
+            (metrics::DIRECTORY_KEYS, usage.directory_keys),
+            (metrics::UNSAVED, usage.unsaved_rows),
+            (metrics::RETAINED, usage.retained),
+            (metrics::RETAINED_BYTES, usage.retained_bytes),
+        ] {
+            gauge!(name).set(value as f64);
+        }
+    }
+}
+
+impl Sessions for Hub {
+    fn disconnect(&self, Selection { users, ids }: &Selection) {
+        let has_login = |id: &SessionId| {
+            ids.contains(&*id.client_id) || id.owner.split_once(':').is_some_and(|(_, name)| users.contains(name))
+        };
+        let removals = tickwire_coap::end_logins(&self.broker, has_login);
+        if !removals.is_empty() {
+            // Each node removes the same logins, also one that it has just renewed. So a failure needs no repeat.
+            self.parts.tasks.spawn("disconnect", async move {
+                join_all(removals.into_iter().map(Published::result)).await;
+            });
+        }
+        self.broker.close_connections(|id, _| has_login(id));
+    }
+
+    fn close_where(&self, has_ended: &dyn Fn(&Principal) -> bool) {
+        self.broker.close_connections(|_, credential| has_ended(principal_of(credential)));
+    }
+}
+
+fn broker_limits(config: &MqttConfig) -> Limits {
+    Limits {
+        sessions: config.sessions,
+        session_expiry_max: u32::try_from(config.session_expiry_max.as_secs()).unwrap_or(u32::MAX),
+        session_messages: config.session_messages,
+        session_bytes: config.session_bytes,
+        queued_messages: config.queued_messages,
+        queued_bytes: config.queued_bytes,
+        missed_bytes: config.missed_bytes,
+        retained: config.retained,
+        retained_bytes: config.retained_bytes,
+        filters: config.filters,
+    }
+}

@@ -1,0 +1,7 @@
+//! MQTT, CoAP and the sessions of devices.
+
+pub(crate) mod coap;
+pub(crate) mod grpc;
+pub(crate) mod http;
+pub(crate) mod messages;
+pub(crate) mod mqtt;

@@ -1,0 +1,65 @@
+//! MQTT over WebSocket, at `/mqtt`.
+
+use std::sync::Arc;
+
+use axum::{
+    extract::Request,
+    http::StatusCode,
+    response::{IntoResponse as _, Response},
+};
+use hyper::upgrade::OnUpgrade;
+use tickwire_channels::handshake::{self, Policy, Protocols, UpgradeRequest};
+
+use crate::{
+    access::admission::Connection,
+    protocols::{
+        http::{HttpState, gateway, ws},
+        listener::into_transport,
+        problem::HttpProblem,
+    },
+};
+
+/// The subprotocols in the order of preference. Clients name the first (MQTT-6.0.0-3), and clients of version 3.1 the second.
+const SUBPROTOCOLS: [&str; 2] = ["mqtt", "mqttv3.1"];
+
+/// Whether a path leads to the endpoint. Empty segments are ignored, as in all other paths.
+pub(crate) fn is_path(path: &str) -> bool {
+    path.trim_matches('/') == "mqtt"
+}
+
+/// Answers a request to the endpoint. The origins of the first `[[socket]]` may connect.
+pub(crate) fn upgrade(state: &Arc<HttpState>, mut request: Request) -> Response {
+    let on_upgrade = request.extensions_mut().remove::<OnUpgrade>();
+    let connection = request.extensions().get::<Connection>().cloned();
+    let (head, _) = request.into_parts();
+    let live = state.live.load();
+    let origins = live.mounts.first().map(|mount| mount.rules.origins.clone()).unwrap_or_default();
+    let protocols = Protocols { auth_token: false, own: SUBPROTOCOLS.map(str::to_owned).into() };
+    let headers: Vec<_> = head.headers.iter().map(|(name, value)| (name.as_str(), value.as_bytes())).collect();
+    // Parameters belong to Phoenix clients.
+    let upgrade = UpgradeRequest { method: head.method.as_str(), query: None, headers: &headers };
+    let upgrade = match handshake::check(&upgrade, &Policy { origins, protocols, compress: false }) {
+        Ok(upgrade) => upgrade,
+        Err(refusal) => {
+            gateway::log_refused(refusal.code(), &refusal);
+            let status = StatusCode::from_u16(refusal.status()).unwrap_or(StatusCode::FORBIDDEN);
+            return ws::with_reason(ws::empty(status), refusal.code());
+        }
+    };
+    let (Some(on_upgrade), Some(connection)) = (on_upgrade, connection) else {
+        let detail = "MQTT over WebSocket needs HTTP/1.1.";
+        return HttpProblem::bad_request("not_an_upgrade", detail).into_response();
+    };
+    if upgrade.protocol.is_none() {
+        let detail = "The client must offer the subprotocol \"mqtt\" or \"mqttv3.1\".";
+        return HttpProblem::bad_request("subprotocol", detail).into_response();
+    }
+    let gateway = Arc::clone(&state.mqtt);
+    state.sockets.lifecycle.backend.spawn("upgrade", async move {
+        // This fails if the client closed the connection before it got the response.
+        if let Ok(upgraded) = on_upgrade.await {
+            gateway.serve_websocket(upgraded, connection, into_transport).await;
+        }
+    });
+    ws::switching_protocols(&upgrade.accept, upgrade.protocol, None)
+}

@@ -1,0 +1,46 @@
+//! `Uplink`: the link of an edge node.
+
+use std::sync::Arc;
+
+use futures_util::StreamExt as _;
+use tickwire_edge::{CorePacket, Parts, SitePacket, unstable::SiteNotice};
+use tonic::{Code, Request};
+
+use super::{Arrival, LinkEnd};
+use crate::{
+    access::admission::Connection,
+    protocols::grpc::{Answers, GrpcState, Incoming, call::Call, error::GrpcError},
+};
+
+/// Lasts until one side ends it. `limits.max_connection_age` lets open calls continue.
+pub(crate) async fn uplink(
+    state: Arc<GrpcState>,
+    request: Request<Incoming<SitePacket>>,
+    _: Call,
+) -> Result<Answers<CorePacket>, GrpcError> {
+    let address = Connection::address_in(request.extensions());
+    let headers = request.metadata().as_ref().clone();
+    let mut parts = Parts::default();
+    let incoming = request.into_inner().map(move |packet| match packet {
+        Ok(Ok(packet)) if let Some(notice) = SiteNotice::of(&packet) => Ok(Arrival::Notice(notice)),
+        Ok(packet) => (packet.ok().and_then(|packet| parts.read_of_site(packet).ok()))
+            .map(|message| message.map_or(Arrival::Part, Arrival::Message))
+            .ok_or(LinkEnd::Malformed("a message cannot be decoded, or its parts have more than 4 MiB")),
+        Err(status) if status.code() == Code::OutOfRange => Err(LinkEnd::Limit("a message has more than 4 MiB")),
+        Err(_) => Err(LinkEnd::Closed),
+    });
+    let packets = state.site_links.open(headers, address, incoming).await.map_err(error)?;
+    Ok(Box::pin(packets.map(|packet| packet.map_err(|end| error(end).into()))))
+}
+
+/// The link has counted and logged it.
+fn error(end: LinkEnd) -> GrpcError {
+    let code = match end {
+        LinkEnd::Denied(_) => Code::Unauthenticated,
+        LinkEnd::NoSite | LinkEnd::NotAtEdge => Code::PermissionDenied,
+        LinkEnd::Malformed(_) => Code::InvalidArgument,
+        LinkEnd::Limit(_) => Code::ResourceExhausted,
+        LinkEnd::Draining | LinkEnd::Unavailable(_) | LinkEnd::Closed => Code::Unavailable,
+    };
+    GrpcError::new(code, end.code(), end.to_string())
+}

@@ -1,0 +1,106 @@
+//! The links of edge nodes at a node of the core. A site is a client: all that it sends is checked against its key.
+
+mod devices;
+mod interest;
+mod link;
+mod messages;
+mod report;
+mod updates;
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::{Arc, atomic::AtomicU32},
+    time::{Duration, Instant},
+};
+
+use parking_lot::Mutex;
+use tickwire_market::Symbol;
+use tokio::sync::Semaphore;
+
+pub(crate) use self::link::{Arrival, LinkEnd};
+pub(super) use self::{interest::FOLLOWS_MAX, link::Link, messages::may_cross_line};
+use crate::{
+    access::{disconnect::Disconnects, permissions::Action, settings::Snapshot},
+    extensions::{
+        devices::messages::{Hub, fingerprint_of_symbols},
+        scripts::Logic,
+        shared::state::States,
+    },
+    reading::streams::StreamRegistry,
+    runtime::{cluster::Formation, lifecycle::Lifecycle},
+    storage::bar_history::BarReader,
+    topics::aggregates::DerivedSource,
+};
+
+/// For this long, all links use the same list of symbols.
+const SYMBOLS_FRESH: Duration = Duration::from_millis(200);
+
+/// The parts of the node that sites use. The hub has the settings, the market and the other nodes.
+#[derive(Debug)]
+pub(crate) struct LinkParts {
+    pub(crate) hub: Arc<Hub>,
+    pub(crate) bars: Arc<BarReader>,
+    pub(crate) derived: Arc<DerivedSource>,
+    pub(crate) states: Arc<States>,
+    pub(crate) streams: Arc<StreamRegistry>,
+    pub(crate) logic: Arc<Logic>,
+    pub(crate) disconnects: Arc<Disconnects>,
+    pub(crate) formation: Arc<Formation>,
+    pub(crate) lifecycle: Lifecycle,
+}
+
+/// All links of edge nodes to this node.
+#[derive(Debug)]
+pub(crate) struct SiteLinks {
+    parts: LinkParts,
+    links: Mutex<BTreeMap<u32, Arc<Link>>>,
+    /// The room for further links, by the name of the key.
+    link_permits: Mutex<BTreeMap<Arc<str>, Arc<Semaphore>>>,
+    /// It begins at random, because the numbers also tell the links of different nodes apart.
+    last_link: AtomicU32,
+    symbols: Mutex<Option<KnownSymbols>>,
+}
+
+#[derive(Debug)]
+struct KnownSymbols {
+    read_at: Instant,
+    fingerprint: u64,
+    symbols: Arc<BTreeSet<Symbol>>,
+}
+
+impl SiteLinks {
+    pub(crate) fn new(parts: LinkParts) -> Arc<Self> {
+        let last_link = AtomicU32::new(fastrand::u32(..));
+        let links = Arc::new(Self {
+            parts,
+            links: Mutex::default(),
+            link_permits: Mutex::default(),
+            last_link,
+            symbols: Mutex::default(),
+        });
+        links.parts.hub.broker.set_site_devices(Arc::downgrade(&links) as _);
+        links
+    }
+
+    fn all(&self) -> Vec<Arc<Link>> {
+        self.links.lock().values().map(Arc::clone).collect()
+    }
+
+    /// The symbols of the cluster. The pointer stays the same while they do.
+    fn symbols(&self) -> Arc<BTreeSet<Symbol>> {
+        let mut known = self.symbols.lock();
+        if let Some(known) = known.as_ref().filter(|known| known.read_at.elapsed() < SYMBOLS_FRESH) {
+            return Arc::clone(&known.symbols);
+        }
+        let symbols = self.parts.hub.parts.market.known_symbols();
+        let fingerprint = fingerprint_of_symbols(&symbols);
+        let same = known.take().filter(|known| known.fingerprint == fingerprint);
+        let symbols = same.map_or_else(|| Arc::new(symbols.into_iter().collect()), |same| same.symbols);
+        Arc::clone(&known.insert(KnownSymbols { read_at: Instant::now(), fingerprint, symbols }).symbols)
+    }
+}
+
+/// Whether a site may read a ticker, and so its trades, bars and statistics.
+fn may_read_ticker(live: &Snapshot, site: &str, topic: &str) -> bool {
+    live.authorize(live.site(site), Action::Read, topic).is_ok()
+}

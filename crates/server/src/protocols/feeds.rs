@@ -1,0 +1,193 @@
+//! The running feeds. Each feed has its own group of tasks, so that a reload can replace one feed without touching the others.
+
+mod past;
+mod venues;
+
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
+
+use tickwire_market::{
+    Decimal, Quote, Symbol,
+    feed::{
+        FeedConfig, FeedKind, FeedStatus, Feeds, Offered, QuoteSink, SinkError,
+        simulated::SimulatedPast,
+        unstable::{BookOptions, Refusal, WebSocketFeed},
+    },
+    unstable::BookBudget,
+};
+use tickwire_sources::Sources;
+
+pub(crate) use self::past::SavedMarket;
+use self::venues::VenueFeeds;
+use crate::{
+    access::{settings::Snapshot, singletons::Singletons},
+    runtime::{
+        lifecycle::Tasks,
+        part_settings::{FeedSink, MarketSink},
+    },
+};
+
+/// The feeds of a node.
+#[derive(Debug)]
+pub(crate) struct RunningFeeds {
+    /// The feeds from message brokers.
+    pub(crate) sources: Arc<Sources>,
+    pub(crate) venues: VenueFeeds,
+    sink: MarketSink,
+    saved: Arc<SavedMarket>,
+    root: Tasks,
+    running: parking_lot::Mutex<Vec<Running>>,
+}
+
+#[derive(Debug)]
+struct Running {
+    config: FeedConfig,
+    books: Option<BookOptions>,
+    feed: Feeds,
+    tasks: Tasks,
+}
+
+/// The status of a feed on this node.
+#[derive(Debug)]
+pub(crate) struct NodeFeedStatus {
+    pub(crate) feed: FeedStatus,
+    /// Whether the feed is a singleton that this node does not run.
+    pub(crate) is_standby: bool,
+}
+
+impl NodeFeedStatus {
+    pub(crate) fn of_venue(feed: &WebSocketFeed) -> Self {
+        Self { feed: feed.status(), is_standby: feed.is_standby() }
+    }
+
+    pub(crate) fn state_name(&self) -> &'static str {
+        if self.is_standby { "standby" } else { self.feed.state.name() }
+    }
+}
+
+impl RunningFeeds {
+    /// No feeds yet. All later ones end with `root`.
+    pub(crate) fn new(
+        sink: MarketSink,
+        saved: SavedMarket,
+        sources: Sources,
+        singletons: Arc<Singletons>,
+        root: Tasks,
+    ) -> Self {
+        let venues = VenueFeeds::new(sink.clone(), singletons, root.branch());
+        Self {
+            sources: Arc::new(sources),
+            venues,
+            sink,
+            saved: Arc::new(saved),
+            root,
+            running: parking_lot::Mutex::default(),
+        }
+    }
+
+    /// Runs exactly the configured feeds. Feeds with an unchanged configuration keep running. The others are stopped before new ones start.
+    pub(crate) async fn replace(&self, live: &Snapshot) {
+        self.replace_local(&live.config.feeds, &live.settings.feed_books).await;
+        self.venues.replace(live).await;
+        tickwire_sources::unstable::replace(&self.sources, &live.settings.sources).await;
+    }
+
+    /// The feeds that each node runs for itself.
+    async fn replace_local(&self, configs: &[FeedConfig], books: &BTreeMap<String, BookOptions>) {
+        /// A feed stops between two quotes. A feed that hangs for longer is abandoned.
+        const STOP_TIMEOUT: Duration = Duration::from_secs(5);
+        let stays =
+            |feed: &Running| configs.contains(&feed.config) && books.get(&feed.config.name) == feed.books.as_ref();
+        let ending: Vec<_> = {
+            let mut running = self.running.lock();
+            running.extract_if(.., |feed| !stays(feed)).map(|feed| feed.tasks).collect()
+        };
+        let ended = futures_util::future::join_all(ending.iter().map(Tasks::end));
+        if tokio::time::timeout(STOP_TIMEOUT, ended).await.is_err() {
+            tracing::warn!("feed did not stop in time and was abandoned");
+        }
+        let mut running = self.running.lock();
+        let mut before = std::mem::take(&mut *running);
+        *running = configs
+            .iter()
+            .map(|config| self.keep_or_start(config, books.get(&config.name).cloned(), &mut before))
+            .collect();
+    }
+
+    fn keep_or_start(&self, config: &FeedConfig, books: Option<BookOptions>, before: &mut Vec<Running>) -> Running {
+        if let Some(at) = before.iter().position(|feed| feed.config == *config) {
+            return before.swap_remove(at);
+        }
+        if matches!(&config.kind, FeedKind::Replay(replay) if !replay.keep_times)
+            && !self.saved.quotes.peers.is_single_node()
+        {
+            tracing::info!(
+                feed = config.name,
+                "this replay gives its trades new times; they count twice if another node begins the same files later"
+            );
+        }
+        let tasks = self.root.branch();
+        let sink = Arc::new(NodeSink {
+            quotes: self.sink.of_feed(&config.name),
+            saved: Arc::clone(&self.saved),
+            books: books.clone(),
+        });
+        let feed = Feeds::start(vec![config.clone()], &sink, tasks.tracker(), tasks.cancelled());
+        Running { config: config.clone(), books, feed, tasks }
+    }
+
+    /// The status of all feeds but the [`sources`](Self::sources).
+    pub(crate) fn status(&self) -> Vec<NodeFeedStatus> {
+        let local = |feed| NodeFeedStatus { feed, is_standby: false };
+        let mut all: Vec<_> = self.running.lock().iter().flat_map(|feed| feed.feed.status()).map(local).collect();
+        all.extend(self.venues.all().iter().map(|feed| NodeFeedStatus::of_venue(feed)));
+        all
+    }
+
+    /// Stops all feeds and waits for them.
+    pub(crate) async fn end(&self) {
+        tokio::join!(self.venues.end(), self.sources.stop());
+        let ending: Vec<_> = self.running.lock().iter().map(|feed| feed.tasks.clone()).collect();
+        futures_util::future::join_all(ending.iter().map(Tasks::end)).await;
+    }
+}
+
+/// This node, as one feed sees it.
+#[derive(Debug)]
+struct NodeSink {
+    quotes: FeedSink,
+    books: Option<BookOptions>,
+    saved: Arc<SavedMarket>,
+}
+
+impl QuoteSink for NodeSink {
+    fn offer(&self, quotes: Vec<Quote>) -> impl Future<Output = Result<Offered, SinkError>> + Send {
+        self.quotes.offer(quotes)
+    }
+
+    fn offer_with_books(
+        &self,
+        quotes: Vec<Quote>,
+    ) -> impl Future<Output = Result<(Offered, Vec<(Symbol, Refusal)>), SinkError>> + Send {
+        self.quotes.offer_with_books(quotes)
+    }
+
+    fn books(&self) -> Option<&BookOptions> {
+        self.books.as_ref()
+    }
+
+    fn book_budget(&self) -> Arc<BookBudget> {
+        self.quotes.book_budget()
+    }
+
+    fn book_publisher(&self, feed: &str) -> String {
+        format!("{}:{feed}", self.saved.quotes.peers.local().name)
+    }
+
+    async fn last_prices(&self, symbols: Vec<Symbol>) -> Vec<(Symbol, Decimal)> {
+        past::last_prices(&self.saved, symbols).await
+    }
+
+    async fn fill_past(&self, past: SimulatedPast) {
+        past::fill(&self.saved, past).await;
+    }
+}

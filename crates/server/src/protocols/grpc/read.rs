@@ -1,0 +1,216 @@
+//! `Subscribe` and `GetQuote`: send topics and quotes to clients.
+
+use std::{
+    pin::Pin,
+    sync::Arc,
+    task::{Context, Poll, ready},
+    time::Duration,
+};
+
+use futures_util::{Stream, stream};
+use hashbrown::HashMap;
+use tickwire_market::{Moment, State, Symbol, decode::update_from_json};
+use tickwire_proto::v1 as pb;
+use tickwire_pubsub::{Delivery, Topic};
+use tokio::time::Sleep;
+use tonic::{Code, Request, Status};
+
+use super::{
+    Answers, GrpcState, Incoming,
+    call::Call,
+    encode::{EncodedResponse, SnapshotJson},
+    error::GrpcError,
+    keep_alive::{self, RepeatedStatus},
+};
+use crate::{
+    access::{
+        admission::Connection,
+        permissions::{Action, Actor},
+    },
+    reading::{
+        Family, Form, Opened, ReadError, ReadPermit, Updates,
+        params::MAX_RATE_LONGEST,
+        streams::{ReaderEvent, StreamSubscription},
+    },
+};
+
+/// `Subscribe`: a snapshot for each topic, then its updates. The stream ends when the client disconnects, its deadline or token expires, or the
+/// node drains.
+pub(super) async fn subscribe(
+    state: Arc<GrpcState>,
+    request: Request<Incoming<pb::SubscribeRequest>>,
+    call: Call,
+) -> Result<Answers<EncodedResponse>, GrpcError> {
+    let address = Connection::address_in(request.extensions());
+    let principal = state.live.load().identify_request(request.metadata().as_ref(), address).await?;
+    let request = call.with_deadline(only(request.into_inner())).await?;
+    let topics = state.streams.readable_topics(&principal, request.topics.iter().map(String::as_str))?;
+    let interval = min_interval(request.max_rate_ms)?;
+    let subscription = StreamSubscription::new(&state.streams, Some(&principal), "grpc", interval)?;
+    let subscription = subscription.with_keep_alive(keep_alive::INTERVAL).with_address(address);
+    let opened = async { Ok(SubscribeStream::open(subscription, &topics, call.timer()).await?) };
+    Ok(Box::pin(call.with_deadline(opened).await?))
+}
+
+/// The responses of one `Subscribe` call.
+pub(super) struct SubscribeStream {
+    subscription: StreamSubscription,
+    families: Families,
+    /// Snapshots that are not sent yet, in reverse order.
+    snapshots: Vec<EncodedResponse>,
+    /// Messages that are not sent yet, in reverse order.
+    taken: Vec<Delivery>,
+    /// Sent when nothing else was sent for a while. `None` for a subscription without topics.
+    repeated: Option<RepeatedStatus>,
+    deadline: Option<Pin<Box<Sleep>>>,
+    ended: bool,
+}
+
+/// The family of each topic. Most subscriptions have only one, and need no table.
+struct Families {
+    first: Arc<dyn Family>,
+    others: HashMap<Topic, Arc<dyn Family>>,
+}
+
+impl Families {
+    fn of(topics: &[ReadPermit]) -> Option<Self> {
+        let first = Arc::clone(topics.first()?.family());
+        let others = topics.iter().filter(|permit| !Arc::ptr_eq(permit.family(), &first));
+        Some(Self {
+            others: others.map(|permit| (permit.name().clone(), Arc::clone(permit.family()))).collect(),
+            first,
+        })
+    }
+
+    fn get(&self, topic: &Topic) -> &dyn Family {
+        &**self.others.get(topic).unwrap_or(&self.first)
+    }
+}
+
+impl Stream for SubscribeStream {
+    type Item = Result<EncodedResponse, Status>;
+
+    /// This is called only when the connection can send more. Updates for a slow reader wait in its queue, where they are merged.
+    fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
+        if self.ended {
+            return Poll::Ready(None);
+        }
+        if let Some(deadline) = &mut self.deadline
+            && deadline.as_mut().poll(context).is_ready()
+        {
+            self.ended = true;
+            return Poll::Ready(Some(Err(GrpcError::deadline().into())));
+        }
+        loop {
+            if let Some(next) = self.next_ready() {
+                return Poll::Ready(Some(Ok(next)));
+            }
+            let Self { subscription, taken, repeated, .. } = &mut *self;
+            match ready!(subscription.poll_next(context, taken)) {
+                Ok(ReaderEvent::Messages) => {
+                    if let Some(repeated) = repeated {
+                        taken.iter().for_each(|delivery| repeated.observe(delivery));
+                    }
+                    taken.reverse();
+                }
+                Ok(ReaderEvent::KeepAlive) => {
+                    if let Some(repeated) = repeated {
+                        return Poll::Ready(Some(Ok(repeated.message())));
+                    }
+                }
+                Err(ended) => {
+                    self.ended = true;
+                    return Poll::Ready(Some(Err(GrpcError::from(ended).into())));
+                }
+            }
+        }
+    }
+}
+
+impl SubscribeStream {
+    /// Subscribes to the topics and takes their snapshots.
+    pub(super) async fn open(
+        mut subscription: StreamSubscription,
+        topics: &[ReadPermit],
+        deadline: Option<Pin<Box<Sleep>>>,
+    ) -> Result<Self, ReadError> {
+        let mut snapshots = Vec::with_capacity(topics.len());
+        let mut repeated = None;
+        for permit in topics {
+            let Opened { first, status, .. } = subscription.add(permit, Form::Stream, None).await?;
+            let updates = permit.family().updates();
+            let view = first.as_deref().filter(|_| updates == Updates::Views);
+            let state = view.map_or(State::Ok, state_of_view);
+            let status = status.unwrap_or_else(|| tickwire_market::Status { state, since_us: Moment::now().unix_us });
+            let to_repeat = || RepeatedStatus::new(permit.name().clone(), status);
+            snapshots.extend(first.map(|first| EncodedResponse::first(permit, first)));
+            // Only tickers and views have a field for their state.
+            if status.state != State::Ok && !matches!(updates, Updates::Quotes | Updates::Views) {
+                snapshots.push(to_repeat().message());
+            }
+            repeated.get_or_insert_with(to_repeat);
+        }
+        let families = Families::of(topics).ok_or(ReadError::NoTopic)?;
+        snapshots.reverse();
+        Ok(Self { subscription, families, snapshots, taken: Vec::new(), repeated, deadline, ended: false })
+    }
+
+    /// The next response that is ready.
+    fn next_ready(&mut self) -> Option<EncodedResponse> {
+        let next = self.snapshots.pop();
+        if self.snapshots.is_empty() {
+            // Frees the memory while the subscription is idle.
+            self.snapshots = Vec::new();
+        }
+        if next.is_some() {
+            return next;
+        }
+        while let Some(delivery) = self.taken.pop() {
+            if let Some(message) = EncodedResponse::of(&delivery, || self.families.get(&delivery.message.topic)) {
+                return Some(message);
+            }
+        }
+        self.taken = Vec::new();
+        None
+    }
+}
+
+fn state_of_view(json: &[u8]) -> State {
+    let is_ok = serde_json::from_slice(json).is_ok_and(|SnapshotJson { status }| status == State::Ok.as_str());
+    if is_ok { State::Ok } else { State::Stale }
+}
+
+/// `GetQuote`: the latest quote of a symbol.
+pub(super) async fn get_quote(
+    state: Arc<GrpcState>,
+    request: Request<Incoming<pb::GetQuoteRequest>>,
+    call: Call,
+) -> Result<Answers<pb::GetQuoteResponse>, GrpcError> {
+    let live = state.live.load();
+    let principal =
+        live.identify_request(request.metadata().as_ref(), Connection::address_in(request.extensions())).await?;
+    let request = call.with_deadline(only(request.into_inner())).await?;
+    let symbol = Symbol::new(&request.symbol)?;
+    live.authorize(Actor::Client(&principal), Action::Read, &symbol.ticker_topic())?;
+    let latest = call.with_deadline(async { Ok(state.market.latest(&symbol).wait().await?) }).await?;
+    let quote = update_from_json(&latest.quote).map_err(|_| GrpcError::internal())?;
+    let age_us = u64::try_from(latest.age.as_micros()).unwrap_or(u64::MAX);
+    let state = latest.status.state.as_str().to_owned();
+    Ok(Box::pin(stream::iter([Ok(pb::GetQuoteResponse { quote: Some(quote), state, age_us })])))
+}
+
+/// Reads the message of a call that has exactly one.
+pub(crate) async fn only<D>(mut incoming: Incoming<D>) -> Result<D, GrpcError> {
+    let missing = || GrpcError::new(Code::InvalidArgument, "malformed", "the call has no message; expected one");
+    incoming.message().await?.ok_or_else(missing)?
+}
+
+fn min_interval(max_rate_ms: u32) -> Result<Option<Duration>, GrpcError> {
+    let interval = Duration::from_millis(max_rate_ms.into());
+    if interval > MAX_RATE_LONGEST {
+        let longest = MAX_RATE_LONGEST.as_millis();
+        let message = format!("max_rate_ms is {max_rate_ms}, expected at most {longest}");
+        return Err(GrpcError::field("max_rate_ms", "invalid_params", message));
+    }
+    Ok((!interval.is_zero()).then_some(interval))
+}

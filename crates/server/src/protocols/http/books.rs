@@ -1,0 +1,75 @@
+//! `GET /v1/books/{symbol}`: a view of an order book, from its owner.
+
+use std::sync::Arc;
+
+use axum::{
+    extract::{Query, State, rejection::QueryRejection},
+    response::Response,
+};
+use bytes::Bytes;
+use serde::Deserialize;
+use tickwire_market::unstable::{ViewShape, read_book};
+
+use super::{Client, HttpState, PathText, not_at_edge, quotes::json_answer, symbol, topics::refusal, trades::not_read};
+use crate::{
+    access::permissions::{Action, Actor},
+    auth::AuthError,
+    config::prefixes::BOOK,
+    protocols::problem::HttpProblem,
+    reading::{Form, ReadError, ReadParams},
+    topics::books::{DEFAULT_DEPTH, DEPTHS, ViewName, parse_step},
+};
+
+/// The most levels on a side of a response, which then has about 300 KB.
+const DEPTH_MAX: usize = 5_000;
+
+#[derive(Debug, Deserialize)]
+pub(super) struct BookParams {
+    depth: Option<usize>,
+    step: Option<String>,
+}
+
+pub(super) async fn read(
+    State(state): State<Arc<HttpState>>,
+    Client { principal, .. }: Client,
+    PathText(text): PathText,
+    params: Result<Query<BookParams>, QueryRejection>,
+) -> Result<Response, HttpProblem> {
+    let symbol = symbol(&text)?;
+    let live = state.live.load();
+    let reader = Actor::Client(&principal);
+    let denied = |topic: &str, cause: AuthError| refusal(ReadError::Denied { topic: topic.to_owned(), cause });
+    let ticker = symbol.ticker_topic();
+    live.authorize(reader, Action::Read, &ticker).map_err(|cause| denied(&ticker, cause))?;
+    let book = format!("{BOOK}:{symbol}");
+    live.family_gate(&book).authorize(reader, Action::Read, &book).map_err(|cause| denied(&book, cause))?;
+    let shape = params.map_err(|error| error.body_text()).and_then(|params| params.shape());
+    let shape = shape.map_err(|detail| HttpProblem::bad_request("invalid_params", detail))?;
+    let view = match live.is_edge() {
+        true => read_at_site(&state, reader, ViewName { symbol, shape }).await?,
+        false => read_book(&state.market, symbol.clone(), shape).await.map_err(|error| not_read(&symbol, error))?,
+    };
+    Ok(json_answer(view))
+}
+
+/// A site gets only topics from the core.
+async fn read_at_site(state: &HttpState, reader: Actor<'_>, name: ViewName) -> Result<Bytes, HttpProblem> {
+    if !DEPTHS.contains(&name.shape.depth) {
+        return Err(not_at_edge(format!(
+            "An edge node has only the depths {DEPTHS:?}; ask the core cluster for others."
+        )));
+    }
+    let live = state.live.load();
+    let permit = state.streams.catalog.permit_family(&live, reader, &name.to_string()).map_err(refusal)?;
+    Ok(permit.read(&live, Form::Reply, ReadParams::default()).await.map_err(refusal)?.first.unwrap_or_default())
+}
+
+impl BookParams {
+    fn shape(&self) -> Result<ViewShape, String> {
+        let depth = self.depth.unwrap_or(DEFAULT_DEPTH);
+        if !(1..=DEPTH_MAX).contains(&depth) {
+            return Err(format!("depth is {depth}, expected 1 to {DEPTH_MAX}"));
+        }
+        Ok(ViewShape { depth, step: self.step.as_deref().map(parse_step).transpose()? })
+    }
+}

@@ -1,0 +1,350 @@
+//! The public HTTP port: sockets, the HTTP API and the web page.
+
+mod bars;
+pub(crate) mod body;
+mod books;
+mod broadcast;
+mod browser;
+mod control;
+mod demo;
+mod direct;
+pub(crate) mod gateway;
+pub(crate) mod identity;
+mod import;
+mod large_body;
+pub(crate) mod longpoll;
+mod named_quotes;
+pub(crate) mod once;
+mod openapi;
+pub(crate) mod page;
+pub(crate) mod path;
+mod presence;
+pub(crate) mod quotes;
+mod ranges;
+mod search;
+mod stream;
+mod tables;
+mod times;
+mod topics;
+mod trades;
+mod udf;
+mod unread;
+pub(crate) mod ws;
+
+use std::{
+    net::IpAddr,
+    panic::AssertUnwindSafe,
+    sync::{Arc, OnceLock},
+    time::Instant,
+};
+
+use ::metrics::{Counter, Histogram, counter, histogram};
+use axum::{
+    Router,
+    extract::{FromRequestParts, Path, Request, State},
+    http::{HeaderMap, Method, StatusCode, Uri, header, request::Parts},
+    middleware::{Next, from_fn_with_state},
+    response::{IntoResponse as _, Response},
+    routing::{any, get, post},
+};
+use futures_util::FutureExt as _;
+use tickwire_channels::handshake;
+use tickwire_faults::{Unit, point};
+use tickwire_market::{Market, Symbol};
+use tickwire_presence::Presence;
+use tickwire_pubsub::{PubSub, requests::PeerClient};
+
+pub(crate) use self::gateway::SocketGateway;
+use self::{browser::PageRead, identity::Unidentified};
+use crate::{
+    access::{
+        admission::Connection,
+        disconnect::Disconnects,
+        mount::{Mount, Transport},
+        permissions::{Action, Actor},
+        settings::{LiveSettings, Snapshot},
+    },
+    auth::Principal,
+    extensions::{
+        devices::{
+            http as devices,
+            mqtt::{Gateway, upgrade as mqtt},
+        },
+        shared::{
+            doc::{DocSockets, upgrade as yjs},
+            state::{States, http as state},
+        },
+        user_code::{Own, http as own_routes},
+    },
+    protocols::{phoenix::demo::DisconnectGuard, problem, problem::HttpProblem},
+    reading::streams::StreamRegistry,
+    runtime::{idempotency::IdempotencyKeys, lifecycle::Tasks, metrics, telemetry, traces::Traces},
+    storage::{bar_history::BarReader, persistence::Persistence},
+    topics::{aggregates::DerivedSource, quotes::Quotes, room::Rooms},
+};
+
+/// The parts that the handlers of the HTTP API use.
+#[derive(Debug)]
+pub(crate) struct HttpState {
+    pub(crate) live: LiveSettings,
+    pub(crate) market: Market,
+    pub(crate) pubsub: PubSub,
+    pub(crate) presence: Presence,
+    pub(crate) rooms: Arc<Rooms>,
+    pub(crate) states: Arc<States>,
+    pub(crate) documents: Arc<DocSockets>,
+    pub(crate) peers: PeerClient,
+    pub(crate) quotes: Arc<Quotes>,
+    pub(crate) bars: Arc<BarReader>,
+    pub(crate) derived_source: Arc<DerivedSource>,
+    pub(crate) idempotency: Arc<IdempotencyKeys>,
+    pub(crate) disconnects: Arc<Disconnects>,
+    pub(crate) persistence: Arc<Persistence>,
+    pub(crate) streams: Arc<StreamRegistry>,
+    pub(crate) sockets: Arc<SocketGateway>,
+    pub(crate) mqtt: Arc<Gateway>,
+    pub(crate) traces: Option<Arc<Traces>>,
+    pub(crate) own: Option<Arc<Own>>,
+}
+
+/// The router of the public port. `tasks` own all work that continues after a response.
+pub(crate) fn router(state: Arc<HttpState>, tasks: Tasks) -> Router {
+    let tidied = routes().fallback(problem::not_found).with_state(Arc::clone(&state));
+    let local = state.peers.local();
+    let disconnects = DisconnectGuard::new(&state.live, &state.sockets.workers, &state.pubsub, local).map(Arc::new);
+    let entrance = Entrance { state: Arc::clone(&state), tidied: tidied.clone(), tasks, _disconnects: disconnects };
+    let unrouted = |State(state): State<Arc<HttpState>>, request: Request| serve_unrouted(state, tidied, request);
+    routes().fallback(unrouted).layer(from_fn_with_state(entrance, serve)).with_state(state)
+}
+
+/// What all requests pass on the way to their route.
+#[derive(Debug, Clone)]
+struct Entrance {
+    state: Arc<HttpState>,
+    /// The same routes, for requests whose path has one only without its empty segments.
+    tidied: Router,
+    tasks: Tasks,
+    /// Serves the demo endpoints of other nodes as long as this port has its routes.
+    _disconnects: Option<Arc<DisconnectGuard>>,
+}
+
+fn routes() -> Router<Arc<HttpState>> {
+    Router::new()
+        .route("/", get(page::index))
+        .route("/assets/{*name}", get(page::asset))
+        .route("/examples", get(page::example))
+        .route("/examples/{*name}", get(page::example))
+        .route("/v1/openapi.json", get(openapi::document))
+        .route("/v1/quotes", get(quotes::list).post(quotes::publish))
+        .route("/v1/quotes/{*symbol}", get(quotes::one).delete(control::remove))
+        .route("/v1/symbols", get(search::symbols))
+        .route("/v1/bars/{*symbol}", get(bars::read).post(import::write))
+        .route("/v1/trades/{*symbol}", get(trades::read))
+        .route("/v1/books/{*symbol}", get(books::read))
+        .route("/v1/stream", get(stream::follow))
+        .route("/v1/topics/{*rest}", get(topics::read).post(broadcast::publish).fallback(topics::wrong_method))
+        .route("/v1/state/{*name}", get(state::read).patch(state::change))
+        .route("/v1/presence/{*topic}", get(presence::read))
+        .route("/v1/devices", get(devices::list))
+        .route("/v1/devices/{device}/commands", post(devices::command))
+        .route("/v1/disconnect", post(control::disconnect))
+        .route("/v1/cache/{*rest}", post(control::refresh))
+        .route("/udf/config", get(udf::config))
+        .route("/udf/time", get(udf::time))
+        .route("/udf/symbols", get(udf::symbol))
+        .route("/udf/search", get(udf::search))
+        .route("/udf/history", get(udf::history))
+        .route("/udf/quotes", get(udf::quotes))
+        .route("/udf/adjusted/{route}", get(udf::adjusted))
+        .route("/demo/publish", any(demo::publish))
+        .route("/demo/publish_binary", any(demo::publish_binary))
+        .route("/demo/disconnect", any(demo::disconnect))
+        .method_not_allowed_fallback(problem::wrong_method)
+}
+
+/// Handles all paths without a route. The mounts of sockets are not routes, because a reload can change them.
+async fn serve_unrouted(state: Arc<HttpState>, tidied: Router, request: Request) -> Response {
+    let sockets = Arc::clone(&state.sockets);
+    let live = sockets.live.load();
+    match live.transport(request.uri().path()) {
+        Some((mount, Transport::WebSocket)) => ws::upgrade(sockets, mount, request).await,
+        Some((mount, Transport::LongPoll)) => longpoll::answer(&sockets, &mount, request).await,
+        None if let Some((mount, library)) = Mount::find_documents(&live.mounts, request.uri().path()) => {
+            yjs::upgrade(&state, mount, library, request).await
+        }
+        None if mqtt::is_path(request.uri().path()) && state.mqtt.hub.accepts_websockets() => {
+            mqtt::upgrade(&state, request)
+        }
+        None => path::serve_unrouted(tidied, request).await,
+    }
+}
+
+/// Passes a request to its route, counts and times it, and adapts the response to browsers.
+async fn serve(State(entrance): State<Entrance>, request: Request, next: Next) -> Response {
+    let Entrance { state, tidied, tasks, .. } = entrance;
+    let request = unread::discard_rest(request, &tasks);
+    let read = PageRead::of(&state.live, &request);
+    let (method, uri) = (request.method().clone(), request.uri().clone());
+    let response = observed(&method, uri.path(), async {
+        let built_in = |request| path::serve(&state, tidied, request, next);
+        match read.as_ref().and_then(|read| read.answer_preflight(request.headers())) {
+            Some(response) => response,
+            None if let Some(own) = state.own.as_ref().filter(|own| own.may_route(uri.path())) => {
+                Box::pin(own_routes::serve(&state.live, own, request, built_in)).await
+            }
+            None => built_in(request).await,
+        }
+    });
+    let response = response.await;
+    if let Some(read) = read { read.adapt(response) } else { response }
+}
+
+/// Answers a request, counts and times it, and turns a panic into a 500.
+async fn observed(method: &Method, path: &str, answer: impl Future<Output = Response>) -> Response {
+    let began = Instant::now();
+    let answered = AssertUnwindSafe(async {
+        point(Unit::Request, || path);
+        answer.await
+    });
+    // The panic hook has logged the cause.
+    let response = answered.catch_unwind().await.unwrap_or_else(|_| HttpProblem::internal().into_response());
+    count_response(method, response.status(), began);
+    response
+}
+
+/// Counts and times a response. The metrics of the two most frequent ones are looked up once: thousands of clients may reconnect together, and
+/// publishers may send each quote alone.
+fn count_response(method: &Method, status: StatusCode, began: Instant) {
+    static UPGRADED: OnceLock<(Histogram, Counter)> = OnceLock::new();
+    static ACCEPTED: OnceLock<(Histogram, Counter)> = OnceLock::new();
+    let look_up = || {
+        let labels = [("status", status.as_str().to_owned()), ("method", method_label(method).to_owned())];
+        (histogram!(metrics::HTTP_DURATION, &labels), counter!(metrics::HTTP_REQUESTS, &labels))
+    };
+    let (duration, requests) = match (method, status) {
+        (&Method::GET, StatusCode::SWITCHING_PROTOCOLS) => UPGRADED.get_or_init(look_up),
+        (&Method::POST, StatusCode::ACCEPTED) => ACCEPTED.get_or_init(look_up),
+        _ => &look_up(),
+    };
+    duration.record(began.elapsed());
+    requests.increment(1);
+}
+
+/// The label of a method. Unknown methods share one label, because clients can invent any number of them.
+pub(crate) fn method_label(method: &Method) -> &'static str {
+    match *method {
+        Method::GET => "GET",
+        Method::POST => "POST",
+        Method::PUT => "PUT",
+        Method::PATCH => "PATCH",
+        Method::DELETE => "DELETE",
+        Method::HEAD => "HEAD",
+        Method::OPTIONS => "OPTIONS",
+        _ => "other",
+    }
+}
+
+/// The client of a request, identified by its credentials.
+#[derive(Debug)]
+pub(crate) struct Client {
+    pub(crate) principal: Principal,
+    pub(crate) address: Option<IpAddr>,
+}
+
+impl FromRequestParts<Arc<HttpState>> for Client {
+    type Rejection = HttpProblem;
+
+    async fn from_request_parts(parts: &mut Parts, state: &Arc<HttpState>) -> Result<Self, HttpProblem> {
+        let live = state.live.load();
+        let peer = parts.extensions.get::<Connection>().map(|connection| connection.peer);
+        let principal = match peer {
+            Some(peer) => Unidentified::request(parts, peer).identify(&live, state.own.as_deref()).await?,
+            None => live.identify_request(&parts.headers, None).await?,
+        };
+        Ok(Self { principal, address: Connection::address_in(&parts.extensions) })
+    }
+}
+
+/// The client of a request that changes something. Requests from web pages of other hosts are refused, because a browser adds the credentials of
+/// its user to the requests of any page.
+#[derive(Debug)]
+pub(crate) struct Writer {
+    pub(crate) principal: Principal,
+}
+
+impl FromRequestParts<Arc<HttpState>> for Writer {
+    type Rejection = HttpProblem;
+
+    async fn from_request_parts(parts: &mut Parts, state: &Arc<HttpState>) -> Result<Self, HttpProblem> {
+        let origin = parts.headers.get(header::ORIGIN).map(|origin| origin.as_bytes());
+        let host = origin.and_then(|_| host(&parts.headers, &parts.uri));
+        handshake::Origins::SameHost.check(origin, host.as_deref()).map_err(|mismatch| {
+            let detail = format!("Web pages of other hosts may not change anything: {mismatch}");
+            telemetry::refused("origin_not_allowed", "request refused", &detail);
+            HttpProblem::forbidden("origin_not_allowed", detail)
+        })?;
+        // Each write needs a scope, which the connect hook cannot give.
+        let address = Connection::address_in(&parts.extensions);
+        Ok(Self { principal: state.live.load().identify_request(&parts.headers, address).await? })
+    }
+}
+
+/// The host of a request. HTTP/2 has it in the target.
+fn host(headers: &HeaderMap, uri: &Uri) -> Option<Vec<u8>> {
+    let header = headers.get(header::HOST).map(|host| host.as_bytes().to_vec());
+    header.or_else(|| uri.authority().map(|authority| authority.as_str().as_bytes().to_vec()))
+}
+
+/// Checks that a client may read the quotes of a symbol. The rule is the same as for joining its topic.
+fn may_read(live: &Snapshot, principal: &Principal, symbol: &Symbol) -> Result<(), HttpProblem> {
+    Ok(live.authorize(Actor::Client(principal), Action::Read, &symbol.ticker_topic())?)
+}
+
+/// Refuses a request at an edge node.
+pub(crate) fn needs_core(state: &HttpState, what: &str) -> Result<(), HttpProblem> {
+    if state.market.upstream().is_none() {
+        return Ok(());
+    }
+    Err(not_at_edge(format!("An edge node cannot {what}; send the request to the core cluster.")))
+}
+
+fn not_at_edge(detail: String) -> HttpProblem {
+    telemetry::refused("not_at_edge", "request refused", &detail);
+    HttpProblem::forbidden("not_at_edge", detail)
+}
+
+/// The parameter `limit` of a request, or the default.
+pub(crate) fn limit(asked: Option<usize>, default: usize, max: usize) -> Result<usize, HttpProblem> {
+    let limit = asked.unwrap_or(default);
+    if (1..=max).contains(&limit) {
+        return Ok(limit);
+    }
+    Err(HttpProblem::bad_request("invalid_params", format!("limit is {limit}, expected 1 to {max}.")))
+}
+
+/// The names in a list with commas. Blanks around a name and empty entries are ignored.
+fn listed_names(list: &str) -> impl Iterator<Item = &str> {
+    list.split(',').map(str::trim).filter(|name| !name.is_empty())
+}
+
+/// Parses a symbol in a path.
+fn symbol(text: &str) -> Result<Symbol, HttpProblem> {
+    Symbol::new(text).map_err(|error| HttpProblem::bad_request("invalid_symbol", format!("{error}.")))
+}
+
+/// The variable part of a path, percent-decoded.
+pub(crate) struct PathText(pub(crate) String);
+
+impl<S: Send + Sync> FromRequestParts<S> for PathText {
+    type Rejection = HttpProblem;
+
+    async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self, HttpProblem> {
+        let Path(text) = Path::from_request_parts(parts, state).await.map_err(|error| {
+            HttpProblem::bad_request("invalid_path", format!("{}; expected percent-encoded UTF-8.", error.body_text()))
+        })?;
+        Ok(Self(text))
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,210 @@
+//! `GET /v1/symbols`: finds symbols by a part of the symbol, or of the name of their instrument.
+//!
+//! Every node knows the names of all symbols of its cluster, so a search asks other nodes only for the quotes of its results.
+
+use std::{
+    cmp::Reverse,
+    collections::{BinaryHeap, HashSet},
+    sync::Arc,
+};
+
+use axum::{
+    extract::{Query, State, rejection::QueryRejection},
+    response::Response,
+};
+use serde::Deserialize;
+use tickwire_market::Symbol;
+
+use super::{
+    Client, HttpState, limit, listed_names, may_read,
+    named_quotes::{NamedQuotes, unquoted_entries},
+};
+use crate::{auth::Principal, protocols::problem::HttpProblem};
+
+/// The default and the maximum number of results.
+const RESULTS: usize = 100;
+const RESULTS_MAX: usize = 500;
+
+/// The most words of a query. Each one is compared with every name.
+const WORDS_MAX: usize = 16;
+
+#[derive(Debug, Deserialize)]
+pub(super) struct SearchParams {
+    #[serde(default)]
+    query: String,
+    names: Option<String>,
+    limit: Option<usize>,
+}
+
+/// Returns the latest quotes of the symbols that match best.
+pub(super) async fn symbols(
+    State(state): State<Arc<HttpState>>,
+    client: Client,
+    params: Result<Query<SearchParams>, QueryRejection>,
+) -> Result<Response, HttpProblem> {
+    client.principal.may_read()?;
+    let Query(params) = params.map_err(|error| HttpProblem::bad_request("invalid_params", error.body_text()))?;
+    let limit = limit(params.limit, RESULTS, RESULTS_MAX)?;
+    let search = Search::new(&params.query)?;
+    let live = state.live.load();
+    let instruments = &live.settings.instruments;
+    let candidates = match &params.names {
+        Some(names) => listed_names(names).filter_map(|name| Symbol::new(name).ok()).collect(),
+        None => state.market.known_symbols(),
+    };
+    let mut found = search.best(&state, &client.principal, candidates, limit + 1);
+    let has_more = found.len() > limit;
+    found.truncate(limit);
+    let quotes = NamedQuotes::read(&state, &found, instruments).await;
+    let unknown: HashSet<_> = quotes.unknown.iter().copied().collect();
+    let quoted: HashSet<_> = found.iter().map(Symbol::as_str).filter(|name| !unknown.contains(name)).collect();
+    let may_be_shown = |symbol: &Symbol| match params.names {
+        Some(_) => unknown.contains(symbol.as_str()),
+        None => !quoted.contains(symbol.as_str()) && (!has_more || search.is_exact(symbol)),
+    };
+    let mut others = if params.names.is_some() && unknown.is_empty() { Vec::new() } else { unquoted_symbols(&state) };
+    others.retain(may_be_shown);
+    // Symbols with quotes come first, but must not hide the very symbol that was asked for.
+    let room = (limit - quoted.len()).max(others.iter().filter(|symbol| search.is_exact(symbol)).take(limit).count());
+    let others = search.best(&state, &client.principal, others, room + 1);
+    let unquoted = unquoted_entries(&state, &others[..room.min(others.len())], instruments).await;
+    Ok(quotes.with("more", has_more || others.len() > room).with_list("unquoted", &unquoted).finish())
+}
+
+/// The symbols that searches find although they may have no quote.
+pub(super) fn unquoted_symbols(state: &HttpState) -> Vec<Symbol> {
+    let imported = state.quotes.imported.symbols();
+    state.live.load().settings.instruments.iter().map(|(symbol, _)| symbol.clone()).chain(imported).collect()
+}
+
+/// A search for symbols that contain one of some words, and for instruments whose name contains all of them. Case and accents do not count.
+#[derive(Debug)]
+pub(super) struct Search {
+    /// In upper case. Without words, every name matches.
+    words: Vec<String>,
+    /// The same words, grouped by the commas between them.
+    phrases: Vec<Vec<String>>,
+}
+
+/// How well a name matches a word, from the best match to the worst.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Rank {
+    Equals,
+    /// "Bank of America" is a name, and not a search for symbols that begin with `OF`.
+    NameHasWords,
+    BeginsWith,
+    NameBeginsWith,
+    Contains,
+    NameContains,
+}
+
+impl Search {
+    /// Reads words that are separated by blanks or commas.
+    pub(super) fn new(query: &str) -> Result<Self, HttpProblem> {
+        let mut upper = String::new();
+        fold(query, &mut upper);
+        let phrases: Vec<Vec<_>> =
+            listed_names(&upper).map(|phrase| phrase.split_whitespace().map(str::to_owned).collect()).collect();
+        let words = phrases.concat();
+        if words.len() > WORDS_MAX {
+            let detail = format!("query has {} words, expected at most {WORDS_MAX}.", words.len());
+            return Err(HttpProblem::bad_request("invalid_params", detail));
+        }
+        Ok(Self { words, phrases })
+    }
+
+    /// The best matches that a client may read. Equally good ones are sorted by name.
+    pub(super) fn best(
+        &self,
+        state: &HttpState,
+        principal: &Principal,
+        candidates: Vec<Symbol>,
+        limit: usize,
+    ) -> Vec<Symbol> {
+        let live = state.live.load();
+        let mut upper = String::new();
+        let ranked = candidates.into_iter().filter_map(|symbol| {
+            fold(symbol.as_str(), &mut upper);
+            let by_symbol = self.rank(&upper);
+            let instrument = if self.words.is_empty() { None } else { live.settings.instruments.get(&symbol) };
+            let by_name = instrument.and_then(|instrument| {
+                fold(&instrument.name, &mut upper);
+                self.rank_of_name(&upper)
+            });
+            Some(Reverse((by_symbol.into_iter().chain(by_name).min()?, symbol)))
+        });
+        // A heap sorts only as many as are taken from it.
+        let mut matches: BinaryHeap<_> = ranked.collect();
+        let mut found = Vec::new();
+        while found.len() < limit
+            && let Some(Reverse((_, symbol))) = matches.pop()
+        {
+            if found.last() != Some(&symbol) && may_read(&live, principal, &symbol).is_ok() {
+                found.push(symbol);
+            }
+        }
+        found
+    }
+
+    fn is_exact(&self, symbol: &Symbol) -> bool {
+        self.words.iter().any(|word| word.eq_ignore_ascii_case(symbol.as_str()))
+    }
+
+    /// How well the name of an instrument matches, after [`fold`].
+    fn rank_of_name(&self, name: &str) -> Option<Rank> {
+        let rank = |phrase: &Vec<String>| match &phrase[..] {
+            [word] if name.starts_with(word.as_str()) => Rank::NameBeginsWith,
+            [_] => Rank::NameContains,
+            _ => Rank::NameHasWords,
+        };
+        self.phrases.iter().filter(|phrase| phrase.iter().all(|word| name.contains(word.as_str()))).map(rank).min()
+    }
+
+    /// How well a symbol in upper case matches. `None` if it does not.
+    fn rank(&self, name: &str) -> Option<Rank> {
+        let rank = |word: &String| match name.strip_prefix(word.as_str()) {
+            Some("") => Some(Rank::Equals),
+            Some(_) => Some(Rank::BeginsWith),
+            None => name.contains(word.as_str()).then_some(Rank::Contains),
+        };
+        if self.words.is_empty() { Some(Rank::Contains) } else { self.words.iter().filter_map(rank).min() }
+    }
+}
+
+/// Replaces `upper` by a text in upper case, without the accents of Western languages.
+fn fold(text: &str, upper: &mut String) {
+    upper.clear();
+    if text.is_ascii() {
+        upper.push_str(text);
+        return upper.make_ascii_uppercase();
+    }
+    upper.extend(text.chars().flat_map(char::to_uppercase).filter_map(|letter| match letter {
+        'À'..='Å' => Some('A'),
+        'Ç' => Some('C'),
+        'È'..='Ë' => Some('E'),
+        'Ì'..='Ï' => Some('I'),
+        'Ñ' => Some('N'),
+        'Ò'..='Ö' | 'Ø' => Some('O'),
+        'Ù'..='Ü' => Some('U'),
+        '’' => Some('\''),
+        '\u{300}'..='\u{36f}' => None,
+        letter => Some(letter),
+    }));
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn best_word_decides_the_rank() {
+        let search = Search::new(" eur, ^gs ").unwrap();
+        let ranks = ["EUR", "EURUSD", "CHFEUR", "^GSEUR", "GBPUSD"].map(|name| search.rank(name));
+        assert_eq!(
+            ranks,
+            [Some(Rank::Equals), Some(Rank::BeginsWith), Some(Rank::Contains), Some(Rank::BeginsWith), None]
+        );
+        assert!(Search::new("").unwrap().rank("A").is_some());
+        assert!(Search::new(&"a ".repeat(WORDS_MAX + 1)).is_err());
+    }
+}

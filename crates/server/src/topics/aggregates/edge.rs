@@ -1,0 +1,102 @@
+//! Derived topics at an edge node, which reads them from the core and keeps the last answers for a cut.
+
+use std::sync::Arc;
+
+use futures_util::future::join_all;
+use hashbrown::HashMap;
+use tickwire_market::Symbol;
+use tickwire_pubsub::requests::Handlers;
+
+use super::{
+    source::{DerivedAnswer, DerivedQuery, DerivedSource},
+    wire::ReadDerived,
+};
+use crate::{
+    access::{settings::Snapshot, topic_names::ALL_TICKERS},
+    topics::quotes::MayRead,
+};
+
+/// The most bars or symbols in the answer to one query of an edge node.
+const LIMIT_MAX: usize = 1_000;
+
+/// The last answers of the core, except for bars.
+#[derive(Debug, Default)]
+pub(super) struct LastAnswers {
+    statistics: HashMap<Symbol, DerivedAnswer>,
+    movers: Option<DerivedAnswer>,
+    active: Option<DerivedAnswer>,
+    day_leaders: Option<DerivedAnswer>,
+}
+
+impl DerivedAnswer {
+    /// Removes the symbols from a ranking for which this edge node has a stricter rule than the core.
+    pub(super) fn for_site(mut self, live: &Snapshot) -> Self {
+        let is_shown = |symbol: &Symbol| live.is_for_readers_of_all_tickers(symbol);
+        match &mut self {
+            Self::Movers(movers) => movers.retain(|(symbol, _)| is_shown(symbol)),
+            Self::Active(active) => active.retain(|(symbol, _)| is_shown(symbol)),
+            Self::DayLeaders(leaders) => leaders.symbols.retain(|(symbol, _)| is_shown(symbol)),
+            Self::Elsewhere | Self::Bars { .. } | Self::Statistics(_) => {}
+        }
+        self
+    }
+}
+
+impl DerivedSource {
+    /// Answers the requests of an edge node, for the whole cluster.
+    pub(crate) fn serve_site(self: &Arc<Self>, may_read: MayRead, handlers: &mut Handlers) {
+        let source = Arc::clone(self);
+        handlers.serve(move |_, ReadDerived(queries)| {
+            let mut answers = vec![DerivedAnswer::Elsewhere; queries.len()];
+            let is_allowed = |(_, query): &(usize, DerivedQuery)| match query {
+                DerivedQuery::Bars(bars) => bars.query.limit <= LIMIT_MAX && may_read(&bars.symbol.ticker_topic()),
+                DerivedQuery::Statistics(symbol) => may_read(&symbol.ticker_topic()),
+                DerivedQuery::Movers { limit }
+                | DerivedQuery::Active { limit }
+                | DerivedQuery::DayLeaders { limit } => *limit <= LIMIT_MAX && may_read(ALL_TICKERS),
+            };
+            let reads = queries.into_iter().enumerate().filter(is_allowed).collect();
+            let parts = source.read_derived(reads, |(_, query): &(usize, DerivedQuery)| query);
+            async move {
+                for ((index, _), answer) in join_all(parts).await.into_iter().flatten() {
+                    answers[index] = answer.unwrap_or(DerivedAnswer::Elsewhere);
+                }
+                answers
+            }
+        });
+    }
+
+    /// Keeps an answer of the core, or replaces a missing one by the last one.
+    pub(super) fn or_last(&self, query: &DerivedQuery, answer: Option<DerivedAnswer>) -> Option<DerivedAnswer> {
+        let mut last = self.last_answers.lock();
+        match (query, &answer) {
+            (DerivedQuery::Bars(bars), None) => {
+                return self.quotes.kept_bars.lock().read(bars).map(DerivedAnswer::open_bars);
+            }
+            (DerivedQuery::Statistics(symbol), None) => return last.statistics.get(symbol).cloned(),
+            (DerivedQuery::Movers { .. }, None) => return last.movers.clone(),
+            (DerivedQuery::Active { .. }, None) => return last.active.clone(),
+            (DerivedQuery::DayLeaders { .. }, None) => return last.day_leaders.clone(),
+            (DerivedQuery::Bars(bars), Some(DerivedAnswer::Bars { read, .. })) => {
+                self.quotes.kept_bars.lock().keep(bars, read)
+            }
+            (DerivedQuery::Statistics(symbol), Some(DerivedAnswer::Statistics(read))) if read.has_prices() => {
+                if last.statistics.len() >= self.quotes.market.config().symbols_max {
+                    last.statistics.clear();
+                }
+                last.statistics.insert(symbol.clone(), DerivedAnswer::Statistics(read.clone()));
+            }
+            (DerivedQuery::Movers { .. }, Some(DerivedAnswer::Movers(_))) => last.movers.clone_from(&answer),
+            (DerivedQuery::Active { .. }, Some(DerivedAnswer::Active(_))) => last.active.clone_from(&answer),
+            (DerivedQuery::DayLeaders { .. }, Some(DerivedAnswer::DayLeaders(_))) => {
+                last.day_leaders.clone_from(&answer)
+            }
+            // An empty list does not tell its kind.
+            (DerivedQuery::Active { .. }, Some(DerivedAnswer::Movers(_))) => {
+                return Some(last.active.insert(DerivedAnswer::Active(Vec::new())).clone());
+            }
+            (_, Some(_)) => {}
+        }
+        answer
+    }
+}

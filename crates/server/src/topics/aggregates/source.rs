@@ -1,0 +1,376 @@
+//! Reads what derived topics need from the nodes that own the symbols.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+    time::{Duration, Instant},
+};
+
+use ::metrics::counter;
+use futures_util::{
+    StreamExt as _,
+    future::{BoxFuture, ready},
+    stream,
+};
+use parking_lot::Mutex;
+use tickwire_market::{
+    Moment, Symbol,
+    bars::{BarPrice, SeriesAnswer, TradeBar},
+    statistics::Statistics,
+    unstable::is_discoverable,
+};
+use tickwire_pubsub::{
+    NodeId, RequestError,
+    requests::{CallError, Handlers},
+};
+
+use super::{
+    active::{Active, most_active},
+    day_leaders::DayLeaders,
+    edge::LastAnswers,
+    movers::Movers,
+    wire::ReadDerived,
+};
+use crate::{
+    access::settings::LiveSettings,
+    runtime::metrics,
+    topics::quotes::{LastDay, LastImport, Quotes, SeriesName, wire::ReadBars},
+};
+
+/// How long a node may take to answer.
+const DEADLINE: Duration = Duration::from_secs(2);
+
+/// The most queries of a request. A larger one is divided.
+pub(super) const QUERIES_MAX: usize = 500;
+
+/// Nodes of version 0.2.0 answer only one query at a time. This many wait in parallel.
+const SINGLE_QUERIES: usize = 16;
+
+/// For how long the owner adds an older bar to its answers after a correction or a late trade. Nodes ask several times per second.
+const REVISED_US: i64 = 5_000_000;
+
+/// Something that the owner of a symbol computes from its quotes.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) enum DerivedQuery {
+    Bars(ReadBars),
+    Statistics(Symbol),
+    /// The symbols with the largest rise and fall, this many of each.
+    Movers {
+        limit: usize,
+    },
+    /// The symbols with the most trades.
+    Active {
+        limit: usize,
+    },
+    /// Both lists by the trading day.
+    DayLeaders {
+        limit: usize,
+    },
+}
+
+/// The answer to a [`DerivedQuery`].
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) enum DerivedAnswer {
+    /// Another node owns the symbol.
+    Elsewhere,
+    Bars {
+        read: SeriesAnswer,
+        /// Whether the time or the session of the last bar is over.
+        is_over: bool,
+        import: Option<LastImport>,
+    },
+    Statistics(LastDay),
+    Movers(Vec<(Symbol, Statistics)>),
+    Active(Active),
+    DayLeaders(DayLeaders),
+}
+
+impl DerivedAnswer {
+    /// Bars from a source that cannot say whether the last one is complete.
+    pub(super) fn open_bars(read: SeriesAnswer) -> Self {
+        Self::Bars { read, is_over: false, import: None }
+    }
+}
+
+/// Computes the values of derived topics for the symbols of this node, and reads those of other nodes.
+#[derive(Debug)]
+pub(crate) struct DerivedSource {
+    pub(super) quotes: Arc<Quotes>,
+    live: LiveSettings,
+    pub(super) last_answers: Mutex<LastAnswers>,
+    pub(super) absent_nodes: AbsentNodes,
+    /// The movers of this node. Every node with subscribers asks for them once per second.
+    movers: Mutex<Option<KnownList<Movers>>>,
+    /// The same for the symbols with the most trades.
+    active: Mutex<Option<KnownList<Active>>>,
+    day_leaders: Mutex<Option<KnownList<DayLeaders>>>,
+}
+
+/// Returns the nodes that have left in the last 24 hours, and whose bars are in their own folders.
+pub(crate) struct AbsentNodes(pub(crate) Box<dyn Fn() -> Vec<String> + Send + Sync>);
+
+impl std::fmt::Debug for AbsentNodes {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("AbsentNodes")
+    }
+}
+
+#[derive(Debug)]
+struct KnownList<T> {
+    computed_at: Instant,
+    limit: usize,
+    list: T,
+}
+
+/// The answers to some reads, in any order. `None`: the owner did not answer.
+pub(super) type Answered<R> = Vec<(R, Option<DerivedAnswer>)>;
+
+impl DerivedSource {
+    pub(crate) fn new(quotes: Arc<Quotes>, live: LiveSettings, absent_nodes: AbsentNodes) -> Self {
+        Self {
+            quotes,
+            live,
+            last_answers: Mutex::default(),
+            absent_nodes,
+            movers: Mutex::default(),
+            active: Mutex::default(),
+            day_leaders: Mutex::default(),
+        }
+    }
+
+    /// Answers the requests of other nodes.
+    pub(crate) fn register(self: &Arc<Self>, handlers: &mut Handlers) {
+        let source = Arc::clone(self);
+        handlers.serve(move |from, ReadDerived(queries)| ready(source.answer_derived(from, queries)));
+    }
+
+    /// Reads values from their owners, with one request for each owner. Each result has a part of the answers.
+    pub(super) fn read_derived<R: Send + 'static>(
+        self: &Arc<Self>,
+        reads: Vec<R>,
+        query: fn(&R) -> &DerivedQuery,
+    ) -> Vec<BoxFuture<'static, Answered<R>>> {
+        // Nodes up to 0.3.0 refuse a whole request if it asks for trades, so these queries get their own one.
+        let mut by_owner = BTreeMap::<(Option<NodeId>, bool), Vec<R>>::new();
+        let mut answers: Vec<BoxFuture<'static, Answered<R>>> = Vec::new();
+        for read in reads {
+            match query(&read) {
+                _ if let Some(core) = self.quotes.market.upstream() => {
+                    by_owner.entry((Some(core.node().clone()), false)).or_default().push(read);
+                }
+                DerivedQuery::Bars(bars) => {
+                    let owner = self.quotes.market.owner_elsewhere(&bars.symbol);
+                    by_owner.entry((owner, bars.asks_for_trades())).or_default().push(read);
+                }
+                DerivedQuery::Statistics(symbol) => {
+                    by_owner.entry((self.quotes.market.owner_elsewhere(symbol), false)).or_default().push(read);
+                }
+                list
+                @ (DerivedQuery::Movers { .. } | DerivedQuery::Active { .. } | DerivedQuery::DayLeaders { .. }) => {
+                    let source = Arc::clone(self);
+                    let list = list.clone();
+                    answers.push(Box::pin(async move { vec![(read, source.list_of_all_nodes(list).await)] }));
+                }
+            }
+        }
+        for ((owner, _), mut reads) in by_owner {
+            while !reads.is_empty() {
+                let part = reads.split_off(reads.len().saturating_sub(QUERIES_MAX));
+                let queries = part.iter().map(|read| query(read).clone()).collect();
+                let source = Arc::clone(self);
+                let owner = owner.clone();
+                answers.push(Box::pin(async move {
+                    let answers = match owner {
+                        Some(owner) => source.ask_derived(&owner, queries).await,
+                        None => {
+                            // Other tasks of this thread run between the parts.
+                            tokio::task::yield_now().await;
+                            source.answer_derived(source.quotes.peers.local(), queries).into_iter().map(Some).collect()
+                        }
+                    };
+                    part.into_iter().zip(answers).collect()
+                }));
+            }
+        }
+        answers
+    }
+
+    /// The statistics of a symbol, without its activity. Empty if the owner does not answer.
+    pub(crate) async fn statistics_of(&self, symbol: &Symbol) -> LastDay {
+        let Some(owner) = self.quotes.market.owner_elsewhere(symbol) else {
+            return self.quotes.own_last_day(symbol, Moment::now().unix_us);
+        };
+        match self.ask_derived(&owner, vec![DerivedQuery::Statistics(symbol.clone())]).await.pop() {
+            Some(Some(DerivedAnswer::Statistics(statistics))) => LastDay { activity: None, ..statistics },
+            _ => LastDay::default(),
+        }
+    }
+
+    /// Answers for the symbols that this node owns.
+    fn answer_derived(&self, from: &NodeId, queries: Vec<DerivedQuery>) -> Vec<DerivedAnswer> {
+        let now = Moment::now().unix_us;
+        // Until a new owner has the imported bars, it would show the prices from before a repair.
+        let is_owner = |symbol: &Symbol| {
+            self.quotes.market.owner_elsewhere(symbol).is_none() && self.quotes.imported.is_loaded(symbol)
+        };
+        let answer = |query| match query {
+            DerivedQuery::Bars(bars) if is_owner(&bars.symbol) => {
+                // The bars must not be older than the import that the answer names.
+                let last_import = |price| (price, self.quotes.imported.last(&SeriesName::new(&bars.symbol, price)));
+                let imports = [BarPrice::Mid, BarPrice::Trade].map(last_import);
+                let read = self.quotes.own_bars(&bars, now - REVISED_US);
+                let last = read.prices.bars.last();
+                let is_over =
+                    last.is_some_and(|bar| self.quotes.is_bar_over(&bars.symbol, bars.query.interval, bar.start, now));
+                let import =
+                    imports.into_iter().find(|(price, _)| *price == read.price()).and_then(|(_, import)| import);
+                DerivedAnswer::Bars { read, is_over, import }
+            }
+            DerivedQuery::Statistics(symbol) if is_owner(&symbol) => {
+                DerivedAnswer::Statistics(self.quotes.own_statistics(&symbol, now))
+            }
+            DerivedQuery::Active { limit } => {
+                let mut active = self.own_active(limit, now);
+                active.retain(|(symbol, _)| self.quotes.market.is_readable_by(from, symbol));
+                DerivedAnswer::Active(active)
+            }
+            DerivedQuery::Movers { limit } => {
+                let mut movers = self.own_movers(limit, now);
+                movers.retain(|(symbol, _)| self.quotes.market.is_readable_by(from, symbol));
+                DerivedAnswer::Movers(movers)
+            }
+            DerivedQuery::DayLeaders { limit } => DerivedAnswer::DayLeaders(self.own_day_leaders(limit, now)),
+            DerivedQuery::Bars(_) | DerivedQuery::Statistics(_) => DerivedAnswer::Elsewhere,
+        };
+        queries.into_iter().map(answer).collect()
+    }
+
+    /// Asks another node. The result has an entry for each query.
+    async fn ask_derived(&self, owner: &NodeId, queries: Vec<DerivedQuery>) -> Vec<Option<DerivedAnswer>> {
+        let request = ReadDerived(queries);
+        let mut answers = self.send_request(owner, &request).await;
+        let now = Moment::now().unix_us;
+        for pair in request.0.iter().zip(&mut answers) {
+            if let (DerivedQuery::Statistics(symbol), Some(DerivedAnswer::Statistics(read))) = pair {
+                self.quotes.sessions.renew(&mut read.session, symbol, now);
+            }
+        }
+        answers
+    }
+
+    async fn send_request(&self, owner: &NodeId, request: &ReadDerived) -> Vec<Option<DerivedAnswer>> {
+        let count = request.0.len();
+        let answers = self.quotes.peers.ask(owner, request, DEADLINE).await;
+        if self.quotes.market.upstream().is_some() {
+            let live = self.live.load();
+            let mut answers = answers.unwrap_or_default().into_iter();
+            return request.0.iter().map(|query| Some(self.or_last(query, answers.next())?.for_site(&live))).collect();
+        }
+        let error = match answers {
+            Ok(answers) if answers.len() == count => return answers.into_iter().map(Some).collect(),
+            Ok(_) => CallError::Request(RequestError::Timeout),
+            Err(error) => error,
+        };
+        if error == CallError::NotUnderstood {
+            let single: Vec<_> = request.0.iter().map(|query| self.ask_older_node(owner, query.clone())).collect();
+            return stream::iter(single).buffered(SINGLE_QUERIES).collect().await;
+        }
+        tracing::debug!(%owner, %error, count, "node does not answer; its bars and statistics are not updated");
+        counter!(metrics::DERIVED_UNREAD).increment(count as u64);
+        vec![None; count]
+    }
+
+    /// Asks a node of version 0.2.0, which has bars but no statistics. Nodes up to 0.3.0 have no bars of trades.
+    async fn ask_older_node(&self, owner: &NodeId, query: DerivedQuery) -> Option<DerivedAnswer> {
+        let DerivedQuery::Bars(request) = query else { return Some(DerivedAnswer::Statistics(LastDay::default())) };
+        if request.asks_for_trades() {
+            return Some(DerivedAnswer::open_bars(SeriesAnswer::of::<TradeBar>(Vec::new())));
+        }
+        let query = request.query;
+        let source = query.of_source();
+        let request = ReadBars { query: source.unwrap_or(query), price: Some(BarPrice::Mid), ..request };
+        match self.quotes.peers.ask(owner, &request, DEADLINE).await {
+            Ok(Some(bars)) if source.is_some() => Some(DerivedAnswer::open_bars(bars.prices.merge(query).into())),
+            Ok(Some(bars)) => Some(DerivedAnswer::open_bars(bars)),
+            _ => None,
+        }
+    }
+
+    /// The movers or the most active symbols of each node.
+    async fn list_of_all_nodes(&self, list: DerivedQuery) -> Option<DerivedAnswer> {
+        let request = ReadDerived(vec![list]);
+        let others = self.quotes.peers.ask_others(&request, DEADLINE).await;
+        let mut all = self.answer_derived(self.quotes.peers.local(), request.0).pop()?;
+        for other in others {
+            match (&mut all, other.answer.map(|mut answers| answers.pop())) {
+                (DerivedAnswer::Movers(all), Ok(Some(DerivedAnswer::Movers(more)))) => all.extend(more),
+                (DerivedAnswer::Active(all), Ok(Some(DerivedAnswer::Active(more)))) => all.extend(more),
+                (DerivedAnswer::DayLeaders(all), Ok(Some(DerivedAnswer::DayLeaders(more)))) => all.merge(more),
+                (_, Ok(_)) => {}
+                (_, Err(error)) => {
+                    tracing::debug!(node = %other.node, %error, "node does not answer; its symbols are not in the top lists");
+                }
+            }
+        }
+        Some(all)
+    }
+
+    /// The symbols of this node with the largest changes.
+    fn own_movers(&self, limit: usize, now_us: i64) -> Vec<(Symbol, Statistics)> {
+        let read = |symbol| self.quotes.own_24_hours(&symbol, now_us).ranked().map(|prices| (symbol, prices));
+        let select = |symbols: Vec<_>| Movers::of(symbols.into_iter().filter_map(read).collect(), limit);
+        self.own_list(&self.movers, limit, select).into_symbols()
+    }
+
+    /// The symbols of this node with the most trades.
+    fn own_active(&self, limit: usize, now_us: i64) -> Active {
+        let read = |symbol| self.quotes.trade_statistics.traded(&symbol, now_us).map(|traded| (symbol, traded));
+        self.own_list(&self.active, limit, |symbols| most_active(symbols.into_iter().filter_map(read).collect(), limit))
+    }
+
+    /// The symbols of this node that lead their trading day.
+    fn own_day_leaders(&self, limit: usize, now_us: i64) -> DayLeaders {
+        self.own_list(&self.day_leaders, limit, |symbols| {
+            let mut leaders = DayLeaders::default();
+            let live = self.live.load();
+            // The market does not list a symbol that has only imported bars.
+            let imported = self.quotes.imported.symbols().into_iter().filter(|symbol| {
+                self.quotes.market.owner_elsewhere(symbol).is_none() && live.is_for_readers_of_all_tickers(symbol)
+            });
+            for symbol in imported.chain(symbols).collect::<BTreeSet<_>>() {
+                if let Some(day) = self.quotes.own_days(&symbol).and_then(|days| days.newest().copied()) {
+                    let current_day = self.quotes.sessions.current_day(&symbol, now_us);
+                    leaders.add(symbol, day, current_day);
+                }
+            }
+            leaders.truncate(limit);
+            leaders
+        })
+    }
+
+    /// Selects symbols of this node, at most once per second. Symbols that not every reader of `ticker:*` may read are left out.
+    fn own_list<T: Clone>(
+        &self,
+        known: &Mutex<Option<KnownList<T>>>,
+        limit: usize,
+        select: impl FnOnce(Vec<Symbol>) -> T,
+    ) -> T {
+        const FRESH: Duration = Duration::from_millis(900);
+        let mut known = known.lock();
+        if let Some(known) = known.as_ref().filter(|known| known.limit == limit && known.computed_at.elapsed() < FRESH)
+        {
+            return known.list.clone();
+        }
+        let live = self.live.load();
+        let symbols = self
+            .quotes
+            .market
+            .owned_symbols()
+            .into_iter()
+            .filter(is_discoverable)
+            .filter(|symbol| live.is_for_readers_of_all_tickers(symbol));
+        let list = select(symbols.collect());
+        *known = Some(KnownList { computed_at: Instant::now(), limit, list: list.clone() });
+        list
+    }
+}
