@@ -24,7 +24,7 @@ use tokio_util::sync::CancellationToken;
 use self::catch_up::NewPeers;
 pub(crate) use self::catch_up::OVERLAP;
 use super::gate;
-use crate::{access::settings::LiveSettings, auth::Principal, runtime::cluster::find_node};
+use crate::{access::settings::SettingsHandle, auth::Principal, runtime::cluster::find_node};
 
 /// The disconnects that wait for the link of a site. A link that is further behind reads the log.
 const WAITING_MAX: usize = 256;
@@ -72,7 +72,7 @@ pub(crate) trait Sessions: Send + Sync {
 pub(crate) struct Disconnects {
     peers: PeerClient,
     workers: Workers,
-    live: LiveSettings,
+    settings: SettingsHandle,
     sessions: Arc<dyn Sessions>,
     log: Mutex<DisconnectLog<Clients>>,
     started_at: Instant,
@@ -82,11 +82,16 @@ pub(crate) struct Disconnects {
 }
 
 impl Disconnects {
-    pub(crate) fn new(peers: PeerClient, workers: Workers, live: LiveSettings, sessions: Arc<dyn Sessions>) -> Self {
+    pub(crate) fn new(
+        peers: PeerClient,
+        workers: Workers,
+        settings: SettingsHandle,
+        sessions: Arc<dyn Sessions>,
+    ) -> Self {
         Self {
             peers,
             workers,
-            live,
+            settings,
             sessions,
             log: Mutex::new(DisconnectLog::new(REMEMBERED_MAX)),
             started_at: Instant::now(),
@@ -109,7 +114,7 @@ impl Disconnects {
 
     /// Catches up with new peers, and closes the sockets that a disconnect has missed.
     pub(crate) async fn run(self: Arc<Self>, cancel: CancellationToken) {
-        let revocations = Arc::clone(&self.live.load().fixed.revocations);
+        let revocations = Arc::clone(&self.settings.load().fixed.revocations);
         let close_late_sockets = async {
             loop {
                 revocations.has_late_socket.notified().await;
@@ -144,10 +149,10 @@ impl Disconnects {
 
     /// Closes all connections of this node whose rights have ended.
     pub(crate) fn close_ended(&self) {
-        let live = self.live.load();
-        live.fixed.revocations.check_all(|principal| live.end_of(principal));
+        let settings = self.settings.load();
+        settings.fixed.revocations.check_all(|principal| settings.end_of(principal));
         let has_ended =
-            move |principal: &Principal| live.end_of(principal).inspect(|end| end.report(principal)).is_some();
+            move |principal: &Principal| settings.end_of(principal).inspect(|end| end.report(principal)).is_some();
         self.sessions.close_where(&has_ended);
         let selects = move |socket: &SocketInfo| gate::owner(socket).is_some_and(|owner| has_ended(&owner.principal()));
         self.workers.close_where(selects, CloseReason::Disconnected);
@@ -159,8 +164,8 @@ impl Disconnects {
             return;
         }
         let selection = Selection::of(clients);
-        let live = self.live.load();
-        selection.users.iter().for_each(|user| live.fixed.revocations.disconnect(user));
+        let settings = self.settings.load();
+        selection.users.iter().for_each(|user| settings.fixed.revocations.disconnect(user));
         self.sessions.disconnect(&selection);
         self.workers.close_where(move |socket| selection.has_socket(socket), CloseReason::Disconnected);
     }

@@ -72,7 +72,7 @@ pub(super) enum Content {
 impl Gate {
     pub(super) const CLOSED: Self = Self::read_only(Content::Closed, Access::Nobody);
 
-    /// The gate of a `[[channel]]` rule. `Snapshot::entry_gate` adds what applies only to some of its names.
+    /// The gate of a `[[channel]]` rule. `ActiveSettings::entry_gate` adds what applies only to some of its names.
     pub(super) fn of_rule(rule: &ChannelRule, has_guard: bool) -> Self {
         let content = match rule.kind {
             ChannelKind::Ticker => Content::MarketData,

@@ -37,15 +37,15 @@ pub(crate) static EVENTS_ROOM: RoomRule =
 
 /// The settings in force. A reload replaces them as a whole. Clones share them.
 #[derive(Debug, Clone)]
-pub(crate) struct LiveSettings {
-    current: Arc<ArcSwap<Snapshot>>,
+pub(crate) struct SettingsHandle {
+    current: Arc<ArcSwap<ActiveSettings>>,
     reloads: watch::Sender<()>,
     /// Held from the reading of the settings in force until they are replaced.
     pub(crate) changing: Arc<tokio::sync::Mutex<()>>,
 }
 
-impl LiveSettings {
-    pub(crate) fn new(snapshot: Snapshot) -> Self {
+impl SettingsHandle {
+    pub(crate) fn new(snapshot: ActiveSettings) -> Self {
         Self {
             current: Arc::new(ArcSwap::from_pointee(snapshot)),
             reloads: watch::Sender::new(()),
@@ -54,11 +54,11 @@ impl LiveSettings {
     }
 
     /// The current settings. Load them once for each request, so that the request sees one consistent state.
-    pub(crate) fn load(&self) -> Arc<Snapshot> {
+    pub(crate) fn load(&self) -> Arc<ActiveSettings> {
         self.current.load_full()
     }
 
-    pub(crate) fn replace(&self, snapshot: Arc<Snapshot>) {
+    pub(crate) fn replace(&self, snapshot: Arc<ActiveSettings>) {
         self.current.store(snapshot);
         self.reloads.send_replace(());
     }
@@ -76,9 +76,10 @@ impl LiveSettings {
 
 /// One consistent state of all settings that a reload can change.
 #[derive(Debug)]
-pub(crate) struct Snapshot {
+pub(crate) struct ActiveSettings {
     pub(crate) config: Config,
-    pub(crate) settings: Settings,
+    /// The settings that the released struct [`Config`] has no fields for.
+    pub(crate) extra: Settings,
     pub(crate) auth: Arc<Auth>,
     /// The rights of clients without a token.
     pub(crate) anonymous: AnonymousRights,
@@ -134,7 +135,7 @@ pub(crate) struct RoomRule {
     pub(crate) history_keep: Duration,
 }
 
-impl Snapshot {
+impl ActiveSettings {
     pub(crate) fn new(
         config: Config,
         settings: Settings,
@@ -175,7 +176,7 @@ impl Snapshot {
             core_rules,
             fixed,
             config,
-            settings,
+            extra: settings,
             auth,
             mounts,
             channels,
@@ -205,7 +206,7 @@ impl Snapshot {
     pub(crate) fn channel_of(&self, topic: &str) -> Option<&ChannelSetting> {
         match self.routes.find(topic)? {
             Route::Channel(index) => Some(&self.channels[index]),
-            Route::Own(_)
+            Route::UserCode(_)
             | Route::Family(_)
             | Route::Occupancy
             | Route::Operators
@@ -226,7 +227,7 @@ impl Snapshot {
                 let catch_all = self.channels.iter().find(|setting| setting.rule.pattern.matches(topic));
                 catch_all.filter(|setting| matches!(setting.rule.kind, ChannelKind::Topic { .. }))
             }
-            Route::Own(_) | Route::Operators | Route::Internal | Route::CoreRoom(_) | Route::NotAtEdge => None,
+            Route::UserCode(_) | Route::Operators | Route::Internal | Route::CoreRoom(_) | Route::NotAtEdge => None,
         }
     }
 
@@ -249,7 +250,7 @@ impl Snapshot {
 
     /// Whether `limits.max_connection_age` applies to the sockets of the workers.
     pub(crate) fn sockets_have_max_age(&self) -> bool {
-        !self.settings.balance.is_some_and(|balance| balance.replaces_max_age)
+        !self.extra.balance.is_some_and(|balance| balance.replaces_max_age)
     }
 
     /// The settings of a room. `None` if the topic is not a room.
@@ -257,7 +258,7 @@ impl Snapshot {
         match self.routes.find(topic)? {
             Route::Channel(index) => self.channels[index].room.as_ref(),
             Route::Operators => Some(&self.events),
-            Route::Own(_)
+            Route::UserCode(_)
             | Route::Family(_)
             | Route::Occupancy
             | Route::Internal
@@ -360,7 +361,8 @@ impl Snapshot {
 
     /// Whether the members of a topic must join again, because it has another guard than `before`, or may be closed to them now.
     pub(crate) fn needs_new_join(&self, before: &Self, topic: &str) -> bool {
-        let is_closed = |live: &Self| live.channel_of(topic).is_some_and(|setting| setting.rule.join == Access::Nobody);
+        let is_closed =
+            |settings: &Self| settings.channel_of(topic).is_some_and(|setting| setting.rule.join == Access::Nobody);
         self.guard_of(topic) != before.guard_of(topic)
             || (is_closed(self) && !is_closed(before))
             || self.may_have_left_site(before, topic)
@@ -369,7 +371,7 @@ impl Snapshot {
 
     /// Whether a name has passed between a family and an entry. The clients of one must not get the messages of the other.
     fn has_other_owner(&self, before: &Self, topic: &str) -> bool {
-        let has_family = |live: &Self| matches!(live.route_of(topic), Some(Route::Family(_)));
+        let has_family = |settings: &Self| matches!(settings.route_of(topic), Some(Route::Family(_)));
         self.prefix_of(topic).is_some() && has_family(self) != has_family(before)
     }
 

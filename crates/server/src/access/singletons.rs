@@ -18,7 +18,7 @@ use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 
 use self::wire::AskForSingleton;
-use crate::{access::settings::LiveSettings, runtime::cluster::ClusterMode};
+use crate::{access::settings::SettingsHandle, runtime::cluster::ClusterMode};
 
 /// The beginning of the names of singletons that belong to scripts.
 pub(crate) const SCRIPT_PREFIX: &str = "script:";
@@ -32,7 +32,7 @@ const DEADLINE: Duration = Duration::from_secs(1);
 /// The singletons that a node can run.
 #[derive(Debug)]
 pub(crate) struct Singletons {
-    live: LiveSettings,
+    settings: SettingsHandle,
     mode: ClusterMode,
     peers: PeerClient,
     elections: Mutex<BTreeMap<String, Weak<Election>>>,
@@ -50,8 +50,8 @@ pub(crate) struct Election {
 }
 
 impl Singletons {
-    pub(crate) fn new(live: LiveSettings, mode: ClusterMode, peers: PeerClient) -> Self {
-        Self { live, mode, peers, elections: Mutex::default() }
+    pub(crate) fn new(settings: SettingsHandle, mode: ClusterMode, peers: PeerClient) -> Self {
+        Self { settings, mode, peers, elections: Mutex::default() }
     }
 
     /// Answers the questions of other nodes.
@@ -88,8 +88,8 @@ impl Singletons {
 
     /// With `cluster.require`, a node that misses others is not ready. It may be on the smaller side of a split.
     fn has_required_nodes(&self) -> bool {
-        let live = self.live.load();
-        let cluster = &live.config.cluster;
+        let settings = self.settings.load();
+        let cluster = &settings.config.cluster;
         !cluster.require || !self.mode.health(cluster.expect).is_incomplete()
     }
 }

@@ -35,7 +35,7 @@ impl Node {
     async fn balance_periodically(&self) {
         let mut settling = Settling::default();
         loop {
-            let Some(config) = self.live.load().settings.balance else {
+            let Some(config) = self.settings.load().extra.balance else {
                 settling = Settling::default();
                 tokio::time::sleep(DISABLED_INTERVAL).await;
                 continue;

@@ -154,7 +154,7 @@ impl App {
         };
         let node = Arc::new(Node::build(plan)?);
         node.close_streams_on_drain();
-        let limits = &node.live.load().config.limits;
+        let limits = &node.settings.load().config.limits;
         let parts = PortParts {
             limiter: Arc::clone(&node.limiter),
             tls: node.tls.clone(),
@@ -185,8 +185,8 @@ impl App {
         for (bound, set) in own_ports {
             let kind = if set.has_tls { PortKind::AppTls } else { PortKind::App };
             tracing::info!(port = set.key(), address = %bound.address, "listening for a custom protocol");
-            let own = node.own.as_ref().and_then(|own| OwnPort::find(own, &set.name));
-            ports.extend(own.map(|own| port(kind, bound, Router::new()).with_own(Arc::new(own))));
+            let user_code = node.user_code.as_ref().and_then(|user_code| OwnPort::find(user_code, &set.name));
+            ports.extend(user_code.map(|user_code| port(kind, bound, Router::new()).with_own(Arc::new(user_code))));
         }
         Ok(Self { node, addresses, own_addresses, ports, coap, development_key, root, sources: None })
     }
@@ -225,13 +225,13 @@ impl Node {
             states: topics.states,
             documents: topics.documents,
             presence: topics.presence,
-            live: access.live,
+            settings: access.settings,
             limiter: access.limiter,
             streams: access.streams,
             persistence: storage.persistence,
             bars: storage.bars,
             derived_source: storage.derived_source,
-            own: programs.own,
+            user_code: programs.user_code,
             singletons: programs.singletons,
             logic: programs.logic,
             channels: doors.channels,

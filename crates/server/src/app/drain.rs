@@ -13,14 +13,14 @@ use crate::{config::DrainConfig, runtime::lifecycle::Tasks};
 impl Node {
     /// Drains the node within `drain.deadline`, or until it is asked to stop at once.
     pub(super) async fn drain(&self, admin: &Tasks, root: &Tasks) {
-        let config = self.live.load().config.drain.clone();
+        let config = self.settings.load().config.drain.clone();
         let DrainConfig { delay, spread, deadline } = config;
         let deadline = Deadline::new(deadline, self.lifecycle.stop.clone());
         tracing::info!(sockets = self.workers.connections(), ?delay, ?spread, "draining");
         self.lifecycle.health.set_draining();
         self.logic.begin_drain();
-        if let Some(own) = &self.own {
-            own.begin_drain();
+        if let Some(user_code) = &self.user_code {
+            user_code.begin_drain();
         }
         tokio::select! {
             () = Box::pin(self.drain_in_order(&config, &deadline)) => {}
@@ -113,17 +113,17 @@ impl Node {
         let departure = &self.lifecycle.departure;
         let patience = || deadline.left_for_handovers() / 2;
         let mut lost = 0;
-        let own = async {
-            if let Some(own) = &self.own {
-                departure.step("own code", own.drain(deadline.left())).await;
+        let user_code = async {
+            if let Some(user_code) = &self.user_code {
+                departure.step("own code", user_code.drain(deadline.left())).await;
             }
         };
         let scripts = departure
             .step("scripts", self.logic.finish_calls(deadline.left_for_handovers().saturating_sub(deadline.reserve())));
         let programs = Box::pin(async {
-            tokio::join!(own, scripts);
+            tokio::join!(user_code, scripts);
         });
-        let sessions = async { lost = departure.step("sessions", self.mqtt.hub.broker.hand_over_sessions()).await };
+        let sessions = async { lost = departure.step("sessions", self.mqtt.devices.broker.hand_over_sessions()).await };
         let topics = Box::pin(async {
             tokio::join!(
                 departure.step("states", self.states.handed_over()),
@@ -164,8 +164,8 @@ impl Node {
             drop(bars);
         });
         let _ = tokio::time::timeout(TIMEOUT, joined).await;
-        if let Some(own) = &self.own {
-            own.end();
+        if let Some(user_code) = &self.user_code {
+            user_code.end();
         }
     }
 }

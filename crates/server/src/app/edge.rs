@@ -7,7 +7,7 @@ use tokio::sync::watch;
 
 use super::Node;
 use crate::{
-    access::{settings, settings::Snapshot},
+    access::{settings, settings::ActiveSettings},
     config::DevKey,
     extensions::edge::SiteParts,
 };
@@ -22,15 +22,15 @@ impl Node {
         let parts = SiteParts {
             market: self.market.clone(),
             states: Arc::clone(&self.states),
-            broker: Arc::clone(&self.mqtt.hub.broker),
-            has_devices: self.mqtt.hub.has_gateways,
+            broker: Arc::clone(&self.mqtt.devices.broker),
+            has_devices: self.mqtt.devices.has_gateways,
             disconnects: Arc::clone(&self.disconnects),
-            scripts: Arc::clone(&self.live.load().fixed.scripts),
+            scripts: Arc::clone(&self.settings.load().fixed.scripts),
             workers: self.workers.clone(),
             tasks: self.lifecycle.backend.clone(),
         };
         let (saving, states, rules) = (Arc::clone(&site), Arc::clone(&self.states), site.rules());
-        let mut applied = self.live.reloads();
+        let mut applied = self.settings.reloads();
         let has_rules = rules.borrow().is_some();
         self.supervise("edge files", move |cancel| Arc::clone(&saving).save(Arc::clone(&states), cancel));
         self.supervise("uplinks", move |cancel| Arc::clone(&site).run(parts.clone(), cancel));
@@ -53,25 +53,20 @@ impl Node {
     async fn follow_rules(self: Arc<Self>, mut rules: watch::Receiver<Option<Arc<Rules>>>, key: Option<DevKey>) {
         loop {
             let core_rules = rules.borrow_and_update().clone();
-            let changing = self.live.changing.lock().await;
-            let old = self.live.load();
+            let changing = self.settings.changing.lock().await;
+            let old = self.settings.load();
             if let Some(core) = core_rules.filter(|core| !old.core_rules.iter().any(|old| Arc::ptr_eq(old, core))) {
-                let auth = Arc::new(settings::new_auth(
-                    &old.config,
-                    &old.settings,
-                    Some(&core),
-                    key.as_ref(),
-                    Some(&old.auth),
-                ));
-                let snapshot = Arc::new(Snapshot::new(
+                let auth =
+                    Arc::new(settings::new_auth(&old.config, &old.extra, Some(&core), key.as_ref(), Some(&old.auth)));
+                let snapshot = Arc::new(ActiveSettings::new(
                     old.config.clone(),
-                    old.settings.clone(),
+                    old.extra.clone(),
                     Some(core),
                     auth,
                     old.fixed.clone(),
                 ));
                 self.workers.route(self.channels.router(&snapshot));
-                self.live.replace(Arc::clone(&snapshot));
+                self.settings.replace(Arc::clone(&snapshot));
                 self.workers.interrupt_where(move |topic| snapshot.needs_new_join(&old, topic));
                 tracing::info!("the rules of the core cluster apply");
             }

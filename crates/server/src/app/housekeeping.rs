@@ -43,7 +43,7 @@ impl Node {
         self.supervise("store cache", move |cancel| Arc::clone(&persistence).run_cache(cancel));
         let persistence = Arc::clone(&self.persistence);
         self.supervise("folders", move |cancel| Arc::clone(&persistence).watch_folders(cancel));
-        if let Some(budget) = MemoryBudget::of(&self.live.load().settings) {
+        if let Some(budget) = MemoryBudget::of(&self.settings.load().extra) {
             let histories = Histories {
                 market: self.market.clone(),
                 bars: self.quotes.bars.clone(),
@@ -56,35 +56,35 @@ impl Node {
         tasks.spawn("memory", Arc::clone(&self.observer).watch_memory(cancel.clone()));
         tasks
             .spawn("events", events::publish(self.mode.clone(), self.workers.clone(), Arc::clone(&self.rooms), cancel));
-        let (states, live) = (Arc::clone(&self.states), self.live.clone());
+        let (states, settings) = (Arc::clone(&self.states), self.settings.clone());
         self.supervise("states", move |_| {
-            let live = live.clone();
+            let settings = settings.clone();
             Arc::clone(&states)
-                .run(move |topic| keep_of_receipts(topic).or_else(|| Some(live.load().state_rule(topic)?.keep)))
+                .run(move |topic| keep_of_receipts(topic).or_else(|| Some(settings.load().state_rule(topic)?.keep)))
         });
-        let (documents, live) = (Arc::clone(&self.documents), self.live.clone());
+        let (documents, settings) = (Arc::clone(&self.documents), self.settings.clone());
         self.supervise("documents", move |_| {
-            let live = live.clone();
-            Arc::clone(&documents).run(move |topic| live.load().doc_rule(topic)?.keep)
+            let settings = settings.clone();
+            Arc::clone(&documents).run(move |topic| settings.load().doc_rule(topic)?.keep)
         });
         self.supervise("heartbeat", measure_delay);
         self.start_balance();
-        if self.mqtt.hub.has_gateways {
+        if self.mqtt.devices.has_gateways {
             let mqtt = Arc::clone(&self.mqtt);
             self.supervise("mqtt", move |cancel| {
                 let mqtt = Arc::clone(&mqtt);
                 async move {
-                    let broker = Arc::clone(&mqtt.hub.broker).run(Box::pin(cancel.clone().cancelled_owned()));
-                    tokio::join!(broker, mqtt.tickers.run(&mqtt.hub, &cancel));
+                    let broker = Arc::clone(&mqtt.devices.broker).run(Box::pin(cancel.clone().cancelled_owned()));
+                    tokio::join!(broker, mqtt.tickers.run(&mqtt.devices, &cancel));
                 }
             });
         }
-        let live = self.live.clone();
+        let settings = self.settings.clone();
         self.supervise("token keys", move |cancel| {
-            let live = live.clone();
-            update_token_keys(move || Arc::clone(&live.load().auth), cancel)
+            let settings = settings.clone();
+            update_token_keys(move || Arc::clone(&settings.load().auth), cancel)
         });
-        if Layout::of(&self.live.load().config.runtime).is_single_core() {
+        if Layout::of(&self.settings.load().config.runtime).is_single_core() {
             let pool = self.workers.pool().clone();
             self.supervise("delivery", move |cancel| {
                 cancel.run_until_cancelled_owned(deliver_on_runtime(pool.clone())).map(drop)
@@ -105,13 +105,13 @@ impl Node {
             // Histograms keep every observation until this call.
             telemetry::recorder().run_upkeep();
             let now = Instant::now();
-            let live = self.live.load();
-            let keep = |topic: &Topic| Some(live.room_rule(topic)?.history_keep);
+            let settings = self.settings.load();
+            let keep = |topic: &Topic| Some(settings.room_rule(topic)?.history_keep);
             self.rooms.rules.sweep(now, keep);
             self.idempotency.sweep(now);
             let health = &self.lifecycle.health;
             if health.is_started() && !health.is_draining() {
-                let expected = live.config.cluster.expect;
+                let expected = settings.config.cluster.expect;
                 log_change(monitor.update(&self.mode.health(expected), now));
             }
         }

@@ -29,7 +29,7 @@ impl PeerMessageHandler {
     /// Each subsystem with messages between nodes has one line here. They learn of links and members in this order.
     pub(super) fn new(node: &Node) -> Self {
         let mut handlers = Handlers::default();
-        node.mqtt.hub.broker.register(&mut handlers);
+        node.mqtt.devices.broker.register(&mut handlers);
         node.rooms.rules.register(&mut handlers);
         replication::register(&node.states, &node.documents, &mut handlers);
         node.quotes.register(&mut handlers);
@@ -46,7 +46,7 @@ impl PeerMessageHandler {
         node.logic.register(&mut handlers);
         node.formation.register(&mut handlers);
         node.site_links.register(&mut handlers);
-        user_code::register(node.own.as_ref(), &mut handlers);
+        user_code::register(node.user_code.as_ref(), &mut handlers);
         Self { pubsub: node.pubsub.clone(), market: node.market.clone(), presence: node.presence.clone(), handlers }
     }
 }

@@ -29,7 +29,7 @@ impl Node {
             return;
         }
         self.start_links();
-        let timeout = self.live.load().config.cluster.join_timeout;
+        let timeout = self.settings.load().config.cluster.join_timeout;
         self.mode.wait_for_peers().await;
         wait(timeout.max(CLAIMS_TIMEOUT), "the symbols of its peers", self.market.owners_known()).await;
         wait(timeout, "the presence of its peers", self.presence.settled()).await;
@@ -86,7 +86,12 @@ impl Node {
     }
 
     fn sees_expected_nodes(&self) -> bool {
-        self.live.load().config.cluster.expect.is_none_or(|count| self.peers.view().members().len() >= count as usize)
+        self.settings
+            .load()
+            .config
+            .cluster
+            .expect
+            .is_none_or(|count| self.peers.view().members().len() >= count as usize)
     }
 
     /// Resolves when all nodes are there, unless one has lost its folder. A new cluster must take old trades as soon as it is ready.
@@ -99,8 +104,8 @@ impl Node {
 
     /// Without `cluster.expect`, these are the nodes that this one sees, and the further ones that its folder names, or else discovery.
     fn expected_nodes(&self, has_other_folders: bool) -> ExpectedNodes {
-        let live = self.live.load();
-        let cluster = &live.config.cluster;
+        let settings = self.settings.load();
+        let cluster = &settings.config.cluster;
         let known = || {
             let health = self.mode.health(None);
             let further =

@@ -88,7 +88,7 @@ impl App {
     #[doc(hidden)]
     #[must_use]
     pub fn program_value(&self) -> Option<user_code::Value> {
-        self.node.own.as_ref()?.value().ok()
+        self.node.user_code.as_ref()?.value().ok()
     }
 
     #[cfg(test)]
@@ -108,9 +108,9 @@ impl App {
     /// If the program fails, or the node is asked to stop before it has finished.
     #[doc(hidden)]
     pub async fn start_program(self) -> Result<Self, user_code::Error> {
-        let Some(own) = &self.node.own else { return Ok(self) };
+        let Some(user_code) = &self.node.user_code else { return Ok(self) };
         let created = tokio::select! {
-            created = own.create_value() => created,
+            created = user_code.create_value() => created,
             () = self.node.lifecycle.stop.drain_requested() => Err("the node was asked to stop".into()),
         };
         if created.is_err() {
@@ -135,7 +135,7 @@ impl App {
         node.load_saved().await;
         node.start_site(development_key.key().cloned()).await;
         // Before the first quote, which a new sink must not skip.
-        let sinks = node.live.load().settings.sinks.clone();
+        let sinks = node.settings.load().extra.sinks.clone();
         tickwire_sinks::unstable::replace(&node.sinks, &sinks).await;
         serve(&node, public, &admin_tasks);
         node.start_housekeeping();
@@ -146,7 +146,7 @@ impl App {
             () = stop.drain_requested() => false,
         };
         // Also before a drain: connecting devices wait for it, and it takes at most one round of answers.
-        node.mqtt.hub.broker.join().await;
+        node.mqtt.devices.broker.join().await;
         let [coap_address, coaps_address] = coap.as_ref().map_or([None; 2], |coap| coap.addresses());
         if let Some(coap) = coap {
             // Only now the node knows the logins of the other nodes.
@@ -159,9 +159,9 @@ impl App {
         if !has_joined {
             node.feeds.venues.end().await;
         }
-        node.feeds.replace(&node.live.load()).await;
-        if let Some(own) = node.own.as_ref().filter(|_| has_joined) {
-            own.start();
+        node.feeds.replace(&node.settings.load()).await;
+        if let Some(user_code) = node.user_code.as_ref().filter(|_| has_joined) {
+            user_code.start();
         }
         if has_joined {
             start_logic(&node).await;
@@ -198,8 +198,9 @@ async fn start_logic(node: &Node) {
     const TIMEOUT: Duration = Duration::from_secs(1);
     let logic = Arc::clone(&node.logic);
     node.supervise("logic", move |cancel| Arc::clone(&logic).run(cancel));
-    let live = node.live.load();
-    let has_guards = live.rights_script.is_some() || live.channels.iter().any(|setting| setting.guard.is_some());
+    let settings = node.settings.load();
+    let has_guards =
+        settings.rights_script.is_some() || settings.channels.iter().any(|setting| setting.guard.is_some());
     if has_guards && tokio::time::timeout(TIMEOUT, node.logic.loaded()).await.is_err() {
         tracing::warn!("node starts without its scripts; their guards refuse clients until it has them");
     }
@@ -209,7 +210,7 @@ fn start_reloads(node: &Node, development_key: &DevelopmentKey, sources: Sources
     let reloader = Arc::new(Reloader {
         sources,
         program: Arc::clone(&node.program),
-        live: node.live.clone(),
+        settings: node.settings.clone(),
         channels: node.channels.clone(),
         workers: node.workers.clone(),
         disconnects: Arc::clone(&node.disconnects),

@@ -13,7 +13,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::channels::ChannelParts;
 use crate::{
-    access::{admission::ConnectionLimiter, disconnect::Disconnects, settings::LiveSettings, singletons::Singletons},
+    access::{admission::ConnectionLimiter, disconnect::Disconnects, settings::SettingsHandle, singletons::Singletons},
     extensions::{
         devices::{coap::CoapGateway, mqtt::Gateway},
         edge::{Site, SiteLinks},
@@ -22,7 +22,7 @@ use crate::{
             doc::{DocSockets, Documents},
             state::States,
         },
-        user_code::{Own, Program},
+        user_code::{Program, UserCode},
     },
     operate::{
         admin,
@@ -54,7 +54,7 @@ use crate::{
 #[derive(Debug)]
 pub(crate) struct Node {
     pub(crate) mode: ClusterMode,
-    pub(crate) live: LiveSettings,
+    pub(crate) settings: SettingsHandle,
     pub(crate) pubsub: PubSub,
     pub(crate) market: Market,
     pub(crate) derived: Arc<DerivedTopics>,
@@ -89,7 +89,7 @@ pub(crate) struct Node {
     pub(crate) traces: Option<Arc<Traces>>,
     pub(super) program: Arc<Program>,
     /// `None` if the program adds nothing.
-    pub(crate) own: Option<Arc<Own>>,
+    pub(crate) user_code: Option<Arc<UserCode>>,
     pub(super) singletons: Arc<Singletons>,
     pub(super) logic: Arc<Logic>,
     /// `None` without `[edge]`.
@@ -104,7 +104,7 @@ pub(crate) struct Node {
 impl Node {
     pub(crate) fn http_state(&self) -> Arc<HttpState> {
         Arc::new(HttpState {
-            live: self.live.clone(),
+            settings: self.settings.clone(),
             market: self.market.clone(),
             pubsub: self.pubsub.clone(),
             presence: self.presence.clone(),
@@ -112,7 +112,7 @@ impl Node {
             states: Arc::clone(&self.states),
             documents: Arc::new(DocSockets {
                 documents: Arc::clone(&self.documents),
-                live: self.live.clone(),
+                settings: self.settings.clone(),
                 readers: ReaderHub::new(&self.pubsub, 1),
             }),
             peers: self.peers.clone(),
@@ -126,19 +126,19 @@ impl Node {
             sockets: Arc::clone(&self.sockets),
             mqtt: Arc::clone(&self.mqtt),
             traces: self.traces.clone(),
-            own: self.own.clone(),
+            user_code: self.user_code.clone(),
         })
     }
 
     pub(crate) fn grpc_router(&self) -> Router {
         let state = GrpcState {
-            live: self.live.clone(),
+            settings: self.settings.clone(),
             market: self.market.clone(),
             pubsub: self.pubsub.clone(),
             streams: Arc::clone(&self.streams),
             lifecycle: self.lifecycle.clone(),
             traces: self.traces.clone(),
-            hub: Arc::clone(&self.mqtt.hub),
+            devices: Arc::clone(&self.mqtt.devices),
             states: Arc::clone(&self.states),
             idempotency: Arc::clone(&self.idempotency),
             site_links: Arc::clone(&self.site_links),
@@ -149,7 +149,7 @@ impl Node {
 
     pub(super) fn admin_router(&self) -> Router {
         admin::router(AdminState {
-            live: self.live.clone(),
+            settings: self.settings.clone(),
             mode: self.mode.clone(),
             observer: Arc::clone(&self.observer),
             disconnects: Arc::clone(&self.disconnects),

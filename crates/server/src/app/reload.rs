@@ -30,7 +30,7 @@ use crate::{
         admission::ConnectionLimiter,
         disconnect::Disconnects,
         settings,
-        settings::{LiveSettings, Snapshot},
+        settings::{ActiveSettings, SettingsHandle},
     },
     config,
     config::{Config, ConfigErrors, DevKey, Entry, FileRole, MountedFile, Origin, Problem, Settings, Sources},
@@ -127,7 +127,7 @@ fn merge<'a>(old: &'a [Entry], new: &'a [Entry]) -> Vec<Setting<'a>> {
 pub(super) struct Reloader {
     pub(super) sources: Sources,
     pub(super) program: Arc<Program>,
-    pub(super) live: LiveSettings,
+    pub(super) settings: SettingsHandle,
     pub(super) channels: ChannelParts,
     pub(super) workers: Workers,
     pub(super) disconnects: Arc<Disconnects>,
@@ -140,7 +140,7 @@ pub(super) struct Reloader {
 
 /// New settings that are checked and ready for use.
 struct Prepared {
-    snapshot: Arc<Snapshot>,
+    snapshot: Arc<ActiveSettings>,
     router: Router,
     level_changed: bool,
     changes: Changes,
@@ -183,13 +183,13 @@ impl Reloader {
     }
 
     async fn reload(self: &Arc<Self>, files: &Arc<Mutex<FileWatch>>) -> Result<(), ConfigErrors> {
-        let _changing = self.live.changing.lock().await;
+        let _changing = self.settings.changing.lock().await;
         let (prepared, apply_own) = self.blocking(files, |reloader, _| reloader.read_sources()).await?;
         let changes = self.apply(prepared);
         apply_own();
-        let live = self.live.load();
-        tickwire_sinks::unstable::replace(&self.sinks, &live.settings.sinks).await;
-        self.feeds.replace(&live).await;
+        let settings = self.settings.load();
+        tickwire_sinks::unstable::replace(&self.sinks, &settings.extra.sinks).await;
+        self.feeds.replace(&settings).await;
         self.blocking(files, Self::find_files).await;
         report(changes);
         Ok(())
@@ -197,7 +197,7 @@ impl Reloader {
 
     /// Returns whether a file has changed the settings.
     async fn reload_files(self: &Arc<Self>, files: &Arc<Mutex<FileWatch>>) -> bool {
-        let _changing = self.live.changing.lock().await;
+        let _changing = self.settings.changing.lock().await;
         let Some(prepared) = self.blocking(files, Self::read_files).await else { return false };
         report(self.apply(prepared));
         true
@@ -216,7 +216,7 @@ impl Reloader {
     }
 
     fn find_files(&self, files: &mut FileWatch) {
-        files.replace(MountedFile::all(self.sources.clone(), &self.live.load().settings), |_| true, Instant::now());
+        files.replace(MountedFile::all(self.sources.clone(), &self.settings.load().extra), |_| true, Instant::now());
     }
 
     fn apply(&self, Prepared { snapshot, router, level_changed, changes }: Prepared) -> Changes {
@@ -226,8 +226,8 @@ impl Reloader {
         self.workers.route(router);
         let limits = &snapshot.config.limits;
         self.limiter.set(limits.connections_for(part_settings::open_files()), limits);
-        let before = self.live.load();
-        self.live.replace(Arc::clone(&snapshot));
+        let before = self.settings.load();
+        self.settings.replace(Arc::clone(&snapshot));
         if !Arc::ptr_eq(&snapshot.auth, &before.auth) {
             self.disconnects.close_ended();
         }
@@ -240,7 +240,7 @@ impl Reloader {
     fn read_sources(&self) -> Result<(Prepared, ApplySettings), ConfigErrors> {
         check_rereadable(&self.sources)?;
         let (new, apply_own) = self.program.prepare(self.sources.clone())?;
-        let plan = plan(&self.live.load().config, new);
+        let plan = plan(&self.settings.load().config, new);
         let settings = Settings::of(&plan.config)?.with_files()?;
         for warning in &plan.config.warnings {
             tracing::warn!("{warning}");
@@ -261,8 +261,8 @@ impl Reloader {
         if settled.is_empty() {
             return None;
         }
-        let old = self.live.load();
-        let new = config::reread(&old.config, &old.settings, &settled);
+        let old = self.settings.load();
+        let new = config::reread(&old.config, &old.extra, &settled);
         if settled.iter().any(|file| files.has_changed(file)) {
             return None;
         }
@@ -276,10 +276,10 @@ impl Reloader {
         }
         if new.has_new_key_list {
             let is_key = |file: &MountedFile| matches!(file.role, FileRole::ApiKey(_));
-            files.replace(MountedFile::all(self.sources.clone(), &old.settings), is_key, Instant::now());
+            files.replace(MountedFile::all(self.sources.clone(), &old.extra), is_key, Instant::now());
         }
         let plan = plan(&old.config, new.config);
-        if plan.applied.is_empty() && plan.waiting.is_empty() && new.settings.instruments == old.settings.instruments {
+        if plan.applied.is_empty() && plan.waiting.is_empty() && new.settings.instruments == old.extra.instruments {
             return None;
         }
         for warning in &new.warnings {
@@ -289,16 +289,16 @@ impl Reloader {
     }
 
     fn prepare(&self, Plan { config, mut applied, waiting }: Plan, settings: Settings) -> Prepared {
-        let old = self.live.load();
-        if settings.venues != old.settings.venues && !applied.iter().any(|change| change.starts_with("feed")) {
+        let old = self.settings.load();
+        if settings.venues != old.extra.venues && !applied.iter().any(|change| change.starts_with("feed")) {
             applied.push("feed: changed profile or secret".to_owned());
         }
-        if settings.instruments != old.settings.instruments {
+        if settings.instruments != old.extra.instruments {
             applied.push("market.instruments: changed file".to_owned());
         }
         let core_rules = old.core_rules.clone();
         let is_same = config.auth == old.config.auth && settings.rights_script == old.rights_script;
-        let auth = match is_same && settings.site_keys == old.settings.site_keys && core_rules.is_none() {
+        let auth = match is_same && settings.site_keys == old.extra.site_keys && core_rules.is_none() {
             true => Arc::clone(&old.auth),
             false => Arc::new(settings::new_auth(
                 &config,
@@ -309,7 +309,7 @@ impl Reloader {
             )),
         };
         let level_changed = config.log.level != old.config.log.level;
-        let snapshot = Arc::new(Snapshot::new(config, settings, core_rules, auth, old.fixed.clone()));
+        let snapshot = Arc::new(ActiveSettings::new(config, settings, core_rules, auth, old.fixed.clone()));
         let router = self.channels.router(&snapshot);
         Prepared { snapshot, router, level_changed, changes: Changes { applied, waiting } }
     }

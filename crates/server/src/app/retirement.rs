@@ -14,7 +14,7 @@ impl Node {
         let departure = &self.lifecycle.departure;
         if self.persistence.has_folder() {
             let symbols = self.market.symbols();
-            let sessions = held_sessions(&self.mqtt.hub.broker);
+            let sessions = held_sessions(&self.mqtt.devices.broker);
             if symbols + sessions > 0 {
                 return Err(format!("no other node has taken {symbols} symbols and {sessions} sessions"));
             }
@@ -35,7 +35,7 @@ impl Node {
         };
         let mut members = Vec::new();
         for topic in topics {
-            let Some(history) = self.live.load().room_rule(&topic).map(|rule| rule.history) else { continue };
+            let Some(history) = self.settings.load().room_rule(&topic).map(|rule| rule.history) else { continue };
             members.push(self.rooms.rules.join(history, &topic, Instant::now(), || {}, |_| ()).wait().await.1);
         }
         members
@@ -53,7 +53,7 @@ impl Node {
     fn has_unsent_ticks(&self) -> bool {
         let status = self.sinks.status();
         let is_done = |name: &str| status.iter().any(|sink| sink.name == name && sink.lag_ticks == Some(0));
-        self.live.load().settings.sinks.iter().any(|sink| sink.config.what.reads_log() && !is_done(&sink.config.name))
+        self.settings.load().extra.sinks.iter().any(|sink| sink.config.what.reads_log() && !is_done(&sink.config.name))
     }
 
     /// Keeps the process until it is asked to stop. Kubernetes or systemd would start it again, and it would get new symbols.

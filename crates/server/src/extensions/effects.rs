@@ -9,10 +9,10 @@ use tickwire_pubsub::{Payload, TraceContext, json::append_members};
 use crate::{
     access::{
         permissions::TopicOwner,
-        settings::{Route, Snapshot},
+        settings::{ActiveSettings, Route},
     },
     config::ChannelKind,
-    extensions::devices::messages::{Hub, name_of, topic_of},
+    extensions::devices::messages::{Devices, name_of, topic_of},
     runtime::telemetry::truncated,
     topics::room::RoomMessage,
 };
@@ -55,10 +55,14 @@ pub(crate) fn check_event(event: &str) -> Result<(), EffectError> {
 }
 
 /// A message for all members of a room.
-pub(crate) fn room_message(live: &Snapshot, event: &str, payload: Payload) -> Result<RoomMessage, EffectError> {
+pub(crate) fn room_message(
+    settings: &ActiveSettings,
+    event: &str,
+    payload: Payload,
+) -> Result<RoomMessage, EffectError> {
     check_event(event)?;
     // A message that fits into no outbox would close the sockets of all members.
-    let bytes_max = BROADCAST_BYTES_MAX.min(live.config.limits.outbox_bytes);
+    let bytes_max = BROADCAST_BYTES_MAX.min(settings.config.limits.outbox_bytes);
     if payload.bytes().len() > bytes_max {
         return Err(EffectError::new("message_too_big", format!("a broadcast exceeds {bytes_max} bytes")));
     }
@@ -71,21 +75,21 @@ pub(crate) fn message(topic: &str, payload: Bytes) -> Message {
 }
 
 /// A message on a topic of devices that belongs to nobody. The topics of a device would call the hook `device`.
-pub(crate) fn topic_message(hub: &Hub, name: &str, payload: &[u8]) -> Result<Message, EffectError> {
-    let live = hub.live();
+pub(crate) fn topic_message(devices: &Devices, name: &str, payload: &[u8]) -> Result<Message, EffectError> {
+    let settings = devices.settings();
     let name = name_of(name).unwrap_or(name.into());
     let topic = topic_of(&name);
-    let is_for_devices = live.channel_of(&name).is_some_and(|it| matches!(it.rule.kind, ChannelKind::Topic { .. }));
+    let is_for_devices = settings.channel_of(&name).is_some_and(|it| matches!(it.rule.kind, ChannelKind::Topic { .. }));
     if !is_for_devices || TopicOwner::of(&name).is_some() || topic.starts_with('$') || !is_valid_topic(&topic) {
-        return Err(unmatched(&live, &name));
+        return Err(unmatched(&settings, &name));
     }
-    Ok(message(&topic, within(payload, hub.limits.packet_bytes)?))
+    Ok(message(&topic, within(payload, devices.limits.packet_bytes)?))
 }
 
 /// A topic takes no messages from the server.
-pub(crate) fn unmatched(live: &Snapshot, name: &str) -> EffectError {
+pub(crate) fn unmatched(settings: &ActiveSettings, name: &str) -> EffectError {
     let name_shown = truncated(name);
-    if matches!(live.route_of(name), Some(Route::CoreRoom(_) | Route::NotAtEdge)) {
+    if matches!(settings.route_of(name), Some(Route::CoreRoom(_) | Route::NotAtEdge)) {
         return EffectError::new("not_at_edge", format!("{name_shown:?} is not served by an edge node"));
     }
     let expected = "expected a room, or a topic of MQTT outside of user: and device:";
@@ -93,14 +97,14 @@ pub(crate) fn unmatched(live: &Snapshot, name: &str) -> EffectError {
 }
 
 /// A message from the server to a user.
-pub(crate) fn user_message(hub: &Hub, user: &str, json: &[u8]) -> Result<Message, EffectError> {
+pub(crate) fn user_message(devices: &Devices, user: &str, json: &[u8]) -> Result<Message, EffectError> {
     // With a slash, the topic would belong to another user.
     if !(1..=NAME_BYTES_MAX).contains(&user.len()) || user.contains(['\0', '/']) {
         let detail = format!("the name of a user has 1 to {NAME_BYTES_MAX} bytes, without /");
         return Err(EffectError::new("invalid_topic", detail));
     }
     let payload = [&br#"{"from":null,"payload":"#[..], json, b"}"].concat();
-    Ok(message(&format!("user/{user}"), within(&payload, hub.limits.packet_bytes)?))
+    Ok(message(&format!("user/{user}"), within(&payload, devices.limits.packet_bytes)?))
 }
 
 /// Whether a message to a user has arrived or is kept.
@@ -112,9 +116,9 @@ pub(crate) fn delivered(delivery: UserDelivery) -> Result<(), EffectError> {
 }
 
 /// The payload of a command to a device.
-pub(crate) fn command_payload(hub: &Hub, device: &str, payload: &[u8]) -> Result<Bytes, EffectError> {
+pub(crate) fn command_payload(devices: &Devices, device: &str, payload: &[u8]) -> Result<Bytes, EffectError> {
     check_name(device)?;
-    within(payload, hub.command_bytes())
+    within(payload, devices.command_bytes())
 }
 
 /// Why a command has no reply.

@@ -19,7 +19,7 @@ use tickwire_sources::Sources;
 pub(crate) use self::past::SavedMarket;
 use self::venues::VenueFeeds;
 use crate::{
-    access::{settings::Snapshot, singletons::Singletons},
+    access::{settings::ActiveSettings, singletons::Singletons},
     runtime::{
         lifecycle::Tasks,
         part_settings::{FeedSink, MarketSink},
@@ -85,10 +85,10 @@ impl RunningFeeds {
     }
 
     /// Runs exactly the configured feeds. Feeds with an unchanged configuration keep running. The others are stopped before new ones start.
-    pub(crate) async fn replace(&self, live: &Snapshot) {
-        self.replace_local(&live.config.feeds, &live.settings.feed_books).await;
-        self.venues.replace(live).await;
-        tickwire_sources::unstable::replace(&self.sources, &live.settings.sources).await;
+    pub(crate) async fn replace(&self, settings: &ActiveSettings) {
+        self.replace_local(&settings.config.feeds, &settings.extra.feed_books).await;
+        self.venues.replace(settings).await;
+        tickwire_sources::unstable::replace(&self.sources, &settings.extra.sources).await;
     }
 
     /// The feeds that each node runs for itself.

@@ -11,7 +11,7 @@ use super::{
 use crate::{
     access::{
         permissions::{Action, Actor, Gate},
-        settings::{FamilyPattern, Route, Snapshot},
+        settings::{ActiveSettings, FamilyPattern, Route},
         topic_names::{ALL_TICKERS, DEVICE_PREFIX, INTERNAL_PREFIX, OWN_STATE_PREFIX},
     },
     auth::Principal,
@@ -63,20 +63,25 @@ impl Catalog {
 
     /// # Errors
     /// If there is no such topic, or the reader has no right to it.
-    pub(crate) fn permit(&self, live: &Snapshot, reader: Actor<'_>, name: &str) -> Result<ReadPermit, ReadError> {
-        let route = live.route_of(name).ok_or_else(|| ReadError::unmatched(name))?;
-        self.permit_on(live, route, reader, name)
+    pub(crate) fn permit(
+        &self,
+        settings: &ActiveSettings,
+        reader: Actor<'_>,
+        name: &str,
+    ) -> Result<ReadPermit, ReadError> {
+        let route = settings.route_of(name).ok_or_else(|| ReadError::unmatched(name))?;
+        self.permit_on(settings, route, reader, name)
     }
 
     /// The same for a door that knows the route.
     pub(crate) fn permit_on(
         &self,
-        live: &Snapshot,
+        settings: &ActiveSettings,
         route: Route,
         reader: Actor<'_>,
         name: &str,
     ) -> Result<ReadPermit, ReadError> {
-        let permit = self.permit_any_symbol(live, route, reader, name)?;
+        let permit = self.permit_any_symbol(settings, route, reader, name)?;
         self.check_symbol(&permit)?;
         Ok(permit)
     }
@@ -84,14 +89,15 @@ impl Catalog {
     /// The same for a device. The session of a device keeps a subscription to any symbol, so call [`check_symbol`](Self::check_symbol) later.
     pub(crate) fn permit_device(
         &self,
-        live: &Snapshot,
+        settings: &ActiveSettings,
         route: Route,
         device: &Principal,
         name: &str,
     ) -> Result<ReadPermit, ReadError> {
-        let mut permit = self.permit_any_symbol(live, route, Actor::Client(device), name)?;
+        let mut permit = self.permit_any_symbol(settings, route, Actor::Client(device), name)?;
         if let Route::Family(_) = route {
-            let is_ticker = |topic: &str| live.channel_of(topic).is_some_and(|it| it.rule.kind == ChannelKind::Ticker);
+            let is_ticker =
+                |topic: &str| settings.channel_of(topic).is_some_and(|it| it.rule.kind == ChannelKind::Ticker);
             if permit.symbol.as_ref().is_some_and(|symbol| !is_ticker(&symbol.ticker_topic())) {
                 return Err(ReadError::unmatched(name));
             }
@@ -103,28 +109,28 @@ impl Catalog {
     /// The same for a reader that means the family, even if an entry owns the name.
     pub(crate) fn permit_family(
         &self,
-        live: &Snapshot,
+        settings: &ActiveSettings,
         reader: Actor<'_>,
         name: &str,
     ) -> Result<ReadPermit, ReadError> {
-        let names = live.fixed.families.iter().find(|names| names.pattern.matches(name));
+        let names = settings.fixed.families.iter().find(|names| names.pattern.matches(name));
         let route = Route::Family(names.ok_or_else(|| ReadError::unmatched(name))?.family);
-        self.permit_on(live, route, reader, name)?.with_alias()
+        self.permit_on(settings, route, reader, name)?.with_alias()
     }
 
     /// The same for own code. It also reads its own topics and states, and market data that no entry offers to clients.
-    pub(crate) fn permit_program(&self, live: &Snapshot, name: &str) -> Result<ReadPermit, ReadError> {
-        let named = live.fixed.families.iter().find(|names| names.pattern.matches(name));
-        let permit = match (live.route_of(name), named) {
+    pub(crate) fn permit_program(&self, settings: &ActiveSettings, name: &str) -> Result<ReadPermit, ReadError> {
+        let named = settings.fixed.families.iter().find(|names| names.pattern.matches(name));
+        let permit = match (settings.route_of(name), named) {
             // The broadcasts of own channels follow the rules of local rooms.
-            (Some(Route::Own(_)), _) => ReadPermit::new(&self.entries.events, name)?,
+            (Some(Route::UserCode(_)), _) => ReadPermit::new(&self.entries.events, name)?,
             _ if name.starts_with(TICKER_PREFIX) => ReadPermit::new(&self.entries.tickers, name)?,
             _ if name.starts_with(OWN_STATE_PREFIX) => ReadPermit::new(&self.entries.states, name)?,
             (Some(Route::Family(index)), _) => ReadPermit::new(&self.named[index], name)?,
-            (Some(Route::Channel(index)), Some(names)) if live.channels[index].rule.pattern == Pattern::all() => {
+            (Some(Route::Channel(index)), Some(names)) if settings.channels[index].rule.pattern == Pattern::all() => {
                 ReadPermit::new(&self.named[names.family], name)?.with_alias()?
             }
-            _ => return self.permit(live, Actor::Server, name),
+            _ => return self.permit(settings, Actor::Server, name),
         };
         self.check_symbol(&permit)?;
         Ok(permit)
@@ -152,40 +158,40 @@ impl Catalog {
     /// Checks only the right. Unlike a permit, this also covers documents and own channels, which have no family.
     pub(crate) fn check_right(
         &self,
-        live: &Snapshot,
+        settings: &ActiveSettings,
         route: Route,
         reader: Actor<'_>,
         name: &str,
     ) -> Result<(), ReadError> {
         match route {
-            Route::Family(index) => check_subject(live, reader, &self.named[index].resolve(name)?, name),
+            Route::Family(index) => check_subject(settings, reader, &self.named[index].resolve(name)?, name),
             Route::NotAtEdge => Err(ReadError::NotAtEdge { topic: shown(name) }),
             Route::Occupancy | Route::Internal => Err(ReadError::unmatched(name)),
-            Route::Channel(_) | Route::CoreRoom(_) | Route::Own(_) | Route::Operators => {
-                check_read(live.gate_on(Some(route), name), reader, name)
+            Route::Channel(_) | Route::CoreRoom(_) | Route::UserCode(_) | Route::Operators => {
+                check_read(settings.gate_on(Some(route), name), reader, name)
             }
         }
     }
 
     fn permit_any_symbol(
         &self,
-        live: &Snapshot,
+        settings: &ActiveSettings,
         route: Route,
         reader: Actor<'_>,
         name: &str,
     ) -> Result<ReadPermit, ReadError> {
-        if let Route::Own(_) = route {
+        if let Route::UserCode(_) = route {
             return Err(ReadError::unmatched(name));
         }
-        self.check_right(live, route, reader, name)?;
-        let family = self.family_of(live, route).ok_or_else(|| ReadError::Document { topic: shown(name) })?;
+        self.check_right(settings, route, reader, name)?;
+        let family = self.family_of(settings, route).ok_or_else(|| ReadError::Document { topic: shown(name) })?;
         ReadPermit::new(family, name)
     }
 
-    fn family_of(&self, live: &Snapshot, route: Route) -> Option<&Arc<dyn Family>> {
+    fn family_of(&self, settings: &ActiveSettings, route: Route) -> Option<&Arc<dyn Family>> {
         let EntryFamilies { tickers, states, rooms, events, occupancy, messages } = &self.entries;
         match route {
-            Route::Channel(index) => match live.channels[index].rule.kind {
+            Route::Channel(index) => match settings.channels[index].rule.kind {
                 ChannelKind::Ticker => Some(tickers),
                 ChannelKind::State(_) => Some(states),
                 ChannelKind::Room { .. } => Some(rooms),
@@ -196,25 +202,25 @@ impl Catalog {
             Route::Family(index) => Some(&self.named[index]),
             Route::CoreRoom(_) => Some(rooms),
             Route::Operators => Some(events),
-            Route::Own(_) | Route::Occupancy | Route::Internal | Route::NotAtEdge => None,
+            Route::UserCode(_) | Route::Occupancy | Route::Internal | Route::NotAtEdge => None,
         }
     }
 }
 
 /// Checks the names that a topic of a family depends on. The refusal tells the reader which of them is missing.
 #[inline(never)]
-fn check_subject(live: &Snapshot, reader: Actor<'_>, subject: &Subject, name: &str) -> Result<(), ReadError> {
-    let check_ticker = |ticker: &str| match live.channel_of(ticker) {
-        Some(entry) => check_read(live.entry_gate(entry, ticker), reader, ticker),
+fn check_subject(settings: &ActiveSettings, reader: Actor<'_>, subject: &Subject, name: &str) -> Result<(), ReadError> {
+    let check_ticker = |ticker: &str| match settings.channel_of(ticker) {
+        Some(entry) => check_read(settings.entry_gate(entry, ticker), reader, ticker),
         None => Err(ReadError::unmatched(name)),
     };
-    let check_grant = |topic: &str| check_read(live.family_gate(topic), reader, topic);
+    let check_grant = |topic: &str| check_read(settings.family_gate(topic), reader, topic);
     match subject {
         Subject::Itself => check_grant(name),
         Subject::AllSymbols => check_ticker(ALL_TICKERS),
         Subject::Symbol(symbol) => {
             check_ticker(&symbol.ticker_topic())?;
-            live.prefix_of(name).map_or(Ok(()), |prefix| check_grant(&format!("{}:{symbol}", prefix.word)))
+            settings.prefix_of(name).map_or(Ok(()), |prefix| check_grant(&format!("{}:{symbol}", prefix.word)))
         }
     }
 }
@@ -266,17 +272,22 @@ impl ReadPermit {
     /// Reads the first value. Subscribe to the [topic](Self::topic) first, so that no message falls between the two.
     pub(crate) fn open(
         &self,
-        live: &Snapshot,
+        settings: &ActiveSettings,
         form: Form,
         params: ReadParams,
         new_interrupt: &(dyn Fn() -> Interrupt + Sync),
     ) -> Opening {
-        self.family.open(OpenRequest { live, permit: self, form, params, new_interrupt })
+        self.family.open(OpenRequest { settings, permit: self, form, params, new_interrupt })
     }
 
     /// Reads the first value without a subscription.
-    pub(crate) async fn read(&self, live: &Snapshot, form: Form, params: ReadParams) -> Result<Opened, ReadError> {
-        let opening = self.open(live, form, params, &|| Box::new(|| ()));
+    pub(crate) async fn read(
+        &self,
+        settings: &ActiveSettings,
+        form: Form,
+        params: ReadParams,
+    ) -> Result<Opened, ReadError> {
+        let opening = self.open(settings, form, params, &|| Box::new(|| ()));
         wait_for(&self.name, opening.wait()).await
     }
 }

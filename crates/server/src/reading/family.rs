@@ -7,7 +7,7 @@ use tickwire_market::{Answer, Status, Symbol};
 use tickwire_pubsub::{Broadcast, Class, Pattern, Role, Stamp, Topic};
 
 use super::{ReadError, ReadParams, ReadPermit, wire::GrpcMessage};
-use crate::access::settings::{Precedence, Snapshot};
+use crate::access::settings::{ActiveSettings, Precedence};
 
 /// How long a door without a time limit of its own waits for a first value.
 const OPEN_TIMEOUT: Duration = Duration::from_secs(10);
@@ -63,7 +63,7 @@ pub(crate) trait Family: fmt::Debug + Send + Sync {
 pub(crate) enum Subject {
     /// The right to the topic itself.
     Itself,
-    /// The right to the ticker of this symbol. If the prefix has a [rule](Snapshot::prefix_of), also the right to `WORD:SYMBOL`.
+    /// The right to the ticker of this symbol. If the prefix has a [rule](ActiveSettings::prefix_of), also the right to `WORD:SYMBOL`.
     Symbol(Symbol),
     /// The right to all tickers.
     AllSymbols,
@@ -106,7 +106,7 @@ pub(crate) type Hold = Box<dyn fmt::Debug + Send + Sync>;
 
 /// A reader that is subscribed to its topic, and needs the first value.
 pub(crate) struct OpenRequest<'a> {
-    pub(crate) live: &'a Snapshot,
+    pub(crate) settings: &'a ActiveSettings,
     pub(crate) permit: &'a ReadPermit,
     pub(crate) form: Form,
     pub(crate) params: ReadParams,

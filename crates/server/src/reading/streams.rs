@@ -30,7 +30,7 @@ use crate::{
         gate,
         permissions::Actor,
         revocations::{RightsEnd, RightsWatch},
-        settings::{LiveSettings, Snapshot},
+        settings::{ActiveSettings, SettingsHandle},
     },
     auth::Principal,
     extensions::scripts::runner::client_of,
@@ -77,7 +77,7 @@ impl StreamEnd {
 pub(crate) struct StreamRegistry {
     pub(crate) catalog: Arc<Catalog>,
     readers: ReaderHub,
-    live: LiveSettings,
+    settings: SettingsHandle,
     limiter: Arc<ConnectionLimiter>,
     deliveries: Counter,
     lag: Histogram,
@@ -89,13 +89,13 @@ impl StreamRegistry {
         pubsub: &PubSub,
         threads: usize,
         catalog: Arc<Catalog>,
-        live: LiveSettings,
+        settings: SettingsHandle,
         limiter: Arc<ConnectionLimiter>,
     ) -> Self {
         Self {
             catalog,
             readers: ReaderHub::new(pubsub, threads),
-            live,
+            settings,
             limiter,
             deliveries: counter!(tickwire_channels::metrics::DELIVERIES),
             lag: histogram!(metrics::STREAM_LAG),
@@ -129,7 +129,7 @@ impl StreamRegistry {
         principal: &Principal,
         topics: impl Iterator<Item = &'a str>,
     ) -> Result<(Vec<ReadPermit>, Vec<ReadError>), ReadError> {
-        let live = self.live.load();
+        let settings = self.settings.load();
         let (names, seen) = distinct(topics);
         if seen > TOPICS_MAX {
             return Err(ReadError::TooMany { seen });
@@ -137,7 +137,7 @@ impl StreamRegistry {
         let mut topics = Vec::new();
         let mut wrong_names = Vec::new();
         for name in names {
-            match self.catalog.permit(&live, Actor::Client(principal), name) {
+            match self.catalog.permit(&settings, Actor::Client(principal), name) {
                 Ok(topic) => topics.push(topic),
                 Err(error) if error.wrong_name().is_some() => wrong_names.push(error),
                 Err(error) => return Err(error),
@@ -177,7 +177,7 @@ pub(crate) struct StreamSubscription {
     /// The client as guards see it. `None` if guards do not check it.
     client: Option<Box<Client>>,
     /// The topics that a reload can interrupt, and the settings with which they were last checked.
-    guardable: Option<Box<(Vec<Topic>, Arc<Snapshot>)>>,
+    guardable: Option<Box<(Vec<Topic>, Arc<ActiveSettings>)>>,
     holds: Vec<Hold>,
     /// The positions of first values, while older messages of their topics may still arrive.
     floors: HashMap<Topic, Stamp>,
@@ -235,7 +235,7 @@ impl StreamSubscription {
             transport,
             min_interval,
             expires_at: principal.and_then(gate::expiry),
-            rights: principal.and_then(|principal| registry.live.watch_rights(principal)),
+            rights: principal.and_then(|principal| registry.settings.watch_rights(principal)),
             retires_at: registry.limiter.retires_at(),
             keep_alive: None,
             active_at: Instant::now(),
@@ -278,13 +278,13 @@ impl StreamSubscription {
         form: Form,
         since: Option<Since>,
     ) -> Result<Opened, ReadError> {
-        let live = self.registry.live.load();
+        let settings = self.registry.settings.load();
         let topic = permit.topic();
         if permit.family().updates() != Updates::Quotes {
-            self.guardable.get_or_insert_with(|| Box::new((Vec::new(), Arc::clone(&live)))).0.push(topic.clone());
+            self.guardable.get_or_insert_with(|| Box::new((Vec::new(), Arc::clone(&settings)))).0.push(topic.clone());
         }
-        if let Some((script, client)) = live.guard_of(topic).zip(self.client.as_deref()) {
-            let admitted = Box::pin(live.fixed.scripts.join(script, client.clone(), topic, Payload::empty())).await;
+        if let Some((script, client)) = settings.guard_of(topic).zip(self.client.as_deref()) {
+            let admitted = Box::pin(settings.fixed.scripts.join(script, client.clone(), topic, Payload::empty())).await;
             let admitted = admitted.map_err(|cause| ReadError::Guard { topic: topic.clone(), cause })?;
             let interruption = Arc::clone(self.interruption.get_or_init(Arc::default));
             admitted.member.on_expulsion(move || interruption.happen());
@@ -292,7 +292,7 @@ impl StreamSubscription {
         }
         let Some(subscription) = self.queue.subscribe(topic) else { return Ok(Opened::default()) };
         let params = ReadParams { since, min_interval: self.min_interval, limit: None };
-        let opening = permit.open(&live, form, params, &|| {
+        let opening = permit.open(&settings, form, params, &|| {
             let interruption = Arc::clone(self.interruption.get_or_init(Arc::default));
             Box::new(move || interruption.happen())
         });
@@ -377,7 +377,7 @@ impl StreamSubscription {
     /// Whether a reload has changed the guard of a topic, or closed it. The stream notices it before its next message.
     fn needs_new_join(&mut self) -> bool {
         let Some((topics, checked)) = self.guardable.as_deref_mut() else { return false };
-        let before = std::mem::replace(checked, self.registry.live.load());
+        let before = std::mem::replace(checked, self.registry.settings.load());
         !Arc::ptr_eq(&before, checked) && topics.iter().any(|topic| checked.needs_new_join(&before, topic))
     }
 

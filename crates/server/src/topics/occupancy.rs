@@ -9,15 +9,15 @@ use tickwire_presence::{OCCUPANCY_PREFIX, Presence, unstable::filter_occupancy};
 use tickwire_pubsub::Topic;
 
 use crate::{
-    access::settings::LiveSettings,
+    access::settings::SettingsHandle,
     reading::{Family, Form, OpenRequest, Opened, Opening, ReadError, ReadParams},
 };
 
 /// Own code tracks clients without a setting, so a catch-all can own the names `occupancy:*`. Its clients must not learn which topics are in use.
-pub(crate) fn hide_from_catch_all(presence: &Presence, live: LiveSettings) {
+pub(crate) fn hide_from_catch_all(presence: &Presence, settings: SettingsHandle) {
     let first_word = OCCUPANCY_PREFIX.trim_end_matches(':');
     filter_occupancy(presence, move |name| {
-        live.load().channel_of(name).is_none_or(|entry| entry.rule.pattern.to_string().starts_with(first_word))
+        settings.load().channel_of(name).is_none_or(|entry| entry.rule.pattern.to_string().starts_with(first_word))
     });
 }
 

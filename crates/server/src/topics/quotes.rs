@@ -39,7 +39,7 @@ pub(crate) use self::{
     refresh::Refreshed,
     sessions::Sessions,
 };
-use crate::access::settings::LiveSettings;
+use crate::access::settings::SettingsHandle;
 
 /// How long a node may take to answer.
 const DEADLINE: Duration = Duration::from_secs(2);
@@ -58,7 +58,7 @@ pub(crate) struct Quotes {
     pub(crate) trade_statistics: StatisticsReader<TradeBar>,
     pub(crate) sessions: Sessions,
     /// Has the splits. It is built after the market.
-    pub(crate) live: OnceLock<LiveSettings>,
+    pub(crate) settings: OnceLock<SettingsHandle>,
     pub(crate) imported: ImportedList,
     /// Empty unless this is an edge node.
     pub(crate) kept_bars: Mutex<KeptBars>,

@@ -6,7 +6,7 @@ use tickwire_edge::{Channel, Rules};
 use tickwire_market::TRADES_PREFIX;
 use tickwire_pubsub::Pattern;
 
-use super::Snapshot;
+use super::ActiveSettings;
 use crate::{
     access::topic_names::INTERNAL_PREFIX,
     config::{
@@ -27,7 +27,7 @@ const RESERVED_FAMILY: &str = "reserved family";
 const CORE_ROOM: ChannelKind =
     ChannelKind::Room { broadcast: Vec::new(), echo: Vec::new(), history: 0, history_keep: Duration::ZERO };
 
-impl Snapshot {
+impl ActiveSettings {
     /// Whether this is an edge node whose key may not read a topic.
     pub(crate) fn is_closed_to_site(&self, topic: &str) -> bool {
         self.core_rules.as_ref().is_some_and(|core| !is_listed(&core.allow, topic))
@@ -42,7 +42,7 @@ impl Snapshot {
 
     /// The rules that this node of the core gives a site.
     pub(crate) fn rules_for(&self, key: &SiteKey) -> Rules {
-        let configured = &self.settings.own_channels;
+        let configured = &self.extra.own_channels;
         let own = self.own_channels.iter().chain(configured).map(|rule| Channel { kind: OWN.into(), ..shown(rule) });
         let entries = self.channels.iter();
         let entries = entries.map(|it| Channel { guard: it.guard.as_deref().map(str::to_owned), ..shown(&it.rule) });
@@ -51,7 +51,7 @@ impl Snapshot {
             anonymous_read: self.anonymous.read,
             anonymous_write: self.anonymous.write,
             rights_script: self.rights_script.as_deref().map(str::to_owned),
-            trade_topics: self.settings.reserves_trade_topics,
+            trade_topics: self.extra.reserves_trade_topics,
             allow: key.allow.to_vec(),
             publish: key.publish.to_vec(),
         }

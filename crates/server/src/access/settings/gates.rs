@@ -2,7 +2,7 @@
 
 use tickwire_market::{Symbol, TICKER_PREFIX};
 
-use super::{ChannelSetting, Route, Snapshot};
+use super::{ActiveSettings, ChannelSetting, Route};
 use crate::{
     access::{
         permissions::{Action, Actor, Content, Gate},
@@ -12,7 +12,7 @@ use crate::{
     config::Access,
 };
 
-impl Snapshot {
+impl ActiveSettings {
     /// Finds the gate of a name and [asks it](Gate::authorize). For the trades, bars and statistics of a symbol, pass the name of its ticker.
     pub(crate) fn authorize(&self, actor: Actor<'_>, action: Action, name: &str) -> Result<(), AuthError> {
         self.gate_on(self.route_of(name), name).authorize(actor, action, name)
@@ -20,14 +20,14 @@ impl Snapshot {
 
     /// The edge node that has the key with this name.
     pub(crate) fn site(&self, name: &str) -> Actor<'_> {
-        Actor::Site(self.settings.site_keys.get(name))
+        Actor::Site(self.extra.site_keys.get(name))
     }
 
     /// The gate of a name whose route is known.
     pub(crate) fn gate_on(&self, route: Option<Route>, name: &str) -> Gate {
         match route {
             Some(Route::Channel(index) | Route::CoreRoom(index)) => self.entry_gate(&self.channels[index], name),
-            Some(Route::Own(index)) => Gate::of_own_channel(&self.own_channels[index]),
+            Some(Route::UserCode(index)) => Gate::of_own_channel(&self.own_channels[index]),
             Some(Route::Operators) => Gate::read_only(Content::Events, Access::Nobody),
             Some(Route::Internal) if name.starts_with(OWN_STATE_PREFIX) => {
                 Gate::read_only(Content::State, Access::Nobody)

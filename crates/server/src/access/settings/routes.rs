@@ -17,7 +17,7 @@ pub(crate) enum Route {
     /// The `[[channel]]` entry with this index.
     Channel(usize),
     /// The own channel with this index in the program.
-    Own(usize),
+    UserCode(usize),
     /// The family with this index in the catalog.
     Family(usize),
     /// Events of presence that no entry of the kind `occupancy` offers to clients.
@@ -118,7 +118,7 @@ impl Routes {
             (Pattern::Exact(CLUSTER_EVENTS.into()), Route::Operators),
             (Pattern::Exact(DEVICE_EVENTS.into()), Route::Operators),
         ];
-        routes.extend(own.iter().enumerate().map(|(index, rule)| (rule.pattern.clone(), Route::Own(index))));
+        routes.extend(own.iter().enumerate().map(|(index, rule)| (rule.pattern.clone(), Route::UserCode(index))));
         // Other nodes may have these channels, so a catch-all must not open their topics.
         routes.extend(absent.into_iter().map(|pattern| (pattern, Route::Internal)));
         let named = |precedence| {

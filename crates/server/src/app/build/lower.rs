@@ -27,12 +27,12 @@ use crate::{
     access::{
         admission::ConnectionLimiter,
         settings,
-        settings::{FixedParts, LiveSettings, Snapshot},
+        settings::{ActiveSettings, FixedParts, SettingsHandle},
     },
     app::families::{FamilyParts, NewFamily},
     config::{Config, DevKey, Settings},
     extensions::{
-        devices::messages::{Hub, HubParts, MessagesFamily},
+        devices::messages::{DeviceParts, Devices, MessagesFamily},
         edge::Site,
         scripts::{ScriptTap, runner::Scripts},
         shared::{doc::Documents, state::States},
@@ -156,7 +156,7 @@ impl MarketData {
             bars,
             trade_bars,
             sessions: Sessions::new(config.bars.calendar.clone()),
-            live: OnceLock::new(),
+            settings: OnceLock::new(),
             imported: ImportedList::default(),
             kept_bars: Mutex::default(),
         });
@@ -245,43 +245,44 @@ fn rooms(pubsub: &PubSub, peers: &PeerClient, config: &Config, settings: &Settin
 
 /// The settings in force, and the parts that check clients against them.
 pub(super) struct Access {
-    pub(super) live: LiveSettings,
+    pub(super) settings: SettingsHandle,
     pub(super) limiter: Arc<ConnectionLimiter>,
     pub(super) streams: Arc<StreamRegistry>,
-    pub(super) hub: Arc<Hub>,
+    pub(super) devices: Arc<Devices>,
 }
 
 impl Access {
     pub(super) fn build(plan: &Plan<'_>, runtime: &Runtime, market: &MarketData, topics: &Topics) -> Self {
-        let Plan { config, settings, program, .. } = plan;
-        let live = live_settings(plan, market.site.as_deref(), &topics.catalog);
-        part_settings::log_kept_prefixes(config, settings);
-        market.quotes.live.get_or_init(|| live.clone());
-        occupancy::hide_from_catch_all(&topics.presence, live.clone());
+        let Plan { config, program, .. } = plan;
+        let settings = live_settings(plan, market.site.as_deref(), &topics.catalog);
+        part_settings::log_kept_prefixes(config, &plan.settings);
+        market.quotes.settings.get_or_init(|| settings.clone());
+        occupancy::hide_from_catch_all(&topics.presence, settings.clone());
         let connections = config.limits.connections_for(part_settings::open_files());
         let limiter = Arc::new(ConnectionLimiter::new(connections, &config.limits));
-        let parts = HubParts {
+        let parts = DeviceParts {
             catalog: Arc::clone(&topics.catalog),
-            live: live.clone(),
+            settings: settings.clone(),
             pubsub: runtime.pubsub.clone(),
             market: market.market.clone(),
             rooms: Arc::clone(&topics.rooms),
             peers: runtime.peers.clone(),
             tasks: runtime.lifecycle.backend.clone(),
         };
-        let hub = Arc::new(Hub::new(parts, config.has_mqtt() || settings.coap.is_some() || program.has_own_code()));
-        topics.messages.read_from(&hub.broker);
+        let devices =
+            Arc::new(Devices::new(parts, config.has_mqtt() || plan.settings.coap.is_some() || program.has_own_code()));
+        topics.messages.read_from(&devices.broker);
         if let Some(site) = &market.site {
-            hub.broker.set_core_queue(site.outgoing());
+            devices.broker.set_core_queue(site.outgoing());
         }
         let catalog = Arc::clone(&topics.catalog);
         let streams =
-            StreamRegistry::new(&runtime.pubsub, runtime.io_threads, catalog, live.clone(), Arc::clone(&limiter));
-        Self { live, limiter, streams: Arc::new(streams), hub }
+            StreamRegistry::new(&runtime.pubsub, runtime.io_threads, catalog, settings.clone(), Arc::clone(&limiter));
+        Self { settings, limiter, streams: Arc::new(streams), devices }
     }
 }
 
-fn live_settings(plan: &Plan<'_>, site: Option<&Site>, catalog: &Catalog) -> LiveSettings {
+fn live_settings(plan: &Plan<'_>, site: Option<&Site>, catalog: &Catalog) -> SettingsHandle {
     let Plan { config, settings, program, .. } = plan;
     let core_rules = site.map(|site| site.rules().borrow().clone().unwrap_or_default());
     let auth = settings::new_auth(config, settings, core_rules.as_deref(), plan.development_key, None);
@@ -292,5 +293,5 @@ fn live_settings(plan: &Plan<'_>, site: Option<&Site>, catalog: &Catalog) -> Liv
         revocations: Arc::default(),
         scripts: Arc::new(Scripts::new(settings.logic)),
     };
-    LiveSettings::new(Snapshot::new(config.clone(), settings.clone(), core_rules, auth, fixed))
+    SettingsHandle::new(ActiveSettings::new(config.clone(), settings.clone(), core_rules, auth, fixed))
 }

@@ -25,7 +25,7 @@ use crate::{
         edge::{LinkParts, SiteLinks},
         pipelines::sink_bars,
         scripts::{Logic, LogicParts},
-        user_code::{Own, OwnGateway, OwnParts},
+        user_code::{UserCode, UserCodeGateway, UserCodeParts},
     },
     operate::observe::{Departures, MemoryHistory, Observer},
     protocols::{
@@ -55,13 +55,16 @@ impl Storage {
         let bar_rows = Arc::new(BarRows::new(market.quotes.bars.clone(), market.market.clone(), is_shared, bars.ages));
         let trade_rows =
             Arc::new(BarRows::new(market.quotes.trade_bars.clone(), market.market.clone(), is_shared, bars.ages));
-        let imports =
-            Arc::new(Imports::new(Arc::clone(&market.quotes), access.live.clone(), runtime.lifecycle.backend.clone()));
+        let imports = Arc::new(Imports::new(
+            Arc::clone(&market.quotes),
+            access.settings.clone(),
+            runtime.lifecycle.backend.clone(),
+        ));
         let mut saved_rows: Vec<Box<dyn SavedRows>> = vec![
             Box::new(Arc::clone(&bar_rows)),
             Box::new(Arc::clone(&trade_rows)),
             Box::new(Arc::clone(&imports)),
-            Box::new(RoomRows::new(Arc::clone(&topics.rooms), access.live.clone())),
+            Box::new(RoomRows::new(Arc::clone(&topics.rooms), access.settings.clone())),
             Box::new(SharedRows::new(Arc::clone(&topics.states), has_other_writers)),
             Box::new(SharedRows::new(Arc::clone(&topics.documents), has_other_writers)),
         ];
@@ -70,7 +73,7 @@ impl Storage {
         }
         // The store of an edge node has only its sessions and retained messages.
         saved_rows.retain(|_| market.site.is_none());
-        saved_rows.push(Box::new(BrokerRows(Arc::clone(&access.hub.broker))));
+        saved_rows.push(Box::new(BrokerRows(Arc::clone(&access.devices.broker))));
         let persistence = Persistence::new(store.clone(), market.market.clone(), saved_rows, runtime.peers.clone());
         let persistence = Arc::new(persistence.map_err(BuildError::of("the store"))?);
         let Lifecycle { backend, stop, .. } = &runtime.lifecycle;
@@ -93,7 +96,7 @@ impl Storage {
         backend.supervise("imported bars", stop, move || Arc::clone(&reader).follow_imports(cancel.clone()));
         sink_bars::connect(&market.sinks, &bars);
         let absent_nodes = absent_nodes(&market.market, Arc::clone(&persistence));
-        let derived_source = DerivedSource::new(Arc::clone(&market.quotes), access.live.clone(), absent_nodes);
+        let derived_source = DerivedSource::new(Arc::clone(&market.quotes), access.settings.clone(), absent_nodes);
         Ok(Self { persistence, bars, derived_source: Arc::new(derived_source) })
     }
 }
@@ -110,28 +113,28 @@ fn absent_nodes(market: &Market, persistence: Arc<Persistence>) -> AbsentNodes {
 pub(super) struct Programs {
     pub(super) singletons: Arc<Singletons>,
     pub(super) logic: Arc<Logic>,
-    pub(super) own: Option<Arc<Own>>,
+    pub(super) user_code: Option<Arc<UserCode>>,
 }
 
 impl Programs {
     pub(super) fn build(Lower { plan, runtime, market, topics, access }: &Lower<'_>) -> Result<Self, BuildError> {
-        let singletons = Arc::new(Singletons::new(access.live.clone(), plan.mode.clone(), runtime.peers.clone()));
+        let singletons = Arc::new(Singletons::new(access.settings.clone(), plan.mode.clone(), runtime.peers.clone()));
         let logic = Arc::new(Logic::new(LogicParts {
-            scripts: Arc::clone(&access.live.load().fixed.scripts),
+            scripts: Arc::clone(&access.settings.load().fixed.scripts),
             tap: Arc::clone(&market.script_tap),
-            hub: Arc::clone(&access.hub),
+            devices: Arc::clone(&access.devices),
             states: Arc::clone(&topics.states),
             singletons: Arc::clone(&singletons),
             tasks: runtime.lifecycle.backend.clone(),
         }));
-        let gateway = OwnGateway::new(
-            Arc::clone(&access.hub),
+        let gateway = UserCodeGateway::new(
+            Arc::clone(&access.devices),
             Arc::clone(&access.streams),
             Arc::clone(&access.limiter),
             runtime.lifecycle.clone(),
         );
-        let parts = OwnParts {
-            live: access.live.clone(),
+        let parts = UserCodeParts {
+            settings: access.settings.clone(),
             peers: runtime.peers.clone(),
             pubsub: runtime.pubsub.clone(),
             catalog: Arc::clone(&access.streams.catalog),
@@ -145,8 +148,8 @@ impl Programs {
             quote_taps: market.quote_taps.clone(),
             gateway: Arc::new(gateway),
         };
-        let own = Own::new(&plan.program, parts).map_err(BuildError::of("own code"))?;
-        Ok(Self { singletons, logic, own })
+        let user_code = UserCode::new(&plan.program, parts).map_err(BuildError::of("own code"))?;
+        Ok(Self { singletons, logic, user_code })
     }
 }
 
@@ -167,43 +170,43 @@ impl Doors {
         let Lower { plan, runtime, topics, access, .. } = lower;
         let session_tokens = session_tokens(&plan.config, &runtime.peers).ok_or(BuildError::Randomness)?;
         let channels = ChannelParts {
-            own: programs.own.clone(),
+            user_code: programs.user_code.clone(),
             catalog: Arc::clone(&topics.catalog),
             rooms: Arc::clone(&topics.rooms),
             states: Arc::clone(&topics.states),
             documents: Arc::clone(&topics.documents),
             presence: topics.presence.clone(),
-            hub: Arc::clone(&access.hub),
+            devices: Arc::clone(&access.devices),
         };
         let tickers = Arc::<AllTickers>::default();
-        let workers = lower.workers(channels.router(&access.live.load()), &tickers)?;
+        let workers = lower.workers(channels.router(&access.settings.load()), &tickers)?;
         let sockets = Arc::new(SocketGateway {
-            live: access.live.clone(),
+            settings: access.settings.clone(),
             limiter: Arc::clone(&access.limiter),
             workers: workers.clone(),
             lifecycle: runtime.lifecycle.clone(),
             peers: runtime.peers.clone(),
             session_tokens,
-            own: programs.own.clone(),
+            user_code: programs.user_code.clone(),
         });
         let mqtt = Arc::new(Gateway {
-            hub: Arc::clone(&access.hub),
+            devices: Arc::clone(&access.devices),
             limiter: Arc::clone(&access.limiter),
             workers: workers.clone(),
             lifecycle: runtime.lifecycle.clone(),
             tickers,
         });
-        let coap = plan.settings.coap.clone().map(|config| CoapGateway::new(Arc::clone(&access.hub), config));
-        let sessions = Arc::clone(&access.hub);
+        let coap = plan.settings.coap.clone().map(|config| CoapGateway::new(Arc::clone(&access.devices), config));
+        let sessions = Arc::clone(&access.devices);
         let disconnects =
-            Arc::new(Disconnects::new(runtime.peers.clone(), workers.clone(), access.live.clone(), sessions));
-        if let Some(own) = &programs.own {
-            own.set_disconnects(&disconnects);
+            Arc::new(Disconnects::new(runtime.peers.clone(), workers.clone(), access.settings.clone(), sessions));
+        if let Some(user_code) = &programs.user_code {
+            user_code.set_disconnects(&disconnects);
         }
         let site_links = SiteLinks::new(LinkParts {
             streams: Arc::clone(&access.streams),
             formation: Arc::clone(&runtime.formation),
-            hub: Arc::clone(&access.hub),
+            devices: Arc::clone(&access.devices),
             bars: Arc::clone(&storage.bars),
             derived: Arc::clone(&storage.derived_source),
             states: Arc::clone(&topics.states),
@@ -231,8 +234,10 @@ impl Lower<'_> {
         let limiter = Arc::clone(&access.limiter);
         config.join_limit = Some(Arc::new(move |socket, now| limiter.admission.join(socket, now)));
         let mqtt = |worker: &WorkerHandle| {
-            let mqtt =
-                plan.config.has_mqtt().then(|| MqttWorker::new(Arc::clone(&access.hub), Arc::clone(tickers), worker));
+            let mqtt = plan
+                .config
+                .has_mqtt()
+                .then(|| MqttWorker::new(Arc::clone(&access.devices), Arc::clone(tickers), worker));
             mqtt.into_iter().map(|mqtt| Box::new(mqtt) as Box<dyn Protocol>).collect()
         };
         let tasks = runtime.lifecycle.backend.tracker();
@@ -279,10 +284,10 @@ impl Lower<'_> {
             rooms: Arc::clone(&topics.rooms),
             states: Arc::clone(&topics.states),
             documents: Arc::clone(&topics.documents),
-            live: access.live.clone(),
-            hub: Arc::clone(&access.hub),
+            settings: access.settings.clone(),
+            devices: Arc::clone(&access.devices),
             persistence: Arc::clone(&storage.persistence),
-            own: programs.own.clone(),
+            user_code: programs.user_code.clone(),
             workers: doors.workers.clone(),
             coap: doors.coap.clone(),
             feeds: Arc::clone(&doors.feeds),

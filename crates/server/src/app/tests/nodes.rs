@@ -17,7 +17,8 @@ use crate::{
     },
     auth::{Grant, Signer, SigningKey, mint_with, unix_now},
     config::Sources,
-    extensions::{user_code, user_code::Program},
+    extensions::user_code::Program,
+    own,
     runtime::cluster::{
         ClusterMode, SimulatedNode,
         tests::{ADMIN, eventually},
@@ -93,7 +94,7 @@ impl Nodes {
             write("key", SITE_KEY).to_str().unwrap()
         );
         let site = RunningNode::start(write("site", &format!("{common}\n{edge}\nauth.key = [{reader}]")), None).await;
-        eventually("the site has the rules", async || !site.node.live.load().channels.is_empty()).await;
+        eventually("the site has the rules", async || !site.node.settings.load().channels.is_empty()).await;
         Self {
             core,
             site,
@@ -105,7 +106,7 @@ impl Nodes {
     pub(super) fn token(&self, user: &str, allow: &str, ttl: Duration) -> String {
         let grant = Grant { user: user.to_owned(), allow: vec![allow.parse().unwrap()], publish: None, ttl };
         let signer = Signer::Key { key: &self.signing_key, kid: None };
-        mint_with(signer, &self.site.node.live.load().config.auth.jwt, &grant, unix_now()).unwrap()
+        mint_with(signer, &self.site.node.settings.load().config.auth.jwt, &grant, unix_now()).unwrap()
     }
 
     /// Sends a request to a node of the core that has no readers and no site.
@@ -155,7 +156,7 @@ impl RunningNode {
     /// Replaces a text in the configuration, and waits for the reload.
     pub(super) async fn reload(&self, text: &str, replacement: &str) {
         fs::write(&self.file, fs::read_to_string(&self.file).unwrap().replace(text, replacement)).unwrap();
-        let mut reloads = self.node.live.reloads();
+        let mut reloads = self.node.settings.reloads();
         self.node.lifecycle.stop.request_reload();
         reloads.changed().await.unwrap();
     }

@@ -20,10 +20,10 @@ pub(crate) async fn list(
     request: Request<Incoming<pb::ListDevicesRequest>>,
     call: Call,
 ) -> Result<Answers<pb::ListDevicesResponse>, GrpcError> {
-    let principal = state.live.load().auth.identify_request(request.metadata().as_ref()).await?;
+    let principal = state.settings.load().auth.identify_request(request.metadata().as_ref()).await?;
     principal.may_use_devices()?;
     call.with_deadline(only(request.into_inner())).await?;
-    let devices = call.with_deadline(async { Ok(state.hub.broker.all_devices().await) }).await?;
+    let devices = call.with_deadline(async { Ok(state.devices.broker.all_devices().await) }).await?;
     Ok(Box::pin(stream::iter([Ok(pb::ListDevicesResponse { devices })])))
 }
 
@@ -33,7 +33,7 @@ pub(crate) async fn command(
     request: Request<Incoming<pb::SendCommandRequest>>,
     call: Call,
 ) -> Result<Answers<pb::SendCommandResponse>, GrpcError> {
-    let principal = state.live.load().auth.identify_request(request.metadata().as_ref()).await?;
+    let principal = state.settings.load().auth.identify_request(request.metadata().as_ref()).await?;
     principal.may_use_devices()?;
     let request = call.with_deadline(only(request.into_inner())).await?;
     check(&state, &request)?;
@@ -51,7 +51,7 @@ fn check(state: &GrpcState, request: &pb::SendCommandRequest) -> Result<(), Grpc
         let message = format!("{device:?} is not the name of a device: it is empty, or has a /, + or #");
         return Err(GrpcError::field("device", "invalid_params", message));
     }
-    let max = state.hub.command_bytes();
+    let max = state.devices.command_bytes();
     if request.payload.len() > max {
         let message = format!("the command has more than {max} bytes, half of mqtt.packet_bytes");
         return Err(GrpcError::field("payload", "body_too_large", message));
@@ -109,7 +109,7 @@ async fn send(state: &Arc<GrpcState>, request: pb::SendCommandRequest) -> Result
     let deadline = deadline(&request);
     let pb::SendCommandRequest { device, payload, reply, .. } = request;
     let failed = |code, reason, message: String| Err(GrpcError::new(code, reason, message));
-    match state.hub.broker.send_command(&device, payload, reply, deadline).await {
+    match state.devices.broker.send_command(&device, payload, reply, deadline).await {
         CommandOutcome::Sent => Ok(answer(Status::Sent, Vec::new())),
         CommandOutcome::Delivered => Ok(answer(Status::Delivered, Vec::new())),
         CommandOutcome::Replied(reply) => Ok(answer(Status::Replied, reply.to_vec())),

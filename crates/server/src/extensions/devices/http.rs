@@ -40,7 +40,7 @@ pub(crate) struct CommandParams {
 /// `GET /v1/devices`: the devices that are connected to any node.
 pub(crate) async fn list(State(state): State<Arc<HttpState>>, client: Client) -> Result<Response, HttpProblem> {
     client.principal.may_use_devices()?;
-    let devices = state.mqtt.hub.broker.all_devices().await;
+    let devices = state.mqtt.devices.broker.all_devices().await;
     Ok(([(header::CACHE_CONTROL, "no-store")], axum::Json(json!({"devices": devices}))).into_response())
 }
 
@@ -68,7 +68,7 @@ pub(crate) async fn command(
             show_duration(COMMAND_DEADLINE_MAX)
         ))
     })?;
-    let max = state.mqtt.hub.command_bytes();
+    let max = state.mqtt.devices.command_bytes();
     let payload = body::read(&headers, body, max).await.map_err(|problem| match problem.code() {
         "body_too_large" => {
             let detail = format!("The command has more than {max} bytes, half of mqtt.packet_bytes.");
@@ -78,7 +78,7 @@ pub(crate) async fn command(
     })?;
     let fingerprint = fingerprint(&format!("command:{}:{device}", device.len()), &payload);
     let send = async || {
-        let outcome = state.mqtt.hub.broker.send_command(&device, payload, reply, deadline).await;
+        let outcome = state.mqtt.devices.broker.send_command(&device, payload, reply, deadline).await;
         answer(&device, outcome)
     };
     let lasts = deadline + UNFINISHED_MAX;

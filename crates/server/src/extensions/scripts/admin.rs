@@ -40,7 +40,7 @@ impl FromRequestParts<Arc<AdminState>> for Order {
     type Rejection = HttpProblem;
 
     async fn from_request_parts(parts: &mut Parts, state: &Arc<AdminState>) -> Result<Self, HttpProblem> {
-        let operator = state.live.load().auth.identify_request(&parts.headers).await?;
+        let operator = state.settings.load().auth.identify_request(&parts.headers).await?;
         operator.may_administer()?;
         let invalid = |detail: String| HttpProblem::bad_request("invalid_params", detail);
         let Path::<String>(name) =

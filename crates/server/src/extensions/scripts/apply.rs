@@ -82,7 +82,7 @@ impl Logic {
     }
 
     fn begin(&self, stats: &Stats, effect: &Effect) -> Result<Begun, EffectError> {
-        let hub = &self.hub;
+        let devices = &self.devices;
         match effect {
             Effect::Log(line) => {
                 if !stats.may_log(LOG_LINES) {
@@ -93,9 +93,9 @@ impl Logic {
             }
             Effect::Broadcast { topic, event, payload } => self.broadcast(topic, event, payload),
             Effect::Send { user, payload } => {
-                let message = effects::user_message(hub, user, canonical(Payload::Json(payload.clone())).bytes())?;
-                if hub
-                    .live()
+                let message = effects::user_message(devices, user, canonical(Payload::Json(payload.clone())).bytes())?;
+                if devices
+                    .settings()
                     .channel_of(&format!("user:{user}"))
                     .is_none_or(|it| !matches!(it.rule.kind, ChannelKind::Topic { .. }))
                 {
@@ -104,12 +104,12 @@ impl Logic {
                         "add a [[channel]] with pattern = \"user:*\" and kind = \"topic\"",
                     ));
                 }
-                let sent = hub.broker.send_to_user(message);
+                let sent = devices.broker.send_to_user(message);
                 Ok(Box::pin(async move { effects::delivered(sent.await?) }))
             }
             Effect::Command { device, payload } => {
-                let payload = effects::command_payload(hub, device, payload)?;
-                let broker = Arc::clone(&hub.broker);
+                let payload = effects::command_payload(devices, device, payload)?;
+                let broker = Arc::clone(&devices.broker);
                 let device = device.clone();
                 let turn = self.command_turns.take(&device);
                 Ok(Box::pin(async move {
@@ -126,19 +126,19 @@ impl Logic {
 
     /// Sends to a room, or to a topic of devices that belongs to nobody. The topics of a device would call the hook `device`.
     fn broadcast(&self, name: &str, event: &str, payload: &Bytes) -> Result<Begun, EffectError> {
-        let live = self.hub.live();
-        let unmatched = || effects::unmatched(&live, name);
+        let settings = self.devices.settings();
+        let unmatched = || effects::unmatched(&settings, name);
         let topic = Topic::new(name).map_err(|_| unmatched())?;
-        let setting = live.channel_of(&topic).ok_or_else(unmatched)?;
-        let message = effects::room_message(&live, event, canonical(Payload::Json(payload.clone())))?;
+        let setting = settings.channel_of(&topic).ok_or_else(unmatched)?;
+        let message = effects::room_message(&settings, event, canonical(Payload::Json(payload.clone())))?;
         if let Some(room) = &setting.room {
             let not_sent = |error: PublishError| EffectError::new(error.code(), "the room has not taken the message");
-            return match self.hub.parts.rooms.publish(room.history, &topic, message, None, Moment::now()) {
+            return match self.devices.parts.rooms.publish(room.history, &topic, message, None, Moment::now()) {
                 Answer::Ready(Err(error)) => Err(not_sent(error)),
                 sent => Ok(Box::pin(async move { sent.wait().await.map_err(not_sent) })),
             };
         }
-        match self.hub.broker.publish(effects::topic_message(&self.hub, name, message.payload.bytes())?) {
+        match self.devices.broker.publish(effects::topic_message(&self.devices, name, message.payload.bytes())?) {
             Published::Now(Err(refusal)) => Err(refusal.into()),
             published => Ok(Box::pin(async move { Ok(published.result().await.map(drop)?) })),
         }

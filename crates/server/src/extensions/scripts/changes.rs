@@ -47,12 +47,12 @@ impl Logic {
         share: Share,
         by: &str,
     ) -> Result<Changed, LogicError> {
-        if self.hub.live().is_edge() {
+        if self.devices.settings().is_edge() {
             return Err(LogicError::not_at_edge());
         }
         let catalog = self.catalog().await?;
         let mut warnings = self.check_everywhere(name, &file, share).await?;
-        if self.hub.live().config.store.place.is_none() {
+        if self.devices.settings().config.store.place.is_none() {
             warnings.push("there is no [store], so the script is lost when all nodes have ended".to_owned());
         }
         let change = VersionChange::Push { id: VersionId::of(&file), share, by: by.to_owned() };
@@ -96,9 +96,9 @@ impl Logic {
         let mut warnings = Vec::new();
         if let Some(earlier) = self.restored_by(catalog, name, change).await {
             check_derived(&self.scripts, name, &earlier, Share::ALL)?;
-            let live = self.hub.live();
-            warnings = check_guards(&live, name, &earlier).unwrap_or_else(|error| vec![error.message]);
-            warnings.extend(check_states(&live, &earlier).err().map(|error| error.message));
+            let settings = self.devices.settings();
+            warnings = check_guards(&settings, name, &earlier).unwrap_or_else(|error| vec![error.message]);
+            warnings.extend(check_states(&settings, &earlier).err().map(|error| error.message));
         }
         Ok((catalog.change(name, Some(change), None).await?, warnings))
     }
@@ -113,7 +113,7 @@ impl Logic {
 
     /// Removes a script with all its versions.
     pub(crate) async fn remove(self: &Arc<Self>, name: &str, by: &str) -> Result<Changed, LogicError> {
-        let Duties { rights, topics } = Duties::of(&self.hub.live(), name);
+        let Duties { rights, topics } = Duties::of(&self.devices.settings(), name);
         if rights || topics {
             let message = format!(
                 "{name} is a guard, so all its clients would be refused; first remove logic = {name:?} from the settings"
@@ -154,8 +154,8 @@ impl Logic {
         share: Share,
     ) -> Result<Vec<String>, LogicError> {
         let version = self.prepare(name, file.clone()).await?;
-        check_states(&self.hub.live(), &version.compiled)?;
-        let mut warnings = check_guards(&self.hub.live(), name, &version.compiled)?;
+        check_states(&self.devices.settings(), &version.compiled)?;
+        let mut warnings = check_guards(&self.devices.settings(), name, &version.compiled)?;
         check_derived(&self.scripts, name, &version.compiled, share)?;
         let is_guard = [Hook::Rights, Hook::Join, Hook::Message].into_iter().any(|hook| version.manifest().has(hook));
         let has_current = self.catalog().await?.versions(name).is_some_and(|versions| versions.current.is_some());
@@ -164,7 +164,7 @@ impl Logic {
                 .push(format!("{name} has no version for all, so its guards refuse the clients outside of the share"));
         }
         self.keep_checked(version);
-        let peers = &self.hub.parts.peers;
+        let peers = &self.devices.parts.peers;
         let view = peers.view();
         let others = view.members().iter().filter(|member| member.linked && member.node != *peers.local());
         if let Some(old) = others.clone().find(|member| !peers.links().keeps_scripts(&member.node)) {
@@ -199,7 +199,7 @@ impl Logic {
         let running = describe(name, &versions);
         tracing::info!(script = name, running, key = by, "an operator has changed the versions of a script");
         self.publish_event("logic_changed", &running);
-        let peers = &self.hub.parts.peers;
+        let peers = &self.devices.parts.peers;
         let request = ScriptRequest { name: name.to_owned(), file: Bytes::new(), revision: versions.revision };
         let view = peers.view();
         let others = view.members().iter().map(|member| &member.node).filter(|node| peers.links().keeps_scripts(node));
@@ -224,8 +224,8 @@ impl Logic {
         // A node that has not joined its cluster would take itself for the home of every state.
         self.catalog().await?;
         let version = self.prepare(&name, file).await?;
-        check_states(&self.hub.live(), &version.compiled)?;
-        let warnings = check_guards(&self.hub.live(), &name, &version.compiled)?;
+        check_states(&self.devices.settings(), &version.compiled)?;
+        let warnings = check_guards(&self.devices.settings(), &name, &version.compiled)?;
         self.keep_checked(version);
         Ok(warnings)
     }
@@ -288,7 +288,7 @@ impl Logic {
     }
 
     fn publish_event(&self, name: &'static str, detail: &str) {
-        let parts = &self.hub.parts;
+        let parts = &self.devices.parts;
         self.spawn(
             "script event",
             events::publish_one(Arc::clone(&parts.rooms), name, &parts.peers.local().name, detail, 1),

@@ -6,7 +6,7 @@ use tickwire_logic::{Compiled, Hook, Manifest, Share, find_cycle, unstable::may_
 
 use super::{runner::Scripts, states::topic_of};
 use crate::{
-    access::{permissions::Action, settings::Snapshot},
+    access::{permissions::Action, settings::ActiveSettings},
     config::{Access, ChannelKind, PublishMode},
 };
 
@@ -37,12 +37,12 @@ impl LogicError {
 }
 
 /// Refuses a script whose states clients could change, or read if they are private.
-pub(super) fn check_states(live: &Snapshot, script: &Compiled) -> Result<(), LogicError> {
+pub(super) fn check_states(settings: &ActiveSettings, script: &Compiled) -> Result<(), LogicError> {
     let manifest = script.manifest();
     for state in &manifest.states {
         let topic = topic_of(state);
         let is_private = manifest.private.contains(state);
-        let rule = live
+        let rule = settings
             .channel_of(&topic)
             .map(|setting| &setting.rule)
             .filter(|rule| matches!(rule.kind, ChannelKind::State(_)));
@@ -50,7 +50,7 @@ pub(super) fn check_states(live: &Snapshot, script: &Compiled) -> Result<(), Log
             None => "no [[channel]] of the kind \"state\" matches it",
             Some(rule) if rule.write != Access::Nobody => "clients may change it",
             Some(rule) if is_private && rule.join != Access::Nobody => "it is private, and clients may read it",
-            Some(_) if live.config.auth.publish == PublishMode::Open => {
+            Some(_) if settings.config.auth.publish == PublishMode::Open => {
                 let message = format!(
                     "{} uses {topic}, but auth.publish = \"open\" lets everybody change states; set it to \"key\"",
                     script.label()
@@ -80,29 +80,33 @@ pub(super) struct Duties {
 }
 
 impl Duties {
-    pub(super) fn of(live: &Snapshot, name: &str) -> Self {
+    pub(super) fn of(settings: &ActiveSettings, name: &str) -> Self {
         Self {
-            rights: live.rights_script.as_deref() == Some(name),
-            topics: live.channels.iter().any(|setting| setting.guard.as_deref() == Some(name)),
+            rights: settings.rights_script.as_deref() == Some(name),
+            topics: settings.channels.iter().any(|setting| setting.guard.as_deref() == Some(name)),
         }
     }
 }
 
 /// Refuses a version that lacks a guard which the settings name. Returns warnings about hooks and effects that the settings do not serve.
-pub(super) fn check_guards(live: &Snapshot, name: &str, script: &Compiled) -> Result<Vec<String>, LogicError> {
+pub(super) fn check_guards(
+    settings: &ActiveSettings,
+    name: &str,
+    script: &Compiled,
+) -> Result<Vec<String>, LogicError> {
     let manifest = script.manifest();
     if manifest.is_for_edge && script.changes_states() {
         let message =
             format!("{}: edge nodes cannot change states; remove edge = true, or the changes", script.label());
         return Err(LogicError::new("invalid_script", message));
     }
-    let duties = Duties::of(live, name);
+    let duties = Duties::of(settings, name);
     let mut warnings = Vec::new();
-    if (duties.rights || duties.topics) && !manifest.is_for_edge && !live.settings.site_keys.is_empty() {
+    if (duties.rights || duties.topics) && !manifest.is_for_edge && !settings.extra.site_keys.is_empty() {
         warnings
             .push("the script has no edge = true, so edge locations refuse the clients that it would check".to_owned());
     }
-    warnings.extend(sites_without_states(live, manifest));
+    warnings.extend(sites_without_states(settings, manifest));
     let has_topic_hooks = [Hook::Join, Hook::Message, Hook::Leave].into_iter().any(|hook| manifest.has(hook));
     for (is_named, has_hook, setting, hooks) in [
         (duties.rights, manifest.has(Hook::Rights), "[auth]", "the hook rights"),
@@ -118,18 +122,18 @@ pub(super) fn check_guards(live: &Snapshot, name: &str, script: &Compiled) -> Re
             _ => {}
         }
     }
-    if duties.topics && manifest.has(Hook::Join) && live.config.has_mqtt() {
+    if duties.topics && manifest.has(Hook::Join) && settings.config.has_mqtt() {
         warnings.push("devices cannot wait for the hook join, so they are refused the rooms of this script".to_owned());
     }
     let is_open = |kind: &ChannelKind, join| *kind == ChannelKind::Ticker && join == Access::Anyone;
-    if duties.rights && live.channels.iter().any(|setting| is_open(&setting.rule.kind, setting.rule.join)) {
+    if duties.rights && settings.channels.iter().any(|setting| is_open(&setting.rule.kind, setting.rule.join)) {
         warnings.push(
             "clients without a token are not checked, and may read tickers; set join = \"token\" in their [[channel]]"
                 .to_owned(),
         );
     }
     let keeps_nothing = |kind: &ChannelKind| matches!(kind, ChannelKind::Topic { offline_messages: 0 });
-    if script.mentions("send") && live.channel_of("user:any").is_some_and(|it| keeps_nothing(&it.rule.kind)) {
+    if script.mentions("send") && settings.channel_of("user:any").is_some_and(|it| keeps_nothing(&it.rule.kind)) {
         warnings.push(
             "send drops the messages for absent users; to keep them, set offline_messages = 100 in the [[channel]] for user:*".to_owned(),
         );
@@ -144,7 +148,8 @@ pub(super) fn check_guards(live: &Snapshot, name: &str, script: &Compiled) -> Re
     let serves = |prefix: &str| {
         let may_match =
             |pattern: String| pattern.starts_with(prefix) || prefix.starts_with(pattern.trim_end_matches('*'));
-        live.channels
+        settings
+            .channels
             .iter()
             .any(|it| matches!(it.rule.kind, ChannelKind::Topic { .. }) && may_match(it.rule.pattern.to_string()))
     };
@@ -161,12 +166,13 @@ pub(super) fn check_guards(live: &Snapshot, name: &str, script: &Compiled) -> Re
 }
 
 /// A warning for each state of a script that some sites may not read. They cannot start the script.
-pub(super) fn sites_without_states(live: &Snapshot, manifest: &Manifest) -> Vec<String> {
+pub(super) fn sites_without_states(settings: &ActiveSettings, manifest: &Manifest) -> Vec<String> {
     let warning = |state: &String| {
         let topic = topic_of(state);
-        let sites = live.settings.site_keys.keys().map(String::as_str);
-        let sites: Vec<_> =
-            sites.filter(|site| live.authorize(live.site(site), Action::ReadForCode, &topic).is_err()).collect();
+        let sites = settings.extra.site_keys.keys().map(String::as_str);
+        let sites: Vec<_> = sites
+            .filter(|site| settings.authorize(settings.site(site), Action::ReadForCode, &topic).is_err())
+            .collect();
         (!sites.is_empty()).then(|| {
             format!(
                 "add {topic} to allow in the keys of these edge locations, or they cannot run the script, and refuse the clients that it would check: {}",

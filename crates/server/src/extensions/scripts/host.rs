@@ -81,8 +81,8 @@ impl<'a> NodeStates<'a> {
     }
 
     fn change_of(&self, topic: &str, json: &str) -> Result<Change, CommitError> {
-        let live = self.logic.hub.live();
-        let rule = if topic.starts_with(CALLS_PREFIX) { Some(&INTERNAL_RULE) } else { live.state_rule(topic) };
+        let settings = self.logic.devices.settings();
+        let rule = if topic.starts_with(CALLS_PREFIX) { Some(&INTERNAL_RULE) } else { settings.state_rule(topic) };
         let rule = rule.ok_or_else(|| refusal(topic, "unmatched_topic", "no [[channel]] has the state"))?;
         let Payload::Json(json) = canonical(Payload::Json(Bytes::copy_from_slice(json.as_bytes()))) else {
             return Err(refusal(topic, "invalid_change", "a record is nested too deeply"));
@@ -147,11 +147,11 @@ fn tag_of(node: &NodeId) -> String {
 
 impl Logic {
     pub(super) fn local_tag(&self) -> String {
-        tag_of(self.hub.parts.peers.local())
+        tag_of(self.devices.parts.peers.local())
     }
 
     pub(super) fn living_tags(&self) -> HashSet<String> {
-        self.hub.parts.peers.view().members().iter().map(|member| tag_of(&member.node)).collect()
+        self.devices.parts.peers.view().members().iter().map(|member| tag_of(&member.node)).collect()
     }
 
     /// Keeps the tickets on this node once a script has states, and finishes the abandoned ones.

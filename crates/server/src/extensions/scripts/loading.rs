@@ -57,7 +57,7 @@ impl Logic {
         }
         let Some(catalog) = self.catalog.get() else { return };
         let mut changes = catalog.changes();
-        let mut reloads = self.hub.parts.live.reloads();
+        let mut reloads = self.devices.parts.settings.reloads();
         let mut loaded: BTreeMap<String, Loaded> = BTreeMap::new();
         loop {
             let wanted = catalog.scripts();
@@ -202,10 +202,10 @@ impl Logic {
                 self.prepare(&script.name, file.into()).await?
             }
         };
-        if let Err(error) = check_states(&self.hub.live(), &version.compiled) {
+        if let Err(error) = check_states(&self.devices.settings(), &version.compiled) {
             tracing::error!(script = label, code = error.code, %error, "a state of a script is closed to clients, against the settings");
         }
-        for cause in sites_without_states(&self.hub.live(), version.manifest()) {
+        for cause in sites_without_states(&self.devices.settings(), version.manifest()) {
             tracing::warn!(script = label, cause, "edge locations may not read a state of a script");
         }
         script.stats_of(id, Some(&version.stats));

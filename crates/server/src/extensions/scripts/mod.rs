@@ -41,7 +41,7 @@ pub(crate) use self::{
 use crate::{
     access::singletons::Singletons,
     extensions::{
-        devices::messages::Hub,
+        devices::messages::Devices,
         scripts::runner::{Scripts, Version, Withdrawal},
         shared::state::States,
     },
@@ -56,7 +56,7 @@ const WITHDRAWALS_MAX: usize = 256;
 pub(crate) struct LogicParts {
     pub(crate) scripts: Arc<Scripts>,
     pub(crate) tap: Arc<ScriptTap>,
-    pub(crate) hub: Arc<Hub>,
+    pub(crate) devices: Arc<Devices>,
     pub(crate) states: Arc<States>,
     pub(crate) singletons: Arc<Singletons>,
     pub(crate) tasks: Tasks,
@@ -66,7 +66,7 @@ pub(crate) struct LogicParts {
 pub(crate) struct Logic {
     pub(crate) scripts: Arc<Scripts>,
     tap: Arc<ScriptTap>,
-    hub: Arc<Hub>,
+    devices: Arc<Devices>,
     singletons: Arc<Singletons>,
     tasks: Tasks,
     states: StateCopies,
@@ -87,12 +87,12 @@ pub(crate) struct Logic {
 
 impl Logic {
     pub(crate) fn new(parts: LogicParts) -> Self {
-        let LogicParts { scripts, tap, hub, states, singletons, tasks } = parts;
+        let LogicParts { scripts, tap, devices, states, singletons, tasks } = parts;
         let (withdrawals, waiting_withdrawals) = mpsc::channel(WITHDRAWALS_MAX);
         Self {
             scripts,
             tap,
-            hub,
+            devices,
             singletons,
             tasks,
             states: StateCopies::new(states),

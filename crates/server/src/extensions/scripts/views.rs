@@ -11,7 +11,7 @@ use crate::operate::observe::{Observer, Row, rates::WINDOW, rows::row, table::nu
 impl Observer {
     /// A row for each version that runs, and for the others if they have had an error.
     pub(crate) async fn logic_rows(&self) -> Vec<Row> {
-        let scripts = self.live.load().fixed.scripts.all();
+        let scripts = self.settings.load().fixed.scripts.all();
         let versions = scripts
             .values()
             .flat_map(|script| script.all_stats().into_iter().map(move |stats| (script, stats.calls(), stats)));

@@ -55,7 +55,7 @@ pub(crate) async fn run(
     headers: HeaderMap,
     body: Body,
 ) -> Result<Response, HttpProblem> {
-    let operator = state.live.load().auth.identify_request(&headers).await?;
+    let operator = state.settings.load().auth.identify_request(&headers).await?;
     operator.may_administer()?;
     let Query(params) = params.map_err(|error| HttpProblem::bad_request("invalid_params", error.body_text()))?;
     let arguments = body::read(&headers, body, BYTES_MAX).await?;
@@ -66,7 +66,7 @@ pub(crate) async fn run(
     let request = CallRequest { name, arguments, deadline, by_operator: true, trace: None };
     let peers = &state.observer.peers;
     let nodes = params.node.map_or_else(|| node_names(peers), |node| vec![node]);
-    let answers = ask_nodes(peers, state.observer.own.as_ref(), nodes, Ok(request)).await;
+    let answers = ask_nodes(peers, state.observer.user_code.as_ref(), nodes, Ok(request)).await;
     let results = Results { nodes: answers.into_iter().map(node_result).collect() };
     Ok(([(header::CACHE_CONTROL, "no-store")], axum::Json(results)).into_response())
 }

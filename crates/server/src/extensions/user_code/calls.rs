@@ -15,7 +15,7 @@ use tickwire_pubsub::{
 use tokio_util::task::AbortOnDropHandle;
 
 use super::{
-    Error, Node, Own, OwnFuture, Value,
+    Error, Node, OwnFuture, UserCode, Value,
     error::{CRASHED, FAILED, REFUSED},
     life, metrics, spans,
 };
@@ -139,21 +139,23 @@ fn to_json(value: &impl Serialize) -> Result<Bytes, Error> {
     Ok(json.into())
 }
 
-pub(super) fn register(own: Option<Arc<Own>>, handlers: &mut Handlers) {
-    handlers.serve(move |_, request: CallRequest| serve(own.as_ref(), request));
+pub(super) fn register(user_code: Option<Arc<UserCode>>, handlers: &mut Handlers) {
+    handlers.serve(move |_, request: CallRequest| serve(user_code.as_ref(), request));
 }
 
 /// Runs a call on this node. The function is dropped when the deadline passes.
-fn serve(own: Option<&Arc<Own>>, request: CallRequest) -> BoxFuture<'static, Result<Bytes, Error>> {
+fn serve(user_code: Option<&Arc<UserCode>>, request: CallRequest) -> BoxFuture<'static, Result<Bytes, Error>> {
     let is_meant = |entry: &&CallEntry| entry.name == request.name && (entry.is_for_operators || !request.by_operator);
-    let Some((own, entry)) = own.and_then(|own| Some((own, own.program.calls.iter().find(is_meant)?))) else {
+    let Some((user_code, entry)) =
+        user_code.and_then(|user_code| Some((user_code, user_code.program.calls.iter().find(is_meant)?)))
+    else {
         let whom = if request.by_operator { " for operators" } else { "" };
         let message = format!("the program of the node has no call {:?}{whom}", truncated(&request.name));
         return ready(Err(Error::reported(UNKNOWN_CALL, message))).boxed();
     };
     let deadline = request.deadline.min(DEADLINE_MAX);
-    let started = own.start_call(entry, request);
-    let metrics = Arc::clone(&own.metrics);
+    let started = user_code.start_call(entry, request);
+    let metrics = Arc::clone(&user_code.metrics);
     let name = entry.name;
     async move {
         let answered = async { started?.await.unwrap_or_else(|_| Err(Error::new(UNREACHABLE, "the node stops"))) };
@@ -166,7 +168,7 @@ fn serve(own: Option<&Arc<Own>>, request: CallRequest) -> BoxFuture<'static, Res
     .boxed()
 }
 
-impl Own {
+impl UserCode {
     fn start_call(
         &self,
         entry: &CallEntry,
@@ -197,12 +199,12 @@ fn not_answered(error: CallError) -> Error {
 /// Sends a call to a node, which may be this one.
 fn ask(
     peers: &PeerClient,
-    own: Option<&Arc<Own>>,
+    user_code: Option<&Arc<UserCode>>,
     node: &NodeId,
     request: &CallRequest,
 ) -> BoxFuture<'static, Result<Bytes, Error>> {
     if node == peers.local() {
-        return serve(own, request.clone());
+        return serve(user_code, request.clone());
     }
     let answer = peers.ask(node, request, request.deadline.min(DEADLINE_MAX));
     async move { answer.await.map_err(not_answered)? }.boxed()
@@ -211,14 +213,14 @@ fn ask(
 /// Sends a call to the nodes with these names at once.
 pub(crate) async fn ask_nodes(
     peers: &PeerClient,
-    own: Option<&Arc<Own>>,
+    user_code: Option<&Arc<UserCode>>,
     nodes: Vec<String>,
     request: Result<CallRequest, Error>,
 ) -> Vec<Answer<Bytes>> {
     let answer = |node: String| {
         let id = find_node(peers, &node);
         let id = id.ok_or_else(|| Error::new(UNREACHABLE, format!("there is no node {:?}", truncated(&node))));
-        let asked = request.as_ref().map_err(Error::clone).and_then(|request| Ok(ask(peers, own, &id?, request)));
+        let asked = request.as_ref().map_err(Error::clone).and_then(|request| Ok(ask(peers, user_code, &id?, request)));
         async move { Answer { node, result: async { asked?.await }.await } }
     };
     join_all(nodes.into_iter().map(answer).collect::<Vec<_>>()).await

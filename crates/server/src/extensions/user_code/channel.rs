@@ -12,7 +12,7 @@ use tokio::sync::OwnedSemaphorePermit;
 use tokio_util::task::AbortOnDropHandle;
 
 use super::{
-    AsyncChannel, ChannelEntry, Client, Error, Own, OwnFuture, Payload,
+    AsyncChannel, ChannelEntry, Client, Error, OwnFuture, Payload, UserCode,
     async_channel::{ChannelTask, ClientEvent, NewTask},
     function::{Function, Running, WORKER_LIMIT},
 };
@@ -114,45 +114,56 @@ impl fmt::Debug for Reply {
 }
 
 /// Serves the topics of one own channel.
-pub(crate) struct OwnKind {
-    own: Arc<Own>,
+pub(crate) struct UserCodeKind {
+    user_code: Arc<UserCode>,
     entry: ChannelEntry,
     function: Arc<Function>,
     gate: Gate,
 }
 
-impl OwnKind {
+impl UserCodeKind {
     /// The channel with this index in the program.
-    pub(crate) fn new(own: &Arc<Own>, index: usize, gate: Gate) -> Self {
-        let entry = own.program.channels[index].clone();
-        Self { own: Arc::clone(own), function: own.functions.get("channel", entry.pattern), entry, gate }
+    pub(crate) fn new(user_code: &Arc<UserCode>, index: usize, gate: Gate) -> Self {
+        let entry = user_code.program.channels[index].clone();
+        Self {
+            user_code: Arc::clone(user_code),
+            function: user_code.functions.get("channel", entry.pattern),
+            entry,
+            gate,
+        }
     }
 }
 
-impl Kind for OwnKind {
+impl Kind for UserCodeKind {
     fn join(&self, JoinRequest { topic, params, socket, handle }: JoinRequest) -> Joining {
-        let client = Client::new(Arc::clone(&self.own), handle.clone(), &socket);
+        let client = Client::new(Arc::clone(&self.user_code), handle.clone(), &socket);
         // The client is a member before the program reads any data for it, so it learns of each broadcast that it misses afterwards.
-        let member = self.own.parts.rooms.rules.join(0, &topic, Instant::now(), move || handle.interrupt(), |_| ());
-        let (Ok(value), MaybeReady::Ready(((), member))) = (self.own.value(), member) else {
+        let member =
+            self.user_code.parts.rooms.rules.join(0, &topic, Instant::now(), move || handle.interrupt(), |_| ());
+        let (Ok(value), MaybeReady::Ready(((), member))) = (self.user_code.value(), member) else {
             return Refusal::reason("busy").into();
         };
         let join = Arc::clone(&self.entry.join);
         let joiner = client.clone();
         let mut decision = Box::pin(async move {
-            joiner.own.leaving.wait_for(&joiner).await;
+            joiner.user_code.leaving.wait_for(&joiner).await;
             join(value, joiner, Payload(params)).await
         });
-        let joining =
-            OwnChannel { channel: None, client, function: self.function.begin(), gate: self.gate, _member: member };
+        let joining = UserCodeChannel {
+            channel: None,
+            client,
+            function: self.function.begin(),
+            gate: self.gate,
+            _member: member,
+        };
         // Most joins wait for nothing. They need no other thread, so a blocked call does not delay them.
-        let _runtime = self.own.threads.handle.enter();
+        let _runtime = self.user_code.threads.handle.enter();
         match self.function.call(WORKER_LIMIT, || decision.as_mut().now_or_never()) {
             Ok(Some(decision)) => joining.decide(decision).into(),
             Err(crashed) => joining.decide(Err(crashed)).into(),
             Ok(None) => {
-                let Ok(permit) = self.own.job_permit() else { return Refusal::reason("busy").into() };
-                let decided = AbortOnDropHandle::new(self.own.spawn(async move {
+                let Ok(permit) = self.user_code.job_permit() else { return Refusal::reason("busy").into() };
+                let decided = AbortOnDropHandle::new(self.user_code.spawn(async move {
                     let _permit = permit;
                     let decision = joining.function.run(decision).await;
                     joining.decide(decision)
@@ -163,7 +174,7 @@ impl Kind for OwnKind {
     }
 }
 
-struct OwnChannel {
+struct UserCodeChannel {
     /// `None` until the join is accepted.
     channel: Option<Handler<ChannelTask>>,
     client: Client,
@@ -172,7 +183,7 @@ struct OwnChannel {
     _member: RoomGuard,
 }
 
-impl OwnChannel {
+impl UserCodeChannel {
     fn decide(mut self, decision: Result<Joined, Error>) -> Result<channels::Joined, Refusal> {
         let Joined { channel, response } = decision.map_err(|error| self.refusal(&error))?;
         let intercepts = matches!(&channel, Handler::Task(task) if task.intercepts);
@@ -205,10 +216,10 @@ pub(super) struct PendingReply {
 
 impl PendingReply {
     /// `None` if the event has been refused with `busy`.
-    fn reserve(own: &Own, bytes: usize, context: &mut Context<'_>) -> Option<Self> {
+    fn reserve(user_code: &UserCode, bytes: usize, context: &mut Context<'_>) -> Option<Self> {
         let reserved =
             context.reserve_reply().ok_or_else(|| Error::busy("too many replies of a custom channel are pending"));
-        let pending = reserved.and_then(|reserved| Ok(Self { reserved, _permit: own.job_permit_for(bytes)? }));
+        let pending = reserved.and_then(|reserved| Ok(Self { reserved, _permit: user_code.job_permit_for(bytes)? }));
         pending.inspect_err(|busy| context.reply(Status::Error, busy.to_reply().0)).ok()
     }
 
@@ -225,7 +236,7 @@ impl PendingReply {
     }
 
     fn defer(self, reply: OwnFuture<Reply>, client: Client, function: Arc<Function>) {
-        drop(Arc::clone(&client.own).spawn(async move {
+        drop(Arc::clone(&client.user_code).spawn(async move {
             match function.run(reply).await {
                 Err(error) if error.is_panic => client.handle.interrupt(),
                 result => self.answer(result, &client, &function),
@@ -241,7 +252,7 @@ fn timing(function: &Function, result: Result<Reply, Error>) -> Timing {
     })
 }
 
-impl channels::Channel for OwnChannel {
+impl channels::Channel for UserCodeChannel {
     fn handle(&mut self, event: &str, payload: &channels::Payload, context: &mut Context<'_>) -> Flow {
         // Checked for each message, because a client can replace its token while it is connected.
         if !self.gate.may_write(context.socket(), context.topic()) {
@@ -254,7 +265,7 @@ impl channels::Channel for OwnChannel {
         let channel = match channel {
             Some(Handler::Worker(channel)) => channel,
             Some(Handler::Task(task)) => {
-                if let Some(reply) = PendingReply::reserve(&client.own, payload.bytes().len(), context) {
+                if let Some(reply) = PendingReply::reserve(&client.user_code, payload.bytes().len(), context) {
                     task.send(client, ClientEvent { name: event.to_owned(), payload, reply });
                 }
                 return Flow::Continue;
@@ -262,14 +273,14 @@ impl channels::Channel for OwnChannel {
             None => return Flow::Continue,
         };
         let handled = {
-            let _runtime = client.own.threads.handle.enter();
+            let _runtime = client.user_code.threads.handle.enter();
             function.call(WORKER_LIMIT, || channel.handle(event, &payload, client))
         };
         match handled.map(|result| timing(function, result)) {
             Ok(Timing::Never) => {}
             Ok(Timing::Now(status, response)) => context.reply(status, response.0),
             Ok(Timing::Later(reply)) => {
-                if let Some(pending) = PendingReply::reserve(&client.own, 0, context) {
+                if let Some(pending) = PendingReply::reserve(&client.user_code, 0, context) {
                     pending.defer(reply, client.clone(), Arc::clone(function));
                 }
             }
@@ -279,13 +290,13 @@ impl channels::Channel for OwnChannel {
     }
 }
 
-impl Drop for OwnChannel {
+impl Drop for UserCodeChannel {
     fn drop(&mut self) {
         self.client.mailbox.leave();
         self.client.tracking.end();
         match self.channel.take() {
             Some(Handler::Worker(channel)) => {
-                let _runtime = self.client.own.threads.handle.enter();
+                let _runtime = self.client.user_code.threads.handle.enter();
                 // A panic has been reported.
                 let _ = self.function.call(WORKER_LIMIT, || drop(channel));
             }

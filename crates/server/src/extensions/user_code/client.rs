@@ -9,7 +9,7 @@ use std::{
 use serde_json::Value;
 use tickwire_channels::{ChannelHandle, HandleError, SocketInfo, Stop};
 
-use super::{Caller, Error, Own, Payload, async_channel::Mailbox, presence::Tracking, subscriptions::EventQueue};
+use super::{Caller, Error, Payload, UserCode, async_channel::Mailbox, presence::Tracking, subscriptions::EventQueue};
 use crate::{access::gate, auth::Principal, extensions::effects::check_event};
 
 type Sender = (Arc<Principal>, SocketAddr);
@@ -17,7 +17,7 @@ type Sender = (Arc<Principal>, SocketAddr);
 /// A client on one topic. Cloning is cheap, so a task can keep it and push events later.
 #[derive(Clone)]
 pub struct Client {
-    pub(super) own: Arc<Own>,
+    pub(super) user_code: Arc<UserCode>,
     pub(super) handle: ChannelHandle,
     /// A socket counts towards the limits as long as this data exists, so a task must not keep it.
     pub(super) socket: Weak<SocketInfo>,
@@ -29,11 +29,11 @@ pub struct Client {
 }
 
 impl Client {
-    pub(super) fn new(own: Arc<Own>, handle: ChannelHandle, socket: &Arc<SocketInfo>) -> Self {
+    pub(super) fn new(user_code: Arc<UserCode>, handle: ChannelHandle, socket: &Arc<SocketInfo>) -> Self {
         let user = gate::owner(socket).and_then(|owner| owner.principal().user().cloned());
-        let mailbox = Arc::new(Mailbox::new(EventQueue::of_channel(&own, handle.topic(), handle.origin())));
+        let mailbox = Arc::new(Mailbox::new(EventQueue::of_channel(&user_code, handle.topic(), handle.origin())));
         Self {
-            own,
+            user_code,
             handle,
             socket: Arc::downgrade(socket),
             user,
@@ -99,7 +99,7 @@ impl Client {
     /// # Errors
     /// Those of [`Node::broadcast`](super::Node::broadcast).
     pub fn broadcast(&self, event: &str, payload: impl Into<Payload>) -> Result<(), Error> {
-        self.own.broadcast(self.handle.topic(), event, payload.into(), None)
+        self.user_code.broadcast(self.handle.topic(), event, payload.into(), None)
     }
 
     /// The same without this client.
@@ -107,7 +107,7 @@ impl Client {
     /// # Errors
     /// Those of [`Node::broadcast`](super::Node::broadcast).
     pub fn broadcast_from(&self, event: &str, payload: impl Into<Payload>) -> Result<(), Error> {
-        self.own.broadcast(self.handle.topic(), event, payload.into(), Some(self.handle.origin()))
+        self.user_code.broadcast(self.handle.topic(), event, payload.into(), Some(self.handle.origin()))
     }
 
     /// Ends the channel after the running handler and the pushes so far. The client gets `phx_close`, and keeps its socket.

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::{Error, Node, Own, error::CRASHED};
+use super::{Error, Node, UserCode, error::CRASHED};
 use crate::runtime::compute::Compute;
 
 impl Node {
@@ -30,14 +30,14 @@ impl Node {
     }
 }
 
-impl Own {
+impl UserCode {
     /// The threads start with the first job. The node has its own, because its documents must not wait for own code.
     fn compute_threads(&self) -> Result<Compute, Error> {
         let mut compute = self.compute.lock();
         if let Some(compute) = &*compute {
             return Ok(compute.clone());
         }
-        let threads = self.parts.live.load().settings.app_threads;
+        let threads = self.parts.settings.load().extra.app_threads;
         Ok(compute.insert(Compute::start(threads)?).clone())
     }
 }

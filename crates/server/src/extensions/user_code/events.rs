@@ -10,7 +10,7 @@ use std::{
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
 
-use super::{Node, OwnParts};
+use super::{Node, UserCodeParts};
 use crate::{
     runtime::{lifecycle::Tasks, telemetry::Throttle},
     topics::{events, room::Rooms},
@@ -28,7 +28,7 @@ pub(super) struct Events {
 }
 
 impl Events {
-    pub(super) fn new(parts: &OwnParts) -> Self {
+    pub(super) fn new(parts: &UserCodeParts) -> Self {
         Self {
             node: Arc::clone(&parts.peers.local().name),
             rooms: Arc::clone(&parts.rooms),

@@ -19,7 +19,7 @@ use parking_lot::Mutex;
 use serde_json::{Value, json};
 
 use super::{
-    Error, Own,
+    Error, UserCode,
     error::{CRASHED, FAILED},
     events::Events,
     metrics::{self, Metrics},
@@ -284,7 +284,7 @@ impl Drop for Running {
     }
 }
 
-impl Own {
+impl UserCode {
     /// The rows of `observe tasks`.
     pub(crate) fn rows(&self) -> Vec<Value> {
         self.functions.all().iter().map(|function| function.row()).collect()

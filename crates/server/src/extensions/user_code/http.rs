@@ -16,9 +16,9 @@ use axum::{
 use futures_util::future::OptionFuture;
 use tokio::sync::OnceCell;
 
-use super::{Caller, Error, MatchedRoute, Own, RouteAccess};
+use super::{Caller, Error, MatchedRoute, RouteAccess, UserCode};
 use crate::{
-    access::{admission::Connection, gate, gate::Denied, settings::LiveSettings},
+    access::{admission::Connection, gate, gate::Denied, settings::SettingsHandle},
     auth::{AuthError, Identity},
     protocols::{
         http::{
@@ -33,8 +33,8 @@ use crate::{
 
 /// Identifies the caller when it is first needed, so that an open route costs no run of the connect hook.
 struct LazyCaller {
-    live: LiveSettings,
-    own: Arc<Own>,
+    settings: SettingsHandle,
+    user_code: Arc<UserCode>,
     /// As the client has sent it.
     head: Parts,
     peer: SocketAddr,
@@ -43,24 +43,30 @@ struct LazyCaller {
 
 /// Answers a request by a route of the program, or else with `otherwise`.
 pub(crate) async fn serve<F: Future<Output = Response>>(
-    live: &LiveSettings,
-    own: &Arc<Own>,
+    settings: &SettingsHandle,
+    user_code: &Arc<UserCode>,
     request: Request,
     otherwise: impl FnOnce(Request) -> F,
 ) -> Response {
     let began = Instant::now();
     let (mut head, body) = request.into_parts();
     let peer = head.extensions.get::<Connection>().map(|connection| connection.peer);
-    let Some((route, peer)) = own.find_route(&head).await.zip(peer) else {
+    let Some((route, peer)) = user_code.find_route(&head).await.zip(peer) else {
         return otherwise(Request::from_parts(head, body)).await;
     };
     let name = route.name;
     let method = method_label(&head.method);
     // The connection would count for the limits as long as the program keeps the request.
     head.extensions.clear();
-    let caller = LazyCaller { live: live.clone(), own: Arc::clone(own), head, peer, identified: OnceCell::new() };
+    let caller = LazyCaller {
+        settings: settings.clone(),
+        user_code: Arc::clone(user_code),
+        head,
+        peer,
+        identified: OnceCell::new(),
+    };
     let response = admit_and_answer(Arc::new(caller), route, body).await.into_response();
-    own.count_request(name, method, response.status(), began);
+    user_code.count_request(name, method, response.status(), began);
     response
 }
 
@@ -69,10 +75,10 @@ async fn admit_and_answer(
     mut route: MatchedRoute,
     body: Body,
 ) -> Result<Response, HttpProblem> {
-    let live = caller.live.load();
+    let settings = caller.settings.load();
     let head = &mut route.head;
     if !head.method.is_safe() {
-        check_trusted_page(&live, head).map_err(|mismatch| {
+        check_trusted_page(&settings, head).map_err(|mismatch| {
             let detail = format!("This page may not change anything: {mismatch}, or one that a [[socket]] lists.");
             telemetry::refused("origin_not_allowed", "request refused", &detail);
             HttpProblem::forbidden("origin_not_allowed", detail)
@@ -81,13 +87,13 @@ async fn admit_and_answer(
     if route.access == RouteAccess::Credentials {
         caller.get().await?;
     }
-    let body = body::read(&head.headers, body, live.config.limits.body_bytes).await?;
+    let body = body::read(&head.headers, body, settings.config.limits.body_bytes).await?;
     if head.headers.remove(header::CONTENT_ENCODING).is_some() {
         head.headers.insert(header::CONTENT_LENGTH, body.len().into());
     }
     head.extensions.insert(ConnectInfo(caller.peer));
     head.extensions.insert(Arc::clone(&caller));
-    let answered = caller.own.answer(route, body, Arc::clone(&caller).rights_ended()).await;
+    let answered = caller.user_code.answer(route, body, Arc::clone(&caller).rights_ended()).await;
     let mut response = answered.map_err(|error| problem_of(&error))?;
     if caller.identified.initialized() {
         // A shared cache must not give the response to other users.
@@ -106,12 +112,12 @@ impl LazyCaller {
     }
 
     async fn identify(&self) -> Result<Caller, Denied> {
-        let live = self.live.load();
-        let principal = Unidentified::request(&self.head, self.peer).identify(&live, Some(&self.own)).await?;
+        let settings = self.settings.load();
+        let principal = Unidentified::request(&self.head, self.peer).identify(&settings, Some(&self.user_code)).await?;
         match principal.identity() {
             Identity::Anonymous => Err(unauthorized()),
             // The key of a site only reads its topics.
-            Identity::ApiKey(name) if live.settings.site_keys.contains_key(&**name) => Err(unauthorized()),
+            Identity::ApiKey(name) if settings.extra.site_keys.contains_key(&**name) => Err(unauthorized()),
             _ => Ok(Caller(Arc::new(principal))),
         }
     }
@@ -120,7 +126,8 @@ impl LazyCaller {
     async fn rights_ended(self: Arc<Self>) {
         let Some(Ok(Caller(principal))) = self.identified.get() else { return pending().await };
         let expired = gate::expiry(principal).map(|end| tokio::time::sleep_until(end.into()));
-        let withdrawn = self.live.watch_rights(principal).map(|watch| poll_fn(move |context| watch.poll_end(context)));
+        let withdrawn =
+            self.settings.watch_rights(principal).map(|watch| poll_fn(move |context| watch.poll_end(context)));
         tokio::select! {
             Some(()) = OptionFuture::from(expired) => {}
             Some(_) = OptionFuture::from(withdrawn) => {}

@@ -5,7 +5,7 @@ use std::{sync::Arc, time::Duration};
 use tokio::task::JoinHandle;
 use tokio_util::task::AbortOnDropHandle;
 
-use super::{Error, Node, Own, error::CRASHED, threads::Threads};
+use super::{Error, Node, UserCode, error::CRASHED, threads::Threads};
 
 /// How often the node looks for blocked threads.
 const WATCH_INTERVAL: Duration = Duration::from_millis(500);
@@ -35,7 +35,7 @@ pub(super) fn warn_before_join(function: &str) {
     }
 }
 
-impl Own {
+impl UserCode {
     /// Waits until the node has joined its cluster. Before that, it would take itself for the home of every topic.
     pub(super) async fn joined(&self) -> Result<(), Error> {
         needs_cluster("states, rooms and subscriptions")?;
@@ -47,11 +47,10 @@ impl Own {
     pub(crate) async fn create_value(self: &Arc<Self>) -> Result<(), Error> {
         let create = self.program.create.as_ref().and_then(|create| create.lock().take());
         let create = create.ok_or("the program has already started a node")?;
-        let own = Arc::clone(self);
-        let created =
-            AbortOnDropHandle::new(self.spawn(CREATING.scope((), async move {
-                create(Node(Arc::clone(&own))).await.inspect(|value| own.start_routes(value))
-            })));
+        let user_code = Arc::clone(self);
+        let created = AbortOnDropHandle::new(self.spawn(CREATING.scope((), async move {
+            create(Node(Arc::clone(&user_code))).await.inspect(|value| user_code.start_routes(value))
+        })));
         let value = created.await.map_err(|error| Error::new(CRASHED, error.to_string()))??;
         *self.value.write() = Some(value);
         self.spawn_beside("app watch", Arc::clone(self).watch());

@@ -10,7 +10,7 @@ use ::metrics::{Key, Label, Level, Metadata, Recorder as _};
 use metrics_exporter_prometheus::{Matcher, PrometheusBuilder, PrometheusHandle, PrometheusRecorder};
 use parking_lot::Mutex;
 
-use super::{Node, Own};
+use super::{Node, UserCode};
 use crate::runtime::{
     metrics::{HTTP_DURATION, HTTP_REQUESTS, SECONDS},
     telemetry::{self, ExactLabels},
@@ -114,7 +114,7 @@ fn key(name: &'static str, labels: &[(&'static str, &str)]) -> Key {
     Key::from_parts(name, labels.iter().map(|(name, value)| Label::new(*name, (*value).to_owned())).collect::<Vec<_>>())
 }
 
-impl Own {
+impl UserCode {
     /// The metrics of own code, in the format of Prometheus.
     pub(crate) fn render_metrics(&self) -> String {
         self.functions.all().iter().for_each(|function| function.sample());

@@ -1,8 +1,8 @@
 //! Own code: the channels, tasks and calls that a program adds to its nodes. The crate `tickwire` exports the public items, and only that crate may
 //! use them from here.
 //!
-//! A [`Program`] lists the functions. `Own` runs them on one node, each within a `Function`, which catches its panics and
-//! notices when it blocks. A node whose program adds nothing has no `Own`.
+//! A [`Program`] lists the functions. `UserCode` runs them on one node, each within a `Function`, which catches its panics and
+//! notices when it blocks. A node whose program adds nothing has no `UserCode`.
 
 pub(crate) mod admin;
 mod async_channel;
@@ -68,8 +68,8 @@ use self::{
     threads::Threads,
 };
 pub(crate) use self::{
-    channel::OwnKind,
-    ports::{ConnectionReport, OwnGateway, OwnPort},
+    channel::UserCodeKind,
+    ports::{ConnectionReport, OwnPort, UserCodeGateway},
     quotes::QuoteTap,
     settings::ApplySettings,
     web::MatchedRoute,
@@ -77,7 +77,7 @@ pub(crate) use self::{
 pub use crate::runtime::cluster::SimulatedCluster;
 use crate::{
     access::{
-        settings::LiveSettings,
+        settings::SettingsHandle,
         singletons::{Election, Singletons},
     },
     extensions::{effects::Publisher, shared::state::States},
@@ -88,8 +88,8 @@ use crate::{
 
 /// The parts of the node that own code uses.
 #[derive(Debug)]
-pub(crate) struct OwnParts {
-    pub(crate) live: LiveSettings,
+pub(crate) struct UserCodeParts {
+    pub(crate) settings: SettingsHandle,
     pub(crate) peers: PeerClient,
     pub(crate) pubsub: PubSub,
     pub(crate) catalog: Arc<Catalog>,
@@ -99,15 +99,15 @@ pub(crate) struct OwnParts {
     pub(crate) states: Arc<States>,
     pub(crate) traces: Option<Arc<Traces>>,
     pub(crate) lifecycle: Lifecycle,
-    pub(crate) gateway: Arc<OwnGateway>,
+    pub(crate) gateway: Arc<UserCodeGateway>,
     pub(crate) singletons: Arc<Singletons>,
     pub(crate) quote_taps: Vec<Arc<QuoteTap>>,
 }
 
 /// The own code of one node.
-pub(crate) struct Own {
+pub(crate) struct UserCode {
     program: Arc<Program>,
-    parts: OwnParts,
+    parts: UserCodeParts,
     threads: Threads,
     /// `None` if the program has no port.
     port_threads: Option<Threads>,
@@ -141,9 +141,9 @@ pub(crate) struct Own {
     stopping: CancellationToken,
 }
 
-impl Own {
+impl UserCode {
     /// Starts the threads of own code. `None` if the program adds nothing.
-    pub(crate) fn new(program: &Arc<Program>, parts: OwnParts) -> io::Result<Option<Arc<Self>>> {
+    pub(crate) fn new(program: &Arc<Program>, parts: UserCodeParts) -> io::Result<Option<Arc<Self>>> {
         if !program.has_own_code() {
             return Ok(None);
         }
@@ -154,7 +154,7 @@ impl Own {
         for (kind, name) in program.names() {
             functions.get(kind, name);
         }
-        let threads = parts.live.load().settings.app_threads;
+        let threads = parts.settings.load().extra.app_threads;
         let task_thread = |task: &TaskEntry| Ok(((task.kind(), task.name), Threads::start("app-task", 1)?));
         Ok(Some(Arc::new(Self {
             threads: Threads::start("app", threads)?,
@@ -194,13 +194,13 @@ impl Own {
     }
 }
 
-impl fmt::Debug for Own {
+impl fmt::Debug for UserCode {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Own").field("program", &self.program).finish_non_exhaustive()
     }
 }
 
 /// Answers the requests of other nodes. A node without own code answers too, so that they do not count as unreadable.
-pub(crate) fn register(own: Option<&Arc<Own>>, handlers: &mut Handlers) {
-    calls::register(own.cloned(), handlers);
+pub(crate) fn register(user_code: Option<&Arc<UserCode>>, handlers: &mut Handlers) {
+    calls::register(user_code.cloned(), handlers);
 }

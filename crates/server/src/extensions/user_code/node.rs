@@ -5,7 +5,7 @@ use std::{fmt, sync::Arc};
 use tickwire_market::{Answer, LatestError, Moment, Symbol};
 use tickwire_pubsub::{OriginId, Topic};
 
-use super::{Error, Own, Payload, calls::node_names, life};
+use super::{Error, Payload, UserCode, calls::node_names, life};
 use crate::{
     access::settings::Route,
     extensions::effects::{room_message, unmatched},
@@ -14,7 +14,7 @@ use crate::{
 
 /// The node that runs your program, and the way to the rest of the cluster. Cloning is cheap, and any thread can use it.
 #[derive(Clone)]
-pub struct Node(pub(super) Arc<Own>);
+pub struct Node(pub(super) Arc<UserCode>);
 
 impl Node {
     /// The name of this node: the setting `node.id`.
@@ -38,7 +38,7 @@ impl Node {
     /// topic; `invalid_event` if the event begins with `phx_`; `message_too_big` if the payload exceeds `limits.outbox_bytes` or 8 MiB.
     pub fn broadcast(&self, topic: &str, event: &str, payload: impl Into<Payload>) -> Result<(), Error> {
         life::warn_before_join("Node::broadcast");
-        let is_own = matches!(self.0.parts.live.load().route_of(topic), Some(Route::Own(_)));
+        let is_own = matches!(self.0.parts.settings.load().route_of(topic), Some(Route::UserCode(_)));
         let unmatched = || {
             format!("no channel of the program has the topic {:?}; for a room, use broadcast_to_room", truncated(topic))
         };
@@ -56,13 +56,13 @@ impl Node {
         let payload = payload.into().0;
         self.0.joined().await?;
         let parts = &self.0.parts;
-        let live = parts.live.load();
-        let history = live.channel_of(room).and_then(|entry| entry.room.as_ref()).map(|rule| rule.history);
+        let settings = parts.settings.load();
+        let history = settings.channel_of(room).and_then(|entry| entry.room.as_ref()).map(|rule| rule.history);
         let Some((topic, history)) = Topic::new(room).ok().zip(history) else {
             let message = format!("{:?} is no room of this node", truncated(room));
-            return Err(Error::reported(unmatched(&live, room).code, message));
+            return Err(Error::reported(unmatched(&settings, room).code, message));
         };
-        let message = room_message(&live, event, payload).map_err(Error::of_effect)?;
+        let message = room_message(&settings, event, payload).map_err(Error::of_effect)?;
         let rooms = Arc::clone(&parts.rooms);
         let send = async move { rooms.publish(history, &topic, message, None, Moment::now()).wait().await };
         parts
@@ -102,7 +102,7 @@ impl fmt::Debug for Node {
     }
 }
 
-impl Own {
+impl UserCode {
     /// Sends a message by the rules of a room without a history.
     pub(super) fn broadcast(
         &self,
@@ -111,7 +111,7 @@ impl Own {
         payload: Payload,
         except: Option<OriginId>,
     ) -> Result<(), Error> {
-        let message = room_message(&self.parts.live.load(), event, payload.0).map_err(Error::of_effect)?;
+        let message = room_message(&self.parts.settings.load(), event, payload.0).map_err(Error::of_effect)?;
         match self.parts.rooms.publish(0, topic, message, except, Moment::now()) {
             Answer::Ready(Err(_)) => Err(Error::busy("the node is at capacity, or it starts or stops")),
             // Only rooms with a history wait for other nodes.

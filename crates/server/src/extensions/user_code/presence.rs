@@ -39,11 +39,11 @@ impl Client {
         if !self.set_entry(key, serde_json::from_slice(meta.bytes())?)? {
             return Ok(());
         }
-        let presence = &self.own.parts.presence;
+        let presence = &self.user_code.parts.presence;
         let _turn = if presence.count(self.handle.topic()).entries > LONG_LIST {
             // This moves a join away from the worker of its socket.
             tokio::task::yield_now().await;
-            self.own.list_permit.acquire().await.ok()
+            self.user_code.list_permit.acquire().await.ok()
         } else {
             None
         };
@@ -57,14 +57,15 @@ impl Client {
         match &mut *state {
             State::Ended => return Err(Error::gone()),
             State::Listed(guard) if &*guard.entry().key == key => guard.update(meta)?,
-            _ => *state = State::Listed(self.own.parts.presence.track(self.handle.topic(), key, meta)?),
+            _ => *state = State::Listed(self.user_code.parts.presence.track(self.handle.topic(), key, meta)?),
         }
         Ok(is_first)
     }
 
     fn check_settings(&self) -> Result<(), Error> {
-        let live = self.own.parts.live.load();
-        if matches!(live.route_of(self.topic()), Some(Route::Own(index)) if live.own_channels[index].presence) {
+        let settings = self.user_code.parts.settings.load();
+        if matches!(settings.route_of(self.topic()), Some(Route::UserCode(index)) if settings.own_channels[index].presence)
+        {
             return Err("track would list the client twice; remove presence = true from its [[channel]]".into());
         }
         Ok(())

@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use futures_util::FutureExt as _;
 
-use super::{Own, Program, TaskEntry};
+use super::{Program, TaskEntry, UserCode};
 use crate::access::singletons::{Election, Singletons};
 
 /// The election of each singleton of a program, by name.
@@ -12,7 +12,7 @@ pub(super) fn elections(program: &Program, singletons: &Arc<Singletons>) -> BTre
     program.tasks.iter().filter(|task| task.is_singleton).map(|task| (task.name, singletons.enter(task.name))).collect()
 }
 
-impl Own {
+impl UserCode {
     pub(super) fn start_singletons(self: &Arc<Self>) {
         for task in self.program.tasks.iter().filter(|task| task.is_singleton) {
             self.spawn_beside("app singleton", self.running.track_future(Arc::clone(self).elect(task.clone())));

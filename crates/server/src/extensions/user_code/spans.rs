@@ -3,7 +3,7 @@
 use tickwire_pubsub::TraceContext;
 use tracing::Instrument as _;
 
-use super::{Node, Own};
+use super::{Node, UserCode};
 use crate::runtime::traces::TracedRequest;
 
 tokio::task_local! {
@@ -29,10 +29,10 @@ pub(super) async fn traced<F: Future>(span: Option<TracedRequest>, work: F) -> F
     }
 }
 
-impl Own {
+impl UserCode {
     /// Begins a span below `cause`, or a new trace if it is sampled. `None` if nothing is traced.
     pub(super) fn begin_span(&self, name: &'static str, cause: Option<TraceContext>) -> Option<TracedRequest> {
-        self.parts.traces.as_ref()?.own(name, cause)
+        self.parts.traces.as_ref()?.user_code(name, cause)
     }
 }
 

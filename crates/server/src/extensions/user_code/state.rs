@@ -34,8 +34,8 @@ impl Node {
     pub async fn change_state(&self, name: &str, change: impl Into<Payload>) -> Result<(), Error> {
         let json = change.into().0.bytes().clone();
         let guard = self.open_state(name).await?;
-        let live = self.0.parts.live.load();
-        let rule = live.state_rule(&topic_of(name)).cloned().unwrap_or(DEFAULT_STATE);
+        let settings = self.0.parts.settings.load();
+        let rule = settings.state_rule(&topic_of(name)).cloned().unwrap_or(DEFAULT_STATE);
         let not_changed = |problem: ChangeProblem| Error::new(problem.code, problem.message);
         let (change, id) = read_change(&json, &rule, None).map_err(not_changed)?;
         let applied = guard.topics().submit(guard.topic(), change, id).wait().await;

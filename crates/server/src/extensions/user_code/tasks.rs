@@ -9,7 +9,7 @@ use tickwire_timing::Backoff;
 use tokio::sync::OwnedSemaphorePermit;
 use tokio_util::sync::CancellationToken;
 
-use super::{Error, Node, Own, TaskEntry, function::Function, spans};
+use super::{Error, Node, TaskEntry, UserCode, function::Function, spans};
 
 /// The most futures of [`Node::spawn`] that run at the same time.
 pub(super) const JOBS_MAX: usize = 65_536;
@@ -26,7 +26,7 @@ const HEALTHY_AFTER: Duration = Duration::from_mins(1);
 /// How long a stopped task may take to reach its next `.await`. An endless loop must keep neither a singleton nor the node from leaving.
 const STOP_TIMEOUT: Duration = Duration::from_secs(3);
 
-impl Own {
+impl UserCode {
     pub(super) fn start_tasks(self: &Arc<Self>) {
         for task in self.program.tasks.iter().filter(|task| !task.is_singleton) {
             let supervisor = Arc::clone(self).supervise(task.clone(), self.stopping.clone());
@@ -108,16 +108,16 @@ impl Node {
         name: &'static str,
         work: impl Future<Output = Result<(), Error>> + Send + 'static,
     ) -> Result<(), Error> {
-        let own = &self.0;
-        let permit = own.job_permit()?;
-        let running = own.functions.get("spawn", name).begin();
+        let user_code = &self.0;
+        let permit = user_code.job_permit()?;
+        let running = user_code.functions.get("spawn", name).begin();
         let job = async move {
             let _permit = permit;
             if let Err(error) = running.run(work).await {
                 running.failed(&error);
             }
         };
-        drop(own.spawn(spans::within(spans::current(), job)));
+        drop(user_code.spawn(spans::within(spans::current(), job)));
         Ok(())
     }
 }

@@ -45,12 +45,12 @@ pub(super) async fn follow(
         return Err(invalid(format!("The parameter topic is needed 1 to {TOPICS_MAX} times.")));
     }
     let refused = |error: ReadError| HttpProblem::not_found(error.code(), error.to_string());
-    let live = state.live.load();
+    let settings = state.settings.load();
     let mut subscription = StreamSubscription::new(&state.streams, key.as_ref(), "observe", None).map_err(refused)?;
     let (mut read, mut problem) = (Vec::new(), None);
     for name in names {
         // A socket can have topics without messages of their own, such as those of the demo.
-        let added = match state.streams.catalog.permit(&live, Actor::Server, &name) {
+        let added = match state.streams.catalog.permit(&settings, Actor::Server, &name) {
             Ok(permit) => subscription.add(&permit, Form::Stream, None).await.map(drop),
             Err(error) => Err(error),
         };

@@ -22,7 +22,7 @@ use tickwire_cluster::MemberReport;
 use tickwire_pubsub::MemberState;
 
 use crate::{
-    access::{admission::ConnectionLimiter, disconnect::Disconnects, settings::LiveSettings},
+    access::{admission::ConnectionLimiter, disconnect::Disconnects, settings::SettingsHandle},
     auth::Principal,
     config::DrainConfig,
     extensions::{
@@ -53,7 +53,7 @@ const LOAD_TIMEOUT: Duration = Duration::from_millis(500);
 /// The parts that the handlers of the admin port use.
 #[derive(Debug)]
 pub(crate) struct AdminState {
-    pub(crate) live: LiveSettings,
+    pub(crate) settings: SettingsHandle,
     pub(crate) mode: ClusterMode,
     pub(crate) observer: Arc<Observer>,
     pub(crate) disconnects: Arc<Disconnects>,
@@ -128,7 +128,7 @@ fn host<'a>(uri: &'a Uri, headers: &'a HeaderMap) -> Option<&'a str> {
 impl AdminState {
     /// Whether clients need no key.
     fn is_open(&self) -> bool {
-        self.live.load().config.listen.admin.ip().is_loopback()
+        self.settings.load().config.listen.admin.ip().is_loopback()
     }
 
     fn check_page(&self, request: &Request) -> Result<(), HttpProblem> {
@@ -174,7 +174,7 @@ impl FromRequestParts<Arc<AdminState>> for Operator {
         if state.is_open() {
             return Ok(Self { key: None });
         }
-        let principal = state.live.load().auth.identify_request(&parts.headers).await?;
+        let principal = state.settings.load().auth.identify_request(&parts.headers).await?;
         principal.may_administer()?;
         Ok(Self { key: Some(principal) })
     }
@@ -263,7 +263,7 @@ async fn describe_cluster(State(state): State<Arc<AdminState>>) -> Response {
     let mut feeds: Vec<_> = state.feeds.status().iter().map(feed_json).collect();
     feeds.extend(state.feeds.sources.status().iter().map(source_json));
     no_store(json!({
-        "cluster": state.live.load().config.cluster.name,
+        "cluster": state.settings.load().config.cluster.name,
         "node": &*state.observer.peers.local().name,
         "version": env!("CARGO_PKG_VERSION"),
         "expected": health.expected,
@@ -328,7 +328,7 @@ fn member_json(state: &AdminState, member: &MemberReport, load: Option<NodeLoad>
     json!({
         "node": &*member.node.name,
         "self": is_self,
-        "zone": if is_self { state.live.load().config.node.zone.clone() } else { member.zone.to_string() },
+        "zone": if is_self { state.settings.load().config.node.zone.clone() } else { member.zone.to_string() },
         "state": if draining { MemberState::Draining.as_str() } else { member.state.as_str() },
         "incarnation": member.node.incarnation,
         "version": member.version,
@@ -395,7 +395,7 @@ async fn tasks(State(state): State<Arc<AdminState>>, _: Operator) -> Response {
 }
 
 async fn drain(State(state): State<Arc<AdminState>>, _: Operator) -> Response {
-    let DrainConfig { delay, spread, deadline } = state.live.load().config.drain;
+    let DrainConfig { delay, spread, deadline } = state.settings.load().config.drain;
     tracing::info!("drain requested over the admin port");
     state.lifecycle.stop.drain();
     let answer = json!({

@@ -16,7 +16,7 @@ use crate::{
 impl Observer {
     /// All checks, in a stable order.
     pub(crate) fn checks(&self) -> Vec<Check> {
-        let live = self.live.load();
+        let settings = self.settings.load();
         let mut checks = self.lifecycle.health.checks();
         checks.push(check(
             "workers",
@@ -29,10 +29,10 @@ impl Observer {
             self.quotes.bars.is_healthy() && self.quotes.trade_bars.is_healthy(),
             "crashes again and again",
         ));
-        checks.push(self.cluster_health().check(live.config.cluster.require));
-        if live.auth.has_key_url() {
+        checks.push(self.cluster_health().check(settings.config.cluster.require));
+        if settings.auth.has_key_url() {
             // Without new keys the node still serves clients with older tokens, API keys or no credentials.
-            checks.push(Check::new("token keys", None).with_note(live.auth.note()));
+            checks.push(Check::new("token keys", None).with_note(settings.auth.note()));
         }
         checks.extend(recorder_problem().map(|problem| Check::optional("metrics", Some(problem.to_owned()))));
         checks.extend(self.persistence.check());
@@ -51,7 +51,7 @@ impl Observer {
     }
 
     pub(crate) fn cluster_health(&self) -> ClusterHealth {
-        self.mode.health(self.live.load().config.cluster.expect)
+        self.mode.health(self.settings.load().config.cluster.expect)
     }
 }
 

@@ -128,8 +128,8 @@ impl Observer {
     /// Adds the keys of sites that have no link.
     fn add_absent_sites(&self, observed: &mut Observed) {
         let linked: HashSet<_> = observed.rows.iter().filter_map(|row| row.get("site")?.as_str()).collect();
-        let live = self.live.load();
-        let absent = live.settings.site_keys.keys().filter(|site| !linked.contains(site.as_str()));
+        let settings = self.settings.load();
+        let absent = settings.extra.site_keys.keys().filter(|site| !linked.contains(site.as_str()));
         let absent: Vec<_> = absent.map(|site| super::rows::row(json!({"site": site, "state": "absent"}))).collect();
         observed.rows.extend(absent);
     }

@@ -104,7 +104,7 @@ impl Observer {
 
     async fn measure_memory(&self) -> Vec<(&'static str, u64)> {
         let sockets = self.workers.memory().await;
-        self.hub.sample();
+        self.devices.sample();
         let counters = Counters::new(telemetry::recorder().render());
         let counted = |name| Counters::whole(counters.sum(name));
         let of_mqtt = [

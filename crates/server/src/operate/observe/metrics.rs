@@ -16,9 +16,9 @@ impl Observer {
         let mut out = telemetry::recorder().render();
         self.workers.lag().write_prometheus(&mut out);
         self.mode.report().write_prometheus(self.peers.local(), &mut out);
-        self.live.load().fixed.scripts.write_prometheus(&mut out);
+        self.settings.load().fixed.scripts.write_prometheus(&mut out);
         self.site_links.write_prometheus(&mut out);
-        out.extend(self.own.as_ref().map(|own| own.render_metrics()));
+        out.extend(self.user_code.as_ref().map(|user_code| user_code.render_metrics()));
         out
     }
 
@@ -34,7 +34,7 @@ impl Observer {
             gauge!(metrics::MEMORY_PEAK).set(peak as f64);
         }
         self.workers.sample();
-        self.hub.sample();
+        self.devices.sample();
         self.quotes.bars.sample();
         self.quotes.trade_bars.sample();
         gauge!(metrics::SYMBOLS_CLOSED).set(self.quotes.closed_symbols(Moment::now().unix_us) as f64);

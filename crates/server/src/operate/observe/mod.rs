@@ -31,12 +31,12 @@ pub(crate) use self::{
     view::{View, ViewQuery},
 };
 use crate::{
-    access::settings::LiveSettings,
+    access::settings::SettingsHandle,
     extensions::{
-        devices::{coap::CoapGateway, messages::Hub},
+        devices::{coap::CoapGateway, messages::Devices},
         edge::{Site, SiteLinks},
         shared::{doc::Documents, state::States},
-        user_code::Own,
+        user_code::UserCode,
     },
     protocols::feeds::RunningFeeds,
     runtime::{
@@ -50,11 +50,11 @@ use crate::{
 /// Reads the state of this node.
 #[derive(Debug)]
 pub(crate) struct Observer {
-    pub(crate) live: LiveSettings,
+    pub(crate) settings: SettingsHandle,
     pub(crate) mode: ClusterMode,
     pub(crate) peers: PeerClient,
     pub(crate) workers: Workers,
-    pub(crate) hub: Arc<Hub>,
+    pub(crate) devices: Arc<Devices>,
     pub(crate) market: Market,
     pub(crate) quotes: Arc<Quotes>,
     pub(crate) rooms: Arc<Rooms>,
@@ -64,7 +64,7 @@ pub(crate) struct Observer {
     pub(crate) departures: Departures,
     /// The address that the admin port is bound to.
     pub(crate) admin: SocketAddr,
-    pub(crate) own: Option<Arc<Own>>,
+    pub(crate) user_code: Option<Arc<UserCode>>,
     pub(crate) coap: Option<CoapGateway>,
     pub(crate) feeds: Arc<RunningFeeds>,
     pub(crate) tick_log: Option<TickLog>,

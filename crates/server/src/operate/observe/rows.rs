@@ -47,7 +47,7 @@ impl Observer {
                 rows.extend(self.feeds.sources.status().iter().map(source_row));
                 rows
             }
-            View::Tasks => self.own.iter().flat_map(|own| own.rows()).map(row).collect(),
+            View::Tasks => self.user_code.iter().flat_map(|own| own.rows()).map(row).collect(),
             View::Logic => self.logic_rows().await,
             View::Sites => {
                 let links = self.site_links.rows(super::rates::WINDOW).await;
@@ -75,7 +75,8 @@ impl Observer {
         let ViewQuery { reverse, limit, ref filter, .. } = *query;
         let filter = filter.clone();
         let query = SocketQuery { order, reverse, filter, only: None, limit, topics: TOPICS_SHOWN };
-        let own: Vec<_> = self.own.iter().flat_map(|own| own.connection_reports(&query)).map(connection_row).collect();
+        let own: Vec<_> =
+            self.user_code.iter().flat_map(|own| own.connection_reports(&query)).map(connection_row).collect();
         let coap = match &self.coap {
             Some(coap) => coap.reports(query.clone()).await,
             None => Vec::new(),
@@ -93,7 +94,7 @@ impl Observer {
         };
         let ViewQuery { reverse, limit, ref filter, ref only, .. } = *query;
         let only = (!only.is_empty()).then(|| only.iter().filter_map(|topic| Topic::new(topic).ok()).collect());
-        let mut of_devices = self.hub.topics(&filter.to_lowercase(), only.as_ref(), limit);
+        let mut of_devices = self.devices.topics(&filter.to_lowercase(), only.as_ref(), limit);
         let query = TopicQuery { order, reverse, filter: filter.clone(), only, limit };
         if let Some(coap) = &self.coap {
             of_devices.extend(coap.live_topics(query.clone()).await);
@@ -145,7 +146,7 @@ impl Observer {
             "cpu_percent": cpu.round(),
             "memory_bytes": telemetry::resident_bytes(),
             "memory_limit_bytes": memory.map(|memory| memory.limit),
-            "sockets": self.workers.connections() + self.own.as_ref().map_or(0, |own| own.connection_count()) + self.coap.as_ref().map_or(0, CoapGateway::client_count),
+            "sockets": self.workers.connections() + self.user_code.as_ref().map_or(0, |own| own.connection_count()) + self.coap.as_ref().map_or(0, CoapGateway::client_count),
             "joins": self.workers.joins(),
             "symbols": self.market.symbols(),
             "quotes_per_second": rates.per_second("tickwire_quotes_ingested_total"),
@@ -155,7 +156,7 @@ impl Observer {
             "lag_p50_ms": lag(0.5),
             "lag_p99_ms": lag(0.99),
             "uptime_s": self.lifecycle.started_at.elapsed().as_secs(),
-            "program": self.own.as_ref().and_then(|own| own.version()),
+            "program": self.user_code.as_ref().and_then(|own| own.version()),
             "problems": problems,
         }))
     }

@@ -13,7 +13,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::{
     access::{
-        settings::Snapshot,
+        settings::ActiveSettings,
         singletons::{FEED_PREFIX, Singletons},
     },
     runtime::{lifecycle::Tasks, part_settings::MarketSink},
@@ -40,13 +40,13 @@ impl VenueFeeds {
     }
 
     /// A changed feed stays on its node. Otherwise it would move to a node that still has the old settings.
-    pub(super) async fn replace(&self, live: &Snapshot) {
-        let venues = &live.settings.venues;
+    pub(super) async fn replace(&self, settings: &ActiveSettings) {
+        let venues = &settings.extra.venues;
         self.end_where(|name| !venues.contains_key(name)).await;
         let mut candidates = self.candidates.lock();
         candidates.retain(|name, _| venues.contains_key(name));
         for (name, venue) in venues {
-            let start = || self.start(name, venue, live.config.bars.calendar.clone());
+            let start = || self.start(name, venue, settings.config.bars.calendar.clone());
             candidates.entry(name.clone()).or_insert_with(start).feed.set_venue(venue);
         }
     }

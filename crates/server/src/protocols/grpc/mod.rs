@@ -43,9 +43,9 @@ use self::{
     health::HealthService,
 };
 use crate::{
-    access::settings::LiveSettings,
+    access::settings::SettingsHandle,
     extensions::{
-        devices::{grpc as devices, messages::Hub},
+        devices::{grpc as devices, messages::Devices},
         edge::{SiteLinks, grpc as edge},
         shared::state::{States, grpc as state},
     },
@@ -65,13 +65,13 @@ pub(crate) type Answers<E> = Pin<Box<dyn Stream<Item = Result<E, Status>> + Send
 /// The parts that the methods of the gRPC API use.
 #[derive(Debug)]
 pub(crate) struct GrpcState {
-    pub(crate) live: LiveSettings,
+    pub(crate) settings: SettingsHandle,
     pub(crate) market: Market,
     pub(crate) pubsub: PubSub,
     pub(crate) streams: Arc<StreamRegistry>,
     pub(crate) lifecycle: Lifecycle,
     pub(crate) traces: Option<Arc<Traces>>,
-    pub(crate) hub: Arc<Hub>,
+    pub(crate) devices: Arc<Devices>,
     pub(crate) states: Arc<States>,
     pub(crate) idempotency: Arc<IdempotencyKeys>,
     pub(crate) site_links: Arc<SiteLinks>,

@@ -95,18 +95,18 @@ struct Batches {
 
 impl Batches {
     async fn begin(state: Arc<GrpcState>, request: Request<Incoming<Batch>>, call: Call) -> Result<Self, GrpcError> {
-        if state.live.load().is_edge() {
+        if state.settings.load().is_edge() {
             return Err(GrpcError::not_at_edge("an edge node accepts no quotes; publish them to the core cluster"));
         }
-        let principal = state.live.load().auth.identify_request(request.metadata().as_ref()).await?;
+        let principal = state.settings.load().auth.identify_request(request.metadata().as_ref()).await?;
         principal.may_publish()?;
-        let principal = state.live.load().fixed.revocations.identified(principal);
+        let principal = state.settings.load().fixed.revocations.identified(principal);
         let expired = if matches!(principal.identity(), Identity::ApiKey(_)) { "key_expired" } else { "token_expired" };
         let ended = Box::pin(ended(
             state.lifecycle.frontend.cancelled().clone(),
             gate::expiry(&principal),
             expired,
-            state.live.watch_rights(&principal),
+            state.settings.watch_rights(&principal),
             call.clone(),
         ));
         let (metadata, _, incoming) = request.into_parts();

@@ -42,7 +42,7 @@ pub(super) async fn subscribe(
     call: Call,
 ) -> Result<Answers<EncodedResponse>, GrpcError> {
     let address = Connection::address_in(request.extensions());
-    let principal = state.live.load().identify_request(request.metadata().as_ref(), address).await?;
+    let principal = state.settings.load().identify_request(request.metadata().as_ref(), address).await?;
     let request = call.with_deadline(only(request.into_inner())).await?;
     let topics = state.streams.readable_topics(&principal, request.topics.iter().map(String::as_str))?;
     let interval = min_interval(request.max_rate_ms)?;
@@ -186,12 +186,12 @@ pub(super) async fn get_quote(
     request: Request<Incoming<pb::GetQuoteRequest>>,
     call: Call,
 ) -> Result<Answers<pb::GetQuoteResponse>, GrpcError> {
-    let live = state.live.load();
+    let settings = state.settings.load();
     let principal =
-        live.identify_request(request.metadata().as_ref(), Connection::address_in(request.extensions())).await?;
+        settings.identify_request(request.metadata().as_ref(), Connection::address_in(request.extensions())).await?;
     let request = call.with_deadline(only(request.into_inner())).await?;
     let symbol = Symbol::new(&request.symbol)?;
-    live.authorize(Actor::Client(&principal), Action::Read, &symbol.ticker_topic())?;
+    settings.authorize(Actor::Client(&principal), Action::Read, &symbol.ticker_topic())?;
     let latest = call.with_deadline(async { Ok(state.market.latest(&symbol).wait().await?) }).await?;
     let quote = update_from_json(&latest.quote).map_err(|_| GrpcError::internal())?;
     let age_us = u64::try_from(latest.age.as_micros()).unwrap_or(u64::MAX);

@@ -165,7 +165,7 @@ async fn silent_subscription_repeats_the_status_of_a_topic() {
     let published = client.publish(as_publisher(stream::iter([batch(1)]))).await.unwrap().into_inner();
     assert_eq!(published.accepted, 1);
     let node = app.node();
-    let principal = node.live.load().auth.identify_request(&axum::http::HeaderMap::new()).await.unwrap();
+    let principal = node.settings.load().auth.identify_request(&axum::http::HeaderMap::new()).await.unwrap();
     let topics = ["ticker:EURUSD", "ticker:GBPUSD"];
     let topics = node.streams.readable_topics(&principal, topics.into_iter()).unwrap();
     let subscription = StreamSubscription::new(&node.streams, Some(&principal), "grpc", None).unwrap();

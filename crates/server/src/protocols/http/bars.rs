@@ -26,7 +26,7 @@ use super::{
     times::{TimeParams, TimeRange, bar_range},
 };
 use crate::{
-    access::settings::Snapshot,
+    access::settings::ActiveSettings,
     protocols::problem::HttpProblem,
     runtime::{cluster::wire::ReadLoad, memory_budget::MemoryBudget, telemetry},
     storage::bar_history::BarHistory,
@@ -71,11 +71,11 @@ pub(super) async fn read(
     params: Result<Query<BarsParams>, QueryRejection>,
 ) -> Result<Response, HttpProblem> {
     let symbol = symbol(&text)?;
-    let live = state.live.load();
-    may_read(&live, &client.principal, &symbol)?;
+    let settings = state.settings.load();
+    may_read(&settings, &client.principal, &symbol)?;
     let Query(params) = params.map_err(|error| invalid(error.body_text()))?;
     let format = BarsFormat::of(params.format, &headers);
-    let query = query(&params, format, live.config.bars.hours(&symbol).as_deref())?;
+    let query = query(&params, format, settings.config.bars.hours(&symbol).as_deref())?;
     if params.adjusted {
         needs_splits(&state)?;
     }
@@ -101,17 +101,23 @@ pub(super) async fn read(
         return Err(HttpProblem::not_found("unknown_symbol", detail));
     }
     history.missing.extend(std::mem::take(&mut history.lost));
-    let answer = move || page(&live, symbol, history, query, &params).answer(format, permit);
+    let answer = move || page(&settings, symbol, history, query, &params).answer(format, permit);
     if query.limit <= LIMIT {
         return answer();
     }
     tokio::task::spawn_blocking(answer).await.map_err(|_| HttpProblem::internal())?
 }
 
-fn page(live: &Snapshot, symbol: Symbol, mut history: BarHistory, query: BarsQuery, params: &BarsParams) -> BarsPage {
+fn page(
+    settings: &ActiveSettings,
+    symbol: Symbol,
+    mut history: BarHistory,
+    query: BarsQuery,
+    params: &BarsParams,
+) -> BarsPage {
     let BarsQuery { interval, limit, .. } = query;
     if params.adjusted {
-        adjust(live, &symbol, interval, &mut history);
+        adjust(settings, &symbol, interval, &mut history);
     }
     if params.fill {
         // The intervals between this page and the previous one are filled too, so a bar stands for that page.
@@ -121,7 +127,7 @@ fn page(live: &Snapshot, symbol: Symbol, mut history: BarHistory, query: BarsQue
         if let Some((start, last)) = before.zip(last) {
             history.bars = history.bars.iter_any().chain([AnyBar { bar: Bar { start, ..last.bar }, ..last }]).collect();
         }
-        history.bars = history.bars.fill(interval, limit + 2, live.config.bars.hours(&symbol).as_deref());
+        history.bars = history.bars.fill(interval, limit + 2, settings.config.bars.hours(&symbol).as_deref());
     }
     let range = i64::MIN..query.to.unwrap_or(i64::MAX);
     let count = history.bars.count_in(&range);
@@ -133,14 +139,14 @@ fn page(live: &Snapshot, symbol: Symbol, mut history: BarHistory, query: BarsQue
 
 /// A site without instruments cannot know whether the core has splits.
 pub(super) fn needs_splits(state: &HttpState) -> Result<(), HttpProblem> {
-    let has_file = !state.live.load().settings.instruments.is_empty();
+    let has_file = !state.settings.load().extra.instruments.is_empty();
     if has_file { Ok(()) } else { super::needs_core(state, "adjust bars without market.instruments") }
 }
 
 /// Adjusts bars for the splits whose trading day has begun.
-pub(super) fn adjust(live: &Snapshot, symbol: &Symbol, interval: Interval, history: &mut BarHistory) {
-    let splits = live.settings.instruments.splits(symbol);
-    let hours = live.config.bars.hours(symbol);
+pub(super) fn adjust(settings: &ActiveSettings, symbol: &Symbol, interval: Interval, history: &mut BarHistory) {
+    let splits = settings.extra.instruments.splits(symbol);
+    let hours = settings.config.bars.hours(symbol);
     let now = Moment::now().unix_us;
     let today = hours.as_ref().map_or(now, |hours| hours.newest_day(now));
     history.bars = splits.adjust(std::mem::take(&mut history.bars), interval, hours.as_deref(), today);
@@ -191,13 +197,13 @@ async fn is_owner_full(state: &HttpState, symbol: &Symbol, price: BarPrice) -> b
             BarPrice::Trade => state.quotes.trade_bars.is_full_for(symbol),
         };
     };
-    let hours = state.live.load().config.bars.hours(symbol);
+    let hours = state.settings.load().config.bars.hours(symbol);
     if hours.is_some_and(|hours| hours.period_at(Moment::now().unix_us).trading_day.is_none()) {
         return false;
     }
     let load = state.peers.ask(&owner, &ReadLoad, DEADLINE).await;
     let room =
-        MemoryBudget::of(&state.live.load().settings).map_or(usize::MAX, |budget| budget.symbols_with_bars(price));
+        MemoryBudget::of(&state.settings.load().extra).map_or(usize::MAX, |budget| budget.symbols_with_bars(price));
     load.is_ok_and(|load| load.symbols > BarsConfig::default().symbols.min(room) as u64)
 }
 

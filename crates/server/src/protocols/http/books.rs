@@ -36,16 +36,16 @@ pub(super) async fn read(
     params: Result<Query<BookParams>, QueryRejection>,
 ) -> Result<Response, HttpProblem> {
     let symbol = symbol(&text)?;
-    let live = state.live.load();
+    let settings = state.settings.load();
     let reader = Actor::Client(&principal);
     let denied = |topic: &str, cause: AuthError| refusal(ReadError::Denied { topic: topic.to_owned(), cause });
     let ticker = symbol.ticker_topic();
-    live.authorize(reader, Action::Read, &ticker).map_err(|cause| denied(&ticker, cause))?;
+    settings.authorize(reader, Action::Read, &ticker).map_err(|cause| denied(&ticker, cause))?;
     let book = format!("{BOOK}:{symbol}");
-    live.family_gate(&book).authorize(reader, Action::Read, &book).map_err(|cause| denied(&book, cause))?;
+    settings.family_gate(&book).authorize(reader, Action::Read, &book).map_err(|cause| denied(&book, cause))?;
     let shape = params.map_err(|error| error.body_text()).and_then(|params| params.shape());
     let shape = shape.map_err(|detail| HttpProblem::bad_request("invalid_params", detail))?;
-    let view = match live.is_edge() {
+    let view = match settings.is_edge() {
         true => read_at_site(&state, reader, ViewName { symbol, shape }).await?,
         false => read_book(&state.market, symbol.clone(), shape).await.map_err(|error| not_read(&symbol, error))?,
     };
@@ -59,9 +59,9 @@ async fn read_at_site(state: &HttpState, reader: Actor<'_>, name: ViewName) -> R
             "An edge node has only the depths {DEPTHS:?}; ask the core cluster for others."
         )));
     }
-    let live = state.live.load();
-    let permit = state.streams.catalog.permit_family(&live, reader, &name.to_string()).map_err(refusal)?;
-    Ok(permit.read(&live, Form::Reply, ReadParams::default()).await.map_err(refusal)?.first.unwrap_or_default())
+    let settings = state.settings.load();
+    let permit = state.streams.catalog.permit_family(&settings, reader, &name.to_string()).map_err(refusal)?;
+    Ok(permit.read(&settings, Form::Reply, ReadParams::default()).await.map_err(refusal)?.first.unwrap_or_default())
 }
 
 impl BookParams {

@@ -22,7 +22,7 @@ use super::{
 use crate::{
     access::{
         permissions::{Action, Actor},
-        settings::{RoomRule, Snapshot},
+        settings::{ActiveSettings, RoomRule},
     },
     config::ChannelKind,
     protocols::problem::HttpProblem,
@@ -56,12 +56,12 @@ pub(super) async fn publish(
     let topic = rest.trim_end_matches('/').strip_suffix("/broadcast").ok_or_else(|| {
         HttpProblem::not_found("no_such_path", "The path for broadcasts is /v1/topics/TOPIC/broadcast.")
     })?;
-    let live = state.live.load();
+    let settings = state.settings.load();
     // No channel has such a topic, so the slash is the end of an empty segment.
-    let topic = if live.channel_of(topic).is_none() { topic.trim_start_matches('/') } else { topic };
-    let room = room_of(&live, topic)?;
-    live.authorize(Actor::Client(&writer.principal), Action::Publish, topic)?;
-    let params: BroadcastParams = body::read_json(&headers, body, live.config.limits.body_bytes).await?;
+    let topic = if settings.channel_of(topic).is_none() { topic.trim_start_matches('/') } else { topic };
+    let room = room_of(&settings, topic)?;
+    settings.authorize(Actor::Client(&writer.principal), Action::Publish, topic)?;
+    let params: BroadcastParams = body::read_json(&headers, body, settings.config.limits.body_bytes).await?;
     check_event(&params.event)?;
     let topic = Topic::new(topic).map_err(|error| HttpProblem::bad_request("invalid_topic", format!("{error}.")))?;
     let payload = params.payload.as_ref().map_or("{}", |payload| payload.get());
@@ -81,8 +81,8 @@ pub(super) async fn publish(
 }
 
 /// The room settings of a topic.
-fn room_of<'a>(live: &'a Snapshot, topic: &str) -> Result<&'a RoomRule, HttpProblem> {
-    let setting = live.channel_of(topic).ok_or_else(|| {
+fn room_of<'a>(settings: &'a ActiveSettings, topic: &str) -> Result<&'a RoomRule, HttpProblem> {
+    let setting = settings.channel_of(topic).ok_or_else(|| {
         let detail = format!("{:?} matches no [[channel]] of this server.", truncated(topic));
         HttpProblem::not_found("unmatched_topic", detail)
     })?;

@@ -15,7 +15,7 @@ use crate::{
     access::{
         event_source,
         mount::segments,
-        settings::{LiveSettings, Snapshot},
+        settings::{ActiveSettings, SettingsHandle},
     },
     protocols::problem::HttpProblem,
     runtime::{telemetry, telemetry::truncated},
@@ -40,12 +40,12 @@ pub(super) struct PageRead {
 
 impl PageRead {
     /// `None` if the response is the same for all clients.
-    pub(super) fn of(live: &LiveSettings, request: &Request) -> Option<Self> {
+    pub(super) fn of(settings: &SettingsHandle, request: &Request) -> Option<Self> {
         let (method, headers, uri) = (request.method(), request.headers(), request.uri());
         let is_read = matches!(*method, Method::GET | Method::HEAD | Method::OPTIONS);
         let is_shared = matches!(segments(uri.path()).next(), Some("v1" | "udf"));
         (is_read && is_shared).then(|| Self {
-            shared_with: shared_with(&live.load(), headers, uri),
+            shared_with: shared_with(&settings.load(), headers, uri),
             is_preflight: method == Method::OPTIONS
                 && headers.contains_key(header::ORIGIN)
                 && headers.contains_key(header::ACCESS_CONTROL_REQUEST_METHOD),
@@ -73,11 +73,11 @@ impl PageRead {
 }
 
 /// The value of `Access-Control-Allow-Origin`. `None` if the request does not come from a web page, or no `[[socket]]` accepts its origin.
-fn shared_with(live: &Snapshot, headers: &HeaderMap, uri: &Uri) -> Option<HeaderValue> {
+fn shared_with(settings: &ActiveSettings, headers: &HeaderMap, uri: &Uri) -> Option<HeaderValue> {
     let mut origins = headers.get_all(header::ORIGIN).iter();
     let origin = origins.next().filter(|_| origins.next().is_none())?;
     let host = host(headers, uri);
-    let mut rules = live.mounts.iter().map(|mount| &mount.rules.origins);
+    let mut rules = settings.mounts.iter().map(|mount| &mount.rules.origins);
     if rules.clone().any(|rule| *rule == Origins::Any) {
         return Some(HeaderValue::from_static("*"));
     }

@@ -43,7 +43,7 @@ pub(super) async fn disconnect(
 ) -> Result<Response, HttpProblem> {
     writer.principal.may_administer()?;
     let DisconnectParams { user, id } =
-        body::read_json(&headers, body, state.live.load().config.limits.body_bytes).await?;
+        body::read_json(&headers, body, state.settings.load().config.limits.body_bytes).await?;
     let clients = match (user, id) {
         (Some(user), None) if !user.is_empty() => Clients::User(user.into()),
         (None, Some(id)) if !id.is_empty() => Clients::Id(id.into()),

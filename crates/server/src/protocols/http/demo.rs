@@ -64,9 +64,9 @@ struct Control {
 }
 
 async fn control(state: &Arc<HttpState>, request: Request) -> Result<Control, HttpProblem> {
-    let live = state.live.load();
+    let settings = state.settings.load();
     let (mut parts, body) = request.into_parts();
-    if !live.config.demo.enabled {
+    if !settings.config.demo.enabled {
         return Err(problem::not_found(parts.uri).await);
     }
     if parts.method != Method::POST {
@@ -79,7 +79,7 @@ async fn control(state: &Arc<HttpState>, request: Request) -> Result<Control, Ht
     let Parts { uri, headers, .. } = parts;
     let params = Params::parse(uri.query().unwrap_or_default())
         .map_err(|error| HttpProblem::bad_request("bad_query", format!("{error}.")))?;
-    let body = body::read(&headers, body, live.config.limits.body_bytes).await?;
+    let body = body::read(&headers, body, settings.config.limits.body_bytes).await?;
     Ok(Control { params, body })
 }
 

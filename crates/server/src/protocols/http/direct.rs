@@ -22,7 +22,7 @@ impl DirectRoute for HttpState {
     }
 
     fn body_bytes_max(&self) -> usize {
-        self.live.load().config.limits.body_bytes
+        self.settings.load().config.limits.body_bytes
     }
 
     /// Requests of web pages have an `Origin`, and do not come here.
@@ -30,7 +30,7 @@ impl DirectRoute for HttpState {
         let began = Instant::now();
         let answer = AssertUnwindSafe(async move {
             point(Unit::Request, || self.path());
-            let principal = self.live.load().identify_request(headers, Some(client)).await?;
+            let principal = self.settings.load().identify_request(headers, Some(client)).await?;
             let body = async { body::unpack(headers, body, self.body_bytes_max()) };
             quotes::ingest(self, &principal, headers, None, body).await
         });

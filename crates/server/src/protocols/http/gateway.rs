@@ -17,10 +17,10 @@ use crate::{
         gate,
         gate::{Denied, SocketOwner},
         mount::Mount,
-        settings::LiveSettings,
+        settings::SettingsHandle,
     },
     auth::{Auth, is_credential},
-    extensions::user_code::Own,
+    extensions::user_code::UserCode,
     protocols::phoenix::demo,
     runtime::{lifecycle::Lifecycle, telemetry},
 };
@@ -28,7 +28,7 @@ use crate::{
 /// Opens sockets and long-polling sessions and gives them to the workers.
 #[derive(Debug)]
 pub(crate) struct SocketGateway {
-    pub(crate) live: LiveSettings,
+    pub(crate) settings: SettingsHandle,
     pub(crate) limiter: Arc<ConnectionLimiter>,
     pub(crate) workers: Workers,
     pub(crate) lifecycle: Lifecycle,
@@ -36,7 +36,7 @@ pub(crate) struct SocketGateway {
     pub(crate) peers: PeerClient,
     pub(crate) session_tokens: SessionTokens,
     /// For its connect hook.
-    pub(crate) own: Option<Arc<Own>>,
+    pub(crate) user_code: Option<Arc<UserCode>>,
 }
 
 /// A client that wants to connect. Its transport has already checked the request.
@@ -108,11 +108,11 @@ impl SocketGateway {
         head: &Parts,
         request: ConnectRequest,
     ) -> Result<SocketInfo, ConnectError> {
-        let live = self.live.load();
+        let settings = self.settings.load();
         let ConnectRequest { connection, format, params, is_session, auth_token } = request;
         let token = token_of(&params, auth_token.as_ref());
         let client = Unidentified { head, peer: connection.peer, token, params: Some(&params) };
-        let principal = client.identify(&live, self.own.as_deref()).await?;
+        let principal = client.identify(&settings, self.user_code.as_deref()).await?;
         let mut info = SocketInfo::new(connection.peer, format, Arc::clone(&mount.limits));
         info.user = principal.user().map(|user| user.to_string());
         info.id = info.user.as_ref().map(|user| socket_id(user));
@@ -125,7 +125,7 @@ impl SocketGateway {
             self.limiter.admit_socket(&connection, info.user.as_deref())
         };
         let mut owner = SocketOwner::new(principal, permit.map_err(ConnectError::Limit)?).polling(is_session);
-        if live.config.demo.enabled {
+        if settings.config.demo.enabled {
             match demo::connect(&params) {
                 demo::Connect::Refuse => return Err(ConnectError::Demo),
                 demo::Connect::Accept { id } => info.id = id.or(info.id),

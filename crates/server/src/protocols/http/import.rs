@@ -80,9 +80,9 @@ pub(super) async fn write(
     let permit = state.bars.imports.requests.try_acquire();
     let _permit = permit.map_err(|_| HttpProblem::busy("Too many imports are under way.")).inspect_err(log_refusal)?;
     let (parts, body) = request.into_parts();
-    let body = body::read(&parts.headers, body, state.live.load().config.limits.body_bytes).await?;
+    let body = body::read(&parts.headers, body, state.settings.load().config.limits.body_bytes).await?;
     let only_checks = params.check;
-    let hours = state.live.load().config.bars.hours(&symbol);
+    let hours = state.settings.load().config.bars.hours(&symbol);
     let guesses_replaced_series = params.replace && params.price.is_none();
     let name = symbol.clone();
     let table = tokio::task::spawn_blocking(move || read_table(&name, &body, &params, hours.as_deref()));

@@ -161,7 +161,7 @@ async fn publish(gateway: &SocketGateway, mount: &Mount, session: Option<Session
     let options = body::ReadOptions {
         keep: session.is_some(),
         expects_continue: parts.headers.contains_key(header::EXPECT),
-        configured_max: gateway.live.load().config.limits.body_bytes,
+        configured_max: gateway.settings.load().config.limits.body_bytes,
     };
     let body = match body::read(body, options).await {
         Ok(body) => body,
@@ -171,7 +171,7 @@ async fn publish(gateway: &SocketGateway, mount: &Mount, session: Option<Session
         }
     };
     let Some(Session { id, remote_node, .. }) = session else { return json(&Status { status: 410 }) };
-    let body = match unpacked(&parts.headers, body, gateway.live.load().config.limits.body_bytes) {
+    let body = match unpacked(&parts.headers, body, gateway.settings.load().config.limits.body_bytes) {
         Ok(body) => utf8(&body),
         Err(error) => {
             let code = match error {

@@ -62,7 +62,7 @@ use crate::{
         disconnect::Disconnects,
         mount::{Mount, Transport},
         permissions::{Action, Actor},
-        settings::{LiveSettings, Snapshot},
+        settings::{ActiveSettings, SettingsHandle},
     },
     auth::Principal,
     extensions::{
@@ -74,7 +74,7 @@ use crate::{
             doc::{DocSockets, upgrade as yjs},
             state::{States, http as state},
         },
-        user_code::{Own, http as own_routes},
+        user_code::{UserCode, http as own_routes},
     },
     protocols::{phoenix::demo::DisconnectGuard, problem, problem::HttpProblem},
     reading::streams::StreamRegistry,
@@ -86,7 +86,7 @@ use crate::{
 /// The parts that the handlers of the HTTP API use.
 #[derive(Debug)]
 pub(crate) struct HttpState {
-    pub(crate) live: LiveSettings,
+    pub(crate) settings: SettingsHandle,
     pub(crate) market: Market,
     pub(crate) pubsub: PubSub,
     pub(crate) presence: Presence,
@@ -104,14 +104,14 @@ pub(crate) struct HttpState {
     pub(crate) sockets: Arc<SocketGateway>,
     pub(crate) mqtt: Arc<Gateway>,
     pub(crate) traces: Option<Arc<Traces>>,
-    pub(crate) own: Option<Arc<Own>>,
+    pub(crate) user_code: Option<Arc<UserCode>>,
 }
 
 /// The router of the public port. `tasks` own all work that continues after a response.
 pub(crate) fn router(state: Arc<HttpState>, tasks: Tasks) -> Router {
     let tidied = routes().fallback(problem::not_found).with_state(Arc::clone(&state));
     let local = state.peers.local();
-    let disconnects = DisconnectGuard::new(&state.live, &state.sockets.workers, &state.pubsub, local).map(Arc::new);
+    let disconnects = DisconnectGuard::new(&state.settings, &state.sockets.workers, &state.pubsub, local).map(Arc::new);
     let entrance = Entrance { state: Arc::clone(&state), tidied: tidied.clone(), tasks, _disconnects: disconnects };
     let unrouted = |State(state): State<Arc<HttpState>>, request: Request| serve_unrouted(state, tidied, request);
     routes().fallback(unrouted).layer(from_fn_with_state(entrance, serve)).with_state(state)
@@ -165,14 +165,14 @@ fn routes() -> Router<Arc<HttpState>> {
 /// Handles all paths without a route. The mounts of sockets are not routes, because a reload can change them.
 async fn serve_unrouted(state: Arc<HttpState>, tidied: Router, request: Request) -> Response {
     let sockets = Arc::clone(&state.sockets);
-    let live = sockets.live.load();
-    match live.transport(request.uri().path()) {
+    let settings = sockets.settings.load();
+    match settings.transport(request.uri().path()) {
         Some((mount, Transport::WebSocket)) => ws::upgrade(sockets, mount, request).await,
         Some((mount, Transport::LongPoll)) => longpoll::answer(&sockets, &mount, request).await,
-        None if let Some((mount, library)) = Mount::find_documents(&live.mounts, request.uri().path()) => {
+        None if let Some((mount, library)) = Mount::find_documents(&settings.mounts, request.uri().path()) => {
             yjs::upgrade(&state, mount, library, request).await
         }
-        None if mqtt::is_path(request.uri().path()) && state.mqtt.hub.accepts_websockets() => {
+        None if mqtt::is_path(request.uri().path()) && state.mqtt.devices.accepts_websockets() => {
             mqtt::upgrade(&state, request)
         }
         None => path::serve_unrouted(tidied, request).await,
@@ -183,14 +183,16 @@ async fn serve_unrouted(state: Arc<HttpState>, tidied: Router, request: Request)
 async fn serve(State(entrance): State<Entrance>, request: Request, next: Next) -> Response {
     let Entrance { state, tidied, tasks, .. } = entrance;
     let request = unread::discard_rest(request, &tasks);
-    let read = PageRead::of(&state.live, &request);
+    let read = PageRead::of(&state.settings, &request);
     let (method, uri) = (request.method().clone(), request.uri().clone());
     let response = observed(&method, uri.path(), async {
         let built_in = |request| path::serve(&state, tidied, request, next);
         match read.as_ref().and_then(|read| read.answer_preflight(request.headers())) {
             Some(response) => response,
-            None if let Some(own) = state.own.as_ref().filter(|own| own.may_route(uri.path())) => {
-                Box::pin(own_routes::serve(&state.live, own, request, built_in)).await
+            None if let Some(user_code) =
+                state.user_code.as_ref().filter(|user_code| user_code.may_route(uri.path())) =>
+            {
+                Box::pin(own_routes::serve(&state.settings, user_code, request, built_in)).await
             }
             None => built_in(request).await,
         }
@@ -255,11 +257,11 @@ impl FromRequestParts<Arc<HttpState>> for Client {
     type Rejection = HttpProblem;
 
     async fn from_request_parts(parts: &mut Parts, state: &Arc<HttpState>) -> Result<Self, HttpProblem> {
-        let live = state.live.load();
+        let settings = state.settings.load();
         let peer = parts.extensions.get::<Connection>().map(|connection| connection.peer);
         let principal = match peer {
-            Some(peer) => Unidentified::request(parts, peer).identify(&live, state.own.as_deref()).await?,
-            None => live.identify_request(&parts.headers, None).await?,
+            Some(peer) => Unidentified::request(parts, peer).identify(&settings, state.user_code.as_deref()).await?,
+            None => settings.identify_request(&parts.headers, None).await?,
         };
         Ok(Self { principal, address: Connection::address_in(&parts.extensions) })
     }
@@ -285,7 +287,7 @@ impl FromRequestParts<Arc<HttpState>> for Writer {
         })?;
         // Each write needs a scope, which the connect hook cannot give.
         let address = Connection::address_in(&parts.extensions);
-        Ok(Self { principal: state.live.load().identify_request(&parts.headers, address).await? })
+        Ok(Self { principal: state.settings.load().identify_request(&parts.headers, address).await? })
     }
 }
 
@@ -296,8 +298,8 @@ fn host(headers: &HeaderMap, uri: &Uri) -> Option<Vec<u8>> {
 }
 
 /// Checks that a client may read the quotes of a symbol. The rule is the same as for joining its topic.
-fn may_read(live: &Snapshot, principal: &Principal, symbol: &Symbol) -> Result<(), HttpProblem> {
-    Ok(live.authorize(Actor::Client(principal), Action::Read, &symbol.ticker_topic())?)
+fn may_read(settings: &ActiveSettings, principal: &Principal, symbol: &Symbol) -> Result<(), HttpProblem> {
+    Ok(settings.authorize(Actor::Client(principal), Action::Read, &symbol.ticker_topic())?)
 }
 
 /// Refuses a request at an edge node.

@@ -90,12 +90,12 @@ pub(super) async fn list(
     limit: usize,
 ) -> Result<Response, HttpProblem> {
     let symbols = listed_names(names).filter_map(|name| Symbol::new(name).ok()).collect::<BTreeSet<_>>();
-    let live = state.live.load();
-    symbols.iter().try_for_each(|symbol| may_read(&live, principal, symbol))?;
+    let settings = state.settings.load();
+    symbols.iter().try_for_each(|symbol| may_read(&settings, principal, symbol))?;
     let symbols: Vec<_> = symbols.into_iter().filter(|symbol| Some(symbol.as_str()) > after).collect();
     let page = &symbols[..limit.min(symbols.len())];
     let next = page.last().filter(|_| symbols.len() > limit).map(Symbol::as_str);
-    let mut quotes = NamedQuotes::read(state, page, &live.settings.instruments).await;
+    let mut quotes = NamedQuotes::read(state, page, &settings.extra.instruments).await;
     let mut unknown = std::mem::take(&mut quotes.unknown);
     unknown.extend(listed_names(names).filter(|name| after.is_none() && Symbol::new(name).is_err()));
     Ok(quotes.with("next", next).with_list("unknown", &unknown).finish())

@@ -31,7 +31,7 @@ pub(crate) async fn index(headers: HeaderMap) -> Response {
 
 /// `GET /examples/{name}`: a page of `page/dist/examples`, or a file that it needs.
 pub(crate) async fn example(State(state): State<Arc<HttpState>>, uri: Uri, headers: HeaderMap) -> Response {
-    if !state.live.load().config.examples.enabled {
+    if !state.settings.load().config.examples.enabled {
         return problem::not_found(uri).await.into_response();
     }
     let name = uri.path().trim_start_matches("/examples").trim_matches('/');

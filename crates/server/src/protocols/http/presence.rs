@@ -15,7 +15,7 @@ use super::{Client, HttpState, PathText, limit, quotes::json_answer};
 use crate::{
     access::{
         permissions::{Action, Actor},
-        settings::Snapshot,
+        settings::ActiveSettings,
     },
     auth::Principal,
     protocols::{phoenix::demo, problem::HttpProblem},
@@ -49,9 +49,9 @@ pub(super) async fn read(
         text = text.trim_end_matches('/');
         topic = Topic::new(text).map_err(invalid)?;
     }
-    let live = state.live.load();
-    may_see(&live, &client.principal, &topic)?;
-    live.pass_guard(&client.principal, client.address, &topic).await?;
+    let settings = state.settings.load();
+    may_see(&settings, &client.principal, &topic)?;
+    settings.pass_guard(&client.principal, client.address, &topic).await?;
     let Query(params) = params.map_err(|error| HttpProblem::bad_request("invalid_params", error.body_text()))?;
     let limit = limit(params.limit, LIMIT, LIMIT_MAX)?;
     if params.count.is_some() {
@@ -62,15 +62,15 @@ pub(super) async fn read(
 }
 
 /// Checks that a client may see the users on a topic. The rule is the same as for joining the topic.
-fn may_see(live: &Snapshot, principal: &Principal, topic: &Topic) -> Result<(), HttpProblem> {
-    if live.config.demo.enabled && demo::has(topic) {
+fn may_see(settings: &ActiveSettings, principal: &Principal, topic: &Topic) -> Result<(), HttpProblem> {
+    if settings.config.demo.enabled && demo::has(topic) {
         return Ok(());
     }
-    if !live.channel_of(topic).is_some_and(|setting| setting.rule.presence) {
+    if !settings.channel_of(topic).is_some_and(|setting| setting.rule.presence) {
         let detail = "This topic has no presence; set presence = true in its [[channel]].";
         return Err(HttpProblem::not_found("no_presence", detail));
     }
-    Ok(live.authorize(Actor::Client(principal), Action::Read, topic)?)
+    Ok(settings.authorize(Actor::Client(principal), Action::Read, topic)?)
 }
 
 fn page(roster: &Roster, topic: &str, after: Option<&str>, limit: usize) -> String {

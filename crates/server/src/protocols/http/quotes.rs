@@ -54,7 +54,7 @@ pub(super) async fn publish(
     request: Request,
 ) -> Result<Response, HttpProblem> {
     let (Parts { headers, uri, .. }, body) = request.into_parts();
-    let body = body::read(&headers, body, state.live.load().config.limits.body_bytes);
+    let body = body::read(&headers, body, state.settings.load().config.limits.body_bytes);
     let mut response = json_answer(ingest(&state, &writer.principal, &headers, Some(&uri), body).await?);
     *response.status_mut() = StatusCode::ACCEPTED;
     Ok(response)
@@ -216,25 +216,25 @@ impl Listing {
     }
 
     fn write(&mut self, QuotesPage { quotes, is_last }: &QuotesPage) -> Bytes {
-        let live = self.state.live.load();
+        let settings = self.state.settings.load();
         let mut out = Vec::with_capacity(quotes.len() * 256 + 64);
         if !std::mem::replace(&mut self.has_begun, true) {
             out.extend_from_slice(b"{\"quotes\":[");
         }
         for quote in quotes {
-            if may_read(&live, &self.principal, &quote.latest.symbol).is_err() {
+            if may_read(&settings, &self.principal, &quote.latest.symbol).is_err() {
                 continue;
             }
             if std::mem::replace(&mut self.has_quotes, true) {
                 out.push(b',');
             }
-            write_quote(&mut out, &quote.latest, &quote.statistics, &live.settings.instruments);
+            write_quote(&mut out, &quote.latest, &quote.statistics, &settings.extra.instruments);
         }
         // The position counts all symbols, also those that the client may not read.
         let mut last = quotes.last().filter(|_| !is_last).map(|last| last.latest.symbol.clone());
         self.left = if last.is_some() { self.left - quotes.len() } else { 0 };
         // But `next` must not reveal such a symbol, so the page goes on to the next readable one.
-        let is_readable = |symbol: &Symbol| may_read(&live, &self.principal, symbol).is_ok();
+        let is_readable = |symbol: &Symbol| may_read(&settings, &self.principal, symbol).is_ok();
         if let Some(hidden) = last.take_if(|last| self.left == 0 && !is_readable(last)) {
             last = before_next(hidden, self.state.market.known_symbols(), is_readable);
             self.left = usize::from(last.is_some());
@@ -267,13 +267,13 @@ pub(super) async fn one(
     PathText(text): PathText,
 ) -> Result<Response, HttpProblem> {
     let symbol = symbol(&text)?;
-    may_read(&state.live.load(), &client.principal, &symbol)?;
+    may_read(&state.settings.load(), &client.principal, &symbol)?;
     let latest = state.market.latest(&symbol).wait();
     let statistics = state.derived_source.statistics_of(&symbol).map(Ok);
     match future::try_join(latest, statistics).await {
         Ok((latest, statistics)) => {
             let mut out = Vec::new();
-            write_quote(&mut out, &latest, &statistics, &state.live.load().settings.instruments);
+            write_quote(&mut out, &latest, &statistics, &state.settings.load().extra.instruments);
             Ok(json_answer(out))
         }
         Err(LatestError::UnknownSymbol) => Err(unknown_symbol(&symbol)),

@@ -46,8 +46,8 @@ pub(super) async fn symbols(
     let Query(params) = params.map_err(|error| HttpProblem::bad_request("invalid_params", error.body_text()))?;
     let limit = limit(params.limit, RESULTS, RESULTS_MAX)?;
     let search = Search::new(&params.query)?;
-    let live = state.live.load();
-    let instruments = &live.settings.instruments;
+    let settings = state.settings.load();
+    let instruments = &settings.extra.instruments;
     let candidates = match &params.names {
         Some(names) => listed_names(names).filter_map(|name| Symbol::new(name).ok()).collect(),
         None => state.market.known_symbols(),
@@ -74,7 +74,7 @@ pub(super) async fn symbols(
 /// The symbols that searches find although they may have no quote.
 pub(super) fn unquoted_symbols(state: &HttpState) -> Vec<Symbol> {
     let imported = state.quotes.imported.symbols();
-    state.live.load().settings.instruments.iter().map(|(symbol, _)| symbol.clone()).chain(imported).collect()
+    state.settings.load().extra.instruments.iter().map(|(symbol, _)| symbol.clone()).chain(imported).collect()
 }
 
 /// A search for symbols that contain one of some words, and for instruments whose name contains all of them. Case and accents do not count.
@@ -121,12 +121,12 @@ impl Search {
         candidates: Vec<Symbol>,
         limit: usize,
     ) -> Vec<Symbol> {
-        let live = state.live.load();
+        let settings = state.settings.load();
         let mut upper = String::new();
         let ranked = candidates.into_iter().filter_map(|symbol| {
             fold(symbol.as_str(), &mut upper);
             let by_symbol = self.rank(&upper);
-            let instrument = if self.words.is_empty() { None } else { live.settings.instruments.get(&symbol) };
+            let instrument = if self.words.is_empty() { None } else { settings.extra.instruments.get(&symbol) };
             let by_name = instrument.and_then(|instrument| {
                 fold(&instrument.name, &mut upper);
                 self.rank_of_name(&upper)
@@ -139,7 +139,7 @@ impl Search {
         while found.len() < limit
             && let Some(Reverse((_, symbol))) = matches.pop()
         {
-            if found.last() != Some(&symbol) && may_read(&live, principal, &symbol).is_ok() {
+            if found.last() != Some(&symbol) && may_read(&settings, principal, &symbol).is_ok() {
                 found.push(symbol);
             }
         }

@@ -102,7 +102,7 @@ async fn malformed_requests_are_refused_with_a_code() {
             .header("content-type", "application/json")
             .header(name, value)
     };
-    let announced = (app.node().live.load().config.limits.body_bytes + 1).to_string();
+    let announced = (app.node().settings.load().config.limits.body_bytes + 1).to_string();
     // The body never arrives. Its announced length is enough to refuse it.
     let endless = Body::from_stream(futures_util::stream::pending::<Result<bytes::Bytes, std::io::Error>>());
     let too_large = Body::new(Announced(endless, announced.parse().unwrap()));

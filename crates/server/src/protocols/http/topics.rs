@@ -42,11 +42,11 @@ pub(super) async fn read(
     let limit = params.limit.map(|asked| super::limit(Some(asked), asked, LIMIT_MAX)).transpose()?;
     // Some programs end all paths with a slash. A topic that ends with one has it as `%2F`.
     let name = if uri.path().ends_with('/') { name.trim_end_matches('/') } else { &name };
-    let live = state.live.load();
-    let permit = state.streams.catalog.permit(&live, Actor::Client(&principal), name).map_err(refusal)?;
+    let settings = state.settings.load();
+    let permit = state.streams.catalog.permit(&settings, Actor::Client(&principal), name).map_err(refusal)?;
     let params = permit.params_with(limit.map(|limit| limit as u64)).map_err(invalid)?;
-    live.pass_guard(&principal, address, name).await?;
-    let reply = permit.read(&live, Form::Reply, params).await.map_err(refusal)?.first;
+    settings.pass_guard(&principal, address, name).await?;
+    let reply = permit.read(&settings, Form::Reply, params).await.map_err(refusal)?.first;
     Ok(json_answer(reply.unwrap_or(Bytes::from_static(b"{}"))))
 }
 

@@ -46,7 +46,7 @@ pub(super) async fn read(
     params: Result<Query<TradesParams>, QueryRejection>,
 ) -> Result<Response, HttpProblem> {
     let symbol = symbol(&text)?;
-    may_read(&state.live.load(), &client.principal, &symbol)?;
+    may_read(&state.settings.load(), &client.principal, &symbol)?;
     let Query(params) = params.map_err(|error| HttpProblem::bad_request("invalid_params", error.body_text()))?;
     let since = params.since.as_deref().map(read_since).transpose()?;
     let is_csv = wants_csv(params.format, &headers);
@@ -57,7 +57,7 @@ pub(super) async fn read(
         return Ok(json_answer(state.market.trades(symbol.clone(), since, limit).await.map_err(refused)?.to_json()));
     }
     let times = TimeParams { from: params.from.as_deref(), to: params.to.as_deref() };
-    let TimeRange { from, to } = trade_range(times, state.live.load().config.bars.hours(&symbol).as_deref())?;
+    let TimeRange { from, to } = trade_range(times, state.settings.load().config.bars.hours(&symbol).as_deref())?;
     let query =
         TradeRangeQuery { time: from.unwrap_or(i64::MIN)..to.unwrap_or(i64::MAX), since, before: params.before, limit };
     let range = read_range(&state.market, &symbol, query).await.map_err(refused)?;

@@ -71,12 +71,12 @@ pub(super) async fn adjusted(
 
 /// `GET /udf/config`: what this server supports. The filters of the search come from the instruments that the client may read.
 pub(super) async fn config(State(state): State<Arc<HttpState>>, client: Result<Client, HttpProblem>) -> Response {
-    let live = state.live.load();
+    let settings = state.settings.load();
     let reader = client.ok().map(|client| client.principal).filter(|principal| principal.may_read().is_ok());
-    let may_read = |symbol| reader.as_ref().is_some_and(|reader| super::may_read(&live, reader, symbol).is_ok());
+    let may_read = |symbol| reader.as_ref().is_some_and(|reader| super::may_read(&settings, reader, symbol).is_ok());
     let choices = |of: fn(&Instrument) -> &str| {
         let mut values = BTreeSet::from([""]);
-        for (symbol, instrument) in live.settings.instruments.iter().take_while(|_| reader.is_some()) {
+        for (symbol, instrument) in settings.extra.instruments.iter().take_while(|_| reader.is_some()) {
             if !values.contains(of(instrument)) && may_read(symbol) {
                 values.insert(of(instrument));
             }

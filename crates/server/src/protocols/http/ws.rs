@@ -39,7 +39,7 @@ impl SocketGateway {
     /// Decides about a request that no HTTP server has seen. `None` if it is not a valid upgrade or exceeds a limit. Nothing has been counted or
     /// logged then, because the HTTP server answers the request.
     fn accept_upgrade(self: &Arc<Self>, head: Parts, connection: &Connection) -> Option<PendingUpgrade> {
-        let (mount, transport) = self.live.load().transport(head.uri.path())?;
+        let (mount, transport) = self.settings.load().transport(head.uri.path())?;
         if transport != Transport::WebSocket {
             return None;
         }
@@ -82,7 +82,7 @@ impl SocketGateway {
         let request = ConnectRequest { connection, format, params, is_session: false, auth_token };
         match self.authorize(mount, head, request).await {
             Ok(info) => {
-                let retires_at = info.retires_at.filter(|_| self.live.load().sockets_have_max_age());
+                let retires_at = info.retires_at.filter(|_| self.settings.load().sockets_have_max_age());
                 UpgradeDecision {
                     response: switching_protocols(&accept, protocol, deflate),
                     socket: Some(Arc::new(SocketInfo { deflate, retires_at, ..info })),

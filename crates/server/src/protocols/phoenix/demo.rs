@@ -8,7 +8,7 @@ use tickwire_presence::Presence;
 use tickwire_pubsub::{Broadcast, NodeId, Payload, PubSub, Sink, SinkId, Subscription, Topic};
 
 use crate::{
-    access::{gate, settings::LiveSettings},
+    access::{gate, settings::SettingsHandle},
     config::Config,
 };
 
@@ -59,11 +59,12 @@ pub(crate) struct DisconnectGuard {
 
 impl DisconnectGuard {
     /// `None` if the node starts without the demo endpoint.
-    pub(crate) fn new(live: &LiveSettings, workers: &Workers, pubsub: &PubSub, local: &NodeId) -> Option<Self> {
-        if !live.load().config.demo.enabled {
+    pub(crate) fn new(settings: &SettingsHandle, workers: &Workers, pubsub: &PubSub, local: &NodeId) -> Option<Self> {
+        if !settings.load().config.demo.enabled {
             return None;
         }
-        let requests = DisconnectRequests { live: live.clone(), workers: workers.clone(), local: local.clone() };
+        let requests =
+            DisconnectRequests { settings: settings.clone(), workers: workers.clone(), local: local.clone() };
         let sink = pubsub.attach(Arc::new(requests));
         let subscription = Some(pubsub.subscribe(&disconnects(), sink));
         Some(Self { pubsub: pubsub.clone(), sink, subscription })
@@ -78,7 +79,7 @@ impl Drop for DisconnectGuard {
 }
 
 struct DisconnectRequests {
-    live: LiveSettings,
+    settings: SettingsHandle,
     workers: Workers,
     local: NodeId,
 }
@@ -92,7 +93,7 @@ impl fmt::Debug for DisconnectRequests {
 impl Sink for DisconnectRequests {
     fn deliver(&self, batch: &[Arc<Broadcast>]) {
         // A reload can turn the demo endpoint off.
-        if !self.live.load().config.demo.enabled {
+        if !self.settings.load().config.demo.enabled {
             return;
         }
         for message in batch.iter().filter(|message| *message.event != *self.local.name) {

@@ -12,7 +12,7 @@ use crate::{
     access::{
         gate,
         permissions::Actor,
-        settings::{Route, Snapshot},
+        settings::{ActiveSettings, Route},
     },
     auth::Principal,
     extensions::shared::state::refuse,
@@ -26,7 +26,7 @@ const UNHANDLED: &str = "unhandled event";
 #[derive(Debug, Clone)]
 pub(crate) struct FamilyKind {
     pub(crate) catalog: Arc<Catalog>,
-    pub(crate) live: Arc<Snapshot>,
+    pub(crate) settings: Arc<ActiveSettings>,
     pub(crate) route: Route,
 }
 
@@ -53,8 +53,8 @@ impl FamilyKind {
     fn client_of(&self, request: &JoinRequest) -> Result<Arc<Principal>, Refusal> {
         let client = gate::owner(&request.socket).ok_or_else(|| Refusal::reason("unauthorized"))?.principal();
         // The rights can have ended before the socket reached its worker.
-        if self.live.end_of(&client).is_some() {
-            self.live.fixed.revocations.has_late_socket.notify_one();
+        if self.settings.end_of(&client).is_some() {
+            self.settings.fixed.revocations.has_late_socket.notify_one();
             return Err(Refusal::reason("unauthorized"));
         }
         Ok(client)
@@ -62,13 +62,15 @@ impl FamilyKind {
 
     fn check(&self, request: &JoinRequest) -> Result<(), Refusal> {
         let client = self.client_of(request)?;
-        self.catalog.check_right(&self.live, self.route, Actor::Client(&client), &request.topic).map_err(refusal)
+        self.catalog.check_right(&self.settings, self.route, Actor::Client(&client), &request.topic).map_err(refusal)
     }
 
     fn open(&self, request: &JoinRequest) -> Result<Joining, Refusal> {
         let client = self.client_of(request)?;
-        let permit =
-            self.catalog.permit_on(&self.live, self.route, Actor::Client(&client), &request.topic).map_err(refusal)?;
+        let permit = self
+            .catalog
+            .permit_on(&self.settings, self.route, Actor::Client(&client), &request.topic)
+            .map_err(refusal)?;
         let params = permit.family().read_params(request.params.bytes());
         let params = params.map_err(|message| refuse("invalid_params", &message))?;
         let min_interval = params.min_interval;
@@ -77,7 +79,7 @@ impl FamilyKind {
             _ if permit.family().updates() == Updates::Quotes => Events::Ping,
             _ => Events::Refused(UNHANDLED),
         };
-        let opening = permit.open(&self.live, Form::Reply, params, &|| {
+        let opening = permit.open(&self.settings, Form::Reply, params, &|| {
             let handle = request.handle.clone();
             Box::new(move || handle.interrupt())
         });

@@ -14,7 +14,7 @@ use crate::{
         gate,
         gate::{Denied, SocketOwner},
         permissions::Actor,
-        settings::Snapshot,
+        settings::ActiveSettings,
     },
     auth::{Principal, is_credential, unix_now},
     reading::Catalog,
@@ -27,7 +27,7 @@ const EVENT: &str = "access_token";
 /// Handles new tokens of sockets.
 #[derive(Debug, Clone)]
 pub(crate) struct Renewer {
-    live: Arc<Snapshot>,
+    settings: Arc<ActiveSettings>,
     catalog: Arc<Catalog>,
     /// Topics of the demo endpoint. They take precedence over all others and have no access rules.
     exempt: Router,
@@ -66,13 +66,14 @@ impl RenewalError {
 
 impl Renewer {
     /// Accepts the tokens that the settings accept, and closes the topics that the new rights do not cover. Topics of `exempt` stay open.
-    pub(crate) fn new(live: Arc<Snapshot>, catalog: Arc<Catalog>, exempt: Router) -> Self {
-        Self { live, catalog, exempt }
+    pub(crate) fn new(settings: Arc<ActiveSettings>, catalog: Arc<Catalog>, exempt: Router) -> Self {
+        Self { settings, catalog, exempt }
     }
 
     fn covers(&self, principal: &Principal, topic: &Topic) -> bool {
-        let has_right = |route| self.catalog.check_right(&self.live, route, Actor::Client(principal), topic).is_ok();
-        self.exempt.find(topic).is_some() || self.live.route_of(topic).is_some_and(has_right)
+        let has_right =
+            |route| self.catalog.check_right(&self.settings, route, Actor::Client(principal), topic).is_ok();
+        self.exempt.find(topic).is_some() || self.settings.route_of(topic).is_some_and(has_right)
     }
 
     /// Checks that the token belongs to the user of the socket, and applies its rights.
@@ -111,9 +112,9 @@ impl Renewer {
         if !owner.may_renew(Instant::now()) {
             return Err(RenewalError::TooOften);
         }
-        match self.live.auth.try_token(&token, unix_now()) {
+        match self.settings.auth.try_token(&token, unix_now()) {
             Ok(principal) if !principal.awaits_limit() => {
-                let principal = self.live.fixed.revocations.identified(principal);
+                let principal = self.settings.fixed.revocations.identified(principal);
                 let (renewal, reply) = self.accept(owner, &token, principal)?;
                 context.reply(Status::Ok, reply);
                 context.renew(renewal);
@@ -123,9 +124,9 @@ impl Renewer {
             _ => {
                 let (renewer, handle) = (self.clone(), context.handle().clone());
                 context.defer(async move {
-                    let live = &renewer.live;
+                    let settings = &renewer.settings;
                     let identified = async {
-                        live.apply_rights(live.auth.identify_token(&token).await?, Some(socket.peer.ip())).await
+                        settings.apply_rights(settings.auth.identify_token(&token).await?, Some(socket.peer.ip())).await
                     };
                     let taken = match identified.await {
                         Err(error) => Err(error.into()),

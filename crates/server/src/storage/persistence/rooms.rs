@@ -11,7 +11,7 @@ use tickwire_pubsub::{Epoch, Stamp, Topic};
 use tickwire_store::{Change, Entry, Store, StoreError, StoreStamp};
 
 use crate::{
-    access::settings::LiveSettings,
+    access::settings::SettingsHandle,
     runtime::saved_rows::SavedRows,
     topics::room::{ReadSaved, Rooms, to_now},
 };
@@ -26,14 +26,14 @@ const TOPIC_END: u8 = 0xff;
 #[derive(Debug, Clone)]
 pub(crate) struct RoomRows {
     rooms: Arc<Rooms>,
-    live: LiveSettings,
+    settings: SettingsHandle,
     /// The changes that wait to be encoded.
     collected: Arc<Mutex<Option<UnsavedMessages>>>,
 }
 
 impl RoomRows {
-    pub(crate) fn new(rooms: Arc<Rooms>, live: LiveSettings) -> Self {
-        Self { rooms, live, collected: Arc::default() }
+    pub(crate) fn new(rooms: Arc<Rooms>, settings: SettingsHandle) -> Self {
+        Self { rooms, settings, collected: Arc::default() }
     }
 }
 
@@ -55,9 +55,9 @@ impl SavedRows for RoomRows {
 
     fn restore(&self, saved: Vec<Entry>) -> usize {
         let (rooms, unreadable) = group(&saved);
-        let live = self.live.load();
+        let settings = self.settings.load();
         let retention = |topic: &Topic| {
-            live.room_rule(topic).map(|rule| Retention { history: rule.history, history_keep: rule.history_keep })
+            settings.room_rule(topic).map(|rule| Retention { history: rule.history, history_keep: rule.history_keep })
         };
         self.rooms.rules.restore(rooms, retention, to_now(Moment::now()));
         unreadable

@@ -12,7 +12,7 @@ use super::{
     wire::ReadDerived,
 };
 use crate::{
-    access::{settings::Snapshot, topic_names::ALL_TICKERS},
+    access::{settings::ActiveSettings, topic_names::ALL_TICKERS},
     topics::quotes::MayRead,
 };
 
@@ -30,8 +30,8 @@ pub(super) struct LastAnswers {
 
 impl DerivedAnswer {
     /// Removes the symbols from a ranking for which this edge node has a stricter rule than the core.
-    pub(super) fn for_site(mut self, live: &Snapshot) -> Self {
-        let is_shown = |symbol: &Symbol| live.is_for_readers_of_all_tickers(symbol);
+    pub(super) fn for_site(mut self, settings: &ActiveSettings) -> Self {
+        let is_shown = |symbol: &Symbol| settings.is_for_readers_of_all_tickers(symbol);
         match &mut self {
             Self::Movers(movers) => movers.retain(|(symbol, _)| is_shown(symbol)),
             Self::Active(active) => active.retain(|(symbol, _)| is_shown(symbol)),

@@ -32,7 +32,7 @@ use super::{
     wire::ReadDerived,
 };
 use crate::{
-    access::settings::LiveSettings,
+    access::settings::SettingsHandle,
     runtime::metrics,
     topics::quotes::{LastDay, LastImport, Quotes, SeriesName, wire::ReadBars},
 };
@@ -96,7 +96,7 @@ impl DerivedAnswer {
 #[derive(Debug)]
 pub(crate) struct DerivedSource {
     pub(super) quotes: Arc<Quotes>,
-    live: LiveSettings,
+    settings: SettingsHandle,
     pub(super) last_answers: Mutex<LastAnswers>,
     pub(super) absent_nodes: AbsentNodes,
     /// The movers of this node. Every node with subscribers asks for them once per second.
@@ -126,10 +126,10 @@ struct KnownList<T> {
 pub(super) type Answered<R> = Vec<(R, Option<DerivedAnswer>)>;
 
 impl DerivedSource {
-    pub(crate) fn new(quotes: Arc<Quotes>, live: LiveSettings, absent_nodes: AbsentNodes) -> Self {
+    pub(crate) fn new(quotes: Arc<Quotes>, settings: SettingsHandle, absent_nodes: AbsentNodes) -> Self {
         Self {
             quotes,
-            live,
+            settings,
             last_answers: Mutex::default(),
             absent_nodes,
             movers: Mutex::default(),
@@ -262,9 +262,13 @@ impl DerivedSource {
         let count = request.0.len();
         let answers = self.quotes.peers.ask(owner, request, DEADLINE).await;
         if self.quotes.market.upstream().is_some() {
-            let live = self.live.load();
+            let settings = self.settings.load();
             let mut answers = answers.unwrap_or_default().into_iter();
-            return request.0.iter().map(|query| Some(self.or_last(query, answers.next())?.for_site(&live))).collect();
+            return request
+                .0
+                .iter()
+                .map(|query| Some(self.or_last(query, answers.next())?.for_site(&settings)))
+                .collect();
         }
         let error = match answers {
             Ok(answers) if answers.len() == count => return answers.into_iter().map(Some).collect(),
@@ -332,10 +336,10 @@ impl DerivedSource {
     fn own_day_leaders(&self, limit: usize, now_us: i64) -> DayLeaders {
         self.own_list(&self.day_leaders, limit, |symbols| {
             let mut leaders = DayLeaders::default();
-            let live = self.live.load();
+            let settings = self.settings.load();
             // The market does not list a symbol that has only imported bars.
             let imported = self.quotes.imported.symbols().into_iter().filter(|symbol| {
-                self.quotes.market.owner_elsewhere(symbol).is_none() && live.is_for_readers_of_all_tickers(symbol)
+                self.quotes.market.owner_elsewhere(symbol).is_none() && settings.is_for_readers_of_all_tickers(symbol)
             });
             for symbol in imported.chain(symbols).collect::<BTreeSet<_>>() {
                 if let Some(day) = self.quotes.own_days(&symbol).and_then(|days| days.newest().copied()) {
@@ -361,14 +365,14 @@ impl DerivedSource {
         {
             return known.list.clone();
         }
-        let live = self.live.load();
+        let settings = self.settings.load();
         let symbols = self
             .quotes
             .market
             .owned_symbols()
             .into_iter()
             .filter(is_discoverable)
-            .filter(|symbol| live.is_for_readers_of_all_tickers(symbol));
+            .filter(|symbol| settings.is_for_readers_of_all_tickers(symbol));
         let list = select(symbols.collect());
         *known = Some(KnownList { computed_at: Instant::now(), limit, list: list.clone() });
         list

@@ -21,9 +21,9 @@ impl Family for RoomFamily {
         Ok(ReadParams::default())
     }
 
-    fn open(&self, OpenRequest { live, permit, form, new_interrupt, .. }: OpenRequest<'_>) -> Opening {
+    fn open(&self, OpenRequest { settings, permit, form, new_interrupt, .. }: OpenRequest<'_>) -> Opening {
         let room = permit.name().clone();
-        let history = live.room_rule(&room).map_or(0, |rule| rule.history);
+        let history = settings.room_rule(&room).map_or(0, |rule| rule.history);
         let rooms = Arc::clone(&self.rooms);
         match form {
             // A join would skip the messages since the confirmation.

@@ -145,7 +145,7 @@ async fn clients_cannot_join_internal_topics() {
     let inner = "\u{1}room:1";
     let answer = node.post("/v1/topics/%01room:1/broadcast", json!({"event": "x"}), &[]).await;
     assert_eq!(answer.status(), 404);
-    assert!(node.node.live.load().channel_of(inner).is_none());
+    assert!(node.node.settings.load().channel_of(inner).is_none());
     let refused = Guest::try_join(node, inner, "").await.unwrap_err();
     assert_eq!(refused, json!({"status": "error", "response": {"reason": "unmatched topic"}}));
     cluster.end().await;

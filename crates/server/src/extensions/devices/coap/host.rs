@@ -27,7 +27,7 @@ use crate::{
     },
     auth::{Auth, Identity, Principal, unix_now},
     extensions::devices::messages::{
-        FollowedTopic, GUARD_MISSING, Hub, RoomSender, ShownTopic, Topics, is_to_user, principal_of, room_event,
+        Devices, FollowedTopic, GUARD_MISSING, RoomSender, ShownTopic, Topics, is_to_user, principal_of, room_event,
         route_of, session_id, with_sender,
     },
     reading::{
@@ -47,7 +47,7 @@ pub(crate) struct CoapParts {
 /// The node, as its CoAP gateway sees it.
 #[derive(Debug)]
 pub(super) struct CoapHost {
-    hub: Arc<Hub>,
+    devices: Arc<Devices>,
     parts: CoapParts,
     node: u64,
 }
@@ -102,33 +102,33 @@ fn when_published(published: Published) -> Answer<()> {
 }
 
 impl CoapHost {
-    pub(super) fn new(hub: Arc<Hub>, parts: CoapParts) -> Self {
-        Self { node: number_of(hub.parts.peers.local()), hub, parts }
+    pub(super) fn new(devices: Arc<Devices>, parts: CoapParts) -> Self {
+        Self { node: number_of(devices.parts.peers.local()), devices, parts }
     }
 
     /// The secret and the owner of the API key with this name.
     pub(super) fn pre_shared_key(&self, name: &str) -> Option<(Vec<u8>, Credential)> {
-        let live = self.hub.live();
-        let (secret, principal) = live.auth.pre_shared_key(name, unix_now())?;
-        Some((live.settings.psk_encodings.decode(name, secret)?, Arc::new(principal)))
+        let settings = self.devices.settings();
+        let (secret, principal) = settings.auth.pre_shared_key(name, unix_now())?;
+        Some((settings.extra.psk_encodings.decode(name, secret)?, Arc::new(principal)))
     }
 
     /// Asks the script for the rights of a pre-shared key. `None` if no script limits it.
     pub(super) fn apply_rights(&self, credential: &Credential, peer: Peer) -> Option<Answer<Credential>> {
         let principal = Some(principal_of(credential)).filter(|principal| principal.awaits_limit())?.clone();
-        let live = self.hub.live();
-        Some(Box::pin(async move { credential_of(live.apply_rights(principal, Some(peer.address.ip())).await) }))
+        let settings = self.devices.settings();
+        Some(Box::pin(async move { credential_of(settings.apply_rights(principal, Some(peer.address.ip())).await) }))
     }
 
     /// Reports when the script must be asked again for the rights of a pre-shared key.
     pub(super) fn watch_rights(&self, credential: &Credential) -> Option<RightsWatch> {
-        self.hub.parts.live.watch_rights(principal_of(credential))
+        self.devices.parts.settings.watch_rights(principal_of(credential))
     }
 
     /// Asks the script again after a disconnect. A withdrawn key gets no new rights.
     pub(super) fn renew_rights(&self, rights: &RightsWatch, peer: Peer) -> Option<Answer<Credential>> {
         let before = rights.end().map(|_| rights.principal())?;
-        let is_valid = self.hub.live().end_of(before) != Some(RightsEnd::KeyWithdrawn);
+        let is_valid = self.devices.settings().end_of(before) != Some(RightsEnd::KeyWithdrawn);
         let (_, key) = self.pre_shared_key(before.name().filter(|_| is_valid)?)?;
         Some(self.apply_rights(&key, peer).unwrap_or_else(|| Box::pin(ready(Ok(key)))))
     }
@@ -136,19 +136,19 @@ impl CoapHost {
     /// A client whose session is on another node has no connection here that a reload could close.
     fn client_of<'c>(&self, credential: &'c Credential) -> Result<&'c Principal, Refusal> {
         let principal = principal_of(credential);
-        let is_withdrawn = self.hub.live().end_of(principal) == Some(RightsEnd::KeyWithdrawn);
+        let is_withdrawn = self.devices.settings().end_of(principal) == Some(RightsEnd::KeyWithdrawn);
         if is_withdrawn { Err(revoked(RightsEnd::KeyWithdrawn)) } else { Ok(principal) }
     }
 
     /// `None` if the messages come from the broker.
     fn permit(&self, credential: &Credential, filter: &Filter) -> Result<Option<ReadPermit>, Refusal> {
-        let permit = self.hub.may_subscribe(self.client_of(credential)?, filter);
+        let permit = self.devices.may_subscribe(self.client_of(credential)?, filter);
         let permit = permit.map_err(|reason| denied(reason, filter.as_str()))?;
         let is_live = permit.is_some() || filter.levels().starts_with("ticker/");
         if is_live && (filter.has_wildcard() || filter.group().is_some()) {
             return Err(RefusalKind::BadRequest.because("observe each ticker and room by its name"));
         }
-        if Topics(&self.hub.live()).is_family_wildcard(filter) {
+        if Topics(&self.devices.settings()).is_family_wildcard(filter) {
             return Err(RefusalKind::NotFound.because("wildcards select no topic with $; observe each by its name"));
         }
         Ok(permit)
@@ -175,18 +175,18 @@ impl CoapHost {
     ) -> Result<Answer<()>, Refusal> {
         let principal = self.client_of(credential)?;
         let topic = Arc::clone(&message.topic);
-        let live = self.hub.live();
-        let (name, room) = Topics(&live).may_publish(principal, &topic).map_err(|reason| denied(reason, &topic))?;
+        let settings = self.devices.settings();
+        let (name, room) = Topics(&settings).may_publish(principal, &topic).map_err(|reason| denied(reason, &topic))?;
         if let Some(rule) = room {
             return self.send_in_room(&rule, &name, &message, event, RoomSender { principal, address, origin: None });
         }
         if !is_to_user(&name) || message.retain && message.is_empty() {
-            return Ok(when_published(self.hub.broker.publish(message)));
+            return Ok(when_published(self.devices.broker.publish(message)));
         }
         let invalid =
             || RefusalKind::BadRequest.because("a message to a user is JSON or text, from a client with a name");
         message.payload = with_sender(&message.payload, principal).ok_or_else(invalid)?;
-        let sent = self.hub.broker.send_to_user(message);
+        let sent = self.devices.broker.send_to_user(message);
         Ok(Box::pin(async move {
             match sent.await? {
                 UserDelivery::Delivered | UserDelivery::Kept => Ok(()),
@@ -209,7 +209,7 @@ impl CoapHost {
         let unknown = || RefusalKind::Forbidden.because(format!("the room sends only the events {:?}", rule.broadcast));
         let event = room_event(rule, event).ok_or_else(unknown)?;
         let room = Topic::new(name).map_err(|_| denied(Reason::InvalidTopic, &message.topic))?;
-        Ok(when_published(self.hub.send_in_room(rule, &room, event, &message.payload, from)))
+        Ok(when_published(self.devices.send_in_room(rule, &room, event, &message.payload, from)))
     }
 }
 
@@ -227,24 +227,24 @@ impl Host for CoapHost {
     }
 
     fn is_serving(&self, node: u64) -> bool {
-        let view = self.hub.parts.peers.view();
+        let view = self.devices.parts.peers.view();
         view.members().iter().any(|it| number_of(&it.node) == node && it.linked && it.state != MemberState::Draining)
     }
 
     fn identify(&self, secret: &str, from: SocketAddr) -> Answer<Credential> {
-        let live = self.hub.live();
+        let settings = self.devices.settings();
         let secret = secret.to_owned();
         Box::pin(async move {
             let identified =
-                async { live.apply_rights(live.auth.identify_bearer(&secret).await?, Some(from.ip())).await };
+                async { settings.apply_rights(settings.auth.identify_bearer(&secret).await?, Some(from.ip())).await };
             credential_of(identified.await)
         })
     }
 
     fn anonymous(&self) -> Option<Credential> {
-        let live = self.hub.live();
-        let rights = live.anonymous;
-        (rights.read || rights.write).then(|| Arc::new(live.auth.anonymous()) as _)
+        let settings = self.devices.settings();
+        let rights = settings.anonymous;
+        (rights.read || rights.write).then(|| Arc::new(settings.auth.anonymous()) as _)
     }
 
     fn session_id(&self, credential: &Credential, client_id: &str) -> SessionId {
@@ -264,8 +264,8 @@ impl Host for CoapHost {
     }
 
     fn restore(&self, saved: &[u8]) -> Option<Credential> {
-        let live = self.hub.live();
-        Some(Arc::new(live.fixed.revocations.identified(live.auth.restore_login(saved, unix_now())?)))
+        let settings = self.devices.settings();
+        Some(Arc::new(settings.fixed.revocations.identified(settings.auth.restore_login(saved, unix_now())?)))
     }
 
     fn pace_login(&self, address: SocketAddr) -> Result<(), Refusal> {
@@ -290,7 +290,7 @@ impl Host for CoapHost {
     }
 
     fn requests_per_second(&self) -> Option<NonZeroU32> {
-        NonZeroU32::new(self.hub.live().config.limits.messages_per_second)
+        NonZeroU32::new(self.devices.settings().config.limits.messages_per_second)
     }
 
     fn route(&self, credential: &Credential, filter: &Filter) -> Result<Route, Refusal> {
@@ -300,15 +300,15 @@ impl Host for CoapHost {
     fn newest(&self, credential: &Credential, filter: &Filter) -> Answer<Option<Bytes>> {
         let permit = self.permit(credential, filter);
         let catalog = Arc::clone(&self.parts.streams.catalog);
-        let live = self.hub.live();
+        let settings = self.devices.settings();
         Box::pin(async move {
             let Some(permit) = permit?.filter(|permit| catalog.check_symbol(permit).is_ok()) else { return Ok(None) };
-            permit.read(&live, Form::Value, ReadParams::default()).await.map(|opened| opened.first).map_err(|error| {
-                match error {
+            permit.read(&settings, Form::Value, ReadParams::default()).await.map(|opened| opened.first).map_err(
+                |error| match error {
                     ReadError::Unavailable { cause, .. } => RefusalKind::Busy.because(cause),
                     other => not_followed(other),
-                }
-            })
+                },
+            )
         })
     }
 
@@ -323,8 +323,8 @@ impl Host for CoapHost {
     }
 
     fn may_publish(&self, credential: &Credential, topic: &str) -> Result<(), Refusal> {
-        let live = self.hub.live();
-        Topics(&live).may_publish(principal_of(credential), topic).map(drop).map_err(|reason| denied(reason, topic))
+        let settings = self.devices.settings();
+        Topics(&settings).may_publish(principal_of(credential), topic).map(drop).map_err(|reason| denied(reason, topic))
     }
 
     fn publish(&self, credential: &Credential, message: Message, event: Option<&str>, from: SocketAddr) -> Answer<()> {

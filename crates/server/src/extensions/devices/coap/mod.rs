@@ -22,7 +22,7 @@ use tickwire_coap::{Peer, Refusal, Server};
 use tokio::sync::{mpsc, oneshot};
 
 pub(crate) use self::{host::CoapParts, reports::CoapReport, task::CoapTask};
-use super::messages::Hub;
+use super::messages::Devices;
 use crate::config::CoapConfig;
 
 /// How many commands may wait for the task. Connections stop reading while there are more.
@@ -34,7 +34,7 @@ pub(crate) struct CoapGateway(Arc<Shared>);
 
 #[derive(Debug)]
 struct Shared {
-    hub: Arc<Hub>,
+    devices: Arc<Devices>,
     config: CoapConfig,
     commands: mpsc::Sender<Command>,
     /// The task takes it.
@@ -60,10 +60,10 @@ enum Command {
 }
 
 impl CoapGateway {
-    pub(crate) fn new(hub: Arc<Hub>, config: CoapConfig) -> Self {
+    pub(crate) fn new(devices: Arc<Devices>, config: CoapConfig) -> Self {
         let (commands, receiver) = mpsc::channel(COMMANDS_MAX);
         Self(Arc::new(Shared {
-            hub,
+            devices,
             config,
             commands,
             receiver: Mutex::new(Some(receiver)),
@@ -74,7 +74,7 @@ impl CoapGateway {
 
     /// Whether connections may begin with a header of the PROXY protocol.
     pub(crate) fn has_proxy_protocol(&self) -> bool {
-        self.0.hub.limits.proxy_protocol
+        self.0.devices.limits.proxy_protocol
     }
 
     /// The clients that have their session at this node, and the anonymous observers.

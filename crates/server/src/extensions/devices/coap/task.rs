@@ -83,7 +83,7 @@ impl CoapTask {
         let mut settings = shared.config.settings.clone();
         // Each ticker and room is a stream, and forged addresses must leave most streams to others.
         settings.unverified_observations = settings.unverified_observations.min(parts.limiter.open_max() / 4);
-        let host = Arc::new(CoapHost::new(Arc::clone(&shared.hub), parts));
+        let host = Arc::new(CoapHost::new(Arc::clone(&shared.devices), parts));
         let secure = secure.map(DatagramSocket::new).transpose()?.map(|socket| {
             let host = Arc::clone(&host);
             let now = Instant::now();
@@ -98,7 +98,7 @@ impl CoapTask {
             }
         });
         Ok(Self {
-            server: Server::new(Arc::clone(&shared.hub.broker), Arc::clone(&host) as _, settings),
+            server: Server::new(Arc::clone(&shared.devices.broker), Arc::clone(&host) as _, settings),
             plain: plain.map(DatagramSocket::new).transpose()?,
             commands: shared.receiver.lock().take().expect("a gateway has one task"),
             connections: HashMap::new(),

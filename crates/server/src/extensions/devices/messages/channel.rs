@@ -15,7 +15,7 @@ use tickwire_channels::{
 use tickwire_pubsub::Payload;
 
 use super::{
-    hub::Hub,
+    hub::Devices,
     rights::{Topics, is_name, topic_of},
     users::{is_to_user, with_sender},
 };
@@ -31,7 +31,7 @@ const SEND: &str = "send";
 #[derive(Debug)]
 pub(crate) struct MessagesKind {
     /// The messages of this node.
-    pub(crate) hub: Arc<Hub>,
+    pub(crate) devices: Arc<Devices>,
 }
 
 impl Kind for MessagesKind {
@@ -39,8 +39,8 @@ impl Kind for MessagesKind {
         if !is_name(&request.topic) {
             return Refusal::reason("unauthorized").into();
         }
-        let joined = Joined::new(MessagesChannel { hub: Arc::clone(&self.hub) });
-        let joined = match self.hub.broker.retained_on(&topic_of(&request.topic)) {
+        let joined = Joined::new(MessagesChannel { devices: Arc::clone(&self.devices) });
+        let joined = match self.devices.broker.retained_on(&topic_of(&request.topic)) {
             Some(message) => joined.push(EVENT, to_payload(&message.payload)),
             None => joined,
         };
@@ -48,7 +48,7 @@ impl Kind for MessagesKind {
             return joined.into();
         }
         let topic = topic_of(&request.topic);
-        let broker = Arc::clone(&self.hub.broker);
+        let broker = Arc::clone(&self.devices.broker);
         Joining::later(async move {
             let kept = take_kept_on(&broker, &topic).await;
             Ok(kept.iter().fold(joined, |joined, message| joined.push(EVENT, to_payload(&message.payload))))
@@ -73,20 +73,21 @@ struct ToUser<'a> {
 type Sending = Result<BoxFuture<'static, Result<UserDelivery, MessageRefusal>>, &'static str>;
 
 /// Sends a message on the topic of a user.
-fn send_to_user(hub: &Arc<Hub>, sender: Option<&Arc<Principal>>, name: &str, payload: &[u8]) -> Sending {
-    let sender = sender.filter(|sender| Topics(&hub.live()).may_send(sender, name).is_ok()).ok_or("unauthorized")?;
+fn send_to_user(devices: &Arc<Devices>, sender: Option<&Arc<Principal>>, name: &str, payload: &[u8]) -> Sending {
+    let sender =
+        sender.filter(|sender| Topics(&devices.settings()).may_send(sender, name).is_ok()).ok_or("unauthorized")?;
     let payload = with_sender(payload, sender).ok_or("invalid payload")?;
     let message = Message::new(topic_of(name).into(), payload, Bytes::new(), Qos::AtLeastOnce, false);
-    Ok(Box::pin(hub.broker.send_to_user(message)))
+    Ok(Box::pin(devices.broker.send_to_user(message)))
 }
 
 /// Sends a message to another user. Phoenix clients only send on topics that they have joined, and nobody joins the topic of somebody else.
-fn send_to_another(hub: &Arc<Hub>, sender: Option<&Arc<Principal>>, payload: &[u8]) -> Sending {
+fn send_to_another(devices: &Arc<Devices>, sender: Option<&Arc<Principal>>, payload: &[u8]) -> Sending {
     let message: ToUser<'_> = serde_json::from_slice(payload).map_err(|_| "invalid payload")?;
     if message.to.is_empty() {
         return Err("invalid payload");
     }
-    send_to_user(hub, sender, &format!("user:{}", message.to), message.payload.get().as_bytes())
+    send_to_user(devices, sender, &format!("user:{}", message.to), message.payload.get().as_bytes())
 }
 
 fn answer_to_sender(sent: Result<UserDelivery, MessageRefusal>) -> (Status, Payload) {
@@ -100,7 +101,7 @@ fn answer_to_sender(sent: Result<UserDelivery, MessageRefusal>) -> (Status, Payl
 }
 
 struct MessagesChannel {
-    hub: Arc<Hub>,
+    devices: Arc<Devices>,
 }
 
 impl Channel for MessagesChannel {
@@ -109,8 +110,8 @@ impl Channel for MessagesChannel {
         let (Payload::Json(bytes) | Payload::Binary(bytes)) = payload;
         if is_to_user(context.topic()) {
             let sending = match event {
-                EVENT => send_to_user(&self.hub, owner.as_ref(), context.topic(), bytes),
-                SEND => send_to_another(&self.hub, owner.as_ref(), bytes),
+                EVENT => send_to_user(&self.devices, owner.as_ref(), context.topic(), bytes),
+                SEND => send_to_another(&self.devices, owner.as_ref(), bytes),
                 _ => Err("unhandled event"),
             };
             match sending {
@@ -119,8 +120,8 @@ impl Channel for MessagesChannel {
             }
             return Flow::Continue;
         }
-        let live = self.hub.live();
-        let may_send = owner.as_ref().is_some_and(|owner| Topics(&live).may_send(owner, context.topic()).is_ok());
+        let settings = self.devices.settings();
+        let may_send = owner.as_ref().is_some_and(|owner| Topics(&settings).may_send(owner, context.topic()).is_ok());
         let (status, answer) = match (event, may_send) {
             (EVENT, true) => {
                 let topic = topic_of(context.topic()).into();
@@ -129,7 +130,7 @@ impl Channel for MessagesChannel {
                     Ok(_) => (Status::Ok, Payload::empty()),
                     Err(_) => (Status::Error, reason_payload("busy")),
                 };
-                match self.hub.broker.publish(message) {
+                match self.devices.broker.publish(message) {
                     Published::Now(published) => answer(published),
                     Published::Later(sending) => {
                         context.defer(async move { answer(sending.await) });

@@ -16,7 +16,7 @@ use tickwire_pubsub::{Broadcast, Payload, Topic};
 
 use super::{
     channel::{EVENT, to_payload},
-    hub::HubParts,
+    hub::DeviceParts,
     metrics::dropped,
     rights::{Topics, name_of, route_of},
 };
@@ -33,7 +33,7 @@ use crate::{
 /// The node, as its broker sees it.
 #[derive(Debug)]
 pub(super) struct NodeHost {
-    pub(super) parts: HubParts,
+    pub(super) parts: DeviceParts,
     pub(super) scripts: Arc<Scripts>,
     /// Packets are handled on worker threads, which have no runtime of their own.
     pub(super) runtime: tokio::runtime::Handle,
@@ -98,7 +98,7 @@ impl Host for NodeHost {
     }
 
     fn expected_nodes(&self) -> usize {
-        self.parts.live.load().config.cluster.expect.unwrap_or(0) as usize
+        self.parts.settings.load().config.cluster.expect.unwrap_or(0) as usize
     }
 
     fn name_of(&self, credential: &Credential) -> Option<Arc<str>> {
@@ -107,7 +107,7 @@ impl Host for NodeHost {
 
     fn route(&self, credential: &Credential, filter: &Filter) -> Option<Route> {
         let principal = principal_of(credential);
-        match Topics(&self.parts.live.load()).may_subscribe(&self.parts.catalog, principal, filter) {
+        match Topics(&self.parts.settings.load()).may_subscribe(&self.parts.catalog, principal, filter) {
             Ok(permit) => Some(route_of(principal, filter, permit.as_ref())),
             // The session keeps the room. Its gateway checks again before it follows it.
             Err(super::GUARD_MISSING) => Some(Route::Gateway),
@@ -116,8 +116,8 @@ impl Host for NodeHost {
     }
 
     fn may_read(&self, credential: &Credential, topic: &str) -> bool {
-        let live = self.parts.live.load();
-        let topics = Topics(&live);
+        let settings = self.parts.settings.load();
+        let topics = Topics(&settings);
         topics.name_for_rights(topic).is_some_and(|name| topics.may_receive(principal_of(credential), &name).is_ok())
     }
 
@@ -129,15 +129,15 @@ impl Host for NodeHost {
     fn restore_rights(&self, owner: &str, SavedRights { may_use_devices, allow }: SavedRights) -> Credential {
         let principal = match identity_of(owner) {
             // Its rights are in the settings.
-            Identity::Anonymous if owner.is_empty() => self.parts.live.load().auth.anonymous(),
+            Identity::Anonymous if owner.is_empty() => self.parts.settings.load().auth.anonymous(),
             identity => Principal::restore(identity, auth::SavedRights { may_use_devices, allow }),
         };
         Arc::new(principal)
     }
 
     fn offline_messages(&self, topic: &str) -> usize {
-        let live = self.parts.live.load();
-        match name_of(topic).and_then(|name| live.channel_of(&name)).map(|setting| &setting.rule.kind) {
+        let settings = self.parts.settings.load();
+        match name_of(topic).and_then(|name| settings.channel_of(&name)).map(|setting| &setting.rule.kind) {
             Some(ChannelKind::Topic { offline_messages }) => *offline_messages,
             _ => 0,
         }
@@ -148,7 +148,7 @@ impl Host for NodeHost {
         let named = || name_of(&message.topic).and_then(|name| Topic::new(&name).ok());
         let Some(topic) = channel.cloned().or_else(named) else { return false };
         // The subscribers of a name such as `stats:EURUSD` get only the values of the server.
-        if !self.parts.pubsub.wants(&topic) || self.parts.live.load().channel_of(&topic).is_none() {
+        if !self.parts.pubsub.wants(&topic) || self.parts.settings.load().channel_of(&topic).is_none() {
             return false;
         }
         let broadcast = Broadcast::lossless(topic, EVENT.into(), to_payload(&message.payload), Instant::now());
@@ -183,7 +183,7 @@ impl NodeHost {
             DeviceEvent::Unreachable => "unreachable",
         };
         let Ok(topic) = Topic::new(DEVICE_EVENTS) else { return };
-        let history = self.parts.live.load().room_rule(DEVICE_EVENTS).map_or(0, |rule| rule.history);
+        let history = self.parts.settings.load().room_rule(DEVICE_EVENTS).map_or(0, |rule| rule.history);
         let payload = json!({"device": device, "client_id": client_id, "at": Moment::now().unix_us}).to_string();
         let message = RoomMessage { event: event.into(), payload: Payload::Json(payload.into()) };
         // It is sent already, or waits for the node that keeps the history.

@@ -25,7 +25,7 @@ use super::{
 use crate::{
     access::{
         disconnect::{Selection, Sessions},
-        settings::{LiveSettings, Snapshot},
+        settings::{ActiveSettings, SettingsHandle},
     },
     auth::Principal,
     config::MqttConfig,
@@ -40,8 +40,8 @@ pub(crate) const COMMAND_DEADLINE_MAX: Duration = Duration::from_secs(300);
 
 /// The parts of the node that devices use.
 #[derive(Debug, Clone)]
-pub(crate) struct HubParts {
-    pub(crate) live: LiveSettings,
+pub(crate) struct DeviceParts {
+    pub(crate) settings: SettingsHandle,
     pub(crate) catalog: Arc<Catalog>,
     pub(crate) pubsub: PubSub,
     pub(crate) market: Market,
@@ -53,9 +53,9 @@ pub(crate) struct HubParts {
 
 /// The sessions and messages of a node.
 #[derive(Debug)]
-pub(crate) struct Hub {
+pub(crate) struct Devices {
     pub(crate) broker: Arc<Broker>,
-    pub(crate) parts: HubParts,
+    pub(crate) parts: DeviceParts,
     pub(crate) limits: MqttConfig,
     /// Whether the node can have sessions, for MQTT, CoAP or own code.
     pub(crate) has_gateways: bool,
@@ -71,16 +71,16 @@ impl Sink for Nobody {
     fn deliver(&self, _: &[Arc<Broadcast>]) {}
 }
 
-impl Hub {
+impl Devices {
     /// Call it within the runtime. A reload does not change the settings that it reads.
-    pub(crate) fn new(parts: HubParts, has_gateways: bool) -> Self {
-        let live = parts.live.load();
-        let limits = live.config.mqtt.clone();
-        let store = live.config.store.place.as_ref();
+    pub(crate) fn new(parts: DeviceParts, has_gateways: bool) -> Self {
+        let settings = parts.settings.load();
+        let limits = settings.config.mqtt.clone();
+        let store = settings.config.store.place.as_ref();
         let broker = Broker::new(BrokerParts {
             host: Arc::new(NodeHost {
                 parts: parts.clone(),
-                scripts: Arc::clone(&live.fixed.scripts),
+                scripts: Arc::clone(&settings.fixed.scripts),
                 runtime: tokio::runtime::Handle::current(),
                 started_at: Instant::now(),
             }),
@@ -89,7 +89,7 @@ impl Hub {
             has_gateways,
             store: store.map(|store| if store.is_shared() { StoreKind::Shared } else { StoreKind::Own }),
         });
-        if live.settings.overruns_slow_clients {
+        if settings.extra.overruns_slow_clients {
             overrun_slow_clients(&broker);
         }
         let subscription = (has_gateways && !parts.peers.is_single_node()).then(|| {
@@ -110,13 +110,13 @@ impl Hub {
     }
 
     /// The settings in force.
-    pub(crate) fn live(&self) -> Arc<Snapshot> {
-        self.parts.live.load()
+    pub(crate) fn settings(&self) -> Arc<ActiveSettings> {
+        self.parts.settings.load()
     }
 
     /// Checks whether a device may subscribe to a filter. There is no permit if the messages come from the broker.
     pub(crate) fn may_subscribe(&self, principal: &Principal, filter: &Filter) -> Result<Option<ReadPermit>, Reason> {
-        Topics(&self.live()).may_subscribe(&self.parts.catalog, principal, filter)
+        Topics(&self.settings()).may_subscribe(&self.parts.catalog, principal, filter)
     }
 
     /// The topics with subscribers by name, by their names elsewhere, and how many there are. Those with most subscribers come first.
@@ -155,7 +155,7 @@ impl Hub {
     }
 }
 
-impl Sessions for Hub {
+impl Sessions for Devices {
     fn disconnect(&self, Selection { users, ids }: &Selection) {
         let has_login = |id: &SessionId| {
             ids.contains(&*id.client_id) || id.owner.split_once(':').is_some_and(|(_, name)| users.contains(name))

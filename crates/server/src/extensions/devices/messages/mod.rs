@@ -20,7 +20,7 @@ pub(crate) use self::{
     family::MessagesFamily,
     followed::FollowedTopic,
     host::{fingerprint_of_symbols, principal_of, session_id},
-    hub::{COMMAND_DEADLINE, COMMAND_DEADLINE_MAX, Hub, HubParts},
+    hub::{COMMAND_DEADLINE, COMMAND_DEADLINE_MAX, DeviceParts, Devices},
     payload::{content, marked, merged_content, with_n},
     rights::{GUARD_MISSING, Place, ShownTopic, Topics, name_of, route_of, topic_of},
     rooms::{RoomSender, room_event},

@@ -10,7 +10,7 @@ use crate::{
     access::{
         permissions::{Action, Actor, TopicOwner},
         settings,
-        settings::{ChannelSetting, RoomRule, Snapshot},
+        settings::{ActiveSettings, ChannelSetting, RoomRule},
     },
     auth::Principal,
     config::ChannelKind,
@@ -68,7 +68,7 @@ impl fmt::Display for ShownTopic<'_> {
 
 /// The rules for topics at one time.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Topics<'a>(pub(crate) &'a Snapshot);
+pub(crate) struct Topics<'a>(pub(crate) &'a ActiveSettings);
 
 impl<'a> Topics<'a> {
     /// The name by which the rights to a topic are checked. Other protocols have no name for a topic with a colon in its first level, such as a MAC

@@ -8,7 +8,7 @@ use tickwire_market::{Answer, Moment};
 use tickwire_pubsub::{OriginId, Payload, Topic};
 use tokio::sync::oneshot;
 
-use super::{Hub, channel::to_payload};
+use super::{Devices, channel::to_payload};
 use crate::{
     access::settings::RoomRule,
     auth::Principal,
@@ -30,7 +30,7 @@ pub(crate) struct RoomSender<'a> {
     pub(crate) origin: Option<OriginId>,
 }
 
-impl Hub {
+impl Devices {
     /// Sends a message of a device that may send in the room, if the guard of the room accepts it.
     pub(crate) fn send_in_room(
         &self,
@@ -40,13 +40,13 @@ impl Hub {
         payload: &Bytes,
         from: RoomSender<'_>,
     ) -> Published {
-        let live = self.live();
+        let settings = self.settings();
         let message = RoomMessage { event: event.into(), payload: to_payload(payload) };
-        let Some(guard) = live.guard_of(room) else {
+        let Some(guard) = settings.guard_of(room) else {
             return publish(&self.parts.rooms, rule.history, room, message, from.origin);
         };
         let client = client_of(from.principal, Some(from.address));
-        let payload = match live.fixed.scripts.takes_bytes(guard, &client) {
+        let payload = match settings.fixed.scripts.takes_bytes(guard, &client) {
             true => Payload::Binary(payload.clone()),
             false => message.payload.clone(),
         };
@@ -56,7 +56,7 @@ impl Hub {
         let history = rule.history;
         let room = room.clone();
         // Futures of several messages would overtake each other, so the task of the script publishes them.
-        live.fixed.scripts.message(guard, guarded, Caller::InTask, move |decision, _| {
+        settings.fixed.scripts.message(guard, guarded, Caller::InTask, move |decision, _| {
             drop(sender.send(match decision {
                 Ok(payload) => publish(&rooms, history, &room, RoomMessage { payload, ..message }, from.origin),
                 Err(GuardRefusal::Unknown) => Published::Now(Err(Refusal::Unreachable)),

@@ -34,7 +34,7 @@ use crate::{
         gate::Denied,
     },
     auth::{AuthError, Identity, Principal, common_name},
-    extensions::devices::messages::{Hub, Place, ShownTopic, Topics, is_to_user, metrics, session_id},
+    extensions::devices::messages::{Devices, Place, ShownTopic, Topics, is_to_user, metrics, session_id},
     runtime::{lifecycle::Lifecycle, telemetry},
 };
 
@@ -51,7 +51,7 @@ const GOODBYE: Duration = Duration::from_secs(1);
 /// Opens MQTT connections.
 #[derive(Debug)]
 pub(crate) struct Gateway {
-    pub(crate) hub: Arc<Hub>,
+    pub(crate) devices: Arc<Devices>,
     pub(crate) tickers: Arc<AllTickers>,
     pub(crate) limiter: Arc<ConnectionLimiter>,
     pub(crate) workers: Workers,
@@ -145,7 +145,7 @@ impl From<LimitExceeded> for Refused {
 impl Gateway {
     /// Whether connections may begin with a header of the PROXY protocol.
     pub(crate) fn has_proxy_protocol(&self) -> bool {
-        self.hub.limits.proxy_protocol
+        self.devices.limits.proxy_protocol
     }
 
     /// Tells a client that there are too many connections.
@@ -205,7 +205,7 @@ impl Gateway {
         into_transport: impl FnOnce(Upgraded) -> Option<io::Result<(Transport, Bytes)>>,
     ) {
         let mut stream = TokioIo::new(upgraded);
-        let until = Instant::now() + self.hub.live().config.limits.header_timeout;
+        let until = Instant::now() + self.devices.settings().config.limits.header_timeout;
         let mut framed = Box::<FramedStart>::default();
         let mut unread = Vec::new();
         let read = tokio::time::timeout_at(until, framed.read(&mut stream, &mut unread, CONNECT_BYTES_MAX)).await;
@@ -293,8 +293,8 @@ impl Gateway {
             will,
             window: connect.receive_maximum,
         };
-        let (session, is_present) = self.hub.broker.connect(connecting).await?;
-        let limits = &self.hub.limits;
+        let (session, is_present) = self.devices.broker.connect(connecting).await?;
+        let limits = &self.devices.limits;
         let keep_alive_max = u16::try_from(limits.keep_alive_max.as_secs()).unwrap_or(u16::MAX);
         let keep_alive = if connect.keep_alive == 0 { keep_alive_max } else { connect.keep_alive.min(keep_alive_max) };
         let expiry = session.expiry();
@@ -320,9 +320,9 @@ impl Gateway {
             packet_max: connect.packet_max.map_or(usize::MAX, |max| max as usize),
             own_packet_max: limits.packet_bytes,
             idle_timeout: Duration::from_millis(1_500 * u64::from(keep_alive)),
-            messages_per_second: NonZeroU32::new(self.hub.parts.live.load().config.limits.messages_per_second),
+            messages_per_second: NonZeroU32::new(self.devices.parts.settings.load().config.limits.messages_per_second),
             expires_at: gate::expiry(&principal),
-            retires_at: self.limiter.retires_at().filter(|_| self.hub.parts.live.load().sockets_have_max_age()),
+            retires_at: self.limiter.retires_at().filter(|_| self.devices.parts.settings.load().sockets_have_max_age()),
             principal,
             _permit: permit,
         })
@@ -330,11 +330,12 @@ impl Gateway {
 
     /// A client may only have a will that it could also publish itself.
     fn check_will(&self, principal: &Principal, will: &Will) -> Result<(), Reason> {
-        let live = self.hub.live();
-        let name =
-            Topics(&live).name_for_rights(&will.message.topic).filter(|_| !has_too_many_levels(&will.message.topic));
+        let settings = self.devices.settings();
+        let name = Topics(&settings)
+            .name_for_rights(&will.message.topic)
+            .filter(|_| !has_too_many_levels(&will.message.topic));
         let name = name.ok_or(Reason::InvalidTopic)?;
-        match Topics(&live).may_send(principal, &name) {
+        match Topics(&settings).may_send(principal, &name) {
             Ok(Place::Messages) if !is_to_user(&name) => Ok(()),
             Ok(_) => Err(Reason::InvalidTopic),
             Err(reason) => Err(reason),
@@ -348,9 +349,9 @@ impl Gateway {
         certificate: Option<String>,
         address: IpAddr,
     ) -> Result<Principal, Refused> {
-        let live = self.hub.parts.live.load();
+        let settings = self.devices.parts.settings.load();
         let password = password.map(std::str::from_utf8).transpose().map_err(|_| Reason::BadCredentials)?;
-        live.identify_device(password, certificate, address).await?.ok_or_else(|| Reason::NotAuthorized.into())
+        settings.identify_device(password, certificate, address).await?.ok_or_else(|| Reason::NotAuthorized.into())
     }
 
     /// Gives a connection to a worker.

@@ -17,7 +17,7 @@ use super::{
     live_topics::LiveSubscription,
     protocol::Turn,
 };
-use crate::extensions::devices::messages::{Hub, Topics, fingerprint_of_symbols, topic_of};
+use crate::extensions::devices::messages::{Devices, Topics, fingerprint_of_symbols, topic_of};
 
 /// How often new symbols are looked for.
 const INTERVAL: Duration = Duration::from_secs(1);
@@ -78,7 +78,7 @@ impl AllTickers {
     }
 
     /// Looks for new symbols until cancelled, while any client wants to know them.
-    pub(crate) async fn run(&self, hub: &Hub, cancel: &CancellationToken) {
+    pub(crate) async fn run(&self, devices: &Devices, cancel: &CancellationToken) {
         let mut ticks = ticks_every(INTERVAL);
         let due = async |ticks: &mut tokio::time::Interval| {
             tokio::select! {
@@ -89,18 +89,18 @@ impl AllTickers {
         while cancel.run_until_cancelled(due(&mut ticks)).await.is_some() {
             let has_clients = !self.state.lock().clients.is_empty();
             if has_clients {
-                cancel.run_until_cancelled(self.find_symbols(hub)).await;
+                cancel.run_until_cancelled(self.find_symbols(devices)).await;
             }
         }
     }
 
-    async fn find_symbols(&self, hub: &Hub) {
-        let market = &hub.parts.market;
+    async fn find_symbols(&self, devices: &Devices) {
+        let market = &devices.parts.market;
         let own = market.upstream().map_or_else(|| market.owned_symbols(), |core| core.symbols());
-        self.add_symbols(hub.parts.peers.local(), own);
-        for node in hub.broker.other_nodes() {
+        self.add_symbols(devices.parts.peers.local(), own);
+        for node in devices.broker.other_nodes() {
             let known = self.state.lock().lists.get(&node).copied().unwrap_or(0);
-            let symbols = hub.broker.symbols_of(&node, known).await;
+            let symbols = devices.broker.symbols_of(&node, known).await;
             if !symbols.is_empty() {
                 self.add_symbols(&node, symbols.iter().filter_map(|symbol| Symbol::new(symbol).ok()).collect());
             }
@@ -176,14 +176,15 @@ impl Turn<'_> {
         queue.is_due = false;
         let symbols: Vec<Symbol> = queue.symbols.extract_if(|_| true).take(SYMBOLS_AT_ONCE).collect();
         let wildcards = wildcards_of(&client);
-        let live = self.mqtt.hub.live();
+        let settings = self.mqtt.devices.settings();
         for symbol in symbols {
             let name = format!("{TICKER_PREFIX}{symbol}");
             let topic = topic_of(&name);
             let selecting = || wildcards.iter().filter(|subscribed| subscribed.filter.matches(&topic));
             if selecting().next().is_some()
                 && let Ok(filter) = Filter::new(&topic)
-                && let Ok(Some(permit)) = Topics(&live).may_read(&self.mqtt.hub.parts.catalog, &client.principal, &name)
+                && let Ok(Some(permit)) =
+                    Topics(&settings).may_read(&self.mqtt.devices.parts.catalog, &client.principal, &name)
             {
                 let subscription = LiveSubscription {
                     filter,

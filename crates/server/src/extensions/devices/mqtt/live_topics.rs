@@ -139,8 +139,8 @@ impl Turn<'_> {
             let subscription = Box::new(LiveSubscription { wants_retained: true, ..subscription.clone() });
             Box::new(move || queue.send(address, Command::OpenAgain { slot, subscription: subscription.clone() }))
         };
-        let opening = match self.mqtt.hub.parts.catalog.check_symbol(permit) {
-            Ok(()) => permit.open(&self.mqtt.hub.live(), Form::Retained, ReadParams::default(), &new_interrupt),
+        let opening = match self.mqtt.devices.parts.catalog.check_symbol(permit) {
+            Ok(()) => permit.open(&self.mqtt.devices.settings(), Form::Retained, ReadParams::default(), &new_interrupt),
             Err(error) => Answer::Ready(Err(error)),
         };
         match opening {
@@ -216,7 +216,7 @@ impl Turn<'_> {
         let Ok(filter) = Filter::new(subscription.filter.as_str()) else { return };
         let Some(client) = self.mqtt.socket(key).map(|socket| Arc::clone(&socket.client)) else { return };
         if self.still_follows(key, slot, &subscription) {
-            match self.mqtt.hub.may_subscribe(&client.principal, &filter) {
+            match self.mqtt.devices.may_subscribe(&client.principal, &filter) {
                 Ok(Some(permit)) => self.follow(key, LiveSubscription { filter, ..subscription }, &permit),
                 Ok(None) | Err(_) => self.close(key, Reason::NotAuthorized),
             }
@@ -265,15 +265,15 @@ impl Turn<'_> {
 
     /// Closes the connection if it follows a topic whose guard it cannot pass, or which its site has lost.
     pub(super) fn check_guards(&mut self, key: usize) {
-        let live = self.mqtt.hub.live();
-        let catalog = Arc::clone(&self.mqtt.hub.parts.catalog);
+        let settings = self.mqtt.devices.settings();
+        let catalog = Arc::clone(&self.mqtt.devices.parts.catalog);
         let Some(socket) = self.mqtt.socket(key) else { return };
         let is_refused = |name: &str| match name.starts_with(DEVICE_PREFIX) {
-            true => Topics(&live).may_read(&catalog, &socket.client.principal, name).is_err(),
-            false => Topics(&live).check_guard(&socket.client.principal, name).is_err(),
+            true => Topics(&settings).may_read(&catalog, &socket.client.principal, name).is_err(),
+            false => Topics(&settings).check_guard(&socket.client.principal, name).is_err(),
         };
-        let has_guards = live.channels.iter().any(|setting| setting.guard.is_some());
-        if (has_guards || live.is_edge())
+        let has_guards = settings.channels.iter().any(|setting| setting.guard.is_some());
+        if (has_guards || settings.is_edge())
             && socket.followed.filters().filter_map(|filter| name_of(filter.levels())).any(|name| is_refused(&name))
         {
             self.close(key, Reason::NotAuthorized);
@@ -290,7 +290,7 @@ impl Turn<'_> {
                 self.watch_tickers(key, &subscribed.filter);
                 continue;
             }
-            match self.mqtt.hub.may_subscribe(&client.principal, &subscribed.filter) {
+            match self.mqtt.devices.may_subscribe(&client.principal, &subscribed.filter) {
                 Err(GUARD_MISSING) => return self.close(key, Reason::ServerBusy),
                 Ok(None) | Err(_) => {}
                 Ok(Some(permit)) => self.follow_unless_known(key, LiveSubscription::of(&subscribed, true), &permit),

@@ -19,12 +19,12 @@ use super::{
 };
 use crate::{
     access::revocations::RightsEnd,
-    extensions::devices::messages::{Hub, ShownTopic, metrics},
+    extensions::devices::messages::{Devices, ShownTopic, metrics},
 };
 
 /// The MQTT connections of one worker.
 pub(crate) struct MqttWorker {
-    pub(super) hub: Arc<Hub>,
+    pub(super) devices: Arc<Devices>,
     pub(super) tickers: Arc<AllTickers>,
     pub(super) handle: WorkerHandle,
     pub(super) queue: Arc<WorkerQueue>,
@@ -59,18 +59,18 @@ pub(super) fn socket_memory() -> usize {
 }
 
 impl MqttWorker {
-    pub(crate) fn new(hub: Arc<Hub>, tickers: Arc<AllTickers>, handle: &WorkerHandle) -> Self {
+    pub(crate) fn new(devices: Arc<Devices>, tickers: Arc<AllTickers>, handle: &WorkerHandle) -> Self {
         let queue = Arc::new(WorkerQueue(handle.command_queue()));
-        let mut reloads = hub.parts.live.reloads();
+        let mut reloads = devices.parts.settings.reloads();
         let commands = Arc::clone(&queue);
-        let ended = hub.parts.tasks.cancelled().clone();
+        let ended = devices.parts.tasks.cancelled().clone();
         handle.spawn(async move {
             while let Some(Ok(())) = ended.run_until_cancelled(reloads.changed()).await {
                 commands.send(Address { key: 0, number: 0 }, Command::Reloaded);
             }
         });
         Self {
-            hub,
+            devices,
             tickers,
             handle: handle.clone(),
             queue,
@@ -289,7 +289,7 @@ impl Protocol for MqttWorker {
             return turn.close(key, Reason::SessionTakenOver);
         }
         // The rights can have ended before the connection reached its worker.
-        if turn.mqtt.hub.live().end_of(&client.principal).is_some() {
+        if turn.mqtt.devices.settings().end_of(&client.principal).is_some() {
             return turn.close(key, Reason::AdministrativeAction);
         }
         turn.follow_again(key);
@@ -311,7 +311,7 @@ impl Protocol for MqttWorker {
         let socket = self.sockets.get_mut(key)?.take()?;
         let client = &socket.client;
         if socket.end == Some(Reason::AdministrativeAction)
-            && self.hub.live().end_of(&client.principal) == Some(RightsEnd::KeyWithdrawn)
+            && self.devices.settings().end_of(&client.principal) == Some(RightsEnd::KeyWithdrawn)
         {
             client.connection.discard_will();
         }

@@ -9,7 +9,7 @@ use tickwire_pubsub::Topic;
 
 use super::{client::MqttClient, live_topics::origin_of, protocol::Turn};
 use crate::{
-    access::settings::{RoomRule, Snapshot},
+    access::settings::{ActiveSettings, RoomRule},
     extensions::devices::messages::{
         GUARD_MISSING, RoomSender, Topics, is_to_user,
         metrics::{COUNTERS, dropped, refused},
@@ -28,7 +28,7 @@ pub(super) struct SentTopic {
     topic: Arc<str>,
     /// The same topic for Phoenix clients, if they have a name for it.
     channel: Option<Topic>,
-    checked_with: Arc<Snapshot>,
+    checked_with: Arc<ActiveSettings>,
 }
 
 /// A message that is not acknowledged yet. Acknowledgements keep the order of the messages (MQTT-4.6.0-2, MQTT-4.6.0-3).
@@ -107,7 +107,7 @@ impl Turn<'_> {
             Ok(properties) => properties,
             Err(error) => return self.violation(key, error),
         };
-        let expires_at = publish.expiry.map(|seconds| self.mqtt.hub.broker.after(seconds));
+        let expires_at = publish.expiry.map(|seconds| self.mqtt.devices.broker.after(seconds));
         let payload = Bytes::copy_from_slice(publish.payload);
         let message = Message::new(Arc::clone(&topic), payload, properties, publish.qos, publish.retain);
         let Some(mut verdict) = self.publish_to(key, client, message.expiring(expires_at), &publish) else { return };
@@ -124,7 +124,7 @@ impl Turn<'_> {
                 dropped("refused", 1);
             }
             // A site has no rooms. Its key lacks a right, and the device keeps the message until an operator adds it.
-            if verdict.refusal == Some(Refusal::Guard) && self.mqtt.hub.live().is_edge() {
+            if verdict.refusal == Some(Refusal::Guard) && self.mqtt.devices.settings().is_edge() {
                 verdict.refusal = Some(Refusal::NodeFull);
             }
         }
@@ -138,7 +138,7 @@ impl Turn<'_> {
     fn at_site(&self, verdict: Verdict, topic: &str, publish: &Publish<'_>) -> Verdict {
         let bytes = topic.len() + publish.payload.len() + publish.forwarded().map_or(0, |properties| properties.len());
         match verdict.refusal {
-            Some(Refusal::NoRoom) if is_too_large_for_core(&self.mqtt.hub.broker, bytes) => verdict.reason.into(),
+            Some(Refusal::NoRoom) if is_too_large_for_core(&self.mqtt.devices.broker, bytes) => verdict.reason.into(),
             _ => verdict,
         }
     }
@@ -151,14 +151,15 @@ impl Turn<'_> {
         mut message: Message,
         publish: &Publish<'_>,
     ) -> Option<Verdict> {
-        let live = self.mqtt.hub.live();
+        let settings = self.mqtt.devices.settings();
         let topic = Arc::clone(&message.topic);
-        let is_known = |sent: &&SentTopic| Arc::ptr_eq(&sent.topic, &topic) && Arc::ptr_eq(&sent.checked_with, &live);
+        let is_known =
+            |sent: &&SentTopic| Arc::ptr_eq(&sent.topic, &topic) && Arc::ptr_eq(&sent.checked_with, &settings);
         let sent = self.mqtt.socket(key)?.sent_topic.as_deref().filter(is_known);
         if let Some(channel) = sent.map(|sent| sent.channel.clone()) {
             return self.pass_on(client, message, publish, Destination::Subscribers(channel.as_ref()));
         }
-        match Topics(&live).may_publish(&client.principal, &topic) {
+        match Topics(&settings).may_publish(&client.principal, &topic) {
             Err(GUARD_MISSING) => Some(Verdict { reason: GUARD_MISSING, refusal: Some(Refusal::NodeFull) }),
             Err(reason) => Some(reason.into()),
             Ok((name, Some(rule))) => self.publish_to_room(client, &name, &rule, message, publish),
@@ -173,7 +174,7 @@ impl Turn<'_> {
             }
             Ok((_, None)) => {
                 let channel = name_of(&topic).and_then(|name| Topic::new(&name).ok());
-                let sent = SentTopic { topic: Arc::clone(&topic), channel: channel.clone(), checked_with: live };
+                let sent = SentTopic { topic: Arc::clone(&topic), channel: channel.clone(), checked_with: settings };
                 self.mqtt.socket(key)?.sent_topic = Some(Box::new(sent));
                 self.pass_on(client, message, publish, Destination::Subscribers(channel.as_ref()))
             }
@@ -214,7 +215,7 @@ impl Turn<'_> {
         }
         let from =
             RoomSender { principal: &client.principal, address: client.peer.ip(), origin: Some(origin_of(client)) };
-        let to_room = |message: &Message| self.mqtt.hub.send_in_room(rule, &topic, event, &message.payload, from);
+        let to_room = |message: &Message| self.mqtt.devices.send_in_room(rule, &topic, event, &message.payload, from);
         self.pass_on(client, message, publish, Destination::Gateway(&to_room))
     }
 

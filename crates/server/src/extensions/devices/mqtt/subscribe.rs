@@ -85,12 +85,12 @@ impl Turn<'_> {
         if has_too_many_levels(filter.levels()) {
             return Err(Reason::InvalidFilter);
         }
-        let permit = self.mqtt.hub.may_subscribe(&client.principal, &filter)?;
+        let permit = self.mqtt.devices.may_subscribe(&client.principal, &filter)?;
         let is_shared = filter.group().is_some();
         if is_shared && (permit.is_some() || filter.levels().starts_with("ticker/")) {
             return Err(Reason::SharedSubscriptionsNotSupported);
         }
-        if Topics(&self.mqtt.hub.live()).is_family_wildcard(&filter) {
+        if Topics(&self.mqtt.devices.settings()).is_family_wildcard(&filter) {
             // A refusal would break clients that have such a filter in their list.
             telemetry::warn(
                 "empty_filter",

@@ -32,8 +32,8 @@ pub(crate) fn upgrade(state: &Arc<HttpState>, mut request: Request) -> Response 
     let on_upgrade = request.extensions_mut().remove::<OnUpgrade>();
     let connection = request.extensions().get::<Connection>().cloned();
     let (head, _) = request.into_parts();
-    let live = state.live.load();
-    let origins = live.mounts.first().map(|mount| mount.rules.origins.clone()).unwrap_or_default();
+    let settings = state.settings.load();
+    let origins = settings.mounts.first().map(|mount| mount.rules.origins.clone()).unwrap_or_default();
     let protocols = Protocols { auth_token: false, own: SUBPROTOCOLS.map(str::to_owned).into() };
     let headers: Vec<_> = head.headers.iter().map(|(name, value)| (name.as_str(), value.as_bytes())).collect();
     // Parameters belong to Phoenix clients.

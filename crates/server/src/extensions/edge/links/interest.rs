@@ -71,7 +71,7 @@ pub(super) struct Interest {
 
 impl Interest {
     pub(super) fn new(links: Arc<SiteLinks>, link: Arc<Link>) -> Self {
-        let sink = links.parts.hub.parts.pubsub.attach(Arc::clone(&link.updates) as _);
+        let sink = links.parts.devices.parts.pubsub.attach(Arc::clone(&link.updates) as _);
         Self {
             links,
             link,
@@ -87,7 +87,7 @@ impl Interest {
 
     /// A ticker and the trades of each symbol, and the states.
     fn topics_max(&self) -> usize {
-        2 * self.links.parts.hub.parts.market.config().symbols_max + STATES_MAX
+        2 * self.links.parts.devices.parts.market.config().symbols_max + STATES_MAX
     }
 
     pub(super) fn change(&mut self, follow: Vec<Follow>, leave: &[u64]) -> Result<(), LinkEnd> {
@@ -112,21 +112,21 @@ impl Interest {
 
     /// The kind of a topic, or the code with which it is refused.
     fn source_of(&self, topic: &Topic) -> Result<Source, &'static str> {
-        let (live, site) = (self.links.parts.hub.live(), &*self.link.site);
+        let (settings, site) = (self.links.parts.devices.settings(), &*self.link.site);
         let trades = symbol_of_internal_topic(topic);
         if let Some(symbol) = trades.clone().or_else(|| Symbol::from_ticker_topic(topic)) {
-            let may_read = may_read_ticker(&live, site, &symbol.ticker_topic());
+            let may_read = may_read_ticker(&settings, site, &symbol.ticker_topic());
             let source = if trades.is_some() { Source::Trades(symbol) } else { Source::Ticker(symbol) };
             return may_read.then_some(source).ok_or("forbidden");
         }
-        let action = match live.state_rule(topic) {
+        let action = match settings.state_rule(topic) {
             _ if topic.as_str() == SCRIPTS_STATE => return Ok(Source::State),
             Some(_) if self.links.parts.logic.is_used_at_edge(topic) => Action::ReadForCode,
             Some(_) => Action::Read,
             None if topic.starts_with(OWN_STATE_PREFIX) => Action::ReadForCode,
             None => return Err("unmatched_topic"),
         };
-        live.authorize(live.site(site), action, topic).map(|()| Source::State).map_err(|error| error.code())
+        settings.authorize(settings.site(site), action, topic).map(|()| Source::State).map_err(|error| error.code())
     }
 
     fn follow(&mut self, id: u64, topic: Topic, have: Stamp) -> Result<(), &'static str> {
@@ -168,7 +168,7 @@ impl Interest {
         });
         let subscription = (!is_state).then(|| {
             self.link.updates.sender.lock().outbox.follow(id, &topic, matches!(source, Source::Ticker(_)));
-            parts.hub.parts.pubsub.subscribe(&topic, self.sink)
+            parts.devices.parts.pubsub.subscribe(&topic, self.sink)
         });
         self.states += usize::from(is_state);
         self.ids.insert(topic.clone(), id);
@@ -231,7 +231,7 @@ impl Interest {
         };
         *is_asked = false;
         let request = JoinRequest { symbol: symbol.clone(), since: None, merge_missed: false };
-        let joined = self.links.parts.hub.parts.market.join(request);
+        let joined = self.links.parts.devices.parts.market.join(request);
         let (topic, updates) = (topic.clone(), Arc::clone(&self.link.updates));
         self.joins.push(Box::pin(async move {
             match joined.wait().await {
@@ -247,7 +247,7 @@ impl Interest {
 impl Drop for Interest {
     fn drop(&mut self) {
         self.topics.clear();
-        self.links.parts.hub.parts.pubsub.detach(self.sink);
+        self.links.parts.devices.parts.pubsub.detach(self.sink);
     }
 }
 
@@ -257,7 +257,7 @@ impl SiteLinks {
         let Ok(topic) = Topic::new(&format!("{TRADES_PREFIX}{symbol}")) else { return };
         let join = TradeJoin { symbol, topic, since: None, limit: 0 };
         loop {
-            match self.parts.hub.parts.market.join_trades(join.clone()).await {
+            match self.parts.devices.parts.market.join_trades(join.clone()).await {
                 Ok(_reader) => std::future::pending().await,
                 Err(_) => tokio::time::sleep(RETRY).await,
             }

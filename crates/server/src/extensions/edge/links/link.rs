@@ -37,7 +37,7 @@ use super::{
     updates::{ToSite, Updates},
 };
 use crate::{
-    access::{gate::Denied, settings::Snapshot},
+    access::{gate::Denied, settings::ActiveSettings},
     auth::{AuthError, Identity, unix_now},
     extensions::edge::{
         calls::{CALLS_MAX, Calls, unanswered},
@@ -199,7 +199,7 @@ impl Link {
 /// What an active link has been told.
 #[derive(Default)]
 struct Told {
-    live: Option<Arc<Snapshot>>,
+    settings: Option<Arc<ActiveSettings>>,
     rules: Option<Rules>,
     symbols: Arc<BTreeSet<Symbol>>,
 }
@@ -277,13 +277,13 @@ impl SiteLinks {
 
     /// The name of the site whose key a request has, by the present settings.
     fn site_of(&self, headers: &HeaderMap) -> Result<Arc<str>, LinkEnd> {
-        let live = self.parts.hub.live();
-        if live.is_edge() {
+        let settings = self.parts.devices.settings();
+        if settings.is_edge() {
             return Err(LinkEnd::NotAtEdge);
         }
         let denied = |error: AuthError| LinkEnd::Denied(error.into());
-        match live.auth.request(headers, unix_now()).map_err(denied)?.identity() {
-            Identity::ApiKey(name) if live.settings.site_keys.contains_key(&**name) => Ok(Arc::clone(name)),
+        match settings.auth.request(headers, unix_now()).map_err(denied)?.identity() {
+            Identity::ApiKey(name) if settings.extra.site_keys.contains_key(&**name) => Ok(Arc::clone(name)),
             Identity::Anonymous => Err(denied(AuthError::Unauthorized { needed: "the API key of an edge location" })),
             _ => Err(LinkEnd::NoSite),
         }
@@ -326,7 +326,7 @@ impl SiteLinks {
 
     /// Never waits for the line, so that a withdrawn key ends the link of a site that does not read.
     async fn watch(&self, link: &Link, headers: &HeaderMap) -> LinkEnd {
-        let mut reloads = self.parts.hub.parts.live.reloads();
+        let mut reloads = self.parts.devices.parts.settings.reloads();
         loop {
             let _ = tokio::time::timeout(HEARTBEAT_INTERVAL, reloads.changed()).await;
             match self.site_of(headers) {
@@ -350,7 +350,7 @@ impl SiteLinks {
         batches: &mpsc::Sender<tickwire_edge::Batch>,
     ) -> LinkEnd {
         let mut interest = Interest::new(Arc::clone(self), Arc::clone(link));
-        let mut reloads = self.parts.hub.parts.live.reloads();
+        let mut reloads = self.parts.devices.parts.settings.reloads();
         let mut rounds = self.parts.logic.rounds();
         let mut activated = Some(activated);
         let call_bytes = Arc::new(Semaphore::new(CALL_BYTES_MAX));
@@ -416,7 +416,7 @@ impl SiteLinks {
     }
 
     fn heartbeat(&self, link: &Link) -> CoreHeartbeat {
-        let peers = &self.parts.hub.parts.peers;
+        let peers = &self.parts.devices.parts.peers;
         CoreHeartbeat {
             node: peers.local().name.to_string(),
             nodes: peers.view().members().len().try_into().unwrap_or(u32::MAX),
@@ -442,23 +442,23 @@ impl SiteLinks {
 
     /// The only requests of the mesh that a site can send. Each checks its key.
     async fn answer_calls(&self, link: &Arc<Link>, mut calls: mpsc::Receiver<(Call, OwnedSemaphorePermit)>) -> LinkEnd {
-        let (live, site) = (self.parts.hub.parts.live.clone(), Arc::clone(&link.site));
-        let may_read: MayRead = Arc::new(move |topic| may_read_ticker(&live.load(), &site, topic));
+        let (settings, site) = (self.parts.devices.parts.settings.clone(), Arc::clone(&link.site));
+        let may_read: MayRead = Arc::new(move |topic| may_read_ticker(&settings.load(), &site, topic));
         let mut handlers = Handlers::default();
         self.parts.bars.quotes.serve_site(Arc::clone(&may_read), &mut handlers);
         self.parts.bars.serve_site(Arc::clone(&may_read), &mut handlers);
         self.parts.derived.serve_site(Arc::clone(&may_read), &mut handlers);
         self.parts.disconnects.serve_log(&mut handlers);
-        let LinkParts { hub, streams, lifecycle, .. } = &self.parts;
+        let LinkParts { devices, streams, lifecycle, .. } = &self.parts;
         Relay::serve(
             Arc::clone(link),
-            hub.parts.live.clone(),
+            devices.parts.settings.clone(),
             Arc::clone(streams),
             lifecycle.frontend.clone(),
             &mut handlers,
         );
         let from = NodeId::new(&format!("site {}", link.site), 0);
-        let market = &self.parts.hub.parts.market;
+        let market = &self.parts.devices.parts.market;
         let answer = |(call, room): (Call, OwnedSemaphorePermit)| {
             let may_read = Arc::clone(&may_read);
             let may_read = move |symbol: &Symbol| may_read(&symbol.ticker_topic());
@@ -488,7 +488,7 @@ impl SiteLinks {
         }
         let mut disconnects = self.parts.disconnects.news.subscribe();
         let mut sent_until = self.parts.disconnects.position();
-        let mut reloads = self.parts.hub.parts.live.reloads();
+        let mut reloads = self.parts.devices.parts.settings.reloads();
         let mut told = Told::default();
         let mut tick = pin!(tokio::time::sleep(Duration::ZERO));
         loop {
@@ -521,14 +521,15 @@ impl SiteLinks {
     }
 
     async fn send_changes(&self, link: &Link, told: &mut Told) {
-        let live = self.parts.hub.live();
-        let Some(key) = live.settings.site_keys.get(&*link.site) else { return };
-        let is_reloaded = told.live.replace(Arc::clone(&live)).is_none_or(|before| !Arc::ptr_eq(&before, &live));
+        let settings = self.parts.devices.settings();
+        let Some(key) = settings.extra.site_keys.get(&*link.site) else { return };
+        let is_reloaded =
+            told.settings.replace(Arc::clone(&settings)).is_none_or(|before| !Arc::ptr_eq(&before, &settings));
         if is_reloaded {
-            let message_bytes = self.parts.hub.limits.packet_bytes;
+            let message_bytes = self.parts.devices.limits.packet_bytes;
             link.send(ToSite::Limits(SendLimits { devices: key.devices.to_vec(), message_bytes })).await;
         }
-        let rules = is_reloaded.then(|| live.rules_for(key)).filter(|rules| told.rules.as_ref() != Some(rules));
+        let rules = is_reloaded.then(|| settings.rules_for(key)).filter(|rules| told.rules.as_ref() != Some(rules));
         let is_reset = rules.is_some();
         if let Some(rules) = rules {
             (told.rules, told.symbols) = (Some(rules.clone()), Arc::default());
@@ -541,7 +542,7 @@ impl SiteLinks {
         }
         let readable = |some: &BTreeSet<Symbol>, others| {
             let only_here = some.difference(others);
-            only_here.filter(|symbol| may_read_ticker(&live, &link.site, &symbol.ticker_topic())).cloned().collect()
+            only_here.filter(|symbol| may_read_ticker(&settings, &link.site, &symbol.ticker_topic())).cloned().collect()
         };
         let changes =
             SymbolChanges { is_reset, added: readable(&symbols, &before), removed: readable(&before, &symbols) };

@@ -20,9 +20,9 @@ use tokio::sync::Semaphore;
 pub(crate) use self::link::{Arrival, LinkEnd};
 pub(super) use self::{interest::FOLLOWS_MAX, link::Link, messages::may_cross_line};
 use crate::{
-    access::{disconnect::Disconnects, permissions::Action, settings::Snapshot},
+    access::{disconnect::Disconnects, permissions::Action, settings::ActiveSettings},
     extensions::{
-        devices::messages::{Hub, fingerprint_of_symbols},
+        devices::messages::{Devices, fingerprint_of_symbols},
         scripts::Logic,
         shared::state::States,
     },
@@ -38,7 +38,7 @@ const SYMBOLS_FRESH: Duration = Duration::from_millis(200);
 /// The parts of the node that sites use. The hub has the settings, the market and the other nodes.
 #[derive(Debug)]
 pub(crate) struct LinkParts {
-    pub(crate) hub: Arc<Hub>,
+    pub(crate) devices: Arc<Devices>,
     pub(crate) bars: Arc<BarReader>,
     pub(crate) derived: Arc<DerivedSource>,
     pub(crate) states: Arc<States>,
@@ -78,7 +78,7 @@ impl SiteLinks {
             last_link,
             symbols: Mutex::default(),
         });
-        links.parts.hub.broker.set_site_devices(Arc::downgrade(&links) as _);
+        links.parts.devices.broker.set_site_devices(Arc::downgrade(&links) as _);
         links
     }
 
@@ -92,7 +92,7 @@ impl SiteLinks {
         if let Some(known) = known.as_ref().filter(|known| known.read_at.elapsed() < SYMBOLS_FRESH) {
             return Arc::clone(&known.symbols);
         }
-        let symbols = self.parts.hub.parts.market.known_symbols();
+        let symbols = self.parts.devices.parts.market.known_symbols();
         let fingerprint = fingerprint_of_symbols(&symbols);
         let same = known.take().filter(|known| known.fingerprint == fingerprint);
         let symbols = same.map_or_else(|| Arc::new(symbols.into_iter().collect()), |same| same.symbols);
@@ -101,6 +101,6 @@ impl SiteLinks {
 }
 
 /// Whether a site may read a ticker, and so its trades, bars and statistics.
-fn may_read_ticker(live: &Snapshot, site: &str, topic: &str) -> bool {
-    live.authorize(live.site(site), Action::Read, topic).is_ok()
+fn may_read_ticker(settings: &ActiveSettings, site: &str, topic: &str) -> bool {
+    settings.authorize(settings.site(site), Action::Read, topic).is_ok()
 }

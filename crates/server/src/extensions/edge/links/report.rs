@@ -46,9 +46,9 @@ impl SiteLinks {
 
     /// Each key of a site has a series, also without a link. That of a removed key ends.
     pub(crate) fn write_prometheus(&self, out: &mut String) {
-        let live = self.parts.hub.live();
+        let settings = self.parts.devices.settings();
         let mut sites: BTreeMap<&str, [u64; 3]> =
-            live.settings.site_keys.keys().map(|site| (&**site, [0; 3])).collect();
+            settings.extra.site_keys.keys().map(|site| (&**site, [0; 3])).collect();
         for link in self.all().iter().filter(|link| link.state() == "active") {
             let Some([links, waiting, queued]) = sites.get_mut(&*link.site) else { continue };
             *links += 1;

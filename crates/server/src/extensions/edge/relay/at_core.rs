@@ -14,7 +14,7 @@ use tokio_util::sync::DropGuard;
 
 use super::wire::{FirstValue, LeaveTopic, OpenTopic, TopicMessages};
 use crate::{
-    access::{settings::LiveSettings, topic_names::INTERNAL_PREFIX},
+    access::{settings::SettingsHandle, topic_names::INTERNAL_PREFIX},
     extensions::edge::links::Link,
     reading::{
         Form, Opened, ReadError, ReadParams, ReadPermit,
@@ -36,7 +36,7 @@ type Following = Shared<oneshot::Receiver<Result<(), &'static str>>>;
 
 pub(in crate::extensions::edge) struct Relay {
     link: Arc<Link>,
-    live: LiveSettings,
+    settings: SettingsHandle,
     streams: Arc<StreamRegistry>,
     tasks: Tasks,
     /// Removing an entry ends its task.
@@ -47,12 +47,12 @@ impl Relay {
     /// Answers the requests of a site until its link ends.
     pub(in crate::extensions::edge) fn serve(
         link: Arc<Link>,
-        live: LiveSettings,
+        settings: SettingsHandle,
         streams: Arc<StreamRegistry>,
         tasks: Tasks,
         handlers: &mut Handlers,
     ) {
-        let relay = Arc::new(Self { link, live, streams, tasks, topics: Mutex::default() });
+        let relay = Arc::new(Self { link, settings, streams, tasks, topics: Mutex::default() });
         let opening = Arc::clone(&relay);
         handlers.serve(move |_, request: OpenTopic| opening.open(request));
         handlers.serve(move |_, LeaveTopic(id)| {
@@ -62,11 +62,11 @@ impl Relay {
     }
 
     fn permit(&self, name: &str) -> Result<ReadPermit, &'static str> {
-        let live = self.live.load();
-        let site = live.site(&self.link.site);
+        let settings = self.settings.load();
+        let site = settings.site(&self.link.site);
         let permit = match name.strip_prefix(INTERNAL_PREFIX) {
-            Some(name) => self.streams.catalog.permit_family(&live, site, name),
-            None => self.streams.catalog.permit(&live, site, name),
+            Some(name) => self.streams.catalog.permit_family(&settings, site, name),
+            None => self.streams.catalog.permit(&settings, site, name),
         };
         permit.map_err(|error| error.code())
     }
@@ -75,12 +75,13 @@ impl Relay {
     fn open(self: &Arc<Self>, request: OpenTopic) -> impl Future<Output = Result<FirstValue, String>> + Send + use<> {
         let OpenTopic { id, name, form, limit, since } = request;
         let followed = self.permit(&name).and_then(|permit| Ok((self.follow(id, &name, &permit)?, permit)));
-        let live = self.live.load();
+        let settings = self.settings.load();
         let read = async move {
             let (following, permit) = followed?;
             let params = ReadParams { since, ..permit.params_with(limit).map_err(|_| "invalid_params")? };
             following.await.unwrap_or(Err("busy"))?;
-            let Opened { first, floor, .. } = permit.read(&live, form, params).await.map_err(|error| error.code())?;
+            let Opened { first, floor, .. } =
+                permit.read(&settings, form, params).await.map_err(|error| error.code())?;
             Ok(FirstValue { first, floor })
         };
         let site = Arc::clone(&self.link.site);
@@ -122,7 +123,7 @@ impl Relay {
         permit: ReadPermit,
         report: oneshot::Sender<Result<(), &'static str>>,
     ) {
-        let mut reloads = self.live.reloads();
+        let mut reloads = self.settings.reloads();
         let stream = self.subscribe(&permit).await;
         let _ = report.send(stream.as_ref().map(drop).map_err(ReadError::code));
         let Ok(mut stream) = stream else { return };

@@ -25,7 +25,7 @@ use tokio::sync::{Semaphore, mpsc};
 
 use super::count_skipped;
 use crate::{
-    extensions::devices::messages::Hub,
+    extensions::devices::messages::Devices,
     reading::{Form, Opened, ReadParams},
     runtime::{metrics, metrics::Counted},
 };
@@ -37,7 +37,7 @@ const MESSAGES_MAX: usize = 131_072;
 const READS_MAX: usize = 256;
 
 pub(super) struct Inputs {
-    hub: Arc<Hub>,
+    devices: Arc<Devices>,
     inbox: Arc<Inbox>,
     sink: SinkId,
     messages: mpsc::Receiver<Arc<Broadcast>>,
@@ -81,12 +81,12 @@ impl Sink for Inbox {
 }
 
 impl Inputs {
-    pub(super) fn new(hub: &Arc<Hub>) -> Self {
+    pub(super) fn new(devices: &Arc<Devices>) -> Self {
         let (sender, messages) = mpsc::channel(MESSAGES_MAX);
         let inbox = Arc::new(Inbox { sender, has_overflowed: AtomicBool::new(false) });
         Self {
-            hub: Arc::clone(hub),
-            sink: hub.parts.pubsub.attach(Arc::<Inbox>::clone(&inbox)),
+            devices: Arc::clone(devices),
+            sink: devices.parts.pubsub.attach(Arc::<Inbox>::clone(&inbox)),
             inbox,
             messages,
             followed: HashMap::new(),
@@ -121,7 +121,7 @@ impl Inputs {
             let input = FollowedInput {
                 symbol: symbol.clone(),
                 follower: InputFollower::default(),
-                _subscriptions: topics.map(|topic| self.hub.parts.pubsub.subscribe(&topic, self.sink)),
+                _subscriptions: topics.map(|topic| self.devices.parts.pubsub.subscribe(&topic, self.sink)),
             };
             self.followed.insert(symbol.clone(), input);
         }
@@ -139,12 +139,12 @@ impl Inputs {
 
     /// A symbol that the market does not accept has no first value.
     fn read_snapshot(&self, symbol: Symbol) -> BoxFuture<'static, Opened> {
-        let hub = Arc::clone(&self.hub);
+        let devices = Arc::clone(&self.devices);
         let read_slots = Arc::clone(&self.read_slots);
         Box::pin(async move {
             let _slot = read_slots.acquire().await;
-            let permit = hub.parts.catalog.permit_ticker(&symbol);
-            let opening = permit.open(&hub.live(), Form::Stream, ReadParams::default(), &|| Box::new(|| ()));
+            let permit = devices.parts.catalog.permit_ticker(&symbol);
+            let opening = permit.open(&devices.settings(), Form::Stream, ReadParams::default(), &|| Box::new(|| ()));
             opening.wait().await.unwrap_or_default()
         })
     }
@@ -256,6 +256,6 @@ impl FollowedInput {
 impl Drop for Inputs {
     fn drop(&mut self) {
         self.followed.clear();
-        self.hub.parts.pubsub.detach(self.sink);
+        self.devices.parts.pubsub.detach(self.sink);
     }
 }

@@ -64,18 +64,18 @@ struct Obstacle {
 }
 
 impl ComputationTask {
-    pub(super) fn new(Logic { scripts, hub, .. }: &Logic) -> Self {
+    pub(super) fn new(Logic { scripts, devices, .. }: &Logic) -> Self {
         let limits = ComputationLimits {
             input_wait: scripts.config.input_wait,
             call_wait: scripts.config.wait,
             changes_max: CHANGES_MAX,
-            stale_after: hub.parts.market.config().stale_after,
+            stale_after: devices.parts.market.config().stale_after,
         };
         Self {
             scripts: Arc::clone(scripts),
             computation: Computation::new(limits),
-            inputs: Inputs::new(hub),
-            publisher: ComputedPublisher::new(hub.parts.market.clone()),
+            inputs: Inputs::new(devices),
+            publisher: ComputedPublisher::new(devices.parts.market.clone()),
             definitions: BTreeMap::new(),
             under_way: FuturesUnordered::new(),
             obstacles: BTreeMap::new(),

@@ -40,7 +40,7 @@ use crate::{
         mount::Library,
         permissions::{Action, Actor},
         revocations::RightsWatch,
-        settings::LiveSettings,
+        settings::SettingsHandle,
     },
     auth::Principal,
     config::ChannelKind,
@@ -75,7 +75,7 @@ const QUESTION_DELAY: Duration = Duration::from_secs(1);
 #[derive(Debug)]
 pub(crate) struct DocSockets {
     pub(crate) documents: Arc<Documents>,
-    pub(crate) live: LiveSettings,
+    pub(crate) settings: SettingsHandle,
     pub(crate) readers: ReaderHub,
 }
 
@@ -154,8 +154,8 @@ struct DocSocket<'a, S> {
 impl DocSockets {
     /// The size of the largest document that the configuration allows.
     pub(crate) fn bytes_max(&self) -> usize {
-        let live = self.live.load();
-        let sizes = live.channels.iter().map(|setting| match &setting.rule.kind {
+        let settings = self.settings.load();
+        let sizes = settings.channels.iter().map(|setting| match &setting.rule.kind {
             ChannelKind::Doc(rule) => rule.bytes,
             _ => 0,
         });
@@ -172,7 +172,7 @@ impl DocSockets {
     ) -> Option<End> {
         let queue = self.readers.queue(MESSAGES_MAX, None);
         let rare = FuturesUnordered::new();
-        let rights = gate::owner(&client).and_then(|owner| self.live.watch_rights(&owner.principal()));
+        let rights = gate::owner(&client).and_then(|owner| self.settings.watch_rights(&owner.principal()));
         rare.push(cancelled.cancelled_owned().map(|()| Rare::Shutdown).boxed());
         let (sessions, changes) = (HashMap::new(), FuturesOrdered::new());
         let now = Instant::now();
@@ -304,10 +304,10 @@ impl<S: AsyncRead + AsyncWrite + Unpin> DocSocket<'_, S> {
 
     /// Opens a document for the client.
     async fn open(&mut self, name: &str, token: Option<&str>) -> Result<Scope, DocProblem> {
-        let live = self.parts.live.load();
+        let settings = self.parts.settings.load();
         let principal = match token.filter(|token| !token.is_empty()) {
             Some(token) => {
-                live.identify_token(token, self.client.peer.ip()).await.map_err(|error| unauthorized(&error))?
+                settings.identify_token(token, self.client.peer.ip()).await.map_err(|error| unauthorized(&error))?
             }
             None => match gate::owner(&self.client) {
                 Some(owner) => (*owner.principal()).clone(),
@@ -321,20 +321,20 @@ impl<S: AsyncRead + AsyncWrite + Unpin> DocSocket<'_, S> {
         let document = hocuspocus::document_name(name);
         let topic = format!("{PREFIX}{document}");
         let unmatched = |message: String| DocProblem { code: "unmatched_topic".to_owned(), message };
-        if live.is_edge() {
+        if settings.is_edge() {
             let message = "an edge node has no documents; connect to the core cluster".to_owned();
             return Err(DocProblem { code: "not_at_edge".to_owned(), message });
         }
-        live.channel_of(&topic).ok_or_else(|| unmatched(format!("{topic:?} matches no [[channel]]")))?;
-        let rule = live.doc_rule(&topic).ok_or_else(|| unmatched(format!("{topic:?} is not a document")))?;
+        settings.channel_of(&topic).ok_or_else(|| unmatched(format!("{topic:?} matches no [[channel]]")))?;
+        let rule = settings.doc_rule(&topic).ok_or_else(|| unmatched(format!("{topic:?} is not a document")))?;
         let client = Actor::Client(&principal);
-        live.authorize(client, Action::Read, &topic).map_err(|error| unauthorized(&error))?;
-        let scope = match live.authorize(client, Action::Send, &topic) {
+        settings.authorize(client, Action::Read, &topic).map_err(|error| unauthorized(&error))?;
+        let scope = match settings.authorize(client, Action::Send, &topic) {
             Ok(()) => Scope::ReadWrite,
             Err(_) => Scope::ReadOnly,
         };
         let expires_at = gate::expiry(&principal);
-        let rights = self.parts.live.watch_rights(&principal);
+        let rights = self.parts.settings.watch_rights(&principal);
         let user = principal.user().map(|user| user.to_string());
         if let Some(open) =
             self.sessions.get_mut(name).filter(|open| open.session.writer.user.as_deref() == user.as_deref())
@@ -414,8 +414,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> DocSocket<'_, S> {
     async fn handle(&mut self, name: &str, message: Message<'_>) -> Result<(), End> {
         let Some(open) = self.sessions.get_mut(name) else { return Ok(()) };
         let topic = &open.session.guard.topic().name;
-        let live = self.parts.live.load();
-        let may_write = live.authorize(Actor::Client(&open.principal), Action::Send, topic).is_ok();
+        let settings = self.parts.settings.load();
+        let may_write = settings.authorize(Actor::Client(&open.principal), Action::Send, topic).is_ok();
         let changes = if let Message::Sync(message) = &message { open.count(message) } else { 0 };
         let is_update = matches!(message, Message::Sync(SyncMessage::Update(_)));
         if is_update && self.library == Library::Hocuspocus && open.session.lacks_edits.load(Ordering::Relaxed) {

@@ -17,12 +17,12 @@ use crate::{
 pub(crate) struct StateFamily(pub(crate) Arc<States>);
 
 impl Family for StateFamily {
-    fn open(&self, OpenRequest { live, permit, params, .. }: OpenRequest<'_>) -> Opening {
+    fn open(&self, OpenRequest { settings, permit, params, .. }: OpenRequest<'_>) -> Opening {
         let name = permit.name();
         // Without an entry, only own code gets a permit for its state.
         let own_tick = || name.starts_with(OWN_STATE_PREFIX).then_some(DEFAULT_STATE.tick);
-        let tick = live.state_rule(name).map(|rule| rule.tick).or_else(own_tick);
-        let Some(tick) = tick.filter(|_| !live.is_closed_to_site(name)) else {
+        let tick = settings.state_rule(name).map(|rule| rule.tick).or_else(own_tick);
+        let Some(tick) = tick.filter(|_| !settings.is_closed_to_site(name)) else {
             return Answer::Ready(Err(ReadError::forbidden(name)));
         };
         let opened = |guard, StateSnapshot { reply, floor, stale }| {

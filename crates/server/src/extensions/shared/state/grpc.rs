@@ -28,19 +28,19 @@ pub(crate) async fn change(
     request: Request<Incoming<pb::ChangeStateRequest>>,
     call: Call,
 ) -> Result<Answers<pb::ChangeStateResponse>, GrpcError> {
-    if state.live.load().is_edge() {
+    if state.settings.load().is_edge() {
         return Err(GrpcError::not_at_edge("an edge node can only read states; send the change to the core cluster"));
     }
     let address = Connection::address_in(request.extensions());
-    let principal = state.live.load().identify_request(request.metadata().as_ref(), address).await?;
+    let principal = state.settings.load().identify_request(request.metadata().as_ref(), address).await?;
     principal.may_publish()?;
     let request = call.with_deadline(only(request.into_inner())).await?;
-    let live = state.live.load();
-    let Some(rule) = live.state_rule(&request.topic) else {
+    let settings = state.settings.load();
+    let Some(rule) = settings.state_rule(&request.topic) else {
         let message = format!("{:?} matches no [[channel]] of the kind \"state\"", request.topic);
         return Err(GrpcError::new(Code::NotFound, "unmatched_topic", message));
     };
-    live.authorize(Actor::Client(&principal), Action::Publish, &request.topic)?;
+    settings.authorize(Actor::Client(&principal), Action::Publish, &request.topic)?;
     let invalid = |message: String| GrpcError::field("topic", "invalid_topic", message);
     let topic = Topic::new(&request.topic).map_err(|error| invalid(error.to_string()))?;
     let json = canonical(&to_json(&request)?.into())

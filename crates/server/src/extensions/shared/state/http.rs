@@ -17,7 +17,7 @@ use super::{ChangeProblem, StateGuard, StateSnapshot, change_id, position_of, re
 use crate::{
     access::{
         permissions::{Action, Actor},
-        settings::Snapshot,
+        settings::ActiveSettings,
     },
     config::StateConfig,
     protocols::{
@@ -46,10 +46,10 @@ pub(crate) async fn read(
     client: Client,
     PathText(name): PathText,
 ) -> Result<Response, HttpProblem> {
-    let live = state.live.load();
-    let (topic, _) = topic_of(&live, &name)?;
-    live.authorize(Actor::Client(&client.principal), Action::Read, &topic)?;
-    live.pass_guard(&client.principal, client.address, &topic).await?;
+    let settings = state.settings.load();
+    let (topic, _) = topic_of(&settings, &name)?;
+    settings.authorize(Actor::Client(&client.principal), Action::Read, &topic)?;
+    settings.pass_guard(&client.principal, client.address, &topic).await?;
     let guard = open(&state, &topic).await?;
     Ok(json_answer(StateSnapshot::read(&guard, None).reply))
 }
@@ -64,10 +64,10 @@ pub(crate) async fn change(
 ) -> Result<Response, HttpProblem> {
     crate::protocols::http::needs_core(&state, "change states")?;
     writer.principal.may_publish()?;
-    let live = state.live.load();
-    let (topic, rule) = topic_of(&live, &name)?;
-    live.authorize(Actor::Client(&writer.principal), Action::Publish, &topic)?;
-    let body = body::utf8(&body::read(&headers, body, live.config.limits.body_bytes).await?);
+    let settings = state.settings.load();
+    let (topic, rule) = topic_of(&settings, &name)?;
+    settings.authorize(Actor::Client(&writer.principal), Action::Publish, &topic)?;
+    let body = body::utf8(&body::read(&headers, body, settings.config.limits.body_bytes).await?);
     let json = canonical(&body).map_err(|error| HttpProblem::bad_request("invalid_json", format!("{error}.")))?;
     let fingerprint = fingerprint(&topic, &json);
     let guard = open(&state, &topic).await?;
@@ -100,10 +100,10 @@ fn first_position(guard: &StateGuard, id: Option<ChangeId>) -> Stamp {
 }
 
 /// The topic of a name, with its settings. The name can also be a whole topic.
-fn topic_of(live: &Snapshot, name: &str) -> Result<(Topic, StateConfig), HttpProblem> {
+fn topic_of(settings: &ActiveSettings, name: &str) -> Result<(Topic, StateConfig), HttpProblem> {
     let (short, whole) = (format!("{PREFIX}{name}"), name.to_owned());
     let names = if name.starts_with(PREFIX) { [whole, short] } else { [short, whole] };
-    let found = names.iter().find_map(|topic| Some((topic, live.state_rule(topic)?)));
+    let found = names.iter().find_map(|topic| Some((topic, settings.state_rule(topic)?)));
     let (topic, rule) = found.ok_or_else(|| {
         let detail = format!("{:?} matches no [[channel]] of the kind \"state\".", truncated(&names[0]));
         HttpProblem::not_found("unmatched_topic", detail)

@@ -34,13 +34,13 @@ impl ChannelTask {
     /// Watches the task after its client has left.
     pub(in crate::extensions::user_code) fn finish(self, client: Client, function: Arc<Function>) {
         let Self { handle, has_events } = self;
-        let own = Arc::clone(&client.own);
+        let user_code = Arc::clone(&client.user_code);
         client.remember_sender();
         if has_events {
-            own.leaving.0.lock().insert(key(&client), CancellationToken::new());
+            user_code.leaving.0.lock().insert(key(&client), CancellationToken::new());
         }
-        let _runtime = own.parts.gateway.runtime.enter();
-        own.spawn_beside("app channel", async move {
+        let _runtime = user_code.parts.gateway.runtime.enter();
+        user_code.spawn_beside("app channel", async move {
             let is_late = tokio::time::timeout(LEAVE_TIMEOUT, AbortOnDropHandle::new(handle)).await.is_err();
             if is_late {
                 function.failed(
@@ -50,7 +50,7 @@ impl ChannelTask {
             for _ in 0..client.mailbox.clear() {
                 telemetry::refused(GONE, "event refused", &"its own channel has ended while it waited");
             }
-            if has_events && let Some(ended) = client.own.leaving.0.lock().remove(&key(&client)) {
+            if has_events && let Some(ended) = client.user_code.leaving.0.lock().remove(&key(&client)) {
                 ended.cancel();
             }
         });

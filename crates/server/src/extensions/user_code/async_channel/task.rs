@@ -38,7 +38,7 @@ impl NewTask {
         client.mailbox.start(self.intercepts);
         let work = (self.run)(Runner { client: client.clone(), function: Arc::clone(&function), flush: None });
         let channel = client.handle.clone();
-        let handle = client.own.spawn(async move {
+        let handle = client.user_code.spawn(async move {
             if function.run(work).await.is_err() {
                 channel.interrupt();
             }
@@ -50,7 +50,7 @@ impl NewTask {
 impl ChannelTask {
     pub(in crate::extensions::user_code) fn send(&mut self, client: &Client, event: ClientEvent) {
         self.has_events = true;
-        client.mailbox.send(event, client.own.job_permits.available_permits() < JOBS_MAX / 2);
+        client.mailbox.send(event, client.user_code.job_permits.available_permits() < JOBS_MAX / 2);
     }
 }
 

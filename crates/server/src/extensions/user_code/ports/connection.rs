@@ -18,7 +18,7 @@ use tokio::{
 };
 
 use super::{
-    ConnectionReport, OwnGateway, Session,
+    ConnectionReport, Session, UserCodeGateway,
     session::{Inbox, Login},
 };
 use crate::{access::admission, extensions::user_code::Error};
@@ -35,7 +35,7 @@ impl<T: AsyncRead + AsyncWrite + Unpin + Send> ByteStream for T {}
 /// The connection closes when your function returns. The node also closes it if the client does not log in within `limits.header_timeout`, is silent
 /// for too long, or its [`Session`] ends. After a login, your function then has one second to say goodbye, before its future is dropped.
 pub struct Connection {
-    pub(super) gateway: Arc<OwnGateway>,
+    pub(super) gateway: Arc<UserCodeGateway>,
     pub(super) certificate: Option<String>,
     pub(super) socket: Arc<SharedSocket>,
 }

@@ -7,7 +7,7 @@ use slab::Slab;
 use tickwire_workers::survey::{SocketOrder, SocketQuery};
 
 use super::connection::SharedSocket;
-use crate::extensions::user_code::Own;
+use crate::extensions::user_code::UserCode;
 
 /// The connections of all own ports of a node.
 #[derive(Default)]
@@ -51,7 +51,7 @@ impl ConnectionReport {
     }
 }
 
-impl Own {
+impl UserCode {
     /// The number of connections at own ports.
     pub(crate) fn connection_count(&self) -> usize {
         self.connections.0.lock().len()

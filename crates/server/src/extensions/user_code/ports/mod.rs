@@ -29,7 +29,7 @@ use super::{Error, Node, Payload, error::INVALID_PAYLOAD, life};
 use crate::{
     access::admission::{ConnectionLimiter, LimitExceeded},
     extensions::{
-        devices::messages::{COMMAND_DEADLINE_MAX, Hub},
+        devices::messages::{COMMAND_DEADLINE_MAX, Devices},
         effects,
         effects::message,
     },
@@ -39,8 +39,8 @@ use crate::{
 
 /// The parts of the node that own protocols use.
 #[derive(Debug)]
-pub(crate) struct OwnGateway {
-    hub: Arc<Hub>,
+pub(crate) struct UserCodeGateway {
+    devices: Arc<Devices>,
     streams: Arc<StreamRegistry>,
     limiter: Arc<ConnectionLimiter>,
     lifecycle: Lifecycle,
@@ -58,8 +58,8 @@ impl Node {
     pub async fn command(&self, device: &str, payload: &[u8], deadline: Duration) -> Result<Vec<u8>, Error> {
         life::needs_cluster("Node::command")?;
         let gateway = &self.0.parts.gateway;
-        let payload = effects::command_payload(&gateway.hub, device, payload).map_err(Error::of_effect)?;
-        let broker = Arc::clone(&gateway.hub.broker);
+        let payload = effects::command_payload(&gateway.devices, device, payload).map_err(Error::of_effect)?;
+        let broker = Arc::clone(&gateway.devices.broker);
         let name = device.to_owned();
         let deadline = deadline.min(COMMAND_DEADLINE_MAX);
         let outcome = gateway.on_node(async move { broker.send_command(&name, payload, true, deadline).await }).await;
@@ -80,7 +80,7 @@ impl Node {
         let tickwire_pubsub::Payload::Json(json) = payload.into().0 else {
             return Err(Error::reported(INVALID_PAYLOAD, "a message to a user must be JSON"));
         };
-        gateway.send_to_user(effects::user_message(&gateway.hub, user, &json).map_err(Error::of_effect)?).await
+        gateway.send_to_user(effects::user_message(&gateway.devices, user, &json).map_err(Error::of_effect)?).await
     }
 
     /// Publishes a message on a topic of the kind `topic`, such as `plant/paris/minute`. At an edge node, this is the way to the core: if the topic is
@@ -91,8 +91,8 @@ impl Node {
     pub async fn send_message(&self, topic: &str, payload: &[u8]) -> Result<(), Error> {
         life::warn_before_join("Node::send_message");
         let gateway = &self.0.parts.gateway;
-        let message = effects::topic_message(&gateway.hub, topic, payload).map_err(Error::of_effect)?;
-        let broker = Arc::clone(&gateway.hub.broker);
+        let message = effects::topic_message(&gateway.devices, topic, payload).map_err(Error::of_effect)?;
+        let broker = Arc::clone(&gateway.devices.broker);
         gateway.on_node(async move { broker.publish(message).result().await }).await?.map(drop).map_err(not_sent)
     }
 
@@ -117,24 +117,24 @@ impl Node {
     }
 }
 
-impl OwnGateway {
+impl UserCodeGateway {
     /// Call it within the runtime of the node.
     pub(crate) fn new(
-        hub: Arc<Hub>,
+        devices: Arc<Devices>,
         streams: Arc<StreamRegistry>,
         limiter: Arc<ConnectionLimiter>,
         lifecycle: Lifecycle,
     ) -> Self {
-        Self { hub, streams, limiter, lifecycle, runtime: Handle::current() }
+        Self { devices, streams, limiter, lifecycle, runtime: Handle::current() }
     }
 
     /// The same time as for an MQTT client.
     fn idle_timeout_max(&self) -> Duration {
-        self.hub.limits.keep_alive_max * 3 / 2
+        self.devices.limits.keep_alive_max * 3 / 2
     }
 
     async fn send_to_user(&self, message: BrokerMessage) -> Result<(), Error> {
-        let delivery = self.on_node(self.hub.broker.send_to_user(message)).await?.map_err(not_sent)?;
+        let delivery = self.on_node(self.devices.broker.send_to_user(message)).await?.map_err(not_sent)?;
         effects::delivered(delivery).map_err(Error::of_receiver)
     }
 

@@ -19,7 +19,7 @@ use super::{
 use crate::{
     access::admission,
     config::Settings,
-    extensions::user_code::{Error, Own, OwnFuture, Value, function::Function},
+    extensions::user_code::{Error, OwnFuture, UserCode, Value, function::Function},
     runtime::telemetry,
 };
 
@@ -40,7 +40,7 @@ pub struct PortEntry {
 
 /// A port of the program on one node.
 pub(crate) struct OwnPort {
-    own: Arc<Own>,
+    user_code: Arc<UserCode>,
     entry: PortEntry,
     function: Arc<Function>,
     starting: Arc<Semaphore>,
@@ -48,15 +48,20 @@ pub(crate) struct OwnPort {
 
 impl OwnPort {
     /// The port with this name. `None` if the program has no such port.
-    pub(crate) fn find(own: &Arc<Own>, name: &str) -> Option<Self> {
-        let entry = own.program.ports.iter().find(|entry| entry.name == name)?.clone();
-        let function = own.functions.get("port", entry.name);
-        Some(Self { own: Arc::clone(own), entry, function, starting: Arc::new(Semaphore::new(STARTING_MAX)) })
+    pub(crate) fn find(user_code: &Arc<UserCode>, name: &str) -> Option<Self> {
+        let entry = user_code.program.ports.iter().find(|entry| entry.name == name)?.clone();
+        let function = user_code.functions.get("port", entry.name);
+        Some(Self {
+            user_code: Arc::clone(user_code),
+            entry,
+            function,
+            starting: Arc::new(Semaphore::new(STARTING_MAX)),
+        })
     }
 
     /// Whether connections may begin with a header of the PROXY protocol.
     pub(crate) fn has_proxy_protocol(&self) -> bool {
-        self.own.parts.gateway.hub.limits.proxy_protocol
+        self.user_code.parts.gateway.devices.limits.proxy_protocol
     }
 
     /// Serves a connection until it ends. This runs on the runtime of the node.
@@ -67,10 +72,10 @@ impl OwnPort {
         admitted: admission::Connection,
         login_by: Instant,
     ) {
-        let gateway = Arc::clone(&self.own.parts.gateway);
+        let gateway = Arc::clone(&self.user_code.parts.gateway);
         let peer = admitted.peer;
         let socket = Arc::new(SharedSocket::new(self.entry.name, stream, admitted.clone(), gateway.idle_timeout_max()));
-        let listing = self.own.connections.add(&socket);
+        let listing = self.user_code.connections.add(&socket);
         let connection = Connection { gateway, certificate, socket: Arc::clone(&socket) };
         let Ok(mut function) = self.start(connection).map(AbortOnDropHandle::new) else { return };
         let inbox = &socket.inbox;
@@ -93,13 +98,13 @@ impl OwnPort {
 
     /// Starts the own function. Its result says why the connection ends.
     fn start(&self, connection: Connection) -> Result<JoinHandle<CloseReason>, Error> {
-        let value = self.own.value()?;
+        let value = self.user_code.value()?;
         let starting = Arc::clone(&self.starting).try_acquire_owned();
         let starting = starting.map_err(|_| Error::busy(format!("{STARTING_MAX} connections wait for custom code")))?;
         let socket = Arc::clone(&connection.socket);
         let running = self.function.begin();
         let serve = Arc::clone(&self.entry.serve);
-        Ok(self.own.spawn_for_port(async move {
+        Ok(self.user_code.spawn_for_port(async move {
             drop(starting);
             let result = running.run(async move { serve(value, connection).await }).await;
             let is_over = socket.state.lock().is_lost || socket.inbox.ended().is_some();
@@ -119,7 +124,7 @@ impl OwnPort {
 
     /// Resolves when the node must close the connection.
     async fn watch(&self, socket: &SharedSocket, peer: SocketAddr, login_by: Instant) -> CloseReason {
-        let gateway = &self.own.parts.gateway;
+        let gateway = &self.user_code.parts.gateway;
         let draining = gateway.lifecycle.frontend.cancelled();
         let retires_at = gateway.limiter.retires_at().map(Instant::from_std);
         let mut drained_at = None;
@@ -152,7 +157,7 @@ impl OwnPort {
                 () = inbox.changed.notified() => {}
                 () = draining.cancelled(), if drained_at.is_none() => {
                     // The clients must not all reconnect at once.
-                    let spread = gateway.hub.live().config.drain.spread;
+                    let spread = gateway.devices.settings().config.drain.spread;
                     drained_at = Some(Instant::now() + spread.mul_f64(fastrand::f64()));
                 }
             }

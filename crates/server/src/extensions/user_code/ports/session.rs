@@ -25,7 +25,7 @@ use tokio::{sync::Notify, time::Sleep};
 use tokio_util::sync::WaitForCancellationFutureOwned;
 
 use super::{
-    Message, OwnGateway, closed,
+    Message, UserCodeGateway, closed,
     followed::{FollowedTopics, follow},
     message, not_sent, over_limit, within,
 };
@@ -73,7 +73,7 @@ pub(super) struct Login {
 
 #[derive(Debug)]
 struct LoggedIn {
-    gateway: Arc<OwnGateway>,
+    gateway: Arc<UserCodeGateway>,
     principal: Arc<Principal>,
     connection: Connection,
     inbox: Arc<Inbox>,
@@ -137,15 +137,15 @@ impl Gateway for Inbox {
 
 impl Session {
     /// Identifies a client and opens its session. A device can get commands from all nodes when this returns.
-    pub(super) async fn open(gateway: Arc<OwnGateway>, login: Login) -> Result<Self, Error> {
+    pub(super) async fn open(gateway: Arc<UserCodeGateway>, login: Login) -> Result<Self, Error> {
         let Login { port, token, certificate, connection, inbox } = login;
         if gateway.lifecycle.refuses_sockets() {
             return Err(closed(CloseReason::Shutdown));
         }
         let peer = connection.peer;
         let refused = |error: Denied| Error::reported(error.code(), format!("{peer}: {error}"));
-        let live = gateway.hub.live();
-        let principal = live.identify_device(Some(&token), certificate, peer.ip()).await.map_err(refused)?;
+        let settings = gateway.devices.settings();
+        let principal = settings.identify_device(Some(&token), certificate, peer.ip()).await.map_err(refused)?;
         let missing = || Error::reported("unauthorized", format!("{peer}: the login has no token"));
         let principal = Arc::new(principal.ok_or_else(missing)?);
         let permit = gateway.limiter.admit_socket(&connection, principal.user().map(|user| &**user));
@@ -159,9 +159,9 @@ impl Session {
             will: None,
             window: 1,
         };
-        let connected = gateway.hub.broker.connect(connecting).await;
+        let connected = gateway.devices.broker.connect(connecting).await;
         let (connection, _) = connected.map_err(|refusal| Error::busy(refusal.to_string()))?;
-        if !connection.open(Arc::clone(&inbox) as _, 0) || gateway.hub.live().end_of(&principal).is_some() {
+        if !connection.open(Arc::clone(&inbox) as _, 0) || gateway.devices.settings().end_of(&principal).is_some() {
             return Err(closed(CloseReason::Disconnected));
         }
         let client = Arc::new(LoggedIn { gateway, principal, connection, inbox, _permit: permit });
@@ -200,7 +200,7 @@ impl Session {
         let client = Arc::clone(&self.client);
         let gateway = &self.client.gateway;
         let permit = client.may_subscribe(&filter).map_err(|reason| denied(reason, filter.as_str()))?;
-        let is_live = permit.is_some() || Topics(&gateway.hub.live()).is_family_wildcard(&filter);
+        let is_live = permit.is_some() || Topics(&gateway.devices.settings()).is_family_wildcard(&filter);
         if (is_live || filter.levels().starts_with("ticker/")) && (filter.has_wildcard() || filter.group().is_some()) {
             let detail = format!("{}: subscribe to each such topic by its name", ShownTopic(filter.as_str()));
             return Err(Error::reported("invalid_topic", detail));
@@ -231,7 +231,7 @@ impl Session {
     pub async fn publish(&mut self, topic: &str, payload: &[u8]) -> Result<(), Error> {
         self.take_turn()?;
         let LoggedIn { gateway, principal, .. } = &*self.client;
-        let payload = within(payload, gateway.hub.limits.packet_bytes)?;
+        let payload = within(payload, gateway.devices.limits.packet_bytes)?;
         let is_to_user = self.client.may_send(topic).map_err(|reason| denied(reason, topic))?;
         COUNTERS.published.increment(1);
         if is_to_user {
@@ -240,7 +240,7 @@ impl Session {
             let payload = with_sender(&payload, principal).ok_or_else(invalid)?;
             return gateway.send_to_user(message(topic, payload)).await;
         }
-        let result = match gateway.hub.broker.publish(message(topic, payload)) {
+        let result = match gateway.devices.broker.publish(message(topic, payload)) {
             Published::Now(result) => result,
             Published::Later(sending) => gateway.on_node(sending).await?,
         };
@@ -256,7 +256,7 @@ impl Session {
         let LoggedIn { gateway, connection, .. } = &*self.client;
         let topic = format!("device/{}/replies/{command}", self.client.device().unwrap_or_default());
         self.client.may_send(&topic).map_err(|reason| denied(reason, &topic))?;
-        let reply = message(&topic, within(payload, gateway.hub.limits.packet_bytes)?);
+        let reply = message(&topic, within(payload, gateway.devices.limits.packet_bytes)?);
         COUNTERS.published.increment(1);
         // The sender of the command has the reply at once. The result is only about other subscribers.
         if let Receiving::Running(sending) = connection.publish(reply, None, Destination::Subscribers(None)) {
@@ -317,7 +317,7 @@ impl Session {
     /// Checks that the session is open, and counts a message of the client for `limits.messages_per_second`.
     fn take_turn(&mut self) -> Result<(), Error> {
         self.client.check_open()?;
-        let rate = NonZeroU32::new(self.client.gateway.hub.live().config.limits.messages_per_second);
+        let rate = NonZeroU32::new(self.client.gateway.devices.settings().config.limits.messages_per_second);
         if let Some(rate) = rate {
             let taken = RateLimit::per_second(rate).take(self.rate_used_until, Instant::now(), 1);
             self.rate_used_until = taken.map_err(|_| self.client.close(CloseReason::MessageRate))?;
@@ -354,7 +354,7 @@ impl LoggedIn {
     }
 
     fn may_subscribe(&self, filter: &Filter) -> Result<Option<ReadPermit>, Reason> {
-        self.gateway.hub.may_subscribe(&self.principal, filter)
+        self.gateway.devices.may_subscribe(&self.principal, filter)
     }
 
     /// Checks the right to send on a topic. Returns whether the topic belongs to a user.
@@ -363,7 +363,7 @@ impl LoggedIn {
         if !fits_mqtt(topic) || !is_valid_topic(topic) {
             return Err(Reason::InvalidTopic);
         }
-        match Topics(&self.gateway.hub.live()).may_publish(&self.principal, topic)? {
+        match Topics(&self.gateway.devices.settings()).may_publish(&self.principal, topic)? {
             (name, None) => Ok(is_to_user(&name)),
             (_, Some(_room)) => Err(Reason::NotAuthorized),
         }

@@ -26,12 +26,13 @@ impl Node {
     /// # Errors
     /// The code of the rejection, such as `malformed`, `invalid_price` or `busy`.
     pub fn publish(&self, quote: impl Into<Payload>) -> Result<(), Error> {
-        let own = &self.0;
-        let _runtime = own.parts.gateway.runtime.enter();
+        let user_code = &self.0;
+        let _runtime = user_code.parts.gateway.runtime.enter();
         match self.offer_record(&quote.into())? {
             Answer::Ready(report) => accepted(&report).map_err(Error::of_effect),
             Answer::Waiting(report) => {
-                own.spawn_beside("app quote", async move { drop(accepted(&report.await).map_err(Error::of_effect)) });
+                user_code
+                    .spawn_beside("app quote", async move { drop(accepted(&report.await).map_err(Error::of_effect)) });
                 Ok(())
             }
         }

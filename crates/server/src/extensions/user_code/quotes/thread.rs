@@ -15,7 +15,7 @@ use super::{
 };
 use crate::{
     extensions::user_code::{
-        Error, Own,
+        Error, UserCode,
         function::{Function, THREAD_LIMIT},
         metrics::UPDATES,
         spans,
@@ -27,20 +27,20 @@ use crate::{
 const STATE_BYTES_MAX: usize = 1 << 20;
 
 struct QuoteThread {
-    own: Arc<Own>,
+    user_code: Arc<UserCode>,
     tap: Arc<QuoteTap>,
     function: Arc<Function>,
     states: HashMap<Symbol, Box<dyn SymbolState>>,
 }
 
-impl Own {
+impl UserCode {
     /// Starts a thread for each function, so that a slow one delays no other.
     pub(in crate::extensions::user_code) fn start_quote_threads(self: &Arc<Self>) -> io::Result<()> {
         for tap in &self.parts.quote_taps {
-            let own = Arc::clone(self);
+            let user_code = Arc::clone(self);
             let tap = Arc::clone(tap);
             let function = self.functions.get("quotes", tap.entry.name);
-            let run = move || QuoteThread { own, tap, function, states: HashMap::new() }.run();
+            let run = move || QuoteThread { user_code, tap, function, states: HashMap::new() }.run();
             std::thread::Builder::new().name("app-quotes".to_owned()).spawn(run)?;
         }
         Ok(())
@@ -55,7 +55,7 @@ impl Own {
 impl QuoteThread {
     fn run(mut self) {
         lower_priority();
-        let runtime = self.own.threads.handle.clone();
+        let runtime = self.user_code.threads.handle.clone();
         let _runtime = runtime.enter();
         while let Some((symbol, job)) = self.tap.next_job() {
             let _log = tracing::error_span!("quote", %symbol).entered();
@@ -74,17 +74,17 @@ impl QuoteThread {
     fn call(&mut self, symbol: &Symbol, start: Start, merged: MergedUpdate, cause: Option<TraceContext>) {
         let name = self.tap.entry.name;
         let _running = self.function.begin();
-        self.own.metrics.count(UPDATES, &[("name", name), ("outcome", "called")], 1);
-        self.own.metrics.count(UPDATES, &[("name", name), ("outcome", "merged")], merged.n.saturating_sub(1));
+        self.user_code.metrics.count(UPDATES, &[("name", name), ("outcome", "called")], 1);
+        self.user_code.metrics.count(UPDATES, &[("name", name), ("outcome", "merged")], merged.n.saturating_sub(1));
         let is_first = !self.restore(symbol, start);
         if is_first {
             self.create(symbol, None);
         }
-        let (Some(state), Ok(value)) = (self.states.get_mut(symbol), self.own.value()) else {
+        let (Some(state), Ok(value)) = (self.states.get_mut(symbol), self.user_code.value()) else {
             return self.tap.released(symbol, None);
         };
         let update = Update { symbol: symbol.clone(), merged, is_first };
-        let span = cause.and_then(|cause| self.own.begin_span(name, Some(cause)));
+        let span = cause.and_then(|cause| self.user_code.begin_span(name, Some(cause)));
         let call = spans::traced(span, async { self.function.call(THREAD_LIMIT, || state.update(value, &update))? });
         let Some(Err(error)) = call.now_or_never() else { return };
         self.failed(symbol, &error);

@@ -11,7 +11,7 @@ use std::{fmt, future::poll_fn, sync::Arc};
 pub use self::event::Event;
 use self::topic::Subscription;
 pub(super) use self::{queue::EventQueue, set::SubscriptionSet};
-use super::{Client, Error, Node, Own, Payload};
+use super::{Client, Error, Node, Payload, UserCode};
 
 const SUBSCRIBER_TOPICS_MAX: usize = 100_000;
 const CHANNEL_TOPICS_MAX: usize = 10_000;
@@ -21,7 +21,7 @@ const CHANNEL_TOPICS_MAX: usize = 10_000;
 /// Nobody waits for a subscriber. Updates and changes that wait are [merged](Event::n). If it is too slow for other messages, it is
 /// [told](Event::is_missed).
 pub struct Subscriber {
-    own: Arc<Own>,
+    user_code: Arc<UserCode>,
     topics: SubscriptionSet,
 }
 
@@ -29,7 +29,7 @@ impl Node {
     /// A subscriber without topics.
     #[must_use]
     pub fn subscriber(&self) -> Subscriber {
-        Subscriber { own: Arc::clone(&self.0), topics: SubscriptionSet::default() }
+        Subscriber { user_code: Arc::clone(&self.0), topics: SubscriptionSet::default() }
     }
 }
 
@@ -50,7 +50,7 @@ impl Subscriber {
     /// # Errors
     /// Those of [`subscribe`](Self::subscribe), and `invalid_params`.
     pub async fn subscribe_with(&mut self, topic: &str, params: impl Into<Payload>) -> Result<Payload, Error> {
-        let (subscription, snapshot) = Subscription::new(&self.own, topic, params.into(), None).await?;
+        let (subscription, snapshot) = Subscription::new(&self.user_code, topic, params.into(), None).await?;
         self.topics.insert(subscription, SUBSCRIBER_TOPICS_MAX)?;
         Ok(snapshot)
     }
@@ -89,7 +89,7 @@ impl Client {
     /// Those of [`subscribe`](Self::subscribe), and `invalid_params`.
     pub async fn subscribe_with(&self, topic: &str, params: impl Into<Payload>) -> Result<Payload, Error> {
         let (subscription, snapshot) =
-            Box::pin(Subscription::new(&self.own, topic, params.into(), Some(self.handle.origin()))).await?;
+            Box::pin(Subscription::new(&self.user_code, topic, params.into(), Some(self.handle.origin()))).await?;
         self.mailbox.with_topics(|topics| topics.insert(subscription, CHANNEL_TOPICS_MAX))??;
         Ok(snapshot)
     }

@@ -11,7 +11,7 @@ use tickwire_pubsub::{Class, Delivery, OriginId, ReaderEnd, ReaderQueue, Stamp, 
 use tokio::time::{Instant, Sleep};
 
 use super::Event;
-use crate::extensions::user_code::Own;
+use crate::extensions::user_code::UserCode;
 
 /// How many messages that cannot be merged may wait. Further ones are dropped, and the subscriber gets their number.
 const LOSSLESS_MAX: usize = 4_096;
@@ -33,7 +33,7 @@ pub(in crate::extensions::user_code) struct EventQueue {
     timer: Option<Pin<Box<Sleep>>>,
 }
 
-impl Own {
+impl UserCode {
     /// A queue without a topic. It leaves out the messages that `origin` sends to all others.
     pub(super) fn reader_queue(&self, origin: Option<OriginId>, min_interval: Option<Duration>) -> ReaderQueue {
         let mut queue = self.readers.queue(LOSSLESS_MAX, min_interval);
@@ -53,8 +53,8 @@ impl EventQueue {
     }
 
     /// Collects the broadcasts to a channel from now on.
-    pub(in crate::extensions::user_code) fn of_channel(own: &Own, topic: &Topic, origin: OriginId) -> Self {
-        let mut queue = own.reader_queue(Some(origin), None);
+    pub(in crate::extensions::user_code) fn of_channel(user_code: &UserCode, topic: &Topic, origin: OriginId) -> Self {
+        let mut queue = user_code.reader_queue(Some(origin), None);
         queue.subscribe(topic).expect("the queue is new").start(None);
         Self::new(topic.clone(), queue, None, false)
     }

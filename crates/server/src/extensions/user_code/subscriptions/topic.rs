@@ -16,7 +16,7 @@ use tickwire_pubsub::{OriginId, Topic};
 
 use super::{Event, EventQueue, trades::TradeCheck};
 use crate::{
-    extensions::user_code::{Error, Own, OwnFuture, Payload},
+    extensions::user_code::{Error, OwnFuture, Payload, UserCode},
     reading::{Form, Hold, ReadError, ReadParams, ReadPermit, Updates, streams::Interruption, wait_for},
 };
 
@@ -24,7 +24,7 @@ const REOPEN_PAUSE: Duration = Duration::from_secs(1);
 
 /// One topic of one subscriber.
 pub(super) struct Subscription {
-    own: Arc<Own>,
+    user_code: Arc<UserCode>,
     permit: ReadPermit,
     /// For the next opening, so without `since`.
     params: ReadParams,
@@ -41,31 +41,31 @@ pub(super) struct Subscription {
 impl Subscription {
     /// Subscribes to a topic, and returns its snapshot.
     pub(super) async fn new(
-        own: &Arc<Own>,
+        user_code: &Arc<UserCode>,
         name: &str,
         params: Payload,
         origin: Option<OriginId>,
     ) -> Result<(Self, Payload), Error> {
-        own.joined().await?;
+        user_code.joined().await?;
         refuse_wildcards(name)?;
-        let permit = own.parts.catalog.permit_program(&own.parts.live.load(), name).map_err(refused)?;
+        let permit = user_code.parts.catalog.permit_program(&user_code.parts.settings.load(), name).map_err(refused)?;
         let params = permit.family().read_params(params.bytes());
         let params = params.map_err(|message| Error::reported("invalid_params", message))?;
-        Self::open(Arc::clone(own), permit, params, origin).await.map_err(refused)
+        Self::open(Arc::clone(user_code), permit, params, origin).await.map_err(refused)
     }
 
     async fn open(
-        own: Arc<Own>,
+        user_code: Arc<UserCode>,
         permit: ReadPermit,
         params: ReadParams,
         origin: Option<OriginId>,
     ) -> Result<(Self, Payload), ReadError> {
-        let mut queue = own.reader_queue(origin, params.min_interval);
+        let mut queue = user_code.reader_queue(origin, params.min_interval);
         let waiting = queue.subscribe(permit.topic()).expect("the queue is new");
         let interruption = OnceLock::<Arc<Interruption>>::new();
         let opening = {
-            let _runtime = own.parts.gateway.runtime.enter();
-            permit.open(&own.parts.live.load(), Form::Reply, params.clone(), &|| {
+            let _runtime = user_code.parts.gateway.runtime.enter();
+            permit.open(&user_code.parts.settings.load(), Form::Reply, params.clone(), &|| {
                 let interruption = Arc::clone(interruption.get_or_init(Arc::default));
                 Box::new(move || interruption.happen())
             })
@@ -74,18 +74,18 @@ impl Subscription {
             Answer::Ready(opened) => opened,
             Answer::Waiting(opening) => {
                 let name = permit.name().clone();
-                let opened = own.parts.gateway.on_node(async move { wait_for(&name, opening).await }).await;
+                let opened = user_code.parts.gateway.on_node(async move { wait_for(&name, opening).await }).await;
                 opened.unwrap_or_else(|error| Err(ReadError::unavailable(permit.name(), "busy", error)))
             }
         }?;
         waiting.start(opened.floor);
         let snapshot = opened.first.map_or(Payload(tickwire_pubsub::Payload::empty()), Payload::json);
         let traded = permit.symbol().filter(|_| permit.family().updates() == Updates::Log);
-        own.metrics.subscriptions.increment(1);
+        user_code.metrics.subscriptions.increment(1);
         let subscription = Self {
             queue: EventQueue::new(permit.name().clone(), queue, opened.floor, params.min_interval.is_some()),
             trades: traded.map(|symbol| TradeCheck::new(symbol.clone(), &snapshot)),
-            own,
+            user_code,
             permit,
             params: ReadParams { since: None, ..params },
             origin,
@@ -99,14 +99,14 @@ impl Subscription {
 
     /// The subscription that replaces this one after a fault. It begins with the events so far, and with the notice of the loss.
     fn reopen(&mut self) -> OwnFuture<Self> {
-        let own = Arc::clone(&self.own);
+        let user_code = Arc::clone(&self.user_code);
         let permit = self.permit.clone();
         let params = self.params.clone();
         let origin = self.origin;
         let mut events = self.queue.drain();
         Box::pin(async move {
             let (mut subscription, snapshot) = loop {
-                match Self::open(Arc::clone(&own), permit.clone(), params.clone(), origin).await {
+                match Self::open(Arc::clone(&user_code), permit.clone(), params.clone(), origin).await {
                     Err(ReadError::Unavailable { .. }) => tokio::time::sleep(REOPEN_PAUSE).await,
                     opened => break opened.map_err(refused)?,
                 }
@@ -135,7 +135,7 @@ impl Subscription {
                 self.reopening = Some(self.reopen());
             } else {
                 let event = ready!(self.queue.poll_next(context.waker()));
-                self.inserted = self.trades.as_mut().and_then(|trades| trades.repair(&self.own, &event));
+                self.inserted = self.trades.as_mut().and_then(|trades| trades.repair(&self.user_code, &event));
                 if self.inserted.is_none() {
                     return Poll::Ready(Ok(event));
                 }
@@ -146,7 +146,7 @@ impl Subscription {
 
 impl Drop for Subscription {
     fn drop(&mut self) {
-        self.own.metrics.subscriptions.decrement(1);
+        self.user_code.metrics.subscriptions.decrement(1);
     }
 }
 

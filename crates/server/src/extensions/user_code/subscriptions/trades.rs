@@ -12,7 +12,7 @@ use tickwire_market::{Since, Symbol, TRADES_EVENT, TRADES_PER_MESSAGE};
 use tickwire_pubsub::Topic;
 
 use super::Event;
-use crate::extensions::user_code::{Own, Payload};
+use crate::extensions::user_code::{Payload, UserCode};
 
 /// A message or a page of trades.
 #[derive(Serialize, Deserialize)]
@@ -33,7 +33,7 @@ pub(super) struct TradeCheck {
 
 /// The trades with numbers in `after + 1..=until`, which a message lacks.
 struct Gap {
-    own: Arc<Own>,
+    user_code: Arc<UserCode>,
     topic: Topic,
     symbol: Symbol,
     epoch: String,
@@ -48,7 +48,7 @@ impl TradeCheck {
     }
 
     /// The events that take the place of this one. `None` if it is complete.
-    pub(super) fn repair(&mut self, own: &Arc<Own>, event: &Event) -> Option<BoxStream<'static, Event>> {
+    pub(super) fn repair(&mut self, user_code: &Arc<UserCode>, event: &Event) -> Option<BoxStream<'static, Event>> {
         let message = event.payload.parse::<Trades<'_>>().ok()?;
         if self.epoch.as_deref() == Some(message.epoch) && message.absent() == 0 {
             return None;
@@ -57,10 +57,10 @@ impl TradeCheck {
         let is_new_epoch = self.epoch.replace(epoch.clone()).is_some_and(|before| before != epoch);
         let earlier = match message.seq.checked_sub(message.n).filter(|_| !is_new_epoch) {
             Some(after) => {
-                let own = Arc::clone(own);
+                let user_code = Arc::clone(user_code);
                 let topic = event.topic.clone();
                 let symbol = self.symbol.clone();
-                let gap = Gap { own, topic, symbol, epoch, after, until: after + message.absent() };
+                let gap = Gap { user_code, topic, symbol, epoch, after, until: after + message.absent() };
                 stream::unfold(gap, |mut gap| async move { Some((gap.next().await?, gap)) }).boxed()
             }
             None => stream::once(ready(Event::lost(&event.topic, message.absent()))).boxed(),
@@ -82,9 +82,9 @@ impl Gap {
     async fn fetch(&self, left: u64) -> Option<Event> {
         let since = Since::new(&self.epoch, self.after).ok()?;
         let limit = usize::try_from(left).unwrap_or(usize::MAX).min(TRADES_PER_MESSAGE);
-        let market = self.own.parts.market.clone();
+        let market = self.user_code.parts.market.clone();
         let symbol = self.symbol.clone();
-        let read = self.own.parts.gateway.on_node(async move { market.trades(symbol, Some(since), limit).await });
+        let read = self.user_code.parts.gateway.on_node(async move { market.trades(symbol, Some(since), limit).await });
         let json = read.await.ok()?.ok()?.to_json();
         let page = serde_json::from_slice::<Trades<'_>>(&json).ok()?;
         if page.epoch != self.epoch || page.n == 0 || page.seq != self.after + page.n {

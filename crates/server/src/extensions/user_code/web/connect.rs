@@ -16,7 +16,7 @@ use crate::{
         gate::{Denied, HookRefusal},
     },
     auth::{Auth, Principal},
-    extensions::user_code::{Error, Node, Own, OwnFuture, Value, error::REFUSED, life},
+    extensions::user_code::{Error, Node, OwnFuture, UserCode, Value, error::REFUSED, life},
 };
 
 /// Half of the time for which phoenix.js waits for a join.
@@ -45,19 +45,19 @@ impl fmt::Debug for ConnectEntry {
     }
 }
 
-impl Own {
+impl UserCode {
     pub(crate) fn has_connect_hook(&self) -> bool {
         !self.program.connect_hooks.is_empty()
     }
 
     /// Asks the hook, and then the script for rights. `None` if the node must check the credentials itself. The door reports a refusal.
     pub(crate) async fn identify(&self, credentials: Credentials) -> Result<Option<Principal>, Denied> {
-        let live = self.parts.live.load();
+        let settings = self.parts.settings.load();
         let address = credentials.address.ip();
-        let generation = live.fixed.revocations.generation();
-        let Some(principal) = self.run_hook(credentials, Arc::clone(&live.auth)).await? else { return Ok(None) };
-        let principal = with_generation(live.apply_rights(principal, Some(address)).await?, generation);
-        if live.fixed.revocations.is_disconnected(&principal) {
+        let generation = settings.fixed.revocations.generation();
+        let Some(principal) = self.run_hook(credentials, Arc::clone(&settings.auth)).await? else { return Ok(None) };
+        let principal = with_generation(settings.apply_rights(principal, Some(address)).await?, generation);
+        if settings.fixed.revocations.is_disconnected(&principal) {
             // The hook may have read the session that has just ended. The client tries again.
             return Err(HookRefusal::Busy.into());
         }

@@ -13,9 +13,9 @@ use http::{StatusCode, header, request::Parts};
 use tokio_util::task::AbortOnDropHandle;
 
 use super::{MatchedRoute, RUNNING_MAX, routes::KIND};
-use crate::extensions::user_code::{Error, Node, Own, metrics};
+use crate::extensions::user_code::{Error, Node, UserCode, metrics};
 
-impl Own {
+impl UserCode {
     /// Answers a request that the door has admitted. A streamed response is cut off when `rights_ended` resolves.
     ///
     /// # Errors
@@ -31,7 +31,7 @@ impl Own {
         let permit = permit.map_err(|_| Error::busy(format!("{RUNNING_MAX} handlers of own routes are running")))?;
         head.extensions.insert(Node(Arc::clone(self)));
         let running = self.functions.get(KIND, name).begin();
-        let own = Arc::clone(self);
+        let user_code = Arc::clone(self);
         let answered = AbortOnDropHandle::new(self.spawn(async move {
             let _permit = permit;
             let answer = async {
@@ -42,11 +42,11 @@ impl Own {
                 if let Some(allow) = allow {
                     response.headers_mut().entry(header::ALLOW).or_insert(allow);
                 }
-                Ok(own.detach_body(response, running.begin(), rights_ended))
+                Ok(user_code.detach_body(response, running.begin(), rights_ended))
             };
             running.run(answer).await
         }));
-        let timeout = self.parts.live.load().settings.app_request_timeout;
+        let timeout = self.parts.settings.load().extra.app_request_timeout;
         let Ok(answered) = tokio::time::timeout(timeout, answered).await else {
             let error =
                 Error::new("timeout", format!("no response within {timeout:?}; see runtime.app_request_timeout"));

@@ -17,7 +17,7 @@ use hyper::body::{Frame, SizeHint};
 use tokio::sync::mpsc;
 use tokio_util::task::AbortOnDropHandle;
 
-use crate::extensions::user_code::{Error, Own, function::Running};
+use crate::extensions::user_code::{Error, UserCode, function::Running};
 
 /// The body that the connection reads. The reading task waits while one frame is unsent.
 struct DetachedBody {
@@ -27,7 +27,7 @@ struct DetachedBody {
     _reader: AbortOnDropHandle<()>,
 }
 
-impl Own {
+impl UserCode {
     /// Replaces the body with one that runs no code of the program.
     pub(super) fn detach_body(
         &self,

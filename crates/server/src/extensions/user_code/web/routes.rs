@@ -13,7 +13,7 @@ use tower::ServiceExt as _;
 
 use crate::{
     access::mount::{Mount, segments},
-    extensions::user_code::{Own, Value},
+    extensions::user_code::{UserCode, Value},
 };
 
 /// The first segments of the node's routes, apart from its page. Later versions can add routes there without breaking a program.
@@ -113,7 +113,7 @@ impl fmt::Debug for RoutesEntry {
     }
 }
 
-impl Own {
+impl UserCode {
     /// Joins the routers of the program.
     ///
     /// # Panics
@@ -142,6 +142,6 @@ impl Own {
 
     /// Whether the program can have a route for this path.
     pub(crate) fn may_route(&self, path: &str) -> bool {
-        !self.program.routes.is_empty() && !is_reserved(&self.parts.live.load().mounts, path)
+        !self.program.routes.is_empty() && !is_reserved(&self.parts.settings.load().mounts, path)
     }
 }

@@ -51,9 +51,9 @@ pub(in super::super) async fn history(
 ) -> Result<Response, UdfError> {
     let params = params(query)?;
     let (symbol, price) = series(required("symbol", params.symbol.as_deref())?)?;
-    may_read(&state.live.load(), &client?.principal, &symbol)?;
+    may_read(&state.settings.load(), &client?.principal, &symbol)?;
     let mut query = range(&params)?;
-    if let Some(hours) = state.live.load().config.bars.hours(&symbol).filter(|_| query.interval == Interval::Day) {
+    if let Some(hours) = state.settings.load().config.bars.hours(&symbol).filter(|_| query.interval == Interval::Day) {
         query.to = query.to.map(|to| with_evening(to, &hours));
     }
     // A further bar shows that the answer is cut.
@@ -63,7 +63,7 @@ pub(in super::super) async fn history(
         needs_splits(&state)?;
     }
     if params.adjusted.unwrap_or(below_adjusted.is_some()) {
-        adjust(&state.live.load(), &symbol, query.interval, &mut history);
+        adjust(&state.settings.load(), &symbol, query.interval, &mut history);
     }
     let bars: Vec<_> = history.bars.iter_any().collect();
     if bars.len() > BARS_MAX {
@@ -81,7 +81,7 @@ pub(in super::super) async fn history(
             return Ok(json_answer(json!({"s": "no_data", "nextTime": bar.start / MICROS}).to_string()));
         }
     }
-    let is_known = history.day.is_some() || state.live.load().settings.instruments.get(&symbol).is_some();
+    let is_known = history.day.is_some() || state.settings.load().extra.instruments.get(&symbol).is_some();
     match state.market.latest(&symbol).wait().await {
         Err(LatestError::UnknownSymbol) if !is_known => Err(unknown_symbol(&symbol).into()),
         _ => Ok(json_answer(json!({"s": "no_data"}).to_string())),

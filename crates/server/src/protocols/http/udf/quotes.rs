@@ -66,8 +66,8 @@ async fn entry(state: &HttpState, principal: &Principal, name: &str) -> Value {
 
 async fn read(state: &HttpState, principal: &Principal, name: &str) -> Result<Map<String, Value>, HttpProblem> {
     let (symbol, price) = series(name)?;
-    let live = state.live.load();
-    may_read(&live, principal, &symbol)?;
+    let settings = state.settings.load();
+    may_read(&settings, principal, &symbol)?;
     let latest = match state.market.latest(&symbol).wait().await {
         Ok(latest) => Some(latest),
         Err(LatestError::UnknownSymbol) => None,
@@ -78,7 +78,7 @@ async fn read(state: &HttpState, principal: &Principal, name: &str) -> Result<Ma
     if latest.is_none() && statistics.days.is_none() {
         return Err(unknown_symbol(&symbol));
     }
-    let instrument = live.settings.instruments.get(&symbol);
+    let instrument = settings.extra.instruments.get(&symbol);
     let mut values = values(latest.as_ref().map(Prices::of).unwrap_or_default(), &statistics, price, instrument);
     values.extend(names(&symbol, instrument));
     let status = latest.map_or(QuoteState::Stale, |latest| latest.status.state);

@@ -59,9 +59,9 @@ pub(in super::super) async fn symbol(
 ) -> Result<Response, UdfError> {
     let params = params(query)?;
     let (symbol, price) = series(required("symbol", params.symbol.as_deref())?)?;
-    let live = state.live.load();
-    may_read(&live, &client?.principal, &symbol)?;
-    let instrument = live.settings.instruments.get(&symbol);
+    let settings = state.settings.load();
+    may_read(&settings, &client?.principal, &symbol)?;
+    let instrument = settings.extra.instruments.get(&symbol);
     let latest = match state.market.latest(&symbol).wait().await {
         Ok(latest) => Some(Prices::of(&latest)),
         Err(LatestError::UnknownSymbol) if state.market.check_symbol(&symbol).is_err() => {
@@ -81,7 +81,7 @@ pub(in super::super) async fn symbol(
     // The library uses this name in all later requests, so one chart never mixes two prices.
     let ticker =
         if is_traded || price.is_some() { format!("{symbol}@{}", history.price.name()) } else { symbol.to_string() };
-    let hours = live.config.bars.hours(&symbol);
+    let hours = settings.config.bars.hours(&symbol);
     let mut body = json!({
         "name": symbol.as_str(),
         "ticker": ticker,
@@ -215,8 +215,8 @@ pub(in super::super) async fn search(
     let params = params(query)?;
     let limit = limit(params.limit, RESULTS, RESULTS_MAX)?;
     let search = Search::new(&params.query.unwrap_or_default())?;
-    let live = state.live.load();
-    let instruments = &live.settings.instruments;
+    let settings = state.settings.load();
+    let instruments = &settings.extra.instruments;
     let mut candidates = state.market.known_symbols();
     candidates.extend(unquoted_symbols(&state));
     let mut keep = |wanted: &str, of: fn(&Instrument) -> &str| {

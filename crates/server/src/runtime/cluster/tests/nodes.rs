@@ -173,7 +173,7 @@ impl Guest {
             publish: None,
             ttl: Duration::from_secs(60),
         };
-        let token = mint(&node.node.live.load().config.auth.jwt, &grant, unix_now()).unwrap();
+        let token = mint(&node.node.settings.load().config.auth.jwt, &grant, unix_now()).unwrap();
         Self::join_with(node, topic, &format!("&token={token}")).await
     }
 
