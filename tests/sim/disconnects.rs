@@ -2,10 +2,8 @@
 
 use std::{collections::BTreeSet, time::Duration};
 
-use tickwire_edge::{
-    EdgeMutation,
-    unstable::{DISCONNECTS_KEPT, DisconnectLog},
-};
+use tickwire_faults::mutate;
+use tickwire_pubsub::unstable::{DISCONNECTS_KEPT, DisconnectLog, DisconnectMutation};
 
 use crate::seeds::{mutate_named, try_seeds};
 
@@ -30,7 +28,7 @@ impl Node {
     }
 }
 
-pub(crate) fn cuts(seed: u64) -> Result<(), String> {
+fn cuts(seed: u64) -> Result<(), String> {
     let mut random = fastrand::Rng::with_seed(seed);
     let capacity = random.usize(4..=2 * usize::from(USERS));
     let mut core = [(); 3].map(|()| Node::new(capacity, random.i64(1..60_000_000)));
@@ -78,6 +76,21 @@ pub(crate) fn cuts(seed: u64) -> Result<(), String> {
 
 #[test]
 fn any_seed_applies_each_missed_disconnect_once_at_an_edge_node() {
-    let _active = mutate_named(EdgeMutation::ALL);
+    let _active = mutate_named(DisconnectMutation::ALL);
     try_seeds(|seed| cuts(seed).err());
+}
+
+#[test]
+fn simulator_finds_each_mutation_of_disconnects() {
+    let found = [
+        (DisconnectMutation::DisconnectRepeated, "applied twice"),
+        (DisconnectMutation::SecondDisconnectMissed, "is lost"),
+        (DisconnectMutation::DisconnectByClock, "is lost"),
+    ];
+    assert_eq!(found.map(|(mutation, _)| mutation), DisconnectMutation::ALL);
+    for (mutation, reason) in found {
+        let _active = mutate(mutation);
+        let is_found = (0..100).filter_map(|seed| cuts(seed).err()).any(|failure| failure.contains(reason));
+        assert!(is_found, "no seed finds {mutation:?}");
+    }
 }

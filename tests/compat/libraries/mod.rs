@@ -75,7 +75,9 @@ fn surfaces() -> BTreeMap<String, Surface> {
     let libraries = libraries();
     let modules = Modules::read(&libraries);
     // The commands are an internal part of the program and of the crate `tickwire`. All their items are hidden.
-    let offered = libraries.into_iter().filter(|library| library != "tickwire-commands");
+    // The rooms are released through `tickwire-broker`, whose list has them.
+    let offered =
+        libraries.into_iter().filter(|library| !["tickwire-commands", "tickwire-rooms"].contains(&library.as_str()));
     offered.map(|library| (library.clone(), Collector::surface(&modules, &library))).collect()
 }
 

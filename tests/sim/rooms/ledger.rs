@@ -7,8 +7,8 @@ use std::{
 };
 
 use parking_lot::Mutex;
-use tickwire_broker::rooms::PublishError;
 use tickwire_pubsub::{Broadcast, NodeId, OriginId, Sink, Stamp, Topic};
+use tickwire_rooms::PublishError;
 use tokio::time::Instant;
 
 #[derive(Debug)]

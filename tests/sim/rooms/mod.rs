@@ -8,8 +8,8 @@ mod old_copies;
 mod scenarios;
 mod world;
 
-use tickwire_broker::rooms::RoomMutation;
 use tickwire_faults::mutate;
+use tickwire_rooms::RoomMutation;
 
 use self::scenarios::{
     Scenario, broken_links, crash, failure, full_lanes, full_queues, join_during_a_gap, late_answers, long_freeze,

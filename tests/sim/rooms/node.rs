@@ -3,12 +3,12 @@
 use std::sync::Arc;
 
 use futures_util::{future::BoxFuture, stream};
-use tickwire_broker::rooms::{Host, Now, RoomBounds, RoomEntry, RoomEvent, Rooms, SavedIn, TICK};
 use tickwire_pubsub::{
     MemberState, NodeId, PubSub, Topic,
     requests::{Handlers, PeerClient},
     testing::Network,
 };
+use tickwire_rooms::{Host, Now, RoomBounds, RoomEntry, RoomEvent, Rooms, SavedIn, TICK};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 

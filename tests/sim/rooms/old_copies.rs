@@ -2,8 +2,8 @@
 
 use std::{sync::Arc, time::Duration};
 
-use tickwire_broker::rooms::{Host as _, Retention, RoomBounds, RoomMessage};
 use tickwire_pubsub::Payload;
+use tickwire_rooms::{Host as _, Retention, RoomBounds, RoomMessage};
 
 use super::{
     node::{Node, NodeSettings},

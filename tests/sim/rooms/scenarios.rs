@@ -4,8 +4,8 @@ use std::{sync::Arc, time::Duration};
 
 use fastrand::Rng;
 use futures_util::future::join;
-use tickwire_broker::rooms::RoomBounds;
 use tickwire_pubsub::{Lane, MemberState};
+use tickwire_rooms::RoomBounds;
 
 use super::{
     checks::{JOIN_SPREADS, Promises, check},

@@ -13,11 +13,11 @@ use std::{
 use fastrand::Rng;
 use futures_util::future::select;
 use parking_lot::Mutex;
-use tickwire_broker::rooms::{Host as _, JoinedHistory, RoomMessage};
 use tickwire_pubsub::{
     MemberState, Members as _, NodeId, OriginId, Payload, Topic,
     testing::{Conditions, Network},
 };
+use tickwire_rooms::{Host as _, JoinedHistory, RoomMessage};
 use tokio::sync::oneshot;
 
 use super::{

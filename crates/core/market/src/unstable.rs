@@ -4,7 +4,7 @@ pub use tickwire_feeds::unstable::describe_file;
 pub use tickwire_quotes::Auction;
 pub use tickwire_quotes::unstable::{
     BarBody, BodyNotes, Book, BookBudget, BookFields, BookKind, BookRecord, BooksConfig, FileOptions, Level, PriceStep,
-    TableBar, ViewShape, book_of, book_quote, decode_body, decode_file, read_bar_body,
+    TableBar, ViewShape, book_of, book_quote, decode_body, decode_file, read_bar_body, rename_reserved_publishers,
 };
 
 pub use crate::{

@@ -13,6 +13,7 @@ mod broadcast;
 mod conflate;
 mod crashes;
 mod dense_map;
+mod disconnects;
 mod drops;
 mod fanout;
 #[cfg(feature = "testing")]
@@ -36,6 +37,7 @@ mod reorder;
 pub mod requests;
 mod routes;
 mod shard_batches;
+mod site_rules;
 mod stamp;
 pub mod testing;
 mod ticks;

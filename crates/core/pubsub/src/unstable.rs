@@ -5,6 +5,7 @@ pub use crate::fixtures::batch_of;
 pub use crate::{
     batch::UpdateBatch,
     dense_map::{DenseMap, places_of},
+    disconnects::{DISCONNECTS_KEPT, DisconnectLog, DisconnectMutation, PastDisconnect, RecentDisconnects},
     peers::BatchPeers,
     publications::{Checkpoint, PublicationList},
     readers::resume_reader,
@@ -12,6 +13,7 @@ pub use crate::{
     registry::{BatchSink, attach_batch_sink, pubsub_with_batches, reads_packed_replicas, subscribe_with_key},
     relay::fill_status,
     shard_batches::ShardBatches,
+    site_rules::{Channel, Rules},
     stamp::{mix, tag_bytes},
     ticks::{align_ticks, ticks_every},
 };

@@ -14,6 +14,7 @@ pub mod decode;
 mod mapping;
 mod quote;
 mod rejection;
+mod reserved_publishers;
 mod symbol;
 pub mod table;
 pub mod text;

@@ -22,6 +22,7 @@ pub use crate::{
         message::{JsonMessage, json_elements, json_text},
     },
     quote::{book_of, book_quote, mark_gap},
+    reserved_publishers::rename_reserved_publishers,
     table::{
         reader::{FileFacts, FileOptions, TableReader},
         records::Records,

@@ -1,4 +1,4 @@
-//! The rules for sessions, messages and rooms in a cluster.
+//! The rules for sessions and messages in a cluster.
 //!
 //! This crate is internal. It has no sockets, no runtime and no clock: `server` and the simulator give it events and the time.
 //!
@@ -17,7 +17,6 @@ mod host;
 mod message;
 mod mutation;
 mod retained;
-pub mod rooms;
 mod routing;
 mod session;
 mod store;
@@ -41,4 +40,6 @@ pub use retained::{Found, Retained};
 pub use routing::{CommandOutcome, Published, Refusal, UserDelivery, is_device_name};
 pub use session::{Delivery, Queued, SavedSession, Session, SessionLimits};
 pub use store::{ROWS, Row, RowChange, Storage, StorageError, StoreKind, is_readable_row};
+#[doc(inline)]
+pub use tickwire_rooms as rooms;
 pub use tree::FilterTree;

@@ -6,7 +6,6 @@
 //! [`Mirror`], from which it serves its clients. [`Uplinks`] decides which link carries the updates. A [`Receipt`] lets the core publish each message
 //! of a site once.
 
-mod disconnects;
 mod frame;
 mod lag;
 mod message;
@@ -24,12 +23,14 @@ mod wire;
 
 pub use frame::{Frame, FrameCodec, Malformed};
 pub use message::{
-    Batch, Call, Channel, Confirmation, CoreHeartbeat, Follow, FromCore, FromSite, Hello, QueuedMessage, Rules,
-    SiteHeartbeat, SymbolChanges,
+    Batch, Call, Confirmation, CoreHeartbeat, Follow, FromCore, FromSite, Hello, QueuedMessage, SiteHeartbeat,
+    SymbolChanges,
 };
 pub use mirror::{Lookup, Mirror, Swept};
 pub use mutation::EdgeMutation;
 pub use outbox::{Outbox, Overflow};
 pub use receipt::{Receipt, Step};
+#[doc(inline)]
+pub use tickwire_pubsub::unstable::{Channel, Rules};
 pub use uplinks::{Action, HEARTBEAT_INTERVAL, SILENCE_MAX, Uplinks};
 pub use wire::{CorePacket, MESSAGE_BYTES_MAX, Parts, SitePacket};

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use tickwire_market::Symbol;
-use tickwire_pubsub::{Pattern, Stamp, Topic};
+use tickwire_pubsub::{Stamp, Topic, unstable::Rules};
 
 /// A message of an edge node.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -150,44 +150,6 @@ pub struct Confirmation {
     pub code: String,
     /// The topic of that message.
     pub topic: String,
-}
-
-/// The settings of the core that also hold at a site.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Rules {
-    /// The `[[channel]]` entries in their order.
-    pub channels: Vec<Channel>,
-    /// `auth.anonymous.read`
-    pub anonymous_read: bool,
-    /// `auth.anonymous.write`
-    pub anonymous_write: bool,
-    /// `auth.logic`
-    pub rights_script: Option<String>,
-    /// `trades.topics`
-    pub trade_topics: bool,
-    /// The topics that the site may read.
-    pub allow: Vec<Pattern>,
-    /// The topics that it may send.
-    pub publish: Vec<Pattern>,
-}
-
-/// A `[[channel]]` entry, with the words of the settings.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Channel {
-    /// Its topics.
-    pub pattern: Pattern,
-    /// Its kind.
-    pub kind: String,
-    /// Who may join.
-    pub join: String,
-    /// Who may send.
-    pub write: String,
-    /// The script that guards it.
-    pub guard: Option<String>,
-    /// The shortest time between two events of a state.
-    pub tick: Duration,
-    /// How many messages are kept for a user who is not connected.
-    pub offline_messages: usize,
 }
 
 /// Changes of a list of symbols.

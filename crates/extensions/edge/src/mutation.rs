@@ -37,10 +37,10 @@ tickwire_faults::mutations! {
     EmptyCoreBelieved,
     /// The messages of a restored folder get the identities of earlier ones.
     RunIgnored,
-    /// Each new link applies the recent disconnects again.
+    /// Has no effect. It remains for programs that name it.
     DisconnectRepeated,
-    /// A missed disconnect is ignored if its user has had an earlier one.
+    /// Has no effect. It remains for programs that name it.
     SecondDisconnectMissed,
-    /// The version of a disconnect is only the time of a clock that may be behind.
+    /// Has no effect. It remains for programs that name it.
     DisconnectByClock,
 }

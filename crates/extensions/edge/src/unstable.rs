@@ -1,7 +1,6 @@
 //! Items that only the crates of Tickwire use. They may change in any release.
 
 pub use crate::{
-    disconnects::{DISCONNECTS_KEPT, DisconnectLog, PastDisconnect, RecentDisconnects},
     lag::{Lag, PeerClock},
     mirror::set_late,
     notice::{CoreNotice, Mark, SendLimits, SiteNotice},

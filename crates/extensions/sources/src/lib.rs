@@ -26,7 +26,8 @@ mod wire;
 
 pub use config::{Ack, DeadLetterPlace, Format, SourceConfig};
 pub use mutation::SourceMutation;
-pub use names::rename_reserved_publishers;
 pub use sources::{SourceSeams, Sources};
 pub use status::{PartitionStatus, SourceState, SourceStatus};
+#[doc(inline)]
+pub use tickwire_quotes::unstable::rename_reserved_publishers;
 pub use tickwire_quotes::unstable::{FieldError, Fields};

@@ -1,16 +1,11 @@
 //! The numbers and names that stand for topics and partitions. They are the same on all nodes and in all versions.
 
-use std::collections::BTreeMap;
 use std::hash::Hasher as _;
 
 use fnv::FnvHasher;
-use smol_str::{SmolStr, format_smolstr};
+use smol_str::SmolStr;
 use tickwire_connectors::{Partition, Record};
 use tickwire_market::partition_publisher;
-use tickwire_quotes::{
-    Batch, PublisherMark, Quote,
-    internal::{BatchParts, identify},
-};
 
 use crate::SourceConfig;
 
@@ -57,36 +52,6 @@ pub(crate) fn checksum(record: &Record) -> u64 {
     fnv(time.iter().chain(record.key.iter().flatten()).chain(&record.value).copied().take(BYTES_MAX))
 }
 
-/// Puts `client/` before each `publisher` that looks like a partition's name. Otherwise a client could make the quotes of a broker look like repeats.
-///
-/// The quotes are not rejected, because version 0.3.0 accepts every name.
-#[must_use]
-pub fn rename_reserved_publishers(batch: Batch) -> Batch {
-    if batch.quotes().any(|quote| reserved_mark(quote).is_some()) { renamed(batch) } else { batch }
-}
-
-fn reserved_mark(quote: &Quote) -> Option<&PublisherMark> {
-    quote.mark().filter(|mark| mark.publisher.strip_prefix("stream/").is_some_and(|hash| hash.len() == 16))
-}
-
-#[cold]
-fn renamed(batch: Batch) -> Batch {
-    let BatchParts { quotes, rejected, publisher, .. } = batch.into();
-    let quotes = quotes.into_iter().map(|indexed| {
-        let mut quote = indexed.quote;
-        if let Some(PublisherMark { publisher, pseq }) = reserved_mark(&quote).cloned() {
-            identify(&mut quote, PublisherMark { publisher: format_smolstr!("client/{publisher}"), pseq }, None);
-        }
-        (indexed.index, Ok(quote))
-    });
-    let records: BTreeMap<_, _> = quotes.chain(rejected.into_iter().map(|it| (it.index, Err(it.rejection)))).collect();
-    let batch: Batch = records.into_values().collect();
-    match publisher {
-        Some(name) => batch.published_by(&name),
-        None => batch,
-    }
-}
-
 /// A zero byte ends each part.
 fn hash(parts: &[&str]) -> u64 {
     fnv(parts.iter().flat_map(|part| part.bytes().chain([0])))
@@ -101,7 +66,10 @@ fn fnv(bytes: impl Iterator<Item = u8>) -> u64 {
 
 #[cfg(test)]
 mod tests {
+    use tickwire_quotes::Quote;
+
     use super::*;
+    use crate::rename_reserved_publishers;
 
     /// Receivers drop repeated rows by this name, so it must never change.
     #[test]

@@ -60,6 +60,7 @@ fn sources() -> Vec<String> {
         "core/quotes",
         "core/feeds",
         "core/market",
+        "core/rooms",
         "extensions/broker",
         "extensions/coap",
         "extensions/state",

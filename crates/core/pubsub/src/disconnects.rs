@@ -5,7 +5,18 @@ use std::{collections::BTreeMap, hash::Hash, time::Duration};
 use hashbrown::HashMap;
 use tickwire_faults::mutated;
 
-use crate::EdgeMutation;
+tickwire_faults::mutations! {
+    /// A deliberate bug in the log of disconnects. The simulator must find each of them.
+    #[non_exhaustive]
+    DisconnectMutation:
+
+    /// Each new link applies the recent disconnects again.
+    DisconnectRepeated,
+    /// A missed disconnect is ignored if its user has had an earlier one.
+    SecondDisconnectMissed,
+    /// The version of a disconnect is only the time of a clock that may be behind.
+    DisconnectByClock,
+}
 
 /// How long a disconnect is remembered.
 pub const DISCONNECTS_KEPT: Duration = Duration::from_hours(24);
@@ -68,7 +79,7 @@ impl<K: Clone + Eq + Hash> DisconnectLog<K> {
     /// The version for a disconnect that begins at this node. It is higher than all known ones, even if the clocks of nodes differ.
     #[must_use]
     pub fn next_version(&self, unix_us: i64) -> i64 {
-        if mutated(EdgeMutation::DisconnectByClock) {
+        if mutated(DisconnectMutation::DisconnectByClock) {
             unix_us
         } else {
             unix_us.max(self.highest_version.saturating_add(1))
@@ -122,8 +133,8 @@ impl<K: Clone + Eq + Hash> DisconnectLog<K> {
         // A full log has applied and forgotten the disconnects up to this time.
         let forgotten_until = (self.known.len() >= self.capacity).then_some(self.complete_since);
         let is_new = |past: &PastDisconnect<K>| match self.known.get(&past.whose) {
-            Some(_) if mutated(EdgeMutation::DisconnectRepeated) => true,
-            Some(known) => known.version < past.version && !mutated(EdgeMutation::SecondDisconnectMissed),
+            Some(_) if mutated(DisconnectMutation::DisconnectRepeated) => true,
+            Some(known) => known.version < past.version && !mutated(DisconnectMutation::SecondDisconnectMissed),
             None => Some(now.saturating_sub(past.age)) > forgotten_until,
         };
         let missed: Vec<_> = other.past.into_iter().filter(is_new).collect();

@@ -1,5 +1,7 @@
 //! The rules of rooms: their order, their histories, and what happens when a member has missed a message.
 //!
+//! This crate is internal. Its items are released as `tickwire_broker::rooms`.
+//!
 //! Each message that was answered `ok` reaches each member in the order of the room. Otherwise the member is *interrupted*: it gets an error, joins
 //! again and finds the message in the history.
 //!
