@@ -15,9 +15,9 @@ use futures_util::future::ready;
 use hashbrown::HashSet;
 use parking_lot::Mutex;
 use tickwire_channels::{CloseReason, SocketInfo, Workers, survey::SocketNumber};
-use tickwire_edge::unstable::DisconnectLog;
 use tickwire_market::Moment;
 use tickwire_pubsub::requests::{CallError, Handlers, NodeAnswer, PeerClient};
+use tickwire_pubsub::unstable::DisconnectLog;
 use tokio::sync::broadcast;
 use tokio_util::sync::CancellationToken;
 

@@ -3,8 +3,8 @@
 use std::{collections::BTreeSet, future::ready, sync::Arc, time::Duration};
 
 use parking_lot::Mutex;
-use tickwire_edge::unstable::{DISCONNECTS_KEPT, PastDisconnect, RecentDisconnects};
 use tickwire_market::Moment;
+use tickwire_pubsub::unstable::{DISCONNECTS_KEPT, PastDisconnect, RecentDisconnects};
 use tickwire_pubsub::{
     NodeId,
     requests::{CallError, Handlers},

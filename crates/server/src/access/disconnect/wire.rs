@@ -5,8 +5,8 @@ use std::time::Duration;
 use bytes::{Bytes, BytesMut};
 use prost::Message as _;
 use tickwire_channels::survey::SocketNumber;
-use tickwire_edge::unstable::{PastDisconnect, RecentDisconnects};
 use tickwire_proto::mesh::v1::{self as pb, server_disconnect::Whose, server_disconnects::Past};
+use tickwire_pubsub::unstable::{PastDisconnect, RecentDisconnects};
 use tickwire_pubsub::{
     Lane,
     requests::{Request, write_message},

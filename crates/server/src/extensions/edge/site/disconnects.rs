@@ -5,8 +5,8 @@ use std::{
     time::{Duration, Instant},
 };
 
-use tickwire_edge::unstable::DISCONNECTS_KEPT;
 use tickwire_pubsub::requests::CallError;
+use tickwire_pubsub::unstable::DISCONNECTS_KEPT;
 
 use super::{Site, SiteParts};
 use crate::{
