@@ -1,19 +1,32 @@
-//! Each folder of `server` imports only the folders below it, so each one can be understood without the ones above.
+//! The core imports no extension, and each folder of `server` imports only the folders below it. So each can be understood without the ones above.
 
 use std::{
     collections::{BTreeMap, VecDeque},
     fs,
-    path::Path,
+    path::{Path, PathBuf},
 };
 
 use syn::{
     Attribute, UseTree,
     visit_mut::{self, VisitMut},
 };
+use tickwire_tests::workspace::CRATES;
 
 /// From the top down.
-const LAYERS: [&str; 12] = [
-    "unstable", "app", "operate", "doors", "programs", "storage", "topics", "reading", "access", "runtime", "config",
+const LAYERS: [&str; 14] = [
+    "unstable",
+    "app",
+    "extensions",
+    "extension",
+    "operate",
+    "protocols",
+    "node",
+    "storage",
+    "topics",
+    "reading",
+    "access",
+    "runtime",
+    "config",
     "auth",
 ];
 
@@ -197,11 +210,61 @@ fn layers_of_the_server_import_only_lower_ones() {
     }
 }
 
+/// The crates in a folder of `crates`, by their names in code.
+fn crates_in(group: &str) -> BTreeMap<String, &'static PathBuf> {
+    let members = CRATES.iter().filter(|(_, folder)| folder.parent().unwrap().ends_with(group));
+    members.map(|(name, folder)| (format!("tickwire_{name}"), folder)).collect()
+}
+
+/// The places where the core of the server names the module `extensions`, its released alias `own`, or the crate of an extension.
+fn imports_of_extensions(paths: &Paths) -> Vec<String> {
+    let crates = crates_in("extensions");
+    let is_core =
+        |module: &[String]| module.first().is_some_and(|top| !["app", "config", "extensions", "own"].contains(&&**top));
+    let is_extension = |module: &[String], path: &[String]| match from_root(module, path) {
+        Some(path) => path.first().is_some_and(|top| top == "extensions" || top == "own"),
+        None => path.first().is_some_and(|name| crates.contains_key(name)),
+    };
+    let found = paths.iter().filter(|(module, path)| is_core(module) && is_extension(module, path));
+    found.map(|(module, path)| format!("{} uses {}", module.join("::"), path.join("::"))).collect()
+}
+
+#[test]
+fn core_of_the_server_imports_no_extension() {
+    assert_eq!(imports_of_extensions(&paths_of_the_server()), [""; 0]);
+}
+
+#[test]
+fn import_of_an_extension_is_found_in_every_form() {
+    for code in [
+        "use crate::extensions::edge;",
+        "use crate::own::Node;",
+        "use tickwire_broker::*;",
+        "fn f(_: tickwire_sinks::log::TickLog) {}",
+        "fn f() { counter!(tickwire_coap::metrics::GONE); }",
+    ] {
+        let read = |module: &[String]| if module.is_empty() { "mod topics; mod app;" } else { code }.to_owned();
+        let found = imports_of_extensions(&paths(&read));
+        assert!(matches!(&found[..], [place] if place.starts_with("topics uses")), "{code}: {found:?}");
+    }
+}
+
+#[test]
+fn crates_of_the_core_depend_on_no_extension() {
+    let extensions = crates_in("extensions");
+    let core = crates_in("core");
+    assert!(core.contains_key("tickwire_market") && extensions.contains_key("tickwire_broker"));
+    for (name, folder) in core {
+        let manifest = fs::read_to_string(folder.join("Cargo.toml")).unwrap().replace('-', "_");
+        assert_eq!(extensions.keys().find(|extension| manifest.contains(*extension)), None, "{name}");
+    }
+}
+
 /// `app` and `config` are single subjects, whose files may use each other.
 #[test]
 fn modules_of_a_layer_have_no_import_cycle() {
     let paths = paths_of_the_server();
-    assert!(imports(&["doors".to_owned()], &paths)["http"].contains_key("problem"), "no imports were found");
+    assert!(imports(&["protocols".to_owned()], &paths)["http"].contains_key("problem"), "no imports were found");
     for layer in LAYERS.into_iter().filter(|layer| !["app", "config"].contains(layer)) {
         if let Some(cycle) = shortest_cycle(&imports(&[layer.to_owned()], &paths)) {
             panic!("import cycle: {cycle}; move the shared part to a module below them");

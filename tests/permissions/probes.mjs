@@ -241,7 +241,7 @@ const PHOENIX = [
 
 const YJS = Object.entries({ "y-websocket": openYWebsocket, Hocuspocus: openHocuspocus, "y-phoenix-channel": openYPhoenix }).flatMap(([library, open]) => {
   const common = {
-    route: open === openYPhoenix ? "mount ws" : "mount yjs",
+    route: open === openYPhoenix ? "mount ws" : "endpoint DocSockets",
     names: topics(/^doc:/),
     applies: ({ kind }) => open !== openYPhoenix || kind !== "topic",
     ignoresInvalid: open === openHocuspocus,
@@ -309,8 +309,8 @@ const MQTT = [
   { ...wildcard("ticker", "topic"), variant: "subscribe with +", run: subscribe((topic) => topic.replace(/^\w+/, "+")) },
   { ...MESSAGE, variant: "publish", run: publish() },
   { ...MESSAGE, variant: "will", names: topics(/^(?!user:)/), applies: ({ kind }) => kind === "topic", run: leaveWill },
-  { ...PLAIN_NAME, route: "mount mqtt", variant: "subscribe", run: subscribe((topic) => topic, { isWebSocket: true }) },
-  { ...MESSAGE, route: "mount mqtt", variant: "publish", run: publish({ isWebSocket: true }) },
+  { ...PLAIN_NAME, route: "endpoint Gateway", variant: "subscribe", run: subscribe((topic) => topic, { isWebSocket: true }) },
+  { ...MESSAGE, route: "endpoint Gateway", variant: "publish", run: publish({ isWebSocket: true }) },
 ].map(forDevices("MQTT", ({ config }) => config.mqtt));
 
 const OBSERVE = { options: { Observe: 0 } };
@@ -353,5 +353,6 @@ export const EXEMPT = {
   "service v1alpha": "is its earlier version",
   'computed &format!("/{name}/{{*rest}}")': "mounts reflection",
   'computed &format!("/{service}/{name}")': "mounts the gRPC methods, which are listed one by one",
+  "endpoint UserCode": "the routes of custom code, which the program itself authorizes",
   "mount path": "retries the routes without empty path segments",
 };

@@ -9,7 +9,9 @@ mod access;
 mod app;
 pub mod auth;
 pub mod config;
+mod extension;
 mod extensions;
+mod node;
 mod operate;
 mod protocols;
 #[doc(hidden)]

@@ -16,8 +16,10 @@ use hashbrown::HashSet;
 use parking_lot::Mutex;
 use tickwire_channels::{CloseReason, SocketInfo, Workers, survey::SocketNumber};
 use tickwire_market::Moment;
-use tickwire_pubsub::requests::{CallError, Handlers, NodeAnswer, PeerClient};
-use tickwire_pubsub::unstable::DisconnectLog;
+use tickwire_pubsub::{
+    requests::{CallError, Handlers, NodeAnswer, PeerClient},
+    unstable::DisconnectLog,
+};
 use tokio::sync::broadcast;
 use tokio_util::sync::CancellationToken;
 
@@ -62,6 +64,9 @@ pub(crate) struct Selection {
 
 /// The connections of devices, which belong to a higher layer.
 pub(crate) trait Sessions: Send + Sync {
+    /// The number of sessions that this node holds.
+    fn count(&self) -> usize;
+
     /// Closes connections, and ends their logins.
     fn disconnect(&self, selection: &Selection);
 
@@ -73,7 +78,7 @@ pub(crate) struct Disconnects {
     peers: PeerClient,
     workers: Workers,
     settings: SettingsHandle,
-    sessions: Arc<dyn Sessions>,
+    pub(crate) sessions: Arc<dyn Sessions>,
     log: Mutex<DisconnectLog<Clients>>,
     started_at: Instant,
     new_peers: NewPeers,

@@ -12,9 +12,8 @@ use tickwire_channels::{SocketInfo, handshake::AuthToken};
 use tickwire_timing::RateLimit;
 
 use crate::{
-    access::admission::SocketPermit,
+    access::{admission::SocketPermit, authorizer::GuardRefusal},
     auth::{AuthError, Principal, unix_now},
-    extensions::scripts::runner::GuardRefusal,
     runtime::telemetry,
 };
 

@@ -9,14 +9,14 @@ use std::{net::IpAddr, sync::Arc, time::Duration};
 use arc_swap::ArcSwap;
 use http::HeaderMap;
 use tickwire_auth::unstable::is_key_withdrawn;
-use tickwire_edge::Rules;
-use tickwire_pubsub::Pattern;
+use tickwire_pubsub::{Pattern, unstable::Rules};
 use tokio::sync::watch;
 
 pub(crate) use self::routes::{FamilyPattern, Precedence, Route};
 use self::routes::{Reserved, Routes};
 use crate::{
     access::{
+        authorizer::{Authorizer, GuardRefusal, GuardedClient},
         gate::Denied,
         mount::{Mount, Transport},
         permissions::Gate,
@@ -28,7 +28,6 @@ use crate::{
         Access, AnonymousRights, AuthConfig, ChannelKind, ChannelRule, Config, DevKey, DocConfig, Settings,
         StateConfig, prefixes::PrefixRule,
     },
-    extensions::scripts::runner::{GuardRefusal, Scripts, client_of},
 };
 
 /// The settings of the room with the events of the cluster. Its history is kept for a week after the end of all nodes.
@@ -106,8 +105,7 @@ pub(crate) struct FixedParts {
     pub(crate) own_patterns: Vec<Pattern>,
     pub(crate) families: Vec<FamilyPattern>,
     pub(crate) revocations: Arc<Revocations>,
-    /// The scripts that the guards name. They change without a reload.
-    pub(crate) scripts: Arc<Scripts>,
+    pub(crate) authorizer: Arc<dyn Authorizer>,
 }
 
 /// A `[[channel]]` entry, ready for use.
@@ -204,7 +202,12 @@ impl ActiveSettings {
 
     /// The `[[channel]]` entry of a topic. Topics that the server or own code serves have none.
     pub(crate) fn channel_of(&self, topic: &str) -> Option<&ChannelSetting> {
-        match self.routes.find(topic)? {
+        self.entry_on(self.routes.find(topic)?)
+    }
+
+    /// The `[[channel]]` entry of a route.
+    pub(crate) fn entry_on(&self, route: Route) -> Option<&ChannelSetting> {
+        match route {
             Route::Channel(index) => Some(&self.channels[index]),
             Route::UserCode(_)
             | Route::Family(_)
@@ -337,8 +340,7 @@ impl ActiveSettings {
         let Some(script) = self.rights_script.as_ref().filter(|_| principal.awaits_limit()) else {
             return Ok(principal);
         };
-        // Nodes without the script must not pay for the size of this future.
-        let patterns = Box::pin(self.fixed.scripts.rights(script, &principal, address)).await?;
+        let patterns = self.fixed.authorizer.rights(script, &principal, address).await?;
         if self.fixed.revocations.is_disconnected(&principal) {
             // The script may have read the rights that have just ended. The client tries again.
             return Err(GuardRefusal::Busy.into());
@@ -391,7 +393,7 @@ impl ActiveSettings {
         topic: &str,
     ) -> Result<(), GuardRefusal> {
         let Some(guard) = self.guard_of(topic).filter(|_| !principal.is_server()) else { return Ok(()) };
-        self.fixed.scripts.pass(guard, client_of(principal, address), topic).await
+        Arc::clone(&self.fixed.authorizer).pass(guard, &GuardedClient::new(principal, address), topic).await
     }
 
     /// Whether a refused token cannot be a credential of this node. If keys for tokens are configured, everything with the form of a token counts as

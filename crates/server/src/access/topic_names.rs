@@ -1,6 +1,6 @@
 //! The names of the topics that the server serves itself. No `[[channel]]` entry applies to them.
 
-pub(crate) use tickwire_broker::rooms::INTERNAL_PREFIX;
+pub(crate) use tickwire_rooms::INTERNAL_PREFIX;
 
 /// Only clients that may read every ticker may read this topic.
 pub(crate) const ALL_TICKERS: &str = "ticker:*";

@@ -9,8 +9,7 @@ use std::{
 use tickwire_cluster::balance::{Settling, SocketLoad};
 use tickwire_pubsub::{NodeId, View};
 
-use super::Node;
-use crate::{config::BalanceConfig, runtime::metrics};
+use crate::{app::Server, config::BalanceConfig, runtime::metrics};
 
 /// How long a node may take to report its load.
 const DEADLINE: Duration = Duration::from_secs(2);
@@ -18,17 +17,13 @@ const DEADLINE: Duration = Duration::from_secs(2);
 /// How soon a node notices that a reload has turned the balance on.
 const DISABLED_INTERVAL: Duration = Duration::from_secs(5);
 
-impl Node {
+impl Server {
     pub(super) fn start_balance(self: &Arc<Self>) {
         if !self.mode.is_in_cluster() {
             return;
         }
-        let node = Arc::clone(self);
-        self.supervise("balance", move |cancel| {
-            let node = Arc::clone(&node);
-            async move {
-                cancel.run_until_cancelled(node.balance_periodically()).await;
-            }
+        self.supervise("balance", self, async |node, cancel| {
+            cancel.run_until_cancelled(node.balance_periodically()).await;
         });
     }
 

@@ -1,40 +1,36 @@
 //! Binds the ports of a node, and connects them with its layers.
 
-mod lower;
-mod upper;
+pub(super) mod lower;
+pub(super) mod upper;
 
-use std::sync::{Arc, Once};
+use std::sync::Arc;
 
 use axum::Router;
 use opentelemetry_otlp::ExporterBuildError;
-use parking_lot::Mutex;
 use tickwire_market::Moment;
-use tickwire_pubsub::NodeId;
+use tickwire_pubsub::{NodeId, requests::PeerClient};
 
-use self::{
-    lower::{Access, Lower, MarketData, Plan, Runtime, Topics},
-    upper::{Doors, Programs, Storage},
-};
+use self::lower::Plan;
 use super::{
-    Addresses, App, DevelopmentKey, Node,
-    families::{FAMILIES, NewFamily},
+    Addresses, App, DevelopmentKey, Server,
+    extensions::{self, Addition},
 };
 use crate::{
     config::{Config, Settings, certificates::IdentityError},
+    extension::Registry,
     extensions::{
-        devices::coap::{CoapParts, CoapTask},
-        edge,
-        user_code::{OwnPort, Program},
+        devices::extension::DevicePorts,
+        user_code::{Program, extension::bind_ports},
     },
+    operate::{admin, observe::is_ready},
     protocols::{
-        listener,
-        listener::{BindError, Bound, HttpTimeouts, Port, PortKind, PortParts},
+        grpc,
+        http::{self, SocketGateway, longpoll::SessionTokens},
+        listener::{BindError, Bound, Port, PortKind, PortParts, bind},
     },
     runtime::{
-        cluster::{ClusterMode, SimulatedCluster, SimulatedNode},
-        idempotency::IdempotencyKeys,
+        cluster::{ClusterMode, SimulatedCluster, SimulatedNode, secrets},
         lifecycle::Tasks,
-        telemetry,
     },
 };
 
@@ -68,7 +64,7 @@ pub enum BuildError {
 }
 
 impl BuildError {
-    fn of(what: &'static str) -> impl Fn(std::io::Error) -> Self {
+    pub(super) fn of(what: &'static str) -> impl Fn(std::io::Error) -> Self {
         move |cause| Self::Threads { what, cause }
     }
 }
@@ -97,7 +93,7 @@ impl App {
             Some(cluster) => ClusterMode::Simulated(SimulatedNode::new(&cluster.0, &id)),
             None => ClusterMode::bind(&config, &id).await?,
         };
-        Self::build_in(mode, config, Arc::new(program), FAMILIES)
+        Self::build_in(mode, config, Arc::new(program), &[])
     }
 
     /// Builds a node that runs alone or in this cluster.
@@ -105,41 +101,30 @@ impl App {
         mode: ClusterMode,
         config: Config,
         program: Arc<Program>,
-        families: &[NewFamily],
+        additions: &[Addition],
     ) -> Result<Self, BuildError> {
-        describe_metrics();
+        extensions::describe_metrics();
         let settings = Settings::of(&config).and_then(Settings::with_files).map_err(|errors| BuildError::Threads {
             what: "with these settings",
             cause: std::io::Error::other(errors),
         })?;
-        let bind = |kind: PortKind, address| listener::bind(kind.setting(), address);
-        let http = bind(PortKind::Http, config.listen.http)?;
-        let grpc = bind(PortKind::Grpc, config.listen.grpc)?;
-        let admin = bind(PortKind::Admin, config.listen.admin)?;
-        let mqtt = config.listen.mqtt.map(|address| bind(PortKind::Mqtt, address)).transpose()?;
-        let mqtts = config.listen.mqtts.map(|address| bind(PortKind::Mqtts, address)).transpose()?;
-        let coap = &settings.coap;
-        let bind_coap = |kind: PortKind, address: Option<_>, has_tcp| {
-            address
-                .map(|address| listener::bind_datagrams(kind.setting(), address, has_tcp))
-                .transpose()
-                .map(Option::unzip)
-        };
-        let (udp, coap_tcp) = bind_coap(PortKind::Coap, coap.as_ref().and_then(|coap| coap.plain), true)?;
-        let has_certificate = config.listen.tls.is_some();
-        let (dtls, coap_tls) = bind_coap(PortKind::Coaps, coap.as_ref().and_then(|coap| coap.secure), has_certificate)?;
-        let mut own_ports = Vec::new();
-        for set in settings.own_ports.iter().filter(|set| program.ports.iter().any(|port| port.name == set.name)) {
-            own_ports.push((listener::bind(&set.key(), set.address)?, set.clone()));
-        }
+        // A port that is in use must stop the node before it has started any thread.
+        let http = bind("listen.http", config.listen.http)?;
+        let grpc = bind("listen.grpc", config.listen.grpc)?;
+        let admin = bind("listen.admin", config.listen.admin)?;
+        let device_ports = DevicePorts::bind(&config, &settings)?;
+        let own_ports = bind_ports(&program, &settings)?;
+        let [mqtt, mqtts] = device_ports.mqtt_addresses();
         let addresses = Addresses {
             http: http.address,
             grpc: grpc.address,
             admin: admin.address,
             mesh: mode.address(),
-            mqtt: mqtt.as_ref().map(|bound| bound.address),
-            mqtts: mqtts.as_ref().map(|bound| bound.address),
+            mqtt,
+            mqtts,
         };
+        let coap_addresses = device_ports.coap_addresses();
+        let own_addresses = own_ports.iter().map(|(set, bound)| (set.key(), bound.address)).collect();
         let development_key = DevelopmentKey::create(&config, &addresses);
         let root = Tasks::new();
         let plan = Plan {
@@ -147,105 +132,37 @@ impl App {
             config,
             settings,
             program,
-            families,
+            additions,
             admin: addresses.admin,
             development_key: development_key.key(),
             root: &root,
         };
-        let node = Arc::new(Node::build(plan)?);
-        node.close_streams_on_drain();
-        let limits = &node.settings.load().config.limits;
-        let parts = PortParts {
-            limiter: Arc::clone(&node.limiter),
-            tls: node.tls.clone(),
-            timeouts: HttpTimeouts { header: limits.header_timeout, keep_alive: limits.keep_alive_timeout },
-        };
-        let state = node.http_state();
-        let router = crate::protocols::http::router(Arc::clone(&state), node.lifecycle.frontend.clone());
-        let port = |kind, Bound { listener, .. }, router| Port::new(kind, listener, router, &parts);
-        let mut ports = vec![
-            port(PortKind::Http, http, router).with_direct(state).with_sockets(node.sockets.upgrades()),
-            port(PortKind::Grpc, grpc, node.grpc_router()),
-            port(PortKind::Admin, admin, node.admin_router()),
-        ];
-        for (kind, bound) in [(PortKind::Mqtt, mqtt), (PortKind::Mqtts, mqtts)] {
-            ports.extend(bound.map(|bound| port(kind, bound, Router::new()).with_mqtt(Arc::clone(&node.mqtt))));
-        }
-        for (kind, bound) in [(PortKind::Coap, coap_tcp.flatten()), (PortKind::Coaps, coap_tls.flatten())] {
-            ports.extend(
-                bound.zip(node.coap.clone()).map(|(bound, coap)| port(kind, bound, Router::new()).with_coap(coap)),
-            );
-        }
-        let coap = node.coap.as_ref().map(|gateway| {
-            let parts = CoapParts { streams: Arc::clone(&node.streams), limiter: Arc::clone(&node.limiter) };
-            CoapTask::new(gateway, parts, udp, dtls).map(Box::new)
-        });
-        let coap = coap.transpose().map_err(BuildError::of("CoAP"))?;
-        let own_addresses = own_ports.iter().map(|(bound, set)| (set.key(), bound.address)).collect();
-        for (bound, set) in own_ports {
-            let kind = if set.has_tls { PortKind::AppTls } else { PortKind::App };
-            tracing::info!(port = set.key(), address = %bound.address, "listening for a custom protocol");
-            let user_code = node.user_code.as_ref().and_then(|user_code| OwnPort::find(user_code, &set.name));
-            ports.extend(user_code.map(|user_code| port(kind, bound, Router::new()).with_own(Arc::new(user_code))));
-        }
-        Ok(Self { node, addresses, own_addresses, ports, coap, development_key, root, sources: None })
+        let (server, registry) = extensions::build(&plan, device_ports, own_ports)?;
+        server.close_streams_on_drain();
+        let ports = server.ports([http, grpc, admin], registry)?;
+        let node = Arc::new(server);
+        Ok(Self { node, addresses, own_addresses, coap_addresses, ports, development_key, root, sources: None })
     }
 }
 
-impl Node {
-    /// Builds the layers from the bottom up.
-    fn build(plan: Plan<'_>) -> Result<Self, BuildError> {
-        let runtime = Runtime::build(&plan)?;
-        let market = MarketData::build(&plan, &runtime)?;
-        let topics = Topics::build(&plan, &runtime, &market)?;
-        let access = Access::build(&plan, &runtime, &market, &topics);
-        let lower = Lower { plan, runtime, market, topics, access };
-        let programs = Programs::build(&lower)?;
-        let storage = Storage::build(&lower)?;
-        let doors = Doors::build(&lower, &storage, &programs)?;
-        let observer = lower.observer(&storage, &programs, &doors);
-        let Lower { plan, runtime, market, topics, access } = lower;
-        Ok(Self {
-            mode: plan.mode,
-            program: plan.program,
-            idempotency: Arc::new(IdempotencyKeys::new(runtime.peers.clone())),
-            peers: runtime.peers,
-            pubsub: runtime.pubsub,
-            formation: runtime.formation,
-            lifecycle: runtime.lifecycle,
-            tls: runtime.tls,
-            traces: runtime.traces,
-            market: market.market,
-            quotes: market.quotes,
-            tick_log: market.tick_log,
-            sinks: market.sinks,
-            site: market.site,
-            derived: topics.derived,
-            rooms: topics.rooms,
-            states: topics.states,
-            documents: topics.documents,
-            presence: topics.presence,
-            settings: access.settings,
-            limiter: access.limiter,
-            streams: access.streams,
-            persistence: storage.persistence,
-            bars: storage.bars,
-            derived_source: storage.derived_source,
-            user_code: programs.user_code,
-            singletons: programs.singletons,
-            logic: programs.logic,
-            channels: doors.channels,
-            workers: doors.workers,
-            sockets: doors.sockets,
-            mqtt: doors.mqtt,
-            coap: doors.coap,
-            feeds: doors.feeds,
-            disconnects: doors.disconnects,
-            site_links: doors.site_links,
-            bars_workers: Mutex::new(Some(market.bars_workers)),
-            remote_polls: Arc::default(),
-            observer,
-        })
+impl Server {
+    /// The three ports of the ticker with all their routes, and then the ports of the extensions.
+    fn ports(&self, [http, grpc, admin]: [Bound; 3], added: Registry) -> Result<Vec<Port>, BuildError> {
+        let session_tokens = session_tokens(&self.settings.load().config, &self.peers).ok_or(BuildError::Randomness)?;
+        let sockets = Arc::new(SocketGateway { node: Arc::clone(&self.node), session_tokens });
+        let observer = Arc::clone(&self.observer);
+        let grpc_router = grpc::router(&self.node, move || is_ready(&observer.checks()));
+        let parts = PortParts::of(self);
+        let port = |kind, bound: Bound, router| Port::new(kind, bound.listener, router, &parts);
+        let mut ports = vec![
+            port(PortKind::HTTP, http, http::router(Arc::clone(&sockets), added.http))
+                .with_direct(Arc::clone(&self.node) as _)
+                .with_sockets(sockets.upgrades()),
+            port(PortKind::GRPC, grpc, added.grpc.into_iter().fold(grpc_router, Router::merge)),
+            port(PortKind::ADMIN, admin, admin::router(Arc::clone(&self.observer), added.admin)),
+        ];
+        ports.extend(added.ports);
+        Ok(ports)
     }
 
     /// Event streams and gRPC subscriptions never end on their own, so the drain has to close them.
@@ -259,13 +176,11 @@ impl Node {
     }
 }
 
-/// Installs the recorder, and describes the metrics of modules that have their own. This resets gauges, so it happens once in a process.
-fn describe_metrics() {
-    static DESCRIBED: Once = Once::new();
-    telemetry::recorder();
-    DESCRIBED.call_once(|| {
-        crate::extensions::devices::messages::metrics::describe();
-        tickwire_coap::metrics::describe();
-        edge::metrics::describe();
-    });
+/// The nodes of a cluster share the key of their session tokens. A single node uses a random key.
+fn session_tokens(config: &Config, peers: &PeerClient) -> Option<SessionTokens> {
+    let id = peers.local().clone();
+    if peers.is_single_node() {
+        return SessionTokens::random(id);
+    }
+    Some(SessionTokens::new(secrets(config).keys(&[b"longpoll"]), id))
 }

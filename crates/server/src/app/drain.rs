@@ -4,13 +4,17 @@ use std::time::Duration;
 
 use tickwire_pubsub::MemberState;
 
-use super::{
-    Node,
-    deadline::{Deadline, in_order},
+use crate::{
+    app::Server,
+    config::DrainConfig,
+    extension::Phase,
+    runtime::lifecycle::{
+        Tasks,
+        deadline::{Deadline, in_order},
+    },
 };
-use crate::{config::DrainConfig, runtime::lifecycle::Tasks};
 
-impl Node {
+impl Server {
     /// Drains the node within `drain.deadline`, or until it is asked to stop at once.
     pub(super) async fn drain(&self, admin: &Tasks, root: &Tasks) {
         let config = self.settings.load().config.drain.clone();
@@ -18,10 +22,7 @@ impl Node {
         let deadline = Deadline::new(deadline, self.lifecycle.stop.clone());
         tracing::info!(sockets = self.workers.connections(), ?delay, ?spread, "draining");
         self.lifecycle.health.set_draining();
-        self.logic.begin_drain();
-        if let Some(user_code) = &self.user_code {
-            user_code.begin_drain();
-        }
+        self.enter_together(Phase::Draining).await;
         tokio::select! {
             () = Box::pin(self.drain_in_order(&config, &deadline)) => {}
             () = deadline.leaves(Duration::ZERO) => self.report_deadline(),
@@ -57,9 +58,7 @@ impl Node {
             }
         };
         self.leave_cluster().await;
-        // A sink needs a moment to report its unsent rows.
-        let sinks = self.sinks.drain(deadline.left().saturating_sub(deadline.reserve() / 2));
-        tokio::join!(departure.step("sinks", sinks), departure.step("store", self.lifecycle.backend.end()));
+        tokio::join!(self.enter_together(Phase::Left(deadline)), departure.step("store", self.lifecycle.backend.end()));
         if let Some(traces) = self.traces.clone() {
             traces.stop().await;
         }
@@ -108,34 +107,19 @@ impl Node {
         }
     }
 
-    /// Own code can publish to sessions, and the wills of sessions can go to rooms, so they end in this order.
     async fn hand_over_topics(&self, deadline: &Deadline) {
         let departure = &self.lifecycle.departure;
         let patience = || deadline.left_for_handovers() / 2;
-        let mut lost = 0;
-        let user_code = async {
-            if let Some(user_code) = &self.user_code {
-                departure.step("own code", user_code.drain(deadline.left())).await;
-            }
-        };
-        let scripts = departure
-            .step("scripts", self.logic.finish_calls(deadline.left_for_handovers().saturating_sub(deadline.reserve())));
-        let programs = Box::pin(async {
-            tokio::join!(user_code, scripts);
-        });
-        let sessions = async { lost = departure.step("sessions", self.mqtt.devices.broker.hand_over_sessions()).await };
+        let programs = self.enter_together(Phase::EndingPrograms(deadline));
+        let sessions = self.enter_together(Phase::MovingSessions);
         let topics = Box::pin(async {
             tokio::join!(
-                departure.step("states", self.states.handed_over()),
-                departure.step("documents", self.documents.handed_over()),
+                self.enter_together(Phase::MovingTopics),
                 departure.step("rooms", self.hand_over_rooms()),
                 departure.step("feeds", self.feeds.end()),
             );
         });
         in_order(programs, patience(), Box::pin(async { in_order(sessions, patience(), topics).await })).await;
-        if lost > 0 {
-            tracing::warn!(lost, "no other node could take these sessions of MQTT and CoAP clients");
-        }
     }
 
     async fn hand_over_rooms(&self) {
@@ -150,22 +134,16 @@ impl Node {
         let _ = tokio::time::timeout(TIMEOUT, self.mode.leave()).await;
     }
 
-    /// Ends the threads of workers, bars, the tick log, the queue for the core and own code. A thread that hangs is abandoned.
+    /// Ends the threads of workers, bars and extensions. A thread that hangs is abandoned.
     pub(super) async fn join_threads(&self) {
         const TIMEOUT: Duration = Duration::from_secs(5);
         let (workers, bars) = (self.workers.clone(), self.bars_workers.lock().take());
-        let (tick_log, site) = (self.tick_log.clone(), self.site.clone());
         let joined = tokio::task::spawn_blocking(move || {
             workers.shutdown();
-            if let Some(tick_log) = tick_log {
-                tick_log.close();
-            }
-            site.iter().for_each(|site| site.close());
             drop(bars);
         });
-        let _ = tokio::time::timeout(TIMEOUT, joined).await;
-        if let Some(user_code) = &self.user_code {
-            user_code.end();
-        }
+        let until = tokio::time::Instant::now() + TIMEOUT;
+        let _ = tokio::time::timeout_at(until, joined).await;
+        let _ = tokio::time::timeout_at(until, self.enter_together(Phase::Ended)).await;
     }
 }

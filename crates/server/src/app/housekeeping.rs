@@ -7,93 +7,66 @@ use std::{
 
 use futures_util::FutureExt as _;
 use tickwire_faults::{Unit, point};
+use tickwire_market::Market;
+use tickwire_presence::Presence;
 use tickwire_pubsub::{Topic, unstable::ticks_every};
 use tickwire_workers::unstable::deliver_on_runtime;
 use tokio_util::sync::CancellationToken;
 
-use super::Node;
 use crate::{
+    access::disconnect::Disconnects,
+    app::Server,
     auth::update_token_keys,
-    extensions::scripts::keep_of_receipts,
     runtime::{
         cluster::{ClusterHealthMonitor, HealthChange},
-        layout::Layout,
         memory_budget::{Histories, MemoryBudget},
         metrics, telemetry,
     },
+    storage::persistence::Persistence,
     topics::events,
 };
 
 const INTERVAL: Duration = Duration::from_secs(5);
 
-impl Node {
+impl Server {
     pub(super) fn start_housekeeping(self: &Arc<Self>) {
-        let presence = self.presence.clone();
-        self.supervise("presence", move |cancel| presence.clone().run(cancel));
-        let market = self.market.clone();
-        self.supervise("market sweep", move |cancel| market.clone().run(cancel));
-        let disconnects = Arc::clone(&self.disconnects);
-        self.supervise("disconnects", move |cancel| Arc::clone(&disconnects).run(cancel));
-        let derived = Arc::clone(&self.derived);
+        self.supervise("presence", &self.presence, Presence::run);
+        self.supervise("market sweep", &self.market, Market::run);
+        self.supervise("disconnects", &self.disconnects, Disconnects::run);
         let source = Arc::clone(&self.derived_source);
-        self.supervise("derived topics", move |cancel| Arc::clone(&derived).run(Arc::clone(&source), cancel));
-        let persistence = Arc::clone(&self.persistence);
-        self.supervise("store", move |cancel| Arc::clone(&persistence).run(cancel));
-        let persistence = Arc::clone(&self.persistence);
-        self.supervise("store cache", move |cancel| Arc::clone(&persistence).run_cache(cancel));
-        let persistence = Arc::clone(&self.persistence);
-        self.supervise("folders", move |cancel| Arc::clone(&persistence).watch_folders(cancel));
+        self.supervise("derived topics", &self.derived, move |derived, cancel| {
+            derived.run(Arc::clone(&source), cancel)
+        });
+        self.supervise("store", &self.persistence, Persistence::run);
+        self.supervise("store cache", &self.persistence, Persistence::run_cache);
+        self.supervise("folders", &self.persistence, Persistence::watch_folders);
         if let Some(budget) = MemoryBudget::of(&self.settings.load().extra) {
             let histories = Histories {
                 market: self.market.clone(),
                 bars: self.quotes.bars.clone(),
                 trade_bars: self.quotes.trade_bars.clone(),
             };
-            self.supervise("memory budget", move |cancel| budget.run(histories.clone(), cancel));
+            self.supervise("memory budget", &histories, move |histories, cancel| budget.run(histories, cancel));
         }
         let tasks = &self.lifecycle.backend;
         let cancel = tasks.cancelled().clone();
         tasks.spawn("memory", Arc::clone(&self.observer).watch_memory(cancel.clone()));
-        tasks
-            .spawn("events", events::publish(self.mode.clone(), self.workers.clone(), Arc::clone(&self.rooms), cancel));
-        let (states, settings) = (Arc::clone(&self.states), self.settings.clone());
-        self.supervise("states", move |_| {
-            let settings = settings.clone();
-            Arc::clone(&states)
-                .run(move |topic| keep_of_receipts(topic).or_else(|| Some(settings.load().state_rule(topic)?.keep)))
-        });
-        let (documents, settings) = (Arc::clone(&self.documents), self.settings.clone());
-        self.supervise("documents", move |_| {
-            let settings = settings.clone();
-            Arc::clone(&documents).run(move |topic| settings.load().doc_rule(topic)?.keep)
-        });
-        self.supervise("heartbeat", measure_delay);
+        let counted = self.extensions.iter().flat_map(|extension| extension.events()).copied().collect();
+        let events = events::publish(self.mode.clone(), self.workers.clone(), Arc::clone(&self.rooms), counted, cancel);
+        tasks.spawn("events", events);
+        self.supervise("heartbeat", &(), |(), cancel| measure_delay(cancel));
         self.start_balance();
-        if self.mqtt.devices.has_gateways {
-            let mqtt = Arc::clone(&self.mqtt);
-            self.supervise("mqtt", move |cancel| {
-                let mqtt = Arc::clone(&mqtt);
-                async move {
-                    let broker = Arc::clone(&mqtt.devices.broker).run(Box::pin(cancel.clone().cancelled_owned()));
-                    tokio::join!(broker, mqtt.tickers.run(&mqtt.devices, &cancel));
-                }
-            });
-        }
-        let settings = self.settings.clone();
-        self.supervise("token keys", move |cancel| {
-            let settings = settings.clone();
+        self.supervise("token keys", &self.settings, |settings, cancel| {
             update_token_keys(move || Arc::clone(&settings.load().auth), cancel)
         });
-        if Layout::of(&self.settings.load().config.runtime).is_single_core() {
-            let pool = self.workers.pool().clone();
-            self.supervise("delivery", move |cancel| {
-                cancel.run_until_cancelled_owned(deliver_on_runtime(pool.clone())).map(drop)
+        if self.layout.is_single_core() {
+            self.supervise("delivery", self.workers.pool(), |pool, cancel| {
+                cancel.run_until_cancelled_owned(deliver_on_runtime(pool)).map(drop)
             });
         }
-        let node = Arc::clone(self);
-        self.supervise("housekeeping", move |cancel| Arc::clone(&node).sweep_periodically(cancel));
-        if let Some(tls) = self.tls.clone() {
-            self.supervise("certificate", move |cancel| Arc::clone(&tls).watch(INTERVAL, cancel));
+        self.supervise("housekeeping", self, Self::sweep_periodically);
+        if let Some(tls) = &self.tls {
+            self.supervise("certificate", tls, |tls, cancel| tls.watch(INTERVAL, cancel));
         }
     }
 

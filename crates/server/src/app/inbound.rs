@@ -13,8 +13,7 @@ use tickwire_pubsub::{
     Inbound, Lane, NodeId, Part, ProtocolViolation, PubSub, View, metrics::skipped_message, requests::Handlers,
 };
 
-use super::Node;
-use crate::extensions::{shared::replication, user_code};
+use crate::app::Server;
 
 /// Passes the messages of other nodes to pubsub, market, presence and the subsystems of the server.
 #[derive(Debug)]
@@ -27,11 +26,10 @@ pub(super) struct PeerMessageHandler {
 
 impl PeerMessageHandler {
     /// Each subsystem with messages between nodes has one line here. They learn of links and members in this order.
-    pub(super) fn new(node: &Node) -> Self {
+    pub(super) fn new(node: &Server) -> Self {
         let mut handlers = Handlers::default();
-        node.mqtt.devices.broker.register(&mut handlers);
+        node.extensions.iter().for_each(|extension| extension.serve_peers(&mut handlers));
         node.rooms.rules.register(&mut handlers);
-        replication::register(&node.states, &node.documents, &mut handlers);
         node.quotes.register(&mut handlers);
         node.derived_source.register(&mut handlers);
         node.persistence.register(&mut handlers);
@@ -40,13 +38,8 @@ impl PeerMessageHandler {
         node.disconnects.register(&mut handlers);
         node.remote_polls.register(&node.workers, &mut handlers);
         node.observer.register(&mut handlers);
-        node.feeds.sources.register(&mut handlers);
-        crate::extensions::pipelines::rewind::register(&node.feeds.sources, &node.sinks, &mut handlers);
         node.singletons.register(&mut handlers);
-        node.logic.register(&mut handlers);
         node.formation.register(&mut handlers);
-        node.site_links.register(&mut handlers);
-        user_code::register(node.user_code.as_ref(), &mut handlers);
         Self { pubsub: node.pubsub.clone(), market: node.market.clone(), presence: node.presence.clone(), handlers }
     }
 }

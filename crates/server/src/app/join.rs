@@ -12,8 +12,13 @@ use futures_util::FutureExt as _;
 use tickwire_market::unstable::await_folders;
 use tickwire_pubsub::{MemberState, NodeId};
 
-use super::{Node, inbound::PeerMessageHandler};
-use crate::runtime::cluster::ExpectedNodes;
+use super::inbound::PeerMessageHandler;
+use crate::{
+    app::Server,
+    extension::{AwaitsFolders, Phase},
+    runtime::cluster::ExpectedNodes,
+    topics::room::Rooms,
+};
 
 /// How long a state waits for nodes that have crashed together. A supervisor starts them again sooner.
 const LOST_FOLDERS_WAIT: Duration = Duration::from_secs(15);
@@ -21,7 +26,7 @@ const LOST_FOLDERS_WAIT: Duration = Duration::from_secs(15);
 /// The longest wait for the claims of linked peers. A peer that hangs loses its link and counts as dead sooner.
 const CLAIMS_TIMEOUT: Duration = Duration::from_secs(15);
 
-impl Node {
+impl Server {
     /// Joins the cluster. The node learns about the other nodes and their symbols before it takes its own share. Otherwise it
     /// would begin new epochs of symbols that have an owner.
     pub(super) async fn join_cluster(&self) {
@@ -39,17 +44,16 @@ impl Node {
     /// Loads the store. Its values wait for the folders of the other nodes. Call it before the first link.
     pub(super) async fn load_saved(self: &Arc<Self>) {
         let are_awaited = Arc::new(AtomicBool::new(true));
-        if self.mode.is_in_cluster() && self.persistence.has_folder() {
+        let awaits = (self.mode.is_in_cluster() && self.persistence.has_folder()).then(|| {
             let observer = Arc::downgrade(&self.observer);
             let at_start = Arc::clone(&are_awaited);
-            let awaits = Arc::new(move |peers: &[NodeId], has_content: bool| {
+            Arc::new(move |peers: &[NodeId], has_content: bool| {
                 // Two nodes have each topic, so one loss hides none.
                 let may_be_lost = || observer.upgrade().is_some_and(|it| it.lost_lately(peers, LOST_FOLDERS_WAIT) >= 2);
                 at_start.load(Ordering::Relaxed) || (!has_content && may_be_lost())
-            });
-            self.states.await_folders(awaits.clone());
-            self.documents.await_folders(awaits);
-        }
+            }) as AwaitsFolders
+        });
+        self.enter(Phase::Loading(awaits.as_ref())).await;
         self.persistence.load_at_start().await;
         self.watch_formation(are_awaited);
     }
@@ -120,11 +124,9 @@ impl Node {
     }
 
     fn start_links(&self) {
-        let rooms = Arc::clone(&self.rooms);
-        self.supervise("rooms", move |cancel| Arc::clone(&rooms).run(cancel));
+        self.supervise("rooms", &self.rooms, Rooms::run);
         let handler = Arc::new(PeerMessageHandler::new(self));
-        let mode = self.mode.clone();
-        self.supervise("mesh", move |cancel| mode.clone().run(handler.clone(), cancel));
+        self.supervise("mesh", &self.mode, move |mode, cancel| mode.run(handler.clone(), cancel));
     }
 }
 

@@ -1,35 +1,35 @@
 //! The composition root: builds a node from its configuration, runs it and drains it.
 //!
-//! Only this module sees all parts of a node. Endpoints and tasks get the parts that they use, in the state struct of their own module, such as
-//! `http::HttpState` or `observe::Observer`. [`build`] fills these structs, and [`inbound`] registers the requests between nodes.
+//! Only this module sees both the core and the extensions. [`extensions`] builds them, and [`App::run`] takes them through the start.
 
 mod balance;
 mod build;
 mod channels;
-mod deadline;
 mod development_key;
 mod drain;
 mod edge;
-pub(crate) mod families;
+mod extensions;
+mod families;
 mod housekeeping;
 mod inbound;
 mod join;
-mod node;
 pub(crate) mod reload;
 mod retirement;
+mod server;
 #[cfg(feature = "testing")]
 pub mod testing;
 #[cfg(test)]
 mod tests;
 
-use std::{net::SocketAddr, sync::Arc, time::Duration};
+use std::{net::SocketAddr, sync::Arc};
 
 pub use self::build::BuildError;
-pub(crate) use self::node::Node;
+pub(crate) use self::server::Server;
 use self::{development_key::DevelopmentKey, reload::Reloader};
 use crate::{
     config::Sources,
-    extensions::{devices::coap::CoapTask, user_code},
+    extension::Phase,
+    extensions::user_code,
     protocols::{listener, listener::Port},
     runtime::lifecycle::{Failed, Stop, Tasks},
 };
@@ -54,11 +54,11 @@ pub struct Addresses {
 /// A node that is built and has bound its ports, but does not serve them yet.
 #[derive(Debug)]
 pub struct App {
-    node: Arc<Node>,
+    node: Arc<Server>,
     addresses: Addresses,
     own_addresses: Vec<(String, SocketAddr)>,
     ports: Vec<Port>,
-    coap: Option<Box<CoapTask>>,
+    coap_addresses: [Option<SocketAddr>; 2],
     development_key: DevelopmentKey,
     root: Tasks,
     sources: Option<Sources>,
@@ -92,8 +92,18 @@ impl App {
     }
 
     #[cfg(test)]
-    pub(crate) fn node(&self) -> &Arc<Node> {
+    pub(crate) fn node(&self) -> &Arc<Server> {
         &self.node
+    }
+
+    #[cfg(test)]
+    pub(crate) fn http_router(&self) -> axum::Router {
+        self.ports[0].router.clone()
+    }
+
+    #[cfg(test)]
+    pub(crate) fn grpc_router(&self) -> axum::Router {
+        self.ports[1].router.clone()
     }
 
     /// A handle that stops the node. It can be cloned.
@@ -126,51 +136,40 @@ impl App {
     /// # Errors
     /// If the node stopped because one of its essential tasks failed again and again.
     pub async fn run(self) -> Result<(), Failed> {
-        let Self { node, addresses, own_addresses: _, ports, coap, development_key, root, sources } = self;
+        let Self { node, addresses, own_addresses: _, ports, coap_addresses, development_key, root, sources } = self;
         let stop = node.lifecycle.stop.clone();
         let admin_tasks = root.branch();
-        let (public, internal) = ports.into_iter().partition(|port: &Port| port.kind().is_public());
+        let (public, internal) = ports.into_iter().partition(|port: &Port| port.kind().is_public);
         serve(&node, internal, &admin_tasks);
         // Clients and publishers wait in the queues of their ports, so that the first ones already find the saved values.
         node.load_saved().await;
-        node.start_site(development_key.key().cloned()).await;
-        // Before the first quote, which a new sink must not skip.
-        let sinks = node.settings.load().extra.sinks.clone();
-        tickwire_sinks::unstable::replace(&node.sinks, &sinks).await;
+        let has_rules = node.follow_core_rules();
+        node.enter(Phase::Loaded).await;
+        has_rules.await;
         serve(&node, public, &admin_tasks);
         node.start_housekeeping();
+        node.enter(Phase::Serving).await;
         let has_joined = tokio::select! {
             // The drain needs the tasks that the first poll starts.
             biased;
             () = node.join_cluster() => true,
             () = stop.drain_requested() => false,
         };
-        // Also before a drain: connecting devices wait for it, and it takes at most one round of answers.
-        node.mqtt.devices.broker.join().await;
-        let [coap_address, coaps_address] = coap.as_ref().map_or([None; 2], |coap| coap.addresses());
-        if let Some(coap) = coap {
-            // Only now the node knows the logins of the other nodes.
-            let tasks = &node.lifecycle.frontend;
-            tasks.spawn("coap", coap.run(tasks.cancelled().clone()));
-        }
-        let broker_feeds = Arc::clone(&node.feeds.sources);
-        node.supervise("feeds from brokers", move |_| Arc::clone(&broker_feeds).run());
+        node.enter(Phase::Joined).await;
         // A node that has not met the others would take the singletons.
         if !has_joined {
             node.feeds.venues.end().await;
         }
         node.feeds.replace(&node.settings.load()).await;
-        if let Some(user_code) = node.user_code.as_ref().filter(|_| has_joined) {
-            user_code.start();
-        }
         if has_joined {
-            start_logic(&node).await;
+            node.enter(Phase::Running).await;
         }
         if let Some(sources) = sources {
-            start_reloads(&node, &development_key, sources);
+            node.supervise("reload", &Arc::new(Reloader { sources, node: Arc::clone(&node) }), Reloader::run);
         }
         node.lifecycle.health.set_started();
         node.formation.note_start();
+        let [coap_address, coaps_address] = coap_addresses;
         let took = node.lifecycle.started_at.elapsed();
         tracing::info!(node = %node.peers.local(), http = %addresses.http, grpc = %addresses.grpc, admin = %addresses.admin, mesh = addresses.mesh.map(tracing::field::display), mqtt = addresses.mqtt.map(tracing::field::display), mqtts = addresses.mqtts.map(tracing::field::display), coap = coap_address.map(tracing::field::display), coaps = coaps_address.map(tracing::field::display), ?took, "ready");
         tokio::select! {
@@ -184,42 +183,11 @@ impl App {
 }
 
 /// Accepts connections. The admin port has its own tasks, because it is served until the drain has ended.
-fn serve(node: &Node, ports: Vec<Port>, admin_tasks: &Tasks) {
+fn serve(node: &Server, ports: Vec<Port>, admin_tasks: &Tasks) {
     for port in ports {
-        let tasks = if port.kind().is_public() { node.lifecycle.frontend.clone() } else { admin_tasks.clone() };
+        let tasks = if port.kind().is_public { node.lifecycle.frontend.clone() } else { admin_tasks.clone() };
         let (port, connections) = (Arc::new(port), tasks.clone());
         let serve = move || listener::serve(Arc::clone(&port), connections.clone());
         tasks.supervise("accept loop", &node.lifecycle.stop, serve);
     }
-}
-
-/// A node with guards waits a moment for its scripts before it is ready, because it refuses their clients until then.
-async fn start_logic(node: &Node) {
-    const TIMEOUT: Duration = Duration::from_secs(1);
-    let logic = Arc::clone(&node.logic);
-    node.supervise("logic", move |cancel| Arc::clone(&logic).run(cancel));
-    let settings = node.settings.load();
-    let has_guards =
-        settings.rights_script.is_some() || settings.channels.iter().any(|setting| setting.guard.is_some());
-    if has_guards && tokio::time::timeout(TIMEOUT, node.logic.loaded()).await.is_err() {
-        tracing::warn!("node starts without its scripts; their guards refuse clients until it has them");
-    }
-}
-
-fn start_reloads(node: &Node, development_key: &DevelopmentKey, sources: Sources) {
-    let reloader = Arc::new(Reloader {
-        sources,
-        program: Arc::clone(&node.program),
-        settings: node.settings.clone(),
-        channels: node.channels.clone(),
-        workers: node.workers.clone(),
-        disconnects: Arc::clone(&node.disconnects),
-        limiter: Arc::clone(&node.limiter),
-        feeds: Arc::clone(&node.feeds),
-        sinks: Arc::clone(&node.sinks),
-        tls: node.tls.clone(),
-        development_key: development_key.key().cloned(),
-    });
-    let stop = node.lifecycle.stop.clone();
-    node.supervise("reload", move |cancel| Arc::clone(&reloader).run(stop.clone(), cancel));
 }

@@ -17,26 +17,20 @@ use std::{
 
 use ::metrics::{counter, gauge};
 use parking_lot::Mutex;
-use tickwire_channels::{Router, Workers};
+use tickwire_channels::Router;
 use tickwire_market::unstable::lists_same_markets;
 use tickwire_pubsub::unstable::ticks_every;
-use tickwire_sinks::sink::Sinks;
 use tokio_util::sync::CancellationToken;
 
 use self::watch::FileWatch;
-use super::channels::ChannelParts;
+use super::Server;
 use crate::{
-    access::{
-        admission::ConnectionLimiter,
-        disconnect::Disconnects,
-        settings,
-        settings::{ActiveSettings, SettingsHandle},
-    },
+    access::{settings, settings::ActiveSettings},
     config,
-    config::{Config, ConfigErrors, DevKey, Entry, FileRole, MountedFile, Origin, Problem, Settings, Sources},
-    extensions::user_code::{ApplySettings, Program},
-    protocols::feeds::RunningFeeds,
-    runtime::{lifecycle::Stop, metrics, part_settings, telemetry, tls::Tls},
+    config::{Config, ConfigErrors, Entry, FileRole, MountedFile, Origin, Problem, Settings, Sources},
+    extension::Phase,
+    extensions::user_code::ApplySettings,
+    runtime::{metrics, part_settings, telemetry},
 };
 
 /// How a new configuration changes a running node.
@@ -122,20 +116,11 @@ fn merge<'a>(old: &'a [Entry], new: &'a [Entry]) -> Vec<Setting<'a>> {
     present.chain(removed.map(|entry| Setting { old: Some(entry), new: None })).collect()
 }
 
-/// Reloads the configuration of a running node, and the parts that it changes.
+/// Reloads the configuration of a running node.
 #[derive(Debug)]
 pub(super) struct Reloader {
     pub(super) sources: Sources,
-    pub(super) program: Arc<Program>,
-    pub(super) settings: SettingsHandle,
-    pub(super) channels: ChannelParts,
-    pub(super) workers: Workers,
-    pub(super) disconnects: Arc<Disconnects>,
-    pub(super) limiter: Arc<ConnectionLimiter>,
-    pub(super) feeds: Arc<RunningFeeds>,
-    pub(super) sinks: Arc<Sinks>,
-    pub(super) tls: Option<Arc<Tls>>,
-    pub(super) development_key: Option<DevKey>,
+    pub(super) node: Arc<Server>,
 }
 
 /// New settings that are checked and ready for use.
@@ -154,7 +139,7 @@ struct Changes {
 
 impl Reloader {
     /// Handles requests to reload, and changes of mounted files, until the node ends.
-    pub(super) async fn run(self: Arc<Self>, stop: Stop, cancel: CancellationToken) {
+    pub(super) async fn run(self: Arc<Self>, cancel: CancellationToken) {
         let files = Arc::new(Mutex::new(FileWatch::default()));
         self.blocking(&files, Self::find_files).await;
         if check_rereadable(&self.sources).is_err() {
@@ -168,7 +153,7 @@ impl Reloader {
             let has_files = !files.lock().is_empty();
             let outcome = tokio::select! {
                 () = cancel.cancelled() => return,
-                () = stop.reload_requested() => {
+                () = self.node.lifecycle.stop.reload_requested() => {
                     let log = |error: &_| tracing::error!("cannot reload the configuration; the old one stays in force:\n{error}");
                     are_sources_valid = self.reload(&files).await.inspect_err(log).is_ok();
                     Some(are_sources_valid)
@@ -183,13 +168,13 @@ impl Reloader {
     }
 
     async fn reload(self: &Arc<Self>, files: &Arc<Mutex<FileWatch>>) -> Result<(), ConfigErrors> {
-        let _changing = self.settings.changing.lock().await;
+        let _changing = self.node.settings.changing.lock().await;
         let (prepared, apply_own) = self.blocking(files, |reloader, _| reloader.read_sources()).await?;
         let changes = self.apply(prepared);
         apply_own();
-        let settings = self.settings.load();
-        tickwire_sinks::unstable::replace(&self.sinks, &settings.extra.sinks).await;
-        self.feeds.replace(&settings).await;
+        let settings = self.node.settings.load();
+        self.node.enter(Phase::Reloaded).await;
+        self.node.feeds.replace(&settings).await;
         self.blocking(files, Self::find_files).await;
         report(changes);
         Ok(())
@@ -197,7 +182,7 @@ impl Reloader {
 
     /// Returns whether a file has changed the settings.
     async fn reload_files(self: &Arc<Self>, files: &Arc<Mutex<FileWatch>>) -> bool {
-        let _changing = self.settings.changing.lock().await;
+        let _changing = self.node.settings.changing.lock().await;
         let Some(prepared) = self.blocking(files, Self::read_files).await else { return false };
         report(self.apply(prepared));
         true
@@ -216,31 +201,35 @@ impl Reloader {
     }
 
     fn find_files(&self, files: &mut FileWatch) {
-        files.replace(MountedFile::all(self.sources.clone(), &self.settings.load().extra), |_| true, Instant::now());
+        files.replace(
+            MountedFile::all(self.sources.clone(), &self.node.settings.load().extra),
+            |_| true,
+            Instant::now(),
+        );
     }
 
     fn apply(&self, Prepared { snapshot, router, level_changed, changes }: Prepared) -> Changes {
         if level_changed {
             telemetry::set_level(&snapshot.config.log.level);
         }
-        self.workers.route(router);
+        self.node.workers.route(router);
         let limits = &snapshot.config.limits;
-        self.limiter.set(limits.connections_for(part_settings::open_files()), limits);
-        let before = self.settings.load();
-        self.settings.replace(Arc::clone(&snapshot));
+        self.node.limiter.set(limits.connections_for(part_settings::open_files()), limits);
+        let before = self.node.settings.load();
+        self.node.settings.replace(Arc::clone(&snapshot));
         if !Arc::ptr_eq(&snapshot.auth, &before.auth) {
-            self.disconnects.close_ended();
+            self.node.disconnects.close_ended();
         }
         // A channel keeps the rules of its join.
-        self.workers.interrupt_where(move |topic| snapshot.needs_new_join(&before, topic));
+        self.node.workers.interrupt_where(move |topic| snapshot.needs_new_join(&before, topic));
         changes
     }
 
     /// Does everything that can fail, before anything is changed.
     fn read_sources(&self) -> Result<(Prepared, ApplySettings), ConfigErrors> {
         check_rereadable(&self.sources)?;
-        let (new, apply_own) = self.program.prepare(self.sources.clone())?;
-        let plan = plan(&self.settings.load().config, new);
+        let (new, apply_own) = self.node.program.prepare(self.sources.clone())?;
+        let plan = plan(&self.node.settings.load().config, new);
         let settings = Settings::of(&plan.config)?.with_files()?;
         for warning in &plan.config.warnings {
             tracing::warn!("{warning}");
@@ -248,7 +237,7 @@ impl Reloader {
         for defect in &plan.config.defects {
             tracing::error!("{defect}");
         }
-        if let Some(tls) = &self.tls {
+        if let Some(tls) = &self.node.tls {
             // The configuration has just checked the files. If they have changed since, the next periodic check reports it.
             let _ = tls.reload();
         }
@@ -261,7 +250,7 @@ impl Reloader {
         if settled.is_empty() {
             return None;
         }
-        let old = self.settings.load();
+        let old = self.node.settings.load();
         let new = config::reread(&old.config, &old.extra, &settled);
         if settled.iter().any(|file| files.has_changed(file)) {
             return None;
@@ -289,7 +278,7 @@ impl Reloader {
     }
 
     fn prepare(&self, Plan { config, mut applied, waiting }: Plan, settings: Settings) -> Prepared {
-        let old = self.settings.load();
+        let old = self.node.settings.load();
         if settings.venues != old.extra.venues && !applied.iter().any(|change| change.starts_with("feed")) {
             applied.push("feed: changed profile or secret".to_owned());
         }
@@ -304,13 +293,13 @@ impl Reloader {
                 &config,
                 &settings,
                 core_rules.as_deref(),
-                self.development_key.as_ref(),
+                self.node.development_key.as_ref(),
                 Some(&old.auth),
             )),
         };
         let level_changed = config.log.level != old.config.log.level;
         let snapshot = Arc::new(ActiveSettings::new(config, settings, core_rules, auth, old.fixed.clone()));
-        let router = self.channels.router(&snapshot);
+        let router = self.node.router(&snapshot);
         Prepared { snapshot, router, level_changed, changes: Changes { applied, waiting } }
     }
 }

@@ -2,25 +2,25 @@
 
 use std::time::{Duration, Instant};
 
-use tickwire_broker::{rooms::RoomGuard, unstable::held_sessions};
+use tickwire_rooms::RoomGuard;
 
-use super::Node;
+use crate::{app::Server, extension::Phase};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
-impl Node {
+impl Server {
     /// Resolves when the folders of the node are no longer needed. An error says why they still are.
     pub(super) async fn retire(&self) -> Result<(), String> {
         let departure = &self.lifecycle.departure;
         if self.persistence.has_folder() {
             let symbols = self.market.symbols();
-            let sessions = held_sessions(&self.mqtt.devices.broker);
+            let sessions = self.disconnects.sessions.count();
             if symbols + sessions > 0 {
                 return Err(format!("no other node has taken {symbols} symbols and {sessions} sessions"));
             }
             departure.step("history", Box::pin(self.persistence.retire_folder())).await;
         }
-        departure.step("sinks", self.ticks_sent()).await;
+        self.enter_together(Phase::Retiring).await;
         Ok(())
     }
 
@@ -39,21 +39,6 @@ impl Node {
             members.push(self.rooms.rules.join(history, &topic, Instant::now(), || {}, |_| ()).wait().await.1);
         }
         members
-    }
-
-    /// The sinks run as usual meanwhile, so an operator can repair or remove one.
-    async fn ticks_sent(&self) {
-        let Some(log) = &self.tick_log else { return };
-        log.flush().await;
-        while self.has_unsent_ticks() {
-            tokio::time::sleep(POLL_INTERVAL).await;
-        }
-    }
-
-    fn has_unsent_ticks(&self) -> bool {
-        let status = self.sinks.status();
-        let is_done = |name: &str| status.iter().any(|sink| sink.name == name && sink.lag_ticks == Some(0));
-        self.settings.load().extra.sinks.iter().any(|sink| sink.config.what.reads_log() && !is_done(&sink.config.name))
     }
 
     /// Keeps the process until it is asked to stop. Kubernetes or systemd would start it again, and it would get new symbols.

@@ -20,7 +20,7 @@ pub(crate) mod logic;
 pub(crate) mod network;
 mod otlp;
 mod overrides;
-mod own_ports;
+pub(crate) mod own_ports;
 mod pre_shared_keys;
 pub(crate) mod prefixes;
 mod problem;

@@ -4,7 +4,6 @@
 
 use std::{collections::BTreeMap, path::PathBuf, sync::Arc, time::Duration};
 
-use tickwire_broker::rooms::RoomBounds;
 use tickwire_cluster::balance::BalanceRule;
 use tickwire_market::{
     TradesConfig,
@@ -12,6 +11,7 @@ use tickwire_market::{
     feed::unstable::{BookOptions, Venue},
     unstable::{BooksConfig, Instruments},
 };
+use tickwire_rooms::RoomBounds;
 use tickwire_sinks::{log::TickLogConfig, unstable::SinkSettings};
 use tickwire_sources::SourceConfig;
 

@@ -14,12 +14,11 @@ use tickwire_market::{
     },
     unstable::BookBudget,
 };
-use tickwire_sources::Sources;
 
-pub(crate) use self::past::SavedMarket;
 use self::venues::VenueFeeds;
 use crate::{
-    access::{settings::ActiveSettings, singletons::Singletons},
+    access::settings::ActiveSettings,
+    node::Node,
     runtime::{
         lifecycle::Tasks,
         part_settings::{FeedSink, MarketSink},
@@ -29,11 +28,9 @@ use crate::{
 /// The feeds of a node.
 #[derive(Debug)]
 pub(crate) struct RunningFeeds {
-    /// The feeds from message brokers.
-    pub(crate) sources: Arc<Sources>,
     pub(crate) venues: VenueFeeds,
     sink: MarketSink,
-    saved: Arc<SavedMarket>,
+    node: Arc<Node>,
     root: Tasks,
     running: parking_lot::Mutex<Vec<Running>>,
 }
@@ -65,30 +62,18 @@ impl NodeFeedStatus {
 }
 
 impl RunningFeeds {
-    /// No feeds yet. All later ones end with `root`.
-    pub(crate) fn new(
-        sink: MarketSink,
-        saved: SavedMarket,
-        sources: Sources,
-        singletons: Arc<Singletons>,
-        root: Tasks,
-    ) -> Self {
-        let venues = VenueFeeds::new(sink.clone(), singletons, root.branch());
-        Self {
-            sources: Arc::new(sources),
-            venues,
-            sink,
-            saved: Arc::new(saved),
-            root,
-            running: parking_lot::Mutex::default(),
-        }
+    /// No feeds yet. All later ones end with the node.
+    pub(crate) fn new(node: &Arc<Node>) -> Self {
+        let root = node.lifecycle.backend.branch();
+        let sink = MarketSink { market: node.market.clone(), traces: node.traces.clone() };
+        let venues = VenueFeeds::new(sink.clone(), Arc::clone(&node.singletons), root.branch());
+        Self { venues, sink, node: Arc::clone(node), root, running: parking_lot::Mutex::default() }
     }
 
     /// Runs exactly the configured feeds. Feeds with an unchanged configuration keep running. The others are stopped before new ones start.
     pub(crate) async fn replace(&self, settings: &ActiveSettings) {
         self.replace_local(&settings.config.feeds, &settings.extra.feed_books).await;
         self.venues.replace(settings).await;
-        tickwire_sources::unstable::replace(&self.sources, &settings.extra.sources).await;
     }
 
     /// The feeds that each node runs for itself.
@@ -118,7 +103,7 @@ impl RunningFeeds {
             return before.swap_remove(at);
         }
         if matches!(&config.kind, FeedKind::Replay(replay) if !replay.keep_times)
-            && !self.saved.quotes.peers.is_single_node()
+            && !self.node.quotes.peers.is_single_node()
         {
             tracing::info!(
                 feed = config.name,
@@ -128,14 +113,14 @@ impl RunningFeeds {
         let tasks = self.root.branch();
         let sink = Arc::new(NodeSink {
             quotes: self.sink.of_feed(&config.name),
-            saved: Arc::clone(&self.saved),
+            node: Arc::clone(&self.node),
             books: books.clone(),
         });
         let feed = Feeds::start(vec![config.clone()], &sink, tasks.tracker(), tasks.cancelled());
         Running { config: config.clone(), books, feed, tasks }
     }
 
-    /// The status of all feeds but the [`sources`](Self::sources).
+    /// The status of all feeds.
     pub(crate) fn status(&self) -> Vec<NodeFeedStatus> {
         let local = |feed| NodeFeedStatus { feed, is_standby: false };
         let mut all: Vec<_> = self.running.lock().iter().flat_map(|feed| feed.feed.status()).map(local).collect();
@@ -145,7 +130,7 @@ impl RunningFeeds {
 
     /// Stops all feeds and waits for them.
     pub(crate) async fn end(&self) {
-        tokio::join!(self.venues.end(), self.sources.stop());
+        self.venues.end().await;
         let ending: Vec<_> = self.running.lock().iter().map(|feed| feed.tasks.clone()).collect();
         futures_util::future::join_all(ending.iter().map(Tasks::end)).await;
     }
@@ -156,7 +141,7 @@ impl RunningFeeds {
 struct NodeSink {
     quotes: FeedSink,
     books: Option<BookOptions>,
-    saved: Arc<SavedMarket>,
+    node: Arc<Node>,
 }
 
 impl QuoteSink for NodeSink {
@@ -180,14 +165,14 @@ impl QuoteSink for NodeSink {
     }
 
     fn book_publisher(&self, feed: &str) -> String {
-        format!("{}:{feed}", self.saved.quotes.peers.local().name)
+        format!("{}:{feed}", self.node.quotes.peers.local().name)
     }
 
     async fn last_prices(&self, symbols: Vec<Symbol>) -> Vec<(Symbol, Decimal)> {
-        past::last_prices(&self.saved, symbols).await
+        past::last_prices(&self.node, symbols).await
     }
 
     async fn fill_past(&self, past: SimulatedPast) {
-        past::fill(&self.saved, past).await;
+        past::fill(&self.node, past).await;
     }
 }

@@ -10,9 +10,10 @@ use axum::{
 use serde_json::{Map, Value, json};
 
 use crate::{
-    access::{admission::LimitExceeded, event_source, event_source::RefusalCode, gate, gate::Denied},
+    access::{
+        admission::LimitExceeded, authorizer::GuardRefusal, event_source, event_source::RefusalCode, gate, gate::Denied,
+    },
     auth::AuthError,
-    extensions::scripts::runner::GuardRefusal,
     runtime::{telemetry, telemetry::truncated},
 };
 

@@ -2,9 +2,14 @@
 
 use std::fmt::Display;
 
-use tickwire_pubsub::Topic;
+use serde_json::json;
+use tickwire_channels::Refusal;
+use tickwire_pubsub::{Payload, Topic};
 
-use crate::{access::permissions::FORBIDDEN, auth::AuthError, extensions::scripts::runner::GuardRefusal};
+use crate::{
+    access::{authorizer::GuardRefusal, permissions::FORBIDDEN},
+    auth::AuthError,
+};
 
 /// The maximum number of topics of one stream.
 pub(crate) const TOPICS_MAX: usize = 1_000;
@@ -98,4 +103,9 @@ impl ReadError {
 /// The beginning of a name, which can have any length.
 pub(super) fn shown(name: &str) -> String {
     name.chars().take(100).collect()
+}
+
+/// The error reply to the join of a Phoenix client.
+pub(crate) fn refuse(reason: &str, message: &str) -> Refusal {
+    Refusal(Payload::Json(json!({"reason": reason, "message": message}).to_string().into()))
 }

@@ -12,7 +12,7 @@ mod wire;
 
 pub(crate) use self::{
     catalog::{Catalog, EntryFamilies, ReadPermit},
-    error::{ReadError, TOPICS_COUNTED, TOPICS_MAX},
+    error::{ReadError, TOPICS_COUNTED, TOPICS_MAX, refuse},
     family::{Family, Form, Hold, Interrupt, OpenRequest, Opened, Opening, Subject, Updates, is_quote, wait_for},
     params::ReadParams,
     wire::GrpcMessage,

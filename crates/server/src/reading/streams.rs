@@ -18,22 +18,21 @@ use ::metrics::{Counter, Histogram, counter, histogram};
 use futures_util::task::AtomicWaker;
 use hashbrown::HashMap;
 use tickwire_faults::{Unit, point};
-use tickwire_logic::Client;
 use tickwire_market::Since;
-use tickwire_pubsub::{Class, Delivery, Payload, PubSub, ReaderEnd, ReaderHub, ReaderQueue, Stamp, Topic};
+use tickwire_pubsub::{Class, Delivery, PubSub, ReaderEnd, ReaderHub, ReaderQueue, Stamp, Topic};
 use tokio::time::Sleep;
 
 use super::{Catalog, Form, Hold, Opened, ReadError, ReadParams, ReadPermit, TOPICS_COUNTED, TOPICS_MAX, Updates};
 use crate::{
     access::{
         admission::{ConnectionLimiter, ConnectionPermit},
+        authorizer::GuardedClient,
         gate,
         permissions::Actor,
         revocations::{RightsEnd, RightsWatch},
         settings::{ActiveSettings, SettingsHandle},
     },
     auth::Principal,
-    extensions::scripts::runner::client_of,
     runtime::{metrics, metrics::Counted, telemetry},
 };
 
@@ -175,7 +174,7 @@ pub(crate) struct StreamSubscription {
     /// Wakes the stream at the first time at which it has to act without a message. It is not moved with each message; see `wake_at`.
     timer: Option<Pin<Box<Sleep>>>,
     /// The client as guards see it. `None` if guards do not check it.
-    client: Option<Box<Client>>,
+    client: Option<Box<GuardedClient>>,
     /// The topics that a reload can interrupt, and the settings with which they were last checked.
     guardable: Option<Box<(Vec<Topic>, Arc<ActiveSettings>)>>,
     holds: Vec<Hold>,
@@ -240,7 +239,9 @@ impl StreamSubscription {
             keep_alive: None,
             active_at: Instant::now(),
             timer: None,
-            client: principal.filter(|client| !client.is_server()).map(|client| Box::new(client_of(client, None))),
+            client: principal
+                .filter(|client| !client.is_server())
+                .map(|client| Box::new(GuardedClient::new(client, None))),
             guardable: None,
             holds: Vec::new(),
             floors: HashMap::new(),
@@ -258,7 +259,7 @@ impl StreamSubscription {
     /// Sets the address of the client, for guards.
     pub(crate) fn with_address(mut self, address: Option<IpAddr>) -> Self {
         if let Some(client) = &mut self.client {
-            client.address = address.map(|it| it.to_canonical());
+            client.address = address;
         }
         self
     }
@@ -284,11 +285,10 @@ impl StreamSubscription {
             self.guardable.get_or_insert_with(|| Box::new((Vec::new(), Arc::clone(&settings)))).0.push(topic.clone());
         }
         if let Some((script, client)) = settings.guard_of(topic).zip(self.client.as_deref()) {
-            let admitted = Box::pin(settings.fixed.scripts.join(script, client.clone(), topic, Payload::empty())).await;
-            let admitted = admitted.map_err(|cause| ReadError::Guard { topic: topic.clone(), cause })?;
             let interruption = Arc::clone(self.interruption.get_or_init(Arc::default));
-            admitted.member.on_expulsion(move || interruption.happen());
-            self.holds.push(Box::new(admitted.member));
+            let expel = Box::new(move || interruption.happen());
+            let member = Arc::clone(&settings.fixed.authorizer).follow(script, client, topic, expel).await;
+            self.holds.push(member.map_err(|cause| ReadError::Guard { topic: topic.clone(), cause })?);
         }
         let Some(subscription) = self.queue.subscribe(topic) else { return Ok(Opened::default()) };
         let params = ReadParams { since, min_interval: self.min_interval, limit: None };

@@ -187,11 +187,9 @@ pub(crate) fn describe() {
     tickwire_market::metrics::describe();
     tickwire_market::bars::metrics::describe();
     tickwire_market::feed::metrics::describe();
-    tickwire_sources::metrics::describe();
     tickwire_channels::metrics::describe();
     tickwire_cluster::metrics::describe();
     tickwire_presence::metrics::describe();
-    tickwire_sinks::sink::metrics::describe();
     gauge!(BUILD_INFO, "version" => env!("CARGO_PKG_VERSION")).set(1.0);
     counter!(PANICS).absolute(0);
     counter!(BALANCE_CLOSED).increment(0);
@@ -199,7 +197,7 @@ pub(crate) fn describe() {
     counter!(TLS_RELOADS, "outcome" => "failed").increment(0);
     gauge!(RELOAD_OK).set(1.0);
     counter!(HTTP_REQUESTS, "status" => "200", "method" => "GET").increment(0);
-    for cause in tickwire_broker::rooms::Interruption::ALL {
+    for cause in tickwire_rooms::Interruption::ALL {
         counter!(ROOM_INTERRUPTIONS, "cause" => cause.as_str()).increment(0);
     }
     tickwire_pubsub::metrics::dropped(ROOM_HISTORY, 0);

@@ -205,16 +205,17 @@ impl StoredData {
         Ok(status)
     }
 
-    /// Reads everything. Returns the number of entries, and what is damaged or unreadable.
-    ///
-    /// # Errors
-    /// If the store cannot be read to the end.
-    pub async fn check(&self) -> Result<(u64, Vec<String>), StoredDataError> {
+    /// Does the work of [`check`](Self::check). `is_damaged` examines the rows of extensions.
+    pub(crate) async fn check_with(
+        &self,
+        is_damaged: fn(&Entry) -> bool,
+    ) -> Result<(u64, Vec<String>), StoredDataError> {
         let (mut entries, mut findings) = (0, self.store.check().await?);
         let mut chunks = self.store.scan(b"");
         while let Some(chunk) = chunks.try_next().await? {
             entries += chunk.len() as u64;
-            let keys = chunk.into_iter().filter(|entry| !is_readable(entry)).map(|entry| entry.key);
+            let keys =
+                chunk.into_iter().filter(|entry| !is_readable(entry) || is_damaged(entry)).map(|entry| entry.key);
             findings.extend(keys.map(|key| format!("{} is unreadable", String::from_utf8_lossy(&key).escape_debug())));
         }
         check_complete(&*self.store).await?;

@@ -14,12 +14,11 @@ use std::{
 
 use futures_util::FutureExt as _;
 use serde_json::json;
-use tickwire_broker::rooms::RoomEntry;
 use tickwire_channels::{Workers, metrics as channels};
 use tickwire_faults::{Unit, point};
 use tickwire_market::{Moment, feed::metrics as feeds};
 use tickwire_pubsub::{Member, MemberState, NodeId, Payload, Topic, unstable::ticks_every};
-use tickwire_sinks::sink::metrics as sinks;
+use tickwire_rooms::RoomEntry;
 use tickwire_workers::survey::ClosedSocket;
 use tokio_util::sync::CancellationToken;
 
@@ -49,8 +48,10 @@ const CRASH_NOTICED: Duration = Duration::from_secs(15);
 /// How often a cause that continues is reported again.
 const REPEAT: Duration = Duration::from_mins(1);
 
-/// The counters whose increase is an event, with its name. Their labels are its detail.
-const COUNTED: [(&str, &str); 14] = [
+/// A counter whose increase is an event, and the name of that event. The labels of the counter are its detail.
+pub(crate) type CountedEvent = (&'static str, &'static str);
+
+const COUNTED: [CountedEvent; 11] = [
     (channels::JOINS_REFUSED, "join_refused"),
     (channels::MESSAGES_REFUSED, "message_refused"),
     (metrics::REFUSED, "refused"),
@@ -62,9 +63,6 @@ const COUNTED: [(&str, &str); 14] = [
     (metrics::TLS_RELOADS, "certificate_reloaded"),
     (metrics::STORE_ERRORS, "store_failed"),
     (feeds::RECONNECTS, "feed_reconnected"),
-    (tickwire_coap::metrics::GONE, "device_gone"),
-    (sinks::ERRORS, "sink_failed"),
-    (sinks::LOST, "sink_gap"),
 ];
 
 /// Of the closed sockets, only those of slow clients are events.
@@ -102,17 +100,30 @@ impl Event {
 }
 
 /// Publishes events until cancelled. The node works without them, so a panic only causes a pause.
-pub(crate) async fn publish(mode: ClusterMode, workers: Workers, rooms: Arc<Rooms>, cancel: CancellationToken) {
-    let attempt = || AssertUnwindSafe(publish_until_panic(&mode, &workers, &rooms, &cancel)).catch_unwind();
+pub(crate) async fn publish(
+    mode: ClusterMode,
+    workers: Workers,
+    rooms: Arc<Rooms>,
+    added: Vec<CountedEvent>,
+    cancel: CancellationToken,
+) {
+    let attempt = || AssertUnwindSafe(publish_until_panic(&mode, &workers, &rooms, &added, &cancel)).catch_unwind();
     while attempt().await.is_err() && cancel.run_until_cancelled(tokio::time::sleep(RESTART)).await.is_some() {}
 }
 
-async fn publish_until_panic(mode: &ClusterMode, workers: &Workers, rooms: &Arc<Rooms>, cancel: &CancellationToken) {
+async fn publish_until_panic(
+    mode: &ClusterMode,
+    workers: &Workers,
+    rooms: &Arc<Rooms>,
+    added: &[CountedEvent],
+    cancel: &CancellationToken,
+) {
     let topic = Topic::new(CLUSTER_EVENTS).expect("the topic is valid");
     // The node keeps a copy of the recent events as long as it runs.
     let _guard = rooms.subscribe(HISTORY, &topic, Instant::now());
     let mut ticks = ticks_every(INTERVAL);
     let mut watch = Watch::new(mode.members().local().name.to_string());
+    watch.counted.extend(added);
     let (mut unsent, mut looks) = (VecDeque::new(), 0_u32);
     while cancel.run_until_cancelled(ticks.tick()).await.is_some() {
         point(Unit::Upkeep, || "events");
@@ -166,6 +177,7 @@ pub(crate) async fn recent(rooms: &Arc<Rooms>) -> Vec<RoomEntry> {
 
 /// The counters and the nodes at the last look.
 struct Watch {
+    counted: Vec<CountedEvent>,
     local: String,
     counters: Option<BTreeMap<(&'static str, String), ReportedCounter>>,
     /// The start of each node, and its state.
@@ -197,6 +209,7 @@ impl Watch {
     fn new(local: String) -> Self {
         Self {
             local,
+            counted: COUNTED.into(),
             counters: None,
             members: BTreeMap::new(),
             left_to_others: Vec::new(),
@@ -230,7 +243,7 @@ impl Watch {
         let is_first = self.counters.is_none();
         let known = self.counters.get_or_insert_default();
         let mut events = Vec::new();
-        for (metric, name) in COUNTED {
+        for &(metric, name) in &self.counted {
             for (labels, mut value) in counters.labelled(metric) {
                 let detail = Counters::values(labels);
                 if metric == channels::DISCONNECTS {

@@ -6,12 +6,9 @@ use bytes::Bytes;
 use tickwire_market::{
     Answer, JoinRefusal, JoinRequest, JoinSnapshot, LatestError, Market, Moment, State, Status, Symbol, TICKER_PREFIX,
 };
-use tickwire_pubsub::Topic;
+use tickwire_pubsub::{Topic, json::append_members};
 
-use crate::{
-    extensions::devices::messages::marked,
-    reading::{Family, Form, GrpcMessage, OpenRequest, Opened, Opening, ReadError, Subject, Updates},
-};
+use crate::reading::{Family, Form, GrpcMessage, OpenRequest, Opened, Opening, ReadError, Subject, Updates};
 
 #[derive(Debug)]
 pub(crate) struct TickerFamily(pub(crate) Market);
@@ -88,6 +85,21 @@ pub(super) fn not_read(name: &Topic, error: LatestError) -> ReadError {
         LatestError::UnknownSymbol => ReadError::SymbolNotAccepted { topic: name.to_string() },
         LatestError::OwnerUnreachable => ReadError::unavailable(name, "owner_unreachable", error),
     }
+}
+
+/// The newest value of a ticker, with a mark if it is not live.
+pub(crate) fn marked(quote: Bytes, status: Status) -> Bytes {
+    if status.state == State::Ok { quote } else { with_status(&quote, status.state.as_str()) }
+}
+
+pub(crate) fn with_status(quote: &[u8], status: &str) -> Bytes {
+    with_member(quote, &format!("\"status\":\"{status}\""))
+}
+
+pub(crate) fn with_member(object: &[u8], member: &str) -> Bytes {
+    let mut longer = Vec::with_capacity(object.len() + member.len() + 1);
+    append_members(&mut longer, object, |out| out.extend_from_slice(member.as_bytes()));
+    longer.into()
 }
 
 #[cfg(test)]

@@ -4,10 +4,10 @@ use std::{collections::BTreeSet, future::ready, sync::Arc, time::Duration};
 
 use parking_lot::Mutex;
 use tickwire_market::Moment;
-use tickwire_pubsub::unstable::{DISCONNECTS_KEPT, PastDisconnect, RecentDisconnects};
 use tickwire_pubsub::{
     NodeId,
     requests::{CallError, Handlers},
+    unstable::{DISCONNECTS_KEPT, PastDisconnect, RecentDisconnects},
 };
 use tokio::sync::Notify;
 

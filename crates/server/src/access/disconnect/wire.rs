@@ -6,10 +6,10 @@ use bytes::{Bytes, BytesMut};
 use prost::Message as _;
 use tickwire_channels::survey::SocketNumber;
 use tickwire_proto::mesh::v1::{self as pb, server_disconnect::Whose, server_disconnects::Past};
-use tickwire_pubsub::unstable::{PastDisconnect, RecentDisconnects};
 use tickwire_pubsub::{
     Lane,
     requests::{Request, write_message},
+    unstable::{PastDisconnect, RecentDisconnects},
 };
 
 use super::{Clients, Disconnect};

@@ -2,9 +2,11 @@
 
 use std::{sync::Arc, time::Duration};
 
-use tickwire_edge::{Channel, Rules};
 use tickwire_market::TRADES_PREFIX;
-use tickwire_pubsub::Pattern;
+use tickwire_pubsub::{
+    Pattern,
+    unstable::{Channel, Rules},
+};
 
 use super::ActiveSettings;
 use crate::{

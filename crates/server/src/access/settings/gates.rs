@@ -43,7 +43,7 @@ impl ActiveSettings {
     /// The gate of a name that belongs to a `[[channel]]` rule.
     pub(crate) fn entry_gate(&self, entry: &ChannelSetting, name: &str) -> Gate {
         let gate = entry.gate;
-        let scripts = &self.fixed.scripts;
+        let scripts = &self.fixed.authorizer;
         match gate.content {
             Content::MarketData | Content::State if self.is_closed_to_site(name) => Gate::CLOSED,
             // No setting opens the private state of a script.

@@ -1,31 +1,49 @@
-//! A family that only the tests have. `count:NAME` counts upwards on a node as long as the topic has readers there.
+//! An extension that only the tests have, with a topic, a route, a stored row and a drain step.
+//!
+//! `count:NAME` counts upwards on a node as long as the topic has readers there. `GET /drains` says how often the node has been drained.
 
 use std::{
     collections::HashMap,
-    sync::{Arc, Weak},
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering::Relaxed},
+    },
     time::{Duration, Instant},
 };
 
+use async_trait::async_trait;
+use axum::{Router, extract::State, routing::get};
 use bytes::Bytes;
 use parking_lot::Mutex;
 use serde_json::json;
 use tickwire_market::Answer;
 use tickwire_pubsub::{Broadcast, Epoch, Pattern, Payload, PubSub, Role, Stamp, Topic};
-use tokio_util::task::TaskTracker;
+use tickwire_store::{Change, Entry, StoreStamp};
+use tokio_util::sync::CancellationToken;
 
+use super::nodes::{ALL_NODES, READER_KEY, RunningNode};
 use crate::{
     access::settings::Precedence,
-    app::families::FamilyParts,
+    app::{
+        build::lower::{Hooks, Runtime},
+        extensions::Registration,
+    },
+    extension::{Extension, Phase},
+    node::Node,
+    operate::observe::Observable,
     reading::{Family, OpenRequest, Opened, Opening, ReadError, Subject},
+    runtime::{cluster::tests::eventually, lifecycle::Check, saved_rows::SavedRows},
 };
 
 const PREFIX: &str = "count:";
+const DRAINS_KEY: &[u8] = b"counter/drains";
 
 #[derive(Debug)]
 pub(super) struct Counters {
     pubsub: PubSub,
     node: Arc<str>,
     topics: Mutex<HashMap<Topic, Counter>>,
+    drains: AtomicU64,
 }
 
 #[derive(Debug, Default)]
@@ -36,16 +54,26 @@ struct Counter {
 }
 
 impl Counters {
-    pub(super) fn start(parts: &FamilyParts) -> Arc<dyn Family> {
-        let node = (*parts.peers.local().name).into();
-        let counters = Arc::new(Self { pubsub: parts.pubsub.clone(), node, topics: Mutex::default() });
-        TaskTracker::new().spawn(Self::run(Arc::downgrade(&counters)));
-        counters
+    pub(super) fn add(runtime: &Runtime, hooks: &mut Hooks) -> Registration {
+        let counters = Arc::new(Self {
+            pubsub: runtime.pubsub.clone(),
+            node: Arc::clone(&runtime.peers.local().name),
+            topics: Mutex::default(),
+            drains: AtomicU64::new(0),
+        });
+        hooks.families.push(Arc::clone(&counters) as _);
+        Box::new(|node, registry| {
+            node.supervise("counters", &counters, Self::run);
+            let drains = async |State(counters): State<Arc<Self>>| counters.drains.load(Relaxed).to_string();
+            registry.http.routers.push(Router::new().route("/drains", get(drains)).with_state(Arc::clone(&counters)));
+            registry.rows.push(Box::new(Arc::clone(&counters)));
+            registry.extensions.push(counters);
+        })
     }
 
-    async fn run(counters: Weak<Self>) {
-        while let Some(counters) = counters.upgrade() {
-            counters.count();
+    async fn run(self: Arc<Self>, cancel: CancellationToken) {
+        while !cancel.is_cancelled() {
+            self.count();
             tokio::time::sleep(Duration::from_millis(50)).await;
         }
     }
@@ -93,5 +121,60 @@ impl Family for Counters {
         let counter = topics.entry(request.permit.topic().clone()).or_default();
         let (value, floor) = self.value("start", counter);
         Answer::Ready(Ok(Opened::new(value, floor, Arc::clone(&counter.readers))))
+    }
+}
+
+#[async_trait]
+impl Extension for Counters {
+    async fn enter(&self, phase: Phase<'_>, node: &Arc<Node>) {
+        if let Phase::MovingTopics = phase {
+            // The step takes time, so it would miss the last save if the drain did not wait for it.
+            node.lifecycle.departure.step("counters", tokio::time::sleep(Duration::from_millis(50))).await;
+            self.drains.fetch_add(1, Relaxed);
+        }
+    }
+}
+
+impl Observable for Counters {
+    fn checks(&self) -> Vec<Check> {
+        vec![Check::new("counters", None)]
+    }
+}
+
+impl SavedRows for Arc<Counters> {
+    fn prefix(&self) -> &'static [u8] {
+        b"counter/"
+    }
+
+    fn restore(&self, saved: Vec<Entry>) -> usize {
+        saved.iter().for_each(|row| self.drains.store(row.stamp.seq, Relaxed));
+        0
+    }
+
+    fn take_unsaved(&self, is_last: bool) -> Vec<Change> {
+        let stamp = StoreStamp { seq: self.drains.load(Relaxed), ..StoreStamp::default() };
+        Vec::from_iter(is_last.then(|| Change::Put { key: DRAINS_KEY.into(), stamp, value: Bytes::new() }))
+    }
+}
+
+/// The other tests of this folder read its topic by every protocol.
+#[tokio::test(flavor = "multi_thread")]
+async fn extension_adds_a_route_a_stored_row_a_drain_step_and_a_check() {
+    // Another test of this process may have been first.
+    let _ = rustls::crypto::ring::default_provider().install_default();
+    let folder = tempfile::tempdir().unwrap();
+    let file = folder.path().join("tickwire.toml");
+    let store = format!("store = {{kind = 'embedded', path = '{}'}}", folder.path().join("data").display());
+    std::fs::write(&file, format!("{ALL_NODES}{store}\nauth.key = [{{name = 'reader', secret = '{READER_KEY}'}}]"))
+        .unwrap();
+    for drains in ["0", "1", "2"] {
+        let running = RunningNode::start(file.clone(), None).await;
+        eventually("the store is loaded", async || running.node.persistence.is_loaded()).await;
+        let read = async |url: String| running.client.get(url).send().await.unwrap().text().await.unwrap();
+        assert_eq!(read(running.url("/drains")).await, drains);
+        let checks = read(format!("http://{}/readyz?verbose", running.addresses.admin)).await;
+        assert!(checks.contains("[+] counters ok"), "{checks}");
+        running.node.lifecycle.stop.drain();
+        running.ended.await.unwrap().unwrap();
     }
 }

@@ -11,10 +11,7 @@ use tokio_util::task::TaskTracker;
 use super::counter::Counters;
 use crate::{
     Addresses, App, Failed,
-    app::{
-        Node,
-        families::{FAMILIES, NewFamily},
-    },
+    app::Server,
     auth::{Grant, Signer, SigningKey, mint_with, unix_now},
     config::Sources,
     extensions::user_code::Program,
@@ -29,7 +26,7 @@ use crate::{
 pub(super) const READER_KEY: &str = "reader-key-0123456789abc";
 const SITE_KEY: &str = "site-key-0123456789abcdef";
 
-const ALL_NODES: &str = r#"
+pub(super) const ALL_NODES: &str = r#"
 listen = {http = "127.0.0.1:0", grpc = "127.0.0.1:0", admin = "127.0.0.1:0", mqtt = "127.0.0.1:0", coap = "127.0.0.1:0"}
 drain = {delay = "0s", spread = "0s"}
 channel = [
@@ -51,14 +48,14 @@ pub(super) struct Nodes {
 }
 
 pub(super) struct RunningNode {
-    pub(super) node: Arc<Node>,
+    pub(super) node: Arc<Server>,
     pub(super) own: own::Node,
     pub(super) addresses: Addresses,
     pub(super) coap: SocketAddr,
     pub(super) client: reqwest::Client,
     pub(super) http2_client: reqwest::Client,
     file: PathBuf,
-    ended: JoinHandle<Result<(), Failed>>,
+    pub(super) ended: JoinHandle<Result<(), Failed>>,
 }
 
 impl Nodes {
@@ -126,7 +123,7 @@ impl Nodes {
 }
 
 impl RunningNode {
-    async fn start(file: PathBuf, simulated: Option<SimulatedNode>) -> Self {
+    pub(super) async fn start(file: PathBuf, simulated: Option<SimulatedNode>) -> Self {
         let program = Program::new(|node| Box::pin(async move { Ok(Arc::new(node) as own::Value) }));
         let sources = Sources { file: Some(file.clone()), ..Sources::default() };
         let config = program.load(sources.clone()).unwrap_or_else(|errors| panic!("{errors}"));
@@ -134,14 +131,14 @@ impl RunningNode {
             Some(simulated) => ClusterMode::Simulated(simulated),
             None => ClusterMode::bind(&config, &NodeId::new("site", 1)).await.unwrap(),
         };
-        let families = [FAMILIES, &[Counters::start as NewFamily]].concat();
-        let app = App::build_in(mode, config, Arc::new(program), &families).unwrap();
+
+        let app = App::build_in(mode, config, Arc::new(program), &[Counters::add]).unwrap();
         let app = app.reloads_from(sources).start_program().await.unwrap();
         Self {
             node: Arc::clone(app.node()),
             own: app.program_value().unwrap().downcast_ref::<own::Node>().unwrap().clone(),
             addresses: app.addresses(),
-            coap: app.coap.as_ref().unwrap().addresses()[0].unwrap(),
+            coap: app.coap_addresses[0].unwrap(),
             client: reqwest::Client::new(),
             http2_client: reqwest::Client::builder().http2_prior_knowledge().build().unwrap(),
             file,

@@ -2,8 +2,8 @@
 
 use std::mem::discriminant;
 
-use tickwire_broker::rooms::HISTORY_KEEP;
 use tickwire_pubsub::Pattern;
+use tickwire_rooms::HISTORY_KEEP;
 
 use super::{
     channel::{DOC, Gateways, STATE, default_access},

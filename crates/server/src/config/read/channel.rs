@@ -6,10 +6,10 @@ use std::{
     time::Duration,
 };
 
-use tickwire_broker::rooms::HISTORY_KEEP;
 use tickwire_channels::Pattern;
 use tickwire_market::TICKER_PREFIX;
 use tickwire_presence::OCCUPANCY_PREFIX;
+use tickwire_rooms::HISTORY_KEEP;
 
 use super::{
     DAY,

@@ -3,8 +3,8 @@
 use std::{path::PathBuf, time::Duration};
 
 use http::HeaderName;
-use tickwire_broker::rooms::RoomBounds;
 use tickwire_channels::WorkersConfig;
+use tickwire_rooms::RoomBounds;
 
 use super::{DAY, HOUR, Section, millis, secs};
 use crate::config::{

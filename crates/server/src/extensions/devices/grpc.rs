@@ -2,56 +2,62 @@
 
 use std::{sync::Arc, time::Duration};
 
+use axum::Router;
 use futures_util::stream;
 use tickwire_broker::{CommandOutcome, is_device_name};
 use tickwire_proto::v1::{self as pb, send_command_response::Status};
 use tonic::{Code, Request};
 
-use super::messages::{COMMAND_DEADLINE, COMMAND_DEADLINE_MAX};
+use super::messages::{COMMAND_DEADLINE, COMMAND_DEADLINE_MAX, Devices};
 use crate::{
     auth::Principal,
-    protocols::grpc::{Answers, GrpcState, Incoming, call::Call, error::GrpcError, read::only},
+    protocols::grpc::{Answers, Incoming, call::Call, error::GrpcError, method, read::only},
     runtime::idempotency::{Claim, KEY_BYTES_MAX, Key, UNFINISHED_MAX, fingerprint},
 };
 
+pub(super) fn routes(devices: &Arc<Devices>) -> Router {
+    let router = method(Router::new(), devices, (pb::DEVICE_SERVICE_NAME, "SendCommand"), 0, command);
+    method(router, devices, (pb::DEVICE_SERVICE_NAME, "ListDevices"), 0, list)
+}
+
 /// `ListDevices`
-pub(crate) async fn list(
-    state: Arc<GrpcState>,
+async fn list(
+    devices: Arc<Devices>,
     request: Request<Incoming<pb::ListDevicesRequest>>,
     call: Call,
 ) -> Result<Answers<pb::ListDevicesResponse>, GrpcError> {
-    let principal = state.settings.load().auth.identify_request(request.metadata().as_ref()).await?;
+    let principal = devices.settings().auth.identify_request(request.metadata().as_ref()).await?;
     principal.may_use_devices()?;
     call.with_deadline(only(request.into_inner())).await?;
-    let devices = call.with_deadline(async { Ok(state.devices.broker.all_devices().await) }).await?;
+    let devices = call.with_deadline(async { Ok(devices.broker.all_devices().await) }).await?;
     Ok(Box::pin(stream::iter([Ok(pb::ListDevicesResponse { devices })])))
 }
 
 /// `SendCommand`
-pub(crate) async fn command(
-    state: Arc<GrpcState>,
+async fn command(
+    devices: Arc<Devices>,
     request: Request<Incoming<pb::SendCommandRequest>>,
     call: Call,
 ) -> Result<Answers<pb::SendCommandResponse>, GrpcError> {
-    let principal = state.settings.load().auth.identify_request(request.metadata().as_ref()).await?;
+    let principal = devices.settings().auth.identify_request(request.metadata().as_ref()).await?;
     principal.may_use_devices()?;
     let request = call.with_deadline(only(request.into_inner())).await?;
-    check(&state, &request)?;
+    check(&devices, &request)?;
     let response = if request.idempotency_key.is_empty() {
-        send(&state, request).await?
+        send(&devices, request).await?
     } else {
-        send_once(&state, &principal, request).await?
+        send_once(&devices, &principal, request).await?
     };
     Ok(Box::pin(stream::iter([Ok(response)])))
 }
 
-fn check(state: &GrpcState, request: &pb::SendCommandRequest) -> Result<(), GrpcError> {
+fn check(devices: &Devices, request: &pb::SendCommandRequest) -> Result<(), GrpcError> {
     let device = &request.device;
     if !is_device_name(device) {
         let message = format!("{device:?} is not the name of a device: it is empty, or has a /, + or #");
         return Err(GrpcError::field("device", "invalid_params", message));
     }
-    let max = state.devices.command_bytes();
+    let max = devices.command_bytes();
     if request.payload.len() > max {
         let message = format!("the command has more than {max} bytes, half of mqtt.packet_bytes");
         return Err(GrpcError::field("payload", "body_too_large", message));
@@ -77,20 +83,20 @@ fn deadline(request: &pb::SendCommandRequest) -> Duration {
 
 /// Sends a command, once for each key.
 async fn send_once(
-    state: &Arc<GrpcState>,
+    devices: &Arc<Devices>,
     principal: &Principal,
     mut request: pb::SendCommandRequest,
 ) -> Result<pb::SendCommandResponse, GrpcError> {
     let device = &request.device;
     let fingerprint = fingerprint(&format!("command:{}:{device}", device.len()), &request.payload);
     let key = Key { owner: principal.identity().credential(), key: std::mem::take(&mut request.idempotency_key) };
-    let claimed = state.idempotency.claim(key, fingerprint, deadline(&request) + UNFINISHED_MAX).await;
+    let claimed = devices.core.idempotency.claim(key, fingerprint, deadline(&request) + UNFINISHED_MAX).await;
     match claimed.claim {
         Claim::First => {
-            let sent = send(state, request).await;
+            let sent = send(devices, request).await;
             // After a timeout the device may have done it, so a repetition must not send it again.
             let is_done = sent.as_ref().map_or_else(|error| error.code() == Code::DeadlineExceeded, |_| true);
-            state.idempotency.finish(claimed, is_done);
+            devices.core.idempotency.finish(claimed, is_done);
             sent
         }
         Claim::Done => Ok(answer(Status::SentBefore, Vec::new())),
@@ -105,11 +111,11 @@ async fn send_once(
     }
 }
 
-async fn send(state: &Arc<GrpcState>, request: pb::SendCommandRequest) -> Result<pb::SendCommandResponse, GrpcError> {
+async fn send(devices: &Arc<Devices>, request: pb::SendCommandRequest) -> Result<pb::SendCommandResponse, GrpcError> {
     let deadline = deadline(&request);
     let pb::SendCommandRequest { device, payload, reply, .. } = request;
     let failed = |code, reason, message: String| Err(GrpcError::new(code, reason, message));
-    match state.devices.broker.send_command(&device, payload, reply, deadline).await {
+    match devices.broker.send_command(&device, payload, reply, deadline).await {
         CommandOutcome::Sent => Ok(answer(Status::Sent, Vec::new())),
         CommandOutcome::Delivered => Ok(answer(Status::Delivered, Vec::new())),
         CommandOutcome::Replied(reply) => Ok(answer(Status::Replied, reply.to_vec())),

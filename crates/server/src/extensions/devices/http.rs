@@ -3,10 +3,12 @@
 use std::sync::Arc;
 
 use axum::{
+    Extension, Router,
     body::Body,
     extract::{Path, Query, State},
     http::{HeaderMap, HeaderValue, StatusCode, header},
     response::{IntoResponse as _, Response},
+    routing::{get, post},
 };
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use bytes::Bytes;
@@ -14,12 +16,13 @@ use serde::Deserialize;
 use serde_json::{Value, json, value::RawValue};
 use tickwire_broker::{CommandOutcome, is_device_name};
 
-use super::messages::{COMMAND_DEADLINE, COMMAND_DEADLINE_MAX};
+use super::messages::{COMMAND_DEADLINE, COMMAND_DEADLINE_MAX, Devices};
 use crate::{
     config::{parse_duration, show_duration},
+    node::Node,
     protocols::{
         http::{
-            Client, HttpState, Writer, body,
+            Client, Writer, body,
             once::{Once, once, replayed},
         },
         problem::HttpProblem,
@@ -30,23 +33,31 @@ use crate::{
 /// How a command is sent.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(crate) struct CommandParams {
+struct CommandParams {
     /// Whether to wait for the reply of the device.
     #[serde(default)]
     reply: bool,
     deadline: Option<String>,
 }
 
+pub(super) fn routes(devices: Arc<Devices>) -> Router<Arc<Node>> {
+    Router::new()
+        .route("/v1/devices", get(list))
+        .route("/v1/devices/{device}/commands", post(command))
+        .route_layer(Extension(devices))
+}
+
 /// `GET /v1/devices`: the devices that are connected to any node.
-pub(crate) async fn list(State(state): State<Arc<HttpState>>, client: Client) -> Result<Response, HttpProblem> {
+async fn list(Extension(devices): Extension<Arc<Devices>>, client: Client) -> Result<Response, HttpProblem> {
     client.principal.may_use_devices()?;
-    let devices = state.mqtt.devices.broker.all_devices().await;
+    let devices = devices.broker.all_devices().await;
     Ok(([(header::CACHE_CONTROL, "no-store")], axum::Json(json!({"devices": devices}))).into_response())
 }
 
 /// `POST /v1/devices/{device}/commands`: sends the body to a device, and answers with the result.
-pub(crate) async fn command(
-    State(state): State<Arc<HttpState>>,
+async fn command(
+    State(state): State<Arc<Node>>,
+    Extension(devices): Extension<Arc<Devices>>,
     writer: Writer,
     Path(device): Path<String>,
     params: Result<Query<CommandParams>, axum::extract::rejection::QueryRejection>,
@@ -68,7 +79,7 @@ pub(crate) async fn command(
             show_duration(COMMAND_DEADLINE_MAX)
         ))
     })?;
-    let max = state.mqtt.devices.command_bytes();
+    let max = devices.command_bytes();
     let payload = body::read(&headers, body, max).await.map_err(|problem| match problem.code() {
         "body_too_large" => {
             let detail = format!("The command has more than {max} bytes, half of mqtt.packet_bytes.");
@@ -78,7 +89,7 @@ pub(crate) async fn command(
     })?;
     let fingerprint = fingerprint(&format!("command:{}:{device}", device.len()), &payload);
     let send = async || {
-        let outcome = state.mqtt.devices.broker.send_command(&device, payload, reply, deadline).await;
+        let outcome = devices.broker.send_command(&device, payload, reply, deadline).await;
         answer(&device, outcome)
     };
     let lasts = deadline + UNFINISHED_MAX;

@@ -2,19 +2,25 @@
 
 use std::sync::Arc;
 
+use axum::Router;
 use futures_util::StreamExt as _;
 use tickwire_edge::{CorePacket, Parts, SitePacket, unstable::SiteNotice};
+use tickwire_proto::mesh::v1::EDGE_SERVICE_NAME;
 use tonic::{Code, Request};
 
-use super::{Arrival, LinkEnd};
+use super::{Arrival, LinkEnd, SiteLinks};
 use crate::{
     access::admission::Connection,
-    protocols::grpc::{Answers, GrpcState, Incoming, call::Call, error::GrpcError},
+    protocols::grpc::{Answers, Incoming, call::Call, error::GrpcError, method},
 };
 
+pub(super) fn routes(links: &Arc<SiteLinks>) -> Router {
+    method(Router::new(), links, (EDGE_SERVICE_NAME, "Uplink"), 0, uplink)
+}
+
 /// Lasts until one side ends it. `limits.max_connection_age` lets open calls continue.
-pub(crate) async fn uplink(
-    state: Arc<GrpcState>,
+async fn uplink(
+    links: Arc<SiteLinks>,
     request: Request<Incoming<SitePacket>>,
     _: Call,
 ) -> Result<Answers<CorePacket>, GrpcError> {
@@ -29,7 +35,7 @@ pub(crate) async fn uplink(
         Err(status) if status.code() == Code::OutOfRange => Err(LinkEnd::Limit("a message has more than 4 MiB")),
         Err(_) => Err(LinkEnd::Closed),
     });
-    let packets = state.site_links.open(headers, address, incoming).await.map_err(error)?;
+    let packets = links.open(headers, address, incoming).await.map_err(error)?;
     Ok(Box::pin(packets.map(|packet| packet.map_err(|end| error(end).into()))))
 }
 

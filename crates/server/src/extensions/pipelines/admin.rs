@@ -5,15 +5,18 @@ use std::{
     time::{Duration, Instant},
 };
 
-use axum::{Json, body::Body, extract::State, http::HeaderMap};
+use axum::{Extension, Json, Router, body::Body, extract::State, http::HeaderMap, routing::post};
 use serde::Deserialize;
 use serde_json::{Value, json};
 use tickwire_market::parse_ts;
 use tickwire_pubsub::requests::NodeAnswer;
 
-use super::rewind::{Rewind, StreamKind};
+use super::{
+    extension::Pipelines,
+    rewind::{Rewind, StreamKind},
+};
 use crate::{
-    operate::admin::{AdminState, CalledByAddress},
+    operate::{admin::CalledByAddress, observe::Observer},
     protocols::{http::body, problem::HttpProblem},
     runtime::telemetry,
 };
@@ -31,8 +34,13 @@ struct Order {
     to: String,
 }
 
-pub(crate) async fn run(
-    State(state): State<Arc<AdminState>>,
+pub(super) fn routes(pipelines: Arc<Pipelines>) -> Router<Arc<Observer>> {
+    Router::new().route("/rewind", post(run)).route_layer(Extension(pipelines))
+}
+
+async fn run(
+    State(state): State<Arc<Observer>>,
+    Extension(pipelines): Extension<Arc<Pipelines>>,
     _: CalledByAddress,
     headers: HeaderMap,
     body: Body,
@@ -43,12 +51,11 @@ pub(crate) async fn run(
     let expected = "`to` is not oldest, newest, or a time with a time zone such as 2027-01-01T00:00:00Z.";
     let time_us = parse_time(&to).ok_or_else(|| HttpProblem::bad_request("invalid_params", expected))?;
     let rewind = Rewind { kind, name, time_us };
-    let own = rewind.clone().run(Arc::clone(&state.feeds.sources), Arc::clone(&state.sinks));
-    let answers = state.observer.peers.ask_all(&rewind, own, DEADLINE).await;
+    let own = rewind.clone().run(Arc::clone(&pipelines.sources), Arc::clone(&pipelines.sinks));
+    let answers = state.peers.ask_all(&rewind, own, DEADLINE).await;
     let mut nodes: Vec<_> = answers.into_iter().map(node_result).collect();
     // Other nodes read the partitions of a lost one, but not its tick log.
     let lost = state
-        .observer
         .departures
         .rows(Instant::now())
         .into_iter()

@@ -1,7 +1,9 @@
-//! Lets the sinks read the bars that have left the memory.
+//! Lets the sinks read the bars that have left the memory, and saves their progress.
 
 use std::{sync::Arc, time::Duration};
 
+use bytes::Bytes;
+use futures_util::TryStreamExt as _;
 use tickwire_market::{
     Symbol,
     bars::{AnyBar, BarPrice, BarsQuery},
@@ -10,9 +12,13 @@ use tickwire_sinks::{
     sink::Sinks,
     unstable::{BarOrigin, StoredBars},
 };
+use tickwire_store::{Change, StoreError, StoreStamp};
 use tokio::runtime::Handle;
 
-use crate::storage::bar_history::BarReader;
+use crate::storage::{bar_history::BarReader, persistence::Persistence};
+
+/// Followed by the name of a sink. The stamp of the empty row says until when it has sent everything, so the latest time stays.
+const SINKS: &[u8] = b"sink/";
 
 /// Call it before the sinks start.
 pub(crate) fn connect(sinks: &Sinks, reader: &Arc<BarReader>) {
@@ -30,16 +36,34 @@ impl StoredBars for BarReader {
     }
 
     fn sent_until(&self, sink: &str, default_us: i64) -> Option<i64> {
-        within_timeout(self.persistence.bars_sent_until(sink, default_us))?.ok()
+        within_timeout(read_progress(&self.persistence, sink, default_us))?.ok()
     }
 
     fn set_sent_until(&self, sink: &str, time_us: i64) {
         // The task that saves the values reports a store that fails.
-        let _ = within_timeout(self.persistence.set_bars_sent_until(sink, time_us));
+        let _ = within_timeout(save_progress(&self.persistence, sink, time_us));
     }
 }
 
 /// A store that hangs must not stop the newest bars.
 fn within_timeout<T>(call: impl Future<Output = T>) -> Option<T> {
     Handle::current().block_on(tokio::time::timeout(Duration::from_secs(2), call)).ok()
+}
+
+/// A sink without a time gets the default.
+async fn read_progress(persistence: &Persistence, sink: &str, default_us: i64) -> Result<i64, StoreError> {
+    let rows = persistence.loaded_store()?.scan(SINKS).try_concat().await?;
+    match rows.iter().find(|row| row.key == key(sink)) {
+        Some(row) => Ok(row.stamp.clock.cast_signed()),
+        None => save_progress(persistence, sink, default_us).await.map(|()| default_us),
+    }
+}
+
+async fn save_progress(persistence: &Persistence, sink: &str, time_us: i64) -> Result<(), StoreError> {
+    let stamp = StoreStamp { clock: time_us.cast_unsigned(), ..StoreStamp::default() };
+    persistence.loaded_store()?.commit(vec![Change::Put { key: key(sink), stamp, value: Bytes::new() }]).await.map(drop)
+}
+
+fn key(sink: &str) -> Bytes {
+    [SINKS, sink.as_bytes()].concat().into()
 }

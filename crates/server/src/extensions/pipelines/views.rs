@@ -1,29 +1,95 @@
-//! The rows of this node for its feeds from brokers and venues, its tick log and its sinks.
+//! What operators see of the feeds from brokers, the tick log and the sinks.
 
+use async_trait::async_trait;
 use serde_json::json;
-use tickwire_market::feed::unstable::{Activity, RuleActivity, WebSocketFeed};
-use tickwire_sinks::{log::LogStatus, sink::SinkStatus};
-use tickwire_sources::{PartitionStatus, SourceStatus};
+use tickwire_sinks::{
+    log::LogStatus,
+    sink::{SinkStatus, metrics},
+};
+use tickwire_sources::{PartitionStatus, SourceState, SourceStatus};
 
+use super::extension::Pipelines;
 use crate::{
     operate::observe::{
-        Observer, Row,
+        Observable, Row, ViewQuery,
         rows::{row, seconds},
     },
-    protocols::feeds::NodeFeedStatus,
+    runtime::lifecycle::Check,
+    topics::events::CountedEvent,
 };
 
-/// The most symbols without data that a row names.
-const NAMED_SYMBOLS_MAX: usize = 10;
-
-impl Observer {
-    pub(crate) fn stream_rows(&self) -> Vec<Row> {
-        let mut rows: Vec<_> = self.feeds.sources.status().iter().flat_map(source_rows).collect();
-        rows.extend(self.feeds.venues.all().iter().flat_map(|feed| venue_rows(feed)));
-        rows.extend(self.tick_log.as_ref().map(|log| log_row(&log.status())));
-        rows.extend(self.sinks.status().iter().map(sink_row));
-        rows
+#[async_trait]
+impl Observable for Pipelines {
+    fn checks(&self) -> Vec<Check> {
+        // The node still serves its clients, and its sinks must go on to make room.
+        let log = self.tick_log.iter().map(|log| Check::optional("tick log", log.status().error));
+        log.chain(self.sources.status().iter().map(source_check)).collect()
     }
+
+    fn events(&self) -> &'static [CountedEvent] {
+        &[(metrics::ERRORS, "sink_failed"), (metrics::LOST, "sink_gap")]
+    }
+
+    async fn rows(&self, query: &ViewQuery) -> Vec<Row> {
+        match query.view.as_str() {
+            "feeds" => self.sources.status().iter().map(source_row).collect(),
+            "streams" => {
+                let mut rows: Vec<_> = self.sources.status().iter().flat_map(source_rows).collect();
+                rows.extend(self.tick_log.as_ref().map(|log| log_row(&log.status())));
+                rows.extend(self.sinks.status().iter().map(sink_row));
+                rows
+            }
+            _ => Vec::new(),
+        }
+    }
+
+    fn describe(&self, cluster: &mut serde_json::Value) {
+        if let Some(feeds) = cluster["feeds"].as_array_mut() {
+            feeds.extend(self.sources.status().iter().map(source_json));
+        }
+        cluster["sinks"] = json!(self.sinks.status());
+    }
+}
+
+/// A feed from a broker never gives up, so it never makes the node unready.
+fn source_check(feed: &SourceStatus) -> Check {
+    let works = matches!(feed.state, SourceState::Reading | SourceState::Standby);
+    let cause = feed.last_error.as_ref().map(|error| format!(": {error}")).unwrap_or_default();
+    Check::new(format!("feed {}", feed.name), None).with_note((!works).then(|| format!("{}{cause}", feed.state.name())))
+}
+
+fn source_json(feed: &tickwire_sources::SourceStatus) -> serde_json::Value {
+    let partitions = feed.partitions.iter().map(|partition| {
+        json!({
+            "topic": partition.topic,
+            "partition": partition.index,
+            "position": partition.position,
+            "committed": partition.committed,
+            "lag_records": partition.lag_records,
+        })
+    });
+    json!({
+        "name": feed.name,
+        "kind": feed.kind.name(),
+        "state": feed.state.name(),
+        "restarts": 0,
+        "reconnects": feed.reconnects,
+        "last_error": feed.last_error,
+        "bad_records": feed.bad_records,
+        "lag_seconds": feed.lag().as_secs_f64(),
+        "partitions": partitions.collect::<Vec<_>>(),
+    })
+}
+
+fn source_row(feed: &SourceStatus) -> Row {
+    row(json!({
+        "feed": feed.name,
+        "kind": feed.kind.name(),
+        "state": feed.state.name(),
+        "restarts": 0,
+        "reconnects": feed.reconnects,
+        "last_error": feed.last_error,
+    }))
 }
 
 /// One row for each partition that the node reads. A feed without partitions gets one row, which shows why.
@@ -48,48 +114,6 @@ fn source_rows(feed: &SourceStatus) -> Vec<Row> {
         columns
     };
     if feed.partitions.is_empty() { vec![feed_row] } else { feed.partitions.iter().map(partition_row).collect() }
-}
-
-/// One row for the feed. The node that runs it adds one for each rule, and one for the symbols without data.
-fn venue_rows(feed: &WebSocketFeed) -> Vec<Row> {
-    let status = NodeFeedStatus::of_venue(feed);
-    let stream = format!("feed {}", status.feed.name);
-    let activity = feed.activity();
-    let mut rows = vec![row(json!({
-        "stream": stream,
-        "kind": WebSocketFeed::KIND,
-        "state": status.state_name(),
-        "last_error": status.feed.last_error,
-        "refused": activity.as_ref().map(|activity| activity.refused),
-    }))];
-    if let Some(activity) = activity {
-        rows.extend(activity.rules.iter().map(|rule| rule_row(&stream, status.state_name(), rule)));
-        rows.extend((!activity.without_data.is_empty()).then(|| symbols_row(&stream, &activity)));
-    }
-    rows
-}
-
-fn rule_row(stream: &str, state: &str, rule: &RuleActivity) -> Row {
-    row(json!({
-        "stream": format!("{stream} {}", rule.name),
-        "kind": WebSocketFeed::KIND,
-        "state": if rule.records == 0 { "no data" } else { state },
-        "lag_s": rule.last_record.map(|at| seconds(at.elapsed())),
-        "cursor": rule.records,
-    }))
-}
-
-fn symbols_row(stream: &str, activity: &Activity) -> Row {
-    let mut symbols: Vec<_> = activity.without_data.iter().map(ToString::to_string).collect();
-    symbols.sort_unstable();
-    symbols.truncate(NAMED_SYMBOLS_MAX);
-    row(json!({
-        "stream": format!("{stream} symbols"),
-        "kind": WebSocketFeed::KIND,
-        "state": "no data",
-        "waiting": activity.without_data.len(),
-        "last_error": format!("no data for {}", symbols.join(", ")),
-    }))
 }
 
 fn log_row(log: &LogStatus) -> Row {

@@ -3,18 +3,23 @@
 use std::sync::Arc;
 
 use axum::{
+    Extension, Router,
     body::Body,
-    extract::{FromRequestParts, Path, Query, State},
+    extract::{FromRequestParts, Path, Query},
     http::{HeaderMap, StatusCode, request::Parts},
     response::Response,
+    routing::{get, post},
 };
 use serde::Deserialize;
 use serde_json::json;
 use tickwire_logic::{FILE_BYTES_MAX, Share, VersionId, is_name};
 
-use super::{Changed, LogicError};
+use super::{Changed, Logic, LogicError};
 use crate::{
-    operate::admin::{AdminState, CalledByAddress, no_store},
+    operate::{
+        admin::{CalledByAddress, no_store},
+        observe::Observer,
+    },
     protocols::{http::body, problem::HttpProblem},
     runtime::{telemetry, telemetry::truncated},
 };
@@ -29,17 +34,17 @@ struct Params {
 }
 
 /// A request to change a script. A script decides on the rights of clients, so this needs a key on loopback too.
-pub(crate) struct Order {
+struct Order {
     name: String,
     key: Arc<str>,
     share: Share,
     params: Params,
 }
 
-impl FromRequestParts<Arc<AdminState>> for Order {
+impl FromRequestParts<Arc<Observer>> for Order {
     type Rejection = HttpProblem;
 
-    async fn from_request_parts(parts: &mut Parts, state: &Arc<AdminState>) -> Result<Self, HttpProblem> {
+    async fn from_request_parts(parts: &mut Parts, state: &Arc<Observer>) -> Result<Self, HttpProblem> {
         let operator = state.settings.load().auth.identify_request(&parts.headers).await?;
         operator.may_administer()?;
         let invalid = |detail: String| HttpProblem::bad_request("invalid_params", detail);
@@ -56,12 +61,21 @@ impl FromRequestParts<Arc<AdminState>> for Order {
     }
 }
 
-pub(crate) async fn list(State(state): State<Arc<AdminState>>, _: CalledByAddress) -> Result<Response, HttpProblem> {
-    Ok(no_store(json!({"versions": state.logic.list().await.map_err(problem)?})))
+pub(super) fn routes(logic: Arc<Logic>) -> Router<Arc<Observer>> {
+    Router::new()
+        .route("/logic", get(list))
+        .route("/logic/{name}", post(push).delete(remove))
+        .route("/logic/{name}/use", post(use_version))
+        .route("/logic/{name}/back", post(back))
+        .route_layer(Extension(logic))
 }
 
-pub(crate) async fn push(
-    State(state): State<Arc<AdminState>>,
+async fn list(Extension(logic): Extension<Arc<Logic>>, _: CalledByAddress) -> Result<Response, HttpProblem> {
+    Ok(no_store(json!({"versions": logic.list().await.map_err(problem)?})))
+}
+
+async fn push(
+    Extension(logic): Extension<Arc<Logic>>,
     order: Order,
     headers: HeaderMap,
     body: Body,
@@ -74,24 +88,24 @@ pub(crate) async fn push(
         _ => problem,
     })?;
     let label = format!("{}@{}", order.name, VersionId::of(&file));
-    let pushed = state.logic.push(&order.name, file, order.share, &order.key).await;
+    let pushed = logic.push(&order.name, file, order.share, &order.key).await;
     // A version that is refused has no name that the operator knows.
     let name = order.params.file.as_deref().unwrap_or(&order.name);
     answer(&order, pushed.map_err(|error| LogicError { message: error.message.replacen(&label, name, 1), ..error }))
 }
 
-pub(crate) async fn use_version(State(state): State<Arc<AdminState>>, order: Order) -> Result<Response, HttpProblem> {
+async fn use_version(Extension(logic): Extension<Arc<Logic>>, order: Order) -> Result<Response, HttpProblem> {
     let missing = || HttpProblem::bad_request("invalid_params", "The parameter version is missing.");
     let id = VersionId::typed(order.params.version.as_deref().ok_or_else(missing)?);
-    answer(&order, state.logic.use_version(&order.name, id, order.share, &order.key).await)
+    answer(&order, logic.use_version(&order.name, id, order.share, &order.key).await)
 }
 
-pub(crate) async fn back(State(state): State<Arc<AdminState>>, order: Order) -> Result<Response, HttpProblem> {
-    answer(&order, state.logic.back(&order.name, &order.key).await)
+async fn back(Extension(logic): Extension<Arc<Logic>>, order: Order) -> Result<Response, HttpProblem> {
+    answer(&order, logic.back(&order.name, &order.key).await)
 }
 
-pub(crate) async fn remove(State(state): State<Arc<AdminState>>, order: Order) -> Result<Response, HttpProblem> {
-    answer(&order, state.logic.remove(&order.name, &order.key).await)
+async fn remove(Extension(logic): Extension<Arc<Logic>>, order: Order) -> Result<Response, HttpProblem> {
+    answer(&order, logic.remove(&order.name, &order.key).await)
 }
 
 fn answer(order: &Order, changed: Result<Changed, LogicError>) -> Result<Response, HttpProblem> {

@@ -133,7 +133,7 @@ impl Logic {
         let message = effects::room_message(&settings, event, canonical(Payload::Json(payload.clone())))?;
         if let Some(room) = &setting.room {
             let not_sent = |error: PublishError| EffectError::new(error.code(), "the room has not taken the message");
-            return match self.devices.parts.rooms.publish(room.history, &topic, message, None, Moment::now()) {
+            return match self.devices.core.rooms.publish(room.history, &topic, message, None, Moment::now()) {
                 Answer::Ready(Err(error)) => Err(not_sent(error)),
                 sent => Ok(Box::pin(async move { sent.wait().await.map_err(not_sent) })),
             };

@@ -164,7 +164,7 @@ impl Logic {
                 .push(format!("{name} has no version for all, so its guards refuse the clients outside of the share"));
         }
         self.keep_checked(version);
-        let peers = &self.devices.parts.peers;
+        let peers = &self.devices.core.peers;
         let view = peers.view();
         let others = view.members().iter().filter(|member| member.linked && member.node != *peers.local());
         if let Some(old) = others.clone().find(|member| !peers.links().keeps_scripts(&member.node)) {
@@ -199,7 +199,7 @@ impl Logic {
         let running = describe(name, &versions);
         tracing::info!(script = name, running, key = by, "an operator has changed the versions of a script");
         self.publish_event("logic_changed", &running);
-        let peers = &self.devices.parts.peers;
+        let peers = &self.devices.core.peers;
         let request = ScriptRequest { name: name.to_owned(), file: Bytes::new(), revision: versions.revision };
         let view = peers.view();
         let others = view.members().iter().map(|member| &member.node).filter(|node| peers.links().keeps_scripts(node));
@@ -288,7 +288,7 @@ impl Logic {
     }
 
     fn publish_event(&self, name: &'static str, detail: &str) {
-        let parts = &self.devices.parts;
+        let parts = &self.devices.core;
         self.spawn(
             "script event",
             events::publish_one(Arc::clone(&parts.rooms), name, &parts.peers.local().name, detail, 1),

@@ -12,9 +12,10 @@ use tickwire_logic::{Client, Hook};
 use tickwire_pubsub::{Payload, json::append_members};
 use tokio::sync::oneshot;
 
-use super::runner::{Admission, Caller, GuardRefusal, GuardedMessage, Member, Scripts, canonical, client_of};
+use super::runner::{Admission, Caller, GuardedMessage, Member, Scripts, canonical, client_of};
 use crate::{
     access::{
+        authorizer::GuardRefusal,
         gate,
         permissions::Gate,
         settings::{ChannelSetting, RoomRule},

@@ -16,10 +16,10 @@ use tokio::sync::mpsc;
 use super::{
     Logic,
     host::NodeStates,
-    runner::{Attempt, Batch, GuardRefusal, Lane, Running, Script, VersionStates as _},
+    runner::{Attempt, Batch, Lane, Running, Script, VersionStates as _},
     states::topic_of,
 };
-use crate::runtime::telemetry;
+use crate::{access::authorizer::GuardRefusal, runtime::telemetry};
 
 /// The most calls in a batch.
 const CALLS_MAX: usize = 1_024;

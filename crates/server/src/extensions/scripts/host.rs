@@ -147,11 +147,11 @@ fn tag_of(node: &NodeId) -> String {
 
 impl Logic {
     pub(super) fn local_tag(&self) -> String {
-        tag_of(self.devices.parts.peers.local())
+        tag_of(self.devices.core.peers.local())
     }
 
     pub(super) fn living_tags(&self) -> HashSet<String> {
-        self.devices.parts.peers.view().members().iter().map(|member| tag_of(&member.node)).collect()
+        self.devices.core.peers.view().members().iter().map(|member| tag_of(&member.node)).collect()
     }
 
     /// Keeps the tickets on this node once a script has states, and finishes the abandoned ones.

@@ -57,7 +57,7 @@ impl Logic {
         }
         let Some(catalog) = self.catalog.get() else { return };
         let mut changes = catalog.changes();
-        let mut reloads = self.devices.parts.settings.reloads();
+        let mut reloads = self.devices.core.settings.reloads();
         let mut loaded: BTreeMap<String, Loaded> = BTreeMap::new();
         loop {
             let wanted = catalog.scripts();

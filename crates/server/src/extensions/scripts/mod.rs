@@ -1,6 +1,13 @@
-//! Logic that changes while the node runs: the versions of scripts in the cluster, their inputs, and their effects. `scripts` runs the calls.
+//! Scripts in Luau and WebAssembly guard topics, react to quotes and devices, and compute symbols. Operators replace them while the cluster runs.
+//!
+//! The crate `logic` has the engines, their limits and the rules, and does no I/O. [`runner`] runs the calls on two threads, and is the core's
+//! `Authorizer`. [`Logic`] decides which versions run, and applies their effects:
+//!
+//! - The versions are records of a shared state ([`catalog`]), which each node follows ([`loading`]).
+//! - [`commit`] writes the changes that a call makes to states, and [`apply`] sends its other effects.
+//! - Timers and computed symbols ([`derived`]) are singletons, so one node of the cluster runs each of them.
 
-pub(crate) mod admin;
+mod admin;
 mod apply;
 mod catalog;
 mod changes;
@@ -10,6 +17,7 @@ mod command_turns;
 mod commit;
 mod derived;
 mod edge;
+pub(crate) mod extension;
 mod host;
 mod loading;
 mod members;
@@ -18,7 +26,7 @@ mod singleton;
 mod states;
 mod tap;
 mod timer;
-pub(crate) mod views;
+mod views;
 pub(crate) mod wire;
 
 use std::{
@@ -30,7 +38,6 @@ use std::{
 
 use hashbrown::HashSet;
 use parking_lot::Mutex;
-use tickwire_pubsub::requests::Handlers;
 use tokio::sync::{mpsc, watch};
 use tokio_util::sync::CancellationToken;
 
@@ -50,17 +57,6 @@ use crate::{
 
 /// The withdrawals that can wait. A script has one at a time.
 const WITHDRAWALS_MAX: usize = 256;
-
-/// The parts of the node that scripts use. The hub has the settings, the market, the rooms and the other nodes.
-#[derive(Debug)]
-pub(crate) struct LogicParts {
-    pub(crate) scripts: Arc<Scripts>,
-    pub(crate) tap: Arc<ScriptTap>,
-    pub(crate) devices: Arc<Devices>,
-    pub(crate) states: Arc<States>,
-    pub(crate) singletons: Arc<Singletons>,
-    pub(crate) tasks: Tasks,
-}
 
 /// The scripts of the cluster, as one node follows and changes them.
 pub(crate) struct Logic {
@@ -86,15 +82,14 @@ pub(crate) struct Logic {
 }
 
 impl Logic {
-    pub(crate) fn new(parts: LogicParts) -> Self {
-        let LogicParts { scripts, tap, devices, states, singletons, tasks } = parts;
+    pub(crate) fn new(scripts: Arc<Scripts>, tap: Arc<ScriptTap>, devices: Arc<Devices>, states: Arc<States>) -> Self {
         let (withdrawals, waiting_withdrawals) = mpsc::channel(WITHDRAWALS_MAX);
         Self {
             scripts,
             tap,
+            singletons: Arc::clone(&devices.core.singletons),
+            tasks: devices.core.lifecycle.backend.clone(),
             devices,
-            singletons,
-            tasks,
             states: StateCopies::new(states),
             tickets_in_use: Mutex::default(),
             catalog: OnceLock::new(),
@@ -106,12 +101,6 @@ impl Logic {
             derived: HeldScripts::default(),
             draining: CancellationToken::new(),
         }
-    }
-
-    /// Answers the requests of other nodes.
-    pub(crate) fn register(self: &Arc<Self>, handlers: &mut Handlers) {
-        let logic = Arc::clone(self);
-        handlers.serve(move |_, request| Arc::clone(&logic).answer(request));
     }
 
     /// Follows the versions until the node ends. The node has joined its cluster. A build without engines follows them too, to report them.
@@ -132,11 +121,6 @@ impl Logic {
     pub(crate) async fn loaded(&self) {
         // The sender lives as long as `self`.
         let _ = self.rounds.subscribe().wait_for(|rounds| *rounds > 0).await;
-    }
-
-    /// Lets timers and computed symbols move to other nodes.
-    pub(crate) fn begin_drain(&self) {
-        self.draining.cancel();
     }
 
     /// Waits for the calls that the last clients have caused.

@@ -2,16 +2,54 @@
 
 use std::sync::atomic::Ordering::Relaxed;
 
+use async_trait::async_trait;
 use serde_json::json;
 use tickwire_logic::Share;
 
-use super::runner::Outcome;
-use crate::operate::observe::{Observer, Row, rates::WINDOW, rows::row, table::number};
+use super::{extension::Scripting, runner::Outcome};
+use crate::operate::observe::{
+    Observable, Row, View, ViewQuery,
+    columns::{Unit, column},
+    rates::WINDOW,
+    rows::row,
+    table::number,
+};
 
-impl Observer {
+const LOGIC: View = View {
+    name: "logic",
+    sort_columns: &["script", "calls_per_second", "p99_ms", "failures", "waiting", "memory_bytes", "node"],
+    columns: &[
+        column("script", "Script", Unit::Text),
+        column("node", "Node", Unit::Text),
+        column("state", "State", Unit::Text),
+        column("share_percent", "Share", Unit::Percent),
+        column("calls_per_second", "Calls/s", Unit::Count),
+        column("p99_ms", "p99", Unit::Millis),
+        column("failures", "Failures", Unit::Count),
+        column("waiting", "Waiting", Unit::Count),
+        column("memory_bytes", "Memory", Unit::Bytes),
+        column("last_error", "Last error", Unit::Text),
+        column("dropped_effects", "Dropped effects", Unit::Count),
+        column("calls", "Calls", Unit::Count),
+    ],
+};
+
+#[async_trait]
+impl Observable for Scripting {
+    fn metrics(&self, out: &mut String) {
+        self.0.scripts.write_prometheus(out);
+    }
+
+    fn view(&self) -> Option<&'static View> {
+        Some(&LOGIC)
+    }
+
     /// A row for each version that runs, and for the others if they have had an error.
-    pub(crate) async fn logic_rows(&self) -> Vec<Row> {
-        let scripts = self.settings.load().fixed.scripts.all();
+    async fn rows(&self, query: &ViewQuery) -> Vec<Row> {
+        if query.view != LOGIC.name {
+            return Vec::new();
+        }
+        let scripts = self.0.scripts.all();
         let versions = scripts
             .values()
             .flat_map(|script| script.all_stats().into_iter().map(move |stats| (script, stats.calls(), stats)));

@@ -3,21 +3,23 @@
 use std::{sync::Arc, time::Duration};
 
 use axum::{
+    Extension, Router,
     body::Body,
     extract::{Path, Query, State, rejection::QueryRejection},
     http::{HeaderMap, header},
     response::{IntoResponse, Response},
+    routing::post,
 };
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 
 use super::{
-    Answer,
+    Answer, UserCode,
     calls::{BYTES_MAX, CallRequest, ask_nodes, node_names},
 };
 use crate::{
-    operate::admin::AdminState,
+    operate::observe::Observer,
     protocols::{http::body, problem::HttpProblem},
     runtime::telemetry::truncated,
 };
@@ -25,7 +27,7 @@ use crate::{
 const DEADLINE: Duration = Duration::from_secs(5);
 
 #[derive(Debug, Deserialize)]
-pub(crate) struct CallParams {
+struct CallParams {
     /// The name of the only node to ask.
     node: Option<String>,
     deadline_ms: Option<u64>,
@@ -47,9 +49,14 @@ struct NodeResult {
     message: Option<String>,
 }
 
+pub(super) fn routes(code: Option<Arc<UserCode>>) -> Router<Arc<Observer>> {
+    Router::new().route("/calls/{name}", post(run)).route_layer(Extension(code))
+}
+
 /// A call can do whatever the program does, so it needs a key on loopback too.
-pub(crate) async fn run(
-    State(state): State<Arc<AdminState>>,
+async fn run(
+    State(state): State<Arc<Observer>>,
+    Extension(code): Extension<Option<Arc<UserCode>>>,
     Path(name): Path<String>,
     params: Result<Query<CallParams>, QueryRejection>,
     headers: HeaderMap,
@@ -64,9 +71,9 @@ pub(crate) async fn run(
     tracing::info!(call = truncated(&name), key = operator.name().map(|name| &**name), "an operator runs a call");
     let deadline = params.deadline_ms.map_or(DEADLINE, Duration::from_millis);
     let request = CallRequest { name, arguments, deadline, by_operator: true, trace: None };
-    let peers = &state.observer.peers;
+    let peers = &state.peers;
     let nodes = params.node.map_or_else(|| node_names(peers), |node| vec![node]);
-    let answers = ask_nodes(peers, state.observer.user_code.as_ref(), nodes, Ok(request)).await;
+    let answers = ask_nodes(peers, code.as_ref(), nodes, Ok(request)).await;
     let results = Results { nodes: answers.into_iter().map(node_result).collect() };
     Ok(([(header::CACHE_CONTROL, "no-store")], axum::Json(results)).into_response())
 }

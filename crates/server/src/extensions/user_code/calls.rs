@@ -264,7 +264,7 @@ impl Node {
         let request =
             |arguments| CallRequest { name: C::NAME.to_owned(), arguments, deadline, by_operator: false, trace };
         let request = life::needs_cluster("a call").and_then(|()| to_json(call)).map(request);
-        let answers = ask_nodes(&self.0.parts.peers, Some(&self.0), nodes, request).await;
+        let answers = ask_nodes(&self.0.core.peers, Some(&self.0), nodes, request).await;
         let read = |json: Bytes| {
             serde_json::from_slice(&json).map_err(|error| Error::from(format!("the answer has another form: {error}")))
         };

@@ -3,11 +3,11 @@
 use std::{fmt, sync::Arc, time::Instant};
 
 use futures_util::FutureExt as _;
-use tickwire_broker::rooms::{MaybeReady, RoomGuard};
 use tickwire_channels::{
     self as channels, Context, Flow, JoinRequest, Joining, Kind, Refusal, ReservedReply, Status, Stop,
     channel::reason_payload, unstable::without_broadcasts,
 };
+use tickwire_rooms::{MaybeReady, RoomGuard};
 use tokio::sync::OwnedSemaphorePermit;
 use tokio_util::task::AbortOnDropHandle;
 
@@ -139,7 +139,7 @@ impl Kind for UserCodeKind {
         let client = Client::new(Arc::clone(&self.user_code), handle.clone(), &socket);
         // The client is a member before the program reads any data for it, so it learns of each broadcast that it misses afterwards.
         let member =
-            self.user_code.parts.rooms.rules.join(0, &topic, Instant::now(), move || handle.interrupt(), |_| ());
+            self.user_code.core.rooms.rules.join(0, &topic, Instant::now(), move || handle.interrupt(), |_| ());
         let (Ok(value), MaybeReady::Ready(((), member))) = (self.user_code.value(), member) else {
             return Refusal::reason("busy").into();
         };

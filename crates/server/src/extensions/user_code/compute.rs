@@ -37,7 +37,7 @@ impl UserCode {
         if let Some(compute) = &*compute {
             return Ok(compute.clone());
         }
-        let threads = self.parts.settings.load().extra.app_threads;
+        let threads = self.core.settings.load().extra.app_threads;
         Ok(compute.insert(Compute::start(threads)?).clone())
     }
 }

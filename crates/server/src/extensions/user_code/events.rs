@@ -10,8 +10,9 @@ use std::{
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
 
-use super::{Node, UserCodeParts};
+use super::Node;
 use crate::{
+    node::Core,
     runtime::{lifecycle::Tasks, telemetry::Throttle},
     topics::{events, room::Rooms},
 };
@@ -28,11 +29,11 @@ pub(super) struct Events {
 }
 
 impl Events {
-    pub(super) fn new(parts: &UserCodeParts) -> Self {
+    pub(super) fn new(core: &Core) -> Self {
         Self {
-            node: Arc::clone(&parts.peers.local().name),
-            rooms: Arc::clone(&parts.rooms),
-            tasks: parts.lifecycle.backend.clone(),
+            node: Arc::clone(&core.peers.local().name),
+            rooms: Arc::clone(&core.rooms),
+            tasks: core.lifecycle.backend.clone(),
             runtime: Handle::current(),
             throttles: Mutex::default(),
         }

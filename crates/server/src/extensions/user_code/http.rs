@@ -3,10 +3,12 @@
 use std::{
     future::{pending, poll_fn},
     net::SocketAddr,
+    ops::ControlFlow,
     sync::Arc,
     time::Instant,
 };
 
+use async_trait::async_trait;
 use axum::{
     body::Body,
     extract::{ConnectInfo, FromRequestParts, OptionalFromRequestParts, Request},
@@ -16,16 +18,13 @@ use axum::{
 use futures_util::future::OptionFuture;
 use tokio::sync::OnceCell;
 
-use super::{Caller, Error, MatchedRoute, RouteAccess, UserCode};
+use super::{Caller, Error, MatchedRoute, RouteAccess, UserCode, web::credentials::check_trusted_page};
 use crate::{
-    access::{admission::Connection, gate, gate::Denied, settings::SettingsHandle},
+    access::{admission::Connection, gate, gate::Denied, identity::Unidentified},
     auth::{AuthError, Identity},
+    node::Node,
     protocols::{
-        http::{
-            body,
-            identity::{Unidentified, check_trusted_page},
-            method_label,
-        },
+        http::{Endpoint, body, method_label},
         problem::HttpProblem,
     },
     runtime::telemetry,
@@ -33,7 +32,6 @@ use crate::{
 
 /// Identifies the caller when it is first needed, so that an open route costs no run of the connect hook.
 struct LazyCaller {
-    settings: SettingsHandle,
     user_code: Arc<UserCode>,
     /// As the client has sent it.
     head: Parts,
@@ -41,33 +39,27 @@ struct LazyCaller {
     identified: OnceCell<Result<Caller, Denied>>,
 }
 
-/// Answers a request by a route of the program, or else with `otherwise`.
-pub(crate) async fn serve<F: Future<Output = Response>>(
-    settings: &SettingsHandle,
-    user_code: &Arc<UserCode>,
-    request: Request,
-    otherwise: impl FnOnce(Request) -> F,
-) -> Response {
-    let began = Instant::now();
-    let (mut head, body) = request.into_parts();
-    let peer = head.extensions.get::<Connection>().map(|connection| connection.peer);
-    let Some((route, peer)) = user_code.find_route(&head).await.zip(peer) else {
-        return otherwise(Request::from_parts(head, body)).await;
-    };
-    let name = route.name;
-    let method = method_label(&head.method);
-    // The connection would count for the limits as long as the program keeps the request.
-    head.extensions.clear();
-    let caller = LazyCaller {
-        settings: settings.clone(),
-        user_code: Arc::clone(user_code),
-        head,
-        peer,
-        identified: OnceCell::new(),
-    };
-    let response = admit_and_answer(Arc::new(caller), route, body).await.into_response();
-    user_code.count_request(name, method, response.status(), began);
-    response
+#[async_trait]
+impl Endpoint for UserCode {
+    async fn serve(self: Arc<Self>, _: &Arc<Node>, request: Request) -> ControlFlow<Response, Request> {
+        if !self.may_route(request.uri().path()) {
+            return ControlFlow::Continue(request);
+        }
+        let began = Instant::now();
+        let (mut head, body) = request.into_parts();
+        let peer = head.extensions.get::<Connection>().map(|connection| connection.peer);
+        let Some((route, peer)) = self.find_route(&head).await.zip(peer) else {
+            return ControlFlow::Continue(Request::from_parts(head, body));
+        };
+        let name = route.name;
+        let method = method_label(&head.method);
+        // The connection would count for the limits as long as the program keeps the request.
+        head.extensions.clear();
+        let caller = LazyCaller { user_code: Arc::clone(&self), head, peer, identified: OnceCell::new() };
+        let response = admit_and_answer(Arc::new(caller), route, body).await.into_response();
+        self.count_request(name, method, response.status(), began);
+        ControlFlow::Break(response)
+    }
 }
 
 async fn admit_and_answer(
@@ -75,7 +67,7 @@ async fn admit_and_answer(
     mut route: MatchedRoute,
     body: Body,
 ) -> Result<Response, HttpProblem> {
-    let settings = caller.settings.load();
+    let settings = caller.user_code.core.settings.load();
     let head = &mut route.head;
     if !head.method.is_safe() {
         check_trusted_page(&settings, head).map_err(|mismatch| {
@@ -112,8 +104,10 @@ impl LazyCaller {
     }
 
     async fn identify(&self) -> Result<Caller, Denied> {
-        let settings = self.settings.load();
-        let principal = Unidentified::request(&self.head, self.peer).identify(&settings, Some(&self.user_code)).await?;
+        let settings = self.user_code.core.settings.load();
+        let principal = Unidentified::request(&self.head, self.peer)
+            .identify(&settings, self.user_code.connect_hook().as_deref())
+            .await?;
         match principal.identity() {
             Identity::Anonymous => Err(unauthorized()),
             // The key of a site only reads its topics.
@@ -126,8 +120,12 @@ impl LazyCaller {
     async fn rights_ended(self: Arc<Self>) {
         let Some(Ok(Caller(principal))) = self.identified.get() else { return pending().await };
         let expired = gate::expiry(principal).map(|end| tokio::time::sleep_until(end.into()));
-        let withdrawn =
-            self.settings.watch_rights(principal).map(|watch| poll_fn(move |context| watch.poll_end(context)));
+        let withdrawn = self
+            .user_code
+            .core
+            .settings
+            .watch_rights(principal)
+            .map(|watch| poll_fn(move |context| watch.poll_end(context)));
         tokio::select! {
             Some(()) = OptionFuture::from(expired) => {}
             Some(_) = OptionFuture::from(withdrawn) => {}

@@ -64,11 +64,6 @@ impl UserCode {
         self.start_singletons();
     }
 
-    /// Lets the singletons move to other nodes.
-    pub(crate) fn begin_drain(&self) {
-        self.draining.cancel();
-    }
-
     /// Ends the tasks, waits for all other work, and drops the value. The node has closed its sockets, but is still linked.
     pub(crate) async fn drain(&self, timeout: Duration) {
         self.stopping.cancel();
@@ -127,7 +122,7 @@ impl UserCode {
 
     /// Runs a future on the node's runtime, where own code cannot block it. It is dropped at the end of the drain.
     pub(super) fn spawn_beside(&self, name: &'static str, work: impl Future<Output = ()> + Send + 'static) {
-        let tasks = &self.parts.lifecycle.backend;
+        let tasks = &self.core.lifecycle.backend;
         let ended = tasks.cancelled().clone();
         tasks.spawn(name, async move {
             ended.run_until_cancelled(work).await;

@@ -1,10 +1,10 @@
-//! Own code: the channels, tasks and calls that a program adds to its nodes. The crate `tickwire` exports the public items, and only that crate may
-//! use them from here.
+//! User code is the Rust that a team compiles into its nodes: channels, tasks, calls, HTTP routes, a connect hook and ports. The manual calls it
+//! custom code. The crate `tickwire` exports the public items, and only that crate may use them from here. `examples/elixir` shows and tests them.
 //!
-//! A [`Program`] lists the functions. `UserCode` runs them on one node, each within a `Function`, which catches its panics and
-//! notices when it blocks. A node whose program adds nothing has no `UserCode`.
+//! A [`Program`] lists the functions. `UserCode` runs them on threads of their own, so that they cannot delay quotes. Each runs within a `Function`,
+//! which catches its panics and notices when it blocks. A node whose program adds nothing has no `UserCode`.
 
-pub(crate) mod admin;
+mod admin;
 mod async_channel;
 pub(crate) mod calls;
 mod channel;
@@ -12,8 +12,9 @@ mod client;
 mod compute;
 mod error;
 mod events;
+pub(crate) mod extension;
 mod function;
-pub(crate) mod http;
+mod http;
 mod life;
 mod metrics;
 mod node;
@@ -37,12 +38,7 @@ use std::{collections::BTreeMap, fmt, io, sync::Arc};
 
 pub use axum;
 use parking_lot::RwLock;
-use tickwire_market::Market;
-use tickwire_presence::Presence;
-use tickwire_pubsub::{
-    PubSub, ReaderHub,
-    requests::{Handlers, PeerClient},
-};
+use tickwire_pubsub::ReaderHub;
 use tokio::sync::Semaphore;
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
@@ -76,38 +72,18 @@ pub(crate) use self::{
 };
 pub use crate::runtime::cluster::SimulatedCluster;
 use crate::{
-    access::{
-        settings::SettingsHandle,
-        singletons::{Election, Singletons},
-    },
-    extensions::{effects::Publisher, shared::state::States},
-    reading::Catalog,
-    runtime::{lifecycle::Lifecycle, traces::Traces},
-    topics::room::Rooms,
+    access::singletons::Election,
+    extensions::{devices::messages::Devices, effects::Publisher, shared::state::States},
+    node::Core,
 };
-
-/// The parts of the node that own code uses.
-#[derive(Debug)]
-pub(crate) struct UserCodeParts {
-    pub(crate) settings: SettingsHandle,
-    pub(crate) peers: PeerClient,
-    pub(crate) pubsub: PubSub,
-    pub(crate) catalog: Arc<Catalog>,
-    pub(crate) market: Market,
-    pub(crate) presence: Presence,
-    pub(crate) rooms: Arc<Rooms>,
-    pub(crate) states: Arc<States>,
-    pub(crate) traces: Option<Arc<Traces>>,
-    pub(crate) lifecycle: Lifecycle,
-    pub(crate) gateway: Arc<UserCodeGateway>,
-    pub(crate) singletons: Arc<Singletons>,
-    pub(crate) quote_taps: Vec<Arc<QuoteTap>>,
-}
 
 /// The own code of one node.
 pub(crate) struct UserCode {
     program: Arc<Program>,
-    parts: UserCodeParts,
+    core: Arc<Core>,
+    states: Arc<States>,
+    gateway: Arc<UserCodeGateway>,
+    quote_taps: Vec<Arc<QuoteTap>>,
     threads: Threads,
     /// `None` if the program has no port.
     port_threads: Option<Threads>,
@@ -143,30 +119,39 @@ pub(crate) struct UserCode {
 
 impl UserCode {
     /// Starts the threads of own code. `None` if the program adds nothing.
-    pub(crate) fn new(program: &Arc<Program>, parts: UserCodeParts) -> io::Result<Option<Arc<Self>>> {
+    pub(crate) fn new(
+        program: &Arc<Program>,
+        quote_taps: Vec<Arc<QuoteTap>>,
+        devices: &Arc<Devices>,
+        states: &Arc<States>,
+    ) -> io::Result<Option<Arc<Self>>> {
         if !program.has_own_code() {
             return Ok(None);
         }
+        let core = Arc::clone(&devices.core);
         let metrics = Arc::new(Metrics::new());
-        let events = Arc::new(Events::new(&parts));
+        let events = Arc::new(Events::new(&core));
         let functions = Functions::new(Arc::clone(&metrics), Arc::clone(&events));
         // Operators see each function from the start.
         for (kind, name) in program.names() {
             functions.get(kind, name);
         }
-        let threads = parts.settings.load().extra.app_threads;
+        let threads = core.settings.load().extra.app_threads;
         let task_thread = |task: &TaskEntry| Ok(((task.kind(), task.name), Threads::start("app-task", 1)?));
         Ok(Some(Arc::new(Self {
             threads: Threads::start("app", threads)?,
             port_threads: (!program.ports.is_empty()).then(|| Threads::start("app-ports", threads)).transpose()?,
             task_threads: program.tasks.iter().map(task_thread).collect::<io::Result<_>>()?,
-            elections: singletons::elections(program, &parts.singletons),
+            elections: singletons::elections(program, &core.singletons),
             connections: ConnectionList::default(),
-            readers: ReaderHub::new(&parts.pubsub, threads),
+            readers: ReaderHub::new(&core.pubsub, threads),
             leaving: LeavingChannels::default(),
             web: web::Web::default(),
             program: Arc::clone(program),
-            parts,
+            core,
+            states: Arc::clone(states),
+            gateway: Arc::new(UserCodeGateway::new(Arc::clone(devices))),
+            quote_taps,
             value: RwLock::new(None),
             functions,
             metrics,
@@ -183,11 +168,6 @@ impl UserCode {
         })))
     }
 
-    /// The version of the program.
-    pub(crate) fn version(&self) -> Option<&'static str> {
-        self.program.version
-    }
-
     /// The program's value, for one of its functions.
     pub(crate) fn value(&self) -> Result<Value, Error> {
         self.value.read().clone().ok_or_else(|| Error::busy("the node is starting or stopping"))
@@ -196,11 +176,6 @@ impl UserCode {
 
 impl fmt::Debug for UserCode {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Own").field("program", &self.program).finish_non_exhaustive()
+        f.debug_struct("UserCode").field("program", &self.program).finish_non_exhaustive()
     }
-}
-
-/// Answers the requests of other nodes. A node without own code answers too, so that they do not count as unreadable.
-pub(crate) fn register(user_code: Option<&Arc<UserCode>>, handlers: &mut Handlers) {
-    calls::register(user_code.cloned(), handlers);
 }

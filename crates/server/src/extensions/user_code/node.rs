@@ -20,13 +20,13 @@ impl Node {
     /// The name of this node: the setting `node.id`.
     #[must_use]
     pub fn name(&self) -> &str {
-        &self.0.parts.peers.local().name
+        &self.0.core.peers.local().name
     }
 
     /// The names of all live nodes, this one included, in alphabetical order.
     #[must_use]
     pub fn nodes(&self) -> Vec<String> {
-        node_names(&self.0.parts.peers)
+        node_names(&self.0.core.peers)
     }
 
     /// Sends an event to all clients on a topic of one of your channels, on all nodes.
@@ -38,7 +38,7 @@ impl Node {
     /// topic; `invalid_event` if the event begins with `phx_`; `message_too_big` if the payload exceeds `limits.outbox_bytes` or 8 MiB.
     pub fn broadcast(&self, topic: &str, event: &str, payload: impl Into<Payload>) -> Result<(), Error> {
         life::warn_before_join("Node::broadcast");
-        let is_own = matches!(self.0.parts.settings.load().route_of(topic), Some(Route::UserCode(_)));
+        let is_own = matches!(self.0.core.settings.load().route_of(topic), Some(Route::UserCode(_)));
         let unmatched = || {
             format!("no channel of the program has the topic {:?}; for a room, use broadcast_to_room", truncated(topic))
         };
@@ -55,17 +55,17 @@ impl Node {
     pub async fn broadcast_to_room(&self, room: &str, event: &str, payload: impl Into<Payload>) -> Result<(), Error> {
         let payload = payload.into().0;
         self.0.joined().await?;
-        let parts = &self.0.parts;
-        let settings = parts.settings.load();
+        let core = &self.0.core;
+        let settings = core.settings.load();
         let history = settings.channel_of(room).and_then(|entry| entry.room.as_ref()).map(|rule| rule.history);
         let Some((topic, history)) = Topic::new(room).ok().zip(history) else {
             let message = format!("{:?} is no room of this node", truncated(room));
             return Err(Error::reported(unmatched(&settings, room).code, message));
         };
         let message = room_message(&settings, event, payload).map_err(Error::of_effect)?;
-        let rooms = Arc::clone(&parts.rooms);
+        let rooms = Arc::clone(&core.rooms);
         let send = async move { rooms.publish(history, &topic, message, None, Moment::now()).wait().await };
-        parts
+        self.0
             .gateway
             .on_node(send)
             .await?
@@ -79,7 +79,7 @@ impl Node {
     pub async fn latest(&self, symbol: &str) -> Result<Option<Payload>, Error> {
         life::warn_before_join("Node::latest");
         let Ok(symbol) = Symbol::new(symbol) else { return Ok(None) };
-        match self.0.parts.market.latest(&symbol).wait().await {
+        match self.0.core.market.latest(&symbol).wait().await {
             Ok(latest) => Ok(Some(Payload::json(latest.to_json()))),
             Err(LatestError::UnknownSymbol) => Ok(None),
             Err(error @ LatestError::OwnerUnreachable) => Err(Error::new("timeout", error.to_string())),
@@ -91,7 +91,7 @@ impl Node {
     #[must_use]
     pub fn presence(&self, topic: &str) -> Payload {
         life::warn_before_join("Node::presence");
-        let state = Topic::new(topic).map(|topic| self.0.parts.presence.roster(&topic).to_state());
+        let state = Topic::new(topic).map(|topic| self.0.core.presence.roster(&topic).to_state());
         Payload(state.unwrap_or_else(|_| tickwire_pubsub::Payload::empty()))
     }
 }
@@ -111,8 +111,8 @@ impl UserCode {
         payload: Payload,
         except: Option<OriginId>,
     ) -> Result<(), Error> {
-        let message = room_message(&self.parts.settings.load(), event, payload.0).map_err(Error::of_effect)?;
-        match self.parts.rooms.publish(0, topic, message, except, Moment::now()) {
+        let message = room_message(&self.core.settings.load(), event, payload.0).map_err(Error::of_effect)?;
+        match self.core.rooms.publish(0, topic, message, except, Moment::now()) {
             Answer::Ready(Err(_)) => Err(Error::busy("the node is at capacity, or it starts or stops")),
             // Only rooms with a history wait for other nodes.
             Answer::Ready(Ok(())) | Answer::Waiting(_) => Ok(()),

@@ -39,7 +39,7 @@ impl Client {
         if !self.set_entry(key, serde_json::from_slice(meta.bytes())?)? {
             return Ok(());
         }
-        let presence = &self.user_code.parts.presence;
+        let presence = &self.user_code.core.presence;
         let _turn = if presence.count(self.handle.topic()).entries > LONG_LIST {
             // This moves a join away from the worker of its socket.
             tokio::task::yield_now().await;
@@ -57,13 +57,13 @@ impl Client {
         match &mut *state {
             State::Ended => return Err(Error::gone()),
             State::Listed(guard) if &*guard.entry().key == key => guard.update(meta)?,
-            _ => *state = State::Listed(self.user_code.parts.presence.track(self.handle.topic(), key, meta)?),
+            _ => *state = State::Listed(self.user_code.core.presence.track(self.handle.topic(), key, meta)?),
         }
         Ok(is_first)
     }
 
     fn check_settings(&self) -> Result<(), Error> {
-        let settings = self.user_code.parts.settings.load();
+        let settings = self.user_code.core.settings.load();
         if matches!(settings.route_of(self.topic()), Some(Route::UserCode(index)) if settings.own_channels[index].presence)
         {
             return Err("track would list the client twice; remove presence = true from its [[channel]]".into());

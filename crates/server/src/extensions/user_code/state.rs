@@ -34,7 +34,7 @@ impl Node {
     pub async fn change_state(&self, name: &str, change: impl Into<Payload>) -> Result<(), Error> {
         let json = change.into().0.bytes().clone();
         let guard = self.open_state(name).await?;
-        let settings = self.0.parts.settings.load();
+        let settings = self.0.core.settings.load();
         let rule = settings.state_rule(&topic_of(name)).cloned().unwrap_or(DEFAULT_STATE);
         let not_changed = |problem: ChangeProblem| Error::new(problem.code, problem.message);
         let (change, id) = read_change(&json, &rule, None).map_err(not_changed)?;
@@ -46,7 +46,7 @@ impl Node {
         let topic = Topic::new(&topic_of(name)).map_err(|error| Error::reported("invalid_topic", error.to_string()))?;
         let open = async {
             self.0.joined().await?;
-            let guard = self.0.parts.states.enter(&topic).ok_or_else(|| Error::busy("the node has too many states"))?;
+            let guard = self.0.states.enter(&topic).ok_or_else(|| Error::busy("the node has too many states"))?;
             guard.topics().ready(guard.topic()).wait().await;
             Ok(guard)
         };

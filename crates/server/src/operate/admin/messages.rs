@@ -15,9 +15,10 @@ use tickwire_market::Moment;
 use tickwire_pubsub::{Broadcast, Delivery, Payload};
 use tokio::time::{Instant, timeout_at};
 
-use super::{AdminState, CalledByAddress, Operator};
+use super::{CalledByAddress, Operator};
 use crate::{
     access::permissions::Actor,
+    operate::observe::Observer,
     protocols::problem::HttpProblem,
     reading::{Form, ReadError, streams::StreamSubscription},
 };
@@ -34,7 +35,7 @@ const TOPICS_MAX: usize = 5;
 
 /// Sends a JSON object for each message, one on each line.
 pub(super) async fn follow(
-    State(state): State<Arc<AdminState>>,
+    State(state): State<Arc<Observer>>,
     CalledByAddress(Operator { key }): CalledByAddress,
     params: Result<Query<Vec<(String, String)>>, QueryRejection>,
 ) -> Result<Response, HttpProblem> {

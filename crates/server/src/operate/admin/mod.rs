@@ -22,60 +22,37 @@ use tickwire_cluster::MemberReport;
 use tickwire_pubsub::MemberState;
 
 use crate::{
-    access::{admission::ConnectionLimiter, disconnect::Disconnects, settings::SettingsHandle},
     auth::Principal,
     config::DrainConfig,
-    extensions::{
-        pipelines::admin as rewind,
-        scripts::{Logic, admin as logic},
-        user_code::admin as calls,
-    },
     operate::observe::{Observer, is_ready},
     protocols::{
-        feeds::{NodeFeedStatus, RunningFeeds},
+        feeds::NodeFeedStatus,
         http::{page, path},
         problem,
         problem::HttpProblem,
     },
-    reading::streams::StreamRegistry,
     runtime::{
-        cluster::{ClusterMode, wire::NodeLoad},
-        lifecycle::{Check, Lifecycle, TaskCount},
+        cluster::wire::NodeLoad,
+        lifecycle::{Check, TaskCount},
         telemetry,
         telemetry::truncated,
     },
-    storage::{persistence::Persistence, stored_data::export_stream},
+    storage::stored_data::export_stream,
 };
 
 /// How long `/cluster` waits for the loads of the other nodes.
 const LOAD_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// The parts that the handlers of the admin port use.
-#[derive(Debug)]
-pub(crate) struct AdminState {
-    pub(crate) settings: SettingsHandle,
-    pub(crate) mode: ClusterMode,
-    pub(crate) observer: Arc<Observer>,
-    pub(crate) disconnects: Arc<Disconnects>,
-    pub(crate) limiter: Arc<ConnectionLimiter>,
-    pub(crate) streams: Arc<StreamRegistry>,
-    pub(crate) feeds: Arc<RunningFeeds>,
-    pub(crate) sinks: Arc<tickwire_sinks::sink::Sinks>,
-    pub(crate) logic: Arc<Logic>,
-    pub(crate) persistence: Arc<Persistence>,
-    pub(crate) lifecycle: Lifecycle,
-}
-
 /// The router of the admin port. Empty path segments are ignored, as on the public port.
-pub(crate) fn router(state: AdminState) -> Router {
-    let state = Arc::new(state);
-    let tidied = routes().fallback(problem::not_found).with_state(Arc::clone(&state));
+pub(crate) fn router(state: Arc<Observer>, added: Vec<Router<Arc<Observer>>>) -> Router {
+    let routes = added.into_iter().fold(routes(), Router::merge).method_not_allowed_fallback(problem::wrong_method);
+    let tidied = routes.clone().fallback(problem::not_found).with_state(Arc::clone(&state));
     let unrouted = |request: Request| path::serve_unrouted(tidied, request);
     let refuse_web_pages = from_fn_with_state(Arc::clone(&state), refuse_web_pages);
-    routes().fallback(unrouted).layer(refuse_web_pages).with_state(state)
+    routes.fallback(unrouted).layer(refuse_web_pages).with_state(state)
 }
 
-fn routes() -> Router<Arc<AdminState>> {
+fn routes() -> Router<Arc<Observer>> {
     let router = Router::new();
     #[cfg(heap_profile)]
     let router = router.route("/debug/heap", get(heap::profile));
@@ -96,18 +73,11 @@ fn routes() -> Router<Arc<AdminState>> {
         .route("/observe/messages", get(messages::follow))
         .route("/observe/{view}", get(observe::show))
         .route("/observe/sockets/{node}/{socket}", delete(observe::disconnect))
-        .route("/rewind", post(rewind::run))
-        .route("/calls/{name}", post(calls::run))
-        .route("/logic", get(logic::list))
-        .route("/logic/{name}", post(logic::push).delete(logic::remove))
-        .route("/logic/{name}/use", post(logic::use_version))
-        .route("/logic/{name}/back", post(logic::back))
         .route("/drain", post(drain))
-        .method_not_allowed_fallback(problem::wrong_method)
 }
 
 /// Refuses requests from web pages of other hosts, because the browser of an operator can reach this port on loopback.
-async fn refuse_web_pages(State(state): State<Arc<AdminState>>, request: Request, next: Next) -> Response {
+async fn refuse_web_pages(State(state): State<Arc<Observer>>, request: Request, next: Next) -> Response {
     match state.check_page(&request) {
         Ok(()) => next.run(request).await,
         Err(refused) => refused.into_response(),
@@ -125,7 +95,7 @@ fn host<'a>(uri: &'a Uri, headers: &'a HeaderMap) -> Option<&'a str> {
     uri.authority().map(Authority::as_str).or_else(|| headers.get(header::HOST)?.to_str().ok())
 }
 
-impl AdminState {
+impl Observer {
     /// Whether clients need no key.
     fn is_open(&self) -> bool {
         self.settings.load().config.listen.admin.ip().is_loopback()
@@ -167,10 +137,10 @@ struct Operator {
     key: Option<Principal>,
 }
 
-impl FromRequestParts<Arc<AdminState>> for Operator {
+impl FromRequestParts<Arc<Observer>> for Operator {
     type Rejection = HttpProblem;
 
-    async fn from_request_parts(parts: &mut Parts, state: &Arc<AdminState>) -> Result<Self, HttpProblem> {
+    async fn from_request_parts(parts: &mut Parts, state: &Arc<Observer>) -> Result<Self, HttpProblem> {
         if state.is_open() {
             return Ok(Self { key: None });
         }
@@ -183,39 +153,36 @@ impl FromRequestParts<Arc<AdminState>> for Operator {
 /// An operator who was not led here by the name of another host.
 pub(crate) struct CalledByAddress(Operator);
 
-impl FromRequestParts<Arc<AdminState>> for CalledByAddress {
+impl FromRequestParts<Arc<Observer>> for CalledByAddress {
     type Rejection = HttpProblem;
 
-    async fn from_request_parts(parts: &mut Parts, state: &Arc<AdminState>) -> Result<Self, HttpProblem> {
+    async fn from_request_parts(parts: &mut Parts, state: &Arc<Observer>) -> Result<Self, HttpProblem> {
         state.check_host(host(&parts.uri, &parts.headers))?;
         Operator::from_request_parts(parts, state).await.map(Self)
     }
 }
 
 /// Only fails for problems that a restart solves, so it never depends on other nodes.
-async fn alive(State(state): State<Arc<AdminState>>) -> Response {
+async fn alive(State(state): State<Arc<Observer>>) -> Response {
     checked(
-        &[Check::new(
-            "workers",
-            (!state.observer.workers.is_healthy()).then(|| "a socket worker has ended".to_owned()),
-        )],
+        &[Check::new("workers", (!state.workers.is_healthy()).then(|| "a socket worker has ended".to_owned()))],
         false,
     )
 }
 
-async fn startup(State(state): State<Arc<AdminState>>) -> Response {
+async fn startup(State(state): State<Arc<Observer>>) -> Response {
     checked(
         &[Check::new("startup", (!state.lifecycle.health.is_started()).then(|| "still starting".to_owned()))],
         false,
     )
 }
 
-async fn ready(State(state): State<Arc<AdminState>>, request: Request) -> Response {
+async fn ready(State(state): State<Arc<Observer>>, request: Request) -> Response {
     let verbose = request
         .uri()
         .query()
         .is_some_and(|query| query.split('&').any(|pair| pair == "verbose" || pair.starts_with("verbose=")));
-    checked(&state.observer.checks(), verbose)
+    checked(&state.checks(), verbose)
 }
 
 /// 200 or 503. Failed checks are always listed, the others only with `verbose`.
@@ -237,16 +204,16 @@ fn checked(checks: &[Check], verbose: bool) -> Response {
         .into_response()
 }
 
-async fn metrics(State(state): State<Arc<AdminState>>) -> Response {
+async fn metrics(State(state): State<Arc<Observer>>) -> Response {
     let headers =
         [(header::CONTENT_TYPE, "text/plain; version=0.0.4; charset=utf-8"), (header::CACHE_CONTROL, "no-store")];
-    (headers, state.observer.metrics()).into_response()
+    (headers, state.metrics()).into_response()
 }
 
-async fn describe_cluster(State(state): State<Arc<AdminState>>) -> Response {
+async fn describe_cluster(State(state): State<Arc<Observer>>) -> Response {
     let report = state.mode.report();
-    let health = state.observer.cluster_health();
-    let loads = state.observer.loads(LOAD_TIMEOUT).await;
+    let health = state.cluster_health();
+    let loads = state.loads(LOAD_TIMEOUT).await;
     let load_of = |member: &MemberReport| {
         let answer = loads.iter().find(|answer| answer.node == member.node)?;
         answer.answer.ok()
@@ -260,11 +227,10 @@ async fn describe_cluster(State(state): State<Arc<AdminState>>) -> Response {
             "error": discovery.error,
         })
     });
-    let mut feeds: Vec<_> = state.feeds.status().iter().map(feed_json).collect();
-    feeds.extend(state.feeds.sources.status().iter().map(source_json));
-    no_store(json!({
+    let feeds: Vec<_> = state.feeds.status().iter().map(feed_json).collect();
+    let mut cluster = json!({
         "cluster": state.settings.load().config.cluster.name,
-        "node": &*state.observer.peers.local().name,
+        "node": &*state.peers.local().name,
         "version": env!("CARGO_PKG_VERSION"),
         "expected": health.expected,
         "seen": health.seen,
@@ -273,31 +239,9 @@ async fn describe_cluster(State(state): State<Arc<AdminState>>) -> Response {
         "members": members,
         "discovery": discovery,
         "feeds": feeds,
-        "sinks": state.sinks.status(),
-    }))
-}
-
-fn source_json(feed: &tickwire_sources::SourceStatus) -> serde_json::Value {
-    let partitions = feed.partitions.iter().map(|partition| {
-        json!({
-            "topic": partition.topic,
-            "partition": partition.index,
-            "position": partition.position,
-            "committed": partition.committed,
-            "lag_records": partition.lag_records,
-        })
     });
-    json!({
-        "name": feed.name,
-        "kind": feed.kind.name(),
-        "state": feed.state.name(),
-        "restarts": 0,
-        "reconnects": feed.reconnects,
-        "last_error": feed.last_error,
-        "bad_records": feed.bad_records,
-        "lag_seconds": feed.lag().as_secs_f64(),
-        "partitions": partitions.collect::<Vec<_>>(),
-    })
+    state.extensions.iter().for_each(|extension| extension.describe(&mut cluster));
+    no_store(cluster)
 }
 
 fn feed_json(status: &NodeFeedStatus) -> serde_json::Value {
@@ -313,8 +257,8 @@ fn feed_json(status: &NodeFeedStatus) -> serde_json::Value {
 }
 
 /// Describes a member. The load is missing if the member does not answer.
-fn member_json(state: &AdminState, member: &MemberReport, load: Option<NodeLoad>) -> serde_json::Value {
-    let is_self = member.node == *state.observer.peers.local();
+fn member_json(state: &Observer, member: &MemberReport, load: Option<NodeLoad>) -> serde_json::Value {
+    let is_self = member.node == *state.peers.local();
     let draining = is_self && state.lifecycle.health.is_draining();
     let link = member.link.as_ref().map(|link| {
         json!({
@@ -342,8 +286,8 @@ fn member_json(state: &AdminState, member: &MemberReport, load: Option<NodeLoad>
     })
 }
 
-async fn store(State(state): State<Arc<AdminState>>, _: CalledByAddress) -> Result<Response, HttpProblem> {
-    let described = state.persistence.describe(&state.observer.peers.view()).await;
+async fn store(State(state): State<Arc<Observer>>, _: CalledByAddress) -> Result<Response, HttpProblem> {
+    let described = state.persistence.describe(&state.peers.view()).await;
     described.map(no_store).map_err(|error| store_problem(&error))
 }
 
@@ -352,7 +296,7 @@ fn store_problem(error: &tickwire_store::StoreError) -> HttpProblem {
     HttpProblem::new(StatusCode::SERVICE_UNAVAILABLE, "store_unavailable", title, format!("{error}."))
 }
 
-async fn export_store(State(state): State<Arc<AdminState>>, _: CalledByAddress) -> Result<Response, HttpProblem> {
+async fn export_store(State(state): State<Arc<Observer>>, _: CalledByAddress) -> Result<Response, HttpProblem> {
     let store = state.persistence.store().ok_or_else(|| {
         HttpProblem::not_found("no_store", "The node has no store, or has not opened it yet; see store.kind.")
     })?;
@@ -360,23 +304,23 @@ async fn export_store(State(state): State<Arc<AdminState>>, _: CalledByAddress) 
     Ok((headers, Body::from_stream(export_stream(store))).into_response())
 }
 
-async fn memory(State(state): State<Arc<AdminState>>, _: Operator) -> Response {
+async fn memory(State(state): State<Arc<Observer>>, _: Operator) -> Response {
     let resident = telemetry::resident_bytes();
-    let connections = state.observer.workers.connections();
-    let parts = state.observer.memory_parts();
+    let connections = state.workers.connections();
+    let parts = state.memory_parts();
     let parts = parts.iter().map(|part| (part.name, json!({"bytes": part.bytes, "growth_bytes": part.growth})));
     no_store(json!({
         "resident_bytes": resident,
         "parts": parts.collect::<BTreeMap<_, _>>(),
         "connections": connections,
-        "joins": state.observer.workers.joins(),
-        "symbols": state.observer.market.symbols(),
+        "joins": state.workers.joins(),
+        "symbols": state.market.symbols(),
         "open_connections_max": state.limiter.open_max(),
         "open_connections": state.limiter.open(),
     }))
 }
 
-async fn tasks(State(state): State<Arc<AdminState>>, _: Operator) -> Response {
+async fn tasks(State(state): State<Arc<Observer>>, _: Operator) -> Response {
     let runtime = tokio::runtime::Handle::current().metrics();
     let tasks: serde_json::Map<_, _> = state
         .lifecycle
@@ -394,7 +338,7 @@ async fn tasks(State(state): State<Arc<AdminState>>, _: Operator) -> Response {
     }))
 }
 
-async fn drain(State(state): State<Arc<AdminState>>, _: Operator) -> Response {
+async fn drain(State(state): State<Arc<Observer>>, _: Operator) -> Response {
     let DrainConfig { delay, spread, deadline } = state.settings.load().config.drain;
     tracing::info!("drain requested over the admin port");
     state.lifecycle.stop.drain();

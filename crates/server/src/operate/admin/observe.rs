@@ -11,9 +11,9 @@ use serde::Deserialize;
 use serde_json::json;
 use tickwire_channels::survey::SocketNumber;
 
-use super::{AdminState, CalledByAddress, no_store};
+use super::{CalledByAddress, no_store};
 use crate::{
-    operate::observe::{Observed, View, ViewQuery},
+    operate::observe::{Observed, Observer, ViewQuery},
     protocols::{http::limit, problem::HttpProblem},
     runtime::telemetry::truncated,
 };
@@ -37,27 +37,27 @@ pub(super) struct ViewParams {
 }
 
 pub(super) async fn show(
-    State(state): State<Arc<AdminState>>,
+    State(state): State<Arc<Observer>>,
     _: CalledByAddress,
     Path(view): Path<String>,
     params: Result<Query<ViewParams>, QueryRejection>,
 ) -> Result<Response, HttpProblem> {
     let invalid = |detail: String| HttpProblem::bad_request("invalid_params", detail);
     let Query(params) = params.map_err(|error| invalid(error.body_text()))?;
-    let view = View::from_name(&view).ok_or_else(|| {
-        let names = View::ALL.map(View::name).join(", ");
+    let view = state.views().find(|known| known.name == view).ok_or_else(|| {
+        let names = state.views().map(|known| known.name).collect::<Vec<_>>().join(", ");
         HttpProblem::not_found("no_such_path", format!("There is no view {:?}, only {names}.", truncated(&view)))
     })?;
     let limit = limit(params.limit, LIMIT, LIMIT_MAX)?;
     let query = ViewQuery::new(view, params.sort.as_deref(), limit).map_err(|error| invalid(format!("{error}.")))?;
     let query = ViewQuery { reverse: params.reverse, filter: params.filter, ..query };
-    let Observed { rows, missing } = state.observer.observe(&query, params.node.as_deref()).await;
+    let Observed { rows, missing } = state.observe(&query, params.node.as_deref()).await;
     let missing: Vec<_> = missing.iter().map(|(node, reason)| json!({"node": node, "reason": reason})).collect();
     Ok(no_store(json!({
-        "view": view.name(),
+        "view": view.name,
         "sort": query.sort,
-        "columns": view.columns(),
-        "sort_columns": view.sort_columns(),
+        "columns": view.columns,
+        "sort_columns": view.sort_columns,
         "rows": rows,
         "missing": missing,
     })))
@@ -65,7 +65,7 @@ pub(super) async fn show(
 
 /// Closes a socket, which the client may open again.
 pub(super) async fn disconnect(
-    State(state): State<Arc<AdminState>>,
+    State(state): State<Arc<Observer>>,
     _: CalledByAddress,
     Path((node, socket)): Path<(String, String)>,
 ) -> Result<Response, HttpProblem> {

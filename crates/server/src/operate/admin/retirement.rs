@@ -9,14 +9,15 @@ use axum::{
 };
 use serde_json::json;
 
-use super::{AdminState, CalledByAddress, no_store, store_problem};
+use super::{CalledByAddress, no_store, store_problem};
 use crate::{
+    operate::observe::Observer,
     protocols::problem::HttpProblem,
     runtime::{telemetry, telemetry::truncated},
 };
 
 /// Begins the retirement, unless it has begun, and says how far it has come.
-pub(super) async fn retire(State(state): State<Arc<AdminState>>, _: CalledByAddress) -> Result<Response, HttpProblem> {
+pub(super) async fn retire(State(state): State<Arc<Observer>>, _: CalledByAddress) -> Result<Response, HttpProblem> {
     let departure = &state.lifecycle.departure;
     if !departure.is_retirement() {
         if let Some(reason) = obstacle(&state) {
@@ -29,11 +30,11 @@ pub(super) async fn retire(State(state): State<Arc<AdminState>>, _: CalledByAddr
     Ok(show_progress(&state))
 }
 
-pub(super) async fn progress(State(state): State<Arc<AdminState>>, _: CalledByAddress) -> Response {
+pub(super) async fn progress(State(state): State<Arc<Observer>>, _: CalledByAddress) -> Response {
     show_progress(&state)
 }
 
-fn show_progress(state: &AdminState) -> Response {
+fn show_progress(state: &Observer) -> Response {
     let departure = &state.lifecycle.departure;
     let (progress, problem) = match departure.retirement() {
         Some(Ok(())) => ("retired", None),
@@ -41,12 +42,12 @@ fn show_progress(state: &AdminState) -> Response {
         None if departure.is_retirement() => ("retiring", None),
         None => ("none", None),
     };
-    let node = &*state.observer.peers.local().name;
+    let node = &*state.peers.local().name;
     no_store(json!({"node": node, "state": progress, "waiting_for": departure.unfinished(), "problem": problem}))
 }
 
-fn obstacle(state: &AdminState) -> Option<&'static str> {
-    if state.observer.site.is_some() {
+fn obstacle(state: &Observer) -> Option<&'static str> {
+    if state.settings.load().is_edge() {
         Some("An edge node has nothing to hand over; stop it when tickwire_edge_queue_messages is 0.")
     } else if !state.lifecycle.health.is_started() || state.lifecycle.health.is_draining() {
         Some("The node starts or drains; try again when it is ready.")
@@ -58,7 +59,7 @@ fn obstacle(state: &AdminState) -> Option<&'static str> {
 }
 
 pub(super) async fn forget(
-    State(state): State<Arc<AdminState>>,
+    State(state): State<Arc<Observer>>,
     _: CalledByAddress,
     Path(node): Path<String>,
 ) -> Result<Response, HttpProblem> {

@@ -1,7 +1,6 @@
 //! The checks of `/readyz`.
 
 use tickwire_market::feed::FeedState;
-use tickwire_sources::{SourceState, SourceStatus};
 
 use super::Observer;
 use crate::{
@@ -36,11 +35,8 @@ impl Observer {
         }
         checks.extend(recorder_problem().map(|problem| Check::optional("metrics", Some(problem.to_owned()))));
         checks.extend(self.persistence.check());
-        checks.extend(self.site.iter().flat_map(|site| site.checks()));
-        // The node still serves its clients, and its sinks must go on to make room.
-        checks.extend(self.tick_log.iter().map(|log| Check::optional("tick log", log.status().error)));
+        checks.extend(self.extensions.iter().flat_map(|extension| extension.checks()));
         checks.extend(self.feeds.status().iter().map(feed_check));
-        checks.extend(self.feeds.sources.status().iter().map(source_check));
         // `/readyz` has a line for each check, and errors can quote other servers.
         for text in
             checks.iter_mut().flat_map(|check| [&mut check.problem, &mut check.note, &mut check.finding]).flatten()
@@ -57,13 +53,6 @@ impl Observer {
 
 fn check(name: &str, is_healthy: bool, problem: &str) -> Check {
     Check::new(name, (!is_healthy).then(|| problem.to_owned()))
-}
-
-/// A feed from a broker never gives up, so it never makes the node unready.
-fn source_check(feed: &SourceStatus) -> Check {
-    let works = matches!(feed.state, SourceState::Reading | SourceState::Standby);
-    let cause = feed.last_error.as_ref().map(|error| format!(": {error}")).unwrap_or_default();
-    Check::new(format!("feed {}", feed.name), None).with_note((!works).then(|| format!("{}{cause}", feed.state.name())))
 }
 
 /// A feed that reconnects does not make the node unready: its source may return at any moment, and is down for the other nodes too.

@@ -1,7 +1,6 @@
 //! Lists for operators from all nodes.
 
 use std::{
-    collections::HashSet,
     net::{IpAddr, SocketAddr},
     sync::Arc,
     time::{Duration, Instant},
@@ -12,16 +11,16 @@ use futures_util::{
     future::{BoxFuture, ready},
 };
 use serde_json::{Value, json};
-use tickwire_broker::rooms::RoomEntry;
 use tickwire_cluster::MemberReport;
 use tickwire_market::{Symbol, TICKER_PREFIX};
 use tickwire_pubsub::{
     NodeId,
     requests::{CallError, Handlers, NodeAnswer},
 };
+use tickwire_rooms::RoomEntry;
 
 use super::{
-    Observer, Row, View, ViewQuery,
+    Observer, Row, ViewQuery,
     slow::mark_slow,
     sort,
     table::{matches, merge},
@@ -73,24 +72,24 @@ impl Observer {
 
     /// The first rows of all nodes, or of the node with this name.
     pub(crate) async fn observe(self: &Arc<Self>, query: &ViewQuery, node: Option<&str>) -> Observed {
-        if query.view == View::Events {
+        if query.view == "events" {
             return Observed { rows: self.event_rows(query, node).await, missing: Vec::new() };
         }
         // The nodes do not know all columns. Long lists are filtered by their names on each node.
-        let is_short = !matches!(query.view, View::Sockets | View::Closed) && query.view.merged_by().is_none();
+        let is_short = !matches!(query.view.as_str(), "sockets" | "closed") && query.merged_by().is_none();
         let filter = if is_short { String::new() } else { query.filter.clone() };
         let limit = if is_short { usize::MAX } else { query.limit };
         let mut observed = self.rows_of(&ViewQuery { filter, limit, ..query.clone() }, node).await;
-        match query.view {
-            View::Nodes => self.add_departed(&mut observed, node),
-            View::Sites if node.is_none() => self.add_absent_sites(&mut observed),
-            View::Sockets => observed.rows.iter_mut().for_each(mark_slow),
+        match query.view.as_str() {
+            "nodes" => self.add_departed(&mut observed, node),
+            "sockets" => observed.rows.iter_mut().for_each(mark_slow),
+            view if node.is_none() => self.extensions.iter().for_each(|it| it.complete(view, &mut observed.rows)),
             _ => {}
         }
         if is_short {
             observed.rows.retain(|row| matches(row, &query.filter));
         }
-        if let Some(column) = query.view.merged_by() {
+        if let Some(column) = query.merged_by() {
             if !self.peers.is_single_node() {
                 // Another node may have more sockets of a topic or user without listing it.
                 let name = |row: &Row| row.get(column).and_then(|name| name.as_str()).map(str::to_owned);
@@ -123,15 +122,6 @@ impl Observer {
                 observed.rows.push(row);
             }
         }
-    }
-
-    /// Adds the keys of sites that have no link.
-    fn add_absent_sites(&self, observed: &mut Observed) {
-        let linked: HashSet<_> = observed.rows.iter().filter_map(|row| row.get("site")?.as_str()).collect();
-        let settings = self.settings.load();
-        let absent = settings.extra.site_keys.keys().filter(|site| !linked.contains(site.as_str()));
-        let absent: Vec<_> = absent.map(|site| super::rows::row(json!({"site": site, "state": "absent"}))).collect();
-        observed.rows.extend(absent);
     }
 
     /// The recent events of the cluster.
@@ -168,17 +158,16 @@ impl Observer {
         }
         for (id, answer) in answers {
             let member = members.iter().find(|member| member.node == id);
-            let rows = match answer {
+            let rows = match answer.and_then(|rows| rows.ok_or(CallError::NotUnderstood)) {
                 Ok(rows) => rows,
                 Err(error) => {
                     observed.missing.push((id.name.to_string(), error.code()));
                     // A node is listed even if it does not answer.
-                    if query.view == View::Nodes { vec![unanswered(error)] } else { Vec::new() }
+                    if query.view == "nodes" { vec![unanswered(error)] } else { Vec::new() }
                 }
             };
             for own in rows {
-                let mut row =
-                    if query.view == View::Nodes { member.map(member_columns) } else { None }.unwrap_or_default();
+                let mut row = if query.view == "nodes" { member.map(member_columns) } else { None }.unwrap_or_default();
                 row.insert("node".to_owned(), json!(&*id.name));
                 // A node knows first that it drains.
                 row.extend(own);
@@ -196,7 +185,7 @@ impl Observer {
         self: &Arc<Self>,
         query: &ViewQuery,
         only: Option<&str>,
-    ) -> Vec<(NodeId, Result<Vec<Row>, CallError>)> {
+    ) -> Vec<(NodeId, Result<Option<Vec<Row>>, CallError>)> {
         let Some(name) = only else {
             let answers = self.peers.ask_all(query, self.own_rows(query.clone()), DEADLINE).await;
             return answers.into_iter().map(|answer| (answer.node, answer.answer)).collect();
@@ -211,7 +200,7 @@ impl Observer {
         vec![(node, answer)]
     }
 
-    fn own_rows(self: &Arc<Self>, query: ViewQuery) -> BoxFuture<'static, Vec<Row>> {
+    fn own_rows(self: &Arc<Self>, query: ViewQuery) -> BoxFuture<'static, Option<Vec<Row>>> {
         let observer = Arc::clone(self);
         async move { observer.rows(&query).await }.boxed()
     }

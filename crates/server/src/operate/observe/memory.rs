@@ -12,10 +12,7 @@ use tokio::time::MissedTickBehavior;
 use tokio_util::sync::CancellationToken;
 
 use super::Observer;
-use crate::{
-    extensions::devices::messages,
-    runtime::{memory, memory::ResidentMemory, metrics, telemetry, telemetry::Counters},
-};
+use crate::runtime::{memory, memory::ResidentMemory, metrics, telemetry, telemetry::Counters};
 
 /// How often the memory is measured, and how many measurements show its growth.
 const INTERVAL: Duration = Duration::from_secs(10);
@@ -104,15 +101,8 @@ impl Observer {
 
     async fn measure_memory(&self) -> Vec<(&'static str, u64)> {
         let sockets = self.workers.memory().await;
-        self.devices.sample();
         let counters = Counters::new(telemetry::recorder().render());
         let counted = |name| Counters::whole(counters.sum(name));
-        let of_mqtt = [
-            messages::metrics::QUEUED_BYTES,
-            messages::metrics::RETAINED_BYTES,
-            messages::metrics::MISSED_BYTES,
-            messages::metrics::KNOWN_BYTES,
-        ];
         let mut parts = vec![
             ("sockets", sockets.sockets as u64),
             // Those that are kept for clients that resume.
@@ -121,11 +111,9 @@ impl Observer {
             ("trades", counted(tickwire_market::metrics::TRADES_BYTES)),
             ("books", counted(tickwire_market::metrics::BOOKS_BYTES)),
             ("rooms", self.rooms.rules.memory() as u64),
-            ("states", self.states.memory() as u64),
-            ("documents", self.documents.memory() as u64),
             ("presence", counted(tickwire_presence::metrics::BYTES)),
-            ("mqtt", of_mqtt.into_iter().map(counted).sum()),
         ];
+        parts.extend(self.extensions.iter().flat_map(|it| it.memory()).map(|(name, bytes)| (name, bytes as u64)));
         let known: u64 = parts.iter().map(|(_, bytes)| bytes).sum();
         let resident = memory::resident().unwrap_or_default();
         parts.extend(self.memory.uncounted(resident, known, self.market.symbols() as u64));

@@ -13,13 +13,12 @@ use crate::runtime::{
 impl Observer {
     pub(crate) fn metrics(&self) -> String {
         self.sample();
+        let mut added = String::new();
+        self.extensions.iter().for_each(|extension| extension.metrics(&mut added));
         let mut out = telemetry::recorder().render();
         self.workers.lag().write_prometheus(&mut out);
         self.mode.report().write_prometheus(self.peers.local(), &mut out);
-        self.settings.load().fixed.scripts.write_prometheus(&mut out);
-        self.site_links.write_prometheus(&mut out);
-        out.extend(self.user_code.as_ref().map(|user_code| user_code.render_metrics()));
-        out
+        out + &added
     }
 
     /// Sets the gauges that are measured only when metrics are read.
@@ -34,12 +33,10 @@ impl Observer {
             gauge!(metrics::MEMORY_PEAK).set(peak as f64);
         }
         self.workers.sample();
-        self.devices.sample();
         self.quotes.bars.sample();
         self.quotes.trade_bars.sample();
         gauge!(metrics::SYMBOLS_CLOSED).set(self.quotes.closed_symbols(Moment::now().unix_us) as f64);
         self.persistence.sample();
-        self.site.iter().for_each(|site| site.sample());
         self.sample_cluster();
         metrics_process::Collector::default().collect();
     }

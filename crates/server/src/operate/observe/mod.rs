@@ -4,7 +4,7 @@
 
 mod checks;
 mod cluster;
-mod columns;
+pub(crate) mod columns;
 mod departures;
 mod memory;
 mod metrics;
@@ -13,15 +13,13 @@ pub(crate) mod rows;
 mod slow;
 pub(crate) mod table;
 mod threads;
+mod venues;
 mod view;
 pub(crate) mod wire;
 
-use std::{net::SocketAddr, sync::Arc};
+use std::{fmt, net::SocketAddr, ops::Deref, sync::Arc};
 
-use tickwire_channels::Workers;
-use tickwire_market::Market;
-use tickwire_pubsub::requests::PeerClient;
-use tickwire_sinks::{log::TickLog, sink::Sinks};
+use async_trait::async_trait;
 
 pub(crate) use self::{
     cluster::Observed,
@@ -30,50 +28,77 @@ pub(crate) use self::{
     table::{Row, sort},
     view::{View, ViewQuery},
 };
-use crate::{
-    access::settings::SettingsHandle,
-    extensions::{
-        devices::{coap::CoapGateway, messages::Devices},
-        edge::{Site, SiteLinks},
-        shared::{doc::Documents, state::States},
-        user_code::UserCode,
-    },
-    protocols::feeds::RunningFeeds,
-    runtime::{
-        cluster::ClusterMode,
-        lifecycle::{Check, Lifecycle},
-    },
-    storage::persistence::Persistence,
-    topics::{quotes::Quotes, room::Rooms},
-};
+use crate::{node::Node, protocols::feeds::RunningFeeds, runtime::lifecycle::Check, topics::events::CountedEvent};
 
-/// Reads the state of this node.
+/// Reads the state of a [`Node`] and its extensions. This is the state of the handlers of the admin port.
 #[derive(Debug)]
 pub(crate) struct Observer {
-    pub(crate) settings: SettingsHandle,
-    pub(crate) mode: ClusterMode,
-    pub(crate) peers: PeerClient,
-    pub(crate) workers: Workers,
-    pub(crate) devices: Arc<Devices>,
-    pub(crate) market: Market,
-    pub(crate) quotes: Arc<Quotes>,
-    pub(crate) rooms: Arc<Rooms>,
-    pub(crate) states: Arc<States>,
-    pub(crate) documents: Arc<Documents>,
-    pub(crate) memory: MemoryHistory,
-    pub(crate) departures: Departures,
+    pub(crate) node: Arc<Node>,
+    pub(crate) feeds: Arc<RunningFeeds>,
+    pub(crate) extensions: Vec<Arc<dyn Observable>>,
     /// The address that the admin port is bound to.
     pub(crate) admin: SocketAddr,
-    pub(crate) user_code: Option<Arc<UserCode>>,
-    pub(crate) coap: Option<CoapGateway>,
-    pub(crate) feeds: Arc<RunningFeeds>,
-    pub(crate) tick_log: Option<TickLog>,
-    pub(crate) sinks: Arc<Sinks>,
-    pub(crate) persistence: Arc<Persistence>,
-    /// `None` without `[edge]`.
-    pub(crate) site: Option<Arc<Site>>,
-    pub(crate) site_links: Arc<SiteLinks>,
-    pub(crate) lifecycle: Lifecycle,
+    /// The version of the program that contains the node, if it names one.
+    pub(crate) program_version: Option<&'static str>,
+    pub(crate) memory: MemoryHistory,
+    pub(crate) departures: Departures,
+}
+
+impl Observer {
+    pub(crate) fn views(&self) -> impl Iterator<Item = &'static View> {
+        columns::VIEWS.iter().chain(self.extensions.iter().filter_map(|extension| extension.view()))
+    }
+}
+
+impl Deref for Observer {
+    type Target = Node;
+
+    fn deref(&self) -> &Node {
+        &self.node
+    }
+}
+
+/// What an extension shows to operators.
+#[async_trait]
+pub(crate) trait Observable: Send + Sync + fmt::Debug {
+    /// Its lines of `/readyz`.
+    fn checks(&self) -> Vec<Check> {
+        Vec::new()
+    }
+
+    /// Updates its gauges before metrics are read, and appends the metrics that it does not keep in the recorder.
+    fn metrics(&self, _out: &mut String) {}
+
+    /// The counters whose increase is an event of the cluster.
+    fn events(&self) -> &'static [CountedEvent] {
+        &[]
+    }
+
+    /// Its parts of the memory, in bytes. Each call must name the same parts.
+    fn memory(&self) -> Vec<(&'static str, usize)> {
+        Vec::new()
+    }
+
+    /// The number of its clients that no socket worker has.
+    fn connections(&self) -> usize {
+        0
+    }
+
+    /// A view of its own.
+    fn view(&self) -> Option<&'static View> {
+        None
+    }
+
+    /// Its rows on this node, for its own view or any other.
+    async fn rows(&self, _query: &ViewQuery) -> Vec<Row> {
+        Vec::new()
+    }
+
+    /// Adds the rows that follow from the answers of all nodes.
+    fn complete(&self, _view: &str, _rows: &mut Vec<Row>) {}
+
+    /// Adds to the answer of `GET /cluster`.
+    fn describe(&self, _cluster: &mut serde_json::Value) {}
 }
 
 /// Whether the node is ready for traffic.

@@ -3,128 +3,48 @@
 use std::time::Duration;
 
 use serde_json::{Value, json};
-use tickwire_pubsub::{MemberState, Topic};
-use tickwire_sources::SourceStatus;
-use tickwire_workers::survey::{
-    ClientReport, ClosedSocket, SocketNumber, SocketOrder, SocketQuery, SocketReport, TopicOrder, TopicQuery,
-    TopicReport, UserOrder, UserQuery, UserReport,
-};
+use tickwire_pubsub::MemberState;
+use tickwire_workers::survey::{ClientReport, ClosedSocket, SocketNumber, SocketReport, TopicReport, UserReport};
 
 use super::{
-    Observer, Row, View, ViewQuery,
+    Observer, Row, ViewQuery,
     memory::MemoryPart,
     sort,
     table::{matches, number},
+    venues::venue_rows,
 };
 use crate::{
-    extensions::{
-        devices::coap::{CoapGateway, CoapReport},
-        user_code::ConnectionReport,
-    },
     protocols::feeds::NodeFeedStatus,
     runtime::{memory, metrics::REFUSED, telemetry, telemetry::Counters},
 };
 
-/// The topics that are shown of each socket.
-const TOPICS_SHOWN: usize = 5;
-
 impl Observer {
-    /// The first rows of a view.
-    pub(crate) async fn rows(&self, query: &ViewQuery) -> Vec<Row> {
-        let rows = match query.view {
-            View::Sockets => return self.socket_rows(query).await,
-            View::Topics => return self.topic_rows(query).await,
-            View::Users => return self.user_rows(query).await,
-            View::Memory => self.memory_parts().into_iter().map(memory_row).collect(),
-            // Every node has the events of all nodes, so the node that is asked answers alone.
-            View::Events => Vec::new(),
-            View::Nodes => vec![self.node_row().await],
-            View::Closed => self.workers.pool().closed_sockets().iter().map(closed_row).collect(),
-            View::Threads => self.rates().await.threads().into_iter().map(thread_row).collect(),
-            View::Queues => self.queue_rows(),
-            View::Feeds => {
-                let mut rows: Vec<_> = self.feeds.status().iter().map(feed_row).collect();
-                rows.extend(self.feeds.sources.status().iter().map(source_row));
-                rows
-            }
-            View::Tasks => self.user_code.iter().flat_map(|own| own.rows()).map(row).collect(),
-            View::Logic => self.logic_rows().await,
-            View::Sites => {
-                let links = self.site_links.rows(super::rates::WINDOW).await;
-                links.into_iter().chain(self.site.as_ref().map(|site| site.row())).map(row).collect()
-            }
-            View::Streams => self.stream_rows(),
+    /// The first rows of a view. `None` if this node has no such view.
+    pub(super) async fn rows(&self, query: &ViewQuery) -> Option<Vec<Row>> {
+        let view = self.views().find(|view| view.name == query.view)?;
+        let mut rows = match view.name {
+            "sockets" => self.workers.pool().sockets(query.for_sockets()).await.iter().map(socket_row).collect(),
+            "topics" => self.workers.topics(query.for_topics()).await.iter().map(topic_row).collect(),
+            "users" => self.workers.users(query.for_users()).await.into_iter().map(user_row).collect(),
+            "memory" => self.memory_parts().into_iter().map(memory_row).collect(),
+            "nodes" => vec![self.node_row().await],
+            "closed" => self.workers.pool().closed_sockets().iter().map(closed_row).collect(),
+            "threads" => self.rates().await.threads().into_iter().map(thread_row).collect(),
+            "queues" => self.queue_rows(),
+            "feeds" => self.feeds.status().iter().map(feed_row).collect(),
+            "streams" => self.feeds.venues.all().iter().flat_map(|feed| venue_rows(feed)).collect(),
+            _ => Vec::new(),
         };
-        let mut rows: Vec<_> = rows.into_iter().filter(|row| matches(row, &query.filter)).collect();
-        sort(&mut rows, &query.sort, query.reverse);
-        rows.truncate(query.limit);
-        rows
-    }
-
-    async fn socket_rows(&self, query: &ViewQuery) -> Vec<Row> {
-        let order = match query.sort.as_str() {
-            "blocked_s" => SocketOrder::Blocked,
-            "merged" => SocketOrder::Merged,
-            "messages_per_second" => SocketOrder::Messages,
-            "bytes_per_second" => SocketOrder::Bytes,
-            "joins" => SocketOrder::Joins,
-            "idle_s" => SocketOrder::Idle,
-            "age_s" => SocketOrder::Age,
-            _ => SocketOrder::Waiting,
-        };
-        let ViewQuery { reverse, limit, ref filter, .. } = *query;
-        let filter = filter.clone();
-        let query = SocketQuery { order, reverse, filter, only: None, limit, topics: TOPICS_SHOWN };
-        let own: Vec<_> =
-            self.user_code.iter().flat_map(|own| own.connection_reports(&query)).map(connection_row).collect();
-        let coap = match &self.coap {
-            Some(coap) => coap.reports(query.clone()).await,
-            None => Vec::new(),
-        };
-        let sockets = self.workers.pool().sockets(query).await;
-        sockets.iter().map(socket_row).chain(own).chain(coap.into_iter().map(coap_row)).collect()
-    }
-
-    async fn topic_rows(&self, query: &ViewQuery) -> Vec<Row> {
-        let order = match query.sort.as_str() {
-            "messages_per_second" => TopicOrder::Messages,
-            "bytes_per_second" => TopicOrder::Bytes,
-            "subscribers" => TopicOrder::Subscribers,
-            _ => TopicOrder::Deliveries,
-        };
-        let ViewQuery { reverse, limit, ref filter, ref only, .. } = *query;
-        let only = (!only.is_empty()).then(|| only.iter().filter_map(|topic| Topic::new(topic).ok()).collect());
-        let mut of_devices = self.devices.topics(&filter.to_lowercase(), only.as_ref(), limit);
-        let query = TopicQuery { order, reverse, filter: filter.clone(), only, limit };
-        if let Some(coap) = &self.coap {
-            of_devices.extend(coap.live_topics(query.clone()).await);
+        for extension in &self.extensions {
+            rows.extend(extension.rows(query).await);
         }
-        let mut rows: Vec<_> = self.workers.topics(query).await.iter().map(topic_row).collect();
-        rows.extend(
-            of_devices
-                .into_iter()
-                .map(|(topic, subscribers)| row(json!({"topic": topic.as_str(), "subscribers": subscribers}))),
-        );
-        rows
-    }
-
-    async fn user_rows(&self, query: &ViewQuery) -> Vec<Row> {
-        let order = match query.sort.as_str() {
-            "joins" => UserOrder::Joins,
-            "waiting_bytes" => UserOrder::Waiting,
-            "merged" => UserOrder::Merged,
-            "messages_per_second" => UserOrder::Messages,
-            "bytes_per_second" => UserOrder::Bytes,
-            _ => UserOrder::Sockets,
-        };
-        let ViewQuery { reverse, limit, ref filter, ref only, .. } = *query;
-        let only = (!only.is_empty()).then(|| only.iter().cloned().collect());
-        let query = UserQuery { order, reverse, filter: filter.clone(), only, limit };
-        let mut users = self.workers.users(query.clone()).await;
-        if let Some(coap) = &self.coap {
-            users.extend(coap.users(query).await);
+        // These lists are long, so each part has chosen its rows already.
+        if !matches!(view.name, "sockets" | "topics" | "users") {
+            rows.retain(|row| matches(row, &query.filter));
+            sort(&mut rows, &query.sort, query.reverse);
+            rows.truncate(query.limit);
         }
-        users.into_iter().map(user_row).collect()
+        Some(rows)
     }
 
     async fn node_row(&self) -> Row {
@@ -146,7 +66,7 @@ impl Observer {
             "cpu_percent": cpu.round(),
             "memory_bytes": telemetry::resident_bytes(),
             "memory_limit_bytes": memory.map(|memory| memory.limit),
-            "sockets": self.workers.connections() + self.user_code.as_ref().map_or(0, |own| own.connection_count()) + self.coap.as_ref().map_or(0, CoapGateway::client_count),
+            "sockets": self.workers.connections() + self.extensions.iter().map(|it| it.connections()).sum::<usize>(),
             "joins": self.workers.joins(),
             "symbols": self.market.symbols(),
             "quotes_per_second": rates.per_second("tickwire_quotes_ingested_total"),
@@ -156,7 +76,7 @@ impl Observer {
             "lag_p50_ms": lag(0.5),
             "lag_p99_ms": lag(0.99),
             "uptime_s": self.lifecycle.started_at.elapsed().as_secs(),
-            "program": self.user_code.as_ref().and_then(|own| own.version()),
+            "program": self.program_version,
             "problems": problems,
         }))
     }
@@ -203,7 +123,7 @@ fn socket_id(SocketNumber { worker, number }: SocketNumber) -> String {
     format!("{worker}-{number}")
 }
 
-fn client(client: &ClientReport) -> Row {
+pub(crate) fn client(client: &ClientReport) -> Row {
     let ClientReport { peer, user, id, protocol, transport } = client;
     let client = match (*protocol, *transport) {
         ("phoenix 1", transport) => format!("phoenix 1.0, {}", phoenix_transport(transport)),
@@ -240,25 +160,6 @@ fn socket_row(socket: &SocketReport) -> Row {
     columns
 }
 
-/// A connection of an own port. No worker has it, so it has no number by which it could be disconnected.
-fn connection_row(ConnectionReport { port, peer, user, idle, age }: ConnectionReport) -> Row {
-    let client = format!("app.{port}");
-    row(json!({"address": peer, "user": user, "client": client, "idle_s": seconds(idle), "age_s": seconds(age)}))
-}
-
-/// A CoAP client. It has no socket of its own, so it is disconnected by its user or its id.
-fn coap_row(report: CoapReport) -> Row {
-    let mut columns = client(&report.client);
-    let topics: Vec<_> = report.topics.iter().map(|topic| topic.as_str()).collect();
-    columns.extend(row(json!({
-        "joins": report.observations,
-        "topics": topics,
-        "idle_s": seconds(report.idle),
-        "age_s": seconds(report.age),
-    })));
-    columns
-}
-
 fn closed_row(socket: &ClosedSocket) -> Row {
     let mut columns = client(&socket.client);
     columns.extend(row(json!({
@@ -283,7 +184,7 @@ fn topic_row(topic: &TopicReport) -> Row {
     }))
 }
 
-fn user_row(user: UserReport) -> Row {
+pub(crate) fn user_row(user: UserReport) -> Row {
     row(json!({
         "user": user.user,
         "sockets": user.sockets,
@@ -301,17 +202,6 @@ fn memory_row(part: MemoryPart) -> Row {
 
 fn thread_row((number, thread, percent): (u32, String, f64)) -> Row {
     row(json!({"thread": thread, "number": number, "cpu_percent": percent}))
-}
-
-fn source_row(feed: &SourceStatus) -> Row {
-    row(json!({
-        "feed": feed.name,
-        "kind": feed.kind.name(),
-        "state": feed.state.name(),
-        "restarts": 0,
-        "reconnects": feed.reconnects,
-        "last_error": feed.last_error,
-    }))
 }
 
 fn feed_row(status: &NodeFeedStatus) -> Row {

@@ -1,28 +1,28 @@
 //! The lists that operators can ask for.
 
+use tickwire_pubsub::Topic;
+use tickwire_workers::survey::{SocketOrder, SocketQuery, TopicOrder, TopicQuery, UserOrder, UserQuery};
+
+use super::columns::Column;
+
+/// The topics that are shown of each socket.
+const TOPICS_SHOWN: usize = 5;
+
 /// A list of a node or of the whole cluster.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum View {
-    Nodes,
-    Sockets,
-    Users,
-    Closed,
-    Topics,
-    Threads,
-    Queues,
-    Memory,
-    Feeds,
-    Events,
-    Tasks,
-    Streams,
-    Logic,
-    Sites,
+#[derive(Debug)]
+pub(crate) struct View {
+    /// The name in paths and in messages between nodes.
+    pub(crate) name: &'static str,
+    /// The columns that rows can be sorted by. The first one is the default.
+    pub(crate) sort_columns: &'static [&'static str],
+    pub(crate) columns: &'static [Column],
 }
 
 /// Selects the rows of a view.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct ViewQuery {
-    pub(crate) view: View,
+    /// The name of the view.
+    pub(crate) view: String,
     /// A column of the view.
     pub(crate) sort: String,
     /// Whether the smallest number comes first.
@@ -43,112 +43,65 @@ pub(crate) struct BadColumn {
     columns: &'static [&'static str],
 }
 
-impl View {
-    pub(crate) const ALL: [Self; 14] = [
-        Self::Nodes,
-        Self::Sockets,
-        Self::Users,
-        Self::Closed,
-        Self::Topics,
-        Self::Threads,
-        Self::Queues,
-        Self::Memory,
-        Self::Feeds,
-        Self::Events,
-        Self::Tasks,
-        Self::Streams,
-        Self::Logic,
-        Self::Sites,
-    ];
-
-    /// The name in paths and in messages between nodes.
-    pub(crate) fn name(self) -> &'static str {
-        match self {
-            Self::Nodes => "nodes",
-            Self::Sockets => "sockets",
-            Self::Users => "users",
-            Self::Closed => "closed",
-            Self::Topics => "topics",
-            Self::Threads => "threads",
-            Self::Queues => "queues",
-            Self::Memory => "memory",
-            Self::Feeds => "feeds",
-            Self::Events => "events",
-            Self::Tasks => "tasks",
-            Self::Streams => "streams",
-            Self::Logic => "logic",
-            Self::Sites => "sites",
-        }
-    }
-
-    pub(crate) fn from_name(name: &str) -> Option<Self> {
-        Self::ALL.into_iter().find(|view| view.name() == name)
-    }
-
-    /// The column whose rows are added up over all nodes.
-    pub(crate) fn merged_by(self) -> Option<&'static str> {
-        match self {
-            Self::Topics => Some("topic"),
-            Self::Users => Some("user"),
-            _ => None,
-        }
-    }
-
-    /// The columns that rows can be sorted by. The first one is the default.
-    pub(crate) fn sort_columns(self) -> &'static [&'static str] {
-        match self {
-            Self::Nodes => &[
-                "node",
-                "cpu_percent",
-                "memory_bytes",
-                "sockets",
-                "joins",
-                "symbols",
-                "quotes_per_second",
-                "messages_per_second",
-                "merged_per_second",
-                "refused_per_second",
-                "lag_p99_ms",
-                "uptime_s",
-            ],
-            Self::Sockets => &[
-                "waiting_bytes",
-                "blocked_s",
-                "merged",
-                "messages_per_second",
-                "bytes_per_second",
-                "joins",
-                "idle_s",
-                "age_s",
-            ],
-            Self::Users => &["sockets", "joins", "waiting_bytes", "merged", "messages_per_second", "bytes_per_second"],
-            Self::Closed => &["at", "waiting_bytes", "merged", "joins", "age_s", "reason"],
-            Self::Topics => &["deliveries_per_second", "messages_per_second", "bytes_per_second", "subscribers"],
-            Self::Threads => &["cpu_percent", "thread"],
-            Self::Queues => &["full_percent", "depth", "queue"],
-            Self::Memory => &["bytes", "growth_bytes", "part"],
-            Self::Feeds => &["feed", "restarts", "reconnects"],
-            Self::Events => &["at", "event", "count"],
-            Self::Tasks => &["task", "failures", "restarts", "running", "state"],
-            Self::Logic => &["script", "calls_per_second", "p99_ms", "failures", "waiting", "memory_bytes", "node"],
-            Self::Sites => {
-                &["site", "state", "round_trip_ms", "topics", "updates_per_second", "sockets", "queued", "node"]
-            }
-            Self::Streams => &["stream", "lag_s", "waiting", "state", "node"],
-        }
-    }
-}
-
 impl ViewQuery {
     /// # Errors
     /// If the view has no such column.
-    pub(crate) fn new(view: View, sort: Option<&str>, limit: usize) -> Result<Self, BadColumn> {
-        let columns = view.sort_columns();
+    pub(crate) fn new(view: &View, sort: Option<&str>, limit: usize) -> Result<Self, BadColumn> {
+        let columns = view.sort_columns;
         let sort = sort.unwrap_or(columns[0]);
         if !columns.contains(&sort) {
             return Err(BadColumn { seen: sort.to_owned(), columns });
         }
         let (filter, only) = (String::new(), Vec::new());
-        Ok(Self { view, sort: sort.to_owned(), reverse: false, filter, only, limit })
+        Ok(Self { view: view.name.to_owned(), sort: sort.to_owned(), reverse: false, filter, only, limit })
+    }
+
+    /// The column whose rows are added up over all nodes.
+    pub(super) fn merged_by(&self) -> Option<&'static str> {
+        match self.view.as_str() {
+            "topics" => Some("topic"),
+            "users" => Some("user"),
+            _ => None,
+        }
+    }
+
+    pub(crate) fn for_sockets(&self) -> SocketQuery {
+        let order = match self.sort.as_str() {
+            "blocked_s" => SocketOrder::Blocked,
+            "merged" => SocketOrder::Merged,
+            "messages_per_second" => SocketOrder::Messages,
+            "bytes_per_second" => SocketOrder::Bytes,
+            "joins" => SocketOrder::Joins,
+            "idle_s" => SocketOrder::Idle,
+            "age_s" => SocketOrder::Age,
+            _ => SocketOrder::Waiting,
+        };
+        let Self { reverse, limit, .. } = *self;
+        SocketQuery { order, reverse, filter: self.filter.clone(), only: None, limit, topics: TOPICS_SHOWN }
+    }
+
+    pub(crate) fn for_topics(&self) -> TopicQuery {
+        let order = match self.sort.as_str() {
+            "messages_per_second" => TopicOrder::Messages,
+            "bytes_per_second" => TopicOrder::Bytes,
+            "subscribers" => TopicOrder::Subscribers,
+            _ => TopicOrder::Deliveries,
+        };
+        let Self { reverse, limit, ref only, .. } = *self;
+        let only = (!only.is_empty()).then(|| only.iter().filter_map(|topic| Topic::new(topic).ok()).collect());
+        TopicQuery { order, reverse, filter: self.filter.clone(), only, limit }
+    }
+
+    pub(crate) fn for_users(&self) -> UserQuery {
+        let order = match self.sort.as_str() {
+            "joins" => UserOrder::Joins,
+            "waiting_bytes" => UserOrder::Waiting,
+            "merged" => UserOrder::Merged,
+            "messages_per_second" => UserOrder::Messages,
+            "bytes_per_second" => UserOrder::Bytes,
+            _ => UserOrder::Sockets,
+        };
+        let only = (!self.only.is_empty()).then(|| self.only.iter().cloned().collect());
+        UserQuery { order, reverse: self.reverse, filter: self.filter.clone(), only, limit: self.limit }
     }
 }

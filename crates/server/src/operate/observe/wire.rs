@@ -9,10 +9,11 @@ use tickwire_pubsub::{
     requests::{Request, write_message},
 };
 
-use super::{Row, View, ViewQuery};
+use super::{Row, ViewQuery};
 
 impl Request for ViewQuery {
-    type Answer = Vec<Row>;
+    /// `None` if the node has no such view.
+    type Answer = Option<Vec<Row>>;
     const NUMBER: u32 = 14;
     const ANSWER_NUMBER: u32 = 13;
 
@@ -22,7 +23,6 @@ impl Request for ViewQuery {
 
     fn encode(&self, body: &mut BytesMut) {
         let Self { view, sort, reverse, filter, only, limit } = self.clone();
-        let view = view.name().to_owned();
         let limit = u32::try_from(limit).unwrap_or(u32::MAX);
         write_message(&pb::ServerObserveRequest { view, sort, reverse, filter, only, limit }, body);
     }
@@ -30,7 +30,7 @@ impl Request for ViewQuery {
     fn decode(body: Bytes) -> Option<Self> {
         let pb::ServerObserveRequest { view, sort, reverse, filter, only, limit } =
             pb::ServerObserveRequest::decode(body).ok()?;
-        Some(Self { view: View::from_name(&view)?, sort, reverse, filter, only, limit: limit as usize })
+        Some(Self { view, sort, reverse, filter, only, limit: limit as usize })
     }
 
     fn encode_answer(answer: &Self::Answer, body: &mut BytesMut) {

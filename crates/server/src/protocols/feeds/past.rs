@@ -13,11 +13,7 @@ use tickwire_market::{
     feed::simulated::SimulatedPast,
 };
 
-use crate::{
-    runtime::cluster::Formation,
-    storage::bar_history::BarReader,
-    topics::quotes::{Prices, Quotes},
-};
+use crate::{node::Node, topics::quotes::Prices};
 
 /// How many prices are read from their owners at the same time.
 const READS_MAX: usize = 64;
@@ -32,21 +28,13 @@ const RETRY_PAUSE: Duration = Duration::from_millis(200);
 /// The most pauses, which are half a minute together.
 const RETRIES_MAX: usize = 150;
 
-/// The prices and bars from which a simulated market continues.
-#[derive(Debug)]
-pub(crate) struct SavedMarket {
-    pub(crate) formation: Arc<Formation>,
-    pub(crate) quotes: Arc<Quotes>,
-    pub(crate) bars: Arc<BarReader>,
-}
-
 /// The newest mid prices of those symbols that have one.
-pub(super) async fn last_prices(saved: &SavedMarket, symbols: Vec<Symbol>) -> Vec<(Symbol, Decimal)> {
-    if saved.bars.persistence.is_configured() {
+pub(super) async fn last_prices(node: &Node, symbols: Vec<Symbol>) -> Vec<(Symbol, Decimal)> {
+    if node.bars.persistence.is_configured() {
         // A node that never starts must not stop the feed. Owners that still wait for a folder do not answer.
-        let _ = tokio::time::timeout(FORMATION_TIMEOUT, saved.formation.formed()).await;
+        let _ = tokio::time::timeout(FORMATION_TIMEOUT, node.formation.formed()).await;
     }
-    let market = &saved.quotes.market;
+    let market = &node.quotes.market;
     let read = |symbol: Symbol| async move {
         loop {
             match market.latest(&symbol).wait().await {
@@ -60,28 +48,28 @@ pub(super) async fn last_prices(saved: &SavedMarket, symbols: Vec<Symbol>) -> Ve
 }
 
 /// Adds the past to each series that has no earlier bars, and brings these bars to the owner of the symbol.
-pub(super) async fn fill(saved: &SavedMarket, past: SimulatedPast) {
+pub(super) async fn fill(node: &Node, past: SimulatedPast) {
     let past = Arc::new(past);
     let mid = past.symbols().map(|symbol| (symbol.clone(), BarPrice::Mid));
     let trades = past.traded_symbols().map(|symbol| (symbol.clone(), BarPrice::Trade));
     let is_built = |(symbol, price): &(Symbol, BarPrice)| match price {
-        BarPrice::Mid => saved.quotes.bars.is_built_for(symbol),
-        BarPrice::Trade => saved.quotes.trade_bars.is_built_for(symbol),
+        BarPrice::Mid => node.quotes.bars.is_built_for(symbol),
+        BarPrice::Trade => node.quotes.trade_bars.is_built_for(symbol),
     };
-    let is_accepted = |(symbol, _): &(Symbol, BarPrice)| saved.quotes.market.config().symbols.take(symbol);
+    let is_accepted = |(symbol, _): &(Symbol, BarPrice)| node.quotes.market.config().symbols.take(symbol);
     let mut waiting: VecDeque<_> = mid.chain(trades).filter(is_accepted).filter(is_built).collect();
     let mut unsent = BTreeSet::new();
     let mut retries = 0;
     while retries < RETRIES_MAX && !(waiting.is_empty() && unsent.is_empty()) {
         let series = waiting.pop_front();
         let has_bars = match &series {
-            Some((symbol, price)) => has_bars_before(saved, symbol, *price, past.until()).await,
+            Some((symbol, price)) => has_bars_before(node, symbol, *price, past.until()).await,
             None => None,
         };
         match (series, has_bars) {
             (Some(_), Some(true)) => {}
             (Some((symbol, price)), Some(false)) => {
-                add_bars(saved, &past, symbol.clone(), price).await;
+                add_bars(node, &past, symbol.clone(), price).await;
                 unsent.insert(symbol);
             }
             (undecided, _) => {
@@ -90,7 +78,7 @@ pub(super) async fn fill(saved: &SavedMarket, past: SimulatedPast) {
                 tokio::time::sleep(RETRY_PAUSE).await;
             }
         }
-        unsent = saved.quotes.market.send_loaded_state(unsent, false);
+        unsent = node.quotes.market.send_loaded_state(unsent, false);
     }
     if !waiting.is_empty() {
         tracing::warn!(
@@ -101,20 +89,20 @@ pub(super) async fn fill(saved: &SavedMarket, past: SimulatedPast) {
 }
 
 /// Whether a symbol has bars before the minute of this time. `None` while a store or a node that may have some does not answer.
-async fn has_bars_before(saved: &SavedMarket, symbol: &Symbol, price: BarPrice, time: i64) -> Option<bool> {
+async fn has_bars_before(node: &Node, symbol: &Symbol, price: BarPrice, time: i64) -> Option<bool> {
     let interval = Interval::Minute;
     let to = time - time.rem_euclid(interval.micros());
     let query = BarsQuery { interval, from: None, to: Some(to), limit: 1 };
     let history = match price {
-        BarPrice::Mid => saved.bars.bar_history(symbol, query).await.ok()?,
-        BarPrice::Trade => saved.bars.trade_history(symbol, query).await.ok()?,
+        BarPrice::Mid => node.bars.bar_history(symbol, query).await.ok()?,
+        BarPrice::Trade => node.bars.trade_history(symbol, query).await.ok()?,
     };
     let has_bars = !history.bars.is_empty();
     (has_bars || history.missing.is_empty()).then_some(has_bars)
 }
 
-async fn add_bars(saved: &SavedMarket, past: &Arc<SimulatedPast>, symbol: Symbol, price: BarPrice) {
-    let quotes = Arc::clone(&saved.quotes);
+async fn add_bars(node: &Node, past: &Arc<SimulatedPast>, symbol: Symbol, price: BarPrice) {
+    let quotes = Arc::clone(&node.quotes);
     let past = Arc::clone(past);
     let began = Instant::now();
     // A panic is logged by its hook, and leaves the symbol without a past.

@@ -23,10 +23,10 @@ use crate::reading::ReadError;
 
 /// A message or the reason why it is malformed. This is not an error of the transport, so that the method can still report what it did with
 /// earlier messages.
-pub(super) type Decoded<D> = Result<D, GrpcError>;
+pub(crate) type Decoded<D> = Result<D, GrpcError>;
 
 /// A message from a client.
-pub(super) trait Read: Send + Sized + 'static {
+pub(crate) trait Read: Send + Sized + 'static {
     /// Decodes a message with at most `limit` repeated parts.
     fn read(message: &[u8], limit: usize) -> Decoded<Self>;
 }
@@ -59,18 +59,18 @@ macro_rules! read_single {
 read_single!(pb::GetQuoteRequest, pb::ChangeStateRequest, pb::SendCommandRequest, pb::ListDevicesRequest);
 
 // Its lists are not counted first, because it is read only after the key of its site was checked.
-read_single!(tickwire_edge::SitePacket);
+read_single!(tickwire_proto::mesh::v1::FromSite);
 
 /// Encodes `E` and decodes `D`.
 #[derive(Debug)]
-pub(super) struct Codec<E, D> {
+pub(crate) struct Codec<E, D> {
     limit: usize,
     messages: PhantomData<fn(D) -> E>,
 }
 
 impl<E, D> Codec<E, D> {
     /// A codec for messages with at most `limit` repeated parts.
-    pub(super) fn new(limit: usize) -> Self {
+    pub(crate) fn new(limit: usize) -> Self {
         Self { limit, messages: PhantomData }
     }
 }

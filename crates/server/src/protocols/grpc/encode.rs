@@ -18,7 +18,7 @@ use tonic::{
 use crate::reading::{Family, ReadPermit, is_quote};
 
 /// A message for a client.
-pub(super) trait Answer: Send + 'static {
+pub(crate) trait Answer: Send + 'static {
     /// Appends the encoded message.
     fn write(self, into: &mut EncodeBuf<'_>);
 }
@@ -31,7 +31,7 @@ impl<M: Message + 'static> Answer for M {
 
 /// Encodes `E`.
 #[derive(Debug)]
-pub(super) struct AnswerEncoder<E>(PhantomData<fn(E)>);
+pub(crate) struct AnswerEncoder<E>(PhantomData<fn(E)>);
 
 impl<E> AnswerEncoder<E> {
     pub(super) fn new() -> Self {
@@ -189,7 +189,20 @@ mod tests {
     use tonic::codec::Codec as _;
 
     use super::*;
-    use crate::{extensions::devices::messages::MessagesFamily, protocols::grpc::codec::Codec};
+    use crate::{
+        protocols::grpc::codec::Codec,
+        reading::{OpenRequest, Opening},
+    };
+
+    /// A family without gRPC messages of its own.
+    #[derive(Debug)]
+    struct PlainFamily;
+
+    impl Family for PlainFamily {
+        fn open(&self, _: OpenRequest<'_>) -> Opening {
+            unreachable!("the tests open no topic")
+        }
+    }
 
     /// Decodes a delivery as a client does.
     fn read(delivery: &Delivery) -> pb::SubscribeResponse {
@@ -228,8 +241,8 @@ mod tests {
         assert_eq!(status.message, Some(subscribe_response::Message::Status(expected)));
         let topic = Topic::new("room:a").unwrap();
         let message = Broadcast::lossless(topic, "x".into(), Payload::empty(), Instant::now()).into();
-        let family = MessagesFamily::default();
-        let Some(EncodedResponse::Complete(bytes)) = EncodedResponse::of(&Delivery { message, n: 1 }, || &family)
+
+        let Some(EncodedResponse::Complete(bytes)) = EncodedResponse::of(&Delivery { message, n: 1 }, || &PlainFamily)
         else {
             panic!("no response")
         };

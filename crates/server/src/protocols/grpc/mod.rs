@@ -24,12 +24,7 @@ use axum::{
     routing::post,
 };
 use futures_util::Stream;
-use tickwire_market::Market;
-use tickwire_proto::{
-    mesh::v1::EDGE_SERVICE_NAME,
-    v1::{DEVICE_SERVICE_NAME, SERVICE_NAME, STATE_SERVICE_NAME},
-};
-use tickwire_pubsub::PubSub;
+use tickwire_proto::v1::SERVICE_NAME;
 use tonic::{Request, Status, Streaming, server::Grpc, service::Routes};
 use tonic_health::pb::health_server::HealthServer;
 use tower::service_fn;
@@ -42,16 +37,7 @@ use self::{
     encode::Answer,
     health::HealthService,
 };
-use crate::{
-    access::settings::SettingsHandle,
-    extensions::{
-        devices::{grpc as devices, messages::Devices},
-        edge::{SiteLinks, grpc as edge},
-        shared::state::{States, grpc as state},
-    },
-    reading::{TOPICS_COUNTED, streams::StreamRegistry},
-    runtime::{idempotency::IdempotencyKeys, lifecycle::Lifecycle, traces::Traces},
-};
+use crate::{node::Node, reading::TOPICS_COUNTED};
 
 /// The maximum length of a message. A batch of 10,000 quotes has about 1 MB.
 const MESSAGE_BYTES_MAX: usize = 4 << 20;
@@ -62,23 +48,8 @@ pub(crate) type Incoming<D> = Streaming<Decoded<D>>;
 /// The messages to a client.
 pub(crate) type Answers<E> = Pin<Box<dyn Stream<Item = Result<E, Status>> + Send>>;
 
-/// The parts that the methods of the gRPC API use.
-#[derive(Debug)]
-pub(crate) struct GrpcState {
-    pub(crate) settings: SettingsHandle,
-    pub(crate) market: Market,
-    pub(crate) pubsub: PubSub,
-    pub(crate) streams: Arc<StreamRegistry>,
-    pub(crate) lifecycle: Lifecycle,
-    pub(crate) traces: Option<Arc<Traces>>,
-    pub(crate) devices: Arc<Devices>,
-    pub(crate) states: Arc<States>,
-    pub(crate) idempotency: Arc<IdempotencyKeys>,
-    pub(crate) site_links: Arc<SiteLinks>,
-}
-
 /// The routes of the gRPC port.
-pub(crate) fn router(state: &Arc<GrpcState>, is_ready: impl Fn() -> bool + Send + Sync + 'static) -> Router {
+pub(crate) fn router(state: &Arc<Node>, is_ready: impl Fn() -> bool + Send + Sync + 'static) -> Router {
     let ended = state.lifecycle.frontend.cancelled().clone();
     let health = HealthServer::new(HealthService { is_ready: Arc::new(is_ready), ended });
     let quotes = state.market.config().batch_max;
@@ -86,26 +57,23 @@ pub(crate) fn router(state: &Arc<GrpcState>, is_ready: impl Fn() -> bool + Send 
     let router = method(router, state, (SERVICE_NAME, "Publish"), quotes, publish::once);
     let router = method(router, state, (SERVICE_NAME, "PublishAcked"), quotes, publish::acked);
     let router = method(router, state, (SERVICE_NAME, "Subscribe"), TOPICS_COUNTED, read::subscribe);
-    let router = method(router, state, (SERVICE_NAME, "GetQuote"), 0, read::get_quote);
-    let router = method(router, state, (DEVICE_SERVICE_NAME, "SendCommand"), 0, devices::command);
-    let router = method(router, state, (STATE_SERVICE_NAME, "ChangeState"), 0, state::change);
-    let router = method(router, state, (EDGE_SERVICE_NAME, "Uplink"), 0, edge::uplink);
-    method(router, state, (DEVICE_SERVICE_NAME, "ListDevices"), 0, devices::list)
+    method(router, state, (SERVICE_NAME, "GetQuote"), 0, read::get_quote)
 }
 
 /// Adds a method. All methods are served as streams in both directions, because a single message looks the same on the wire. So there is only
 /// one way to read, count, time and refuse calls.
-fn method<E, D, F, A>(
+pub(crate) fn method<S, E, D, F, A>(
     router: Router,
-    state: &Arc<GrpcState>,
+    state: &Arc<S>,
     (service, name): (&str, &'static str),
     limit: usize,
     answer: F,
 ) -> Router
 where
+    S: Send + Sync + 'static,
     E: Answer,
     D: Read,
-    F: Fn(Arc<GrpcState>, Request<Incoming<D>>, Call) -> A + Clone + Send + Sync + 'static,
+    F: Fn(Arc<S>, Request<Incoming<D>>, Call) -> A + Clone + Send + Sync + 'static,
     A: Future<Output = Result<Answers<E>, error::GrpcError>> + Send + 'static,
 {
     let state = Arc::clone(state);

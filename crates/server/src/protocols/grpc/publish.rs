@@ -14,17 +14,20 @@ use futures_util::{
     stream,
 };
 use http::HeaderMap;
-use tickwire_market::{Batch, Rejected, unstable::FullReport};
+use tickwire_market::{
+    Batch, Rejected,
+    unstable::{FullReport, rename_reserved_publishers},
+};
 use tickwire_proto::unstable::v1 as pb;
-use tickwire_sources::rename_reserved_publishers;
 use tickwire_timing::Backoff;
 use tokio_util::sync::CancellationToken;
 use tonic::{Code, Request};
 
-use super::{Answers, GrpcState, Incoming, call::Call, error::GrpcError};
+use super::{Answers, Incoming, call::Call, error::GrpcError};
 use crate::{
     access::{gate, revocations::RightsWatch},
     auth::{Identity, Principal},
+    node::Node,
     reading::streams::StreamEnd,
     runtime::traces,
 };
@@ -43,7 +46,7 @@ const QUOTES_AT_ONCE: u64 = 4_096;
 
 /// `Publish`: one response at the end of the stream.
 pub(super) async fn once(
-    state: Arc<GrpcState>,
+    state: Arc<Node>,
     request: Request<Incoming<Batch>>,
     call: Call,
 ) -> Result<Answers<pb::PublishResponse>, GrpcError> {
@@ -65,7 +68,7 @@ pub(super) async fn once(
 
 /// `PublishAcked`: a response to each batch.
 pub(super) async fn acked(
-    state: Arc<GrpcState>,
+    state: Arc<Node>,
     request: Request<Incoming<Batch>>,
     call: Call,
 ) -> Result<Answers<pb::PublishResponse>, GrpcError> {
@@ -80,7 +83,7 @@ pub(super) async fn acked(
 
 /// The batches of a publisher. They end with the stream, when the node drains, with the credential, or at the deadline of the call.
 struct Batches {
-    state: Arc<GrpcState>,
+    state: Arc<Node>,
     incoming: Incoming<Batch>,
     /// The API key or the user that publishes.
     publisher: Principal,
@@ -94,7 +97,7 @@ struct Batches {
 }
 
 impl Batches {
-    async fn begin(state: Arc<GrpcState>, request: Request<Incoming<Batch>>, call: Call) -> Result<Self, GrpcError> {
+    async fn begin(state: Arc<Node>, request: Request<Incoming<Batch>>, call: Call) -> Result<Self, GrpcError> {
         if state.settings.load().is_edge() {
             return Err(GrpcError::not_at_edge("an edge node accepts no quotes; publish them to the core cluster"));
         }
@@ -215,7 +218,7 @@ fn expired_error(reason: &'static str) -> GrpcError {
 
 /// Waits while the node is overloaded. During this time the flow control of HTTP/2 slows the publisher down. After the timeout the market
 /// rejects the quotes as busy.
-async fn wait_for_capacity(state: &GrpcState) -> Result<(), GrpcError> {
+async fn wait_for_capacity(state: &Node) -> Result<(), GrpcError> {
     let deadline = tokio::time::Instant::now() + BUSY_TIMEOUT;
     let mut random = fastrand::Rng::new();
     let mut attempts = 0;

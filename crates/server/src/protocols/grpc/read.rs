@@ -16,17 +16,19 @@ use tokio::time::Sleep;
 use tonic::{Code, Request, Status};
 
 use super::{
-    Answers, GrpcState, Incoming,
+    Answers, Incoming,
     call::Call,
     encode::{EncodedResponse, SnapshotJson},
     error::GrpcError,
-    keep_alive::{self, RepeatedStatus},
+    keep_alive,
+    keep_alive::RepeatedStatus,
 };
 use crate::{
     access::{
         admission::Connection,
         permissions::{Action, Actor},
     },
+    node::Node,
     reading::{
         Family, Form, Opened, ReadError, ReadPermit, Updates,
         params::MAX_RATE_LONGEST,
@@ -37,7 +39,7 @@ use crate::{
 /// `Subscribe`: a snapshot for each topic, then its updates. The stream ends when the client disconnects, its deadline or token expires, or the
 /// node drains.
 pub(super) async fn subscribe(
-    state: Arc<GrpcState>,
+    state: Arc<Node>,
     request: Request<Incoming<pb::SubscribeRequest>>,
     call: Call,
 ) -> Result<Answers<EncodedResponse>, GrpcError> {
@@ -182,7 +184,7 @@ fn state_of_view(json: &[u8]) -> State {
 
 /// `GetQuote`: the latest quote of a symbol.
 pub(super) async fn get_quote(
-    state: Arc<GrpcState>,
+    state: Arc<Node>,
     request: Request<Incoming<pb::GetQuoteRequest>>,
     call: Call,
 ) -> Result<Answers<pb::GetQuoteResponse>, GrpcError> {

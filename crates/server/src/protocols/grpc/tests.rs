@@ -34,7 +34,7 @@ async fn app(expires: Option<u64>) -> (App, MarketServiceClient<Router>) {
     let mut config = Config::load(Sources { sets, ..Sources::default() }).unwrap_or_else(|errors| panic!("{errors}"));
     config.auth.keys[0].expires = expires;
     let app = App::build(config).await.unwrap();
-    let client = MarketServiceClient::new(app.node().grpc_router()).max_encoding_message_size(64 << 20);
+    let client = MarketServiceClient::new(app.grpc_router()).max_encoding_message_size(64 << 20);
     (app, client)
 }
 
@@ -235,7 +235,7 @@ async fn abandoned_call_is_counted_as_cancelled() {
 async fn other_content_types_get_415() {
     use tower::ServiceExt as _;
     let (app, _client) = app(None).await;
-    let router = app.node().grpc_router();
+    let router = app.grpc_router();
     let request = axum::http::Request::post("/tickwire.v1.MarketService/GetQuote")
         .header("content-type", "application/json")
         .body(axum::body::Body::from("{}"))

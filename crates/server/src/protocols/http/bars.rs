@@ -19,7 +19,7 @@ use tokio::sync::Semaphore;
 
 use self::formats::{BarsFormat, BarsPage};
 use super::{
-    Client, HttpState, PathText, limit, may_read,
+    Client, PathText, limit, may_read,
     quotes::owner_unreachable,
     ranges::TextFormat,
     symbol,
@@ -27,6 +27,7 @@ use super::{
 };
 use crate::{
     access::settings::ActiveSettings,
+    node::Node,
     protocols::problem::HttpProblem,
     runtime::{cluster::wire::ReadLoad, memory_budget::MemoryBudget, telemetry},
     storage::bar_history::BarHistory,
@@ -64,7 +65,7 @@ pub(super) struct BarsParams {
 
 /// Returns the bars of a symbol, oldest first, and the high and low of its day.
 pub(super) async fn read(
-    State(state): State<Arc<HttpState>>,
+    State(state): State<Arc<Node>>,
     client: Client,
     PathText(text): PathText,
     headers: HeaderMap,
@@ -138,7 +139,7 @@ fn page(
 }
 
 /// A site without instruments cannot know whether the core has splits.
-pub(super) fn needs_splits(state: &HttpState) -> Result<(), HttpProblem> {
+pub(super) fn needs_splits(state: &Node) -> Result<(), HttpProblem> {
     let has_file = !state.settings.load().extra.instruments.is_empty();
     if has_file { Ok(()) } else { super::needs_core(state, "adjust bars without market.instruments") }
 }
@@ -159,7 +160,7 @@ pub(super) fn adjust(settings: &ActiveSettings, symbol: &Symbol, interval: Inter
 
 /// Reads bars from the owner of a symbol. An older node does not understand a request with a name that it does not know.
 pub(super) async fn read_history(
-    state: &HttpState,
+    state: &Node,
     symbol: &Symbol,
     query: BarsQuery,
     price: Option<BarPrice>,
@@ -171,7 +172,7 @@ pub(super) async fn read_history(
 }
 
 /// For a symbol without bars: refuses it if the cause is that the memory for bars is full on its owner.
-pub(super) async fn check_room(state: &HttpState, symbol: &Symbol, price: BarPrice) -> Result<(), HttpProblem> {
+pub(super) async fn check_room(state: &Node, symbol: &Symbol, price: BarPrice) -> Result<(), HttpProblem> {
     let prices = state.market.latest(symbol).wait().await.map(|latest| Prices::of(&latest)).unwrap_or_default();
     let should_have_bars = match price {
         BarPrice::Mid => prices.mid().is_some() && state.quotes.bars.is_built_for(symbol),
@@ -189,7 +190,7 @@ pub(super) async fn check_room(state: &HttpState, symbol: &Symbol, price: BarPri
 
 /// Whether the owner of a symbol without bars has no room for them. Other nodes do not report this. It follows from an open market and more symbols than
 /// a node like this one has room for.
-async fn is_owner_full(state: &HttpState, symbol: &Symbol, price: BarPrice) -> bool {
+async fn is_owner_full(state: &Node, symbol: &Symbol, price: BarPrice) -> bool {
     const DEADLINE: Duration = Duration::from_secs(2);
     let Some(owner) = state.market.owner_elsewhere(symbol) else {
         return match price {

@@ -10,11 +10,12 @@ use bytes::Bytes;
 use serde::Deserialize;
 use tickwire_market::unstable::{ViewShape, read_book};
 
-use super::{Client, HttpState, PathText, not_at_edge, quotes::json_answer, symbol, topics::refusal, trades::not_read};
+use super::{Client, PathText, not_at_edge, quotes::json_answer, symbol, topics::refusal, trades::not_read};
 use crate::{
     access::permissions::{Action, Actor},
     auth::AuthError,
     config::prefixes::BOOK,
+    node::Node,
     protocols::problem::HttpProblem,
     reading::{Form, ReadError, ReadParams},
     topics::books::{DEFAULT_DEPTH, DEPTHS, ViewName, parse_step},
@@ -30,7 +31,7 @@ pub(super) struct BookParams {
 }
 
 pub(super) async fn read(
-    State(state): State<Arc<HttpState>>,
+    State(state): State<Arc<Node>>,
     Client { principal, .. }: Client,
     PathText(text): PathText,
     params: Result<Query<BookParams>, QueryRejection>,
@@ -53,7 +54,7 @@ pub(super) async fn read(
 }
 
 /// A site gets only topics from the core.
-async fn read_at_site(state: &HttpState, reader: Actor<'_>, name: ViewName) -> Result<Bytes, HttpProblem> {
+async fn read_at_site(state: &Node, reader: Actor<'_>, name: ViewName) -> Result<Bytes, HttpProblem> {
     if !DEPTHS.contains(&name.shape.depth) {
         return Err(not_at_edge(format!(
             "An edge node has only the depths {DEPTHS:?}; ask the core cluster for others."

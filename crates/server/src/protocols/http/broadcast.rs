@@ -16,7 +16,7 @@ use tickwire_market::Moment;
 use tickwire_pubsub::{Payload, Topic};
 
 use super::{
-    HttpState, PathText, Writer, body,
+    PathText, Writer, body,
     once::{Once, once, replayed},
 };
 use crate::{
@@ -25,6 +25,7 @@ use crate::{
         settings::{ActiveSettings, RoomRule},
     },
     config::ChannelKind,
+    node::Node,
     protocols::problem::HttpProblem,
     runtime::{
         idempotency::{UNFINISHED_MAX, fingerprint},
@@ -45,7 +46,7 @@ struct BroadcastParams {
 
 /// Sends the event, once for each `Idempotency-Key`.
 pub(super) async fn publish(
-    State(state): State<Arc<HttpState>>,
+    State(state): State<Arc<Node>>,
     writer: Writer,
     PathText(rest): PathText,
     headers: HeaderMap,

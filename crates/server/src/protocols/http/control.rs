@@ -14,11 +14,11 @@ use tickwire_market::LatestError;
 use tickwire_pubsub::requests::NodeAnswer;
 
 use super::{
-    HttpState, PathText, Writer, body,
+    PathText, Writer, body,
     quotes::{json_answer, unknown_symbol},
     symbol,
 };
-use crate::{access::disconnect::Clients, protocols::problem::HttpProblem, topics::quotes::Refreshed};
+use crate::{access::disconnect::Clients, node::Node, protocols::problem::HttpProblem, topics::quotes::Refreshed};
 
 /// How long each node may take to answer.
 const DEADLINE: Duration = Duration::from_secs(5);
@@ -36,7 +36,7 @@ struct DisconnectParams {
 /// `POST /v1/disconnect`: closes all connections of a user, or the sockets with an id. The user's token stays valid, so the user can connect again
 /// until the token expires or the secret changes.
 pub(super) async fn disconnect(
-    State(state): State<Arc<HttpState>>,
+    State(state): State<Arc<Node>>,
     writer: Writer,
     headers: HeaderMap,
     body: Body,
@@ -66,7 +66,7 @@ fn result<A>(answer: &NodeAnswer<A>) -> &'static str {
 
 /// `POST /v1/cache/{symbol}/refresh`: has each node read a symbol again from its owner. Returns the position of each node before and after.
 pub(super) async fn refresh(
-    State(state): State<Arc<HttpState>>,
+    State(state): State<Arc<Node>>,
     writer: Writer,
     PathText(rest): PathText,
 ) -> Result<Response, HttpProblem> {
@@ -83,7 +83,7 @@ pub(super) async fn refresh(
 
 /// `DELETE /v1/quotes/{symbol}`: removes a symbol from all nodes and their stores. Its next quote brings it back.
 pub(super) async fn remove(
-    State(state): State<Arc<HttpState>>,
+    State(state): State<Arc<Node>>,
     writer: Writer,
     PathText(text): PathText,
 ) -> Result<Response, HttpProblem> {

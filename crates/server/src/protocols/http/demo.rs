@@ -11,14 +11,17 @@ use bytes::Bytes;
 use tickwire_channels::{handshake::Params, json::canonical};
 use tickwire_pubsub::{Broadcast, Payload, Topic};
 
-use super::{HttpState, Writer, body, quotes::json_answer};
-use crate::protocols::{phoenix::demo, problem, problem::HttpProblem};
+use super::{Writer, body, quotes::json_answer};
+use crate::{
+    node::Node,
+    protocols::{phoenix::demo, problem, problem::HttpProblem},
+};
 
 /// Binary messages have one byte for the length of a name.
 const NAME_BYTES_MAX: usize = 255;
 
 /// `POST /demo/publish?topic=T&event=E`: sends the JSON object in the body to all clients on the topic.
-pub(super) async fn publish(State(state): State<Arc<HttpState>>, request: Request) -> Result<Response, HttpProblem> {
+pub(super) async fn publish(State(state): State<Arc<Node>>, request: Request) -> Result<Response, HttpProblem> {
     let Control { params, body } = control(&state, request).await?;
     let payload = canonical(&body::utf8(&body)).map_err(|error| {
         HttpProblem::bad_request("invalid_json", format!("The body: {error}; expected a JSON object."))
@@ -34,10 +37,7 @@ pub(super) async fn publish(State(state): State<Arc<HttpState>>, request: Reques
 
 /// `POST /demo/publish_binary?topic=T&event=E`: sends the bytes of the body to all clients on the topic whose wire format supports binary
 /// messages.
-pub(super) async fn publish_binary(
-    State(state): State<Arc<HttpState>>,
-    request: Request,
-) -> Result<Response, HttpProblem> {
+pub(super) async fn publish_binary(State(state): State<Arc<Node>>, request: Request) -> Result<Response, HttpProblem> {
     let Control { params, body } = control(&state, request).await?;
     for name in ["topic", "event"] {
         let len = required(&params, name)?.len();
@@ -50,10 +50,10 @@ pub(super) async fn publish_binary(
 }
 
 /// `POST /demo/disconnect?id=ID`: closes the sockets with this id with 1001, on all nodes that run the demo endpoint.
-pub(super) async fn disconnect(State(state): State<Arc<HttpState>>, request: Request) -> Result<Response, HttpProblem> {
+pub(super) async fn disconnect(State(state): State<Arc<Node>>, request: Request) -> Result<Response, HttpProblem> {
     let Control { params, .. } = control(&state, request).await?;
     let id = required(&params, "id")?.to_owned();
-    demo::disconnect(&state.sockets.workers, &state.pubsub, state.peers.local(), id);
+    demo::disconnect(&state.workers, &state.pubsub, state.peers.local(), id);
     Ok(done())
 }
 
@@ -63,7 +63,7 @@ struct Control {
     body: Bytes,
 }
 
-async fn control(state: &Arc<HttpState>, request: Request) -> Result<Control, HttpProblem> {
+async fn control(state: &Arc<Node>, request: Request) -> Result<Control, HttpProblem> {
     let settings = state.settings.load();
     let (mut parts, body) = request.into_parts();
     if !settings.config.demo.enabled {
@@ -90,7 +90,7 @@ fn required<'a>(params: &'a Params, name: &'static str) -> Result<&'a str, HttpP
     })
 }
 
-fn broadcast(state: &HttpState, params: &Params, payload: Payload) -> Result<Response, HttpProblem> {
+fn broadcast(state: &Node, params: &Params, payload: Payload) -> Result<Response, HttpProblem> {
     let topic = Topic::new(required(params, "topic")?)
         .map_err(|error| HttpProblem::bad_request("invalid_topic", format!("{error}.")))?;
     let event = required(params, "event")?;

@@ -10,13 +10,16 @@ use bytes::Bytes;
 use futures_util::{FutureExt as _, future::BoxFuture};
 use tickwire_faults::{Unit, point};
 
-use super::{HttpState, body, count_response, quotes};
-use crate::protocols::{
-    listener::{DirectAnswer, DirectRoute},
-    problem::HttpProblem,
+use super::{body, count_response, quotes};
+use crate::{
+    node::Node,
+    protocols::{
+        listener::{DirectAnswer, DirectRoute},
+        problem::HttpProblem,
+    },
 };
 
-impl DirectRoute for HttpState {
+impl DirectRoute for Node {
     fn path(&self) -> &'static str {
         "/v1/quotes"
     }

@@ -4,39 +4,31 @@ use std::{fmt::Display, net::SocketAddr, sync::Arc};
 
 use axum::http::{HeaderMap, StatusCode, request::Parts};
 use tickwire_channels::{
-    SocketInfo, WireFormat, Workers,
+    SocketInfo, WireFormat,
     handshake::{AuthToken, Params, Policy, ProtocolError, Protocols, Refusal},
 };
-use tickwire_pubsub::requests::PeerClient;
 
-use super::{identity::Unidentified, longpoll::SessionTokens};
+use super::longpoll::SessionTokens;
 use crate::{
     access::{
-        admission::{Connection, ConnectionLimiter, LimitExceeded},
+        admission::{Connection, LimitExceeded},
         disconnect::USER_ID_PREFIX,
         gate,
         gate::{Denied, SocketOwner},
+        identity::Unidentified,
         mount::Mount,
-        settings::SettingsHandle,
     },
     auth::{Auth, is_credential},
-    extensions::user_code::UserCode,
+    node::Node,
     protocols::phoenix::demo,
-    runtime::{lifecycle::Lifecycle, telemetry},
+    runtime::telemetry,
 };
 
 /// Opens sockets and long-polling sessions and gives them to the workers.
 #[derive(Debug)]
 pub(crate) struct SocketGateway {
-    pub(crate) settings: SettingsHandle,
-    pub(crate) limiter: Arc<ConnectionLimiter>,
-    pub(crate) workers: Workers,
-    pub(crate) lifecycle: Lifecycle,
-    /// For long-polling sessions of other nodes.
-    pub(crate) peers: PeerClient,
+    pub(crate) node: Arc<Node>,
     pub(crate) session_tokens: SessionTokens,
-    /// For its connect hook.
-    pub(crate) user_code: Option<Arc<UserCode>>,
 }
 
 /// A client that wants to connect. Its transport has already checked the request.
@@ -97,12 +89,12 @@ pub(crate) fn policy(mount: &Mount) -> Policy {
     Policy { origins: rules.origins.clone(), protocols, compress: rules.compress }
 }
 
-impl SocketGateway {
+impl Node {
     /// Checks credentials and limits of a client, and returns the information for its channels.
     ///
     /// # Errors
     /// If the client may not connect.
-    pub(crate) async fn authorize(
+    pub(crate) async fn authorize_socket(
         &self,
         mount: &Mount,
         head: &Parts,
@@ -112,7 +104,7 @@ impl SocketGateway {
         let ConnectRequest { connection, format, params, is_session, auth_token } = request;
         let token = token_of(&params, auth_token.as_ref());
         let client = Unidentified { head, peer: connection.peer, token, params: Some(&params) };
-        let principal = client.identify(&settings, self.user_code.as_deref()).await?;
+        let principal = client.identify(&settings, self.connect_hook.as_deref()).await?;
         let mut info = SocketInfo::new(connection.peer, format, Arc::clone(&mount.limits));
         info.user = principal.user().map(|user| user.to_string());
         info.id = info.user.as_ref().map(|user| socket_id(user));

@@ -17,13 +17,13 @@ use tickwire_market::{
 };
 
 use super::{
-    HttpState, PathText, Writer, body,
+    PathText, Writer, body,
     quotes::json_answer,
     symbol,
     times::{TimeParams, bar_range},
 };
 use crate::{
-    protocols::problem::HttpProblem, runtime::telemetry, storage::persistence::imported::ImportError,
+    node::Node, protocols::problem::HttpProblem, runtime::telemetry, storage::persistence::imported::ImportError,
     topics::quotes::SeriesName,
 };
 
@@ -63,7 +63,7 @@ struct CheckedTable {
 
 /// Imports all bars of the body, or none.
 pub(super) async fn write(
-    State(state): State<Arc<HttpState>>,
+    State(state): State<Arc<Node>>,
     writer: Writer,
     PathText(text): PathText,
     params: Result<Query<ImportParams>, QueryRejection>,
@@ -104,12 +104,7 @@ pub(super) async fn write(
     Ok(json_answer(answer.to_string()))
 }
 
-async fn import(
-    state: &HttpState,
-    symbol: &Symbol,
-    table: CheckedTable,
-    only_checks: bool,
-) -> Result<Value, ImportError> {
+async fn import(state: &Node, symbol: &Symbol, table: CheckedTable, only_checks: bool) -> Result<Value, ImportError> {
     let CheckedTable { price, import, outside_sessions, mut warnings } = table;
     let interval = import.interval;
     let name = SeriesName::new(symbol, price);

@@ -81,9 +81,9 @@ struct Session {
 fn read_token(gateway: &SocketGateway, mount: &Mount, token: String) -> Option<Session> {
     match gateway.session_tokens.read(&token, &mount.rules.path, now_ms(), mount.rules.longpoll_token_max_age) {
         Ok(SessionAddress { node, session: id }) => {
-            let remote_node = Some(node).filter(|node| node != gateway.peers.local());
+            let remote_node = Some(node).filter(|node| node != gateway.node.peers.local());
             // A session ends with its node, also when the node restarts.
-            let is_alive = remote_node.as_ref().is_none_or(|node| gateway.peers.reaches(node));
+            let is_alive = remote_node.as_ref().is_none_or(|node| gateway.node.peers.reaches(node));
             is_alive.then_some(Session { id, token, remote_node })
         }
         Err(error) => {
@@ -100,7 +100,7 @@ async fn open(gateway: &SocketGateway, mount: &Mount, params: Params, request: &
         Ok(format) => format,
         Err(error) => return refused(error.into()),
     };
-    if gateway.lifecycle.refuses_sockets() {
+    if gateway.node.lifecycle.refuses_sockets() {
         return refuse_session(&AdoptError::Draining);
     }
     let Some(connection) = request.extensions.get::<Connection>().cloned() else {
@@ -110,7 +110,7 @@ async fn open(gateway: &SocketGateway, mount: &Mount, params: Params, request: &
     let auth_token = auth_token.map(|token| AuthToken::new(String::from_utf8_lossy(token.as_bytes()).into_owned()));
     let peer = connection.peer;
     let connect = ConnectRequest { connection, format, params, is_session: true, auth_token };
-    let info = match gateway.authorize(mount, request, connect).await {
+    let info = match gateway.node.authorize_socket(mount, request, connect).await {
         Ok(info) => Arc::new(info),
         Err(error) => {
             error.report(peer);
@@ -120,7 +120,7 @@ async fn open(gateway: &SocketGateway, mount: &Mount, params: Params, request: &
             };
         }
     };
-    match gateway.workers.open(info, mount.rules.longpoll_window) {
+    match gateway.node.workers.open(info, mount.rules.longpoll_window) {
         Ok(id) => {
             let token = gateway.session_tokens.issue(id, &mount.rules.path, now_ms());
             json(&Polled { status: 410, token: &token, messages: &[] })
@@ -135,8 +135,8 @@ async fn poll(gateway: &SocketGateway, mount: &Mount, session: Session, params: 
     let window = mount.rules.longpoll_window;
     let polled = async {
         match &remote_node {
-            None => Ok(gateway.workers.poll(id, window).await),
-            Some(node) => remote::poll(&gateway.peers, node, id, window).await,
+            None => Ok(gateway.node.workers.poll(id, window).await),
+            Some(node) => remote::poll(&gateway.node.peers, node, id, window).await,
         }
     };
     // This lets the server notice a client that has disconnected, so that its messages stay for the next poll.
@@ -145,7 +145,7 @@ async fn poll(gateway: &SocketGateway, mount: &Mount, session: Session, params: 
         biased;
         answer = polled => answer,
         // The node ends.
-        () = gateway.lifecycle.backend.cancelled().cancelled() => Ok(PollAnswer::Nothing),
+        () = gateway.node.lifecycle.backend.cancelled().cancelled() => Ok(PollAnswer::Nothing),
     };
     match answer {
         Ok(PollAnswer::Messages(messages)) => json(&Polled { status: 200, token: &token, messages: &messages }),
@@ -161,7 +161,7 @@ async fn publish(gateway: &SocketGateway, mount: &Mount, session: Option<Session
     let options = body::ReadOptions {
         keep: session.is_some(),
         expects_continue: parts.headers.contains_key(header::EXPECT),
-        configured_max: gateway.settings.load().config.limits.body_bytes,
+        configured_max: gateway.node.settings.load().config.limits.body_bytes,
     };
     let body = match body::read(body, options).await {
         Ok(body) => body,
@@ -171,7 +171,7 @@ async fn publish(gateway: &SocketGateway, mount: &Mount, session: Option<Session
         }
     };
     let Some(Session { id, remote_node, .. }) = session else { return json(&Status { status: 410 }) };
-    let body = match unpacked(&parts.headers, body, gateway.settings.load().config.limits.body_bytes) {
+    let body = match unpacked(&parts.headers, body, gateway.node.settings.load().config.limits.body_bytes) {
         Ok(body) => utf8(&body),
         Err(error) => {
             let code = match error {
@@ -196,8 +196,8 @@ async fn publish(gateway: &SocketGateway, mount: &Mount, session: Option<Session
         }
     };
     let published = match remote_node {
-        None => Ok(gateway.workers.publish(id, messages).await),
-        Some(node) => remote::publish(&gateway.peers, &node, id, messages).await,
+        None => Ok(gateway.node.workers.publish(id, messages).await),
+        Some(node) => remote::publish(&gateway.node.peers, &node, id, messages).await,
     };
     match published {
         Ok(PublishAnswer::Taken) => json(&Status { status: 200 }),

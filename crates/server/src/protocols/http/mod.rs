@@ -9,7 +9,6 @@ mod control;
 mod demo;
 mod direct;
 pub(crate) mod gateway;
-pub(crate) mod identity;
 mod import;
 mod large_body;
 pub(crate) mod longpoll;
@@ -33,12 +32,14 @@ pub(crate) mod ws;
 
 use std::{
     net::IpAddr,
+    ops::ControlFlow,
     panic::AssertUnwindSafe,
     sync::{Arc, OnceLock},
     time::Instant,
 };
 
 use ::metrics::{Counter, Histogram, counter, histogram};
+use async_trait::async_trait;
 use axum::{
     Router,
     extract::{FromRequestParts, Path, Request, State},
@@ -50,85 +51,65 @@ use axum::{
 use futures_util::FutureExt as _;
 use tickwire_channels::handshake;
 use tickwire_faults::{Unit, point};
-use tickwire_market::{Market, Symbol};
-use tickwire_presence::Presence;
-use tickwire_pubsub::{PubSub, requests::PeerClient};
+use tickwire_market::Symbol;
 
+use self::browser::PageRead;
 pub(crate) use self::gateway::SocketGateway;
-use self::{browser::PageRead, identity::Unidentified};
 use crate::{
     access::{
         admission::Connection,
-        disconnect::Disconnects,
-        mount::{Mount, Transport},
+        identity::Unidentified,
+        mount::Transport,
         permissions::{Action, Actor},
-        settings::{ActiveSettings, SettingsHandle},
+        settings::ActiveSettings,
     },
     auth::Principal,
-    extensions::{
-        devices::{
-            http as devices,
-            mqtt::{Gateway, upgrade as mqtt},
-        },
-        shared::{
-            doc::{DocSockets, upgrade as yjs},
-            state::{States, http as state},
-        },
-        user_code::{UserCode, http as own_routes},
-    },
+    node::Node,
     protocols::{phoenix::demo::DisconnectGuard, problem, problem::HttpProblem},
-    reading::streams::StreamRegistry,
-    runtime::{idempotency::IdempotencyKeys, lifecycle::Tasks, metrics, telemetry, traces::Traces},
-    storage::{bar_history::BarReader, persistence::Persistence},
-    topics::{aggregates::DerivedSource, quotes::Quotes, room::Rooms},
+    runtime::{metrics, telemetry},
 };
 
-/// The parts that the handlers of the HTTP API use.
-#[derive(Debug)]
-pub(crate) struct HttpState {
-    pub(crate) settings: SettingsHandle,
-    pub(crate) market: Market,
-    pub(crate) pubsub: PubSub,
-    pub(crate) presence: Presence,
-    pub(crate) rooms: Arc<Rooms>,
-    pub(crate) states: Arc<States>,
-    pub(crate) documents: Arc<DocSockets>,
-    pub(crate) peers: PeerClient,
-    pub(crate) quotes: Arc<Quotes>,
-    pub(crate) bars: Arc<BarReader>,
-    pub(crate) derived_source: Arc<DerivedSource>,
-    pub(crate) idempotency: Arc<IdempotencyKeys>,
-    pub(crate) disconnects: Arc<Disconnects>,
-    pub(crate) persistence: Arc<Persistence>,
-    pub(crate) streams: Arc<StreamRegistry>,
-    pub(crate) sockets: Arc<SocketGateway>,
-    pub(crate) mqtt: Arc<Gateway>,
-    pub(crate) traces: Option<Arc<Traces>>,
-    pub(crate) user_code: Option<Arc<UserCode>>,
+/// What extensions serve on the public port.
+#[derive(Debug, Default)]
+pub(crate) struct AddedRoutes {
+    pub(crate) routers: Vec<Router<Arc<Node>>>,
+    /// These get each request before the routes do.
+    pub(crate) before: Vec<Arc<dyn Endpoint>>,
+    /// These get the requests that no route or socket takes.
+    pub(crate) after: Vec<Arc<dyn Endpoint>>,
 }
 
-/// The router of the public port. `tasks` own all work that continues after a response.
-pub(crate) fn router(state: Arc<HttpState>, tasks: Tasks) -> Router {
-    let tidied = routes().fallback(problem::not_found).with_state(Arc::clone(&state));
-    let local = state.peers.local();
-    let disconnects = DisconnectGuard::new(&state.settings, &state.sockets.workers, &state.pubsub, local).map(Arc::new);
-    let entrance = Entrance { state: Arc::clone(&state), tidied: tidied.clone(), tasks, _disconnects: disconnects };
-    let unrouted = |State(state): State<Arc<HttpState>>, request: Request| serve_unrouted(state, tidied, request);
-    routes().fallback(unrouted).layer(from_fn_with_state(entrance, serve)).with_state(state)
+/// Serves paths that cannot be routes, because they are not known when the node is built.
+#[async_trait]
+pub(crate) trait Endpoint: Send + Sync + std::fmt::Debug {
+    /// Answers a request, or gives it back.
+    async fn serve(self: Arc<Self>, node: &Arc<Node>, request: Request) -> ControlFlow<Response, Request>;
+}
+
+/// The router of the public port.
+pub(crate) fn router(sockets: Arc<SocketGateway>, AddedRoutes { routers, before, after }: AddedRoutes) -> Router {
+    let node = Arc::clone(&sockets.node);
+    let routes = routers.into_iter().fold(routes(), Router::merge).method_not_allowed_fallback(problem::wrong_method);
+    let tidied = routes.clone().fallback(problem::not_found).with_state(Arc::clone(&node));
+    let _disconnects = DisconnectGuard::new(&node.settings, &node.workers, &node.pubsub, node.peers.local());
+    let entrance = Arc::new(Entrance { sockets, before, after, tidied, _disconnects });
+    let layer = from_fn_with_state(Arc::clone(&entrance), serve);
+    routes.fallback(|request: Request| serve_unrouted(entrance, request)).layer(layer).with_state(node)
 }
 
 /// What all requests pass on the way to their route.
-#[derive(Debug, Clone)]
+#[derive(Debug)]
 struct Entrance {
-    state: Arc<HttpState>,
+    sockets: Arc<SocketGateway>,
+    before: Vec<Arc<dyn Endpoint>>,
+    after: Vec<Arc<dyn Endpoint>>,
     /// The same routes, for requests whose path has one only without its empty segments.
     tidied: Router,
-    tasks: Tasks,
     /// Serves the demo endpoints of other nodes as long as this port has its routes.
-    _disconnects: Option<Arc<DisconnectGuard>>,
+    _disconnects: Option<DisconnectGuard>,
 }
 
-fn routes() -> Router<Arc<HttpState>> {
+fn routes() -> Router<Arc<Node>> {
     Router::new()
         .route("/", get(page::index))
         .route("/assets/{*name}", get(page::asset))
@@ -143,10 +124,7 @@ fn routes() -> Router<Arc<HttpState>> {
         .route("/v1/books/{*symbol}", get(books::read))
         .route("/v1/stream", get(stream::follow))
         .route("/v1/topics/{*rest}", get(topics::read).post(broadcast::publish).fallback(topics::wrong_method))
-        .route("/v1/state/{*name}", get(state::read).patch(state::change))
         .route("/v1/presence/{*topic}", get(presence::read))
-        .route("/v1/devices", get(devices::list))
-        .route("/v1/devices/{device}/commands", post(devices::command))
         .route("/v1/disconnect", post(control::disconnect))
         .route("/v1/cache/{*rest}", post(control::refresh))
         .route("/udf/config", get(udf::config))
@@ -159,42 +137,47 @@ fn routes() -> Router<Arc<HttpState>> {
         .route("/demo/publish", any(demo::publish))
         .route("/demo/publish_binary", any(demo::publish_binary))
         .route("/demo/disconnect", any(demo::disconnect))
-        .method_not_allowed_fallback(problem::wrong_method)
 }
 
 /// Handles all paths without a route. The mounts of sockets are not routes, because a reload can change them.
-async fn serve_unrouted(state: Arc<HttpState>, tidied: Router, request: Request) -> Response {
-    let sockets = Arc::clone(&state.sockets);
-    let settings = sockets.settings.load();
-    match settings.transport(request.uri().path()) {
-        Some((mount, Transport::WebSocket)) => ws::upgrade(sockets, mount, request).await,
-        Some((mount, Transport::LongPoll)) => longpoll::answer(&sockets, &mount, request).await,
-        None if let Some((mount, library)) = Mount::find_documents(&settings.mounts, request.uri().path()) => {
-            yjs::upgrade(&state, mount, library, request).await
-        }
-        None if mqtt::is_path(request.uri().path()) && state.mqtt.devices.accepts_websockets() => {
-            mqtt::upgrade(&state, request)
-        }
-        None => path::serve_unrouted(tidied, request).await,
+async fn serve_unrouted(entrance: Arc<Entrance>, request: Request) -> Response {
+    let Entrance { sockets, after, tidied, .. } = &*entrance;
+    match sockets.node.settings.load().transport(request.uri().path()) {
+        Some((mount, Transport::WebSocket)) => ws::upgrade(Arc::clone(sockets), mount, request).await,
+        Some((mount, Transport::LongPoll)) => longpoll::answer(sockets, &mount, request).await,
+        None => offer(after, &sockets.node, request, |request| path::serve_unrouted(tidied.clone(), request)).await,
     }
 }
 
+/// Answers a request by the first endpoint that takes it, or else with `otherwise`.
+async fn offer<F: Future<Output = Response>>(
+    endpoints: &[Arc<dyn Endpoint>],
+    node: &Arc<Node>,
+    mut request: Request,
+    otherwise: impl FnOnce(Request) -> F,
+) -> Response {
+    for endpoint in endpoints {
+        request = match Arc::clone(endpoint).serve(node, request).await {
+            ControlFlow::Break(response) => return response,
+            ControlFlow::Continue(request) => request,
+        };
+    }
+    otherwise(request).await
+}
+
 /// Passes a request to its route, counts and times it, and adapts the response to browsers.
-async fn serve(State(entrance): State<Entrance>, request: Request, next: Next) -> Response {
-    let Entrance { state, tidied, tasks, .. } = entrance;
-    let request = unread::discard_rest(request, &tasks);
+async fn serve(State(entrance): State<Arc<Entrance>>, request: Request, next: Next) -> Response {
+    let Entrance { sockets, before, tidied, .. } = &*entrance;
+    let state = &sockets.node;
+    let request = unread::discard_rest(request, &state.lifecycle.frontend);
     let read = PageRead::of(&state.settings, &request);
     let (method, uri) = (request.method().clone(), request.uri().clone());
     let response = observed(&method, uri.path(), async {
-        let built_in = |request| path::serve(&state, tidied, request, next);
+        let built_in = |request| path::serve(state, tidied.clone(), request, next);
         match read.as_ref().and_then(|read| read.answer_preflight(request.headers())) {
             Some(response) => response,
-            None if let Some(user_code) =
-                state.user_code.as_ref().filter(|user_code| user_code.may_route(uri.path())) =>
-            {
-                Box::pin(own_routes::serve(&state.settings, user_code, request, built_in)).await
-            }
-            None => built_in(request).await,
+            None if before.is_empty() => built_in(request).await,
+            None => Box::pin(offer(before, state, request, built_in)).await,
         }
     });
     let response = response.await;
@@ -253,14 +236,14 @@ pub(crate) struct Client {
     pub(crate) address: Option<IpAddr>,
 }
 
-impl FromRequestParts<Arc<HttpState>> for Client {
+impl FromRequestParts<Arc<Node>> for Client {
     type Rejection = HttpProblem;
 
-    async fn from_request_parts(parts: &mut Parts, state: &Arc<HttpState>) -> Result<Self, HttpProblem> {
+    async fn from_request_parts(parts: &mut Parts, state: &Arc<Node>) -> Result<Self, HttpProblem> {
         let settings = state.settings.load();
         let peer = parts.extensions.get::<Connection>().map(|connection| connection.peer);
         let principal = match peer {
-            Some(peer) => Unidentified::request(parts, peer).identify(&settings, state.user_code.as_deref()).await?,
+            Some(peer) => Unidentified::request(parts, peer).identify(&settings, state.connect_hook.as_deref()).await?,
             None => settings.identify_request(&parts.headers, None).await?,
         };
         Ok(Self { principal, address: Connection::address_in(&parts.extensions) })
@@ -274,10 +257,10 @@ pub(crate) struct Writer {
     pub(crate) principal: Principal,
 }
 
-impl FromRequestParts<Arc<HttpState>> for Writer {
+impl FromRequestParts<Arc<Node>> for Writer {
     type Rejection = HttpProblem;
 
-    async fn from_request_parts(parts: &mut Parts, state: &Arc<HttpState>) -> Result<Self, HttpProblem> {
+    async fn from_request_parts(parts: &mut Parts, state: &Arc<Node>) -> Result<Self, HttpProblem> {
         let origin = parts.headers.get(header::ORIGIN).map(|origin| origin.as_bytes());
         let host = origin.and_then(|_| host(&parts.headers, &parts.uri));
         handshake::Origins::SameHost.check(origin, host.as_deref()).map_err(|mismatch| {
@@ -292,7 +275,7 @@ impl FromRequestParts<Arc<HttpState>> for Writer {
 }
 
 /// The host of a request. HTTP/2 has it in the target.
-fn host(headers: &HeaderMap, uri: &Uri) -> Option<Vec<u8>> {
+pub(crate) fn host(headers: &HeaderMap, uri: &Uri) -> Option<Vec<u8>> {
     let header = headers.get(header::HOST).map(|host| host.as_bytes().to_vec());
     header.or_else(|| uri.authority().map(|authority| authority.as_str().as_bytes().to_vec()))
 }
@@ -303,7 +286,7 @@ fn may_read(settings: &ActiveSettings, principal: &Principal, symbol: &Symbol) -
 }
 
 /// Refuses a request at an edge node.
-pub(crate) fn needs_core(state: &HttpState, what: &str) -> Result<(), HttpProblem> {
+pub(crate) fn needs_core(state: &Node, what: &str) -> Result<(), HttpProblem> {
     if state.market.upstream().is_none() {
         return Ok(());
     }

@@ -8,10 +8,10 @@ use serde_json::{Value, json};
 use tickwire_market::{LatestError, Symbol, unstable::Instruments};
 
 use super::{
-    HttpState, listed_names, may_read,
+    listed_names, may_read,
     quotes::{json_answer, write_quote},
 };
-use crate::{auth::Principal, protocols::problem::HttpProblem, topics::aggregates::payload};
+use crate::{auth::Principal, node::Node, protocols::problem::HttpProblem, topics::aggregates::payload};
 
 /// How many quotes are read from their owners at the same time.
 const READS_AT_ONCE: usize = 64;
@@ -25,7 +25,7 @@ pub(super) struct NamedQuotes<'a> {
 }
 
 impl<'a> NamedQuotes<'a> {
-    pub(super) async fn read(state: &HttpState, symbols: &'a [Symbol], instruments: &Instruments) -> Self {
+    pub(super) async fn read(state: &Node, symbols: &'a [Symbol], instruments: &Instruments) -> Self {
         let read = |symbol| async move {
             join(state.market.latest(symbol).wait(), state.derived_source.statistics_of(symbol)).await
         };
@@ -65,7 +65,7 @@ impl<'a> NamedQuotes<'a> {
 }
 
 /// The entries of symbols without a quote. Imported bars give them statistics.
-pub(super) async fn unquoted_entries(state: &HttpState, symbols: &[Symbol], instruments: &Instruments) -> Vec<Value> {
+pub(super) async fn unquoted_entries(state: &Node, symbols: &[Symbol], instruments: &Instruments) -> Vec<Value> {
     let reads: Vec<_> = symbols.iter().map(|symbol| state.derived_source.statistics_of(symbol)).collect();
     let statistics: Vec<_> = stream::iter(reads).buffered(READS_AT_ONCE).collect().await;
     let entries = symbols.iter().zip(statistics).map(|(symbol, statistics)| {
@@ -83,7 +83,7 @@ pub(super) async fn unquoted_entries(state: &HttpState, symbols: &[Symbol], inst
 
 /// A page of `GET /v1/quotes` with the symbols of a list with commas.
 pub(super) async fn list(
-    state: &HttpState,
+    state: &Node,
     principal: &Principal,
     names: &str,
     after: Option<&str>,

@@ -7,9 +7,9 @@ use axum::{
     response::Response,
 };
 
-use super::HttpState;
 use crate::{
     auth::Principal,
+    node::Node,
     protocols::problem::HttpProblem,
     runtime::idempotency::{Claim, KEY_BYTES_MAX, Key},
 };
@@ -25,7 +25,7 @@ pub(crate) enum Once<T> {
 /// Does something, once for each `Idempotency-Key`. If it fails, a repetition tries it again. The fingerprint stands for the content of the request, which
 /// takes at most as long as `lasts`.
 pub(crate) async fn once<T>(
-    state: &HttpState,
+    state: &Node,
     headers: &HeaderMap,
     principal: &Principal,
     fingerprint: [u8; 32],

@@ -11,8 +11,11 @@ use axum::{
 use bytes::Bytes;
 use rust_embed::{EmbeddedFile, RustEmbed};
 
-use super::{HttpState, PathText};
-use crate::protocols::{problem, problem::HttpProblem};
+use super::PathText;
+use crate::{
+    node::Node,
+    protocols::{problem, problem::HttpProblem},
+};
 
 /// The files of `page/dist`. Empty if the page was not built.
 #[derive(RustEmbed)]
@@ -30,7 +33,7 @@ pub(crate) async fn index(headers: HeaderMap) -> Response {
 }
 
 /// `GET /examples/{name}`: a page of `page/dist/examples`, or a file that it needs.
-pub(crate) async fn example(State(state): State<Arc<HttpState>>, uri: Uri, headers: HeaderMap) -> Response {
+pub(crate) async fn example(State(state): State<Arc<Node>>, uri: Uri, headers: HeaderMap) -> Response {
     if !state.settings.load().config.examples.enabled {
         return problem::not_found(uri).await.into_response();
     }

@@ -15,8 +15,7 @@ use axum::{
 };
 use tower::ServiceExt as _;
 
-use super::HttpState;
-use crate::{access::admission::Connection, protocols::problem};
+use crate::{access::admission::Connection, node::Node, protocols::problem};
 
 /// Answers a request whose path has no route. `tidied` has the same routes, and gets the request if its path has empty segments.
 pub(crate) async fn serve_unrouted(tidied: Router, mut request: Request) -> Response {
@@ -62,7 +61,7 @@ fn next_segment(path: &str) -> (&str, &str) {
 }
 
 /// Passes a request to its route. If a read finds nothing, it is repeated without the slashes around the name at the end of its path.
-pub(super) async fn serve(state: &HttpState, tidied: Router, request: Request, next: Next) -> Response {
+pub(super) async fn serve(state: &Node, tidied: Router, request: Request, next: Next) -> Response {
     let path = request.uri().path();
     let is_read = matches!(*request.method(), Method::GET | Method::HEAD);
     if !is_read || !(path.ends_with('/') || path.contains("//")) {
@@ -71,7 +70,7 @@ pub(super) async fn serve(state: &HttpState, tidied: Router, request: Request, n
     Box::pin(serve_named(state, tidied, request, next)).await
 }
 
-async fn serve_named(state: &HttpState, tidied: Router, request: Request, next: Next) -> Response {
+async fn serve_named(state: &Node, tidied: Router, request: Request, next: Next) -> Response {
     // Without the other extensions, because the names that the router has found in the first path are among them.
     let mut again = Request::new(Body::empty());
     *again.method_mut() = request.method().clone();
@@ -100,7 +99,7 @@ async fn dispatch(router: Router, request: Request) -> Response {
 }
 
 /// The address without the slashes around the name at its end. `None` if there is nothing to remove.
-async fn named(state: &HttpState, uri: &Uri) -> Option<Uri> {
+async fn named(state: &Node, uri: &Uri) -> Option<Uri> {
     let (first, rest) = next_segment(uri.path());
     let (second, rest) = next_segment(rest);
     let name = rest.strip_prefix('/')?;
@@ -112,7 +111,7 @@ async fn named(state: &HttpState, uri: &Uri) -> Option<Uri> {
 }
 
 /// Whether the market has symbols such as `/ES`. Then `//ES` means this symbol even before its first quote, and not `ES`.
-async fn symbols_begin_with_slash(state: &HttpState) -> bool {
+async fn symbols_begin_with_slash(state: &Node) -> bool {
     let mut missing = BTreeSet::new();
     let next = Box::pin(state.quotes.list(Some("/".to_owned()), 1, &mut missing)).await;
     !missing.is_empty() || next.quotes.first().is_some_and(|quote| quote.latest.symbol.as_str().starts_with('/'))

@@ -11,13 +11,14 @@ use serde_json::json;
 use tickwire_presence::{Count, Roster};
 use tickwire_pubsub::Topic;
 
-use super::{Client, HttpState, PathText, limit, quotes::json_answer};
+use super::{Client, PathText, limit, quotes::json_answer};
 use crate::{
     access::{
         permissions::{Action, Actor},
         settings::ActiveSettings,
     },
     auth::Principal,
+    node::Node,
     protocols::{phoenix::demo, problem::HttpProblem},
 };
 
@@ -36,7 +37,7 @@ pub(super) struct PresenceParams {
 
 /// Returns the keys of a topic in order, in the format of `presence_state`.
 pub(super) async fn read(
-    State(state): State<Arc<HttpState>>,
+    State(state): State<Arc<Node>>,
     client: Client,
     PathText(text): PathText,
     params: Result<Query<PresenceParams>, QueryRejection>,

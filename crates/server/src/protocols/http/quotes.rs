@@ -15,14 +15,14 @@ use serde_json::{Value, json};
 use tickwire_market::{
     Batch, Latest, LatestError, Market, Rejected, Symbol,
     decode::{BodyError, decode_json, decode_ndjson},
-    unstable::{BodyNotes, FullReport, Instruments},
+    unstable::{BodyNotes, FullReport, Instruments, rename_reserved_publishers},
 };
 use tickwire_pubsub::{NodeId, json::append_members};
-use tickwire_sources::rename_reserved_publishers;
 
-use super::{Client, HttpState, PathText, Writer, body, limit, may_read, symbol, tables};
+use super::{Client, PathText, Writer, body, limit, may_read, symbol, tables};
 use crate::{
     auth::Principal,
+    node::Node,
     protocols::problem::HttpProblem,
     runtime::traces,
     topics::{
@@ -49,7 +49,7 @@ type JsonDecoder = fn(&[u8], usize) -> Result<Batch, BodyError>;
 
 /// `POST /v1/quotes`.
 pub(super) async fn publish(
-    State(state): State<Arc<HttpState>>,
+    State(state): State<Arc<Node>>,
     writer: Writer,
     request: Request,
 ) -> Result<Response, HttpProblem> {
@@ -62,7 +62,7 @@ pub(super) async fn publish(
 
 /// Returns the JSON of the report. The body is read only if the request is allowed.
 pub(super) async fn ingest(
-    state: &HttpState,
+    state: &Node,
     principal: &Principal,
     headers: &HeaderMap,
     uri: Option<&Uri>,
@@ -150,7 +150,7 @@ pub(super) struct ListParams {
 
 /// `GET /v1/quotes`: the latest quotes of the whole cluster that the client may read, sorted by symbol.
 pub(super) async fn list(
-    State(state): State<Arc<HttpState>>,
+    State(state): State<Arc<Node>>,
     client: Client,
     params: Result<Query<ListParams>, axum::extract::rejection::QueryRejection>,
 ) -> Result<Response, HttpProblem> {
@@ -185,7 +185,7 @@ pub(super) async fn list(
 
 /// A list that is sent in chunks as the client reads them, so that a slow client needs little memory.
 struct Listing {
-    state: Arc<HttpState>,
+    state: Arc<Node>,
     principal: Principal,
     /// The last symbol of the previous chunk.
     after: Option<String>,
@@ -262,7 +262,7 @@ fn before_next(start: Symbol, symbols: Vec<Symbol>, is_wanted: impl Fn(&Symbol) 
 
 /// `GET /v1/quotes/{symbol}`.
 pub(super) async fn one(
-    State(state): State<Arc<HttpState>>,
+    State(state): State<Arc<Node>>,
     client: Client,
     PathText(text): PathText,
 ) -> Result<Response, HttpProblem> {

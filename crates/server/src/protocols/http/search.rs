@@ -16,10 +16,10 @@ use serde::Deserialize;
 use tickwire_market::Symbol;
 
 use super::{
-    Client, HttpState, limit, listed_names, may_read,
+    Client, limit, listed_names, may_read,
     named_quotes::{NamedQuotes, unquoted_entries},
 };
-use crate::{auth::Principal, protocols::problem::HttpProblem};
+use crate::{auth::Principal, node::Node, protocols::problem::HttpProblem};
 
 /// The default and the maximum number of results.
 const RESULTS: usize = 100;
@@ -38,7 +38,7 @@ pub(super) struct SearchParams {
 
 /// Returns the latest quotes of the symbols that match best.
 pub(super) async fn symbols(
-    State(state): State<Arc<HttpState>>,
+    State(state): State<Arc<Node>>,
     client: Client,
     params: Result<Query<SearchParams>, QueryRejection>,
 ) -> Result<Response, HttpProblem> {
@@ -72,7 +72,7 @@ pub(super) async fn symbols(
 }
 
 /// The symbols that searches find although they may have no quote.
-pub(super) fn unquoted_symbols(state: &HttpState) -> Vec<Symbol> {
+pub(super) fn unquoted_symbols(state: &Node) -> Vec<Symbol> {
     let imported = state.quotes.imported.symbols();
     state.settings.load().extra.instruments.iter().map(|(symbol, _)| symbol.clone()).chain(imported).collect()
 }
@@ -116,7 +116,7 @@ impl Search {
     /// The best matches that a client may read. Equally good ones are sorted by name.
     pub(super) fn best(
         &self,
-        state: &HttpState,
+        state: &Node,
         principal: &Principal,
         candidates: Vec<Symbol>,
         limit: usize,

@@ -27,9 +27,10 @@ use tickwire_pubsub::{
 };
 
 use self::positions::{Positions, needs_position, read_position};
-use super::{Client, HttpState, topics::refusal};
+use super::{Client, topics::refusal};
 use crate::{
     access::event_source,
+    node::Node,
     protocols::{listener::EndlessBody, problem::HttpProblem},
     reading::{
         Form, ReadError, ReadPermit, is_quote,
@@ -57,7 +58,7 @@ pub(crate) struct StreamParams {
 
 /// Returns a stream that ends when the client disconnects, its token expires or the node drains.
 pub(crate) async fn follow(
-    State(state): State<Arc<HttpState>>,
+    State(state): State<Arc<Node>>,
     params: Result<Query<StreamParams>, QueryRejection>,
     client: Client,
     headers: HeaderMap,

@@ -51,7 +51,7 @@ async fn post(router: &Router, path: &str, body: Value) -> (u16, Option<String>,
 #[tokio::test]
 async fn overloaded_node_lists_rejected_quotes_and_retry_time() {
     let app = app().await;
-    let router = super::router(app.node().http_state(), app.node().lifecycle.frontend.clone());
+    let router = app.http_router();
     let pressure = app.node().pubsub.pressure();
     pressure.raise();
     let quotes = json!([{"symbol": "A", "bid": "1"}, {"symbol": "A", "bid": "x"}]);
@@ -74,7 +74,7 @@ async fn overloaded_node_lists_rejected_quotes_and_retry_time() {
 #[tokio::test]
 async fn broadcast_refused_for_overload_can_be_repeated_with_its_key() {
     let app = app().await;
-    let router = super::router(app.node().http_state(), app.node().lifecycle.frontend.clone());
+    let router = app.http_router();
     let send = async || {
         let request = Request::post("/v1/topics/room:a/broadcast")
             .header("authorization", format!("Bearer {KEY}"))
@@ -95,7 +95,7 @@ async fn broadcast_refused_for_overload_can_be_repeated_with_its_key() {
 #[tokio::test]
 async fn malformed_requests_are_refused_with_a_code() {
     let app = app().await;
-    let router = super::router(app.node().http_state(), app.node().lifecycle.frontend.clone());
+    let router = app.http_router();
     let post = |name: &'static str, value: &str| {
         Request::post("/v1/quotes")
             .header("authorization", format!("Bearer {KEY}"))
@@ -155,7 +155,7 @@ async fn panic_in_a_handler_becomes_a_500() {
 async fn symbol_beyond_the_memory_for_bars_is_answered_with_the_limit() {
     // The limit for bars is at its minimum if the market has few symbols.
     let app = app_with(&["market.symbols_max=10"]).await;
-    let router = super::router(app.node().http_state(), app.node().lifecycle.frontend.clone());
+    let router = app.http_router();
     let bars = &app.node().quotes.bars;
     let [late, trades] = ["LATE", "TRADES"].map(|name| Symbol::new(name).unwrap());
     for number in (0..).take_while(|_| !(bars.is_full_for(&late) && bars.is_full_for(&trades))) {

@@ -10,9 +10,10 @@ use axum::{
 use bytes::Bytes;
 use serde::Deserialize;
 
-use super::{Client, HttpState, PathText, quotes::json_answer};
+use super::{Client, PathText, quotes::json_answer};
 use crate::{
     access::permissions::Actor,
+    node::Node,
     protocols::{problem, problem::HttpProblem},
     reading::{Form, ReadError},
 };
@@ -26,7 +27,7 @@ pub(super) struct TopicParams {
 }
 
 pub(super) async fn read(
-    State(state): State<Arc<HttpState>>,
+    State(state): State<Arc<Node>>,
     method: Method,
     uri: Uri,
     client: Result<Client, HttpProblem>,

@@ -15,13 +15,15 @@ use tickwire_market::{
 use tickwire_pubsub::json::append_members;
 
 use super::{
-    Client, HttpState, PathText, limit, may_read,
+    Client, PathText, limit, may_read,
     quotes::{json_answer, owner_unreachable},
     ranges::{NEXT, TextFormat, csv_answer, page_members, set_header, wants_csv},
     symbol,
     times::{TimeParams, TimeRange, trade_range},
 };
-use crate::{protocols::problem::HttpProblem, runtime::telemetry::truncated, topics::trades::SNAPSHOT_TRADES};
+use crate::{
+    node::Node, protocols::problem::HttpProblem, runtime::telemetry::truncated, topics::trades::SNAPSHOT_TRADES,
+};
 
 /// The most trades of a response, about 2 MB.
 const LIMIT_MAX: usize = 20_000;
@@ -39,7 +41,7 @@ pub(super) struct TradesParams {
 
 /// Returns the newest trades, those after a position, or those of a range of time, oldest first.
 pub(super) async fn read(
-    State(state): State<Arc<HttpState>>,
+    State(state): State<Arc<Node>>,
     client: Client,
     PathText(text): PathText,
     headers: HeaderMap,

@@ -24,9 +24,10 @@ pub(super) use self::{
     quotes::quotes,
     symbols::{search, symbol},
 };
-use super::{Client, HttpState, PathText, quotes::json_answer};
+use super::{Client, PathText, quotes::json_answer};
 use crate::{
     auth::unix_now,
+    node::Node,
     protocols::problem::{HttpProblem, not_found},
 };
 
@@ -53,7 +54,7 @@ pub(super) struct Adjusted;
 
 /// `GET /udf/adjusted/{route}`: all routes again, because the library's datafeed takes an address but no parameters.
 pub(super) async fn adjusted(
-    State(state): State<Arc<HttpState>>,
+    State(state): State<Arc<Node>>,
     PathText(route): PathText,
     mut request: Request,
 ) -> Response {
@@ -70,7 +71,7 @@ pub(super) async fn adjusted(
 }
 
 /// `GET /udf/config`: what this server supports. The filters of the search come from the instruments that the client may read.
-pub(super) async fn config(State(state): State<Arc<HttpState>>, client: Result<Client, HttpProblem>) -> Response {
+pub(super) async fn config(State(state): State<Arc<Node>>, client: Result<Client, HttpProblem>) -> Response {
     let settings = state.settings.load();
     let reader = client.ok().map(|client| client.principal).filter(|principal| principal.may_read().is_ok());
     let may_read = |symbol| reader.as_ref().is_some_and(|reader| super::may_read(&settings, reader, symbol).is_ok());

@@ -33,18 +33,18 @@ impl SocketGateway {
     pub(crate) fn upgrades(self: &Arc<Self>) -> SocketUpgrades {
         let gateway = Arc::clone(self);
         let accept = move |head, connection: &Connection| gateway.accept_upgrade(head, connection);
-        SocketUpgrades { workers: self.workers.clone(), accept: Box::new(accept) }
+        SocketUpgrades { workers: self.node.workers.clone(), accept: Box::new(accept) }
     }
 
     /// Decides about a request that no HTTP server has seen. `None` if it is not a valid upgrade or exceeds a limit. Nothing has been counted or
     /// logged then, because the HTTP server answers the request.
     fn accept_upgrade(self: &Arc<Self>, head: Parts, connection: &Connection) -> Option<PendingUpgrade> {
-        let (mount, transport) = self.settings.load().transport(head.uri.path())?;
+        let (mount, transport) = self.node.settings.load().transport(head.uri.path())?;
         if transport != Transport::WebSocket {
             return None;
         }
         let upgrade = check(&head, &mount).ok()?;
-        let connection = self.limiter.admit_request(connection, &head.headers).ok()?;
+        let connection = self.node.limiter.admit_request(connection, &head.headers).ok()?;
         let is_costly = gateway::has_credential(&head.headers, &upgrade.params, upgrade.auth_token.as_ref());
         let gateway = Arc::clone(self);
         let decision = async move {
@@ -69,7 +69,7 @@ impl SocketGateway {
         connection: Option<Connection>,
     ) -> UpgradeDecision {
         let refused = |response| UpgradeDecision { response, socket: None };
-        if self.lifecycle.refuses_sockets() {
+        if self.node.lifecycle.refuses_sockets() {
             gateway::log_refused("draining", &"the node is being drained");
             return refused(with_reason(empty(StatusCode::SERVICE_UNAVAILABLE), "draining"));
         }
@@ -80,9 +80,9 @@ impl SocketGateway {
         let Upgrade { accept, format, params, protocol, auth_token, deflate } = upgrade;
         let peer = connection.peer;
         let request = ConnectRequest { connection, format, params, is_session: false, auth_token };
-        match self.authorize(mount, head, request).await {
+        match self.node.authorize_socket(mount, head, request).await {
             Ok(info) => {
-                let retires_at = info.retires_at.filter(|_| self.settings.load().sockets_have_max_age());
+                let retires_at = info.retires_at.filter(|_| self.node.settings.load().sockets_have_max_age());
                 UpgradeDecision {
                     response: switching_protocols(&accept, protocol, deflate),
                     socket: Some(Arc::new(SocketInfo { deflate, retires_at, ..info })),
@@ -107,8 +107,12 @@ pub(super) async fn upgrade(gateway: Arc<SocketGateway>, mount: Arc<Mount>, mut 
     };
     let UpgradeDecision { response, socket } = gateway.open(&mount, &head, upgrade, connection).await;
     if let (Some(on_upgrade), Some(info)) = (on_upgrade, socket) {
-        let workers = gateway.workers.clone();
-        gateway.lifecycle.backend.spawn("upgrade", async move { adopt_upgraded(&workers, on_upgrade, info).await });
+        let workers = gateway.node.workers.clone();
+        gateway
+            .node
+            .lifecycle
+            .backend
+            .spawn("upgrade", async move { adopt_upgraded(&workers, on_upgrade, info).await });
     }
     response
 }

@@ -19,19 +19,17 @@ use mio::{Events, Token};
 use slab::Slab;
 use tickwire_channels::{Adopting, SocketInfo, Transport};
 use tickwire_faults::{Unit, point};
-use tickwire_mqtt::ConnectStart;
 use tokio::{
     io::{Interest, unix::AsyncFd},
     net::TcpStream,
 };
 
 use super::{
-    PendingUpgrade, Port, SocketUpgrades, UpgradeDecision, adopt, prefixed::PrefixedStream, proxy_protocol,
-    serve::Server, timeouts::TimeoutKind, upgrade::encode_head,
+    PendingUpgrade, Port, PortProtocol, SocketUpgrades, Takeover, UpgradeDecision, adopt, prefixed::PrefixedStream,
+    proxy_protocol, serve::Server, timeouts::TimeoutKind, upgrade::encode_head,
 };
 use crate::{
     access::admission::{Connection, Via},
-    extensions::devices::mqtt::Gateway,
     runtime::{lifecycle::Tasks, metrics, metrics::Counted, telemetry::Throttle},
 };
 
@@ -112,7 +110,7 @@ impl AcceptQueue {
             serve_at: now,
             sweep_at: now,
             buffer: vec![0; READ_BYTES],
-            open: gauge!(metrics::OPEN, "port" => port.kind.label()),
+            open: gauge!(metrics::OPEN, "port" => port.kind.label),
             server: Arc::new(Server::new(port, tasks)),
             tasks: tasks.clone(),
         })
@@ -128,7 +126,7 @@ impl AcceptQueue {
                 waited = self.wait() => waited,
             };
             if let Err(error) = waited {
-                tracing::error!(port = port.kind.label(), %error, "cannot poll connections");
+                tracing::error!(port = port.kind.label, %error, "cannot poll connections");
                 tokio::time::sleep(ACCEPT_PAUSE).await;
             }
             let now = Instant::now();
@@ -200,7 +198,7 @@ impl AcceptQueue {
                 }
                 Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
                 Err(error) => {
-                    if let Some(pause) = accept_failed(port.kind.label(), &error) {
+                    if let Some(pause) = accept_failed(port.kind.label, &error) {
                         self.accept_at = now + pause;
                         return;
                     }
@@ -214,7 +212,7 @@ impl AcceptQueue {
 
     /// Queues a connection, or refuses it if it exceeds a limit.
     fn admit(&mut self, port: &Port, stream: mio::net::TcpStream, peer: SocketAddr, now: Instant) {
-        point(Unit::Accept, || port.kind.label());
+        point(Unit::Accept, || port.kind.label);
         let connection = match &port.limiter {
             None => Connection { peer, via: Via::Direct, permit: None, address: None },
             Some(limiter) => match limiter.admit_connection(peer, now) {
@@ -238,7 +236,8 @@ impl AcceptQueue {
     /// Reads the first bytes of new and readable connections, at the rate of `limits.accepts_per_second`.
     fn serve_next(&mut self, port: &Port, now: Instant) {
         let mut adopting = port.sockets.as_ref().map(|sockets| sockets.workers.adopting());
-        let mut devices = port.plain_mqtt().map(|mqtt| (mqtt, mqtt.workers.pool().adopting()));
+        let plain = port.protocol.as_ref().filter(|_| port.tls.is_none());
+        let mut devices = plain.and_then(|protocol| Some((protocol, protocol.workers()?.adopting())));
         for _ in 0..if self.acceptable { SERVED_WHILE_ACCEPTING } else { SERVED_PER_TURN } {
             if self.serve_at > now {
                 return;
@@ -255,11 +254,11 @@ impl AcceptQueue {
                 }
             };
             let silent = match &mut devices {
-                Some((mqtt, adopting)) if !self.server.needs_proxy_header(&pending.connection) => {
-                    self.read_connect(mqtt, adopting, pending)
+                Some((protocol, adopting)) if !self.server.needs_proxy_header(&pending.connection) => {
+                    self.read_connect(protocol, adopting, pending)
                 }
                 // In some protocols the server speaks first.
-                _ if port.own.is_some() || port.coap.is_some() => {
+                _ if self.server.speaks_first() => {
                     self.serve_from_start(pending, Vec::new());
                     None
                 }
@@ -291,40 +290,29 @@ impl AcceptQueue {
         None
     }
 
-    /// Reads the first packet of an MQTT client, and usually gives the connection to a worker at once. Returns the connection if it has not sent anything yet.
+    /// Reads the first message of a client, and usually gives the connection to a worker at once. Returns the connection if it has not sent anything yet.
     fn read_connect(
         &mut self,
-        mqtt: &Arc<Gateway>,
+        protocol: &Arc<dyn PortProtocol>,
         adopting: &mut tickwire_workers::Adopting<'_>,
         mut pending: PendingConnection,
     ) -> Option<PendingConnection> {
         let Some(read) = first_data(pending.stream.read(&mut self.buffer)).ok()? else { return Some(pending) };
         let bytes = &self.buffer[..read];
-        let opening = if proxy_protocol::may_begin(bytes) { None } else { mqtt.open_plain(bytes, &pending.connection) };
-        let Some((mut opening, len)) = opening else {
-            self.serve_from_start(pending, bytes.to_vec());
-            return None;
+        let takeover = match proxy_protocol::may_begin(bytes) {
+            true => Takeover::Declined(pending.stream),
+            false => Arc::clone(protocol).take_over(pending.stream, bytes, &pending.connection, adopting),
         };
-        let PendingConnection { stream, counted, .. } = pending;
-        let mqtt = Arc::clone(mqtt);
-        let leftover = Bytes::copy_from_slice(&bytes[len..]);
-        // To verify a signature takes long.
-        let is_costly = ConnectStart::read(bytes).is_some_and(|start| start.has_password);
-        let opened = if is_costly { None } else { poll_immediate(&mut opening).now_or_never().flatten() };
-        if let Some(Ok(client)) = opened {
-            mqtt.adopt(adopting, Ok(Transport::Prepared(stream.into())), client, leftover);
-            return None;
-        }
-        self.tasks.spawn("connection", async move {
-            let _counted = counted;
-            let opened = match opened {
-                Some(opened) => opened,
-                None => opening.await,
-            };
-            if let Ok(stream) = TcpStream::from_std(stream.into()) {
-                mqtt.answer(stream, opened, leftover).await;
+        match takeover {
+            Takeover::Done => {}
+            Takeover::Later(login) => {
+                let counted = pending.counted;
+                self.tasks.spawn("connection", login.map(|()| drop(counted)));
             }
-        });
+            Takeover::Declined(stream) => {
+                self.serve_from_start(PendingConnection { stream, ..pending }, bytes.to_vec())
+            }
+        }
         None
     }
 

@@ -1,13 +1,11 @@
-//! Ports and their connections.
-//!
-//! [`PortKind`] holds everything in which the ports differ. A new transport begins there: add a variant, and the compiler lists the settings to
-//! decide. Then build its [`Port`] in `app::build`.
+//! Ports and their connections. A port speaks HTTP, unless an extension gives it a [`PortProtocol`].
 
 mod accept_queue;
 mod bind;
 mod direct;
 mod endless;
 mod prefixed;
+mod protocol;
 mod proxy_protocol;
 mod refuse;
 mod rewind;
@@ -33,15 +31,13 @@ pub(crate) use self::{
     bind::{Bound, bind, bind_datagrams},
     direct::{DirectAnswer, DirectRoute},
     endless::EndlessBody,
+    protocol::{AcceptedStream, ByteStream, PortProtocol, Takeover},
     serve::into_transport,
     upgrade::{PendingUpgrade, SocketUpgrades, UpgradeDecision, adopt},
 };
 use crate::{
     access::admission::{ConnectionLimiter, LimitExceeded},
-    extensions::{
-        devices::{coap::CoapGateway, mqtt::Gateway},
-        user_code::OwnPort,
-    },
+    node::Core,
     protocols::problem::HttpProblem,
     runtime::{
         lifecycle::Tasks,
@@ -49,110 +45,40 @@ use crate::{
     },
 };
 
-/// The kinds of ports.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum PortKind {
-    /// Sockets, the HTTP API and the web page.
-    Http,
-    /// The gRPC API.
-    Grpc,
-    /// Health, metrics and administration.
-    Admin,
-    /// MQTT.
-    Mqtt,
-    /// MQTT with TLS.
-    Mqtts,
-    /// CoAP over TCP.
-    Coap,
-    /// CoAP over TLS.
-    Coaps,
-    /// A protocol of own code.
-    App,
-    /// A protocol of own code with TLS.
-    AppTls,
+/// Everything in which the ports differ before their protocol begins.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct PortKind {
+    /// The label `port` of metrics and log lines.
+    label: &'static str,
+    /// Whether clients use the port. Public ports have connection limits. The admin port has none, so that operators can always reach a full node.
+    pub(crate) is_public: bool,
+    /// Whether the port speaks TLS if `listen.tls` is set.
+    has_tls: bool,
+    /// The protocols that the port offers in a TLS handshake.
+    alpn: Alpn,
 }
 
 impl PortKind {
-    /// The label `port` of metrics and log lines.
-    pub(crate) fn label(self) -> &'static str {
-        match self {
-            Self::Http => "http",
-            Self::Grpc => "grpc",
-            Self::Admin => "admin",
-            Self::Mqtt => "mqtt",
-            Self::Mqtts => "mqtts",
-            Self::Coap => "coap",
-            Self::Coaps => "coaps",
-            Self::App => "app",
-            Self::AppTls => "app_tls",
-        }
+    pub(crate) const HTTP: Self = Self::with_tls("http", Alpn::Http);
+    pub(crate) const GRPC: Self = Self::with_tls("grpc", Alpn::Grpc);
+    pub(crate) const ADMIN: Self = Self { is_public: false, ..Self::plain("admin") };
+
+    pub(crate) const fn plain(label: &'static str) -> Self {
+        Self { label, is_public: true, has_tls: false, alpn: Alpn::None }
     }
 
-    /// The setting with the address of the port.
-    pub(crate) fn setting(self) -> &'static str {
-        match self {
-            Self::Http => "listen.http",
-            Self::Grpc => "listen.grpc",
-            Self::Admin => "listen.admin",
-            Self::Mqtt => "listen.mqtt",
-            Self::Mqtts => "listen.mqtts",
-            Self::Coap => "listen.coap",
-            Self::Coaps => "listen.coaps",
-            Self::App => "listen.app",
-            Self::AppTls => "listen.app_tls",
-        }
-    }
-
-    /// Whether clients use the port. Public ports have connection limits. The admin port has none, so that operators can always reach a full node.
-    pub(crate) fn is_public(self) -> bool {
-        match self {
-            Self::Http
-            | Self::Grpc
-            | Self::Mqtt
-            | Self::Mqtts
-            | Self::Coap
-            | Self::Coaps
-            | Self::App
-            | Self::AppTls => true,
-            Self::Admin => false,
-        }
-    }
-
-    /// Whether the port speaks TLS if `listen.tls` is set.
-    fn has_tls(self) -> bool {
-        match self {
-            Self::Http | Self::Grpc | Self::Mqtts | Self::Coaps | Self::AppTls => true,
-            Self::Admin | Self::Mqtt | Self::Coap | Self::App => false,
-        }
-    }
-
-    /// The protocols that the port offers in a TLS handshake.
-    fn alpn(self) -> Alpn {
-        match self {
-            Self::Grpc => Alpn::Grpc,
-            Self::Http | Self::Admin => Alpn::Http,
-            Self::Coaps => Alpn::Coap,
-            Self::Mqtt | Self::Mqtts | Self::Coap | Self::App | Self::AppTls => Alpn::None,
-        }
+    pub(crate) const fn with_tls(label: &'static str, alpn: Alpn) -> Self {
+        Self { has_tls: true, alpn, ..Self::plain(label) }
     }
 
     /// The response to a request that exceeds a limit.
     fn refusal(self, exceeded: LimitExceeded) -> Response {
-        match self {
-            Self::Grpc => Status::from(exceeded).into_http(),
-            Self::Http
-            | Self::Admin
-            | Self::Mqtt
-            | Self::Mqtts
-            | Self::Coap
-            | Self::Coaps
-            | Self::App
-            | Self::AppTls => {
-                let mut response = HttpProblem::from(exceeded).into_response();
-                response.headers_mut().insert("x-tickwire-reason", HeaderValue::from_static(exceeded.code()));
-                response
-            }
+        if matches!(self.alpn, Alpn::Grpc) {
+            return Status::from(exceeded).into_http();
         }
+        let mut response = HttpProblem::from(exceeded).into_response();
+        response.headers_mut().insert("x-tickwire-reason", HeaderValue::from_static(exceeded.code()));
+        response
     }
 }
 
@@ -161,7 +87,7 @@ impl PortKind {
 pub(crate) struct Port {
     kind: PortKind,
     listener: TcpListener,
-    router: Router,
+    pub(crate) router: Router,
     direct: Option<Arc<dyn DirectRoute>>,
     /// `None` on ports that are not public.
     limiter: Option<Arc<ConnectionLimiter>>,
@@ -170,11 +96,7 @@ pub(crate) struct Port {
     timeouts: HttpTimeouts,
     sockets: Option<SocketUpgrades>,
     /// Serves the connections of a port that does not speak HTTP.
-    mqtt: Option<Arc<Gateway>>,
-    /// Serves the connections of a CoAP port.
-    coap: Option<CoapGateway>,
-    /// Serves the connections of a port of own code.
-    own: Option<Arc<OwnPort>>,
+    protocol: Option<Arc<dyn PortProtocol>>,
     /// Connections without a request yet, while the port is served.
     accept_queue: tokio::sync::Mutex<Option<AcceptQueue>>,
 }
@@ -186,6 +108,14 @@ pub(crate) struct PortParts {
     /// The certificate of the public ports, if `listen.tls` is set.
     pub(crate) tls: Option<Arc<Tls>>,
     pub(crate) timeouts: HttpTimeouts,
+}
+
+impl PortParts {
+    pub(crate) fn of(core: &Core) -> Self {
+        let limits = &core.settings.load().config.limits;
+        let timeouts = HttpTimeouts { header: limits.header_timeout, keep_alive: limits.keep_alive_timeout };
+        Self { limiter: Arc::clone(&core.limiter), tls: core.tls.clone(), timeouts }
+    }
 }
 
 /// Time limits from the configuration.
@@ -204,13 +134,11 @@ impl Port {
             listener,
             router,
             direct: None,
-            limiter: kind.is_public().then(|| Arc::clone(&parts.limiter)),
-            tls: parts.tls.clone().filter(|_| kind.has_tls()),
+            limiter: kind.is_public.then(|| Arc::clone(&parts.limiter)),
+            tls: parts.tls.clone().filter(|_| kind.has_tls),
             timeouts: parts.timeouts,
             sockets: None,
-            mqtt: None,
-            coap: None,
-            own: None,
+            protocol: None,
             accept_queue: tokio::sync::Mutex::default(),
         }
     }
@@ -226,24 +154,9 @@ impl Port {
         Self { direct: Some(route), ..self }
     }
 
-    /// Serves MQTT instead of HTTP.
-    pub(crate) fn with_mqtt(self, gateway: Arc<Gateway>) -> Self {
-        Self { mqtt: Some(gateway), ..self }
-    }
-
-    /// Serves CoAP instead of HTTP.
-    pub(crate) fn with_coap(self, gateway: CoapGateway) -> Self {
-        Self { coap: Some(gateway), ..self }
-    }
-
-    /// Gives the connections to own code instead of the HTTP server.
-    pub(crate) fn with_own(self, own: Arc<OwnPort>) -> Self {
-        Self { own: Some(own), ..self }
-    }
-
-    /// Serves connections whose first bytes are an MQTT packet. Before others, there is a TLS handshake.
-    fn plain_mqtt(&self) -> Option<&Arc<Gateway>> {
-        self.mqtt.as_ref().filter(|_| self.tls.is_none())
+    /// A port with another protocol than HTTP.
+    pub(crate) fn of_protocol(kind: PortKind, bound: Bound, protocol: Arc<dyn PortProtocol>, core: &Core) -> Self {
+        Self { protocol: Some(protocol), ..Self::new(kind, bound.listener, Router::new(), &PortParts::of(core)) }
     }
 
     pub(crate) fn kind(&self) -> PortKind {
@@ -260,7 +173,7 @@ pub(crate) async fn serve(port: Arc<Port>, tasks: Tasks) {
         empty => match AcceptQueue::new(&port, &tasks) {
             Ok(queue) => empty.insert(queue),
             Err(error) => {
-                tracing::error!(port = port.kind.label(), %error, "cannot poll connections");
+                tracing::error!(port = port.kind.label, %error, "cannot poll connections");
                 return;
             }
         },

@@ -60,7 +60,7 @@ async fn explain(mut stream: impl AsyncRead + AsyncWrite + Unpin, mut exceeded: 
         read += stream.read(&mut head[read..]).await?;
     }
     exceeded.for_event_source = event_source::is_client(&headers(&head[..read]));
-    let mut response = PortKind::Http.refusal(exceeded);
+    let mut response = PortKind::HTTP.refusal(exceeded);
     let body = std::mem::take(response.body_mut()).collect().await.map_err(io::Error::other)?.to_bytes();
     response.headers_mut().insert(header::CONNECTION, HeaderValue::from_static("close"));
     response.headers_mut().insert(header::CONTENT_LENGTH, HeaderValue::from(body.len()));

@@ -40,7 +40,7 @@ use tokio_rustls::{LazyConfigAcceptor, TlsAcceptor, server::TlsStream};
 use tower::Service as _;
 
 use super::{
-    DirectRoute, Port, PortKind,
+    AcceptedStream, DirectRoute, Port, PortKind, PortProtocol,
     direct::DirectConnection,
     endless::{EndlessResponse, Handover, SendError},
     prefixed::PrefixedStream,
@@ -52,13 +52,6 @@ use super::{
 };
 use crate::{
     access::admission::{Connection, ConnectionLimiter, LimitExceeded, Via},
-    extensions::{
-        devices::{
-            coap::CoapGateway,
-            mqtt::{Gateway, IntoTransport as _},
-        },
-        user_code::OwnPort,
-    },
     runtime::{lifecycle::Tasks, metrics, metrics::Counted, tls::Tls},
 };
 
@@ -73,9 +66,7 @@ pub(super) struct Server {
     http1: http1::Builder,
     http2: http2::Builder<Tasks>,
     connections: Arc<HttpConnections>,
-    mqtt: Option<Arc<Gateway>>,
-    coap: Option<CoapGateway>,
-    own: Option<Arc<OwnPort>>,
+    protocol: Option<Arc<dyn PortProtocol>>,
     tasks: Tasks,
 }
 
@@ -118,28 +109,24 @@ impl Server {
             http1: http1_builder(),
             http2: http2_builder(tasks),
             connections: Arc::default(),
-            mqtt: port.mqtt.clone(),
-            coap: port.coap.clone(),
-            own: port.own.clone(),
+            protocol: port.protocol.clone(),
             tasks: tasks.clone(),
         }
     }
 
     /// Whether the port has another protocol than HTTP.
     fn is_for_devices(&self) -> bool {
-        self.mqtt.is_some() || self.speaks_first()
+        self.protocol.is_some()
     }
 
     /// Whether a client may wait for the server before it sends anything.
-    fn speaks_first(&self) -> bool {
-        self.coap.is_some() || self.own.is_some()
+    pub(super) fn speaks_first(&self) -> bool {
+        self.protocol.as_ref().is_some_and(|protocol| protocol.workers().is_none())
     }
 
     /// Whether the port is for devices, and `mqtt.proxy_protocol` is set.
     fn has_proxy_protocol(&self) -> bool {
-        self.mqtt.as_ref().is_some_and(|mqtt| mqtt.has_proxy_protocol())
-            || self.coap.as_ref().is_some_and(CoapGateway::has_proxy_protocol)
-            || self.own.as_ref().is_some_and(|own| own.has_proxy_protocol())
+        self.protocol.as_ref().is_some_and(|protocol| protocol.has_proxy_protocol())
     }
 
     /// Keeps some places free for further connections.
@@ -185,14 +172,8 @@ impl Server {
         else {
             return;
         };
-        if let Some(mqtt) = &self.mqtt {
-            return Box::pin(self.serve_mqtt(mqtt, stream, read, connection, started)).await;
-        }
-        if let Some(coap) = &self.coap {
-            return Box::pin(self.serve_coap(coap, stream, read, connection, started)).await;
-        }
-        if let Some(own) = &self.own {
-            return Box::pin(self.serve_own(own, stream, read, connection, started)).await;
+        if let Some(protocol) = &self.protocol {
+            return Box::pin(self.serve_protocol(&**protocol, stream, read, connection, started)).await;
         }
         let peer = connection.peer;
         let first = tokio::select! {
@@ -206,9 +187,7 @@ impl Server {
             (Ok(Some(TLS_HANDSHAKE)), Some(tls)) => {
                 return Box::pin(self.serve_tls(tls, stream, connection, started)).await;
             }
-            (Ok(Some(_)), Some(_)) => {
-                send_refusal(Box::pin(refuse::plain_on_tls(stream, self.kind.label(), peer))).await
-            }
+            (Ok(Some(_)), Some(_)) => send_refusal(Box::pin(refuse::plain_on_tls(stream, self.kind.label, peer))).await,
             (Ok(Some(first)), None) => {
                 let stream = PrefixedStream::new(read.into(), stream);
                 return Box::pin(self.serve_plain(first, stream, connection, started, None)).await;
@@ -231,19 +210,19 @@ impl Server {
             // CoAP clients take the end of the connection for a refusal, and the server does not know how an own protocol refuses.
             return exceeded.report(peer);
         }
-        let Some(mqtt) = self.mqtt.clone() else {
+        let Some(protocol) = self.protocol.clone() else {
             return refuse::connection(self.tls.as_deref(), limiter, stream, read, peer, exceeded, &self.tasks);
         };
         exceeded.report(peer);
         let Ok(permit) = Arc::clone(&limiter.refusals).try_acquire_owned() else { return };
-        let tls = self.tls.as_ref().map(|tls| TlsAcceptor::from(tls.config(self.kind.alpn())));
+        let tls = self.tls.as_ref().map(|tls| TlsAcceptor::from(tls.config(self.kind.alpn)));
         self.tasks.spawn("refusal", async move {
             let _permit = permit;
             let told = async {
                 proxy_protocol::read(&mut stream, &mut read).await?;
                 match tls {
-                    None => mqtt.refuse(PrefixedStream::new(read.into(), stream)).await,
-                    Some(tls) => mqtt.refuse(tls.accept(stream).await?).await,
+                    None => protocol.refuse(AcceptedStream::Plain(stream, read)).await,
+                    Some(tls) => protocol.refuse(AcceptedStream::Tls(Box::new(tls.accept(stream).await?))).await,
                 }
             };
             // It does not matter whether the client reads it.
@@ -317,68 +296,27 @@ impl Server {
                 return None;
             }
         };
-        refuse::log("proxy_header", self.kind.label(), connection.peer, cause);
+        refuse::log("proxy_header", self.kind.label, connection.peer, cause);
         None
     }
 
-    async fn serve_mqtt(
+    async fn serve_protocol(
         &self,
-        mqtt: &Gateway,
+        protocol: &dyn PortProtocol,
         stream: TcpStream,
         read: Vec<u8>,
         connection: Connection,
         started: Instant,
     ) {
         let Some(tls) = &self.tls else {
-            return mqtt.serve(stream, read, connection, started + self.limits.header).await;
+            return protocol.serve(AcceptedStream::Plain(stream, read), connection, started + self.limits.header).await;
         };
-        match handshake(stream, tls.config(self.kind.alpn()), started, self.limits.header).await {
-            Ok(stream) => mqtt.serve(stream, Vec::new(), connection, Instant::now() + self.limits.header).await,
-            Err(reason) => refuse::log("tls_handshake", self.kind.label(), connection.peer, &reason),
-        }
-    }
-
-    async fn serve_coap(
-        &self,
-        coap: &CoapGateway,
-        stream: TcpStream,
-        read: Vec<u8>,
-        connection: Connection,
-        started: Instant,
-    ) {
-        let Some(tls) = &self.tls else {
-            let stream = PrefixedStream::new(read.into(), stream);
-            return coap.serve_tcp(stream, connection.peer, started + self.limits.header).await;
+        let config = tls.config(self.kind.alpn);
+        let stream = match Box::pin(handshake(stream, config, started, self.limits.header)).await {
+            Ok(stream) => AcceptedStream::Tls(Box::new(stream)),
+            Err(reason) => return refuse::log("tls_handshake", self.kind.label, connection.peer, &reason),
         };
-        match Box::pin(handshake(stream, tls.config(self.kind.alpn()), started, self.limits.header)).await {
-            Ok(stream) => {
-                let certificate = stream.certificate();
-                let until = Instant::now() + self.limits.header;
-                coap.serve_tls(Box::new(stream), connection.peer, certificate, until).await;
-            }
-            Err(reason) => refuse::log("tls_handshake", self.kind.label(), connection.peer, &reason),
-        }
-    }
-
-    async fn serve_own(
-        &self,
-        own: &OwnPort,
-        stream: TcpStream,
-        read: Vec<u8>,
-        connection: Connection,
-        started: Instant,
-    ) {
-        let Some(tls) = &self.tls else {
-            let stream = Box::new(PrefixedStream::new(read.into(), stream));
-            return own.serve(stream, None, connection, started + self.limits.header).await;
-        };
-        let config = tls.config(self.kind.alpn());
-        let stream = match Box::pin(handshake(stream, config, started, self.limits.header)).await.map(Box::new) {
-            Ok(stream) => stream,
-            Err(reason) => return refuse::log("tls_handshake", self.kind.label(), connection.peer, &reason),
-        };
-        let certificate = stream.certificate();
-        own.serve(stream, certificate, connection, Instant::now() + self.limits.header).await;
+        protocol.serve(stream, connection, Instant::now() + self.limits.header).await;
     }
 
     /// Serves a connection on a port without TLS. `first` is its first byte, `answer` is the response to its first request if there is one
@@ -393,14 +331,14 @@ impl Server {
     ) {
         let peer = connection.peer;
         if first == TLS_HANDSHAKE {
-            let refused = send_refusal(Box::pin(refuse::tls_on_plain(stream, self.kind.label(), peer))).await;
+            let refused = send_refusal(Box::pin(refuse::tls_on_plain(stream, self.kind.label, peer))).await;
             return log_refusal(refused, peer);
         }
         Box::pin(self.serve_http(stream, connection, started, answer)).await;
     }
 
     async fn serve_tls(&self, tls: &Tls, stream: TcpStream, connection: Connection, started: Instant) {
-        let config = tls.config(self.kind.alpn());
+        let config = tls.config(self.kind.alpn);
         // Without the boxes, this future would have room for several TLS sessions as long as the connection lives.
         let connected = tokio::select! {
             connected = Box::pin(handshake(stream, config, started, self.limits.header)) => connected.map(Box::new),
@@ -408,7 +346,7 @@ impl Server {
         };
         match connected {
             Ok(stream) => Box::pin(self.serve_http(stream, connection, Instant::now(), None)).await,
-            Err(reason) => refuse::log("tls_handshake", self.kind.label(), connection.peer, &reason),
+            Err(reason) => refuse::log("tls_handshake", self.kind.label, connection.peer, &reason),
         }
     }
 
@@ -419,7 +357,7 @@ impl Server {
 
     /// Counts and logs a connection that is closed because of a timeout.
     pub(super) fn report_timeout(&self, kind: TimeoutKind, peer: SocketAddr) {
-        let port = self.kind.label();
+        let port = self.kind.label;
         match kind {
             TimeoutKind::Header => {
                 refuse::log(kind.code(), port, peer, "client sent no complete request head in limits.header_timeout");
@@ -627,7 +565,7 @@ impl Server {
         }
         cancelled.cancelled().await;
         // Nobody publishes on the admin port, and it ends last.
-        if self.kind.is_public() && !timeouts.is_http2() {
+        if self.kind.is_public && !timeouts.is_http2() {
             tokio::time::sleep(LAST_REQUEST).await;
         }
     }

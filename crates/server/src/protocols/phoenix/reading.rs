@@ -15,8 +15,7 @@ use crate::{
         settings::{ActiveSettings, Route},
     },
     auth::Principal,
-    extensions::shared::state::refuse,
-    reading::{Catalog, Form, Hold, Opened, ReadError, Updates},
+    reading::{Catalog, Form, Hold, Opened, ReadError, Updates, refuse},
     runtime::telemetry,
 };
 

@@ -1,5 +1,6 @@
 //! The life of a node: its tasks, its health, and requests to stop it.
 
+pub(crate) mod deadline;
 mod departure;
 mod health;
 mod stop;

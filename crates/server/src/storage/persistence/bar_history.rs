@@ -14,10 +14,11 @@ use tickwire_market::{
 use tickwire_store::{Change, Entry, KeyRange, Store, StoreError, StoreStamp};
 
 use super::{
-    BarRows,
+    BarRows, SAVE_INTERVAL,
     bars::{newest_prefix, prefix},
     free_space::compact_if_mostly_free,
 };
+use crate::storage::persistence::Persistence;
 
 /// Each further read covers this many times the time of the one before, because the bars of a symbol can have long gaps.
 const GROWTH: i64 = 4;
@@ -184,4 +185,15 @@ pub(crate) fn decode_rows(interval: Interval, rows: impl IntoIterator<Item = Byt
 pub(super) fn key_range(price: BarPrice, keys: &Range<String>) -> KeyRange {
     let key = |key: &str| [prefix(price), key.as_bytes()].concat().into();
     KeyRange { start: key(&keys.start), end: Some(key(&keys.end)) }
+}
+
+impl Persistence {
+    /// Resolves when no rows of a query wait for the store. Their bars may have left the memory already.
+    pub(crate) async fn bars_saved(&self, symbol: &Symbol, price: BarPrice, query: BarsQuery) {
+        let keys = row_keys(symbol, query.interval, query.from.unwrap_or(i64::MIN)..query.to.unwrap_or(i64::MAX));
+        let key = |key: &str| Bytes::from([prefix(price), key.as_bytes()].concat());
+        while self.state.lock().rows.iter().any(|rows| rows.has_any(key(&keys.start)..key(&keys.end))) {
+            tokio::time::sleep(SAVE_INTERVAL / 10).await;
+        }
+    }
 }

@@ -17,14 +17,13 @@ mod removal;
 mod removed_symbols;
 mod retirement;
 mod rooms;
-mod sinks;
 mod status;
 mod union;
 pub(crate) mod wire;
 
 use std::{
     collections::VecDeque,
-    sync::Arc,
+    sync::{Arc, OnceLock},
     time::{Duration, Instant},
 };
 
@@ -55,7 +54,6 @@ pub(crate) use self::{
     status::describe,
     union::add_rows,
 };
-pub(crate) use crate::extensions::shared::rows::SharedRows;
 use crate::{
     config::StoreSettings,
     runtime::{metrics, saved_rows::SavedRows},
@@ -97,7 +95,7 @@ pub(crate) struct Persistence {
     settings: StoreSettings,
     market: Market,
     /// What is saved beside the quotes.
-    rows: Vec<Box<dyn SavedRows>>,
+    rows: OnceLock<Vec<Box<dyn SavedRows>>>,
     store: Mutex<Option<Arc<dyn Store>>>,
     cache: Option<Arc<QuoteCache>>,
     state: Mutex<State>,
@@ -154,26 +152,20 @@ impl State {
 }
 
 impl Persistence {
-    pub(crate) fn new(
-        settings: StoreSettings,
-        market: Market,
-        rows: Vec<Box<dyn SavedRows>>,
-        peers: PeerClient,
-    ) -> std::io::Result<Self> {
+    pub(crate) fn new(settings: StoreSettings, market: Market, peers: PeerClient) -> std::io::Result<Self> {
         let background = settings.place.is_some().then(Background::new).transpose()?;
         if settings.place.is_some() {
             market.expect_saved();
         }
-        let pending = rows.iter().map(|_| PendingChanges::default()).collect();
-        let state = State { rows: pending, ..State::default() }.into();
+
         let cache = settings.cache.clone().map(QuoteCache::new).map(Arc::new);
         Ok(Self {
             settings,
             market,
-            rows,
+            rows: OnceLock::new(),
             store: Mutex::default(),
             cache,
-            state,
+            state: Mutex::default(),
             saves: watch::Sender::new(0),
             register_turn: tokio::sync::Mutex::default(),
             is_retiring: tokio::sync::Mutex::default(),
@@ -181,6 +173,16 @@ impl Persistence {
             peers,
             background,
         })
+    }
+
+    /// Sets the parts that keep rows in the store. Call it once, before the store is loaded.
+    pub(crate) fn set_rows(&self, rows: Vec<Box<dyn SavedRows>>) {
+        self.state.lock().rows.resize_with(rows.len(), PendingChanges::default);
+        self.rows.set(rows).expect("a node is built once");
+    }
+
+    fn rows(&self) -> &[Box<dyn SavedRows>] {
+        self.rows.get().map_or(&[], Vec::as_slice)
     }
 
     /// How long the oldest change has been waiting, in seconds. Until the store is open, that is every change since the start.
@@ -246,14 +248,14 @@ impl Persistence {
         self.load_nodes(&*store).await?;
         let symbols = self.restore(&*store).await?;
         self.end_loading(&*store).await?;
-        for rows in &self.rows {
+        for rows in self.rows() {
             counter!(metrics::STORE_UNREADABLE).increment(rows.load(&store).await? as u64);
         }
         {
             let mut state = self.state.lock();
             (state.is_loaded, state.problem) = (true, None);
         }
-        self.rows.iter().for_each(|rows| rows.all_loaded());
+        self.rows().iter().for_each(|rows| rows.all_loaded());
         gauge!(metrics::STORE_UP).set(1.0);
         tracing::info!(symbols, took = ?began.elapsed(), "loaded the saved values");
         Ok(())
@@ -403,7 +405,7 @@ impl Persistence {
         // This locks the shards for a moment, so it must not happen at a low priority.
         let unsaved =
             if is_last { tickwire_market::unstable::take_final(&self.market) } else { self.market.take_unsaved() };
-        self.rows.iter().for_each(|rows| rows.collect_unsaved());
+        self.rows().iter().for_each(|rows| rows.collect_unsaved());
         let (this, values_store) = (Arc::clone(self), Arc::clone(&store));
         let save = async move { this.save_values(&*values_store, unsaved, is_last).await };
         let saved = background.run(save).await;
@@ -432,7 +434,7 @@ impl Persistence {
         }
         self.remove_rows(store).await?;
         let is_removing = !self.state.lock().removed.is_empty() && !is_last;
-        for (index, rows) in self.rows.iter().enumerate() {
+        for (index, rows) in self.rows().iter().enumerate() {
             let changes = {
                 let (mut state, now) = (self.state.lock(), Instant::now());
                 let is_full = state.is_full;

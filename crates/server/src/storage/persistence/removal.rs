@@ -22,7 +22,7 @@ impl Persistence {
     /// Notes that symbols were removed. Their rows are deleted by [`remove_rows`](Self::remove_rows), because the store may not work at the moment.
     pub(super) fn note_removed(&self, state: &mut State, symbols: impl IntoIterator<Item = (Symbol, u64)>) {
         for (symbol, removal) in symbols {
-            for (rows, pending) in self.rows.iter().zip(&mut state.rows) {
+            for (rows, pending) in self.rows().iter().zip(&mut state.rows) {
                 rows.forget(&symbol, removal);
                 rows.rows_of(&symbol).iter().for_each(|prefix| pending.forget(prefix));
             }
@@ -35,7 +35,7 @@ impl Persistence {
         for _ in 0..SYMBOLS_PER_SAVE {
             // If the store fails, the symbol is still there for the next attempt.
             let Some((symbol, removal)) = self.state.lock().removed.front().cloned() else { break };
-            for (index, rows) in self.rows.iter().enumerate() {
+            for (index, rows) in self.rows().iter().enumerate() {
                 for prefix in rows.rows_of(&symbol) {
                     let found = store.scan(&prefix).try_concat().await?;
                     let (mut state, now) = (self.state.lock(), Instant::now());

@@ -5,9 +5,9 @@ use std::sync::Arc;
 use futures_util::{FutureExt as _, TryStreamExt as _, future::BoxFuture};
 use hashbrown::HashMap;
 use parking_lot::Mutex;
-use tickwire_broker::rooms::{Retention, RoomEntry, UnsavedMessages, decode_saved_entry, encode_saved_entry};
 use tickwire_market::Moment;
 use tickwire_pubsub::{Epoch, Stamp, Topic};
+use tickwire_rooms::{Retention, RoomEntry, UnsavedMessages, decode_saved_entry, encode_saved_entry};
 use tickwire_store::{Change, Entry, Store, StoreError, StoreStamp};
 
 use crate::{
@@ -144,7 +144,7 @@ fn store_stamp(Stamp { epoch: Epoch { clock, incarnation, node }, seq }: Stamp) 
 #[cfg(test)]
 mod tests {
     use bytes::Bytes;
-    use tickwire_broker::rooms::Sender;
+    use tickwire_rooms::Sender;
     use tickwire_store::KEY_BYTES_MAX;
 
     use super::*;

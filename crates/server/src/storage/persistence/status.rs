@@ -50,7 +50,7 @@ impl Persistence {
                     let mut state = self.state.lock();
                     all.into_iter().map(quote_change).for_each(|change| state.quotes.add(change, now));
                     drop(state);
-                    self.rows.iter().for_each(|rows| rows.save_again());
+                    self.rows().iter().for_each(|rows| rows.save_again());
                 }
                 let known = known.unwrap_or_default();
                 for warning in warnings.iter().filter(|warning| !known.contains(warning)) {

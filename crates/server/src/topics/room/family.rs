@@ -2,9 +2,9 @@
 
 use std::{sync::Arc, time::Instant};
 
-use tickwire_broker::rooms::JoinedHistory;
 use tickwire_market::Answer;
 use tickwire_pubsub::Topic;
+use tickwire_rooms::JoinedHistory;
 
 use super::{Rooms, join_reply};
 use crate::reading::{Family, Form, Interrupt, OpenRequest, Opened, Opening, ReadError, ReadParams};

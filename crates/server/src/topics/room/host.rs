@@ -9,9 +9,9 @@ use std::{
 use ::metrics::{counter, gauge};
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
-use tickwire_broker::rooms::{HistoryLimit, Host, Now, RoomEntry, RoomEvent};
 use tickwire_market::Moment;
 use tickwire_pubsub::{Topic, metrics::dropped};
+use tickwire_rooms::{HistoryLimit, Host, Now, RoomEntry, RoomEvent};
 
 use crate::runtime::{metrics, telemetry::Throttle};
 

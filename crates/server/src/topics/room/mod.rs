@@ -1,5 +1,5 @@
 //! The `room` kind: a plain channel of a Phoenix application. For each client event, the configuration says whether it is sent to everyone else,
-//! returned to the client, or both. Clients that join get the recent messages. [`tickwire_broker::rooms`] has the rules.
+//! returned to the client, or both. Clients that join get the recent messages. [`tickwire_rooms`] has the rules.
 
 mod family;
 mod host;
@@ -9,13 +9,13 @@ mod tests;
 
 use std::{sync::Arc, time::Instant};
 
-use tickwire_broker::rooms::{JoinedHistory, MaybeReady, RoomGuard};
-pub(crate) use tickwire_broker::rooms::{PublishError, RoomMessage};
 use tickwire_channels::{
     Channel, Context, Flow, JoinRequest, Joined, Joining, Kind, Status, channel::reason_payload, json,
 };
 use tickwire_market::{Answer, Moment};
 use tickwire_pubsub::{Payload, Stamp};
+use tickwire_rooms::{JoinedHistory, MaybeReady, RoomGuard};
+pub(crate) use tickwire_rooms::{PublishError, RoomMessage};
 
 pub(crate) use self::{
     family::RoomFamily,

@@ -1,4 +1,4 @@
-//! Runs the rules of [`tickwire_broker::rooms`] with the clock and the runtime of the server.
+//! Runs the rules of [`tickwire_rooms`] with the clock and the runtime of the server.
 
 use std::{
     sync::{Arc, OnceLock},
@@ -6,11 +6,9 @@ use std::{
 };
 
 use futures_util::stream;
-use tickwire_broker::rooms::{
-    self as rules, MaybeReady, PublishError, RoomBounds, RoomGuard, RoomMessage, SavedIn, TICK,
-};
 use tickwire_market::{Answer, Moment};
 use tickwire_pubsub::{OriginId, PubSub, Topic, requests::PeerClient, unstable::ticks_every};
+use tickwire_rooms::{self as rules, MaybeReady, PublishError, RoomBounds, RoomGuard, RoomMessage, SavedIn, TICK};
 use tokio_util::sync::CancellationToken;
 
 use super::host::{ReadSaved, RoomHost, to_now};

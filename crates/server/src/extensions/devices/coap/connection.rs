@@ -1,10 +1,8 @@
 //! A TCP or TLS connection: cuts its data into frames for the gateway, and writes the gateway's frames.
 
-use std::{
-    net::SocketAddr,
-    sync::{Arc, atomic::Ordering},
-};
+use std::sync::{Arc, atomic::Ordering};
 
+use async_trait::async_trait;
 use bytes::{Bytes, BytesMut};
 use tickwire_coap::{Peer, RefusalKind, Transport, packet::Packet};
 use tokio::{
@@ -14,7 +12,12 @@ use tokio::{
 };
 
 use super::{CoapGateway, Command};
-use crate::{auth::Principal, runtime::telemetry};
+use crate::{
+    access::admission::Connection,
+    auth::Principal,
+    protocols::listener::{AcceptedStream, PortProtocol},
+    runtime::telemetry,
+};
 
 /// How many frames are written together.
 const FRAMES_PER_WRITE: usize = 256;
@@ -25,40 +28,14 @@ const READ_BYTES: usize = 512;
 /// The first bytes of a TLS connection. As a frame, they would be a request with the method PUT.
 const TLS_HANDSHAKE: [u8; 2] = [22, 3];
 
-impl CoapGateway {
-    /// Serves a connection until it ends. The first frame must arrive by `until`.
-    pub(crate) async fn serve_tcp(
-        &self,
-        stream: impl AsyncRead + AsyncWrite + Unpin,
-        address: SocketAddr,
-        until: Instant,
-    ) {
-        self.serve(stream, self.new_peer(address, Transport::Tcp), None, until).await;
-    }
-
-    /// The same with TLS. `certificate` is the name in the certificate of the client.
-    pub(crate) async fn serve_tls(
-        &self,
-        stream: impl AsyncRead + AsyncWrite + Unpin,
-        address: SocketAddr,
-        certificate: Option<String>,
-        until: Instant,
-    ) {
-        self.serve(stream, self.new_peer(address, Transport::Tls), certificate, until).await;
-    }
-
-    fn new_peer(&self, address: SocketAddr, transport: Transport) -> Peer {
-        Peer { address, transport, link: self.0.last_link.fetch_add(1, Ordering::Relaxed), local: 0 }
-    }
-
-    async fn serve(
-        &self,
-        mut stream: impl AsyncRead + AsyncWrite + Unpin,
-        peer: Peer,
-        certificate: Option<String>,
-        until: Instant,
-    ) {
-        let identity = certificate.map(|name| Arc::new(Principal::of_certificate(name.into())) as _);
+#[async_trait]
+impl PortProtocol for CoapGateway {
+    async fn serve(&self, stream: AcceptedStream, connection: Connection, until: Instant) {
+        let transport = if matches!(stream, AcceptedStream::Tls(_)) { Transport::Tls } else { Transport::Tcp };
+        let link = self.0.last_link.fetch_add(1, Ordering::Relaxed);
+        let peer = Peer { address: connection.peer, transport, link, local: 0 };
+        let identity = stream.certificate().map(|name| Arc::new(Principal::of_certificate(name.into())) as _);
+        let mut stream = stream.into_bytes();
         #[expect(clippy::disallowed_methods, reason = "the gateway counts and limits the bytes that wait")]
         let (frames, outgoing) = mpsc::unbounded_channel();
         if self.tell(Command::Opened { peer, identity, frames }).await.is_some() {
@@ -69,6 +46,12 @@ impl CoapGateway {
         let _ = tokio::time::timeout(self.0.config.settings.ack_timeout, stream.shutdown()).await;
     }
 
+    fn has_proxy_protocol(&self) -> bool {
+        self.0.devices.limits.proxy_protocol
+    }
+}
+
+impl CoapGateway {
     /// `None` if the gateway has ended.
     async fn tell(&self, command: Command) -> Option<()> {
         self.0.commands.send(command).await.ok()

@@ -20,7 +20,7 @@ use tickwire_pubsub::{MemberState, NodeId, Topic};
 
 use crate::{
     access::{
-        admission::{ConnectionLimiter, LimitExceeded},
+        admission::LimitExceeded,
         gate::Denied,
         revocations::{RightsEnd, RightsWatch},
         settings::RoomRule,
@@ -32,23 +32,15 @@ use crate::{
     },
     reading::{
         Form, ReadError, ReadParams, ReadPermit, Updates,
-        streams::{StreamEnd, StreamRegistry, StreamSubscription},
+        streams::{StreamEnd, StreamSubscription},
     },
     runtime::telemetry,
 };
-
-/// The parts of the node that the gateway uses in addition to the hub.
-#[derive(Debug)]
-pub(crate) struct CoapParts {
-    pub(crate) streams: Arc<StreamRegistry>,
-    pub(crate) limiter: Arc<ConnectionLimiter>,
-}
 
 /// The node, as its CoAP gateway sees it.
 #[derive(Debug)]
 pub(super) struct CoapHost {
     devices: Arc<Devices>,
-    parts: CoapParts,
     node: u64,
 }
 
@@ -102,8 +94,8 @@ fn when_published(published: Published) -> Answer<()> {
 }
 
 impl CoapHost {
-    pub(super) fn new(devices: Arc<Devices>, parts: CoapParts) -> Self {
-        Self { node: number_of(devices.parts.peers.local()), devices, parts }
+    pub(super) fn new(devices: Arc<Devices>) -> Self {
+        Self { node: number_of(devices.core.peers.local()), devices }
     }
 
     /// The secret and the owner of the API key with this name.
@@ -122,7 +114,7 @@ impl CoapHost {
 
     /// Reports when the script must be asked again for the rights of a pre-shared key.
     pub(super) fn watch_rights(&self, credential: &Credential) -> Option<RightsWatch> {
-        self.devices.parts.settings.watch_rights(principal_of(credential))
+        self.devices.core.settings.watch_rights(principal_of(credential))
     }
 
     /// Asks the script again after a disconnect. A withdrawn key gets no new rights.
@@ -160,7 +152,7 @@ impl CoapHost {
         filter: &Filter,
     ) -> Result<(StreamSubscription, ReadPermit), Refusal> {
         let permit = self.permit(credential, filter)?.ok_or_else(|| denied(Reason::NotAuthorized, filter.as_str()))?;
-        let streams = &self.parts.streams;
+        let streams = &self.devices.core.streams;
         streams.catalog.check_symbol(&permit).map_err(not_followed)?;
         let stream = StreamSubscription::new(streams, Some(principal_of(credential)), "coap", None);
         Ok((stream.map_err(not_followed)?.without_max_age(), permit))
@@ -227,7 +219,7 @@ impl Host for CoapHost {
     }
 
     fn is_serving(&self, node: u64) -> bool {
-        let view = self.devices.parts.peers.view();
+        let view = self.devices.core.peers.view();
         view.members().iter().any(|it| number_of(&it.node) == node && it.linked && it.state != MemberState::Draining)
     }
 
@@ -269,7 +261,7 @@ impl Host for CoapHost {
     }
 
     fn pace_login(&self, address: SocketAddr) -> Result<(), Refusal> {
-        let admission = &self.parts.limiter.admission;
+        let admission = &self.devices.core.limiter.admission;
         if admission.is_direct(address.ip()) {
             admission.pace(address.ip(), Instant::now()).map_err(over_limit)
         } else {
@@ -278,7 +270,7 @@ impl Host for CoapHost {
     }
 
     fn admit(&self, credential: &Credential, peer: Peer) -> Result<Option<Permit>, Refusal> {
-        let admission = &self.parts.limiter.admission;
+        let admission = &self.devices.core.limiter.admission;
         // The listener has counted a connection for its address.
         let is_counted = peer.transport.is_reliable() || !admission.is_direct(peer.address.ip());
         let address = if is_counted { None } else { admission.request(peer.address.ip()).map_err(over_limit)? };
@@ -299,7 +291,7 @@ impl Host for CoapHost {
 
     fn newest(&self, credential: &Credential, filter: &Filter) -> Answer<Option<Bytes>> {
         let permit = self.permit(credential, filter);
-        let catalog = Arc::clone(&self.parts.streams.catalog);
+        let catalog = Arc::clone(&self.devices.core.streams.catalog);
         let settings = self.devices.settings();
         Box::pin(async move {
             let Some(permit) = permit?.filter(|permit| catalog.check_symbol(permit).is_ok()) else { return Ok(None) };

@@ -21,7 +21,7 @@ use tickwire_broker::Credential;
 use tickwire_coap::{Peer, Refusal, Server};
 use tokio::sync::{mpsc, oneshot};
 
-pub(crate) use self::{host::CoapParts, reports::CoapReport, task::CoapTask};
+pub(crate) use self::task::CoapTask;
 use super::messages::Devices;
 use crate::config::CoapConfig;
 
@@ -70,11 +70,6 @@ impl CoapGateway {
             last_link: AtomicU32::new(0),
             clients: AtomicUsize::new(0),
         }))
-    }
-
-    /// Whether connections may begin with a header of the PROXY protocol.
-    pub(crate) fn has_proxy_protocol(&self) -> bool {
-        self.0.devices.limits.proxy_protocol
     }
 
     /// The clients that have their session at this node, and the anonymous observers.

@@ -3,27 +3,23 @@
 use std::time::Duration;
 
 use hashbrown::HashMap;
+use serde_json::json;
 use tickwire_coap::Server;
 use tickwire_pubsub::Topic;
 use tickwire_workers::survey::{ClientReport, SocketOrder, SocketQuery, TopicQuery, UserOrder, UserQuery, UserReport};
 
 use super::CoapGateway;
-use crate::extensions::devices::messages::name_of;
-
-/// A client, as operators see it.
-#[derive(Debug)]
-pub(crate) struct CoapReport {
-    pub(crate) client: ClientReport,
-    pub(crate) observations: usize,
-    /// The topics of some observations.
-    pub(crate) topics: Vec<Topic>,
-    pub(crate) idle: Duration,
-    pub(crate) age: Duration,
-}
+use crate::{
+    extensions::devices::messages::name_of,
+    operate::observe::{
+        Row,
+        rows::{self, row, seconds},
+    },
+};
 
 impl CoapGateway {
     /// The clients that come first in the order of the query. They have only their observations, an idle time and an age to be sorted by.
-    pub(crate) async fn reports(&self, query: SocketQuery) -> Vec<CoapReport> {
+    pub(crate) async fn reports(&self, query: SocketQuery) -> Vec<Row> {
         self.inspect(move |server| reports(server, &query)).await
     }
 
@@ -79,7 +75,7 @@ fn first_by<T>(mut items: Vec<T>, limit: usize, reverse: bool, rank: impl Fn(&T)
     items
 }
 
-fn reports(server: &Server, query: &SocketQuery) -> Vec<CoapReport> {
+fn reports(server: &Server, query: &SocketQuery) -> Vec<Row> {
     let filter = query.filter.to_lowercase();
     let matches = |client: &tickwire_coap::ClientReport<'_>| {
         filter.is_empty()
@@ -93,23 +89,24 @@ fn reports(server: &Server, query: &SocketQuery) -> Vec<CoapReport> {
         _ => millis(client.age),
     };
     let clients = first_by(server.clients().filter(matches).collect(), query.limit, query.reverse, rank);
-    let report = |client: tickwire_coap::ClientReport<'_>| CoapReport {
-        client: ClientReport {
-            peer: client.address,
-            user: client.user.map(str::to_owned),
-            id: client.id.map(str::to_owned),
-            protocol: "coap",
-            transport: client.transport.as_str(),
-        },
-        observations: client.filters.len(),
-        topics: client
-            .filters
-            .iter()
-            .take(query.topics)
-            .filter_map(|it| Topic::new(&name_of(it.as_str())?).ok())
-            .collect(),
-        idle: client.idle,
-        age: client.age,
-    };
-    clients.into_iter().map(report).collect()
+    clients.iter().map(|client| client_row(client, query.topics)).collect()
+}
+
+/// A CoAP client has no socket of its own, so it is disconnected by its user or its id.
+fn client_row(client: &tickwire_coap::ClientReport<'_>, topics: usize) -> Row {
+    let mut columns = rows::client(&ClientReport {
+        peer: client.address,
+        user: client.user.map(str::to_owned),
+        id: client.id.map(str::to_owned),
+        protocol: "coap",
+        transport: client.transport.as_str(),
+    });
+    let topics: Vec<_> = client.filters.iter().take(topics).filter_map(|filter| name_of(filter.as_str())).collect();
+    columns.extend(row(json!({
+        "joins": client.filters.len(),
+        "topics": topics,
+        "idle_s": seconds(client.idle),
+        "age_s": seconds(client.age),
+    })));
+    columns
 }

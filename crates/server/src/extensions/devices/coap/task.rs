@@ -3,7 +3,7 @@
 use std::{
     future::poll_fn,
     io,
-    net::{SocketAddr, UdpSocket},
+    net::UdpSocket,
     pin::{Pin, pin},
     sync::{Arc, atomic::Ordering},
     task::{Context, Poll},
@@ -22,11 +22,7 @@ use tickwire_workers::catch_panic;
 use tokio::{sync::mpsc, time::Sleep};
 use tokio_util::sync::CancellationToken;
 
-use super::{
-    COMMANDS_MAX, CoapGateway, Command,
-    datagrams::DatagramSocket,
-    host::{CoapHost, CoapParts},
-};
+use super::{COMMANDS_MAX, CoapGateway, Command, datagrams::DatagramSocket, host::CoapHost};
 use crate::{access::revocations::RightsWatch, runtime::telemetry};
 
 /// How many batches of datagrams are read before other tasks have their turn.
@@ -73,17 +69,13 @@ fn guarded<T>(work: impl FnOnce() -> T) -> Option<T> {
 
 impl CoapTask {
     /// Call it within the runtime, once for a gateway.
-    pub(crate) fn new(
-        gateway: &CoapGateway,
-        parts: CoapParts,
-        plain: Option<UdpSocket>,
-        secure: Option<UdpSocket>,
-    ) -> io::Result<Self> {
+    pub(crate) fn new(gateway: &CoapGateway, plain: Option<UdpSocket>, secure: Option<UdpSocket>) -> io::Result<Self> {
         let shared = &gateway.0;
         let mut settings = shared.config.settings.clone();
         // Each ticker and room is a stream, and forged addresses must leave most streams to others.
-        settings.unverified_observations = settings.unverified_observations.min(parts.limiter.open_max() / 4);
-        let host = Arc::new(CoapHost::new(Arc::clone(&shared.devices), parts));
+        settings.unverified_observations =
+            settings.unverified_observations.min(shared.devices.core.limiter.open_max() / 4);
+        let host = Arc::new(CoapHost::new(Arc::clone(&shared.devices)));
         let secure = secure.map(DatagramSocket::new).transpose()?.map(|socket| {
             let host = Arc::clone(&host);
             let now = Instant::now();
@@ -106,11 +98,6 @@ impl CoapTask {
             host,
             secure,
         })
-    }
-
-    /// The addresses of `listen.coap` and `listen.coaps`.
-    pub(crate) fn addresses(&self) -> [Option<SocketAddr>; 2] {
-        [self.plain.as_ref(), self.secure.as_ref().map(|port| &port.socket)].map(|socket| Some(socket?.address))
     }
 
     /// Serves the clients until `drain` is cancelled. Then it tells the observers, and answers the requests that have begun.

@@ -15,8 +15,8 @@ use tickwire_market::{Moment, Symbol};
 use tickwire_pubsub::{Broadcast, Payload, Topic};
 
 use super::{
+    MessageTap,
     channel::{EVENT, to_payload},
-    hub::DeviceParts,
     metrics::dropped,
     rights::{Topics, name_of, route_of},
 };
@@ -25,7 +25,7 @@ use crate::{
     auth,
     auth::{Identity, Principal},
     config::ChannelKind,
-    extensions::scripts::runner::Scripts,
+    node::Core,
     runtime::{metrics, telemetry},
     topics::room::RoomMessage,
 };
@@ -33,8 +33,8 @@ use crate::{
 /// The node, as its broker sees it.
 #[derive(Debug)]
 pub(super) struct NodeHost {
-    pub(super) parts: DeviceParts,
-    pub(super) scripts: Arc<Scripts>,
+    pub(super) core: Arc<Core>,
+    pub(super) tap: Arc<dyn MessageTap>,
     /// Packets are handled on worker threads, which have no runtime of their own.
     pub(super) runtime: tokio::runtime::Handle,
     pub(super) started_at: Instant,
@@ -91,14 +91,14 @@ impl Host for NodeHost {
 
     fn spawn(&self, name: &'static str, task: BoxFuture<'static, ()>) {
         let _runtime = self.runtime.enter();
-        let cancel = self.parts.tasks.cancelled().clone();
-        self.parts.tasks.spawn(name, async move {
+        let cancel = self.core.lifecycle.backend.cancelled().clone();
+        self.core.lifecycle.backend.spawn(name, async move {
             cancel.run_until_cancelled(task).await;
         });
     }
 
     fn expected_nodes(&self) -> usize {
-        self.parts.settings.load().config.cluster.expect.unwrap_or(0) as usize
+        self.core.settings.load().config.cluster.expect.unwrap_or(0) as usize
     }
 
     fn name_of(&self, credential: &Credential) -> Option<Arc<str>> {
@@ -107,7 +107,7 @@ impl Host for NodeHost {
 
     fn route(&self, credential: &Credential, filter: &Filter) -> Option<Route> {
         let principal = principal_of(credential);
-        match Topics(&self.parts.settings.load()).may_subscribe(&self.parts.catalog, principal, filter) {
+        match Topics(&self.core.settings.load()).may_subscribe(&self.core.catalog, principal, filter) {
             Ok(permit) => Some(route_of(principal, filter, permit.as_ref())),
             // The session keeps the room. Its gateway checks again before it follows it.
             Err(super::GUARD_MISSING) => Some(Route::Gateway),
@@ -116,7 +116,7 @@ impl Host for NodeHost {
     }
 
     fn may_read(&self, credential: &Credential, topic: &str) -> bool {
-        let settings = self.parts.settings.load();
+        let settings = self.core.settings.load();
         let topics = Topics(&settings);
         topics.name_for_rights(topic).is_some_and(|name| topics.may_receive(principal_of(credential), &name).is_ok())
     }
@@ -129,14 +129,14 @@ impl Host for NodeHost {
     fn restore_rights(&self, owner: &str, SavedRights { may_use_devices, allow }: SavedRights) -> Credential {
         let principal = match identity_of(owner) {
             // Its rights are in the settings.
-            Identity::Anonymous if owner.is_empty() => self.parts.settings.load().auth.anonymous(),
+            Identity::Anonymous if owner.is_empty() => self.core.settings.load().auth.anonymous(),
             identity => Principal::restore(identity, auth::SavedRights { may_use_devices, allow }),
         };
         Arc::new(principal)
     }
 
     fn offline_messages(&self, topic: &str) -> usize {
-        let settings = self.parts.settings.load();
+        let settings = self.core.settings.load();
         match name_of(topic).and_then(|name| settings.channel_of(&name)).map(|setting| &setting.rule.kind) {
             Some(ChannelKind::Topic { offline_messages }) => *offline_messages,
             _ => 0,
@@ -144,20 +144,20 @@ impl Host for NodeHost {
     }
 
     fn broadcast(&self, message: &Message, channel: Option<&Topic>) -> bool {
-        self.scripts.offer_device_message(message);
+        self.tap.offer(message);
         let named = || name_of(&message.topic).and_then(|name| Topic::new(&name).ok());
         let Some(topic) = channel.cloned().or_else(named) else { return false };
         // The subscribers of a name such as `stats:EURUSD` get only the values of the server.
-        if !self.parts.pubsub.wants(&topic) || self.parts.settings.load().channel_of(&topic).is_none() {
+        if !self.core.pubsub.wants(&topic) || self.core.settings.load().channel_of(&topic).is_none() {
             return false;
         }
         let broadcast = Broadcast::lossless(topic, EVENT.into(), to_payload(&message.payload), Instant::now());
-        self.parts.pubsub.broadcast(&[Arc::new(broadcast)]);
+        self.core.pubsub.broadcast(&[Arc::new(broadcast)]);
         true
     }
 
     fn symbols(&self, known: u64) -> Vec<String> {
-        let symbols = self.parts.market.owned_symbols();
+        let symbols = self.core.market.owned_symbols();
         if fingerprint_of_symbols(&symbols) == known {
             return Vec::new();
         }
@@ -183,11 +183,11 @@ impl NodeHost {
             DeviceEvent::Unreachable => "unreachable",
         };
         let Ok(topic) = Topic::new(DEVICE_EVENTS) else { return };
-        let history = self.parts.settings.load().room_rule(DEVICE_EVENTS).map_or(0, |rule| rule.history);
+        let history = self.core.settings.load().room_rule(DEVICE_EVENTS).map_or(0, |rule| rule.history);
         let payload = json!({"device": device, "client_id": client_id, "at": Moment::now().unix_us}).to_string();
         let message = RoomMessage { event: event.into(), payload: Payload::Json(payload.into()) };
         // It is sent already, or waits for the node that keeps the history.
-        drop(self.parts.rooms.publish(history, &topic, message, None, Moment::now()));
+        drop(self.core.rooms.publish(history, &topic, message, None, Moment::now()));
     }
 }
 

@@ -10,12 +10,11 @@ use ::metrics::gauge;
 use futures_util::future::join_all;
 use hashbrown::HashSet;
 use tickwire_broker::{
-    Broker, BrokerParts, Limits, Published, SessionId, StoreKind,
-    unstable::{overrun_slow_clients, slow_clients},
+    Broker, BrokerParts, Limits, Message, Published, SessionId, StoreKind,
+    unstable::{held_sessions, overrun_slow_clients, slow_clients},
 };
-use tickwire_market::Market;
 use tickwire_mqtt::{Filter, Reason};
-use tickwire_pubsub::{Broadcast, PubSub, Sink, Subscription, Topic, requests::PeerClient};
+use tickwire_pubsub::{Broadcast, Sink, Subscription, Topic};
 
 use super::{
     host::{NodeHost, principal_of},
@@ -25,37 +24,28 @@ use super::{
 use crate::{
     access::{
         disconnect::{Selection, Sessions},
-        settings::{ActiveSettings, SettingsHandle},
+        settings::ActiveSettings,
     },
     auth::Principal,
     config::MqttConfig,
-    reading::{Catalog, ReadPermit},
-    runtime::lifecycle::Tasks,
-    topics::room::Rooms,
+    node::Core,
+    reading::ReadPermit,
 };
 
 /// How long a command may take, if the sender says nothing else.
 pub(crate) const COMMAND_DEADLINE: Duration = Duration::from_secs(10);
 pub(crate) const COMMAND_DEADLINE_MAX: Duration = Duration::from_secs(300);
 
-/// The parts of the node that devices use.
-#[derive(Debug, Clone)]
-pub(crate) struct DeviceParts {
-    pub(crate) settings: SettingsHandle,
-    pub(crate) catalog: Arc<Catalog>,
-    pub(crate) pubsub: PubSub,
-    pub(crate) market: Market,
-    pub(crate) rooms: Arc<Rooms>,
-    pub(crate) peers: PeerClient,
-    /// For work that continues after the request that caused it.
-    pub(crate) tasks: Tasks,
+/// Sees each message that a client publishes at this node.
+pub(crate) trait MessageTap: Send + Sync + std::fmt::Debug {
+    fn offer(&self, message: &Message);
 }
 
 /// The sessions and messages of a node.
 #[derive(Debug)]
 pub(crate) struct Devices {
     pub(crate) broker: Arc<Broker>,
-    pub(crate) parts: DeviceParts,
+    pub(crate) core: Arc<Core>,
     pub(crate) limits: MqttConfig,
     /// Whether the node can have sessions, for MQTT, CoAP or own code.
     pub(crate) has_gateways: bool,
@@ -73,18 +63,18 @@ impl Sink for Nobody {
 
 impl Devices {
     /// Call it within the runtime. A reload does not change the settings that it reads.
-    pub(crate) fn new(parts: DeviceParts, has_gateways: bool) -> Self {
-        let settings = parts.settings.load();
+    pub(crate) fn new(core: Arc<Core>, has_gateways: bool, tap: Arc<dyn MessageTap>) -> Self {
+        let settings = core.settings.load();
         let limits = settings.config.mqtt.clone();
         let store = settings.config.store.place.as_ref();
         let broker = Broker::new(BrokerParts {
             host: Arc::new(NodeHost {
-                parts: parts.clone(),
-                scripts: Arc::clone(&settings.fixed.scripts),
+                core: Arc::clone(&core),
+                tap,
                 runtime: tokio::runtime::Handle::current(),
                 started_at: Instant::now(),
             }),
-            peers: parts.peers.clone(),
+            peers: core.peers.clone(),
             limits: broker_limits(&limits),
             has_gateways,
             store: store.map(|store| if store.is_shared() { StoreKind::Shared } else { StoreKind::Own }),
@@ -92,11 +82,11 @@ impl Devices {
         if settings.extra.overruns_slow_clients {
             overrun_slow_clients(&broker);
         }
-        let subscription = (has_gateways && !parts.peers.is_single_node()).then(|| {
+        let subscription = (has_gateways && !core.peers.is_single_node()).then(|| {
             let topic = Topic::new("\u{1}mqtt").expect("the topic is short");
-            parts.pubsub.subscribe(&topic, parts.pubsub.attach(Arc::new(Nobody)))
+            core.pubsub.subscribe(&topic, core.pubsub.attach(Arc::new(Nobody)))
         });
-        Self { broker, parts, limits, has_gateways, _subscription: subscription }
+        Self { broker, core, limits, has_gateways, _subscription: subscription }
     }
 
     /// The longest command to a device. Its packet also has a topic.
@@ -104,19 +94,14 @@ impl Devices {
         self.limits.packet_bytes / 2
     }
 
-    /// Whether clients can connect over WebSocket. A reload does not change it.
-    pub(crate) fn accepts_websockets(&self) -> bool {
-        self.limits.websocket
-    }
-
     /// The settings in force.
     pub(crate) fn settings(&self) -> Arc<ActiveSettings> {
-        self.parts.settings.load()
+        self.core.settings.load()
     }
 
     /// Checks whether a device may subscribe to a filter. There is no permit if the messages come from the broker.
     pub(crate) fn may_subscribe(&self, principal: &Principal, filter: &Filter) -> Result<Option<ReadPermit>, Reason> {
-        Topics(&self.settings()).may_subscribe(&self.parts.catalog, principal, filter)
+        Topics(&self.settings()).may_subscribe(&self.core.catalog, principal, filter)
     }
 
     /// The topics with subscribers by name, by their names elsewhere, and how many there are. Those with most subscribers come first.
@@ -156,6 +141,10 @@ impl Devices {
 }
 
 impl Sessions for Devices {
+    fn count(&self) -> usize {
+        held_sessions(&self.broker)
+    }
+
     fn disconnect(&self, Selection { users, ids }: &Selection) {
         let has_login = |id: &SessionId| {
             ids.contains(&*id.client_id) || id.owner.split_once(':').is_some_and(|(_, name)| users.contains(name))
@@ -163,7 +152,7 @@ impl Sessions for Devices {
         let removals = tickwire_coap::end_logins(&self.broker, has_login);
         if !removals.is_empty() {
             // Each node removes the same logins, also one that it has just renewed. So a failure needs no repeat.
-            self.parts.tasks.spawn("disconnect", async move {
+            self.core.lifecycle.backend.spawn("disconnect", async move {
                 join_all(removals.into_iter().map(Published::result)).await;
             });
         }

@@ -3,9 +3,11 @@
 use bytes::Bytes;
 use serde::Deserialize;
 use serde_json::value::RawValue;
-use tickwire_market::{State, Status, TICKER_PREFIX};
+use tickwire_market::{State, TICKER_PREFIX};
 use tickwire_presence::OCCUPANCY_PREFIX;
 use tickwire_pubsub::{Broadcast, Class, Payload, Role, json::append_members};
+
+use crate::topics::ticker::{with_member, with_status};
 
 /// The payload of a message that stands for `n` updates.
 pub(crate) fn merged_content(message: &Broadcast, n: u64) -> Option<Bytes> {
@@ -23,21 +25,6 @@ pub(crate) fn with_n(payload: Bytes, n: u64) -> Bytes {
     let mut merged = Vec::with_capacity(payload.len() + 24);
     append_members(&mut merged, &payload, |out| out.extend_from_slice(format!("\"n\":{n}").as_bytes()));
     merged.into()
-}
-
-/// The newest value of a ticker, with a mark if it is not live.
-pub(crate) fn marked(quote: Bytes, status: Status) -> Bytes {
-    if status.state == State::Ok { quote } else { with_status(&quote, status.state.as_str()) }
-}
-
-fn with_status(quote: &[u8], status: &str) -> Bytes {
-    with_member(quote, &format!("\"status\":\"{status}\""))
-}
-
-fn with_member(object: &[u8], member: &str) -> Bytes {
-    let mut longer = Vec::with_capacity(object.len() + member.len() + 1);
-    append_members(&mut longer, object, |out| out.extend_from_slice(member.as_bytes()));
-    longer.into()
 }
 
 /// The payload of a message. `None` if devices do not get it: a status without a value, and the presence of a room, would look like its messages.

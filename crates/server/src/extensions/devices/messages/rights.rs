@@ -181,7 +181,7 @@ impl<'a> Topics<'a> {
         let Some(guard) = self.0.mqtt_channel_of(name).and_then(|setting| setting.guard.as_ref()) else {
             return Ok(());
         };
-        let admits = self.0.fixed.scripts.admits_without_join(guard, principal).ok_or(GUARD_MISSING)?;
+        let admits = self.0.fixed.authorizer.admits_without_join(guard, principal).ok_or(GUARD_MISSING)?;
         if admits { Ok(()) } else { Err(Reason::NotAuthorized) }
     }
 

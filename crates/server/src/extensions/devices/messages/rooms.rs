@@ -5,14 +5,16 @@ use std::{net::IpAddr, sync::Arc};
 use bytes::Bytes;
 use tickwire_broker::{Published, Refusal};
 use tickwire_market::{Answer, Moment};
-use tickwire_pubsub::{OriginId, Payload, Topic};
+use tickwire_pubsub::{OriginId, Topic};
 use tokio::sync::oneshot;
 
 use super::{Devices, channel::to_payload};
 use crate::{
-    access::settings::RoomRule,
+    access::{
+        authorizer::{GuardRefusal, GuardedClient, UntypedMessage},
+        settings::RoomRule,
+    },
     auth::Principal,
-    extensions::scripts::runner::{Caller, GuardRefusal, GuardedMessage, client_of},
     topics::room::{PublishError, RoomMessage, Rooms},
 };
 
@@ -43,27 +45,24 @@ impl Devices {
         let settings = self.settings();
         let message = RoomMessage { event: event.into(), payload: to_payload(payload) };
         let Some(guard) = settings.guard_of(room) else {
-            return publish(&self.parts.rooms, rule.history, room, message, from.origin);
+            return publish(&self.core.rooms, rule.history, room, message, from.origin);
         };
-        let client = client_of(from.principal, Some(from.address));
-        let payload = match settings.fixed.scripts.takes_bytes(guard, &client) {
-            true => Payload::Binary(payload.clone()),
-            false => message.payload.clone(),
-        };
-        let guarded = GuardedMessage { client, topic: room.as_str().into(), event: event.into(), payload };
+        let client = GuardedClient::new(from.principal, Some(from.address));
+        let untyped = UntypedMessage { topic: room, event, bytes: payload, parsed: message.payload.clone() };
         let (sender, published) = oneshot::channel();
-        let rooms = Arc::clone(&self.parts.rooms);
+        let rooms = Arc::clone(&self.core.rooms);
         let history = rule.history;
         let room = room.clone();
         // Futures of several messages would overtake each other, so the task of the script publishes them.
-        settings.fixed.scripts.message(guard, guarded, Caller::InTask, move |decision, _| {
+        let decided = move |decision| {
             drop(sender.send(match decision {
                 Ok(payload) => publish(&rooms, history, &room, RoomMessage { payload, ..message }, from.origin),
                 Err(GuardRefusal::Unknown) => Published::Now(Err(Refusal::Unreachable)),
                 Err(refusal) if refusal.is_temporary() => Published::Now(Err(Refusal::NodeFull)),
                 Err(_) => Published::Now(Err(Refusal::Guard)),
             }));
-        });
+        };
+        settings.fixed.authorizer.check_message(guard, &client, untyped, Box::new(decided));
         Published::Later(Box::pin(async move { published.await.map_err(|_| Refusal::Leaving)?.result().await }))
     }
 }

@@ -2,40 +2,42 @@
 
 use std::{io, net::IpAddr, num::NonZeroU32, sync::Arc, time::Duration};
 
+use async_trait::async_trait;
 use bytes::Bytes;
-use futures_util::future::BoxFuture;
+use futures_util::FutureExt as _;
 use hyper::upgrade::Upgraded;
 use hyper_util::rt::TokioIo;
 use parking_lot::Mutex;
 use tickwire_broker::{ConnectRefusal, Connecting};
 use tickwire_channels::{CloseCode, Workers, websocket::close_frame};
 use tickwire_mqtt::{
-    Connect, DecodeError, Dialect, Packet, PacketLength, Reason, Version, Will, has_too_many_levels, write,
+    Connect, ConnectStart, DecodeError, Dialect, Packet, PacketLength, Reason, Version, Will, has_too_many_levels,
+    write,
 };
-use tickwire_workers::{Adopting, Transport};
+use tickwire_workers::{Adopting, Pool, Transport};
 use tokio::{
     io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _},
     net::TcpStream,
     time::{Instant, error::Elapsed},
 };
-use tokio_rustls::server::TlsStream;
 
 use super::{
     PROTOCOL,
-    all_tickers::AllTickers,
     client::MqttClient,
     publish::{ALIAS_MAX, RECEIVE_MAXIMUM},
-    websocket::{self, FramedStart},
+    websocket,
+    websocket::FramedStart,
 };
 use crate::{
     access::{
-        admission::{Connection, ConnectionLimiter, LimitExceeded},
+        admission::{Connection, LimitExceeded},
         gate,
         gate::Denied,
     },
-    auth::{AuthError, Identity, Principal, common_name},
+    auth::{AuthError, Identity, Principal},
     extensions::devices::messages::{Devices, Place, ShownTopic, Topics, is_to_user, metrics, session_id},
-    runtime::{lifecycle::Lifecycle, telemetry},
+    protocols::listener::{AcceptedStream, PortProtocol, Takeover},
+    runtime::telemetry,
 };
 
 /// The longest first packet. It has at most a will, a user name and a password, each shorter than 64 KiB.
@@ -52,44 +54,8 @@ const GOODBYE: Duration = Duration::from_secs(1);
 #[derive(Debug)]
 pub(crate) struct Gateway {
     pub(crate) devices: Arc<Devices>,
-    pub(crate) tickers: Arc<AllTickers>,
-    pub(crate) limiter: Arc<ConnectionLimiter>,
     pub(crate) workers: Workers,
-    pub(crate) lifecycle: Lifecycle,
 }
-
-/// A connection that a worker can take over.
-pub(crate) trait IntoTransport: AsyncRead + AsyncWrite + Unpin + Send {
-    /// The name in the client's certificate.
-    fn certificate(&self) -> Option<String>;
-
-    /// Returns the parts of the connection.
-    fn into_transport(self) -> io::Result<Transport>;
-}
-
-impl IntoTransport for TcpStream {
-    fn certificate(&self) -> Option<String> {
-        None
-    }
-
-    fn into_transport(self) -> io::Result<Transport> {
-        self.into_std().map(Transport::Tcp)
-    }
-}
-
-impl IntoTransport for TlsStream<TcpStream> {
-    fn certificate(&self) -> Option<String> {
-        common_name(self.get_ref().1.peer_certificates()?.first()?)
-    }
-
-    fn into_transport(self) -> io::Result<Transport> {
-        let (stream, session) = self.into_inner();
-        stream.into_std().map(|stream| Transport::Tls(stream, Box::new(session)))
-    }
-}
-
-/// A session that is being opened. The error is the answer to the client, which may be empty.
-pub(crate) type Opening = BoxFuture<'static, Result<MqttClient, Bytes>>;
 
 /// How a client has connected.
 struct Arrival {
@@ -142,29 +108,12 @@ impl From<LimitExceeded> for Refused {
     }
 }
 
-impl Gateway {
-    /// Whether connections may begin with a header of the PROXY protocol.
-    pub(crate) fn has_proxy_protocol(&self) -> bool {
-        self.devices.limits.proxy_protocol
-    }
-
-    /// Tells a client that there are too many connections.
-    pub(crate) async fn refuse(&self, mut stream: impl AsyncRead + AsyncWrite + Unpin) -> io::Result<()> {
-        let mut bytes = Vec::new();
-        // Closing a connection with unread bytes resets it, and the client loses the answer.
-        read_packet(&mut stream, &mut bytes).await?;
-        refuse(&mut stream, &write::refused(Dialect::of_connect(&bytes).version(), Reason::QuotaExceeded)).await
-    }
-
-    /// Serves a connection until a worker has it, or it is refused. `bytes` were read already.
-    pub(crate) async fn serve(
-        &self,
-        mut stream: impl IntoTransport,
-        mut bytes: Vec<u8>,
-        connection: Connection,
-        until: Instant,
-    ) {
-        let read = tokio::time::timeout_at(until, read_packet(&mut stream, &mut bytes)).await;
+#[async_trait]
+impl PortProtocol for Gateway {
+    /// Serves a connection until a worker has it, or it is refused.
+    async fn serve(&self, mut stream: AcceptedStream, connection: Connection, until: Instant) {
+        let (mut bytes, mut unread) = stream.take_read();
+        let read = tokio::time::timeout_at(until, read_packet(&mut unread, &mut bytes)).await;
         let Some(len) = first_packet(read) else { return };
         let (packet, rest) = bytes.split_at(len);
         let how = Arrival { connection, certificate: stream.certificate(), framed: None };
@@ -172,26 +121,64 @@ impl Gateway {
         self.answer(stream, opened, Bytes::copy_from_slice(rest)).await;
     }
 
-    /// Opens a session for the first packet of a connection without TLS. `None` if the packet is not complete. The result has the length of the packet.
-    pub(crate) fn open_plain(self: &Arc<Self>, bytes: &[u8], connection: &Connection) -> Option<(Opening, usize)> {
-        let Ok(PacketLength::Known(len)) = PacketLength::read(bytes, CONNECT_BYTES_MAX) else { return None };
-        let packet = Bytes::copy_from_slice(bytes.get(..len)?);
-        let how = Arrival { connection: connection.clone(), certificate: None, framed: None };
-        let gateway = Arc::clone(self);
-        Some((Box::pin(async move { gateway.open(&packet, how).await }), len))
+    fn has_proxy_protocol(&self) -> bool {
+        self.devices.limits.proxy_protocol
     }
 
+    fn workers(&self) -> Option<&Pool> {
+        Some(self.workers.pool())
+    }
+
+    fn take_over(
+        self: Arc<Self>,
+        stream: mio::net::TcpStream,
+        read: &[u8],
+        connection: &Connection,
+        adopting: &mut Adopting<'_>,
+    ) -> Takeover {
+        let (packet, rest) = match PacketLength::read(read, CONNECT_BYTES_MAX) {
+            Ok(PacketLength::Known(len)) if len <= read.len() => read.split_at(len),
+            _ => return Takeover::Declined(stream),
+        };
+        let packet = Bytes::copy_from_slice(packet);
+        let leftover = Bytes::copy_from_slice(rest);
+        let how = Arrival { connection: connection.clone(), certificate: None, framed: None };
+        let gateway = Arc::clone(&self);
+        let mut opening = Box::pin(async move { gateway.open(&packet, how).await });
+        // To verify a signature takes long.
+        let is_costly = ConnectStart::read(read).is_some_and(|start| start.has_password);
+        let opened = if is_costly { None } else { opening.as_mut().now_or_never() };
+        if let Some(Ok(client)) = opened {
+            self.adopt(adopting, Ok(Transport::Prepared(stream.into())), client, leftover);
+            return Takeover::Done;
+        }
+        Takeover::Later(Box::pin(async move {
+            let opened = match opened {
+                Some(opened) => opened,
+                None => opening.await,
+            };
+            if let Ok(stream) = TcpStream::from_std(stream.into()) {
+                self.answer(AcceptedStream::Plain(stream, Vec::new()), opened, leftover).await;
+            }
+        }))
+    }
+
+    async fn refuse(&self, stream: AcceptedStream) -> io::Result<()> {
+        let mut stream = stream.into_bytes();
+        let mut bytes = Vec::new();
+        // Closing a connection with unread bytes resets it, and the client loses the answer.
+        read_packet(&mut stream, &mut bytes).await?;
+        refuse(&mut stream, &write::refused(Dialect::of_connect(&bytes).version(), Reason::QuotaExceeded)).await
+    }
+}
+
+impl Gateway {
     /// Gives a connection to a worker, or tells its client why it is refused.
-    pub(crate) async fn answer(
-        &self,
-        mut stream: impl IntoTransport,
-        opened: Result<MqttClient, Bytes>,
-        leftover: Bytes,
-    ) {
+    async fn answer(&self, stream: AcceptedStream, opened: Result<MqttClient, Bytes>, leftover: Bytes) {
         match opened {
             Ok(client) => self.adopt(&mut self.workers.pool().adopting(), stream.into_transport(), client, leftover),
             Err(refusal) => {
-                let _ = tokio::time::timeout(GOODBYE, refuse(&mut stream, &refusal)).await;
+                let _ = tokio::time::timeout(GOODBYE, refuse(&mut stream.into_bytes(), &refusal)).await;
             }
         }
     }
@@ -264,7 +251,7 @@ impl Gateway {
         dialect: Dialect,
         Arrival { connection, certificate, framed }: Arrival,
     ) -> Result<MqttClient, Refused> {
-        if self.lifecycle.refuses_sockets() {
+        if self.devices.core.lifecycle.refuses_sockets() {
             return Err(Reason::ServerUnavailable.into());
         }
         if connect.has_auth_method {
@@ -282,7 +269,7 @@ impl Gateway {
                 cause: format!("the client may not publish its will on {}", ShownTopic(&will.message.topic)),
             })?;
         }
-        let permit = self.limiter.admit_socket(&connection, principal.user().map(|user| &**user))?;
+        let permit = self.devices.core.limiter.admit_socket(&connection, principal.user().map(|user| &**user))?;
         let chosen = connect.client_id.is_empty().then(|| format!("auto-{:032x}", fastrand::u128(..)));
         let connecting = Connecting {
             id: session_id(&principal, chosen.as_deref().unwrap_or(connect.client_id)),
@@ -320,9 +307,14 @@ impl Gateway {
             packet_max: connect.packet_max.map_or(usize::MAX, |max| max as usize),
             own_packet_max: limits.packet_bytes,
             idle_timeout: Duration::from_millis(1_500 * u64::from(keep_alive)),
-            messages_per_second: NonZeroU32::new(self.devices.parts.settings.load().config.limits.messages_per_second),
+            messages_per_second: NonZeroU32::new(self.devices.core.settings.load().config.limits.messages_per_second),
             expires_at: gate::expiry(&principal),
-            retires_at: self.limiter.retires_at().filter(|_| self.devices.parts.settings.load().sockets_have_max_age()),
+            retires_at: self
+                .devices
+                .core
+                .limiter
+                .retires_at()
+                .filter(|_| self.devices.core.settings.load().sockets_have_max_age()),
             principal,
             _permit: permit,
         })
@@ -349,7 +341,7 @@ impl Gateway {
         certificate: Option<String>,
         address: IpAddr,
     ) -> Result<Principal, Refused> {
-        let settings = self.devices.parts.settings.load();
+        let settings = self.devices.core.settings.load();
         let password = password.map(std::str::from_utf8).transpose().map_err(|_| Reason::BadCredentials)?;
         settings.identify_device(password, certificate, address).await?.ok_or_else(|| Reason::NotAuthorized.into())
     }

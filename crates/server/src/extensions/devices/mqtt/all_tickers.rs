@@ -95,9 +95,9 @@ impl AllTickers {
     }
 
     async fn find_symbols(&self, devices: &Devices) {
-        let market = &devices.parts.market;
+        let market = &devices.core.market;
         let own = market.upstream().map_or_else(|| market.owned_symbols(), |core| core.symbols());
-        self.add_symbols(devices.parts.peers.local(), own);
+        self.add_symbols(devices.core.peers.local(), own);
         for node in devices.broker.other_nodes() {
             let known = self.state.lock().lists.get(&node).copied().unwrap_or(0);
             let symbols = devices.broker.symbols_of(&node, known).await;
@@ -184,7 +184,7 @@ impl Turn<'_> {
             if selecting().next().is_some()
                 && let Ok(filter) = Filter::new(&topic)
                 && let Ok(Some(permit)) =
-                    Topics(&settings).may_read(&self.mqtt.devices.parts.catalog, &client.principal, &name)
+                    Topics(&settings).may_read(&self.mqtt.devices.core.catalog, &client.principal, &name)
             {
                 let subscription = LiveSubscription {
                     filter,

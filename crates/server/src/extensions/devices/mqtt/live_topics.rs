@@ -139,7 +139,7 @@ impl Turn<'_> {
             let subscription = Box::new(LiveSubscription { wants_retained: true, ..subscription.clone() });
             Box::new(move || queue.send(address, Command::OpenAgain { slot, subscription: subscription.clone() }))
         };
-        let opening = match self.mqtt.devices.parts.catalog.check_symbol(permit) {
+        let opening = match self.mqtt.devices.core.catalog.check_symbol(permit) {
             Ok(()) => permit.open(&self.mqtt.devices.settings(), Form::Retained, ReadParams::default(), &new_interrupt),
             Err(error) => Answer::Ready(Err(error)),
         };
@@ -266,7 +266,7 @@ impl Turn<'_> {
     /// Closes the connection if it follows a topic whose guard it cannot pass, or which its site has lost.
     pub(super) fn check_guards(&mut self, key: usize) {
         let settings = self.mqtt.devices.settings();
-        let catalog = Arc::clone(&self.mqtt.devices.parts.catalog);
+        let catalog = Arc::clone(&self.mqtt.devices.core.catalog);
         let Some(socket) = self.mqtt.socket(key) else { return };
         let is_refused = |name: &str| match name.starts_with(DEVICE_PREFIX) {
             true => Topics(&settings).may_read(&catalog, &socket.client.principal, name).is_err(),

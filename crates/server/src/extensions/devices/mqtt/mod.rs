@@ -13,14 +13,10 @@ mod live_topics;
 mod protocol;
 mod publish;
 mod subscribe;
-pub(crate) mod upgrade;
+mod upgrade;
 mod websocket;
 
-pub(crate) use self::{
-    accept::{Gateway, IntoTransport},
-    all_tickers::AllTickers,
-    protocol::MqttWorker,
-};
+pub(crate) use self::{accept::Gateway, all_tickers::AllTickers, protocol::MqttWorker};
 
 /// The number of MQTT among the protocols of a worker.
 const PROTOCOL: tickwire_workers::ProtocolNumber = tickwire_workers::ProtocolNumber(1);

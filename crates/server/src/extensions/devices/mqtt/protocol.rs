@@ -61,9 +61,9 @@ pub(super) fn socket_memory() -> usize {
 impl MqttWorker {
     pub(crate) fn new(devices: Arc<Devices>, tickers: Arc<AllTickers>, handle: &WorkerHandle) -> Self {
         let queue = Arc::new(WorkerQueue(handle.command_queue()));
-        let mut reloads = devices.parts.settings.reloads();
+        let mut reloads = devices.core.settings.reloads();
         let commands = Arc::clone(&queue);
-        let ended = devices.parts.tasks.cancelled().clone();
+        let ended = devices.core.lifecycle.backend.cancelled().clone();
         handle.spawn(async move {
             while let Some(Ok(())) = ended.run_until_cancelled(reloads.changed()).await {
                 commands.send(Address { key: 0, number: 0 }, Command::Reloaded);

@@ -1,7 +1,8 @@
 //! MQTT over WebSocket, at `/mqtt`.
 
-use std::sync::Arc;
+use std::{ops::ControlFlow, sync::Arc};
 
+use async_trait::async_trait;
 use axum::{
     extract::Request,
     http::StatusCode,
@@ -10,10 +11,12 @@ use axum::{
 use hyper::upgrade::OnUpgrade;
 use tickwire_channels::handshake::{self, Policy, Protocols, UpgradeRequest};
 
+use super::Gateway;
 use crate::{
     access::admission::Connection,
+    node::Node,
     protocols::{
-        http::{HttpState, gateway, ws},
+        http::{Endpoint, gateway, ws},
         listener::into_transport,
         problem::HttpProblem,
     },
@@ -22,13 +25,19 @@ use crate::{
 /// The subprotocols in the order of preference. Clients name the first (MQTT-6.0.0-3), and clients of version 3.1 the second.
 const SUBPROTOCOLS: [&str; 2] = ["mqtt", "mqttv3.1"];
 
-/// Whether a path leads to the endpoint. Empty segments are ignored, as in all other paths.
-pub(crate) fn is_path(path: &str) -> bool {
-    path.trim_matches('/') == "mqtt"
+#[async_trait]
+impl Endpoint for Gateway {
+    async fn serve(self: Arc<Self>, node: &Arc<Node>, request: Request) -> ControlFlow<Response, Request> {
+        // Empty segments are ignored, as in all other paths.
+        match request.uri().path().trim_matches('/') {
+            "mqtt" => ControlFlow::Break(upgrade(self, node, request)),
+            _ => ControlFlow::Continue(request),
+        }
+    }
 }
 
 /// Answers a request to the endpoint. The origins of the first `[[socket]]` may connect.
-pub(crate) fn upgrade(state: &Arc<HttpState>, mut request: Request) -> Response {
+fn upgrade(gateway: Arc<Gateway>, state: &Node, mut request: Request) -> Response {
     let on_upgrade = request.extensions_mut().remove::<OnUpgrade>();
     let connection = request.extensions().get::<Connection>().cloned();
     let (head, _) = request.into_parts();
@@ -54,8 +63,7 @@ pub(crate) fn upgrade(state: &Arc<HttpState>, mut request: Request) -> Response 
         let detail = "The client must offer the subprotocol \"mqtt\" or \"mqttv3.1\".";
         return HttpProblem::bad_request("subprotocol", detail).into_response();
     }
-    let gateway = Arc::clone(&state.mqtt);
-    state.sockets.lifecycle.backend.spawn("upgrade", async move {
+    state.lifecycle.backend.spawn("upgrade", async move {
         // This fails if the client closed the connection before it got the response.
         if let Ok(upgraded) = on_upgrade.await {
             gateway.serve_websocket(upgraded, connection, into_transport).await;

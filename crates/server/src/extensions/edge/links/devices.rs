@@ -32,7 +32,7 @@ impl SiteLinks {
 
     /// The links that can have a device, the newest one first. An older one may be dead without this node knowing it.
     fn links_of(&self, device: Option<&str>) -> Vec<Arc<Link>> {
-        let settings = self.parts.devices.settings();
+        let settings = self.devices.settings();
         let may_have = |link: &Arc<Link>| {
             let devices = settings.extra.site_keys.get(&*link.site).map_or(&[][..], |key| &key.devices);
             let is_alive = link.active_since.get().is_some() && !link.is_silent();
@@ -57,7 +57,7 @@ impl SiteLinks {
                 for link in self.links_of(Some(device)) {
                     let request = expiring(request.clone(), &link);
                     let outcome = link.ask(&request, *deadline + LINE_GRACE).await.and_then(|answer| answer.outcome);
-                    let limit = self.parts.devices.limits.packet_bytes;
+                    let limit = self.devices.limits.packet_bytes;
                     let outcome = outcome.filter(|outcome| match outcome {
                         CommandOutcome::Replied(reply) if reply.len() > limit => {
                             crate::runtime::telemetry::refused(
@@ -76,7 +76,7 @@ impl SiteLinks {
                 }
             }
             SiteRequest::List => {
-                let (links, settings) = (self.links_of(None), self.parts.devices.settings());
+                let (links, settings) = (self.links_of(None), self.devices.settings());
                 let lists = join_all(links.iter().map(|link| link.ask(&request, LINE_GRACE))).await;
                 for (link, list) in links.iter().zip(lists) {
                     let is_of_site = |device: &String| {
@@ -96,19 +96,19 @@ impl SiteLinks {
 
     async fn ask_all(self: &Arc<Self>, request: SiteRequest, deadline: Duration) -> Vec<(NodeId, SiteAnswer)> {
         let own = Box::pin(Arc::clone(self).ask_own_sites(request.clone()));
-        let answers = self.parts.devices.parts.peers.ask_all(&request, own, deadline).await;
+        let answers = self.node.peers.ask_all(&request, own, deadline).await;
         answers.into_iter().filter_map(|answer| Some((answer.node, answer.answer.ok()?))).collect()
     }
 
     async fn send_command(self: Arc<Self>, device: String, command: SiteRequest, deadline: Duration) -> CommandOutcome {
-        if !self.parts.devices.settings().extra.site_keys.values().any(|key| is_listed(&key.devices, &device)) {
+        if !self.devices.settings().extra.site_keys.values().any(|key| is_listed(&key.devices, &device)) {
             return CommandOutcome::Offline;
         }
         let found = self.ask_all(SiteRequest::Find(device), NODE_GRACE).await;
         let mut nodes: Vec<_> =
             found.into_iter().filter_map(|(node, answer)| Some((answer.linked_for?, node))).collect();
         nodes.sort();
-        let peers = &self.parts.devices.parts.peers;
+        let peers = &self.node.peers;
         let mut outcome = CommandOutcome::Unreachable;
         for (_, node) in nodes {
             let mut command = command.clone();
@@ -167,7 +167,7 @@ impl SiteDevices for SiteLinks {
 
     fn list(self: Arc<Self>) -> BoxFuture<'static, Vec<String>> {
         Box::pin(async move {
-            if self.parts.devices.settings().extra.site_keys.values().all(|key| key.devices.is_empty()) {
+            if self.devices.settings().extra.site_keys.values().all(|key| key.devices.is_empty()) {
                 return Vec::new();
             }
             let answers = self.ask_all(SiteRequest::List, LINE_GRACE + NODE_GRACE).await;

@@ -71,7 +71,7 @@ pub(super) struct Interest {
 
 impl Interest {
     pub(super) fn new(links: Arc<SiteLinks>, link: Arc<Link>) -> Self {
-        let sink = links.parts.devices.parts.pubsub.attach(Arc::clone(&link.updates) as _);
+        let sink = links.node.pubsub.attach(Arc::clone(&link.updates) as _);
         Self {
             links,
             link,
@@ -87,7 +87,7 @@ impl Interest {
 
     /// A ticker and the trades of each symbol, and the states.
     fn topics_max(&self) -> usize {
-        2 * self.links.parts.devices.parts.market.config().symbols_max + STATES_MAX
+        2 * self.links.node.market.config().symbols_max + STATES_MAX
     }
 
     pub(super) fn change(&mut self, follow: Vec<Follow>, leave: &[u64]) -> Result<(), LinkEnd> {
@@ -112,7 +112,7 @@ impl Interest {
 
     /// The kind of a topic, or the code with which it is refused.
     fn source_of(&self, topic: &Topic) -> Result<Source, &'static str> {
-        let (settings, site) = (self.links.parts.devices.settings(), &*self.link.site);
+        let (settings, site) = (self.links.devices.settings(), &*self.link.site);
         let trades = symbol_of_internal_topic(topic);
         if let Some(symbol) = trades.clone().or_else(|| Symbol::from_ticker_topic(topic)) {
             let may_read = may_read_ticker(&settings, site, &symbol.ticker_topic());
@@ -121,7 +121,7 @@ impl Interest {
         }
         let action = match settings.state_rule(topic) {
             _ if topic.as_str() == SCRIPTS_STATE => return Ok(Source::State),
-            Some(_) if self.links.parts.logic.is_used_at_edge(topic) => Action::ReadForCode,
+            Some(_) if self.links.logic.is_used_at_edge(topic) => Action::ReadForCode,
             Some(_) => Action::Read,
             None if topic.starts_with(OWN_STATE_PREFIX) => Action::ReadForCode,
             None => return Err("unmatched_topic"),
@@ -151,24 +151,23 @@ impl Interest {
         if self.topics.len() >= self.topics_max() || (is_state && self.states >= STATES_MAX) {
             return Err("too_many_topics");
         }
-        let parts = &self.links.parts;
         let task: Option<BoxFuture<'static, ()>> = match &source {
             Source::Ticker(_) => None,
             Source::Trades(symbol) => Some(Box::pin(Arc::clone(&self.links).read_trades(symbol.clone()))),
             Source::State => {
-                let guard = parts.states.enter(&topic).ok_or("too_many_states")?;
+                let guard = self.links.states.enter(&topic).ok_or("too_many_states")?;
                 Some(Box::pin(Arc::clone(&self.links).send_state(Arc::clone(&self.link), guard, have)))
             }
         };
         let task = task.map(|task| {
             let ended = self.link.ended.child_token();
             let task = ended.clone().run_until_cancelled_owned(task);
-            parts.lifecycle.frontend.spawn("site topic", async move { _ = task.await });
+            self.links.node.lifecycle.frontend.spawn("site topic", async move { _ = task.await });
             ended.drop_guard()
         });
         let subscription = (!is_state).then(|| {
             self.link.updates.sender.lock().outbox.follow(id, &topic, matches!(source, Source::Ticker(_)));
-            parts.devices.parts.pubsub.subscribe(&topic, self.sink)
+            self.links.node.pubsub.subscribe(&topic, self.sink)
         });
         self.states += usize::from(is_state);
         self.ids.insert(topic.clone(), id);
@@ -231,7 +230,7 @@ impl Interest {
         };
         *is_asked = false;
         let request = JoinRequest { symbol: symbol.clone(), since: None, merge_missed: false };
-        let joined = self.links.parts.devices.parts.market.join(request);
+        let joined = self.links.node.market.join(request);
         let (topic, updates) = (topic.clone(), Arc::clone(&self.link.updates));
         self.joins.push(Box::pin(async move {
             match joined.wait().await {
@@ -247,7 +246,7 @@ impl Interest {
 impl Drop for Interest {
     fn drop(&mut self) {
         self.topics.clear();
-        self.links.parts.devices.parts.pubsub.detach(self.sink);
+        self.links.node.pubsub.detach(self.sink);
     }
 }
 
@@ -257,7 +256,7 @@ impl SiteLinks {
         let Ok(topic) = Topic::new(&format!("{TRADES_PREFIX}{symbol}")) else { return };
         let join = TradeJoin { symbol, topic, since: None, limit: 0 };
         loop {
-            match self.parts.devices.parts.market.join_trades(join.clone()).await {
+            match self.node.market.join_trades(join.clone()).await {
                 Ok(_reader) => std::future::pending().await,
                 Err(_) => tokio::time::sleep(RETRY).await,
             }
@@ -266,7 +265,7 @@ impl SiteLinks {
 
     /// Sends the changes after `has`. While the line is busy, they are merged.
     async fn send_state(self: Arc<Self>, link: Arc<Link>, guard: StateGuard, mut has: Stamp) {
-        self.parts.states.ready(guard.topic()).wait().await;
+        self.states.ready(guard.topic()).wait().await;
         let name = guard.topic().name.clone();
         if name.as_str() == SCRIPTS_STATE {
             return self.send_scripts(&link, &name).await;
@@ -286,11 +285,11 @@ impl SiteLinks {
     }
 
     async fn send_scripts(&self, link: &Link, name: &Topic) {
-        let logic = &self.parts.logic;
+        let logic = &self.logic;
         logic.loaded().await;
         let (mut rounds, mut sent) = (logic.rounds(), None);
         loop {
-            let catalog = self.parts.states.whole(name).and_then(|whole| logic.catalog_for_edge(whole));
+            let catalog = self.states.whole(name).and_then(|whole| logic.catalog_for_edge(whole));
             if let Some(catalog) = catalog.filter(|catalog| sent != Some(catalog.last.epoch)) {
                 sent = Some(catalog.last.epoch);
                 link.send(FromCore::State(name.clone(), encode_update(&catalog))).await;

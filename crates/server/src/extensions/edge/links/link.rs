@@ -30,7 +30,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, broadcast::error::RecvError, 
 use tokio_util::sync::CancellationToken;
 
 use super::{
-    LinkParts, SiteLinks,
+    SiteLinks,
     interest::Interest,
     may_read_ticker,
     messages::BATCH_MAX,
@@ -43,6 +43,7 @@ use crate::{
         calls::{CALLS_MAX, Calls, unanswered},
         relay::Relay,
     },
+    node::Core,
     runtime::telemetry,
     topics::quotes::MayRead,
 };
@@ -216,16 +217,16 @@ impl SiteLinks {
         mut incoming: impl Stream<Item = Received> + Send + Unpin + 'static,
     ) -> Result<impl Stream<Item = Result<CorePacket, LinkEnd>> + Send + 'static, LinkEnd> {
         let site = self.site_of(&headers).inspect_err(|end| end.report("", address))?;
-        let health = &self.parts.lifecycle.health;
+        let health = &self.node.lifecycle.health;
         if !health.is_started() || health.is_draining() {
             return Err(LinkEnd::Draining);
         }
-        if !self.parts.formation.is_formed() {
+        if !self.node.formation.is_formed() {
             return Err(LinkEnd::Unavailable("the node waits for the other nodes of the core cluster"))
                 .inspect_err(|end| end.report(&site, address));
         }
         let permit = self.admit_link(&site).inspect_err(|end| end.report(&site, address))?;
-        let frontend = &self.parts.lifecycle.frontend;
+        let frontend = &self.node.lifecycle.frontend;
         let first =
             frontend.cancelled().run_until_cancelled(tokio::time::timeout(HELLO_TIMEOUT, incoming.next())).await;
         let Some(Ok(Some(Ok(Arrival::Message(FromSite::Hello(mut hello)))))) = first else {
@@ -277,7 +278,7 @@ impl SiteLinks {
 
     /// The name of the site whose key a request has, by the present settings.
     fn site_of(&self, headers: &HeaderMap) -> Result<Arc<str>, LinkEnd> {
-        let settings = self.parts.devices.settings();
+        let settings = self.devices.settings();
         if settings.is_edge() {
             return Err(LinkEnd::NotAtEdge);
         }
@@ -302,10 +303,10 @@ impl SiteLinks {
         // A batch that has begun is finished in any case. Otherwise the next link would publish it again.
         let (report_failure, failure) = oneshot::channel();
         let publishing = Arc::clone(&self).publish_batches(Arc::clone(&link), waiting_batches);
-        self.parts.lifecycle.frontend.spawn("site messages", async move { _ = report_failure.send(publishing.await) });
+        self.node.lifecycle.frontend.spawn("site messages", async move { _ = report_failure.send(publishing.await) });
         let end = tokio::select! {
             biased;
-            () = self.parts.lifecycle.frontend.cancelled().cancelled() => LinkEnd::Draining,
+            () = self.node.lifecycle.frontend.cancelled().cancelled() => LinkEnd::Draining,
             () = link.ended.cancelled() => LinkEnd::Closed,
             end = self.watch(&link, &headers) => end,
             end = self.read(&link, incoming, activated, &calls, &batches) => end,
@@ -326,7 +327,7 @@ impl SiteLinks {
 
     /// Never waits for the line, so that a withdrawn key ends the link of a site that does not read.
     async fn watch(&self, link: &Link, headers: &HeaderMap) -> LinkEnd {
-        let mut reloads = self.parts.devices.parts.settings.reloads();
+        let mut reloads = self.node.settings.reloads();
         loop {
             let _ = tokio::time::timeout(HEARTBEAT_INTERVAL, reloads.changed()).await;
             match self.site_of(headers) {
@@ -350,8 +351,8 @@ impl SiteLinks {
         batches: &mpsc::Sender<tickwire_edge::Batch>,
     ) -> LinkEnd {
         let mut interest = Interest::new(Arc::clone(self), Arc::clone(link));
-        let mut reloads = self.parts.devices.parts.settings.reloads();
-        let mut rounds = self.parts.logic.rounds();
+        let mut reloads = self.node.settings.reloads();
+        let mut rounds = self.logic.rounds();
         let mut activated = Some(activated);
         let call_bytes = Arc::new(Semaphore::new(CALL_BYTES_MAX));
         loop {
@@ -416,11 +417,11 @@ impl SiteLinks {
     }
 
     fn heartbeat(&self, link: &Link) -> CoreHeartbeat {
-        let peers = &self.parts.devices.parts.peers;
+        let peers = &self.node.peers;
         CoreHeartbeat {
             node: peers.local().name.to_string(),
             nodes: peers.view().members().len().try_into().unwrap_or(u32::MAX),
-            is_draining: self.parts.lifecycle.health.is_draining(),
+            is_draining: self.node.lifecycle.health.is_draining(),
             echo: link.heartbeat.lock().map(|(heartbeat, arrived)| (heartbeat.sent, arrived.elapsed())),
             unix_us: Moment::now().unix_us,
         }
@@ -442,23 +443,23 @@ impl SiteLinks {
 
     /// The only requests of the mesh that a site can send. Each checks its key.
     async fn answer_calls(&self, link: &Arc<Link>, mut calls: mpsc::Receiver<(Call, OwnedSemaphorePermit)>) -> LinkEnd {
-        let (settings, site) = (self.parts.devices.parts.settings.clone(), Arc::clone(&link.site));
+        let (settings, site) = (self.node.settings.clone(), Arc::clone(&link.site));
         let may_read: MayRead = Arc::new(move |topic| may_read_ticker(&settings.load(), &site, topic));
         let mut handlers = Handlers::default();
-        self.parts.bars.quotes.serve_site(Arc::clone(&may_read), &mut handlers);
-        self.parts.bars.serve_site(Arc::clone(&may_read), &mut handlers);
-        self.parts.derived.serve_site(Arc::clone(&may_read), &mut handlers);
-        self.parts.disconnects.serve_log(&mut handlers);
-        let LinkParts { devices, streams, lifecycle, .. } = &self.parts;
+        self.node.bars.quotes.serve_site(Arc::clone(&may_read), &mut handlers);
+        self.node.bars.serve_site(Arc::clone(&may_read), &mut handlers);
+        self.node.derived_source.serve_site(Arc::clone(&may_read), &mut handlers);
+        self.node.disconnects.serve_log(&mut handlers);
+        let Core { settings, streams, lifecycle, .. } = &*self.node.core;
         Relay::serve(
             Arc::clone(link),
-            devices.parts.settings.clone(),
+            settings.clone(),
             Arc::clone(streams),
             lifecycle.frontend.clone(),
             &mut handlers,
         );
         let from = NodeId::new(&format!("site {}", link.site), 0);
-        let market = &self.parts.devices.parts.market;
+        let market = &self.node.market;
         let answer = |(call, room): (Call, OwnedSemaphorePermit)| {
             let may_read = Arc::clone(&may_read);
             let may_read = move |symbol: &Symbol| may_read(&symbol.ticker_topic());
@@ -486,13 +487,13 @@ impl SiteLinks {
         if is_active.await.is_err() {
             return LinkEnd::Closed;
         }
-        let mut disconnects = self.parts.disconnects.news.subscribe();
-        let mut sent_until = self.parts.disconnects.position();
-        let mut reloads = self.parts.devices.parts.settings.reloads();
+        let mut disconnects = self.node.disconnects.news.subscribe();
+        let mut sent_until = self.node.disconnects.position();
+        let mut reloads = self.node.settings.reloads();
         let mut told = Told::default();
         let mut tick = pin!(tokio::time::sleep(Duration::ZERO));
         loop {
-            let position = self.parts.disconnects.position();
+            let position = self.node.disconnects.position();
             if disconnects.is_empty() {
                 sent_until = position;
             }
@@ -505,7 +506,7 @@ impl SiteLinks {
                         Err(RecvError::Lagged(_)) => {
                             disconnects = disconnects.resubscribe();
                             // The site ignores the ones that it has already.
-                            for disconnect in self.parts.disconnects.news_after(sent_until) {
+                            for disconnect in self.node.disconnects.news_after(sent_until) {
                                 link.tell(&disconnect).await;
                             }
                             sent_until = position;
@@ -521,12 +522,12 @@ impl SiteLinks {
     }
 
     async fn send_changes(&self, link: &Link, told: &mut Told) {
-        let settings = self.parts.devices.settings();
+        let settings = self.devices.settings();
         let Some(key) = settings.extra.site_keys.get(&*link.site) else { return };
         let is_reloaded =
             told.settings.replace(Arc::clone(&settings)).is_none_or(|before| !Arc::ptr_eq(&before, &settings));
         if is_reloaded {
-            let message_bytes = self.parts.devices.limits.packet_bytes;
+            let message_bytes = self.devices.limits.packet_bytes;
             link.send(ToSite::Limits(SendLimits { devices: key.devices.to_vec(), message_bytes })).await;
         }
         let rules = is_reloaded.then(|| settings.rules_for(key)).filter(|rules| told.rules.as_ref() != Some(rules));

@@ -216,8 +216,8 @@ impl SiteLinks {
     }
 
     async fn open_receipts(&self) -> Option<StateGuard> {
-        let state = self.parts.states.enter(&Topic::new(SITES_STATE).ok()?)?;
-        self.parts.states.ready(state.topic()).wait().await;
+        let state = self.states.enter(&Topic::new(SITES_STATE).ok()?)?;
+        self.states.ready(state.topic()).wait().await;
         Some(state)
     }
 
@@ -273,7 +273,7 @@ impl SiteLinks {
             let cause = format_args!("{:?} sends on {:?}", &*link.site, truncated(topic));
             telemetry::refused(code, "message of an edge location refused", &cause);
         };
-        let (broker, began) = (&self.parts.devices.broker, Instant::now());
+        let (broker, began) = (&self.devices.broker, Instant::now());
         let publish =
             |(message, expires_in): &Checked, is_repeat| broker.publish_of_site(message.copy(), *expires_in, is_repeat);
         let is_temporary = |refusal| matches!(refusal, Refusal::NodeFull | Refusal::Unreachable | Refusal::Leaving);
@@ -348,7 +348,7 @@ impl SiteLinks {
 
     /// The error is the code of the refusal.
     fn check(&self, link: &Link, queue: u64, position: u64, queued: &QueuedMessage) -> Result<Checked, &'static str> {
-        let (settings, topic) = (self.parts.devices.settings(), &queued.topic);
+        let (settings, topic) = (self.devices.settings(), &queued.topic);
         let is_valid = is_valid_topic(topic) && !has_too_many_levels(topic) && !topic.contains('\0');
         let name = name_of(topic).filter(|name| is_valid && name.len() <= Topic::MAX_BYTES).ok_or("invalid_topic")?;
         if !may_cross_line(&name) {
@@ -358,7 +358,7 @@ impl SiteLinks {
             settings.mqtt_channel_of(&name).filter(|entry| matches!(entry.rule.kind, ChannelKind::Topic { .. }));
         let gate = settings.entry_gate(entry.ok_or("unmatched_topic")?, &name);
         gate.authorize(settings.site(&link.site), Action::Send, &name).map_err(|error| error.code())?;
-        if topic.len() + queued.payload.len() + queued.properties.len() > self.parts.devices.limits.packet_bytes {
+        if topic.len() + queued.payload.len() + queued.properties.len() > self.devices.limits.packet_bytes {
             return Err("message_too_big");
         }
         let position = format!("{queue:016x}-{position}");

@@ -19,40 +19,27 @@ use tokio::sync::Semaphore;
 
 pub(crate) use self::link::{Arrival, LinkEnd};
 pub(super) use self::{interest::FOLLOWS_MAX, link::Link, messages::may_cross_line};
+use super::EdgeParts;
 use crate::{
-    access::{disconnect::Disconnects, permissions::Action, settings::ActiveSettings},
+    access::{permissions::Action, settings::ActiveSettings},
     extensions::{
         devices::messages::{Devices, fingerprint_of_symbols},
         scripts::Logic,
         shared::state::States,
     },
-    reading::streams::StreamRegistry,
-    runtime::{cluster::Formation, lifecycle::Lifecycle},
-    storage::bar_history::BarReader,
-    topics::aggregates::DerivedSource,
+    node::Node,
 };
 
 /// For this long, all links use the same list of symbols.
 const SYMBOLS_FRESH: Duration = Duration::from_millis(200);
 
-/// The parts of the node that sites use. The hub has the settings, the market and the other nodes.
-#[derive(Debug)]
-pub(crate) struct LinkParts {
-    pub(crate) devices: Arc<Devices>,
-    pub(crate) bars: Arc<BarReader>,
-    pub(crate) derived: Arc<DerivedSource>,
-    pub(crate) states: Arc<States>,
-    pub(crate) streams: Arc<StreamRegistry>,
-    pub(crate) logic: Arc<Logic>,
-    pub(crate) disconnects: Arc<Disconnects>,
-    pub(crate) formation: Arc<Formation>,
-    pub(crate) lifecycle: Lifecycle,
-}
-
 /// All links of edge nodes to this node.
 #[derive(Debug)]
 pub(crate) struct SiteLinks {
-    parts: LinkParts,
+    node: Arc<Node>,
+    devices: Arc<Devices>,
+    states: Arc<States>,
+    logic: Arc<Logic>,
     links: Mutex<BTreeMap<u32, Arc<Link>>>,
     /// The room for further links, by the name of the key.
     link_permits: Mutex<BTreeMap<Arc<str>, Arc<Semaphore>>>,
@@ -69,16 +56,19 @@ struct KnownSymbols {
 }
 
 impl SiteLinks {
-    pub(crate) fn new(parts: LinkParts) -> Arc<Self> {
+    pub(crate) fn new(EdgeParts { node, devices, states, logic }: EdgeParts) -> Arc<Self> {
         let last_link = AtomicU32::new(fastrand::u32(..));
         let links = Arc::new(Self {
-            parts,
+            node,
+            devices,
+            states,
+            logic,
             links: Mutex::default(),
             link_permits: Mutex::default(),
             last_link,
             symbols: Mutex::default(),
         });
-        links.parts.devices.broker.set_site_devices(Arc::downgrade(&links) as _);
+        links.devices.broker.set_site_devices(Arc::downgrade(&links) as _);
         links
     }
 
@@ -92,7 +82,7 @@ impl SiteLinks {
         if let Some(known) = known.as_ref().filter(|known| known.read_at.elapsed() < SYMBOLS_FRESH) {
             return Arc::clone(&known.symbols);
         }
-        let symbols = self.parts.devices.parts.market.known_symbols();
+        let symbols = self.node.market.known_symbols();
         let fingerprint = fingerprint_of_symbols(&symbols);
         let same = known.take().filter(|known| known.fingerprint == fingerprint);
         let symbols = same.map_or_else(|| Arc::new(symbols.into_iter().collect()), |same| same.symbols);

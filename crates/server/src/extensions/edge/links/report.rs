@@ -46,7 +46,7 @@ impl SiteLinks {
 
     /// Each key of a site has a series, also without a link. That of a removed key ends.
     pub(crate) fn write_prometheus(&self, out: &mut String) {
-        let settings = self.parts.devices.settings();
+        let settings = self.devices.settings();
         let mut sites: BTreeMap<&str, [u64; 3]> =
             settings.extra.site_keys.keys().map(|site| (&**site, [0; 3])).collect();
         for link in self.all().iter().filter(|link| link.state() == "active") {

@@ -5,12 +5,15 @@ use std::{
     time::{Duration, Instant},
 };
 
-use tickwire_pubsub::requests::CallError;
-use tickwire_pubsub::unstable::DISCONNECTS_KEPT;
+use tickwire_pubsub::{requests::CallError, unstable::DISCONNECTS_KEPT};
 
-use super::{Site, SiteParts};
+use super::Site;
 use crate::{
-    access::disconnect::{Clients, OVERLAP, wire::ReadDisconnects},
+    access::{
+        authorizer::Authorizer as _,
+        disconnect::{Clients, OVERLAP, wire::ReadDisconnects},
+    },
+    extensions::edge::EdgeParts,
     runtime::telemetry,
 };
 
@@ -25,11 +28,12 @@ const STATES_INTERVAL: Duration = Duration::from_millis(100);
 
 impl Site {
     /// Runs as long as one link is active.
-    pub(super) async fn catch_up(self: Arc<Self>, parts: SiteParts) {
+    pub(super) async fn catch_up(self: Arc<Self>, parts: EdgeParts) {
         loop {
             let asked_at = Instant::now();
             let unknown_for = self.caught_up_at.lock().map(|at| at.elapsed());
-            let within = unknown_for.map_or(parts.disconnects.uptime(), |time| time.min(DISCONNECTS_KEPT)) + OVERLAP;
+            let within =
+                unknown_for.map_or(parts.node.disconnects.uptime(), |time| time.min(DISCONNECTS_KEPT)) + OVERLAP;
             let recent = match self.ask(&ReadDisconnects { within }, INTERVAL).await {
                 Ok(recent) => recent,
                 Err(CallError::NotUnderstood) => {
@@ -56,7 +60,7 @@ impl Site {
                     &cause,
                 );
             }
-            let missed = parts.disconnects.catch_up(recent);
+            let missed = parts.node.disconnects.catch_up(recent);
             *self.caught_up_at.lock() = Some(asked_at);
             repeat_with_new_states(&parts, &missed).await;
             tokio::time::sleep(INTERVAL).await;
@@ -65,8 +69,8 @@ impl Site {
 }
 
 /// A client that returns at once can get its old rights from a copy that is still stale.
-async fn repeat_with_new_states(parts: &SiteParts, missed: &[Clients]) {
-    let is_stale = || parts.states.has_stale_copy(|state| parts.scripts.trusts(state));
+async fn repeat_with_new_states(parts: &EdgeParts, missed: &[Clients]) {
+    let is_stale = || parts.states.has_stale_copy(|state| parts.logic.scripts.trusts(state));
     if missed.is_empty() || !is_stale() {
         return;
     }
@@ -74,5 +78,5 @@ async fn repeat_with_new_states(parts: &SiteParts, missed: &[Clients]) {
     while is_stale() && began.elapsed() < STATES_TIMEOUT {
         tokio::time::sleep(STATES_INTERVAL).await;
     }
-    parts.disconnects.close_here(missed);
+    parts.node.disconnects.close_here(missed);
 }

@@ -24,21 +24,15 @@ use std::{
 use ::metrics::gauge;
 use parking_lot::Mutex;
 use serde_json::{Value, json};
-use tickwire_broker::{Broker, CoreQueue};
-use tickwire_channels::Workers;
+use tickwire_broker::CoreQueue;
 use tickwire_edge::{FromSite, Rules, SitePacket, unstable::SendLimits};
-use tickwire_market::{Market, MarketConfig};
+use tickwire_market::MarketConfig;
 use tickwire_pubsub::{Member, MemberState, NodeId, PubSub, View};
 use tokio::sync::{Notify, mpsc, watch};
 
 use self::{outgoing::Outgoing, queue::DiskQueue, requests::RecentReads, saved::Saved, tickers::Followed};
 use super::{calls::Calls, metrics, relay::RelayedTopics};
-use crate::{
-    access::disconnect::Disconnects,
-    config::edge::EdgeConfig,
-    extensions::{scripts::runner::Scripts, shared::state::States},
-    runtime::lifecycle::{Check, Tasks},
-};
+use crate::{config::edge::EdgeConfig, runtime::lifecycle::Check};
 
 /// The connection of an edge node with the core, and its copies of the core's values.
 #[derive(Debug)]
@@ -69,20 +63,6 @@ pub(crate) struct Site {
     line: Mutex<Line>,
     /// The site has all disconnects until this time. `None` before its first link.
     caught_up_at: Mutex<Option<Instant>>,
-}
-
-/// The parts of the node that the messages of the core reach.
-#[derive(Debug, Clone)]
-pub(crate) struct SiteParts {
-    pub(crate) market: Market,
-    pub(crate) states: Arc<States>,
-    pub(crate) broker: Arc<Broker>,
-    /// Whether devices can connect.
-    pub(crate) has_devices: bool,
-    pub(crate) disconnects: Arc<Disconnects>,
-    pub(crate) scripts: Arc<Scripts>,
-    pub(crate) workers: Workers,
-    pub(crate) tasks: Tasks,
 }
 
 /// The state of the line, for operators.

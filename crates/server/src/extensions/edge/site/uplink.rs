@@ -23,12 +23,12 @@ use tokio::{
 use tokio_util::sync::{CancellationToken, DropGuard};
 
 use super::{
-    Site, SiteParts,
-    grpc::{self, Failure, LinkEvent},
+    Site, grpc,
+    grpc::{Failure, LinkEvent},
 };
 use crate::{
     config::edge::is_listed,
-    extensions::edge::{calls::CALLS_MAX, links::FOLLOWS_MAX, metrics},
+    extensions::edge::{EdgeParts, calls::CALLS_MAX, links::FOLLOWS_MAX, metrics},
     runtime::telemetry::Throttle,
 };
 
@@ -69,7 +69,7 @@ struct Active {
 
 struct Task {
     site: Arc<Site>,
-    parts: SiteParts,
+    parts: EdgeParts,
     handlers: Handlers,
     uplinks: Uplinks,
     links: HashMap<u64, Link>,
@@ -82,7 +82,7 @@ struct Task {
 
 impl Site {
     /// Keeps the links to the core until cancelled.
-    pub(crate) async fn run(self: Arc<Self>, parts: SiteParts, cancel: CancellationToken) {
+    pub(crate) async fn run(self: Arc<Self>, parts: EdgeParts, cancel: CancellationToken) {
         let (events, mut received) = mpsc::channel(EVENTS_MAX);
         let started_at = Instant::now();
         let mut task = Task {
@@ -177,12 +177,12 @@ impl Task {
         let hello = Hello {
             node: self.site.local().name.to_string(),
             release: env!("CARGO_PKG_VERSION").to_owned(),
-            has_devices: self.parts.has_devices,
+            has_devices: self.parts.devices.has_gateways,
             interval: self.site.config.interval,
         };
         let _ = outgoing.try_send(FromSite::Hello(hello).into_packet());
         let _ = outgoing.try_send(SiteNotice::Terms(self.site.config.heartbeat).into_packet());
-        let ended = self.parts.tasks.cancelled().child_token();
+        let ended = self.parts.node.lifecycle.backend.cancelled().child_token();
         let run = Box::pin(grpc::run(self.site.config.clone(), (number, address), packets, self.events.clone()));
         self.spawn(&ended, run);
         let link = Link {
@@ -199,7 +199,7 @@ impl Task {
 
     fn spawn(&self, ended: &CancellationToken, task: impl Future<Output = ()> + Send + 'static) {
         let task = ended.clone().run_until_cancelled_owned(task);
-        self.parts.tasks.spawn("uplink", async move { _ = task.await });
+        self.parts.node.lifecycle.backend.spawn("uplink", async move { _ = task.await });
     }
 
     fn activate(&mut self, number: u64) {
@@ -254,7 +254,7 @@ impl Task {
     /// Only this task publishes, which keeps the order.
     fn publish(&self, messages: &[Arc<Broadcast>]) {
         self.site.pubsub.dispatch(messages);
-        self.parts.market.offer_to_taps(messages);
+        self.parts.node.market.offer_to_taps(messages);
     }
 
     fn note_nodes(&self) {
@@ -375,7 +375,7 @@ impl Task {
             sent: self.started_at.elapsed(),
             round_trip: line.round_trip,
             clock_ahead_us: line.clock_ahead_us,
-            sockets: self.parts.workers.connections() as u64,
+            sockets: self.parts.node.workers.connections() as u64,
             queued: self.site.queued(),
         };
         FromSite::Heartbeat(heartbeat).into_packet()
@@ -435,7 +435,7 @@ impl Task {
         }
         self.parts.states.mark_copy(topic, true);
         match Symbol::from_ticker_topic(topic) {
-            Some(symbol) => self.parts.market.remove_from_taps(&symbol),
+            Some(symbol) => self.parts.node.market.remove_from_taps(&symbol),
             None => self.parts.states.end_copy(topic),
         }
         if let Some(saved) = &self.site.saved {

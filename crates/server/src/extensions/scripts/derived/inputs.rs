@@ -86,7 +86,7 @@ impl Inputs {
         let inbox = Arc::new(Inbox { sender, has_overflowed: AtomicBool::new(false) });
         Self {
             devices: Arc::clone(devices),
-            sink: devices.parts.pubsub.attach(Arc::<Inbox>::clone(&inbox)),
+            sink: devices.core.pubsub.attach(Arc::<Inbox>::clone(&inbox)),
             inbox,
             messages,
             followed: HashMap::new(),
@@ -121,7 +121,7 @@ impl Inputs {
             let input = FollowedInput {
                 symbol: symbol.clone(),
                 follower: InputFollower::default(),
-                _subscriptions: topics.map(|topic| self.devices.parts.pubsub.subscribe(&topic, self.sink)),
+                _subscriptions: topics.map(|topic| self.devices.core.pubsub.subscribe(&topic, self.sink)),
             };
             self.followed.insert(symbol.clone(), input);
         }
@@ -143,7 +143,7 @@ impl Inputs {
         let read_slots = Arc::clone(&self.read_slots);
         Box::pin(async move {
             let _slot = read_slots.acquire().await;
-            let permit = devices.parts.catalog.permit_ticker(&symbol);
+            let permit = devices.core.catalog.permit_ticker(&symbol);
             let opening = permit.open(&devices.settings(), Form::Stream, ReadParams::default(), &|| Box::new(|| ()));
             opening.wait().await.unwrap_or_default()
         })
@@ -256,6 +256,6 @@ impl FollowedInput {
 impl Drop for Inputs {
     fn drop(&mut self) {
         self.followed.clear();
-        self.devices.parts.pubsub.detach(self.sink);
+        self.devices.core.pubsub.detach(self.sink);
     }
 }

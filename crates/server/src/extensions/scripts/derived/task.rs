@@ -69,13 +69,13 @@ impl ComputationTask {
             input_wait: scripts.config.input_wait,
             call_wait: scripts.config.wait,
             changes_max: CHANGES_MAX,
-            stale_after: devices.parts.market.config().stale_after,
+            stale_after: devices.core.market.config().stale_after,
         };
         Self {
             scripts: Arc::clone(scripts),
             computation: Computation::new(limits),
             inputs: Inputs::new(devices),
-            publisher: ComputedPublisher::new(devices.parts.market.clone()),
+            publisher: ComputedPublisher::new(devices.core.market.clone()),
             definitions: BTreeMap::new(),
             under_way: FuturesUnordered::new(),
             obstacles: BTreeMap::new(),

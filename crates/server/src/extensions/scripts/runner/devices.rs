@@ -15,7 +15,7 @@ use super::{
     job::{BYTES_MAX, CALLS_MAX},
     metrics::QUEUE,
 };
-use crate::runtime::telemetry;
+use crate::{extensions::devices::messages::MessageTap, runtime::telemetry};
 
 /// The messages from before the first load of the scripts. They have the limits of a script's waiting calls; further ones are dropped.
 #[derive(Default)]
@@ -65,14 +65,16 @@ impl EarlyMessages {
     }
 }
 
-impl Scripts {
+impl MessageTap for Scripts {
     /// Calls the hook `device` of each script that wants the messages on this MQTT topic.
-    pub(crate) fn offer_device_message(&self, message: &Message) {
+    fn offer(&self, message: &Message) {
         if device_and_path(&message.topic).is_some() && !self.early.keep(message) && self.threads.get().is_some() {
             self.call_device_hooks(&DeviceMessage::of(message));
         }
     }
+}
 
+impl Scripts {
     /// The number of messages that wait for the first load of the scripts.
     pub(crate) fn early_messages(&self) -> usize {
         self.early.backlog.lock().messages.len()

@@ -1,73 +1,32 @@
 //! The questions that ports ask a guard. A guard that fails or is missing refuses.
 
-use std::{net::IpAddr, sync::Arc};
+use std::{fmt, net::IpAddr, sync::Arc};
 
-use http::StatusCode;
+use async_trait::async_trait;
 use tickwire_logic::{Answer, Call, Client, ClientKind, Hook};
 use tickwire_pubsub::{Pattern, Payload};
 use tokio::sync::oneshot;
 
 use super::{Caller, Job, Member, Release, Script, Scripts, Verdict, job::Callback, members::Stay};
 use crate::{
+    access::authorizer::{Authorizer, GuardRefusal, GuardedClient, UntypedMessage},
     auth::{Identity, Principal},
     runtime::telemetry,
 };
 
-/// Why a client does not pass a guard. The error of a script is only in the log.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub(crate) enum GuardRefusal {
-    /// With the reason that the script has given.
-    #[error("a script of the server refuses this: {0}")]
-    Refused(String),
-    #[error("the script that checks this has failed; see the server log")]
-    Failed,
-    #[error("the node does not have the script that checks this; try again in a moment")]
-    Unavailable,
-    #[error("the script that checks this is overloaded; try again in a moment")]
-    Busy,
-    #[error("the script that checks this may have changed its states; look at them before you try again")]
-    Unknown,
-}
-
-impl GuardRefusal {
-    /// The stable code of `docs/codes.md`.
-    pub(crate) fn code(&self) -> &'static str {
-        match self {
-            Self::Refused(_) => "logic_refused",
-            Self::Failed => "logic_failed",
-            Self::Unavailable => "logic_unavailable",
-            Self::Busy => "busy",
-            Self::Unknown => "outcome_unknown",
-        }
-    }
-
-    /// The reason in the error reply to a Phoenix client.
-    pub(crate) fn reason(&self) -> &str {
-        match self {
-            Self::Refused(reason) => reason,
-            other => other.code(),
-        }
-    }
-
-    /// Whether the same request may pass in a moment.
-    pub(crate) fn is_temporary(&self) -> bool {
-        matches!(self, Self::Unavailable | Self::Busy | Self::Unknown)
-    }
-
-    pub(crate) fn status(&self) -> StatusCode {
-        if self.is_temporary() { StatusCode::SERVICE_UNAVAILABLE } else { StatusCode::FORBIDDEN }
-    }
-}
-
 /// A client as scripts see it.
 pub(crate) fn client_of(principal: &Principal, address: Option<IpAddr>) -> Client {
-    let kind = match principal.identity() {
-        Identity::User(_) => ClientKind::Token,
-        Identity::ApiKey(_) => ClientKind::Key,
-        Identity::Certificate(_) => ClientKind::Certificate,
-        Identity::Anonymous => ClientKind::Anonymous,
+    script_client(&GuardedClient::new(principal, address))
+}
+
+fn script_client(GuardedClient { identity, address }: &GuardedClient) -> Client {
+    let (kind, user) = match identity.clone() {
+        Identity::User(user) => (ClientKind::Token, user),
+        Identity::ApiKey(name) => (ClientKind::Key, Some(name)),
+        Identity::Certificate(name) => (ClientKind::Certificate, Some(name)),
+        Identity::Anonymous => (ClientKind::Anonymous, None),
     };
-    Client { user: principal.name().cloned(), kind, address: address.map(|it| it.to_canonical()), claims: None }
+    Client { user, kind, address: address.map(|it| it.to_canonical()), claims: None }
 }
 
 /// An accepted join.
@@ -79,9 +38,9 @@ pub(crate) struct Admission {
     pub(crate) release: Release,
 }
 
-impl Scripts {
-    /// Asks for the topics that a client may use. The port reports a refusal, as it does for credentials.
-    pub(crate) async fn rights(
+#[async_trait]
+impl Authorizer for Scripts {
+    async fn rights(
         &self,
         name: &str,
         principal: &Principal,
@@ -95,6 +54,58 @@ impl Scripts {
         }
     }
 
+    fn admits_without_join(&self, name: &str, principal: &Principal) -> Option<bool> {
+        let script = self.find(name)?;
+        let version = script.version_for(principal.name().map_or("", |user| user)).filter(|it| it.guards_topics())?;
+        // The share of an anonymous client depends on its address, which is not known here.
+        Some(!if principal.name().is_some() {
+            version.manifest().has(Hook::Join)
+        } else {
+            script.running().has(Hook::Join)
+        })
+    }
+
+    fn trusts(&self, topic: &str) -> bool {
+        self.trusted.load().contains_key(topic)
+    }
+
+    fn hides(&self, topic: &str) -> bool {
+        self.trusted.load().get(topic) == Some(&true)
+    }
+
+    async fn pass(self: Arc<Self>, name: &str, client: &GuardedClient, topic: &str) -> Result<(), GuardRefusal> {
+        let client = script_client(client);
+        let admitted = self.ask_join(name, client.clone(), topic, Payload::empty(), Stay::OneRead).await;
+        admitted.map(drop).inspect_err(|refusal| self.report(name, &client, refusal))
+    }
+
+    async fn follow(
+        self: Arc<Self>,
+        name: &str,
+        client: &GuardedClient,
+        topic: &str,
+        expel: Box<dyn Fn() + Send>,
+    ) -> Result<Box<dyn fmt::Debug + Send + Sync>, GuardRefusal> {
+        let admitted = self.join(name, script_client(client), topic, Payload::empty()).await?;
+        admitted.member.on_expulsion(expel);
+        Ok(Box::new(admitted.member))
+    }
+
+    fn check_message(
+        &self,
+        name: &str,
+        client: &GuardedClient,
+        UntypedMessage { topic, event, bytes, parsed }: UntypedMessage<'_>,
+        decided: Box<dyn FnOnce(Result<Payload, GuardRefusal>) + Send>,
+    ) {
+        let client = script_client(client);
+        let payload = if self.takes_bytes(name, &client) { Payload::Binary(bytes.clone()) } else { parsed };
+        let message = GuardedMessage { client, topic: topic.into(), event: event.into(), payload };
+        self.message(name, message, Caller::InTask, move |decision, _| decided(decision));
+    }
+}
+
+impl Scripts {
     /// Asks whether a client may join a topic. Refusals are reported here.
     pub(crate) async fn join(
         self: &Arc<Self>,
@@ -106,12 +117,6 @@ impl Scripts {
         self.ask_join(name, client.clone(), topic, params, Stay::Lasting)
             .await
             .inspect_err(|refusal| self.report(name, &client, refusal))
-    }
-
-    /// Like [`join`](Self::join), for a client that reads once.
-    pub(crate) async fn pass(self: &Arc<Self>, name: &str, client: Client, topic: &str) -> Result<(), GuardRefusal> {
-        let admitted = self.ask_join(name, client.clone(), topic, Payload::empty(), Stay::OneRead).await;
-        admitted.map(drop).inspect_err(|refusal| self.report(name, &client, refusal))
     }
 
     async fn ask_join(
@@ -158,19 +163,6 @@ impl Scripts {
             decided(decision.inspect_err(|refusal| report(&guard.label_for(&subject), refusal)), release);
         };
         self.call(&script, call, caller(Box::new(decide)));
-    }
-
-    /// Whether a client that cannot wait for `join` may use the topics of a guard. That is so if its version has no such hook. `None` while the
-    /// node lacks that version.
-    pub(crate) fn admits_without_join(&self, name: &str, principal: &Principal) -> Option<bool> {
-        let script = self.find(name)?;
-        let version = script.version_for(principal.name().map_or("", |user| user)).filter(|it| it.guards_topics())?;
-        // The share of an anonymous client depends on its address, which is not known here.
-        Some(!if principal.name().is_some() {
-            version.manifest().has(Hook::Join)
-        } else {
-            script.running().has(Hook::Join)
-        })
     }
 
     /// Counts and logs a refusal.

@@ -10,8 +10,8 @@ use tickwire_logic::{Answer, Call, Effect, unstable::Receipt};
 use tickwire_market::{Moment, Symbol};
 use tokio::sync::oneshot;
 
-use super::{GuardRefusal, Lane, Outcome, Script, Version, metrics::QUEUE};
-use crate::runtime::telemetry;
+use super::{Lane, Outcome, Script, Version, metrics::QUEUE};
+use crate::{access::authorizer::GuardRefusal, runtime::telemetry};
 
 /// The most calls of one script that wait for one thread. All clients of a room can leave at once.
 pub(super) const CALLS_MAX: usize = 65_536;

@@ -33,13 +33,13 @@ use tokio::sync::oneshot;
 use self::{batch::OpenBatch, devices::EarlyMessages, thread::ScriptThread};
 pub(crate) use self::{
     batch::{Attempt, Batch},
-    guards::{Admission, GuardRefusal, GuardedMessage, canonical, client_of},
+    guards::{Admission, GuardedMessage, canonical, client_of},
     job::{Answered, Caller, Job, Release, Verdict},
     members::{Member, Recording},
     script::{Running, Script, Version, VersionStates},
     stats::{Outcome, Stats, Withdrawal},
 };
-use crate::config::logic::LogicConfig;
+use crate::{access::authorizer::GuardRefusal, config::logic::LogicConfig};
 
 /// The scripts of a node.
 pub(crate) struct Scripts {
@@ -107,16 +107,6 @@ impl Scripts {
     /// All scripts, by name.
     pub(crate) fn all(&self) -> Arc<BTreeMap<Arc<str>, Arc<Script>>> {
         self.by_name.load_full()
-    }
-
-    /// Whether a script uses this state. Clients cannot change it then, even if they have joined under other settings.
-    pub(crate) fn trusts(&self, topic: &str) -> bool {
-        self.trusted.load().contains_key(topic)
-    }
-
-    /// Whether a script lists this state as private.
-    pub(crate) fn hides(&self, topic: &str) -> bool {
-        self.trusted.load().get(topic) == Some(&true)
     }
 
     /// Adds a script, or announces that its versions have changed. Only one task may call this and [`remove`](Self::remove).

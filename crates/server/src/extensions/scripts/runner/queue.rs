@@ -14,12 +14,12 @@ use tickwire_logic::{
 use tickwire_workers::catch_panic;
 
 use super::{
-    Answered, Attempt, Caller, GuardRefusal, Job, Lane, Outcome, QuoteBatch, Release, Script, Stats, Version,
+    Answered, Attempt, Caller, Job, Lane, Outcome, QuoteBatch, Release, Script, Stats, Version,
     batch::{OpenBatch, Reading, RecordingReader},
     job::Key,
     payloads::decoded,
 };
-use crate::config::logic::LogicConfig;
+use crate::{access::authorizer::GuardRefusal, config::logic::LogicConfig};
 
 /// For the rate of effects, so many bytes count as one.
 const BYTES_PER_EFFECT: usize = 1_024;

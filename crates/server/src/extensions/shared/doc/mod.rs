@@ -23,13 +23,11 @@ pub(crate) use self::{
     session::{DocProblem, DocSession, Reaction},
     socket::DocSockets,
 };
-use super::{
-    replication::{SharedTopics, TopicGuard},
-    state::refuse,
-};
+use super::replication::{SharedTopics, TopicGuard};
 use crate::{
     access::{gate, permissions::Gate},
     config::DocConfig,
+    reading::refuse,
     runtime::telemetry,
 };
 

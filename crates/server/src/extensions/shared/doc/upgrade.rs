@@ -1,7 +1,8 @@
 //! Upgrades of `y-websocket` and `@hocuspocus/provider`.
 
-use std::sync::Arc;
+use std::{ops::ControlFlow, sync::Arc};
 
+use async_trait::async_trait;
 use axum::{extract::Request, http::StatusCode, response::Response};
 use hyper::upgrade::OnUpgrade;
 use hyper_util::rt::TokioIo;
@@ -14,7 +15,7 @@ use tokio_tungstenite::{
     tungstenite::protocol::{Role, WebSocketConfig},
 };
 
-use super::{End, Visitor};
+use super::{DocSockets, End, Visitor};
 use crate::{
     access::{
         admission::Connection,
@@ -22,8 +23,9 @@ use crate::{
         mount::{Library, Mount},
     },
     auth::{AuthError, TokenError},
+    node::Node,
     protocols::http::{
-        HttpState, gateway,
+        Endpoint, gateway,
         gateway::{ConnectError, ConnectRequest},
         ws,
     },
@@ -32,9 +34,20 @@ use crate::{
 /// The read buffer that a connection keeps.
 const READ_BUFFER: usize = 4 << 10;
 
+#[async_trait]
+impl Endpoint for DocSockets {
+    async fn serve(self: Arc<Self>, node: &Arc<Node>, request: Request) -> ControlFlow<Response, Request> {
+        match Mount::find_documents(&node.settings.load().mounts, request.uri().path()) {
+            Some((mount, library)) => ControlFlow::Break(upgrade(self, node, mount, library, request).await),
+            None => ControlFlow::Continue(request),
+        }
+    }
+}
+
 /// Answers a request to one of the two addresses of a mount. Its origins, tokens and limits apply.
-pub(crate) async fn upgrade(
-    state: &Arc<HttpState>,
+async fn upgrade(
+    documents: Arc<DocSockets>,
+    state: &Arc<Node>,
     mount: Arc<Mount>,
     library: Library,
     mut request: Request,
@@ -52,7 +65,7 @@ pub(crate) async fn upgrade(
     let (Some(on_upgrade), Some(connection)) = (on_upgrade, connection) else {
         return ws::refuse(&handshake::Refusal::NotAnUpgrade("the connection must be HTTP/1.1"), &mount);
     };
-    if state.sockets.lifecycle.refuses_sockets() {
+    if state.lifecycle.refuses_sockets() {
         gateway::log_refused("draining", &"the node is being drained");
         return ws::with_reason(ws::empty(StatusCode::SERVICE_UNAVAILABLE), "draining");
     }
@@ -64,7 +77,7 @@ pub(crate) async fn upgrade(
         auth_token: upgrade.auth_token,
     };
     let mut response = ws::switching_protocols(&upgrade.accept, upgrade.protocol, None);
-    let client = state.sockets.authorize(&mount, &head, request).await;
+    let client = state.authorize_socket(&mount, &head, request).await;
     if let Err(error) = &client {
         error.report(connection.peer);
         if error.status() != StatusCode::FORBIDDEN {
@@ -75,7 +88,7 @@ pub(crate) async fn upgrade(
         response = ws::with_reason(response, error.code());
     }
     let accepted = Accepted { on_upgrade, connection, library, client };
-    state.sockets.lifecycle.frontend.spawn("document socket", serve(Arc::clone(state), mount, accepted));
+    state.lifecycle.frontend.spawn("document socket", serve(documents, Arc::clone(state), mount, accepted));
     response
 }
 
@@ -88,25 +101,25 @@ struct Accepted {
     client: Result<SocketInfo, ConnectError>,
 }
 
-async fn serve(state: Arc<HttpState>, mount: Arc<Mount>, accepted: Accepted) {
+async fn serve(documents: Arc<DocSockets>, state: Arc<Node>, mount: Arc<Mount>, accepted: Accepted) {
     let Accepted { on_upgrade, connection, library, client } = accepted;
     // This fails if the client closed the connection before it got the response.
     let Ok(upgraded) = on_upgrade.await else { return };
     // A client may have edited a whole document while it was offline.
-    let message_max = mount.rules.max_message.max(state.documents.bytes_max() + (64 << 10));
+    let message_max = mount.rules.max_message.max(documents.bytes_max() + (64 << 10));
     let config = WebSocketConfig::default()
         .read_buffer_size(READ_BUFFER)
         .max_message_size(Some(message_max))
         .max_frame_size(Some(message_max));
     let mut socket = WebSocketStream::from_raw_socket(TokioIo::new(upgraded), Role::Server, Some(config)).await;
-    let cancelled = state.sockets.lifecycle.frontend.cancelled();
+    let cancelled = state.lifecycle.frontend.cancelled();
     let user = client.as_ref().ok().and_then(|client| client.user.clone());
     let visitor = Visitor { address: connection.peer.ip(), user, library: library.clone() };
     let end = match client {
-        Ok(client) => Arc::clone(&state.documents).serve(&mut socket, library, client, cancelled.clone()).await,
+        Ok(client) => documents.serve(&mut socket, library, client, cancelled.clone()).await,
         Err(error) => Some(End::credential_refused(error.code(), error.to_string(), may_pass(&error))),
     };
-    visitor.close(&mut socket, end, &state.sockets.limiter.admission, cancelled).await;
+    visitor.close(&mut socket, end, &state.limiter.admission, cancelled).await;
 }
 
 /// Whether a refusal ends without a person: the application renews its token, the server fetches a new key, or the time of the token comes.

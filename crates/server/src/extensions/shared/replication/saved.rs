@@ -16,6 +16,7 @@ use tickwire_state::{Confirmation, Update};
 use tickwire_store::StoreError;
 
 use super::{Content, SharedTopic, SharedTopics, topic::TopicState};
+use crate::extension::AwaitsFolders;
 
 /// Changes of a topic that the store does not have.
 #[derive(Debug)]
@@ -39,9 +40,6 @@ pub(crate) struct SavedTopic<C: Content> {
 /// Reads a topic from the store that all nodes share. `None` if the store does not have it.
 pub(crate) type ReadSaved<C> =
     Arc<dyn Fn(Topic) -> BoxFuture<'static, Result<Option<SavedTopic<C>>, StoreError>> + Send + Sync>;
-
-/// Whether a new home must wait for the folders of absent nodes. It gets the nodes that the home knows, and whether one of them has the topic.
-pub(crate) type AwaitsFolders = Arc<dyn Fn(&[NodeId], bool) -> bool + Send + Sync>;
 
 /// The connection of the topics with the store.
 pub(super) struct Saved<C: Content> {

@@ -5,6 +5,7 @@ use std::{
     sync::Arc,
 };
 
+use axum::Router;
 use futures_util::stream;
 use serde::Serialize;
 use serde_json::value::RawValue;
@@ -13,18 +14,25 @@ use tickwire_proto::v1 as pb;
 use tickwire_pubsub::Topic;
 use tonic::{Code, Request};
 
-use super::{ChangeProblem, read_change};
+use super::{ChangeProblem, States, read_change};
 use crate::{
     access::{
         admission::Connection,
         permissions::{Action, Actor},
     },
-    protocols::grpc::{Answers, GrpcState, Incoming, call::Call, error::GrpcError, read::only},
+    node::Node,
+    protocols::grpc::{Answers, Incoming, call::Call, error::GrpcError, method, read::only},
 };
 
+pub(crate) fn routes(node: &Arc<Node>, states: Arc<States>) -> Router {
+    let answer = move |node, request, call| change(node, Arc::clone(&states), request, call);
+    method(Router::new(), node, (pb::STATE_SERVICE_NAME, "ChangeState"), 0, answer)
+}
+
 /// `ChangeState`
-pub(crate) async fn change(
-    state: Arc<GrpcState>,
+async fn change(
+    state: Arc<Node>,
+    states: Arc<States>,
     request: Request<Incoming<pb::ChangeStateRequest>>,
     call: Call,
 ) -> Result<Answers<pb::ChangeStateResponse>, GrpcError> {
@@ -48,7 +56,7 @@ pub(crate) async fn change(
     let (change, id) = read_change(&json, rule, None).map_err(not_changed)?;
     let changed = async {
         let full = || GrpcError::new(Code::ResourceExhausted, "too_many_states", "the node has too many states");
-        let guard = state.states.enter(&topic).ok_or_else(full)?;
+        let guard = states.enter(&topic).ok_or_else(full)?;
         let changed = guard.topics().submit(guard.topic(), change, id).wait().await;
         changed.map_err(|error| not_changed(ChangeProblem::from(error)))
     };

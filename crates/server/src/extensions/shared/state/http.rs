@@ -3,26 +3,29 @@
 use std::{sync::Arc, time::Duration};
 
 use axum::{
+    Extension, Router,
     body::Body,
     extract::State,
     http::{HeaderMap, HeaderValue, StatusCode, header},
     response::Response,
+    routing::get,
 };
 use serde_json::Value;
 use tickwire_channels::json::canonical;
 use tickwire_pubsub::{Stamp, Topic};
 use tickwire_state::ChangeId;
 
-use super::{ChangeProblem, StateGuard, StateSnapshot, change_id, position_of, read_change};
+use super::{ChangeProblem, StateGuard, StateSnapshot, States, change_id, position_of, read_change};
 use crate::{
     access::{
         permissions::{Action, Actor},
         settings::ActiveSettings,
     },
     config::StateConfig,
+    node::Node,
     protocols::{
         http::{
-            Client, HttpState, PathText, Writer, body,
+            Client, PathText, Writer, body,
             once::{Once, idempotency_key, once, replayed},
             quotes::json_answer,
         },
@@ -40,9 +43,14 @@ const PREFIX: &str = "state:";
 /// How long a request waits until this node has the state.
 const OPEN_TIMEOUT: Duration = Duration::from_secs(10);
 
+pub(crate) fn routes(states: Arc<States>) -> Router<Arc<Node>> {
+    Router::new().route("/v1/state/{*name}", get(read).patch(change)).route_layer(Extension(states))
+}
+
 /// Returns all records, with the position for later changes.
-pub(crate) async fn read(
-    State(state): State<Arc<HttpState>>,
+async fn read(
+    State(state): State<Arc<Node>>,
+    Extension(states): Extension<Arc<States>>,
     client: Client,
     PathText(name): PathText,
 ) -> Result<Response, HttpProblem> {
@@ -50,13 +58,14 @@ pub(crate) async fn read(
     let (topic, _) = topic_of(&settings, &name)?;
     settings.authorize(Actor::Client(&client.principal), Action::Read, &topic)?;
     settings.pass_guard(&client.principal, client.address, &topic).await?;
-    let guard = open(&state, &topic).await?;
+    let guard = open(&states, &topic).await?;
     Ok(json_answer(StateSnapshot::read(&guard, None).reply))
 }
 
 /// Applies a change, once for each `Idempotency-Key`.
-pub(crate) async fn change(
-    State(state): State<Arc<HttpState>>,
+async fn change(
+    State(state): State<Arc<Node>>,
+    Extension(states): Extension<Arc<States>>,
     writer: Writer,
     PathText(name): PathText,
     headers: HeaderMap,
@@ -70,7 +79,7 @@ pub(crate) async fn change(
     let body = body::utf8(&body::read(&headers, body, settings.config.limits.body_bytes).await?);
     let json = canonical(&body).map_err(|error| HttpProblem::bad_request("invalid_json", format!("{error}.")))?;
     let fingerprint = fingerprint(&topic, &json);
-    let guard = open(&state, &topic).await?;
+    let guard = open(&states, &topic).await?;
     // If the home does not answer in time, it may have applied the change. A repetition has the same key and content.
     let repeated = idempotency_key(&headers, &writer.principal)?;
     let repeated = repeated.map(|Key { owner, key }| change_id(&format!("{owner}/{key}"), &json));
@@ -113,8 +122,8 @@ fn topic_of(settings: &ActiveSettings, name: &str) -> Result<(Topic, StateConfig
 }
 
 /// Waits until this node has the state.
-async fn open(state: &HttpState, topic: &Topic) -> Result<StateGuard, HttpProblem> {
-    let guard = state.states.enter(topic).ok_or_else(|| HttpProblem::busy("The node has too many states."))?;
+async fn open(states: &Arc<States>, topic: &Topic) -> Result<StateGuard, HttpProblem> {
+    let guard = states.enter(topic).ok_or_else(|| HttpProblem::busy("The node has too many states."))?;
     let ready = guard.topics().ready(guard.topic()).wait();
     let unread = |_| HttpProblem::busy("The state cannot be read yet.");
     tokio::time::timeout(OPEN_TIMEOUT, ready).await.map_err(unread)?;

@@ -15,7 +15,6 @@ mod wire;
 
 use std::sync::Arc;
 
-use serde_json::json;
 use tickwire_channels::{
     Channel, Context, Flow, JoinRequest, Joined, Joining, Kind, Refusal, ReservedReply, Status, channel::reason_payload,
 };
@@ -32,7 +31,9 @@ pub(crate) use self::{
 use self::{ending::EndingRecords, sent::Reply};
 use super::replication::{SharedTopic, SharedTopics, SubmitError, TopicGuard};
 use crate::{
-    access::permissions::Gate, config::StateConfig, extensions::scripts::runner::Scripts, reading::ReadParams,
+    access::{authorizer::Authorizer, permissions::Gate},
+    config::StateConfig,
+    reading::{ReadParams, refuse},
     runtime::telemetry,
 };
 
@@ -52,7 +53,7 @@ pub(crate) struct StateKind {
     pub(crate) rule: Arc<StateConfig>,
     /// The rights of clients.
     pub(crate) gate: Gate,
-    pub(crate) scripts: Arc<Scripts>,
+    pub(crate) authorizer: Arc<dyn Authorizer>,
 }
 
 impl Kind for StateKind {
@@ -63,10 +64,10 @@ impl Kind for StateKind {
         };
         let writer = self.states.writer(request.handle.origin().0, request.socket.user.as_deref());
         let rule = Arc::clone(&self.rule);
-        let scripts = Arc::clone(&self.scripts);
+        let authorizer = Arc::clone(&self.authorizer);
         let gate = self.gate;
         let joined = move |guard, StateSnapshot { reply, floor, .. }| {
-            let channel = StateChannel { guard, rule, gate, scripts, writer, ending: EndingRecords::default() };
+            let channel = StateChannel { guard, rule, gate, authorizer, writer, ending: EndingRecords::default() };
             let joined = Joined::new(channel).reply(Payload::Json(reply)).floor(floor);
             Ok(match min_interval {
                 Some(interval) => joined.min_interval(interval),
@@ -84,16 +85,12 @@ impl Kind for StateKind {
     }
 }
 
-pub(crate) fn refuse(reason: &str, message: &str) -> Refusal {
-    Refusal(Payload::Json(json!({"reason": reason, "message": message}).to_string().into()))
-}
-
 /// A client on a state.
 struct StateChannel {
     guard: StateGuard,
     rule: Arc<StateConfig>,
     gate: Gate,
-    scripts: Arc<Scripts>,
+    authorizer: Arc<dyn Authorizer>,
     writer: Arc<Writer>,
     /// The records that end with this channel.
     ending: EndingRecords,
@@ -114,7 +111,7 @@ impl Channel for StateChannel {
             context.reply(Status::Error, refuse("unauthorized", "changes need a token that covers the topic").0);
             return Flow::Continue;
         }
-        if self.scripts.trusts(context.topic()) {
+        if self.authorizer.trusts(context.topic()) {
             context.reply(Status::Error, refuse("unauthorized", "clients cannot change a state that a script uses").0);
             return Flow::Continue;
         }

@@ -39,7 +39,7 @@ impl ChannelTask {
         if has_events {
             user_code.leaving.0.lock().insert(key(&client), CancellationToken::new());
         }
-        let _runtime = user_code.parts.gateway.runtime.enter();
+        let _runtime = user_code.gateway.runtime.enter();
         user_code.spawn_beside("app channel", async move {
             let is_late = tokio::time::timeout(LEAVE_TIMEOUT, AbortOnDropHandle::new(handle)).await.is_err();
             if is_late {

@@ -21,12 +21,7 @@ use super::{
     ConnectionReport, Session, UserCodeGateway,
     session::{Inbox, Login},
 };
-use crate::{access::admission, extensions::user_code::Error};
-
-/// TCP or TLS.
-pub(crate) trait ByteStream: AsyncRead + AsyncWrite + Unpin + Send {}
-
-impl<T: AsyncRead + AsyncWrite + Unpin + Send> ByteStream for T {}
+use crate::{access::admission, extensions::user_code::Error, protocols::listener::ByteStream};
 
 /// The connection of a client to one of your ports. It reads and writes bytes, with or without TLS, so the codecs of `tokio-util` fit.
 ///

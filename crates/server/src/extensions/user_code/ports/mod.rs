@@ -27,28 +27,28 @@ pub(super) use self::{list::ConnectionList, port::address_warnings};
 pub(crate) use self::{list::ConnectionReport, port::OwnPort};
 use super::{Error, Node, Payload, error::INVALID_PAYLOAD, life};
 use crate::{
-    access::admission::{ConnectionLimiter, LimitExceeded},
+    access::admission::LimitExceeded,
     extensions::{
         devices::messages::{COMMAND_DEADLINE_MAX, Devices},
         effects,
         effects::message,
     },
-    reading::streams::StreamRegistry,
-    runtime::lifecycle::Lifecycle,
 };
 
 /// The parts of the node that own protocols use.
 #[derive(Debug)]
 pub(crate) struct UserCodeGateway {
     devices: Arc<Devices>,
-    streams: Arc<StreamRegistry>,
-    limiter: Arc<ConnectionLimiter>,
-    lifecycle: Lifecycle,
     /// The runtime of the node.
     pub(super) runtime: Handle,
 }
 
 impl Node {
+    #[cfg(test)]
+    pub(crate) fn broker(&self) -> &Arc<tickwire_broker::Broker> {
+        &self.0.gateway.devices.broker
+    }
+
     /// Sends a command to a device at any node, and waits for its reply. The device can use MQTT or one of your ports. Of several connections, the
     /// newest gets the command. The deadline is at most five minutes.
     ///
@@ -57,7 +57,7 @@ impl Node {
     /// `message_too_big` or `invalid_topic`.
     pub async fn command(&self, device: &str, payload: &[u8], deadline: Duration) -> Result<Vec<u8>, Error> {
         life::needs_cluster("Node::command")?;
-        let gateway = &self.0.parts.gateway;
+        let gateway = &self.0.gateway;
         let payload = effects::command_payload(&gateway.devices, device, payload).map_err(Error::of_effect)?;
         let broker = Arc::clone(&gateway.devices.broker);
         let name = device.to_owned();
@@ -76,7 +76,7 @@ impl Node {
     /// `message_too_big`, `invalid_payload` for bytes, and `invalid_topic` for a name with `/`.
     pub async fn send_to_user(&self, user: &str, payload: impl Into<Payload>) -> Result<(), Error> {
         life::warn_before_join("Node::send_to_user");
-        let gateway = &self.0.parts.gateway;
+        let gateway = &self.0.gateway;
         let tickwire_pubsub::Payload::Json(json) = payload.into().0 else {
             return Err(Error::reported(INVALID_PAYLOAD, "a message to a user must be JSON"));
         };
@@ -90,7 +90,7 @@ impl Node {
     /// `unmatched_topic`, also for the topics of devices and users; `message_too_big`, `queue_full`, `busy` or `shutdown`.
     pub async fn send_message(&self, topic: &str, payload: &[u8]) -> Result<(), Error> {
         life::warn_before_join("Node::send_message");
-        let gateway = &self.0.parts.gateway;
+        let gateway = &self.0.gateway;
         let message = effects::topic_message(&gateway.devices, topic, payload).map_err(Error::of_effect)?;
         let broker = Arc::clone(&gateway.devices.broker);
         gateway.on_node(async move { broker.publish(message).result().await }).await?.map(drop).map_err(not_sent)
@@ -103,29 +103,24 @@ impl Node {
     /// # Errors
     /// As for [`Connection::login`], and `too_many_connections` or `connections_per_address`.
     pub async fn login(&self, token: &str, peer: SocketAddr) -> Result<Session, Error> {
-        if !self.0.parts.peers.is_single_node() {
+        if !self.0.core.peers.is_single_node() {
             life::needs_cluster("Node::login")?;
         }
-        let gateway = &self.0.parts.gateway;
-        let admitted = gateway.limiter.admit_connection(peer, Instant::now());
+        let gateway = &self.0.gateway;
+        let admitted = gateway.devices.core.limiter.admit_connection(peer, Instant::now());
         let connection = admitted.map_err(|exceeded| over_limit(exceeded, peer))?;
         let inbox = Arc::default();
         let login = Login { port: "app", token: token.to_owned(), certificate: None, connection, inbox };
         let mut session = gateway.on_node(Session::open(Arc::clone(gateway), login)).await??;
-        session.drain = Some(Box::pin(gateway.lifecycle.frontend.cancelled().clone().cancelled_owned()));
+        session.drain = Some(Box::pin(gateway.devices.core.lifecycle.frontend.cancelled().clone().cancelled_owned()));
         Ok(session)
     }
 }
 
 impl UserCodeGateway {
     /// Call it within the runtime of the node.
-    pub(crate) fn new(
-        devices: Arc<Devices>,
-        streams: Arc<StreamRegistry>,
-        limiter: Arc<ConnectionLimiter>,
-        lifecycle: Lifecycle,
-    ) -> Self {
-        Self { devices, streams, limiter, lifecycle, runtime: Handle::current() }
+    pub(crate) fn new(devices: Arc<Devices>) -> Self {
+        Self { devices, runtime: Handle::current() }
     }
 
     /// The same time as for an MQTT client.
@@ -145,7 +140,7 @@ impl UserCodeGateway {
         W: Future<Output = T> + Send + 'static,
     {
         let (sender, result) = oneshot::channel();
-        let tasks = &self.lifecycle.backend;
+        let tasks = &self.devices.core.lifecycle.backend;
         let ended = tasks.cancelled().clone();
         let work = Box::pin(work);
         let _runtime = self.runtime.enter();

@@ -3,6 +3,7 @@
 use std::{fmt, net::SocketAddr, sync::Arc, time::Duration};
 
 use ::metrics::counter;
+use async_trait::async_trait;
 use tickwire_workers::{CloseReason, metrics::DISCONNECTS};
 use tokio::{
     io::{AsyncReadExt as _, AsyncWriteExt as _},
@@ -12,14 +13,12 @@ use tokio::{
 };
 use tokio_util::task::AbortOnDropHandle;
 
-use super::{
-    Connection,
-    connection::{ByteStream, SharedSocket},
-};
+use super::{Connection, connection::SharedSocket};
 use crate::{
     access::admission,
     config::Settings,
     extensions::user_code::{Error, OwnFuture, UserCode, Value, function::Function},
+    protocols::listener::{AcceptedStream, ByteStream, PortProtocol},
     runtime::telemetry,
 };
 
@@ -58,21 +57,19 @@ impl OwnPort {
             starting: Arc::new(Semaphore::new(STARTING_MAX)),
         })
     }
+}
 
-    /// Whether connections may begin with a header of the PROXY protocol.
-    pub(crate) fn has_proxy_protocol(&self) -> bool {
-        self.user_code.parts.gateway.devices.limits.proxy_protocol
+#[async_trait]
+impl PortProtocol for OwnPort {
+    fn has_proxy_protocol(&self) -> bool {
+        self.user_code.gateway.devices.limits.proxy_protocol
     }
 
-    /// Serves a connection until it ends. This runs on the runtime of the node.
-    pub(crate) async fn serve(
-        &self,
-        stream: Box<dyn ByteStream>,
-        certificate: Option<String>,
-        admitted: admission::Connection,
-        login_by: Instant,
-    ) {
-        let gateway = Arc::clone(&self.user_code.parts.gateway);
+    /// This runs on the runtime of the node.
+    async fn serve(&self, stream: AcceptedStream, admitted: admission::Connection, login_by: Instant) {
+        let certificate = stream.certificate();
+        let stream = stream.into_bytes();
+        let gateway = Arc::clone(&self.user_code.gateway);
         let peer = admitted.peer;
         let socket = Arc::new(SharedSocket::new(self.entry.name, stream, admitted.clone(), gateway.idle_timeout_max()));
         let listing = self.user_code.connections.add(&socket);
@@ -95,7 +92,9 @@ impl OwnPort {
             let _ = timeout(GOODBYE, Box::pin(close(stream))).await;
         }
     }
+}
 
+impl OwnPort {
     /// Starts the own function. Its result says why the connection ends.
     fn start(&self, connection: Connection) -> Result<JoinHandle<CloseReason>, Error> {
         let value = self.user_code.value()?;
@@ -124,9 +123,9 @@ impl OwnPort {
 
     /// Resolves when the node must close the connection.
     async fn watch(&self, socket: &SharedSocket, peer: SocketAddr, login_by: Instant) -> CloseReason {
-        let gateway = &self.user_code.parts.gateway;
-        let draining = gateway.lifecycle.frontend.cancelled();
-        let retires_at = gateway.limiter.retires_at().map(Instant::from_std);
+        let gateway = &self.user_code.gateway;
+        let draining = gateway.devices.core.lifecycle.frontend.cancelled();
+        let retires_at = gateway.devices.core.limiter.retires_at().map(Instant::from_std);
         let mut drained_at = None;
         loop {
             let inbox = &socket.inbox;

@@ -139,7 +139,7 @@ impl Session {
     /// Identifies a client and opens its session. A device can get commands from all nodes when this returns.
     pub(super) async fn open(gateway: Arc<UserCodeGateway>, login: Login) -> Result<Self, Error> {
         let Login { port, token, certificate, connection, inbox } = login;
-        if gateway.lifecycle.refuses_sockets() {
+        if gateway.devices.core.lifecycle.refuses_sockets() {
             return Err(closed(CloseReason::Shutdown));
         }
         let peer = connection.peer;
@@ -148,7 +148,7 @@ impl Session {
         let principal = settings.identify_device(Some(&token), certificate, peer.ip()).await.map_err(refused)?;
         let missing = || Error::reported("unauthorized", format!("{peer}: the login has no token"));
         let principal = Arc::new(principal.ok_or_else(missing)?);
-        let permit = gateway.limiter.admit_socket(&connection, principal.user().map(|user| &**user));
+        let permit = gateway.devices.core.limiter.admit_socket(&connection, principal.user().map(|user| &**user));
         let permit = permit.map_err(|exceeded| over_limit(exceeded, peer))?;
         let connecting = Connecting {
             // Several devices may share a credential, so no login replaces another one.
@@ -209,7 +209,7 @@ impl Session {
             return gateway.on_node(async move { client.subscribe(filter).await }).await?;
         };
         self.followed.check_room(&filter)?;
-        let opening = follow(Arc::clone(&gateway.streams), Arc::clone(&client.principal), permit);
+        let opening = follow(Arc::clone(&gateway.devices.core.streams), Arc::clone(&client.principal), permit);
         self.followed.insert(filter, gateway.on_node(opening).await??);
         Ok(())
     }

@@ -27,7 +27,7 @@ impl Node {
     /// The code of the rejection, such as `malformed`, `invalid_price` or `busy`.
     pub fn publish(&self, quote: impl Into<Payload>) -> Result<(), Error> {
         let user_code = &self.0;
-        let _runtime = user_code.parts.gateway.runtime.enter();
+        let _runtime = user_code.gateway.runtime.enter();
         match self.offer_record(&quote.into())? {
             Answer::Ready(report) => accepted(&report).map_err(Error::of_effect),
             Answer::Waiting(report) => {
@@ -45,13 +45,13 @@ impl Node {
     /// The code of the rejection on any node, such as `invalid_book`, `book_gap`, `book_taken` or `busy`.
     pub async fn publish_acked(&self, record: impl Into<Payload>) -> Result<(), Error> {
         let answer = {
-            let _runtime = self.0.parts.gateway.runtime.enter();
+            let _runtime = self.0.gateway.runtime.enter();
             self.offer_record(&record.into())?
         };
         accepted(&answer.wait().await).map_err(Error::of_effect)
     }
 
     fn offer_record(&self, record: &Payload) -> Result<Answer<IngestReport>, Error> {
-        self.0.publisher.publish(&self.0.parts.market, record.bytes(), spans::current()).map_err(Error::of_effect)
+        self.0.publisher.publish(&self.0.core.market, record.bytes(), spans::current()).map_err(Error::of_effect)
     }
 }

@@ -36,7 +36,7 @@ struct QuoteThread {
 impl UserCode {
     /// Starts a thread for each function, so that a slow one delays no other.
     pub(in crate::extensions::user_code) fn start_quote_threads(self: &Arc<Self>) -> io::Result<()> {
-        for tap in &self.parts.quote_taps {
+        for tap in &self.quote_taps {
             let user_code = Arc::clone(self);
             let tap = Arc::clone(tap);
             let function = self.functions.get("quotes", tap.entry.name);
@@ -48,7 +48,7 @@ impl UserCode {
 
     /// Ends these threads. Nothing waits for them, because a call may never return.
     pub(in crate::extensions::user_code) fn end_quote_threads(&self) {
-        self.parts.quote_taps.iter().for_each(|tap| tap.close());
+        self.quote_taps.iter().for_each(|tap| tap.close());
     }
 }
 

@@ -48,7 +48,7 @@ impl Subscription {
     ) -> Result<(Self, Payload), Error> {
         user_code.joined().await?;
         refuse_wildcards(name)?;
-        let permit = user_code.parts.catalog.permit_program(&user_code.parts.settings.load(), name).map_err(refused)?;
+        let permit = user_code.core.catalog.permit_program(&user_code.core.settings.load(), name).map_err(refused)?;
         let params = permit.family().read_params(params.bytes());
         let params = params.map_err(|message| Error::reported("invalid_params", message))?;
         Self::open(Arc::clone(user_code), permit, params, origin).await.map_err(refused)
@@ -64,8 +64,8 @@ impl Subscription {
         let waiting = queue.subscribe(permit.topic()).expect("the queue is new");
         let interruption = OnceLock::<Arc<Interruption>>::new();
         let opening = {
-            let _runtime = user_code.parts.gateway.runtime.enter();
-            permit.open(&user_code.parts.settings.load(), Form::Reply, params.clone(), &|| {
+            let _runtime = user_code.gateway.runtime.enter();
+            permit.open(&user_code.core.settings.load(), Form::Reply, params.clone(), &|| {
                 let interruption = Arc::clone(interruption.get_or_init(Arc::default));
                 Box::new(move || interruption.happen())
             })
@@ -74,7 +74,7 @@ impl Subscription {
             Answer::Ready(opened) => opened,
             Answer::Waiting(opening) => {
                 let name = permit.name().clone();
-                let opened = user_code.parts.gateway.on_node(async move { wait_for(&name, opening).await }).await;
+                let opened = user_code.gateway.on_node(async move { wait_for(&name, opening).await }).await;
                 opened.unwrap_or_else(|error| Err(ReadError::unavailable(permit.name(), "busy", error)))
             }
         }?;

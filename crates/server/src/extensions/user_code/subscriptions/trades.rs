@@ -82,9 +82,9 @@ impl Gap {
     async fn fetch(&self, left: u64) -> Option<Event> {
         let since = Since::new(&self.epoch, self.after).ok()?;
         let limit = usize::try_from(left).unwrap_or(usize::MAX).min(TRADES_PER_MESSAGE);
-        let market = self.user_code.parts.market.clone();
+        let market = self.user_code.core.market.clone();
         let symbol = self.symbol.clone();
-        let read = self.user_code.parts.gateway.on_node(async move { market.trades(symbol, Some(since), limit).await });
+        let read = self.user_code.gateway.on_node(async move { market.trades(symbol, Some(since), limit).await });
         let json = read.await.ok()?.ok()?.to_json();
         let page = serde_json::from_slice::<Trades<'_>>(&json).ok()?;
         if page.epoch != self.epoch || page.n == 0 || page.seq != self.after + page.n {

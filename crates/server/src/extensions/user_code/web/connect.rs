@@ -14,6 +14,7 @@ use crate::{
     access::{
         disconnect::{Clients, Disconnects},
         gate::{Denied, HookRefusal},
+        identity::ConnectHook,
     },
     auth::{Auth, Principal},
     extensions::user_code::{Error, Node, OwnFuture, UserCode, Value, error::REFUSED, life},
@@ -46,13 +47,14 @@ impl fmt::Debug for ConnectEntry {
 }
 
 impl UserCode {
-    pub(crate) fn has_connect_hook(&self) -> bool {
-        !self.program.connect_hooks.is_empty()
+    /// `None` if the program has no such hook.
+    pub(crate) fn connect_hook(self: &Arc<Self>) -> Option<Arc<dyn ConnectHook>> {
+        (!self.program.connect_hooks.is_empty()).then(|| Arc::clone(self) as _)
     }
 
     /// Asks the hook, and then the script for rights. `None` if the node must check the credentials itself. The door reports a refusal.
     pub(crate) async fn identify(&self, credentials: Credentials) -> Result<Option<Principal>, Denied> {
-        let settings = self.parts.settings.load();
+        let settings = self.core.settings.load();
         let address = credentials.address.ip();
         let generation = settings.fixed.revocations.generation();
         let Some(principal) = self.run_hook(credentials, Arc::clone(&settings.auth)).await? else { return Ok(None) };

@@ -2,8 +2,22 @@
 
 use std::{fmt, net::SocketAddr};
 
-use http::{HeaderMap, header};
-use tickwire_channels::handshake::Params;
+use async_trait::async_trait;
+use http::{HeaderMap, header, request::Parts};
+use tickwire_auth::unstable::credential_of;
+use tickwire_channels::handshake::{OriginMismatch, Origins, Params};
+
+use crate::{
+    access::{
+        gate::Denied,
+        identity::{ConnectHook, Unidentified},
+        settings::ActiveSettings,
+    },
+    auth::{Principal, unix_now},
+    extensions::user_code::UserCode,
+    protocols::http::host,
+    runtime::telemetry,
+};
 
 /// The parts of a request by which the connect hook can identify a client.
 #[derive(Clone)]
@@ -56,4 +70,46 @@ impl fmt::Debug for Credentials {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Credentials").field("address", &self.address).finish_non_exhaustive()
     }
+}
+
+#[async_trait]
+impl ConnectHook for UserCode {
+    async fn ask(&self, settings: &ActiveSettings, client: &Unidentified<'_>) -> Result<Option<Principal>, Denied> {
+        let token = client.token.or_else(|| credential_of(&client.head.headers));
+        // Servers and operators keep their access while the program's database is down.
+        if token.is_some_and(|token| settings.auth.api_key(token, unix_now()).is_ok()) {
+            return Ok(None);
+        }
+        let mut headers = client.head.headers.clone();
+        if let Err(mismatch) = check_trusted_page(settings, client.head) {
+            headers.remove(header::AUTHORIZATION);
+            if headers.remove(header::COOKIE).is_some() {
+                let cause =
+                    format_args!("{mismatch}; if this is your web page, list it in the origins of a [[socket]]");
+                telemetry::refused("cookies_ignored", "the connect hook gets no cookies", &cause);
+            }
+        }
+        let query = || Params::parse(client.head.uri.query().unwrap_or_default()).unwrap_or_default();
+        let params = client.params.cloned().unwrap_or_else(query);
+        self.identify(Credentials { token: token.map(str::to_owned), params, headers, address: client.peer }).await
+    }
+}
+
+/// Checks that a page may act with the cookies of its visitor: it has the host of the request, or a `[[socket]]` lists it.
+pub(crate) fn check_trusted_page(settings: &ActiveSettings, head: &Parts) -> Result<(), OriginMismatch> {
+    if is_embedded_by_other_site(&head.headers) {
+        return Err(OriginMismatch { seen: "cross-site".to_owned(), expected: "an Origin header".to_owned() });
+    }
+    let host = host(&head.headers, &head.uri);
+    head.headers.get_all(header::ORIGIN).iter().try_for_each(|origin| {
+        let check = |rule: &Origins| rule.check(Some(origin.as_bytes()), host.as_deref());
+        let mut rules = settings.mounts.iter().map(|mount| &mount.rules.origins);
+        if rules.any(|rule| *rule != Origins::Any && check(rule).is_ok()) { Ok(()) } else { check(&Origins::SameHost) }
+    })
+}
+
+/// Requests for images, scripts and frames have no `Origin`, but the browser describes them (Fetch Metadata). A link has the destination `document`.
+fn is_embedded_by_other_site(headers: &HeaderMap) -> bool {
+    let has = |name: &str, expected: &str| headers.get(name).is_some_and(|value| value == expected);
+    !headers.contains_key(header::ORIGIN) && has("sec-fetch-site", "cross-site") && !has("sec-fetch-dest", "document")
 }

@@ -2,7 +2,7 @@
 
 mod caller;
 mod connect;
-mod credentials;
+pub(super) mod credentials;
 mod login;
 mod request;
 mod response_body;

@@ -46,7 +46,7 @@ impl UserCode {
             };
             running.run(answer).await
         }));
-        let timeout = self.parts.settings.load().extra.app_request_timeout;
+        let timeout = self.core.settings.load().extra.app_request_timeout;
         let Ok(answered) = tokio::time::timeout(timeout, answered).await else {
             let error =
                 Error::new("timeout", format!("no response within {timeout:?}; see runtime.app_request_timeout"));

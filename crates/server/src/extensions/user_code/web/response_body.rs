@@ -42,7 +42,7 @@ impl UserCode {
         let bytes_left = body.size_hint().exact();
         let media_type = head.headers.get(header::CONTENT_TYPE);
         let is_endless = media_type.is_some_and(|it| it.as_bytes().starts_with(b"text/event-stream"));
-        let closing = self.parts.lifecycle.frontend.cancelled().clone();
+        let closing = self.core.lifecycle.frontend.cancelled().clone();
         let (sender, frames) = mpsc::channel(1);
         let reader = self.threads.spawn(async move {
             let read = tokio::select! {

@@ -142,6 +142,6 @@ impl UserCode {
 
     /// Whether the program can have a route for this path.
     pub(crate) fn may_route(&self, path: &str) -> bool {
-        !self.program.routes.is_empty() && !is_reserved(&self.parts.settings.load().mounts, path)
+        !is_reserved(&self.core.settings.load().mounts, path)
     }
 }

@@ -3,9 +3,9 @@
 //! A client returns only the last id. So this id has the positions of all topics whose missed messages a new snapshot would lack, such as trades:
 //! `FINGERPRINT,EPOCH/SEQ,EPOCH/SEQ`. The events of other topics have no id.
 
-use std::io::Write as _;
+use std::{hash::Hasher as _, io::Write as _};
 
-use tickwire_broker::fingerprint;
+use fnv::FnvHasher;
 use tickwire_market::Since;
 use tickwire_pubsub::Topic;
 
@@ -39,8 +39,9 @@ impl Positions {
     /// An unknown id is ignored, because a browser never reconnects after a refusal.
     pub(super) fn new(mut names: Vec<Topic>, last_id: &str) -> Self {
         names.sort_unstable();
-        let parts: Vec<_> = names.iter().map(|name| name.as_bytes()).collect();
-        let fingerprint = format!("{:x}", fingerprint(&parts) >> 32);
+        let mut hasher = FnvHasher::default();
+        names.iter().for_each(|name| hasher.write(name.as_bytes()));
+        let fingerprint = format!("{:x}", hasher.finish() >> 32);
         let mut known = last_id.split(',');
         let is_same_list = known.next() == Some(&fingerprint);
         let with_position = |name| (name, known.next().filter(|_| is_same_list).and_then(read_position));

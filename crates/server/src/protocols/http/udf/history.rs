@@ -18,14 +18,16 @@ use tickwire_pubsub::{RequestError, json::append_members, requests::CallError};
 
 use super::{
     super::{
-        Client, HttpState,
+        Client,
         bars::{adjust, check_room, known_turnover, needs_splits, read_history},
         may_read,
         quotes::{json_answer, owner_unreachable, unknown_symbol},
     },
     Adjusted, UdfError, invalid, params, required, resolution, series,
 };
-use crate::{protocols::problem::HttpProblem, runtime::telemetry::truncated, storage::bar_history::BarHistory};
+use crate::{
+    node::Node, protocols::problem::HttpProblem, runtime::telemetry::truncated, storage::bar_history::BarHistory,
+};
 
 /// The most bars of a response. The library asks again for the rest.
 const BARS_MAX: usize = 5_000;
@@ -44,7 +46,7 @@ pub(in super::super) struct HistoryParams {
 
 /// Returns the bars that begin in a range, or the `countback` newest ones before `to`, oldest first.
 pub(in super::super) async fn history(
-    State(state): State<Arc<HttpState>>,
+    State(state): State<Arc<Node>>,
     client: Result<Client, HttpProblem>,
     below_adjusted: Option<Extension<Adjusted>>,
     query: Result<Query<HistoryParams>, QueryRejection>,
@@ -89,7 +91,7 @@ pub(in super::super) async fn history(
 }
 
 async fn read(
-    state: &HttpState,
+    state: &Node,
     symbol: &Symbol,
     query: BarsQuery,
     price: Option<BarPrice>,

@@ -18,13 +18,14 @@ use tickwire_market::{
 
 use super::{
     super::{
-        Client, HttpState, listed_names, may_read,
+        Client, listed_names, may_read,
         quotes::{json_answer, owner_unreachable, unknown_symbol},
     },
     UdfError, invalid, params, required, series,
 };
 use crate::{
     auth::Principal,
+    node::Node,
     protocols::problem::HttpProblem,
     topics::quotes::{LastDay, Prices},
 };
@@ -42,7 +43,7 @@ pub(in super::super) struct QuotesParams {
 
 /// Returns the latest prices of the symbols, which are separated by commas. A symbol that cannot be read has an error of its own.
 pub(in super::super) async fn quotes(
-    State(state): State<Arc<HttpState>>,
+    State(state): State<Arc<Node>>,
     client: Result<Client, HttpProblem>,
     query: Result<Query<QuotesParams>, QueryRejection>,
 ) -> Result<Response, UdfError> {
@@ -57,14 +58,14 @@ pub(in super::super) async fn quotes(
     Ok(json_answer(json!({"s": "ok", "d": entries}).to_string()))
 }
 
-async fn entry(state: &HttpState, principal: &Principal, name: &str) -> Value {
+async fn entry(state: &Node, principal: &Principal, name: &str) -> Value {
     match read(state, principal, name).await {
         Ok(values) => json!({"s": "ok", "n": name, "v": values}),
         Err(problem) => json!({"s": "error", "n": name, "v": {}, "code": problem.code(), "errmsg": problem.detail()}),
     }
 }
 
-async fn read(state: &HttpState, principal: &Principal, name: &str) -> Result<Map<String, Value>, HttpProblem> {
+async fn read(state: &Node, principal: &Principal, name: &str) -> Result<Map<String, Value>, HttpProblem> {
     let (symbol, price) = series(name)?;
     let settings = state.settings.load();
     may_read(&settings, principal, &symbol)?;

@@ -17,17 +17,17 @@ use tickwire_market::{
 
 use super::{
     super::{
-        Client, HttpState,
+        Client,
         bars::read_history,
         limit, may_read,
         quotes::{json_answer, owner_unreachable, unknown_symbol},
         search::{Search, unquoted_symbols},
     },
-    UdfError, params, required,
-    resolution::{self, Unit},
+    UdfError, params, required, resolution,
+    resolution::Unit,
     series, session,
 };
-use crate::{protocols::problem::HttpProblem, storage::bar_history::BarHistory, topics::quotes::Prices};
+use crate::{node::Node, protocols::problem::HttpProblem, storage::bar_history::BarHistory, topics::quotes::Prices};
 
 /// The default and the maximum number of results of a search.
 const RESULTS: usize = 30;
@@ -53,7 +53,7 @@ pub(in super::super) struct SymbolParams {
 
 /// Describes a symbol.
 pub(in super::super) async fn symbol(
-    State(state): State<Arc<HttpState>>,
+    State(state): State<Arc<Node>>,
     client: Result<Client, HttpProblem>,
     query: Result<Query<SymbolParams>, QueryRejection>,
 ) -> Result<Response, UdfError> {
@@ -119,7 +119,7 @@ pub(in super::super) async fn symbol(
 }
 
 /// The newest hours of a series, or its days if only these were imported.
-async fn recent_bars(state: &HttpState, symbol: &Symbol, price: BarPrice) -> Result<BarHistory, HttpProblem> {
+async fn recent_bars(state: &Node, symbol: &Symbol, price: BarPrice) -> Result<BarHistory, HttpProblem> {
     let read = |interval| {
         read_history(state, symbol, BarsQuery { interval, from: None, to: None, limit: BARS_READ }, Some(price))
     };
@@ -206,7 +206,7 @@ pub(in super::super) struct SearchParams {
 
 /// Finds symbols by a part of their name, in upper or lower case. The best matches come first.
 pub(in super::super) async fn search(
-    State(state): State<Arc<HttpState>>,
+    State(state): State<Arc<Node>>,
     client: Result<Client, HttpProblem>,
     query: Result<Query<SearchParams>, QueryRejection>,
 ) -> Result<Response, UdfError> {

@@ -12,7 +12,7 @@ use tokio_util::task::TaskTracker;
 use super::older_node::OlderNode;
 use crate::{
     Addresses, App, Failed,
-    app::{Node, families::FAMILIES},
+    app::Server,
     auth::{Grant, mint, unix_now},
     config::{Config, Sources},
     runtime::cluster::{ClusterMode, SimulatedNode, wire::ReadLoad},
@@ -31,7 +31,7 @@ pub(crate) struct TestCluster {
 /// A running node.
 pub(crate) struct TestNode {
     pub(crate) id: NodeId,
-    pub(crate) node: Arc<Node>,
+    pub(crate) node: Arc<Server>,
     pub(crate) addresses: Addresses,
     pub(crate) ended: JoinHandle<Result<(), Failed>>,
 }
@@ -79,7 +79,7 @@ impl TestCluster {
         if is_older {
             simulated.disguise = |inbound| Arc::new(OlderNode(inbound));
         }
-        let app = App::build_in(ClusterMode::Simulated(simulated), config, Arc::default(), FAMILIES).unwrap();
+        let app = App::build_in(ClusterMode::Simulated(simulated), config, Arc::default(), &[]).unwrap();
         let (node, addresses) = (Arc::clone(app.node()), app.addresses());
         self.nodes.push(TestNode { id, node, addresses, ended: TaskTracker::new().spawn(app.run()) });
     }

@@ -19,7 +19,7 @@ use crate::{
     config::edge::is_listed,
     extensions::{
         edge::{
-            Site, SiteParts,
+            EdgeParts, Site,
             calls::UNANSWERED,
             metrics,
             relay::wire::TopicMessages,
@@ -31,14 +31,14 @@ use crate::{
 };
 
 /// The requests that the core can send. The clock of the heartbeats counts from `started_at`.
-pub(super) fn handlers(site: Arc<Site>, parts: &SiteParts, started_at: Instant) -> Handlers {
+pub(super) fn handlers(site: Arc<Site>, parts: &EdgeParts, started_at: Instant) -> Handlers {
     let mut handlers = Handlers::default();
-    parts.disconnects.register(&mut handlers);
+    parts.node.disconnects.register(&mut handlers);
     handlers.serve(move |_, messages: TopicMessages| {
         site.pubsub.dispatch(&site.receive_relayed(messages));
         std::future::ready(())
     });
-    let broker = Arc::clone(&parts.broker);
+    let broker = Arc::clone(&parts.devices.broker);
     handlers.serve(move |_, request: SiteRequest| {
         let broker = Arc::clone(&broker);
         async move {

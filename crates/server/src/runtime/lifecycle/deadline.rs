@@ -8,41 +8,41 @@ use tokio::time::Instant;
 use crate::runtime::lifecycle::Stop;
 
 /// It begins with the request to stop. So a node that retires has no time limit until then.
-pub(super) struct Deadline {
+pub(crate) struct Deadline {
     length: Duration,
     stop: Stop,
     end: OnceLock<Instant>,
 }
 
 impl Deadline {
-    pub(super) fn new(length: Duration, stop: Stop) -> Self {
+    pub(crate) fn new(length: Duration, stop: Stop) -> Self {
         Self { length, stop, end: OnceLock::new() }
     }
 
-    pub(super) fn left(&self) -> Duration {
+    pub(crate) fn left(&self) -> Duration {
         self.end.get().map_or(self.length, |end| end.saturating_duration_since(Instant::now()))
     }
 
     /// Resolves when only this much time is left.
-    pub(super) async fn leaves(&self, reserve: Duration) {
+    pub(crate) async fn leaves(&self, reserve: Duration) {
         self.stop.drain_requested().await;
         self.end.get_or_init(|| Instant::now() + self.length);
         tokio::time::sleep(self.left().saturating_sub(reserve)).await;
     }
 
     /// The end of the time, which handovers leave to the last save.
-    pub(super) fn reserve(&self) -> Duration {
+    pub(crate) fn reserve(&self) -> Duration {
         Duration::from_secs(5).min(self.length / 4)
     }
 
     /// The time that is left for handovers.
-    pub(super) fn left_for_handovers(&self) -> Duration {
+    pub(crate) fn left_for_handovers(&self) -> Duration {
         self.left().saturating_sub(self.reserve())
     }
 }
 
 /// Runs two steps in their order. If the first one takes longer than `patience`, it goes on beside the next one, so that neither takes the other's time.
-pub(super) async fn in_order<T>(
+pub(crate) async fn in_order<T>(
     first: impl Future<Output = ()>,
     patience: Duration,
     next: impl Future<Output = T>,

@@ -1,0 +1,51 @@
+//! Identifies the clients of sockets, reads and own routes: by the program's connect hook, or by their token or API key.
+
+use std::net::SocketAddr;
+
+use async_trait::async_trait;
+use axum::http::request::Parts;
+use tickwire_channels::handshake::Params;
+
+use crate::{
+    access::{gate::Denied, settings::ActiveSettings},
+    auth::Principal,
+};
+
+/// Identifies clients in a way of its own, such as by a session cookie.
+#[async_trait]
+pub(crate) trait ConnectHook: Send + Sync + std::fmt::Debug {
+    /// `None` if the node must check the credentials itself.
+    async fn ask(&self, settings: &ActiveSettings, client: &Unidentified<'_>) -> Result<Option<Principal>, Denied>;
+}
+
+/// A request whose sender is not known yet.
+pub(crate) struct Unidentified<'a> {
+    pub(crate) head: &'a Parts,
+    pub(crate) peer: SocketAddr,
+    /// The token of a socket. It comes before the headers.
+    pub(crate) token: Option<&'a str>,
+    /// The parameters of a socket. `None` for the whole query.
+    pub(crate) params: Option<&'a Params>,
+}
+
+impl<'a> Unidentified<'a> {
+    pub(crate) fn request(head: &'a Parts, peer: SocketAddr) -> Self {
+        Self { head, peer, token: None, params: None }
+    }
+
+    pub(crate) async fn identify(
+        self,
+        settings: &ActiveSettings,
+        hook: Option<&dyn ConnectHook>,
+    ) -> Result<Principal, Denied> {
+        if let Some(hook) = hook
+            && let Some(principal) = hook.ask(settings, &self).await?
+        {
+            return Ok(principal);
+        }
+        match self.token {
+            Some(token) => settings.identify_token(token, self.peer.ip()).await,
+            None => settings.identify_request(&self.head.headers, Some(self.peer.ip())).await,
+        }
+    }
+}
