@@ -1,4 +1,4 @@
-"""Measures an HTTP sink: bench_sinks.py TICKWIRE. Run it with a Python that has chdb, which `tests/install/streams` installs.
+"""Measures an HTTP sink: bench_sinks.py TICKWIRE. Run it with a Python that has chdb, which `tests/tools/install/streams` installs.
 
 ROWS=2000000 quotes are accepted while the receiver is down; 36000000 is an hour at 10,000 quotes per second. Then ClickHouse's engine starts, and the
 sink catches up. The anchors are a node without a sink for the memory, and the engine for the processor time. It needs Linux.
@@ -108,7 +108,7 @@ def main() -> None:
         rows = ROWS // BATCH * BATCH
         assert waiting["state"] == "retrying" and waiting["lag_ticks"] == rows, waiting
         print(f"memory with {rows:,} waiting rows: {more_mib:+.1f} MiB beside a node without a sink ({anchor_mib:.0f} MiB); goal 16 MiB", flush=True)
-        with running([sys.executable, str(ROOT / "tests/streams/clickhouse.py"), folder, str(port)], clickhouse):
+        with running([sys.executable, str(ROOT / "tests/extensions/streams/clickhouse.py"), folder, str(port)], clickhouse):
             table = re.findall(r"CREATE TABLE quotes \(.*?;", (ROOT / "docs/analytics.md").read_text(), re.DOTALL)
             request(clickhouse, table[0].encode())
             cpu_before, began = cpu_seconds(node), time.monotonic()

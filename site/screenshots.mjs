@@ -4,8 +4,8 @@ import { execFileSync, spawn } from "node:child_process";
 import { once } from "node:events";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
-import { CHROMIUM, chromium } from "../tests/clients/browser.mjs";
-import { freePorts, PUBLISH_KEY, Server } from "../tests/clients/server.mjs";
+import { CHROMIUM, chromium } from "../tests/support/js/browser.mjs";
+import { freePorts, PUBLISH_KEY, Server } from "../tests/support/js/server.mjs";
 
 /** @typedef {Awaited<ReturnType<typeof chromium.launch>>} Browser */
 

@@ -1,4 +1,4 @@
-//! The behaviour that all brokers share. tests/streams runs it with each real broker, and otherwise it runs with the one in memory.
+//! The behaviour that all brokers share. tests/extensions/streams runs it with each real broker, and otherwise it runs with the one in memory.
 
 use std::env;
 use std::sync::Arc;

@@ -1,6 +1,6 @@
 {{/*
 Says whether clients without a token can read prices, for the release .root. .config, the configuration of a canary, is merged last.
-This repeats a decision of the server, so tests/chart/notes.test.mjs compares it with `tickwire config check`.
+This repeats a decision of the server, so tests/deploy/chart/notes.test.mjs compares it with `tickwire config check`.
 */}}
 {{- define "tickwire.priceAccess" -}}
 {{- $config := dict }}

@@ -1,4 +1,4 @@
-//! The connect hook. `tests/own/login.test.mjs` has it with phoenix.js and PostgreSQL.
+//! The connect hook. `tests/extensions/own/login.test.mjs` has it with phoenix.js and PostgreSQL.
 
 use std::{future::pending, sync::Arc, time::Duration};
 

@@ -102,7 +102,7 @@ async fn stock_phoenix_client_uses_an_own_channel() {
     let settings = [r#"channel=[{pattern="floor:*",kind="app",presence=true}]"#];
     let cluster = start_with(3, &settings, presence::app).await;
     let client = |node, user| json!({"address": cluster.address(node), "token": cluster.token(json!({"sub": user}))});
-    let script = concat!(env!("CARGO_MANIFEST_DIR"), "/../../tests/clients/own-channel.mjs");
+    let script = concat!(env!("CARGO_MANIFEST_DIR"), "/../../tests/core/clients/own-channel.mjs");
     let mut node = Command::new("node");
     node.arg(script).arg(json!([client(0, "ann"), client(2, "bob")]).to_string());
     let output = node.kill_on_drop(true).output().await.unwrap();

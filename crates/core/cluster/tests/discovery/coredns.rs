@@ -101,7 +101,7 @@ fn binary() -> PathBuf {
     };
     let tools = env::var_os("TICKWIRE_TOOLS").map_or_else(|| target().join("tools"), PathBuf::from);
     let binary = tools.join("coredns");
-    assert!(binary.exists(), "{} is missing: run tests/install/coredns", binary.display());
+    assert!(binary.exists(), "{} is missing: run tests/tools/install/coredns", binary.display());
     binary.canonicalize().unwrap()
 }
 

@@ -1,4 +1,4 @@
-//! What `tickwire feed try` cannot show with a recording. The rest is in `tests/venues`.
+//! What `tickwire feed try` cannot show with a recording. The rest is in `tests/core/venues`.
 
 use std::sync::Arc;
 

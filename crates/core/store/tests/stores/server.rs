@@ -126,14 +126,14 @@ pub(crate) fn is_root() -> bool {
     fs::metadata("/proc/self").unwrap().uid() == 0
 }
 
-/// A program that `tests/install/databases` puts into a folder.
+/// A program that `tests/tools/install/databases` puts into a folder.
 pub(crate) fn tool(name: &str) -> PathBuf {
     let target = || {
         let default = concat!(env!("CARGO_MANIFEST_DIR"), "/../../../target");
         env::var_os("CARGO_TARGET_DIR").map_or_else(|| default.into(), PathBuf::from)
     };
     let program = env::var_os("TICKWIRE_TOOLS").map_or_else(|| target().join("tools"), PathBuf::from).join(name);
-    assert!(program.exists(), "{} is missing: run tests/install/databases", program.display());
+    assert!(program.exists(), "{} is missing: run tests/tools/install/databases", program.display());
     program
 }
 

@@ -1,4 +1,4 @@
-//! The names, order and continuation of exported files. `tests/streams` reads them with other programs.
+//! The names, order and continuation of exported files. `tests/extensions/streams` reads them with other programs.
 
 use std::sync::Arc;
 

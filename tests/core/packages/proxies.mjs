@@ -1,0 +1,50 @@
+// What stands between the packages and the nodes.
+import { once } from "node:events";
+import { createServer } from "node:http";
+import { buffer } from "node:stream/consumers";
+import { freePorts, mint } from "../../support/js/server.mjs";
+import { fileWith } from "../../support/js/nodes.mjs";
+import { Daemon } from "../../support/js/programs.mjs";
+import { blocksOf } from "./project.mjs";
+
+/** Serves HTTP until the test `t` ends, and returns the address. */
+export async function serve(t, handle) {
+  const server = createServer(handle);
+  await once(server.listen(0, "127.0.0.1"), "listening");
+  t.after(() => server.close().closeAllConnections());
+  return `http://127.0.0.1:${server.address().port}`;
+}
+
+/** A token of 5 s. */
+export const shortToken = (claims = {}) => mint({ sub: "ann", exp: Math.ceil(Date.now() / 1000) + 5, ...claims });
+
+/** HAProxy with the manual's configuration. */
+export async function startHaproxy(t, nodes) {
+  const [port] = await freePorts(1);
+  const servers = nodes.map(({ name, http, admin }) => `  server ${name} 127.0.0.1:${http} port ${admin}\n`).join("");
+  const config = blocksOf("docs/load-balancers.md", /^haproxy test$/)[0].replace(":8080", `127.0.0.1:${port}`).replace(/( {2}server .*\n)+/, servers);
+  const url = `http://127.0.0.1:${port}`;
+  const env = { ...process.env, PATH: `${process.env.PATH}:/usr/sbin` };
+  const haproxy = new Daemon("haproxy", ["-db", "-f", fileWith("haproxy.cfg", `global\n  maxconn 200\n  nbthread 1\n${config}`)], () => fetch(url), { env });
+  t.after(() => haproxy.kill());
+  await haproxy.up();
+  return url;
+}
+
+/** Passes on each request of a publisher, and loses every tenth answer. */
+export async function loseAnswers(t, target) {
+  const counts = { answers: 0, lost: 0 };
+  const url = await serve(t, async (request, response) => {
+    const headers = { authorization: request.headers.authorization, "content-type": request.headers["content-type"] };
+    try {
+      const answer = await fetch(target + request.url, { method: "POST", headers, body: await buffer(request) });
+      const body = await answer.text();
+      if (++counts.answers % 10 !== 0) return response.writeHead(answer.status, Object.fromEntries(answer.headers)).end(body);
+      counts.lost += 1;
+      response.destroy();
+    } catch {
+      response.destroy();
+    }
+  });
+  return { url, counts };
+}

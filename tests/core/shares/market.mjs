@@ -1,0 +1,43 @@
+// Starts clusters with stores and calendars, and finds the recordings of shares.
+import assert from "node:assert/strict";
+import { existsSync } from "node:fs";
+import { resolve } from "node:path";
+import { PUBLISH_KEY } from "../../support/js/server.mjs";
+import { fileWith, formCluster, startNodes, tickwire, until } from "../../support/js/nodes.mjs";
+import { temporaryFolder } from "../../support/js/programs.mjs";
+
+export { connect, fileWith, formCluster, logged, operate, until } from "../../support/js/nodes.mjs";
+
+const DATA = process.env.TICKWIRE_DATA;
+export const EQUITIES = DATA && resolve(DATA, "../equities");
+export const LEAN_CALENDAR = DATA && resolve(DATA, "reference/lean-market-hours-database.json.gz");
+/** The options of a test that reads the recordings. */
+export const RECORDED = { skip: !(DATA && existsSync(EQUITIES)) && !process.env.TICKWIRE_REQUIRE_DATA && "needs TICKWIRE_DATA, with the folder equities beside it" };
+export const KEY = { authorization: `Bearer ${PUBLISH_KEY}` };
+export const NEW_YORK = { exchangeTimeZone: "America/New_York", weekdays: "09:30-16:00" };
+
+/** The table `[bars]` with a calendar of these entries. */
+export const calendar = (entries) => `[bars]\ncalendar = "${fileWith("hours.json", JSON.stringify({ entries }))}"\n`;
+
+/** Starts three nodes, each with a folder. */
+export function startCluster(t, settings = "", options = {}) {
+  return startNodes(t, 3, () => `[store]\nkind = "embedded"\npath = "${temporaryFolder()}/state"\n${settings}`, options);
+}
+
+/** Stops all nodes, and starts them again. */
+export async function restartAll(nodes, signal = "SIGTERM") {
+  await Promise.all(nodes.map((node) => node.down(signal)));
+  await Promise.all(nodes.map((node) => node.up()));
+  await formCluster(nodes);
+}
+
+/** The JSON of an answer, whatever its status. */
+export const get = async (node, path) => (await fetch(node.url(path), { headers: KEY })).json();
+
+/** Runs `tickwire … --to NODE`, and returns `{ code, stdout, stderr }`. */
+export function send(node, ...args) {
+  return tickwire([...args, "--to", node.url("")], { env: { ...process.env, TICKWIRE_KEY: PUBLISH_KEY } });
+}
+
+/** Waits until `read` returns the expected value. */
+export const same = (what, read, expected, nodes) => until(what, async () => assert.deepEqual(await read(), expected) ?? true, nodes);

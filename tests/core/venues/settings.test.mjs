@@ -1,0 +1,50 @@
+// The settings of a feed. These commands open no connection.
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { fileWith, tickwire } from "../../support/js/nodes.mjs";
+import { run } from "../../support/js/programs.mjs";
+
+async function config(command, feeds) {
+  const { code, stdout, stderr } = await tickwire(["config", command, "--set", `feed=[${feeds}]`]);
+  return { code, text: stdout + stderr };
+}
+
+test("make run has valid settings for each built-in profile", async () => {
+  const env = { ...process.env, KEY_FILE: fileWith("key", "a-key"), SECRET_FILE: fileWith("secret", "a-secret") };
+  for (const name of ["alpaca", "bybit", "coinbase", "kraken", "okx"]) {
+    const { stdout } = await run(new URL("../../../deploy/feed", import.meta.url).pathname, [name, "", "1"], { env });
+    const { code, text } = await config("print", stdout.trim());
+    assert.equal(code, 0, text);
+    assert.match(text, new RegExp(`profile = "${name}"`));
+  }
+});
+
+test("config check names the setting that is wrong", async () => {
+  for (const [settings, problem] of [
+    ['name="x"', /feed\[0\]\.profile.*is missing/],
+    ['profile="krakn"', /feed\[0\]\.profile.*kraken/],
+    ['profile="okx", symbol=["A"]', /did you mean feed\[0\]\.symbols/],
+    ['profile="okx", symbols=[]', /feed\[0\]\.symbols.*is empty/],
+    ['profile="okx", url="http://127.0.0.1:1"', /feed\[0\]\.url/],
+    ['profile="alpaca"', /feed\[0\]\.secret_files.*needs the secret "key"/],
+    ['profile="alpaca", secret_files={key="hunter2", secret="hunter2"}', /feed\[0\]\.secret_files.*cannot read/],
+  ]) {
+    const { code, text } = await config("check", `{kind="websocket", ${settings}}`);
+    assert.notEqual(code, 0, settings);
+    assert.match(text, problem);
+    assert.doesNotMatch(text, /hunter2/);
+  }
+});
+
+test("config check warns of two venues on one symbol", async () => {
+  const check = (symbols) => config("check", `{kind="binance"}, {kind="websocket", profile="bybit", symbols=${symbols}}`);
+  const shared = await check('["BTCUSDT"]');
+  assert.equal(shared.code, 0);
+  assert.match(shared.text, /the feed "binance" also publishes BTCUSDT/);
+  assert.doesNotMatch((await check('{BTCUSDT="BYBIT:BTCUSDT"}')).text, /also publishes/);
+});
+
+test("config check warns of two feeds for one venue", async () => {
+  const feeds = ["A", "B"].map((name) => `{kind="websocket", profile="kraken", name="${name}", symbols=["${name}"]}`);
+  assert.match((await config("check", feeds)).text, /the feed "A" reads the same venue/);
+});

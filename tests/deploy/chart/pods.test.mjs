@@ -1,0 +1,120 @@
+// Runs the pods of the chart and of the plain manifests in network namespaces with DNS, and checks them with `helm test`.
+import assert from "node:assert/strict";
+import { join } from "node:path";
+import test from "node:test";
+import { eventually } from "../../support/js/eventually.mjs";
+import { certificate } from "../../support/js/certificate.mjs";
+import { Machine } from "./machine.mjs";
+import { build, CHART, podsOf, render } from "./manifests.mjs";
+
+const skip = process.getuid() !== 0 && "only root may make network namespaces";
+const secret = (byte) => byte.repeat(64);
+
+/** Runs a release with this number of nodes. `check` gets the running pods. */
+async function release(objects, secrets, replicas, check) {
+  const machine = new Machine(objects, secrets);
+  try {
+    const [template, ...others] = podsOf(objects);
+    const nodes = await machine.deploy(template, replicas);
+    await check(machine, nodes, others);
+  } finally {
+    await machine.stop();
+  }
+}
+
+test("three nodes of the chart form a cluster, and one shuts down in order", { skip }, async () => {
+  const objects = render(join(CHART, "ci/ha-values.yaml"));
+  const secrets = {
+    "tickwire-cluster": { secret: secret("a") },
+    "tickwire-keys": { publisher: secret("b"), operations: secret("c") },
+    "tickwire-tokens": { secret: secret("d") },
+  };
+  await release(objects, secrets, 3, async (machine, nodes, [checker]) => {
+    const { code, output } = await machine.run(checker);
+    assert.equal(code, 0, output);
+    assert.match(output, /ok {2}cluster +3 nodes are ready, 3 expected\nok {2}join .+\nok {2}publish .+\nok {2}update /);
+    assert.equal(await machine.end(nodes[0]), 0);
+    machine.probe(nodes[1], nodes[1].spec.containers[0].readinessProbe);
+  });
+});
+
+test("nodes with mutual TLS accept one common name", { skip }, async () => {
+  const objects = render(join(CHART, "ci/tls-values.yaml"));
+  const { spec } = objects.find(({ kind }) => kind === "Certificate");
+  const secrets = {
+    "tickwire-cluster": { secret: secret("a") },
+    "tickwire-keys": { "pricing-engine": secret("b") },
+    [spec.secretName]: certificate(...spec.dnsNames),
+    "quotes-example-com": certificate("quotes.example.com", "quotes-tickwire.market.svc"),
+    "devices-authority": certificate("device-1"),
+  };
+  await release(objects, secrets, 3, async (machine, _, [checker]) => {
+    const { code, output } = await machine.run(checker);
+    assert.equal(code, 0, output);
+  });
+});
+
+test("nodes with volumes know the last values after a restart of all nodes", { skip }, async () => {
+  const secrets = { "tickwire-cluster": { secret: secret("a") }, "tickwire-keys": { publisher: secret("b") } };
+  await release(render(join(CHART, "ci/store-values.yaml")), secrets, 3, async (machine, nodes, [checker]) => {
+    const { code, output } = await machine.run(checker);
+    assert.equal(code, 0, output);
+    const value = (node) => JSON.parse(machine.probe(node, { httpGet: { port: "http", path: "/v1/quotes/TICKWIRE.CHECK" } }));
+    const { last } = value(nodes[0]);
+    assert.ok(last);
+    assert.deepEqual(await Promise.all(nodes.map((node) => machine.end(node))), [0, 0, 0]);
+    await machine.start(nodes);
+    for (const node of nodes) assert.equal(value(node).last, last, node.name);
+  });
+});
+
+test("a site serves the values of its core, and restarts from its volume without the core", { skip }, async () => {
+  const core = render(join(CHART, "ci/core-values.yaml"), "--set=replicas=1");
+  const site = render(join(CHART, "ci/site-values.yaml"), "--set=nameOverride=site,edge.core={https://quotes-tickwire.market.svc:4001}");
+  const tls = certificate("quotes-tickwire.market.svc");
+  const secrets = {
+    "tickwire-cluster": { secret: secret("a") },
+    "tickwire-keys": { publisher: secret("b") },
+    "site-keys": { paris: secret("c") },
+    "quotes-example-com": tls,
+    "tickwire-site": { key: secret("c") },
+    "core-authority": { "ca.crt": tls["ca.crt"] },
+  };
+  await release([...core, ...site], secrets, 1, async (machine, [node]) => {
+    const get = (pod, port, path) => machine.probe(pod, { httpGet: { port, path }, timeoutSeconds: 10 });
+    const [template, siteChecker] = podsOf(site);
+    const [edge] = await machine.deploy(template, 1);
+    for (const checker of [podsOf(core)[1], siteChecker]) {
+      const { code, output } = await machine.run(checker);
+      assert.equal(code, 0, output);
+    }
+    await eventually(() => JSON.parse(get(edge, "http", "/v1/quotes/TICKWIRE.CHECK")).last, { what: "the site has the quote of the core's test" });
+    assert.match(get(node, "admin", "/metrics"), /^tickwire_site_links\{site="paris"\} 1$/m);
+
+    assert.deepEqual(await Promise.all([machine.end(node), machine.end(edge)]), [0, 0]);
+    await machine.start([edge]);
+    assert.match(get(edge, "admin", "/readyz?verbose"), /the link is down/);
+  });
+});
+
+test("the minimal release needs no secret and serves prices", { skip }, async () => {
+  await release(render(join(CHART, "ci/minimal-values.yaml")), {}, 1, async (machine, [node], [checker]) => {
+    const { code, output } = await machine.run(checker);
+    assert.equal(code, 0, output);
+    assert.match(machine.probe(node, { httpGet: { port: "http", path: "/v1/quotes" } }), /"source":"simulated"/);
+  });
+});
+
+test("the plain manifests for production form a cluster", { skip }, async () => {
+  const secrets = { "tickwire-cluster": { secret: secret("a") }, "tickwire-keys": { publisher: secret("b") } };
+  await release(build("overlays/prod"), secrets, 3, async (machine, [node]) => {
+    const { members } = JSON.parse(machine.probe(node, { httpGet: { port: "admin", path: "/cluster" } }));
+    assert.deepEqual(members.map(({ state }) => state), ["ready", "ready", "ready"]);
+  });
+});
+
+test("the plain manifests for development serve prices", { skip }, async () => {
+  await release(build("overlays/dev"), {}, 1, async (machine, [node]) => {
+    assert.match(machine.probe(node, { httpGet: { port: "http", path: "/v1/quotes" } }), /"source":"simulated"/);
+  });
+});

@@ -1,0 +1,14 @@
+// The contents of the Secrets that the example values and the manual name.
+import { certificate } from "../../support/js/certificate.mjs";
+
+export const secrets = {
+  "tickwire-cluster": { secret: "a".repeat(64), previous: "b".repeat(64) },
+  "tickwire-keys": { "pricing-engine": "c".repeat(64), operations: "d".repeat(64), publisher: "e".repeat(64) },
+  "device-keys": { "meter-7": "h".repeat(32), "meter-8": "0f".repeat(16) },
+  "site-keys": { paris: "i".repeat(64) },
+  "tickwire-site": { key: "i".repeat(64) },
+  "kafka-user": { password: "g".repeat(20) },
+  "tickwire-tokens": { secret: "f".repeat(64) },
+  "tickwire-store": { url: "postgres://quotes:secret@db.example/quotes", address: "postgres://quotes:secret@db.example/quotes" },
+};
+for (const name of ["quotes-tickwire-mesh", "quotes-example-com", "devices-authority", "core-authority", "mesh", "public"]) secrets[name] = certificate("quotes.example.com");

@@ -1,0 +1,130 @@
+// A publisher that sends rising numbers through a Service, and clients that must receive each of them.
+import assert from "node:assert/strict";
+import { spawn } from "node:child_process";
+import { randomBytes, randomUUID } from "node:crypto";
+import { once } from "node:events";
+import { get } from "node:http";
+import { createInterface } from "node:readline";
+import { setTimeout as sleep } from "node:timers/promises";
+import { eventually } from "../../support/js/eventually.mjs";
+
+class Watcher {
+  updates = [];
+  /** The longest time without an update, in milliseconds. */
+  silence = 0;
+  output = "";
+
+  constructor(address) {
+    this.process = spawn(process.env.TICKWIRE_BIN, ["watch", "COUNTER", "--json", `--url=ws://${address}/socket`], { stdio: ["ignore", "pipe", "pipe"] });
+    this.process.stderr.on("data", (text) => (this.output += text));
+    createInterface({ input: this.process.stdout }).on("line", (line) => {
+      const { event, payload } = JSON.parse(line);
+      if (event === "update") {
+        this.updates.push(payload);
+        const now = performance.now();
+        this.silence = Math.max(this.silence, now - (this.at ?? now));
+        this.at = now;
+      }
+      // If the new owner of a symbol stops during a handover, a third node opens a new epoch with the last value, and sends a snapshot.
+      if (event === "snapshot" && this.updates.length > 0) this.updates.push({ ...payload.quote, epoch: payload.epoch, begins: true });
+    });
+  }
+}
+
+const UPGRADE = { connection: "upgrade", upgrade: "websocket", "sec-websocket-version": "13", "sec-websocket-key": randomBytes(16).toString("base64") };
+const PING = Buffer.from([0x89, 0x80, 0, 0, 0, 0]);
+
+/** Many sockets that join nothing, and reconnect when they are closed. */
+export class Crowd {
+  #sockets = new Set();
+  #ends = false;
+  #pings = setInterval(() => this.#sockets.forEach((socket) => socket.write(PING)), 20_000);
+
+  constructor(address, size) {
+    this.address = address;
+    /** How often each client was asked to reconnect. */
+    this.moves = Array.from({ length: size }, () => 0);
+    for (const client of this.moves.keys()) this.#connect(client);
+  }
+
+  #connect(client) {
+    if (this.#ends) return;
+    const again = () => setTimeout(() => this.#connect(client), 50);
+    const request = get(`http://${this.address}/socket/websocket?vsn=2.0.0`, { headers: UPGRADE, agent: false });
+    request.on("error", again).on("response", (refusal) => refusal.resume().on("close", again));
+    request.on("upgrade", (_, socket) => {
+      this.#sockets.add(socket);
+      socket.on("error", () => socket.destroy());
+      socket.on("close", () => this.#sockets.delete(socket) && again());
+      socket.on("data", (frames) => {
+        if (!frames.includes("max_connection_age")) return;
+        this.moves[client] += 1;
+        socket.destroy();
+      });
+      if (this.#ends) socket.destroy();
+    });
+  }
+
+  leave() {
+    this.#ends = true;
+    clearInterval(this.#pings);
+    for (const socket of this.#sockets) socket.destroy();
+  }
+}
+
+export class Traffic {
+  // Each publisher needs a new name, because the server remembers the last `pseq` of each.
+  #publisher = randomUUID();
+  #sent = 0;
+  #ends = false;
+
+  /** `address` is the address of the Service. */
+  constructor(address, key, watchers) {
+    Object.assign(this, { address, key });
+    this.watchers = Array.from({ length: watchers }, () => new Watcher(address));
+  }
+
+  /** Starts publishing once all clients are connected. */
+  async start() {
+    this.publishing = this.#publish();
+    await eventually(() => this.watchers.every(({ updates }) => updates.length > 0), { what: "every client gets updates", within: 20_000 });
+  }
+
+  async #publish() {
+    while (!this.#ends) {
+      const number = this.#sent + 1;
+      const quote = { symbol: "COUNTER", last: `${number}`, publisher: this.#publisher, pseq: number };
+      const request = { method: "POST", body: JSON.stringify(quote), headers: { authorization: `Bearer ${this.key}`, "content-type": "application/json" } };
+      // Failed requests are repeated with the same number.
+      const taken = await fetch(`http://${this.address}/v1/quotes`, { ...request, signal: AbortSignal.timeout(5000) }).then(({ ok }) => ok, () => false);
+      if (taken) this.#sent = number;
+      await sleep(20);
+    }
+  }
+
+  /** Stops publishing. Fails if a client has missed a number or has received one twice. Returns the longest time without an update, in milliseconds. */
+  async conclude() {
+    this.#ends = true;
+    await this.publishing;
+    try {
+      for (const { updates, output } of this.watchers) {
+        await eventually(() => Number(updates.at(-1).last) === this.#sent, { what: `the client has the last of ${this.#sent} numbers` });
+        updates.reduce((before, update) => {
+          const step = Number(update.last) - Number(before.last);
+          assert.ok(update.begins ? step >= 0 : step === (update.n ?? 1), `${JSON.stringify(update)} came after ${JSON.stringify(before)}\n${output}`);
+          return update;
+        });
+      }
+      return Math.max(...this.watchers.map(({ silence }) => silence));
+    } finally {
+      await this.stop();
+    }
+  }
+
+  async stop() {
+    this.#ends = true;
+    for (const { process } of this.watchers) {
+      if (process.exitCode === null && process.kill()) await once(process, "exit");
+    }
+  }
+}

@@ -1,0 +1,555 @@
+// Installs the chart and the plain manifests in a real Kubernetes. Each test continues with the state of the previous one.
+import assert from "node:assert/strict";
+import { execFile, execFileSync, spawn } from "node:child_process";
+import { randomBytes } from "node:crypto";
+import { mkdirSync, readdirSync, readFileSync } from "node:fs";
+import { join } from "node:path";
+import test, { after, afterEach, before, beforeEach, describe } from "node:test";
+import { setTimeout as sleep } from "node:timers/promises";
+import { promisify } from "node:util";
+import { CHART, ROOT, TOOLS } from "../chart/manifests.mjs";
+import { definitions } from "../chart/modules.mjs";
+import { eventually } from "../../support/js/eventually.mjs";
+import { startReceiver } from "../../support/js/sink-receiver.mjs";
+import { Crowd, Traffic } from "./clients.mjs";
+import { ADDRESS, ControlPlane } from "./control-plane.mjs";
+import { Observer, request } from "./device.mjs";
+import { Kubelet } from "./kubelet.mjs";
+import { gaugeOf, MetricsApi } from "./metrics-api.mjs";
+
+/** The last version in a file. */
+const version = (pattern, ...file) => [...readFileSync(join(...file), "utf8").matchAll(pattern)].at(-1)[1];
+const current = version(/^appVersion: (.+)$/gm, CHART, "Chart.yaml");
+const former = version(/^name = "(.+)"$/gm, ROOT, "tests/compat/versions.toml");
+const VALUES = join(import.meta.dirname, "values.yaml");
+const key = randomBytes(32).toString("hex");
+
+const plane = new ControlPlane();
+const { kubectl, helm } = plane;
+
+before(async () => {
+  await plane.start();
+  for (const file of definitions()) await kubectl("apply", "--server-side", `--filename=${file}`);
+  await kubectl("create", "priorityclass", "quotes", "--value=1000");
+});
+after(() => plane.stop());
+
+/** The output of a command, which must not print warnings. */
+async function quietly(action) {
+  const { stdout, stderr } = await action;
+  assert.equal(stderr, "");
+  return stdout;
+}
+
+async function namespace(name) {
+  await kubectl("create", "namespace", name);
+  await kubectl("label", "namespace", name, "pod-security.kubernetes.io/enforce=restricted", "pod-security.kubernetes.io/warn=restricted");
+}
+
+/** The names of all objects in a namespace, except events. */
+async function inventory(namespace) {
+  const kinds = (await kubectl("api-resources", "--namespaced", "--verbs=list", "--output=name")).stdout.trim().split("\n");
+  const { stdout } = await kubectl("get", kinds.filter((kind) => !kind.startsWith("events")).join(), "--output=name", `--namespace=${namespace}`);
+  return stdout.trim().split("\n").sort();
+}
+
+/** Waits until the API has accepted the current pods of each Deployment. No kubelet runs them, so a rollout stops after its first pods. */
+async function populated(namespace) {
+  await eventually(async () => {
+    const { items } = await plane.api("GET", `/apis/apps/v1/namespaces/${namespace}/deployments`);
+    for (const { status } of items) {
+      const failure = status.conditions?.find(({ type }) => type === "ReplicaFailure");
+      if (failure) throw new Error(failure.message);
+    }
+    return items.every(({ metadata, status }) => status.observedGeneration === metadata.generation && status.updatedReplicas > 0);
+  }, { what: `the pods of ${namespace} are made`, within: 30_000 });
+}
+
+const files = readdirSync(join(CHART, "ci"));
+files.forEach((file, index) => {
+  test(`a release with ${file} can be installed, upgraded, rolled back and removed completely`, async () => {
+    const name = `with-${file.replace("-values.yaml", "")}`;
+    // The file after the site's has another volume, and Kubernetes lets no upgrade change the volumes of a StatefulSet.
+    const next = file === "site-values.yaml" ? "core-values.yaml" : files[(index + 1) % files.length];
+    await namespace(name);
+    const before = await inventory(name);
+    const release = (...args) => quietly(helm(...args, `--namespace=${name}`));
+    await release("install", "quotes", CHART, `--values=${join(CHART, "ci", file)}`);
+    await populated(name);
+    await release("upgrade", "quotes", CHART, `--values=${join(CHART, "ci", next)}`);
+    await populated(name);
+    await release("rollback", "quotes");
+    await populated(name);
+    await release("uninstall", "quotes");
+    // Kubernetes keeps the volumes of a StatefulSet.
+    await kubectl("delete", "persistentvolumeclaims", "--all", "--wait=false", `--namespace=${name}`);
+    await eventually(async () => assert.deepEqual(await inventory(name), before) ?? true, { what: "all objects are removed", within: 30_000 });
+  });
+});
+
+for (const [overlay, name] of [["dev", "tickwire-dev"], ["prod", "tickwire"]]) {
+  test(`k8s/overlays/${overlay} can be applied, and a second apply changes nothing`, async () => {
+    await namespace(name);
+    const folder = join(ROOT, "k8s/overlays", overlay);
+    await quietly(kubectl("apply", `--kustomize=${folder}`));
+    await populated(name);
+    await quietly(kubectl("apply", "--server-side", "--field-manager=another", "--force-conflicts", `--kustomize=${folder}`));
+    assert.equal(await quietly(kubectl("diff", `--kustomize=${folder}`)), "");
+    await quietly(kubectl("delete", `--kustomize=${folder}`));
+  });
+}
+
+const kubelet = new Kubelet(plane, { [current]: process.env.TICKWIRE_BIN, [former]: join(TOOLS, "../versions", former, "tickwire") });
+const release = (command, ...args) => helm(command, "quotes", ...args, "--namespace=market");
+const upgrade = (...args) => quietly(release("upgrade", CHART, `--values=${VALUES}`, "--wait", "--timeout=5m", ...args));
+const market = (...args) => quietly(kubectl("--namespace=market", ...args));
+const nodes = async () => (await plane.api("GET", "/api/v1/namespaces/market/pods?labelSelector=app.kubernetes.io/name=tickwire")).items;
+
+/** Waits until the cluster has this number of nodes with the expected versions, and each node sees all others through the expected discovery. */
+const united = (count, discovery = "kubernetes") =>
+  eventually(async () => {
+    const pods = await nodes();
+    assert.equal(pods.length, count);
+    for (const { spec, status } of pods) {
+      const { version, members, discovery: { kind, found, error } } = await (await fetch(`http://${status.podIP}:4040/cluster`)).json();
+      assert.ok(spec.containers[0].image.endsWith(`:${version}`), `${version} runs as ${spec.containers[0].image}`);
+      assert.deepEqual(members.map(({ node, state }) => `${node} ${state}`).sort(), pods.map(({ metadata }) => `${metadata.name} ready`).sort());
+      assert.deepEqual({ kind, error }, { kind: discovery, error: null });
+      for (const { status } of pods) assert.ok(found.includes(`${status.podIP}:4100`), `${status.podIP} is not among ${found}`);
+    }
+    return pods;
+  }, { what: `${count} nodes are one server`, within: 60_000 });
+
+const clusterIp = async (service) => (await plane.api("GET", `/api/v1/namespaces/market/services/${service}`)).spec.clusterIP;
+const serviceAddress = async () => `${await clusterIp("quotes-tickwire")}:4000`;
+
+/** Creates volumes of 1 GiB in folders of this machine. */
+async function createVolumes(...names) {
+  for (const name of names) {
+    const spec = { capacity: { storage: "1Gi" }, accessModes: ["ReadWriteOnce"], hostPath: { path: join(plane.folder, `volume-${name}`) } };
+    await plane.api("POST", "/api/v1/persistentvolumes", { metadata: { name }, spec });
+  }
+}
+
+/** Runs `action` while numbers are published through the Service. Clients must not lose any of them. Returns their longest time without an update. */
+async function underLoad(action) {
+  const traffic = new Traffic(await serviceAddress(), key, 4);
+  try {
+    await traffic.start();
+    await action();
+    await sleep(1000);
+    return await traffic.conclude();
+  } finally {
+    await traffic.stop();
+  }
+}
+
+/** Starts the machines, and creates the Secrets of the releases. The tests above need a cluster that runs no pods. */
+async function startMachines() {
+  await kubelet.start("machine-a", "machine-b", "machine-c");
+  await namespace("market");
+  await market("create", "secret", "generic", "tickwire-cluster", `--from-literal=secret=${randomBytes(32).toString("hex")}`);
+  await market("create", "secret", "generic", "tickwire-keys", `--from-literal=publisher=${key}`);
+}
+let started;
+const machines = () => (started ??= startMachines());
+
+describe("a running release", () => {
+  before(async () => {
+    await machines();
+    await quietly(release("install", CHART, `--values=${VALUES}`, "--wait", "--timeout=2m"));
+  });
+  after(() => release("uninstall", "--wait"));
+
+  test("nodes find each other by EndpointSlices, and `helm test` passes", async () => {
+    const pods = await united(3);
+    assert.equal(new Set(pods.map(({ spec }) => spec.nodeName)).size, 3);
+    assert.match(await quietly(release("test", "--logs")), /ok {2}cluster +3 nodes are ready, 3 expected\nok {2}join .+\nok {2}publish .+\nok {2}update /);
+  });
+
+  test("a deleted pod is replaced, even while the API restarts", async () => {
+    const [pod] = await nodes();
+    await underLoad(async () => {
+      await market("delete", "pod", pod.metadata.name);
+      await united(3);
+      await plane.stopApi();
+      await sleep(3000);
+      await plane.startApi();
+      await market("delete", "pod", (await nodes())[0].metadata.name);
+      await united(3);
+    });
+    const logs = await market("logs", "--selector=app.kubernetes.io/name=tickwire", "--tail=-1");
+    assert.match(logs, /"message":"a node is gone"/);
+    assert.doesNotMatch(logs, /"level":"ERROR"|"no link to a node"/);
+  });
+
+  test("restarts, upgrades and scaling lose no update", async () => {
+    await underLoad(async () => {
+      await market("rollout", "restart", "deployment/quotes-tickwire");
+      await market("rollout", "status", "deployment/quotes-tickwire", "--timeout=5m");
+      await upgrade(`--set=image.tag=${former}`);
+      await united(3);
+      await upgrade(`--set=image.tag=${current}`);
+      await market("rollout", "undo", "deployment/quotes-tickwire");
+      await market("rollout", "status", "deployment/quotes-tickwire", "--timeout=5m");
+      await upgrade("--set=replicas=5");
+      await united(5);
+      await upgrade("--set=replicas=2");
+      await united(2);
+    });
+  });
+
+  const byAddress = { TICKWIRE_CLUSTER__DISCOVERY: "dns", TICKWIRE_CLUSTER__DNS_NAME: "quotes-tickwire-headless" };
+  const extraEnv = JSON.stringify(Object.entries(byAddress).map(([name, value]) => ({ name, value })));
+  for (const [records, kind, ...values] of [["SRV", "dns_srv"], ["A", "dns", `--set-json=extraEnv=${extraEnv}`]]) {
+    test(`switching to ${records} records of the headless Service loses no update`, async () => {
+      await underLoad(async () => {
+        await upgrade("--set=cluster.discovery=dns", ...values);
+        await united(3, kind);
+      });
+    });
+  }
+
+  test("draining several machines together stops one node at a time", async () => {
+    await upgrade();
+    await united(3);
+    await underLoad(async () => {
+      const drains = await Promise.all(["machine-a", "machine-b"].map((machine) => kubectl("drain", machine)));
+      assert.match(drains.map(({ stderr }) => stderr).join(""), /Cannot evict pod as it would violate the pod's disruption budget/);
+      assert.deepEqual((await united(3)).map(({ spec }) => spec.nodeName), ["machine-c", "machine-c", "machine-c"]);
+    });
+  });
+});
+
+describe("a release with autoscaling", () => {
+  const GAUGE = "tickwire_connections";
+  const metrics = new MetricsApi(plane, GAUGE);
+
+  before(async () => {
+    await machines();
+    await metrics.start();
+    await quietly(release("install", CHART, `--values=${VALUES}`, `--values=${join(import.meta.dirname, "autoscaling-values.yaml")}`, "--wait", "--timeout=2m"));
+  });
+  after(async () => {
+    await release("uninstall", "--wait");
+    await metrics.stop();
+  });
+
+  /** Waits until at least this many sockets are open, and no node has more than 110 % of the average. Returns the sockets of each node. */
+  const balanced = (least) =>
+    eventually(async () => {
+      const sockets = await Promise.all((await nodes()).map((pod) => gaugeOf(pod, GAUGE)));
+      const total = sockets.reduce((sum, own) => sum + own);
+      assert.ok(total >= least && Math.max(...sockets) <= (1.1 * total) / sockets.length, `${sockets}`);
+      return sockets;
+    }, { what: "the sockets are balanced", within: 90_000 });
+
+  test("the autoscaler adds a node for many sockets, some of them move to it, and it is removed again", async (t) => {
+    await united(2);
+    await underLoad(async () => {
+      const crowd = new Crowd(await serviceAddress(), 600);
+      try {
+        await united(3);
+        // The first two nodes were new too, and may have moved some clients.
+        crowd.moves.fill(0);
+        const sockets = await balanced(600);
+        t.diagnostic(`sockets: ${sockets}; ${crowd.moves.filter(Boolean).length} of 600 clients have moved`);
+        assert.equal(Math.max(...crowd.moves), 1);
+      } finally {
+        crowd.leave();
+      }
+      await united(2);
+    });
+    const events = await market("get", "events", "--field-selector=reason=SuccessfulRescale");
+    assert.match(events, /New size: 3; reason: pods metric tickwire_connections above target/);
+    assert.match(events, /New size: 2; reason: All metrics below target/);
+  });
+});
+
+describe("a release of the previous version", () => {
+  const commit = version(/^commit = "(.+)"$/gm, ROOT, "tests/compat/versions.toml");
+  const previous = join(plane.folder, "previous");
+  const redis = join(plane.folder, "redis");
+  let server;
+
+  before(async () => {
+    await machines();
+    await kubectl("uncordon", "machine-a", "machine-b");
+    mkdirSync(previous);
+    execFileSync("tar", ["--extract", "--directory", previous], { input: execFileSync("git", ["archive", commit, "deploy/helm"], { cwd: ROOT, maxBuffer: 1 << 26 }) });
+    mkdirSync(redis);
+    server = spawn("redis-server", ["--bind", ADDRESS, "--protected-mode", "no", "--save", "", "--appendonly", "yes", "--dir", redis], { stdio: "ignore" });
+    await market("create", "secret", "generic", "tickwire-store", `--from-literal=url=redis://${ADDRESS}:6379`);
+    await createVolumes("a", "b", "c");
+  });
+  after(() => server.kill());
+
+  beforeEach(async () => {
+    await quietly(release("install", join(previous, "deploy/helm/tickwire"), `--values=${VALUES}`, "--wait", "--timeout=2m"));
+    await united(3);
+  });
+  afterEach(() => release("uninstall", "--wait"));
+
+  /** Checks that all nodes have saved their newest values. */
+  const saved = () =>
+    eventually(async () => {
+      for (const { status } of await nodes()) {
+        const metrics = await (await fetch(`http://${status.podIP}:4040/metrics`)).text();
+        assert.match(metrics, /^tickwire_store_up 1$/m);
+      }
+      return true;
+    }, { what: "all nodes use their store" });
+
+  /** Runs a step under load. No client may wait for an update for longer than in a rolling update that replaces the nodes one by one. */
+  const step = async (t, name, action) => {
+    const silence = await underLoad(action);
+    t.diagnostic(`${name}: clients waited for at most ${Math.round(silence)} ms`);
+    assert.ok(silence < 15_000, name);
+  };
+
+  test("gets a database and is rolled back without a lost update", async (t) => {
+    await step(t, "upgrade", async () => {
+      await upgrade("--set=store.kind=redis,store.existingSecret=tickwire-store");
+      await united(3);
+      await saved();
+    });
+    await step(t, "rollback", async () => {
+      await quietly(release("rollback", "--wait", "--timeout=5m"));
+      await united(3);
+    });
+  });
+
+  test("gets volumes and is rolled back without a lost update, and volumes outlive their nodes", async (t) => {
+    // As docs/store.md explains, the old nodes stay until the new ones are ready.
+    const keep = (kind) => market("annotate", kind, "quotes-tickwire", "helm.sh/resource-policy=keep");
+    await step(t, "upgrade", async () => {
+      await keep("deployment");
+      await upgrade("--set=store.kind=embedded");
+      await market("delete", "deployment", "quotes-tickwire");
+      assert.deepEqual((await united(3)).map(({ metadata }) => metadata.name).sort(), [0, 1, 2].map((index) => `quotes-tickwire-${index}`));
+      await saved();
+    });
+    await step(t, "scaling", async () => {
+      for (const replicas of [2, 3]) {
+        await upgrade("--set=store.kind=embedded", `--set=replicas=${replicas}`);
+        await united(replicas);
+        const claims = await market("get", "persistentvolumeclaims", "--output=name");
+        assert.equal(claims.trim().split("\n").length, 3);
+      }
+    });
+    await step(t, "restart", async () => {
+      await market("rollout", "restart", "statefulset/quotes-tickwire");
+      await market("rollout", "status", "statefulset/quotes-tickwire", "--timeout=5m");
+    });
+    await step(t, "rollback", async () => {
+      await keep("statefulset");
+      await quietly(release("rollback", "1", "--wait", "--timeout=5m"));
+      await market("delete", "statefulset", "quotes-tickwire");
+      await united(3);
+    });
+  });
+});
+
+describe("a release with CoAP", () => {
+  const secret = randomBytes(16).toString("hex");
+  let udp;
+
+  before(async () => {
+    await machines();
+    await market("create", "secret", "generic", "device-keys", `--from-literal=meter=${secret}`);
+    await quietly(release("install", CHART, `--values=${VALUES}`, `--values=${join(import.meta.dirname, "devices-values.yaml")}`, "--wait", "--timeout=2m"));
+    await united(3);
+    udp = await clusterIp("quotes-tickwire-udp");
+    await eventually(() => request(`coap://${udp}/.well-known/core`), { what: "the UDP Service answers" });
+  });
+  after(() => release("uninstall", "--wait"));
+
+  const holder = (what) =>
+    eventually(async () => {
+      // A new pod has no address at first.
+      for (const pod of await nodes()) if ((await gaugeOf(pod, "tickwire_coap_observations").catch(() => 0)) === 1) return pod;
+    }, { what, within: 60_000 });
+
+  /** Sends a command at another pod than that of the device. It is `delivered` when the acknowledgement has come back through the Service. */
+  async function command(observer, held, body) {
+    const { status } = (await nodes()).find(({ metadata }) => metadata.uid !== held.metadata.uid);
+    const response = await fetch(`http://${status.podIP}:4000/v1/devices/meter/commands`, { method: "POST", body, headers: { authorization: `Bearer ${key}` } });
+    assert.equal((await response.json()).status, "delivered", observer.log);
+    await eventually(() => observer.messages.includes(body), { what: `the device has ${body}` });
+  }
+
+  test("the datagrams of an address reach one pod, whatever their port is", async () => {
+    const pods = await nodes();
+    const counts = () => Promise.all(pods.map((pod) => gaugeOf(pod, "tickwire_coap_requests_total")));
+    const before = await counts();
+    for (let count = 0; count < 12; count++) await request(`coap://${udp}/.well-known/core`);
+    assert.equal((await counts()).filter((count, index) => count > before[index]).length, 1);
+  });
+
+  test("a device publishes over DTLS, and reads its message over TCP", async () => {
+    await request("-u", "meter", "-k", secret, "-m", "put", "-e", "21.5", `coaps://${udp}/ps/device/meter/temperature?retain=1`);
+    const tcp = `coap+tcp://${await clusterIp("quotes-tickwire")}`;
+    const token = await request("-m", "post", "-e", secret, `${tcp}/login`);
+    assert.equal(await request(`${tcp}/ps/device/meter/temperature?t=${token}`), "21.5");
+  });
+
+  test("a device gets commands through the UDP Service, and continues with its token after its pod is deleted", async () => {
+    const token = await request("-m", "post", "-e", secret, `coap://${udp}/login?id=valve`);
+    const observer = new Observer(`coap://${udp}/ps/device/meter/commands/%23?t=${token}`);
+    try {
+      const first = await holder("the device observes");
+      await command(observer, first, "open");
+      await market("delete", "pod", first.metadata.name);
+      const second = await holder("the device observes at another pod");
+      assert.match(observer.log, /^5\.03 coap_busy/);
+      await united(3);
+      await command(observer, second, "close");
+      assert.deepEqual(observer.messages, ["open", "close"]);
+    } finally {
+      await observer.stop();
+    }
+  });
+
+  // Only a network plugin enforces policies, and this cluster has none.
+  test("the NetworkPolicy admits clients to exactly the ports to which the Services lead", async () => {
+    const { items } = await plane.api("GET", "/apis/discovery.k8s.io/v1/namespaces/market/endpointslices?labelSelector=app.kubernetes.io/component!=mesh");
+    const served = new Set(items.flatMap(({ ports }) => ports).map(({ protocol, port }) => `${protocol} ${port}`));
+    assert.deepEqual([...served].sort(), ["TCP 4000", "TCP 4001", "TCP 5683", "UDP 5683", "UDP 5684"]);
+    const { spec } = await plane.api("GET", "/apis/networking.k8s.io/v1/namespaces/market/networkpolicies/quotes-tickwire");
+    const [{ ports }] = (await nodes())[0].spec.containers;
+    // A name in a rule counts only if the pod has it with the same protocol.
+    const numberOf = ({ protocol, port }) => (Number.isInteger(port) ? port : ports.find((own) => own.name === port && own.protocol === protocol)?.containerPort);
+    const admitted = spec.ingress.filter(({ from }) => !from).flatMap((rule) => rule.ports).map((rule) => `${rule.protocol} ${numberOf(rule)}`);
+    assert.deepEqual(new Set(admitted), served);
+  });
+});
+
+const run = promisify(execFile);
+const get = async (address, path) => (await fetch(`http://${address}:4000${path}`)).json();
+const keyWith = (...scopes) => ({ name: "publisher", scopes, existingSecret: "tickwire-keys", secretKey: "publisher" });
+
+async function publish({ status }, quotes) {
+  const headers = { authorization: `Bearer ${key}`, "content-type": "application/json" };
+  const report = await (await fetch(`http://${status.podIP}:4000/v1/quotes`, { method: "POST", body: JSON.stringify(quotes), headers })).json();
+  assert.equal(report.accepted, quotes.length, JSON.stringify(report));
+}
+
+/** Deletes the nodes of a StatefulSet. kubectl can wait for ever, because their successors have the same names. */
+async function replacePods(namespace) {
+  const path = `/api/v1/namespaces/${namespace}/pods?labelSelector=app.kubernetes.io/name=tickwire`;
+  const ids = async (method) => (await plane.api(method, path)).items.map(({ metadata }) => metadata.uid);
+  const deleted = await ids("DELETE");
+  assert.notEqual(deleted.length, 0);
+  await eventually(async () => !(await ids("GET")).some((id) => deleted.includes(id)), { what: "the pods are gone", within: 90_000 });
+}
+
+test("a release with volumes and a sink", async (t) => {
+  await machines();
+  await market("delete", "persistentvolumeclaims", "--all");
+  await createVolumes(...Array.from({ length: 8 }, (_, index) => `data-${index}`));
+  const receiver = await startReceiver(t, ADDRESS);
+  const values = [
+    "--set=tickLog.enabled=true,tickLog.volume.size=1Gi,store.kind=embedded,config.market.attract_max=0",
+    `--set-json=config.sink=${JSON.stringify([{ kind: "http", url: receiver.url }])}`,
+    `--set-json=auth.keys=${JSON.stringify([keyWith("publish", "admin")])}`,
+  ];
+  await upgrade("--install", ...values);
+  t.after(() => release("uninstall", "--wait"));
+  const received = (count) => eventually(() => receiver.rows.length >= count, { what: "the sink has the ticks", within: 60_000, detail: () => `${receiver.rows.length} rows` });
+
+  await t.test("the ticks that a sink could not send survive the deletion of all pods", async () => {
+    const pods = await united(3);
+    const quotes = Array.from({ length: 60 }, (_, index) => ({ symbol: `S${index}`, last: `${index + 1}` }));
+    await publish(pods[0], quotes);
+    await replacePods("market");
+    await united(3);
+    receiver.isUp = true;
+    await received(quotes.length);
+    const prices = (list) => list.map(({ symbol, last }) => `${symbol} ${last}`).sort();
+    assert.deepEqual(prices(receiver.rows), prices(quotes));
+  });
+
+  await t.test("a node retires and its volumes are deleted without a lost bar or tick, and it returns with new ones", async () => {
+    // More than the memory keeps.
+    const MINUTES = 2000;
+    const symbols = Array.from({ length: 12 }, (_, index) => `BARS${index}`);
+    const first = (Math.floor(Date.now() / 60_000) - MINUTES) * 60;
+    const [staying, , leaving] = await united(3);
+    const hasAllBars = () =>
+      eventually(async () => {
+        for (const symbol of symbols) {
+          const { bars, missing } = await get(staying.status.podIP, `/v1/bars/${symbol}?interval=1m&limit=10000`);
+          assert.deepEqual([bars.length, missing], [MINUTES, undefined]);
+        }
+        return true;
+      }, { what: "all bars are there", within: 60_000 });
+    Object.assign(receiver, { isUp: false, rows: [] });
+    for (const symbol of symbols) await publish(staying, Array.from({ length: MINUTES }, (_, minute) => ({ symbol, bid: 1, ask: 2, ts: first + 60 * minute })));
+    await hasAllBars();
+
+    const retired = run(process.env.TICKWIRE_BIN, ["cluster", "retire", `--admin=http://${leaving.status.podIP}:4040`], { env: { TICKWIRE_KEY: key } });
+    let progress = "";
+    retired.child.stderr.on("data", (text) => (progress += text));
+    await eventually(() => progress.includes("waits for: sinks"), { what: "only the sink is left", within: 120_000, detail: () => progress });
+    receiver.isUp = true;
+    await retired;
+    await upgrade(...values, "--set=replicas=2");
+    await market("delete", "pvc", "state-quotes-tickwire-2", "ticks-quotes-tickwire-2");
+    await united(2);
+    await hasAllBars();
+    await received(MINUTES * symbols.length);
+    assert.equal(receiver.rows.length, MINUTES * symbols.length);
+
+    await upgrade(...values);
+    await united(3);
+    await hasAllBars();
+  });
+});
+
+test("a site", async (t) => {
+  await machines();
+  await namespace("paris");
+  await createVolumes("site");
+  const secret = `--from-literal=key=${randomBytes(32).toString("hex")}`;
+  const paris = (...args) => quietly(kubectl("--namespace=paris", ...args));
+  for (const place of [market, paris]) await place("create", "secret", "generic", "tickwire-site", secret);
+  await paris("create", "secret", "generic", "tickwire-keys", `--from-literal=publisher=${key}`);
+  const siteKey = { name: "paris", scopes: ["edge"], allow: ["ticker:*"], publish: ["plant/paris/*"], existingSecret: "tickwire-site", secretKey: "key" };
+  const keys = `--set-json=auth.keys=${JSON.stringify([keyWith("publish", "devices"), siteKey])}`;
+  await upgrade("--install", keys, `--values=${join(import.meta.dirname, "core-values.yaml")}`);
+  t.after(() => release("uninstall", "--wait"));
+  await quietly(helm("install", "paris", CHART, "--namespace=paris", `--values=${join(import.meta.dirname, "site-values.yaml")}`, "--wait", "--timeout=3m"));
+  t.after(() => helm("uninstall", "paris", "--namespace=paris", "--wait"));
+  const site = (await plane.api("GET", "/api/v1/namespaces/paris/services/paris-tickwire")).spec.clusterIP;
+  const shows = (last, status) =>
+    eventually(async () => {
+      const quote = await get(site, "/v1/quotes/ACME");
+      return assert.deepEqual([quote.last, quote.status], [last, status]) ?? true;
+    }, { what: `the site shows ${last} as ${status}`, within: 90_000 });
+  const coap = async (address, path, ...args) => {
+    const token = await request("-m", "post", "-e", key, `coap+tcp://${address}/login`);
+    return request(...args, `coap+tcp://${address}/ps/${path}t=${token}`);
+  };
+
+  await t.test("passes `helm test`, and follows the core through a rollout", async () => {
+    await quietly(helm("test", "paris", "--namespace=paris"));
+    await publish((await united(2))[0], [{ symbol: "ACME", last: "1" }]);
+    await shows("1", "ok");
+    await market("rollout", "restart", "deployment/quotes-tickwire");
+    await market("rollout", "status", "deployment/quotes-tickwire", "--timeout=5m");
+    await publish((await united(2))[0], [{ symbol: "ACME", last: "2" }]);
+    await shows("2", "ok");
+  });
+
+  await t.test("keeps the message of a device while the core is away and its own pod is replaced", async () => {
+    await market("scale", "deployment/quotes-tickwire", "--replicas=0");
+    await united(0);
+    await shows("2", "stale");
+    await coap(site, "plant/paris/heat?retain=1&", "-m", "put", "-e", "21.5");
+    await replacePods("paris");
+    await eventually(() => paris("wait", "--for=condition=Ready", "pod/paris-tickwire-0"), { what: "the site is ready without the core", within: 90_000 });
+    await market("scale", "deployment/quotes-tickwire", "--replicas=2");
+    const [{ status }] = await united(2);
+    await eventually(async () => (await coap(status.podIP, "plant/paris/heat?")) === "21.5", { what: "the core has the message", within: 120_000 });
+  });
+});

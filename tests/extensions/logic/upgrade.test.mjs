@@ -1,0 +1,40 @@
+// Two nodes of this version join a node of a release, which runs a timer.
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { freePorts } from "../../support/js/server.mjs";
+import { metric } from "../streams/nodes.mjs";
+import { temporaryFolder } from "../../support/js/programs.mjs";
+import { GENEROUS, formCluster, logged, push, startNode, until } from "../../support/js/nodes.mjs";
+import { LAST_RELEASE, binaryOf, needsRelease } from "../../support/js/releases.mjs";
+
+const CLOCK = 'return { every = "1s", timer = function() print("called") end }';
+const calls = (node) => node.log.split("called").length - 1;
+const hasSkipped = (node) => logged(node, "the timer of a script has skipped times").length > 0;
+
+/** Returns the two new nodes, once one of them runs the timer. */
+async function takeTimerOver(t, release) {
+  const seeds = (await freePorts(3)).map((port) => `127.0.0.1:${port}`);
+  const settings = () => `${GENEROUS}[store]\nkind = "embedded"\npath = "${temporaryFolder()}/state"\n`;
+  const start = (index, program) => startNode(t, settings(), { name: `n${index + 1}`, mesh: seeds[index], seeds, program });
+  const old = await start(0, { path: binaryOf(release) });
+  await push(old, "clock", CLOCK);
+  await until("the first call", () => calls(old) > 0, [old]);
+  const others = await Promise.all([start(1), start(2)]);
+  await formCluster([old, ...others]);
+  await push(others[0], "clock", `${CLOCK} -- All nodes have loaded it after the push.`);
+  const before = calls(old);
+  await until("further calls", () => calls(old) >= before + 3, [old, ...others]);
+  assert.equal(await metric(old, "tickwire_mesh_skipped_total", { kind: "message" }), 0, "the old node got a request that it does not know");
+
+  old.process.kill("SIGSTOP");
+  await until("a call on another node", () => others.some(calls), others).finally(() => old.process.kill("SIGKILL"));
+  return others;
+}
+
+test("a timer moves from a frozen node of the last release, and skips no times", async (t) => {
+  assert.ok(!(await takeTimerOver(t, LAST_RELEASE)).some(hasSkipped));
+});
+
+test("the node that takes a timer over from 0.4.0 reports the missed times", needsRelease("0.4.0"), async (t) => {
+  assert.ok((await takeTimerOver(t, "0.4.0")).some(hasSkipped));
+});

@@ -1,0 +1,73 @@
+// Finds and runs the programs that tests/tools/install/streams has installed.
+import { execFile, spawn } from "node:child_process";
+import { once } from "node:events";
+import { mkdtempSync, rmSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { promisify } from "node:util";
+import { eventually } from "./eventually.mjs";
+
+export const TOOLS = process.env.TICKWIRE_TOOLS ?? new URL("../../../target/tools", import.meta.url).pathname;
+export const TICKWIRE = process.env.TICKWIRE_BIN ?? new URL("../../../target/debug/tickwire", import.meta.url).pathname;
+/** Python with chdb, duckdb, pandas and pyarrow. */
+export const PYTHON = join(TOOLS, "analytics/bin/python");
+/** A Java server of a test lives for a minute, so a quick start counts more than its final speed. */
+export const JAVA_OPTIONS = ["-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-Xshare:auto", "-XX:-UsePerfData", "-Djava.net.preferIPv4Stack=true"];
+/** Whether this is the long run of `make test-streams`. */
+export const IS_FULL = process.env.TICKWIRE_STREAMS === "all";
+
+const folders = [];
+const running = new Set();
+process.on("exit", () => {
+  for (const child of running) child.kill("SIGKILL");
+  for (const folder of folders) rmSync(folder, { recursive: true, force: true, maxRetries: 3 });
+});
+// The test runner ends a file with a signal after its timeout. Without a handler, the servers would stay.
+for (const signal of ["SIGTERM", "SIGINT"]) process.on(signal, () => process.exit(1));
+
+/** A new folder, which is removed when the tests of this file end. */
+export function temporaryFolder() {
+  folders.push(mkdtempSync(join(tmpdir(), "tickwire-streams-")));
+  return folders.at(-1);
+}
+
+/** Runs a program to its end, and returns `{ stdout, stderr }`. If it fails, the error has them and `code`. */
+export function run(program, args, options = {}) {
+  return promisify(execFile)(program, args, { maxBuffer: 256 << 20, ...options });
+}
+
+/** Kills a child process when the tests of this file end. */
+export function killAtExit(child) {
+  running.add(child);
+  child.on("exit", () => running.delete(child));
+}
+
+/** A server that a test can kill and start again. */
+export class Daemon {
+  /** @param {(daemon: Daemon) => unknown} isReady is asked until it returns a truthy value */
+  constructor(program, args, isReady, options = {}) {
+    Object.assign(this, { program, args, isReady, options });
+  }
+
+  async up() {
+    this.log = "";
+    this.process = spawn(this.program, this.args, { stdio: ["ignore", "pipe", "pipe"], ...this.options });
+    this.exited = once(this.process, "exit");
+    killAtExit(this.process);
+    for (const stream of [this.process.stdout, this.process.stderr]) {
+      stream.on("data", (chunk) => { this.log = (this.log + chunk).slice(-100_000); });
+    }
+    await eventually(() => this.isReady(this), {
+      what: `${this.program} is ready`,
+      within: 180_000,
+      detail: () => this.log,
+      stop: () => this.process.exitCode !== null,
+    });
+    return this;
+  }
+
+  async kill(signal = "SIGKILL") {
+    this.process?.kill(signal);
+    await this.exited;
+  }
+}

@@ -1,0 +1,34 @@
+// The released versions, which tests/tools/install/versions builds from the project's history.
+import assert from "node:assert/strict";
+import { existsSync, readFileSync } from "node:fs";
+import { join } from "node:path";
+import { freePorts } from "./server.mjs";
+import { TOOLS } from "./programs.mjs";
+import { formCluster, startNode } from "./nodes.mjs";
+
+const LIST = readFileSync(new URL("../../compat/versions.toml", import.meta.url), "utf8");
+
+/** All releases as `{ name, commit }`, oldest first. */
+export const RELEASES = [...LIST.matchAll(/^name = "(.+)"\ncommit = "(.+)"/gm)].map(([, name, commit]) => ({ name, commit }));
+export const LAST_RELEASE = RELEASES.at(-1).name;
+
+/** The options for a test that runs a release. CI builds only the last one, so the others are left to `make test-faults`. */
+export function needsRelease(name) {
+  return { skip: name !== LAST_RELEASE && !process.env.TEST_OLD_RELEASES && `make test-faults: needs version ${name}` };
+}
+
+/** The path of a release's binary. */
+export function binaryOf(name) {
+  const path = join(TOOLS, "../versions", name, "tickwire");
+  assert.ok(existsSync(path), `${path} is missing; make all-releases builds it`);
+  return path;
+}
+
+/** Starts a cluster of three nodes. The first runs the release, and the others the current version. */
+export async function startMixedCluster(t, release, settings) {
+  const seeds = (await freePorts(3)).map((port) => `127.0.0.1:${port}`);
+  const programs = [{ path: binaryOf(release) }];
+  const nodes = await Promise.all(seeds.map((mesh, index) => startNode(t, settings, { name: `n${index + 1}`, mesh, seeds, program: programs[index] })));
+  await formCluster(nodes);
+  return nodes;
+}

@@ -1,0 +1,160 @@
+// Starts real servers with free ports and their own configuration.
+import { spawn } from "node:child_process";
+import { createHmac, randomInt } from "node:crypto";
+import { once } from "node:events";
+import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
+import { createServer } from "node:net";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { eventually } from "./eventually.mjs";
+
+export const PUBLISH_KEY = "a-key-for-the-tests-that-publish-quotes";
+export const TOKEN_SECRET = "a-secret-of-thirty-two-bytes-or-more-for-tests";
+
+const root = new URL("../../../", import.meta.url).pathname;
+const binary = process.env.TICKWIRE_BIN ?? new URL("../../../target/debug/tickwire", import.meta.url).pathname;
+
+// Below the ports that the system gives to outgoing connections and to other listeners, and above those that browsers refuse.
+// Suites that run at the same time each get a part in TEST_PORTS.
+const [FIRST_PORT, END_PORT] = (process.env.TEST_PORTS ?? "10100..32000").split("..").map(Number);
+const PORT_COUNT = END_PORT - FIRST_PORT;
+let nextPort = randomInt(PORT_COUNT);
+
+async function isFree(port) {
+  const server = createServer().listen(port, "127.0.0.1");
+  const isListening = await once(server, "listening").then(() => true, () => false);
+  if (isListening) await new Promise((closed) => server.close(closed));
+  return isListening;
+}
+
+/** Free ports on loopback. Each call returns other ones, because they may not be used at once. */
+export async function freePorts(count) {
+  const ports = [];
+  for (let tried = 0; ports.length < count; tried++) {
+    if (tried === PORT_COUNT) throw new Error("no port is free");
+    const port = FIRST_PORT + (nextPort++ % PORT_COUNT);
+    if (await isFree(port)) ports.push(port);
+  }
+  return ports;
+}
+
+export class Server {
+  /**
+   * @param {string} extra additional configuration
+   * @param {string[]} args additional command-line arguments
+   * @param {boolean} withMqtt whether the server also accepts MQTT clients, on the port `server.mqtt`
+   * @param {{ path: string, env: object }} [program] a program with own code, in place of `tickwire`
+   */
+  static async start(extra = "", args = [], withMqtt = false, program = undefined) {
+    const server = new Server();
+    const [http, grpc, admin, mqtt] = await freePorts(4);
+    Object.assign(server, { http, grpc, admin, mqtt, args, program, folder: mkdtempSync(join(tmpdir(), "tickwire-test-")) });
+    server.config = join(server.folder, "tickwire.toml");
+    // The edition of an example must stay above the first table.
+    const [edition = ""] = extra.match(/^edition = .*\n/m) ?? [];
+    writeFileSync(
+      server.config,
+      `${edition}[listen]
+http = "127.0.0.1:${http}"
+grpc = "127.0.0.1:${grpc}"
+admin = "127.0.0.1:${admin}"
+${withMqtt ? `mqtt = "127.0.0.1:${mqtt}"` : ""}
+
+[drain]
+spread = "500ms"
+
+[[auth.key]]
+name = "tests"
+secret = "${PUBLISH_KEY}"
+scopes = ["publish", "admin"]
+
+[auth.jwt]
+hs256_secret = "${TOKEN_SECRET}"
+
+${extra.replace(edition, "")}`,
+    );
+    await server.up();
+    return server;
+  }
+
+  /** Starts a server with a configuration file of the project, but with free ports. */
+  static async startFile(path) {
+    const server = new Server();
+    const [http, grpc, admin] = await freePorts(3);
+    const set = { "listen.http": http, "listen.grpc": grpc, "listen.admin": admin };
+    Object.assign(server, { http, grpc, admin, config: join(root, path), folder: mkdtempSync(join(tmpdir(), "tickwire-test-")) });
+    server.args = Object.entries(set).flatMap(([key, port]) => ["--set", `${key}=127.0.0.1:${port}`]).concat("--set", "drain.spread=500ms");
+    await server.up();
+    return server;
+  }
+
+  /** Starts the process and waits until it is ready. */
+  async up() {
+    this.log = "";
+    const { path = binary, env } = this.program ?? {};
+    this.process = spawn(path, ["serve", "-c", this.config, ...(this.args ?? [])], { env, stdio: ["ignore", "pipe", "pipe"] });
+    this.exited = once(this.process, "exit");
+    for (const stream of [this.process.stdout, this.process.stderr]) {
+      stream.on("data", (chunk) => { this.log = (this.log + chunk).slice(-100_000); });
+    }
+    await eventually(() => fetch(`http://127.0.0.1:${this.admin}/readyz`).then((answer) => answer.ok), {
+      what: "the server is ready",
+      detail: () => this.log,
+      stop: () => this.process.exitCode !== null,
+    });
+  }
+
+  /** Drains the server and returns its exit code. */
+  async down(signal = "SIGTERM") {
+    if (this.process.exitCode === null && this.process.signalCode === null) this.process.kill(signal);
+    return this.ended();
+  }
+
+  /** Waits until the process exits, and returns its exit code. */
+  async ended() {
+    const [code] = await this.exited;
+    return code;
+  }
+
+  async restart(signal = "SIGTERM") {
+    await this.down(signal);
+    await this.up();
+  }
+
+  async stop() {
+    await this.down("SIGKILL");
+    rmSync(this.folder, { recursive: true, force: true });
+  }
+
+  url(path = "/") { return `http://127.0.0.1:${this.http}${path}`; }
+  socket(path = "/socket") { return `ws://127.0.0.1:${this.http}${path}`; }
+
+  /** Sends an event to all members of a topic. */
+  async broadcast(topic, event, payload) {
+    const answer = await fetch(this.url(`/v1/topics/${encodeURIComponent(topic)}/broadcast`), {
+      method: "POST",
+      headers: { "content-type": "application/json", authorization: `Bearer ${PUBLISH_KEY}` },
+      body: JSON.stringify({ event, payload }),
+    });
+    if (!answer.ok) throw new Error(`broadcast to ${topic}: ${answer.status} ${await answer.text()}`);
+  }
+
+  async publish(...quotes) {
+    const answer = await fetch(this.url("/v1/quotes"), {
+      method: "POST",
+      headers: { "content-type": "application/json", authorization: `Bearer ${PUBLISH_KEY}` },
+      body: JSON.stringify(quotes),
+    });
+    const body = await answer.json();
+    if (answer.status !== 202 || body.accepted !== quotes.length) {
+      throw new Error(`published ${quotes.length} quotes: ${answer.status} ${JSON.stringify(body)}`);
+    }
+  }
+}
+
+/** Creates a client token, as the server of an application does. */
+export function mint(claims) {
+  const part = (value) => Buffer.from(JSON.stringify(value)).toString("base64url");
+  const text = `${part({ alg: "HS256", typ: "JWT" })}.${part({ ...claims, exp: Math.floor(claims.exp) })}`;
+  return `${text}.${createHmac("sha256", TOKEN_SECRET).update(text).digest("base64url")}`;
+}

@@ -1,0 +1,68 @@
+//! Released versions, each built from its commit by `tests/tools/install/versions`.
+
+use std::{env, path::PathBuf};
+
+use serde::Deserialize;
+
+/// The setting that docs/upgrades.md asks for before a node of 0.3.0 or older starts. Otherwise it waits only half a second for living peers, and on a
+/// busy machine it opens their symbols in new epochs.
+pub const LONG_JOIN_TIMEOUT: &str = "cluster.join_timeout=10s";
+
+/// A released version.
+#[derive(Debug, Clone)]
+pub struct Version {
+    /// The name that `tickwire version` prints.
+    pub name: String,
+    /// Its binary.
+    pub program: PathBuf,
+}
+
+/// The newest version in `tests/compat/versions.toml`. `make test-all` tests the upgrade from it.
+///
+/// # Panics
+/// If it is not built.
+#[must_use]
+pub fn newest_release() -> Version {
+    built(names().pop().expect("versions.toml lists a release"))
+}
+
+/// All versions in `tests/compat/versions.toml`, oldest first.
+///
+/// # Panics
+/// If one of them is not built. `make test-faults` builds all.
+#[must_use]
+pub fn all_releases() -> Vec<Version> {
+    names().into_iter().map(built).collect()
+}
+
+/// The released version with this name.
+///
+/// # Panics
+/// If it is not built.
+#[must_use]
+pub fn named(name: &str) -> Version {
+    built(name.to_owned())
+}
+
+/// The names in `tests/compat/versions.toml`, oldest first.
+#[must_use]
+pub fn names() -> Vec<String> {
+    #[derive(Deserialize)]
+    struct Released {
+        version: Vec<Entry>,
+    }
+    #[derive(Deserialize)]
+    struct Entry {
+        name: String,
+    }
+    let Released { version } = toml::from_str(include_str!("../../compat/versions.toml")).unwrap();
+    version.into_iter().map(|entry| entry.name).collect()
+}
+
+fn built(name: String) -> Version {
+    // …/target/debug/deps/faults-0123
+    let target = env::current_exe().unwrap().ancestors().nth(3).unwrap().join("versions");
+    let program = target.join(&name).join("tickwire");
+    assert!(program.is_file(), "{} is missing: tests/tools/install/versions builds it", program.display());
+    Version { name, program }
+}
