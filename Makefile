@@ -7,7 +7,6 @@ MAKEFLAGS += --no-builtin-rules
 CARGO ?= cargo
 TARGET := $(or $(CARGO_TARGET_DIR),target)
 PAGE := crates/server/page
-HARNESS := tests
 MONITORING := tests/deploy/monitoring
 STREAMS := tests/extensions/streams
 LINT := tests/tools/lint
@@ -113,7 +112,7 @@ image: ## Build the container image and its SBOM with podman, buildah or docker.
 	deploy/sbom "$(TARGET)/image/tickwire.cdx.json"
 
 .PHONY: test-image
-test-image: image $(HARNESS)/$(NODE_MODULES) ## Test the image that ships and the files of a release (`make test-all` uses a binary that builds sooner)
+test-image: image tools-harness ## Test the image that ships and the files of a release (`make test-all` uses a binary that builds sooner)
 	@$(PODMAN)
 	tests/deploy/image/run "$(TARGET)/image"
 
@@ -153,7 +152,7 @@ fmt: ## Format the code
 	$(CARGO) fmt --all
 
 .PHONY: lint
-lint: $(PAGE)/$(NODE_MODULES) $(TYPESCRIPT)/$(NODE_MODULES) $(LINT)/$(NODE_MODULES) $(SITE)/$(NODE_MODULES) $(HARNESS)/$(NODE_MODULES) ## Run the linters of all languages and the type checkers, and check formatting, licences and advisories
+lint: $(PAGE)/$(NODE_MODULES) $(TYPESCRIPT)/$(NODE_MODULES) $(LINT)/$(NODE_MODULES) $(SITE)/$(NODE_MODULES) tools-harness ## Run the linters of all languages and the type checkers, and check formatting, licences and advisories
 	@$(CPLUSPLUS)
 	$(CARGO) fmt --all --check
 	@echo "checking all crates with clippy (usually 7 minutes the first time)"
@@ -219,8 +218,27 @@ guard-binary:
 	@test -e "$(TARGET)/guard/tickwire" || echo "building an optimised binary (usually 8 minutes the first time)"
 	$(CARGO) build --profile guard --bin tickwire --quiet
 
+.PHONY: tools-harness
+tools-harness: tests/$(NODE_MODULES)
+
+.PHONY: tools-browser
+tools-browser: tools-harness
+	@$(DEBIAN) chromium chromium "1 minute"
+
+.PHONY: tools-openssl
+tools-openssl:
+	@$(DEBIAN) openssl openssl "10 s"
+
+.PHONY: tools-libcoap
+tools-libcoap:
+	@$(DEBIAN) "coap-client-notls coap-client-openssl coap-client-gnutls" libcoap3-bin "10 s"
+
+.PHONY: tools-valkey
+tools-valkey:
+	@tests/tools/install/valkey "$(TARGET)/tools"
+
 .PHONY: tools-programs
-tools-programs: $(HARNESS)/$(NODE_MODULES)
+tools-programs: tools-harness
 	@$(HAPROXY)
 	@$(NETWORK_TOOLS)
 	@tests/tools/install/nginx "$(TARGET)/tools"
@@ -234,38 +252,36 @@ tools-programs: $(HARNESS)/$(NODE_MODULES)
 tools-page: $(PAGE)/$(NODE_MODULES)
 
 .PHONY: tools-clients
-tools-clients: $(HARNESS)/$(NODE_MODULES) $(PAGE)/$(NODE_MODULES)
-	@$(DEBIAN) chromium chromium "1 minute"
+tools-clients: tools-browser $(PAGE)/$(NODE_MODULES)
 	@$(MOSQUITTO)
 	@$(HAPROXY)
 	@tests/tools/install/nginx "$(TARGET)/tools"
 	@tests/tools/install/clients "$(CLIENT_TOOLS)"
 
 .PHONY: tools-packages
-tools-packages: packages $(HARNESS)/$(NODE_MODULES)
-	@$(DEBIAN) chromium chromium "1 minute"
+tools-packages: packages tools-browser
 	@$(HAPROXY)
 
 .PHONY: tools-streams
-tools-streams: $(HARNESS)/$(NODE_MODULES) $(STREAMS)/$(NODE_MODULES)
+tools-streams: $(STREAMS)/$(NODE_MODULES)
 	@tests/tools/install/streams "$(TARGET)/tools"
 
 .PHONY: tools-coap
-tools-coap: $(HARNESS)/$(NODE_MODULES) $(STREAMS)/$(NODE_MODULES)
+tools-coap: tools-harness tools-libcoap tools-openssl tools-valkey
 	@$(NETWORK_TOOLS)
-	@tests/tools/install/databases "$(TARGET)/tools"
 	@tests/tools/install/coap "$(TARGET)/tools"
 
 .PHONY: tools-logic
-tools-logic: tools-coap
+tools-logic: tools-harness tools-libcoap
+	@$(NETWORK_TOOLS)
 	@tests/tools/install/logic "$(TARGET)/tools"
 
 .PHONY: tools-own
-tools-own: $(HARNESS)/$(NODE_MODULES)
+tools-own: tools-harness
 	@tests/tools/install/databases "$(TARGET)/tools"
 
 .PHONY: tools-edge
-tools-edge: tools-coap
+tools-edge: tools-harness tools-libcoap tools-openssl
 	@$(HAPROXY)
 
 .PHONY: tools-chart
@@ -287,7 +303,7 @@ tools-docs: $(SITE)/$(NODE_MODULES)
 	@tests/tools/install/conda "$(TARGET)/tools" manual mdbook mdbook=0.5.2
 
 .PHONY: tools-image
-tools-image: $(HARNESS)/$(NODE_MODULES)
+tools-image: tools-harness
 	@$(PODMAN)
 
 .PHONY: tools-guard
@@ -321,7 +337,7 @@ sim-long: ## Run the simulator with new seeds for HOURS=8, or until it is stoppe
 	@tests/cluster/sim/run-long $(HOURS)
 
 .PHONY: soak
-soak: build $(HARNESS)/$(NODE_MODULES) ## Fail if memory grows while clients, symbols, rooms and nodes come and go for MINUTES=40
+soak: build tools-harness ## Fail if memory grows while clients, symbols, rooms and nodes come and go for MINUTES=40
 	TICKWIRE_BIN="$$(realpath "$(TARGET)/release/tickwire")" node tests/performance/soak/soak.mjs $(or $(MINUTES),40)
 
 .PHONY: turmoil
@@ -350,7 +366,7 @@ test-clients: runner ## Test client libraries and the browser against a debug bu
 	@$(RUNNER) clients
 
 .PHONY: test-books
-test-books: build $(HARNESS)/$(NODE_MODULES) ## Compare the books of the whole recordings of Binance and Kraken with their own statements, on three nodes (DATA=path)
+test-books: build tools-harness ## Compare the books of the whole recordings of Binance and Kraken with their own statements, on three nodes (DATA=path)
 	TICKWIRE_WHOLE_RECORDINGS=1 TICKWIRE_DATA="$(DATA)" TICKWIRE_BIN="$$(realpath "$(TARGET)/release/tickwire")" \
 	  tests/run-node 1 30 tests/core/venues/binance-recorded.test.mjs tests/core/books/kraken.test.mjs
 
@@ -369,11 +385,10 @@ test-chart: runner ## Test the Helm chart and the plain manifests: schemas, rule
 	@$(RUNNER) chart
 
 .PHONY: test-kubernetes
-test-kubernetes: debug-binary last-release ## Test the chart and k8s/ in a real Kubernetes: ten minutes (as root; ONLY=pattern)
+test-kubernetes: debug-binary last-release tools-libcoap ## Test the chart and k8s/ in a real Kubernetes: ten minutes (as root; ONLY=pattern)
 	@$(NETWORK_TOOLS)
 	@tests/tools/install/kube-tools "$(TARGET)/tools"
 	@tests/tools/install/kubernetes "$(TARGET)/tools"
-	@$(DEBIAN) coap-client-gnutls libcoap3-bin "10 s"
 	@tests/tools/install/databases "$(TARGET)/tools"
 	TICKWIRE_BIN="$$(realpath "$(TARGET)/debug/tickwire")" tests/deploy/kubernetes/run \
 	  node --test --test-force-exit $(if $(ONLY),--test-name-pattern='$(ONLY)') tests/deploy/kubernetes/*.test.mjs
@@ -510,7 +525,7 @@ settings: ## Regenerate docs/settings.md from default.toml
 	node $(SITE)/settings.mjs >docs/settings.md
 
 .PHONY: screenshots
-screenshots: $(if $(TICKWIRE_BIN),,build) $(SITE)/$(NODE_MODULES) $(HARNESS)/$(NODE_MODULES) ## Retake the pictures in docs/images from real nodes (2 minutes; TICKWIRE_BIN=path skips the build)
+screenshots: $(if $(TICKWIRE_BIN),,build) $(SITE)/$(NODE_MODULES) tools-harness ## Retake the pictures in docs/images from real nodes (2 minutes; TICKWIRE_BIN=path skips the build)
 	@$(DEBIAN) "chromium pngquant" "chromium pngquant" "1 minute"
 	TICKWIRE_BIN="$$(realpath "$(or $(TICKWIRE_BIN),$(TARGET)/release/tickwire)")" node $(SITE)/screenshots.mjs
 

@@ -1,10 +1,10 @@
 // After a fault, no view of a book stays `ok`.
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { connect, formCluster, startNodes, until } from "../../support/js/nodes.mjs";
-import { LAST_RELEASE, needsRelease, startMixedCluster } from "../../support/js/releases.mjs";
-import { metric } from "../../extensions/streams/nodes.mjs";
 import { BIDS, PATIENT, bookOfEach, delta, newestOf, offer, publish, read, shows, snapshot } from "../../support/js/books.mjs";
+import { formCluster, metric, startNodes, until } from "../../support/js/harness.mjs";
+import { connect } from "../../support/js/phoenix.mjs";
+import { LAST_RELEASE, needsRelease, startMixedCluster } from "../../support/js/releases.mjs";
 
 async function timed(t, what, promise) {
   const began = performance.now();

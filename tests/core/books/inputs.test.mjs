@@ -2,11 +2,9 @@
 import assert from "node:assert/strict";
 import { once } from "node:events";
 import { test } from "node:test";
-import { PUBLISH_KEY } from "../../support/js/server.mjs";
-import { openGrpc } from "../../support/js/protocols.mjs";
-import { metric, startNodes } from "../../extensions/streams/nodes.mjs";
-import { TICKWIRE, run } from "../../support/js/programs.mjs";
 import { ASKS, BIDS, PATIENT, delta, offer, publish, read, shows, snapshot } from "../../support/js/books.mjs";
+import { PUBLISH_KEY, TICKWIRE, metric, run, startNodes } from "../../support/js/harness.mjs";
+import { openGrpc } from "../../support/js/protocols.mjs";
 
 /** Enough symbols that some have another owner. */
 const symbolsOf = (prefix) => [0, 1, 2, 3, 4, 5].map((number) => prefix + number);
@@ -32,7 +30,7 @@ async function offerGrpc(node, ...records) {
 }
 
 test("book records on three nodes", async (t) => {
-  const nodes = await startNodes(t, 3, () => PATIENT);
+  const nodes = await startNodes(t, 3, PATIENT);
   const [writer, reader] = nodes;
   const invalid = () => metric(writer, "tickwire_quotes_rejected_total", { reason: "invalid_book" });
 

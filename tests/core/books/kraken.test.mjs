@@ -4,9 +4,9 @@ import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
 import { crc32, gunzipSync } from "node:zlib";
-import { connect, startNodes, until } from "../../support/js/nodes.mjs";
-import { metric } from "../../extensions/streams/nodes.mjs";
 import { PATIENT, newestOf, publish, read, shows } from "../../support/js/books.mjs";
+import { metric, startNodes, until } from "../../support/js/harness.mjs";
+import { connect } from "../../support/js/phoenix.mjs";
 
 /** A round has one delta of each pair. */
 const { rounds, drainFrom, drainUntil, checksums } = process.env.TICKWIRE_WHOLE_RECORDINGS

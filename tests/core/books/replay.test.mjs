@@ -3,12 +3,8 @@ import assert from "node:assert/strict";
 import { appendFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
-import { PUBLISH_KEY } from "../../support/js/server.mjs";
-import { until } from "../../support/js/nodes.mjs";
-import { metric, startNodes } from "../../extensions/streams/nodes.mjs";
-import { TICKWIRE, killAtExit, run, temporaryFolder } from "../../support/js/programs.mjs";
-import { quoteOf } from "../venues/feeds.mjs";
 import { ASKS, BIDS, PATIENT, delta, read, shows, snapshot } from "../../support/js/books.mjs";
+import { PUBLISH_KEY, TICKWIRE, get, killAtExit, metric, run, startNodes, temporaryFolder, until } from "../../support/js/harness.mjs";
 
 const START_MS = 1_704_153_600_000;
 const HOUR_MS = 3_600_000;
@@ -46,7 +42,7 @@ function startReplay(t, path, to, ...flags) {
 
 function agreesWithTicker(node, symbol) {
   return until(`the book of ${symbol} begins with its quote`, async () => {
-    const [view, quote] = await Promise.all([read(node, symbol), quoteOf(node, symbol)]);
+    const [view, quote] = await Promise.all([read(node, symbol), get(node, `/v1/quotes/${symbol}`)]);
     assert.deepEqual([view.status, view.source, view.bids.length], ["ok", "simulated", 20]);
     assert.deepEqual([view.bids[0], view.asks[0]], [[quote.bid, quote.bid_size], [quote.ask, quote.ask_size]]);
     return true;
@@ -54,7 +50,7 @@ function agreesWithTicker(node, symbol) {
 }
 
 test("played books on three nodes", async (t) => {
-  const [player, reader, victim] = await startNodes(t, 3, () => PATIENT);
+  const [player, reader, victim] = await startNodes(t, 3, PATIENT);
   const allShow = (prefixes, members) => Promise.all(prefixes.flatMap(symbolsOf).map((symbol) => shows(() => read(reader, symbol), members)));
   const replay = (name, path, more) => `[[feed]]\nkind = "replay"\nname = "${name}"\npath = "${path}"\n${more}\n`;
   const lap = [{ ...snapshot("LOOP", 1), ts: START_MS }, delta("LOOP", 2)];

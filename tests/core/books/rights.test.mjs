@@ -1,12 +1,13 @@
 // Books have a right of their own, and their prefix is not reserved by default.
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { PUBLIC_KEY, finalCode, openLine, signedToken, siteKey, startEdge } from "../../support/js/edge.mjs";
-import {
-  ANONYMOUS, UDP, coap, eventStream, getTopic, grpcSubscribe, http, mqttSubscribe, openMqtt, phoenix, reload, request, startWithDoors, user,
-} from "../../support/js/protocols.mjs";
-import { GENEROUS, connect, push, startNode, tokenOf, until } from "../../support/js/nodes.mjs";
 import { PATIENT, delta, publish, shows, snapshot } from "../../support/js/books.mjs";
+import { PUBLIC_KEY, finalCode, openLine, signedToken, siteKey, startEdge } from "../../support/js/edge.mjs";
+import { GENEROUS, push, reload, startNode, tokenOf, until } from "../../support/js/harness.mjs";
+import { connect } from "../../support/js/phoenix.mjs";
+import {
+  ANONYMOUS, UDP, coap, eventStream, getTopic, grpcSubscribe, http, mqttSubscribe, openMqtt, phoenix, request, startWithDoors, user,
+} from "../../support/js/protocols.mjs";
 
 const socket = phoenix("websocket");
 const getBook = http("GET", (topic) => `/v1/books/${topic.slice("book:".length).replace("@", "?depth=")}`);

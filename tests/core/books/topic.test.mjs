@@ -1,11 +1,11 @@
 // The views of a book at each door of a cluster and of a site.
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { joinPatiently, openLine, siteKey, startEdge } from "../../support/js/edge.mjs";
-import { ANONYMOUS, follow, getTopic, openCoap, openGrpc, openMqtt, phoenix, startWithDoors } from "../../support/js/protocols.mjs";
-import { connect, until } from "../../support/js/nodes.mjs";
-import { metric } from "../../extensions/streams/nodes.mjs";
 import { ASKS, BIDS, PATIENT, delta, newestOf, offer, publish, read, shows, snapshot } from "../../support/js/books.mjs";
+import { joinPatiently, openLine, siteKey, startEdge } from "../../support/js/edge.mjs";
+import { metric, until } from "../../support/js/harness.mjs";
+import { connect } from "../../support/js/phoenix.mjs";
+import { ANONYMOUS, follow, getTopic, openCoap, openGrpc, openMqtt, phoenix, startWithDoors } from "../../support/js/protocols.mjs";
 
 const SETTINGS = `${PATIENT}[topics]\nreserved = ["book"]\n[books]\nlevels = 150\nmemory = "1MiB"\n${siteKey("paris", { allow: ["*"] })}`;
 

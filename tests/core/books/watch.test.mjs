@@ -3,10 +3,8 @@ import assert from "node:assert/strict";
 import { spawn } from "node:child_process";
 import { once } from "node:events";
 import { after, before, test } from "node:test";
-import { eventually } from "../../support/js/eventually.mjs";
-import { Server } from "../../support/js/server.mjs";
+import { Server, TICKWIRE, eventually } from "../../support/js/harness.mjs";
 
-const TICKWIRE_BIN = process.env.TICKWIRE_BIN ?? new URL("../../../target/debug/tickwire", import.meta.url).pathname;
 const CURSOR_QUERY = "\u001b[6n";
 const CURSOR_AT_TOP = "\u001b[1;1R";
 
@@ -18,7 +16,7 @@ after(() => server?.stop());
 
 /** Starts a program that ends with the test, and collects its output. */
 function run(t, program, args) {
-  const child = spawn(program, args, { env: { PATH: process.env.PATH, TICKWIRE_BIN, TICKWIRE_URL: server.url("") } });
+  const child = spawn(program, args, { env: { PATH: process.env.PATH, TICKWIRE_BIN: TICKWIRE, TICKWIRE_URL: server.url("") } });
   t.after(() => child.kill());
   const output = { stdout: "", stderr: "" };
   for (const name of ["stdout", "stderr"]) child[name].setEncoding("utf8").on("data", (text) => { output[name] += text; });
@@ -27,7 +25,7 @@ function run(t, program, args) {
 }
 
 test("a pipe gets one whole view in each line", async (t) => {
-  const watch = run(t, TICKWIRE_BIN, ["watch", "book:PIPE@5@1", "--max-rate", "100ms", "--count", "2"]);
+  const watch = run(t, TICKWIRE, ["watch", "book:PIPE@5@1", "--max-rate", "100ms", "--count", "2"]);
   await watch.shows("no book yet");
   await server.publish(snapshot("PIPE"));
   assert.deepEqual(await watch.closed, [0, null]);

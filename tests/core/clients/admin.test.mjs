@@ -4,8 +4,7 @@ import { after, before, describe, test } from "node:test";
 import { chromium } from "playwright-core";
 import WebSocket from "ws";
 import { CHROMIUM } from "../../support/js/browser.mjs";
-import { eventually } from "../../support/js/eventually.mjs";
-import { freePorts, mint, PUBLISH_KEY, Server } from "../../support/js/server.mjs";
+import { PUBLISH_KEY, Server, eventually, freePorts, mint } from "../../support/js/harness.mjs";
 
 describe("the admin page in Chromium", () => {
   let server, browser, page, client;

@@ -1,14 +1,10 @@
 // The HTTP API with curl, and the gRPC API with a client that uses reflection.
 import assert from "node:assert/strict";
-import { execFile, spawn } from "node:child_process";
+import { spawn } from "node:child_process";
 import { after, before, describe, test } from "node:test";
-import { promisify } from "node:util";
 import grpc from "@grpc/grpc-js";
 import { GrpcReflection } from "grpc-js-reflection-client";
-import { eventually } from "../../support/js/eventually.mjs";
-import { PUBLISH_KEY, Server } from "../../support/js/server.mjs";
-
-const run = promisify(execFile);
+import { PUBLISH_KEY, Server, eventually, run } from "../../support/js/harness.mjs";
 
 describe("curl and gRPC", () => {
   let server;

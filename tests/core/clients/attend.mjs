@@ -1,8 +1,8 @@
 // Joins a topic with presence in phoenix.js: `node attend.mjs TOPIC NAME=SOCKET...`, with several clients per socket URL. Prints `ready` once all
 // have joined. For each line of input, prints the presence list of each client as JSON. Exits when its input closes.
 import { createInterface } from "node:readline";
+import { mint } from "../../support/js/harness.mjs";
 import { clients } from "./clients.mjs";
-import { mint } from "../../support/js/server.mjs";
 
 // phoenix.js logs responses that it cannot parse, such as an error page of the load balancer. The standard output is only for results.
 console.log = console.error;

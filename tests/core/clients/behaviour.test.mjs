@@ -1,11 +1,10 @@
 // Runs the common behaviours with every client library and transport.
 import assert from "node:assert/strict";
 import { after, afterEach, before, describe, test } from "node:test";
+import { Server, eventually, mint } from "../../support/js/harness.mjs";
 import { behaviours, closeAll, runBehaviours } from "./behaviours.mjs";
 import { clients } from "./clients.mjs";
 import { Proxy } from "./proxy.mjs";
-import { eventually } from "../../support/js/eventually.mjs";
-import { mint, Server } from "../../support/js/server.mjs";
 
 const CHANNELS = `
 [[channel]]

@@ -1,9 +1,9 @@
 // The behaviours that every client library must see. `needs` lists the capabilities that a library needs for a test.
 import assert from "node:assert/strict";
 import { afterEach, describe, test } from "node:test";
+import { eventually } from "../../support/js/eventually.mjs";
 import { clients } from "./clients.mjs";
 import { Ledger } from "./ledger.mjs";
-import { eventually } from "../../support/js/eventually.mjs";
 
 /**
  * @typedef {object} Stage the context of a behaviour

@@ -1,8 +1,8 @@
 // The table of client libraries under test. All suites use it.
 import { existsSync } from "node:fs";
 import { delimiter, join } from "node:path";
+import { PhoenixClient, libraries } from "../../support/js/phoenix.mjs";
 import { DriverClient } from "./adapters/driver.mjs";
-import { libraries, PhoenixClient } from "../../support/js/phoenix.mjs";
 
 /**
  * The capabilities of a library. Tests that need others are not run with it.

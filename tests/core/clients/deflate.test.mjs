@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { once } from "node:events";
 import { after, before, describe, test } from "node:test";
 import WebSocket from "ws";
-import { Server } from "../../support/js/server.mjs";
+import { Server } from "../../support/js/harness.mjs";
 
 const CONFIG = `
 [auth.anonymous]

@@ -1,11 +1,10 @@
 // The demo endpoint provokes behaviour that other channels never show: crashes, stops, refusals and binary messages.
 import assert from "node:assert/strict";
 import { after, afterEach, before, describe, test } from "node:test";
-import { libraries, PhoenixClient } from "../../support/js/phoenix.mjs";
+import { Server, eventually } from "../../support/js/harness.mjs";
+import { PhoenixClient, libraries } from "../../support/js/phoenix.mjs";
 import { closeAll, runBehaviours } from "./behaviours.mjs";
 import { Proxy } from "./proxy.mjs";
-import { eventually } from "../../support/js/eventually.mjs";
-import { Server } from "../../support/js/server.mjs";
 
 const bytes = (...values) => new Uint8Array(values).buffer;
 const numbers = (buffer) => [...new Uint8Array(buffer)];

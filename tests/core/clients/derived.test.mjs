@@ -1,10 +1,9 @@
 // Bars, statistics and movers in phoenix.js: a client that keeps what it receives has the same values as the server, also after lost connections.
 import assert from "node:assert/strict";
 import { after, before, test } from "node:test";
-import { libraries, PhoenixClient } from "../../support/js/phoenix.mjs";
-import { eventually } from "../../support/js/eventually.mjs";
+import { Server, eventually } from "../../support/js/harness.mjs";
+import { PhoenixClient, libraries } from "../../support/js/phoenix.mjs";
 import { Proxy } from "./proxy.mjs";
-import { Server } from "../../support/js/server.mjs";
 
 /** Event time between two quotes. Several bars of a second begin between two events. */
 const STEP_US = 150_000;

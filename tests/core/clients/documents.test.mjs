@@ -13,8 +13,7 @@ import { PhoenixChannelProvider } from "y-phoenix-channel";
 import { WebsocketProvider } from "y-websocket";
 import { WebsocketProvider as OldWebsocketProvider } from "y-websocket30";
 import * as Y from "yjs";
-import { eventually } from "../../support/js/eventually.mjs";
-import { mint, Server } from "../../support/js/server.mjs";
+import { Server, eventually, mint } from "../../support/js/harness.mjs";
 
 const CONFIG = `
 [[socket]]

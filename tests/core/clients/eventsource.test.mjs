@@ -5,9 +5,8 @@ import { createServer, request } from "node:http";
 import { after, before, describe, test } from "node:test";
 import { chromium } from "playwright-core";
 import { CHROMIUM } from "../../support/js/browser.mjs";
-import { eventually } from "../../support/js/eventually.mjs";
+import { PUBLISH_KEY, Server, eventually, mint } from "../../support/js/harness.mjs";
 import { Proxy } from "./proxy.mjs";
-import { mint, PUBLISH_KEY, Server } from "../../support/js/server.mjs";
 
 /** Serves an empty page, and passes requests below /v1 on for a client with the address of its query, as a load balancer does. */
 async function pageServer(target) {

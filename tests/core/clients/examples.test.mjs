@@ -4,8 +4,7 @@ import { spawn } from "node:child_process";
 import { after, before, describe, test } from "node:test";
 import { chromium } from "playwright-core";
 import { CHROMIUM } from "../../support/js/browser.mjs";
-import { eventually } from "../../support/js/eventually.mjs";
-import { PUBLISH_KEY, Server } from "../../support/js/server.mjs";
+import { PUBLISH_KEY, Server, eventually } from "../../support/js/harness.mjs";
 
 const SETTINGS = `
 [examples]

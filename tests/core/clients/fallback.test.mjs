@@ -4,9 +4,8 @@ import { createRequire } from "node:module";
 import { after, before, describe, test } from "node:test";
 import { chromium } from "playwright-core";
 import { CHROMIUM } from "../../support/js/browser.mjs";
+import { Server, eventually, mint } from "../../support/js/harness.mjs";
 import { Proxy } from "./proxy.mjs";
-import { eventually } from "../../support/js/eventually.mjs";
-import { mint, Server } from "../../support/js/server.mjs";
 
 const bundle = createRequire(import.meta.url).resolve("phoenix18").replace("phoenix.cjs.js", "phoenix.js");
 

@@ -1,8 +1,8 @@
 // Subscribes to symbols with phoenix.js and checks all updates: `node follow.mjs SOCKET SYMBOL...`. Prints `ready` once all topics are joined. When
 // its input closes, prints a report for each symbol as JSON and exits.
 import { once } from "node:events";
-import { clients } from "./clients.mjs";
 import { follow } from "./behaviours.mjs";
+import { clients } from "./clients.mjs";
 
 // phoenix.js logs responses that it cannot parse, such as an error page of the load balancer. The standard output is only for results.
 console.log = console.error;

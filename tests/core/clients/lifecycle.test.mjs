@@ -2,11 +2,10 @@
 // library must reconnect by itself, and what the server reports about missed updates must be true.
 import assert from "node:assert/strict";
 import { after, before, describe, test } from "node:test";
+import { PUBLISH_KEY, Server, eventually, mint } from "../../support/js/harness.mjs";
 import { closeAll, follow } from "./behaviours.mjs";
 import { clients } from "./clients.mjs";
 import { Proxy } from "./proxy.mjs";
-import { eventually } from "../../support/js/eventually.mjs";
-import { mint, PUBLISH_KEY, Server } from "../../support/js/server.mjs";
 
 const CHANNELS = `
 # On a slow machine a library misses more updates while it reconnects.

@@ -7,11 +7,11 @@ import { connect as connectHttp2 } from "node:http2";
 import { connect } from "node:net";
 import { join } from "node:path";
 import { after, before, describe, test } from "node:test";
-import { libraries, PhoenixClient } from "../../support/js/phoenix.mjs";
-import { mqttClients, MqttJs } from "./adapters/mqtt.mjs";
+import { PUBLISH_KEY, Server, eventually, freePorts, mint, startNodes } from "../../support/js/harness.mjs";
+import { MqttJs } from "../../support/js/mqtt.mjs";
+import { PhoenixClient, libraries } from "../../support/js/phoenix.mjs";
+import { mqttClients } from "./adapters/mqtt.mjs";
 import { missing, python } from "./clients.mjs";
-import { eventually } from "../../support/js/eventually.mjs";
-import { freePorts, mint, PUBLISH_KEY, Server } from "../../support/js/server.mjs";
 
 const DEVICES_KEY = "a-key-for-the-tests-that-send-commands";
 const CONFIG = `
@@ -227,10 +227,7 @@ test("messages wait for a user who is not connected, as many as the channel says
 });
 
 test("a message reaches the subscribers on another node", async (t) => {
-  const mesh = await freePorts(2);
-  const cluster = `[cluster]\ndiscovery = "static"\nseeds = [${mesh.map((port) => `"127.0.0.1:${port}"`)}]\n${CONFIG}`;
-  const nodes = await Promise.all(mesh.map((port) => Server.start(cluster, ["--set", `listen.mesh=127.0.0.1:${port}`], true)));
-  t.after(() => Promise.all(nodes.map((node) => node.stop())));
+  const nodes = await startNodes(t, 2, CONFIG, { mqtt: true });
   const [publisher, subscriber] = await Promise.all(nodes.map((node, i) => MqttJs.open(address(node), `node-${i}`, ["far/away"].slice(0, i))));
   // The nodes may still be connecting.
   await eventually(async () => {

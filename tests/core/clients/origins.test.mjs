@@ -7,8 +7,7 @@ import { createRequire } from "node:module";
 import { after, before, describe, test } from "node:test";
 import { chromium } from "playwright-core";
 import { CHROMIUM } from "../../support/js/browser.mjs";
-import { eventually } from "../../support/js/eventually.mjs";
-import { Server } from "../../support/js/server.mjs";
+import { Server, eventually } from "../../support/js/harness.mjs";
 
 const phoenix = readFileSync(createRequire(import.meta.url).resolve("phoenix18").replace("phoenix.cjs.js", "phoenix.mjs"), "utf8");
 const guide = readFileSync(new URL("../../../docs/web-page.md", import.meta.url), "utf8");

@@ -3,9 +3,8 @@ import assert from "node:assert/strict";
 import { after, before, describe, test } from "node:test";
 import { chromium } from "playwright-core";
 import { CHROMIUM } from "../../support/js/browser.mjs";
-import { eventually } from "../../support/js/eventually.mjs";
-import { Nginx } from "./nginx.mjs";
-import { mint, Server } from "../../support/js/server.mjs";
+import { Server, eventually, mint } from "../../support/js/harness.mjs";
+import { startNginx } from "./nginx.mjs";
 
 describe("the page in Chromium", () => {
   let server, browser, page;
@@ -175,8 +174,7 @@ seed = 7
   });
 
   test("nginx with gzip does not make the browser load the page again", async (t) => {
-    const nginx = await Nginx.before(server.http, "gzip on; gzip_proxied any;");
-    t.after(() => nginx.stop());
+    const nginx = await startNginx(t, server.http, "gzip on; gzip_proxied any;");
     const first = await fetch(nginx.url("/"));
     const tag = first.headers.get("etag");
     assert.deepEqual([first.headers.get("content-encoding"), tag.slice(0, 2)], ["gzip", "W/"]);

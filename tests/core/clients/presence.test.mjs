@@ -1,10 +1,9 @@
 // Every client library with presence must have the same presence list as the server, also after lost connections.
 import assert from "node:assert/strict";
 import { after, before } from "node:test";
+import { Server, eventually, mint } from "../../support/js/harness.mjs";
 import { runBehaviours } from "./behaviours.mjs";
 import { Proxy } from "./proxy.mjs";
-import { eventually } from "../../support/js/eventually.mjs";
-import { mint, Server } from "../../support/js/server.mjs";
 
 /** A long-polling session without polls ends after at most three poll windows. */
 const CONFIG = `

@@ -4,10 +4,9 @@ import { createRequire } from "node:module";
 import { after, before, describe, test } from "node:test";
 import { isDeepStrictEqual } from "node:util";
 import WebSocket from "ws";
+import { Server, eventually } from "../../support/js/harness.mjs";
 import { DriverClient } from "./adapters/driver.mjs";
 import { realtimePython } from "./clients.mjs";
-import { eventually } from "../../support/js/eventually.mjs";
-import { Server } from "../../support/js/server.mjs";
 
 const { RealtimeClient } = createRequire(import.meta.url)("@supabase/realtime-js");
 

@@ -1,13 +1,13 @@
 // Checks the site that `make docs` has built, in Chromium at the width of a phone.
 import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
-import { existsSync, readdirSync, readFileSync } from "node:fs";
+import { existsSync, readFileSync, readdirSync } from "node:fs";
 import { join, resolve } from "node:path";
 import { after, before, describe, test } from "node:test";
 import { fileURLToPath, pathToFileURL } from "node:url";
 import { CHROMIUM, chromium } from "../../support/js/browser.mjs";
+import { ROOT } from "../../support/js/harness.mjs";
 
-const ROOT = join(import.meta.dirname, "../../..");
 const SITE = resolve(ROOT, process.env.CARGO_TARGET_DIR ?? "target", "docs");
 const PHONE = { width: 375, height: 740 };
 

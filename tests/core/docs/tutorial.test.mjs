@@ -3,14 +3,11 @@ import assert from "node:assert/strict";
 import { mkdirSync, symlinkSync } from "node:fs";
 import { join, resolve } from "node:path";
 import { test } from "node:test";
-import { eventually } from "../../support/js/eventually.mjs";
-import { freePorts } from "../../support/js/server.mjs";
-import { TICKWIRE, TOOLS, temporaryFolder } from "../../support/js/programs.mjs";
+import { ROOT, TICKWIRE, TOOLS, eventually, freePorts, temporaryFolder } from "../../support/js/harness.mjs";
 import { Shell } from "./tutorial/shell.mjs";
 import { matches, readSteps } from "./tutorial/steps.mjs";
 import { Visitor } from "./tutorial/visitor.mjs";
 
-const ROOT = new URL("../../../", import.meta.url).pathname;
 const [FIRST_PORT, WEB_PORT, LAST_PORT] = [4000, 4080, 4120];
 
 /** The distance from the tutorial's ports to free ones. They move together, because `tickwire init` derives its ports from the first. */

@@ -3,11 +3,13 @@ import assert from "node:assert/strict";
 import { copyFileSync, cpSync, readdirSync, rmSync } from "node:fs";
 import { join } from "node:path";
 import { describe, test } from "node:test";
-import { PUBLISH_KEY, freePorts } from "../../support/js/server.mjs";
-import { OPERATOR, mqttAt, payloadsOf, send } from "../../support/js/plant.mjs";
-import { connect, fileWith, formCluster, logged, operate, startNode, startNodes, tickwire, until } from "../../support/js/nodes.mjs";
-import { temporaryFolder } from "../../support/js/programs.mjs";
 import { commandsOf } from "../../support/js/backup-commands.mjs";
+import { OPERATOR } from "../../support/js/devices.mjs";
+import {
+  PUBLISH_KEY, fileWith, formCluster, freePorts, logged, operate, same, startNode, startNodes, temporaryFolder, tickwire, until,
+} from "../../support/js/harness.mjs";
+import { connect } from "../../support/js/phoenix.mjs";
+import { mqttAt, payloadsOf, send } from "../../support/js/plant.mjs";
 import { startReceiver } from "../../support/js/sink-receiver.mjs";
 
 const SYMBOLS = Array.from({ length: 8 }, (_, index) => `S${index}`);
@@ -23,7 +25,6 @@ const tickLog = (folder) => `[tick_log]\npath = "${folder}/ticks"\n`;
 const get = async (node, path) => (await fetch(node.url(path), { headers })).json();
 const putState = async (node, name) => assert.ok((await fetch(node.url(`/v1/state/${name}`), { method: "PATCH", headers, body: JSON.stringify({ put: { name } }) })).ok);
 const admin = async (node, path) => (await fetch(`http://127.0.0.1:${node.admin}${path}`)).json();
-const same = (what, read, expected, nodes) => until(what, async () => assert.deepEqual(await read(), expected) ?? true, nodes);
 const missing = async (node) => (await get(node, "/v1/bars/S0?interval=1m&limit=10000")).missing ?? [];
 
 /** Publishes a quote with a trade for each symbol and minute. */
@@ -52,7 +53,7 @@ describe("folders", { concurrency: 2 }, () => {
   test("two nodes retire at once, and the third has their history, states and ticks after a crash", async (t) => {
     const receiver = await startReceiver(t);
     const folders = [0, 1, 2].map(() => temporaryFolder());
-    const nodes = await startNodes(t, 3, (index) => store(folders[index]) + tickLog(folders[index]) + sink(receiver), STAY);
+    const nodes = await startNodes(t, 3, (_data, index) => store(folders[index]) + tickLog(folders[index]) + sink(receiver), STAY);
     const [heir, ...leaving] = nodes;
     await publish(heir, 0, MINUTES);
     await hasAllBars(heir, MINUTES);
@@ -150,7 +151,7 @@ describe("folders", { concurrency: 2 }, () => {
 
   test("only nodes with folders are missed, until an operator gives them up", async (t) => {
     const folders = [temporaryFolder(), temporaryFolder()];
-    const [reader, lost, plain] = await startNodes(t, 3, (index) => (folders[index] ? store(folders[index]) : ""));
+    const [reader, lost, plain] = await startNodes(t, 3, (_data, index) => (folders[index] ? store(folders[index]) : ""));
     await publish(reader, 0, 5);
     await knows(reader, lost);
     await plain.down();

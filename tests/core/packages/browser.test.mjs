@@ -6,10 +6,8 @@ import { join } from "node:path";
 import { test } from "node:test";
 import { gzipSync } from "node:zlib";
 import { CHROMIUM, chromium } from "../../support/js/browser.mjs";
-import { eventually } from "../../support/js/eventually.mjs";
-import { startNode, startNodes } from "../../support/js/nodes.mjs";
-import { run } from "../../support/js/programs.mjs";
-import { PROJECT, ROOT, blocksOf, load } from "./project.mjs";
+import { ROOT, eventually, run, startNode, startNodes } from "../../support/js/harness.mjs";
+import { PROJECT, blocksOf, load } from "./project.mjs";
 import { serve, shortToken } from "./proxies.mjs";
 
 const { build } = await load("vite");

@@ -9,8 +9,8 @@ import { createServer } from "node:http";
 import { test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import { isDeepStrictEqual } from "node:util";
-import { eventually } from "../../support/js/eventually.mjs";
-import { ROOT, client, load, python, script } from "./project.mjs";
+import { ROOT, eventually } from "../../support/js/harness.mjs";
+import { client, load, python, script } from "./project.mjs";
 
 const CASES = JSON.parse(readFileSync(`${ROOT}clients/cases.json`, "utf8"));
 const LIVE_TICKER = { quote: { bid: "1", epoch: "a", seq: 1 }, status: "ok" };

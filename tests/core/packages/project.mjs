@@ -4,12 +4,9 @@ import { once } from "node:events";
 import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { createInterface } from "node:readline";
-import { eventually } from "../../support/js/eventually.mjs";
-import { PUBLISH_KEY } from "../../support/js/server.mjs";
-import { killAtExit } from "../../support/js/programs.mjs";
+import { PUBLISH_KEY, ROOT, eventually, killAtExit } from "../../support/js/harness.mjs";
 
 export const PROJECT = process.env.TEST_PROJECT;
-export const ROOT = new URL("../../../", import.meta.url).pathname;
 
 /** Imports a module as a file of the project would. */
 export function load(name) {

@@ -2,9 +2,7 @@
 import { once } from "node:events";
 import { createServer } from "node:http";
 import { buffer } from "node:stream/consumers";
-import { freePorts, mint } from "../../support/js/server.mjs";
-import { fileWith } from "../../support/js/nodes.mjs";
-import { Daemon } from "../../support/js/programs.mjs";
+import { Daemon, fileWith, freePorts, mint } from "../../support/js/harness.mjs";
 import { blocksOf } from "./project.mjs";
 
 /** Serves HTTP until the test `t` ends, and returns the address. */

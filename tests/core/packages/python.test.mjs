@@ -2,9 +2,8 @@
 import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { test } from "node:test";
-import { PUBLISH_KEY, freePorts, mint } from "../../support/js/server.mjs";
-import { startNodes } from "../../support/js/nodes.mjs";
-import { ROOT, blocksOf, client, load, python, reaches, script } from "./project.mjs";
+import { PUBLISH_KEY, ROOT, freePorts, mint, startNodes } from "../../support/js/harness.mjs";
+import { blocksOf, client, load, python, reaches, script } from "./project.mjs";
 import { serve, shortToken } from "./proxies.mjs";
 
 const { WebSocketServer } = await load("ws");

@@ -3,9 +3,8 @@ import assert from "node:assert/strict";
 import { join } from "node:path";
 import { test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
-import { eventually } from "../../support/js/eventually.mjs";
-import { formCluster, startNodes } from "../../support/js/nodes.mjs";
-import { ROOT, client, python, script } from "./project.mjs";
+import { ROOT, eventually, formCluster, startNodes } from "../../support/js/harness.mjs";
+import { client, python, script } from "./project.mjs";
 import { loseAnswers, serve, shortToken, startHaproxy } from "./proxies.mjs";
 
 const DATA = process.env.TICKWIRE_DATA;

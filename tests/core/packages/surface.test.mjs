@@ -1,10 +1,11 @@
 // Compares the public interface of both installed packages with the lists in tests/compat, by the rules of tests/compat/release.rs.
 // TICKWIRE_COMPAT_WRITE=next lists the new items, and TICKWIRE_COMPAT_WRITE=1.2.3 all items of that release.
 import assert from "node:assert/strict";
-import { existsSync, mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { existsSync, mkdirSync, readFileSync, readdirSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
-import { PROJECT, ROOT, python, script } from "./project.mjs";
+import { ROOT } from "../../support/js/harness.mjs";
+import { PROJECT, python, script } from "./project.mjs";
 
 const COMPAT = join(ROOT, "tests/compat");
 const PACKAGE = join(PROJECT, "node_modules/@tickwire/client");

@@ -3,10 +3,8 @@ import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
-import { eventually } from "../../support/js/eventually.mjs";
-import { freePorts, mint } from "../../support/js/server.mjs";
-import { startNode, startNodes } from "../../support/js/nodes.mjs";
-import { ROOT, client, load, reaches } from "./project.mjs";
+import { ROOT, eventually, freePorts, mint, startNode, startNodes } from "../../support/js/harness.mjs";
+import { client, load, reaches } from "./project.mjs";
 import { serve, shortToken } from "./proxies.mjs";
 
 const { WebSocket } = await load("ws");

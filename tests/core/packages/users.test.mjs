@@ -3,9 +3,7 @@ import assert from "node:assert/strict";
 import { once } from "node:events";
 import { connect, createServer } from "node:net";
 import { test } from "node:test";
-import { eventually } from "../../support/js/eventually.mjs";
-import { mint } from "../../support/js/server.mjs";
-import { startNode } from "../../support/js/nodes.mjs";
+import { eventually, mint, startNode } from "../../support/js/harness.mjs";
 import { client, load, python, reaches, script } from "./project.mjs";
 import { serve } from "./proxies.mjs";
 

@@ -4,14 +4,11 @@ import { randomUUID } from "node:crypto";
 import { once } from "node:events";
 import http from "node:http";
 import https from "node:https";
-import { createRequire } from "node:module";
-import { eventually } from "../../support/js/eventually.mjs";
+import mqtt from "mqtt";
+import WebSocket from "ws";
+import * as Y from "yjs";
 import { Tcp, Udp } from "../../support/js/coap-raw.mjs";
-
-const require = createRequire(new URL("../../", import.meta.url));
-const mqtt = require("mqtt");
-const WebSocket = require("ws");
-const Y = require("yjs");
+import { eventually } from "../../support/js/eventually.mjs";
 
 /** How long to wait for something that must happen. No check waits for something not to happen. */
 export const PATIENCE = { within: 30_000 };

@@ -1,10 +1,10 @@
 // Runs the probes as one identity, and reports where the server differs from the model.
 import { setTimeout as sleep } from "node:timers/promises";
-import { eventually } from "../../support/js/eventually.mjs";
 import { RETRYABLE } from "../../support/js/edge.mjs";
+import { eventually } from "../../support/js/eventually.mjs";
 import { Attempt, PATIENCE, Refusal } from "./clients.mjs";
-import { isValid, kindOf } from "./model.mjs";
 import { secretOf } from "./deployment.mjs";
+import { isValid, kindOf } from "./model.mjs";
 
 /** How many allowed and how many forbidden names an identity tries with each probe. */
 const NAMES_PER_VERDICT = Number(process.env.TICKWIRE_NAMES ?? 1);

@@ -4,10 +4,8 @@ import { connect } from "node:http2";
 import { join } from "node:path";
 import { createSecureContext } from "node:tls";
 import { certificate } from "../../support/js/certificate.mjs";
-import { Server, TOKEN_SECRET, freePorts, mint } from "../../support/js/server.mjs";
 import { PUBLIC_KEY, signedToken, startAgain } from "../../support/js/edge.mjs";
-import { fileWith, formCluster } from "../../support/js/nodes.mjs";
-import { temporaryFolder } from "../../support/js/programs.mjs";
+import { Server, TOKEN_SECRET, fileWith, freePorts, launchCluster, mint, temporaryFolder } from "../../support/js/harness.mjs";
 import { KEYS } from "./generate.mjs";
 
 const KEY_SUFFIX = randomUUID();
@@ -64,15 +62,13 @@ async function startNode(t, config, name, settings, tls) {
 
 async function startCluster(t, config, settings) {
   const files = certificate("127.0.0.1");
-  const seeds = (await freePorts(2)).map((port) => `127.0.0.1:${port}`);
-  const nodes = await Promise.all(seeds.map((mesh, index) => startNode(t, config, `n${index + 1}`, {
+  const nodes = await launchCluster(2, ({ name, mesh, seeds }) => startNode(t, config, name, {
     ...settings,
     "listen.mesh": mesh,
     "listen.tls": { cert: fileWith("tls.crt", files["tls.crt"]), key: fileWith("tls.key", files["tls.key"]) },
     cluster: { discovery: "static", seeds },
     store: { kind: "embedded", path: temporaryFolder() },
-  }, { secureContext: createSecureContext({ ca: files["ca.crt"] }) })));
-  await formCluster(nodes);
+  }, { secureContext: createSecureContext({ ca: files["ca.crt"] }) }));
   return { core: nodes[0], node: nodes[1] };
 }
 

@@ -19,9 +19,9 @@
 import {
   Refusal, callGrpc, openHocuspocus, openMqtt, openPhoenix, openYPhoenix, openYWebsocket, overLongPolling, overWebSocket, request, requestCoap, yjsInsertion,
 } from "./clients.mjs";
+import { secretOf } from "./deployment.mjs";
 import { RANKED, token } from "./generate.mjs";
 import { hasScope, kindOf, may, mayConnectDevice, mayList, mayOperate, mayPublish, mayReadMarket } from "./model.mjs";
-import { secretOf } from "./deployment.mjs";
 import { SCRATCH, levelsOf, restOf } from "./world.mjs";
 
 const topics = (pattern = /./) => ({ topics }) => topics.filter((name) => pattern.test(name));

@@ -1,9 +1,9 @@
 // Running nodes in which every name has data with a marker: a price or text that appears nowhere else.
-import { until } from "../../support/js/nodes.mjs";
+import { until } from "../../support/js/eventually.mjs";
 import { Attempt, openMqtt, openPhoenix, openYWebsocket, request, requestCoap, yjsInsertion } from "./clients.mjs";
+import { secretOf, startNodes } from "./deployment.mjs";
 import { METER, OPERATOR, RANKED, token } from "./generate.mjs";
 import { isValid, kindOf, may, mayReadMarket } from "./model.mjs";
-import { secretOf, startNodes } from "./deployment.mjs";
 
 /** The symbol that probes publish to, so that the markers of the others stay in place. */
 export const SCRATCH = "0SCRATCH";

@@ -2,10 +2,8 @@
 import assert from "node:assert/strict";
 import { randomBytes } from "node:crypto";
 import { describe, test } from "node:test";
-import { startNodes, tickwire } from "../../support/js/nodes.mjs";
-import { metric } from "../../extensions/streams/nodes.mjs";
-import { temporaryFolder } from "../../support/js/programs.mjs";
-import { KEY, fileWith, formCluster, get, same, until } from "./market.mjs";
+import { fileWith, formCluster, metric, same, startNodes, temporaryFolder, tickwire, until } from "../../support/js/harness.mjs";
+import { KEY, get } from "./market.mjs";
 
 const BARS_ROW = "imports/A trade 1d";
 const NAME_ROW = "imports/ A trade";
@@ -14,7 +12,7 @@ const NAME_ROW = "imports/ A trade";
 async function startWithFolders(t) {
   // With this `keep`, a node measures its store every 6 s instead of every 30 s.
   const settings = [1, 2, 3].map(() => `[store]\nkind = "embedded"\npath = "${temporaryFolder()}/state"\nbytes = "16MiB"\nkeep = "60s"\n`);
-  const nodes = await startNodes(t, 3, (index) => settings[index]);
+  const nodes = await startNodes(t, 3, (_data, index) => settings[index]);
   return nodes.map((node, index) => Object.assign(node, { storeConfig: fileWith("store.toml", settings[index]) }));
 }
 

@@ -1,10 +1,12 @@
 // The trading day and the session in statistics, the lists of the day, and the end of a bar.
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { OPERATOR_KEY, joinPatiently, metric, openLine, siteKey, startEdge } from "../../support/js/edge.mjs";
+import { OPERATOR_KEY, joinPatiently, openLine, siteKey, startEdge } from "../../support/js/edge.mjs";
+import { fileWith, formCluster, metric, restartAll, same, until } from "../../support/js/harness.mjs";
+import { connect } from "../../support/js/phoenix.mjs";
 import { SERVER } from "../../support/js/protocols.mjs";
 import { READERS, gets } from "../../support/js/readers.mjs";
-import { KEY, NEW_YORK, calendar, connect, fileWith, formCluster, get, restartAll, same, startCluster, until } from "./market.mjs";
+import { KEY, NEW_YORK, calendar, get, startCluster } from "./market.mjs";
 
 const SITE = siteKey("paris", { allow: ["*"] });
 const FRIDAY = "2024-03-01";

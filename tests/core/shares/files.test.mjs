@@ -7,8 +7,8 @@ import { dirname, join } from "node:path";
 import { buffer } from "node:stream/consumers";
 import { test } from "node:test";
 import { gzipSync, inflateRawSync } from "node:zlib";
-import { temporaryFolder } from "../../support/js/programs.mjs";
-import { EQUITIES, KEY, NEW_YORK, RECORDED, calendar, fileWith, formCluster, get, restartAll, same, send, startCluster } from "./market.mjs";
+import { fileWith, formCluster, restartAll, same, temporaryFolder } from "../../support/js/harness.mjs";
+import { EQUITIES, KEY, NEW_YORK, RECORDED, calendar, get, send, startCluster } from "./market.mjs";
 
 const HEADER = "time,open,high,low,close,volume\n";
 const NEW_YEAR = Date.UTC(2024, 0, 1) / 1000;

@@ -3,8 +3,8 @@ import assert from "node:assert/strict";
 import { writeFileSync } from "node:fs";
 import { test } from "node:test";
 import { gzipSync } from "node:zlib";
-import { tickwire } from "../../support/js/nodes.mjs";
-import { NEW_YORK, calendar, fileWith, get, restartAll, same, startCluster, until } from "./market.mjs";
+import { fileWith, restartAll, same, tickwire, until } from "../../support/js/harness.mjs";
+import { NEW_YORK, calendar, get, startCluster } from "./market.mjs";
 
 const HOURS = { "Equity-usa-[*]": NEW_YORK, "Future-cme-[*]": { ...NEW_YORK, weekdays: "18:00-17:00" } };
 const TABLE = `symbol,name,type,exchange,currency,tick_size,market,splits

@@ -1,12 +1,7 @@
 // Starts clusters with stores and calendars, and finds the recordings of shares.
-import assert from "node:assert/strict";
 import { existsSync } from "node:fs";
 import { resolve } from "node:path";
-import { PUBLISH_KEY } from "../../support/js/server.mjs";
-import { fileWith, formCluster, startNodes, tickwire, until } from "../../support/js/nodes.mjs";
-import { temporaryFolder } from "../../support/js/programs.mjs";
-
-export { connect, fileWith, formCluster, logged, operate, until } from "../../support/js/nodes.mjs";
+import { PUBLISH_KEY, fileWith, startNodes, tickwire } from "../../support/js/harness.mjs";
 
 const DATA = process.env.TICKWIRE_DATA;
 export const EQUITIES = DATA && resolve(DATA, "../equities");
@@ -21,14 +16,7 @@ export const calendar = (entries) => `[bars]\ncalendar = "${fileWith("hours.json
 
 /** Starts three nodes, each with a folder. */
 export function startCluster(t, settings = "", options = {}) {
-  return startNodes(t, 3, () => `[store]\nkind = "embedded"\npath = "${temporaryFolder()}/state"\n${settings}`, options);
-}
-
-/** Stops all nodes, and starts them again. */
-export async function restartAll(nodes, signal = "SIGTERM") {
-  await Promise.all(nodes.map((node) => node.down(signal)));
-  await Promise.all(nodes.map((node) => node.up()));
-  await formCluster(nodes);
+  return startNodes(t, 3, (data) => `[store]\nkind = "embedded"\npath = "${data}/state"\n${settings}`, options);
 }
 
 /** The JSON of an answer, whatever its status. */
@@ -38,6 +26,3 @@ export const get = async (node, path) => (await fetch(node.url(path), { headers:
 export function send(node, ...args) {
   return tickwire([...args, "--to", node.url("")], { env: { ...process.env, TICKWIRE_KEY: PUBLISH_KEY } });
 }
-
-/** Waits until `read` returns the expected value. */
-export const same = (what, read, expected, nodes) => until(what, async () => assert.deepEqual(await read(), expected) ?? true, nodes);

@@ -1,7 +1,8 @@
 // Ranges of bars and trades: pages, dates and formats.
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { NEW_YORK, calendar, formCluster, get, restartAll, same, startCluster } from "./market.mjs";
+import { formCluster, restartAll, same } from "../../support/js/harness.mjs";
+import { NEW_YORK, calendar, get, startCluster } from "./market.mjs";
 
 const MINUTE = 60_000_000;
 const micros = (text) => Date.parse(text) * 1000;

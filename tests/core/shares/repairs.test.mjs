@@ -1,40 +1,14 @@
 // Imported bars beside live ones: repairs, longer bars, and nodes that come and go.
 import assert from "node:assert/strict";
-import { join } from "node:path";
 import { describe, test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
-import { freePorts } from "../../support/js/server.mjs";
-import { startNode, startNodes } from "../../support/js/nodes.mjs";
-import { Daemon, TOOLS, temporaryFolder } from "../../support/js/programs.mjs";
-import { KEY, NEW_YORK, calendar, connect, fileWith, formCluster, get, operate, restartAll, same, send, startCluster, until } from "./market.mjs";
+import { fileWith, formCluster, operate, restartAll, same, startNode, until } from "../../support/js/harness.mjs";
+import { connect } from "../../support/js/phoenix.mjs";
+import { HOURS, SYMBOLS, allShow, at, flat, post, read, request, trade } from "./imports.mjs";
+import { KEY, get, send, startCluster } from "./market.mjs";
 
-const SYMBOLS = ["A", "B", "C", "D", "E", "F"];
-const HOURS = calendar({ "*": NEW_YORK });
 const STAY = { args: ["--set", "market.attract_max=0"] };
-const at = (time, day = 4) => `2026-03-0${day}T${time}:00-05:00`;
 const us = (time) => Date.parse(time) * 1000;
-const trade = (symbol, ts, last, size = 1) => ({ symbol, trade: ts, last, last_size: size, ts });
-const flat = (time, price, volume = 1) => [time, price, price, price, price, volume];
-const figures = (bar) => [bar.open, bar.high, bar.low, bar.close, bar.volume].filter(Boolean).map(Number);
-const read = async (node, symbol, interval, more = "") => (await get(node, `/v1/bars/${symbol}?interval=${interval}${more}`)).bars?.map(figures);
-
-async function request(node, path, rows, headers = KEY) {
-  const answer = await fetch(node.url(`/v1/bars/${path}`), { method: "POST", headers, body: ["time,open,high,low,close,volume", ...rows].join("\n") });
-  return { status: answer.status, ...(await answer.json()) };
-}
-
-/** Imports rows, and returns the numbers of added, replaced, removed and skipped bars. */
-async function post(node, path, rows) {
-  let answer;
-  await until(`an import of ${path}`, async () => ![429, 503].includes((answer = await request(node, path, rows)).status), [node]);
-  assert.equal(answer.status, 200, answer.detail);
-  return [answer.added, answer.replaced, answer.removed, answer.skipped];
-}
-
-/** Waits until all nodes show these bars for all symbols. */
-async function allShow(nodes, interval, bars) {
-  for (const node of nodes) for (const symbol of SYMBOLS) await same(`${interval} of ${symbol}`, () => read(node, symbol, interval), bars, [node]);
-}
 
 describe("imports", { concurrency: 3 }, () => {
   test("a symbol with imported bars outlasts store.keep", async (t) => {
@@ -196,18 +170,5 @@ describe("imports", { concurrency: 3 }, () => {
     assert.match((await answer("replace=true")).detail, /set price/);
     assert.match((await answer("check=true")).warnings[0], /lots of shares/);
     assert.equal(await read(nodes[0], "B", "1m", "&price=mid"), undefined);
-  });
-
-  test("nodes with one database show imports after all have crashed", async (t) => {
-    const [port] = await freePorts(1);
-    const args = ["--bind", "127.0.0.1", "--port", port, "--save", "", "--dir", temporaryFolder()];
-    const store = await new Daemon(join(TOOLS, "valkey-server"), args, ({ log }) => log.includes("Ready to accept")).up();
-    const nodes = await startNodes(t, 3, `[store]\nkind = "redis"\nurl = "redis://127.0.0.1:${port}"\n${HOURS}`);
-    t.after(() => store.kill());
-    for (const symbol of SYMBOLS) await post(nodes[1], `${symbol}?interval=1m`, [flat(at("10:00"), 5)]);
-    await restartAll(nodes, "SIGKILL");
-    await allShow(nodes, "1d", [[5, 5, 5, 5, 1]]);
-    await nodes[0].publish(...SYMBOLS.map((symbol) => trade(symbol, at("10:01"), 6)));
-    await allShow(nodes, "1d", [[5, 6, 5, 6, 2]]);
   });
 });

@@ -4,7 +4,8 @@ import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
 import { inflateRawSync } from "node:zlib";
-import { EQUITIES, LEAN_CALENDAR, RECORDED, fileWith, get, restartAll, same, send, startCluster } from "./market.mjs";
+import { fileWith, restartAll, same } from "../../support/js/harness.mjs";
+import { EQUITIES, LEAN_CALENDAR, RECORDED, get, send, startCluster } from "./market.mjs";
 
 const SPLITS = { "2000-06-21": 2, "2005-02-28": 2, "2014-06-09": 7, "2020-08-31": 4 };
 const dateOf = (millis) => new Date(millis).toISOString().slice(0, 10);

@@ -1,9 +1,8 @@
 // A table means the same in a request, in `publish` and in `replay`.
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { PUBLISH_KEY } from "../../support/js/server.mjs";
-import { tickwire } from "../../support/js/nodes.mjs";
-import { KEY, NEW_YORK, calendar, fileWith, get, restartAll, same, send, startCluster } from "./market.mjs";
+import { PUBLISH_KEY, fileWith, restartAll, same, tickwire } from "../../support/js/harness.mjs";
+import { KEY, NEW_YORK, calendar, get, send, startCluster } from "./market.mjs";
 
 const OPEN = Date.parse("2024-01-02T14:30:00Z");
 const ENVIRONMENT = { env: { ...process.env, TICKWIRE_KEY: PUBLISH_KEY } };

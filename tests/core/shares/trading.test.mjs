@@ -1,13 +1,11 @@
 // Auctions, night sessions, records without a bar, and changes of trades, on three nodes.
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { PUBLISH_KEY } from "../../support/js/server.mjs";
 import { joinPatiently, openLine, siteKey, startEdge } from "../../support/js/edge.mjs";
+import { PUBLISH_KEY, formCluster, metric, restartAll, same, startNode, temporaryFolder, tickwire, until } from "../../support/js/harness.mjs";
+import { connect } from "../../support/js/phoenix.mjs";
 import { openGrpc } from "../../support/js/protocols.mjs";
-import { startNode, tickwire } from "../../support/js/nodes.mjs";
-import { metric } from "../../extensions/streams/nodes.mjs";
-import { temporaryFolder } from "../../support/js/programs.mjs";
-import { EQUITIES, KEY, LEAN_CALENDAR, NEW_YORK, RECORDED, calendar, connect, formCluster, get, restartAll, same, send, startCluster, until } from "./market.mjs";
+import { EQUITIES, KEY, LEAN_CALENDAR, NEW_YORK, RECORDED, calendar, get, send, startCluster } from "./market.mjs";
 
 const shanghai = (weekdays) => ({ exchangeTimeZone: "Asia/Shanghai", weekdays, holidays: ["2026-03-13"] });
 const CALENDAR = `${calendar({

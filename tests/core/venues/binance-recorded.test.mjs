@@ -5,8 +5,7 @@ import { join } from "node:path";
 import { createInterface } from "node:readline";
 import { test } from "node:test";
 import { createGunzip } from "node:zlib";
-import { startNodes, until } from "../../support/js/nodes.mjs";
-import { metric } from "../../extensions/streams/nodes.mjs";
+import { metric, startNodes, until } from "../../support/js/harness.mjs";
 import { MockBinance } from "./binance-mock.mjs";
 
 const IS_WHOLE = Boolean(process.env.TICKWIRE_WHOLE_RECORDINGS);
@@ -48,7 +47,7 @@ const recordings = skip ? [] : await Promise.all(Object.keys(RECORDINGS).map(rea
 async function startScene(t) {
   const venues = await Promise.all(recordings.map(async (recording) => Object.assign(await MockBinance.start(t, recording), recording)));
   const feeds = venues.map((venue) => venue.feed).join("");
-  const [runner, ...others] = await startNodes(t, 3, (index) => `[market]\nattract_max = 0\n${index === 0 ? feeds : ""}`);
+  const [runner, ...others] = await startNodes(t, 3, (_data, index) => `[market]\nattract_max = 0\n${index === 0 ? feeds : ""}`);
   const owner = await until("a book at another node", async () => {
     const counts = await Promise.all(others.map((node) => metric(node, "tickwire_books")));
     return others.find((_, index) => counts[index] > 0);

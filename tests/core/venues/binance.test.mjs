@@ -2,10 +2,9 @@
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
-import { logged, startNode, startNodes, until } from "../../support/js/nodes.mjs";
-import { metric } from "../../extensions/streams/nodes.mjs";
+import { logged, metric, requestReload, startNode, startNodes, until } from "../../support/js/harness.mjs";
 import { MockBinance } from "./binance-mock.mjs";
-import { get, reload } from "./feeds.mjs";
+import { get } from "./feeds.mjs";
 
 function bids(count, size) {
   return Array.from({ length: count }, (_, index) => [String(5_000 - index), size]);
@@ -57,7 +56,7 @@ describe("books of Binance", { concurrency: 4, timeout: 180_000 }, () => {
       await venue.view(node);
     }
     assert.equal(venue.requests.length, 5);
-    reload(node, (text) => text.replace("books = true", ""));
+    requestReload(node, (text) => text.replace("books = true", ""));
     await venue.view(node, isStale);
   });
 
@@ -93,7 +92,7 @@ describe("books of Binance", { concurrency: 4, timeout: 180_000 }, () => {
     };
     const node = await startNode(t, venue.feed);
     await until("the refusal", () => logged(node, "feed cannot fetch a snapshot").length === 1, [node]);
-    reload(node, (text) => text.replace("per_minute = 6000", "per_minute = 60"));
+    requestReload(node, (text) => text.replace("per_minute = 6000", "per_minute = 60"));
     await venue.view(node);
     assert.ok(venue.requests[1] - venue.requests[0] >= 2_000);
     assert.equal(await metric(node, "tickwire_feed_snapshots_total", { outcome: "limited" }), 1);

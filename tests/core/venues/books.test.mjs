@@ -2,11 +2,10 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { PATIENT, read, shows } from "../../support/js/books.mjs";
-import { startNodes, until } from "../../support/js/nodes.mjs";
-import { metric } from "../../extensions/streams/nodes.mjs";
+import { metric, requestReload, startNodes, until } from "../../support/js/harness.mjs";
 import { okxChecksum } from "./book-model.mjs";
+import { runnerFirst } from "./feeds.mjs";
 import { MockVenue } from "./mock.mjs";
-import { reload, runnerFirst } from "./feeds.mjs";
 import { WITH_DATA, received } from "./recordings.mjs";
 
 async function start(t, symbols) {
@@ -70,7 +69,7 @@ test("a book that has lost a delta is stale until its symbol is subscribed again
   }
   assert.deepEqual([venue.connections.length, unsubscribed(venue)], [1, ["A", "B"]]);
 
-  reload(runner, (text) => text.replace("books = true", ""));
+  requestReload(runner, (text) => text.replace("books = true", ""));
   await shows(() => read(other, "A"), { status: "stale", reason: "source" });
 });
 

@@ -1,11 +1,10 @@
 // A feed runs once in a cluster, and moves when its node ends.
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { startNodes, until } from "../../support/js/nodes.mjs";
+import { feedsOf, metric, requestReload, startNodes, until } from "../../support/js/harness.mjs";
 import { LAST_RELEASE, needsRelease, startMixedCluster } from "../../support/js/releases.mjs";
-import { feedsOf, metric } from "../../extensions/streams/nodes.mjs";
+import { freshPrices, get, quoteOf, runnerFirst, streamRows } from "./feeds.mjs";
 import { MockVenue } from "./mock.mjs";
-import { freshPrices, get, quoteOf, reload, runnerFirst, streamRows } from "./feeds.mjs";
 import { WITH_DATA, received } from "./recordings.mjs";
 
 const SYMBOLS = ["A", "B", "C", "D", "E", "F"];
@@ -77,19 +76,19 @@ for (const release of ["0.4.0", LAST_RELEASE]) {
     const add = (text) => text + venue.feed('["A"]');
     const remove = (text) => text.slice(0, text.indexOf("[[feed]]"));
 
-    reload(first, add);
+    requestReload(first, add);
     await freshPrices(venue, old, ["A"]);
-    reload(second, add);
+    requestReload(second, add);
     assert.equal((await runnerFirst([first, second]))[0], first);
 
-    reload(first, (text) => text.replace('["A"]', '["A", "B"]'));
+    requestReload(first, (text) => text.replace('["A"]', '["A", "B"]'));
     await freshPrices(venue, old, ["B"]);
 
-    reload(first, remove);
+    requestReload(first, remove);
     await until("the other node runs the feed", async () => (await feedsOf(second))[0].state === "up", nodes);
     assert.deepEqual(await feedsOf(first), []);
     assert.equal(await metric(first, "tickwire_feed_last_message_age_seconds"), NaN);
-    reload(second, remove);
+    requestReload(second, remove);
     await until("no connection", () => venue.open.length === 0);
     assert.deepEqual([venue.connections.length, venue.openMax], [3, 1]);
   });
@@ -100,9 +99,9 @@ test("this version takes a feed over from a node of the last release", async (t)
   venue.generate(SYMBOLS);
   const [old, upgraded] = await startMixedCluster(t, LAST_RELEASE, "");
   const add = (text) => text + venue.feed('["A"]');
-  reload(old, add);
+  requestReload(old, add);
   await freshPrices(venue, upgraded, ["A"]);
-  reload(upgraded, add);
+  requestReload(upgraded, add);
   assert.equal((await runnerFirst([old, upgraded]))[0], old);
 
   await old.down();

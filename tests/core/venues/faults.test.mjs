@@ -2,10 +2,9 @@
 import assert from "node:assert/strict";
 import { writeFileSync } from "node:fs";
 import { test } from "node:test";
-import { fileWith, logged, startNodes, tickwire, until } from "../../support/js/nodes.mjs";
-import { feedsOf, metric } from "../../extensions/streams/nodes.mjs";
+import { feedsOf, fileWith, logged, metric, requestReload, startNodes, tickwire, until } from "../../support/js/harness.mjs";
+import { freshPrices, get, quoteOf, runnerFirst, streamRows } from "./feeds.mjs";
 import { MockVenue, message } from "./mock.mjs";
-import { freshPrices, get, quoteOf, reload, runnerFirst, streamRows } from "./feeds.mjs";
 
 test("a mute socket is replaced, also if it answers pings", async (t) => {
   const venue = await MockVenue.start(t);
@@ -112,7 +111,7 @@ secret_files = { key = "${keyFile}" }
   assert.equal(await lastError(), "*** at /?key=***");
 
   writeFileSync(keyFile, "hunter2-rotated");
-  reload(runner);
+  requestReload(runner);
   await until("the refusal", async () => (await lastError()) === "the venue refused the feed: wrong key ***", [runner]);
   await until("the pause", () => logged(runner, "feed disconnected, reconnecting")[0].pause === "60s", [runner]);
   assert.equal(logged(runner, "feed skips a message").length, 3);

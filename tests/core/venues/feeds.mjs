@@ -1,7 +1,5 @@
-// Reads what nodes know of their feeds, and changes their settings.
-import { readFileSync, writeFileSync } from "node:fs";
-import { operate, until } from "../../support/js/nodes.mjs";
-import { feedsOf } from "../../extensions/streams/nodes.mjs";
+// Reads what nodes know of their feeds.
+import { feedsOf, operate, until } from "../../support/js/harness.mjs";
 
 export async function get(node, path) {
   return (await fetch(node.url(path), { signal: AbortSignal.timeout(1_000) })).json();
@@ -29,10 +27,4 @@ export function runnerFirst(nodes) {
 
 export async function streamRows(node) {
   return JSON.parse((await operate(node, "observe", "streams", "--once", "--json")).stdout).rows;
-}
-
-/** Changes the file of a node, and asks it to read the file again. */
-export function reload(node, change = (text) => text) {
-  writeFileSync(node.config, change(readFileSync(node.config, "utf8")));
-  node.process.kill("SIGHUP");
 }

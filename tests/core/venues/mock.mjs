@@ -1,9 +1,7 @@
 // A local venue that speaks like OKX, and the settings of a feed that reads it. No test dials a real venue.
 import { once } from "node:events";
-import { createRequire } from "node:module";
+import { WebSocketServer } from "ws";
 import { BookModel } from "./book-model.mjs";
-
-const { WebSocketServer } = createRequire(new URL("../../", import.meta.url))("ws");
 
 const TICK_MS = 50;
 

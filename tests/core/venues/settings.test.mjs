@@ -1,8 +1,7 @@
 // The settings of a feed. These commands open no connection.
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { fileWith, tickwire } from "../../support/js/nodes.mjs";
-import { run } from "../../support/js/programs.mjs";
+import { fileWith, run, tickwire } from "../../support/js/harness.mjs";
 
 async function config(command, feeds) {
   const { code, stdout, stderr } = await tickwire(["config", command, "--set", `feed=[${feeds}]`]);

@@ -1,13 +1,13 @@
 // Checks the chart and the plain manifests without running them: with the schemas of Kubernetes, its security standard, and the server itself.
 import assert from "node:assert/strict";
 import { spawnSync } from "node:child_process";
-import { cpSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { cpSync, mkdtempSync, readFileSync, readdirSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import test from "node:test";
 import { parse } from "yaml";
 import { prepare } from "./container.mjs";
-import { build, CHART, complaints, podsOf, render, ROOT, tool, TOOLS } from "./manifests.mjs";
+import { CHART, ROOT, TOOLS, build, complaints, podsOf, render, tool } from "./manifests.mjs";
 import { secrets } from "./secrets.mjs";
 
 const read = (...path) => readFileSync(join(CHART, ...path), "utf8");

@@ -5,7 +5,7 @@ import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import test, { after } from "node:test";
-import { currentSchema, SCHEMA } from "../../../deploy/helm/config-schema.mjs";
+import { SCHEMA, currentSchema } from "../../../deploy/helm/config-schema.mjs";
 import { CHART, render } from "./manifests.mjs";
 
 const folder = mkdtempSync(join(tmpdir(), "tickwire-config-"));

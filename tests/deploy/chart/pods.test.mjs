@@ -2,10 +2,10 @@
 import assert from "node:assert/strict";
 import { join } from "node:path";
 import test from "node:test";
-import { eventually } from "../../support/js/eventually.mjs";
 import { certificate } from "../../support/js/certificate.mjs";
+import { eventually } from "../../support/js/eventually.mjs";
 import { Machine } from "./machine.mjs";
-import { build, CHART, podsOf, render } from "./manifests.mjs";
+import { CHART, build, podsOf, render } from "./manifests.mjs";
 
 const skip = process.getuid() !== 0 && "only root may make network namespaces";
 const secret = (byte) => byte.repeat(64);

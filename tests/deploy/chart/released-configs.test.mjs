@@ -8,7 +8,7 @@ import { basename, dirname, join, relative } from "node:path";
 import test, { after } from "node:test";
 import { parse } from "yaml";
 import { prepare } from "./container.mjs";
-import { build, podsOf, render, renderChart, ROOT, TOOLS } from "./manifests.mjs";
+import { ROOT, TOOLS, build, podsOf, render, renderChart } from "./manifests.mjs";
 import { secrets } from "./secrets.mjs";
 
 const versions = readFileSync(join(ROOT, "tests/compat/versions.toml"), "utf8");

@@ -8,8 +8,8 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { after, test } from "node:test";
 import { promisify } from "node:util";
-import { libraries, PhoenixClient } from "../../support/js/phoenix.mjs";
 import { eventually } from "../../support/js/eventually.mjs";
+import { PhoenixClient, libraries } from "../../support/js/phoenix.mjs";
 
 const IMAGE = process.env.TICKWIRE_IMAGE;
 const NAME = `tickwire-test-${process.pid}`;

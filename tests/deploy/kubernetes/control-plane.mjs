@@ -8,8 +8,8 @@ import { join } from "node:path";
 import { createInterface } from "node:readline";
 import { Readable } from "node:stream";
 import { promisify } from "node:util";
-import { TOOLS } from "../chart/manifests.mjs";
 import { eventually } from "../../support/js/eventually.mjs";
+import { TOOLS } from "../chart/manifests.mjs";
 
 /** The address of the machine. All pods can reach it. */
 export const ADDRESS = "10.78.255.254";

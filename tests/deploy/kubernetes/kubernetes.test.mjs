@@ -2,20 +2,20 @@
 import assert from "node:assert/strict";
 import { execFile, execFileSync, spawn } from "node:child_process";
 import { randomBytes } from "node:crypto";
-import { mkdirSync, readdirSync, readFileSync } from "node:fs";
+import { mkdirSync, readFileSync, readdirSync } from "node:fs";
 import { join } from "node:path";
 import test, { after, afterEach, before, beforeEach, describe } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import { promisify } from "node:util";
-import { CHART, ROOT, TOOLS } from "../chart/manifests.mjs";
-import { definitions } from "../chart/modules.mjs";
 import { eventually } from "../../support/js/eventually.mjs";
 import { startReceiver } from "../../support/js/sink-receiver.mjs";
+import { CHART, ROOT, TOOLS } from "../chart/manifests.mjs";
+import { definitions } from "../chart/modules.mjs";
 import { Crowd, Traffic } from "./clients.mjs";
 import { ADDRESS, ControlPlane } from "./control-plane.mjs";
 import { Observer, request } from "./device.mjs";
 import { Kubelet } from "./kubelet.mjs";
-import { gaugeOf, MetricsApi } from "./metrics-api.mjs";
+import { MetricsApi, gaugeOf } from "./metrics-api.mjs";
 
 /** The last version in a file. */
 const version = (pattern, ...file) => [...readFileSync(join(...file), "utf8").matchAll(pattern)].at(-1)[1];

@@ -1,11 +1,11 @@
 // The dashboards in the chart must match their source and be valid for Grafana.
 import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
-import { mkdtempSync, readdirSync, readFileSync, rmSync, symlinkSync, writeFileSync } from "node:fs";
+import { mkdtempSync, readFileSync, readdirSync, rmSync, symlinkSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { test } from "node:test";
-import { dashboards, file, FOLDER, text } from "../../../deploy/monitoring/dashboards.mjs";
+import { FOLDER, dashboards, file, text } from "../../../deploy/monitoring/dashboards.mjs";
 import { headings } from "./files.mjs";
 
 test("the dashboards in the chart are up to date", () => {

@@ -7,9 +7,8 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { after, before, test } from "node:test";
 import { certificate } from "../../support/js/certificate.mjs";
-import { eventually } from "../../support/js/eventually.mjs";
-import { freePorts, Server } from "../../support/js/server.mjs";
-import { alerts, documented, queries, rules, RULES } from "./files.mjs";
+import { Server, eventually, freePorts } from "../../support/js/harness.mjs";
+import { RULES, alerts, documented, queries, rules } from "./files.mjs";
 import { read } from "./promql.mjs";
 
 /** Labels that Prometheus adds to each series. Without Kubernetes there are only the first two. The last one only exists with several clusters. */

@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
 import { test } from "node:test";
-import { alerts, headings, RULE_TESTS, RULES, ruleTests } from "./files.mjs";
+import { RULES, RULE_TESTS, alerts, headings, ruleTests } from "./files.mjs";
 
 const promtool = `${process.env.TICKWIRE_TOOLS}/promtool`;
 

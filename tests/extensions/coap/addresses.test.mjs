@@ -3,8 +3,9 @@ import assert from "node:assert/strict";
 import { randomBytes } from "node:crypto";
 import { after, before, describe, test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
-import { coapSockets, eventually, metric, nodeFor, openMqtt, publishQuote, reaches, startNode, textOf, tokenOf } from "./gateways.mjs";
-import { block, clientHello, ECHO, encode, OBSERVE, sendOnce, Udp } from "../../support/js/coap-raw.mjs";
+import { ECHO, OBSERVE, Udp, block, clientHello, encode, sendOnce } from "../../support/js/coap-raw.mjs";
+import { eventually, metric } from "../../support/js/harness.mjs";
+import { coapSockets, nodeFor, openMqtt, publishQuote, reaches, startNode, textOf, tokenOf } from "./gateways.mjs";
 
 const LARGE = textOf(3_000);
 const NO_TOKEN = Buffer.alloc(0);

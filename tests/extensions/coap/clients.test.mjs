@@ -3,9 +3,11 @@ import assert from "node:assert/strict";
 import { appendFileSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { after, before, describe, test } from "node:test";
-import { run, temporaryFolder } from "../../support/js/programs.mjs";
-import { aiocoap, californium, libcoap, nodeCoap } from "../../support/js/coap-clients.mjs";
-import { command, keysOf, openMqtt, publishQuote, secretOf, startNode, textOf } from "./gateways.mjs";
+import { libcoap, nodeCoap } from "../../support/js/coap-clients.mjs";
+import { command, keysOf, secretOf } from "../../support/js/devices.mjs";
+import { run, temporaryFolder } from "../../support/js/harness.mjs";
+import { aiocoap, californium } from "./drivers.mjs";
+import { openMqtt, publishQuote, startNode, textOf } from "./gateways.mjs";
 
 const SCHEMES = { UDP: "coap", TCP: "coap+tcp", DTLS: "coaps", TLS: "coaps+tcp" };
 

@@ -1,15 +1,13 @@
 // CoAP devices in a cluster of three nodes, beside MQTT and Phoenix clients, while nodes drain and crash.
 import assert from "node:assert/strict";
-import { join } from "node:path";
 import { after, before, describe, test } from "node:test";
-import { libraries, PhoenixClient } from "../../support/js/phoenix.mjs";
-import { freePorts } from "../../support/js/server.mjs";
-import { Daemon, temporaryFolder, TOOLS } from "../../support/js/programs.mjs";
 import { libcoap } from "../../support/js/coap-clients.mjs";
-import {
-  allSee, coapSockets, command, eventually, follow, logged, metric, nodeFor, openMqtt, publishQuote, reaches, startCluster, tickwire, tokenOf,
-} from "./gateways.mjs";
 import { Udp } from "../../support/js/coap-raw.mjs";
+import { command } from "../../support/js/devices.mjs";
+import { eventually, formCluster, metric, temporaryFolder } from "../../support/js/harness.mjs";
+import { PhoenixClient, libraries } from "../../support/js/phoenix.mjs";
+import { launchValkey } from "../../support/js/valkey.mjs";
+import { coapSockets, follow, logged, nodeFor, openMqtt, publishQuote, reaches, startCluster, tickwire, tokenOf } from "./gateways.mjs";
 
 const stopAll = (nodes = []) => Promise.all(nodes.map((node) => node.stop()));
 
@@ -202,10 +200,8 @@ describe("three nodes with a shared store", () => {
   let store;
   let nodes;
   before(async () => {
-    const [port] = await freePorts(1);
-    const args = ["--bind", "127.0.0.1", "--port", port, "--save", "", "--dir", temporaryFolder()];
-    store = await new Daemon(join(TOOLS, "valkey-server"), args, ({ log }) => log.includes("Ready to accept")).up();
-    nodes = await startCluster({ "store.kind": "redis", "store.url": `redis://127.0.0.1:${port}`, "coap.silent_after": "3s" });
+    store = await launchValkey();
+    nodes = await startCluster({ "store.kind": "redis", "store.url": store.url, "coap.silent_after": "3s" });
   });
   after(async () => {
     await stopAll(nodes);
@@ -236,7 +232,7 @@ describe("three nodes with a shared store", () => {
     device.isSilent = true;
     for (const payload of ["one", "two"]) await sender.publish({ topic: "device/survivor/in", payload, qos: 1 });
     await nodes[0].down("SIGKILL");
-    await allSee(nodes.slice(1));
+    await formCluster(nodes.slice(1));
     await sender.publish({ topic: "device/survivor/in", payload: "three", qos: 1 });
 
     const seen = inbox.all.length;

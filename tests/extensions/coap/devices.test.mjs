@@ -4,11 +4,13 @@ import { randomBytes } from "node:crypto";
 import { createSocket } from "node:dgram";
 import { once } from "node:events";
 import { after, before, describe, test } from "node:test";
+import { libcoap } from "../../support/js/coap-clients.mjs";
+import { NO_RESPONSE, OBSERVE, Udp, block, encode } from "../../support/js/coap-raw.mjs";
+import { keysOf, secretOf } from "../../support/js/devices.mjs";
+import { metric, run, temporaryFolder } from "../../support/js/harness.mjs";
 import { mqttAt, send } from "../../support/js/plant.mjs";
-import { run, temporaryFolder } from "../../support/js/programs.mjs";
-import { AIOCOAP, aiocoap, californium, libcoap } from "../../support/js/coap-clients.mjs";
-import { keysOf, logged, metric, nodeFor, reaches, secretOf, startCluster, textOf, tokenOf } from "./gateways.mjs";
-import { block, encode, NO_RESPONSE, OBSERVE, Udp } from "../../support/js/coap-raw.mjs";
+import { AIOCOAP, aiocoap, californium } from "./drivers.mjs";
+import { logged, nodeFor, reaches, startCluster, textOf, tokenOf } from "./gateways.mjs";
 
 const JSON_FORMAT = 50;
 const SENML_CBOR = 112;

@@ -4,11 +4,11 @@ import { spawn } from "node:child_process";
 import { readFileSync, symlinkSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
-import { Daemon, temporaryFolder, TICKWIRE } from "../../support/js/programs.mjs";
-import { AIOCOAP, CALIFORNIUM } from "../../support/js/coap-clients.mjs";
-import { command, eventually, OPERATOR_KEY } from "./gateways.mjs";
-import { enterOwnNetwork } from "../../support/js/own-network.mjs";
 import { Udp } from "../../support/js/coap-raw.mjs";
+import { OPERATOR_KEY, command } from "../../support/js/devices.mjs";
+import { Daemon, TICKWIRE, eventually, temporaryFolder } from "../../support/js/harness.mjs";
+import { enterOwnNetwork } from "../../support/js/own-network.mjs";
+import { AIOCOAP, CALIFORNIUM } from "./drivers.mjs";
 
 const skip = enterOwnNetwork();
 

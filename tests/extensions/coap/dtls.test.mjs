@@ -5,10 +5,11 @@ import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { after, before, describe, test } from "node:test";
 import { parse } from "coap-packet";
-import { temporaryFolder, TICKWIRE, TOOLS } from "../../support/js/programs.mjs";
-import { aiocoap } from "../../support/js/coap-clients.mjs";
-import { eventually, keysOf, logged, nodeFor, reaches, secretOf, startCluster } from "./gateways.mjs";
-import { encode, Udp } from "../../support/js/coap-raw.mjs";
+import { Udp, encode } from "../../support/js/coap-raw.mjs";
+import { keysOf, secretOf } from "../../support/js/devices.mjs";
+import { TICKWIRE, TOOLS, eventually, temporaryFolder } from "../../support/js/harness.mjs";
+import { aiocoap } from "./drivers.mjs";
+import { logged, nodeFor, reaches, startCluster } from "./gateways.mjs";
 
 const HANDSHAKE_FAILURE = 40;
 const DECRYPT_ERROR = 51;

@@ -1,26 +1,12 @@
 // Starts nodes with the ports of CoAP, and uses them as an operator does.
 import assert from "node:assert/strict";
-import { createHash } from "node:crypto";
-import { once } from "node:events";
-import http from "node:http";
-import https from "node:https";
-import { json } from "node:stream/consumers";
-import { MqttJs } from "../../core/clients/adapters/mqtt.mjs";
-import { eventually } from "../../support/js/eventually.mjs";
-import { freePorts, mint, Server } from "../../support/js/server.mjs";
-import { members, metric } from "../streams/nodes.mjs";
-import { killAtExit, run, TICKWIRE } from "../../support/js/programs.mjs";
-
-export { eventually, metric };
-
-export const OPERATOR_KEY = "a-key-for-the-tests-that-operate-devices";
+import { OPERATOR, OPERATOR_KEY, post } from "../../support/js/devices.mjs";
+import { TICKWIRE, eventually, launchCluster, launchNode, metric, mint, run } from "../../support/js/harness.mjs";
+import { MqttJs } from "../../support/js/mqtt.mjs";
+import { followAfter } from "../../support/js/protocols.mjs";
 
 const CONFIG = `
-[[auth.key]]
-name = "operator"
-secret = "${OPERATOR_KEY}"
-scopes = ["admin", "devices", "publish"]
-
+${OPERATOR}
 [[channel]]
 pattern = "ticker:*"
 kind = "ticker"
@@ -52,12 +38,6 @@ join = "token"
 write = "token"
 `;
 
-/** The secret of a device's API key, which is also its pre-shared key. tinydtls takes at most 16 bytes. */
-export const secretOf = (device) => createHash("sha256").update(device).digest("hex").slice(0, 16);
-
-/** The TOML of the API keys of devices. */
-export const keysOf = (...devices) => devices.map((device) => `[[auth.key]]\nname = "${device}"\nsecret = "${secretOf(device)}"\n`).join("");
-
 const RIGHTS = { allow: ["hall:*", "public:*", "room:*", "ticker:*"], publish: ["hall:*", "room:*", "user:*"] };
 
 /** The token of a user or a device. */
@@ -71,12 +51,8 @@ export const textOf = (bytes) => Array.from({ length: bytes }, (_, number) => nu
  * @param {Record<string, string | number | boolean>} settings by their dotted names
  * @param {string} extra further TOML
  */
-export async function startNode(settings = {}, extra = "") {
-  const [coap, coaps] = await freePorts(2);
-  const all = { "listen.coap": `127.0.0.1:${coap}`, "listen.coaps": `127.0.0.1:${coaps}`, "drain.delay": "0s", ...settings };
-  const node = await Server.start(extra + CONFIG, Object.entries(all).flatMap(([name, value]) => ["--set", `${name}=${value}`]), true);
-  killAtExit(node.process);
-  return Object.assign(node, { coap, coaps });
+export function startNode(settings = {}, extra = "", member = {}) {
+  return launchNode(extra + CONFIG, { ...member, mqtt: true, coap: true, set: settings });
 }
 
 /** Starts a node for the test `t`. */
@@ -87,35 +63,14 @@ export async function nodeFor(t, settings, extra) {
 }
 
 /** Starts a cluster of the nodes n1, n2 and n3. */
-export async function startCluster(settings = {}, extra = "") {
-  const mesh = (await freePorts(3)).map((port) => `127.0.0.1:${port}`);
-  const cluster = `[cluster]\ndiscovery = "static"\nseeds = ${JSON.stringify(mesh)}\n${extra}`;
-  const start = (address, index) => startNode({ ...settings, "listen.mesh": address, "node.id": `n${index + 1}` }, cluster);
-  const nodes = await Promise.all(mesh.map(start));
-  await allSee(nodes);
-  return nodes;
-}
-
-/** Waits until each of the nodes sees so many ready nodes as there are in the list. */
-export function allSee(nodes) {
-  const isComplete = async () => (await Promise.all(nodes.map(members))).every((count) => count === nodes.length);
-  return eventually(isComplete, { what: `a cluster of ${nodes.length}`, within: 30_000 });
+export function startCluster(settings = {}, extra = "") {
+  return launchCluster(3, (member) => startNode(settings, extra, member));
 }
 
 /** Connects an MQTT client that may use all topics of devices. */
 export function openMqtt(node, id, filters = [], password = OPERATOR_KEY) {
   return MqttJs.open(`mqtt://127.0.0.1:${node.mqtt}`, id, filters, { username: "x", password, clean: true });
 }
-
-/** Calls the HTTP API, and returns the body of the answer. A node with TLS has `authority`, the certificate to trust. */
-async function post(node, path, body) {
-  const headers = { authorization: `Bearer ${OPERATOR_KEY}`, "content-type": "application/json" };
-  const options = { host: "127.0.0.1", port: node.http, path, method: "POST", headers, ca: node.authority, agent: false };
-  const [answer] = await once((node.authority ? https : http).request(options).end(body), "response");
-  return json(answer);
-}
-
-export const command = (node, device, body, query = "") => post(node, `/v1/devices/${device}/commands?deadline=15s&${query}`, body);
 
 export async function publishQuote(node, symbol, bid) {
   assert.equal((await post(node, "/v1/quotes", JSON.stringify([{ symbol, bid, ask: "9" }]))).accepted, 1);
@@ -133,24 +88,6 @@ export async function coapSockets(node) {
   return rows.filter((row) => row.client.includes("coap"));
 }
 
-/** Follows a topic as an event stream until the test `t` ends. Returns a list that gets the data of each event. */
-export async function follow(t, node, topic) {
-  const abort = new AbortController();
-  t.after(() => abort.abort());
-  const answer = await fetch(node.url(`/v1/stream?topics=${topic}`), { headers: { authorization: `Bearer ${OPERATOR_KEY}` }, signal: abort.signal });
-  assert.equal(answer.status, 200);
-  const events = [];
-  let rest = "";
-  const write = (text) => {
-    const lines = (rest + text).split("\n");
-    rest = lines.pop();
-    events.push(...lines.filter((line) => line.startsWith("data:")).map((line) => JSON.parse(line.slice(5))));
-  };
-  // The stream ends with an error when the test or the node ends.
-  answer.body.pipeThrough(new TextDecoderStream()).pipeTo(new WritableStream({ write })).catch(() => {});
-  return events;
-}
-
 export const refused = (node, reason) => metric(node, "tickwire_refused_total", { reason });
 
 /** Waits until a metric has a value. */
@@ -165,3 +102,6 @@ export async function reaches(node, name, value, labels = {}) {
 export function logged(node, pattern) {
   return eventually(() => pattern.test(node.log), { what: `${pattern} in the log`, detail: () => node.log });
 }
+
+/** Follows a topic as an event stream until the test `t` ends. Returns a list that gets the data of each event. */
+export const follow = async (t, node, topic) => (await followAfter(t, node, { secret: OPERATOR_KEY }, [topic])).events;

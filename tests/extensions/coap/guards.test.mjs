@@ -4,10 +4,11 @@ import { createHash, randomBytes } from "node:crypto";
 import { once } from "node:events";
 import { readFileSync } from "node:fs";
 import { after, before, describe, test } from "node:test";
-import { run } from "../../support/js/programs.mjs";
 import { libcoap } from "../../support/js/coap-clients.mjs";
-import { coapSockets, eventually, keysOf, logged, metric, nodeFor, reaches, refused, secretOf, startNode, textOf, tokenOf } from "./gateways.mjs";
-import { block, clientHello, encode, frameOf, hex, REQUEST_TAG, sendOnce, Tcp, Udp } from "../../support/js/coap-raw.mjs";
+import { REQUEST_TAG, Tcp, Udp, block, clientHello, encode, frameOf, hex, sendOnce } from "../../support/js/coap-raw.mjs";
+import { keysOf, secretOf } from "../../support/js/devices.mjs";
+import { eventually, metric, run } from "../../support/js/harness.mjs";
+import { coapSockets, logged, nodeFor, reaches, refused, startNode, textOf, tokenOf } from "./gateways.mjs";
 
 const MIB = 1 << 20;
 const SERVER_HELLO = 2;

@@ -1,9 +1,9 @@
 // Outside of loopback, the plain port takes credentials only with coap.insecure.
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { nodeFor, publishQuote, refused, tokenOf } from "./gateways.mjs";
-import { enterOwnNetwork, OTHER_ADDRESS } from "../../support/js/own-network.mjs";
 import { Tcp, Udp } from "../../support/js/coap-raw.mjs";
+import { OTHER_ADDRESS, enterOwnNetwork } from "../../support/js/own-network.mjs";
+import { nodeFor, publishQuote, refused, tokenOf } from "./gateways.mjs";
 
 const skip = enterOwnNetwork();
 

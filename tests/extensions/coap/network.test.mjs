@@ -1,9 +1,11 @@
 // Over a bad network, no confirmed message is lost, and none is published twice.
 import assert from "node:assert/strict";
 import { after, before, test } from "node:test";
-import { californium } from "../../support/js/coap-clients.mjs";
-import { eventually, keysOf, metric, openMqtt, secretOf, startNode, textOf, tokenOf } from "./gateways.mjs";
-import { block, HAS_MORE, REQUEST_TAG, Udp } from "../../support/js/coap-raw.mjs";
+import { HAS_MORE, REQUEST_TAG, Udp, block } from "../../support/js/coap-raw.mjs";
+import { keysOf, secretOf } from "../../support/js/devices.mjs";
+import { eventually, metric } from "../../support/js/harness.mjs";
+import { californium } from "./drivers.mjs";
+import { openMqtt, startNode, textOf, tokenOf } from "./gateways.mjs";
 import { Relay } from "./relay.mjs";
 
 const SEEDS = [1, 2, 3];

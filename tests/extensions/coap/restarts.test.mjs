@@ -1,8 +1,8 @@
 // Devices that restart at the same address, and ignore the tokens of their old observations.
 import assert from "node:assert/strict";
 import { after, before, describe, test } from "node:test";
-import { logged, publishQuote, startCluster, tokenOf } from "./gateways.mjs";
 import { Udp } from "../../support/js/coap-raw.mjs";
+import { logged, publishQuote, startCluster, tokenOf } from "./gateways.mjs";
 
 describe("a device that ignores a token", { concurrency: true }, () => {
   let nodes;

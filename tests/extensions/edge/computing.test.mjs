@@ -5,17 +5,15 @@ import { readFileSync } from "node:fs";
 import { connect as connectTcp } from "node:net";
 import { dirname, join } from "node:path";
 import { describe, test } from "node:test";
-import { PUBLISH_KEY, freePorts } from "../../support/js/server.mjs";
-import { OPERATOR_KEY } from "../coap/gateways.mjs";
-import { EXAMPLES, GENEROUS, attempt, connect, enter, fileWith, logged, logic, push, tickwire, until } from "../../support/js/nodes.mjs";
-import { metric as metricWith } from "../streams/nodes.mjs";
-import { Daemon, TICKWIRE, temporaryFolder } from "../../support/js/programs.mjs";
-import { metric, openLine, secretOf, siteKey, startCore } from "../../support/js/edge.mjs";
-import { CREDENTIALS, OPERATOR, command, cut, hasSentAll, mqttAt, mqttDevice, payloadsOf, send, startPlant, tokenOf } from "../../support/js/plant.mjs";
+import { OPERATOR, OPERATOR_KEY } from "../../support/js/devices.mjs";
+import { openLine, secretOf, siteKey, startCore } from "../../support/js/edge.mjs";
+import {
+  Daemon, EXAMPLES, GENEROUS, PUBLISH_KEY, TICKWIRE, channel, fileWith, freePorts, logged, logic, metric, push, temporaryFolder, tickwire, until,
+} from "../../support/js/harness.mjs";
+import { attempt, connect, enter } from "../../support/js/phoenix.mjs";
+import { CREDENTIALS, command, cut, hasSentAll, mqttAt, mqttDevice, payloadsOf, send, startPlant, tokenOf } from "../../support/js/plant.mjs";
 
 const keyOf = (site) => siteKey(site, { allow: ["*"], publish: [`plant/${site}/*`], devices: [`${site}-*`] });
-
-const channel = (pattern, kind, lines = "") => `[[channel]]\npattern = "${pattern}"\nkind = "${kind}"\n${lines}\n`;
 
 const SCRIPT_SETTINGS = [
   GENEROUS,
@@ -79,7 +77,7 @@ async function statusOf(edge, user, symbol) {
 }
 
 function runs(edge, ...scripts) {
-  const shares = () => Promise.all(scripts.map((script) => metric(edge, "tickwire_logic_share", `script="${script}"`)));
+  const shares = () => Promise.all(scripts.map((script) => metric(edge, "tickwire_logic_share", { script })));
   return until(`${scripts} at the site`, async () => (await shares()).every((share) => share === 1), [edge]);
 }
 
@@ -204,12 +202,12 @@ describe("computing at sites", { concurrency: true }, () => {
         await until("a command", () => oven.received.length > 0, [edge]);
         assert.deepEqual(oven.received.map(({ payload }) => payload), [`at-site: cool ${90 + phase}`]);
         // Nobody acknowledges the broadcast of a script. This message is behind it in the queue, so both are on disk before a crash.
-        await until("the broadcast", async () => (await metric(edge, "tickwire_edge_messages_total", '"queued"')) > (phase === 1 ? 2 : 0), [edge]);
+        await until("the broadcast", async () => (await metric(edge, "tickwire_edge_messages_total", { outcome: "queued" })) > (phase === 1 ? 2 : 0), [edge]);
         await send(oven, "plant/hooks/saved", phase);
 
         assert.equal(await tryJoin(t, edge, "bob", "state:limits"), "unauthorized");
         assert.equal(await tryJoin(t, edge, "ann", "state:limits"), "ok");
-        assert.equal(await metric(edge, "tickwire_logic_share", 'script="in-core"'), 0);
+        assert.equal(await metric(edge, "tickwire_logic_share", { script: "in-core" }), 0);
       });
 
       assert.deepEqual(await payloadsOf(inCore, "plant/hooks/at-site", 4, [edge]), ["90", "91", "92", "93"]);
@@ -273,7 +271,7 @@ describe("computing at sites", { concurrency: true }, () => {
 
       assert.deepEqual(totalOf(office), [4, 104]);
       assert.deepEqual(office.received, display.received);
-      const inCore = async (name, labels) => (await Promise.all(core.map((node) => metricWith(node, name, { script: "minute", ...labels })))).reduce((a, b) => a + b);
+      const inCore = async (name, labels) => (await Promise.all(core.map((node) => metric(node, name, { script: "minute", ...labels })))).reduce((a, b) => a + b);
       assert.ok((await inCore("tickwire_logic_calls_total", { outcome: "ok" })) > 0);
       assert.deepEqual([await inCore("tickwire_logic_calls_total", { outcome: "failed" }), await inCore("tickwire_logic_effects_total")], [0, 0]);
     });
@@ -309,7 +307,7 @@ describe("computing at sites", { concurrency: true }, () => {
         const orders = phase === 1 ? 2 : 1;
         await until("the sum", () => seen.of("sum").at(-1)?.orders === orders, [edge]);
         assert.deepEqual([seen.of("order"), seen.of("sum").at(-1).by], [[{ user: "ann", amount: 5 }], "orders-1"]);
-        assert.equal(await metric(edge, "tickwire_app_running", 'name="log limits"'), 1);
+        assert.equal(await metric(edge, "tickwire_app_running", { name: "log limits" }), 1);
         const { code, stdout, stderr } = await operateSite(edge, "call", "count");
         assert.equal(code, 0, stderr);
         assert.match(stdout, new RegExp(`orders-1\\b.*\\b${orders}\\b`));
@@ -344,7 +342,7 @@ describe("computing at sites", { concurrency: true }, () => {
 
     add("work on quotes gets the followed symbols, but cannot publish quotes", async (t) => {
       const edge = await startProgram(t, core, "aggregator", { edge: 'follow = ["ticker:EUR*"]' });
-      const calls = () => metric(edge, "tickwire_app_updates_total", '"called"');
+      const calls = () => metric(edge, "tickwire_app_updates_total", { outcome: "called" });
       const isCalled = async () => {
         const before = await calls();
         await until("a call", () => core[0].publish({ symbol: "EURUSD", bid: "1.1", ask: "2" }).then(async () => (await calls()) > before), [edge]);

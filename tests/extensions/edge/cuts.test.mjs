@@ -4,17 +4,14 @@ import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { describe, test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
-import { PUBLISH_KEY } from "../../support/js/server.mjs";
+import { OPERATOR_KEY, hasUplinks, joinPatiently, observeSites, openLine, payloadsOf, siteKey, startAgain, startCore, startEdge } from "../../support/js/edge.mjs";
+import { PUBLISH_KEY, formCluster, get, metric, readiness, until } from "../../support/js/harness.mjs";
+import { connect } from "../../support/js/phoenix.mjs";
 import { ANONYMOUS, SERVER, eventStream, grpcGetQuote, grpcSubscribe, patchState, phoenix, recordsOf } from "../../support/js/protocols.mjs";
-import { connect, formCluster, until } from "../../support/js/nodes.mjs";
-import {
-  OPERATOR_KEY, hasUplinks, joinPatiently, metric, observeSites, openLine, payloadsOf, readiness, siteKey, startAgain, startCore, startEdge,
-} from "../../support/js/edge.mjs";
 
 const CORE = `[market]\nstale_after = "1h"\n${siteKey("paris", { allow: ["ticker:*", "state:board"] })}${siteKey("oslo", {})}`;
 const FOLLOW = 'follow = ["ticker:EUR*", "state:board"]';
 const numbers = (count) => Array.from({ length: count }, (_, number) => number + 1);
-const get = async (node, path) => (await fetch(node.url(path))).json();
 const cutsOf = (edge) => metric(edge, "tickwire_edge_cuts_total");
 const statusOf = (ticker) => ticker.messages.map(({ payload }) => payload.state ?? payload.status).findLast(Boolean) ?? ticker.first.status;
 
@@ -121,7 +118,7 @@ function showsSites(node, ...expected) {
 }
 
 async function activeLinks(core) {
-  const links = await Promise.all(core.map((node) => metric(node, "tickwire_site_links", 'site="paris"')));
+  const links = await Promise.all(core.map((node) => metric(node, "tickwire_site_links", { site: "paris" })));
   return links.reduce((sum, count) => sum + count);
 }
 

@@ -2,11 +2,11 @@
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
-import { OPERATOR_KEY, command as commandOnce } from "../coap/gateways.mjs";
 import { commandsOf } from "../../support/js/backup-commands.mjs";
-import { formCluster, until } from "../../support/js/nodes.mjs";
-import { hasUplinks, metric, siteKey, startCore } from "../../support/js/edge.mjs";
-import { OPERATOR, coapDevice, command, cut, hasSentAll, mqttAt, mqttDevice, payloadsOf, send, startPlant } from "../../support/js/plant.mjs";
+import { OPERATOR, OPERATOR_KEY, command as commandOnce } from "../../support/js/devices.mjs";
+import { hasUplinks, siteKey, startCore } from "../../support/js/edge.mjs";
+import { formCluster, metric, until } from "../../support/js/harness.mjs";
+import { coapDevice, command, cut, hasSentAll, mqttAt, mqttDevice, payloadsOf, send, startPlant } from "../../support/js/plant.mjs";
 
 /** Each test has its own site, which may send its plant's topics and speak for its devices. */
 const keyOf = (site) => siteKey(site, { publish: [`plant/${site}/*`, "device/*"], devices: [`${site}-*`] });
@@ -18,7 +18,7 @@ const numbers = (first, end) => Array.from({ length: end - first }, (_, index) =
 
 const sendAll = (client, topic, payloads) => Promise.all(payloads.map((payload) => send(client, topic, payload)));
 
-const counted = (edge, outcome) => metric(edge, "tickwire_edge_messages_total", `outcome="${outcome}"`);
+const counted = (edge, outcome) => metric(edge, "tickwire_edge_messages_total", { outcome });
 
 async function replyTo(node, device, payload) {
   const answer = await command(node, device, payload, "reply=true");
@@ -217,7 +217,7 @@ describe("devices at sites", { concurrency: true }, () => {
       assert.equal((await command(core[0], "commands-absent", "open")).code, "device_offline");
 
       await cut(edge);
-      const linksOf = (node) => metric(node, "tickwire_site_links", 'site="commands"');
+      const linksOf = (node) => metric(node, "tickwire_site_links", { site: "commands" });
       await until("the core has noticed the cut", async () => (await Promise.all(core.map(linksOf))).every((links) => links === 0), core);
       assert.equal((await commandOnce(core[0], "commands-valve", "during the cut")).code, "device_unreachable");
       edge.line.mend();
@@ -271,7 +271,7 @@ describe("devices at sites", { concurrency: true }, () => {
     });
 
     await Promise.all(tests);
-    const repeats = await Promise.all(core.map((node) => metric(node, "tickwire_site_messages_total", 'outcome="repeated"')));
+    const repeats = await Promise.all(core.map((node) => metric(node, "tickwire_site_messages_total", { outcome: "repeated" })));
     assert.ok(repeats.some((count) => count > 0), "no test has caused a repeat");
   });
 

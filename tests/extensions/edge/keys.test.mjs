@@ -3,23 +3,19 @@ import assert from "node:assert/strict";
 import { writeFileSync } from "node:fs";
 import { describe, test } from "node:test";
 import { certificate } from "../../support/js/certificate.mjs";
-import { PUBLISH_KEY, freePorts } from "../../support/js/server.mjs";
-import * as doors from "../../support/js/protocols.mjs";
-import { GENEROUS, connect, fileWith, logged, push, until } from "../../support/js/nodes.mjs";
-import { Daemon } from "../../support/js/programs.mjs";
 import {
-  PUBLIC_KEY, finalCode, hasUplinks, joinPatiently, metric, observeSites, openLine, payloadsOf, readiness, secretOf, signedToken, siteKey, startCore,
-  startEdge,
+  PUBLIC_KEY, finalCode, hasUplinks, joinPatiently, observeSites, openLine, payloadsOf, secretOf, signedToken, siteKey, startCore, startEdge,
 } from "../../support/js/edge.mjs";
+import { Daemon, GENEROUS, PUBLISH_KEY, channel, fileWith, freePorts, logged, metric, push, readiness, reloadAll, until } from "../../support/js/harness.mjs";
+import { connect } from "../../support/js/phoenix.mjs";
+import * as doors from "../../support/js/protocols.mjs";
 
 const { ANONYMOUS, SERVER, http, nameOf, phoenix } = doors;
 const MARKET = '[market]\nstale_after = "1h"\n';
 const user = (name, claims) => ({ name, secret: signedToken(name, claims) });
 const keyOf = (site) => ({ name: site, secret: secretOf(site) });
 const quotes = (bid, ...symbols) => symbols.map((symbol) => ({ symbol, bid, ask: "1000" }));
-const channel = (pattern, kind, ...lines) => `[[channel]]\npattern = "${pattern}"\nkind = "${kind}"\n${lines.join("\n")}\n`;
 const get = async (node, path, who = ANONYMOUS) => (await doors.request(node, who, path)).json();
-const reloadAll = (core, text, replacement) => Promise.all(core.map((node) => doors.reload(node, text, replacement)));
 const hasBid = (ticker, bid) => payloadsOf(ticker).some((it) => (it.quote ?? it).bid === bid);
 
 const as = (door, name) => (node, who, topic) => door(node, who, name.replace("SYMBOL", nameOf(topic)));

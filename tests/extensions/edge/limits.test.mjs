@@ -3,8 +3,8 @@ import assert from "node:assert/strict";
 import { once } from "node:events";
 import { connect } from "node:http2";
 import { test } from "node:test";
-import { until } from "../../support/js/nodes.mjs";
 import { secretOf, siteKey, startCore } from "../../support/js/edge.mjs";
+import { until } from "../../support/js/eventually.mjs";
 
 const varint = (number) => (number < 128 ? [number] : [(number & 127) | 128, ...varint(number >> 7)]);
 const field = (number, bytes) => [...varint(number * 8 + 2), ...varint(bytes.length), ...bytes];

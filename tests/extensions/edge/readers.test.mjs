@@ -1,13 +1,12 @@
 // The readers at a site: disconnects and rooms, also across cuts of the line.
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { eventually } from "../../support/js/eventually.mjs";
-import { freePorts } from "../../support/js/server.mjs";
-import { keysOf } from "../coap/gateways.mjs";
-import { SERVER, broadcast, device, eventStream, getTopic, grpcListen, phoenix, reload } from "../../support/js/protocols.mjs";
-import { GENEROUS, connect, push, until } from "../../support/js/nodes.mjs";
-import { DISCONNECTED, News, READERS, SETTINGS, SITE_DOORS, WITHDRAWN, assertEnded, channel, disconnect, gets } from "../../support/js/readers.mjs";
+import { keysOf } from "../../support/js/devices.mjs";
 import { OPERATOR_KEY, PUBLIC_KEY, finalCode, hasUplinks, joinPatiently, openLine, signedToken, siteKey, startCore, startEdge } from "../../support/js/edge.mjs";
+import { GENEROUS, channel, eventually, freePorts, push, reload, until } from "../../support/js/harness.mjs";
+import { connect } from "../../support/js/phoenix.mjs";
+import { SERVER, broadcast, device, eventStream, getTopic, grpcListen, phoenix } from "../../support/js/protocols.mjs";
+import { DISCONNECTED, News, READERS, SETTINGS, SITE_DOORS, WITHDRAWN, assertEnded, disconnect, gets } from "../../support/js/readers.mjs";
 
 const CORE = GENEROUS + channel("room:news-guarded", "room", 'logic = "open"') + SETTINGS + siteKey("paris", { allow: ["*", "room:news-*"] });
 const user = (name) => ({ name, secret: signedToken(name) });

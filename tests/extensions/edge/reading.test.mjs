@@ -1,15 +1,15 @@
 // What the clients of an edge node can read, and what it refuses.
 import assert from "node:assert/strict";
-import { createRequire } from "node:module";
 import { test } from "node:test";
 import { isDeepStrictEqual } from "node:util";
+import grpc from "@grpc/grpc-js";
+import { GrpcReflection } from "grpc-js-reflection-client";
+import {
+  OPERATOR_KEY, PUBLIC_KEY, finalCode, hasUplinks, joinPatiently, openLine, payloadsOf, signedToken, siteKey, startCore, startEdge,
+} from "../../support/js/edge.mjs";
+import { get, until } from "../../support/js/harness.mjs";
+import { connect } from "../../support/js/phoenix.mjs";
 import * as doors from "../../support/js/protocols.mjs";
-import { connect, until } from "../../support/js/nodes.mjs";
-import { OPERATOR_KEY, PUBLIC_KEY, finalCode, hasUplinks, joinPatiently, openLine, payloadsOf, signedToken, siteKey, startCore, startEdge } from "../../support/js/edge.mjs";
-
-const require = createRequire(new URL("../../", import.meta.url));
-const grpc = require("@grpc/grpc-js");
-const { GrpcReflection } = require("grpc-js-reflection-client");
 
 const { ANONYMOUS, SERVER } = doors;
 const CORE = `[market]\nstale_after = "1h"\n${siteKey("paris", { allow: ["*"] })}`;
@@ -20,7 +20,6 @@ const numbers = (count) => Array.from({ length: count }, (_, number) => number +
 const MOMENTARY = new Set(["age_us", "since_us", "rate", "spread_bp", "n"]);
 const lasting = (value) => JSON.parse(JSON.stringify(value ?? null, (key, field) => (MOMENTARY.has(key) ? undefined : field)));
 
-const get = async (node, path) => (await fetch(node.url(path))).json();
 const quote = (symbol, bid) => ({ symbol, bid: String(bid), ask: String(bid + 2) });
 
 async function startSite(t, core, { delay, ...options } = {}) {

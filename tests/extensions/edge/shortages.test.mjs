@@ -1,9 +1,11 @@
 // A site that has no rules yet, a core node that is full, and a message that needs several parts.
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
-import { connect, until } from "../../support/js/nodes.mjs";
-import { OPERATOR_KEY, joinPatiently, metric, openLine, readiness, siteKey, startCore, startEdge } from "../../support/js/edge.mjs";
-import { CREDENTIALS, OPERATOR, hasSentAll, mqttAt, payloadsOf, send, startPlant } from "../../support/js/plant.mjs";
+import { OPERATOR } from "../../support/js/devices.mjs";
+import { OPERATOR_KEY, joinPatiently, openLine, siteKey, startCore, startEdge } from "../../support/js/edge.mjs";
+import { metric, readiness, until } from "../../support/js/harness.mjs";
+import { connect } from "../../support/js/phoenix.mjs";
+import { CREDENTIALS, hasSentAll, mqttAt, payloadsOf, send, startPlant } from "../../support/js/plant.mjs";
 
 const KEYS = OPERATOR + siteKey("paris", { allow: ["ticker:*"], publish: ["plant/paris/*"] });
 
@@ -36,7 +38,7 @@ describe("shortages", { concurrency: 2 }, () => {
     }, core);
 
     await send(await mqttAt(t, edge), "plant/paris/heat", 1);
-    await until("a refusal", async () => (await metric(edge, "tickwire_edge_messages_total", "refused_by_core")) === 1, [edge]);
+    await until("a refusal", async () => (await metric(edge, "tickwire_edge_messages_total", { outcome: "refused_by_core" })) === 1, [edge]);
     const copies = await payloadsOf(office, "plant/paris/heat", 1, core);
     assert.ok(copies.length <= 4, `${copies.length} copies`);
   });

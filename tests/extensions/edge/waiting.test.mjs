@@ -4,15 +4,15 @@ import { existsSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { describe, test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
-import { OPERATOR_KEY } from "../coap/gateways.mjs";
+import { OPERATOR, OPERATOR_KEY } from "../../support/js/devices.mjs";
+import { hasUplinks, joinPatiently, siteKey, startCore } from "../../support/js/edge.mjs";
+import { get, metric, until } from "../../support/js/harness.mjs";
+import { connect } from "../../support/js/phoenix.mjs";
+import { coapDevice, command, cut, hasSentAll, mqttAt, payloadsOf, send, startPlant } from "../../support/js/plant.mjs";
 import { SERVER, patchState } from "../../support/js/protocols.mjs";
-import { connect, until } from "../../support/js/nodes.mjs";
-import { hasUplinks, joinPatiently, metric, siteKey, startCore } from "../../support/js/edge.mjs";
-import { OPERATOR, coapDevice, command, cut, hasSentAll, mqttAt, payloadsOf, send, startPlant } from "../../support/js/plant.mjs";
 
 const KEYS = OPERATOR + siteKey("paris", { allow: ["ticker:*", "state:*"], publish: ["plant/*", "device/*"], devices: ["paris-*"] });
 const PRICES = `[market]\nstale_after = "1h"\n${OPERATOR}${siteKey("paris", { allow: ["ticker:*", "state:*"] })}`;
-const get = async (node, path) => (await fetch(node.url(path))).json();
 
 /** What happens to a message of an MQTT 3.1.1 device: "acknowledged" or "closed". */
 async function sendWithOldVersion(t, edge, name, payload) {
@@ -112,7 +112,7 @@ describe("waiting", { concurrency: 4 }, () => {
     const edge = await startPlant(t, [core], "paris", { settings: '[mqtt]\npacket_bytes = "4MiB"\n' });
     await t.test("a message that can never cross the line does not block its device", async (t) => {
       assert.equal(await sendWithOldVersion(t, edge, "paris-1", "x".repeat(3 << 20)), "acknowledged");
-      assert.equal(await metric(edge, "tickwire_mqtt_dropped_total", "refused"), 1);
+      assert.equal(await metric(edge, "tickwire_mqtt_dropped_total", { reason: "refused" }), 1);
     });
     assert.equal(await sendWithOldVersion(t, edge, "stranger", "1"), "closed");
     await until("the saved limits", () => existsSync(join(edge.path, "limits")), [edge]);
@@ -125,7 +125,7 @@ describe("waiting", { concurrency: 4 }, () => {
     for (const topic of ["device/paris-1/heat", "plant/heat"]) await send(device, topic, "2");
     writeFileSync(core.config, readFileSync(core.config, "utf8").replace("paris-*", "other-*").replace("plant/*", "other/*"));
     await core.up();
-    await until("two refusals", async () => (await metric(edge, "tickwire_edge_messages_total", "refused_by_core")) === 2, [edge]);
+    await until("two refusals", async () => (await metric(edge, "tickwire_edge_messages_total", { outcome: "refused_by_core" })) === 2, [edge]);
   });
 
   test("a CoAP device does not get a lost command again after its deadline", async (t) => {

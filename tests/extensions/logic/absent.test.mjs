@@ -1,9 +1,9 @@
 // A node that was away during a disconnect applies it when it is back, and only once.
 import { execFileSync } from "node:child_process";
 import { describe, test } from "node:test";
+import { formCluster } from "../../support/js/harness.mjs";
 import { enterOwnNetwork } from "../../support/js/own-network.mjs";
 import { startWithDoors, user } from "../../support/js/protocols.mjs";
-import { formCluster } from "../../support/js/nodes.mjs";
 import { DISCONNECTED, News, SETTINGS, SITE_DOORS, assertEnded, disconnect } from "../../support/js/readers.mjs";
 
 const skip = enterOwnNetwork();

@@ -1,8 +1,8 @@
 // A bad script is refused or stopped, and harms only itself.
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { metric } from "../streams/nodes.mjs";
-import { ask, connect, enter, fileWith, logged, logic, operate, push, startNode, until } from "../../support/js/nodes.mjs";
+import { fileWith, logged, logic, metric, operate, push, startNode, until } from "../../support/js/harness.mjs";
+import { ask, connect, enter } from "../../support/js/phoenix.mjs";
 
 /** Each of these scripts guards the room with its name. */
 const GUARDS = ["good", "bad", "other"];

@@ -1,10 +1,9 @@
 // The answer of a call matches the data: with conflicts, refused changes, and nodes that freeze, crash or drain.
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
-import { MqttJs } from "../../core/clients/adapters/mqtt.mjs";
-import { PUBLISH_KEY } from "../../support/js/server.mjs";
-import { metric } from "../streams/nodes.mjs";
-import { GENEROUS, ask, connect, enter, formCluster, logged, operate, push, startNode, startNodes, tokenOf, until } from "../../support/js/nodes.mjs";
+import { GENEROUS, PUBLISH_KEY, formCluster, logged, metric, operate, push, startNode, startNodes, tokenOf, until } from "../../support/js/harness.mjs";
+import { MqttJs } from "../../support/js/mqtt.mjs";
+import { ask, connect, enter } from "../../support/js/phoenix.mjs";
 
 const CHANNELS = `
 [[channel]]

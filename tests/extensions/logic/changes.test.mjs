@@ -2,8 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { siteKey } from "../../support/js/edge.mjs";
-import { reload } from "../../support/js/protocols.mjs";
-import { GENEROUS, fileWith, logged, logic, push, startNodes, until } from "../../support/js/nodes.mjs";
+import { GENEROUS, fileWith, logged, logic, push, reload, startNodes, until } from "../../support/js/harness.mjs";
 
 const SETTINGS = `${GENEROUS}
 [[channel]]

@@ -4,7 +4,7 @@ import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
 import { gunzipSync } from "node:zlib";
-import { EXAMPLES, fileWith, tickwire } from "../../support/js/nodes.mjs";
+import { EXAMPLES, fileWith, tickwire } from "../../support/js/harness.mjs";
 
 /** A debug build on a busy machine can need more than the default time for a call. */
 const check = (script, ...args) => tickwire(["logic", "test", script, "--call-time", "1s", ...args]);

@@ -8,9 +8,8 @@ import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
 import { gunzipSync } from "node:zlib";
-import { metric } from "../streams/nodes.mjs";
-import { awaitsInput, barsOf, computedOffline, get, shows } from "./derived.mjs";
-import { fileWith, GENEROUS, logged, push, startNodes, tickwire, until } from "../../support/js/nodes.mjs";
+import { GENEROUS, fileWith, get, logged, metric, push, startNodes, tickwire, until } from "../../support/js/harness.mjs";
+import { awaitsInput, barsOf, computedOffline, shows } from "./derived.mjs";
 
 const GOLD_STEP = Number(process.env.GOLD_STEP ?? 256);
 const CROSS_STEP = Number(process.env.CROSS_STEP ?? 16);

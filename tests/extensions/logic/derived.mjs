@@ -1,10 +1,6 @@
 // Reads computed symbols from nodes and from `tickwire logic test`.
 import assert from "node:assert/strict";
-import { fileWith, tickwire, until } from "../../support/js/nodes.mjs";
-
-export async function get(node, path) {
-  return (await fetch(node.url(path))).json();
-}
+import { fileWith, get, tickwire, until } from "../../support/js/harness.mjs";
 
 /** The bars of the mid price, each as `[start, open, high, low, close, count]` in numbers. */
 export async function barsOf(node, symbol, interval) {

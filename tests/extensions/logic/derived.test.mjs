@@ -1,11 +1,9 @@
 // Computed symbols on three nodes: their order, their peaks and their freshness.
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { PUBLISH_KEY } from "../../support/js/server.mjs";
-import { metric } from "../streams/nodes.mjs";
-import { temporaryFolder } from "../../support/js/programs.mjs";
-import { awaitsInput, barsOf, computedOffline, get, shows } from "./derived.mjs";
-import { GENEROUS, connect, formCluster, logged, operate, push, startNode, startNodes, until } from "../../support/js/nodes.mjs";
+import { GENEROUS, PUBLISH_KEY, formCluster, get, logged, metric, operate, push, startNode, startNodes, temporaryFolder, until } from "../../support/js/harness.mjs";
+import { connect } from "../../support/js/phoenix.mjs";
+import { awaitsInput, barsOf, computedOffline, shows } from "./derived.mjs";
 
 const NOON_US = Date.UTC(2024, 4, 8, 12) * 1000;
 

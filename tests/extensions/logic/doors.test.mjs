@@ -1,13 +1,12 @@
 // All ways into a guarded topic. Each one calls the guard or refuses.
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { eventually } from "../../support/js/eventually.mjs";
-import { keysOf } from "../coap/gateways.mjs";
+import { keysOf } from "../../support/js/devices.mjs";
+import { eventually, push, tickwire } from "../../support/js/harness.mjs";
 import {
-  DTLS, SERVER, TCP, UDP, broadcast, coap, eventStream, follow, getPresence, getState, getTopic, grpcChangeState, grpcListen, grpcPublish, grpcSubscribe,
-  http, levelsOf, mqttPublish, mqttSubscribe, mqttWill, overWebSocket, patchState, phoenix, recordsOf, request, startWithDoors, user, withMqtt,
+  DTLS, SERVER, TCP, UDP, broadcast, coap, eventStream, follow, getPresence, getState, getTopic, grpcChangeState, grpcListen, grpcPublish, grpcSubscribe, http,
+  levelsOf, mqttPublish, mqttSubscribe, mqttWill, overWebSocket, patchState, phoenix, recordsOf, request, startWithDoors, user, withMqtt,
 } from "../../support/js/protocols.mjs";
-import { push, tickwire } from "../../support/js/nodes.mjs";
 
 const DECIDE = `
 local function decide(client)

@@ -1,12 +1,11 @@
 // Rights that end, at every door of three nodes: a disconnect, a withdrawn key, and a narrower token.
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { eventually } from "../../support/js/eventually.mjs";
-import { TOKEN_SECRET } from "../../support/js/server.mjs";
 import { nodeCoap } from "../../support/js/coap-clients.mjs";
-import { keysOf, secretOf } from "../coap/gateways.mjs";
-import { SERVER, device, eventStream, openGrpc, openMqtt, reload, startWithDoors, user } from "../../support/js/protocols.mjs";
-import { connect, push } from "../../support/js/nodes.mjs";
+import { keysOf, secretOf } from "../../support/js/devices.mjs";
+import { TOKEN_SECRET, eventually, push, reloadAll } from "../../support/js/harness.mjs";
+import { connect } from "../../support/js/phoenix.mjs";
+import { SERVER, device, eventStream, openGrpc, openMqtt, startWithDoors, user } from "../../support/js/protocols.mjs";
 import {
   DISCONNECTED, KEY_DOORS, News, READERS, SETTINGS, SITE_DOORS, TOKEN_DOORS, WITHDRAWN, assertEnded, disconnect, gets, grpcEndingOf, has, publish,
 } from "../../support/js/readers.mjs";
@@ -28,8 +27,6 @@ const KEYS = {
   extended: [key("extended", expiresIn(1)), key("extended", expiresIn(2))],
 };
 const [BEFORE, AFTER] = [0, 1].map((index) => Object.values(KEYS).map((entries) => entries[index]).join(""));
-
-const reloadAll = (nodes, text, replacement) => Promise.all(nodes.map((node) => reload(node, text, replacement)));
 
 async function disconnects(t, nodes, who, doors, selector) {
   const news = await News.start(t, nodes[0], who.name.toUpperCase());

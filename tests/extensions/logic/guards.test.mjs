@@ -5,18 +5,18 @@ import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
 import { isDeepStrictEqual } from "node:util";
-import { eventually } from "../../support/js/eventually.mjs";
-import { keysOf } from "../coap/gateways.mjs";
+import { WebSocket } from "ws";
+import { keysOf } from "../../support/js/devices.mjs";
+import { EXAMPLES, channel, eventually, fileWith, logic, push, pushExample, reload, tokenOf } from "../../support/js/harness.mjs";
+import { connect } from "../../support/js/phoenix.mjs";
 import {
-  ANONYMOUS, SERVER, UDP, WebSocket, broadcast, coap, device, eventStream, follow, getState, getTopic, grpcChangeState, grpcSubscribe, mqttPublish,
-  mqttSubscribe, mqttWill, openCoap, openMqtt, patchState, phoenix, reasonOf, recordsOf, reload, startWithDoors, user,
+  ANONYMOUS, SERVER, UDP, broadcast, coap, device, eventStream, follow, getState, getTopic, grpcChangeState, grpcSubscribe, mqttPublish, mqttSubscribe,
+  mqttWill, openCoap, openMqtt, patchState, phoenix, reasonOf, recordsOf, startWithDoors, user,
 } from "../../support/js/protocols.mjs";
-import { EXAMPLES, connect, fileWith, logic, push, pushExample, tokenOf } from "../../support/js/nodes.mjs";
 
 /** The settings of the examples, without their port. */
 const EXAMPLE = readFileSync(join(EXAMPLES, "tickwire.toml"), "utf8").replace(/\[listen\]\nmqtt = .*\n/, "");
 
-const channel = (pattern, kind, ...lines) => `[[channel]]\npattern = "${pattern}"\nkind = "${kind}"\n${lines.join("\n")}\n`;
 /** A hook for scripts that need none. */
 const TIMER = 'every = "1h", timer = function() end';
 const numbers = (count) => Array.from({ length: count }, (_, number) => number);

@@ -1,13 +1,11 @@
 // The hooks that no client waits for, and their effects, on three nodes.
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { MqttJs } from "../../core/clients/adapters/mqtt.mjs";
-import { PUBLISH_KEY, Server, TOKEN_SECRET, freePorts } from "../../support/js/server.mjs";
-import { metric } from "../streams/nodes.mjs";
-import { killAtExit } from "../../support/js/programs.mjs";
 import {
-  EXAMPLES, GENEROUS, ask, connect, enter, fileWith, formCluster, logic, push, pushExample, startNodes, tokenOf, until,
-} from "../../support/js/nodes.mjs";
+  EXAMPLES, GENEROUS, PUBLISH_KEY, Server, TOKEN_SECRET, fileWith, formCluster, freePorts, logic, metric, push, pushExample, startNodes, tokenOf, until,
+} from "../../support/js/harness.mjs";
+import { MqttJs } from "../../support/js/mqtt.mjs";
+import { ask, connect, enter } from "../../support/js/phoenix.mjs";
 
 const SETTINGS = `${GENEROUS}
 [[channel]]
@@ -197,7 +195,6 @@ test("examples/logic/tickwire.toml takes all examples without a warning about it
   const node = Object.assign(new Server(), { name: "node", http, admin, config: `${EXAMPLES}tickwire.toml`, args });
   t.after(() => node.down("SIGKILL"));
   await node.up();
-  killAtExit(node.process);
 
   for (const name of ["plans", "words", "scores", "alerts", "cross", "heat", "tank", "minute"]) {
     const { code, stderr } = await logic(node, "push", `${EXAMPLES}${name}.luau`);

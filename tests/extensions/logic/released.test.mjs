@@ -3,11 +3,9 @@ import assert from "node:assert/strict";
 import { readdirSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
-import { run, temporaryFolder } from "../../support/js/programs.mjs";
-import { tickwire } from "../../support/js/nodes.mjs";
+import { ROOT, run, temporaryFolder, tickwire } from "../../support/js/harness.mjs";
 import { RELEASES } from "../../support/js/releases.mjs";
 
-const ROOT = new URL("../../../", import.meta.url).pathname;
 const FIRST_WITH_SCRIPTS = RELEASES.findIndex(({ name }) => name === "0.4.0");
 assert.notEqual(FIRST_WITH_SCRIPTS, -1);
 

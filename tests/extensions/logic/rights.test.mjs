@@ -3,13 +3,13 @@ import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
-import { eventually } from "../../support/js/eventually.mjs";
-import { keysOf } from "../coap/gateways.mjs";
+import { keysOf } from "../../support/js/devices.mjs";
+import { EXAMPLES, eventually, push, pushExample, reload, tokenOf } from "../../support/js/harness.mjs";
+import { connect } from "../../support/js/phoenix.mjs";
 import {
   ANONYMOUS, DTLS, SERVER, UDP, coap, device, eventStream, getPresence, getState, grpcGetQuote, grpcSubscribe, http, levelsOf, mqttPublish, mqttSubscribe,
-  mqttWill, nameOf, openMqtt, overWebSocket, patchState, phoenix, reasonOf, reload, request, startWithDoors, user, withMqtt,
+  mqttWill, nameOf, openMqtt, overWebSocket, patchState, phoenix, reasonOf, request, startWithDoors, user, withMqtt,
 } from "../../support/js/protocols.mjs";
-import { EXAMPLES, connect, push, pushExample, tokenOf } from "../../support/js/nodes.mjs";
 
 /** The settings of the examples, without their port. */
 const EXAMPLE = readFileSync(join(EXAMPLES, "tickwire.toml"), "utf8").replace(/\[listen\]\nmqtt = .*\n/, "") + keysOf("meter", "pro-meter");

@@ -1,9 +1,10 @@
 // Stock clients read each kind of topic on three nodes: MQTT and CoAP with `$`, HTTP, gRPC, and event streams that resume.
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { eventually } from "../../support/js/eventually.mjs";
-import { SERVER, TCP, UDP, coap, follow, followAfter, mqttSubscribe, openCoap, openMqtt, patchState, reload, request, startWithDoors, user } from "../../support/js/protocols.mjs";
-import { formCluster, until } from "../../support/js/nodes.mjs";
+import { eventually, formCluster, reload, until } from "../../support/js/harness.mjs";
+import {
+  SERVER, TCP, UDP, coap, follow, followAfter, mqttSubscribe, openCoap, openMqtt, patchState, request, startWithDoors, user,
+} from "../../support/js/protocols.mjs";
 import { READERS, SETTINGS, gets, has } from "../../support/js/readers.mjs";
 
 const ann = user("ann");

@@ -1,10 +1,7 @@
 // Two nodes of this version join a node of a release, which runs a timer.
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { freePorts } from "../../support/js/server.mjs";
-import { metric } from "../streams/nodes.mjs";
-import { temporaryFolder } from "../../support/js/programs.mjs";
-import { GENEROUS, formCluster, logged, push, startNode, until } from "../../support/js/nodes.mjs";
+import { GENEROUS, formCluster, freePorts, logged, metric, push, startNode, temporaryFolder, until } from "../../support/js/harness.mjs";
 import { LAST_RELEASE, binaryOf, needsRelease } from "../../support/js/releases.mjs";
 
 const CLOCK = 'return { every = "1s", timer = function() print("called") end }';

@@ -3,10 +3,10 @@ import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
-import { MqttJs } from "../../core/clients/adapters/mqtt.mjs";
-import { metric } from "../streams/nodes.mjs";
-import { SERVER, reload, request } from "../../support/js/protocols.mjs";
-import { EXAMPLES, ask, connect, enter, fileWith, logic, push, pushExample, startNodes, tickwire, tokenOf, until } from "../../support/js/nodes.mjs";
+import { EXAMPLES, fileWith, logic, metric, push, pushExample, reload, startNodes, tickwire, tokenOf, until } from "../../support/js/harness.mjs";
+import { MqttJs } from "../../support/js/mqtt.mjs";
+import { ask, connect, enter } from "../../support/js/phoenix.mjs";
+import { SERVER, request } from "../../support/js/protocols.mjs";
 
 const FLOAT = 'large_numbers = "float",';
 const BYTES = 'payloads = "bytes",';

@@ -3,12 +3,10 @@ import assert from "node:assert/strict";
 import { createHash } from "node:crypto";
 import { test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
-import { PUBLISH_KEY } from "../../support/js/server.mjs";
-import { metric } from "../streams/nodes.mjs";
-import { Daemon, killAtExit, temporaryFolder } from "../../support/js/programs.mjs";
 import {
-  GENEROUS, ask, attempt, connect, enter, fileWith, formCluster, logged, logic, operate, push, startNode, startNodes, until,
-} from "../../support/js/nodes.mjs";
+  Daemon, GENEROUS, PUBLISH_KEY, fileWith, formCluster, logged, logic, metric, operate, push, startNode, startNodes, temporaryFolder, until,
+} from "../../support/js/harness.mjs";
+import { ask, attempt, connect, enter } from "../../support/js/phoenix.mjs";
 import { binaryOf, needsRelease } from "../../support/js/releases.mjs";
 
 const ROOM = "room:lobby";
@@ -299,7 +297,7 @@ test("with a store, the versions survive the end of all nodes", async (t) => {
   const before = await listed(nodes[0]);
 
   await Promise.all(nodes.map((node) => node.down()));
-  await Promise.all(nodes.map((node) => node.up().finally(() => killAtExit(node.process))));
+  await Promise.all(nodes.map((node) => node.up()));
   await formCluster(nodes);
   await runs(nodes, kept);
   for (const node of nodes) assert.equal(await markAt(t, node), "kept");
@@ -338,7 +336,6 @@ test("a cluster with a node of 0.3.0 refuses a push, works otherwise, and takes 
 
   await release.kill("SIGTERM");
   await old.up();
-  killAtExit(old.process);
   await formCluster(nodes);
   await push(n1, "watch", source);
   await until("the script on the upgraded node", () => metric(old, "tickwire_logic_share", { script: "watch" }), nodes);

@@ -3,9 +3,8 @@ import assert from "node:assert/strict";
 import { readFileSync, rmSync, symlinkSync } from "node:fs";
 import { delimiter, dirname, join, resolve } from "node:path";
 import { describe, test } from "node:test";
-import { eventually } from "../../support/js/eventually.mjs";
-import { TICKWIRE, run, temporaryFolder } from "../../support/js/programs.mjs";
-import { EXAMPLES, GENEROUS, connect, fileWith, logic, pushFile, startNode, tickwire } from "../../support/js/nodes.mjs";
+import { EXAMPLES, GENEROUS, TICKWIRE, eventually, fileWith, logic, pushFile, run, startNode, temporaryFolder, tickwire } from "../../support/js/harness.mjs";
+import { connect } from "../../support/js/phoenix.mjs";
 
 const page = readFileSync(new URL("../../../docs/wasm.md", import.meta.url), "utf8");
 const commandsOf = (language) => page.split(`\n### ${language}\n`)[1].match(/^```sh\n(.*?)^```/ms)[1];

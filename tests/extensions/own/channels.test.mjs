@@ -1,7 +1,9 @@
 // The examples that subscribe, with stock phoenix.js on three nodes. Each example loses one of them.
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
-import { connect, formCluster, metric, startBalancer, startExample, tokenOf, until } from "./examples.mjs";
+import { formCluster, metric, tokenOf, until } from "../../support/js/harness.mjs";
+import { connect } from "../../support/js/phoenix.mjs";
+import { startBalancer, startExample } from "./examples.mjs";
 
 const range = (count) => Array.from({ length: count }, (_, index) => index);
 const SYMBOLS = range(9).map((number) => `S${number}`);

@@ -1,12 +1,8 @@
-// Starts the programs of examples/elixir as clusters, and connects stock phoenix.js.
+// Starts the programs of examples/elixir as clusters, and a load balancer for them.
 import { once } from "node:events";
 import { connect as connectTcp, createServer } from "node:net";
 import { dirname, join } from "node:path";
-import { startNodes } from "../../support/js/nodes.mjs";
-import { TICKWIRE } from "../../support/js/programs.mjs";
-
-export { attempt, connect, formCluster, logged, tokenOf, until } from "../../support/js/nodes.mjs";
-export { metric } from "../streams/nodes.mjs";
+import { TICKWIRE, startNodes } from "../../support/js/harness.mjs";
 
 const EXAMPLE_BIN = process.env.TICKWIRE_EXAMPLE_BIN ?? join(dirname(TICKWIRE), "example");
 

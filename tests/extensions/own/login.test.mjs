@@ -1,12 +1,12 @@
 // The example `portfolio`: a login by cookie and a pool for PostgreSQL, with stock phoenix.js on three nodes.
 import assert from "node:assert/strict";
-import { createRequire } from "node:module";
 import { test } from "node:test";
-import { PhoenixClient, libraries } from "../../support/js/phoenix.mjs";
-import { attempt, connect, formCluster, logged, metric, startBalancer, startExample, tokenOf, until } from "./examples.mjs";
+import WebSocket from "ws";
+import { formCluster, logged, metric, tokenOf, until } from "../../support/js/harness.mjs";
+import { PhoenixClient, attempt, connect, libraries } from "../../support/js/phoenix.mjs";
+import { startBalancer, startExample } from "./examples.mjs";
 import { startPostgres } from "./postgres.mjs";
 
-const WebSocket = createRequire(new URL("../../", import.meta.url))("ws");
 const phoenix = libraries["phoenix.js 1.8"]();
 
 const TOPIC = "portfolio:ann";

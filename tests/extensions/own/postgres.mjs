@@ -1,8 +1,7 @@
 // Starts a PostgreSQL server. tests/tools/install/databases installs it.
 import { existsSync, readdirSync } from "node:fs";
 import { join } from "node:path";
-import { freePorts } from "../../support/js/server.mjs";
-import { Daemon, run, temporaryFolder } from "../../support/js/programs.mjs";
+import { Daemon, freePorts, run, temporaryFolder } from "../../support/js/harness.mjs";
 
 const DEBIAN = "/usr/lib/postgresql";
 

@@ -2,12 +2,10 @@
 import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { test } from "node:test";
-import { eventually } from "../../support/js/eventually.mjs";
+import { PYTHON, TICKWIRE, eventually, metric, rewind, run, startNode, startNodes, temporaryFolder } from "../../support/js/harness.mjs";
 import { openConnection, tickLog } from "./behaviours.mjs";
 import { startClickHouse } from "./clickhouse.mjs";
 import { Nats } from "./nats.mjs";
-import { metric, rewind, startNode, startNodes } from "./nodes.mjs";
-import { PYTHON, TICKWIRE, run, temporaryFolder } from "../../support/js/programs.mjs";
 
 const PAGE = readFileSync(new URL("../../../docs/analytics.md", import.meta.url), "utf8");
 const START_US = Date.parse("2026-03-04T14:30:00Z") * 1000;

@@ -5,9 +5,7 @@ import { readFileSync, writeFileSync } from "node:fs";
 import { createServer } from "node:https";
 import { test } from "node:test";
 import { WebSocketServer } from "ws";
-import { eventually } from "../../support/js/eventually.mjs";
-import { startNode } from "./nodes.mjs";
-import { Daemon, TICKWIRE } from "../../support/js/programs.mjs";
+import { Daemon, TICKWIRE, eventually, startNode } from "../../support/js/harness.mjs";
 import { FILES } from "./secrets.mjs";
 
 process.env.SSL_CERT_FILE = FILES.ca;
@@ -18,7 +16,7 @@ const paths = [];
 new WebSocketServer({ server }).on("connection", (_, request) => paths.push(request.url));
 
 test("the Binance feed uses SSL_CERT_FILE, and logs only the host of its address", async (t) => {
-  const node = await startNode(t, () => `[[feed]]\nkind = "binance"\nurl = "${origin}/s3cret/stream?key=s3cret"`);
+  const node = await startNode(t, `[[feed]]\nkind = "binance"\nurl = "${origin}/s3cret/stream?key=s3cret"`);
   await eventually(() => node.log.includes("feed connected"), { detail: () => node.log });
   assert.ok(node.log.includes(origin));
   writeFileSync(node.config, readFileSync(node.config, "utf8").replace("key=", "token="));

@@ -1,9 +1,6 @@
 // The behaviour of feeds and sinks with every broker. Each function is one test, and creates its own topics.
 import assert from "node:assert/strict";
-import { eventually } from "../../support/js/eventually.mjs";
-import { PUBLISH_KEY } from "../../support/js/server.mjs";
-import { describe, feedsOf, metric, rewind, startNode, startNodes } from "./nodes.mjs";
-import { TICKWIRE, run } from "../../support/js/programs.mjs";
+import { PUBLISH_KEY, TICKWIRE, describe, eventually, feedsOf, metric, rewind, run, startNode, startNodes } from "../../support/js/harness.mjs";
 import { receiver } from "./receiver.mjs";
 import { FILES, PASSWORD, protectedConnection } from "./secrets.mjs";
 
@@ -118,7 +115,7 @@ export async function survivesOutageAndCrash(t, broker, topics) {
   }));
   await send(quotes(1, 60));
   await broker.kill();
-  const nodes = await startNodes(t, 3, () => `[[feed]]\n${openConnection(broker)}\ntopics = ${JSON.stringify(names)}\nstart = "oldest"`);
+  const nodes = await startNodes(t, 3, `[[feed]]\n${openConnection(broker)}\ntopics = ${JSON.stringify(names)}\nstart = "oldest"`);
   await eventually(async () => {
     const [{ state, last_error }] = await feedsOf(nodes[0]);
     return state === "connecting" && last_error.includes(broker.server);

@@ -3,10 +3,9 @@ import { execFileSync } from "node:child_process";
 import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
+import { metric, run, startNode, temporaryFolder } from "../../support/js/harness.mjs";
 import { openConnection, tickLog } from "./behaviours.mjs";
 import { Kafka } from "./kafka.mjs";
-import { metric, startNode } from "./nodes.mjs";
-import { run, temporaryFolder } from "../../support/js/programs.mjs";
 
 const QUOTES = Number(process.env.QUOTES ?? 2_000_000);
 const RUNS = Number(process.env.RUNS ?? 3);

@@ -1,9 +1,8 @@
 // Book records from any broker, on three nodes.
 import assert from "node:assert/strict";
 import { ASKS, BIDS, PATIENT, read, shows } from "../../support/js/books.mjs";
-import { eventually } from "../../support/js/eventually.mjs";
+import { eventually, metric, startNodes } from "../../support/js/harness.mjs";
 import { openConnection, tickLog } from "./behaviours.mjs";
-import { metric, startNodes } from "./nodes.mjs";
 import { receiver } from "./receiver.mjs";
 
 const SYMBOLS = ["A", "B", "C", "D", "E", "F"];

@@ -1,6 +1,5 @@
 // Starts ClickHouse's engine behind HTTP.
-import { freePorts } from "../../support/js/server.mjs";
-import { Daemon, PYTHON, temporaryFolder } from "../../support/js/programs.mjs";
+import { Daemon, PYTHON, freePorts, temporaryFolder } from "../../support/js/harness.mjs";
 
 /** Returns a `Daemon` with its `url`, and `query(sql)`, which returns rows as objects. Its tables survive `kill()` and `up()`. */
 export async function startClickHouse(t) {

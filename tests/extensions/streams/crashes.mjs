@@ -6,11 +6,9 @@ import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { gunzipSync } from "node:zlib";
 import WebSocket from "ws";
-import { eventually } from "../../support/js/eventually.mjs";
+import { IS_FULL, describe, eventually, startNodes } from "../../support/js/harness.mjs";
 import { busiestReader, openConnection, partitionsRead, tickLog } from "./behaviours.mjs";
 import { startClickHouse } from "./clickhouse.mjs";
-import { describe, startNodes } from "./nodes.mjs";
-import { IS_FULL } from "../../support/js/programs.mjs";
 
 /** Quotes per second. A debug build on a busy machine must keep up with the short run. */
 const RATE = IS_FULL ? 10_000 : 500;

@@ -2,10 +2,8 @@
 import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { test } from "node:test";
-import { PUBLISH_KEY } from "../../support/js/server.mjs";
+import { PUBLISH_KEY, PYTHON, TICKWIRE, run, startNode, temporaryFolder } from "../../support/js/harness.mjs";
 import { exportLogs, query, report } from "./exported.mjs";
-import { startNode } from "./nodes.mjs";
-import { PYTHON, TICKWIRE, run, temporaryFolder } from "../../support/js/programs.mjs";
 
 const TS = 1_700_000_000_000_001;
 const RECORDS = [

@@ -1,5 +1,5 @@
 // Exports tick logs and reads the files with DuckDB.
-import { PYTHON, TICKWIRE, run, temporaryFolder } from "../../support/js/programs.mjs";
+import { PYTHON, TICKWIRE, run, temporaryFolder } from "../../support/js/harness.mjs";
 
 /** Runs a command with `--json`, and returns its report with the exit code. */
 export async function report(...args) {

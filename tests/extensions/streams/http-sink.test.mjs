@@ -5,10 +5,7 @@ import { readFileSync, readdirSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
-import { eventually } from "../../support/js/eventually.mjs";
-import { PUBLISH_KEY } from "../../support/js/server.mjs";
-import { metric, rewind, startNode, startNodes } from "./nodes.mjs";
-import { TICKWIRE, run, temporaryFolder } from "../../support/js/programs.mjs";
+import { PUBLISH_KEY, TICKWIRE, eventually, metric, requestReload, rewind, run, startNode, startNodes, temporaryFolder } from "../../support/js/harness.mjs";
 import { receiver } from "./receiver.mjs";
 import { FILES } from "./secrets.mjs";
 
@@ -32,8 +29,7 @@ async function logBytes(node) {
 
 async function reload(node, change) {
   const before = await metric(node, "tickwire_config_reloads_total", { outcome: "ok" });
-  writeFileSync(node.config, change(readFileSync(node.config, "utf8")));
-  node.process.kill("SIGHUP");
+  requestReload(node, change);
   await eventually(async () => (await metric(node, "tickwire_config_reloads_total", { outcome: "ok" })) > before, { detail: () => node.log });
 }
 
@@ -198,7 +194,7 @@ test("a reload adds, changes and removes a sink", async (t) => {
 test("latest values need no tick log, and skip the values of an outage", async (t) => {
   const db = await (await receiver(t)).up();
   db.answer = () => [503];
-  const node = await startNode(t, () => sink(`url = "${db.url}"\nwhat = "latest"\nsymbols = ["EUR*"]`));
+  const node = await startNode(t, sink(`url = "${db.url}"\nwhat = "latest"\nsymbols = ["EUR*"]`));
   await node.publish({ symbol: "EURUSD", last: "1.50" }, { symbol: "GBPUSD", bid: "9" });
   await until(node, (status) => status.state === "retrying");
   await publish(node, [1, 2, 3]);
@@ -290,7 +286,7 @@ test("bars that leave the memory before they are sent come from the store, also 
 
 test("without a store, bars that leave the memory are counted, and the first bar after a restart has a gap", async (t) => {
   const db = await (await receiver(t)).up();
-  const node = await startNode(t, () => sink(`url = "${db.url}"\nwhat = "bars"`));
+  const node = await startNode(t, sink(`url = "${db.url}"\nwhat = "bars"`));
   await until(node, ({ state }) => state === "ok");
   await node.publish(...minutes(0, 1_439, () => ({ bid: 1, ask: 2 })));
   await until(node, ({ lost }) => lost + barsOf(db, "A") >= 1_436 && lost <= 720);
@@ -325,7 +321,7 @@ test("a rewind moves the cursors of all nodes", async (t) => {
 test("points beyond the retention of InfluxDB are counted, and block nothing", async (t) => {
   const db = await (await receiver(t)).up();
   db.answer = ({ lines }) => [400, `{"error":"partial write: points beyond retention policy dropped=${lines.length}"}`];
-  const node = await startNode(t, () => sink(`url = "${db.url}"\nwhat = "bars"\nformat = "line"`));
+  const node = await startNode(t, sink(`url = "${db.url}"\nwhat = "bars"\nformat = "line"`));
   await node.publish(...minutes(0, 149, () => ({ bid: 1, ask: 2 })));
   const { rows, last_error } = await until(node, ({ state, refused }) => state === "ok" && refused === 150);
   assert.equal(rows, 0);

@@ -3,9 +3,7 @@ import { randomUUID } from "node:crypto";
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import kafkajs from "kafkajs";
-import { eventually } from "../../support/js/eventually.mjs";
-import { freePorts } from "../../support/js/server.mjs";
-import { Daemon, JAVA_OPTIONS, TOOLS, run, temporaryFolder } from "../../support/js/programs.mjs";
+import { Daemon, JAVA_OPTIONS, TOOLS, eventually, freePorts, run, temporaryFolder } from "../../support/js/harness.mjs";
 import { FILES, PASSWORD } from "./secrets.mjs";
 
 export class Kafka {

@@ -3,15 +3,14 @@ import assert from "node:assert/strict";
 import { readFileSync, writeFileSync } from "node:fs";
 import { test } from "node:test";
 import kafkajs from "kafkajs";
-import { eventually } from "../../support/js/eventually.mjs";
+import { eventually, metric, startNode, temporaryFolder } from "../../support/js/harness.mjs";
 import {
-  expectNewest, keepsContract, openConnection, passesQuotesOn, quotes, readsReplacedTopicAndRewinds, startRelay, survivesOutageAndCrash, tickLog, usesTlsAndPasswords,
+  expectNewest, keepsContract, openConnection, passesQuotesOn, quotes, readsReplacedTopicAndRewinds, startRelay, survivesOutageAndCrash, tickLog,
+  usesTlsAndPasswords,
 } from "./behaviours.mjs";
 import { readsBooks } from "./books.mjs";
 import { losesNothingInCrashes } from "./crashes.mjs";
 import { Kafka } from "./kafka.mjs";
-import { metric, startNode } from "./nodes.mjs";
-import { temporaryFolder } from "../../support/js/programs.mjs";
 import { receiver } from "./receiver.mjs";
 import { FILES, PASSWORD, protectedConnection } from "./secrets.mjs";
 
@@ -33,7 +32,7 @@ test("aborted transactions are not read, and leave no lag", async (t) => {
     await transaction.send({ topic: "transactions", messages });
     await transaction[end]();
   }
-  const node = await startNode(t, () => `[[feed]]\n${openConnection(kafka)}\ntopics = ["transactions"]\nstart = "oldest"`);
+  const node = await startNode(t, `[[feed]]\n${openConnection(kafka)}\ntopics = ["transactions"]\nstart = "oldest"`);
   await eventually(async () => (await kafka.committed("transactions", "tickwire")) > 0, { what: "a commit", detail: () => node.log });
   await expectNewest(node, quotes(1, 6));
   assert.equal(await metric(node, "tickwire_feed_quotes_total"), 6);
@@ -80,7 +79,7 @@ test("a connected feed opens further partitions with a replaced password", async
   writeFileSync(password, PASSWORD);
   await kafka.create("before");
   await kafka.send("before", quotes(1, 6));
-  const node = await startNode(t, () => `[[feed]]\n${protectedConnection(kafka, { password })}\n${MECHANISMS[0]}\ntopics = ["before", "after"]\nstart = "oldest"`);
+  const node = await startNode(t, `[[feed]]\n${protectedConnection(kafka, { password })}\n${MECHANISMS[0]}\ntopics = ["before", "after"]\nstart = "oldest"`);
   await expectNewest(node, quotes(1, 6));
   writeFileSync(password, "the-next-password");
   await kafka.setPassword("the-next-password");
@@ -97,7 +96,7 @@ test("a compressed backlog is unpacked in small parts", { skip: process.platform
     const messages = quotes(first, first + 39).map((message) => ({ ...message, headers }));
     await kafka.producer.send({ topic: "packed", messages, compression: kafkajs.CompressionTypes.GZIP });
   }
-  const node = await startNode(t, () => `[[feed]]\n${openConnection(kafka)}\ntopics = ["packed"]\nstart = "oldest"`);
+  const node = await startNode(t, `[[feed]]\n${openConnection(kafka)}\ntopics = ["packed"]\nstart = "oldest"`);
   await expectNewest(node, quotes(1_995, 2_000));
   const status = readFileSync(`/proc/${node.process.pid}/status`, "utf8");
   const mib = (name) => Number(status.match(new RegExp(`${name}:\\s*(\\d+)`))[1]) >> 10;

@@ -3,9 +3,7 @@ import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { jetstream, jetstreamManager } from "@nats-io/jetstream";
 import { connect, credsAuthenticator, nkeys } from "@nats-io/transport-node";
-import { eventually } from "../../support/js/eventually.mjs";
-import { freePorts } from "../../support/js/server.mjs";
-import { Daemon, TOOLS, temporaryFolder } from "../../support/js/programs.mjs";
+import { Daemon, TOOLS, eventually, freePorts, temporaryFolder } from "../../support/js/harness.mjs";
 import { FILES, PASSWORD } from "./secrets.mjs";
 
 function daemon(address, settings = "") {

@@ -2,14 +2,13 @@
 import assert from "node:assert/strict";
 import { cpSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { test } from "node:test";
-import { eventually } from "../../support/js/eventually.mjs";
+import { eventually, feedsOf, metric, rewind, startNode, temporaryFolder } from "../../support/js/harness.mjs";
 import {
-  expectNewest, keepsContract, openConnection, passesQuotesOn, quotes, readsReplacedTopicAndRewinds, startRelay, survivesOutageAndCrash, tickLog, usesTlsAndPasswords,
+  expectNewest, keepsContract, openConnection, passesQuotesOn, quotes, readsReplacedTopicAndRewinds, startRelay, survivesOutageAndCrash, tickLog,
+  usesTlsAndPasswords,
 } from "./behaviours.mjs";
 import { readsBooks } from "./books.mjs";
 import { Nats, creds } from "./nats.mjs";
-import { feedsOf, metric, rewind, startNode } from "./nodes.mjs";
-import { temporaryFolder } from "../../support/js/programs.mjs";
 
 const nats = await Nats.start();
 
@@ -22,7 +21,7 @@ test("nodes wait for NATS, and the stream of a killed node moves", (t) => surviv
 test("a feed continues after a restart of NATS, and reads a stream that was created again from its start", async (t) => {
   await nats.create("again");
   await nats.send("again", quotes(1, 30));
-  const node = await startNode(t, () => `[[feed]]\n${openConnection(nats)}\ntopics = ["again"]\nstart = "oldest"`);
+  const node = await startNode(t, `[[feed]]\n${openConnection(nats)}\ntopics = ["again"]\nstart = "oldest"`);
   await eventually(async () => (await feedsOf(node))[0].partitions[0].committed === 31, { what: "the commit", detail: () => node.log });
   await nats.kill();
   await nats.up();
@@ -37,14 +36,14 @@ test("a feed continues after a restart of NATS, and reads a stream that was crea
 
 test("a work queue of NATS is refused", async (t) => {
   await nats.create("work", { retention: "workqueue" });
-  const node = await startNode(t, () => `[[feed]]\n${openConnection(nats)}\ntopics = ["work"]`);
+  const node = await startNode(t, `[[feed]]\n${openConnection(nats)}\ntopics = ["work"]`);
   assert.match(await eventually(async () => (await feedsOf(node))[0].last_error), /retention `limits`/);
 });
 
 test("messages that NATS removes while a slow feed reads are counted", async (t) => {
   await nats.create("short");
   await nats.send("short", quotes(1, 3_000));
-  const node = await startNode(t, () => `[[feed]]\n${openConnection(nats)}\ntopics = ["short"]\nstart = "oldest"\nrate = 1`);
+  const node = await startNode(t, `[[feed]]\n${openConnection(nats)}\ntopics = ["short"]\nstart = "oldest"\nrate = 1`);
   await eventually(async () => (await metric(node, "tickwire_feed_quotes_total")) > 0, { what: "the first quote", detail: () => node.log });
   await nats.streams.purge("short", { keep: 6 });
   writeFileSync(node.config, readFileSync(node.config, "utf8").replace("rate = 1", ""));
@@ -93,7 +92,7 @@ test("a feed and a sink log in with a creds file that was replaced, and a filter
 
 test("a sink of bars continues after the rows that a full stream has taken", async (t) => {
   const topic = await nats.create("bounded", { max_msgs: 50, discard: "new" });
-  const node = await startNode(t, () => `[[sink]]\n${openConnection(nats)}\ntopic = "${topic}"\nwhat = "bars"\nevery = "20ms"`);
+  const node = await startNode(t, `[[sink]]\n${openConnection(nats)}\ntopic = "${topic}"\nwhat = "bars"\nevery = "20ms"`);
   const bids = Array.from({ length: 120 }, (_, index) => index + 1);
   await node.publish(...bids.map((bid) => ({ symbol: "A", bid, ask: bid, ts: 1_700_000_000 + 60 * bid })));
   await eventually(() => /sink_unavailable/.test(node.log));

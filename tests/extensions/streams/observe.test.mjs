@@ -1,10 +1,7 @@
 // What an operator sees of a cluster whose broker and receiver are down.
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { eventually } from "../../support/js/eventually.mjs";
-import { freePorts } from "../../support/js/server.mjs";
-import { startNodes } from "./nodes.mjs";
-import { TICKWIRE, run } from "../../support/js/programs.mjs";
+import { TICKWIRE, eventually, freePorts, run, startNodes } from "../../support/js/harness.mjs";
 
 test("observe shows the feeds, tick logs and sinks of all nodes", async (t) => {
   const [closed] = await freePorts(1);

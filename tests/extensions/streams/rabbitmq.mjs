@@ -2,9 +2,7 @@
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { connect } from "amqplib";
-import { eventually } from "../../support/js/eventually.mjs";
-import { freePorts } from "../../support/js/server.mjs";
-import { Daemon, TOOLS, run, temporaryFolder } from "../../support/js/programs.mjs";
+import { Daemon, TOOLS, eventually, freePorts, run, temporaryFolder } from "../../support/js/harness.mjs";
 import { FILES, PASSWORD } from "./secrets.mjs";
 
 const PROGRAMS = join(TOOLS, "rabbitmq/bin");

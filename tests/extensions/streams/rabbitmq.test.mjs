@@ -1,12 +1,11 @@
 // Feeds and sinks with a real RabbitMQ.
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { eventually } from "../../support/js/eventually.mjs";
+import { eventually, feedsOf, metric, startNode } from "../../support/js/harness.mjs";
 import {
   expectNewest, keepsContract, openConnection, passesQuotesOn, quotes, readsReplacedTopicAndRewinds, survivesOutageAndCrash, usesTlsAndPasswords,
 } from "./behaviours.mjs";
 import { readsBooks } from "./books.mjs";
-import { feedsOf, metric, startNode } from "./nodes.mjs";
 import { RabbitMq } from "./rabbitmq.mjs";
 
 const rabbit = await RabbitMq.start();
@@ -26,7 +25,7 @@ test("a stream of RabbitMQ reports its lag and its removed messages, and gives t
   await rabbit.channel.assertQueue("short", { durable: true, arguments: limits });
   await rabbit.channel.bindQueue("short", "amq.topic", "short.*");
   const feed = `[[feed]]\n${openConnection(rabbit)}\ntopics = ["short"]\nstart = "oldest"\n`;
-  const node = await startNode(t, () => feed);
+  const node = await startNode(t, feed);
   await rabbit.send("short", quotes(1, 6));
   await eventually(async () => (await feedsOf(node))[0].partitions[0].committed === 6, { what: "the commit", detail: () => node.log });
   assert.doesNotMatch(node.log, /without a time/);
@@ -42,7 +41,7 @@ test("a stream of RabbitMQ reports its lag and its removed messages, and gives t
 
   await rabbit.create("slow");
   for (const first of [1, 101]) await rabbit.send("slow", quotes(first, first + 99));
-  const slow = await startNode(t, () => `${feed.replace("short", "slow")}rate = 1`);
+  const slow = await startNode(t, `${feed.replace("short", "slow")}rate = 1`);
   await eventually(async () => (await metric(slow, "tickwire_feed_lag_records")) > 0, { what: "a lag", detail: () => slow.log });
 });
 
@@ -60,7 +59,7 @@ test("a sink continues after the rows that a full queue has taken", async (t) =>
 test("a dead letter waits until a queue is bound to its routing key", async (t) => {
   await rabbit.create("faulty");
   await rabbit.send("faulty", [{ key: "A", value: "no JSON" }]);
-  const node = await startNode(t, () => `[[feed]]\n${openConnection(rabbit)}\ntopics = ["faulty"]\nstart = "oldest"\ndead_letters = "amq.topic/unbound.{symbol}"`);
+  const node = await startNode(t, `[[feed]]\n${openConnection(rabbit)}\ntopics = ["faulty"]\nstart = "oldest"\ndead_letters = "amq.topic/unbound.{symbol}"`);
   await eventually(async () => (await feedsOf(node))[0].last_error?.includes("no queue is bound"), { what: "the cause", detail: () => node.log });
   await rabbit.create("unbound");
   assert.deepEqual(await rabbit.read("unbound", 1), ["no JSON"]);
@@ -74,7 +73,7 @@ test("restarts of a blocked feed do not use up the delivery limit of later messa
   // The second bad message blocks the feed after the queue has dropped the first one.
   const bad = { key: "A", value: "no JSON" };
   await rabbit.send("limited", [...quotes(1, 1), bad, bad, ...quotes(2, 301)]);
-  const node = await startNode(t, () => `[[feed]]\n${openConnection(rabbit)}\ntopics = ["limited"]\ndead_letters = "amq.topic/letters.{symbol}"`);
+  const node = await startNode(t, `[[feed]]\n${openConnection(rabbit)}\ntopics = ["limited"]\ndead_letters = "amq.topic/letters.{symbol}"`);
   for (let restarts = 0; restarts < 3; restarts++) {
     await eventually(async () => (await feedsOf(node))[0].state === "blocked", { detail: () => node.log });
     await node.restart("SIGKILL");

@@ -3,7 +3,7 @@ import { once } from "node:events";
 import { createServer } from "node:http";
 import { createServer as createTlsServer } from "node:https";
 import { text } from "node:stream/consumers";
-import { freePorts } from "../../support/js/server.mjs";
+import { freePorts } from "../../support/js/harness.mjs";
 
 /** `answer(request)` returns `[status, body, headers]`, or nothing to leave the request open. `accepted` has the lines that got 2xx. */
 export async function receiver(t, tls) {

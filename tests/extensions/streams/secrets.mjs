@@ -1,7 +1,7 @@
 // Certificates and passwords for the brokers and their clients.
 import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
-import { run, temporaryFolder } from "../../support/js/programs.mjs";
+import { run, temporaryFolder } from "../../support/js/harness.mjs";
 
 export const PASSWORD = "the-password-of-the-tests";
 

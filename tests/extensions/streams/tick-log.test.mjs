@@ -1,15 +1,12 @@
 // The tick log of real nodes: crashes, damage, full disks, retention and moves.
 import assert from "node:assert/strict";
 import { spawn } from "node:child_process";
+import { randomBytes } from "node:crypto";
 import { once } from "node:events";
 import { appendFileSync, readFileSync, readdirSync, rmSync, statSync, utimesSync, writeFileSync } from "node:fs";
-import { randomBytes } from "node:crypto";
 import { test } from "node:test";
-import { eventually } from "../../support/js/eventually.mjs";
-import { PUBLISH_KEY } from "../../support/js/server.mjs";
+import { PUBLISH_KEY, TICKWIRE, eventually, killAtExit, metric, run, startNode, startNodes, temporaryFolder } from "../../support/js/harness.mjs";
 import { exportLogs, query, report } from "./exported.mjs";
-import { metric, startNode, startNodes } from "./nodes.mjs";
-import { TICKWIRE, killAtExit, run, temporaryFolder } from "../../support/js/programs.mjs";
 import { receiver } from "./receiver.mjs";
 
 const logIn = (folder, more = "") => `[tick_log]\npath = "${folder}/ticks"\n${more}\n`;
@@ -94,7 +91,7 @@ test("a torn end is cut off, and a damaged block costs only its own ticks", asyn
 test("with drop, a full disk gives a gap, also across a restart", async (t) => {
   const disk = await smallDisk(t);
   if (!disk) return;
-  const node = await startNode(t, () => logIn(disk));
+  const node = await startNode(t, logIn(disk));
   await publishSynced(node, quotes(1, 10));
   fill(disk);
   await node.publish(...bulky(11, 200));
@@ -115,7 +112,7 @@ test("with drop, a full disk gives a gap, also across a restart", async (t) => {
 test("with wait, a full disk refuses quotes and loses none", async (t) => {
   const disk = await smallDisk(t);
   if (!disk) return;
-  const node = await startNode(t, () => logIn(disk, 'when_full = "wait"'));
+  const node = await startNode(t, logIn(disk, 'when_full = "wait"'));
   await publishSynced(node, quotes(1, 10));
   fill(disk);
   await node.publish(...bulky(11, 200));
@@ -211,7 +208,7 @@ test("a disk that is smaller than the log gives up sent ticks", async (t) => {
   const disk = await smallDisk(t);
   if (!disk) return;
   const db = await (await receiver(t)).up();
-  const node = await startNode(t, () => logIn(disk, 'when_full = "wait"') + sinkTo(db));
+  const node = await startNode(t, logIn(disk, 'when_full = "wait"') + sinkTo(db));
   for (let first = 1; first < 36_000; first += 4_000) await publishSynced(node, bulky(first, 4_000));
   await eventually(() => db.accepted.length >= 36_000);
   assert.deepEqual(db.bids(), range(1, 36_000));

@@ -1,7 +1,7 @@
 // Runs a cluster whose clients, symbols, rooms and nodes come and go, and fails if the memory of the nodes that stay grows: node soak.mjs MINUTES
 import { setTimeout as sleep } from "node:timers/promises";
 import WebSocket from "ws";
-import { freePorts, PUBLISH_KEY, Server } from "../../support/js/server.mjs";
+import { PUBLISH_KEY, Server, freePorts } from "../../support/js/harness.mjs";
 
 const minutes = Number(process.argv[2] ?? 40);
 const CLIENTS = 40;

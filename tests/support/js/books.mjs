@@ -3,9 +3,9 @@ import assert from "node:assert/strict";
 import { once } from "node:events";
 import { request } from "node:http";
 import { json } from "node:stream/consumers";
+import { until } from "./eventually.mjs";
+import { metric } from "./operator.mjs";
 import { PUBLISH_KEY } from "./server.mjs";
-import { until } from "./nodes.mjs";
-import { metric } from "../../extensions/streams/nodes.mjs";
 
 /** Settings with which no book falls silent on a busy machine. */
 export const PATIENT = '[market]\nstale_after = "1h"\n';

@@ -1,20 +1,11 @@
-// Stock CoAP clients with the same interface: the commands of libcoap, node-coap, and small programs for aiocoap and Californium.
-//
-// A program reads requests and prints responses as lines with tabs: `NUMBER METHOD URI PAYLOAD`, and `NUMBER CODE TOPIC PAYLOAD`. The method
-// OBSERVE has any number of responses. The program exits when its input closes.
+// Stock CoAP clients with the same interface: the commands of libcoap, and node-coap.
 import { spawn } from "node:child_process";
-import { delimiter, join } from "node:path";
 import { createInterface } from "node:readline";
 import coap from "coap";
-import { JAVA_OPTIONS, killAtExit, TOOLS } from "./programs.mjs";
 import { Responses } from "./coap-responses.mjs";
+import { killAtExit } from "./programs.mjs";
 
-/** Python with aiocoap. */
-export const AIOCOAP = join(TOOLS, "aiocoap/bin/python");
-/** The options of Java with Californium. */
-export const CALIFORNIUM = [...JAVA_OPTIONS, "-cp", [join(TOOLS, "californium"), join(TOOLS, "californium/*")].join(delimiter)];
-
-class Client {
+export class Client {
   log = "";
   children = [];
 
@@ -113,36 +104,5 @@ class NodeCoap extends Client {
   close() { this.agent.close(); }
 }
 
-class Program extends Client {
-  requests = [];
-
-  send(method, uri, payload, responses) {
-    if (this.children.length === 0) {
-      createInterface({ input: this.start().stdout }).on("line", (line) => {
-        const [number, code, topic, payload] = line.split("\t");
-        this.requests[number].add({ code, topic, payload });
-      });
-    }
-    this.children[0].stdin.write(`${[this.requests.push(responses) - 1, method, uri, payload].join("\t")}\n`);
-  }
-}
-
-class Aiocoap extends Program {
-  start() {
-    const env = this.certificates && { SSL_CERT_FILE: this.certificates.authority };
-    const key = this.key ? [this.key.name, Buffer.from(this.key.secret).toString("hex")] : [];
-    return this.spawn(AIOCOAP, [new URL("../../extensions/coap/python/driver.py", import.meta.url).pathname, ...key], env);
-  }
-}
-
-class Californium extends Program {
-  start() {
-    const credentials = this.key ? [this.key.name, this.key.secret] : [this.certificates?.authority, this.certificates?.own].filter(Boolean);
-    return this.spawn("java", [...CALIFORNIUM, "Driver", this.scheme, ...credentials]);
-  }
-}
-
 export const libcoap = (library, options) => new Libcoap({ program: `coap-client-${library}`, ...options });
 export const nodeCoap = (options) => new NodeCoap(options);
-export const aiocoap = (options) => new Aiocoap(options);
-export const californium = (options) => new Californium(options);

@@ -2,16 +2,18 @@
 import { generateKeyPairSync, sign } from "node:crypto";
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
-import { eventually } from "./eventually.mjs";
-import { PUBLISH_KEY, Server, freePorts } from "./server.mjs";
-import { fileWith, operate, startNode, startNodes, until } from "./nodes.mjs";
-import { killAtExit, temporaryFolder } from "./programs.mjs";
+import { eventually, until } from "./eventually.mjs";
 import { Line } from "./line.mjs";
+import { startNode, startNodes } from "./nodes.mjs";
+import { metric, operate, readiness } from "./operator.mjs";
+import { fileWith, temporaryFolder } from "./programs.mjs";
+import { PUBLISH_KEY, Server, freePorts } from "./server.mjs";
 
 const signer = generateKeyPairSync("ed25519");
+export const PUBLIC_KEY_FILE = fileWith("tokens.pem", signer.publicKey.export({ type: "spki", format: "pem" }));
 
 /** The settings with which a node accepts `signedToken`. An edge node has only public keys. */
-export const PUBLIC_KEY = `[[auth.jwt.pem]]\nfile = "${fileWith("tokens.pem", signer.publicKey.export({ type: "spki", format: "pem" }))}"\n`;
+export const PUBLIC_KEY = `[[auth.jwt.pem]]\nfile = "${PUBLIC_KEY_FILE}"\n`;
 
 /** The settings with which an edge node accepts `PUBLISH_KEY`, as the core does. */
 export const OPERATOR_KEY = `[[auth.key]]\nname = "tests"\nsecret = "${PUBLISH_KEY}"\nscopes = ["publish", "admin"]\n`;
@@ -84,15 +86,8 @@ ${settings}`);
 export async function startAgain(node) {
   const started = node.up();
   const { process: child } = node;
-  killAtExit(child);
   const stop = () => child.exitCode !== null || child.signalCode !== null;
   await started.catch(() => eventually(async () => (await readiness(node)).isReady, { what: `${node.name} is ready`, within: 45_000, detail: () => node.log, stop }));
-}
-
-/** Whether a node is ready, and the text of its checks. */
-export async function readiness(node) {
-  const answer = await fetch(`http://127.0.0.1:${node.admin}/readyz?verbose`);
-  return { isReady: answer.ok, checks: await answer.text() };
 }
 
 /** The rows of `tickwire observe sites`. An edge node needs `OPERATOR_KEY`. */
@@ -124,13 +119,6 @@ export async function joinPatiently(client, name, params) {
 /** The reply to the first join of a topic, and the payloads of its messages. */
 export function payloadsOf(topic) {
   return [topic.first, ...topic.messages.map(({ payload }) => payload)];
-}
-
-/** The sum of the series of a metric whose labels contain `label`. */
-export async function metric(node, name, label = "") {
-  const text = await (await fetch(`http://127.0.0.1:${node.admin}/metrics`)).text();
-  const series = text.split("\n").filter((line) => line.split(/[{ ]/)[0] === name && line.includes(label));
-  return series.reduce((sum, line) => sum + Number(line.split(" ").at(-1)), 0);
 }
 
 /** Waits until an edge node has this many links. */

@@ -1,43 +1,47 @@
-// Starts nodes for the tests of scripts, runs `tickwire logic` against them, and connects clients.
-import assert from "node:assert/strict";
-import { writeFileSync } from "node:fs";
-import { join } from "node:path";
-import { PhoenixClient, libraries } from "./phoenix.mjs";
+// Starts nodes and clusters.
 import { eventually } from "./eventually.mjs";
-import { PUBLISH_KEY, Server, freePorts, mint } from "./server.mjs";
-import { members } from "../../extensions/streams/nodes.mjs";
-import { TICKWIRE, killAtExit, run, temporaryFolder } from "./programs.mjs";
-
-export const EXAMPLES = new URL("../../../examples/logic/", import.meta.url).pathname;
-
-/** Limits that an innocent script does not reach in a debug build on a busy machine. */
-export const GENEROUS = '[logic]\ncall_time = "1s"\ncpu = 2.0\nwait = "30s"\n';
+import { members } from "./operator.mjs";
+import { temporaryFolder } from "./programs.mjs";
+import { Server, freePorts } from "./server.mjs";
 
 /**
- * Starts a node, and stops it after the test `t`. It is a `Server` with `name` and `mesh`. `PUBLISH_KEY` has the scope `admin` there.
- * @param {string} settings TOML. It must begin with a table, and can have `[auth]`
- * @param {{ name?: string, mesh?: string, seeds?: string[], mqtt?: boolean, args?: string[], program?: object }} options
+ * Starts a node that the caller must stop. It is a `Server` with `name`, `mesh` and `data`, a folder that survives its restarts.
+ * @param {string | ((data: string) => string)} settings TOML. It must begin with a table, and can have `[auth]`
+ * @param {object} options
+ * @param {boolean} [options.coap] whether it also has the ports `coap` and `coaps`
+ * @param {object} [options.set] further settings by their dotted names
  */
-export async function startNode(t, settings, { name = "n1", mesh, seeds, mqtt = false, args = [], program } = {}) {
+export async function launchNode(settings, { name = "n1", mesh, seeds, mqtt = false, coap = false, set = {}, args = [], program } = {}) {
+  const data = temporaryFolder();
   const address = mesh ?? `127.0.0.1:${(await freePorts(1))[0]}`;
+  const ports = {};
+  if (coap) [ports.coap, ports.coaps] = await freePorts(2);
+  const listen = Object.fromEntries(Object.entries(ports).map(([key, port]) => [`listen.${key}`, `127.0.0.1:${port}`]));
+  const overrides = Object.entries({ "listen.mesh": address, "node.id": name, "drain.delay": "0s", ...listen, ...set });
   const cluster = seeds ? `[cluster]\ndiscovery = "static"\nseeds = ${JSON.stringify(seeds)}\n` : "";
-  const own = ["--set", `listen.mesh=${address}`, "--set", `node.id=${name}`, "--set", "drain.delay=0s"];
-  const node = await Server.start(cluster + settings, [...own, ...args], mqtt, program);
-  killAtExit(node.process);
-  t.after(() => node.stop());
-  return Object.assign(node, { name, mesh: address });
+  const allArgs = [...overrides.flatMap(([key, value]) => ["--set", `${key}=${value}`]), ...args];
+  const node = await Server.start(cluster + valueOf(settings, data), allArgs, mqtt, program);
+  return Object.assign(node, { name, mesh: address, data }, ports);
 }
 
-/**
- * Starts `count` nodes as one cluster, like `startNode`. Their names are n1, n2 and so on.
- * @param {string | ((index: number) => string)} settings
- */
-export async function startNodes(t, count, settings, options = {}) {
+/** Starts a cluster of the nodes n1, n2 and so on. `start` gets the options `{ name, mesh, seeds }` and the index of each. */
+export async function launchCluster(count, start) {
   const seeds = (await freePorts(count)).map((port) => `127.0.0.1:${port}`);
-  const settingsOf = typeof settings === "function" ? settings : () => settings;
-  const nodes = await Promise.all(seeds.map((mesh, index) => startNode(t, settingsOf(index), { ...options, name: `n${index + 1}`, mesh, seeds })));
+  const nodes = await Promise.all(seeds.map((mesh, index) => start({ name: `n${index + 1}`, mesh, seeds }, index)));
   await formCluster(nodes);
   return nodes;
+}
+
+/** Like `launchNode`, but stops the node after the test `t`. */
+export async function startNode(t, settings, options) {
+  const node = await launchNode(settings, options);
+  t.after(() => node.stop());
+  return node;
+}
+
+/** Starts a cluster, like `startNode`. If `settings` is a function, it also gets the index of the node. */
+export function startNodes(t, count, settings, options = {}) {
+  return launchCluster(count, (member, index) => startNode(t, (data) => valueOf(settings, data, index), { ...options, ...member }));
 }
 
 /** Waits until each node sees exactly these nodes. */
@@ -45,98 +49,17 @@ export function formCluster(nodes) {
   return eventually(async () => (await Promise.all(nodes.map(members))).every((seen) => seen === nodes.length), { what: "one cluster", within: 60_000 });
 }
 
-/** Runs `tickwire`, and returns `{ code, stdout, stderr }`, also if it fails. */
-export function tickwire(args, options = {}) {
-  return run(TICKWIRE, args, options).then(
-    ({ stdout, stderr }) => ({ code: 0, stdout, stderr }),
-    (error) => {
-      if (typeof error.code !== "number") throw error;
-      return { code: error.code, stdout: error.stdout, stderr: error.stderr };
-    },
-  );
+/** Stops all nodes, and starts them again. */
+export async function restartAll(nodes, signal = "SIGTERM") {
+  await Promise.all(nodes.map((node) => node.down(signal)));
+  await Promise.all(nodes.map((node) => node.up()));
+  await formCluster(nodes);
 }
 
-/** Runs a command against the admin port of a node, like `tickwire`. */
-export function operate(node, ...args) {
-  return tickwire([...args, "--admin", `http://127.0.0.1:${node.admin}`], { env: { ...process.env, TICKWIRE_KEY: PUBLISH_KEY } });
-}
+/** The TOML of a channel rule. */
+export const channel = (pattern, kind, ...lines) => `[[channel]]\npattern = "${pattern}"\nkind = "${kind}"\n${lines.join("\n")}\n`;
 
-/** Runs `tickwire logic` against a node, like `tickwire`. */
-export function logic(node, ...args) {
-  return operate(node, "logic", ...args);
-}
+/** The JSON of the answer to an anonymous request, whatever its status. */
+export const get = async (node, path) => (await fetch(node.url(path))).json();
 
-/** Writes a file into a new folder, and returns its path. */
-export function fileWith(name, content) {
-  const path = join(temporaryFolder(), name);
-  writeFileSync(path, content);
-  return path;
-}
-
-/** Pushes a file, which must succeed. Returns the id of the version when all nodes run it. */
-export async function pushFile(node, path, ...args) {
-  const { code, stdout, stderr } = await logic(node, "push", path, ...args);
-  assert.equal(code, 0, stderr);
-  const [, id] = stdout.match(/^[\w.-]+@([0-9a-f]{8})\n$/) ?? assert.fail(`the push printed ${stdout}`);
-  return id;
-}
-
-/** Pushes Luau under a name, like `pushFile`. */
-export function push(node, name, source, ...args) {
-  return pushFile(node, fileWith(`${name}.luau`, source), ...args);
-}
-
-/** Pushes a file of examples/logic, like `pushFile`. */
-export function pushExample(node, name, ...args) {
-  return pushFile(node, join(EXAMPLES, `${name}.luau`), ...args);
-}
-
-/** A token of a user, for an hour. */
-export function tokenOf(user, claims = {}) {
-  return mint({ sub: user, allow: ["*"], exp: Date.now() / 1000 + 3600, ...claims });
-}
-
-/** A client of phoenix.js, which is closed after the test `t`. Without a user, it has no token. */
-export function connect(t, node, user, options = {}) {
-  const params = user ? { token: tokenOf(user) } : {};
-  const client = new PhoenixClient(libraries["phoenix.js 1.8"](), { url: node.socket(), params, timeout: 30_000, ...options });
-  t.after(() => client.close());
-  return client;
-}
-
-/** Waits for a condition as long as a busy machine can need. The error has the end of the logs of `nodes`. */
-export function until(what, check, nodes = []) {
-  return eventually(check, { what, within: 60_000, detail: () => nodes.map((node) => `\n${node.name}: ${node.log.slice(-2_000)}`).join("") });
-}
-
-/** The entries of a node's log that have this message. */
-export function logged(node, message) {
-  return node.log.split("\n").slice(0, -1).filter((line) => line.startsWith('{"timestamp"')).map((line) => JSON.parse(line))
-    .filter((entry) => entry.message === message);
-}
-
-/** Sends an event in a joined topic, and returns `{ reply }`, or `{ reason }` after a refusal. */
-export function attempt(client, topic, event, payload) {
-  return client.push(topic, event, payload).then((reply) => ({ reply }), (error) => {
-    if (error.status !== "error") throw error;
-    return { reason: error.response.reason };
-  });
-}
-
-/** Like `attempt`, but tries again after `busy`, which any guard can answer on a busy machine. */
-export async function ask(client, topic, event, payload) {
-  for (;;) {
-    const answer = await attempt(client, topic, event, payload);
-    if (answer.reason !== "busy") return answer;
-  }
-}
-
-/** Joins a topic, and returns it. The library tries again while the guard is busy or not there yet. */
-export async function enter(client, topic) {
-  await client.join(topic).catch((error) => {
-    if (!["busy", "logic_unavailable"].includes(error.response?.reason)) throw error;
-  });
-  const joined = client.topics.get(topic);
-  await until(`a join of ${topic}`, () => joined.joins.length > 0);
-  return joined;
-}
+const valueOf = (settings, ...args) => (typeof settings === "function" ? settings(...args) : settings);

@@ -3,6 +3,8 @@ import { readFileSync } from "node:fs";
 import { createRequire } from "node:module";
 import WebSocket from "ws";
 import XMLHttpRequest from "xhr2";
+import { until } from "./eventually.mjs";
+import { tokenOf } from "./server.mjs";
 import { Refused, Topic } from "./topic.mjs";
 
 const require = createRequire(import.meta.url);
@@ -128,4 +130,38 @@ function outcome(push, each = () => {}) {
       .receive("error", once((reason) => reject(new Refused("error", reason))))
       .receive("timeout", once(() => reject(new Refused("timeout", null))));
   });
+}
+
+/** A client of phoenix.js, which is closed after the test `t`. Without a user, it has no token. */
+export function connect(t, node, user, options = {}) {
+  const params = user ? { token: tokenOf(user) } : {};
+  const client = new PhoenixClient(libraries["phoenix.js 1.8"](), { url: node.socket(), params, timeout: 30_000, ...options });
+  t.after(() => client.close());
+  return client;
+}
+
+/** Sends an event in a joined topic, and returns `{ reply }`, or `{ reason }` after a refusal. */
+export function attempt(client, topic, event, payload) {
+  return client.push(topic, event, payload).then((reply) => ({ reply }), (error) => {
+    if (error.status !== "error") throw error;
+    return { reason: error.response.reason };
+  });
+}
+
+/** Like `attempt`, but tries again after `busy`, which any guard can answer on a busy machine. */
+export async function ask(client, topic, event, payload) {
+  for (;;) {
+    const answer = await attempt(client, topic, event, payload);
+    if (answer.reason !== "busy") return answer;
+  }
+}
+
+/** Joins a topic, and returns it. The library tries again while the guard is busy or not there yet. */
+export async function enter(client, topic) {
+  await client.join(topic).catch((error) => {
+    if (!["busy", "logic_unavailable"].includes(error.response?.reason)) throw error;
+  });
+  const joined = client.topics.get(topic);
+  await until(`a join of ${topic}`, () => joined.joins.length > 0);
+  return joined;
 }

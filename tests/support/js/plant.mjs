@@ -1,26 +1,20 @@
 // A site with devices: its edge node with MQTT and CoAP, its credentials, and its clients.
 import assert from "node:assert/strict";
-import { generateKeyPairSync, randomUUID, sign } from "node:crypto";
-import { MqttJs } from "../../core/clients/adapters/mqtt.mjs";
-import { freePorts } from "./server.mjs";
-import { OPERATOR_KEY, command as commandOnce } from "../../extensions/coap/gateways.mjs";
+import { randomUUID } from "node:crypto";
 import { Udp } from "./coap-raw.mjs";
-import { fileWith, until } from "./nodes.mjs";
-import { hasUplinks, metric, openLine, startEdge } from "./edge.mjs";
-
-const SIGNER = generateKeyPairSync("ed25519");
-
-/** The operator's key, for the core and for sites. */
-export const OPERATOR = `[[auth.key]]\nname = "operator"\nsecret = "${OPERATOR_KEY}"\nscopes = ["admin", "devices", "publish"]\n`;
+import { OPERATOR, OPERATOR_KEY, command as commandOnce } from "./devices.mjs";
+import { PUBLIC_KEY_FILE, hasUplinks, openLine, signedToken, startEdge } from "./edge.mjs";
+import { until } from "./eventually.mjs";
+import { MqttJs } from "./mqtt.mjs";
+import { metric } from "./operator.mjs";
+import { freePorts } from "./server.mjs";
 
 /** The credentials that a site accepts. It must not have the core's secret for tokens. */
-export const CREDENTIALS = `${OPERATOR}[auth.jwt]\npem_file = "${fileWith("signer.pem", SIGNER.publicKey.export({ type: "spki", format: "pem" }))}"\n`;
+export const CREDENTIALS = `${OPERATOR}[auth.jwt]\npem_file = "${PUBLIC_KEY_FILE}"\n`;
 
 /** A token of a user or a device, which sites accept. */
 export function tokenOf(sub, claims = {}) {
-  const part = (value) => Buffer.from(JSON.stringify(value)).toString("base64url");
-  const text = `${part({ alg: "EdDSA", typ: "JWT" })}.${part({ sub, exp: Math.floor(Date.now() / 1000) + 3600, allow: ["*"], publish: ["*"], ...claims })}`;
-  return `${text}.${sign(null, Buffer.from(text), SIGNER.privateKey).toString("base64url")}`;
+  return signedToken(sub, { allow: ["*"], publish: ["*"], ...claims });
 }
 
 /** Starts an edge node that also has the port `coap`, and its `line`. The options are those of `startEdge`, and the `delay` of the line. */

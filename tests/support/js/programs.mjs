@@ -1,14 +1,15 @@
-// Finds and runs the programs that tests/tools/install/streams has installed.
+// Finds and runs programs, and cleans up after them.
 import { execFile, spawn } from "node:child_process";
 import { once } from "node:events";
-import { mkdtempSync, rmSync } from "node:fs";
+import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { promisify } from "node:util";
 import { eventually } from "./eventually.mjs";
 
-export const TOOLS = process.env.TICKWIRE_TOOLS ?? new URL("../../../target/tools", import.meta.url).pathname;
-export const TICKWIRE = process.env.TICKWIRE_BIN ?? new URL("../../../target/debug/tickwire", import.meta.url).pathname;
+export const ROOT = new URL("../../../", import.meta.url).pathname;
+export const TOOLS = process.env.TICKWIRE_TOOLS ?? join(ROOT, "target/tools");
+export const TICKWIRE = process.env.TICKWIRE_BIN ?? join(ROOT, "target/debug/tickwire");
 /** Python with chdb, duckdb, pandas and pyarrow. */
 export const PYTHON = join(TOOLS, "analytics/bin/python");
 /** A Java server of a test lives for a minute, so a quick start counts more than its final speed. */
@@ -27,7 +28,7 @@ for (const signal of ["SIGTERM", "SIGINT"]) process.on(signal, () => process.exi
 
 /** A new folder, which is removed when the tests of this file end. */
 export function temporaryFolder() {
-  folders.push(mkdtempSync(join(tmpdir(), "tickwire-streams-")));
+  folders.push(mkdtempSync(join(tmpdir(), "tickwire-test-")));
   return folders.at(-1);
 }
 
@@ -42,21 +43,29 @@ export function killAtExit(child) {
   child.on("exit", () => running.delete(child));
 }
 
-/** A server that a test can kill and start again. */
-export class Daemon {
-  /** @param {(daemon: Daemon) => unknown} isReady is asked until it returns a truthy value */
-  constructor(program, args, isReady, options = {}) {
-    Object.assign(this, { program, args, isReady, options });
-  }
-
-  async up() {
+/** A process whose latest output is in `log`. It is killed when the tests of this file end. */
+export class LoggedProcess {
+  spawn(program, args, options) {
     this.log = "";
-    this.process = spawn(this.program, this.args, { stdio: ["ignore", "pipe", "pipe"], ...this.options });
+    this.process = spawn(program, args, { stdio: ["ignore", "pipe", "pipe"], ...options });
     this.exited = once(this.process, "exit");
     killAtExit(this.process);
     for (const stream of [this.process.stdout, this.process.stderr]) {
       stream.on("data", (chunk) => { this.log = (this.log + chunk).slice(-100_000); });
     }
+  }
+}
+
+/** A server that a test can kill and start again. */
+export class Daemon extends LoggedProcess {
+  /** @param {(daemon: Daemon) => unknown} isReady is asked until it returns a truthy value */
+  constructor(program, args, isReady, options = {}) {
+    super();
+    Object.assign(this, { program, args, isReady, options });
+  }
+
+  async up() {
+    this.spawn(this.program, this.args, this.options);
     await eventually(() => this.isReady(this), {
       what: `${this.program} is ready`,
       within: 180_000,
@@ -70,4 +79,11 @@ export class Daemon {
     this.process?.kill(signal);
     await this.exited;
   }
+}
+
+/** Writes a file into a new folder, and returns its path. */
+export function fileWith(name, content) {
+  const path = join(temporaryFolder(), name);
+  writeFileSync(path, content);
+  return path;
 }

@@ -1,20 +1,14 @@
 // The ways in which a client reads or writes a topic. Each door takes `(node, who, topic, payload)`, and returns "ok" or the code of the refusal.
 import { randomUUID } from "node:crypto";
-import { readFileSync, writeFileSync } from "node:fs";
-import { createRequire } from "node:module";
-import { MqttJs } from "../../core/clients/adapters/mqtt.mjs";
-import { PhoenixClient, libraries } from "./phoenix.mjs";
-import { eventually } from "./eventually.mjs";
-import { PUBLISH_KEY, freePorts } from "./server.mjs";
+import grpc from "@grpc/grpc-js";
+import { GrpcReflection } from "grpc-js-reflection-client";
 import { libcoap, nodeCoap } from "./coap-clients.mjs";
-import { secretOf } from "../../extensions/coap/gateways.mjs";
-import { metric } from "../../extensions/streams/nodes.mjs";
-import { GENEROUS, formCluster, startNode, tokenOf } from "./nodes.mjs";
-
-const require = createRequire(new URL("../../", import.meta.url));
-const grpc = require("@grpc/grpc-js");
-const { GrpcReflection } = require("grpc-js-reflection-client");
-export const WebSocket = require("ws");
+import { secretOf } from "./devices.mjs";
+import { MqttJs } from "./mqtt.mjs";
+import { startNodes } from "./nodes.mjs";
+import { PhoenixClient, libraries } from "./phoenix.mjs";
+import { GENEROUS } from "./scripts.mjs";
+import { PUBLISH_KEY, tokenOf } from "./server.mjs";
 
 export const user = (name, claims) => ({ name, secret: tokenOf(name, claims) });
 /** An API key without scopes, from `keysOf`. */
@@ -23,26 +17,8 @@ export const SERVER = { name: "tests", secret: PUBLISH_KEY };
 export const ANONYMOUS = { name: "anonymous" };
 
 /** Starts a cluster with all gateways. Each node has one of the `settings`, and the ports `coap` and `coaps`. */
-export async function startWithDoors(t, ...settings) {
-  const seeds = (await freePorts(settings.length)).map((port) => `127.0.0.1:${port}`);
-  const nodes = await Promise.all(seeds.map(async (mesh, index) => {
-    const [coap, coaps] = await freePorts(2);
-    const args = [`listen.coap=127.0.0.1:${coap}`, `listen.coaps=127.0.0.1:${coaps}`, "mqtt.websocket=true"].flatMap((it) => ["--set", it]);
-    return Object.assign(await startNode(t, GENEROUS + settings[index], { name: `n${index + 1}`, mesh, seeds, mqtt: true, args }), { coap, coaps });
-  }));
-  await formCluster(nodes);
-  return nodes;
-}
-
-/** Replaces a text in the configuration of a node, and waits until the node has accepted or refused it. */
-export async function reload(node, text, replacement) {
-  const reloads = () => metric(node, "tickwire_config_reloads_total");
-  const before = await reloads();
-  const settings = readFileSync(node.config, "utf8");
-  if (!settings.includes(text)) throw new Error(`the configuration lacks ${text}`);
-  writeFileSync(node.config, settings.replace(text, replacement));
-  node.process.kill("SIGHUP");
-  await eventually(async () => (await reloads()) > before, { what: "a reload", detail: () => node.log });
+export function startWithDoors(t, ...settings) {
+  return startNodes(t, settings.length, (_data, index) => GENEROUS + settings[index], { mqtt: true, coap: true, set: { "mqtt.websocket": true } });
 }
 
 /** The reason of a refusal of a Phoenix client, or "ok". */
@@ -95,7 +71,7 @@ export async function followAfter(t, node, who, topics, lastId) {
   const abort = new AbortController();
   t.after(() => abort.abort());
   const answer = await request(node, who, `/v1/stream?topics=${topics.join(",")}`, { signal: abort.signal, headers: lastId && { "last-event-id": lastId } });
-  if (!answer.ok) throw new Error(await answer.text());
+  if (answer.status !== 200) throw new Error(await answer.text());
   const stream = { events: [], lastId, hasEnded: false };
   let rest = "";
   const write = (text) => {

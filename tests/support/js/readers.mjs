@@ -2,21 +2,18 @@
 //
 // Each door takes `(t, node, who, topic)`, and returns a reader. Its `seen()` lists what has arrived, and its `ending()` says how it has ended, if it has.
 import assert from "node:assert/strict";
-import { createRequire } from "node:module";
+import { status } from "@grpc/grpc-js";
+import { HocuspocusProvider, HocuspocusProviderWebsocket } from "@hocuspocus/provider";
+import { WebSocket } from "ws";
+import { WebsocketProvider } from "y-websocket";
+import * as Y from "yjs";
 import { eventually } from "./eventually.mjs";
-import { DTLS, SERVER, TCP, UDP, WebSocket, follow, grpcCodeOf, http, levelsOf, openGrpc, openMqtt } from "./protocols.mjs";
-import { connect } from "./nodes.mjs";
-
-const require = createRequire(new URL("../../", import.meta.url));
-const { status } = require("@grpc/grpc-js");
-const { HocuspocusProvider, HocuspocusProviderWebsocket } = require("@hocuspocus/provider");
-const { WebsocketProvider } = require("y-websocket");
-const Y = require("yjs");
+import { channel } from "./nodes.mjs";
+import { connect } from "./phoenix.mjs";
+import { DTLS, SERVER, TCP, UDP, follow, grpcCodeOf, http, levelsOf, openGrpc, openMqtt } from "./protocols.mjs";
 
 // Each provider of y-websocket listens for the exit.
 process.setMaxListeners(0);
-
-export const channel = (pattern, kind, ...lines) => `[[channel]]\npattern = "${pattern}"\nkind = "${kind}"\n${lines.join("\n")}\n`;
 
 /** The settings that the doors need. */
 export const SETTINGS = `[market]

@@ -2,9 +2,8 @@
 import assert from "node:assert/strict";
 import { existsSync, readFileSync } from "node:fs";
 import { join } from "node:path";
-import { freePorts } from "./server.mjs";
+import { launchCluster, startNode } from "./nodes.mjs";
 import { TOOLS } from "./programs.mjs";
-import { formCluster, startNode } from "./nodes.mjs";
 
 const LIST = readFileSync(new URL("../../compat/versions.toml", import.meta.url), "utf8");
 
@@ -25,10 +24,7 @@ export function binaryOf(name) {
 }
 
 /** Starts a cluster of three nodes. The first runs the release, and the others the current version. */
-export async function startMixedCluster(t, release, settings) {
-  const seeds = (await freePorts(3)).map((port) => `127.0.0.1:${port}`);
+export function startMixedCluster(t, release, settings) {
   const programs = [{ path: binaryOf(release) }];
-  const nodes = await Promise.all(seeds.map((mesh, index) => startNode(t, settings, { name: `n${index + 1}`, mesh, seeds, program: programs[index] })));
-  await formCluster(nodes);
-  return nodes;
+  return launchCluster(3, (member, index) => startNode(t, settings, { ...member, program: programs[index] }));
 }

@@ -1,18 +1,14 @@
 // Starts real servers with free ports and their own configuration.
-import { spawn } from "node:child_process";
 import { createHmac, randomInt } from "node:crypto";
 import { once } from "node:events";
-import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
+import { rmSync, writeFileSync } from "node:fs";
 import { createServer } from "node:net";
-import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { eventually } from "./eventually.mjs";
+import { LoggedProcess, ROOT, TICKWIRE, temporaryFolder } from "./programs.mjs";
 
 export const PUBLISH_KEY = "a-key-for-the-tests-that-publish-quotes";
 export const TOKEN_SECRET = "a-secret-of-thirty-two-bytes-or-more-for-tests";
-
-const root = new URL("../../../", import.meta.url).pathname;
-const binary = process.env.TICKWIRE_BIN ?? new URL("../../../target/debug/tickwire", import.meta.url).pathname;
 
 // Below the ports that the system gives to outgoing connections and to other listeners, and above those that browsers refuse.
 // Suites that run at the same time each get a part in TEST_PORTS.
@@ -38,7 +34,7 @@ export async function freePorts(count) {
   return ports;
 }
 
-export class Server {
+export class Server extends LoggedProcess {
   /**
    * @param {string} extra additional configuration
    * @param {string[]} args additional command-line arguments
@@ -48,7 +44,7 @@ export class Server {
   static async start(extra = "", args = [], withMqtt = false, program = undefined) {
     const server = new Server();
     const [http, grpc, admin, mqtt] = await freePorts(4);
-    Object.assign(server, { http, grpc, admin, mqtt, args, program, folder: mkdtempSync(join(tmpdir(), "tickwire-test-")) });
+    Object.assign(server, { http, grpc, admin, mqtt, args, program, folder: temporaryFolder() });
     server.config = join(server.folder, "tickwire.toml");
     // The edition of an example must stay above the first table.
     const [edition = ""] = extra.match(/^edition = .*\n/m) ?? [];
@@ -82,7 +78,7 @@ ${extra.replace(edition, "")}`,
     const server = new Server();
     const [http, grpc, admin] = await freePorts(3);
     const set = { "listen.http": http, "listen.grpc": grpc, "listen.admin": admin };
-    Object.assign(server, { http, grpc, admin, config: join(root, path), folder: mkdtempSync(join(tmpdir(), "tickwire-test-")) });
+    Object.assign(server, { http, grpc, admin, config: join(ROOT, path), folder: temporaryFolder() });
     server.args = Object.entries(set).flatMap(([key, port]) => ["--set", `${key}=127.0.0.1:${port}`]).concat("--set", "drain.spread=500ms");
     await server.up();
     return server;
@@ -90,13 +86,8 @@ ${extra.replace(edition, "")}`,
 
   /** Starts the process and waits until it is ready. */
   async up() {
-    this.log = "";
-    const { path = binary, env } = this.program ?? {};
-    this.process = spawn(path, ["serve", "-c", this.config, ...(this.args ?? [])], { env, stdio: ["ignore", "pipe", "pipe"] });
-    this.exited = once(this.process, "exit");
-    for (const stream of [this.process.stdout, this.process.stderr]) {
-      stream.on("data", (chunk) => { this.log = (this.log + chunk).slice(-100_000); });
-    }
+    const { path = TICKWIRE, env } = this.program ?? {};
+    this.spawn(path, ["serve", "-c", this.config, ...(this.args ?? [])], { env });
     await eventually(() => fetch(`http://127.0.0.1:${this.admin}/readyz`).then((answer) => answer.ok), {
       what: "the server is ready",
       detail: () => this.log,
@@ -157,4 +148,9 @@ export function mint(claims) {
   const part = (value) => Buffer.from(JSON.stringify(value)).toString("base64url");
   const text = `${part({ alg: "HS256", typ: "JWT" })}.${part({ ...claims, exp: Math.floor(claims.exp) })}`;
   return `${text}.${createHmac("sha256", TOKEN_SECRET).update(text).digest("base64url")}`;
+}
+
+/** A token of a user, for an hour. */
+export function tokenOf(user, claims = {}) {
+  return mint({ sub: user, allow: ["*"], exp: Date.now() / 1000 + 3600, ...claims });
 }

@@ -1,7 +1,7 @@
 // Players move on a map that is cut into cells. The cells are states of a cluster, and each player gets only the changes of its own cell.
 import assert from "node:assert/strict";
 import { setTimeout as sleep } from "node:timers/promises";
-import { quantile, Usage } from "./machine.mjs";
+import { Usage, quantile } from "./machine.mjs";
 import { Player, StateClient } from "./states.mjs";
 import { each } from "./yjs.mjs";
 

@@ -7,7 +7,7 @@
 // As for the other measurements, the server has core 0 and the load has core 1, except for memory and for the cluster.
 import { fork } from "node:child_process";
 import { setTimeout as sleep } from "node:timers/promises";
-import { median, pin, Usage } from "./machine.mjs";
+import { Usage, median, pin } from "./machine.mjs";
 import { servers, startCluster } from "./servers.mjs";
 
 const { LOADS, RUNS = 3, SECONDS_EACH = 10, SERVERS = "Tickwire,y-websocket,Hocuspocus" } = process.env;

@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { setTimeout as sleep } from "node:timers/promises";
 import { Usage } from "./machine.mjs";
-import { cursor, cursorMessage, DocClient, Reader } from "./yjs.mjs";
+import { DocClient, Reader, cursor, cursorMessage } from "./yjs.mjs";
 
 /** Clients send back each new state of a cursor that they receive, as the providers of y-websocket and Hocuspocus do. */
 export default async function ({ server, clients, moves }) {

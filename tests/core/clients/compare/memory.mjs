@@ -1,7 +1,7 @@
 // The memory of open documents. Each has one idle client, and a text that was typed letter by letter.
 import assert from "node:assert/strict";
 import * as Y from "yjs";
-import { memoryAfter, Usage } from "./machine.mjs";
+import { Usage, memoryAfter } from "./machine.mjs";
 import { DocClient, each, typedText, updateMessage } from "./yjs.mjs";
 
 /** So many letters are sent at once. */

@@ -1,8 +1,7 @@
 // Starts the servers that are compared, with their default settings.
 import { spawn } from "node:child_process";
 import { connect } from "node:net";
-import { eventually } from "../../../support/js/eventually.mjs";
-import { freePorts, Server } from "../../../support/js/server.mjs";
+import { Server, eventually, freePorts, launchCluster, launchNode } from "../../../support/js/harness.mjs";
 
 const CONFIG = `
 [[socket]]
@@ -47,13 +46,7 @@ export const servers = {
 
 /** A cluster of Tickwire. */
 export async function startCluster(size) {
-  const mesh = await freePorts(size);
-  const seeds = JSON.stringify(mesh.map((port) => `127.0.0.1:${port}`));
-  const start = (port, index) => {
-    const settings = [`node.id=node-${index + 1}`, `listen.mesh=127.0.0.1:${port}`, "cluster.discovery=static", `cluster.seeds=${seeds}`];
-    return Server.start(CONFIG, settings.flatMap((setting) => ["--set", setting]));
-  };
-  const nodes = await Promise.all(mesh.map(start));
+  const nodes = await launchCluster(size, (member) => launchNode(CONFIG, member));
   const stop = () => Promise.all(nodes.map((node) => node.stop()));
   return { nodes: nodes.map((node) => ({ port: node.http, pid: node.process.pid })), stop };
 }

@@ -2,8 +2,8 @@
 import assert from "node:assert/strict";
 import { setTimeout as sleep } from "node:timers/promises";
 import * as Y from "yjs";
-import { quantile, Usage } from "./machine.mjs";
-import { DocClient, each, prepareTyping, Reader, typedText, updateMessage, WRITER } from "./yjs.mjs";
+import { Usage, quantile } from "./machine.mjs";
+import { DocClient, Reader, WRITER, each, prepareTyping, typedText, updateMessage } from "./yjs.mjs";
 
 const WARM_UP_SECONDS = 3;
 

@@ -1,9 +1,7 @@
 // TICKWIRE_PLAIN_BIN is a build without the feature `logic`, like a program from the template.
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { metric } from "../../streams/nodes.mjs";
-import { killAtExit } from "../../../support/js/programs.mjs";
-import { GENEROUS, formCluster, logged, operate, push, startNodes, until } from "../../../support/js/nodes.mjs";
+import { GENEROUS, formCluster, logged, metric, operate, push, startNodes, until } from "../../../support/js/harness.mjs";
 
 test("a node without engines reports the scripts of its cluster", async (t) => {
   const nodes = await startNodes(t, 3, GENEROUS);
@@ -11,7 +9,6 @@ test("a node without engines reports the scripts of its cluster", async (t) => {
   const version = await push(first, "watch", 'return { symbols = {"*"}, quote = function() end }');
   plain.program = { path: process.env.TICKWIRE_PLAIN_BIN ?? assert.fail("set TICKWIRE_PLAIN_BIN") };
   await plain.restart();
-  killAtExit(plain.process);
   await formCluster(nodes);
 
   await until("the metric", async () => await metric(plain, "tickwire_logic_unavailable", { script: "watch" }) === 1, [plain]);

@@ -3,12 +3,9 @@ import assert from "node:assert/strict";
 import { mkdirSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
-import { eventually } from "../../../support/js/eventually.mjs";
-import { freePorts } from "../../../support/js/server.mjs";
+import { Daemon, JAVA_OPTIONS, TOOLS, eventually, freePorts, metric, run, startNode, temporaryFolder } from "../../../support/js/harness.mjs";
 import { openConnection, tickLog } from "../behaviours.mjs";
 import { Kafka } from "../kafka.mjs";
-import { metric, startNode } from "../nodes.mjs";
-import { Daemon, JAVA_OPTIONS, TOOLS, run, temporaryFolder } from "../../../support/js/programs.mjs";
 
 const PAGE = readFileSync(new URL("../../../../docs/analytics.md", import.meta.url), "utf8");
 

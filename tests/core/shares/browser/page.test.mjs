@@ -1,8 +1,9 @@
 // The built-in page in Chromium, with shares on three nodes.
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { CHROMIUM, chromium } from "../../support/js/browser.mjs";
-import { KEY, NEW_YORK, calendar, fileWith, restartAll, same, startCluster, until } from "./market.mjs";
+import { CHROMIUM, chromium } from "../../../support/js/browser.mjs";
+import { fileWith, restartAll, same, until } from "../../../support/js/harness.mjs";
+import { KEY, NEW_YORK, calendar, startCluster } from "../market.mjs";
 
 const DAY_MS = 86_400_000;
 const dateIn = (days) => new Date(Date.now() + days * DAY_MS).toISOString().slice(0, 10);
