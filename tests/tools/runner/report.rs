@@ -46,7 +46,7 @@ fn without_successes(output: &str) -> String {
 pub(crate) fn other_suites(table: &Table) {
     println!("\nLeft out, because they need other programs. `make test-all` installs these, and runs all suites:");
     for suite in table.suites.iter().filter(|suite| suite.group == Group::WithTools) {
-        println!("  {:<12}{}", suite.name, suite.about);
+        println!("  {:<22}{}", suite.name, suite.about);
     }
     println!("Left out, because they take long:");
     for run in &table.long_runs {
