@@ -7,7 +7,7 @@ use tickwire_tests::{
     cluster::{Cluster, Plan, free_port},
     databases::{Database, Kind},
     network::Network,
-    versions::{LONG_JOIN_TIMEOUT, named, newest_release},
+    versions::{named, newest_release},
 };
 
 use crate::{
@@ -119,18 +119,15 @@ async fn sessions_survive_an_upgrade_and_a_rollback() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "make test-faults: needs version 0.3.0"]
-async fn sessions_survive_an_upgrade_from_0_3_0_and_a_rollback() {
-    upgrade_and_roll_back(named("0.3.0").program).await;
+#[ignore = "make test-faults: needs version 0.4.0"]
+async fn sessions_survive_an_upgrade_from_0_4_0_and_a_rollback() {
+    upgrade_and_roll_back(named("0.4.0").program).await;
 }
 
-/// Sessions and their messages move between both versions in both directions, with and without a connection. The test avoids two faults of version 0.3.0:
-///
-/// - It can lose a session that it hands to a node of the same version while it drains. So only the last node of the upgrade has sessions.
-/// - It can lose messages that are on their way while a session moves. So publishing pauses during a restart.
+/// Sessions and their messages move between both versions in both directions, with and without a connection. Publishing pauses during a restart.
 async fn upgrade_and_roll_back(old: PathBuf) {
     const DEVICES: usize = 18;
-    let (plan, nodes) = with_mqtt(Plan::new(3).with(&[LONG_JOIN_TIMEOUT]));
+    let (plan, nodes) = with_mqtt(Plan::new(3));
     let mut cluster = Cluster::start(plan).await;
     replace(&mut cluster, 2, old.clone()).await;
     let mut fleet = Fleet::start(DEVICES, &nodes).await;

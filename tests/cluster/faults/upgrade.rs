@@ -2,10 +2,11 @@
 
 use std::{process::Command, time::Duration};
 
-use serde_json::json;
+use serde_json::{Value, json};
 use tickwire_tests::{
-    binary,
-    cluster::{Place, Plan},
+    PUBLISH_KEY, binary,
+    cluster::{Cluster, Node, Place, Plan},
+    eventually,
     load::Seen,
     versions::{LONG_JOIN_TIMEOUT, Version, all_releases, named, newest_release},
 };
@@ -28,10 +29,43 @@ async fn older_versions_are_upgraded_and_rolled_back() {
     }
 }
 
-/// `echo` leaves a newline at the end of a secret. Version 0.2.0 takes it as a part of the secret, and newer versions do not. Nodes of both versions must
-/// still find each other, also when the newline is removed afterwards, and tokens that were signed before the upgrade stay valid.
+/// A node refuses the peers that it dials, and those that dial it. It serves all symbols although it hears their gossip.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "make test-faults: needs version 0.2.0 and HAProxy"]
+#[ignore = "make test-faults: needs all releases"]
+async fn nodes_before_0_4_0_are_refused() {
+    for old in ["0.1.0", "0.2.0", "0.3.0"].map(named) {
+        // Only the second node has the address of the other one at its start.
+        for (new, [first, second]) in [[binary(), old.program.clone()], [old.program, binary()]].into_iter().enumerate()
+        {
+            let mut cluster = Cluster::start(Plan { program: first, ..Plan::new(1) }).await;
+            cluster.program = second;
+            cluster.add(Place::free(), None);
+            cluster.ready(new).await;
+            let node = &cluster.nodes[new];
+            let cause = format!("node {} runs version {}", cluster.nodes[1 - new].name, old.name);
+            eventually("the refusal is logged", async || node.log().contains(&cause).then_some(())).await;
+            assert!(node.log().contains("upgrade one version at a time"), "{}", node.log_tail());
+            let refusals = async || node.metric("tickwire_mesh_refused_total", "reason=\"version\"").await;
+            eventually("gossip has led to further attempts", async || (refusals().await > 2.0).then_some(())).await;
+            assert_serves_alone(node).await;
+        }
+    }
+}
+
+async fn assert_serves_alone(node: &Node) {
+    assert_eq!(node.readiness().await, Ok(()));
+    let view = node.admin("/cluster").await.unwrap();
+    assert_eq!(view["members"].as_array().unwrap().len(), 1, "{view}");
+    let quotes: Value = (0..30).map(|number| json!({"symbol": format!("S{number}"), "bid": "1", "ask": "2"})).collect();
+    let request = reqwest::Client::new().post(node.url("/v1/quotes")).bearer_auth(PUBLISH_KEY).json(&quotes);
+    let report: Value = request.send().await.unwrap().json().await.unwrap();
+    assert_eq!(report["accepted"], 30, "{report}");
+}
+
+/// `echo` leaves a newline at the end of a secret, which version 0.2.0 took as a part of it. Its tokens stay valid, and nodes with such a secret find
+/// each other during an upgrade and while the newline is removed.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "make test-faults: needs all releases and HAProxy"]
 async fn secrets_that_end_in_a_newline_survive_an_upgrade() {
     const SECRET: &str = "a-secret-of-thirty-two-bytes-or-more-with-a-newline";
     /// Longer than the time after which a silent node is declared dead.
@@ -39,11 +73,8 @@ async fn secrets_that_end_in_a_newline_survive_an_upgrade() {
     let old = named("0.2.0");
     let [cluster_secret, token_secret] =
         ["cluster.secret", "auth.jwt.hs256_secret"].map(|setting| format!("{setting}={SECRET}\n"));
-    let plan = Plan { program: old.program.clone(), ..Plan::new(3).balanced() }.with(&[
-        &cluster_secret,
-        &token_secret,
-        LONG_JOIN_TIMEOUT,
-    ]);
+    let plan =
+        Plan { program: newest_release().program, ..Plan::new(3).balanced() }.with(&[&cluster_secret, &token_secret]);
     let mut scene = Scene::start("newline", plan).await;
     scene.publish_balanced();
     scene.watch_balanced().await;

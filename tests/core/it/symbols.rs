@@ -8,10 +8,10 @@ use serde_json::{Value, json};
 use tickwire_proto::v1::{self as pb, market_service_client::MarketServiceClient, subscribe_response::Message};
 use tickwire_tests::{
     PUBLISH_KEY, Process, Signal, TOKEN_SECRET,
-    cluster::{Cluster, Node, Place, Plan, free_port},
+    cluster::{Cluster, Node, Plan, free_port},
     eventually,
     socket::Socket,
-    soon, versions,
+    soon,
 };
 
 const SYMBOLS: [&str; 4] = ["ES=F", "EURUSD=X", "M&M", "^GSPC"];
@@ -161,44 +161,4 @@ async fn symbols_with_signs_cross_the_nodes_of_a_cluster() {
     let cluster = Cluster::start(Plan { balancer: None, ..Plan::new(2) }).await;
     accepted_at(&cluster.nodes[0], &names("^A&B=")).await;
     assert_eq!(cluster.same_values(&names("^A&B=")).await, [1; 30]);
-}
-
-/// The older node joins when such symbols exist already, as in a rollback.
-#[tokio::test]
-#[ignore = "make test-faults: needs version 0.3.0"]
-async fn symbols_with_signs_are_refused_while_a_node_of_0_3_0_is_linked() {
-    let mut cluster =
-        Cluster::start(Plan { balancer: None, ..Plan::new(1) }.with(&[versions::LONG_JOIN_TIMEOUT])).await;
-    accepted_at(&cluster.nodes[0], &names("^A")).await;
-    let epochs = async |node: &Node| {
-        let list = node.get("/v1/quotes").await.unwrap();
-        let quotes = list["quotes"].as_array().unwrap().iter();
-        quotes
-            .filter(|quote| quote["symbol"].as_str().unwrap().starts_with('^'))
-            .map(|quote| quote["epoch"].clone())
-            .collect::<Vec<_>>()
-    };
-    let before = epochs(&cluster.nodes[0]).await;
-
-    cluster.program = versions::named("0.3.0").program;
-    let older = cluster.add(Place::free(), None);
-    cluster.ready(older).await;
-    accepted_at(&cluster.nodes[older], &names("B")).await;
-    assert_eq!(cluster.same_values(&names("B")).await, [1; 30]);
-    let list = cluster.nodes[older].get("/v1/quotes").await.unwrap();
-    assert_eq!(list["quotes"].as_array().unwrap().len(), names("B").len(), "{list}");
-    let node = &cluster.nodes[0];
-    let rejected = &publish_at(node, &["B1", "^A1"]).await["rejected"][0];
-    assert_eq!((&rejected["index"], &rejected["code"]), (&json!(1), &json!("invalid_symbol")));
-    assert!(rejected["error"].as_str().unwrap().contains("node n2 has version 0.3.0 or older"), "{rejected}");
-    let stream = reqwest::get(node.url("/v1/stream?topics=ticker:ES=F")).await.unwrap().text().await.unwrap();
-    assert!(stream.contains("version 0.3.0 or older"), "{stream}");
-    for symbol in names("^NONE") {
-        assert_eq!(reqwest::get(node.url(&format!("/v1/quotes/{symbol}"))).await.unwrap().status(), 404);
-    }
-    assert!(!cluster.nodes[older].log().contains("malformed"), "{}", cluster.nodes[older].log_tail());
-
-    cluster.retire(older).await;
-    accepted_at(&cluster.nodes[0], &names("^A")).await;
-    assert_eq!(epochs(&cluster.nodes[0]).await, before);
 }

@@ -4,10 +4,9 @@ import { createHash } from "node:crypto";
 import { test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import {
-  Daemon, GENEROUS, PUBLISH_KEY, fileWith, formCluster, logged, logic, metric, operate, push, startNode, startNodes, temporaryFolder, until,
+  GENEROUS, PUBLISH_KEY, fileWith, formCluster, logged, logic, metric, operate, push, startNode, startNodes, temporaryFolder, until,
 } from "../../support/js/harness.mjs";
 import { ask, attempt, connect, enter } from "../../support/js/phoenix.mjs";
-import { binaryOf, needsRelease } from "../../support/js/releases.mjs";
 
 const ROOM = "room:lobby";
 const SETTINGS = `${GENEROUS}
@@ -305,38 +304,4 @@ test("with a store, the versions survive the end of all nodes", async (t) => {
   await change(nodes[2], "back", "stamp");
   await runs(nodes, old);
   assert.equal(await markAt(t, nodes[0]), "old");
-});
-
-test("a cluster with a node of 0.3.0 refuses a push, works otherwise, and takes the push after the upgrade", needsRelease("0.3.0"), async (t) => {
-  const program = binaryOf("0.3.0");
-  const nodes = await startNodes(t, 3, "");
-  const [n1, n2, old] = nodes;
-  await old.down();
-  const isReady = () => fetch(`http://127.0.0.1:${old.admin}/readyz`).then((answer) => answer.ok);
-  const release = await new Daemon(program, ["serve", "-c", old.config, ...old.args], isReady).up();
-  t.after(() => release.kill());
-  await formCluster(nodes);
-
-  const source = 'return { symbols = {"*"}, quote = function() end }';
-  assert.equal((await request(n1, "POST", "/logic/watch", source)).code, "logic_unsupported");
-  const { code, stderr } = await logic(n2, "push", fileWith("watch.luau", source));
-  assert.equal(code, 1);
-  assert.match(stderr, /the node n3 runs a version without scripts; upgrade all nodes first/);
-  assert.deepEqual(await listed(n1), []);
-
-  const clients = nodes.map((node) => connect(t, node, "ann"));
-  const tickers = await Promise.all(clients.map((client) => client.join("ticker:EURUSD")));
-  const rooms = await Promise.all(clients.map((client) => client.join(ROOM)));
-  for (const [index, node] of nodes.entries()) {
-    await node.publish({ symbol: "EURUSD", bid: `1.${index}`, ask: "2" });
-    await node.broadcast(ROOM, "news", { index });
-    await until("the quote on all nodes", () => tickers.every((ticker) => ticker.of("update").at(-1)?.bid === `1.${index}`), nodes);
-    await until("the message on all nodes", () => rooms.every((room) => room.of("news").at(-1)?.index === index), nodes);
-  }
-
-  await release.kill("SIGTERM");
-  await old.up();
-  await formCluster(nodes);
-  await push(n1, "watch", source);
-  await until("the script on the upgraded node", () => metric(old, "tickwire_logic_share", { script: "watch" }), nodes);
 });

@@ -33,8 +33,6 @@ const LATENESS_MAX: Duration = Duration::from_millis(20);
 const FIX_PORT_CLOSED: &str =
     "start the node there, or correct the address: it must match listen.mesh and cluster.advertise of that node";
 const FIX_UNREACHABLE: &str = "allow TCP to this port in the firewall, or set cluster.advertise of that node to an address that its peers can reach";
-const FIX_NO_CALLBACK: &str =
-    "set cluster.advertise of this node to an address that its peers can reach, and allow TCP to it in the firewall";
 const FIX_LEADS_BACK: &str = "discovery must list the nodes themselves, not a load balancer: in Kubernetes, name a headless service (clusterIP: None)";
 
 /// The result of an attempt to dial an address.
@@ -42,8 +40,6 @@ const FIX_LEADS_BACK: &str = "discovery must list the nodes themselves, not a lo
 pub(crate) enum DialOutcome {
     /// A link was established.
     Linked(NodeId),
-    /// The peer has to open the link, and knows now that this node is there.
-    CallbackRequested(NodeId),
     /// There is a link to that peer already, or another attempt is about to open one.
     AlreadyLinked(NodeId),
     /// The address leads to this node.
@@ -80,9 +76,6 @@ pub(crate) async fn dial(context: &TaskContext, address: SocketAddr) -> DialOutc
     let mesh = &context.mesh;
     match outcome {
         DialOutcome::Linked(_) | DialOutcome::AlreadyLinked(_) => mesh.link_failures.lock().remove(address),
-        DialOutcome::CallbackRequested(_) => {
-            mesh.report_no_link(address, "the node there has not connected back".to_owned(), FIX_NO_CALLBACK);
-        }
         DialOutcome::ThisNode => {
             mesh.discovery.add_own(address);
             if mesh.may_hide_peers(address) {
@@ -181,13 +174,10 @@ async fn shake_hands(
             stream.refuse(Refusal::Linked).await;
             Err(DialOutcome::AlreadyLinked(peer.info.node))
         }
-        Ok(peer) if context.mesh.may_open_link_to(&peer.info) => open_link(context, stream, peer, address).await,
-        Ok(peer) => Err(request_callback(context, stream, peer, address).await),
+        Ok(peer) => open_link(context, stream, peer, address).await,
         Err(failure) => {
             let outcome = failed(context, &failure, address);
-            if let HandshakeError::Refused(refusal) = failure {
-                stream.refuse(refusal).await;
-            }
+            handshake::abort(context, stream, failure).await;
             Err(outcome)
         }
     }
@@ -208,24 +198,11 @@ fn outcome_of(failure: &HandshakeError) -> DialOutcome {
         HandshakeError::Refused(Refusal::Incarnation) => DialOutcome::Failed,
         // The goodbye may be lost. One of the next attempts finds the port closed.
         HandshakeError::RefusedByPeer(Refusal::Leaving) => DialOutcome::Failed,
-        HandshakeError::Refused(_) | HandshakeError::RefusedByPeer(_) | HandshakeError::Certificate(_) => {
-            DialOutcome::Refused
-        }
+        HandshakeError::Refused(_)
+        | HandshakeError::RefusedByPeer(_)
+        | HandshakeError::TooOld(_)
+        | HandshakeError::Certificate(_) => DialOutcome::Refused,
         HandshakeError::Broken(_) | HandshakeError::Timeout => DialOutcome::Failed,
-    }
-}
-
-/// The peer has the lower name and accepts no link from this node, so it has to open the link. This connection only proves to it that this node is there.
-async fn request_callback(
-    context: &TaskContext,
-    mut stream: PeerStream,
-    peer: AuthenticatedPeer,
-    address: SocketAddr,
-) -> DialOutcome {
-    let proved = handshake::prove(&context.mesh, &mut stream, Role::Dialler, &peer.transcript);
-    match tokio::time::timeout(HANDSHAKE_TIMEOUT, proved).await.unwrap_or(Err(HandshakeError::Timeout)) {
-        Ok(()) => DialOutcome::CallbackRequested(peer.info.node),
-        Err(failure) => failed(context, &failure, address),
     }
 }
 

@@ -93,13 +93,6 @@ impl DialSchedule {
         }
     }
 
-    /// A node has asked this node to open the link. It is dialled at once.
-    pub(crate) fn callback_requested(&mut self, now: Instant, by: &NodeInfo) {
-        let target = self.target(now, by.address);
-        (target.name, target.last_used, target.next_dial, target.failures) =
-            (Some(Arc::clone(&by.node.name)), now, now, 0);
-    }
-
     /// Dials a known address at once, because something has changed there.
     pub(crate) fn dial_now(&mut self, now: Instant, address: SocketAddr) {
         if let Some(target) = self.targets.get_mut(&address) {
@@ -209,7 +202,7 @@ impl DialTarget {
     /// Records the result of an attempt to reach the address.
     fn note(&mut self, now: Instant, outcome: &DialOutcome) {
         match outcome {
-            DialOutcome::Linked(node) | DialOutcome::CallbackRequested(node) | DialOutcome::AlreadyLinked(node) => {
+            DialOutcome::Linked(node) | DialOutcome::AlreadyLinked(node) => {
                 self.name = Some(Arc::clone(&node.name));
                 self.last_used = now;
                 self.contacted(Contact::Node);

@@ -72,7 +72,7 @@ pub(crate) fn forward(mesh: &Mesh, from: &Link, route: Route, run: Run) {
         return;
     }
     let links = mesh.links.load();
-    let to = links.get(&target).filter(|link| link.is_direct() && link.peer.capabilities.forward);
+    let to = links.get(&target).filter(|link| link.is_direct());
     if step == RouteStep::Close {
         // The other end would never learn of a lost one, because an indirect link has no heartbeats.
         if let Some(to) = to {

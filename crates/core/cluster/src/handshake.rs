@@ -10,7 +10,8 @@ use tonic::{Streaming, transport::Channel};
 
 use crate::{
     membership::NodeInfo,
-    mesh::Mesh,
+    membership_task::Event,
+    mesh::{Mesh, TaskContext},
     proof::{Role, Transcript, transcript},
     sending::Outgoing,
     wire,
@@ -50,6 +51,9 @@ pub(crate) enum HandshakeError {
     /// This node rejects the peer.
     #[error("rejected by this node: {}", wire::reason(*.0))]
     Refused(Refusal),
+    /// This node rejects the peer for its version.
+    #[error("node {} runs version {}, but this node needs peers of 0.4.0 or later", .0.node.name, .0.version)]
+    TooOld(Box<NodeInfo>),
     /// The peer rejects this node.
     #[error("rejected by the peer: {}", wire::reason(*.0))]
     RefusedByPeer(Refusal),
@@ -69,6 +73,7 @@ impl HandshakeError {
     pub(crate) const fn reason(&self) -> &'static str {
         match self {
             Self::Refused(refusal) | Self::RefusedByPeer(refusal) => wire::reason(*refusal),
+            Self::TooOld(_) => wire::reason(Refusal::Version),
             Self::Certificate(_) => "certificate",
             Self::Broken(_) => "broken",
             Self::Timeout => "silent",
@@ -135,8 +140,7 @@ pub(crate) async fn initiate(
         return Err(HandshakeError::Refused(Refusal::Secret));
     }
     mesh.trust_session(&reply.hello);
-    mesh.check_peer(&info).map_err(HandshakeError::Refused)?;
-    Ok(AuthenticatedPeer { info, transcript })
+    admit(mesh, info, transcript)
 }
 
 /// The second half of the dialler's side. For the second stream of a link, this is the whole handshake.
@@ -169,8 +173,27 @@ pub(crate) async fn respond(
         return Err(HandshakeError::Refused(Refusal::Secret));
     }
     mesh.trust_session(&first.hello);
-    mesh.check_peer(&info).map_err(HandshakeError::Refused)?;
-    Ok(AuthenticatedPeer { info, transcript })
+    admit(mesh, info, transcript)
+}
+
+fn admit(mesh: &Mesh, info: NodeInfo, transcript: Transcript) -> Result<AuthenticatedPeer, HandshakeError> {
+    match mesh.check_peer(&info) {
+        Ok(()) => Ok(AuthenticatedPeer { info, transcript }),
+        Err(Refusal::Version) => Err(HandshakeError::TooOld(Box::new(info))),
+        Err(refusal) => Err(HandshakeError::Refused(refusal)),
+    }
+}
+
+/// Ends a failed handshake. A peer that this node rejects learns the reason.
+pub(crate) async fn abort(context: &TaskContext, stream: PeerStream, failure: HandshakeError) {
+    match failure {
+        HandshakeError::Refused(refusal) => stream.refuse(refusal).await,
+        HandshakeError::TooOld(peer) => {
+            context.report(Event::PeerTooOld { peer: *peer }).await;
+            stream.refuse(Refusal::Version).await;
+        }
+        _ => {}
+    }
 }
 
 /// Confirms the handshake.

@@ -40,9 +40,9 @@ impl HeartbeatSchedule {
         Self { start, last_packet: now, next_ping: Some(now), can_rest: false, is_idle: false, interval: INTERVAL }
     }
 
-    /// The stream for bulk data. Peers of version 0.2.0 break it if it rests.
-    pub(crate) fn bulk(start: Instant, now: Instant, can_rest: bool) -> Self {
-        Self { start, last_packet: now, next_ping: None, can_rest, is_idle: false, interval: INTERVAL }
+    /// The stream for bulk data.
+    pub(crate) fn bulk(start: Instant, now: Instant) -> Self {
+        Self { start, last_packet: now, next_ping: None, can_rest: true, is_idle: false, interval: INTERVAL }
     }
 
     /// When the next heartbeat is due, if nothing else is sent before.
@@ -161,13 +161,11 @@ mod tests {
     }
 
     #[test]
-    fn idle_bulk_stream_rests_if_the_peer_knows_that() {
+    fn idle_bulk_stream_rests() {
         let start = Instant::now();
-        let idle = heartbeats(HeartbeatSchedule::bulk(start, start, true), start, &[13.0], 26.0);
+        let idle = heartbeats(HeartbeatSchedule::bulk(start, start), start, &[13.0], 26.0);
         let times = [(1.0, false), (2.0, true), (12.0, true), (14.0, false), (15.0, true), (25.0, true)];
         assert_eq!(idle, times.map(|(time, rests)| (time, false, rests)));
-        let old = heartbeats(HeartbeatSchedule::bulk(start, start, false), start, &[], 3.0);
-        assert_eq!(old, [1.0, 2.0, 3.0].map(|time| (time, false, false)));
     }
 
     #[test]

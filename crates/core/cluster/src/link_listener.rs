@@ -21,6 +21,7 @@ use hyper_util::{
     rt::{TokioIo, TokioTimer},
     service::TowerToHyperService,
 };
+use tickwire_faults::{MeshMutation, mutated};
 use tickwire_proto::mesh::v1::{
     Packet, Refusal,
     link_server::{Link, LinkServer},
@@ -33,7 +34,6 @@ use tower::ServiceExt as _;
 use crate::{
     handshake::{self, AuthenticatedPeer, Connection, HANDSHAKE_TIMEOUT, HandshakeError, PeerStream},
     link::{self, LinkEnd},
-    membership_task::Event,
     mesh::{Executor, TaskContext},
     network::{Duplex, Listener},
     proof::{Role, Transcript},
@@ -207,21 +207,15 @@ async fn handle_stream(context: TaskContext, mut stream: PeerStream, accepted: A
             accept_link(&context, stream, peer, &accepted).await;
         }
         // Both nodes may open a link at the same time. The one with the lower name decides which of the two links begins.
-        Ok(StreamPurpose::Link(peer)) if peer.info.opens_any_link() => match context.mesh.reserve_dial(&peer.info.node)
-        {
-            Some(_reservation) => accept_link(&context, stream, peer, &accepted).await,
-            None => stream.refuse(Refusal::Linked).await,
+        Ok(StreamPurpose::Link(peer)) => match context.mesh.reserve_dial(&peer.info.node) {
+            Some(_reservation) if !mutated(MeshMutation::OnlyLowerNameOpens) => {
+                accept_link(&context, stream, peer, &accepted).await
+            }
+            _ => stream.refuse(Refusal::Linked).await,
         },
-        Ok(StreamPurpose::Link(peer)) => {
-            let _ = handshake::welcome(&stream).await;
-            context.report(Event::CallbackRequested { by: peer.info }).await;
-            stream.finish().await;
-        }
         Err(failure) => {
             context.mesh.report_rejected(&failure, accepted.from);
-            if let HandshakeError::Refused(refusal) = failure {
-                stream.refuse(refusal).await;
-            }
+            handshake::abort(&context, stream, failure).await;
         }
     }
 }

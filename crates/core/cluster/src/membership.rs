@@ -10,6 +10,8 @@
 //!
 //! Evidence can be wrong. A node is alive again as soon as this node or a ready peer has a link to it.
 //!
+//! A node that is too old for a link counts as dead, whatever gossip and peers say.
+//!
 //! An incarnation is a start time, so a restart gives an earlier one if the clock was set back. An earlier incarnation is therefore accepted once no
 //! living node has its name, unless it has said goodbye.
 //!
@@ -54,9 +56,9 @@ pub(crate) struct NodeInfo {
 }
 
 impl NodeInfo {
-    /// Whether a link with this node can be opened from both sides.
-    pub(crate) fn opens_any_link(&self) -> bool {
-        self.capabilities.open && !mutated(MeshMutation::OnlyLowerNameOpens)
+    /// Whether the node has version 0.3.0 or older. Its hello can overrule the version, which a program that uses this crate chooses freely.
+    pub(crate) fn is_too_old(&self) -> bool {
+        !self.capabilities.baseline && ["0.1.", "0.2.", "0.3."].iter().any(|old| self.version.starts_with(old))
     }
 }
 
@@ -136,9 +138,11 @@ impl Membership {
         Ok(())
     }
 
-    /// A node has authenticated itself and is about to be linked. Its earlier incarnations are dead.
+    /// A node has authenticated itself, but gets no link. Its earlier incarnations are dead.
     pub(crate) fn node_seen(&mut self, now: Instant, info: &NodeInfo) {
-        self.entry(now, info);
+        if let Some(record) = self.entry(now, info).filter(|record| !record.linked) {
+            record.info = info.clone();
+        }
         self.evaluate(now);
     }
 
@@ -236,7 +240,7 @@ impl Membership {
             }
             // The state that the node sends on its link is newer.
             if !record.linked {
-                record.info = info;
+                record.info = NodeInfo { capabilities: record.info.capabilities, ..info };
             }
         }
         self.evaluate(now);
@@ -406,6 +410,8 @@ impl NodeRecord {
         };
         self.liveness = match self.liveness {
             Liveness::Left(since) => Liveness::Left(since),
+            Liveness::Dead(since) if self.info.is_too_old() => Liveness::Dead(since),
+            _ if self.info.is_too_old() => Liveness::Dead(now),
             _ if is_reachable => Liveness::Alive,
             Liveness::Alive if has_witness || self.is_port_closed || (is_silent && is_recovered) => Liveness::Dead(now),
             liveness => liveness,

@@ -45,8 +45,8 @@ pub(crate) enum Event {
     LinkDown { link: Arc<Link>, end: LinkEnd },
     /// A peer reports its state, its links or its shutdown.
     Notice { from: NodeId, notice: Notice },
-    /// A peer asks this node to open the link.
-    CallbackRequested { by: NodeInfo },
+    /// A peer was refused for its version.
+    PeerTooOld { peer: NodeInfo },
     /// A connection to this address was accepted.
     PortOpen { address: SocketAddr },
     /// A node that was dialled at another address advertises this one.
@@ -175,11 +175,9 @@ impl MembershipTask {
             Event::LinkUp { link, ready } => self.link_up(link, ready),
             Event::LinkDown { link, end } => self.link_down(&link, &end),
             Event::Notice { from, notice } => self.handle_notice(&from, notice),
-            Event::CallbackRequested { by } => {
-                self.membership.node_seen(now, &by);
-                self.schedule.callback_requested(now, &by);
+            Event::PeerTooOld { peer } => {
+                self.membership.node_seen(now, &peer);
                 self.publish();
-                self.drop_stale_links();
             }
             Event::PortOpen { address } => self.schedule.port_open(address),
             Event::AddressAdvertised { address } => self.add_candidates(std::iter::once(address)),
@@ -305,7 +303,7 @@ impl MembershipTask {
         let (mesh, view) = (&self.context.mesh, self.context.mesh.view.load());
         for node in self.indirect.due(now, &view).into_iter().filter(|node| mesh.has_lower_name(node)) {
             let peers = self.membership.peers_linked_with(&node).filter_map(|peer| self.links.get(peer));
-            let able: Vec<_> = peers.filter(|link| link.is_direct() && link.peer.capabilities.forward).collect();
+            let able: Vec<_> = peers.filter(|link| link.is_direct()).collect();
             if let Some(through) = fastrand::choice(able) {
                 self.context.tasks.spawn(indirect::open(self.context.clone(), node, Arc::clone(through)));
             }
@@ -421,7 +419,7 @@ impl MembershipTask {
 
     /// The zones of the linked nodes that pass broadcasts on. A node that is not ready may end soon, or does not know its subscribers yet.
     fn relays(&self, view: &View) -> HashMap<NodeId, Arc<str>> {
-        let relays = self.links.values().filter(|link| link.is_direct() && link.peer.capabilities.relay);
+        let relays = self.links.values().filter(|link| link.is_direct());
         let ready = relays
             .filter_map(|link| view.member(&link.peer.node))
             .filter(|member| member.linked && member.state == MemberState::Ready);

@@ -211,6 +211,9 @@ impl Mesh {
         if self.is_leaving.load(Ordering::Acquire) {
             return Err(Refusal::Leaving);
         }
+        if peer.is_too_old() {
+            return Err(Refusal::Version);
+        }
         let is_stale = |known: &Member| known.node.name == peer.node.name && known.node > peer.node;
         if self.view.load().members().iter().any(is_stale) {
             return Err(Refusal::Incarnation);
@@ -258,11 +261,6 @@ impl Mesh {
 
     pub(crate) fn has_lower_name(&self, peer: &NodeId) -> bool {
         self.config.node.name < peer.name
-    }
-
-    /// Whether this node may open the link to a peer. Otherwise it can only request a callback.
-    pub(crate) fn may_open_link_to(&self, peer: &NodeInfo) -> bool {
-        self.has_lower_name(&peer.node) || peer.opens_any_link()
     }
 
     /// Reserves a peer for one attempt. `None` if another attempt has it.

@@ -253,27 +253,27 @@ impl Peers for Cluster {
     }
 
     fn confirms_interest(&self, node: &NodeId) -> bool {
-        self.mesh.links.load().get(node).is_some_and(|link| link.peer.capabilities.confirm)
+        self.mesh.links.load().contains_key(node)
     }
 
     fn shares_topics(&self, node: &NodeId) -> bool {
-        self.mesh.links.load().get(node).is_some_and(|link| link.peer.capabilities.state)
+        self.mesh.links.load().contains_key(node)
     }
 
     fn knows_extended_symbols(&self, node: &NodeId) -> bool {
-        self.mesh.links.load().get(node).is_some_and(|link| link.peer.capabilities.symbols)
+        self.mesh.links.load().contains_key(node)
     }
 
     fn attracts_symbols(&self, node: &NodeId) -> bool {
-        self.mesh.links.load().get(node).is_some_and(|link| link.peer.capabilities.attract)
+        self.mesh.links.load().contains_key(node)
     }
 
     fn hands_over_sessions(&self, node: &NodeId) -> bool {
-        self.mesh.links.load().get(node).is_some_and(|link| link.peer.capabilities.sessions)
+        self.mesh.links.load().contains_key(node)
     }
 
     fn knows_trades(&self, node: &NodeId) -> Option<bool> {
-        self.mesh.links.load().get(node).map(|link| link.peer.capabilities.trades)
+        self.mesh.links.load().contains_key(node).then_some(true)
     }
 
     fn knows_books(&self, node: &NodeId) -> Option<bool> {
@@ -281,7 +281,7 @@ impl Peers for Cluster {
     }
 
     fn keeps_scripts(&self, node: &NodeId) -> bool {
-        self.mesh.links.load().get(node).is_some_and(|link| link.peer.capabilities.logic)
+        self.mesh.links.load().contains_key(node)
     }
 
     fn lacks_request(&self, node: &NodeId, number: u32) -> bool {

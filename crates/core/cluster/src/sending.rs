@@ -62,7 +62,7 @@ impl LinkStream {
     fn packets(self) -> impl Stream<Item = Packet> {
         let Self { link, is_bulk, started } = self;
         let mut heartbeats = match is_bulk {
-            true => HeartbeatSchedule::bulk(started, Instant::now(), link.peer.capabilities.rest),
+            true => HeartbeatSchedule::bulk(started, Instant::now()),
             false => HeartbeatSchedule::urgent(started, Instant::now()),
         };
         // The timer may fire too early, because it costs less than one that follows each packet.

@@ -20,7 +20,6 @@ use tickwire_pubsub::{
 };
 use tickwire_quotes::unstable::{BookBudget, book_of};
 
-pub(crate) use self::ownership::Needs;
 use crate::{
     JoinSnapshot, Latest, MarketConfig, Moment, OutOfOrder, PublisherMark, Quote, Rejection, Resume, Sides, Since,
     State, Status, Symbol, TapUpdate, TradesConfig,

@@ -46,7 +46,6 @@ use crate::{
     aggregator::{Aggregator, SymbolBudget},
     batch::FullReport,
     metrics,
-    older_nodes::{OlderNodeError, SymbolCheck, knows},
     ownership::{Directory, Entrance, Owner},
     shard::{Outcome, Shard, ShardPublisher, open_epoch},
 };
@@ -184,7 +183,6 @@ impl Market {
     fn offer_as<R: From<FullReport> + 'static>(&self, batch: Batch, awaits_bars: bool) -> Answer<R> {
         let BatchParts { mut quotes, mut rejected, publisher, .. } = batch.into();
         if !self.0.members.is_lone() {
-            self.reject_for_older_nodes(&mut quotes, &mut rejected);
             self.0.attraction.count(quotes.len());
         } else if self.upstream().is_some() {
             let refused = |quote: Indexed| Rejected { index: quote.index, rejection: Rejection::not_at_edge() };
@@ -226,33 +224,6 @@ impl Market {
         }))
     }
 
-    fn reject_for_older_nodes(&self, quotes: &mut Vec<Indexed>, rejected: &mut Vec<Rejected>) {
-        let symbols = SymbolCheck::new(&*self.0.publisher.peers);
-        // For many quotes, it is quicker to ask the nodes than to read the symbols.
-        if quotes.len() > 16 && symbols.older_node().is_none() {
-            return;
-        }
-        quotes.retain(|Indexed { index, quote }| {
-            let Err(error) = symbols.check(quote.symbol()) else { return true };
-            rejected.push(Rejected { index: *index, rejection: error.into() });
-            false
-        });
-    }
-
-    /// Checks that all nodes of the cluster know the characters of a symbol. Otherwise its quotes and joins are refused.
-    ///
-    /// # Errors
-    /// If the symbol has `^`, `=` or `&`, and a linked node has version 0.3.0 or older.
-    pub fn check_symbol(&self, symbol: &Symbol) -> Result<(), OlderNodeError> {
-        SymbolCheck::new(&*self.0.publisher.peers).check(symbol)
-    }
-
-    /// Whether a node can read an answer that has this symbol. A node up to version 0.3.0 drops a whole list for one name with `^`, `=` or `&`.
-    #[must_use]
-    pub fn is_readable_by(&self, node: &tickwire_pubsub::NodeId, symbol: &Symbol) -> bool {
-        node == self.0.members.local() || crate::older_nodes::knows(&*self.0.publisher.peers, node, symbol)
-    }
-
     /// Applies the quotes of symbols that this node owns.
     fn ingest_local(&self, quotes: &[Indexed], entrance: Entrance) -> Outcome {
         self.ingest_unless(quotes, entrance, &|| false)
@@ -282,7 +253,7 @@ impl Market {
     /// If the owner does not answer in time, the result is the last value known to this node, marked stale.
     pub fn join(&self, request: JoinRequest) -> Answer<Result<JoinSnapshot, JoinRefusal>> {
         let JoinRequest { symbol, since, merge_missed } = request;
-        if !self.0.config.symbols.take(&symbol) || self.check_symbol(&symbol).is_err() {
+        if !self.0.config.symbols.take(&symbol) {
             return Answer::Ready(Err(JoinRefusal::UnknownSymbol));
         }
         if let Some(upstream) = self.upstream() {
@@ -326,12 +297,6 @@ impl Market {
             if shard.owner(symbol) == Owner::This && !shard.is_withheld(symbol) {
                 let latest = shard.latest(symbol.as_str(), self.0.publisher.clock.now());
                 return Answer::Ready(latest.ok_or(LatestError::UnknownSymbol));
-            }
-            // An older node owns no symbol that it cannot read, and gives no answer about it.
-            if matches!(shard.owner(symbol), Owner::Other(owner) if !knows(&*self.0.publisher.peers, &owner, symbol))
-                && !shard.is_claimed(symbol)
-            {
-                return Answer::Ready(Err(LatestError::UnknownSymbol));
             }
         }
         let (market, symbol) = (self.clone(), symbol.clone());

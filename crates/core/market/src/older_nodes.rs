@@ -1,13 +1,8 @@
-//! Keeps symbols with `^`, `=` or `&` away from nodes up to version 0.3.0. Such a node closes the link on which one of them arrives.
+//! Released items that kept symbols with `^`, `=` or `&` away from nodes up to version 0.3.0. Such nodes can no longer join a cluster.
 
-mod wire;
+use tickwire_pubsub::NodeId;
 
-use std::cell::OnceCell;
-
-use bytes::Bytes;
-use tickwire_pubsub::{NodeId, Peers};
-
-use crate::{Rejection, Symbol};
+use crate::{Market, Rejection, Symbol};
 
 /// A symbol cannot be used, because a node of the cluster does not know one of its characters.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -26,41 +21,18 @@ impl From<OlderNodeError> for Rejection {
     }
 }
 
-/// Whether a symbol has a character that nodes up to version 0.3.0 refuse.
-fn is_extended(symbol: &[u8]) -> bool {
-    symbol.iter().any(|byte| matches!(byte, b'^' | b'=' | b'&'))
-}
-
-/// Whether a linked node accepts a symbol.
-pub(crate) fn knows(peers: &dyn Peers, node: &NodeId, symbol: &Symbol) -> bool {
-    !is_extended(symbol.as_str().as_bytes()) || peers.knows_extended_symbols(node)
-}
-
-/// Checks symbols against the linked nodes. It asks for the nodes once, and only if a symbol needs it.
-pub(crate) struct SymbolCheck<'a> {
-    peers: &'a dyn Peers,
-    older_node: OnceCell<Option<NodeId>>,
-}
-
-impl<'a> SymbolCheck<'a> {
-    pub(crate) fn new(peers: &'a dyn Peers) -> Self {
-        Self { peers, older_node: OnceCell::new() }
+impl Market {
+    /// Checks that all nodes of the cluster know the characters of a symbol.
+    ///
+    /// # Errors
+    /// Never. The result remains for programs that were written for earlier versions.
+    pub fn check_symbol(&self, _symbol: &Symbol) -> Result<(), OlderNodeError> {
+        Ok(())
     }
 
-    pub(crate) fn check(&self, symbol: &Symbol) -> Result<(), OlderNodeError> {
-        if !is_extended(symbol.as_str().as_bytes()) {
-            return Ok(());
-        }
-        self.older_node().map_or(Ok(()), |node| Err(OlderNodeError { symbol: symbol.clone(), node: node.clone() }))
+    /// Whether a node can read an answer that has this symbol. Every node can.
+    #[must_use]
+    pub fn is_readable_by(&self, _node: &NodeId, _symbol: &Symbol) -> bool {
+        true
     }
-
-    pub(crate) fn older_node(&self) -> Option<&NodeId> {
-        let find = || self.peers.nodes().into_iter().find(|node| !self.peers.knows_extended_symbols(node));
-        self.older_node.get_or_init(find).as_ref()
-    }
-}
-
-/// A message of the market as a node can read it. An older node can join when such symbols exist already, for example in a rollback.
-pub(crate) fn readable_by(peers: &dyn Peers, node: &NodeId, message: Bytes) -> Bytes {
-    if peers.knows_extended_symbols(node) { message } else { wire::without_extended_symbols(message) }
 }

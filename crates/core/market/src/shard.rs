@@ -96,7 +96,6 @@ impl ShardPublisher {
 
     /// Sends a message to the market of another node. Lost messages are counted.
     pub(crate) fn send(&self, peer: &NodeId, lane: Lane, message: bytes::Bytes) -> Result<(), SendError> {
-        let message = crate::older_nodes::readable_by(&*self.peers, peer, message);
         self.peers.send(peer, lane, Part::Market, message).inspect_err(|error| {
             metrics::message_unsent();
             tracing::debug!(%peer, %error, "message to the market of another node was not sent");

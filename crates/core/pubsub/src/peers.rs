@@ -81,6 +81,9 @@ pub enum RequestError {
 ///
 /// While a link lasts, messages and requests of one lane to one node arrive once and in the order of the calls. If the link breaks, those that were
 /// on their way may or may not have arrived.
+///
+/// Every peer knows extended symbols, trades, scripts and the handover of sessions. The questions about them remain for programs that were
+/// written for earlier versions.
 pub trait Peers: Send + Sync + Debug {
     /// The nodes with a working link.
     fn nodes(&self) -> Vec<NodeId>;

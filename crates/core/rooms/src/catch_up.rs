@@ -107,16 +107,12 @@ impl Rooms {
             Err(error) => is_home && *error == CallError::Request(RequestError::Unreachable),
         });
         let copies: Vec<_> = answers.into_iter().flatten().collect();
-        // A node of version 0.3.0 does not name binary messages, so the gaps that they leave say nothing.
-        let has_older_node = copies.iter().any(|copy| copy.coverage == Coverage::Unknown);
         self.deliver_relayed(cluster);
         let mut state = round.room.state.lock();
         let (history, replica) = state.parts();
-        // Such a node does not say whether it knows yet that it is the home. So it gets each offer a second time.
-        replica.is_offer_unanswered = !replica.is_offer_unanswered && !is_home && round.had_news && has_older_node;
-        round.has_succeeded = has_succeeded && !replica.is_offer_unanswered;
+        round.has_succeeded = has_succeeded;
         let until = round.request.known.newest();
-        let has_gained = self.merge(cluster, history, replica, Findings { copies, saved }, until, has_older_node);
+        let has_gained = self.merge(cluster, history, replica, Findings { copies, saved }, until);
         replica.is_live = replica.subscription.is_some();
         let is_news = is_home && (has_gained || round.had_news) && !mutated(RoomMutation::FollowersUninformed);
         let news = is_news.then(|| RoomNews::Sent { topic: history.topic.clone(), known: replica.seen.clone() });
@@ -143,7 +139,6 @@ impl Rooms {
         replica: &mut Replica,
         Findings { copies, saved }: Findings,
         mut until: Stamp,
-        allows_gaps: bool,
     ) -> bool {
         let now = self.host.now();
         let was_empty = history.len() == 0;
@@ -190,7 +185,7 @@ impl Rooms {
             None if replica.is_live => {}
             None => replica.delivered = replica.seen.newest(),
         }
-        replica.release(until, allows_gaps, &cluster.outlet);
+        replica.release(until, false, &cluster.outlet);
         has_gained
     }
 

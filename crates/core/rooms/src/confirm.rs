@@ -8,10 +8,7 @@ use futures_util::{
     stream::FuturesUnordered,
 };
 use tickwire_faults::mutated;
-use tickwire_pubsub::{
-    NodeId, Stamp, Topic,
-    requests::{CallError, PeerClient},
-};
+use tickwire_pubsub::{NodeId, Stamp, Topic, requests::PeerClient};
 
 use super::{
     PublishError, RoomMutation, Rooms,
@@ -101,10 +98,9 @@ async fn find_witness(peers: PeerClient, topic: Topic, until: Stamp, followers: 
         }
         while let Some((node, answer)) = answers.next().await {
             match answer {
-                // A node of version 0.3.0 does not know the request. But it has received all that was before the request in the lane.
-                Ok(Coverage::Complete) | Err(CallError::NotUnderstood) => return Ok(Some(node)),
+                Ok(Coverage::Complete) => return Ok(Some(node)),
                 Ok(Coverage::Unwanted) => {}
-                Ok(Coverage::Incomplete | Coverage::Unknown) | Err(_) => result = Err(PublishError::Timeout),
+                Ok(Coverage::Incomplete) | Err(_) => result = Err(PublishError::Timeout),
             }
         }
     }

@@ -49,7 +49,7 @@ pub struct Sender {
 }
 
 impl Sender {
-    /// The message comes from a store, or from the history of a node of version 0.3.0.
+    /// The message comes from a store.
     pub const UNKNOWN: Self = Self { node: 0, channel: 0 };
 
     /// The sender is not a member.

@@ -155,11 +155,11 @@ impl Rooms {
     fn forwarded(&self, request: PublishToRoom, answer: Result<Published, CallError>) -> Result<(), PublishError> {
         let cluster = self.in_cluster();
         match answer {
-            Ok(Published::Sent(Some((stamp, ts)))) if !mutated(RoomMutation::ForwardedMessageNotKept) => {
+            Ok(Published::Sent(stamp, ts)) if !mutated(RoomMutation::ForwardedMessageNotKept) => {
                 self.keep_forwarded(cluster, request, stamp, ts);
                 Ok(())
             }
-            Ok(Published::Sent(_)) => Ok(()),
+            Ok(Published::Sent(..)) => Ok(()),
             Err(CallError::Request(RequestError::Full)) if mutated(RoomMutation::OrderedDespiteFullLane) => {
                 let view = cluster.peers.view();
                 self.order(cluster, home_in(&view, &request.topic), &self.local, request, self.host.now());

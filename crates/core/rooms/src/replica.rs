@@ -113,8 +113,6 @@ pub(super) struct Replica {
     pub(super) has_news: bool,
     /// Whether this node has acted as the home, so that it may have the only complete history.
     pub(super) is_responsible: bool,
-    /// Whether the last round has offered messages to a home of version 0.3.0 for the first time.
-    pub(super) is_offer_unanswered: bool,
     /// Whether this node has read the shared database since it became the home.
     pub(super) has_read_saved: bool,
     pub(super) rounds: Rounds,
@@ -137,7 +135,6 @@ impl Replica {
             is_stale: true,
             has_news: false,
             is_responsible: false,
-            is_offer_unanswered: false,
             has_read_saved: false,
             rounds: Rounds::default(),
             confirmation: None,

@@ -98,7 +98,7 @@ impl Rooms {
             return self.store.trim(&mut state.history);
         };
         let (history, replica) = state.parts();
-        if self.merge(cluster, history, replica, Findings { copies: Vec::new(), saved }, Stamp::default(), false) {
+        if self.merge(cluster, history, replica, Findings { copies: Vec::new(), saved }, Stamp::default()) {
             // The other nodes get the messages now if they have members, and otherwise when the room is used.
             replica.is_stale = true;
             replica.has_news |= !cluster.followers(replica).is_empty();

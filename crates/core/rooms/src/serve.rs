@@ -46,7 +46,7 @@ impl Rooms {
         let view = cluster.peers.view();
         let now = self.host.now();
         let sent = self.order(cluster, home_in(&view, &request.topic), from, request, now);
-        let published = Published::Sent(Some((sent.stamp, now.unix_us)));
+        let published = Published::Sent(sent.stamp, now.unix_us);
         // A follower has the message when it has the answer.
         if sent.followers.is_empty() || sent.followers.contains(from) {
             return MaybeReady::Ready(published);

@@ -1,6 +1,4 @@
 //! The messages about rooms between nodes, and the value of a saved message.
-//!
-//! Nodes of version 0.3.0 ignore [`RoomNews`] and all positions and senders in the other requests.
 
 use std::sync::Arc;
 
@@ -30,8 +28,8 @@ pub(super) struct PublishToRoom {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Published {
-    /// With its position and time, unless the home has version 0.3.0.
-    Sent(Option<(Stamp, i64)>),
+    /// With its position and time.
+    Sent(Stamp, i64),
     /// It was sent, but no other node is known to have it.
     Unconfirmed,
     Busy,
@@ -60,8 +58,6 @@ pub(super) struct RoomCopy {
 /// Whether a node has the messages that another one has named.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(super) enum Coverage {
-    /// The node has version 0.3.0.
-    Unknown,
     Complete,
     #[default]
     Incomplete,
@@ -116,8 +112,7 @@ impl Request for PublishToRoom {
     fn encode_answer(answer: &Published, body: &mut BytesMut) {
         let mut published = pb::ServerRoomPublished::default();
         match *answer {
-            Published::Sent(None) => {}
-            Published::Sent(Some((stamp, ts))) => {
+            Published::Sent(stamp, ts) => {
                 published.order = Some(stamp_to_wire(stamp));
                 published.ts = ts;
             }
@@ -131,10 +126,7 @@ impl Request for PublishToRoom {
         Some(match pb::ServerRoomPublished::decode(body).ok()? {
             pb::ServerRoomPublished { busy: true, .. } => Published::Busy,
             pb::ServerRoomPublished { unconfirmed: true, .. } => Published::Unconfirmed,
-            pb::ServerRoomPublished { order: None, .. } => Published::Sent(None),
-            pb::ServerRoomPublished { order: Some(order), ts, .. } => {
-                Published::Sent(Some((stamp_from_wire(&order).ok()?, ts)))
-            }
+            pb::ServerRoomPublished { order, ts, .. } => Published::Sent(stamp_from_wire(&order?).ok()?, ts),
         })
     }
 }
@@ -313,7 +305,6 @@ fn positions_from_wire(ranges: &[pb::ServerRoomRange]) -> Option<Positions> {
 
 fn coverage_to_wire(coverage: Coverage) -> pb::ServerRoomCoverage {
     match coverage {
-        Coverage::Unknown => pb::ServerRoomCoverage::Unspecified,
         Coverage::Complete => pb::ServerRoomCoverage::Complete,
         Coverage::Incomplete => pb::ServerRoomCoverage::Incomplete,
         Coverage::Unwanted => pb::ServerRoomCoverage::Unwanted,
@@ -322,9 +313,8 @@ fn coverage_to_wire(coverage: Coverage) -> pb::ServerRoomCoverage {
 
 fn coverage_from_wire(coverage: pb::ServerRoomCoverage) -> Coverage {
     match coverage {
-        pb::ServerRoomCoverage::Unspecified => Coverage::Unknown,
         pb::ServerRoomCoverage::Complete => Coverage::Complete,
-        pb::ServerRoomCoverage::Incomplete => Coverage::Incomplete,
+        pb::ServerRoomCoverage::Incomplete | pb::ServerRoomCoverage::Unspecified => Coverage::Incomplete,
         pb::ServerRoomCoverage::Unwanted => Coverage::Unwanted,
     }
 }
@@ -374,8 +364,8 @@ mod tests {
     fn requests_and_answers_are_the_fields_of_the_proto_file() {
         let message = RoomMessage { event: "shout".into(), payload: Payload::Binary(Bytes::from_static(b"x")) };
         let publish = PublishToRoom { topic: topic(), message, from: Some(OriginId(0)), history: 3 };
-        let sent = Published::Sent(Some((STAMP, -1)));
-        for answer in [sent, Published::Sent(None), Published::Unconfirmed, Published::Busy] {
+        let sent = Published::Sent(STAMP, -1);
+        for answer in [sent, Published::Unconfirmed, Published::Busy] {
             assert!(matches!(round_trip(&publish, &answer), (Asked::RoomPublish(_), Answered::RoomPublished(_))));
         }
         let read = ReadRoom { topic: topic(), history: 3, of_home: true, known: known() };
@@ -385,7 +375,7 @@ mod tests {
             (RoomNews::Sent { topic: topic(), known: known() }, Coverage::Unwanted),
             (RoomNews::Dropped(DroppedTopics::Listed([topic()].into())), Coverage::Complete),
             (RoomNews::Dropped(DroppedTopics::Any), Coverage::Incomplete),
-            (RoomNews::Leaving, Coverage::Unknown),
+            (RoomNews::Leaving, Coverage::Complete),
         ] {
             assert!(matches!(round_trip(&news, &coverage), (Asked::RoomNews(_), Answered::RoomNoted(_))));
         }

@@ -124,8 +124,6 @@ pub struct Broker {
     pub(crate) upkeep: Wakeup,
     /// The node stops, and accepts no more sessions.
     pub(crate) is_leaving: AtomicBool,
-    /// Nodes of version 0.3.0 have the sessions of this one. They ask the others for the messages that it refuses.
-    pub(crate) refuses_messages: AtomicBool,
     /// Numbers sessions, connections and departures.
     last_number: AtomicU64,
     /// Chooses the members of shared subscriptions in turn.
@@ -161,7 +159,6 @@ impl Broker {
             site_devices: OnceLock::new(),
             upkeep: Wakeup::default(),
             is_leaving: AtomicBool::new(false),
-            refuses_messages: AtomicBool::new(false),
             last_number: AtomicU64::new(0),
             next_member: AtomicUsize::new(0),
             last_published_us: AtomicI64::new(0),

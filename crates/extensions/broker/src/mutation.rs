@@ -49,9 +49,9 @@ tickwire_faults::mutations! {
     RepeatsUnlimited,
     /// A session that should end with its connection continues if a new connection takes it over.
     EndedSessionContinues,
-    /// A session that a node of version 0.3.0 has given away can lose against the copy that this node still has.
+    /// Has no effect. It remains for programs that name it.
     GivenSessionReturns,
-    /// The late messages that a node of version 0.3.0 has of a session count as the whole session, so its subscriptions end.
+    /// Has no effect. It remains for programs that name it.
     RemainderTakenForSession,
     /// A node that stops does not count the messages that it keeps for absent nodes.
     MissedEndUncounted,

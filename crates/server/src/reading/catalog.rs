@@ -152,7 +152,7 @@ impl Catalog {
         if !self.market.config().symbols.take(symbol) {
             return Err(ReadError::SymbolNotAccepted { topic: shown(name) });
         }
-        self.market.check_symbol(symbol).map_err(|cause| ReadError::unknown_symbol(name, cause))
+        Ok(())
     }
 
     /// Checks only the right. Unlike a permit, this also covers documents and own channels, which have no family.

@@ -71,7 +71,7 @@ impl Quotes {
     /// Answers the requests of other nodes.
     pub(crate) fn register(self: &Arc<Self>, handlers: &mut Handlers) {
         let quotes = Arc::clone(self);
-        handlers.serve(move |from, ListQuotes { after, limit }| ready(quotes.own_quotes_for(from, after, limit)));
+        handlers.serve(move |_, ListQuotes { after, limit }| ready(quotes.own_quotes(after.as_deref(), limit)));
         let quotes = Arc::clone(self);
         handlers.serve(move |_, Refresh(symbol)| quotes.refresh_here(symbol));
         let quotes = Arc::clone(self);
@@ -128,28 +128,13 @@ impl Quotes {
 
     /// The live bars that the owner of the symbol has in memory.
     pub(crate) async fn recent_bars(&self, request: ReadBars) -> Result<SeriesAnswer, CallError> {
-        match (self.owner_bars(&request).await, request.query.of_source()) {
-            (Err(CallError::NotUnderstood), _) if request.asks_for_trades() => {
-                Ok(SeriesAnswer::of::<TradeBar>(Vec::new()))
-            }
-            (Err(CallError::NotUnderstood), Some(source)) => {
-                let query = request.query;
-                let shorter =
-                    self.owner_bars(&ReadBars { query: source, price: Some(BarPrice::Mid), ..request }).await?;
-                Ok(shorter.prices.merge(query).into())
-            }
-            (answer, _) => answer,
-        }
-    }
-
-    async fn owner_bars(&self, request: &ReadBars) -> Result<SeriesAnswer, CallError> {
         let began = Instant::now();
         loop {
             let Some(owner) = self.market.owner_elsewhere(&request.symbol) else {
-                return Ok(self.own_live_bars(request));
+                return Ok(self.own_live_bars(&request));
             };
             let left = DEADLINE.saturating_sub(began.elapsed());
-            let answer = self.peers.ask(&owner, request, left).await;
+            let answer = self.peers.ask(&owner, &request, left).await;
             match answer {
                 Ok(Some(bars)) => return Ok(bars),
                 // The symbol is moving or has lost its owner. It gets a new owner soon.

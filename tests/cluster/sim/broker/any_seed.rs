@@ -108,18 +108,13 @@ fn former_holder_returns_no_own_message() {
 }
 
 #[test]
-fn sessions_move_between_versions_in_both_directions() {
-    try_all(cases::downgrade_and_upgrade);
+fn sessions_move_between_restarted_nodes() {
+    try_all(cases::two_rolling_restarts);
 }
 
 #[test]
-fn session_does_not_return_to_the_older_node_that_gave_it() {
-    try_all(cases::older_node_still_has_its_copy);
-}
-
-#[test]
-fn subscriptions_survive_a_move_during_the_drain_of_an_older_node() {
-    try_all(cases::move_during_the_drain_of_an_older_node);
+fn subscriptions_survive_a_move_during_a_drain() {
+    try_all(cases::move_during_a_drain);
 }
 
 #[test]

@@ -320,15 +320,15 @@ pub(super) fn no_echo_after_a_move(seed: u64) -> u64 {
     })
 }
 
-/// All nodes go back to version 0.3.0 and forward again, one after the other. After each step, sessions move with messages between all nodes.
-pub(super) fn downgrade_and_upgrade(seed: u64) -> u64 {
+/// All nodes restart twice, one after the other. After each step, sessions move with messages between all nodes.
+pub(super) fn two_rolling_restarts(seed: u64) -> u64 {
     World::run(seed, setup(seed), async |world| {
         let roamer = world.connect(subscriber("roamer"), 0).await;
         world.connect(subscriber("sleeper"), 0).await.leave(Leaving::Closing);
         let writer = world.connect(Profile::named("writer"), 1).await;
         for step in 0..2 * NODES {
             world.stop(step % NODES).await;
-            world.start(step % NODES, step >= NODES).await;
+            world.start(step % NODES).await;
             for node in 0..NODES {
                 world.run.pause(500..1_000).await;
                 roamer.leave(Leaving::Closing);
@@ -343,34 +343,9 @@ pub(super) fn downgrade_and_upgrade(seed: u64) -> u64 {
     })
 }
 
-/// A node of version 0.3.0 holds a session until it reads that its successor has it. It stops after that, so its copy must never win. Here the answer is
-/// lost, and the copy comes back from its store.
-pub(super) fn older_node_still_has_its_copy(seed: u64) -> u64 {
-    World::run(seed, Setup { store: Some(StoreKind::Own), ..setup(seed) }, async |world| {
-        let older = world.run.index(NODES);
-        world.stop(older).await;
-        world.start(older, false).await;
-        world.connect(subscriber("sleeper"), older).await.leave(Leaving::Closing);
-        world.run.pause(500..1_000).await;
-        let node = world.node(older);
-        world.others(older).iter().for_each(|other| world.network.blackhole(other, &node.id));
-        let broker = Arc::clone(&node.broker);
-        node.process.spawn(Box::pin(async move { assert_eq!(broker.hand_over_sessions().await, 0) }));
-        let sessions = |world: &World| world.usages().iter().map(|usage| usage.sessions).sum::<usize>();
-        world.until("a successor has the session", || sessions(world) == 2).await;
-        world.kill(older).await;
-        world.start(older, false).await;
-        world.until("one copy is left", || sessions(world) == 1).await;
-        assert!(world.usages()[older].sessions == 0, "the session has returned");
-        world.conclude(Weather::Broken).await;
-    })
-}
-
-/// A client leaves a node of version 0.3.0 that drains. That node may give the session to a third one before it is asked for it.
-pub(super) fn move_during_the_drain_of_an_older_node(seed: u64) -> u64 {
+/// A client leaves a node that drains. That node may give the session to a third one before it is asked for it.
+pub(super) fn move_during_a_drain(seed: u64) -> u64 {
     World::run(seed, setup(seed), async |world| {
-        world.stop(0).await;
-        world.start(0, false).await;
         let roamer = world.connect(subscriber("roamer"), 0).await;
         roamer.leave(Leaving::Closing);
         world.run.pause(500..1_000).await;

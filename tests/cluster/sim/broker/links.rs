@@ -87,11 +87,6 @@ struct LinkState {
     unhandled: VecDeque<LinkEvent>,
 }
 
-/// Nodes with an even incarnation use only the requests of version 0.3.0.
-pub(super) fn is_current_version(node: &NodeId) -> bool {
-    node.incarnation % 2 == 1
-}
-
 impl Links {
     pub(super) fn new(endpoint: Arc<Endpoint>, process: Arc<Process>) -> Arc<Self> {
         let state = LinkState {
@@ -242,10 +237,6 @@ impl Peers for Links {
             let answer = tokio::time::timeout(deadline, answer).await.map_err(|_| RequestError::Timeout)?;
             answer.map_err(|_| RequestError::Unreachable)
         })
-    }
-
-    fn hands_over_sessions(&self, node: &NodeId) -> bool {
-        is_current_version(self.local()) && self.endpoint.hands_over_sessions(node)
     }
 
     fn relink(&self, peer: &NodeId) {

@@ -80,7 +80,7 @@ pub(super) fn old_folder(seed: u64) -> u64 {
         world.pass(6_000..6_001).await;
         world.restart(0).await;
         world.restart(1).await;
-        world.start(2, true).await;
+        world.start(2).await;
         world.pass(1_000..1_001).await;
         for node in 0..NODES {
             assert_eq!(

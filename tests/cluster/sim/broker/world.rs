@@ -14,7 +14,7 @@ use tokio::{runtime, sync::oneshot};
 use super::{
     client::{Client, Leaving, Profile},
     ledger::Run,
-    links::{Activity, is_current_version},
+    links::Activity,
     node::{Disk, Node, Setup},
 };
 
@@ -69,7 +69,6 @@ impl World {
             let run = Arc::new(Run::new(seed));
             let delay = Duration::ZERO..Duration::from_millis(run.number(1..5));
             let network = Network::with_conditions(Conditions { seed, delay, ..Conditions::INSTANT });
-            network.set_session_handover(is_current_version);
             let shared = Disk::new(&run);
             let disk = |_| if setup.store == Some(StoreKind::Shared) { Arc::clone(&shared) } else { Disk::new(&run) };
             let mut world = Self {
@@ -84,7 +83,7 @@ impl World {
                 setup,
             };
             for index in 0..NODES {
-                world.start(index, true).await;
+                world.start(index).await;
             }
             scenario(&mut world).await;
             (0..NODES).for_each(|index| world.node(index).process.set(Activity::Dead));
@@ -100,10 +99,9 @@ impl World {
         (0..NODES).filter(|other| *other != index).map(|other| self.node(other).id.clone()).collect()
     }
 
-    /// Starts a node of this version, or one that uses only the requests of version 0.3.0.
-    pub(crate) async fn start(&mut self, index: usize, is_current: bool) {
+    pub(crate) async fn start(&mut self, index: usize) {
         self.starts += 1;
-        let id = NodeId::new(&format!("n{index}"), 2 * self.starts + u64::from(is_current));
+        let id = NodeId::new(&format!("n{index}"), 2 * self.starts + 1);
         self.run.tell(format_args!("{id:?} starts"));
         let node = Arc::new(Node::new(&self.run, &self.network, id, &self.setup));
         node.broker.load(Arc::clone(&self.disks[index]) as _).await.unwrap();
@@ -258,7 +256,7 @@ impl World {
     pub(super) async fn crash(&mut self, index: usize) {
         self.kill(index).await;
         self.pass(1..9_000).await;
-        self.start(index, true).await;
+        self.start(index).await;
     }
 
     /// Kills a node, and waits until the others take it for dead.
@@ -312,6 +310,6 @@ impl World {
     pub(super) async fn restart(&mut self, index: usize) {
         self.stop(index).await;
         self.pass(1..500).await;
-        self.start(index, true).await;
+        self.start(index).await;
     }
 }

@@ -79,7 +79,7 @@ impl Cluster<'_> {
     }
 
     pub(super) async fn start(&mut self, node: usize) {
-        self.world.start(node, true).await;
+        self.world.start(node).await;
         self.start_gateway(node);
     }
 

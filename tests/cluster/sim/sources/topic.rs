@@ -22,7 +22,7 @@ use crate::world::SYMBOLS;
 const NAME: &str = "quotes";
 pub(super) const PARTITIONS: u32 = 4;
 
-/// The name of a node of version 0.3.0.
+/// The name of a node that does not understand announcements.
 pub(crate) const OLDER: &str = "old";
 
 /// The name of a node that has neither the feed nor a tick log.

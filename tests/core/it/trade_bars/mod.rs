@@ -174,8 +174,8 @@ async fn store_keeps_its_volumes_while_version_0_3_0_runs_on_it() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "make test-faults: needs version 0.3.0"]
-async fn version_0_3_0_takes_no_bars_of_trades_for_those_of_the_mid_price() {
+#[ignore = "make test-faults: needs version 0.4.0"]
+async fn version_0_4_0_takes_no_bars_of_trades_for_those_of_the_mid_price() {
     let folder = tempfile::tempdir().unwrap();
     let mut cluster = Cluster::start(plan_with_stores(2, folder.path())).await;
     let minute = first_minute();
@@ -185,7 +185,7 @@ async fn version_0_3_0_takes_no_bars_of_trades_for_those_of_the_mid_price() {
     expect_bars(&cluster.nodes[0], "1m", &["2 5 10"]).await;
 
     // The release takes over some symbols.
-    cluster.nodes[1].program = named("0.3.0").program;
+    cluster.nodes[1].program = named("0.4.0").program;
     cluster.start_again(1).await;
     cluster.agree().await;
     for index in 0..SYMBOLS {
@@ -205,16 +205,15 @@ async fn version_0_3_0_takes_no_bars_of_trades_for_those_of_the_mid_price() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "make test-faults: needs version 0.3.0"]
-async fn version_0_3_0_in_the_cluster_shows_no_wrong_last_price() {
+#[ignore = "make test-faults: needs version 0.4.0"]
+async fn version_0_4_0_in_the_cluster_shows_no_wrong_last_price() {
     let folder = tempfile::tempdir().unwrap();
     let mut cluster = Cluster::start(plan_with_stores(2, folder.path())).await;
     cluster.nodes[1].drain().await;
-    cluster.nodes[1].program = named("0.3.0").program;
+    cluster.nodes[1].program = named("0.4.0").program;
     cluster.start_again(1).await;
     cluster.agree().await;
     let minute = first_minute();
-    let mut corrected = 0;
     // With so many symbols, each node owns some.
     for symbol in (0..32).map(|index| format!("S{index}")) {
         let records = [
@@ -225,15 +224,12 @@ async fn version_0_3_0_in_the_cluster_shows_no_wrong_last_price() {
             json!({"symbol": symbol, "trade": 2, "action": "cancel"}),
         ];
         let report = publish(&cluster.nodes[0], &records.map(|record| format!("{record}\n")).concat()).await;
-        let codes: Vec<_> = report["rejected"].as_array().unwrap().iter().map(|it| &it["code"]).collect();
-        assert!(codes.is_empty() || codes == ["trades_unsupported"; 3], "{report}");
-        corrected += usize::from(codes.is_empty());
+        assert_eq!(report["rejected"], json!([]));
         for node in &cluster.nodes {
             let quote = node.get(&format!("/v1/quotes/{symbol}")).await.unwrap();
-            assert_eq!(quote["last"], if codes.is_empty() { "9" } else { "3" }, "{symbol} at {}", node.name);
+            assert_eq!(quote["last"], "9", "{symbol} at {}", node.name);
         }
     }
-    assert!((1..32).contains(&corrected), "{corrected}");
     cluster.assert_no_errors();
 }
 

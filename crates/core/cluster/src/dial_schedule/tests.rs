@@ -47,8 +47,8 @@ fn pauses_grow_up_to_a_limit() {
     assert_eq!(pauses[..2], [BACKOFF.first, BACKOFF.first * 4]);
     assert!(pauses[..30].iter().all(|pause| *pause <= BACKOFF.cap));
     assert!(pauses[30..].iter().all(|pause| *pause >= LONG_PAUSE / 2));
-    schedule.callback_requested(now, &node_info("a", 1));
-    assert_eq!(schedule.due(now), [address(1)], "a node that requests a callback is dialled at once");
+    schedule.dial_now(now, address(1));
+    assert_eq!(schedule.due(now), [address(1)], "a node that comes back is dialled at once");
 }
 
 #[test]
@@ -78,14 +78,13 @@ fn start_waits_for_answering_nodes_but_not_for_unreachable_ones() {
     schedule.dial_ended(now, address(2), &DialOutcome::Failed, 1.0);
     assert_eq!(schedule.awaited_contact(), Some(Contact::OpenPort), "the node may be slow");
     for _ in 0..10 {
-        schedule.dial_ended(now, address(2), &DialOutcome::CallbackRequested(NodeId::new("a", 1)), 1.0);
+        schedule.dial_ended(now, address(2), &DialOutcome::AlreadyLinked(NodeId::new("a", 1)), 1.0);
     }
     assert_eq!(schedule.awaited_contact(), Some(Contact::Node), "the node is about to open the link");
     schedule.linked(now, &node_info("a", 2));
     assert_eq!(schedule.awaited_contact(), None);
 }
 
-/// A peer of version 0.3.0 ends each link at once while it remembers a later incarnation.
 #[test]
 fn links_that_keep_breaking_are_opened_less_and_less_often() {
     let mut schedule = DialSchedule::default();

@@ -38,7 +38,7 @@ enum Step {
     Linked(&'static str),
     /// Linked, but not ready yet.
     Joining(&'static str),
-    /// It has requested a callback.
+    /// It has authenticated itself, but got no link.
     Seen(&'static str),
     Unlinked(&'static str),
     /// It reports all its links.
@@ -131,7 +131,7 @@ fn evidence_decides_which_nodes_are_alive() {
             &[Linked("a"), Left("a"), Unlinked("a"), Linked("a#2"), Left("a#2"), Unlinked("a#2"), Linked("a")],
             "",
         ),
-        ("a callback request of a linked node changes nothing", &[Linked("a"), Seen("a")], "a"),
+        ("a second handshake of a linked node changes nothing", &[Linked("a"), Seen("a")], "a"),
         ("without other peers, a broken link is no evidence", &[Linked("a"), Unlinked("a")], "(a)"),
         ("a closed port is evidence", &[Linked("a"), Unlinked("a"), PortClosed("a")], ""),
         ("a closed port is ignored while the link works", &[Linked("a"), PortClosed("a"), Unlinked("a")], "(a)"),
@@ -375,5 +375,25 @@ proptest! {
                 prop_assert!(!view.is_alive(node), "{node:?} in {view:?}");
             }
         }
+    }
+}
+
+#[test]
+fn node_that_is_too_old_is_no_member_although_gossip_and_peers_know_it() {
+    use Step::*;
+    let now = Instant::now();
+    let version = || "0.3.0".to_owned();
+    let heard = [GossipMember { version: version(), ..gossip_member("o") }];
+    let mut alone = after(&[]);
+    alone.gossip_changed(now, &heard);
+    let [mut gossiping, mut refusing] = [(); 2].map(|()| after(&[Linked("a"), Indirect("o"), Reports("a", &["o"])]));
+    assert!(!refusing.has_all_links(), "the version is not known yet");
+    gossiping.gossip_changed(now, &heard);
+    refusing.node_seen(now, &NodeInfo { version: version(), ..node_info("o", MemberState::Ready) });
+    for mut membership in [alone, gossiping, refusing] {
+        membership.tick(now);
+        assert!(!membership.view().is_alive(&id("o")) && membership.has_all_links());
+        membership.linked(now, &node_info("o#2", MemberState::Ready)).unwrap();
+        assert!(membership.view().is_alive(&id("o#2")), "it joins after its upgrade");
     }
 }

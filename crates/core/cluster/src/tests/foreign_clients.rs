@@ -44,17 +44,17 @@ fn proof_keys() -> ProofKeys {
 
 /// The hello of a node "0". Its name is lower than all others, so it opens the links.
 fn hello() -> Packet {
-    hello_from("127.0.0.1:1".parse().unwrap())
+    hello_of("1.2.3", Capabilities::OWN)
 }
 
-fn hello_from(address: SocketAddr) -> Packet {
+fn hello_of(version: &str, capabilities: Capabilities) -> Packet {
     let info = NodeInfo {
         node: NodeId::new("0", 1),
-        address,
+        address: "127.0.0.1:1".parse().unwrap(),
         zone: "".into(),
-        version: String::new(),
+        version: version.to_owned(),
         state: MemberState::Ready,
-        capabilities: Capabilities::default(),
+        capabilities,
     };
     Packet { hello: wire::write_hello("test", &info, None, &[7; 32]), ..Packet::default() }
 }
@@ -191,15 +191,19 @@ async fn start_ends_although_an_open_port_never_answers() {
     assert!(reachability::failure_of(&a, "did not answer").await.fix.contains("firewall"));
 }
 
-/// Nodes of version 0.3.0 only open links to higher names, and ask all others to connect back.
 #[tokio::test]
-async fn older_node_with_a_higher_name_is_called_back() {
-    let a = start(config("!", &[])).await;
-    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let hello = hello_from(listener.local_addr().unwrap());
-    let mut older = RawClient::new(a.cluster.address()).await;
-    let answer = older.exchange(hello.clone()).await;
-    let proofs = proof_keys().prove(Role::Dialler, &transcript(&hello.hello, &answer.hello));
-    assert!(older.exchange(Packet { proofs, ..Packet::default() }).await.welcome);
-    tokio::time::timeout(Duration::from_secs(20), listener.accept()).await.expect("called back").unwrap();
+async fn nodes_before_0_4_0_are_refused() {
+    let (counts, _guard) = Counts::begin();
+    let a = start(config("a", &[])).await;
+    // The last one is a program that uses this crate and names its own version.
+    for (version, baseline) in [("0.1.0", false), ("0.2.0", false), ("0.3.0", false), ("0.4.0", true), ("0.1.0", true)]
+    {
+        let hello = hello_of(version, Capabilities { baseline, ..Capabilities::default() });
+        let mut peer = RawClient::new(a.cluster.address()).await;
+        let answer = peer.exchange(hello.clone()).await;
+        let proofs = proof_keys().prove(Role::Dialler, &transcript(&hello.hello, &answer.hello));
+        let answer = peer.exchange(Packet { proofs, ..Packet::default() }).await;
+        assert_eq!((answer.welcome, answer.refusal() == Refusal::Version), (baseline, !baseline), "{version}");
+    }
+    assert_eq!(counts.get(REFUSED, "version"), 3);
 }

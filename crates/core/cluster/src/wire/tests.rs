@@ -57,14 +57,15 @@ fn numbers_on_the_wire_never_change() {
     }
 }
 
-/// A node of version 0.3.0 would not understand the requests of the handover.
 #[test]
-fn only_a_node_that_names_sessions_hands_them_over() {
-    let released = ["relay", "rest", "forward", "confirm", "state"].map(str::to_owned);
-    assert!(!Capabilities::read(&released).sessions);
-    let only_sessions = Capabilities { sessions: true, ..Capabilities::default() };
-    assert_eq!(only_sessions.write(), ["sessions"]);
-    assert_eq!(Capabilities::read(&only_sessions.write()), only_sessions);
+fn hello_names_all_capabilities_that_released_nodes_look_for() {
+    let names = Capabilities::OWN.write();
+    assert_eq!(
+        names.join(" "),
+        "relay rest forward confirm state open symbols attract sessions trades logic batch books"
+    );
+    assert_eq!(Capabilities::read(&names[..5]), Capabilities::default(), "0.3.0");
+    assert_eq!(Capabilities::read(&names[..11]), Capabilities { baseline: true, batch: false, books: false }, "0.4.0");
 }
 
 #[test]

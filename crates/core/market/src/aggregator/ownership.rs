@@ -38,13 +38,6 @@ const COPIED_TRADES_MAX: usize = 10_000;
 /// The rounds without such trades after a link was full.
 const COPY_PAUSE_ROUNDS: u32 = 20;
 
-/// What the next owner of a symbol has to know.
-#[derive(Debug, Clone, Copy)]
-pub(crate) struct Needs {
-    pub(crate) trades: bool,
-    pub(crate) books: bool,
-}
-
 /// The effects of a claim by another node.
 #[derive(Debug)]
 pub(crate) struct ClaimEffect {
@@ -435,11 +428,11 @@ impl Aggregator {
     }
 
     /// Removes symbols that another node should own, grouped by that node, and stops stamping them. The number is limited, so that clients
-    /// notice no pause. A symbol stays if that node does not accept its name, or lacks what it needs.
+    /// notice no pause. A symbol with a book stays if that node keeps no books.
     pub(crate) fn release_misplaced(
         &mut self,
         now: Moment,
-        accepts: impl Fn(&NodeId, &Symbol, Needs) -> bool,
+        knows_books: impl Fn(&NodeId) -> bool,
     ) -> BTreeMap<NodeId, Vec<HandoverState>> {
         let (mut leaving, mut serials, mut updates) = (Vec::new(), HashSet::new(), 0);
         let mut unchecked = Vec::new();
@@ -460,12 +453,9 @@ impl Aggregator {
             let trades = self.trades.get(&symbol).map(Ledger::len);
             let is_draining = self.directory.as_ref().and_then(Directory::state) == Some(MemberState::Draining);
             let levels = state.book.as_ref().map(|book| book.level_count());
-            let needs = Needs {
-                trades: trades.is_some() && !is_draining && !mutated(TradeMutation::TradesLeftToOlderNode),
-                books: levels.is_some() && !is_draining && !mutated(BookMutation::BookLeftToOlderNode),
-            };
+            let needs_books = levels.is_some() && !is_draining && !mutated(BookMutation::BookLeftToOlderNode);
             // A symbol that left and came back can be in the list twice.
-            if accepts(&destination.node, &symbol, needs) && serials.insert(state.serial) {
+            if (!needs_books || knows_books(&destination.node)) && serials.insert(state.serial) {
                 updates += state.ring.kept().len() + trades.unwrap_or_default();
                 updates += levels.unwrap_or_default() / LEVELS_PER_UPDATE;
                 leaving.push((destination, slot));

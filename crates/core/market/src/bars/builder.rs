@@ -189,9 +189,11 @@ impl<B: SeriesBar> BarBuilder<B> {
         self.symbols.for_each(SymbolBars::mark_gap);
     }
 
-    /// The same for one symbol. Returns whether it has bars.
-    pub(super) fn mark_gap_of(&mut self, symbol: &Symbol) -> bool {
-        self.symbols.get_mut(symbol).map(SymbolBars::mark_gap).is_some()
+    /// The same for one symbol.
+    pub(super) fn mark_gap_of(&mut self, symbol: &Symbol) {
+        if let Some(bars) = self.symbols.get_mut(symbol) {
+            bars.mark_gap();
+        }
     }
 
     /// Records that the next price of a symbol is the first since the symbol moved to this node.

@@ -14,7 +14,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
-use tickwire_pubsub::{CrashBudget, NodeId, Peers};
+use tickwire_pubsub::CrashBudget;
 use tickwire_timing::Backoff;
 use tickwire_timing::unstable::Throttle;
 
@@ -33,7 +33,7 @@ use super::saved::SavedSymbolBars;
 use super::sessions::Sessions;
 use super::symbol::PerInterval;
 use super::wire::{decode_symbol, encode_symbol};
-use super::{Bar, BarPrice, BarPrices, Interval, Revised, SeriesBar, TradeBar};
+use super::{Bar, BarPrices, Interval, Revised, SeriesBar, TradeBar};
 
 /// The number of threads and the limits for bars.
 #[derive(Debug, Clone)]
@@ -416,15 +416,6 @@ impl<B: SeriesBar> UpdateTap for Bars<B> {
 
     fn state_name(&self) -> Option<&'static str> {
         Some(B::PRICE.state_name())
-    }
-
-    fn is_state_known_by(&self, peers: &dyn Peers, node: &NodeId) -> bool {
-        B::PRICE == BarPrice::Mid || peers.knows_trades(node) != Some(false)
-    }
-
-    fn withhold_state(&self, symbol: &Symbol) -> bool {
-        // The trades that the older node accepts will be missing.
-        self.lanes[self.lane_of(symbol)].builder.lock().mark_gap_of(symbol)
     }
 
     fn remove_state(&self, symbol: &Symbol) -> Option<Bytes> {

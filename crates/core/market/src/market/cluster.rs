@@ -23,7 +23,7 @@ use tokio::sync::Notify;
 use super::{Market, derived::DerivedTransfer, listing::MovedSymbols};
 use crate::{
     Batch, JoinSnapshot, Rejection, State, Status, Symbol,
-    aggregator::{Aggregator, Needs},
+    aggregator::Aggregator,
     bars::Receipt,
     batch::FullReport,
     books::wire::encode_answers,
@@ -775,12 +775,7 @@ impl Market {
         now: crate::Moment,
     ) -> Vec<(impl Future<Output = Option<Vec<u32>>> + use<>, NodeId, Vec<HandoverState>)> {
         let peers = &*self.0.publisher.peers;
-        let accepts = |node: &NodeId, symbol: &Symbol, needs: Needs| {
-            crate::older_nodes::knows(peers, node, symbol)
-                && (!needs.trades || peers.knows_trades(node) == Some(true))
-                && (!needs.books || peers.knows_books(node) == Some(true))
-        };
-        let released = aggregator.release_misplaced(now, accepts).into_iter();
+        let released = aggregator.release_misplaced(now, |node| peers.knows_books(node) == Some(true)).into_iter();
         let send = |(to, mut symbols): (NodeId, Vec<HandoverState>)| {
             self.drop_unsupported_books(&to, &mut symbols);
             self.0.peer_state.moved_symbols.note(&symbols, now);

@@ -201,8 +201,7 @@ impl Market {
         unclaimed: Vec<Symbol>,
         since: Instant,
     ) -> PartialReport {
-        let mut unsupported = self.reject_for_older_owner(owner, &mut quotes);
-        unsupported.append(&mut self.reject_unsupported_books(owner, &mut quotes));
+        let unsupported = self.reject_unsupported_books(owner, &mut quotes);
         let in_flight = buffer.start_request(owner);
         let now = self.0.publisher.clock.now();
         let encoded = if quotes.len() == encoded_quotes { encoded } else { EncodedForward::new(quotes.iter(), now) };

@@ -1,16 +1,14 @@
-//! Reads trades from the owners of their symbols, and keeps them away from owners that do not know trades.
+//! Reads trades from the owners of their symbols.
 
 use std::{collections::BTreeMap, time::Duration};
 
 use bytes::Bytes;
 use futures_util::future::join_all;
-use tickwire_faults::mutated;
 use tickwire_pubsub::{Lane, NodeId, Part};
-use tickwire_quotes::internal::Indexed;
 
-use super::{Market, count_rejected};
+use super::Market;
 use crate::{
-    LatestError, Rejected, Rejection, Since, Symbol, TRADES_PER_MESSAGE, TradeMutation, TradePage, TradesConfig,
+    LatestError, Since, Symbol, TRADES_PER_MESSAGE, TradePage, TradesConfig,
     ownership::Owner,
     trades::{ReadOrder, TradeQuery, wire},
     wire::{Request, decode_request},
@@ -73,8 +71,7 @@ impl Market {
     }
 
     pub(super) fn check_accepted(&self, symbol: &Symbol) -> Result<(), LatestError> {
-        let is_known = self.0.config.symbols.take(symbol) && self.check_symbol(symbol).is_ok();
-        is_known.then_some(()).ok_or(LatestError::UnknownSymbol)
+        self.0.config.symbols.take(symbol).then_some(()).ok_or(LatestError::UnknownSymbol)
     }
 
     pub(super) async fn read_until_answered(&self, query: TradeQuery) -> TradePage {
@@ -90,9 +87,6 @@ impl Market {
     /// Asks another node, or else this one. A query without an answer gets `None`, and the last ones can be missing.
     pub(super) async fn read_from(&self, owner: Option<&NodeId>, queries: &[TradeQuery]) -> Vec<Option<TradePage>> {
         let Some(owner) = owner else { return self.read_own_trades(queries.to_vec()) };
-        if self.0.publisher.peers.knows_trades(owner) == Some(false) {
-            return queries.iter().map(|query| Some(TradePage::empty(query))).collect();
-        }
         // The interest of this node takes the lane for control. So the owner knows it before it answers a join.
         let is_large = queries.iter().any(|query| query.limit > TRADES_PER_MESSAGE);
         let lane = if is_large { Lane::Bulk } else { Lane::Control };
@@ -119,24 +113,5 @@ impl Market {
             Some(page)
         };
         queries.into_iter().map(read).collect()
-    }
-
-    /// Removes the records that an owner without trades would take for its last price, and returns their rejections.
-    pub(super) fn reject_for_older_owner(&self, owner: &NodeId, quotes: &mut Vec<Indexed>) -> Vec<Rejected> {
-        let knows_trades = self.0.publisher.peers.knows_trades(owner);
-        if knows_trades == Some(true) || mutated(TradeMutation::CorrectionSentToOlderNode) {
-            return Vec::new();
-        }
-        let unsupported = quotes.extract_if(.., |indexed| indexed.quote.trade().is_some_and(|terms| !terms.is_plain()));
-        let indexes: Vec<_> = unsupported.map(|indexed| indexed.index).collect();
-        // Without a link, the version of the owner is unknown.
-        let rejection = match !indexes.is_empty() && knows_trades.is_some() {
-            true => Rejection::trades_unsupported(&owner.name),
-            false => Rejection::OwnerUnreachable,
-        };
-        let rejected: Vec<_> =
-            indexes.into_iter().map(|index| Rejected { index, rejection: rejection.clone() }).collect();
-        count_rejected(&rejected);
-        rejected
     }
 }

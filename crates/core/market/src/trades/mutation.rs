@@ -17,9 +17,9 @@ tickwire_faults::mutations! {
     MissingTradesSkipped,
     /// A node does not ask the owner about a symbol that has become quiet.
     QuietSymbolUnchecked,
-    /// A node of version 0.3.0 gets corrections, and takes them for the last price.
+    /// Has no effect. It remains for programs that name it.
     CorrectionSentToOlderNode,
-    /// A symbol with trades moves to a node of version 0.3.0 without need.
+    /// Has no effect. It remains for programs that name it.
     TradesLeftToOlderNode,
     /// After a split, the bars of both sides are added up with their common trades.
     OverlapKept,

@@ -9,8 +9,8 @@ use hashbrown::HashSet;
 use tickwire_faults::mutated;
 
 use super::{
-    ClientSession, CloseCause, DepartureStage, FormerNode, LastWill, Lineage, Phase, Rank, SessionId, SessionState,
-    Signal, Subscribed, Subscriber,
+    ClientSession, CloseCause, FormerNode, LastWill, Lineage, Phase, Rank, SessionId, SessionState, Signal, Subscribed,
+    Subscriber,
 };
 use crate::{
     Broker, BrokerMutation, DropReason, FilterTree, Message, MessageId, SavedRights, SavedSession, Session, message,
@@ -190,16 +190,13 @@ impl Broker {
             self.detach(session, state);
         }
         let mut own = self.take_copy(session, state);
-        let mut replaced: Vec<_> = own.undelivered_ids().collect();
+        let replaced: Vec<_> = own.undelivered_ids().collect();
         match state.enter(Phase::Held) {
             Phase::Held => {}
-            Phase::Left(departure) => {
+            Phase::Left(_) => {
                 // A copy of another branch may never have had them, and missed messages for them may still arrive here.
                 if copy.lineage.gap_us == own.lineage.gap_us || mutated(BrokerMutation::BranchEndsSubscriptions) {
                     own.subscriptions.clear();
-                }
-                if let DepartureStage::Taken(given) = departure.stage {
-                    replaced.extend(given.undelivered_ids().filter(|_| !self.has_shared_store()));
                 }
             }
             Phase::Empty | Phase::Ended => own.subscriptions.clear(),

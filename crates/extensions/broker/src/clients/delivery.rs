@@ -151,8 +151,8 @@ impl Broker {
         let mut state = session.state.lock();
         match &state.phase {
             Phase::Empty | Phase::Ended => return false,
-            Phase::Left(_) if state.is_forwarding() => self.forward_messages(session, &state, messages, pending),
-            Phase::Held | Phase::Left(_) => self.enqueue(session, &mut state, messages, pending),
+            Phase::Left(_) => self.forward_messages(session, &state, messages, pending),
+            Phase::Held => self.enqueue(session, &mut state, messages, pending),
         }
         true
     }

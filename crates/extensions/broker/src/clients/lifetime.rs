@@ -17,7 +17,7 @@ use parking_lot::Mutex;
 use tickwire_faults::mutated;
 
 use super::{
-    ClientSession, CloseCause, DepartureStage, Phase, SessionState, Signal,
+    ClientSession, CloseCause, Phase, SessionState, Signal,
     state::{ConnectionPlace, LockedTree},
 };
 use crate::{
@@ -160,7 +160,6 @@ impl Broker {
         let end = match &state.phase {
             Phase::Held if state.has_connection() || state.is_publishing_will => None,
             Phase::Held => Some(state.will.as_ref().map_or(state.ends_at, |will| will.due_at)),
-            Phase::Left(departure) if matches!(departure.stage, DepartureStage::Taken(_)) => Some(state.ends_at),
             Phase::Empty | Phase::Left(_) | Phase::Ended => None,
         };
         let sweep = Some(state.sweep_at).filter(|at| *at > 0 && !state.has_ended());
@@ -199,9 +198,6 @@ impl Broker {
     }
 
     fn end_if_over(self: &Arc<Self>, session: &Arc<ClientSession>, now: u64) {
-        if self.take_back_from_lost_node(session) {
-            return;
-        }
         let (mut tree, mut state) = self.lock_with_tree(session);
         if is_over(&state, now) {
             self.end(&mut tree, session, &mut state);
@@ -366,17 +362,9 @@ impl Broker {
         let is_opening = state.opening_us.is_some();
         let former = state.enter(if is_opening { Phase::Empty } else { Phase::Ended });
         let copy = self.take_copy(session, state);
-        match former {
-            Phase::Held => {
-                self.forget_rows(session, state, &copy);
-                self.pass_to_other_members(&copy);
-            }
-            Phase::Left(departure) => {
-                if let DepartureStage::Taken(given) = departure.stage {
-                    self.forget_given_rows(session, state, &given);
-                }
-            }
-            Phase::Empty | Phase::Ended => {}
+        if matches!(former, Phase::Held) {
+            self.forget_rows(session, state, &copy);
+            self.pass_to_other_members(&copy);
         }
         self.update_group_role(state);
         if let Some(tree) = tree {
@@ -401,7 +389,6 @@ fn is_over(state: &SessionState, now: u64) -> bool {
         Phase::Held => {
             !state.has_connection() && !state.is_publishing_will && state.will.is_none() && state.ends_at <= now
         }
-        Phase::Left(departure) => matches!(departure.stage, DepartureStage::Taken(_)) && state.ends_at <= now,
-        Phase::Ended => false,
+        Phase::Left(_) | Phase::Ended => false,
     }
 }

@@ -11,7 +11,7 @@ use parking_lot::{Mutex, MutexGuard, RwLockWriteGuard};
 use tickwire_pubsub::NodeId;
 
 use super::{
-    Address, Gateway, LastWill, SessionCopy, Signal, Subscriber,
+    Address, Gateway, LastWill, Signal, Subscriber,
     known::KnownIds,
     pacing::Pacing,
     subscriptions::{Replay, Subscriptions},
@@ -74,8 +74,6 @@ pub(crate) enum DepartureStage {
     Sent,
     /// The new holder has it, and the other nodes know that.
     Confirmed,
-    /// A node of version 0.3.0 has taken this copy. Later messages wait here until it asks again.
-    Taken(Box<SessionCopy>),
 }
 
 /// The times that order the copies of a session, in microseconds since the Unix epoch.

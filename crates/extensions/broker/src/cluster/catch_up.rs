@@ -204,13 +204,11 @@ impl Broker {
                 return Some(last);
             }
             after = last;
-            let knows_groups = is_local || self.is_current_version(from);
             let mut pending = Pending::new(true);
             for WireMessage { message, only_group, served } in page {
-                let choice = if knows_groups { GroupChoice::Except(&served) } else { GroupChoice::Agreed };
+                let choice = only_group.map_or(GroupChoice::Except(&served), GroupChoice::Only);
                 // The publisher has its answer.
-                let _ =
-                    self.route(&message, None, only_group.map_or(choice, GroupChoice::Only), &mut pending, &is_meant);
+                let _ = self.route(&message, None, choice, &mut pending, &is_meant);
             }
             // The other node may forget these messages at the next request.
             done(pending.finish()).await;

@@ -5,7 +5,7 @@ use std::{
     time::Duration,
 };
 
-use futures_util::{FutureExt as _, StreamExt as _, future::join_all, stream};
+use futures_util::{StreamExt as _, future::join_all, stream};
 use tickwire_faults::mutated;
 use tickwire_pubsub::{MemberState, NodeId};
 
@@ -70,32 +70,21 @@ impl Broker {
         self.sessions_where(|session| session.state.lock().is_held())
     }
 
-    /// The nodes that can take sessions. Those of version 0.3.0 only get some if there are no others.
+    /// The nodes that can take sessions.
     fn successors(&self, cluster: &Cluster) -> Vec<NodeId> {
         let view = self.peers.view();
         let mut nodes = cluster.directory.nodes();
         nodes.retain(|node| view.member(node).is_some_and(|member| member.state == MemberState::Ready));
-        if nodes.iter().any(|node| self.is_current_version(node)) {
-            nodes.retain(|node| self.is_current_version(node));
-        }
         nodes
     }
 
     async fn give_offline(self: &Arc<Self>, session: &Arc<ClientSession>, to: &NodeId) {
-        let is_current = self.is_current_version(to);
-        if !is_current && !self.refuses_messages.swap(true, Ordering::Relaxed) {
-            // Messages that were on their way have arrived when this lock is free.
-            drop(self.subscribers.write());
-        }
         let giving = {
             let mut state = session.state.lock();
             if !state.is_held() || state.has_connection() || state.is_publishing_will || state.opening_us.is_some() {
                 return;
             }
-            match is_current {
-                true => self.depart(session, &mut state, to).left_future(),
-                false => self.send_to_keep(session, &mut state, to).right_future(),
-            }
+            self.depart(session, &mut state, to)
         };
         giving.await;
     }
@@ -106,8 +95,7 @@ impl Broker {
         let nodes = cluster.directory.nodes();
         let needs_messages =
             |session: &ClientSession| session.state.lock().former_nodes.iter().any(|former| !former.has_all);
-        if nodes.iter().all(|node| self.is_current_version(node))
-            && self.sessions_where(needs_messages).is_empty()
+        if self.sessions_where(needs_messages).is_empty()
             && self.pass_barrier(cluster).await
             && self.held_sessions().is_empty()
         {

@@ -11,9 +11,7 @@ use smallvec::SmallVec;
 use tickwire_faults::mutated;
 use tickwire_pubsub::NodeId;
 
-use super::{
-    Answer, Cluster, Request, WireMessage, links::ANSWER_TIMEOUT, older_nodes::LATE_MESSAGES, requests::Forward,
-};
+use super::{Answer, Cluster, Request, WireMessage, links::ANSWER_TIMEOUT, requests::Forward};
 use crate::{
     Broker, BrokerMutation, MessageId, Qos, Queued,
     clients::{ClientSession, DepartureStage, Phase, SessionState},
@@ -100,7 +98,7 @@ impl Broker {
             loop {
                 let is_unknown_there = match asked.await {
                     Ok(Answer::Confirmed) => return true,
-                    answer => matches!(answer, Ok(Answer::Session(None))),
+                    answer => matches!(answer, Ok(Answer::NoSession)),
                 };
                 departure_decided(&session).await;
                 match broker.detour(&session, &forward, is_unknown_there, &tried) {
@@ -170,7 +168,7 @@ impl Broker {
 
     /// Takes messages that a former holder forwards.
     pub(super) fn accept_forwarded(self: &Arc<Self>, forward: Forward) -> BoxFuture<'static, Answer> {
-        let unknown = || -> BoxFuture<'static, Answer> { Box::pin(ready(Answer::Session(None))) };
+        let unknown = || -> BoxFuture<'static, Answer> { Box::pin(ready(Answer::NoSession)) };
         let Some(session) = self.session(&forward.id).filter(|_| forward.hops < HOPS_MAX) else { return unknown() };
         let forward = Forward { hops: forward.hops + 1, ..forward.arrived(self.now()) };
         let mut state = session.state.lock();
@@ -179,7 +177,7 @@ impl Broker {
         }
         if state.is_forwarding() {
             let forwarding = self.forward(&session, &state, forward);
-            return Box::pin(async move { if forwarding.await { Answer::Confirmed } else { Answer::Session(None) } });
+            return Box::pin(async move { if forwarding.await { Answer::Confirmed } else { Answer::NoSession } });
         }
         let saved = self.add_forwarded(&session, &mut state, forward);
         Box::pin(async move {
@@ -242,7 +240,7 @@ impl Broker {
     pub(super) fn continue_forwarder(self: &Arc<Self>, session: &Arc<ClientSession>) {
         let is_forwarding = session.state.lock().is_forwarding();
         if !is_forwarding {
-            return self.take_back(session);
+            return;
         }
         let (mut tree, mut state) = self.lock_with_tree(session);
         if !state.is_forwarding() {
@@ -301,13 +299,9 @@ impl Broker {
     /// Returns whether every message has arrived that any node has sent so far, and whether all nodes know the keys of each other.
     pub(super) async fn pass_barrier(&self, cluster: &Cluster) -> bool {
         let losses = cluster.losses();
-        let (current, older): (Vec<_>, Vec<_>) =
-            cluster.directory.nodes().into_iter().partition(|node| self.is_current_version(node));
-        if !older.is_empty() {
-            self.host.sleep(LATE_MESSAGES).await;
-        }
+        let nodes = cluster.directory.nodes();
         let request = Request::Barrier { is_last: false };
-        let asked = join_all(current.iter().map(|node| self.peers.ask(node, &request, ANSWER_TIMEOUT)));
+        let asked = join_all(nodes.iter().map(|node| self.peers.ask(node, &request, ANSWER_TIMEOUT)));
         let (answers, ()) = join(asked, cluster.flights.barrier()).await;
         let is_confirmed = answers.iter().all(|answer| matches!(answer, Ok(Answer::Confirmed)));
         is_confirmed && self.has_missed_nothing(cluster) && cluster.losses() == losses
@@ -363,8 +357,8 @@ async fn departure_decided(session: &ClientSession) {
 }
 
 impl SessionState {
-    /// Whether the session has left to a node that accepts forwarded messages.
+    /// Whether the session has left, so that its messages are forwarded.
     pub(crate) fn is_forwarding(&self) -> bool {
-        self.departure().is_some_and(|departure| !matches!(departure.stage, DepartureStage::Taken(_)))
+        self.departure().is_some()
     }
 }

@@ -17,7 +17,7 @@ use tickwire_pubsub::{NodeId, RequestError, requests::CallError};
 use tickwire_timing::Backoff;
 
 use super::{
-    Answer, Cluster, Request,
+    Answer, Request,
     links::{ANSWER_TIMEOUT, RETRY},
     requests::Claim,
 };
@@ -84,7 +84,7 @@ impl Broker {
             let receiver = session.state.lock().unconfirmed_receiver().cloned();
             nodes.extend(receiver.clone().filter(|receiver| !nodes.contains(receiver)));
             nodes.retain(|node| !silent.contains(node));
-            let round = self.claim_from_all(session, &claim, &nodes, &mut gathered, &mut silent).await?;
+            let round = self.claim_from_all(&claim, &nodes, &mut gathered, &mut silent).await?;
             let has_original = session.state.lock().is_original();
             if has_original || is_clean && !round.traces.is_empty() && !round.is_busy {
                 break;
@@ -116,8 +116,7 @@ impl Broker {
 
     /// Nodes that do not answer are added to `silent`.
     async fn claim_from_all(
-        self: &Arc<Self>,
-        session: &Arc<ClientSession>,
+        &self,
         claim: &Claim,
         nodes: &[NodeId],
         gathered: &mut Gathered,
@@ -137,7 +136,6 @@ impl Broker {
                     gathered.ended_us = gathered.ended_us.max(connected_us);
                     round.traces.push((node.clone(), connected_us));
                 }
-                Ok(Answer::Session(Some(copy))) => self.add_taken(session, *copy),
                 Ok(Answer::Newer) => is_outdone = true,
                 Ok(Answer::Busy) | Err(CallError::Request(RequestError::Full)) => round.is_busy = true,
                 Ok(_) => {}
@@ -148,13 +146,12 @@ impl Broker {
     }
 
     fn claim_from(&self, node: &NodeId, claim: Claim) -> impl Future<Output = Result<Answer, CallError>> + use<> {
-        let request = if self.is_current_version(node) { Request::Claim(claim) } else { Request::Take(claim) };
-        self.peers.ask(node, &request, ANSWER_TIMEOUT)
+        self.peers.ask(node, &Request::Claim(claim), ANSWER_TIMEOUT)
     }
 
     /// Answers a claim: gives the session to the claiming node, unless this node has the better copy.
     pub(super) async fn answer_claim(self: Arc<Self>, to: NodeId, claim: Claim) -> Answer {
-        let Some(session) = self.session(&claim.id) else { return Answer::Session(None) };
+        let Some(session) = self.session(&claim.id) else { return Answer::NoSession };
         let mut was_held = false;
         let mut early_copy = None;
         loop {
@@ -211,7 +208,7 @@ impl Broker {
                 Some(Answer::ConnectedAt(state.lineage.connected_us))
             }
             Phase::Ended if was_held => Some(Answer::ConnectedAt(state.lineage.connected_us)),
-            Phase::Empty | Phase::Left(_) | Phase::Ended => Some(Answer::Session(None)),
+            Phase::Empty | Phase::Left(_) | Phase::Ended => Some(Answer::NoSession),
         }
     }
 
@@ -226,7 +223,10 @@ impl Broker {
         let flight = self.cluster.as_ref().map(|cluster| cluster.flights.begin());
         let unsaved = self.leave_rows(session, state);
         let mut copy = self.take_copy(session, state);
-        let number = self.leave_to(session, state, to, DepartureStage::Sent);
+        let number = self.next_number();
+        state.enter(Phase::Left(Box::new(Departure { to: to.clone(), number, stage: DepartureStage::Sent })));
+        self.update_group_role(state);
+        self.schedule(session, state);
         let asked = self.peers.ask(to, &Request::Give(Box::new(copy.clone().leaving(self.now()))), ANSWER_TIMEOUT);
         let broker = Arc::clone(self);
         let session = Arc::clone(session);
@@ -249,21 +249,6 @@ impl Broker {
             broker.merge_or_drop(copy, &mut pending);
             done(pending.finish()).await;
         }
-    }
-
-    /// Notes where a session has gone. Returns the number of the departure.
-    pub(super) fn leave_to(
-        &self,
-        session: &Arc<ClientSession>,
-        state: &mut SessionState,
-        to: &NodeId,
-        stage: DepartureStage,
-    ) -> u64 {
-        let number = self.next_number();
-        state.enter(Phase::Left(Box::new(Departure { to: to.clone(), number, stage })));
-        self.update_group_role(state);
-        self.schedule(session, state);
-        number
     }
 
     fn confirm_departure(&self, session: &Arc<ClientSession>, number: u64, given: &SessionCopy) {
@@ -339,10 +324,6 @@ impl Broker {
             let Some(claim) = self.claim_of(session) else { return Settled::Outdone };
             let rank = claim.rank;
             match self.claim_from(node, claim).await {
-                Ok(Answer::Newer) if !self.is_current_version(node) => {
-                    self.yield_to_older(session, node, rank).await;
-                    return Settled::Outdone;
-                }
                 // That node claims the session now.
                 Ok(Answer::Newer) => {
                     let mut state = session.state.lock();
@@ -353,10 +334,6 @@ impl Broker {
                     return Settled::Outdone;
                 }
                 Ok(Answer::Busy) => settled = Settled::Undecided,
-                Ok(Answer::Session(Some(copy))) => {
-                    self.add_taken(session, *copy);
-                    self.take_late_messages(session);
-                }
                 Err(CallError::Request(_)) if self.peers.reaches(node) => {
                     self.host.sleep(RETRY).await;
                     continue;
@@ -376,10 +353,7 @@ impl Broker {
     }
 
     /// A node was linked. After a partition, a client can have a session on each side.
-    pub(super) async fn settle_with(self: &Arc<Self>, cluster: &Cluster, node: &NodeId) {
-        if !self.is_current_version(node) {
-            self.wait_for_catch_up(cluster, node).await;
-        }
+    pub(super) async fn settle_with(self: &Arc<Self>, node: &NodeId) {
         let on_both = self.sessions_where(|session| self.other_holders(session).contains(node));
         let settle = async |session: Arc<ClientSession>| {
             self.settle(&session).await;

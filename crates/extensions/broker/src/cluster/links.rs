@@ -159,11 +159,6 @@ impl Broker {
         self.cluster.as_ref().map_or(Vec::new(), |cluster| cluster.directory.nodes())
     }
 
-    /// Whether a linked node knows the requests that version 0.3.0 does not have.
-    pub(crate) fn is_current_version(&self, node: &NodeId) -> bool {
-        self.peers.links().hands_over_sessions(node)
-    }
-
     pub(super) fn is_linked_with_all(&self) -> bool {
         self.peers.view().members().iter().all(|member| member.linked)
     }
@@ -224,7 +219,7 @@ impl Broker {
             let Some(cluster) = &broker.cluster else { return };
             // The other node must know the subscriptions of this one before it stops to keep messages for it.
             announced.await;
-            join(broker.get_missed(cluster, &node, number), broker.settle_with(cluster, &node)).await;
+            join(broker.get_missed(cluster, &node, number), broker.settle_with(&node)).await;
         });
     }
 

@@ -103,11 +103,6 @@ impl MissedMessages {
         self.log.lock().bytes
     }
 
-    /// Whether a node has not got all messages that it has missed.
-    pub(crate) fn is_away(&self, node: &NodeId) -> bool {
-        self.log.lock().away.contains_key(node)
-    }
-
     /// Whether any node cannot be reached.
     pub(crate) fn is_any_away(&self) -> bool {
         self.version() > 0 && !self.log.lock().away.is_empty()

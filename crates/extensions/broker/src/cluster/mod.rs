@@ -12,7 +12,6 @@ mod forwarding;
 mod handover;
 mod links;
 mod missed;
-mod older_nodes;
 mod requests;
 pub(crate) mod wire;
 

@@ -35,10 +35,6 @@ pub(crate) enum Request {
     Forward(Box<Forward>),
     /// Answer when all messages that the node has sent so far have arrived. With `is_last`, the asking node stops and needs no more messages.
     Barrier { is_last: bool },
-    /// Answer with a session. Version 0.3.0 has this instead of `Claim`.
-    Take(Claim),
-    /// Continue the session of a client that is offline. Version 0.3.0 has this instead of `Give`.
-    Keep(Box<SessionCopy>),
     /// Read the messages that a node has missed, after a position.
     Missed { node: NodeId, kept: Kept, after: u64 },
     /// Read the retained messages after a topic.
@@ -62,8 +58,8 @@ pub(crate) enum Request {
 pub(crate) enum Answer {
     Routed(Routed),
     Refused(Refusal),
-    /// The session, if there was one.
-    Session(Option<Box<SessionCopy>>),
+    /// The node does not have the session.
+    NoSession,
     /// The node has a better copy of the session.
     Newer,
     Confirmed,
@@ -102,8 +98,6 @@ pub(crate) struct Claim {
     pub(super) is_connecting: bool,
     /// The client does not continue its session.
     pub(super) is_clean: bool,
-    /// A node of version 0.3.0 has taken the session before, and only needs later messages.
-    pub(super) has_taken: bool,
 }
 
 /// Things that reached a node after it gave their session away.
@@ -136,11 +130,11 @@ impl WireMessage {
 impl Claim {
     pub(super) fn of_connecting(id: SessionId, since_us: i64, is_clean: bool) -> Self {
         let rank = Rank { connected_us: since_us, is_connected: true, is_original: true };
-        Self { id, rank, is_connecting: true, is_clean, has_taken: false }
+        Self { id, rank, is_connecting: true, is_clean }
     }
 
     pub(super) fn of_holder(id: SessionId, rank: Rank) -> Self {
-        Self { id, rank, is_connecting: false, is_clean: false, has_taken: false }
+        Self { id, rank, is_connecting: false, is_clean: false }
     }
 }
 
@@ -187,7 +181,6 @@ impl Broker {
             Request::Give(copy) => return Box::pin(self.accept_given(*copy)),
             Request::Forward(forward) => return self.accept_forwarded(*forward),
             Request::Barrier { is_last } => return Box::pin(self.answer_barrier(from, is_last)),
-            Request::Take(take) => return Box::pin(broker.answer_take(from.clone(), take)),
             Request::Command(mut command) => {
                 command.deadline = time_left(command.deadline, command.awaited_until_us, self.host.unix_us());
                 return Box::pin(async move { Answer::Command(broker.command_here(command).await) });
@@ -202,10 +195,6 @@ impl Broker {
                 if let Some(cluster) = &self.cluster {
                     cluster.directory.learn(from, is_first, added, &removed);
                 }
-                Answer::Confirmed
-            }
-            Request::Keep(copy) => {
-                self.keep(*copy, from);
                 Answer::Confirmed
             }
             Request::Missed { node, kept, after } => self.missed_page(&node, kept, after, node == *from),

@@ -24,7 +24,7 @@ use crate::{
     session::{Receipt, ReceiptStage},
 };
 
-/// The reason codes of MQTT 5 for refusals. Version 0.3.0 takes each code for the second one.
+/// The reason codes of MQTT 5 for refusals.
 const SERVER_BUSY: u32 = 0x89;
 const QUOTA_EXCEEDED: u32 = 0x97;
 
@@ -35,11 +35,11 @@ impl requests::Request for Request {
 
     fn lane(&self) -> Lane {
         match self {
-            Self::Announce { .. } | Self::Take(_) | Self::NewestConnection(_) => Lane::Control,
+            Self::Announce { .. } | Self::NewestConnection(_) => Lane::Control,
             // A session arrives before the answer to its claim, and before the messages that are forwarded to it.
             Self::Claim(_) | Self::Give(_) | Self::Forward(_) | Self::Barrier { .. } => Lane::Ingest,
             Self::Publish(_) | Self::Command(_) | Self::KeepForUser { .. } => Lane::Ingest,
-            Self::Retained { .. } | Self::Retain(_) | Self::Missed { .. } | Self::Keep(_) => Lane::Bulk,
+            Self::Retained { .. } | Self::Retain(_) | Self::Missed { .. } => Lane::Bulk,
             Self::Devices | Self::Symbols { .. } => Lane::Bulk,
         }
     }
@@ -97,8 +97,6 @@ fn to_request(request: &Request) -> server_mqtt_request::Body {
             hops: forward.hops,
         }),
         Request::Barrier { is_last } => Body::Barrier(pb::ServerMqttBarrier { is_last: *is_last }),
-        Request::Take(take) => Body::Take(to_claim(take)),
-        Request::Keep(copy) => Body::Keep(pb::ServerMqttKeep { known: Vec::new(), ..to_copy(copy) }),
         Request::Missed { node, kept, after } => Body::Missed(pb::ServerMqttMissedRequest {
             node: Some(to_node(node)),
             only_on_their_way: *kept == Kept::OnTheirWay,
@@ -141,8 +139,8 @@ fn from_request(body: server_mqtt_request::Body) -> Option<Request> {
             hops: forward.hops,
         })),
         Body::Barrier(barrier) => Request::Barrier { is_last: barrier.is_last },
-        Body::Take(take) => Request::Take(from_claim(take)),
-        Body::Keep(kept) => Request::Keep(Box::new(from_kept(kept, 0)?)),
+        // Only for nodes up to 0.3.0.
+        Body::Take(_) | Body::Keep(_) => return None,
         Body::Missed(pb::ServerMqttMissedRequest { node, only_on_their_way, after }) => Request::Missed {
             node: from_node(&node?),
             kept: if only_on_their_way { Kept::OnTheirWay } else { Kept::All },
@@ -179,7 +177,7 @@ fn to_response(answer: &Answer) -> pb::ServerMqttResponse {
         Answer::Refused(Refusal::Leaving) => Body::Leaving(true),
         Answer::Refused(Refusal::NoRoom) => Body::Refused(QUOTA_EXCEEDED),
         Answer::Refused(Refusal::NodeFull | Refusal::Unreachable | Refusal::Guard) => Body::Refused(SERVER_BUSY),
-        Answer::Session(copy) => Body::Session(copy.as_deref().map(to_session).unwrap_or_default()),
+        Answer::NoSession => Body::Session(pb::ServerMqttSession::default()),
         Answer::Newer => Body::Newer(true),
         Answer::Confirmed => Body::Confirmed(true),
         Answer::Busy => Body::Busy(true),
@@ -206,8 +204,7 @@ fn from_response(response: pb::ServerMqttResponse) -> Option<Answer> {
         Body::Leaving(_) => Answer::Refused(Refusal::Leaving),
         Body::Refused(QUOTA_EXCEEDED) => Answer::Refused(Refusal::NoRoom),
         Body::Refused(_) => Answer::Refused(Refusal::NodeFull),
-        Body::Session(session) if !session.exists => Answer::Session(None),
-        Body::Session(session) => Answer::Session(Some(Box::new(from_session(session)?))),
+        Body::Session(_) => Answer::NoSession,
         Body::Newer(_) => Answer::Newer,
         Body::Confirmed(_) => Answer::Confirmed,
         Body::Busy(_) => Answer::Busy,
@@ -272,7 +269,7 @@ fn to_claim(claim: &Claim) -> pb::ServerMqttTake {
         connected_us: claim.rank.connected_us,
         is_connecting: claim.is_connecting,
         is_connected: claim.rank.is_connected,
-        has_taken: claim.has_taken,
+        has_taken: false,
         is_clean: claim.is_clean,
         is_restored: !claim.rank.is_original,
     }
@@ -284,7 +281,6 @@ fn from_claim(take: pb::ServerMqttTake) -> Claim {
         rank: Rank { connected_us: take.connected_us, is_connected: take.is_connected, is_original: !take.is_restored },
         is_connecting: take.is_connecting,
         is_clean: take.is_clean,
-        has_taken: take.has_taken,
     }
 }
 
@@ -320,10 +316,7 @@ fn qos(level: u32) -> Option<Qos> {
 }
 
 fn to_wire_message(wire: &WireMessage) -> pb::ServerMqttMessage {
-    // Version 0.3.0 recognises a repeat by its number.
-    let id = (wire.message.qos == Qos::ExactlyOnce).then(|| wire.message.id());
     pb::ServerMqttMessage {
-        number: id.map_or(0, |id| (id.fingerprint ^ id.published_us.cast_unsigned()).max(1)),
         only_group: wire.only_group.map(|group| group.0),
         served_groups: to_keys(&wire.served),
         ..to_message(&wire.message)
@@ -381,7 +374,7 @@ fn from_copy(copy: pb::ServerMqttKeep) -> Option<SessionCopy> {
     })
 }
 
-/// A session from version 0.3.0 or from the store. Its expiry and the delay of its will began `offline_ms` ago.
+/// A session from the store. Its expiry and the delay of its will began `offline_ms` ago.
 pub(crate) fn from_kept(kept: pb::ServerMqttKeep, offline_ms: u64) -> Option<SessionCopy> {
     let mut copy = from_copy(kept)?;
     copy.expiry = u32::try_from(copy.expires_in_ms.div_ceil(1_000)).unwrap_or(u32::MAX);

@@ -256,7 +256,7 @@ impl Broker {
         let others = others.unwrap_or_default();
         let has_choice = others.len() + usize::from(here.is_some()) > 1;
         let asked = others.into_iter().map(|node| async move {
-            if !has_choice || !self.is_current_version(&node) {
+            if !has_choice {
                 return (0, node);
             }
             match self.peers.ask(&node, &Request::NewestConnection(device.to_owned()), GRACE).await {

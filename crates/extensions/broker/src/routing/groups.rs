@@ -122,14 +122,6 @@ impl Broker {
         comes_first(self.peers.local(), &others, message.published_us)
     }
 
-    /// Whether a group that no node has reported as served needs a member. Nodes of version 0.3.0 report nothing.
-    pub(super) fn needs_choice(&self, group: DirectoryKey) -> bool {
-        let Some(cluster) = self.cluster.as_ref().filter(|_| !mutated(BrokerMutation::GroupUnserved)) else {
-            return false;
-        };
-        cluster.directory.followers(group).iter().all(|node| self.is_current_version(node))
-    }
-
     /// Gives the undelivered messages of a session that has ended to other members of its shared subscriptions. The client may have those with QoS 2
     /// that were sent, so they are not passed on (MQTT-4.8.2-5).
     pub(crate) fn pass_to_other_members(self: &Arc<Self>, ended: &SessionCopy) {
@@ -158,8 +150,7 @@ impl Broker {
     async fn pass_to_group(self: &Arc<Self>, message: &Arc<Message>, group: Group) {
         let mut nodes = vec![self.peers.local().clone()];
         if let Some(cluster) = &self.cluster {
-            let others = cluster.directory.subscribed(&message.topic);
-            nodes.extend(others.into_iter().filter(|node| self.is_current_version(node)));
+            nodes.extend(cluster.directory.subscribed(&message.topic));
             let mut connected = cluster.directory.followers(group.connected);
             connected.extend(cluster.directory.has(group.connected).then(|| self.peers.local().clone()));
             nodes.sort_by_key(|node| !connected.contains(node));

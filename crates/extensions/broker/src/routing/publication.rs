@@ -196,8 +196,6 @@ impl Broker {
         let mut pending = Pending::new(message.qos > Qos::AtMostOnce || origin.is_awaited);
         let mut tally = Tally::default();
         match self.publish_here(&message, Some(origin), GroupChoice::Agreed, &mut pending) {
-            // Other nodes have the sessions by now.
-            Err(Refusal::Leaving) => {}
             // A user may have room on another node.
             Err(refusal) if !is_to_user || refusal == Refusal::NodeFull => return Published::Now(Err(refusal)),
             here => tally.add(self.peers.local(), here),
@@ -285,7 +283,7 @@ impl Broker {
     /// While members come and go, each node may leave a shared subscription to the others. One of them must then deliver.
     async fn serve_declined_groups(self: &Arc<Self>, message: &Arc<Message>, tally: &mut Tally) {
         for (group, node) in std::mem::take(&mut tally.declined) {
-            if !tally.served.contains(&group) && self.needs_choice(group) {
+            if !tally.served.contains(&group) && !mutated(BrokerMutation::GroupUnserved) {
                 let answer = self.offer_to_group(message, group, node.clone()).await;
                 tally.add(&node, answer);
             }
@@ -326,7 +324,7 @@ impl Broker {
                 match answer {
                     Ok(Answer::Routed(routed)) => return Ok(routed),
                     Ok(Answer::Refused(Refusal::Leaving)) => cluster.missed.left(&node, broker.now()),
-                    Ok(Answer::Refused(refusal)) => return Err(meaning_of(refusal, &message.message)),
+                    Ok(Answer::Refused(refusal)) => return Err(refusal),
                     _ => {}
                 }
                 if cluster.missed.add_for(&node, &message) {
@@ -367,12 +365,6 @@ impl Broker {
         }
         (routed.map_or_else(Answer::Refused, Answer::Routed), pending.finish())
     }
-}
-
-/// Version 0.3.0 has one code for both kinds of limits. Only retained messages and messages to users need room of their own.
-fn meaning_of(refusal: Refusal, message: &Message) -> Refusal {
-    let needs_room = message.retain || is_user_topic(&message.topic);
-    if refusal == Refusal::NoRoom && !needs_room { Refusal::NodeFull } else { refusal }
 }
 
 fn when_done(result: Result<usize, Refusal>, pending: Option<Released>) -> Published {

@@ -155,7 +155,7 @@ impl Broker {
             let now = self.now();
             let messages = topics.iter().filter_map(|topic| self.retained_or_removal(topic));
             let request = Request::Retain(messages.map(|message| leaving(message, now)).collect());
-            for node in cluster.directory.nodes().iter().filter(|node| self.is_current_version(node)) {
+            for node in &cluster.directory.nodes() {
                 // A node that cannot be reached reads all messages when it is linked again.
                 let _ = self.ask_patiently(node, &request).await;
             }

@@ -1,6 +1,6 @@
 //! Gives a message to the sessions of this node that have subscribed to its topic.
 
-use std::sync::{Arc, atomic::Ordering};
+use std::sync::Arc;
 
 use smallvec::SmallVec;
 
@@ -42,9 +42,6 @@ impl Broker {
         is_meant: impl Fn(&ClientSession) -> bool,
     ) -> Result<Routed, Refusal> {
         let tree = self.subscribers.read();
-        if self.refuses_messages.load(Ordering::Relaxed) {
-            return Err(Refusal::Leaving);
-        }
         // Messages to users are refused if there is no room. Of all others, a full queue drops the oldest.
         let must_fit = is_user_topic(&message.topic);
         let is_own = |subscriber: &Subscriber| from.is_some_and(|from| Arc::ptr_eq(from, &subscriber.session));

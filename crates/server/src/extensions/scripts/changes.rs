@@ -167,10 +167,6 @@ impl Logic {
         let peers = &self.devices.core.peers;
         let view = peers.view();
         let others = view.members().iter().filter(|member| member.linked && member.node != *peers.local());
-        if let Some(old) = others.clone().find(|member| !peers.links().keeps_scripts(&member.node)) {
-            let message = format!("the node {} runs a version without scripts; upgrade all nodes first", old.node.name);
-            return Err(LogicError::new("logic_unsupported", message));
-        }
         let request = ScriptRequest { name: name.to_owned(), file: file.clone(), revision: 0 };
         let answers = join_all(others.clone().map(|member| peers.ask(&member.node, &request, CHECK_DEADLINE))).await;
         for (member, answer) in others.zip(answers) {
@@ -202,7 +198,8 @@ impl Logic {
         let peers = &self.devices.core.peers;
         let request = ScriptRequest { name: name.to_owned(), file: Bytes::new(), revision: versions.revision };
         let view = peers.view();
-        let others = view.members().iter().map(|member| &member.node).filter(|node| peers.links().keeps_scripts(node));
+        let others = view.members().iter().filter(|member| member.linked && member.node != *peers.local());
+        let others = others.map(|member| &member.node);
         let answers =
             join_all(others.clone().map(|node| peers.ask(node, &request, RUN_DEADLINE + Duration::from_secs(1))));
         let (own, answers) = tokio::join!(Arc::clone(self).answer(request), answers);

@@ -158,17 +158,14 @@ pub(super) fn adjust(settings: &ActiveSettings, symbol: &Symbol, interval: Inter
     }
 }
 
-/// Reads bars from the owner of a symbol. An older node does not understand a request with a name that it does not know.
+/// Reads bars from the owner of a symbol.
 pub(super) async fn read_history(
     state: &Node,
     symbol: &Symbol,
     query: BarsQuery,
     price: Option<BarPrice>,
 ) -> Result<BarHistory, HttpProblem> {
-    state.bars.series_history(symbol, query, price).await.map_err(|error| match state.market.check_symbol(symbol) {
-        Ok(()) => owner_unreachable(&error),
-        Err(older_node) => HttpProblem::bad_request("invalid_symbol", format!("{older_node}.")),
-    })
+    state.bars.series_history(symbol, query, price).await.map_err(|error| owner_unreachable(&error))
 }
 
 /// For a symbol without bars: refuses it if the cause is that the memory for bars is full on its owner.

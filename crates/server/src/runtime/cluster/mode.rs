@@ -156,7 +156,7 @@ impl ClusterMode {
 /// The secrets that all nodes of the cluster share.
 ///
 /// The first secret signs, and both are accepted. Version 0.2.0 took a newline at the end of a secret as a part of it. Such a secret comes first, because
-/// nodes of that version know only this text. During a rotation there is no place for a third text, so both secrets are used as in 0.2.0.
+/// all released versions sign with this text. During a rotation there is no place for a third text, so both secrets are used as in 0.2.0.
 pub(crate) fn secrets(config: &Config) -> Secrets {
     let cluster = &config.cluster;
     let secret = cluster.secret.as_ref();

@@ -22,8 +22,6 @@ pub(crate) struct SimulatedNode {
     /// The announced state. It can change before the node has entered the network.
     state: Arc<Mutex<MemberState>>,
     entered: CancellationToken,
-    /// Changes how the node answers other nodes.
-    pub(super) disguise: fn(Arc<dyn Inbound>) -> Arc<dyn Inbound>,
 }
 
 impl Default for SimulatedCluster {
@@ -56,13 +54,12 @@ impl SimulatedNode {
             seat: network.endpoint(node),
             state: Arc::new(Mutex::new(MemberState::Joining)),
             entered: CancellationToken::new(),
-            disguise: |inbound| inbound,
         }
     }
 
     pub(super) fn enter(&self, inbound: Arc<dyn Inbound>) {
         let state = self.state.lock();
-        self.network.add_node(&self.node, (self.disguise)(inbound), *state);
+        self.network.add_node(&self.node, inbound, *state);
         self.entered.cancel();
     }
 

@@ -7,15 +7,11 @@ use std::{
 };
 
 use ::metrics::counter;
-use futures_util::{
-    StreamExt as _,
-    future::{BoxFuture, ready},
-    stream,
-};
+use futures_util::future::{BoxFuture, ready};
 use parking_lot::Mutex;
 use tickwire_market::{
     Moment, Symbol,
-    bars::{BarPrice, SeriesAnswer, TradeBar},
+    bars::{BarPrice, SeriesAnswer},
     statistics::Statistics,
     unstable::is_discoverable,
 };
@@ -42,9 +38,6 @@ const DEADLINE: Duration = Duration::from_secs(2);
 
 /// The most queries of a request. A larger one is divided.
 pub(super) const QUERIES_MAX: usize = 500;
-
-/// Nodes of version 0.2.0 answer only one query at a time. This many wait in parallel.
-const SINGLE_QUERIES: usize = 16;
 
 /// For how long the owner adds an older bar to its answers after a correction or a late trade. Nodes ask several times per second.
 const REVISED_US: i64 = 5_000_000;
@@ -141,7 +134,7 @@ impl DerivedSource {
     /// Answers the requests of other nodes.
     pub(crate) fn register(self: &Arc<Self>, handlers: &mut Handlers) {
         let source = Arc::clone(self);
-        handlers.serve(move |from, ReadDerived(queries)| ready(source.answer_derived(from, queries)));
+        handlers.serve(move |_, ReadDerived(queries)| ready(source.answer_derived(queries)));
     }
 
     /// Reads values from their owners, with one request for each owner. Each result has a part of the answers.
@@ -150,20 +143,19 @@ impl DerivedSource {
         reads: Vec<R>,
         query: fn(&R) -> &DerivedQuery,
     ) -> Vec<BoxFuture<'static, Answered<R>>> {
-        // Nodes up to 0.3.0 refuse a whole request if it asks for trades, so these queries get their own one.
-        let mut by_owner = BTreeMap::<(Option<NodeId>, bool), Vec<R>>::new();
+        let mut by_owner = BTreeMap::<Option<NodeId>, Vec<R>>::new();
         let mut answers: Vec<BoxFuture<'static, Answered<R>>> = Vec::new();
         for read in reads {
             match query(&read) {
                 _ if let Some(core) = self.quotes.market.upstream() => {
-                    by_owner.entry((Some(core.node().clone()), false)).or_default().push(read);
+                    by_owner.entry(Some(core.node().clone())).or_default().push(read);
                 }
                 DerivedQuery::Bars(bars) => {
                     let owner = self.quotes.market.owner_elsewhere(&bars.symbol);
-                    by_owner.entry((owner, bars.asks_for_trades())).or_default().push(read);
+                    by_owner.entry(owner).or_default().push(read);
                 }
                 DerivedQuery::Statistics(symbol) => {
-                    by_owner.entry((self.quotes.market.owner_elsewhere(symbol), false)).or_default().push(read);
+                    by_owner.entry(self.quotes.market.owner_elsewhere(symbol)).or_default().push(read);
                 }
                 list
                 @ (DerivedQuery::Movers { .. } | DerivedQuery::Active { .. } | DerivedQuery::DayLeaders { .. }) => {
@@ -173,7 +165,7 @@ impl DerivedSource {
                 }
             }
         }
-        for ((owner, _), mut reads) in by_owner {
+        for (owner, mut reads) in by_owner {
             while !reads.is_empty() {
                 let part = reads.split_off(reads.len().saturating_sub(QUERIES_MAX));
                 let queries = part.iter().map(|read| query(read).clone()).collect();
@@ -185,7 +177,7 @@ impl DerivedSource {
                         None => {
                             // Other tasks of this thread run between the parts.
                             tokio::task::yield_now().await;
-                            source.answer_derived(source.quotes.peers.local(), queries).into_iter().map(Some).collect()
+                            source.answer_derived(queries).into_iter().map(Some).collect()
                         }
                     };
                     part.into_iter().zip(answers).collect()
@@ -207,7 +199,7 @@ impl DerivedSource {
     }
 
     /// Answers for the symbols that this node owns.
-    fn answer_derived(&self, from: &NodeId, queries: Vec<DerivedQuery>) -> Vec<DerivedAnswer> {
+    fn answer_derived(&self, queries: Vec<DerivedQuery>) -> Vec<DerivedAnswer> {
         let now = Moment::now().unix_us;
         // Until a new owner has the imported bars, it would show the prices from before a repair.
         let is_owner = |symbol: &Symbol| {
@@ -229,16 +221,8 @@ impl DerivedSource {
             DerivedQuery::Statistics(symbol) if is_owner(&symbol) => {
                 DerivedAnswer::Statistics(self.quotes.own_statistics(&symbol, now))
             }
-            DerivedQuery::Active { limit } => {
-                let mut active = self.own_active(limit, now);
-                active.retain(|(symbol, _)| self.quotes.market.is_readable_by(from, symbol));
-                DerivedAnswer::Active(active)
-            }
-            DerivedQuery::Movers { limit } => {
-                let mut movers = self.own_movers(limit, now);
-                movers.retain(|(symbol, _)| self.quotes.market.is_readable_by(from, symbol));
-                DerivedAnswer::Movers(movers)
-            }
+            DerivedQuery::Active { limit } => DerivedAnswer::Active(self.own_active(limit, now)),
+            DerivedQuery::Movers { limit } => DerivedAnswer::Movers(self.own_movers(limit, now)),
             DerivedQuery::DayLeaders { limit } => DerivedAnswer::DayLeaders(self.own_day_leaders(limit, now)),
             DerivedQuery::Bars(_) | DerivedQuery::Statistics(_) => DerivedAnswer::Elsewhere,
         };
@@ -275,36 +259,16 @@ impl DerivedSource {
             Ok(_) => CallError::Request(RequestError::Timeout),
             Err(error) => error,
         };
-        if error == CallError::NotUnderstood {
-            let single: Vec<_> = request.0.iter().map(|query| self.ask_older_node(owner, query.clone())).collect();
-            return stream::iter(single).buffered(SINGLE_QUERIES).collect().await;
-        }
         tracing::debug!(%owner, %error, count, "node does not answer; its bars and statistics are not updated");
         counter!(metrics::DERIVED_UNREAD).increment(count as u64);
         vec![None; count]
-    }
-
-    /// Asks a node of version 0.2.0, which has bars but no statistics. Nodes up to 0.3.0 have no bars of trades.
-    async fn ask_older_node(&self, owner: &NodeId, query: DerivedQuery) -> Option<DerivedAnswer> {
-        let DerivedQuery::Bars(request) = query else { return Some(DerivedAnswer::Statistics(LastDay::default())) };
-        if request.asks_for_trades() {
-            return Some(DerivedAnswer::open_bars(SeriesAnswer::of::<TradeBar>(Vec::new())));
-        }
-        let query = request.query;
-        let source = query.of_source();
-        let request = ReadBars { query: source.unwrap_or(query), price: Some(BarPrice::Mid), ..request };
-        match self.quotes.peers.ask(owner, &request, DEADLINE).await {
-            Ok(Some(bars)) if source.is_some() => Some(DerivedAnswer::open_bars(bars.prices.merge(query).into())),
-            Ok(Some(bars)) => Some(DerivedAnswer::open_bars(bars)),
-            _ => None,
-        }
     }
 
     /// The movers or the most active symbols of each node.
     async fn list_of_all_nodes(&self, list: DerivedQuery) -> Option<DerivedAnswer> {
         let request = ReadDerived(vec![list]);
         let others = self.quotes.peers.ask_others(&request, DEADLINE).await;
-        let mut all = self.answer_derived(self.quotes.peers.local(), request.0).pop()?;
+        let mut all = self.answer_derived(request.0).pop()?;
         for other in others {
             match (&mut all, other.answer.map(|mut answers| answers.pop())) {
                 (DerivedAnswer::Movers(all), Ok(Some(DerivedAnswer::Movers(more)))) => all.extend(more),

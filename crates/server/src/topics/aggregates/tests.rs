@@ -1,4 +1,4 @@
-//! Bars of symbols whose owner changes, is unreachable or runs an earlier version.
+//! Bars of symbols whose owner changes or is unreachable.
 
 use std::collections::BTreeMap;
 
@@ -61,25 +61,22 @@ async fn bars_topic_continues_when_its_symbol_moves() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn node_of_the_last_release_owns_the_symbol() {
-    let cluster = TestCluster::start_versions(&[false, true], &[]).await;
+async fn bars_of_each_interval_come_from_the_owner() {
+    let cluster = TestCluster::start(2, &[]).await;
     let symbol = cluster.symbol_of(1);
     for minute in 10..=12 {
         publish(&cluster.nodes[0], &symbol, minute).await;
     }
     let mut guest = Guest::join(&cluster.nodes[0], &format!("bars:{symbol}:1m")).await;
-    // That version has no bars of five minutes. They are merged from shorter ones.
     let mut merged = Guest::join(&cluster.nodes[0], &format!("bars:{symbol}:5m")).await;
     publish(&cluster.nodes[0], &symbol, 16).await;
     let mut expected = minutes(10..=12);
     expected.extend(minutes(16..=16));
     assert_eq!(until(&mut guest, 16).await, expected);
     assert_eq!(until(&mut merged, 15).await, BTreeMap::from([(10, "12".to_owned()), (15, "16".to_owned())]));
-    let statistics = Guest::join(&cluster.nodes[0], &format!("stats:{symbol}")).await;
-    assert_eq!(statistics.joined, json!({"updates": 0}));
     let quote: Value =
         reqwest::get(cluster.nodes[0].http(&format!("/v1/quotes/{symbol}"))).await.unwrap().json().await.unwrap();
-    assert_eq!((&quote["bid"], &quote["stats"]), (&json!("16"), &Value::Null));
+    assert_eq!(quote["bid"], json!("16"));
     cluster.end().await;
 }
 

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeSet, sync::Arc, time::Instant};
 
-use tickwire_market::{Latest, Market, Moment};
+use tickwire_market::{Latest, Moment};
 use tickwire_pubsub::{MemberState, NodeId, requests::NodeAnswer};
 
 use super::{DEADLINE, LastDay, MayRead, Quotes, RETRY_PAUSE, wire::ListQuotes};
@@ -17,7 +17,6 @@ const SITE_PAGE_MIN: usize = 250;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct LatestWithStatistics {
     pub(crate) latest: Latest,
-    /// Empty from nodes of version 0.2.0.
     pub(crate) statistics: LastDay,
 }
 
@@ -37,28 +36,6 @@ impl Quotes {
         quotes
             .map(|latest| LatestWithStatistics { statistics: self.own_last_day(&latest.symbol, now), latest })
             .collect()
-    }
-
-    /// Like [`own_quotes`](Self::own_quotes), without the symbols that a node cannot read. A short list would be taken for the end, so it is filled.
-    pub(super) fn own_quotes_for(
-        &self,
-        node: &NodeId,
-        mut after: Option<String>,
-        limit: usize,
-    ) -> Vec<LatestWithStatistics> {
-        let limit = limit.min(Market::LIST_MAX);
-        let mut quotes = Vec::new();
-        while quotes.len() < limit {
-            let page = self.own_quotes(after.as_deref(), limit);
-            let is_last = page.len() < limit;
-            after = page.last().map(|quote| quote.latest.symbol.as_str().to_owned());
-            quotes.extend(page.into_iter().filter(|quote| self.market.is_readable_by(node, &quote.latest.symbol)));
-            if is_last {
-                break;
-            }
-        }
-        quotes.truncate(limit);
-        quotes
     }
 
     /// The latest quotes of all nodes, sorted by symbol: at most `limit` after the symbol `after`. Nodes that do not answer are added to

@@ -46,14 +46,8 @@ pub(crate) struct ReadBars {
     pub(crate) price: Option<BarPrice>,
 }
 
-/// Follows the interval in a request for bars of trades. Nodes up to 0.3.0 refuse such an interval, whereas they would ignore a new field.
+/// Follows the interval in a request for bars of trades.
 const OF_TRADES: &str = ":trade";
-
-impl ReadBars {
-    pub(crate) fn asks_for_trades(&self) -> bool {
-        self.price == Some(BarPrice::Trade)
-    }
-}
 
 impl Request for Refresh {
     type Answer = Refreshed;
@@ -147,7 +141,7 @@ pub(crate) fn bars_request(request: &ReadBars) -> pb::ServerBarsRequest {
     let BarsQuery { interval, from, to, limit } = request.query;
     pb::ServerBarsRequest {
         symbol: request.symbol.as_str().to_owned(),
-        interval: [interval.name(), if request.asks_for_trades() { OF_TRADES } else { "" }].concat(),
+        interval: [interval.name(), if request.price == Some(BarPrice::Trade) { OF_TRADES } else { "" }].concat(),
         from,
         to,
         limit: u32::try_from(limit).unwrap_or(u32::MAX),

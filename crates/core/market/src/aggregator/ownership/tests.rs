@@ -91,7 +91,7 @@ fn previous_owner_restores_a_symbol_if_the_new_owner_dies_at_once() {
     see(&mut shard, &["a"]);
     publish(&mut shard, "B3", 1);
     see(&mut shard, &["a", "b"]);
-    assert_eq!(shard.release_misplaced(Moment::now(), |_, _, _| true).len(), 1);
+    assert_eq!(shard.release_misplaced(Moment::now(), |_| true).len(), 1);
     see(&mut shard, &["a"]);
     assert!(shard.latest("B3", Moment::now()).is_some());
 }

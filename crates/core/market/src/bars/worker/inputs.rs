@@ -168,7 +168,7 @@ pub(in crate::bars) fn apply_trades(builder: &mut BarBuilder<TradeBar>, inputs: 
                 builder.bars_of(symbol).into_iter().for_each(|bars| bars.change_closing(**trade))
             }
             TradeWork::Prices(remembered) => builder.rebuild_prices(symbol, (**remembered).clone()),
-            TradeWork::Gap => _ = builder.mark_gap_of(symbol),
+            TradeWork::Gap => builder.mark_gap_of(symbol),
         }
     }
     counts

@@ -14,7 +14,7 @@ use tickwire_broker::{
     unstable::{held_sessions, overrun_slow_clients, slow_clients},
 };
 use tickwire_mqtt::{Filter, Reason};
-use tickwire_pubsub::{Broadcast, Sink, Subscription, Topic};
+use tickwire_pubsub::Topic;
 
 use super::{
     host::{NodeHost, principal_of},
@@ -49,16 +49,6 @@ pub(crate) struct Devices {
     pub(crate) limits: MqttConfig,
     /// Whether the node can have sessions, for MQTT, CoAP or own code.
     pub(crate) has_gateways: bool,
-    /// Tells the nodes of version 0.3.0 that this one has gateways.
-    _subscription: Option<Subscription>,
-}
-
-/// Receives nothing, because nothing is published on the topic of the nodes.
-#[derive(Debug)]
-struct Nobody;
-
-impl Sink for Nobody {
-    fn deliver(&self, _: &[Arc<Broadcast>]) {}
 }
 
 impl Devices {
@@ -82,11 +72,7 @@ impl Devices {
         if settings.extra.overruns_slow_clients {
             overrun_slow_clients(&broker);
         }
-        let subscription = (has_gateways && !core.peers.is_single_node()).then(|| {
-            let topic = Topic::new("\u{1}mqtt").expect("the topic is short");
-            core.pubsub.subscribe(&topic, core.pubsub.attach(Arc::new(Nobody)))
-        });
-        Self { broker, core, limits, has_gateways, _subscription: subscription }
+        Self { broker, core, limits, has_gateways }
     }
 
     /// The longest command to a device. Its packet also has a topic.

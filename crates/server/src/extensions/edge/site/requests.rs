@@ -94,9 +94,5 @@ impl Peers for Site {
         Box::pin(answer)
     }
 
-    fn knows_trades(&self, _: &NodeId) -> Option<bool> {
-        Some(true)
-    }
-
     fn relink(&self, _: &NodeId) {}
 }

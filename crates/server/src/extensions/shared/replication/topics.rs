@@ -14,7 +14,7 @@ use hashbrown::HashMap;
 use parking_lot::Mutex;
 use tickwire_channels::{Joined, Joining};
 use tickwire_market::{Answer, Moment};
-use tickwire_pubsub::{EpochClock, MemberState, NodeId, Peers, PubSub, Stamp, Topic, View, requests::PeerClient};
+use tickwire_pubsub::{EpochClock, MemberState, NodeId, PubSub, Stamp, Topic, View, requests::PeerClient};
 use tickwire_state::{ChangeId, Clock, Log, Placement, Submission, Ticket, Writer};
 use tokio::{
     runtime::Handle,
@@ -75,26 +75,17 @@ struct Nodes {
     /// The nodes that can keep these topics. A node without a link stays until membership decides that it is gone. Otherwise this node would
     /// continue alone, and accept changes that contradict the changes of the others.
     able: Arc<View>,
-    /// Those of them that can also keep the internal states, which have the scripts and the positions of sites.
-    able_for_scripts: Arc<View>,
     members: Vec<NodeId>,
 }
 
 impl Nodes {
     fn new(peers: &PeerClient, view: &View, before: Option<&Self>) -> Self {
-        let able = |can: fn(&dyn Peers, &NodeId) -> bool, before: Option<&Arc<View>>| {
-            let is_able = |node: &NodeId| {
-                node == view.local() || can(peers.links(), node) || before.is_some_and(|it| it.is_alive(node))
-            };
-            let able = view.members().iter().filter(|member| is_able(&member.node)).cloned();
-            Arc::new(View::new(view.local().clone(), able.collect()))
+        let is_able = |node: &NodeId| {
+            node == view.local() || peers.links().shares_topics(node) || before.is_some_and(|it| it.able.is_alive(node))
         };
+        let able = view.members().iter().filter(|member| is_able(&member.node)).cloned();
         Self {
-            able: able(|links, node| links.shares_topics(node), before.map(|before| &before.able)),
-            able_for_scripts: able(
-                |links, node| links.keeps_scripts(node),
-                before.map(|before| &before.able_for_scripts),
-            ),
+            able: Arc::new(View::new(view.local().clone(), able.collect())),
             members: view.members().iter().map(|member| member.node.clone()).collect(),
         }
     }
@@ -384,7 +375,7 @@ impl<C: Content> SharedTopics<C> {
         let is_internal = [SCRIPTS_STATE, SITES_STATE].contains(&name.as_str());
         let (mut placement, is_joining) = {
             let nodes = self.nodes.lock();
-            let able = if is_internal { &nodes.able_for_scripts } else { &nodes.able };
+            let able = &nodes.able;
             let is_joining = able.member(able.local()).is_some_and(|local| local.state == MemberState::Joining);
             (Placement::new(able, name), is_joining)
         };

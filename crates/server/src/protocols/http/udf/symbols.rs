@@ -64,9 +64,6 @@ pub(in super::super) async fn symbol(
     let instrument = settings.extra.instruments.get(&symbol);
     let latest = match state.market.latest(&symbol).wait().await {
         Ok(latest) => Some(Prices::of(&latest)),
-        Err(LatestError::UnknownSymbol) if state.market.check_symbol(&symbol).is_err() => {
-            return Err(unknown_symbol(&symbol).into());
-        }
         Err(LatestError::UnknownSymbol) => None,
         Err(error @ LatestError::OwnerUnreachable) => return Err(owner_unreachable(&error).into()),
     };

@@ -2,6 +2,5 @@
 
 mod life;
 mod nodes;
-mod older_node;
 
 pub(crate) use self::nodes::{ADMIN, Guest, PATIENCE, TestCluster, TestNode, eventually};

@@ -9,7 +9,6 @@ use tokio::{net::TcpStream, task::JoinHandle};
 use tokio_tungstenite::{MaybeTlsStream, WebSocketStream, tungstenite::Message};
 use tokio_util::task::TaskTracker;
 
-use super::older_node::OlderNode;
 use crate::{
     Addresses, App, Failed,
     app::Server,
@@ -39,25 +38,20 @@ pub(crate) struct TestNode {
 impl TestCluster {
     /// Starts nodes named `n0`, `n1` and so on with these additional settings, and waits until all are ready.
     pub(crate) async fn start(count: usize, sets: &[&str]) -> Self {
-        Self::start_versions(&vec![false; count], sets).await
-    }
-
-    /// The same with a node for each entry. Those with `true` answer other nodes like version 0.2.0.
-    pub(crate) async fn start_versions(are_older: &[bool], sets: &[&str]) -> Self {
         let mut cluster = Self { network: Network::new(), nodes: Vec::new() };
-        for (number, is_older) in (0..).zip(are_older) {
-            cluster.add(number, sets, *is_older);
+        for number in (0..).take(count) {
+            cluster.add(number, sets);
         }
         let ready = |node: &TestNode| {
             let view = node.node.mode.members().view();
             let ready = view.members().iter().filter(|member| member.state == MemberState::Ready).count();
-            ready == are_older.len()
+            ready == count
         };
         eventually("all nodes are ready", async || cluster.nodes.iter().all(ready)).await;
         cluster
     }
 
-    fn add(&mut self, number: u64, sets: &[&str], is_older: bool) {
+    fn add(&mut self, number: u64, sets: &[&str]) {
         let own = [
             "listen.http=127.0.0.1:0".to_owned(),
             "listen.grpc=127.0.0.1:0".to_owned(),
@@ -75,10 +69,7 @@ impl TestCluster {
         // Another test of this process may have been first.
         let _ = rustls::crypto::ring::default_provider().install_default();
         let id = NodeId::new(&format!("n{number}"), number + 1);
-        let mut simulated = SimulatedNode::new(&self.network, &id);
-        if is_older {
-            simulated.disguise = |inbound| Arc::new(OlderNode(inbound));
-        }
+        let simulated = SimulatedNode::new(&self.network, &id);
         let app = App::build_in(ClusterMode::Simulated(simulated), config, Arc::default(), &[]).unwrap();
         let (node, addresses) = (Arc::clone(app.node()), app.addresses());
         self.nodes.push(TestNode { id, node, addresses, ended: TaskTracker::new().spawn(app.run()) });
