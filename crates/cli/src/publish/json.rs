@@ -10,6 +10,7 @@ use serde_json::value::RawValue;
 use tickwire_quotes::{
     Decimal,
     text::{LINE_MAX, Text, is_padding},
+    unstable::{JsonScanner, Quoting, ScanStep},
 };
 
 use super::input::{Form, Found, InputQuote, ReadOptions, Receiver, shown};
@@ -69,32 +70,70 @@ fn with_symbol(object: &str, symbol: &str) -> String {
 
 /// The quotes of a JSON text, each with its place. It needs memory for one quote.
 pub(super) struct JsonQuotes<R> {
-    source: R,
-    splitter: Splitter,
-}
-
-/// Finds the start and end of each quote.
-struct Splitter {
-    /// The current line, from 1.
-    line: usize,
-    after_return: bool,
+    scanner: JsonScanner<R>,
     /// The number of open arrays around the next quote.
     arrays: usize,
     /// How many quotes have begun.
     count: usize,
-    /// The bytes of padding since the last quote.
-    padding: usize,
-    quote: Option<Partial>,
+}
+
+impl<R: BufRead> JsonQuotes<R> {
+    pub(super) fn new(source: R) -> Self {
+        Self { scanner: JsonScanner::new(source), arrays: 0, count: 0 }
+    }
+
+    fn next_quote(&mut self) -> io::Result<Option<(String, String)>> {
+        let Some(first) = self.skip_to_quote()? else { return Ok(None) };
+        self.count += 1;
+        let in_array = self.arrays > 0;
+        // Elements of an array are often all on one line.
+        let location = if in_array { format!("quote {}", self.count) } else { format!("line {}", self.scanner.line()) };
+        let mut quote = Partial::default();
+        while let Some(ScanStep::More) =
+            self.scanner.scan(|byte| if first == b'{' { quote.push(byte) } else { quote.push_other(byte, in_array) })?
+        {
+            if quote.text.len() > QUOTE_BYTES_MAX {
+                let message =
+                    format!("{location} has more than {QUOTE_BYTES_MAX} bytes, which is too long for a quote");
+                return Err(io::Error::other(message));
+            }
+        }
+        Ok(Some((location, String::from_utf8_lossy(quote.text.trim_ascii()).into_owned())))
+    }
+
+    fn skip_to_quote(&mut self) -> io::Result<Option<u8>> {
+        let mut padding = 0;
+        self.scanner.skip_while(|byte| {
+            match byte {
+                b'[' => self.arrays += 1,
+                b']' if self.arrays > 0 => self.arrays -= 1,
+                // Some writers put a record separator (RFC 7464) before each text.
+                b',' | b'\x1e' => {}
+                byte if byte.is_ascii_whitespace() => {}
+                // Endless padding becomes a quote that is too long.
+                byte if is_padding(byte) && padding < QUOTE_BYTES_MAX => padding += 1,
+                _ => return false,
+            }
+            true
+        })
+    }
+}
+
+impl<R: BufRead> Iterator for JsonQuotes<R> {
+    type Item = io::Result<(String, String)>;
+
+    fn next(&mut self) -> Option<Self::Item> {
+        self.next_quote().transpose()
+    }
 }
 
 /// A quote that has begun.
+#[derive(Default)]
 struct Partial {
-    location: String,
     text: Vec<u8>,
-    /// The brackets that are open. Empty for a text that is no object.
+    /// The brackets that are open.
     open: Vec<u8>,
-    in_string: bool,
-    escaped: bool,
+    quoting: Quoting,
     /// The last byte that is not white space.
     last: u8,
     begins_line: bool,
@@ -102,136 +141,44 @@ struct Partial {
     has_levels: Option<bool>,
 }
 
-/// What follows a byte.
-enum Step {
-    /// The quote goes on, or none has begun.
-    More,
-    /// The quote is complete, including this byte.
-    Complete,
-    /// The quote ended before this byte, which is not part of it.
-    EndedBefore,
-}
-
-impl<R: BufRead> JsonQuotes<R> {
-    pub(super) fn new(source: R) -> Self {
-        Self {
-            source,
-            splitter: Splitter { line: 1, after_return: false, arrays: 0, count: 0, padding: 0, quote: None },
-        }
-    }
-}
-
-impl Splitter {
-    fn begin(&mut self, first: u8) {
-        self.count += 1;
-        self.padding = 0;
-        // Elements of an array are often all on one line.
-        let location = if self.arrays > 0 { format!("quote {}", self.count) } else { format!("line {}", self.line) };
-        let open = if first == b'{' { vec![first] } else { Vec::new() };
-        let in_string = first == b'"';
-        self.quote = Some(Partial {
-            location,
-            text: vec![first],
-            open,
-            in_string,
-            escaped: false,
-            last: first,
-            begins_line: false,
-            has_levels: None,
-        });
-    }
-
-    /// Handles a byte between two quotes.
-    fn between(&mut self, byte: u8) {
-        match byte {
-            b'[' => self.arrays += 1,
-            b']' if self.arrays > 0 => self.arrays -= 1,
-            // Some writers put a record separator (RFC 7464) before each text.
-            b',' | b'\x1e' => {}
-            byte if byte.is_ascii_whitespace() => {}
-            // Endless padding becomes a quote that is too long.
-            byte if is_padding(byte) && self.padding < QUOTE_BYTES_MAX => self.padding += 1,
-            first => self.begin(first),
-        }
-    }
-
-    fn take(&mut self) -> Option<(String, String)> {
-        let quote = self.quote.take()?;
-        let text = String::from_utf8_lossy(quote.text.trim_ascii()).into_owned();
-        Some((quote.location, text))
-    }
-
-    /// Reads one byte. Returns the quote that it completes.
-    fn push(&mut self, byte: u8) -> Option<(String, String)> {
-        let is_line_end = byte == b'\r' || (byte == b'\n' && !self.after_return);
-        self.after_return = byte == b'\r';
-        let step = match &mut self.quote {
-            Some(quote) => quote.push(byte, self.arrays > 0),
-            None => {
-                self.between(byte);
-                Step::More
-            }
-        };
-        let done = match step {
-            Step::More => None,
-            Step::Complete => self.take(),
-            Step::EndedBefore => {
-                let done = self.take();
-                self.between(byte);
-                done
-            }
-        };
-        self.line += usize::from(is_line_end);
-        done
-    }
-}
-
 impl Partial {
-    fn push(&mut self, byte: u8, in_array: bool) -> Step {
-        let is_line_end = matches!(byte, b'\n' | b'\r');
-        if self.open.is_empty() {
-            // Not an object, for example a title or a broken line. The server refuses it.
-            if is_line_end || (in_array && !self.in_string && matches!(byte, b',' | b']')) {
-                return Step::EndedBefore;
-            }
-            self.in_string ^= byte == b'"';
-            self.text.push(byte);
-            return Step::More;
-        }
-        if self.in_string {
-            // A string cannot contain a line end, so the end of the line is missing.
-            if is_line_end {
-                return Step::EndedBefore;
-            }
-            self.in_string = self.escaped || byte != b'"';
-            self.escaped = byte == b'\\' && !self.escaped;
-            self.text.push(byte);
-            self.last = byte;
-            return Step::More;
-        }
-        if is_line_end {
-            // Quotes are sent one per line.
-            self.text.push(b' ');
-            self.begins_line = true;
-            self.has_levels.get_or_insert_with(|| has_levels(&self.text));
-            return Step::More;
-        }
-        // A line that begins with an object where none can be: the line before is broken.
-        if byte == b'{' && self.begins_line && !self.may_nest_object() {
-            return Step::EndedBefore;
-        }
-        self.text.push(byte);
+    fn push(&mut self, byte: u8) -> ScanStep {
+        self.quoting = self.quoting.after(byte);
         match byte {
-            b'"' => self.in_string = true,
+            // A string cannot contain a line end, so the end of the line is missing.
+            b'\n' | b'\r' if self.quoting != Quoting::Outside => return ScanStep::EndedBefore,
+            _ if self.quoting != Quoting::Outside => {}
+            b'\n' | b'\r' => {
+                // Quotes are sent one per line.
+                self.text.push(b' ');
+                self.begins_line = true;
+                self.has_levels.get_or_insert_with(|| has_levels(&self.text));
+                return ScanStep::More;
+            }
+            // A line that begins with an object where none can be: the line before is broken.
+            b'{' if self.begins_line && !self.may_nest_object() => return ScanStep::EndedBefore,
             b'{' | b'[' => self.open.push(byte),
             b'}' | b']' => drop(self.open.pop()),
             _ => {}
         }
+        self.text.push(byte);
         if !byte.is_ascii_whitespace() {
             self.last = byte;
             self.begins_line = false;
         }
-        if self.open.is_empty() { Step::Complete } else { Step::More }
+        if self.open.is_empty() { ScanStep::Complete } else { ScanStep::More }
+    }
+
+    /// The same for a text that is no object, for example a title or a broken line. The server refuses it.
+    fn push_other(&mut self, byte: u8, in_array: bool) -> ScanStep {
+        match byte {
+            b'\n' | b'\r' => return ScanStep::EndedBefore,
+            b',' | b']' if in_array && self.quoting == Quoting::Outside => return ScanStep::EndedBefore,
+            b'"' => self.quoting = self.quoting.after(byte),
+            _ => {}
+        }
+        self.text.push(byte);
+        ScanStep::More
     }
 
     fn may_nest_object(&self) -> bool {
@@ -244,38 +191,6 @@ fn has_levels(text: &[u8]) -> bool {
     let text = String::from_utf8_lossy(text);
     let has = |key: &str| text.contains(&format!("\"{key}\""));
     ["bids", "asks"].into_iter().any(has) && !["bid", "ask", "last"].into_iter().any(has)
-}
-
-impl<R: BufRead> Iterator for JsonQuotes<R> {
-    type Item = io::Result<(String, String)>;
-
-    fn next(&mut self) -> Option<Self::Item> {
-        loop {
-            let chunk = match self.source.fill_buf() {
-                Ok(chunk) => chunk,
-                Err(error) if error.kind() == io::ErrorKind::Interrupted => continue,
-                Err(error) => return Some(Err(error)),
-            };
-            if chunk.is_empty() {
-                return self.splitter.take().map(Ok);
-            }
-            let mut read = 0;
-            let mut done = None;
-            while done.is_none() && read < chunk.len() {
-                done = self.splitter.push(chunk[read]);
-                read += 1;
-            }
-            self.source.consume(read);
-            if done.is_some() {
-                return done.map(Ok);
-            }
-            if let Some(quote) = self.splitter.quote.as_ref().filter(|quote| quote.text.len() > QUOTE_BYTES_MAX) {
-                let message =
-                    format!("{} has more than {QUOTE_BYTES_MAX} bytes, which is too long for a quote", quote.location);
-                return Some(Err(io::Error::other(message)));
-            }
-        }
-    }
 }
 
 #[cfg(test)]

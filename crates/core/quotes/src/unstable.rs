@@ -27,4 +27,5 @@ pub use crate::{
         reader::{FileFacts, FileOptions, TableReader},
         records::Records,
     },
+    text::json::{JsonScanner, Quoting, ScanStep},
 };

@@ -22,6 +22,7 @@
 
 mod encoding;
 mod file;
+pub(crate) mod json;
 mod lines;
 mod unpack;
 mod zip;
