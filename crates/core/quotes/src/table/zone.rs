@@ -22,6 +22,16 @@ pub(super) fn named(name: &str) -> Option<TimeZone> {
     zone.filter(|zone| !zone.is_unknown())
 }
 
+/// The seconds by which the clocks are ahead of UTC when they show a time first, and when they show it last. `None` if they skip it.
+pub(super) fn offsets(zone: &TimeZone, wall: Timestamp) -> Option<[i64; 2]> {
+    let offsets = match zone.to_ambiguous_timestamp(Offset::UTC.to_datetime(wall)).offset() {
+        AmbiguousOffset::Unambiguous { offset } => [offset; 2],
+        AmbiguousOffset::Fold { before, after } => [before, after],
+        AmbiguousOffset::Gap { .. } => return None,
+    };
+    Some(offsets.map(|offset| offset.seconds().into()))
+}
+
 /// Converts the local times of rows, oldest first.
 #[derive(Debug, Clone)]
 pub(super) struct WallClock {
@@ -39,21 +49,13 @@ impl WallClock {
     /// Nanoseconds since the Unix epoch. A time that occurs twice is the first one that follows the previous row.
     pub(super) fn utc(&mut self, local_ns: i64) -> Result<i64, Rejection> {
         let second = Timestamp::from_second(local_ns.div_euclid(SECOND_NS));
-        let local = Offset::UTC.to_datetime(second.expect("64 bits of nanoseconds are within 300 years of 1970"));
-        let refused = |rule| Rejection::ts(rule, local.to_string().as_bytes());
-        let with = |offset: Offset| local_ns.saturating_sub(i64::from(offset.seconds()) * SECOND_NS);
-        let time = match self.zone.to_ambiguous_timestamp(local).offset() {
-            AmbiguousOffset::Unambiguous { offset } => with(offset),
-            AmbiguousOffset::Gap { .. } => return Err(refused(SKIPPED_RULE)),
-            AmbiguousOffset::Fold { before, after } => {
-                let follows =
-                    |time: &i64| self.previous_ns.is_some_and(|previous| previous.saturating_sub(*time) < LATE_NS_MAX);
-                let time =
-                    [with(before), with(after)].into_iter().find(follows).ok_or_else(|| refused(REPEATED_RULE))?;
-                self.has_repeated_hour = true;
-                time
-            }
-        };
+        let wall = second.expect("64 bits of nanoseconds are within 300 years of 1970");
+        let refused = |rule| Rejection::ts(rule, Offset::UTC.to_datetime(wall).to_string().as_bytes());
+        let [first, last] = offsets(&self.zone, wall).ok_or_else(|| refused(SKIPPED_RULE))?;
+        let follows = |time: i64| self.previous_ns.is_some_and(|previous| previous.saturating_sub(time) < LATE_NS_MAX);
+        let mut times = [first, last].into_iter().map(|offset| local_ns.saturating_sub(offset * SECOND_NS));
+        let time = times.find(|time| first == last || follows(*time)).ok_or_else(|| refused(REPEATED_RULE))?;
+        self.has_repeated_hour |= first != last;
         self.previous_ns = Some(time);
         Ok(time)
     }

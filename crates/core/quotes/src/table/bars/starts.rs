@@ -2,10 +2,7 @@
 
 use std::{collections::HashMap, ops::Range, str::FromStr};
 
-use jiff::{
-    Timestamp,
-    tz::{AmbiguousOffset, Offset, TimeZone},
-};
+use jiff::{Timestamp, tz::TimeZone};
 
 use super::{
     BarColumns, BarTimes,
@@ -53,13 +50,7 @@ impl BarZone {
     /// The first and the last instant at which the clock shows this time. `None` if the clock skips it.
     fn instants(&self, wall: i64) -> Option<[i64; 2]> {
         let wall = wall - self.ahead;
-        let civil = Offset::UTC.to_datetime(Timestamp::from_microsecond(wall).ok()?);
-        let offsets = match self.zone.to_ambiguous_timestamp(civil).offset() {
-            AmbiguousOffset::Unambiguous { offset } => [offset; 2],
-            AmbiguousOffset::Fold { before, after } => [before, after],
-            AmbiguousOffset::Gap { .. } => return None,
-        };
-        Some(offsets.map(|offset| wall - i64::from(offset.seconds()) * SECOND))
+        Some(zone::offsets(&self.zone, Timestamp::from_microsecond(wall).ok()?)?.map(|offset| wall - offset * SECOND))
     }
 }
 
