@@ -109,7 +109,8 @@ impl<'a> Session<'a> {
 
 impl Dialogue<'_> {
     fn begin(&mut self) -> Vec<String> {
-        let SymbolGroup { symbols, login, subscriptions, .. } = self.group;
+        let SymbolGroup { symbols, login, .. } = self.group;
+        let subscriptions = self.subscriptions();
         let venue = self.report.venue;
         self.requests = RequestLog::default();
         self.requests.queued = usize::from(login.is_some()) + subscriptions.len();
@@ -120,7 +121,7 @@ impl Dialogue<'_> {
         }
         let has_login = login.is_some() || venue.has_secrets();
         self.login = if has_login { Login::Unconfirmed(None) } else { Login::Done };
-        login.iter().cloned().chain(self.subscriptions()).collect()
+        login.iter().cloned().chain(subscriptions).collect()
     }
 
     /// They can contain the present time.

@@ -25,6 +25,7 @@ const SETTLED_AFTER: Duration = Duration::from_secs(30);
 const LIFETIME_MAX: Duration = Duration::from_secs(365 * 24 * 3_600);
 
 /// All that a feed needs to connect.
+#[derive(PartialEq)]
 pub struct Venue {
     /// A connection without any message for this long is closed.
     pub silence: Duration,
@@ -37,13 +38,12 @@ pub struct Venue {
     pub(super) groups: Vec<SymbolGroup>,
 }
 
-/// The symbols of one connection, and the texts that ask for them. These contain the secrets.
+/// The symbols of one connection, with its address and login. These contain the secrets.
 #[derive(PartialEq)]
 pub(super) struct SymbolGroup {
     pub(super) symbols: Vec<(String, Symbol)>,
     pub(super) endpoint: Endpoint,
     pub(super) login: Option<String>,
-    pub(super) subscriptions: Vec<String>,
 }
 
 /// Settings that do not fit a profile, by the setting that must change. No text contains a secret.
@@ -124,14 +124,6 @@ impl Venue {
     }
 }
 
-impl PartialEq for Venue {
-    fn eq(&self, other: &Self) -> bool {
-        // The groups contain the secrets.
-        (self.silence, self.mute_after, &self.profile, &self.groups)
-            == (other.silence, other.mute_after, &other.profile, &other.groups)
-    }
-}
-
 impl fmt::Debug for Venue {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Venue").field("connections", &self.groups.len()).finish_non_exhaustive()
@@ -151,8 +143,7 @@ impl SymbolGroup {
             };
             endpoint.headers.append(header, value);
         }
-        let subscriptions = profile.subscriptions(&names, secrets);
-        Ok(Self { symbols: symbols.to_vec(), endpoint, login: profile.login(secrets), subscriptions })
+        Ok(Self { symbols: symbols.to_vec(), endpoint, login: profile.login(secrets) })
     }
 }
 
