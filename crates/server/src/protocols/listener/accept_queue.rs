@@ -25,8 +25,8 @@ use tokio::{
 };
 
 use super::{
-    PendingUpgrade, Port, PortProtocol, SocketUpgrades, Takeover, UpgradeDecision, adopt, prefixed::PrefixedStream,
-    proxy_protocol, serve::Server, timeouts::TimeoutKind, upgrade::encode_head,
+    PendingUpgrade, Port, PortProtocol, SocketUpgrades, Takeover, UpgradeDecision, adopt, proxy_protocol,
+    rewind::RewindStream, serve::Server, timeouts::TimeoutKind, upgrade::encode_head,
 };
 use crate::{
     access::admission::{Connection, Via},
@@ -432,7 +432,7 @@ async fn serve_read(server: Arc<Server>, pending: PendingConnection, read: Bytes
     let PendingConnection { stream, connection, since, counted } = pending;
     let _counted = counted;
     let (Ok(stream), Some(first)) = (TcpStream::from_std(stream.into()), read.first().copied()) else { return };
-    server.serve_plain(first, PrefixedStream::new(read, stream), connection, since.into(), answer).await;
+    server.serve_plain(first, RewindStream::of_tcp(read, stream).await, connection, since.into(), answer).await;
 }
 
 /// Sends the 101 and gives the connection to a socket worker.

@@ -4,7 +4,6 @@ mod accept_queue;
 mod bind;
 mod direct;
 mod endless;
-mod prefixed;
 mod protocol;
 mod proxy_protocol;
 mod refuse;

@@ -13,7 +13,7 @@ use tokio::{
 };
 use tokio_rustls::server::TlsStream;
 
-use super::prefixed::PrefixedStream;
+use super::rewind::RewindStream;
 use crate::{access::admission::Connection, auth::common_name};
 
 /// Serves the connections of a port.
@@ -77,9 +77,9 @@ impl AcceptedStream {
     }
 
     /// The connection from its first byte.
-    pub(crate) fn into_bytes(self) -> Box<dyn ByteStream> {
+    pub(crate) async fn into_bytes(self) -> Box<dyn ByteStream> {
         match self {
-            Self::Plain(stream, read) => Box::new(PrefixedStream::new(read.into(), stream)),
+            Self::Plain(stream, read) => Box::new(RewindStream::of_tcp(read.into(), stream).await),
             Self::Tls(stream) => stream,
         }
     }

@@ -10,7 +10,7 @@ use tokio::{
 };
 use tokio_rustls::TlsAcceptor;
 
-use super::{PortKind, prefixed::PrefixedStream, proxy_protocol, upgrade::encode_head};
+use super::{PortKind, proxy_protocol, rewind::RewindStream, upgrade::encode_head};
 use crate::{
     access::{
         admission::{ConnectionLimiter, LimitExceeded},
@@ -42,7 +42,7 @@ pub(super) fn connection(
         let explained = async {
             proxy_protocol::read(&mut stream, &mut read).await?;
             match tls {
-                None => explain(PrefixedStream::new(read.into(), stream), exceeded).await,
+                None => explain(RewindStream::of_tcp(read.into(), stream).await, exceeded).await,
                 Some(tls) => explain(tls.accept(stream).await?, exceeded).await,
             }
         };

@@ -8,18 +8,36 @@ use std::{
 };
 
 use bytes::{Buf as _, Bytes};
-use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, ReadBuf};
+use tokio::{
+    io::{AsyncRead, AsyncReadExt as _, AsyncWrite, ReadBuf},
+    net::TcpStream,
+};
 
 /// A connection that returns the bytes that were put back, then the rest. With TLS, these are decrypted bytes.
 #[derive(Debug)]
 pub(super) struct RewindStream<T> {
     unread: Bytes,
     inner: T,
+    /// Whether the end is reported one poll later. The HTTP server drops the current request if it reads the end before it has the answer, but a
+    /// client that closes its side right after the request, such as `nc -N`, still waits for that answer.
+    delays_end: bool,
+}
+
+impl RewindStream<TcpStream> {
+    /// A new connection without TLS, with the bytes that have already been read.
+    pub(super) async fn of_tcp(read: Bytes, inner: TcpStream) -> Self {
+        if !read.is_empty() {
+            // The runtime does not know yet that the new connection is writable, so the first write would have to wait. The HTTP server loses a
+            // response that has to wait if it closes the connection afterwards. An error occurs again with that write.
+            let _ = std::future::poll_fn(|cx| inner.poll_write_ready(cx)).await;
+        }
+        Self { unread: read, inner, delays_end: true }
+    }
 }
 
 impl<T: AsyncRead + Unpin> RewindStream<T> {
     pub(super) fn new(inner: T) -> Self {
-        Self { unread: Bytes::new(), inner }
+        Self { unread: Bytes::new(), inner, delays_end: false }
     }
 
     /// Puts bytes back. They are copied, so that the buffer of their reader can be freed.
@@ -58,7 +76,7 @@ impl<T: AsyncRead + Unpin> RewindStream<T> {
         }
         let mut bytes = [MaybeUninit::<u8>::uninit(); 1024];
         let mut read = ReadBuf::uninit(&mut bytes);
-        match ready!(Pin::new(&mut self.inner).poll_read(cx, &mut read)) {
+        match ready!(self.poll_inner(cx, &mut read)) {
             Err(error) => Poll::Ready(error),
             Ok(()) if read.filled().is_empty() => Poll::Ready(io::ErrorKind::UnexpectedEof.into()),
             Ok(()) => {
@@ -67,12 +85,23 @@ impl<T: AsyncRead + Unpin> RewindStream<T> {
             }
         }
     }
+
+    fn poll_inner(&mut self, cx: &mut Context<'_>, into: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
+        let room = into.remaining();
+        ready!(Pin::new(&mut self.inner).poll_read(cx, into))?;
+        let is_end = room > 0 && into.remaining() == room;
+        if is_end && std::mem::take(&mut self.delays_end) {
+            cx.waker().wake_by_ref();
+            return Poll::Pending;
+        }
+        Poll::Ready(Ok(()))
+    }
 }
 
 impl<T: AsyncRead + Unpin> AsyncRead for RewindStream<T> {
     fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, into: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
         if self.unread.is_empty() {
-            return Pin::new(&mut self.inner).poll_read(cx, into);
+            return self.poll_inner(cx, into);
         }
         let len = self.unread.len().min(into.remaining());
         into.put_slice(&self.unread[..len]);
@@ -115,7 +144,10 @@ impl<T: AsyncWrite + Unpin> AsyncWrite for RewindStream<T> {
 mod tests {
     use std::task::Waker;
 
-    use tokio::io::AsyncReadExt;
+    use tokio::{
+        io::{AsyncReadExt, AsyncWriteExt as _},
+        net::{TcpListener, TcpStream},
+    };
 
     use super::RewindStream;
 
@@ -140,5 +172,22 @@ mod tests {
         let mut all = String::new();
         stream.read_to_string(&mut all).await.unwrap();
         assert_eq!(all, "the next");
+    }
+
+    #[tokio::test]
+    async fn prefix_is_read_first_and_once() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let mut client = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
+        let (accepted, _) = listener.accept().await.unwrap();
+        client.write_all(b"world").await.unwrap();
+        client.shutdown().await.unwrap();
+        let mut stream = RewindStream::of_tcp("hello, ".into(), accepted).await;
+        let mut first = [0; 3];
+        stream.read_exact(&mut first).await.unwrap();
+        assert_eq!(&first, b"hel");
+        let mut rest = Vec::new();
+        stream.read_to_end(&mut rest).await.unwrap();
+        assert_eq!(rest, b"lo, world");
+        assert!(stream.into_parts().0.is_empty());
     }
 }

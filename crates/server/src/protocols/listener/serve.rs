@@ -43,7 +43,6 @@ use super::{
     AcceptedStream, DirectRoute, Port, PortKind, PortProtocol,
     direct::DirectConnection,
     endless::{EndlessResponse, Handover, SendError},
-    prefixed::PrefixedStream,
     proxy_protocol::{self, ProxyHeader},
     refuse,
     rewind::RewindStream,
@@ -189,7 +188,7 @@ impl Server {
             }
             (Ok(Some(_)), Some(_)) => send_refusal(Box::pin(refuse::plain_on_tls(stream, self.kind.label, peer))).await,
             (Ok(Some(first)), None) => {
-                let stream = PrefixedStream::new(read.into(), stream);
+                let stream = RewindStream::of_tcp(read.into(), stream).await;
                 return Box::pin(self.serve_plain(first, stream, connection, started, None)).await;
             }
         };
@@ -324,7 +323,7 @@ impl Server {
     pub(super) async fn serve_plain(
         &self,
         first: u8,
-        stream: PrefixedStream,
+        stream: RewindStream<TcpStream>,
         connection: Connection,
         started: Instant,
         answer: Option<Response>,
@@ -345,7 +344,7 @@ impl Server {
             () = self.tasks.cancelled().cancelled() => return,
         };
         match connected {
-            Ok(stream) => Box::pin(self.serve_http(stream, connection, Instant::now(), None)).await,
+            Ok(stream) => Box::pin(self.serve_http(RewindStream::new(stream), connection, Instant::now(), None)).await,
             Err(reason) => refuse::log("tls_handshake", self.kind.label, connection.peer, &reason),
         }
     }
@@ -371,7 +370,7 @@ impl Server {
     /// Serves a connection until it ends, times out or has to close. The time for its first request counts from `started`.
     async fn serve_http<T>(
         &self,
-        stream: T,
+        mut stream: RewindStream<T>,
         connection: Connection,
         started: Instant,
         mut first_answer: Option<Response>,
@@ -382,7 +381,6 @@ impl Server {
         let retires_at = self.limiter.as_ref().and_then(|limiter| limiter.retires_at()).map(Instant::from_std);
         let http = ServedConnection { connection, timeouts: ConnectionTimeouts::new(started), retires_at };
         let _listed = self.connections.add(peer, &http.timeouts);
-        let mut stream = RewindStream::new(stream);
         // The boxes are freed before an endless response is sent.
         let Some(version) = Box::pin(self.read_version(&mut stream, &http, started)).await else { return };
         if let Some(route) = self.direct.as_deref().filter(|_| first_answer.is_none() && stream.has_unread(b"POST")) {
@@ -689,12 +687,8 @@ fn http2_builder(tasks: &Tasks) -> http2::Builder<Tasks> {
 /// Takes an upgraded connection from the HTTP server, with the bytes that have already been read. `None` if the connection does not come from a
 /// listener of this module.
 pub(crate) fn into_transport(upgraded: Upgraded) -> Option<std::io::Result<(Transport, Bytes)>> {
-    let upgraded = match unwrap_upgraded::<PrefixedStream>(upgraded) {
-        Ok((read, stream)) => {
-            let (unread, stream) = stream.into_parts();
-            let read: Bytes = [read, unread].concat().into();
-            return Some(stream.into_std().map(|stream| (Transport::Tcp(stream), read)));
-        }
+    let upgraded = match unwrap_upgraded::<TcpStream>(upgraded) {
+        Ok((read, stream)) => return Some(stream.into_std().map(|stream| (Transport::Tcp(stream), read))),
         Err(upgraded) => upgraded,
     };
     let (read, stream) = unwrap_upgraded::<Box<TlsStream<TcpStream>>>(upgraded).ok()?;

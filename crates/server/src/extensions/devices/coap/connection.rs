@@ -35,7 +35,7 @@ impl PortProtocol for CoapGateway {
         let link = self.0.last_link.fetch_add(1, Ordering::Relaxed);
         let peer = Peer { address: connection.peer, transport, link, local: 0 };
         let identity = stream.certificate().map(|name| Arc::new(Principal::of_certificate(name.into())) as _);
-        let mut stream = stream.into_bytes();
+        let mut stream = stream.into_bytes().await;
         #[expect(clippy::disallowed_methods, reason = "the gateway counts and limits the bytes that wait")]
         let (frames, outgoing) = mpsc::unbounded_channel();
         if self.tell(Command::Opened { peer, identity, frames }).await.is_some() {

@@ -164,7 +164,7 @@ impl PortProtocol for Gateway {
     }
 
     async fn refuse(&self, stream: AcceptedStream) -> io::Result<()> {
-        let mut stream = stream.into_bytes();
+        let mut stream = stream.into_bytes().await;
         let mut bytes = Vec::new();
         // Closing a connection with unread bytes resets it, and the client loses the answer.
         read_packet(&mut stream, &mut bytes).await?;
@@ -178,7 +178,7 @@ impl Gateway {
         match opened {
             Ok(client) => self.adopt(&mut self.workers.pool().adopting(), stream.into_transport(), client, leftover),
             Err(refusal) => {
-                let _ = tokio::time::timeout(GOODBYE, refuse(&mut stream.into_bytes(), &refusal)).await;
+                let _ = tokio::time::timeout(GOODBYE, refuse(&mut stream.into_bytes().await, &refusal)).await;
             }
         }
     }

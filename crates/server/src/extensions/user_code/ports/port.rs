@@ -68,7 +68,7 @@ impl PortProtocol for OwnPort {
     /// This runs on the runtime of the node.
     async fn serve(&self, stream: AcceptedStream, admitted: admission::Connection, login_by: Instant) {
         let certificate = stream.certificate();
-        let stream = stream.into_bytes();
+        let stream = stream.into_bytes().await;
         let gateway = Arc::clone(&self.user_code.gateway);
         let peer = admitted.peer;
         let socket = Arc::new(SharedSocket::new(self.entry.name, stream, admitted.clone(), gateway.idle_timeout_max()));
