@@ -1,6 +1,7 @@
 //! The running feeds. Each feed has its own group of tasks, so that a reload can replace one feed without touching the others.
 
 mod past;
+mod sink;
 mod venues;
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
@@ -15,15 +16,11 @@ use tickwire_market::{
     unstable::BookBudget,
 };
 
-use self::venues::VenueFeeds;
-use crate::{
-    access::settings::ActiveSettings,
-    node::Node,
-    runtime::{
-        lifecycle::Tasks,
-        part_settings::{FeedSink, MarketSink},
-    },
+use self::{
+    sink::{FeedSink, MarketSink},
+    venues::VenueFeeds,
 };
+use crate::{access::settings::ActiveSettings, node::Node, runtime::lifecycle::Tasks};
 
 /// The feeds of a node.
 #[derive(Debug)]

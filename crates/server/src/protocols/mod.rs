@@ -6,3 +6,4 @@ pub(crate) mod http;
 pub(crate) mod listener;
 pub(crate) mod phoenix;
 pub(crate) mod problem;
+mod publish;

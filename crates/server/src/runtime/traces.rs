@@ -26,13 +26,8 @@ use opentelemetry_sdk::{
     trace::{BatchConfigBuilder, BatchSpanProcessor, Sampler, SdkTracer, SdkTracerProvider, Span},
 };
 use parking_lot::Mutex;
-use tickwire_market::{
-    Batch, Market,
-    unstable::{FullReport, offer_counted},
-};
 use tickwire_pubsub::{NodeId, TraceContext, TracedDelivery, Tracer};
 use tickwire_timing::RateLimit;
-use tracing::Instrument as _;
 
 use self::exporter::Exporter;
 use crate::{
@@ -153,7 +148,7 @@ impl TracedRequest {
     }
 
     /// Ends the span with the result of the request.
-    fn end(mut self, quotes: usize, accepted: u64) {
+    pub(crate) fn end(mut self, quotes: usize, accepted: u64) {
         self.span.set_attribute(KeyValue::new("quotes", i64::try_from(quotes).unwrap_or(i64::MAX)));
         if accepted < quotes as u64 {
             self.span.set_status(Status::error(format!("{accepted} of {quotes} quotes were accepted")));
@@ -187,27 +182,6 @@ fn span_of(TraceContext { trace, span }: TraceContext) -> SpanContext {
         true,
         TraceState::default(),
     )
-}
-
-/// Publishes quotes. If their request is traced, so is the way of the first one.
-///
-/// The quotes are offered at once, in the order of the calls. The future only waits for their owners.
-pub(crate) fn ingest(
-    market: &Market,
-    batch: Batch,
-    traced: Option<TracedRequest>,
-) -> impl Future<Output = FullReport> + use<> {
-    let quotes = batch.len();
-    let answer = match &traced {
-        Some(traced) => traced.log.in_scope(|| offer_counted(market, batch.traced(traced.cause()))),
-        None => offer_counted(market, batch),
-    };
-    async move {
-        let Some(traced) = traced else { return answer.wait().await };
-        let report = answer.wait().instrument(traced.log.clone()).await;
-        traced.end(quotes, report.accepted);
-        report
-    }
 }
 
 /// Describes this node in its spans. `OTEL_SERVICE_NAME` and `OTEL_RESOURCE_ATTRIBUTES` override the defaults.

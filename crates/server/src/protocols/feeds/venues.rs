@@ -11,12 +11,13 @@ use tickwire_market::{
 };
 use tokio_util::sync::CancellationToken;
 
+use super::MarketSink;
 use crate::{
     access::{
         settings::ActiveSettings,
         singletons::{FEED_PREFIX, Singletons},
     },
-    runtime::{lifecycle::Tasks, part_settings::MarketSink},
+    runtime::lifecycle::Tasks,
 };
 
 /// The feeds that this node runs, or is ready to take over.

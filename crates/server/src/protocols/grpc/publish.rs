@@ -28,12 +28,9 @@ use crate::{
     access::{gate, revocations::RightsWatch},
     auth::{Identity, Principal},
     node::Node,
+    protocols::publish::{REJECTIONS_MAX, publish},
     reading::streams::StreamEnd,
-    runtime::traces,
 };
-
-/// How many rejections a response lists. The rest is only counted.
-const REJECTIONS_MAX: usize = 1_000;
 
 /// The pauses while the node is overloaded.
 const BUSY_PAUSES: Backoff = Backoff { first: Duration::from_millis(1), cap: Duration::from_millis(50) };
@@ -168,8 +165,7 @@ impl Batches {
     fn offer(&mut self, batch: Batch) -> impl Future<Output = FullReport> + use<> {
         // The header belongs to the call, which can have any number of batches.
         let headers = std::mem::take(&mut self.headers);
-        let traced = self.state.traces.as_ref().and_then(|traces| traces.request("publish", &headers, &self.publisher));
-        traces::ingest(&self.state.market, batch, traced)
+        publish(&self.state.market, self.state.traces.as_deref(), &self.publisher, &headers, batch)
     }
 
     /// Safe to cancel.
@@ -180,10 +176,7 @@ impl Batches {
             error = &mut self.ended => return Err(error),
             next = self.incoming.message() => next?,
         };
-        Ok(next.transpose()?.map(rename_reserved_publishers).map(|batch| match self.publisher.name() {
-            Some(publisher) => batch.published_by(publisher),
-            None => batch,
-        }))
+        next.transpose()
     }
 }
 

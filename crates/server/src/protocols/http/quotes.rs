@@ -23,8 +23,10 @@ use super::{Client, PathText, Writer, body, limit, may_read, symbol, tables};
 use crate::{
     auth::Principal,
     node::Node,
-    protocols::problem::HttpProblem,
-    runtime::traces,
+    protocols::{
+        problem::HttpProblem,
+        publish::{self, REJECTIONS_MAX},
+    },
     topics::{
         aggregates::payload,
         quotes::{LastDay, QuotesPage},
@@ -32,9 +34,6 @@ use crate::{
 };
 
 const ACCEPTED_TYPES: &str = "application/json, application/x-ndjson, text/csv";
-
-/// How many rejections a response lists. The rest is only counted.
-const REJECTIONS_MAX: usize = 1_000;
 
 /// The default number of quotes of a response.
 const LIMIT: usize = 500;
@@ -79,20 +78,15 @@ pub(super) async fn ingest(
     };
     let body = body.await?;
     let quotes_max = state.market.config().batch_max;
-    let (notes, mut batch) = match decode {
+    let (notes, batch) = match decode {
         Some(decode) => {
             decode(&body, quotes_max).map(|batch| (BodyNotes::of_json(&batch), batch)).map_err(refused_body)?
         }
         None => tables::decode(&body, quotes_max, uri).map(|(batch, notes)| (Some(Box::new(notes)), batch))?,
     };
-    batch = rename_reserved_publishers(batch);
-    if let Some(name) = principal.name() {
-        batch = batch.published_by(name);
-    }
     // The owners of the symbols may take a while, so the memory of the body is freed now.
     drop(body);
-    let traced = state.traces.as_ref().and_then(|traces| traces.request("publish", headers, principal));
-    let report = traces::ingest(&state.market, batch, traced).await;
+    let report = publish::publish(&state.market, state.traces.as_deref(), principal, headers, batch).await;
     if report.is_busy() {
         let detail =
             "The node is overloaded. Quotes that are not in `rejected` were accepted; send the others again later.";
