@@ -2,7 +2,10 @@
 
 mod changes;
 
-use std::collections::{BTreeMap, VecDeque, btree_map::Entry};
+use std::{
+    collections::{BTreeMap, VecDeque, btree_map::Entry},
+    ops::Range,
+};
 
 use super::{
     Bar, BarPrice, SeriesBar,
@@ -131,6 +134,11 @@ impl<B: SeriesBar> Series<B> {
         let oldest = self.oldest().unwrap_or(i64::MAX);
         let waiting = self.overflow.bars().iter_as().rev().skip_while(move |bar: &B| bar.start() >= oldest);
         self.newest_first().chain(waiting)
+    }
+
+    /// Those of them that start in a time.
+    pub(super) fn known_in(&self, Range { start, end }: Range<i64>) -> impl Iterator<Item = B> {
+        self.known_newest_first().skip_while(move |bar| bar.start() >= end).take_while(move |bar| bar.start() >= start)
     }
 
     /// All bars, also the restored ones. A bar has a gap if its earlier part is missing, or if quotes can be missing between it and the restored ones.

@@ -58,11 +58,7 @@ fn bar_history(core: &Core, config: &Config, persistence: &Arc<Persistence>) -> 
         persistence: Arc::clone(persistence),
         bar_rows: Arc::new(BarRows::new(core.quotes.bars.clone(), core.market.clone(), is_shared, ages)),
         trade_rows: Arc::new(BarRows::new(core.quotes.trade_bars.clone(), core.market.clone(), is_shared, ages)),
-        imports: Arc::new(Imports::new(
-            Arc::clone(&core.quotes),
-            core.settings.clone(),
-            core.lifecycle.backend.clone(),
-        )),
+        imports: Arc::new(Imports::new(Arc::clone(&core.quotes), core.lifecycle.backend.clone())),
     });
     core.supervise("bars", &history.bar_rows, BarRows::run);
     core.supervise("trade bars", &history.trade_rows, BarRows::run);

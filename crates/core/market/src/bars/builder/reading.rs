@@ -57,8 +57,7 @@ impl<B: SeriesBar> BarBuilder<B> {
         limit: usize,
     ) -> Vec<B> {
         let Some(bars) = self.symbols.get_mut(symbol) else { return Vec::new() };
-        let newest_first = bars.series_of(interval).known_newest_first();
-        oldest_first(newest_first.skip_while(|bar| bar.start() >= to).take_while(|bar| bar.start() >= from).take(limit))
+        oldest_first(bars.series_of(interval).known_in(from..to).take(limit))
     }
 
     /// The start of the oldest bar.

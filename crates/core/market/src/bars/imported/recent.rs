@@ -105,7 +105,7 @@ impl RecentImports {
         for (index, series) in live.iter().enumerate().skip(1) {
             let from = self.followed[index];
             let Some(newest) = self.series[index].newest_built().filter(|newest| *newest >= from) else { continue };
-            for bar in bars_in(series, from..newest.saturating_add(1)) {
+            for bar in series.known_in(from..newest.saturating_add(1)).map(B::any) {
                 let entry = self.series[index].entry(bar.bar.start);
                 // After a crash, this node can have only a part of the bar.
                 if let Some(entry) = entry.filter(|it| it.built.is_some_and(|built| built < changes(bar))) {
@@ -126,7 +126,7 @@ impl RecentImports {
         live_parts: &Series<B>,
         parts: Range<i64>,
     ) -> Entry {
-        let before = merged(bars_in(live_parts, parts.clone()));
+        let before = merged(live_parts.known_in(parts.clone()).map(B::any));
         let has_live_parts = live_parts.oldest_known().is_some_and(|oldest| oldest <= parts.start)
             || before.is_some_and(|before| before.bar.count >= live.bar.count);
         if !has_live_parts || self.from[shorter] > parts.start {
@@ -134,8 +134,8 @@ impl RecentImports {
             return Entry { bar: entry.bar.map(gap), ..entry };
         }
         let hides_trades =
-            bars_in(live_parts, parts.clone()).any(|part| self.series[shorter].hides_later_trades(&part));
-        let after = merged(self.series[shorter].over(bars_in(live_parts, parts.clone()), parts));
+            live_parts.known_in(parts.clone()).map(B::any).any(|part| self.series[shorter].hides_later_trades(&part));
+        let after = merged(self.series[shorter].over(live_parts.known_in(parts.clone()).map(B::any), parts));
         let mut bar = after.map(|after| rebuilt(live.bar.start, Some(live), before, after));
         bar.iter_mut().for_each(|any| any.bar.gap |= hides_trades || (live.bar.gap && !has_gap(before)));
         Entry { bar, built: Some(changes(live)) }
@@ -150,7 +150,7 @@ impl RecentImports {
     ) -> impl Iterator<Item = AnyBar> {
         let index = interval.index();
         let time = time.start.max(self.from[index])..time.end;
-        let own = live.map(|live| bars_in(&live[index], time.clone())).into_iter().flatten();
+        let own = live.map(|live| live[index].known_in(time.clone()).map(B::any)).into_iter().flatten();
         let mut known = live.and_then(|live| live[index].oldest_known()).unwrap_or(i64::MIN);
         self.series[index].over(own, time).take_while(move |any| {
             if any.bar.start < known {
@@ -179,10 +179,4 @@ fn known_from<B: SeriesBar>(live: &PerInterval<Series<B>>, interval: Interval) -
     let series = &live[interval.index()];
     let prices = |series: &Series<B>| series.known_newest_first().map(|bar| bar.bar().count).sum::<u64>();
     if prices(series) >= prices(&live[Interval::Day.index()]) { i64::MIN } else { series.kept_from() }
-}
-
-/// The live bars of a time, newest first.
-fn bars_in<B: SeriesBar>(series: &Series<B>, Range { start, end }: Range<i64>) -> impl Iterator<Item = AnyBar> {
-    let bars = series.known_newest_first().skip_while(move |bar| bar.start() >= end);
-    bars.take_while(move |bar| bar.start() >= start).map(B::any)
 }

@@ -75,7 +75,8 @@ impl BarReader {
         self.check_owner(name)?;
         self.imports.list_new_peers().await;
         let mut levels = self.read_levels(name, &import).await?;
-        let hours = self.imports.settings.load().config.bars.hours(&name.symbol);
+        let settings = self.quotes.settings.get().expect("a node has its settings before it serves requests");
+        let hours = settings.load().config.bars.hours(&name.symbol);
         let mut imported = self.quotes.imported.get(name).unwrap_or_default();
         let series = name.clone();
         let heirs = self.persistence.heirs();

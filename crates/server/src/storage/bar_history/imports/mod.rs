@@ -28,7 +28,6 @@ use tokio::sync::Semaphore;
 use self::wire::{ImportAnswer, ImportRequest};
 use super::BarReader;
 use crate::{
-    access::settings::SettingsHandle,
     runtime::lifecycle::Tasks,
     storage::persistence::imported::{ImportError, wire as keys},
     topics::quotes::{Imported, Quotes, SeriesName},
@@ -47,7 +46,6 @@ const IMPORTS_MAX: usize = 4;
 #[derive(Debug)]
 pub(crate) struct Imports {
     quotes: Arc<Quotes>,
-    settings: SettingsHandle,
     tasks: Tasks,
     /// The linked peers whose series this node has not listed yet.
     unlisted: Mutex<BTreeSet<NodeId>>,
@@ -59,10 +57,9 @@ pub(crate) struct Imports {
 }
 
 impl Imports {
-    pub(crate) fn new(quotes: Arc<Quotes>, settings: SettingsHandle, tasks: Tasks) -> Self {
+    pub(crate) fn new(quotes: Arc<Quotes>, tasks: Tasks) -> Self {
         Self {
             quotes,
-            settings,
             tasks,
             unlisted: Mutex::default(),
             unsaved: Mutex::default(),
