@@ -45,7 +45,7 @@ pub(crate) use self::{
     coap::CoapConfig,
     otlp::OtlpVariables,
     read::{
-        DEFAULT_STATE,
+        DEFAULT_STATE, default_access,
         mounted::{FileRole, MountedFile, reread},
     },
     settings::{BalanceConfig, Settings},

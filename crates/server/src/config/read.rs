@@ -29,7 +29,7 @@ use std::{collections::BTreeMap, net::SocketAddr, num::NonZeroU32, sync::Arc, ti
 use tickwire_presence::PresenceConfig;
 use tracing_subscriber::EnvFilter;
 
-pub(crate) use self::channel::STATE as DEFAULT_STATE;
+pub(crate) use self::channel::{STATE as DEFAULT_STATE, default_access};
 pub(super) use self::edition::KEY as EDITION;
 use super::{Config, Settings, layers::TreeNode, reader::Section, sections::*, values::Setting};
 

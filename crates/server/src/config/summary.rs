@@ -2,7 +2,9 @@
 
 use tickwire_market::TICKER_PREFIX;
 
-use super::{Access, ChannelKind, ChannelRule, Config, ConfigErrors, DevKey, PublishMode, Scope, Settings};
+use super::{
+    Access, ChannelKind, ChannelRule, Config, ConfigErrors, DevKey, PublishMode, Scope, Settings, default_access,
+};
 
 /// A fleet of devices can have thousands of keys.
 const NAMES_MAX: usize = 5;
@@ -50,7 +52,7 @@ pub fn access_summary(config: &Config) -> Result<Vec<(String, String)>, ConfigEr
 fn market_data(rules: &[&ChannelRule], config: &Config, settings: &Settings) -> Vec<(String, String)> {
     let all_tickers = format!("{TICKER_PREFIX}*");
     let general = rules.iter().find(|rule| rule.pattern.matches(&all_tickers));
-    let without_rule = if config.auth.anonymous.read { Access::Anyone } else { Access::Token };
+    let (without_rule, _) = default_access(config.auth.anonymous);
     let usual = general.map_or(without_rule, |rule| rule.join);
     let has_topics = general.is_some_and(|rule| rule.kind == ChannelKind::Ticker);
     let remark = if has_topics { "" } else { " (by single requests; ticker:* has no rule of the kind \"ticker\")" };

@@ -13,6 +13,7 @@ use crate::{
     access::topic_names::INTERNAL_PREFIX,
     config::{
         Access, AnonymousRights, ChannelKind, ChannelRule, Config, DEFAULT_STATE, Settings, StateConfig,
+        default_access,
         edge::{SiteKey, is_listed, rooms_in},
         prefixes::PrefixRule,
     },
@@ -142,8 +143,7 @@ pub(super) fn channels(config: &Config, settings: &Settings, core: &Rules) -> Ve
         return Vec::new();
     }
     let open = Rules { anonymous_read: true, anonymous_write: true, ..Rules::default() };
-    let AnonymousRights { read, write } = anonymous(config, settings, &open);
-    let [join, write] = [read, write].map(|is_open| if is_open { Access::Anyone } else { Access::Token });
+    let (join, write) = default_access(anonymous(config, settings, &open));
     let any = [ChannelRule { join, write, ..ChannelRule::of_own_channel(Pattern::all()) }];
     let own = if settings.has_channel_entries { &config.channels[..] } else { &any };
     let mut entries = Vec::new();

@@ -9,7 +9,7 @@ use crate::{
         topic_names::{ALL_TICKERS, OWN_STATE_PREFIX},
     },
     auth::AuthError,
-    config::Access,
+    config::{Access, default_access},
 };
 
 impl ActiveSettings {
@@ -69,6 +69,6 @@ impl ActiveSettings {
     }
 
     fn default_join(&self) -> Access {
-        if self.anonymous.read { Access::Anyone } else { Access::Token }
+        default_access(self.anonymous).0
     }
 }

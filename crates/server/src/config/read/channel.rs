@@ -66,7 +66,7 @@ pub(super) struct Channels {
 }
 
 /// Who may join and who may write, unless a rule says otherwise.
-pub(super) fn default_access(rights: AnonymousRights) -> (Access, Access) {
+pub(crate) fn default_access(rights: AnonymousRights) -> (Access, Access) {
     let access = |anyone| if anyone { Access::Anyone } else { Access::Token };
     (access(rights.read), access(rights.write))
 }
