@@ -1,23 +1,57 @@
 //! The family of bars, statistics and movers.
 
-use std::sync::Arc;
+use std::{
+    sync::Arc,
+    time::{Duration, Instant},
+};
 
 use bytes::Bytes;
 use tickwire_market::Answer;
-use tickwire_pubsub::Pattern;
+use tickwire_pubsub::{Pattern, Topic};
 
-use super::{DerivedError, DerivedTopic, DerivedTopics, protobuf};
+use super::{DerivedTopic, DerivedTopics, board::DerivedError, protobuf};
 use crate::{
     access::settings::Precedence,
-    reading::{Family, OpenRequest, Opened, Opening, ReadError, ReadParams, Subject, params::read_limit},
+    reading::{Family, OpenRequest, Opened, Opening, ReadError, ReadParams, ReadPermit, Subject, params::read_limit},
+    runtime::telemetry,
 };
 
 /// The default and the maximum number of bars in a join reply.
 const BARS: usize = 100;
 const BARS_MAX: usize = 1_000;
 
+/// How long a client waits for its snapshot while the symbol has no reachable owner.
+const JOIN_TIMEOUT: Duration = Duration::from_secs(2);
+
 #[derive(Debug)]
 pub(crate) struct DerivedFamily(pub(crate) Arc<DerivedTopics>);
+
+/// One reader. The topic is kept up to date until the last one leaves.
+#[derive(Debug)]
+struct ReaderGuard {
+    topics: Arc<DerivedTopics>,
+    topic: Topic,
+}
+
+impl DerivedFamily {
+    fn join(&self, permit: &ReadPermit, limit: usize) -> Result<Opening, ReadError> {
+        let name = permit.name().clone();
+        let source = parse(&name)?;
+        let refused = move |error: DerivedError| {
+            telemetry::refused(error.code(), "join of a derived topic refused", &error);
+            ReadError::unavailable(&name, error.code(), error)
+        };
+        let joined = self.0.board.lock().join(permit.topic(), &source, limit, Instant::now() + JOIN_TIMEOUT);
+        let snapshot = joined.map_err(&refused)?;
+        let guard = ReaderGuard { topics: Arc::clone(&self.0), topic: permit.topic().clone() };
+        self.0.joined.notify_one();
+        Ok(Answer::Waiting(Box::pin(async move {
+            // The sender is only dropped after a panic of the task that reads.
+            let snapshot = snapshot.await.unwrap_or(Err(DerivedError::OwnerUnreachable)).map_err(refused)?;
+            Ok(Opened::new(snapshot.reply, snapshot.floor, guard))
+        })))
+    }
+}
 
 impl Family for DerivedFamily {
     fn patterns(&self) -> Vec<(Pattern, Precedence)> {
@@ -32,17 +66,9 @@ impl Family for DerivedFamily {
         Ok(ReadParams { limit: read_limit(json, 1..=BARS_MAX)?, ..ReadParams::default() })
     }
 
-    fn open(&self, OpenRequest { permit, params, .. }: OpenRequest<'_>) -> Opening {
-        let name = permit.name().clone();
-        let refused = move |error: DerivedError| ReadError::unavailable(&name, error.code(), error);
-        let limit = params.limit.unwrap_or(BARS);
-        match parse(permit.name()).and_then(|source| self.0.join(permit.topic(), &source, limit).map_err(&refused)) {
-            Err(error) => Answer::Ready(Err(error)),
-            Ok(join) => Answer::Waiting(Box::pin(async move {
-                let (snapshot, guard) = join.wait().await.map_err(refused)?;
-                Ok(Opened::new(snapshot.reply, snapshot.floor, guard))
-            })),
-        }
+    fn open(&self, request: OpenRequest<'_>) -> Opening {
+        self.join(request.permit, request.params.limit.unwrap_or(BARS))
+            .unwrap_or_else(|error| Answer::Ready(Err(error)))
     }
 
     fn has_copies_at_sites(&self) -> bool {
@@ -51,6 +77,12 @@ impl Family for DerivedFamily {
 
     fn to_grpc_response(&self, name: &str, event: Option<&str>, json: &Bytes) -> Option<Bytes> {
         protobuf::response(name, &parse(name).ok()?, event, json)
+    }
+}
+
+impl Drop for ReaderGuard {
+    fn drop(&mut self) {
+        self.topics.board.lock().leave(&self.topic);
     }
 }
 

@@ -20,33 +20,25 @@ mod source;
 mod tests;
 pub(crate) mod wire;
 
-use std::{
-    sync::Arc,
-    time::{Duration, Instant},
-};
+use std::{sync::Arc, time::Instant};
 
 use futures_util::{StreamExt as _, stream::FuturesUnordered};
 use parking_lot::{Mutex, MutexGuard};
 use tickwire_faults::{Unit, point};
 use tickwire_market::Moment;
-use tickwire_pubsub::{EpochClock, NodeId, PubSub, Topic, unstable::ticks_every};
-use tokio::sync::{Notify, oneshot};
+use tickwire_pubsub::{EpochClock, NodeId, PubSub, unstable::ticks_every};
+use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 
 use self::{
-    board::{Board, JoinResult, Read, TICK},
+    board::{Board, Read, TICK},
     source::DerivedAnswer,
 };
 pub(crate) use self::{
-    board::{DerivedError, DerivedSnapshot},
     family::DerivedFamily,
     name::DerivedTopic,
     source::{AbsentNodes, DerivedSource},
 };
-use crate::runtime::telemetry;
-
-/// How long a client waits for its snapshot while the symbol has no reachable owner.
-const JOIN_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The derived topics that clients of this node have joined.
 #[derive(Debug)]
@@ -56,64 +48,11 @@ pub(crate) struct DerivedTopics {
     joined: Notify,
 }
 
-/// Keeps a topic up to date. Dropping the guard leaves the topic.
-#[derive(Debug)]
-#[must_use = "dropping the guard leaves the topic"]
-pub(crate) struct DerivedGuard {
-    topics: Arc<DerivedTopics>,
-    topic: Topic,
-}
-
-impl Drop for DerivedGuard {
-    fn drop(&mut self) {
-        self.topics.board.lock().leave(&self.topic);
-    }
-}
-
-/// A join that waits for its snapshot.
-#[derive(Debug)]
-pub(crate) struct DerivedJoin {
-    guard: DerivedGuard,
-    snapshot: oneshot::Receiver<JoinResult>,
-}
-
-impl DerivedJoin {
-    /// Waits for the snapshot.
-    ///
-    /// # Errors
-    /// If the owner of the symbol does not answer.
-    pub(crate) async fn wait(self) -> Result<(DerivedSnapshot, DerivedGuard), DerivedError> {
-        // The sender is only dropped after a panic of the task that reads.
-        let snapshot = self.snapshot.await.unwrap_or(Err(DerivedError::OwnerUnreachable)).inspect_err(log_refused)?;
-        Ok((snapshot, self.guard))
-    }
-}
-
-fn log_refused(error: &DerivedError) {
-    telemetry::refused(error.code(), "join of a derived topic refused", error);
-}
-
 impl DerivedTopics {
     /// Publishes to the clients of this node. [`run`](Self::run) must run.
     pub(crate) fn new(pubsub: PubSub, node: &NodeId) -> Arc<Self> {
         let epoch = EpochClock::new(node).open(Moment::now().unix_us.unsigned_abs());
         Arc::new(Self { pubsub, board: Mutex::new(Board::new(epoch)), joined: Notify::new() })
-    }
-
-    /// Lets a client join. It must be subscribed to the topic already. The snapshot has at most `limit` bars.
-    ///
-    /// # Errors
-    /// If the clients of this node have joined too many topics.
-    pub(crate) fn join(
-        self: &Arc<Self>,
-        topic: &Topic,
-        source: &DerivedTopic,
-        limit: usize,
-    ) -> Result<DerivedJoin, DerivedError> {
-        let joined = self.board.lock().join(topic, source, limit, Instant::now() + JOIN_TIMEOUT);
-        let snapshot = joined.inspect_err(log_refused)?;
-        self.joined.notify_one();
-        Ok(DerivedJoin { guard: DerivedGuard { topics: Arc::clone(self), topic: topic.clone() }, snapshot })
     }
 
     /// Reads and publishes until cancelled.
