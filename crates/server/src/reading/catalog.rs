@@ -183,6 +183,11 @@ impl Catalog {
         if let Route::UserCode(_) = route {
             return Err(ReadError::unmatched(name));
         }
+        if let Route::Family(index) = route {
+            let subject = self.named[index].resolve(name)?;
+            check_subject(settings, reader, &subject, name)?;
+            return ReadPermit::about(subject, &self.named[index], name);
+        }
         self.check_right(settings, route, reader, name)?;
         let family = self.family_of(settings, route).ok_or_else(|| ReadError::Document { topic: shown(name) })?;
         ReadPermit::new(family, name)
@@ -231,7 +236,11 @@ fn check_read(gate: Gate, reader: Actor<'_>, name: &str) -> Result<(), ReadError
 
 impl ReadPermit {
     fn new(family: &Arc<dyn Family>, name: &str) -> Result<Self, ReadError> {
-        let symbol = match family.resolve(name)? {
+        Self::about(family.resolve(name)?, family, name)
+    }
+
+    fn about(subject: Subject, family: &Arc<dyn Family>, name: &str) -> Result<Self, ReadError> {
+        let symbol = match subject {
             Subject::Symbol(symbol) => Some(symbol),
             Subject::Itself | Subject::AllSymbols => None,
         };
