@@ -5,7 +5,6 @@ use std::{
     future::poll_fn,
     io,
     sync::{Arc, atomic::Ordering},
-    task::Poll,
     time::Duration,
 };
 
@@ -31,7 +30,7 @@ use tokio_tungstenite::{
     WebSocketStream,
     tungstenite::{Error as WebSocketError, Message as WebSocketMessage},
 };
-use tokio_util::sync::CancellationToken;
+use tokio_util::sync::{CancellationToken, DropGuard};
 
 use super::{DocProblem, DocSession, Documents, End, Reaction};
 use crate::{
@@ -39,7 +38,7 @@ use crate::{
         gate,
         mount::Library,
         permissions::{Action, Actor},
-        revocations::RightsWatch,
+        revocations::{RightsEnd, RightsWatch},
         settings::SettingsHandle,
     },
     auth::Principal,
@@ -96,6 +95,8 @@ enum Rare {
     Timer(Instant),
     /// It is time to ask for the edits that this document lacks.
     Question(String),
+    /// The client has lost its rights. `None` if they are no longer watched.
+    Rights(Option<RightsEnd>),
     /// The node stops.
     Shutdown,
 }
@@ -104,7 +105,7 @@ enum Rare {
 struct Open {
     session: DocSession,
     principal: Principal,
-    rights: Option<RightsWatch>,
+    rights: Option<DropGuard>,
     /// When the token for this document expires.
     expires_at: Option<std::time::Instant>,
     /// The changes that Hocuspocus counts as unsaved, except changes that are being applied. Its next answer to a question contains them all.
@@ -132,7 +133,6 @@ struct DocSocket<'a, S> {
     socket: &'a mut WebSocketStream<S>,
     library: Library,
     client: SocketInfo,
-    rights: Option<RightsWatch>,
     queue: ReaderQueue,
     /// They cost time only when they happen. Without this set, each message would register all of them again.
     rare: FuturesUnordered<BoxFuture<'static, Rare>>,
@@ -181,7 +181,6 @@ impl DocSockets {
             socket,
             library,
             client,
-            rights,
             queue,
             rare,
             timer_at: None,
@@ -193,6 +192,7 @@ impl DocSockets {
             received_at: now,
             rate_used_until: now.into_std(),
         };
+        let _rights = rights.map(|rights| socket.watch(rights));
         socket.run().await
     }
 }
@@ -206,12 +206,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> DocSocket<'_, S> {
         }
         self.set_timer();
         loop {
-            let revoked = poll_fn(|context| {
-                let mut all = self.sessions.values().map(|open| &open.rights).chain([&self.rights]).flatten();
-                if all.any(|rights| rights.poll_end(context).is_ready()) { Poll::Ready(()) } else { Poll::Pending }
-            });
             let step = tokio::select! {
-                () = revoked => Err(End::new(1001, "disconnected")),
                 received = self.socket.next() => match received {
                     Some(Ok(WebSocketMessage::Binary(bytes))) => match self.count_message() {
                         Ok(()) => self.receive(&bytes).await,
@@ -254,8 +249,17 @@ impl<S: AsyncRead + AsyncWrite + Unpin> DocSocket<'_, S> {
                 let question = self.sessions.get(&name).map(|open| open.session.question());
                 self.send_about(&name, question.into_iter().collect()).await
             }
+            Rare::Rights(end) => end.map_or(Ok(()), |_| Err(End::new(1001, "disconnected"))),
             Rare::Shutdown => Err(End::new(1012, "shutdown")),
         }
+    }
+
+    /// Ends the socket with these rights, unless the guard is dropped before.
+    fn watch(&self, rights: RightsWatch) -> DropGuard {
+        let dropped = CancellationToken::new();
+        let ended = dropped.clone().run_until_cancelled_owned(poll_fn(move |context| rights.poll_end(context)));
+        self.rare.push(ended.map(Rare::Rights).boxed());
+        dropped.drop_guard()
     }
 
     /// Makes sure that [`Self::next_due`] is noticed. Messages only move it to a later time, so they do not call this.
@@ -334,7 +338,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> DocSocket<'_, S> {
             Err(_) => Scope::ReadOnly,
         };
         let expires_at = gate::expiry(&principal);
-        let rights = self.parts.settings.watch_rights(&principal);
+        let rights = self.parts.settings.watch_rights(&principal).map(|rights| self.watch(rights));
         let user = principal.user().map(|user| user.to_string());
         if let Some(open) =
             self.sessions.get_mut(name).filter(|open| open.session.writer.user.as_deref() == user.as_deref())
