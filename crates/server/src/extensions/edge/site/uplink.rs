@@ -330,7 +330,11 @@ impl Task {
         let is_new = self.links.get(&number).is_some_and(|link| link.opened_at.is_none());
         if is_new && self.active.is_none() {
             // The core needs it for the times of the first queued messages, before a round trip is measured.
-            self.site.line.lock().clock_ahead_us = now.unix_us.saturating_sub(heartbeat.unix_us);
+            // The heartbeat may have been on its way since the dial, so it only bounds the difference.
+            let most_us = now.unix_us.saturating_sub(heartbeat.unix_us);
+            let waited_us = i64::try_from(self.links[&number].dialed_at.elapsed().as_micros()).unwrap_or(i64::MAX);
+            let mut line = self.site.line.lock();
+            line.clock_ahead_us = line.clock_ahead_us.clamp(most_us.saturating_sub(waited_us), most_us);
         }
         let own = self.heartbeat();
         let Some(link) = self.links.get_mut(&number) else { return Vec::new() };
