@@ -22,7 +22,7 @@ use crate::{
         tls::Tls,
         traces::Traces,
     },
-    storage::{bar_history::BarReader, persistence::Persistence},
+    storage::{bar_history::BarArchive, persistence::Persistence},
     topics::{
         aggregates::{DerivedSource, DerivedTopics},
         quotes::Quotes,
@@ -84,7 +84,7 @@ pub(crate) struct Node {
     pub(crate) connect_hook: Option<Arc<dyn ConnectHook>>,
     pub(crate) disconnects: Arc<Disconnects>,
     pub(crate) persistence: Arc<Persistence>,
-    pub(crate) bars: Arc<BarReader>,
+    pub(crate) bars: Arc<BarArchive>,
     pub(crate) derived_source: Arc<DerivedSource>,
 }
 

@@ -45,7 +45,7 @@ pub(crate) struct BarHistory {
 
 /// Reads the bars of the whole cluster.
 #[derive(Debug)]
-pub(crate) struct BarReader {
+pub(crate) struct BarArchive {
     pub(crate) peers: PeerClient,
     pub(crate) quotes: Arc<Quotes>,
     pub(crate) bar_rows: Arc<BarRows>,
@@ -54,7 +54,7 @@ pub(crate) struct BarReader {
     pub(crate) persistence: Arc<Persistence>,
 }
 
-impl BarReader {
+impl BarArchive {
     /// Answers the requests of other nodes.
     pub(crate) fn register(self: &Arc<Self>, handlers: &mut Handlers) {
         self.register_imports(handlers);

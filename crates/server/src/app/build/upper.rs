@@ -18,7 +18,7 @@ use crate::{
     node::{Core, Node},
     runtime::{part_settings, saved_rows::SavedRows},
     storage::{
-        bar_history::{BarReader, imports::Imports},
+        bar_history::{BarArchive, imports::Imports},
         persistence::{BarRows, Persistence, RemovedSymbols, RoomRows},
     },
     topics::aggregates::{AbsentNodes, DerivedSource},
@@ -48,11 +48,11 @@ pub(crate) fn build_node(
     Ok(Arc::new(Node { core, workers, connect_hook, disconnects, persistence, bars, derived_source }))
 }
 
-fn bar_history(core: &Core, config: &Config, persistence: &Arc<Persistence>) -> Arc<BarReader> {
+fn bar_history(core: &Core, config: &Config, persistence: &Arc<Persistence>) -> Arc<BarArchive> {
     let is_shared = config.store.place.as_ref().is_some_and(StoreConfig::is_shared);
 
     let ages = config.bars.ages;
-    let history = Arc::new(BarReader {
+    let history = Arc::new(BarArchive {
         peers: core.peers.clone(),
         quotes: Arc::clone(&core.quotes),
         persistence: Arc::clone(persistence),
@@ -62,7 +62,7 @@ fn bar_history(core: &Core, config: &Config, persistence: &Arc<Persistence>) -> 
     });
     core.supervise("bars", &history.bar_rows, BarRows::run);
     core.supervise("trade bars", &history.trade_rows, BarRows::run);
-    core.supervise("imported bars", &history, BarReader::follow_imports);
+    core.supervise("imported bars", &history, BarArchive::follow_imports);
     history
 }
 

@@ -15,18 +15,18 @@ use tickwire_sinks::{
 use tickwire_store::{Change, StoreError, StoreStamp};
 use tokio::runtime::Handle;
 
-use crate::storage::{bar_history::BarReader, persistence::Persistence};
+use crate::storage::{bar_history::BarArchive, persistence::Persistence};
 
 /// Followed by the name of a sink. The stamp of the empty row says until when it has sent everything, so the latest time stays.
 const SINKS: &[u8] = b"sink/";
 
 /// Call it before the sinks start.
-pub(crate) fn connect(sinks: &Sinks, reader: &Arc<BarReader>) {
+pub(crate) fn connect(sinks: &Sinks, reader: &Arc<BarArchive>) {
     let store = reader.persistence.is_configured().then(|| Arc::clone(reader) as _);
     BarOrigin { store, is_single_node: reader.peers.is_single_node() }.give_to(sinks);
 }
 
-impl StoredBars for BarReader {
+impl StoredBars for BarArchive {
     fn read(&self, symbol: &Symbol, price: BarPrice, query: BarsQuery) -> Option<Vec<AnyBar>> {
         within_timeout(self.persistence.bars_saved(symbol, price, query))?;
         let history = Handle::current().block_on(self.series_history(symbol, query, Some(price))).ok()?;

@@ -20,7 +20,7 @@ use super::{
 };
 use crate::{
     runtime::metrics,
-    storage::bar_history::BarReader,
+    storage::bar_history::BarArchive,
     topics::quotes::{Imported, SeriesName},
 };
 
@@ -33,7 +33,7 @@ const PEER_DEADLINE: Duration = Duration::from_secs(10);
 /// The most bars of one interval that a symbol can have in the time of an import. They take about 100 MB.
 const EXISTING_MAX: usize = 200_000;
 
-impl BarReader {
+impl BarArchive {
     /// Whether the cluster can take bars of a series at the moment.
     pub(crate) async fn check_import(&self, name: &SeriesName) -> Result<(), ImportError> {
         if !with_bars!(self.quotes, name.price(), |bars| bars.is_built_for(&name.symbol)) {

@@ -26,7 +26,7 @@ use tickwire_store::Entry;
 use tokio::sync::Semaphore;
 
 use self::wire::{ImportAnswer, ImportRequest};
-use super::BarReader;
+use super::BarArchive;
 use crate::{
     runtime::lifecycle::Tasks,
     storage::persistence::imported::{ImportError, wire as keys},
@@ -114,7 +114,7 @@ impl Imports {
     }
 }
 
-impl BarReader {
+impl BarArchive {
     /// Answers the requests of other nodes.
     pub(super) fn register_imports(self: &Arc<Self>, handlers: &mut Handlers) {
         let reader = Arc::clone(self);

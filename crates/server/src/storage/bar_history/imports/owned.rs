@@ -15,7 +15,7 @@ use tokio_util::sync::CancellationToken;
 use super::{Imports, keys::bars_row, reading::MissingRows, wire::RowsQuery, with_bars};
 use crate::{
     runtime::telemetry,
-    storage::bar_history::BarReader,
+    storage::bar_history::BarArchive,
     topics::quotes::{Imported, SeriesName},
 };
 
@@ -72,7 +72,7 @@ impl Imports {
     }
 }
 
-impl BarReader {
+impl BarArchive {
     /// Follows the owners of the imported series until cancelled.
     pub(crate) async fn follow_imports(self: Arc<Self>, cancel: CancellationToken) {
         let follow = async {

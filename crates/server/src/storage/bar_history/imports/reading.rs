@@ -25,7 +25,7 @@ use super::{
 };
 use crate::{
     runtime::{metrics, telemetry},
-    storage::bar_history::{BarHistory, BarReader},
+    storage::bar_history::{BarArchive, BarHistory},
     topics::quotes::SeriesName,
 };
 
@@ -55,7 +55,7 @@ struct RowCopy {
     row: Entry,
 }
 
-impl BarReader {
+impl BarArchive {
     /// The newest bars of a range of time, with the imported ones.
     pub(in crate::storage) async fn history_with_imports(
         &self,
