@@ -12,7 +12,7 @@ use tickwire_sinks::{
 use tickwire_sources::{SourceSeams, Sources, unstable::with_bookmarks};
 use tokio::task::spawn_blocking;
 
-use super::{admin, rewind, sink_bars};
+use super::{admin, rewind::Rewind, sink_bars};
 use crate::{
     extension::{Extension, Phase, Registry},
     node::Node,
@@ -88,7 +88,9 @@ impl Extension for Pipelines {
 
     fn serve_peers(&self, handlers: &mut Handlers) {
         self.sources.register(handlers);
-        rewind::register(&self.sources, &self.sinks, handlers);
+        let sources = Arc::clone(&self.sources);
+        let sinks = Arc::clone(&self.sinks);
+        handlers.serve(move |_, order: Rewind| order.run(Arc::clone(&sources), Arc::clone(&sinks)));
     }
 }
 

@@ -7,7 +7,6 @@ use std::sync::Arc;
 use futures_util::future::BoxFuture;
 use serde::Deserialize;
 use tickwire_connectors::Start;
-use tickwire_pubsub::requests::Handlers;
 use tickwire_sinks::sink::Sinks;
 use tickwire_sources::Sources;
 
@@ -26,13 +25,6 @@ pub(crate) struct Rewind {
     pub(crate) name: String,
     /// The lowest number is the oldest record, and the highest is the next one.
     pub(crate) time_us: i64,
-}
-
-/// Answers the orders that other nodes pass on.
-pub(crate) fn register(sources: &Arc<Sources>, sinks: &Arc<Sinks>, handlers: &mut Handlers) {
-    let sources = Arc::clone(sources);
-    let sinks = Arc::clone(sinks);
-    handlers.serve(move |_, order: Rewind| order.run(Arc::clone(&sources), Arc::clone(&sinks)));
 }
 
 impl Rewind {

@@ -15,7 +15,7 @@ use tickwire_channels::{
 use tickwire_pubsub::Payload;
 
 use super::{
-    hub::Devices,
+    devices::Devices,
     rights::{Topics, is_name, topic_of},
     users::{is_to_user, with_sender},
 };

@@ -4,10 +4,10 @@
 //! retained messages. All other topics send their messages to the socket directly, as they do to Phoenix clients.
 
 mod channel;
+mod devices;
 mod family;
 mod followed;
 mod host;
-mod hub;
 pub(crate) mod metrics;
 mod payload;
 mod rights;
@@ -17,10 +17,10 @@ mod users;
 
 pub(crate) use self::{
     channel::MessagesKind,
+    devices::{COMMAND_DEADLINE, COMMAND_DEADLINE_MAX, Devices, MessageTap},
     family::MessagesFamily,
     followed::FollowedTopic,
     host::{fingerprint_of_symbols, principal_of, session_id},
-    hub::{COMMAND_DEADLINE, COMMAND_DEADLINE_MAX, Devices, MessageTap},
     payload::{content, merged_content, with_n},
     rights::{GUARD_MISSING, Place, ShownTopic, Topics, name_of, route_of, topic_of},
     rooms::{RoomSender, room_event},
