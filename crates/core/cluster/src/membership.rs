@@ -58,7 +58,11 @@ pub(crate) struct NodeInfo {
 impl NodeInfo {
     /// Whether the node has version 0.3.0 or older. Its hello can overrule the version, which a program that uses this crate chooses freely.
     pub(crate) fn is_too_old(&self) -> bool {
-        !self.capabilities.baseline && ["0.1.", "0.2.", "0.3."].iter().any(|old| self.version.starts_with(old))
+        !self.capabilities.baseline && self.has_old_number()
+    }
+
+    fn has_old_number(&self) -> bool {
+        ["0.1.", "0.2.", "0.3."].iter().any(|old| self.version.starts_with(old))
     }
 }
 
@@ -377,7 +381,12 @@ impl Membership {
         };
         let reachable: Vec<_> = self.others.values().map(is_reachable).collect();
         for (record, is_reachable) in self.others.values_mut().zip(reachable) {
-            record.evaluate(now, is_reachable, has_witness, is_recovered);
+            // Gossip has only the version, which proves nothing in a program whose own versions are that low.
+            if !record.info.is_too_old() || self.local.has_old_number() {
+                record.evaluate(now, is_reachable, has_witness, is_recovered);
+            } else if record.liveness == Liveness::Alive {
+                record.liveness = Liveness::Dead(now);
+            }
         }
     }
 }
@@ -410,8 +419,6 @@ impl NodeRecord {
         };
         self.liveness = match self.liveness {
             Liveness::Left(since) => Liveness::Left(since),
-            Liveness::Dead(since) if self.info.is_too_old() => Liveness::Dead(since),
-            _ if self.info.is_too_old() => Liveness::Dead(now),
             _ if is_reachable => Liveness::Alive,
             Liveness::Alive if has_witness || self.is_port_closed || (is_silent && is_recovered) => Liveness::Dead(now),
             liveness => liveness,

@@ -397,3 +397,11 @@ fn node_that_is_too_old_is_no_member_although_gossip_and_peers_know_it() {
         assert!(membership.view().is_alive(&id("o#2")), "it joins after its upgrade");
     }
 }
+
+#[test]
+fn program_with_a_low_version_of_its_own_believes_gossip() {
+    let version = || "0.1.0".to_owned();
+    let mut membership = Membership::new(NodeInfo { version: version(), ..node_info("a", MemberState::Ready) });
+    membership.gossip_changed(Instant::now(), &[GossipMember { version: version(), ..gossip_member("b") }]);
+    assert!(membership.view().is_alive(&id("b")));
+}
