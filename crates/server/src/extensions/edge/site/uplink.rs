@@ -326,15 +326,18 @@ impl Task {
     }
 
     fn take_heartbeat(&mut self, number: u64, heartbeat: &CoreHeartbeat) -> Vec<Action> {
+        /// How wrong a measured difference of the clocks can be on a usual link.
+        const ESTIMATE_ERROR_US: u128 = 250_000;
         let now = Moment::now();
         let is_new = self.links.get(&number).is_some_and(|link| link.opened_at.is_none());
         if is_new && self.active.is_none() {
             // The core needs it for the times of the first queued messages, before a round trip is measured.
-            // The heartbeat may have been on its way since the dial, so it only bounds the difference.
+            // The heartbeat may have been on its way since the dial, so an earlier estimate stays if that wait would explain it.
             let most_us = now.unix_us.saturating_sub(heartbeat.unix_us);
-            let waited_us = i64::try_from(self.links[&number].dialed_at.elapsed().as_micros()).unwrap_or(i64::MAX);
+            let waited_us = self.links[&number].dialed_at.elapsed().as_micros();
             let mut line = self.site.line.lock();
-            line.clock_ahead_us = line.clock_ahead_us.clamp(most_us.saturating_sub(waited_us), most_us);
+            let is_explained = u128::from(most_us.abs_diff(line.clock_ahead_us)) <= waited_us + ESTIMATE_ERROR_US;
+            line.clock_ahead_us = if is_explained { line.clock_ahead_us.min(most_us) } else { most_us };
         }
         let own = self.heartbeat();
         let Some(link) = self.links.get_mut(&number) else { return Vec::new() };
