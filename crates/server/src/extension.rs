@@ -62,7 +62,9 @@ pub(crate) enum Phase<'a> {
     Joined,
     /// The node knows its peers, so it may take singletons. It reports itself ready afterwards.
     Running,
-    /// New settings are in force. This phase repeats with each reload.
+    /// New settings are in force, but the former feeds still run. This phase and the next repeat with each reload.
+    Reloading,
+    /// The feeds of the core follow the new settings.
     Reloaded,
     /// The node is no longer ready, but still has its symbols and clients.
     Draining,

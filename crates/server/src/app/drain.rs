@@ -3,6 +3,10 @@
 use std::time::Duration;
 
 use tickwire_pubsub::MemberState;
+use tokio::{
+    task::spawn_blocking,
+    time::{Instant, timeout_at},
+};
 
 use crate::{
     app::Server,
@@ -137,13 +141,11 @@ impl Server {
     /// Ends the threads of workers, bars and extensions. A thread that hangs is abandoned.
     pub(super) async fn join_threads(&self) {
         const TIMEOUT: Duration = Duration::from_secs(5);
-        let (workers, bars) = (self.workers.clone(), self.bars_workers.lock().take());
-        let joined = tokio::task::spawn_blocking(move || {
-            workers.shutdown();
-            drop(bars);
-        });
-        let until = tokio::time::Instant::now() + TIMEOUT;
-        let _ = tokio::time::timeout_at(until, joined).await;
-        let _ = tokio::time::timeout_at(until, self.enter_together(Phase::Ended)).await;
+        let until = Instant::now() + TIMEOUT;
+        let workers = self.workers.clone();
+        let _ = timeout_at(until, spawn_blocking(move || workers.shutdown())).await;
+        let _ = timeout_at(until, self.enter_together(Phase::Ended)).await;
+        let bars = self.bars_workers.lock().take();
+        let _ = timeout_at(until, spawn_blocking(move || drop(bars))).await;
     }
 }

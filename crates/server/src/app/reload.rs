@@ -173,8 +173,9 @@ impl Reloader {
         let changes = self.apply(prepared);
         apply_own();
         let settings = self.node.settings.load();
-        self.node.enter(Phase::Reloaded).await;
+        self.node.enter(Phase::Reloading).await;
         self.node.feeds.replace(&settings).await;
+        self.node.enter(Phase::Reloaded).await;
         self.blocking(files, Self::find_files).await;
         report(changes);
         Ok(())

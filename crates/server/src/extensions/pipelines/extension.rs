@@ -61,20 +61,18 @@ impl Extension for Pipelines {
     async fn enter(&self, phase: Phase<'_>, node: &Arc<Node>) {
         let settings = node.settings.load();
         let departure = &node.lifecycle.departure;
-        let replace_sinks = || tickwire_sinks::unstable::replace(&self.sinks, &settings.extra.sinks);
         let replace_sources = || tickwire_sources::unstable::replace(&self.sources, &settings.extra.sources);
         match phase {
             // A new sink must not skip the first quote.
-            Phase::Loaded => replace_sinks().await,
+            Phase::Loaded | Phase::Reloading => {
+                tickwire_sinks::unstable::replace(&self.sinks, &settings.extra.sinks).await
+            }
             Phase::Joined => {
                 node.supervise("feeds from brokers", &self.sources, |sources, _| sources.run());
                 replace_sources().await;
             }
-            Phase::Reloaded => {
-                replace_sinks().await;
-                replace_sources().await;
-            }
-            Phase::MovingTopics => departure.step("feeds from brokers", self.sources.stop()).await,
+            Phase::Reloaded => replace_sources().await,
+            Phase::MovingTopics => departure.step("feeds", self.sources.stop()).await,
             Phase::Retiring => departure.step("sinks", self.ticks_sent(node)).await,
             Phase::Left(deadline) => {
                 // A sink needs a moment to report its unsent rows.

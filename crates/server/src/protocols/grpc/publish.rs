@@ -14,10 +14,7 @@ use futures_util::{
     stream,
 };
 use http::HeaderMap;
-use tickwire_market::{
-    Batch, Rejected,
-    unstable::{FullReport, rename_reserved_publishers},
-};
+use tickwire_market::{Batch, Rejected, unstable::FullReport};
 use tickwire_proto::unstable::v1 as pb;
 use tickwire_timing::Backoff;
 use tokio_util::sync::CancellationToken;

@@ -15,7 +15,7 @@ use serde_json::{Value, json};
 use tickwire_market::{
     Batch, Latest, LatestError, Market, Rejected, Symbol,
     decode::{BodyError, decode_json, decode_ndjson},
-    unstable::{BodyNotes, FullReport, Instruments, rename_reserved_publishers},
+    unstable::{BodyNotes, FullReport, Instruments},
 };
 use tickwire_pubsub::{NodeId, json::append_members};
 

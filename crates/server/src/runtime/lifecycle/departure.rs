@@ -1,6 +1,6 @@
 //! How far a node has come with its drain, and whether it leaves for good.
 
-use std::sync::OnceLock;
+use std::{collections::HashSet, sync::OnceLock};
 
 use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;
@@ -39,11 +39,15 @@ impl Departure {
     pub(crate) async fn step<T>(&self, name: &'static str, step: impl Future<Output = T>) -> T {
         self.unfinished.lock().push(name);
         let result = step.await;
-        self.unfinished.lock().retain(|other| *other != name);
+        // Several parts can run a step with the same name.
+        self.unfinished.lock().extract_if(.., |other| *other == name).next();
         result
     }
 
     pub(crate) fn unfinished(&self) -> Vec<&'static str> {
-        self.unfinished.lock().clone()
+        let mut names = self.unfinished.lock().clone();
+        let mut seen = HashSet::new();
+        names.retain(|name| seen.insert(*name));
+        names
     }
 }

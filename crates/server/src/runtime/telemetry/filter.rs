@@ -9,7 +9,7 @@ const LAYERS: [&str; 10] =
     ["access", "config", "doors", "doors::phoenix", "operate", "programs", "reading", "runtime", "storage", "topics"];
 
 /// The modules that have moved since 0.5.0, with their paths then and now.
-const MOVED: [(&str, &str); 21] = [
+const MOVED: [(&str, &str); 22] = [
     ("access::live", "access::settings"),
     ("access::scripts", "extensions::scripts::runner"),
     ("doors", "protocols"),
@@ -22,6 +22,7 @@ const MOVED: [(&str, &str); 21] = [
     ("programs::logic", "extensions::scripts"),
     ("programs::own", "extensions::user_code"),
     ("programs::singletons", "access::singletons"),
+    ("runtime::part_settings", "protocols::feeds::sink"),
     ("storage::persistence::shared", "extensions::shared::rows"),
     ("topics::derived", "topics::aggregates"),
     ("topics::doc", "extensions::shared::doc"),

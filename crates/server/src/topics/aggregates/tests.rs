@@ -77,6 +77,8 @@ async fn bars_of_each_interval_come_from_the_owner() {
     let quote: Value =
         reqwest::get(cluster.nodes[0].http(&format!("/v1/quotes/{symbol}"))).await.unwrap().json().await.unwrap();
     assert_eq!(quote["bid"], json!("16"));
+    let statistics = Guest::join(&cluster.nodes[0], &format!("stats:{symbol}")).await;
+    assert_eq!((&statistics.joined["updates"], &quote["stats"]["updates"]), (&json!(4), &json!(4)));
     cluster.end().await;
 }
 

@@ -1,4 +1,4 @@
-//! Own HTTP routes and the connect hook. `doors::http` checks the requests, and this module runs the program's part of them.
+//! Own HTTP routes and the connect hook. `user_code::http` checks the requests, and this module runs the program's part of them.
 
 mod caller;
 mod connect;
