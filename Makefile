@@ -396,7 +396,7 @@ test-kubernetes: debug-binary last-release tools-libcoap ## Test the chart and k
 INSTALL_TARGET ?= $(TARGET)/install
 
 .PHONY: test-install
-test-install: ## Build tickwire and the template from a git URL and from packages of the last commit, and run all four (INSTALL_TARGET=folder of the builds)
+test-install: ## Build tickwire and the template from a git URL and from packages of the last commit, and run them, also the templates of releases (INSTALL_TARGET=folder of the builds)
 	tests/deploy/run-install "$(INSTALL_TARGET)"
 
 CHART := deploy/helm/tickwire
