@@ -77,8 +77,9 @@ async fn bars_of_each_interval_come_from_the_owner() {
     let quote: Value =
         reqwest::get(cluster.nodes[0].http(&format!("/v1/quotes/{symbol}"))).await.unwrap().json().await.unwrap();
     assert_eq!(quote["bid"], json!("16"));
+    // The owner answers, but these quotes are older than 24 hours.
     let statistics = Guest::join(&cluster.nodes[0], &format!("stats:{symbol}")).await;
-    assert_eq!((&statistics.joined["updates"], &quote["stats"]["updates"]), (&json!(4), &json!(4)));
+    assert_eq!((&statistics.joined["updates"], &quote["stats"]["updates"]), (&json!(0), &json!(0)));
     cluster.end().await;
 }
 
