@@ -40,7 +40,8 @@ export class Observer {
       child.stdout.on("data", (text) => this.messages.push(...`${text}`.split("\n").filter(Boolean)));
       child.stderr.on("data", (text) => {
         this.log += text;
-        child.kill("SIGKILL");
+        // The client writes a refusal in several pieces.
+        if (this.log.endsWith("\n")) child.kill("SIGKILL");
       });
       await once(child, "close");
       await sleep(500);
