@@ -1,4 +1,4 @@
-//! Own code in a cluster whose oldest node has version 0.3.0.
+//! Own code in a cluster whose oldest node has version 0.4.0, and none of that code.
 
 use rustix::process::Signal;
 use serde_json::{Value, json};
@@ -15,7 +15,7 @@ const MANY: usize = 30;
 async fn start(folder: &Folder, example: &str, arguments: &[&str]) -> [Process; 3] {
     let seed = free_port();
     folder.configure(&cluster_settings(seed));
-    let mut old = folder.command_of(&versions::named("0.3.0").program);
+    let mut old = folder.command_of(&versions::named("0.4.0").program);
     let old = folder.start(old.arg("serve"), "old", seed).await;
     let new = async |name| {
         let mut command = folder.command();
@@ -32,7 +32,7 @@ async fn join(node: &Process, topic: &str) -> (Value, Channel) {
 }
 
 #[tokio::test]
-#[ignore = "make test-faults: needs version 0.3.0"]
+#[ignore = "make test-faults: needs version 0.4.0"]
 async fn old_node_has_no_call_and_gets_no_singleton() {
     let folder = Folder::new();
     let [old, a, b] = start(&folder, "orders", &[]).await;
@@ -50,7 +50,7 @@ async fn old_node_has_no_call_and_gets_no_singleton() {
 }
 
 #[tokio::test]
-#[ignore = "make test-faults: needs version 0.3.0"]
+#[ignore = "make test-faults: needs version 0.4.0"]
 async fn broadcasts_and_shared_states_work_beside_an_old_node_and_after_it() {
     let folder = Folder::new();
     let open = r#"--set=channel=[{pattern="floor:*",kind="app",join="anyone",write="anyone"}]"#;
@@ -75,7 +75,7 @@ async fn broadcasts_and_shared_states_work_beside_an_old_node_and_after_it() {
 }
 
 #[tokio::test]
-#[ignore = "make test-faults: needs version 0.3.0"]
+#[ignore = "make test-faults: needs version 0.4.0"]
 async fn work_on_quotes_begins_when_the_old_node_hands_its_symbols_over() {
     let folder = Folder::new();
     let [mut old, a, _b] = start(&folder, "aggregator", &[]).await;
