@@ -13,6 +13,7 @@ mod decimal;
 pub mod decode;
 mod mapping;
 mod quote;
+mod recency;
 mod rejection;
 mod reserved_publishers;
 mod symbol;

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use smol_str::{SmolStr, format_smolstr};
 use tickwire_pubsub::TraceContext;
 
+use crate::recency::{Notice, Recency};
 use crate::{Decimal, Field, Rejection, Symbol, TradeAction, TradeTerms, book::record::BookRecord};
 
 /// Bid and ask. A quote replaces both together, and a missing side becomes empty. So a quote with only a `bid` makes a one-sided market. Both
@@ -160,6 +161,8 @@ struct Extras {
     /// The request that has published the record, if that belongs to a trace.
     trace: Option<TraceContext>,
     book: Option<BookRecord>,
+    notice: Option<Notice>,
+    recency: Recency,
 }
 
 impl Quote {
@@ -317,7 +320,7 @@ pub fn book_quote(fields: QuoteFields, book: BookRecord) -> Result<Quote, Reject
     let QuoteFields { symbol, ts, mark, source, .. } = fields;
     check_ts(ts)?;
     check_publisher(mark.as_ref())?;
-    let extras = Some(Arc::new(Extras { trace: None, book: Some(book) }));
+    let extras = Some(Arc::new(Extras { book: Some(book), ..Extras::default() }));
     Ok(Quote { symbol, sides: None, last: None, ts, id: None, mark, source, trade: None, extras })
 }
 
@@ -326,6 +329,34 @@ pub fn book_quote(fields: QuoteFields, book: BookRecord) -> Result<Quote, Reject
 #[must_use]
 pub fn book_of(quote: &Quote) -> Option<&BookRecord> {
     quote.extras.as_ref()?.book.as_ref()
+}
+
+/// A notice in the form in which it travels among quotes.
+#[must_use]
+pub fn notice_quote(symbol: Symbol, ts: Option<i64>, notice: Notice) -> Quote {
+    let extras = Some(Arc::new(Extras { notice: Some(notice), ..Extras::default() }));
+    Quote { symbol, sides: None, last: None, ts, id: None, mark: None, source: None, trade: None, extras }
+}
+
+/// The notice, if this record is one.
+#[inline]
+#[must_use]
+pub fn notice_of(quote: &Quote) -> Option<&Notice> {
+    quote.extras.as_ref()?.notice.as_ref()
+}
+
+/// How far a record is behind its market.
+#[inline]
+#[must_use]
+pub fn recency_of(quote: &Quote) -> Recency {
+    quote.extras.as_ref().map(|extras| extras.recency).unwrap_or_default()
+}
+
+/// Sets how far a record is behind its market. A punctual record needs no memory for this.
+pub fn set_recency(quote: &mut Quote, recency: Recency) {
+    if recency != recency_of(quote) {
+        Arc::make_mut(quote.extras.get_or_insert_default()).recency = recency;
+    }
 }
 
 /// Notes that the trades before this one may be missing.

@@ -21,7 +21,8 @@ pub use crate::{
         filter::{Filter, match_pattern},
         message::{JsonMessage, json_elements, json_text},
     },
-    quote::{book_of, book_quote, mark_gap},
+    quote::{book_of, book_quote, mark_gap, notice_of, notice_quote, recency_of, set_recency},
+    recency::{Notice, Recency},
     reserved_publishers::rename_reserved_publishers,
     table::{
         reader::{FileFacts, FileOptions, TableReader},
