@@ -106,7 +106,8 @@ impl Report {
                 self.failure = records.iter().try_for_each(print_record).err();
                 self.note(place, STALE, &format!("{symbol}: {reason}"));
             }
-            Event::NoSnapshot => *self.others.entry(NO_SNAPSHOT).or_default() += 1,
+            Event::Book { .. } => {}
+            Event::NoSnapshot(_) => *self.others.entry(NO_SNAPSHOT).or_default() += 1,
             Event::Rejected { rule, rejection } => {
                 // The explanation has the start of a value, and a part of a secret cannot be recognised.
                 let why = if self.secrets == Secrets::default() {

@@ -22,12 +22,13 @@ use tokio::time::Instant;
 use tokio_tungstenite::tungstenite::Message;
 use tokio_util::sync::CancellationToken;
 
-use self::address::{connection_urls, snapshot_url, with_depth};
+use self::address::{connection_urls, snapshot_url, streams_of, with_depth};
 use self::books::StreamBooks;
 use self::snapshots::SnapshotClient;
 use super::book_ticker;
 use super::books::{FeedBooks, Numbering};
-use super::connection::{Burst, Connections, Endpoint, Policy, Protocol, Turns, origin};
+use super::connection::{Burst, Connections, Endpoint, Policy, Protocol, Resubscribed, Turns, origin};
+use super::subscriptions::{Channel, Observation, Retry, State, VenueClock};
 use super::supervisor::{FEED_BACK_OFF, Reporter, RunError};
 use super::venue_depth;
 use super::venue_message::VenueMessage;
@@ -128,7 +129,7 @@ pub(super) async fn run<S: QuoteSink>(
         endpoints.push((Endpoint { url, ..Endpoint::default() }, reader));
     }
     let turns = Turns::default();
-    let connections = Connections::new(policy(config, endpoints.len()), &turns, sink, reporter);
+    let connections = Connections::new(policy(config, endpoints.len()), &turns, sink, reporter, &|_| true);
     let streams = connections.run(endpoints, rng, cancel);
     let Some(options) = sink.books() else { return Ok(streams.await?) };
     let refused = |problem| BinanceError::Url { url: origin(&config.url), problem: format!("books {problem}") };
@@ -146,6 +147,8 @@ fn policy(config: &BinanceConfig, connections: usize) -> Policy {
         message_bytes_max: MESSAGE_MAX,
         silence: config.silence,
         mute_after: config.silence * QUIET_MAX,
+        clock_offset_max: VenueClock::OFFSET_MAX,
+        has_deltas: true,
         renew_after: config.renew_after,
         overlaps: true,
         ping: Message::Ping(Bytes::new()),
@@ -183,6 +186,8 @@ struct StreamReader<'a> {
     reporter: &'a Reporter,
     /// The instruments by the venue's names in upper case, as the venue sends them.
     instruments: BTreeMap<String, Instrument>,
+    /// The streams that the URL names.
+    wanted: Vec<(String, Symbol, Vec<Channel>)>,
     /// Whether the venue also sends instruments that are not configured.
     has_all_instruments: bool,
     /// The number of connections so far. One that replaces an open one does not count.
@@ -195,6 +200,19 @@ struct StreamReader<'a> {
 }
 
 impl Protocol for StreamReader<'_> {
+    fn wanted(&self) -> Vec<(String, Symbol, Vec<Channel>)> {
+        self.wanted.clone()
+    }
+
+    /// The streams are part of the URL, so only a reconnect restores one. A broken book fetches its snapshot by itself.
+    fn resubscribe(&mut self, _: &str, retry: Retry, _: &mut Burst) -> Resubscribed {
+        if retry.state == State::Silent && retry.is_repeated {
+            Resubscribed::NeedsReconnect
+        } else {
+            Resubscribed::Skipped
+        }
+    }
+
     fn begin(&mut self) -> Vec<String> {
         self.connections += 1;
         if let Some(books) = &mut self.books {
@@ -205,14 +223,17 @@ impl Protocol for StreamReader<'_> {
 
     fn read_text(&mut self, message: &[u8], burst: &mut Burst) {
         if let Some(books) = self.books.as_mut().filter(|_| venue_depth::is_delta(message)) {
-            match books.read_delta(message, &mut burst.quotes) {
+            match books.read_delta(message, burst) {
                 Ok(()) => burst.has_sign = true,
                 Err(error) => self.report_bad_message(&error.to_string(), message),
             }
             return;
         }
         burst.has_shutdown |= book_ticker::is_shutdown(message);
-        burst.quotes.extend(self.quote(message));
+        if let Some((quote, ts)) = self.quote(message) {
+            burst.observations.push(Observation::Price { index: burst.quotes.len(), ts, is_change: true });
+            burst.quotes.push(quote);
+        }
     }
 
     fn read_binary(&mut self, message: &[u8], _: &mut Burst) {
@@ -231,8 +252,7 @@ impl Protocol for StreamReader<'_> {
 
     fn tick(&mut self, burst: &mut Burst) {
         if let Some(books) = &mut self.books {
-            let ticker_id = |name: &str| self.instruments.get(name).map_or(0, |instrument| instrument.update_id);
-            books.tick(ticker_id, &mut burst.quotes);
+            books.tick(burst);
         }
     }
 
@@ -252,6 +272,7 @@ impl<'a> StreamReader<'a> {
         Self {
             reporter,
             instruments: config.symbols.iter().map(instrument).collect(),
+            wanted: streams_of(url, &config.symbols),
             has_all_instruments: url.contains("!bookTicker"),
             connections: 0,
             books: None,
@@ -260,8 +281,8 @@ impl<'a> StreamReader<'a> {
         }
     }
 
-    /// The quote or trade of a message, if it has one. Spot quotes have no time, so they get the time of arrival.
-    fn quote(&mut self, message: &[u8]) -> Option<Quote> {
+    /// The quote or trade of a message, with the venue's time. Spot quotes have none, so they get the time of arrival.
+    fn quote(&mut self, message: &[u8]) -> Option<(Quote, Option<i64>)> {
         let parsed = match VenueMessage::parse(message) {
             Ok(parsed) => parsed?,
             Err(error) => {
@@ -275,8 +296,9 @@ impl<'a> StreamReader<'a> {
             }
             return None;
         };
-        let ts = parsed.venue_ns().map_or_else(unix_us, |time| time.div_euclid(1_000));
-        let fields = QuoteFields { ts: Some(ts), ..QuoteFields::new(instrument.symbol.clone()) };
+        let ts = parsed.venue_ns().map(|time| time.div_euclid(1_000));
+        let fields =
+            QuoteFields { ts: Some(ts.unwrap_or_else(unix_us)), ..QuoteFields::new(instrument.symbol.clone()) };
         let quote = match parsed {
             // The market knows a repeated trade by its id.
             VenueMessage::Trade(mut trade) => {
@@ -299,7 +321,10 @@ impl<'a> StreamReader<'a> {
                 ticker.record(fields)
             }
         };
-        quote.inspect_err(|rejection| self.report_bad_message(&rejection.to_string(), message)).ok()
+        quote
+            .inspect_err(|rejection| self.report_bad_message(&rejection.to_string(), message))
+            .ok()
+            .map(|quote| (quote, ts))
     }
 
     fn report_bad_message(&mut self, problem: &str, message: &[u8]) {

@@ -133,7 +133,6 @@ pub struct FeedBooks {
     numbering: Numbering,
     copies: BTreeMap<Symbol, BookCopy>,
     memory: Reservation,
-    has_news: bool,
 }
 
 impl FeedBooks {
@@ -142,13 +141,7 @@ impl FeedBooks {
     pub fn new(publisher: &str, numbering: Numbering) -> Self {
         let publisher = [BookRecord::FEED_PREFIX, publisher].concat();
         let publisher = publisher[..publisher.floor_char_boundary(Quote::MARK_BYTES_MAX)].into();
-        Self {
-            publisher,
-            numbering,
-            copies: BTreeMap::new(),
-            memory: Reservation::new(Arc::default()),
-            has_news: false,
-        }
+        Self { publisher, numbering, copies: BTreeMap::new(), memory: Reservation::new(Arc::default()) }
     }
 
     /// Takes the memory from the budget of a node. Call it before the first record.
@@ -201,7 +194,6 @@ impl FeedBooks {
         };
         let result = copy.apply(fields, book, check, now, out).inspect_err(|_| copy.invalidate(out));
         self.memory.resize(others + copy.bytes());
-        self.has_news |= result.is_ok();
         result
     }
 
@@ -217,6 +209,27 @@ impl FeedBooks {
             self.memory.resize(self.memory.bytes() - copy.bytes());
             copy.invalidate(out);
         }
+    }
+
+    /// Says whether numbers or checksums of the venue would reveal a lost delta of this book.
+    pub(crate) fn set_verified(&mut self, symbol: &Symbol, is_verified: bool) {
+        if let Some(copy) = self.copies.get_mut(symbol) {
+            copy.is_verified = is_verified;
+        }
+    }
+
+    pub(crate) fn is_verified(&self, symbol: &Symbol) -> bool {
+        self.has_venue_numbers() || self.copies.get(symbol).is_some_and(|copy| copy.is_verified)
+    }
+
+    pub(crate) fn has_venue_numbers(&self) -> bool {
+        self.numbering == Numbering::Venue
+    }
+
+    /// A suspended book is stale, but its copy still follows the venue. Returns whether the suspension begins now.
+    pub(crate) fn suspend(&mut self, symbol: &Symbol, is_suspended: bool) -> bool {
+        let copy = self.copies.get_mut(symbol);
+        copy.is_some_and(|copy| !std::mem::replace(&mut copy.is_suspended, is_suspended) && is_suspended)
     }
 
     /// The source of all books has ended.
@@ -251,11 +264,6 @@ impl FeedBooks {
         if let Some(copy) = self.copies.get_mut(symbol) {
             copy.refused(refusal, now);
         }
-    }
-
-    /// Whether the venue has sent a valid record since the last call.
-    pub(crate) fn take_news(&mut self) -> bool {
-        std::mem::take(&mut self.has_news)
     }
 }
 

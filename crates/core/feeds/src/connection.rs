@@ -5,6 +5,7 @@ mod liveness;
 mod socket;
 mod states;
 mod turns;
+mod upkeep;
 
 use std::convert::Infallible;
 use std::time::Duration;
@@ -13,11 +14,9 @@ use futures_util::{
     FutureExt, SinkExt, StreamExt,
     future::{join_all, try_join_all},
 };
-use tickwire_quotes::{
-    Quote,
-    unstable::{book_of, mark_gap},
-};
-use tickwire_timing::Backoff;
+use parking_lot::Mutex;
+use tickwire_quotes::{Quote, Symbol, unstable::mark_gap};
+use tickwire_timing::{Backoff, unstable::ThrottleByCode};
 use tokio::time::Instant;
 use tokio_tungstenite::tungstenite::{self, Message, http::StatusCode};
 use tokio_util::sync::CancellationToken;
@@ -30,8 +29,10 @@ use self::states::ConnectionStates;
 use self::turns::Outbox;
 pub(crate) use self::turns::Turns;
 use crate::books::{FeedBooks, POLL_EVERY};
-use crate::delivery::{Delivery, RetryLimit, offer_size};
+use crate::delivery::{CLOSE_TIMEOUT, Delivery, RetryLimit, offer_size};
+use crate::subscriptions::{Channel, Observation, Retry, Subscriptions, Tolerances, VenueClock};
 use crate::supervisor::Reporter;
+use crate::websocket::IsOpen;
 use crate::{QuoteSink, SinkError, metrics as names, unix_us};
 
 /// The most messages that are read at once.
@@ -46,9 +47,17 @@ const REFUSAL_PAUSE: Duration = Duration::from_secs(60);
 const RATE_LIMITS: [StatusCode; 2] = [StatusCode::TOO_MANY_REQUESTS, StatusCode::IM_A_TEAPOT];
 /// How long a quote may wait while the market is busy.
 const DELIVERY_TIMEOUT: Duration = Duration::from_secs(1);
+/// If a venue fails, thousands of subscriptions can fail together.
+const LOG_EVERY: Duration = Duration::from_secs(10);
 
 /// The messages of a venue on one connection and on those that follow it.
 pub(crate) trait Protocol: Send {
+    /// The venue's name, the symbol and the channels of each instrument on this connection.
+    fn wanted(&self) -> Vec<(String, Symbol, Vec<Channel>)>;
+
+    /// Requests a subscription of the instrument with this name again.
+    fn resubscribe(&mut self, name: &str, retry: Retry, burst: &mut Burst) -> Resubscribed;
+
     /// A connection has opened after a time without one. Returns the first messages to send.
     fn begin(&mut self) -> Vec<String>;
 
@@ -83,11 +92,6 @@ pub(crate) trait Protocol: Send {
         false
     }
 
-    /// Whether a long time without quotes is a fault now.
-    fn expects_quotes(&self) -> bool {
-        true
-    }
-
     /// Can replace the reason for an end by a more exact one.
     fn explain(&mut self, ended: Disconnect) -> Disconnect {
         ended
@@ -99,10 +103,23 @@ pub(crate) trait Protocol: Send {
     }
 }
 
+/// What a protocol has done about a retry.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Resubscribed {
+    Requested,
+    /// The venue's limits allow no request now.
+    Later,
+    /// There is no request for it, and it does not justify a reconnect.
+    Skipped,
+    NeedsReconnect,
+}
+
 /// The result of the messages that arrived together.
 #[derive(Default)]
 pub(crate) struct Burst {
     pub(crate) quotes: Vec<Quote>,
+    /// What the messages say about the subscriptions, in their order.
+    pub(crate) observations: Vec<Observation>,
     /// Messages that wait for their turn.
     pub(crate) requests: Vec<String>,
     /// Answers to pings of the venue. They cannot wait.
@@ -122,6 +139,10 @@ pub(crate) struct Policy {
     pub(crate) silence: Duration,
     /// A connection without a quote is replaced after this time, although the venue still answers. It may have lost the subscription.
     pub(crate) mute_after: Duration,
+    /// A steady offset between the venue's times and our clock is a delay if it is larger than this.
+    pub(crate) clock_offset_max: Duration,
+    /// Whether the venue sends every change of a book.
+    pub(crate) has_deltas: bool,
     pub(crate) renew_after: Duration,
     /// Whether the next connection opens before the one that it replaces is closed. Only for venues that need no requests.
     pub(crate) overlaps: bool,
@@ -142,12 +163,23 @@ pub(crate) struct Connections<'a, S> {
     reporter: &'a Reporter,
     states: ConnectionStates<'a>,
     delivery: Delivery<'a, S>,
+    is_open: &'a IsOpen,
+    clock: Mutex<VenueClock>,
+    log_limit: ThrottleByCode,
 }
 
 impl<'a, S: QuoteSink> Connections<'a, S> {
-    pub(crate) fn new(policy: Policy, turns: &'a Turns, sink: &'a S, reporter: &'a Reporter) -> Self {
+    pub(crate) fn new(
+        policy: Policy,
+        turns: &'a Turns,
+        sink: &'a S,
+        reporter: &'a Reporter,
+        is_open: &'a IsOpen,
+    ) -> Self {
         let delivery = Delivery::new(&reporter.name(), sink, RetryLimit::For(DELIVERY_TIMEOUT));
-        Self { policy, turns, reporter, states: ConnectionStates::new(reporter), delivery }
+        let clock = Mutex::new(VenueClock::new(policy.clock_offset_max, Instant::now()));
+        let states = ConnectionStates::new(reporter);
+        Self { policy, turns, reporter, states, delivery, is_open, clock, log_limit: ThrottleByCode::new(LOG_EVERY) }
     }
 
     /// Keeps a connection to each endpoint until cancelled.
@@ -164,7 +196,8 @@ impl<'a, S: QuoteSink> Connections<'a, S> {
             runs.push(Box::pin(connection.run(rng.fork())));
         }
         let result = cancel.run_until_cancelled(try_join_all(runs)).await;
-        join_all(connections.into_iter().map(Connection::close_books)).await;
+        join_all(connections.into_iter().map(Connection::stop)).await;
+        self.reporter.health.lock().clear();
         result.transpose().map(drop)
     }
 
@@ -173,14 +206,20 @@ impl<'a, S: QuoteSink> Connections<'a, S> {
         self.add(endpoint, protocol).read_connection().await
     }
 
-    fn add<P>(&self, endpoint: Endpoint, protocol: P) -> Connection<'_, S, P> {
+    fn add<P: Protocol>(&self, endpoint: Endpoint, protocol: P) -> Connection<'_, S, P> {
+        let Policy { silence, mute_after, has_deltas, .. } = self.policy;
+        let now = Instant::now();
         Connection {
             feed: self,
             index: self.states.add(),
             endpoint,
+            subscriptions: Subscriptions::new(protocol.wanted(), Tolerances { silence, mute_after, has_deltas }, now),
             protocol,
             gaps: GapMarks::default(),
-            poll_at: Instant::now(),
+            poll_at: now,
+            report_at: now,
+            subscribed_at: None,
+            has_warned: false,
         }
     }
 }
@@ -201,8 +240,14 @@ struct Connection<'a, S, P> {
     endpoint: Endpoint,
     protocol: P,
     gaps: GapMarks,
-    /// When the books are polled next.
+    subscriptions: Subscriptions,
+    /// When the subscriptions and the books are polled next.
     poll_at: Instant,
+    /// When the health of the feed is updated next.
+    report_at: Instant,
+    /// When the first requests of the open connection had all been sent.
+    subscribed_at: Option<Instant>,
+    has_warned: bool,
 }
 
 impl<S: QuoteSink, P: Protocol> Connection<'_, S, P> {
@@ -211,6 +256,7 @@ impl<S: QuoteSink, P: Protocol> Connection<'_, S, P> {
         let Connections { policy, turns, reporter, states, .. } = self.feed;
         let feed = reporter.name();
         let mut failures = 0_u32;
+        self.end_subscriptions();
         loop {
             self.invalidate_books().await?;
             turns.dials.wait(policy.dial_every).await;
@@ -229,6 +275,8 @@ impl<S: QuoteSink, P: Protocol> Connection<'_, S, P> {
             tracing::warn!(feed = &*feed, %reason, ?pause, "feed disconnected, reconnecting");
             ::metrics::counter!(names::RECONNECTS, "feed" => feed.to_string(), "reason" => ended.label()).increment(1);
             states.set_disconnected(self.index, reason);
+            self.invalidate_books().await?;
+            self.mark_tickers_stale().await;
             self.pause(pause).await?;
         }
     }
@@ -270,15 +318,20 @@ impl<S: QuoteSink, P: Protocol> Connection<'_, S, P> {
         let mut last_request = Instant::now();
         loop {
             let awaits_login = self.protocol.awaits_login() && outbox.is_empty();
-            let has_books = self.protocol.books().is_some();
             tokio::select! {
                 message = socket.next() => {
+                    if let Some(duration) = liveness.stall(Instant::now()) {
+                        self.subscriptions.note_stall(duration, Instant::now());
+                    }
                     let mut burst = self.take_burst(socket, message);
                     outbox.extend(std::mem::take(&mut burst.requests));
                     self.apply(burst, socket, &mut liveness).await?;
                 }
-                () = tokio::time::sleep_until(self.poll_at), if has_books => {
-                    let mut burst = self.tick();
+                () = tokio::time::sleep_until(self.poll_at) => {
+                    let mut burst = Burst::default();
+                    self.protocol.tick(&mut burst);
+                    self.deliver(&mut burst, &mut liveness).await?;
+                    let mut burst = self.check_subscriptions(!outbox.is_empty() || self.protocol.awaits_login());
                     outbox.extend(std::mem::take(&mut burst.requests));
                     self.apply(burst, socket, &mut liveness).await?;
                     self.poll_books(&liveness).await?;
@@ -297,7 +350,12 @@ impl<S: QuoteSink, P: Protocol> Connection<'_, S, P> {
         }
     }
 
-    async fn apply(&mut self, burst: Burst, socket: &mut Socket, liveness: &mut Liveness) -> Result<(), StopReason> {
+    async fn apply(
+        &mut self,
+        mut burst: Burst,
+        socket: &mut Socket,
+        liveness: &mut Liveness,
+    ) -> Result<(), StopReason> {
         let now = Instant::now();
         if burst.has_sign {
             liveness.note_sign(now);
@@ -305,7 +363,7 @@ impl<S: QuoteSink, P: Protocol> Connection<'_, S, P> {
         if burst.has_shutdown {
             liveness.renew_by(now);
         }
-        self.deliver(burst.quotes, liveness).await?;
+        self.deliver(&mut burst, liveness).await?;
         if let Some(ended) = burst.end {
             return Err(ended.into());
         }
@@ -330,7 +388,7 @@ impl<S: QuoteSink, P: Protocol> Connection<'_, S, P> {
                 let _ = socket.send(policy.ping.clone()).now_or_never();
             }
             Due::Close => return Err(Disconnect::Silent(policy.silence).into()),
-            Due::Mute if !self.protocol.expects_quotes() => liveness.note_closed_market(now),
+            Due::Mute if !self.expects_quotes() => liveness.note_closed_market(now),
             // The market may have opened only a moment ago.
             Due::Mute if liveness.was_market_closed() => liveness.note_open_market(now),
             Due::Mute | Due::Renew if policy.overlaps => match self.overlap(socket, liveness).await? {
@@ -346,13 +404,15 @@ impl<S: QuoteSink, P: Protocol> Connection<'_, S, P> {
         Ok(())
     }
 
-    async fn deliver(&mut self, quotes: Vec<Quote>, liveness: &mut Liveness) -> Result<(), SinkError> {
+    async fn deliver(&mut self, burst: &mut Burst, liveness: &mut Liveness) -> Result<(), SinkError> {
         let now = Instant::now();
-        let has_book = self.protocol.books().is_some_and(FeedBooks::take_news);
+        let mut quotes = std::mem::take(&mut burst.quotes);
+        self.observe(&burst.observations, &mut quotes, now);
+        let has_book = burst.observations.iter().any(|it| matches!(it, Observation::Book { .. }));
         if has_book {
             liveness.note_book(now);
         }
-        if has_book || quotes.iter().any(|quote| book_of(quote).is_none()) {
+        if has_book || burst.observations.iter().any(|it| matches!(it, Observation::Price { .. })) {
             liveness.note_quote(now);
             self.feed.reporter.note_quote(now);
             self.feed.states.set_delivering(self.index);
@@ -376,17 +436,13 @@ impl<S: QuoteSink, P: Protocol> Connection<'_, S, P> {
         Ok(())
     }
 
-    fn tick(&mut self) -> Burst {
-        let mut burst = Burst::default();
-        self.protocol.tick(&mut burst);
-        burst
-    }
-
     async fn poll_books(&mut self, liveness: &Liveness) -> Result<(), SinkError> {
-        let Some(books) = self.protocol.books() else { return Ok(()) };
-        let mut records = Vec::new();
-        books.poll(unix_us(), liveness.confirms_books(Instant::now()), &mut records);
-        self.feed.delivery.deliver_with_books(records, books).await?;
+        if let Some(books) = self.protocol.books() {
+            let mut records = Vec::new();
+            books.poll(unix_us(), liveness.confirms_books(Instant::now()), &mut records);
+            self.subscriptions.date_books(&mut records, Instant::now());
+            self.feed.delivery.deliver_with_books(records, books).await?;
+        }
         self.poll_at = Instant::now() + POLL_EVERY;
         Ok(())
     }
@@ -399,7 +455,14 @@ impl<S: QuoteSink, P: Protocol> Connection<'_, S, P> {
         self.feed.delivery.deliver_with_books(records, books).await.map(drop)
     }
 
-    async fn close_books(mut self) {
+    /// If this fails, their silence does it later.
+    async fn mark_tickers_stale(&mut self) {
+        let notices = self.end_subscriptions();
+        let _ = tokio::time::timeout(CLOSE_TIMEOUT, self.feed.delivery.deliver(notices)).await;
+    }
+
+    async fn stop(mut self) {
+        self.mark_tickers_stale().await;
         if let Some(books) = self.protocol.books() {
             self.feed.delivery.close_books(books).await;
         }
@@ -419,20 +482,20 @@ impl<S: QuoteSink, P: Protocol> Connection<'_, S, P> {
         });
         let mut is_old_open = true;
         let next = loop {
-            let has_books = self.protocol.books().is_some();
             let message = tokio::select! {
                 next = &mut dial => break next,
                 message = old.next(), if is_old_open => message,
-                () = tokio::time::sleep_until(self.poll_at), if has_books => {
+                () = tokio::time::sleep_until(self.poll_at) => {
                     self.poll_books(liveness).await?;
                     continue;
                 }
             };
-            let burst = self.take_burst(old, message);
+            let mut burst = self.take_burst(old, message);
             is_old_open = burst.end.is_none();
-            self.deliver(burst.quotes, liveness).await?;
+            self.deliver(&mut burst, liveness).await?;
             if !is_old_open {
                 self.invalidate_books().await?;
+                self.mark_tickers_stale().await;
             }
         };
         match next {

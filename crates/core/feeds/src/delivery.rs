@@ -3,7 +3,10 @@
 use std::time::Duration;
 
 use metrics::{Counter, Gauge};
-use tickwire_quotes::{Quote, Symbol, unstable::book_of};
+use tickwire_quotes::{
+    Quote, Symbol,
+    unstable::{book_of, notice_of},
+};
 use tokio::time::Instant;
 
 use super::books::{FeedBooks, Refusal, level_count};
@@ -19,7 +22,7 @@ const OFFER_RECORDS_MAX: usize = 256;
 /// An offer ends with the record that reaches this number of levels.
 const OFFER_LEVELS_MAX: usize = 20_000;
 /// How long a feed that stops tries to mark its books as stale.
-const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
+pub(super) const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// How long to retry if the sink is busy.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -101,6 +104,11 @@ impl<'a, S: QuoteSink> Delivery<'a, S> {
         mut quotes: Vec<Quote>,
         mut refused: impl FnMut(&Symbol, Refusal),
     ) -> Result<Delivered, SinkError> {
+        if quotes.first().and_then(notice_of).is_some() {
+            let accepted = quotes.len() as u64;
+            self.sink.notify(quotes).await;
+            return Ok(Delivered { accepted, rejected: 0 });
+        }
         let began = Instant::now();
         let mut pause = RETRY_FIRST;
         let mut delivered = Delivered::default();
@@ -148,13 +156,13 @@ pub(super) fn next_offer(quotes: &mut std::vec::IntoIter<Quote>) -> Option<Vec<Q
     (count > 0).then(|| quotes.take(count).collect())
 }
 
-/// How many of the first records fit into one offer.
+/// How many of the first records fit into one offer. Notices are not mixed with other records.
 pub(super) fn offer_size(quotes: &[Quote]) -> usize {
     let mut levels = 0;
     let fits = |quote: &&Quote| {
         let has_room = levels < OFFER_LEVELS_MAX;
         levels += level_count(quote);
-        has_room
+        has_room && notice_of(quote).is_some() == notice_of(&quotes[0]).is_some()
     };
     quotes.iter().take(OFFER_RECORDS_MAX).take_while(fits).count()
 }

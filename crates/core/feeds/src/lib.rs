@@ -40,12 +40,14 @@ mod connection;
 mod delivery;
 #[cfg(test)]
 mod fixtures;
+mod health;
 pub mod metrics;
 mod pace;
 mod played_books;
 mod profile;
 pub mod replay;
 pub mod simulated;
+mod subscriptions;
 mod supervisor;
 #[cfg(feature = "testing")]
 pub mod testing;
@@ -118,6 +120,12 @@ pub trait QuoteSink: Send + Sync + 'static {
         quotes: Vec<Quote>,
     ) -> impl Future<Output = Result<(Offered, Vec<(Symbol, Refusal)>), SinkError>> + Send {
         async { Ok((self.offer(quotes).await?, Vec::new())) }
+    }
+
+    /// Takes notices about the status of tickers, in order with the offers. A lost one only makes a status change later.
+    #[doc(hidden)]
+    fn notify(&self, _notices: Vec<Quote>) -> impl Future<Output = ()> + Send {
+        async {}
     }
 
     /// `None` if the feed shall publish no order books.

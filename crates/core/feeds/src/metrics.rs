@@ -22,7 +22,13 @@ pub const UP: &str = "tickwire_feed_up";
 pub const AGE: &str = "tickwire_feed_last_message_age_seconds";
 /// Valid records of a `websocket` feed, by the `rule` of its profile.
 pub(crate) const RULE_RECORDS: &str = "tickwire_feed_rule_records_total";
-/// Symbols of a `websocket` feed without a record on their current connection.
+/// Subscriptions of a live feed, by `state`.
+pub(crate) const SUBSCRIPTIONS: &str = "tickwire_feed_subscriptions";
+/// The largest delay of a subscription against the venue's clock.
+pub(crate) const DELAY: &str = "tickwire_feed_delay_seconds";
+/// Subscriptions that a live feed has requested again, by `channel`.
+pub(crate) const RETRIES: &str = "tickwire_feed_resubscriptions_total";
+/// Symbols of a live feed without a record on their current connection.
 pub(crate) const WITHOUT_DATA: &str = "tickwire_feed_symbols_without_data";
 /// Requests of a Binance feed for snapshots of order books, by `outcome`.
 pub(crate) const SNAPSHOTS: &str = "tickwire_feed_snapshots_total";
@@ -43,6 +49,9 @@ pub fn describe() {
     describe_counter!(RULE_RECORDS, "Valid records that a rule of a profile has read");
     describe_counter!(SNAPSHOTS, "Requests of a feed for snapshots of order books");
     describe_gauge!(WITHOUT_DATA, "Symbols of a feed without a record on their current connection");
+    describe_counter!(RETRIES, "Subscriptions that a live feed has requested again");
+    describe_gauge!(SUBSCRIPTIONS, "Subscriptions of a live feed, one for each symbol and channel");
+    describe_gauge!(DELAY, Unit::Seconds, "The largest delay of a live feed's subscriptions against the venue's clock");
     describe_gauge!(UP, "1 while a feed delivers, else 0");
     describe_gauge!(AGE, Unit::Seconds, "Time since a live feed last received a valid message");
 }

@@ -15,6 +15,7 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use super::binance::{self, BinanceConfig, BinanceError};
+use super::health::FeedHealth;
 use super::replay::{Observer, Problem, Progress, Replay, ReplayConfig, ReplayError};
 use super::simulated::{self, SimulatedConfig};
 use super::{QuoteSink, SinkError, metrics as names, unix_us};
@@ -156,6 +157,7 @@ pub(super) struct Reporter {
     status: watch::Sender<FeedStatus>,
     /// When the last valid quote arrived. It is kept across connections and restarts.
     last_quote: Mutex<Instant>,
+    pub(super) health: Mutex<FeedHealth>,
 }
 
 impl Reporter {
@@ -168,7 +170,8 @@ impl Reporter {
             reconnects: 0,
             last_error: None,
         };
-        Self { status: watch::Sender::new(status), last_quote: Mutex::new(Instant::now()) }
+        let health = Mutex::new(FeedHealth::new(Arc::clone(&status.name)));
+        Self { status: watch::Sender::new(status), last_quote: Mutex::new(Instant::now()), health }
     }
 
     /// Records a valid quote of a live feed.
@@ -219,7 +222,13 @@ impl Reporter {
 /// The feeds of a server.
 #[derive(Debug, Clone)]
 pub struct Feeds {
-    statuses: Arc<[watch::Receiver<FeedStatus>]>,
+    reporters: Arc<[Arc<Reporter>]>,
+}
+
+/// The health of each feed, in the order of [`Feeds::status`].
+#[must_use]
+pub fn health_of(feeds: &Feeds) -> Vec<FeedHealth> {
+    feeds.reporters.iter().map(|reporter| reporter.health.lock().clone()).collect()
 }
 
 impl Feeds {
@@ -231,25 +240,24 @@ impl Feeds {
         cancel: &CancellationToken,
     ) -> Self {
         let start = |config: FeedConfig| {
-            let reporter = Reporter::new(&config.name, config.kind.name());
-            let receiver = reporter.status.subscribe();
+            let reporter = Arc::new(Reporter::new(&config.name, config.kind.name()));
             let feed = SupervisedFeed {
                 config,
                 sink: sink.clone(),
-                reporter,
+                reporter: Arc::clone(&reporter),
                 tracker: tracker.clone(),
                 cancel: cancel.clone(),
             };
             tracker.spawn(feed.run());
-            receiver
+            reporter
         };
-        Self { statuses: configs.into_iter().map(start).collect() }
+        Self { reporters: configs.into_iter().map(start).collect() }
     }
 
     /// The status of every feed in the order of the configuration.
     #[must_use]
     pub fn status(&self) -> Vec<FeedStatus> {
-        self.statuses.iter().map(|status| status.borrow().clone()).collect()
+        self.reporters.iter().map(|reporter| reporter.status()).collect()
     }
 }
 
@@ -257,7 +265,7 @@ impl Feeds {
 struct SupervisedFeed<S> {
     config: FeedConfig,
     sink: Arc<S>,
-    reporter: Reporter,
+    reporter: Arc<Reporter>,
     tracker: TaskTracker,
     cancel: CancellationToken,
 }

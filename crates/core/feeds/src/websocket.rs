@@ -1,8 +1,8 @@
 //! Reads quotes, trades and books from a venue that sends JSON over WebSocket. A profile describes its messages.
 
 mod activity;
-mod repairs;
 mod report;
+mod request_log;
 mod session;
 mod venue;
 
@@ -19,6 +19,7 @@ use self::report::Report;
 use self::session::Session;
 pub use self::venue::{Venue, VenueError};
 use crate::connection::{Connections, Turns};
+use crate::health::FeedHealth;
 use crate::profile::{Event, Reader};
 use crate::supervisor::{Reporter, RunError, supervise, with_age};
 use crate::{FeedState, FeedStatus, Offered, QuoteSink, RestartPolicy, SinkError, metrics as names};
@@ -61,6 +62,12 @@ impl WebSocketFeed {
         self.reporter.status()
     }
 
+    /// The health of the subscriptions.
+    #[must_use]
+    pub fn health(&self) -> FeedHealth {
+        self.reporter.health.lock().clone()
+    }
+
     /// Whether this node does not run the feed.
     #[must_use]
     pub fn is_standby(&self) -> bool {
@@ -99,7 +106,7 @@ impl WebSocketFeed {
 
     /// Returns only when cancelled, so that new settings can repair a feed that has failed for good.
     async fn read<S: QuoteSink>(&self, venue: &Venue, sink: &S, is_open: &IsOpen, cancel: &CancellationToken) {
-        let activity = &Arc::new(Mutex::new(Activity::new(self.reporter.name(), venue)));
+        let activity = &Arc::new(Mutex::new(Activity::new(&self.reporter.name(), venue)));
         *self.activity.lock() = Some(Arc::clone(activity));
         self.reporter.set_error(None);
         let run_once = |rng| async move {
@@ -109,9 +116,9 @@ impl WebSocketFeed {
             let mut endpoints = Vec::new();
             for (group, reader) in venue.groups.iter().zip(&mut readers) {
                 let report = Report::new(venue, &self.reporter, activity);
-                endpoints.push((group.endpoint.clone(), Session::new(group, reader, report, is_open)));
+                endpoints.push((group.endpoint.clone(), Session::new(group, reader, report)));
             }
-            let connections = Connections::new(venue.policy(), &self.turns, sink, &self.reporter);
+            let connections = Connections::new(venue.policy(), &self.turns, sink, &self.reporter, is_open);
             connections.run(endpoints, rng, cancel).await.map_err(RunError::from)
         };
         supervise(&self.reporter, RestartPolicy::default(), cancel, run_once).await;
@@ -124,20 +131,18 @@ impl WebSocketFeed {
         self.reporter.set_state(FeedState::Ended, None);
         self.reporter.set_error(None);
         let feed = self.reporter.name().to_string();
-        ::metrics::gauge!(names::UP, "feed" => feed.clone()).set(f64::NAN);
-        ::metrics::gauge!(names::WITHOUT_DATA, "feed" => feed).set(0.0);
+        ::metrics::gauge!(names::UP, "feed" => feed).set(f64::NAN);
     }
 }
 
 /// Opens the first connection of a venue once, and calls `each` with every event and the number of its message. Returns why it ended.
 pub async fn listen(venue: &Venue, reader: &mut Reader, mut each: impl FnMut(u64, &Event<'_>) + Send) -> String {
     let reporter = Reporter::new(WebSocketFeed::KIND, WebSocketFeed::KIND);
-    let activity = Mutex::new(Activity::new(reporter.name(), venue));
+    let activity = Mutex::new(Activity::new(&reporter.name(), venue));
     let turns = Turns::default();
     let group = &venue.groups[0];
-    let session =
-        Session::new(group, reader, Report::new(venue, &reporter, &activity), &|_| true).with_listener(&mut each);
-    let connections = Connections::new(venue.policy(), &turns, &NullSink, &reporter);
+    let session = Session::new(group, reader, Report::new(venue, &reporter, &activity)).with_listener(&mut each);
+    let connections = Connections::new(venue.policy(), &turns, &NullSink, &reporter, &|_| true);
     match Box::pin(connections.run_once(group.endpoint.clone(), session)).await {
         Ok(ended) => venue.secrets.redact(&ended.to_string()),
         Err(error) => error.to_string(),

@@ -6,6 +6,10 @@ mod venues;
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
+use tickwire_market::feed::{
+    FeedState,
+    unstable::{FeedHealth, health_of},
+};
 use tickwire_market::{
     Decimal, Quote, Symbol,
     feed::{
@@ -44,13 +48,29 @@ struct Running {
 #[derive(Debug)]
 pub(crate) struct NodeFeedStatus {
     pub(crate) feed: FeedStatus,
+    pub(crate) health: FeedHealth,
     /// Whether the feed is a singleton that this node does not run.
     pub(crate) is_standby: bool,
 }
 
 impl NodeFeedStatus {
     pub(crate) fn of_venue(feed: &WebSocketFeed) -> Self {
-        Self { feed: feed.status(), is_standby: feed.is_standby() }
+        Self { feed: feed.status(), health: feed.health(), is_standby: feed.is_standby() }
+    }
+
+    /// Why the feed does not deliver recent prices on this node, although it should.
+    pub(crate) fn problem(&self) -> Option<String> {
+        let cause = self.feed.last_error.as_ref().map(|error| format!(": {error}")).unwrap_or_default();
+        match self.feed.state {
+            _ if self.is_standby => None,
+            FeedState::Starting if self.health.delay().is_some() && !self.health.is_idle() => {
+                Some(format!("no data yet{cause}"))
+            }
+            FeedState::Reconnecting | FeedState::Restarting | FeedState::Failed => {
+                Some(format!("{}{cause}", self.state_name()))
+            }
+            FeedState::Starting | FeedState::Up | FeedState::Ended => self.health.problem(),
+        }
     }
 
     pub(crate) fn state_name(&self) -> &'static str {
@@ -119,8 +139,9 @@ impl RunningFeeds {
 
     /// The status of all feeds.
     pub(crate) fn status(&self) -> Vec<NodeFeedStatus> {
-        let local = |feed| NodeFeedStatus { feed, is_standby: false };
-        let mut all: Vec<_> = self.running.lock().iter().flat_map(|feed| feed.feed.status()).map(local).collect();
+        let local = |(feed, health)| NodeFeedStatus { feed, health, is_standby: false };
+        let with_health = |running: &Running| running.feed.status().into_iter().zip(health_of(&running.feed));
+        let mut all: Vec<_> = self.running.lock().iter().flat_map(with_health).map(local).collect();
         all.extend(self.venues.all().iter().map(|feed| NodeFeedStatus::of_venue(feed)));
         all
     }
@@ -151,6 +172,10 @@ impl QuoteSink for NodeSink {
         quotes: Vec<Quote>,
     ) -> impl Future<Output = Result<(Offered, Vec<(Symbol, Refusal)>), SinkError>> + Send {
         self.quotes.offer_with_books(quotes)
+    }
+
+    fn notify(&self, notices: Vec<Quote>) -> impl Future<Output = ()> + Send {
+        self.quotes.notify(notices)
     }
 
     fn books(&self) -> Option<&BookOptions> {

@@ -2,7 +2,7 @@
 //!
 //! The rules are from the venue's documentation of July 2026.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::fmt::Write;
 
 use reqwest::Url;
@@ -12,6 +12,7 @@ use tokio_tungstenite::tungstenite::http::Uri;
 use super::{BinanceConfig, BinanceError};
 use crate::books::BookOptions;
 use crate::connection::origin;
+use crate::subscriptions::Channel;
 
 /// The most streams of a connection. The spot market allows 1,024, COIN-M futures allow 200.
 const STREAMS_MAX: usize = 200;
@@ -50,14 +51,32 @@ pub(super) fn connection_urls(config: &BinanceConfig, has_books: bool) -> Result
     Ok(urls(&base, &[public, &[TRADES]].concat()))
 }
 
-/// The instruments whose deltas a connection gets, with their names in upper case.
-pub(super) fn with_depth(url: &str, symbols: &BTreeMap<String, Symbol>) -> BTreeMap<String, Symbol> {
+/// The instruments whose streams a URL names, with their names in upper case and their channels.
+pub(super) fn streams_of(url: &str, symbols: &BTreeMap<String, Symbol>) -> Vec<(String, Symbol, Vec<Channel>)> {
     let url = percent_encoding::percent_decode_str(url).decode_utf8_lossy();
-    let streams = url.split(['/', '=', '&', '?']).filter_map(|stream| stream.split_once("@depth"));
-    let deltas = streams.filter(|(_, speed)| speed.is_empty() || speed.starts_with('@'));
-    let names: BTreeSet<_> = deltas.map(|(name, _)| name.to_uppercase()).collect();
-    let symbols = symbols.iter().map(|(name, symbol)| (name.to_uppercase(), symbol.clone()));
-    symbols.filter(|(name, _)| names.contains(name)).collect()
+    let mut named = BTreeMap::<String, Vec<Channel>>::new();
+    for (name, kind) in url.split(['/', '=', '&', '?']).filter_map(|stream| stream.split_once('@')) {
+        let channel = match kind.split('@').next() {
+            Some(QUOTES) => Channel::Quotes,
+            Some(TRADES | "trade") => Channel::Trades,
+            Some("depth") => Channel::Book,
+            _ => continue,
+        };
+        named.entry(name.to_uppercase()).or_default().push(channel);
+    }
+    let of_all = url.contains("!bookTicker").then_some(Channel::Quotes);
+    let streams = symbols.iter().map(|(name, symbol)| {
+        let name = name.to_uppercase();
+        let channels: Vec<_> = named.remove(&name).into_iter().flatten().chain(of_all).collect();
+        (name, symbol.clone(), channels)
+    });
+    streams.filter(|(.., channels)| !channels.is_empty()).collect()
+}
+
+/// The instruments whose deltas a connection gets.
+pub(super) fn with_depth(url: &str, symbols: &BTreeMap<String, Symbol>) -> BTreeMap<String, Symbol> {
+    let streams = streams_of(url, symbols).into_iter().filter(|(.., channels)| channels.contains(&Channel::Book));
+    streams.map(|(name, symbol, _)| (name, symbol)).collect()
 }
 
 /// The hosts of streams, and the snapshots of the same market.

@@ -9,11 +9,13 @@ use tickwire_quotes::{Quote, Symbol};
 use tickwire_timing::unstable::Throttle;
 use tokio::sync::mpsc;
 
-use super::depth::DepthSync;
+use super::depth::{DepthSync, venue_us};
 use super::snapshots::Request;
 use crate::book_ticker::MessageError;
 use crate::books::{BookFault, FeedBooks};
+use crate::connection::Burst;
 use crate::metrics::count_bad_input;
+use crate::subscriptions::Observation;
 use crate::venue_depth::parse_delta;
 
 pub(super) struct StreamBooks {
@@ -49,20 +51,28 @@ impl StreamBooks {
         self.instruments.values_mut().for_each(|(_, sync)| sync.note_overlap());
     }
 
-    pub(super) fn read_delta(&mut self, message: &[u8], out: &mut Vec<Quote>) -> Result<(), MessageError> {
-        let mut delta = parse_delta(message).inspect_err(|_| self.invalidate_named(message, out))?;
+    pub(super) fn read_delta(&mut self, message: &[u8], burst: &mut Burst) -> Result<(), MessageError> {
+        let mut delta = parse_delta(message).inspect_err(|_| self.invalidate_named(message, &mut burst.quotes))?;
         let name = delta.instrument.take().unwrap_or_default();
         if let Some((symbol, sync)) = self.instruments.get_mut(name.as_str()) {
-            self.faults.note(symbol, sync.read_delta(delta, &mut self.copies, out));
+            let ts = venue_us(&delta);
+            self.faults.note(symbol, sync.read_delta(delta, &mut self.copies, &mut burst.quotes));
+            burst.observations.push(match self.copies.book(symbol) {
+                Some(_) => Observation::Book { symbol: symbol.clone(), ts },
+                None => Observation::NoSnapshot(symbol.clone()),
+            });
         }
         Ok(())
     }
 
-    /// `ticker_id` gives the number of the newest best prices of an instrument.
-    pub(super) fn tick(&mut self, ticker_id: impl Fn(&str) -> u64, out: &mut Vec<Quote>) {
+    /// Applies the snapshots that have arrived, and requests those that are due.
+    pub(super) fn tick(&mut self, burst: &mut Burst) {
         for (name, (symbol, sync)) in &mut self.instruments {
-            self.faults.note(symbol, sync.receive(&mut self.copies, out));
-            self.faults.note(symbol, sync.check_lag(ticker_id(name), &mut self.copies, out));
+            let had_book = self.copies.book(symbol).is_some();
+            self.faults.note(symbol, sync.receive(&mut self.copies, &mut burst.quotes));
+            if !had_book && self.copies.book(symbol).is_some() {
+                burst.observations.push(Observation::Book { symbol: symbol.clone(), ts: None });
+            }
             sync.request(name, &self.requests);
         }
     }

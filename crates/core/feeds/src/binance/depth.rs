@@ -20,10 +20,6 @@ use crate::venue_depth::Depth;
 const BUFFER_BYTES_MAX: usize = 1 << 20;
 /// The same before the request is sent. Hundreds of instruments can wait, and a snapshot is only slightly older than its request.
 const QUEUED_BYTES_MAX: usize = 32 << 10;
-/// The deltas have stopped if the best prices are ahead of an unchanged book for this long.
-const LAG_MAX: Duration = Duration::from_secs(5);
-/// They must also have changed at this many checks. A venue that only pauses is often ahead with its last best prices.
-const LAG_CHANGES_MIN: u32 = 4;
 /// The pauses after failed snapshots. An unknown instrument must not use up the requests of the others.
 const BACK_OFF: Backoff = Backoff { first: Duration::from_millis(125), cap: Duration::from_secs(60) };
 
@@ -31,13 +27,6 @@ enum Snapshot {
     Unneeded,
     WantedAt(Instant),
     Requested { has_begun: Arc<AtomicBool>, receiver: oneshot::Receiver<Depth> },
-}
-
-/// The best prices that have come since the last delta.
-struct Lag {
-    since: Instant,
-    ticker_id: u64,
-    changes: u32,
 }
 
 /// The order book of one instrument on one connection.
@@ -51,7 +40,6 @@ pub(super) struct DepthSync {
     ts: Option<i64>,
     /// The known bids and asks below which the next snapshot is needed. Zero for a complete side.
     known_min: [usize; 2],
-    lag: Option<Lag>,
     /// The number of the last delta on this connection.
     last_id: Option<u64>,
 }
@@ -67,7 +55,6 @@ impl DepthSync {
             buffer_bytes: 0,
             ts: None,
             known_min: [0; 2],
-            lag: None,
             last_id: None,
         }
     }
@@ -101,7 +88,6 @@ impl DepthSync {
             return Err(BookFault::Gap);
         }
         self.last_id = delta.book.seq;
-        self.lag = None;
         self.ts = venue_us(&delta);
         let result = books.apply(self.fields(venue_us(&delta)), delta.book.clone(), unix_us(), out);
         if books.book(&self.symbol).is_none_or(|book| self.is_shallow(book)) {
@@ -111,26 +97,6 @@ impl DepthSync {
             self.keep(delta.book);
         }
         if matches!(result, Err(BookFault::NoSnapshot)) { Ok(()) } else { result }
-    }
-
-    /// Gives up the book if the best prices show that its deltas have stopped. The next delta asks for a snapshot.
-    pub(super) fn check_lag(
-        &mut self,
-        ticker_id: u64,
-        books: &mut FeedBooks,
-        out: &mut Vec<Quote>,
-    ) -> Result<(), BookFault> {
-        if books.book(&self.symbol).and_then(Book::seq).is_none_or(|seq| seq >= ticker_id) {
-            self.lag = None;
-            return Ok(());
-        }
-        let lag = self.lag.get_or_insert_with(|| Lag { since: Instant::now(), ticker_id, changes: 0 });
-        lag.changes += u32::from(std::mem::replace(&mut lag.ticker_id, ticker_id) != ticker_id);
-        if lag.changes >= LAG_CHANGES_MIN && lag.since.elapsed() >= LAG_MAX {
-            books.invalidate(&self.symbol, out);
-            return Err(BookFault::Gap);
-        }
-        Ok(())
     }
 
     /// Sends the request that is due. If the queue is full, the next call tries again.
@@ -209,7 +175,7 @@ impl DepthSync {
     }
 }
 
-fn venue_us(depth: &Depth) -> Option<i64> {
+pub(super) fn venue_us(depth: &Depth) -> Option<i64> {
     depth.venue_ns.map(|time| time.div_euclid(1_000))
 }
 

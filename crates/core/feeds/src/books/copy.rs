@@ -42,6 +42,8 @@ pub(super) struct BookCopy {
     publisher: Option<SmolStr>,
     numbering: Numbering,
     book: Option<Book>,
+    pub(super) is_verified: bool,
+    pub(super) is_suspended: bool,
     repeats_since: Option<i64>,
     /// The last number that was published.
     seq: u64,
@@ -62,6 +64,8 @@ impl BookCopy {
             publisher: Some(publisher.clone()),
             numbering,
             book: None,
+            is_verified: false,
+            is_suspended: false,
             repeats_since: None,
             seq: 0,
             owner: OwnerState::Unknown,
@@ -99,7 +103,7 @@ impl BookCopy {
                 self.fields = fields;
                 self.repeats_since = None;
                 let is_awaited = self.owner == OwnerState::Unknown && self.is_due(now);
-                if is_awaited || matches!(self.owner, OwnerState::Equal | OwnerState::Stale) {
+                if is_awaited || self.is_published() || (self.owner == OwnerState::Stale && !self.is_suspended) {
                     self.send_snapshot(now, out)?;
                 }
             }
@@ -147,7 +151,7 @@ impl BookCopy {
     }
 
     pub(super) fn poll(&mut self, now: i64, is_alive: bool, out: &mut Vec<Quote>) {
-        let is_right = is_alive && self.book.is_some();
+        let is_right = is_alive && self.book.is_some() && !self.is_suspended;
         match self.owner {
             OwnerState::Equal if !is_right => self.send_stale(out),
             OwnerState::Stale | OwnerState::Closed if !is_right => {}

@@ -37,7 +37,8 @@ pub(super) struct Liveness {
     times: Times,
     last_sign: Instant,
     last_ping: Instant,
-    pinged: bool,
+    /// When the first unanswered ping was sent.
+    pinged: Option<Instant>,
     was_market_closed: bool,
     renew_at: Instant,
     last_quote: Instant,
@@ -51,7 +52,7 @@ impl Liveness {
             times,
             last_sign: now,
             last_ping: now,
-            pinged: false,
+            pinged: None,
             was_market_closed: false,
             renew_at: now + times.renew_after,
             last_quote: now,
@@ -76,6 +77,11 @@ impl Liveness {
         now < self.last_sign + BOOK_SILENCE && self.last_book.is_some_and(|last| now < last + self.times.silence)
     }
 
+    /// The length of the current silence, if even a ping has stayed unanswered. A quiet market does not explain that.
+    pub(super) fn stall(&self, now: Instant) -> Option<Duration> {
+        self.pinged.filter(|at| now >= *at + BOOK_SILENCE / 2).map(|_| now - self.last_sign)
+    }
+
     /// Continues with a connection that has overlapped this one.
     pub(super) fn renew(&mut self, now: Instant) {
         *self = Self { last_book: self.last_book, ..Self::new(self.times, now) };
@@ -84,12 +90,12 @@ impl Liveness {
     /// Notes a ping of the venue, or its answer to a ping.
     pub(super) fn note_sign(&mut self, now: Instant) {
         self.last_sign = now;
-        self.pinged = false;
+        self.pinged = None;
     }
 
     /// Notes that a ping was sent.
     pub(super) fn note_ping(&mut self, now: Instant) {
-        self.pinged = true;
+        self.pinged.get_or_insert(now);
         self.last_ping = now;
     }
 
@@ -144,7 +150,7 @@ impl Liveness {
     fn next_ping(&self) -> Option<Instant> {
         let has_books = self.confirms_books(self.last_sign);
         let silence = if has_books { self.times.silence.min(BOOK_SILENCE) } else { self.times.silence };
-        let probe = (!self.pinged).then(|| self.last_sign + silence / 2);
+        let probe = self.pinged.is_none().then(|| self.last_sign + silence / 2);
         probe.into_iter().chain(self.times.ping_every.map(|every| self.last_ping + every)).min()
     }
 }

@@ -51,7 +51,9 @@ pub(crate) enum Disconnect {
     Refused(String),
     #[error("the connection has reached its lifetime")]
     Expired,
-    #[error("a book needs a new snapshot")]
+    #[error("the messages arrive {} s late", .0.as_secs())]
+    Late(Duration),
+    #[error("only a new connection can restore a subscription")]
     Repair,
     #[error("the venue closed the connection{0}")]
     Closed(String),
@@ -82,6 +84,7 @@ impl Disconnect {
             Self::Silent(_) => "silent",
             Self::Mute(_) => "mute",
             Self::Refused(_) => "refused",
+            Self::Late(_) => "late",
             Self::Repair => "repair",
             Self::Expired => "lifetime",
             Self::Closed(_) => "closed",

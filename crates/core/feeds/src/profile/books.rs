@@ -26,16 +26,8 @@ pub(crate) struct Books {
     pub(super) checksums: u64,
 }
 
-/// What has happened to a book on this connection.
-#[derive(Debug, Clone, Copy, Default)]
-pub(crate) struct BookCounts {
-    pub(crate) records: u64,
-    pub(crate) faults: u64,
-}
-
 #[derive(Debug, Default)]
 struct BookState {
-    counts: BookCounts,
     /// The venue's number of the last record.
     seq: Option<u64>,
     /// The best levels in the last quote.
@@ -52,11 +44,7 @@ impl Books {
         self.states.clear();
     }
 
-    pub(crate) fn counts(&self, symbol: &Symbol) -> BookCounts {
-        self.states.get(symbol).map(|state| state.counts).unwrap_or_default()
-    }
-
-    /// Adds the records to publish to `out`. After a fault, the caller must [invalidate](Self::invalidate) the book.
+    /// Adds the records to publish to `out`, and returns the venue's time. After a fault, the caller must [invalidate](Self::invalidate) the book.
     pub(super) fn apply<'a>(
         &mut self,
         rule: &'a Rule,
@@ -64,9 +52,8 @@ impl Books {
         source: &mut JsonMessage<'a>,
         now_us: i64,
         out: &mut Vec<Quote>,
-    ) -> Result<(), BookFault> {
+    ) -> Result<Option<i64>, BookFault> {
         let state = self.states.entry(symbol.clone()).or_default();
-        state.counts.records += 1;
         let Header { mut book, ts, checksum } = Header::read(rule, source).map_err(BookFault::Invalid)?;
         if book.kind == BookKind::Snapshot {
             state.prices = PricesById::new();
@@ -83,22 +70,22 @@ impl Books {
         let checksum = rule.checksum.zip(checksum);
         let is_right = |book: &Book| checksum.is_none_or(|(method, stated)| method.of(book) == stated);
         self.copies.apply_checked(fields.clone(), book, is_right, now_us, out)?;
+        self.copies.set_verified(symbol, state.seq.is_some() || checksum.is_some());
         self.checksums += u64::from(checksum.is_some());
         if rule.top {
             out.extend(self.copies.book(symbol).and_then(|book| state.top_quote(book, fields)));
         }
-        Ok(())
+        Ok(ts)
     }
 
     /// Makes a book stale until its next snapshot. `records` has what the copies have already said about it.
-    pub(crate) fn invalidate(
+    pub(super) fn invalidate(
         &mut self,
         symbol: &Symbol,
         reason: &'static str,
         mut records: Vec<Quote>,
     ) -> Event<'static> {
         self.copies.invalidate(symbol, &mut records);
-        self.states.entry(symbol.clone()).or_default().counts.faults += 1;
         Event::Stale { symbol: symbol.clone(), reason, records }
     }
 

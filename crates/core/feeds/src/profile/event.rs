@@ -30,7 +30,14 @@ pub enum Event<'a> {
         records: Vec<Quote>,
     },
     /// A delta of a book that waits for its snapshot.
-    NoSnapshot,
+    NoSnapshot(Symbol),
+    /// A valid book record was read. A `Record` follows unless the market takes no records of this book at present.
+    Book {
+        /// Our symbol.
+        symbol: Symbol,
+        /// The venue's time.
+        ts: Option<i64>,
+    },
     /// Why the message is not a JSON object.
     Malformed(&'a str),
     /// The venue's explanation of an error.

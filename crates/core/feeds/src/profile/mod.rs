@@ -22,13 +22,13 @@ use serde::Deserialize;
 use tickwire_quotes::text::{ReadError, Text, split_lines, without_padding};
 use tickwire_quotes::unstable::BookKind;
 
-pub(crate) use self::books::BookCounts;
 pub use self::{event::Event, reader::Reader, secrets::Secrets};
 use self::{
     rule::{Condition, Rule},
     syntax::List,
     template::Template,
 };
+use crate::subscriptions::Channel;
 
 /// The names and texts of the built-in profiles.
 pub const BUILT_IN: [(&str, &str); 5] = [
@@ -203,6 +203,11 @@ impl Profile {
             return Err(ProfileError("the profile reads only books; turn them on".to_owned()));
         }
         Ok(self)
+    }
+
+    /// The kinds of data that the rules read.
+    pub(crate) fn channels(&self) -> Vec<Channel> {
+        self.read.iter().map(Rule::channel).collect()
     }
 
     pub(crate) fn has_books(&self) -> bool {

@@ -50,23 +50,16 @@ struct Instrument {
     has_gap: bool,
     /// The highest id of a trade, if the ids are consecutive.
     last_trade: Option<u64>,
-    /// How often bid, ask or their sizes have changed.
-    moves: u64,
 }
 
 impl Instrument {
     fn new(symbol: Symbol) -> Self {
-        Self { symbol, sides: Sides::default(), has_gap: false, last_trade: None, moves: 0 }
+        Self { symbol, sides: Sides::default(), has_gap: false, last_trade: None }
     }
 
     fn note_trade_id(&mut self, id: Option<u64>) {
         self.has_gap |= id.zip(self.last_trade).is_some_and(|(id, last)| id > last.saturating_add(1));
         self.last_trade = self.last_trade.max(id);
-    }
-
-    fn note_sides(&mut self, sides: Sides) {
-        self.moves += u64::from(sides != self.sides);
-        self.sides = sides;
     }
 }
 
@@ -114,9 +107,11 @@ impl Reader {
         self.instruments.values_mut().for_each(|instrument| instrument.has_gap = true);
     }
 
-    /// How often the bid or ask of an instrument has changed.
-    pub(crate) fn moves(&self, name: &str) -> u64 {
-        self.instruments.get(name).map_or(0, |instrument| instrument.moves)
+    /// The same for one instrument.
+    pub(crate) fn mark_gap_of(&mut self, name: &str) {
+        if let Some(instrument) = self.instruments.get_mut(name) {
+            instrument.has_gap = true;
+        }
     }
 
     /// The fields of a rule that no record has had so far. Their paths may be wrong.
@@ -207,7 +202,10 @@ impl Reader {
         if let Some(error) = profile.error.iter().find(|error| error.when.matches(message)) {
             let parts: Vec<_> = error.text.iter().filter_map(|path| message.find(path)).map(json_text).collect();
             let explanation = parts.join(": ");
-            return emit(Event::Error(if explanation.is_empty() { text } else { &explanation }));
+            let explanation = if explanation.is_empty() { text } else { &explanation };
+            // Many venues answer like this when the feed repeats the subscription of a quiet symbol.
+            let is_harmless = explanation.to_ascii_lowercase().contains("already subscribed");
+            return emit(if is_harmless { Event::Ignored } else { Event::Error(explanation) });
         }
         if let Some(event) = control(profile, message) {
             return emit(event);
@@ -279,7 +277,7 @@ impl Reader {
         }
         let mut quote =
             record.into_quote(&instrument.symbol).inspect_err(|_| instrument.has_gap |= rule.has("trade"))?;
-        instrument.note_sides(quote.sides().copied().unwrap_or(instrument.sides));
+        instrument.sides = quote.sides().copied().unwrap_or(instrument.sides);
         if quote.trade().is_some_and(|terms| terms.action == TradeAction::New)
             && std::mem::take(&mut instrument.has_gap)
         {

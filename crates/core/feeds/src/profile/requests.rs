@@ -9,6 +9,7 @@ use super::{
     rule::Rule,
     template::{Place, SECRET_PREFIX, Template},
 };
+use crate::subscriptions::{Channel, Retry};
 
 /// Stands for all secrets in a list of allowed placeholders.
 const ANY_SECRET: &str = "secret.NAME";
@@ -69,12 +70,30 @@ impl Profile {
         self.requests(templates, symbols, secrets, 1, now_us)
     }
 
-    /// The messages that make the venue send a new snapshot of a book. If there are none, only a new connection does.
-    pub(crate) fn resubscription(&self, symbol: &str, secrets: &Secrets, first_id: usize) -> Vec<String> {
-        let templates = self.book_rules().filter(|rule| !rule.unsubscribe.is_empty()).flat_map(|rule| {
-            rule.unsubscribe.iter().chain(rule.subscribe.iter()).map(move |template| (rule, template))
+    /// The messages that repeat a subscription. If there are none, only a new connection does that.
+    pub(crate) fn resubscription(&self, symbol: &str, retry: Retry, secrets: &Secrets, first_id: usize) -> Vec<String> {
+        let needs_snapshot = retry.channel == Channel::Book && retry.unsubscribes() && self.has_deltas();
+        let rules = self.subscribers(retry.channel).filter(|rule| !needs_snapshot || !rule.unsubscribe.is_empty());
+        let templates = rules.flat_map(|rule| {
+            let unsubscribe = rule.unsubscribe.iter().filter(move |_| retry.unsubscribes());
+            unsubscribe.chain(rule.subscribe.iter()).map(move |template| (rule, template))
         });
+        // One quiet symbol is no reason to repeat a request for the whole market.
+        let templates = templates.filter(|(_, it)| !retry.is_precaution() || it.has("symbol") || it.has("items"));
         self.requests(templates, &[symbol.to_owned()], secrets, first_id, crate::unix_us())
+    }
+
+    /// Whether the subscription of this channel also carries the trades.
+    pub(crate) fn interrupts_trades(&self, channel: Channel) -> bool {
+        self.subscribers(channel).any(|rule| self.subscribers(Channel::Trades).any(|other| other.name == rule.name))
+    }
+
+    /// The rules whose requests subscribe to a channel. A channel without its own request shares that of the quotes, the trades or the books.
+    fn subscribers(&self, channel: Channel) -> impl Iterator<Item = &Rule> {
+        let of =
+            move |channel| self.read.iter().filter(move |rule| rule.channel() == channel && !rule.subscribe.is_empty());
+        let mut choices = [channel, Channel::Quotes, Channel::Trades, Channel::Book].into_iter();
+        of(choices.find(|choice| of(*choice).next().is_some()).unwrap_or(channel))
     }
 
     fn requests<'a>(
@@ -145,7 +164,9 @@ impl Profile {
         // Digits are valid with and without quotation marks, and some venues have numbers as symbols.
         let subscriptions = self.subscriptions(&["1".to_owned(), "2".to_owned()], &Secrets::default());
         subscriptions.iter().try_for_each(|text| check_json("subscribe with its items", text))?;
-        self.resubscription("1", &Secrets::default(), 1).iter().try_for_each(|text| check_json("unsubscribe", text))?;
+        let templates = self.read.iter().flat_map(|rule| rule.unsubscribe.iter().map(move |template| (rule, template)));
+        let unsubscriptions = self.requests(templates, &["1".to_owned()], &Secrets::default(), 1, 0);
+        unsubscriptions.iter().try_for_each(|text| check_json("unsubscribe", text))?;
         self.login(&Secrets::default()).map_or(Ok(()), |text| check_json("login.text", &text))
     }
 }

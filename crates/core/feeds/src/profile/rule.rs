@@ -11,6 +11,7 @@ use super::{
     syntax::{List, Texts},
     template::Template,
 };
+use crate::subscriptions::Channel;
 
 const SYMBOL: &str = "{symbol}";
 
@@ -71,6 +72,16 @@ impl Rule {
         self.has("book")
     }
 
+    pub(super) fn channel(&self) -> Channel {
+        if self.is_book() {
+            Channel::Book
+        } else if self.has("trade") {
+            Channel::Trades
+        } else {
+            Channel::Quotes
+        }
+    }
+
     /// Whether its records can be of this kind.
     pub(super) fn can_read(&self, kind: BookKind) -> bool {
         let default = self.defaults.0.get("book");
@@ -98,6 +109,8 @@ impl Rule {
             "the symbol is missing; add it to fields, or {symbol} to a pattern of `when`"
         } else if self.item.is_some() && !self.subscribe.iter().any(|it| it.has("items")) {
             "item is not used; add {items} to subscribe"
+        } else if !self.unsubscribe.is_empty() && self.subscribe.is_empty() {
+            "unsubscribe belongs to the rule that has subscribe"
         } else if self.consecutive_ids && !self.fields.contains_key("trade") {
             "consecutive_ids needs fields.trade"
         } else {
@@ -113,7 +126,7 @@ impl Rule {
     fn has_parts_of_book(&self) -> bool {
         let has_layout =
             self.level.is_some() || self.ask_level.is_some() || self.change.is_some() || self.level_id.is_some();
-        let has_options = self.window.is_some() || self.checksum.is_some() || self.top || !self.unsubscribe.is_empty();
+        let has_options = self.window.is_some() || self.checksum.is_some() || self.top;
         has_layout || has_options || self.has_any(&LEVEL_LISTS) || self.has_any(&BOOK_FIELDS)
     }
 
@@ -149,8 +162,6 @@ impl Rule {
             "book_prev and book_first need book_seq"
         } else if self.window.is_some() && !self.can_read(BookKind::Snapshot) {
             "window belongs to the rule that reads the snapshots"
-        } else if !self.unsubscribe.is_empty() && self.subscribe.is_empty() {
-            "unsubscribe belongs to the rule that has subscribe"
         } else {
             return Ok(());
         };
@@ -163,13 +174,7 @@ pub(super) fn name_all(rules: &mut [Rule]) {
     let mut taken = BTreeSet::new();
     for (index, rule) in rules.iter_mut().enumerate() {
         if rule.name.is_empty() {
-            rule.name = String::from(if rule.is_book() {
-                "books"
-            } else if rule.has("trade") {
-                "trades"
-            } else {
-                "quotes"
-            });
+            rule.name = rule.channel().name().into();
         }
         while !taken.insert(rule.name.clone()) {
             rule.name = format!("{}-{}", rule.name, index + 1);

@@ -1,18 +1,21 @@
 //! The dialogue on one connection: the login, the subscriptions, and then the records.
 
+use tickwire_quotes::{Symbol, unstable::book_of};
 use tokio::time::Instant;
 use tokio_tungstenite::tungstenite::http::StatusCode;
 
-use super::IsOpen;
-use super::repairs::{BookWatch, RequestLog, is_shallow};
 use super::report::Report;
+use super::request_log::RequestLog;
 use super::venue::{SymbolGroup, Venue};
 use crate::books::FeedBooks;
-use crate::connection::{Burst, Disconnect, Protocol};
+use crate::connection::{Burst, Disconnect, Protocol, Resubscribed};
 use crate::profile::{Event, Reader};
+use crate::subscriptions::{Channel, Observation, Retry, State};
 
 /// The answers to a handshake with a wrong login.
 const REFUSALS: [StatusCode; 2] = [StatusCode::UNAUTHORIZED, StatusCode::FORBIDDEN];
+/// How much of an error message is searched for the names of instruments.
+const ERROR_BYTES_MAX: usize = 1_024;
 
 /// Gets each event with the number of its message.
 type Listener<'a> = &'a mut (dyn FnMut(u64, &Event<'_>) + Send);
@@ -20,9 +23,6 @@ type Listener<'a> = &'a mut (dyn FnMut(u64, &Event<'_>) + Send);
 pub(super) struct Session<'a> {
     reader: &'a mut Reader,
     dialogue: Dialogue<'a>,
-    is_open: &'a IsOpen,
-    /// One for each symbol of the group.
-    watches: Vec<BookWatch>,
 }
 
 /// Acts on the events of the reader.
@@ -45,7 +45,7 @@ enum Login {
 }
 
 impl<'a> Session<'a> {
-    pub(super) fn new(group: &'a SymbolGroup, reader: &'a mut Reader, report: Report<'a>, is_open: &'a IsOpen) -> Self {
+    pub(super) fn new(group: &'a SymbolGroup, reader: &'a mut Reader, report: Report<'a>) -> Self {
         let dialogue = Dialogue {
             group,
             login: Login::Done,
@@ -54,67 +54,22 @@ impl<'a> Session<'a> {
             report,
             listener: None,
         };
-        let watches = group.symbols.iter().map(|_| BookWatch::new(Instant::now())).collect();
-        Self { reader, dialogue, is_open, watches }
+        Self { reader, dialogue }
     }
 
     pub(super) fn with_listener(mut self, listener: Listener<'a>) -> Self {
         self.dialogue.listener = Some(listener);
         self
     }
-
-    fn check_books(&mut self, now: Instant, burst: &mut Burst) {
-        let venue = self.dialogue.report.venue;
-        let group = self.dialogue.group;
-        for ((name, symbol), watch) in group.symbols.iter().zip(&mut self.watches) {
-            // A venue may send snapshots rarely.
-            if venue.profile.has_deltas() {
-                watch.observe_moves(self.reader.moves(name), now);
-            }
-            let books = &mut self.reader.books;
-            let book = books.copies.book(symbol);
-            watch.observe(book, books.counts(symbol), now);
-            let reason = if watch.is_crossed_too_long(now) && venue.profile.has_deltas() {
-                "book_crossed"
-            } else if book.is_some_and(is_shallow) {
-                "book_shallow"
-            } else if book.is_some()
-                && (watch.is_frozen() || (watch.silence(now) >= venue.mute_after && (self.is_open)(symbol)))
-            {
-                "book_mute"
-            } else {
-                continue;
-            };
-            self.dialogue.handle(books.invalidate(symbol, reason, Vec::new()), &[], burst);
-        }
-    }
-
-    /// Asks for the snapshot of the book that has waited longest.
-    fn repair_book(&mut self, now: Instant, burst: &mut Burst) {
-        let Dialogue { group, requests, report, .. } = &mut self.dialogue;
-        let Venue { profile, secrets, .. } = report.venue;
-        let due = self.watches.iter().enumerate().filter_map(|(index, watch)| Some((watch.due_since(now)?, index)));
-        let Some((_, index)) = due.min() else { return };
-        let messages = profile.resubscription(&group.symbols[index].0, secrets, requests.queued + 1);
-        if messages.is_empty() && profile.has_deltas() {
-            self.watches[index].note_reconnect(now);
-            burst.end = Some(Disconnect::Repair);
-        } else if requests.in_last_hour(now) + messages.len() <= profile.limits.requests_per_hour {
-            self.watches[index].note_repair(now);
-            requests.queued += messages.len();
-            burst.requests.extend(messages);
-        }
-    }
 }
 
 impl Dialogue<'_> {
     fn begin(&mut self) -> Vec<String> {
-        let SymbolGroup { symbols, login, .. } = self.group;
+        let SymbolGroup { login, .. } = self.group;
         let subscriptions = self.subscriptions();
         let venue = self.report.venue;
         self.requests = RequestLog::default();
         self.requests.queued = usize::from(login.is_some()) + subscriptions.len();
-        self.report.activity.lock().await_data(symbols.iter().map(|(_, symbol)| symbol));
         if venue.profile.awaits_login() {
             self.login = Login::Awaited;
             return login.iter().cloned().collect();
@@ -141,14 +96,26 @@ impl Dialogue<'_> {
                 if matches!(login, Login::Unconfirmed(_)) {
                     *login = Login::Done;
                 }
-                report.activity.lock().note_record(rule, quote.symbol(), Instant::now());
+                report.activity.lock().note_record(rule, Instant::now());
+                if book_of(&quote).is_none() {
+                    burst.observations.push(Observation::Price {
+                        index: burst.quotes.len(),
+                        ts: quote.ts(),
+                        is_change: false,
+                    });
+                }
                 burst.quotes.push(quote);
             }
             Event::LoggedIn if *login == Login::Awaited => {
                 *login = Login::Done;
                 burst.requests = self.subscriptions();
             }
+            Event::Book { symbol, ts } => burst.observations.push(Observation::Book { symbol, ts }),
+            Event::NoSnapshot(symbol) => burst.observations.push(Observation::NoSnapshot(symbol)),
             Event::Error(text) => {
+                let whole = [text.as_bytes(), message]
+                    .map(|part| String::from_utf8_lossy(&part[..part.len().min(ERROR_BYTES_MAX)]));
+                burst.observations.push(Observation::Error(whole.join(" ")));
                 let text = report.venue_error(text);
                 match login {
                     Login::Awaited => burst.end = Some(Disconnect::Refused(text)),
@@ -165,18 +132,55 @@ impl Dialogue<'_> {
             Event::Stale { symbol, reason, records } => {
                 report.stale_book(&symbol, reason);
                 burst.quotes.extend(records);
+                burst.observations.push(Observation::BookFault(symbol));
             }
-            Event::LoggedIn | Event::Ignored | Event::NoSnapshot => {}
+            Event::LoggedIn | Event::Ignored => {}
         }
     }
 }
 
 impl Protocol for Session<'_> {
+    fn wanted(&self) -> Vec<(String, Symbol, Vec<Channel>)> {
+        let channels = self.dialogue.report.venue.profile.channels();
+        self.dialogue
+            .group
+            .symbols
+            .iter()
+            .map(|(name, symbol)| (name.clone(), symbol.clone(), channels.clone()))
+            .collect()
+    }
+
+    fn resubscribe(&mut self, name: &str, retry: Retry, burst: &mut Burst) -> Resubscribed {
+        let Dialogue { requests, report, .. } = &mut self.dialogue;
+        let Venue { profile, secrets, .. } = report.venue;
+        let messages = profile.resubscription(name, retry, secrets, requests.queued + 1);
+        let is_lost = matches!(retry.state, State::Silent | State::Broken);
+        // Half of the venue's limit is kept for subscriptions that have failed.
+        let limit = profile.limits.requests_per_hour / if retry.is_precaution() { 2 } else { 1 };
+        if requests.in_last_hour(Instant::now()) + messages.len() > limit && !messages.is_empty() {
+            return Resubscribed::Later;
+        }
+        if retry.unsubscribes() && profile.interrupts_trades(retry.channel) {
+            self.reader.mark_gap_of(name);
+        }
+        if messages.is_empty() {
+            let needs_snapshot = retry.channel == Channel::Book && profile.has_deltas();
+            let stays_silent = retry.state == State::Silent && retry.is_repeated;
+            return if (is_lost && needs_snapshot) || stays_silent {
+                Resubscribed::NeedsReconnect
+            } else {
+                Resubscribed::Skipped
+            };
+        }
+        requests.queued += messages.len();
+        burst.requests.extend(messages);
+        Resubscribed::Requested
+    }
+
     fn begin(&mut self) -> Vec<String> {
         self.reader.restart();
         // Trades are also missing before the first connection: another node may have run the feed until now.
         self.reader.mark_gap();
-        self.watches.iter_mut().for_each(|watch| watch.restart(Instant::now()));
         self.dialogue.begin()
     }
 
@@ -194,15 +198,6 @@ impl Protocol for Session<'_> {
         self.dialogue.report.venue.profile.has_books().then_some(&mut self.reader.books.copies)
     }
 
-    fn tick(&mut self, burst: &mut Burst) {
-        let now = Instant::now();
-        self.check_books(now, burst);
-        // One repair at a time keeps the outbox bounded.
-        if !self.dialogue.requests.has_waiting() {
-            self.repair_book(now, burst);
-        }
-    }
-
     fn note_request_sent(&mut self) {
         self.dialogue.requests.note_sent(Instant::now());
     }
@@ -217,10 +212,6 @@ impl Protocol for Session<'_> {
 
     fn is_established(&self) -> bool {
         matches!(self.dialogue.login, Login::Done | Login::Unconfirmed(None))
-    }
-
-    fn expects_quotes(&self) -> bool {
-        self.dialogue.group.symbols.iter().any(|(_, symbol)| (self.is_open)(symbol))
     }
 
     fn explain(&mut self, ended: Disconnect) -> Disconnect {

@@ -15,6 +15,7 @@ use tokio_tungstenite::tungstenite::{Message, client::IntoClientRequest};
 use crate::books::{FeedBooks, Numbering};
 use crate::connection::{Endpoint, Policy};
 use crate::profile::{Profile, ProfileError, Reader, Secrets};
+use crate::subscriptions::VenueClock;
 use crate::supervisor::FEED_BACK_OFF;
 
 /// Some venues begin with a message of several megabytes.
@@ -111,6 +112,8 @@ impl Venue {
             message_bytes_max: MESSAGE_BYTES_MAX,
             silence: self.silence,
             mute_after: self.mute_after,
+            clock_offset_max: VenueClock::OFFSET_MAX,
+            has_deltas: self.profile.has_deltas(),
             renew_after: limits.lifetime.unwrap_or(LIFETIME_MAX),
             // Venues count connections.
             overlaps: false,

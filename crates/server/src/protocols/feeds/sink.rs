@@ -58,6 +58,10 @@ impl QuoteSink for FeedSink {
         Ok(self.offer_with_books(quotes).await?.0)
     }
 
+    async fn notify(&self, notices: Vec<Quote>) {
+        self.market.ingest(notices.into()).await;
+    }
+
     fn book_budget(&self) -> Arc<BookBudget> {
         book_budget(&self.market)
     }

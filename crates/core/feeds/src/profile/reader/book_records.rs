@@ -23,12 +23,13 @@ impl Reader {
         let symbol = self.instrument(name.as_deref().or(captured))?.symbol.clone();
         let mut records = Vec::new();
         match self.books.apply(rule, &symbol, source, self.now_us, &mut records) {
-            Ok(()) => {
+            Ok(ts) => {
+                emit(Event::Book { symbol, ts });
                 for quote in records {
                     emit(Event::Record { rule: number, quote });
                 }
             }
-            Err(BookFault::NoSnapshot) => emit(Event::NoSnapshot),
+            Err(BookFault::NoSnapshot) => emit(Event::NoSnapshot(symbol)),
             Err(fault) => {
                 let reason = fault.label();
                 if let BookFault::Invalid(rejection) = fault {

@@ -1,0 +1,116 @@
+//! Measures the delay of records without assuming that the venue's clock agrees with ours.
+//!
+//! The *offset* of a record is its time of arrival minus the venue's time. The smallest offset is taken for the difference between the
+//! clocks, and the rest is delay. Our side uses the monotonic clock, so a correction of the system time does not look like a delay.
+
+use std::collections::HashMap;
+use std::time::Duration;
+
+use tickwire_quotes::{Quote, Symbol};
+use tokio::time::Instant;
+
+/// A smaller offset counts once it has appeared in two periods of this length in a row. One wrong time must not make all later records late.
+const PERIOD: Duration = Duration::from_millis(250);
+/// Our clock is slowed by one part in this many, so that the drift between two clocks never adds up to a delay.
+const DRIFT_DIVISOR: u32 = 10_000;
+
+/// The clock of a venue, for all connections of a feed. All offsets are in microseconds.
+#[derive(Debug)]
+pub(crate) struct VenueClock {
+    started: Instant,
+    offset_max: i64,
+    /// The offset of a record whose time equals our system time.
+    zero: i64,
+    symbols: HashMap<Symbol, SymbolOffsets>,
+    /// The symbol with the smallest offset.
+    leader: Option<(Symbol, i64)>,
+    /// The smallest offset that counts for all symbols. A time in our future must be seen in two of them.
+    shared: Option<i64>,
+}
+
+#[derive(Debug)]
+struct SymbolOffsets {
+    smallest: i64,
+    period_start: Instant,
+    in_period: i64,
+    in_last_period: i64,
+    was_plausible: bool,
+}
+
+impl VenueClock {
+    /// The default for the largest steady offset that is taken for a wrong clock.
+    pub(crate) const OFFSET_MAX: Duration = Duration::from_secs(90);
+
+    pub(crate) fn new(offset_max: Duration, started: Instant) -> Self {
+        Self { started, offset_max: micros(offset_max), zero: 0, symbols: HashMap::new(), leader: None, shared: None }
+    }
+
+    /// Call this before measuring the records that have just arrived.
+    pub(crate) fn set_system_time(&mut self, unix_us: i64, now: Instant) {
+        self.zero = self.offset(unix_us, now);
+    }
+
+    /// The delay of a record with the venue's time `ts`.
+    pub(super) fn delay(&mut self, symbol: &Symbol, ts: i64, now: Instant) -> Duration {
+        let offset = self.offset(ts, now);
+        let own = self.symbols.entry(symbol.clone()).or_insert(SymbolOffsets {
+            smallest: i64::MAX,
+            period_start: now,
+            in_period: offset,
+            in_last_period: self.zero,
+            was_plausible: false,
+        });
+        let is_plausible = self.zero - offset <= self.offset_max;
+        own.was_plausible |= is_plausible;
+        if is_plausible || !own.was_plausible {
+            own.note(offset, now);
+        }
+        let own = own.smallest;
+        let smallest = offset.min(own).min(self.share(symbol, own));
+        duration(offset - if self.is_too_large(smallest) { self.zero } else { smallest })
+    }
+
+    /// The delay that even the most punctual records have had.
+    pub(super) fn steady_delay(&self) -> Duration {
+        duration(self.shared.filter(|smallest| self.is_too_large(*smallest)).map_or(0, |smallest| smallest - self.zero))
+    }
+
+    /// Whether a wrong clock cannot explain a steady offset.
+    fn is_too_large(&self, offset: i64) -> bool {
+        offset - self.zero > self.offset_max
+    }
+
+    /// Takes the smallest offset of a symbol, and returns the one that counts for all.
+    fn share(&mut self, symbol: &Symbol, own: i64) -> i64 {
+        let other = self.leader.as_ref().filter(|(leader, _)| leader != symbol).map_or(i64::MAX, |(_, offset)| *offset);
+        if self.leader.as_ref().is_none_or(|(_, offset)| own < *offset) {
+            self.leader = Some((symbol.clone(), own));
+        }
+        let supported = own.max(other.min(self.zero));
+        *self.shared.insert(self.shared.unwrap_or(supported).min(supported))
+    }
+
+    fn offset(&self, ts: i64, now: Instant) -> i64 {
+        let elapsed = now - self.started;
+        micros(elapsed.saturating_sub(elapsed / DRIFT_DIVISOR)) - ts.clamp(0, Quote::TS_MAX)
+    }
+}
+
+impl SymbolOffsets {
+    fn note(&mut self, offset: i64, now: Instant) {
+        if now >= self.period_start + PERIOD {
+            self.period_start = now;
+            self.in_last_period = std::mem::replace(&mut self.in_period, offset);
+        }
+        self.in_period = self.in_period.min(offset);
+        self.smallest = self.smallest.min(offset.max(self.in_last_period));
+    }
+}
+
+fn micros(duration: Duration) -> i64 {
+    i64::try_from(duration.as_micros()).unwrap_or(i64::MAX)
+}
+
+fn duration(micros: i64) -> Duration {
+    Duration::from_micros(micros.try_into().unwrap_or(0))
+}

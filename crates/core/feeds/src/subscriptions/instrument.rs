@@ -1,0 +1,268 @@
+//! Compares the channels of one symbol. If they agree, they confirm a resting price. If they disagree, the silent one is lost.
+
+use std::time::Duration;
+
+use tickwire_quotes::unstable::{Book, Notice, Recency, notice_quote, set_recency};
+use tickwire_quotes::{Decimal, Quote, Sides, Symbol, TradeAction, TradeEffect, TradeSide};
+use tokio::time::Instant;
+
+use super::subscription::{Arrival, DOUBT_MAX, Retry, State, Subscription};
+use super::{Channel, Context, DELAY_MIN, Findings};
+use crate::books::FeedBooks;
+
+const CONFIRM_EVERY: Duration = Duration::from_secs(1);
+/// An overdue book is requested again, and stays live for this long while the snapshot is on its way.
+const SNAPSHOT_GRACE: Duration = Duration::from_secs(2);
+/// Changes of sizes alone contradict a book after this many polls. A venue that only pauses is often ahead with its last quote.
+const SIZE_CHANGES_MIN: u32 = 4;
+
+/// The best bid and ask.
+type Prices = [Option<Decimal>; 2];
+
+pub(super) struct Instrument {
+    /// The venue's name.
+    pub(super) name: String,
+    pub(super) symbol: Symbol,
+    quotes: Subscription,
+    trades: Subscription,
+    pub(super) book: Subscription,
+    /// The price of the last trade. The ticker still shows it after a reconnect.
+    last_price: Option<Decimal>,
+    seen: Seen,
+}
+
+/// What the current connection has shown.
+#[derive(Default)]
+struct Seen {
+    sides: Option<Sides>,
+    /// Whether they have changed since the last poll.
+    has_moved: bool,
+    /// The best prices of the book at the last poll.
+    top: Option<Prices>,
+    crossed_since: Option<Instant>,
+    /// The last trade, if it was at the bid or ask.
+    matching_trade: Option<Arrival>,
+    /// The last quote or confirmation.
+    vouched: Option<Arrival>,
+    /// The latest time of a quote or trade.
+    ts: Option<i64>,
+    /// Whether this connection may have made the ticker live.
+    is_live: bool,
+}
+
+impl Instrument {
+    pub(super) fn new(name: String, symbol: Symbol, wanted: &[Channel], now: Instant) -> Self {
+        Self {
+            name,
+            symbol,
+            quotes: Subscription::new(Channel::Quotes, wanted, now),
+            trades: Subscription::new(Channel::Trades, wanted, now),
+            book: Subscription::new(Channel::Book, wanted, now),
+            last_price: None,
+            seen: Seen::default(),
+        }
+    }
+
+    pub(super) fn subscriptions(&self) -> impl Iterator<Item = &Subscription> {
+        [&self.quotes, &self.trades, &self.book].into_iter().filter(|it| it.state != State::Unused)
+    }
+
+    pub(super) fn subscriptions_mut(&mut self) -> impl Iterator<Item = &mut Subscription> {
+        [&mut self.quotes, &mut self.trades, &mut self.book].into_iter().filter(|it| it.state != State::Unused)
+    }
+
+    pub(super) fn disconnect(&mut self) -> Option<Quote> {
+        self.subscriptions_mut().for_each(Subscription::disconnect);
+        let notice = self.stale_notice();
+        self.seen = Seen::default();
+        notice
+    }
+
+    fn stale_notice(&mut self) -> Option<Quote> {
+        std::mem::take(&mut self.seen.is_live).then(|| notice_quote(self.symbol.clone(), self.seen.ts, Notice::Stale))
+    }
+
+    pub(super) fn note_error(&mut self, now: Instant) {
+        self.subscriptions_mut().for_each(|subscription| subscription.note_error(now));
+    }
+
+    pub(super) fn note_price(
+        &mut self,
+        quote: &mut Quote,
+        is_change: bool,
+        arrival: Arrival,
+        is_overtaken: bool,
+        context: Context,
+    ) {
+        let mut delay = Duration::ZERO;
+        if let Some(terms) = quote.trade() {
+            // Corrections and late reports have old times, and do not set the last price.
+            let sets_last = terms.action == TradeAction::New && terms.effect.unwrap_or_default() == TradeEffect::All;
+            self.trades.note_record(arrival, is_overtaken && sets_last);
+            if let Some(last) = quote.last().filter(|_| sets_last) {
+                self.note_trade(last.price, terms.side, arrival);
+            }
+        }
+        if quote.trade().is_none() || quote.sides().is_some() {
+            self.quotes.note_record(arrival, is_overtaken);
+            delay = arrival.delay;
+        }
+        if let Some(&sides) = quote.sides() {
+            self.seen.has_moved |= self.seen.sides.replace(sides).is_some_and(|before| is_change || before != sides);
+            self.seen.vouched = Some(arrival);
+        }
+        self.seen.ts = self.seen.ts.max(quote.ts());
+        self.date(quote, delay, context);
+    }
+
+    fn note_trade(&mut self, price: Decimal, side: Option<TradeSide>, arrival: Arrival) {
+        self.last_price = Some(price);
+        let [bid, ask] = self.prices().unwrap_or_default();
+        let is_sale = bid == Some(price) && side != Some(TradeSide::Buy);
+        let is_purchase = ask == Some(price) && side != Some(TradeSide::Sell);
+        self.seen.matching_trade = (is_sale || is_purchase).then_some(arrival);
+        if self.is_last_outside_spread() {
+            self.quotes.doubt(Some(arrival), arrival.at);
+        }
+    }
+
+    /// A ticker is only as recent as the older of its quotes and its trades.
+    fn date(&mut self, record: &mut Quote, delay: Duration, context: Context) {
+        let is_stale = self.is_ticker_stale(context.now);
+        self.seen.is_live = !is_stale;
+        set_recency(record, Recency { delay: significant(delay.max(self.trades.delay(context))), is_stale });
+    }
+
+    pub(super) fn book_recency(&self, context: Context) -> Recency {
+        Recency { delay: significant(self.book.delay(context)), is_stale: false }
+    }
+
+    fn is_ticker_stale(&self, now: Instant) -> bool {
+        let is_lost =
+            |it: &Subscription| it.state == State::Silent || (it.state == State::Refused && it.is_contradicted(now));
+        is_lost(&self.quotes) || is_lost(&self.trades)
+    }
+
+    pub(super) fn poll(
+        &mut self,
+        books: Option<&mut FeedBooks>,
+        is_open: &dyn Fn(&Symbol) -> bool,
+        context: Context,
+        out: &mut Findings,
+    ) {
+        let now = context.now;
+        if std::mem::take(&mut self.seen.has_moved) {
+            self.book.doubt(self.quotes.last, now);
+            self.trades.doubt(self.quotes.last.filter(|_| self.is_last_outside_spread()), now);
+        }
+        if let Some(books) = books {
+            self.compare_top(books.book(&self.symbol), now);
+            self.check_book(books, is_open, context, out);
+        }
+        let are_quotes_lost = self.differs_from_book() || self.quotes.is_overdue(now);
+        let are_trades_lost = self.trades.is_overdue(now);
+        for (subscription, is_lost, reason) in
+            [(&mut self.quotes, are_quotes_lost, "quotes_mute"), (&mut self.trades, are_trades_lost, "trades_mute")]
+        {
+            let was_trusted = matches!(subscription.state, State::Requested | State::Confirmed);
+            if was_trusted && is_lost && subscription.is_contradicted(now) && is_open(&self.symbol) {
+                subscription.fail(State::Silent);
+                out.faults.push((self.symbol.clone(), subscription.channel, reason));
+            }
+        }
+        out.notices.extend(if self.is_ticker_stale(now) { self.stale_notice() } else { self.confirmation(context) });
+    }
+
+    fn compare_top(&mut self, book: Option<&Book>, now: Instant) {
+        self.seen.crossed_since = book.is_some_and(Book::is_crossed).then(|| self.seen.crossed_since.unwrap_or(now));
+        let top = book.map(|book| [book.bids(), book.asks()].map(|side| side.best().map(|level| level.price)));
+        let before = std::mem::replace(&mut self.seen.top, top);
+        if top.is_some() && top == self.prices() {
+            self.quotes.doubt = None;
+        } else if top.zip(before).is_some_and(|(top, before)| top != before) && self.seen.crossed_since.is_none() {
+            self.quotes.doubt(self.book.last, now);
+        }
+    }
+
+    fn check_book(
+        &mut self,
+        books: &mut FeedBooks,
+        is_open: &dyn Fn(&Symbol) -> bool,
+        Context { now, tolerances, .. }: Context,
+        out: &mut Findings,
+    ) {
+        let is_crossed = tolerances.has_deltas && self.seen.crossed_since.is_some_and(|since| now >= since + DOUBT_MAX);
+        let Some(book) = books.book(&self.symbol) else { return };
+        let has_missed_sizes =
+            tolerances.has_deltas && self.book.doubt.is_some_and(|(_, polls)| polls >= SIZE_CHANGES_MIN);
+        let is_frozen = self.book.is_contradicted(now) && (has_missed_sizes || self.differs_from_book());
+        let is_mute = self.book.silence(now) >= tolerances.mute_after || self.book.is_overdue_by(SNAPSHOT_GRACE, now);
+        let (state, reason) = if is_crossed && !books.is_verified(&self.symbol) {
+            (State::Broken, "book_crossed")
+        } else if is_shallow(book) && !books.has_venue_numbers() {
+            (State::Broken, "book_shallow")
+        } else if is_frozen || (is_mute && is_open(&self.symbol)) {
+            (State::Silent, "book_mute")
+        } else {
+            // The copy of a book in an auction is right, so it needs no snapshot afterwards.
+            if books.suspend(&self.symbol, is_crossed) {
+                out.faults.push((self.symbol.clone(), Channel::Book, "book_crossed"));
+            }
+            return;
+        };
+        books.invalidate(&self.symbol, &mut out.book_records);
+        self.seen.top = None;
+        self.book.fail(state);
+        out.faults.push((self.symbol.clone(), Channel::Book, reason));
+    }
+
+    /// Confirms bid and ask by a newer record of the book, or else by a trade at one of them.
+    fn confirmation(&mut self, context: Context) -> Option<Quote> {
+        let now = context.now;
+        let (witness, [bid, ask]) = match self.seen.top {
+            Some(top) => (Arrival { delay: self.book.delay(context), ..self.book.last? }, top),
+            None if self.quotes.doubt.is_some() || self.quotes.is_overdue(now) => return None,
+            None => (self.seen.matching_trade?, self.prices()?),
+        };
+        let is_due = |last: Arrival| now >= last.at + CONFIRM_EVERY && witness.age(now) < last.age(now);
+        if self.quotes.state == State::Unused || !self.seen.vouched.is_none_or(is_due) {
+            return None;
+        }
+        self.seen.vouched = Some(Arrival { at: now, delay: witness.age(now) });
+        let mut notice = notice_quote(self.symbol.clone(), None, Notice::Confirmed { bid, ask });
+        self.date(&mut notice, witness.age(now), context);
+        Some(notice)
+    }
+
+    pub(super) fn retries(&self, context: Context) -> impl Iterator<Item = Retry> {
+        let expects_records = move |channel| match channel {
+            Channel::Quotes => self.seen.top.is_none() || self.differs_from_book(),
+            // Many instruments are quoted for hours without a trade, so this matters only if the quotes have left the last price.
+            Channel::Trades => self.trades.is_contradicted(context.now) || self.quotes.state == State::Unused,
+            Channel::Book => true,
+        };
+        self.subscriptions().filter_map(move |it| it.retry(expects_records(it.channel), context))
+    }
+
+    fn prices(&self) -> Option<Prices> {
+        self.seen.sides.map(|sides| [sides.bid, sides.ask])
+    }
+
+    fn differs_from_book(&self) -> bool {
+        self.seen.top.zip(self.prices()).is_some_and(|(top, prices)| top != prices)
+    }
+
+    fn is_last_outside_spread(&self) -> bool {
+        let [bid, ask] = self.prices().unwrap_or_default();
+        self.last_price.is_some_and(|last| bid.is_some_and(|bid| last < bid) || ask.is_some_and(|ask| last > ask))
+    }
+}
+
+/// Whether most levels of a side are beyond the price at which the copy was once cut.
+fn is_shallow(book: &Book) -> bool {
+    [book.bids(), book.asks()].iter().any(|side| 2 * side.known_count() < side.levels().len())
+}
+
+fn significant(delay: Duration) -> Duration {
+    if delay < DELAY_MIN { Duration::ZERO } else { delay }
+}
