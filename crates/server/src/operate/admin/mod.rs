@@ -1,5 +1,6 @@
 //! The admin port: health, metrics and administration.
 
+mod feeds;
 #[cfg(heap_profile)]
 mod heap;
 mod messages;
@@ -26,7 +27,6 @@ use crate::{
     config::DrainConfig,
     operate::observe::{Observer, is_ready},
     protocols::{
-        feeds::NodeFeedStatus,
         http::{page, path},
         problem,
         problem::HttpProblem,
@@ -213,7 +213,7 @@ async fn metrics(State(state): State<Arc<Observer>>) -> Response {
 async fn describe_cluster(State(state): State<Arc<Observer>>) -> Response {
     let report = state.mode.report();
     let health = state.cluster_health();
-    let loads = state.loads(LOAD_TIMEOUT).await;
+    let (loads, feeds) = tokio::join!(state.loads(LOAD_TIMEOUT), feeds::describe(&state));
     let load_of = |member: &MemberReport| {
         let answer = loads.iter().find(|answer| answer.node == member.node)?;
         answer.answer.ok()
@@ -227,7 +227,6 @@ async fn describe_cluster(State(state): State<Arc<Observer>>) -> Response {
             "error": discovery.error,
         })
     });
-    let feeds: Vec<_> = state.feeds.status().iter().map(feed_json).collect();
     let mut cluster = json!({
         "cluster": state.settings.load().config.cluster.name,
         "node": &*state.peers.local().name,
@@ -242,18 +241,6 @@ async fn describe_cluster(State(state): State<Arc<Observer>>) -> Response {
     });
     state.extensions.iter().for_each(|extension| extension.describe(&mut cluster));
     no_store(cluster)
-}
-
-fn feed_json(status: &NodeFeedStatus) -> serde_json::Value {
-    let feed = &status.feed;
-    json!({
-        "name": &*feed.name,
-        "kind": feed.kind,
-        "state": status.state_name(),
-        "restarts": feed.restarts,
-        "reconnects": feed.reconnects,
-        "last_error": feed.last_error,
-    })
 }
 
 /// Describes a member. The load is missing if the member does not answer.

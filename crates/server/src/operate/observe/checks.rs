@@ -60,7 +60,6 @@ fn feed_check(status: &NodeFeedStatus) -> Check {
     let feed = &status.feed;
     let gave_up = || feed.last_error.clone().unwrap_or_else(|| "given up".to_owned());
     let check = Check::new(format!("feed {}", feed.name), (feed.state == FeedState::Failed).then(gave_up));
-    let is_silent = status.is_standby || matches!(feed.state, FeedState::Reconnecting | FeedState::Restarting);
-    let cause = feed.last_error.as_ref().map(|error| format!(": {error}")).unwrap_or_default();
-    check.with_note(is_silent.then(|| format!("{}{cause}", status.state_name())))
+    let problem = status.problem().filter(|_| feed.state != FeedState::Failed);
+    check.with_note(problem.or(status.is_standby.then(|| status.state_name().to_owned())))
 }

@@ -189,7 +189,9 @@ const FEEDS: View = View {
         column("state", "State", Unit::Text),
         column("restarts", "Restarts", Unit::Count),
         column("reconnects", "Reconnects", Unit::Count),
+        column("delay_s", "Delay", Unit::Seconds),
         column("node", "Node", Unit::Text),
+        column("problem", "Problem", Unit::Text),
         column("last_error", "Last error", Unit::Text),
     ],
 };

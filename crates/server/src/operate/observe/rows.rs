@@ -204,7 +204,7 @@ fn thread_row((number, thread, percent): (u32, String, f64)) -> Row {
     row(json!({"thread": thread, "number": number, "cpu_percent": percent}))
 }
 
-fn feed_row(status: &NodeFeedStatus) -> Row {
+pub(crate) fn feed_row(status: &NodeFeedStatus) -> Row {
     let feed = &status.feed;
     row(json!({
         "feed": &*feed.name,
@@ -212,6 +212,9 @@ fn feed_row(status: &NodeFeedStatus) -> Row {
         "state": status.state_name(),
         "restarts": feed.restarts,
         "reconnects": feed.reconnects,
+        "delay_s": status.health.delay().map(seconds),
+        "problem": status.problem(),
+        "without_data": status.health.without_data().map(|(_, symbols)| symbols),
         "last_error": feed.last_error,
     }))
 }

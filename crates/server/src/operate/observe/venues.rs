@@ -1,16 +1,13 @@
 //! The rows of live venues in the view `streams`.
 
 use serde_json::json;
-use tickwire_market::feed::unstable::{Activity, RuleActivity, WebSocketFeed};
+use tickwire_market::feed::unstable::{RuleActivity, WebSocketFeed};
 
 use super::{
     Row,
     rows::{row, seconds},
 };
 use crate::protocols::feeds::NodeFeedStatus;
-
-/// The most symbols without data that a row names.
-const NAMED_SYMBOLS_MAX: usize = 10;
 
 /// One row for the feed. The node that runs it adds one for each rule, and one for the symbols without data.
 pub(super) fn venue_rows(feed: &WebSocketFeed) -> Vec<Row> {
@@ -26,7 +23,7 @@ pub(super) fn venue_rows(feed: &WebSocketFeed) -> Vec<Row> {
     }))];
     if let Some(activity) = activity {
         rows.extend(activity.rules.iter().map(|rule| rule_row(&stream, status.state_name(), rule)));
-        rows.extend((!activity.without_data.is_empty()).then(|| symbols_row(&stream, &activity)));
+        rows.extend(status.health.without_data().map(|(count, symbols)| symbols_row(&stream, count, &symbols)));
     }
     rows
 }
@@ -41,15 +38,12 @@ fn rule_row(stream: &str, state: &str, rule: &RuleActivity) -> Row {
     }))
 }
 
-fn symbols_row(stream: &str, activity: &Activity) -> Row {
-    let mut symbols: Vec<_> = activity.without_data.iter().map(ToString::to_string).collect();
-    symbols.sort_unstable();
-    symbols.truncate(NAMED_SYMBOLS_MAX);
+fn symbols_row(stream: &str, count: usize, symbols: &str) -> Row {
     row(json!({
         "stream": format!("{stream} symbols"),
         "kind": WebSocketFeed::KIND,
         "state": "no data",
-        "waiting": activity.without_data.len(),
-        "last_error": format!("no data for {}", symbols.join(", ")),
+        "waiting": count,
+        "last_error": format!("no data for {symbols}"),
     }))
 }

@@ -1,4 +1,4 @@
-//! The step of `tickwire check` that asks a node whether its feeds reach their message brokers.
+//! The step of `tickwire check` that asks a node whether its feeds reach their message brokers and venues.
 
 use std::time::Instant;
 
@@ -11,15 +11,17 @@ use crate::{
     remote::{self, CaArg, Url},
 };
 
-/// Returns a line for each feed from a broker. There are none if the admin port does not answer, which the step of the store has reported.
+/// Returns a line for each feed from a message broker or a live venue. There are none if the admin port does not answer, which the step of the store has reported.
 pub(super) async fn probe(admin: &Url, ca: &CaArg, deadline: Instant) -> Result<Vec<String>, Failure> {
     let mut feeds = Vec::new();
     loop {
         let request = remote::request_json(Method::GET, admin, "/cluster", None, ca);
         let Ok(Ok(node)) = tokio::time::timeout_at(deadline.into(), request).await else { break };
         feeds = node["feeds"].as_array().cloned().unwrap_or_default();
-        feeds.retain(|feed| feed["partitions"].is_array());
-        if feeds.iter().all(works) {
+        feeds.retain(|feed| {
+            feed["partitions"].is_array() || matches!(feed["kind"].as_str(), Some("websocket" | "binance"))
+        });
+        if feeds.iter().all(|feed| describe(feed).is_ok()) {
             break;
         }
         tokio::time::sleep(RETRY_PAUSE).await;
@@ -27,13 +29,29 @@ pub(super) async fn probe(admin: &Url, ca: &CaArg, deadline: Instant) -> Result<
     all_passed(feeds.iter().map(describe))
 }
 
-fn works(feed: &Value) -> bool {
-    matches!(feed["state"].as_str(), Some("reading" | "standby"))
+fn describe(feed: &Value) -> Result<String, String> {
+    if feed["partitions"].is_array() { describe_broker(feed) } else { describe_venue(feed) }
 }
 
-fn describe(feed: &Value) -> Result<String, String> {
+/// Symbols without data are only named, because their market may be quiet.
+fn describe_venue(feed: &Value) -> Result<String, String> {
+    let name = feed["name"].as_str().unwrap_or_default();
+    let runner = feed.get("runner").unwrap_or(feed);
+    let state = runner["state"].as_str().ok_or_else(|| format!("no node runs the feed {name}"))?;
+    // Nodes up to 0.5.0 report only the state.
+    let is_down = matches!(state, "reconnecting" | "restarting" | "failed");
+    if let Some(problem) = runner["problem"].as_str().or(is_down.then_some(state)) {
+        return Err(format!("the feed {name} does not work: {problem}"));
+    }
+    let delay = runner["delay_s"].as_f64().map(|delay| format!(", {delay:.1} s behind its venue")).unwrap_or_default();
+    let missing =
+        runner["without_data"].as_str().map(|symbols| format!("; no data yet for {symbols}")).unwrap_or_default();
+    Ok(format!("{name} is {state}{delay}{missing}"))
+}
+
+fn describe_broker(feed: &Value) -> Result<String, String> {
     let [name, kind, state] = ["name", "kind", "state"].map(|key| feed[key].as_str().unwrap_or_default());
-    if !works(feed) {
+    if !matches!(state, "reading" | "standby") {
         let error = feed["last_error"].as_str().unwrap_or("the message broker has not answered yet");
         return Err(format!("the feed {name} does not work ({state}): {error}"));
     }
