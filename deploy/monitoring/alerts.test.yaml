@@ -423,6 +423,43 @@ tests:
               description: No node of t has received a quote from it for 3m 0s.
               runbook: A feed is silent
 
+  - name: FeedLate fires if no node gets the feed in time, and FeedSubscriptionsFailing ignores quiet symbols
+    interval: 30s
+    input_series:
+      - series: tickwire_feed_delay_seconds{job="t", instance="a", feed="venue"}
+        values: 0x2 30x40
+      - series: tickwire_feed_delay_seconds{job="fine", instance="a", feed="venue"}
+        values: 30x40
+      - series: tickwire_feed_delay_seconds{job="fine", instance="b", feed="venue"}
+        values: 0x40
+      - series: tickwire_feed_subscriptions{job="t", instance="a", feed="venue", state="refused"}
+        values: 2x40
+      - series: tickwire_feed_subscriptions{job="fine", instance="a", feed="venue", state="requested"}
+        values: 2x40
+    alert_rule_test:
+      - alertname: TickwireFeedLate
+        eval_time: 2m
+        exp_alerts: []
+      - alertname: TickwireFeedLate
+        eval_time: 4m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: t, feed: venue}
+            exp_annotations:
+              summary: Feed venue is late
+              description: Its slowest subscription in t is 30s behind the venue.
+              runbook: A feed is late
+      - alertname: TickwireFeedSubscriptionsFailing
+        eval_time: 4m
+        exp_alerts: []
+      - alertname: TickwireFeedSubscriptionsFailing
+        eval_time: 6m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: t, feed: venue}
+            exp_annotations:
+              summary: Subscriptions of feed venue fail
+              description: The venue refuses some subscriptions of t, or has stopped serving them.
+              runbook: Subscriptions of a feed fail
+
   - name: MarketSilent fires if no node receives quotes, but not before the first quote
     interval: 30s
     input_series:

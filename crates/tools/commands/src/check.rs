@@ -44,7 +44,7 @@ pub struct Args {
     /// First wait until at least N nodes of the cluster are ready
     #[arg(long, value_name = "N")]
     expect: Option<usize>,
-    /// The URL of the admin port of a node, which reports the state of the cluster and of the store. By default, port 4040 on this machine
+    /// The URL of the admin port of a node, which reports the state of the cluster, the store and the feeds. By default, port 4040 on this machine
     #[arg(long, env = "TICKWIRE_ADMIN_URL", value_name = "URL", value_parser = Url::parse_admin)]
     admin: Option<Url>,
     /// Only join the symbol, and do not publish. This needs no API key

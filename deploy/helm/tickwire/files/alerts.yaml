@@ -155,6 +155,26 @@ groups:
           description: No node of {{ $labels.job }} has received a quote from it for {{ $value | humanizeDuration }}.
           runbook: A feed is silent
 
+      - alert: TickwireFeedLate
+        expr: min by (cluster, namespace, job, feed) (tickwire_feed_delay_seconds) > 5
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: Feed {{ $labels.feed }} is late
+          description: Its slowest subscription in {{ $labels.job }} is {{ $value | humanizeDuration }} behind the venue.
+          runbook: A feed is late
+
+      - alert: TickwireFeedSubscriptionsFailing
+        expr: max by (cluster, namespace, job, feed) (tickwire_feed_subscriptions{state=~"refused|silent|broken"}) > 0
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: Subscriptions of feed {{ $labels.feed }} fail
+          description: The venue refuses some subscriptions of {{ $labels.job }}, or has stopped serving them.
+          runbook: Subscriptions of a feed fail
+
       # All feeds and publishers are silent. If the market closes at night, that is normal: the runbook explains how to mute the alert.
       - alert: TickwireMarketSilent
         expr: |
