@@ -36,6 +36,10 @@ const ADDED_FIELDS: &[(&str, &str)] = &[
     ("Statistics", "day"),
     ("Statistics", "session"),
     ("Bars", "complete"),
+    ("Movers", "stale"),
+    ("Movers", "status"),
+    ("Active", "stale"),
+    ("Active", "status"),
 ];
 
 /// The types of these fields. They must be the last messages of their file, because comments are found by position.

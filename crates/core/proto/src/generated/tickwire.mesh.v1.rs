@@ -142,6 +142,52 @@ pub struct Quote {
     /// an encoded BookRecord, only for nodes with the capability "books"
     #[prost(bytes = "bytes", optional, tag = "23")]
     pub book: ::core::option::Option<::prost::bytes::Bytes>,
+    /// an encoded Recency. Nodes up to 0.5.0 ignore it
+    #[prost(bytes = "bytes", optional, tag = "24")]
+    pub recency: ::core::option::Option<::prost::bytes::Bytes>,
+}
+/// How far a record is behind its market.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Recency {
+    #[prost(uint64, tag = "1")]
+    pub delay_us: u64,
+    #[prost(bool, tag = "2")]
+    pub is_stale: bool,
+    /// Set if the record changes only the status. Only for nodes with the capability "notices".
+    #[prost(oneof = "recency::Notice", tags = "3, 4, 5, 6")]
+    pub notice: ::core::option::Option<recency::Notice>,
+}
+/// Nested message and enum types in `Recency`.
+pub mod recency {
+    #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+    pub struct Confirmed {
+        #[prost(message, optional, tag = "1")]
+        pub bid: ::core::option::Option<super::Decimal>,
+        #[prost(message, optional, tag = "2")]
+        pub ask: ::core::option::Option<super::Decimal>,
+    }
+    #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+    pub struct Refused {
+        #[prost(bool, tag = "1")]
+        pub has_sides: bool,
+        #[prost(bool, tag = "2")]
+        pub has_last: bool,
+    }
+    /// Set if the record changes only the status. Only for nodes with the capability "notices".
+    #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Oneof)]
+    pub enum Notice {
+        /// these prices still hold
+        #[prost(message, tag = "3")]
+        Confirmed(Confirmed),
+        #[prost(bool, tag = "4")]
+        SourceFailed(bool),
+        /// a record with these parts was invalid
+        #[prost(message, tag = "5")]
+        Refused(Refused),
+        /// a book record was invalid; `book` has its publisher and number
+        #[prost(bool, tag = "6")]
+        BookRefused(bool),
+    }
 }
 /// A trade as its owner has accepted it, or as it is after a correction or cancellation. Times are microseconds since the Unix epoch.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1862,6 +1908,14 @@ pub struct Packet {
     /// The next packet on this stream may take this long. Without it, there is a packet every second. Only for peers with the capability `rest`.
     #[prost(uint32, tag = "9")]
     pub rest_ms: u32,
+    /// The receiver measures the delay of the link with these. Nodes up to 0.5.0 send neither.
+    ///
+    /// the age of the link at the sender; not 0
+    #[prost(uint64, tag = "10")]
+    pub sent_us: u64,
+    /// how long the oldest message of the lanes for ingest and publishing has waited there
+    #[prost(uint64, tag = "11")]
+    pub waited_ms: u64,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Hello {
@@ -3200,6 +3254,9 @@ pub mod server_derived {
         /// with `bars`
         #[prost(message, optional, tag = "9")]
         pub last_import: ::core::option::Option<Import>,
+        /// with a ranking: the symbols whose tickers are not live
+        #[prost(string, repeated, tag = "10")]
+        pub stale: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
         #[prost(oneof = "answer::Answer", tags = "1, 2, 3, 4, 8")]
         pub answer: ::core::option::Option<answer::Answer>,
     }

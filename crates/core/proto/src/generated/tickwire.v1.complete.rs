@@ -617,6 +617,12 @@ pub struct Traded {
 pub struct Active {
     #[prost(message, repeated, tag = "1")]
     pub symbols: ::prost::alloc::vec::Vec<active::Entry>,
+    /// the listed symbols whose tickers are not live
+    #[prost(string, repeated, tag = "2")]
+    pub stale: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// "stale" if that applies to all of them; otherwise empty
+    #[prost(string, tag = "3")]
+    pub status: ::prost::alloc::string::String,
 }
 /// Nested message and enum types in `Active`.
 pub mod active {
@@ -635,6 +641,12 @@ pub struct Movers {
     pub up: ::prost::alloc::vec::Vec<movers::Mover>,
     #[prost(message, repeated, tag = "2")]
     pub down: ::prost::alloc::vec::Vec<movers::Mover>,
+    /// the listed symbols whose tickers are not live
+    #[prost(string, repeated, tag = "3")]
+    pub stale: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// "stale" if that applies to all of them; otherwise empty
+    #[prost(string, tag = "4")]
+    pub status: ::prost::alloc::string::String,
 }
 /// Nested message and enum types in `Movers`.
 pub mod movers {

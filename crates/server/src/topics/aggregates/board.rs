@@ -420,10 +420,16 @@ impl Content {
 /// A `top:` list in JSON. `None` if the answer is not for this list.
 fn list(source: &DerivedTopic, answer: &DerivedAnswer) -> Option<String> {
     Some(match (source, answer) {
-        (DerivedTopic::Movers, DerivedAnswer::Movers(read)) => payload::movers(&Movers::of(read.clone(), MOVERS)),
-        (DerivedTopic::Active, DerivedAnswer::Active(read)) => payload::active(&most_active(read.clone(), ACTIVE)),
-        (DerivedTopic::DayMovers, DerivedAnswer::DayLeaders(read)) => payload::movers(&read.movers(MOVERS)),
-        (DerivedTopic::DayActive, DerivedAnswer::DayLeaders(read)) => payload::active_of_day(read),
+        (DerivedTopic::Movers, DerivedAnswer::Movers(read, stale)) => {
+            payload::movers(&Movers::of(read.clone(), MOVERS), stale)
+        }
+        (DerivedTopic::Active, DerivedAnswer::Active(read, stale)) => {
+            payload::active(&most_active(read.clone(), ACTIVE), stale)
+        }
+        (DerivedTopic::DayMovers, DerivedAnswer::DayLeaders(read, stale)) => {
+            payload::movers(&read.movers(MOVERS), stale)
+        }
+        (DerivedTopic::DayActive, DerivedAnswer::DayLeaders(read, stale)) => payload::active_of_day(read, stale),
         _ => return None,
     })
 }

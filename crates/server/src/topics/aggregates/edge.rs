@@ -8,7 +8,7 @@ use tickwire_market::Symbol;
 use tickwire_pubsub::requests::Handlers;
 
 use super::{
-    source::{DerivedAnswer, DerivedQuery, DerivedSource},
+    source::{DerivedAnswer, DerivedQuery, DerivedSource, StaleSymbols},
     wire::ReadDerived,
 };
 use crate::{
@@ -33,9 +33,9 @@ impl DerivedAnswer {
     pub(super) fn for_site(mut self, settings: &ActiveSettings) -> Self {
         let is_shown = |symbol: &Symbol| settings.is_for_readers_of_all_tickers(symbol);
         match &mut self {
-            Self::Movers(movers) => movers.retain(|(symbol, _)| is_shown(symbol)),
-            Self::Active(active) => active.retain(|(symbol, _)| is_shown(symbol)),
-            Self::DayLeaders(leaders) => leaders.symbols.retain(|(symbol, _)| is_shown(symbol)),
+            Self::Movers(movers, _) => movers.retain(|(symbol, _)| is_shown(symbol)),
+            Self::Active(active, _) => active.retain(|(symbol, _)| is_shown(symbol)),
+            Self::DayLeaders(leaders, _) => leaders.symbols.retain(|(symbol, _)| is_shown(symbol)),
             Self::Elsewhere | Self::Bars { .. } | Self::Statistics(_) => {}
         }
         self
@@ -69,14 +69,15 @@ impl DerivedSource {
     /// Keeps an answer of the core, or replaces a missing one by the last one.
     pub(super) fn or_last(&self, query: &DerivedQuery, answer: Option<DerivedAnswer>) -> Option<DerivedAnswer> {
         let mut last = self.last_answers.lock();
+        let all_stale = |ranking: DerivedAnswer| ranking.with_stale(|_| true);
         match (query, &answer) {
             (DerivedQuery::Bars(bars), None) => {
                 return self.quotes.kept_bars.lock().read(bars).map(DerivedAnswer::open_bars);
             }
             (DerivedQuery::Statistics(symbol), None) => return last.statistics.get(symbol).cloned(),
-            (DerivedQuery::Movers { .. }, None) => return last.movers.clone(),
-            (DerivedQuery::Active { .. }, None) => return last.active.clone(),
-            (DerivedQuery::DayLeaders { .. }, None) => return last.day_leaders.clone(),
+            (DerivedQuery::Movers { .. }, None) => return last.movers.clone().map(all_stale),
+            (DerivedQuery::Active { .. }, None) => return last.active.clone().map(all_stale),
+            (DerivedQuery::DayLeaders { .. }, None) => return last.day_leaders.clone().map(all_stale),
             (DerivedQuery::Bars(bars), Some(DerivedAnswer::Bars { read, .. })) => {
                 self.quotes.kept_bars.lock().keep(bars, read)
             }
@@ -86,14 +87,14 @@ impl DerivedSource {
                 }
                 last.statistics.insert(symbol.clone(), DerivedAnswer::Statistics(read.clone()));
             }
-            (DerivedQuery::Movers { .. }, Some(DerivedAnswer::Movers(_))) => last.movers.clone_from(&answer),
-            (DerivedQuery::Active { .. }, Some(DerivedAnswer::Active(_))) => last.active.clone_from(&answer),
-            (DerivedQuery::DayLeaders { .. }, Some(DerivedAnswer::DayLeaders(_))) => {
+            (DerivedQuery::Movers { .. }, Some(DerivedAnswer::Movers(..))) => last.movers.clone_from(&answer),
+            (DerivedQuery::Active { .. }, Some(DerivedAnswer::Active(..))) => last.active.clone_from(&answer),
+            (DerivedQuery::DayLeaders { .. }, Some(DerivedAnswer::DayLeaders(..))) => {
                 last.day_leaders.clone_from(&answer)
             }
             // An empty list does not tell its kind.
-            (DerivedQuery::Active { .. }, Some(DerivedAnswer::Movers(_))) => {
-                return Some(last.active.insert(DerivedAnswer::Active(Vec::new())).clone());
+            (DerivedQuery::Active { .. }, Some(DerivedAnswer::Movers(..))) => {
+                return Some(last.active.insert(DerivedAnswer::Active(Vec::new(), StaleSymbols::new())).clone());
             }
             (_, Some(_)) => {}
         }

@@ -10,7 +10,7 @@ use tickwire_market::{
     unstable::{SessionState, TradingDay},
 };
 
-use super::{active::ACTIVE, day_leaders::DayLeaders, movers::Movers};
+use super::{active::ACTIVE, day_leaders::DayLeaders, movers::Movers, source::StaleSymbols};
 use crate::topics::quotes::LastDay;
 
 /// Writes bars as a JSON array. There can be thousands, so this builds no tree of values.
@@ -157,13 +157,13 @@ pub(super) fn with_missing(mut object: String, nodes: &[String]) -> String {
 }
 
 /// The symbols with the most trades.
-pub(super) fn active(symbols: &[(Symbol, TradeBar)]) -> String {
+pub(super) fn active(symbols: &[(Symbol, TradeBar)], stale: &StaleSymbols) -> String {
     let entry = |(symbol, traded): &(Symbol, TradeBar)| json!({"symbol": symbol.as_str(), "traded": trades(traded)});
-    json!({"symbols": symbols.iter().map(entry).collect::<Vec<_>>()}).to_string()
+    ranking(json!({"symbols": symbols.iter().map(entry).collect::<Vec<_>>()}), symbols.iter(), stale)
 }
 
 /// The same by the trading day. A change begins at the previous close, if there is one.
-pub(super) fn active_of_day(leaders: &DayLeaders) -> String {
+pub(super) fn active_of_day(leaders: &DayLeaders, stale: &StaleSymbols) -> String {
     let entry = |(symbol, traded): &(Symbol, TradeBar)| {
         let mut traded = trades(traded);
         if let Some(prices) = leaders.day_of(symbol).and_then(TradingDay::since_previous_close) {
@@ -171,11 +171,12 @@ pub(super) fn active_of_day(leaders: &DayLeaders) -> String {
         }
         json!({"symbol": symbol.as_str(), "traded": traded})
     };
-    json!({"symbols": leaders.active(ACTIVE).iter().map(entry).collect::<Vec<_>>()}).to_string()
+    let symbols = leaders.active(ACTIVE);
+    ranking(json!({"symbols": symbols.iter().map(entry).collect::<Vec<_>>()}), symbols.iter(), stale)
 }
 
 /// The symbols with the largest changes.
-pub(super) fn movers(Movers { up, down }: &Movers) -> String {
+pub(super) fn movers(Movers { up, down }: &Movers, stale: &StaleSymbols) -> String {
     let side = |side: &[(Symbol, Statistics)]| {
         let mover = |(symbol, statistics): &(Symbol, Statistics)| {
             json!({
@@ -187,5 +188,18 @@ pub(super) fn movers(Movers { up, down }: &Movers) -> String {
         };
         side.iter().map(mover).collect::<Vec<_>>()
     };
-    json!({"up": side(up), "down": side(down)}).to_string()
+    ranking(json!({"up": side(up), "down": side(down)}), up.iter().chain(down), stale)
+}
+
+/// Names the listed symbols that are stale. If all are, so is the ranking.
+fn ranking<'a, T: 'a>(mut json: Value, listed: impl Iterator<Item = &'a (Symbol, T)>, stale: &StaleSymbols) -> String {
+    let (stale, live): (Vec<_>, Vec<_>) =
+        listed.map(|(symbol, _)| symbol.as_str()).partition(|name| stale.contains(*name));
+    if !stale.is_empty() {
+        json["stale"] = json!(stale);
+        if live.is_empty() {
+            json["status"] = json!("stale");
+        }
+    }
+    json.to_string()
 }

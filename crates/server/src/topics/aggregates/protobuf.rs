@@ -194,12 +194,16 @@ struct ActiveSymbol {
 #[derive(Deserialize)]
 struct Active {
     symbols: Vec<ActiveSymbol>,
+    #[serde(default)]
+    stale: Vec<String>,
+    #[serde(default)]
+    status: String,
 }
 
 impl From<Active> for pb::Active {
-    fn from(Active { symbols }: Active) -> Self {
+    fn from(Active { symbols, stale, status }: Active) -> Self {
         let entry = |ActiveSymbol { symbol, traded }| pb::active::Entry { symbol, traded: Some(traded.into()) };
-        Self { symbols: symbols.into_iter().map(entry).collect() }
+        Self { symbols: symbols.into_iter().map(entry).collect(), stale, status }
     }
 }
 
@@ -215,10 +219,14 @@ struct Mover {
 struct Movers {
     up: Vec<Mover>,
     down: Vec<Mover>,
+    #[serde(default)]
+    stale: Vec<String>,
+    #[serde(default)]
+    status: String,
 }
 
 impl From<Movers> for pb::Movers {
-    fn from(Movers { up, down }: Movers) -> Self {
+    fn from(Movers { up, down, stale, status }: Movers) -> Self {
         let side = |side: Vec<Mover>| {
             let mover = |Mover { symbol, price, change, change_percent }| pb::movers::Mover {
                 symbol,
@@ -228,6 +236,6 @@ impl From<Movers> for pb::Movers {
             };
             side.into_iter().map(mover).collect()
         };
-        Self { up: side(up), down: side(down) }
+        Self { up: side(up), down: side(down), stale, status }
     }
 }

@@ -10,7 +10,7 @@ use ::metrics::counter;
 use futures_util::future::{BoxFuture, ready};
 use parking_lot::Mutex;
 use tickwire_market::{
-    Moment, Symbol,
+    Answer, Moment, State, Symbol,
     bars::{BarPrice, SeriesAnswer},
     statistics::Statistics,
     unstable::is_discoverable,
@@ -73,12 +73,29 @@ pub(crate) enum DerivedAnswer {
         import: Option<LastImport>,
     },
     Statistics(LastDay),
-    Movers(Vec<(Symbol, Statistics)>),
-    Active(Active),
-    DayLeaders(DayLeaders),
+    Movers(Vec<(Symbol, Statistics)>, StaleSymbols),
+    Active(Active, StaleSymbols),
+    DayLeaders(DayLeaders, StaleSymbols),
 }
 
+/// The symbols of a ranking whose tickers are not live.
+pub(super) type StaleSymbols = BTreeSet<Symbol>;
+
 impl DerivedAnswer {
+    /// Marks the symbols of a ranking that are stale.
+    pub(super) fn with_stale(mut self, is_stale: impl Fn(&Symbol) -> bool) -> Self {
+        fn among<T>(list: &[(Symbol, T)], is_stale: impl Fn(&Symbol) -> bool) -> StaleSymbols {
+            list.iter().map(|(symbol, _)| symbol.clone()).filter(is_stale).collect()
+        }
+        match &mut self {
+            Self::Movers(list, stale) => *stale = among(list, is_stale),
+            Self::Active(list, stale) => *stale = among(list, is_stale),
+            Self::DayLeaders(leaders, stale) => *stale = among(&leaders.symbols, is_stale),
+            Self::Elsewhere | Self::Bars { .. } | Self::Statistics(_) => {}
+        }
+        self
+    }
+
     /// Bars from a source that cannot say whether the last one is complete.
     pub(super) fn open_bars(read: SeriesAnswer) -> Self {
         Self::Bars { read, is_over: false, import: None }
@@ -221,12 +238,22 @@ impl DerivedSource {
             DerivedQuery::Statistics(symbol) if is_owner(&symbol) => {
                 DerivedAnswer::Statistics(self.quotes.own_statistics(&symbol, now))
             }
-            DerivedQuery::Active { limit } => DerivedAnswer::Active(self.own_active(limit, now)),
-            DerivedQuery::Movers { limit } => DerivedAnswer::Movers(self.own_movers(limit, now)),
-            DerivedQuery::DayLeaders { limit } => DerivedAnswer::DayLeaders(self.own_day_leaders(limit, now)),
+            DerivedQuery::Active { limit } => DerivedAnswer::Active(self.own_active(limit, now), StaleSymbols::new()),
+            DerivedQuery::Movers { limit } => DerivedAnswer::Movers(self.own_movers(limit, now), StaleSymbols::new()),
+            DerivedQuery::DayLeaders { limit } => {
+                DerivedAnswer::DayLeaders(self.own_day_leaders(limit, now), StaleSymbols::new())
+            }
             DerivedQuery::Bars(_) | DerivedQuery::Statistics(_) => DerivedAnswer::Elsewhere,
         };
-        queries.into_iter().map(answer).collect()
+        queries.into_iter().map(|query| answer(query).with_stale(|symbol| self.is_stale_here(symbol))).collect()
+    }
+
+    /// The new owner reports on a symbol that has just moved.
+    fn is_stale_here(&self, symbol: &Symbol) -> bool {
+        match self.quotes.market.latest(symbol) {
+            Answer::Ready(latest) => !latest.is_ok_and(|latest| latest.status.state == State::Ok),
+            Answer::Waiting(_) => false,
+        }
     }
 
     /// Asks another node. The result has an entry for each query.
@@ -271,9 +298,18 @@ impl DerivedSource {
         let mut all = self.answer_derived(request.0).pop()?;
         for other in others {
             match (&mut all, other.answer.map(|mut answers| answers.pop())) {
-                (DerivedAnswer::Movers(all), Ok(Some(DerivedAnswer::Movers(more)))) => all.extend(more),
-                (DerivedAnswer::Active(all), Ok(Some(DerivedAnswer::Active(more)))) => all.extend(more),
-                (DerivedAnswer::DayLeaders(all), Ok(Some(DerivedAnswer::DayLeaders(more)))) => all.merge(more),
+                (DerivedAnswer::Movers(all, stale), Ok(Some(DerivedAnswer::Movers(more, more_stale)))) => {
+                    all.extend(more);
+                    stale.extend(more_stale);
+                }
+                (DerivedAnswer::Active(all, stale), Ok(Some(DerivedAnswer::Active(more, more_stale)))) => {
+                    all.extend(more);
+                    stale.extend(more_stale);
+                }
+                (DerivedAnswer::DayLeaders(all, stale), Ok(Some(DerivedAnswer::DayLeaders(more, more_stale)))) => {
+                    all.merge(more);
+                    stale.extend(more_stale);
+                }
                 (_, Ok(_)) => {}
                 (_, Err(error)) => {
                     tracing::debug!(node = %other.node, %error, "node does not answer; its symbols are not in the top lists");

@@ -120,19 +120,29 @@ fn to_response(answers: &[DerivedAnswer]) -> pb::ServerDerived {
                 days = days_to_wire(statistics);
                 Body::Statistics(encode_active_statistics(statistics.mid.as_ref(), statistics.activity))
             }
-            DerivedAnswer::Movers(movers) => Body::Movers(Movers { movers: movers.iter().map(mover).collect() }),
-            DerivedAnswer::Active(symbols) => Body::Movers(Movers { movers: symbols.iter().map(active).collect() }),
-            DerivedAnswer::DayLeaders(leaders) => Body::DayLeaders(leaders_to_wire(leaders)),
+            DerivedAnswer::Movers(movers, _) => Body::Movers(Movers { movers: movers.iter().map(mover).collect() }),
+            DerivedAnswer::Active(symbols, _) => Body::Movers(Movers { movers: symbols.iter().map(active).collect() }),
+            DerivedAnswer::DayLeaders(leaders, _) => Body::DayLeaders(leaders_to_wire(leaders)),
         };
         Answer {
             answer: Some(body),
             traded,
             days,
             last_import,
+            stale: stale_to_wire(answer),
             is_over: matches!(answer, DerivedAnswer::Bars { is_over: true, .. }),
         }
     };
     pb::ServerDerived { answers: answers.iter().map(answer).collect() }
+}
+
+fn stale_to_wire(answer: &DerivedAnswer) -> Vec<String> {
+    match answer {
+        DerivedAnswer::Movers(_, stale) | DerivedAnswer::Active(_, stale) | DerivedAnswer::DayLeaders(_, stale) => {
+            stale.iter().map(ToString::to_string).collect()
+        }
+        DerivedAnswer::Elsewhere | DerivedAnswer::Bars { .. } | DerivedAnswer::Statistics(_) => Vec::new(),
+    }
 }
 
 /// An empty list of active symbols is read as an empty list of movers.
@@ -140,24 +150,25 @@ fn from_response(response: pb::ServerDerived) -> Option<Vec<DerivedAnswer>> {
     use pb::server_derived::{Answer, Mover, Movers, answer::Answer as Body};
     let mover = |mover: Mover| Some((Symbol::new(&mover.symbol).ok()?, decode_statistics(mover.statistics).ok()??));
     let active = |mover: Mover| Some((Symbol::new(&mover.symbol).ok()?, decode_traded(mover.traded).ok()??));
-    let answer = |Answer { answer, traded, days, is_over, last_import }| {
+    let answer = |Answer { answer, traded, days, is_over, last_import, stale }| {
+        let stale = stale.iter().filter_map(|name| Symbol::new(name).ok()).collect();
         Some(match answer? {
             Body::Elsewhere(_) => DerivedAnswer::Elsewhere,
             Body::Bars(bars) => {
                 let import = last_import.map(|it| LastImport { version: it.version, changed: it.from..it.to });
                 DerivedAnswer::Bars { read: decode_bars(bars).ok()?, is_over, import }
             }
-            Body::DayLeaders(leaders) => DerivedAnswer::DayLeaders(leaders_from_wire(leaders)?),
+            Body::DayLeaders(leaders) => DerivedAnswer::DayLeaders(leaders_from_wire(leaders)?, stale),
             Body::Statistics(mid) => {
                 let traded = decode_traded(traded).ok()?.map(Box::new);
                 let (mid, activity) = decode_active_statistics(mid).ok()?;
                 DerivedAnswer::Statistics(LastDay { mid, traded, activity, ..days_from_wire(days)? })
             }
             Body::Movers(Movers { movers }) if movers.iter().any(|mover| !mover.traded.is_empty()) => {
-                DerivedAnswer::Active(movers.into_iter().map(active).collect::<Option<_>>()?)
+                DerivedAnswer::Active(movers.into_iter().map(active).collect::<Option<_>>()?, stale)
             }
             Body::Movers(Movers { movers }) => {
-                DerivedAnswer::Movers(movers.into_iter().map(mover).collect::<Option<_>>()?)
+                DerivedAnswer::Movers(movers.into_iter().map(mover).collect::<Option<_>>()?, stale)
             }
         })
     };
