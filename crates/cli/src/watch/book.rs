@@ -157,6 +157,7 @@ impl Book {
             Some("gap") => "stale: updates lost",
             Some("source") => "stale: source lost",
             Some("silent") => "stale: no updates",
+            Some("late") => "stale: source is late",
             Some("unreachable") => "stale: node unreachable",
             _ => "stale",
         })

@@ -18,7 +18,7 @@ use tickwire_pubsub::{
     Epoch, EpochTag, NodeId, Role, Stamp, Topic,
     unstable::{DenseMap, Recipients, places_of},
 };
-use tickwire_quotes::unstable::{BookBudget, book_of};
+use tickwire_quotes::unstable::{BookBudget, book_of, notice_of};
 
 use crate::{
     JoinSnapshot, Latest, MarketConfig, Moment, OutOfOrder, PublisherMark, Quote, Rejection, Resume, Sides, Since,
@@ -41,6 +41,7 @@ mod computed;
 mod forgotten;
 mod ownership;
 mod partitions;
+mod recency;
 mod recovery;
 mod saved;
 mod ticks;
@@ -58,6 +59,8 @@ pub(crate) enum Applied {
     Traded(Slot),
     /// A book record was accepted. It does not change the ticker.
     Booked(Slot),
+    /// A notice was handled. It changes at most the status.
+    Noted,
     /// The quote was accepted before and changed nothing.
     Duplicate,
     /// Another node owns the symbol.
@@ -139,6 +142,9 @@ struct SymbolState {
     has_partition_trades: bool,
     /// Whether the symbol was found in two partitions.
     is_interleaved: bool,
+    /// Counts down after a handover, until the status is published again.
+    sweeps_until_repeat: u8,
+    /// When the value was accepted, or confirmed by its source.
     accepted: Moment,
     /// When bid and ask were accepted, if later updates have changed only the last price.
     sides_us: Option<i64>,
@@ -172,6 +178,14 @@ impl SymbolState {
 
     fn set_state(&mut self, state: State, since_us: i64, out: &mut Publications<'_>) {
         self.status = Status { state, since_us };
+        if state == State::Stale && self.marks.recency().is_some() {
+            self.publish_status_with_value(out);
+        } else {
+            self.publish_status(out);
+        }
+    }
+
+    fn publish_status(&self, out: &mut Publications<'_>) {
         if self.withheld.is_none() {
             out.push(&self.topic, Role::Status, self.stamp, || self.status.to_json());
         }
@@ -395,6 +409,9 @@ impl Aggregator {
         now: Moment,
         out: &mut Publications<'_>,
     ) -> Result<Applied, Rejection> {
+        if notice_of(quote).is_some() {
+            return Ok(self.apply_notice(quote, now, out));
+        }
         let ahead_max = i64::try_from(self.config.ts_ahead_max.as_micros()).unwrap_or(i64::MAX);
         if let Some(ts) = quote.ts().filter(|ts| *ts > now.unix_us.saturating_add(ahead_max)) {
             let problem = "is too far ahead of the node's clock (market.ts_ahead_max)";
@@ -476,8 +493,10 @@ impl Aggregator {
     fn stamp_live(&mut self, slot: u32, value: Value, quote: Option<&Quote>, now: Moment, out: &mut Publications<'_>) {
         let state = &mut self.symbols[slot as usize];
         let is_withheld = state.withheld.is_some();
-        if state.marks.input_age().is_some() {
-            state.marks.set_input_age(None);
+        if let Some(quote) = quote.filter(|quote| state.needs_recency_of(quote)) {
+            let has_last = quote.last().is_some() && quote.trade().is_none();
+            let parts = recency::Parts { has_sides: quote.sides().is_some(), has_last };
+            state.take_recency(quote, parts, now, self.config.stale_after, out);
         }
         state.sides_us = match quote.and_then(Quote::sides) {
             Some(_) => None,
@@ -528,7 +547,7 @@ impl Aggregator {
         self.enforce_ring_limit();
     }
 
-    /// Ends the staleness of a symbol, unless its value is from the backlog of a partition, or has an old bid and ask.
+    /// Ends the staleness of a symbol, unless its value is from the backlog of a partition, is late, or has an old bid and ask.
     fn set_live(&mut self, slot: u32, now: Moment, out: &mut Publications<'_>) {
         let state = &mut self.symbols[slot as usize];
         if let Some(since_us) = self.recovery.unconfirmed_sides_us(state) {
@@ -596,6 +615,7 @@ impl Aggregator {
             marks: PublisherMarks::default(),
             has_partition_trades: false,
             is_interleaved: false,
+            sweeps_until_repeat: 0,
             accepted: now,
             sides_us: Some(0),
             quote_ts: None,
@@ -664,6 +684,7 @@ impl Aggregator {
             {
                 state.set_state(State::Stale, since_us, out);
             }
+            state.repeat_status_after_handover(out);
         }
         self.ring_bytes = ring_bytes;
         self.ids.expire(now.instant);

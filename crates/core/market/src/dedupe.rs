@@ -10,7 +10,12 @@ use smallvec::SmallVec;
 use smol_str::SmolStr;
 use tickwire_faults::mutated;
 
-use crate::{PartitionMutation, PublisherMark, computed::InputAge, partitions::is_of_partition};
+use crate::{
+    PartitionMutation, PublisherMark,
+    computed::InputAge,
+    partitions::is_of_partition,
+    recency::{ValueRecency, revision_of},
+};
 
 /// The serial number of a symbol, and the `id` of one of its quotes.
 type Key = (u32, SmolStr);
@@ -82,8 +87,7 @@ impl PublisherMarks {
 
     /// Adds the marks of another replica, without its partitions and the age of its inputs.
     pub(crate) fn merge(&mut self, other: &Self) {
-        let is_new =
-            |mark: &&PublisherMark| !self.covers(mark) && !is_of_partition(mark) && InputAge::of_mark(mark).is_none();
+        let is_new = |mark: &&PublisherMark| !self.covers(mark) && !is_of_partition(mark) && !is_about_age(mark);
         for mark in other.iter().filter(is_new).cloned().collect::<Vec<_>>() {
             self.note(&mark);
         }
@@ -96,11 +100,43 @@ impl PublisherMarks {
         other.iter().filter(|mark| is_of_partition(mark)).for_each(|mark| self.note(mark));
         // A value that clients have seen comes without any marks.
         if !other.0.is_empty() {
-            self.set_input_age(other.input_age());
+            self.copy_age(other);
         }
     }
 
-    /// The age of the inputs, if the value is computed. Such a value also has the mark of its publisher.
+    /// Gives a value without any marks the recency of the one before it.
+    #[inline]
+    pub(crate) fn inherit_recency(&mut self, earlier: &Self) {
+        if self.0.is_empty() && earlier.recency().is_some() {
+            self.copy_age(earlier);
+        }
+    }
+
+    #[cold]
+    fn copy_age(&mut self, other: &Self) {
+        self.set_input_age(None);
+        other.iter().filter(|mark| is_about_age(mark)).for_each(|mark| self.note(mark));
+    }
+
+    /// The recency of the value, if a late record or a notice has set one.
+    #[inline]
+    pub(crate) fn recency(&self) -> Option<ValueRecency> {
+        Some(ValueRecency::of_marks(self.input_age()?, self.iter().find(|mark| revision_of(mark).is_some())?))
+    }
+
+    /// How often the recency was set. It orders the replicas of one update.
+    pub(crate) fn recency_revision(&self) -> u64 {
+        self.iter().find_map(revision_of).unwrap_or(0)
+    }
+
+    /// The mark of the causes stays when they have ended, so that a replica with this news differs from a value without any marks.
+    pub(crate) fn set_recency(&mut self, recency: ValueRecency) {
+        let revision = self.recency_revision() + 1;
+        self.set_input_age((recency != ValueRecency::default()).then(|| recency.input_age()));
+        self.note(&recency.causes(revision));
+    }
+
+    /// The age of the inputs, if the value is computed or has a recency. Such a value also has the mark of its publisher or of the causes.
     #[inline]
     pub(crate) fn input_age(&self) -> Option<InputAge> {
         if self.0.len() < 2 { None } else { self.0.iter().find_map(InputAge::of_mark) }
@@ -108,7 +144,7 @@ impl PublisherMarks {
 
     #[inline(never)]
     pub(crate) fn set_input_age(&mut self, age: Option<InputAge>) {
-        self.0.retain(|known| InputAge::of_mark(known).is_none());
+        self.0.retain(|known| !is_about_age(known));
         age.into_iter().for_each(|age| self.note(&age.to_mark()));
     }
 
@@ -125,6 +161,10 @@ impl PublisherMarks {
         }
         self.0.push(mark.clone());
     }
+}
+
+fn is_about_age(mark: &PublisherMark) -> bool {
+    InputAge::of_mark(mark).is_some() || revision_of(mark).is_some()
 }
 
 #[cfg(test)]

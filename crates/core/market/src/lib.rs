@@ -27,6 +27,7 @@ mod packed_rows;
 mod panic_message;
 mod partitions;
 mod publication;
+mod recency;
 mod shard;
 mod snapshot;
 pub mod statistics;

@@ -11,6 +11,7 @@ pub(crate) mod listing;
 mod maintenance;
 mod partitions;
 mod publisher_clocks;
+mod recency;
 mod remote;
 mod saved;
 mod takeover;
@@ -37,8 +38,15 @@ pub use self::saved::{SavedSymbol, UnsavedValues, saved_at, saved_to_json};
 pub use self::trade_readers::{JoinedTrades, TradeJoin, TradeReader};
 pub use self::upstream::Upstream;
 use self::{
-    attraction::Attraction, cluster::PeerState, first_claims::ReadyWait, forgotten::Removals, forward::Forwarding,
-    publisher_clocks::PublisherClocks, remote::SnapshotOutcome, trade_readers::TradeReaders,
+    attraction::Attraction,
+    cluster::PeerState,
+    first_claims::ReadyWait,
+    forgotten::Removals,
+    forward::Forwarding,
+    publisher_clocks::PublisherClocks,
+    recency::{add_notices, without_notices},
+    remote::SnapshotOutcome,
+    trade_readers::TradeReaders,
 };
 use crate::{
     Answer, Batch, Clock, IngestReport, JoinSnapshot, Latest, MarketConfig, Rejected, Rejection, Since, Symbol,
@@ -181,7 +189,7 @@ impl Market {
 
     /// With `awaits_bars`, the answer waits until the bars have tried to take very late trades.
     fn offer_as<R: From<FullReport> + 'static>(&self, batch: Batch, awaits_bars: bool) -> Answer<R> {
-        let BatchParts { mut quotes, mut rejected, publisher, .. } = batch.into();
+        let BatchParts { mut quotes, mut rejected, publisher, notices, .. } = batch.into();
         if !self.0.members.is_lone() {
             self.0.attraction.count(quotes.len());
         } else if self.upstream().is_some() {
@@ -197,6 +205,7 @@ impl Market {
             report.rejected.extend(turned_away);
             return Answer::Ready(sorted(report).into());
         }
+        let notices = add_notices(&mut quotes, notices);
         let owner_changes = self.0.forwarding.owner_changes();
         let (quotes, mut asked) = self.hold_back(quotes);
         let is_late = || self.0.forwarding.owner_changes() != owner_changes;
@@ -216,11 +225,11 @@ impl Market {
             asked.extend(self.forward(&quotes, remote, owner_changes));
         }
         if asked.is_empty() {
-            return Answer::Ready(sorted(report).into());
+            return Answer::Ready(sorted(without_notices(report, notices)).into());
         }
         Answer::Waiting(Box::pin(async move {
             join_all(asked).await.into_iter().for_each(|part| report.add(part));
-            sorted(report).into()
+            sorted(without_notices(report, notices)).into()
         }))
     }
 
@@ -241,7 +250,7 @@ impl Market {
         }
         drop(wakeups);
         let FullReport { accepted, duplicates, without_bar, rejected } = &outcome.report;
-        metrics::ingested(&self.0.ingested, accepted - duplicates, *duplicates);
+        metrics::ingested(&self.0.ingested, accepted - duplicates - outcome.notices, *duplicates);
         metrics::without_bar(*without_bar);
         count_rejected(rejected);
         outcome

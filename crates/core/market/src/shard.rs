@@ -16,7 +16,10 @@ use tickwire_pubsub::{
     Broadcast, CrashBudget, EpochClock, Lane, NodeId, Part, Payload, Peers, PubSub, Role, SendError, Stamp, Topic,
     unstable::Checkpoint,
 };
-use tickwire_quotes::{internal::Indexed, unstable::book_of};
+use tickwire_quotes::{
+    internal::Indexed,
+    unstable::{book_of, notice_of},
+};
 use tokio::sync::Notify;
 
 use crate::{
@@ -137,7 +140,10 @@ fn try_publish(Publications { list, .. }: Publications<'_>) -> Result<(), String
 
 fn offer_with_causes(tap: &dyn UpdateTap, updates: &[TapUpdate], quotes: &[Indexed], positions: &[u32]) {
     let records = positions.iter().map(|&position| &quotes[position as usize].quote);
-    tap.offer_with_quotes(updates, &mut records.filter(|record| book_of(record).is_none()));
+    tap.offer_with_quotes(
+        updates,
+        &mut records.filter(|record| book_of(record).is_none() && notice_of(record).is_none()),
+    );
 }
 
 /// Bars skip an update without bid and ask, but still learn from it that its symbol has moved here.
@@ -166,6 +172,8 @@ pub(crate) struct Outcome {
     pub(crate) late: Vec<u32>,
     /// The positions of the duplicates.
     pub(crate) duplicates: Vec<u32>,
+    /// The number of notices among the accepted records.
+    pub(crate) notices: u64,
     pub(crate) receipts: Vec<Receipt>,
 }
 
@@ -279,7 +287,9 @@ impl Shard {
         let slots = aggregator.find_all(positions.iter().map(|&position| quotes[position as usize].quote.symbol()));
         for (&position, &slot) in positions.iter().zip(&slots) {
             let Indexed { index, quote } = &quotes[position as usize];
-            if let Some(lead) = quote.ts().and_then(|ts| clock_lead(ts, now.unix_us)) {
+            if let Some(lead) = quote.ts().and_then(|ts| clock_lead(ts, now.unix_us))
+                && notice_of(quote).is_none()
+            {
                 outcome.ahead.push((position, lead));
             }
             let whole = publications.list.checkpoint();
@@ -312,6 +322,10 @@ impl Shard {
                         }
                         tap_updates.push(aggregator.tap_update(slot));
                     }
+                }
+                Ok(Ok(Applied::Noted)) => {
+                    report.accepted += 1;
+                    outcome.notices += 1;
                 }
                 Ok(Ok(Applied::Duplicate)) => {
                     report.accepted += 1;

@@ -3,8 +3,9 @@
 pub use tickwire_feeds::unstable::describe_file;
 pub use tickwire_quotes::Auction;
 pub use tickwire_quotes::unstable::{
-    BarBody, BodyNotes, Book, BookBudget, BookFields, BookKind, BookRecord, BooksConfig, FileOptions, Level, PriceStep,
-    TableBar, ViewShape, book_of, book_quote, decode_body, decode_file, read_bar_body, rename_reserved_publishers,
+    BarBody, BodyNotes, Book, BookBudget, BookFields, BookKind, BookRecord, BooksConfig, FileOptions, Level, Notice,
+    PriceStep, Recency, TableBar, ViewShape, book_of, book_quote, decode_body, decode_file, notice_quote,
+    read_bar_body, rename_reserved_publishers, set_recency,
 };
 
 pub use crate::{
@@ -28,6 +29,7 @@ pub use crate::{
         await_folders, give_up_unloaded, has_live_bars, is_kept, limit_memory, read_live_bars, set_kept, set_read,
         set_removed, shorten_bars, unread_symbols,
     },
+    recency::RecencyMutation,
     statistics::{
         day::{TradingDay, TradingDays},
         session::{SessionState, end_of_bar},

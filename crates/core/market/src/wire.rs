@@ -25,6 +25,7 @@ use crate::{
         ForwardOrder, HandoverState,
         wire::{handover_from_wire, handover_to_wire},
     },
+    recency::wire::{decode_with_recency, encode_recency},
     trades::{
         TradeQuery,
         wire::{add_terms, queries_from_wire, trade_from_wire},
@@ -315,6 +316,7 @@ pub(crate) fn quote_to_wire(quote: &Quote, now: Moment) -> pb::Quote {
         auction: 0,
         follows_gap: false,
         book: book_of(quote).map(encode_record),
+        recency: encode_recency(quote),
     };
     if let Some(terms) = quote.trade() {
         add_terms(&mut encoded, terms);
@@ -325,6 +327,14 @@ pub(crate) fn quote_to_wire(quote: &Quote, now: Moment) -> pb::Quote {
 /// The sender has validated the quote, but its version may have weaker rules.
 #[inline(always)]
 pub(crate) fn quote_from_wire(quote: pb::Quote) -> Result<Quote, Rejection> {
+    match &quote.recency {
+        None => record_from_wire(&quote),
+        Some(recency) => decode_with_recency(&quote, recency),
+    }
+}
+
+#[inline(always)]
+pub(crate) fn fields_from_wire(quote: &pb::Quote) -> Result<QuoteFields, Rejection> {
     let number = |field, number: Option<pb::Decimal>| match number {
         None => Ok(None),
         Some(number) => decimal_from_wire(&number)
@@ -333,7 +343,7 @@ pub(crate) fn quote_from_wire(quote: pb::Quote) -> Result<Quote, Rejection> {
     };
     let is_trade = quote.action != 0;
     let has_mark = quote.has_pseq || (is_trade && !quote.publisher.is_empty());
-    let fields = QuoteFields {
+    Ok(QuoteFields {
         symbol: symbol_from_wire(&quote.symbol)?,
         bid: number(Field::Bid, quote.bid)?,
         ask: number(Field::Ask, quote.ask)?,
@@ -343,10 +353,16 @@ pub(crate) fn quote_from_wire(quote: pb::Quote) -> Result<Quote, Rejection> {
         last_size: number(Field::LastSize, quote.last_size)?,
         ts: ts_from_wire(quote.has_ts, if quote.ts_checked { quote.ts } else { unix_us_of(quote.ts) }, quote.ts_ahead),
         id: (!quote.id.is_empty() && !is_trade).then(|| quote.id.as_str().into()),
-        mark: has_mark.then(|| PublisherMark { publisher: quote.publisher.into(), pseq: quote.pseq }),
+        mark: has_mark.then(|| PublisherMark { publisher: quote.publisher.as_str().into(), pseq: quote.pseq }),
         source: Source::named(&quote.source),
-    };
-    let mut received = match is_trade {
+    })
+}
+
+/// Decodes a record without its recency.
+#[inline(always)]
+pub(crate) fn record_from_wire(quote: &pb::Quote) -> Result<Quote, Rejection> {
+    let fields = fields_from_wire(quote)?;
+    let mut received = match quote.action != 0 {
         true => trade_from_wire(
             fields,
             &quote.id,

@@ -39,6 +39,7 @@ mod routes;
 mod shard_batches;
 mod site_rules;
 mod stamp;
+mod status;
 pub mod testing;
 mod ticks;
 mod topic;

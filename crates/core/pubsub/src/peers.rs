@@ -162,6 +162,20 @@ pub trait Peers: Send + Sync + Debug {
         self.nodes().contains(node).then_some(false)
     }
 
+    /// Whether a linked node reads records that change only the status of a symbol.
+    #[doc(hidden)]
+    fn reads_notices(&self, node: &NodeId) -> bool {
+        let _ = node;
+        false
+    }
+
+    /// How much longer than usual the messages of a node are on their way now.
+    #[doc(hidden)]
+    fn delay_from(&self, node: &NodeId) -> Duration {
+        let _ = node;
+        Duration::ZERO
+    }
+
     /// Whether a linked node can keep the versions of scripts. Any other node might open their state to clients.
     fn keeps_scripts(&self, node: &NodeId) -> bool {
         let _ = node;

@@ -20,6 +20,7 @@ use crate::{
     recipients::{UpdatesBySink, bucket_of},
     reorder::Streams,
     shard_batches::ShardBatches,
+    status::LastStatus,
     wire::{self, ReceivedBroadcast},
 };
 
@@ -233,10 +234,16 @@ pub fn fill_status(pubsub: &PubSub, status: Arc<Broadcast>) {
     let mut ready = Vec::new();
     let mut streams = pubsub.relay().streams_of(&status.topic);
     let Some(generation) = pubsub.generation_of(&status.topic) else { return };
-    if streams.last_status(&status.topic) < status.stamp {
+    if streams.last_status(&status.topic).map(|last| last.stamp) < status.stamp {
         streams.receive(generation, status, now(), &mut ready);
         pubsub.dispatch(&ready);
     }
+}
+
+/// Calls `act` with the newest status of a topic from another node. No further one is delivered until it returns.
+pub fn with_last_status<T>(pubsub: &PubSub, topic: &Topic, act: impl FnOnce(LastStatus) -> T) -> T {
+    let streams = pubsub.relay().streams_of(topic);
+    act(streams.last_status(topic).unwrap_or_default())
 }
 
 #[cfg(test)]

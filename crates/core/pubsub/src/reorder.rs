@@ -22,6 +22,7 @@ use crate::{
     dense_map::{DenseMap, places_of},
     kept_value::KeptValue,
     recipients::Recipients,
+    status::LastStatus,
     unstable::BatchMutation,
 };
 
@@ -67,8 +68,8 @@ struct Stream {
     is_published_here: bool,
     /// The stamp of the newest delivered message.
     last: Option<Stamp>,
-    /// The stamp of the newest delivered status. An earlier one can still arrive from a previous owner.
-    last_status: Stamp,
+    /// The newest delivered status. An earlier one can still arrive from a previous owner.
+    last_status: LastStatus,
     /// The lowest snapshot that a join received before the first message arrived.
     floor: Option<Stamp>,
     /// The newest delivered value, and the last one of the previous epoch. The next owner may not have received that one.
@@ -232,8 +233,8 @@ impl Streams {
         stream.last.or(stream.floor)
     }
 
-    /// The stamp of the newest delivered status.
-    pub(crate) fn last_status(&self, topic: &Topic) -> Option<Stamp> {
+    /// The newest delivered status.
+    pub(crate) fn last_status(&self, topic: &Topic) -> Option<LastStatus> {
         self.by_topic.get(topic.as_bytes()).map(|stream| stream.last_status)
     }
 
@@ -330,7 +331,7 @@ impl Stream {
             Role::Snapshot if stamp.epoch > last.epoch => return Arrival::InOrder,
             Role::Snapshot => return Arrival::Stale,
             Role::Update => stamp.seq.saturating_sub(u64::from(covers)),
-            Role::Status if stamp < self.last_status => return Arrival::Stale,
+            Role::Status if stamp < self.last_status.stamp => return Arrival::Stale,
             Role::Status => stamp.seq,
         };
         let has_delivered = self.last.is_some();
@@ -348,7 +349,7 @@ impl Stream {
 
     fn deliver(&mut self, role: Role, stamp: Stamp, message: Arc<Broadcast>, out: &mut Vec<Arc<Broadcast>>) {
         if role == Role::Status {
-            self.last_status = stamp;
+            self.last_status.replace(stamp, &message);
         } else {
             self.last = Some(stamp);
             self.keep_newest(role, stamp, &message);

@@ -531,6 +531,10 @@ impl Peers for Endpoint {
         self.network.upgrade().is_some_and(|network| (network.state.lock().hands_over_sessions)(node))
     }
 
+    fn reads_notices(&self, node: &NodeId) -> bool {
+        self.knows_books(node) == Some(true)
+    }
+
     fn knows_books(&self, node: &NodeId) -> Option<bool> {
         self.knows_trades(node)
     }

@@ -11,10 +11,11 @@ pub use crate::{
     readers::resume_reader,
     recipients::{KeyedUpdate, Recipients, SubscriptionKey},
     registry::{BatchSink, attach_batch_sink, pubsub_with_batches, reads_packed_replicas, subscribe_with_key},
-    relay::fill_status,
+    relay::{fill_status, with_last_status},
     shard_batches::ShardBatches,
     site_rules::{Channel, Rules},
     stamp::{mix, tag_bytes},
+    status::{LastStatus, is_stale_status},
     ticks::{align_ticks, ticks_every},
 };
 

@@ -3,7 +3,7 @@
 use smol_str::SmolStr;
 use tickwire_pubsub::TraceContext;
 
-use crate::{Quote, Rejection, decode::notes::UnreadKeys};
+use crate::{Quote, Rejection, decode::notes::UnreadKeys, quote::notice_of};
 
 /// A quote and its index in the publisher's batch.
 #[derive(Debug, Clone)]
@@ -24,12 +24,24 @@ pub struct BatchParts {
     pub rejected: Vec<Rejected>,
     /// The name from [`Batch::published_by`].
     pub publisher: Option<SmolStr>,
+    /// The notices in order. One about an invalid record has the index of that record.
+    #[doc(hidden)]
+    pub notices: Vec<Indexed>,
 }
 
 impl From<Batch> for BatchParts {
     #[inline]
     fn from(batch: Batch) -> Self {
-        Self { quotes: batch.quotes, rejected: batch.rejected, publisher: batch.publisher }
+        Self { quotes: batch.quotes, rejected: batch.rejected, publisher: batch.publisher, notices: batch.notices }
+    }
+}
+
+/// Puts the notices of a batch in their places among its quotes.
+#[inline]
+pub fn insert_notices(quotes: &mut Vec<Indexed>, notices: Vec<Indexed>) {
+    if !notices.is_empty() {
+        quotes.extend(notices);
+        quotes.sort_by_key(|record| record.index);
     }
 }
 
@@ -38,6 +50,7 @@ impl From<Batch> for BatchParts {
 pub struct Batch {
     pub(crate) quotes: Vec<Indexed>,
     pub(crate) rejected: Vec<Rejected>,
+    pub(crate) notices: Vec<Indexed>,
     len: u32,
     pub(crate) unread: UnreadKeys,
     publisher: Option<SmolStr>,
@@ -75,8 +88,19 @@ impl Batch {
         let index = self.len;
         self.len += 1;
         match quote {
-            Ok(quote) => self.quotes.push(Indexed { index, quote }),
+            Ok(quote) => {
+                let list = if notice_of(&quote).is_some() { &mut self.notices } else { &mut self.quotes };
+                list.push(Indexed { index, quote });
+            }
             Err(rejection) => self.rejected.push(Rejected { index, rejection }),
+        }
+    }
+
+    /// Adds the notice about the last record, if that was rejected.
+    #[inline]
+    pub(crate) fn note_refusal(&mut self, notice: impl FnOnce(&Rejection) -> Option<Quote>) {
+        if let Some(Rejected { index, rejection }) = self.rejected.last().filter(|last| last.index + 1 == self.len) {
+            self.notices.extend(notice(rejection).map(|quote| Indexed { index: *index, quote }));
         }
     }
 

@@ -334,8 +334,17 @@ pub fn book_of(quote: &Quote) -> Option<&BookRecord> {
 /// A notice in the form in which it travels among quotes.
 #[must_use]
 pub fn notice_quote(symbol: Symbol, ts: Option<i64>, notice: Notice) -> Quote {
-    let extras = Some(Arc::new(Extras { notice: Some(notice), ..Extras::default() }));
-    Quote { symbol, sides: None, last: None, ts, id: None, mark: None, source: None, trade: None, extras }
+    identified_notice(QuoteFields { ts, ..QuoteFields::new(symbol) }, notice, None)
+}
+
+/// A notice with the symbol, time, id and mark of a record, by which the owner recognises an old or repeated one.
+#[must_use]
+pub fn identified_notice(fields: QuoteFields, notice: Notice, book: Option<BookRecord>) -> Quote {
+    let QuoteFields { symbol, ts, id, mark, .. } = fields;
+    let id = id.filter(|id| mark_fits(id));
+    let mark = mark.filter(|mark| mark_fits(&mark.publisher));
+    let extras = Some(Arc::new(Extras { notice: Some(notice), book, ..Extras::default() }));
+    Quote { symbol, sides: None, last: None, ts, id, mark, source: None, trade: None, extras }
 }
 
 /// The notice, if this record is one.

@@ -13,6 +13,14 @@ pub struct Recency {
     pub is_stale: bool,
 }
 
+impl Recency {
+    /// Whether the value of the record is stale when it arrives.
+    #[must_use]
+    pub fn is_late(self, stale_after: Duration) -> bool {
+        self.is_stale || self.delay >= stale_after
+    }
+}
+
 /// A statement about the current value of a symbol. It changes the status, and never the value.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Notice {
@@ -25,4 +33,13 @@ pub enum Notice {
     },
     /// The source of the ticker has failed. It has no effect if the value has a later time than the notice.
     Stale,
+    /// A record was refused for one of its numbers. The ticker is stale until valid prices replace the parts that the record had.
+    Refused {
+        /// Whether the record had a bid or an ask.
+        has_sides: bool,
+        /// Whether it had a last price.
+        has_last: bool,
+    },
+    /// A book record was malformed. The notice carries an empty book record with its publisher and its number.
+    BookRefused,
 }

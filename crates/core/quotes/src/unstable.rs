@@ -5,6 +5,7 @@ pub use crate::table::bars::{
     BarBody, BarColumns, BarFile, BarOptions, BarTable, BarTableError, BarTimes, TableBar, read_bar_body,
 };
 pub use crate::{
+    batch::insert_notices,
     book::{
         Book, DeltaPlace,
         budget::{BookBudget, BooksConfig, Reservation},
@@ -15,13 +16,14 @@ pub use crate::{
     decode::{
         csv::{decode_body, decode_file},
         notes::BodyNotes,
+        refused::refusal_notice,
     },
     mapping::{
         fields::{FieldError, Fields, check_paths},
         filter::{Filter, match_pattern},
         message::{JsonMessage, json_elements, json_text},
     },
-    quote::{book_of, book_quote, mark_gap, notice_of, notice_quote, recency_of, set_recency},
+    quote::{book_of, book_quote, identified_notice, mark_gap, notice_of, notice_quote, recency_of, set_recency},
     recency::{Notice, Recency},
     reserved_publishers::rename_reserved_publishers,
     table::{

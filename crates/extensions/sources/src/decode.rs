@@ -11,7 +11,7 @@ use tickwire_quotes::{
     decode::{BodyError, decode_csv, decode_json, decode_ndjson, decode_publish},
     internal::{BatchParts, Indexed, identify},
     text::{split_lines, to_utf8, without_padding},
-    unstable::{Filter, json_elements},
+    unstable::{Filter, insert_notices, json_elements},
 };
 
 use crate::{Fields, Format};
@@ -64,13 +64,13 @@ pub(crate) struct Decoder {
 }
 
 impl Decoder {
-    /// Appends the valid quotes of a record.
+    /// Appends the valid quotes of a record, and the notices about its invalid ones.
     pub(crate) fn decode(&self, record: &Record, quotes: &mut VecDeque<Quote>) -> Option<Fault> {
         // Kafka marks a removed key like this.
         if record.value.is_empty() {
             return None;
         }
-        let BatchParts { quotes: valid, rejected, .. } = match self.batch(record) {
+        let BatchParts { quotes: mut valid, rejected, notices, .. } = match self.batch(record) {
             Ok(batch) => batch.into(),
             Err(error) => return Some(self.with_advice(Fault::of_record(&error), record)),
         };
@@ -78,6 +78,7 @@ impl Decoder {
             let cure = "the record is a row that a sink has made from this partition; give the sink another topic";
             return Some(Fault { places: Vec::new(), ..Fault::of_quote(0, &Rejection::InvalidMark(cure)) });
         }
+        insert_notices(&mut valid, notices);
         let id = record.id.as_deref().filter(|_| self.uses_message_ids);
         for Indexed { index, mut quote } in valid {
             let mark = PublisherMark { publisher: self.publisher.clone(), pseq: first_pseq(record) | u64::from(index) };

@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use tickwire_quotes::unstable::recency_of;
+
 use super::{Aggregator, Applied, Slot, SymbolState};
 use crate::{
     Moment, Quote, State,
@@ -19,9 +21,10 @@ impl SymbolState {
         (is_stale || now.since(self.accepted) + age >= stale_after).then(|| self.accepted.before(age).unix_us)
     }
 
-    /// The age that clients get. A computed value that is stale has the age of its oldest input.
+    /// The age that clients get. It includes the delay of a late value. A computed value that is stale has the age of its oldest input.
     pub(super) fn age(&self, now: Moment) -> Duration {
-        let inputs = (self.status.state == State::Stale).then(|| self.marks.input_age()).flatten();
+        let inputs =
+            self.marks.input_age().filter(|_| self.status.state == State::Stale || self.marks.recency().is_some());
         now.since(self.accepted) + inputs.map_or(Duration::ZERO, |inputs| inputs.age)
     }
 
@@ -42,10 +45,11 @@ impl Aggregator {
         &mut self,
         slot: u32,
         quote: &Quote,
-        terms: ComputedTerms,
+        mut terms: ComputedTerms,
         now: Moment,
         out: &mut Publications<'_>,
     ) -> Applied {
+        terms.inputs.age += recency_of(quote).delay;
         let stale_after = self.config.stale_after;
         let state = &mut self.symbols[slot as usize];
         let Some(mark) = quote.mark().filter(|mark| !state.marks.covers(mark)) else { return Applied::Duplicate };

@@ -12,7 +12,7 @@ use hashbrown::HashSet;
 use tickwire_faults::{Mutation, mutated};
 use tickwire_pubsub::{Epoch, MemberState, NodeId, Stamp, View, unstable::Recipients};
 
-use super::{Aggregator, SymbolState, attraction::Destination};
+use super::{Aggregator, SymbolState, attraction::Destination, recency::SWEEPS_AFTER_HANDOVER};
 use crate::{
     Moment, State, Status, Symbol, TakeoverMutation, TradeMutation,
     books::BookMutation,
@@ -406,6 +406,8 @@ impl Aggregator {
                     if replica.accepted.since(state.accepted).is_zero() { state.accepted } else { replica.accepted };
                 let value = replica.value.with_later_trade(&state.value);
                 state.sides_us = value.sides_us(accepted.unix_us);
+                state.accepted = accepted;
+                state.announce_late_update(now, self.config.stale_after, out);
                 self.stamp(slot, value, None, accepted, out);
                 // An old value does not make the symbol live.
                 if now.since(accepted) < self.config.stale_after {
@@ -632,6 +634,7 @@ impl Aggregator {
             marks: newest.marks,
             has_partition_trades: false,
             is_interleaved: false,
+            sweeps_until_repeat: SWEEPS_AFTER_HANDOVER,
             quote_ts: None,
             accepted: newest.accepted,
             sides_us: (status.state == State::Stale).then_some(status.since_us),

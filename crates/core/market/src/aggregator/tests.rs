@@ -37,6 +37,7 @@ impl Bench {
         match applied {
             Ok(Applied::Stamped(_) | Applied::StampedWithoutBar(_) | Applied::Traded(_)) => "stamped".to_owned(),
             Ok(Applied::Booked(_)) => "booked".to_owned(),
+            Ok(Applied::Noted) => "noted".to_owned(),
             Ok(Applied::Duplicate) => "duplicate".to_owned(),
             Ok(Applied::Remote(owner)) => owner.to_string(),
             Err(rejection) => rejection.code().to_owned(),

@@ -25,7 +25,7 @@ impl Aggregator {
             }
             Ok(Applied::Duplicate) => self.add_repeated(quote, now, ticks),
             Err(rejection) if is_overtaken(rejection) => log_dropped(quote, now, ticks),
-            Ok(Applied::Remote(_) | Applied::Booked(_)) | Err(_) => {}
+            Ok(Applied::Remote(_) | Applied::Booked(_) | Applied::Noted) | Err(_) => {}
         }
     }
 

@@ -4,7 +4,7 @@ use smallvec::SmallVec;
 use tickwire_faults::mutated;
 use tickwire_pubsub::Topic;
 
-use super::{Aggregator, Applied, Slot, SymbolState};
+use super::{Aggregator, Applied, Slot, SymbolState, recency::Parts};
 use crate::{
     Moment, Quote, Rejection, Sides, Symbol, TapTrades, TapUpdate, TradeAction, TradeChange, TradeMutation, TradePage,
     TradeTerms, TradesConfig,
@@ -81,6 +81,15 @@ impl Aggregator {
             && last
                 .is_some_and(|(_, ts)| state.value.last_ts().is_some_and(|shown| ts < shown && shown <= now.unix_us));
         if booking.is_last_changed && !is_overtaken {
+            if state.needs_recency_of(quote) {
+                state.take_recency(
+                    quote,
+                    Parts { has_sides: false, has_last: true },
+                    now,
+                    self.config.stale_after,
+                    out,
+                );
+            }
             state.value.set_last(last, quote.source());
             traded.changed_after = Some(state.stamp.seq);
         }

@@ -7,7 +7,8 @@ use smol_str::SmolStr;
 use tickwire_faults::mutated;
 use tickwire_pubsub::{Epoch, Stamp};
 use tickwire_quotes::unstable::{
-    Book, BookBudget, BookKind, BookRecord, DeltaPlace, Level, Reservation, ViewShape, book_of, book_quote,
+    Book, BookBudget, BookKind, BookRecord, DeltaPlace, Level, Recency, Reservation, ViewShape, book_of, book_quote,
+    recency_of, set_recency,
 };
 
 use super::{
@@ -17,7 +18,7 @@ use super::{
 };
 use crate::{
     MarketConfig, Moment, OutOfOrder, PublisherMark, Quote, QuoteFields, Rejection, Source, Symbol,
-    partitions::is_of_partition,
+    partitions::is_of_partition, recency::RecencyMutation,
 };
 
 /// After this time without a record, another publisher may take the book, and that of a feed is stale.
@@ -61,6 +62,10 @@ pub(crate) struct OwnedBook {
     /// Only a snapshot ends it.
     stale: Option<StaleReason>,
     last_record: Moment,
+    /// That of the last record.
+    recency: Recency,
+    /// Whether a malformed record is missing. The publisher can still send a corrected one.
+    lacks_record: bool,
     /// The time of the last change, made unique. A counter would repeat its values if the book is lost within an epoch.
     version: u64,
 }
@@ -96,6 +101,8 @@ impl OwnedBook {
             source: quote.source(),
             ts: quote.ts(),
             stale: None,
+            recency: recency_of(quote),
+            lacks_record: false,
             last_record: record_time(arrival),
             version: next_version(replaced.map_or(0, |book| book.version), now),
         })
@@ -103,17 +110,17 @@ impl OwnedBook {
 
     fn apply(&mut self, arrival: Arrival<'_>) -> Result<Effect, Rejection> {
         let Arrival { quote, record, now, config, .. } = arrival;
-        let is_live = self.stale_reason(now, config.stale_after).is_none();
+        let is_followed = self.interruption(now, config.stale_after).is_none();
         let is_own = self.publisher == record.fields().publisher || mutated(BookMutation::PublishersMixed);
-        if !is_own && is_live && self.silence(now) < PUBLISHER_TIMEOUT {
+        if !is_own && is_followed && self.silence(now) < PUBLISHER_TIMEOUT && !self.yields_to(arrival) {
             return Err(refusal::taken());
         }
-        if is_live && self.is_retry(quote) {
+        if is_followed && self.is_retry(quote) {
             return Ok(Effect::Duplicate);
         }
         match record.fields().kind {
             BookKind::Snapshot => {
-                if is_live && config.out_of_order == OutOfOrder::Reject {
+                if is_followed && config.out_of_order == OutOfOrder::Reject {
                     self.check_order(quote)?;
                 }
                 *self = Self::new(arrival, Some(self)).inspect_err(|_| self.stale = Some(StaleReason::Gap))?;
@@ -124,6 +131,22 @@ impl OwnedBook {
             BookKind::Stale => {}
         }
         Ok(Effect::Applied)
+    }
+
+    /// Whether another publisher may take a book whose records still arrive. It must be clearly faster, so that two late ones do not take turns.
+    fn yields_to(&self, Arrival { quote, now, config, .. }: Arrival<'_>) -> bool {
+        let is_faster = !recency_of(quote).is_late(config.stale_after / 2);
+        self.lacks_record || (self.is_late(now, config.stale_after) && is_faster)
+    }
+
+    /// Makes the book stale if a malformed record is from its publisher, and is not an old one.
+    pub(crate) fn note_refusal(&mut self, notice: &Quote) {
+        let Some(refused) = book_of(notice).map(BookRecord::fields) else { return };
+        let is_old = match refused.seq.zip(self.levels.seq()) {
+            Some((seen, current)) => seen <= current,
+            None => self.check_order(notice).is_err(),
+        };
+        self.lacks_record |= refused.publisher == self.publisher && !is_old && !self.is_retry(notice);
     }
 
     /// A record with a later time is new whatever its mark says, because a broker can use its offsets again.
@@ -160,6 +183,7 @@ impl OwnedBook {
             _ => self.change(arrival)?,
         }
         self.last_record = record_time(arrival);
+        self.recency = recency_of(arrival.quote);
         self.mark = arrival.quote.mark().cloned();
         Ok(Effect::Applied)
     }
@@ -185,6 +209,7 @@ impl OwnedBook {
             return Err(refusal::full());
         }
         self.levels.apply(record);
+        self.lacks_record = false;
         self.memory.resize(bytes_of(&self.levels));
         self.ts = quote.ts();
         self.version = next_version(self.version, now);
@@ -197,6 +222,16 @@ impl OwnedBook {
     }
 
     pub(crate) fn stale_reason(&self, now: Moment, stale_after: Duration) -> Option<StaleReason> {
+        let late = self.is_late(now, stale_after).then_some(StaleReason::Late);
+        self.interruption(now, stale_after).or(self.lacks_record.then_some(StaleReason::Gap)).or(late)
+    }
+
+    fn is_late(&self, now: Moment, stale_after: Duration) -> bool {
+        self.recency != Recency::default() && self.recency.is_late(stale_after.saturating_sub(self.silence(now)))
+    }
+
+    /// Why the book no longer follows its publisher.
+    fn interruption(&self, now: Moment, stale_after: Duration) -> Option<StaleReason> {
         let is_of_feed = self.publisher.as_ref().is_some_and(|name| name.starts_with(BookRecord::FEED_PREFIX));
         let timeout = if is_of_feed { stale_after.min(PUBLISHER_TIMEOUT) } else { stale_after };
         let is_silent = self.silence(now) >= timeout && !mutated(BookMutation::LiveInSilence);
@@ -211,7 +246,12 @@ impl OwnedBook {
     pub(crate) fn read(&self, query: &BookQuery, epoch: Epoch, now: Moment, stale_after: Duration) -> BookReading {
         let version = Stamp { epoch, seq: self.version };
         let view = if query.known == Some(version) { Bytes::new() } else { self.view(query.shape) };
-        BookReading { version, view, stale: self.stale_reason(now, stale_after), age: self.silence(now) }
+        BookReading {
+            version,
+            view,
+            stale: self.stale_reason(now, stale_after),
+            age: self.silence(now) + self.recency.delay,
+        }
     }
 
     fn view(&self, shape: ViewShape) -> Bytes {
@@ -227,8 +267,12 @@ impl OwnedBook {
 
     pub(crate) fn hand_over(self, symbol: Symbol) -> Option<HandedBook> {
         let fields = QuoteFields { ts: self.ts, mark: self.mark, source: self.source, ..QuoteFields::new(symbol) };
-        let snapshot = book_quote(fields, self.levels.snapshot(self.publisher)).ok()?;
-        let stale = self.stale.filter(|_| !mutated(BookMutation::StalenessNotHandedOver));
+        let mut snapshot = book_quote(fields, self.levels.snapshot(self.publisher)).ok()?;
+        if !mutated(RecencyMutation::DelayOfBookNotHandedOver) {
+            set_recency(&mut snapshot, self.recency);
+        }
+        let stale = self.stale.or(self.lacks_record.then_some(StaleReason::Gap));
+        let stale = stale.filter(|_| !mutated(BookMutation::StalenessNotHandedOver));
         let handed = HandedBook { snapshot, stale, last_record: self.last_record, version: self.version };
         (!mutated(BookMutation::BookNotHandedOver)).then_some(handed)
     }

@@ -17,6 +17,8 @@ pub enum StaleReason {
     Source,
     /// No new record has arrived for too long.
     Silent,
+    /// The records arrive too long after their time at the venue.
+    Late,
     /// The owner has no book.
     NoBook,
     /// The owner does not answer.
@@ -24,7 +26,8 @@ pub enum StaleReason {
 }
 
 impl StaleReason {
-    pub(super) const ALL: [Self; 5] = [Self::Gap, Self::Source, Self::Silent, Self::NoBook, Self::Unreachable];
+    pub(super) const ALL: [Self; 6] =
+        [Self::Gap, Self::Source, Self::Silent, Self::Late, Self::NoBook, Self::Unreachable];
 
     /// Its name in views.
     #[must_use]
@@ -33,6 +36,7 @@ impl StaleReason {
             Self::Gap => "gap",
             Self::Source => "source",
             Self::Silent => "silent",
+            Self::Late => "late",
             Self::NoBook => "no_book",
             Self::Unreachable => "unreachable",
         }
@@ -74,6 +78,6 @@ pub struct BookReading {
     /// The members of the JSON object, without symbol and status. Empty if the reader has this version.
     pub(super) view: Bytes,
     pub(super) stale: Option<StaleReason>,
-    /// The time since the last record.
+    /// The time since the last record, with its delay.
     pub(super) age: Duration,
 }

@@ -17,7 +17,7 @@ use tickwire_pubsub::{
     Epoch, Lane, MemberState, NodeId, Part, RequestError, Role, SendError, Stamp, Topic, View,
     metrics::skipped_message, unstable::reads_packed_replicas, wire::WireError,
 };
-use tickwire_quotes::internal::BatchParts;
+use tickwire_quotes::{internal::BatchParts, unstable::insert_notices};
 use tokio::sync::Notify;
 
 use super::{Market, derived::DerivedTransfer, listing::MovedSymbols};
@@ -638,7 +638,9 @@ impl Market {
         order: ForwardOrder,
         room: u32,
     ) -> (FullReport, Vec<Receipt>) {
-        let BatchParts { mut quotes, rejected, .. } = batch.into();
+        let BatchParts { mut quotes, rejected, notices, .. } = batch.into();
+        insert_notices(&mut quotes, notices);
+        self.add_link_delay(from, &mut quotes);
         let mut report = FullReport { rejected, ..FullReport::default() };
         if self.0.publisher.pubsub.admit().is_err() || self.0.peer_state.is_resyncing() {
             quotes.iter().for_each(|quote| report.reject(quote.index, Rejection::Busy));

@@ -15,7 +15,7 @@ use tickwire_quotes::internal::Indexed;
 use tokio::sync::{Notify, oneshot};
 use tokio_util::sync::CancellationToken;
 
-use super::{Market, count_rejected, partitions::OpenBatches, sorted};
+use super::{Market, count_rejected, partitions::OpenBatches, recency::is_notice, sorted};
 use crate::{
     Moment, Rejected, Rejection, Symbol,
     aggregator::Aggregator,
@@ -201,14 +201,15 @@ impl Market {
         unclaimed: Vec<Symbol>,
         since: Instant,
     ) -> PartialReport {
-        let unsupported = self.reject_unsupported_books(owner, &mut quotes);
+        let mut unsupported = self.reject_unsupported_notices(owner, &mut quotes);
+        unsupported.extend(self.reject_unsupported_books(owner, &mut quotes));
         let in_flight = buffer.start_request(owner);
         let now = self.0.publisher.clock.now();
         let encoded = if quotes.len() == encoded_quotes { encoded } else { EncodedForward::new(quotes.iter(), now) };
         let request = encoded.finish(buffer.order_of(&in_flight), self.room(now.instant));
         let answer =
             self.0.publisher.peers.request(owner, Lane::Ingest, Part::Market, request, self.0.config.owner_timeout);
-        metrics::forwarded(quotes.len());
+        metrics::forwarded(quotes.iter().filter(|record| !is_notice(record)).count());
         unclaimed.iter().for_each(|symbol| buffer.sent_unclaimed(symbol, &in_flight));
         let pending = PendingForward { market: self.clone(), in_flight, unclaimed };
         Box::pin(async move {
@@ -368,9 +369,10 @@ impl PendingForward {
             Err(RequestError::Full) => Rejection::Busy,
             Err(RequestError::Unreachable | RequestError::Timeout) => Rejection::OwnerUnreachable,
         };
-        let rejected = quotes.iter().map(|quote| Rejected { index: quote.index, rejection: reason.clone() });
-        let rejected: Vec<_> = rejected.collect();
+        let reject = |record: &Indexed| Rejected { index: record.index, rejection: reason.clone() };
+        let mut rejected: Vec<_> = quotes.iter().filter(|record| !is_notice(record)).map(reject).collect();
         count_rejected(&rejected);
+        rejected.extend(quotes.iter().filter(|record| is_notice(record)).map(reject));
         (FullReport { rejected, ..FullReport::default() }, Vec::new())
     }
 

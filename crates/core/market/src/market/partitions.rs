@@ -9,7 +9,10 @@ use parking_lot::Mutex;
 use slab::Slab;
 use smol_str::SmolStr;
 use tickwire_pubsub::NodeId;
-use tickwire_quotes::{internal::Indexed, unstable::book_of};
+use tickwire_quotes::{
+    internal::Indexed,
+    unstable::{book_of, notice_of},
+};
 
 use super::Market;
 use crate::{Batch, IngestReport, Quote, Rejected, is_overtaken, partitions::unstamped_ticks};
@@ -64,8 +67,12 @@ impl OpenBatches {
 
     #[inline(never)]
     fn note_receiver(&self, node: &NodeId, quotes: &[Indexed], rejected: &[Rejected]) {
-        let mut marks: Vec<_> =
-            quotes.iter().map(|Indexed { quote, .. }| quote.mark().filter(|_| book_of(quote).is_none())).collect();
+        let mut marks: Vec<_> = quotes
+            .iter()
+            .map(|Indexed { quote, .. }| {
+                quote.mark().filter(|_| book_of(quote).is_none() && notice_of(quote).is_none())
+            })
+            .collect();
         for refused in rejected.iter().filter(|rejected| !is_overtaken(&rejected.rejection)) {
             marks[refused.index as usize] = None;
         }

@@ -3,13 +3,16 @@
 use std::{sync::Arc, time::Duration};
 
 use tickwire_faults::{Mutation, mutated};
-use tickwire_pubsub::{Broadcast, Epoch, Lane, NodeId, Part, Role, Stamp, unstable::fill_status};
+use tickwire_pubsub::{
+    Broadcast, Epoch, Lane, NodeId, Part, Role, Stamp,
+    unstable::{LastStatus, fill_status, with_last_status},
+};
 
 use super::Market;
 use crate::{
     JoinSnapshot, Resume, Since, State, Status, Symbol, metrics,
     ownership::{Owner, SymbolReplica, wire::encode_replicas},
-    unstable::OwnerMutation,
+    unstable::{OwnerMutation, RecencyMutation},
     wire::{self, SnapshotResponse},
 };
 
@@ -210,6 +213,7 @@ impl Market {
                 return true;
             }
         }
+        let known_status = with_status.then(|| with_last_status(pubsub, &topic, |last| last));
         let (mut at, mut asked) = self.request_missing(symbol).await;
         if let SnapshotOutcome::Snapshot(JoinSnapshot { floor: Some(floor), .. }) = asked
             && at.is_none_or(|at| at.epoch != floor.epoch)
@@ -220,7 +224,7 @@ impl Market {
         }
         match asked {
             SnapshotOutcome::Snapshot(snapshot) => {
-                self.deliver_missing(symbol, at, snapshot, with_status);
+                self.deliver_missing(symbol, at, snapshot, known_status);
                 true
             }
             SnapshotOutcome::UnknownSymbol | SnapshotOutcome::Timeout => {
@@ -231,8 +235,15 @@ impl Market {
         }
     }
 
-    /// Sends the missed updates after `at` to the clients of this node. `with_status` sends the value and its status even without a gap.
-    fn deliver_missing(&self, symbol: &Symbol, at: Option<Stamp>, mut snapshot: JoinSnapshot, with_status: bool) {
+    /// Sends the missed updates after `at` to the clients of this node. With the status that this node knew before its request, it sends the
+    /// value and its status even without a gap.
+    fn deliver_missing(
+        &self,
+        symbol: &Symbol,
+        at: Option<Stamp>,
+        mut snapshot: JoinSnapshot,
+        known_status: Option<LastStatus>,
+    ) {
         let (topic, pubsub) = (symbol.ticker_topic(), &self.0.publisher.pubsub);
         let (found, is_healed) = self.missing_messages(symbol, at, &snapshot);
         metrics::gap(is_healed);
@@ -240,15 +251,21 @@ impl Market {
         if snapshot.has_no_owner() {
             // The clients stay stale until a node claims the symbol.
             self.joined_without_owner(symbol);
-        } else if with_status {
+        } else if let Some(known) = known_status {
             let now = self.0.publisher.clock.now();
-            if pubsub.position(&topic) > snapshot.floor {
-                // An update that arrived during the request has made the value live, and its status `ok` may have arrived as well.
-                snapshot.status = Status { state: State::Ok, since_us: now.unix_us };
-            }
+            let assumes_live =
+                mutated(RecencyMutation::NewerUpdateTakenForLive) && pubsub.position(&topic) > snapshot.floor;
             // Clients that joined while no owner answered may have no value yet.
             (snapshot.resume, snapshot.missed) = (Resume::NotAsked, Vec::new());
-            self.send_snapshot_and_status(symbol, &snapshot, now);
+            with_last_status(pubsub, &topic, |last| {
+                // A status that has arrived during the request is newer than the snapshot, or a newer one follows it.
+                let has_arrived = last != known && Some(last.stamp) >= snapshot.floor;
+                let state = if last.is_stale && !assumes_live { State::Stale } else { State::Ok };
+                if has_arrived && state != snapshot.status.state {
+                    snapshot.status = Status { state, since_us: now.unix_us };
+                }
+                self.send_snapshot_and_status(symbol, &snapshot, now);
+            });
         } else if let Some(floor) = snapshot.floor.filter(|_| !mutated(OwnerMutation::StatusOfGapLost))
             && at.is_some_and(|at| at.epoch == floor.epoch && at < floor)
         {

@@ -11,7 +11,7 @@ use tickwire_faults::{Mutation, mutated};
 use tickwire_pubsub::{Epoch, EpochClock, MemberState, NodeId, View, unstable::DenseMap};
 
 use super::{Claim, ClaimMessage, Forgotten, SymbolReplica};
-use crate::{Moment, Symbol};
+use crate::{Moment, Symbol, recency::RecencyMutation};
 
 /// How long a node keeps its replicas after another node should have them. That node may end before the owner learns about it, and then the owner would
 /// send no new replica.
@@ -159,7 +159,7 @@ impl Directory {
     }
 
     /// Stores a replica unless a newer one is stored. Returns whether it was stored.
-    pub(crate) fn keep_replica(&mut self, replica: SymbolReplica) -> bool {
+    pub(crate) fn keep_replica(&mut self, mut replica: SymbolReplica) -> bool {
         let is_newer = |kept: &SymbolReplica| replica.replaces(kept) && !mutated(Mutation::FirstCopyStays);
         match self.replicas.get_mut(&replica.symbol) {
             // The first replica of an owner can overtake its claim, which this node answers with the saved trades.
@@ -171,7 +171,12 @@ impl Directory {
             {
                 return false;
             }
-            Some(kept) if is_newer(kept) => *kept = replica,
+            Some(kept) if is_newer(kept) => {
+                if !mutated(RecencyMutation::RecencyOfReplicaLost) {
+                    replica.marks.inherit_recency(&kept.marks);
+                }
+                *kept = replica;
+            }
             Some(_) => return false,
             None => drop(self.replicas.insert(replica.symbol.clone(), replica)),
         }

@@ -74,7 +74,8 @@ impl SymbolReplica {
     /// Whether this replica is newer than another one. Within an epoch the sequence number decides, whatever the publisher's clock says.
     pub(crate) fn replaces(&self, other: &Self) -> bool {
         if self.stamp.epoch == other.stamp.epoch {
-            self.stamp.seq > other.stamp.seq
+            let revisions = || self.marks.recency_revision().cmp(&other.marks.recency_revision());
+            self.stamp.seq.cmp(&other.stamp.seq).then_with(revisions).is_gt()
         } else {
             self.freshness().is_newer_than(&other.freshness())
         }
@@ -102,13 +103,13 @@ pub(crate) struct HandoverState {
 impl HandoverState {
     /// The newest value, if there is one.
     pub(crate) fn latest(&self, now: Moment) -> Option<Latest> {
-        let SymbolReplica { symbol, stamp, value, accepted, .. } = &self.newest;
+        let SymbolReplica { symbol, stamp, value, accepted, marks, .. } = &self.newest;
         value.is_known.then(|| Latest {
             symbol: symbol.clone(),
             quote: value.to_json(symbol, stamp.seq, &stamp.epoch.tag()),
             stamp: *stamp,
             status: self.status,
-            age: now.since(*accepted),
+            age: now.since(*accepted) + marks.recency().unwrap_or_default().delay,
         })
     }
 }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use tokio::time::Instant;
 
 use super::UpdateThrottle;
-use crate::{Broadcast, Cursor, Delivery, Epoch, Role, Stamp, Subscription, Topic, Track};
+use crate::{Broadcast, Cursor, Delivery, Epoch, Role, Stamp, Subscription, Topic, Track, status::is_stale_status};
 
 /// The newest messages of a topic, and its readers.
 ///
@@ -24,6 +24,8 @@ pub(super) struct LocalTopic {
     snapshot: Option<NewestMessage>,
     update: Option<NewestMessage>,
     status: Option<NewestMessage>,
+    /// The status with which the value has become stale. Readers get it before the updates that have followed it.
+    first_stale: Option<Box<NewestMessage>>,
 }
 
 /// The position of a reader in a topic.
@@ -43,6 +45,7 @@ pub(super) struct TopicReader {
 }
 
 /// The newest message of a role.
+#[derive(Clone)]
 struct NewestMessage {
     message: Arc<Broadcast>,
     stamp: Stamp,
@@ -65,6 +68,7 @@ impl LocalTopic {
             snapshot: None,
             update: None,
             status: None,
+            first_stale: None,
         }
     }
 
@@ -118,6 +122,7 @@ impl LocalTopic {
             Role::Snapshot => {
                 let Some(number) = self.restart(stamp) else { return false };
                 (self.update, self.status) = (None, None);
+                self.first_stale = None;
                 number
             }
             Role::Status if self.track.follows(stamp.epoch) => self.track.newest(),
@@ -130,7 +135,11 @@ impl LocalTopic {
         match role {
             Role::Update => self.update = Some(newest),
             Role::Snapshot => self.snapshot = Some(newest),
-            Role::Status => self.status = Some(newest),
+            Role::Status => {
+                let first = self.first_stale.take().filter(|first| first.stamp.epoch == stamp.epoch);
+                self.first_stale = is_stale_status(message).then(|| first.unwrap_or_else(|| Box::new(newest.clone())));
+                self.status = Some(newest);
+            }
         }
         true
     }
@@ -227,6 +236,14 @@ impl LocalTopic {
         if let Some(newest) = self.update.as_ref().filter(|newest| newest.is_unread_by(Role::Update, reader)) {
             if let Some(due) = throttle.and_then(|throttle| throttle.try_send(reader.slot, now)) {
                 return Some(due);
+            }
+            if let Some(stale) = &self.first_stale
+                && stale.version < newest.version
+                && stale.stamp.epoch == newest.stamp.epoch
+                && stale.is_unread_by(Role::Status, reader)
+            {
+                reader.seen_version = stale.version;
+                into.push(stale.delivery(1));
             }
             let n = reader.cursor.write(newest.number);
             if newest.epoch_number != reader.epoch_number {

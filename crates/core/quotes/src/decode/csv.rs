@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use tickwire_timing::unstable::Throttle;
 
-use super::{BodyError, notes::BodyNotes, push};
+use super::{BodyError, notes::BodyNotes, push, refused::refused_field};
 use crate::{
     Batch, Decimal, Quote, Rejected, Rejection, Symbol,
     batch::Indexed,
@@ -13,6 +13,7 @@ use crate::{
         cells::Delimiter,
         reader::{FileOptions, TableReader},
         records::{ANY_DELIMITER, split_records},
+        refused::RefusedRows,
     },
     text::{to_utf8, without_padding},
 };
@@ -37,9 +38,13 @@ pub fn decode_body(body: &[u8], quotes_max: usize) -> Result<(Batch, BodyNotes),
     let first_lines: Vec<_> = split_records(body, ANY_DELIMITER).take(FIRST_LINES).collect();
     let mut table = Table::with_header(&first_lines).map_err(|error| BodyError::Malformed(error.to_string()))?;
     warn_about(table.ignored());
-    let (batch, mut notes) =
-        decode_rows(body, &[table.delimiter()], quotes_max, |line, record| table.parse_into(line, record))?;
+    let delimiters = [table.delimiter()];
+    let (mut batch, mut notes) =
+        decode_rows(body, &delimiters, quotes_max, |line, record| table.parse_into(line, record))?;
     notes.warnings.extend(std::iter::from_fn(|| table.next_warning()));
+    if !batch.rejected.is_empty() {
+        add_notices(&mut batch, &notes, split_records(body, &delimiters), RefusedRows::new(table.into(), None));
+    }
     Ok((without_total(batch), notes))
 }
 
@@ -65,13 +70,16 @@ pub fn decode_file(body: &[u8], quotes_max: usize, options: &FileOptions) -> Res
         (false, None, None) => return Err(refused("the table has no column with symbols; add the parameter symbol")),
         (false, Some(symbol), _) | (false, None, Some(symbol)) => Some(symbol),
     };
-    let (batch, mut notes) = decode_rows(body, ANY_DELIMITER, quotes_max, |line, record| {
+    let (mut batch, mut notes) = decode_rows(body, ANY_DELIMITER, quotes_max, |line, record| {
         let Some(read) = reader.read(line)? else { return Ok(false) };
         *record = read;
         record.row.symbol = record.row.symbol.take().or_else(|| symbol.cloned());
         Ok(true)
     })?;
     notes.warnings.extend(std::iter::from_fn(|| reader.next_warning()));
+    if !batch.rejected.is_empty() {
+        add_notices(&mut batch, &notes, split_records(body, ANY_DELIMITER), RefusedRows::new(reader, symbol.cloned()));
+    }
     Ok((without_total(batch), notes))
 }
 
@@ -97,6 +105,17 @@ fn decode_rows(
         }
     }
     Ok((batch, notes))
+}
+
+#[cold]
+fn add_notices<'a>(batch: &mut Batch, notes: &BodyNotes, lines: impl Iterator<Item = &'a [u8]>, mut rows: RefusedRows) {
+    let mut lines = (1..).zip(lines);
+    batch.notices.extend(batch.rejected.iter().filter_map(|Rejected { index, rejection }| {
+        let field = refused_field(rejection)?;
+        let wanted = notes.line(*index)?;
+        let (_, line) = lines.find(|(number, _)| *number == wanted)?;
+        Some(Indexed { index: *index, quote: rows.notice(line, field)? })
+    }));
 }
 
 /// Rejects a last row that a spreadsheet has added. `SUM` can be a symbol, so its price must be the sum of the others too.

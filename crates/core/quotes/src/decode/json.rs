@@ -3,6 +3,7 @@
 mod book;
 mod numbers;
 mod plain;
+pub(super) mod refused;
 
 use std::{borrow::Cow, fmt};
 
@@ -110,6 +111,7 @@ fn decode_text(text: &str, quotes_max: usize) -> Result<Batch, BodyError> {
                 }
             };
             batch.push(quote);
+            batch.note_refusal(|rejection| refused::notice(text, rejection));
             Ok(batch)
         }
         Some(_) => Err(BodyError::Malformed("the body must be a JSON object or an array of them".to_owned())),
@@ -129,10 +131,12 @@ fn decode_plain_array(text: &str, quotes_max: usize) -> Option<Result<Batch, Bod
     let mut batch = Batch::with_capacity(quotes_max.min(text.len() / RECORD_BYTES_USUAL + 1));
     let mut rest = trim_start(text).strip_prefix('[')?;
     loop {
+        let start = rest;
         let quote = plain::read(&mut rest, &mut batch.unread).or_else(|| read_any(&mut rest, &mut batch.unread))?;
         if let Err(refused) = push(&mut batch, quotes_max, || quote) {
             return Some(Err(refused));
         }
+        batch.note_refusal(|rejection| refused::notice(&start[..start.len() - rest.len()], rejection));
         let after = trim_start(rest);
         if let Some(next) = after.strip_prefix(',') {
             rest = next;
@@ -186,6 +190,7 @@ impl<'de> Visitor<'de> for &mut Records {
                 self.refused = Some(refused);
                 return Err(A::Error::custom("too many quotes"));
             }
+            self.batch.note_refusal(|rejection| refused::notice(record.get(), rejection));
         }
         Ok(())
     }

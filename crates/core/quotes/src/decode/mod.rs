@@ -9,6 +9,7 @@ pub(crate) mod json;
 mod ndjson;
 pub(crate) mod notes;
 mod protobuf;
+pub(crate) mod refused;
 pub(crate) mod trade;
 
 pub use self::{

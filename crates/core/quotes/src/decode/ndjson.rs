@@ -5,7 +5,7 @@ use serde::de::IgnoredAny;
 
 use super::{
     BodyError,
-    json::{RECORD_BYTES_USUAL, decode_record, quote_numbers},
+    json::{RECORD_BYTES_USUAL, decode_record, quote_numbers, refused},
     notes::UnreadKeys,
     push,
 };
@@ -39,6 +39,7 @@ pub fn decode_ndjson(body: &[u8], quotes_max: usize) -> Result<Batch, BodyError>
         start = end + 1;
         if !line.is_empty() {
             push(&mut batch, quotes_max, || decode_line(line, line_number, &mut unread))?;
+            batch.note_refusal(|rejection| refused::notice(std::str::from_utf8(line).ok()?, rejection));
         }
     }
     batch.unread = unread;

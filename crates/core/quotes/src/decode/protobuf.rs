@@ -13,7 +13,11 @@ use prost::{
 use serde::Deserialize;
 use tickwire_proto::v1 as pb;
 
-use super::{BodyError, number, push, trade::TradeTexts};
+use super::{
+    BodyError, number, push,
+    refused::{RefusedBook, price_notice, refused_field},
+    trade::TradeTexts,
+};
 use crate::{Batch, Field, PublisherMark, Quote, QuoteFields, Rejection, Symbol, timestamp::quote_ts};
 
 /// Decodes a `PublishRequest` with at most `quotes_max` quotes. Four megabytes can hold two million empty quotes, so decoding stops at the
@@ -32,6 +36,7 @@ pub fn decode_publish(message: &[u8], quotes_max: usize) -> Result<Batch, BodyEr
                     if fields.is_book() { book::decode(quote, &fields) } else { fields.quote() }
                 })?;
                 fields.check_texts(&batch)?;
+                batch.note_refusal(|rejection| fields.notice(quote, rejection));
             }
             (1, _) => return Err(malformed("field 1 is not a message")),
             _ => {}
@@ -123,6 +128,23 @@ impl<'a> Fields<'a> {
             None => Quote::new(fields),
             Some(trade) => trade.record(fields),
         }
+    }
+
+    /// The notice about this record, which was refused.
+    #[cold]
+    fn notice(&self, message: &[u8], rejection: &Rejection) -> Option<Quote> {
+        let text = |place: usize| std::str::from_utf8(self.texts[place]).ok().filter(|text| !text.is_empty());
+        let symbol = Symbol::new(text(SYMBOL)?).ok()?;
+        let ts = (self.ts != 0).then(|| quote_ts(self.ts)).transpose();
+        let publisher = text(PUBLISHER).map(Into::into);
+        if self.is_book() {
+            let pseq = (self.pseq != 0).then_some(self.pseq);
+            return book::notice(message, RefusedBook { symbol, ts: ts.ok().flatten(), seq: None, publisher, pseq });
+        }
+        let mark = publisher.map(|publisher| PublisherMark { publisher, pseq: self.pseq });
+        let fields = QuoteFields { ts: ts.ok()?, id: text(ID).map(Into::into), mark, ..QuoteFields::new(symbol) };
+        let numbers = Field::ALL.into_iter().zip(self.texts[FIRST_NUMBER..TS].iter().copied());
+        price_notice(fields, numbers, self.trade.unwrap_or_default().parse().ok()?, refused_field(rejection)?)
     }
 
     /// Checks that every text is UTF-8, as protobuf requires. Symbol and numbers of an accepted quote are ASCII and need no check.

@@ -25,6 +25,7 @@ mod lean;
 mod numbers;
 pub(crate) mod reader;
 pub(crate) mod records;
+pub(crate) mod refused;
 mod row;
 pub(crate) mod row_ids;
 mod scale;

@@ -6,7 +6,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use tickwire_pubsub::{Broadcast, Class, Cursor, OriginId, Role, Stamp};
+use tickwire_pubsub::{Broadcast, Class, Cursor, OriginId, Role, Stamp, unstable::is_stale_status};
 
 use super::{BEFORE_REPLY_MAX, OfferResult, burst::Burst};
 
@@ -126,7 +126,7 @@ pub(super) struct UpdateLimit {
     min_interval: Duration,
     next_at: Instant,
     update: Option<Numbered>,
-    /// A status that followed a held update. It must not overtake that update.
+    /// A status that followed a held update. It is sent after that update.
     status: Option<Arc<Broadcast>>,
     /// Whether the timer of an update that was released early still runs. It serves the next held update.
     has_spare_timer: bool,
@@ -152,8 +152,9 @@ impl UpdateLimit {
             }
             Role::Status => {
                 self.update.as_ref()?;
-                self.status = Some(Arc::clone(message));
-                Some(OfferResult::Accepted)
+                let was_stale = self.status.replace(Arc::clone(message)).is_some_and(|held| is_stale_status(&held));
+                // A late update may replace the held one, so the client also gets this status at once.
+                (was_stale || !is_stale_status(message)).then_some(OfferResult::Accepted)
             }
             Role::Update if self.update.is_none() && now >= self.next_at => {
                 self.next_at = now + self.min_interval;

@@ -15,7 +15,7 @@ use crate::{
         record::{BookFields, BookKind, check_level_count, invalid_book},
         side::{Level, Side},
     },
-    decode::{book, is_nan},
+    decode::{book, is_nan, refused::RefusedBook},
     parse_whole,
     rejection::excerpt,
 };
@@ -43,7 +43,7 @@ struct BookTexts<'a> {
 
 /// `None` if the text of this record is not meant for a book.
 pub(super) fn decode(text: &str, record: &Record<'_>) -> Option<Result<Quote, Rejection>> {
-    if [record.bid, record.ask, record.last, record.trade].into_iter().any(|value| present(value).is_some()) {
+    if has_price(record) {
         return None;
     }
     let texts: BookTexts<'_> = serde_json::from_str(text).ok()?;
@@ -58,6 +58,17 @@ pub(super) fn decode(text: &str, record: &Record<'_>) -> Option<Result<Quote, Re
         Some(Err(rejection)) => Some(Err(rejection)),
         None => has_levels.then_some(Err(Rejection::MissingField("bids and asks need book: snapshot or delta"))),
     }
+}
+
+/// The notice about a refused record, if it is meant for a book.
+pub(super) fn notice(text: &str, record: &Record<'_>, refused: RefusedBook) -> Option<Quote> {
+    let texts: BookTexts<'_> = serde_json::from_str(text).ok().filter(|_| !has_price(record))?;
+    BookKind::parse(present(texts.book)?.as_bytes()).ok()?;
+    RefusedBook { seq: whole("book_seq", texts.book_seq).ok().flatten(), ..refused }.notice()
+}
+
+fn has_price(record: &Record<'_>) -> bool {
+    [record.bid, record.ask, record.last, record.trade].into_iter().any(|value| present(value).is_some())
 }
 
 fn read(kind: BookKind, texts: &BookTexts<'_>, record: &Record<'_>) -> Result<Quote, Rejection> {

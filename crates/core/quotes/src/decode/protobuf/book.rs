@@ -7,7 +7,7 @@ use crate::{
         record::{BookFields, BookKind, check_level_count, invalid_book},
         side::{Level, Side},
     },
-    decode::book,
+    decode::{book, refused::RefusedBook},
     timestamp::quote_ts,
 };
 
@@ -34,6 +34,18 @@ pub(super) fn decode(mut message: &[u8], common: &Fields<'_>) -> Result<Quote, R
         check_level_count(book.bids.len() + book.asks.len())?;
     }
     book::record(fields, book, (common.pseq != 0).then_some(common.pseq))
+}
+
+/// The notice about a refused record, if its kind is known.
+pub(super) fn notice(mut message: &[u8], mut refused: RefusedBook) -> Option<Quote> {
+    while !message.is_empty() {
+        match next_field(&mut message).ok()? {
+            (17, Value::Bytes(kind)) if BookKind::parse(kind).is_err() => return None,
+            (20, Value::Varint(seq)) => refused.seq = Some(seq),
+            _ => {}
+        }
+    }
+    refused.notice()
 }
 
 fn level(side: Side, mut message: &[u8]) -> Result<Level, Rejection> {

@@ -1,0 +1,1 @@
+//! Late records, confirmations, failed sources and refused records.

@@ -1,0 +1,70 @@
+//! Notices and late records on their way to the owner.
+//!
+//! A notice travels among the quotes of its batch, so it keeps its place in their order. On that way it counts like any record, and in the end it is
+//! removed from the publisher's report.
+
+use std::time::Duration;
+
+use tickwire_faults::mutated;
+use tickwire_pubsub::NodeId;
+use tickwire_quotes::{
+    internal::Indexed,
+    unstable::{Recency, insert_notices, notice_of, recency_of, set_recency},
+};
+
+use super::Market;
+use crate::{Rejected, Rejection, batch::FullReport, recency::RecencyMutation};
+
+/// No record of a publisher has this index.
+const NOTICE_INDEX: u32 = u32::MAX;
+
+/// A shorter delay of a link is not worth the work for each record.
+const LINK_DELAY_MIN: Duration = Duration::from_secs(1);
+
+pub(super) fn is_notice(record: &Indexed) -> bool {
+    notice_of(&record.quote).is_some()
+}
+
+/// Adds the notices of a batch to its quotes, and returns their number.
+#[inline]
+pub(super) fn add_notices(quotes: &mut Vec<Indexed>, notices: Vec<Indexed>) -> usize {
+    let count = notices.len();
+    if count > 0 {
+        insert_notices(quotes, notices);
+        quotes.iter_mut().filter(|record| is_notice(record)).for_each(|notice| notice.index = NOTICE_INDEX);
+    }
+    count
+}
+
+/// Removes the results of so many notices from a report.
+#[inline]
+pub(super) fn without_notices(mut report: FullReport, count: usize) -> FullReport {
+    if count > 0 {
+        let rejected = report.rejected.extract_if(.., |rejected| rejected.index == NOTICE_INDEX).count();
+        report.accepted = report.accepted.saturating_sub(count.saturating_sub(rejected) as u64);
+    }
+    report
+}
+
+impl Market {
+    /// Removes the notices if their owner cannot read them, and returns their rejections.
+    pub(super) fn reject_unsupported_notices(&self, owner: &NodeId, quotes: &mut Vec<Indexed>) -> Vec<Rejected> {
+        if self.0.publisher.peers.reads_notices(owner) || mutated(RecencyMutation::NoticeSentToOlderNode) {
+            return Vec::new();
+        }
+        let notices = quotes.extract_if(.., |record| is_notice(record));
+        notices.map(|notice| Rejected { index: notice.index, rejection: Rejection::OwnerUnreachable }).collect()
+    }
+
+    /// Adds the time that forwarded records have spent on a late link.
+    pub(super) fn add_link_delay(&self, from: &NodeId, quotes: &mut [Indexed]) {
+        let delay = self.0.publisher.peers.delay_from(from);
+        if delay < LINK_DELAY_MIN {
+            return;
+        }
+        for Indexed { quote, .. } in quotes {
+            let recency = recency_of(quote);
+            set_recency(quote, Recency { delay: recency.delay + delay, ..recency });
+        }
+    }
+}

@@ -1,0 +1,68 @@
+//! Late records and notices between nodes.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use prost::Message as _;
+use tickwire_faults::mutated;
+use tickwire_proto::mesh::v1::{
+    self as pb,
+    recency::{Confirmed, Notice as WireNotice, Refused},
+};
+use tickwire_quotes::unstable::{Notice, Recency, book_of, identified_notice, notice_of, recency_of, set_recency};
+
+use super::RecencyMutation;
+use crate::{
+    Quote, Rejection,
+    books::wire::decode_record,
+    ownership::wire::micros,
+    wire::{decimal_from_wire, decimal_to_wire, fields_from_wire, record_from_wire},
+};
+
+/// `None` for a punctual record.
+#[inline]
+pub(crate) fn encode_recency(quote: &Quote) -> Option<Bytes> {
+    (notice_of(quote).is_some() || recency_of(quote) != Recency::default()).then(|| encode(quote))
+}
+
+#[cold]
+fn encode(quote: &Quote) -> Bytes {
+    let Recency { delay, is_stale } = recency_of(quote);
+    let notice = notice_of(quote).map(|notice| match *notice {
+        Notice::Confirmed { bid, ask } => {
+            WireNotice::Confirmed(Confirmed { bid: bid.map(decimal_to_wire), ask: ask.map(decimal_to_wire) })
+        }
+        Notice::Stale => WireNotice::SourceFailed(true),
+        Notice::Refused { has_sides, has_last } => WireNotice::Refused(Refused { has_sides, has_last }),
+        Notice::BookRefused => WireNotice::BookRefused(true),
+    });
+    let delay_us = if mutated(RecencyMutation::DelayNotForwarded) { 0 } else { micros(delay) };
+    pb::Recency { delay_us, is_stale, notice }.encode_to_vec().into()
+}
+
+/// Decodes a record that has the field `recency`.
+#[cold]
+pub(crate) fn decode_with_recency(record: &pb::Quote, recency: &[u8]) -> Result<Quote, Rejection> {
+    let pb::Recency { delay_us, is_stale, notice } =
+        pb::Recency::decode(recency).map_err(|_| Rejection::malformed("the record of another node cannot be read"))?;
+    let mut quote = match notice {
+        None => record_from_wire(record)?,
+        Some(notice) => {
+            let fields = fields_from_wire(record)?;
+            let book = record.book.as_ref().map(|book| decode_record(fields.clone(), book)).transpose()?;
+            identified_notice(fields, notice_from_wire(notice), book.as_ref().and_then(book_of).cloned())
+        }
+    };
+    set_recency(&mut quote, Recency { delay: Duration::from_micros(delay_us), is_stale });
+    Ok(quote)
+}
+
+fn notice_from_wire(notice: WireNotice) -> Notice {
+    let price = |price: Option<pb::Decimal>| decimal_from_wire(&price?);
+    match notice {
+        WireNotice::Confirmed(Confirmed { bid, ask }) => Notice::Confirmed { bid: price(bid), ask: price(ask) },
+        WireNotice::SourceFailed(_) => Notice::Stale,
+        WireNotice::Refused(Refused { has_sides, has_last }) => Notice::Refused { has_sides, has_last },
+        WireNotice::BookRefused(_) => Notice::BookRefused,
+    }
+}

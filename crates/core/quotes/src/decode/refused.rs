@@ -1,0 +1,70 @@
+//! Notices about refused records. The market has moved on, so the value that such a record should have replaced is no longer live.
+
+use smol_str::SmolStr;
+
+use super::trade::{TradeFields, is_absent};
+use crate::{
+    Decimal, Field, PublisherMark, Quote, QuoteFields, Rejection, Symbol, TradeAction, TradeEffect,
+    book::record::{BookFields, BookKind, BookRecord},
+    quote::identified_notice,
+    recency::Notice,
+};
+
+/// The notice about a quote or a new trade that was refused for one of its numbers. Other rejections have none.
+#[must_use]
+pub fn refusal_notice(symbol: Symbol, ts: Option<i64>, rejection: &Rejection) -> Option<Quote> {
+    price_notice(QuoteFields { ts, ..QuoteFields::new(symbol) }, [], None, refused_field(rejection)?)
+}
+
+/// The number for which a record was refused.
+pub(crate) fn refused_field(rejection: &Rejection) -> Option<Field> {
+    match rejection {
+        Rejection::InvalidNumber { field, .. } | Rejection::ZeroPrice { field } => Some(*field),
+        // A trade at the price of zero.
+        _ => (rejection.code() == "invalid_price").then_some(Field::Last),
+    }
+}
+
+/// `numbers` has the texts of the record, whose valid prices are lost together with the `refused` number.
+pub(crate) fn price_notice<'a>(
+    mut fields: QuoteFields,
+    numbers: impl IntoIterator<Item = (Field, &'a [u8])>,
+    trade: Option<TradeFields>,
+    refused: Field,
+) -> Option<Quote> {
+    let is_price = |(field, text): &(Field, &[u8])| {
+        field.is_price() && !is_absent(text) && !Decimal::parse(text).is_ok_and(Decimal::is_zero)
+    };
+    let mut has_sides = false;
+    let mut has_last = false;
+    for field in numbers.into_iter().filter(is_price).map(|(field, _)| field).chain([refused]) {
+        match field {
+            Field::Last | Field::LastSize => has_last = true,
+            _ => has_sides = true,
+        }
+    }
+    if let Some(TradeFields { id, terms }) = trade {
+        has_last &= terms.action == TradeAction::New && terms.effect.unwrap_or_default() == TradeEffect::All;
+        fields.id = id.or(fields.id);
+    }
+    (has_sides || has_last).then(|| identified_notice(fields, Notice::Refused { has_sides, has_last }, None))
+}
+
+/// What is readable of a malformed book record.
+pub(super) struct RefusedBook {
+    pub(super) symbol: Symbol,
+    pub(super) ts: Option<i64>,
+    pub(super) seq: Option<u64>,
+    pub(super) publisher: Option<SmolStr>,
+    pub(super) pseq: Option<u64>,
+}
+
+impl RefusedBook {
+    pub(super) fn notice(self) -> Option<Quote> {
+        let Self { symbol, ts, seq, publisher, pseq } = self;
+        let mark = publisher.clone().zip(pseq).map(|(publisher, pseq)| PublisherMark { publisher, pseq });
+        let book =
+            BookRecord::new(BookFields { kind: BookKind::Stale, seq, publisher, ..BookFields::default() }).ok()?;
+        Some(identified_notice(QuoteFields { ts, mark, ..QuoteFields::new(symbol) }, Notice::BookRefused, Some(book)))
+    }
+}
