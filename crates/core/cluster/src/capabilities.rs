@@ -15,15 +15,18 @@ pub(crate) struct Capabilities {
     pub(crate) batch: bool,
     /// Keeps order books.
     pub(crate) books: bool,
+    /// Reads records that change only the status of a symbol.
+    pub(crate) notices: bool,
 }
 
 impl Capabilities {
     /// The capabilities of this version.
-    pub(crate) const OWN: Self = Self { baseline: true, batch: true, books: true };
+    pub(crate) const OWN: Self = Self { baseline: true, batch: true, books: true, notices: true };
 
     pub(crate) fn write(self) -> Vec<String> {
         let baseline = BASELINE.into_iter().filter(|_| self.baseline);
-        baseline.chain(self.batch.then_some("batch")).chain(self.books.then_some("books")).map(str::to_owned).collect()
+        let later = [self.batch.then_some("batch"), self.books.then_some("books"), self.notices.then_some("notices")];
+        baseline.chain(later.into_iter().flatten()).map(str::to_owned).collect()
     }
 
     /// Reads the names in a hello. Those of a newer version are counted.
@@ -31,6 +34,11 @@ impl Capabilities {
         let known = Self::OWN.write();
         count_skipped("capability", names.iter().filter(|name| !known.contains(name)).count());
         let has = |wanted: &str| names.iter().any(|name| name == wanted);
-        Self { baseline: BASELINE.into_iter().all(has), batch: has("batch"), books: has("books") }
+        Self {
+            baseline: BASELINE.into_iter().all(has),
+            batch: has("batch"),
+            books: has("books"),
+            notices: has("notices"),
+        }
     }
 }

@@ -9,6 +9,7 @@
 pub mod balance;
 mod capabilities;
 mod config;
+mod delay;
 mod dial;
 mod dial_schedule;
 pub mod discovery;

@@ -14,6 +14,7 @@ use futures_util::{FutureExt as _, future::BoxFuture};
 use hashbrown::HashMap;
 use parking_lot::Mutex;
 use prost::Message as _;
+use tickwire_faults::mutated;
 use tickwire_proto::mesh::v1::{Notice, Packet, Route, RouteStep, Run, Unserved};
 use tickwire_pubsub::{Lane, NodeId, Part, RequestError, SendError};
 use tokio::{sync::oneshot, task::JoinSet, time::Instant};
@@ -21,7 +22,9 @@ use tokio_util::sync::CancellationToken;
 use tonic::Streaming;
 
 use crate::{
-    LinkReport, forwarding,
+    LinkReport,
+    delay::{DelayDetector, LinkMutation},
+    forwarding,
     handshake::{AuthenticatedPeer, PeerStream},
     heartbeat::SilenceDetector,
     indirect,
@@ -48,6 +51,8 @@ pub(crate) struct Link {
     established: Instant,
     /// The latest heartbeat's round trip in microseconds; 0 while unknown.
     round_trip: AtomicU64,
+    /// The delay of the latest urgent packet in milliseconds.
+    delay_ms: AtomicU64,
     sent: AtomicU64,
     received: AtomicU64,
     /// Breaks the link.
@@ -76,6 +81,9 @@ pub(crate) enum LinkEnd {
     /// No heartbeat arrived in time.
     #[error("no heartbeat from the peer")]
     HeartbeatTimeout,
+    /// The packets arrive so late that their prices are no longer live.
+    #[error("the messages of the peer arrive more than 2 s late; check the latency and the bandwidth of the network")]
+    Late,
     /// The peer did not read in time.
     #[error("the peer does not read")]
     SendTimeout,
@@ -94,6 +102,7 @@ impl LinkEnd {
             Self::Local => "here",
             Self::Peer(_) => "peer",
             Self::HeartbeatTimeout => "silent",
+            Self::Late => "late",
             Self::SendTimeout => "stalled",
             Self::ProtocolViolation(_) => "nonsense",
             Self::Panic => "crash",
@@ -121,6 +130,7 @@ impl Link {
             active_requests: AtomicU64::new(0),
             established: Instant::now(),
             round_trip: AtomicU64::new(0),
+            delay_ms: AtomicU64::new(0),
             sent: AtomicU64::new(0),
             received: AtomicU64::new(0),
             cancel,
@@ -235,6 +245,15 @@ impl Link {
         let _ = self.push(lane, QueuedMessage::new(part, kind, body));
     }
 
+    /// How much longer than usual the peer's messages are on their way. Of an indirect link, only the last step is known.
+    pub(crate) fn delay(&self) -> Duration {
+        match &self.path {
+            _ if mutated(LinkMutation::LinkDelayUntold) => Duration::ZERO,
+            Path::Direct { .. } => Duration::from_millis(self.delay_ms.load(Ordering::Relaxed)),
+            Path::Indirect { through, .. } => through.delay(),
+        }
+    }
+
     /// The number of queued messages in a lane.
     pub(crate) fn depth(&self, lane: Lane) -> usize {
         self.outbox(lane == Lane::Bulk).depth(lane)
@@ -347,6 +366,7 @@ struct Reader {
 impl Reader {
     async fn run(self, mut incoming: Streaming<Packet>) -> LinkEnd {
         let mut silence = SilenceDetector::default();
+        let mut delay = DelayDetector::default();
         let mut began = Instant::now();
         let mut timer = std::pin::pin!(tokio::time::sleep_until(began + silence.wait()));
         loop {
@@ -359,15 +379,23 @@ impl Reader {
                 biased;
                 received = incoming.message() => Some(received),
                 () = &mut timer => None,
+                () = tokio::task::yield_now(), if delay.watches_for_wait() => {
+                    delay.began_waiting(self.link.elapsed_us());
+                    continue;
+                }
             };
             match received {
                 None if timer.deadline() < due => continue,
                 None if silence.waited(began.elapsed()) => return LinkEnd::HeartbeatTimeout,
+                None if delay.is_too_late(self.link.elapsed_us()) => return LinkEnd::Late,
                 None => {}
                 Some(Err(status)) => return LinkEnd::Peer(status.message().to_owned()),
                 Some(Ok(None)) => return LinkEnd::Peer("the peer has closed the connection".to_owned()),
                 Some(Ok(Some(packet))) => {
                     silence.heard(&packet);
+                    if !self.is_bulk && self.is_too_late(&mut delay, &packet) {
+                        return LinkEnd::Late;
+                    }
                     if let Err(end) = self.receive(packet).await {
                         return end;
                     }
@@ -375,6 +403,14 @@ impl Reader {
             }
             began = Instant::now();
         }
+    }
+
+    /// Notes the delay of a packet, and returns whether the link must end.
+    fn is_too_late(&self, detector: &mut DelayDetector, packet: &Packet) -> bool {
+        let now_us = self.link.elapsed_us();
+        let delay = detector.heard(packet, now_us);
+        self.link.delay_ms.store(delay.as_millis().try_into().unwrap_or(u64::MAX), Ordering::Relaxed);
+        detector.is_too_late(now_us)
     }
 
     async fn receive(&self, packet: Packet) -> Result<(), LinkEnd> {

@@ -280,6 +280,14 @@ impl Peers for Cluster {
         self.mesh.links.load().get(node).map(|link| link.peer.capabilities.books)
     }
 
+    fn reads_notices(&self, node: &NodeId) -> bool {
+        self.mesh.links.load().get(node).is_some_and(|link| link.peer.capabilities.notices)
+    }
+
+    fn delay_from(&self, node: &NodeId) -> Duration {
+        self.mesh.links.load().get(node).map_or(Duration::ZERO, |link| link.delay())
+    }
+
     fn keeps_scripts(&self, node: &NodeId) -> bool {
         self.mesh.links.load().contains_key(node)
     }

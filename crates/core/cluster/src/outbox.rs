@@ -11,6 +11,7 @@ use futures_util::task::AtomicWaker;
 use parking_lot::Mutex;
 use tickwire_proto::mesh::v1::{Packet, Route, Run, Unserved};
 use tickwire_pubsub::{Lane, SendError};
+use tokio::time::Instant;
 
 use crate::wire;
 
@@ -42,7 +43,8 @@ pub(crate) struct Outbox {
 
 #[derive(Debug, Default)]
 struct Queues {
-    lanes: [VecDeque<QueuedMessage>; Lane::ALL.len()],
+    /// Each message with the time at which it was queued.
+    lanes: [VecDeque<(QueuedMessage, Instant)>; Lane::ALL.len()],
     /// The sum of the weights in each lane.
     depths: [usize; Lane::ALL.len()],
     bytes: usize,
@@ -109,6 +111,7 @@ impl Outbox {
         bytes_max: usize,
     ) -> Result<(), SendError> {
         let length = message.body.len();
+        let now = Instant::now();
         {
             let mut queues = self.queues.lock();
             let queues = &mut *queues;
@@ -120,7 +123,7 @@ impl Outbox {
                 return Err(SendError::Full);
             }
             *depth += message.weight;
-            queues.lanes[lane as usize].push_back(message);
+            queues.lanes[lane as usize].push_back((message, now));
             queues.bytes += length;
         }
         self.connection.wake();
@@ -142,6 +145,11 @@ impl Outbox {
             return Poll::Pending;
         }
         Poll::Ready(packet)
+    }
+
+    /// How long the oldest message has waited in the lanes that carry prices.
+    pub(crate) fn waited_ms(&self) -> u64 {
+        self.queues.lock().waited_ms()
     }
 
     /// Returns how many calls have found something waiting since the last packet has left.
@@ -177,16 +185,23 @@ impl Queues {
         self.pong == 0 && self.lanes.iter().all(VecDeque::is_empty)
     }
 
+    fn waited_ms(&self) -> u64 {
+        let first = [Lane::Ingest, Lane::Publish].into_iter().filter_map(|lane| self.lanes[lane as usize].front());
+        let oldest = first.map(|(_, queued_at)| queued_at).min();
+        oldest.map_or(0, |queued_at| queued_at.elapsed().as_millis().try_into().unwrap_or(u64::MAX))
+    }
+
     fn take(&mut self) -> Option<Packet> {
         if self.is_empty() {
             return None;
         }
-        let mut packet = Packet { pong: std::mem::take(&mut self.pong), ..Packet::default() };
+        let mut packet =
+            Packet { pong: std::mem::take(&mut self.pong), waited_ms: self.waited_ms(), ..Packet::default() };
         let (mut messages, mut bytes) = (0, 0);
         for lane in Lane::ALL {
             let queue = &mut self.lanes[lane as usize];
             while messages < PACKET_MESSAGES_MAX && bytes < PACKET_BYTES {
-                let Some(message) = queue.pop_front() else { break };
+                let Some((message, _)) = queue.pop_front() else { break };
                 messages += 1;
                 self.depths[lane as usize] -= message.weight;
                 bytes += message.body.len();

@@ -71,12 +71,14 @@ impl LinkStream {
             while timer.as_mut().poll(context).is_ready() {
                 let heartbeat = heartbeats.heartbeat(Instant::now(), link.elapsed_us());
                 timer.as_mut().reset(heartbeats.next());
-                if heartbeat.is_some() {
-                    return Poll::Ready(heartbeat);
+                if let Some(heartbeat) = heartbeat {
+                    let waited_ms = link.outbox(is_bulk).waited_ms();
+                    return Poll::Ready(Some(Packet { sent_us: link.elapsed_us(), waited_ms, ..heartbeat }));
                 }
             }
-            let polled = link.outbox(is_bulk).poll_next(context);
-            if let Poll::Ready(Some(packet)) = &polled {
+            let mut polled = link.outbox(is_bulk).poll_next(context);
+            if let Poll::Ready(Some(packet)) = &mut polled {
+                packet.sent_us = link.elapsed_us();
                 link.count_sent(packet);
                 heartbeats.sent(Instant::now());
                 // The packet may have ended a rest.
