@@ -9,6 +9,9 @@ use crate::{EdgeMutation, notice::Mark, sender::MARK_INTERVAL};
 /// Values that may be further behind are stale, until they are half as far behind.
 const LAG_MAX: Duration = Duration::from_secs(8);
 
+/// A shorter `market.stale_after` lowers that limit, at most to this. A narrow link that keeps up can be half as far behind.
+const LAG_MAX_LOWEST: Duration = Duration::from_secs(5);
+
 /// Two clocks drift apart by less than one part in this many.
 const DRIFT: u32 = 5_000;
 
@@ -40,10 +43,24 @@ pub struct Lag {
     /// With the time that it has waited on the line.
     last: Option<(Mark, Duration)>,
     shortest_round_trip: Option<Duration>,
+    /// The time from the dial to the first mark.
+    opening: Option<Duration>,
+    stale_after: Option<Duration>,
     is_late: bool,
 }
 
 impl Lag {
+    /// For a node with this `market.stale_after`.
+    #[must_use]
+    pub fn new(stale_after: Duration) -> Self {
+        Self { stale_after: Some(stale_after), ..Self::default() }
+    }
+
+    /// A mark has arrived this long after the dial. Only the first one counts.
+    pub fn note_opening(&mut self, took: Duration) {
+        self.opening.get_or_insert(took);
+    }
+
     /// A mark has arrived.
     pub fn note(&mut self, mark: Mark, now: Instant) {
         self.clock.note(mark.sent, now);
@@ -77,7 +94,29 @@ impl Lag {
     pub fn is_late(&mut self, heartbeat: Duration, now: Instant) -> bool {
         let Some((mark, waited)) = self.last.filter(|_| !mutated(EdgeMutation::LateValueLive)) else { return false };
         let lag = waited.max(self.since(mark, now).saturating_sub(heartbeat)).saturating_add(mark.behind);
-        self.is_late = lag > if self.is_late { LAG_MAX / 2 } else { LAG_MAX };
-        self.is_late
+        let limit = self.stale_after.map_or(LAG_MAX, |limit| limit.clamp(LAG_MAX_LOWEST, LAG_MAX));
+        self.is_late = lag > if self.is_late { limit / 2 } else { limit };
+        // Marks do not show a delay that the link has had from its start.
+        self.is_late || self.shortest_round_trip.or(self.opening) > Some(limit)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const SECOND: Duration = Duration::from_secs(1);
+
+    #[test]
+    fn link_that_is_late_from_its_start_is_live_only_after_a_short_round_trip() {
+        let now = Instant::now();
+        let mut lag = Lag::new(5 * SECOND);
+        lag.note_opening(9 * SECOND);
+        lag.note(Mark { sent: Duration::ZERO, behind: Duration::ZERO }, now);
+        assert!(lag.is_late(SECOND, now));
+        lag.note_round_trip(9 * SECOND);
+        assert!(lag.is_late(SECOND, now));
+        lag.note_round_trip(SECOND);
+        assert!(!lag.is_late(SECOND, now));
     }
 }

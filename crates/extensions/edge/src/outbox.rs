@@ -9,7 +9,7 @@ use std::{
 use hashbrown::HashMap;
 use tickwire_faults::mutated;
 use tickwire_market::JoinSnapshot;
-use tickwire_pubsub::{Broadcast, Class, Payload, Role, Topic};
+use tickwire_pubsub::{Broadcast, Class, Payload, Role, Topic, unstable::is_stale_status};
 
 use crate::{EdgeMutation, Frame};
 
@@ -103,10 +103,13 @@ impl Outbox {
         let Some(followed) = self.topics.get_mut(&message.topic).filter(|_| message.class != Class::Lossless) else {
             return false;
         };
+        let before = followed.messages.len();
         // The edge node fetches trades that it has not got.
         let is_merged =
             self.waiting >= UNMERGED_MAX || (!self.interval.is_zero() && matches!(message.payload, Payload::Json(_)));
-        if !is_merged || !followed.replace_last(message, message.covers) {
+        let is_replaced = is_merged && followed.replace_last(message, message.covers);
+        self.waiting -= before - followed.messages.len();
+        if !is_replaced {
             if self.waiting < limit {
                 followed.messages.push_back((Arc::clone(message), message.covers));
                 self.waiting += 1;
@@ -201,6 +204,9 @@ impl Outbox {
 impl Followed {
     /// Lets a message stand for the last one too, if it can.
     fn replace_last(&mut self, message: &Arc<Broadcast>, covers: u32) -> bool {
+        if message.class == Class::Latest(Role::Update) && self.ends_with_repeated_status() {
+            self.messages.pop_back();
+        }
         let Some((last, earlier)) = self.messages.back_mut() else { return false };
         let epoch = |message: &Broadcast| message.stamp.map(|stamp| stamp.epoch);
         let is_replaced = last.class == message.class && epoch(last) == epoch(message) && last.stamp <= message.stamp;
@@ -209,6 +215,14 @@ impl Followed {
             *earlier = if mutated(EdgeMutation::MergedUncounted) { covers } else { earlier.saturating_add(covers) };
         }
         is_replaced
+    }
+
+    /// The status `stale` follows each late update, and must not keep these updates from being merged.
+    fn ends_with_repeated_status(&self) -> bool {
+        let mut last = self.messages.iter().rev().map(|(message, _)| &**message);
+        last.next().is_some_and(is_stale_status)
+            && last.next().is_some_and(|message| message.class == Class::Latest(Role::Update))
+            && last.next().is_some_and(is_stale_status)
     }
 
     /// Returns the number of messages that were replaced.

@@ -190,7 +190,7 @@ impl Task {
             dialed_at: Instant::now(),
             opened_at: None,
             quiet_for: Duration::ZERO,
-            lag: Lag::default(),
+            lag: Lag::new(self.parts.node.market.config().stale_after),
             _ending: ended.clone().drop_guard(),
             ended,
         };

@@ -83,6 +83,7 @@ impl Task {
         match notice {
             CoreNotice::Mark(mark) => {
                 if let Some(link) = self.links.get_mut(&link) {
+                    link.lag.note_opening(link.dialed_at.elapsed());
                     link.lag.note(mark, Instant::now());
                 }
                 self.check_lag();
