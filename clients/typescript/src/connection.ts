@@ -3,6 +3,7 @@
 import { Socket, type Channel, type SocketConnectOption } from "phoenix";
 import { backoffMs } from "./backoff.js";
 import { TickwireError } from "./error.js";
+import { Heartbeat } from "./heartbeat.js";
 import type { Http } from "./http.js";
 
 export type Transport = new (address: string, protocols?: string[]) => unknown;
@@ -12,6 +13,8 @@ export interface Follower {
   interrupted(error: TickwireError): void;
   /** The socket has opened or has a new token, so a refused join may succeed now. */
   retry(): void;
+  /** The socket has become late, or has caught up. */
+  publish(): void;
 }
 
 /** The parts of phoenix.js that its type definitions lack. */
@@ -21,7 +24,7 @@ interface Internals {
   authToken: (() => string) | undefined;
 }
 
-const HEARTBEAT_MS = 10_000;
+const NETWORK_EVENTS = ["offline", "online"];
 const DIAL_TIMEOUT_MS = 10_000;
 const CLOSE_TIMEOUT_MS = 1000;
 /** Timers overflow after 24 days. */
@@ -29,6 +32,8 @@ const TIMER_MAX_MS = 86_400_000;
 
 export class Connection {
   readonly http: Http;
+  /** That of the socket which has opened last. */
+  heartbeat: Heartbeat | undefined;
   readonly #path: string;
   readonly #transport: Transport | undefined;
   readonly #followers = new Set<Follower>();
@@ -74,15 +79,21 @@ export class Connection {
 
   close(): void {
     this.#isPinned = false;
+    for (const event of NETWORK_EVENTS) globalThis.removeEventListener?.(event, this.#networkChanged);
     this.#disconnect();
   }
 
-  /** Replaces the socket, because the server ties it to one user. */
+  /** Replaces the socket, because it is dead or the user has changed. */
   reconnect(): void {
     if (!this.#isWanted) return;
     this.#disconnect();
     this.socket.connect();
   }
+
+  /** A socket stays open for a while after the network is gone. An offline browser dials too, because it still reaches its own machine. */
+  readonly #networkChanged = ({ type }: Event): void => {
+    if (type === "offline" || !this.socket.isConnected() || this.heartbeat?.isLate()) this.reconnect();
+  };
 
   #disconnect(): void {
     const conn = this.#socket?.conn;
@@ -98,7 +109,8 @@ export class Connection {
     if (!transport) throw new TickwireError("no_transport", 'There is no WebSocket here. Set the option transport to that of the package "ws".');
     const options = {
       transport,
-      heartbeatIntervalMs: HEARTBEAT_MS,
+      // The heartbeats of phoenix.js would close a socket that is slow but works.
+      heartbeatIntervalMs: TIMER_MAX_MS,
       reconnectAfterMs: backoffMs,
       rejoinAfterMs: backoffMs,
     };
@@ -115,8 +127,11 @@ export class Connection {
     Object.defineProperty(socket, "pageHidden", { value: false });
     socket.onOpen(() => this.#opened());
     socket.onClose(() => void this.#closed());
-    // A new token needs a joined channel, so it may have waited for this message.
-    socket.onMessage(() => this.#sendToken());
+    socket.onMessage(() => {
+      this.heartbeat?.heard();
+      // A new token needs a joined channel, so it may have waited for this message.
+      this.#sendToken();
+    });
     return socket as Socket & Internals;
   }
 
@@ -124,6 +139,7 @@ export class Connection {
     if (this.#isWanted && this.socket.isConnected()) return;
     const attempt = ++this.#attempt;
     this.#isWanted = true;
+    for (const event of NETWORK_EVENTS) globalThis.addEventListener?.(event, this.#networkChanged);
     for (let tries = 1; !(await this.#renewToken()); tries += 1) {
       await new Promise((resolve) => setTimeout(resolve, backoffMs(tries)));
       if (attempt !== this.#attempt) return;
@@ -147,12 +163,22 @@ export class Connection {
     this.#attempt += 1;
     this.#isWanted = false;
     this.#problem = undefined;
+    this.#clearTimers();
+  }
+
+  #clearTimers(): void {
     clearTimeout(this.#dialTimer);
     clearTimeout(this.#tokenTimer);
+    this.heartbeat?.stop();
   }
 
   #opened(): void {
-    clearTimeout(this.#dialTimer);
+    this.#clearTimers();
+    this.heartbeat = new Heartbeat({
+      send: (onReply) => this.socket.ping(onReply),
+      changed: () => this.#followers.forEach((follower) => follower.publish()),
+      dead: () => this.reconnect(),
+    });
     this.#hasOpened = true;
     this.#problem = undefined;
     this.#scheduleToken(0);
@@ -164,8 +190,7 @@ export class Connection {
   }
 
   async #closed(): Promise<void> {
-    clearTimeout(this.#dialTimer);
-    clearTimeout(this.#tokenTimer);
+    this.#clearTimers();
     if (this.#hasOpened || !this.#isWanted) return;
     const token = this.#sentToken;
     // Browsers hide why an upgrade has failed. A request gets the reason.

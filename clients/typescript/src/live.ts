@@ -1,5 +1,6 @@
 /** Values that change, with one status. */
 
+import { soon } from "./clock.js";
 import { guarded, type TickwireError } from "./error.js";
 
 /** From the best to the worst. */
@@ -36,17 +37,21 @@ export function combine<T>(parts: ReadonlyMap<string, Live<T>>): Live<Readonly<R
   return {
     get,
     subscribe(listener) {
-      let timer: ReturnType<typeof setTimeout> | undefined;
+      let isDue = true;
       const notify = (): void => {
-        timer = undefined;
+        if (!isDue) return;
+        isDue = false;
         guarded(listener, get());
       };
       // Each call copies all parts, so changes that arrive together share one.
-      const stops = [...parts.values()].map((part) => part.subscribe(() => (timer ??= setTimeout(notify))));
-      clearTimeout(timer);
+      const schedule = (): void => {
+        if (!isDue) soon(notify);
+        isDue = true;
+      };
+      const stops = [...parts.values()].map((part) => part.subscribe(schedule));
       notify();
       return () => {
-        clearTimeout(timer);
+        isDue = false;
         for (const stop of stops) stop();
       };
     },

@@ -1,16 +1,18 @@
 /** The newest quote of a symbol. Each join resumes after the last update. */
 
+import { nowMs } from "./clock.js";
 import { callEach, guarded, TickwireError } from "./error.js";
 import type { Live, Status } from "./live.js";
 import { Topic } from "./topic.js";
 import type { Position, Quote } from "./wire.js";
 
-/** The effect of one message. */
+/** The effect of one message, or of a change in the connection. */
 export interface TickerChange {
   /** `null` if the server has no quote. */
   readonly quote: Quote | null;
+  /** Whether the status is anything but `live`. */
   readonly isStale: boolean;
-  /** The time since the server accepted the quote. It is absent if the message does not say that. */
+  /** The age of the quote, including the connection's delay. It is absent if it is unknown, as for an update from a stale feed. */
   readonly ageMs?: number;
   /** The number of updates that the message stands for. */
   readonly received: number;
@@ -23,7 +25,7 @@ export interface TickerChange {
 }
 
 export interface TickerLive extends Live<Quote> {
-  /** Reports the present quote, if there is one, and then each message. */
+  /** Reports the present quote, if there is one, and then each message and each change of `isStale`. */
   each(onChange: (change: TickerChange) => void, onError?: (error: TickwireError) => void): () => void;
 }
 
@@ -41,6 +43,11 @@ export class TickerTopic extends Topic<Quote, { onChange: (change: TickerChange)
   protected readonly events = ["update", "snapshot", "status"];
   #position: Position | null = null;
   #isStale = true;
+  /** The last `isStale` that the listeners were told. */
+  #wasStale = true;
+  #acceptedAtMs: number | undefined;
+  /** An update from a stale feed can have any age, unless the feed recovers with it. */
+  #isAgeInDoubt = false;
 
   override live(rateMs: number): TickerLive {
     const each: TickerLive["each"] = (onChange, onError) => {
@@ -48,6 +55,12 @@ export class TickerTopic extends Topic<Quote, { onChange: (change: TickerChange)
       return this.listen({ onChange }, rateMs, onError);
     };
     return { ...super.live(rateMs), each };
+  }
+
+  override publish(): void {
+    const { value, status } = this.current();
+    if (value && this.#wasStale === (status === "live")) this.#report({});
+    super.publish();
   }
 
   protected accepts(reply: object): boolean {
@@ -69,25 +82,37 @@ export class TickerTopic extends Topic<Quote, { onChange: (change: TickerChange)
 
   protected receive(event: string, payload: Quote & Snapshot & { state: string }): void {
     let details: Partial<TickerChange> = {};
-    if (event === "status") this.#isStale = payload.state !== "ok";
-    else if (event === "update") details = { ...this.#applyUpdates([payload]), ageMs: 0 };
-    else details = this.#applySnapshot(payload, event === "reply");
-    if (this.listeners.size === 0) return;
-    const change = this.#change(details);
-    callEach(this.listeners, ({ onChange }) => onChange(change));
+    if (event === "status") {
+      this.#isStale = payload.state !== "ok";
+      this.#isAgeInDoubt &&= this.#isStale;
+    } else {
+      const isUpdate = event === "update";
+      const ageUs = isUpdate ? 0 : payload.age_us;
+      details = isUpdate ? this.#applyUpdates([payload]) : this.#applySnapshot(payload, event === "reply");
+      this.#acceptedAtMs = ageUs === undefined ? undefined : this.connection.heartbeat!.originMs() - ageUs / 1000;
+      this.#isAgeInDoubt = isUpdate && this.#isStale;
+    }
+    this.#report(details);
+  }
+
+  #report(details: Partial<TickerChange>): void {
+    this.#wasStale = this.current().status !== "live";
+    callEach(this.listeners, ({ onChange }) => onChange(this.#change(details)));
   }
 
   #change(details: Partial<TickerChange>): TickerChange {
-    return { quote: this.#position && this.value!, isStale: this.#isStale, ...NO_UPDATES, ...details };
+    const { value = null, status } = this.current();
+    const age = this.#acceptedAtMs !== undefined && !this.#isAgeInDoubt && { ageMs: nowMs() - this.#acceptedAtMs };
+    return { quote: this.#position && value, isStale: status !== "live", ...age, ...NO_UPDATES, ...details };
   }
 
-  #applySnapshot({ quote, status = "ok", recovered = false, missed = [], age_us }: Snapshot, isReply: boolean): Partial<TickerChange> {
+  #applySnapshot({ quote, status = "ok", recovered = false, missed = [] }: Snapshot, isReply: boolean): Partial<TickerChange> {
     const wasResumed = isReply && this.#position !== null;
     const counts = this.#applyUpdates(recovered ? missed : []);
     this.#isStale = status !== "ok";
     this.#position = quote && { epoch: quote.epoch, seq: quote.seq };
     this.value = quote ?? this.state.value;
-    return { ...counts, ...(age_us !== undefined && { ageMs: age_us / 1000 }), ...(wasResumed && { recovered }) };
+    return { ...counts, ...(wasResumed && { recovered }) };
   }
 
   #applyUpdates(updates: readonly Quote[]): typeof NO_UPDATES {

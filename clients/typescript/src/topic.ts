@@ -2,6 +2,7 @@
 
 import type { Channel } from "phoenix";
 import { backoffMs } from "./backoff.js";
+import { nowMs } from "./clock.js";
 import type { Connection, Follower } from "./connection.js";
 import { callEach, guarded, isRefusal, TickwireError } from "./error.js";
 import { CONNECTING, type Live, type LiveState, type Status } from "./live.js";
@@ -12,6 +13,14 @@ const TEMPORARY = new Set(["busy", "owner_unreachable", "join timeout", "join cr
 /** A channel and its rate stay this long after a subscriber has left. React's strict mode subscribes twice. */
 const LINGER_MS = 1000;
 
+/** Repeating a join only adds to the queue of a slow connection. The heartbeat finds a dead one. */
+const JOIN_TIMEOUT_MS = 120_000;
+
+/** The server sends bars and statistics at intervals, so they can still be old for this long after their ticker has recovered. */
+const RECOVERY_MS = 2000;
+
+const LATE = new TickwireError("connection_late", "The connection is more than 3 s behind the server.");
+
 interface Subscriber<T> {
   readonly listener: (state: LiveState<T>) => void;
   readonly rateMs: number;
@@ -20,6 +29,8 @@ interface Subscriber<T> {
 /** `L` has the functions that a caller of `each` has passed. */
 export abstract class Topic<T, L = never> implements Follower {
   state: LiveState<T> = CONNECTING;
+  /** The state that the subscribers know. */
+  #published = this.state;
   protected readonly connection: Connection;
   protected readonly name: string;
   protected value: T | undefined;
@@ -30,6 +41,8 @@ export abstract class Topic<T, L = never> implements Follower {
   /** The ticker of the symbol, for topics without their own status. */
   readonly #ticker: Live<unknown> | undefined;
   #stopTicker: (() => void) | undefined;
+  /** When the value is current again after a stale ticker. */
+  #recoveredAtMs = 0;
   #channel: Channel | undefined;
   #isActive = false;
   #rateMs = 0;
@@ -65,11 +78,11 @@ export abstract class Topic<T, L = never> implements Follower {
   /** The status of a joined channel. */
   protected freshness(): [Status, (TickwireError | undefined)?] {
     const { status = "live", error } = this.#ticker?.get() ?? {};
-    return [status === "live" || status === "connecting" ? status : "stale", error];
+    return [(status === "live" && nowMs() >= this.#recoveredAtMs) || status === "connecting" ? status : "stale", error];
   }
 
   live(rateMs: number): Live<T> {
-    return { get: () => this.state, subscribe: (listener) => this.#subscribe({ listener, rateMs }) };
+    return { get: () => this.current(), subscribe: (listener) => this.#subscribe({ listener, rateMs }) };
   }
 
   /** Adds a listener of single messages. Its topic stays joined, and a refusal is reported to `onError`. */
@@ -101,7 +114,7 @@ export abstract class Topic<T, L = never> implements Follower {
     this.#link = ["connecting"];
     this.state = CONNECTING;
     this.retry();
-    callEach(this.#subscribers, ({ listener }) => listener(this.state));
+    this.#notify();
   }
 
   /** Leaves the channel, and ends all subscriptions. */
@@ -131,26 +144,37 @@ export abstract class Topic<T, L = never> implements Follower {
       if (run !== this.#run) return;
       failures = error ? failures + 1 : 0;
       this.#backlog = { error };
-      this.#publish();
+      this.publish();
       if (error) await new Promise((resolve) => setTimeout(resolve, backoffMs(failures)));
       if (run !== this.#run) return;
     }
     this.#backlog = undefined;
-    this.#publish();
+    this.publish();
   }
 
   #subscribe(subscriber: Subscriber<T>): () => void {
     if (!this.#isActive) this.#start(subscriber.rateMs);
     if (this.#subscribers.size === 0 || subscriber.rateMs < this.#rateMs) this.#setRate(subscriber.rateMs);
-    if (this.#subscribers.size === 0) this.#stopTicker = this.#ticker?.subscribe(() => this.#publish());
+    if (this.#subscribers.size === 0) this.#stopTicker = this.#ticker?.subscribe((state) => this.#tickerChanged(state));
     this.#subscribers.add(subscriber);
-    guarded(subscriber.listener, this.state);
+    guarded(subscriber.listener, this.current());
     return () => {
       if (!this.#subscribers.delete(subscriber)) return;
       if (this.#subscribers.size === 0) this.#stopTicker?.();
       clearTimeout(this.#lingerTimer);
       this.#lingerTimer = setTimeout(() => this.#settle(), LINGER_MS);
     };
+  }
+
+  #tickerChanged({ status, error }: LiveState<unknown>): void {
+    if (status === "stale" && !error) {
+      this.#recoveredAtMs = Infinity;
+    } else if (status === "live" && this.#recoveredAtMs === Infinity) {
+      this.#recoveredAtMs = nowMs() + RECOVERY_MS;
+      // A timer can fire slightly early.
+      setTimeout(() => this.publish(), 1.05 * RECOVERY_MS);
+    }
+    this.publish();
   }
 
   #settle(): void {
@@ -164,7 +188,7 @@ export abstract class Topic<T, L = never> implements Follower {
     this.#join();
     this.#isActive = true;
     this.connection.add(this);
-    this.#publish();
+    this.publish();
   }
 
   /** The rate is a parameter of a join. */
@@ -196,7 +220,7 @@ export abstract class Topic<T, L = never> implements Follower {
     channel.onError(interrupt);
     channel.onClose(ifCurrent(() => this.#refuse("unauthorized", "the right to it has ended")));
     channel
-      .join()
+      .join(JOIN_TIMEOUT_MS)
       .receive("ok", ifCurrent((reply: Record<string, unknown>) => this.#joined(reply)))
       .receive("timeout", interrupt)
       .receive("error", ifCurrent(({ reason, message }: { reason?: string; message?: string }) => this.#refuse(reason ?? "refused", message)));
@@ -210,7 +234,7 @@ export abstract class Topic<T, L = never> implements Follower {
 
   #receive(event: string, payload: unknown): void {
     this.receive(event, payload as never);
-    this.#publish();
+    this.publish();
   }
 
   #refuse(code: string, detail = code): void {
@@ -222,15 +246,33 @@ export abstract class Topic<T, L = never> implements Follower {
 
   #setLink(link: [Status, TickwireError?]): void {
     this.#link = link;
-    this.#publish();
+    this.publish();
   }
 
-  #publish(): void {
-    const [status, error] = this.#link ?? (this.#backlog ? ["stale", this.#backlog.error] : this.freshness());
+  publish(): void {
+    if (this.current() !== this.#published) this.#notify();
+  }
+
+  #notify(): void {
+    this.#published = this.state;
+    // A slow listener can make the value late for the next one.
+    callEach(this.#subscribers, ({ listener }) => listener(this.current()));
+  }
+
+  /** Brings the state up to date, without telling the subscribers. */
+  protected current(): LiveState<T> {
+    const [status, error] = this.#status();
     const before = this.state;
     const value = this.#link ? before.value : this.value;
-    if (value === before.value && status === before.status && error?.code === before.error?.code) return;
-    this.state = { value, status, error };
-    callEach(this.#subscribers, ({ listener }) => listener(this.state));
+    if (value !== before.value || status !== before.status || error?.code !== before.error?.code) this.state = { value, status, error };
+    return this.state;
+  }
+
+  #status(): [Status, (TickwireError | undefined)?] {
+    const isLate = this.#channel && this.connection.heartbeat?.isLate();
+    // A late socket also explains why a join has no reply.
+    if (this.#link) return isLate && !this.#link[1] && this.connection.socket.isConnected() ? [this.#link[0], LATE] : this.#link;
+    if (isLate) return ["stale", LATE];
+    return this.#backlog ? ["stale", this.#backlog.error] : this.freshness();
   }
 }

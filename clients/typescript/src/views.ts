@@ -1,6 +1,7 @@
 /** Topics whose reply and whose one event have the whole value. */
 
 import type { Connection } from "./connection.js";
+import type { TickwireError } from "./error.js";
 import type { Live, Status } from "./live.js";
 import { Topic } from "./topic.js";
 import type { Book } from "./wire.js";
@@ -19,6 +20,11 @@ export class ViewTopic<T> extends Topic<T> {
 
   protected receive(_: string, value: T): void {
     this.value = value;
+  }
+
+  /** A ranking has no ticker, and says itself when all its symbols are stale. */
+  protected override freshness(): [Status, (TickwireError | undefined)?] {
+    return (this.value as { status?: unknown } | undefined)?.status === "stale" ? ["stale"] : super.freshness();
   }
 }
 

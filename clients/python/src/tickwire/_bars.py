@@ -22,9 +22,9 @@ class BarsSource(Lossless[Bar]):
         super().__init__(connection, symbol, ":".join(filter(None, ["bars", symbol, interval, price])))
         self._interval = interval
         self._price = price or "mid"
-        # All three are by the starts of their bars. The held ones wait for a fetch.
+        # All three are by the starts of their bars. The waiting ones have the time at which the server sent them, and the held ones wait for a fetch.
         self._known: dict[int, Fields] = {}
-        self._waiting: dict[int, Fields] = {}
+        self._waiting: dict[int, tuple[float, Fields]] = {}
         self._held: dict[int, Fields] = {}
         self._newest: int | None = None
         # The start of the first bar that must be fetched.
@@ -58,8 +58,11 @@ class BarsSource(Lossless[Bar]):
 
     def _offer(self, bar: Fields) -> None:
         if bar != self._known.get(bar["start"]):
-            self._waiting[bar["start"]] = bar
+            self._waiting[bar["start"]] = (self._connection.heartbeat.origin(), bar)
             _remember(self._known, bar)
+
+    def _unread_since(self) -> float | None:
+        return next((origin for origin, _ in self._waiting.values()), None)
 
     def _is_behind(self) -> bool:
         return self._hole is not None
@@ -89,7 +92,7 @@ class BarsSource(Lossless[Bar]):
             self._offer(bar | {"gap": True} if index == 0 and page.get("missing") else bar)
 
     def _take(self) -> Bar | None:
-        bar = self._waiting.pop(next(iter(self._waiting))) if self._waiting else None
+        bar = self._waiting.pop(next(iter(self._waiting)))[1] if self._waiting else None
         self._catch_up()
         return read_bar(self.symbol, bar) if bar else None
 

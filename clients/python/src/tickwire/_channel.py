@@ -14,6 +14,9 @@ class Listener(Protocol):
     def interrupt(self, status: Status, error: TickwireError | None) -> None:
         """The topic is no longer joined."""
 
+    def recheck(self) -> None:
+        """The socket has become late, or has caught up."""
+
     def withhold(self) -> None:
         """The user has changed. The reader must get no earlier value unless the topic is joined again."""
 

@@ -44,21 +44,21 @@ class Client:
     def tickers(self, symbols: Symbols, *, max_rate: str = "0s") -> Stream[Quote]:
         """The newest quote of each symbol, also when only its status changes."""
         rate_ms = _rate_ms(max_rate)
-        return Stream(TickerSource(self._connection, symbol, f"ticker:{symbol}", rate_ms) for symbol in _names(symbols))
+        return Stream(self._connection, (TickerSource(self._connection, symbol, f"ticker:{symbol}", rate_ms) for symbol in _names(symbols)))
 
     def trades(self, symbols: Symbols, *, on_gap: Callable[[TradesMissed], object] | None = None) -> Stream[Trade]:
         """Each trade, correction and cancellation after the join. A loss raises `TradesMissed`, or goes to `on_gap`."""
-        return Stream(TradesSource(self._connection, symbol, on_gap) for symbol in _names(symbols))
+        return Stream(self._connection, (TradesSource(self._connection, symbol, on_gap) for symbol in _names(symbols)))
 
     def bars(self, symbols: Symbols, interval: str = "1m", *, price: str | None = None) -> Stream[Bar]:
         """The newest 100 bars, and then new and changed ones. `price` is `mid` or `trade`."""
-        return Stream(BarsSource(self._connection, symbol, interval, price) for symbol in _names(symbols))
+        return Stream(self._connection, (BarsSource(self._connection, symbol, interval, price) for symbol in _names(symbols)))
 
     def books(self, symbols: Symbols, *, depth: int = 20, step: str | None = None, max_rate: str = "0s") -> Stream[Book]:
         """The newest view of each book. `step` groups the prices."""
         rate_ms = _rate_ms(max_rate)
         view = f"@{depth}@{step}" if step else f"@{depth}"
-        return Stream(BookSource(self._connection, symbol, f"book:{symbol}{view}", rate_ms) for symbol in _names(symbols))
+        return Stream(self._connection, (BookSource(self._connection, symbol, f"book:{symbol}{view}", rate_ms) for symbol in _names(symbols)))
 
     def set_token(self, token: TokenSource) -> None:
         """Replaces the `token` of `connect` after a login, a logout (`None`) or a change of permissions.

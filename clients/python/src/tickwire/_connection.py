@@ -13,13 +13,13 @@ import aiohttp
 
 from ._channel import Channel, Listener
 from ._errors import TickwireError
+from ._heartbeat import Heartbeat
 from ._requests import authorization, backoff, parse_object, problem, unreachable
 from ._token import Token
 from ._values import Fields
 
 log = logging.getLogger("tickwire")
 
-HEARTBEAT = 10.0
 DIAL_TIMEOUT = 10.0
 REQUEST_TIMEOUT = aiohttp.ClientTimeout(total=30)
 MESSAGE_BYTES_MAX = 32 << 20
@@ -39,7 +39,7 @@ class Connection:
         self._socket: aiohttp.ClientWebSocketResponse | None = None
         # It has a few messages for each topic, and ends with its socket.
         self._outbox: asyncio.Queue[str] = asyncio.Queue()
-        self._has_news = False
+        self.heartbeat = self._new_heartbeat()
         # The token that the server has for this socket, and the reference of the message that has brought it.
         self._sent_token = ""
         self._token_ref: str | None = None
@@ -174,9 +174,10 @@ class Connection:
         """Returns when the socket has ended."""
         self._socket = socket
         self._outbox = asyncio.Queue()
+        self.heartbeat = self._new_heartbeat()
         for channel in self._channels.values():
             self._join(channel)
-        tasks = [asyncio.create_task(work) for work in (self._read(socket), self._write(socket), self._watch(), self._renew_tokens())]
+        tasks = [asyncio.create_task(work) for work in (self._read(socket), self._write(socket), self.heartbeat.run(), self._renew_tokens())]
         try:
             done, _ = await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
             for error in (task.exception() for task in done):
@@ -190,7 +191,6 @@ class Connection:
 
     async def _read(self, socket: aiohttp.ClientWebSocketResponse) -> None:
         async for message in socket:
-            self._has_news = True
             if message.type is aiohttp.WSMsgType.TEXT:
                 self._receive(*json.loads(message.data))
 
@@ -198,14 +198,13 @@ class Connection:
         while True:
             await socket.send_str(await self._outbox.get())
 
-    async def _watch(self) -> None:
-        """Returns if a heartbeat has no answer. Short sleeps keep a blocked event loop from counting as silence."""
-        self._has_news = True
-        while self._has_news:
-            self._has_news = False
-            self._send(None, "phoenix", "heartbeat", {})
-            for _ in range(10):
-                await asyncio.sleep(HEARTBEAT / 10)
+    def _new_heartbeat(self) -> Heartbeat:
+        return Heartbeat(send=lambda: self._send(None, "phoenix", "heartbeat", {}), changed=self._recheck)
+
+    def _recheck(self) -> None:
+        for channel in self._channels.values():
+            for listener in channel.listeners:
+                listener.recheck()
 
     async def _renew_tokens(self) -> None:
         """Returns if only a new socket can bring the token."""
@@ -241,6 +240,7 @@ class Connection:
             channel.join_ref = self._send(None, channel.topic, "phx_join", channel.join_params())
 
     def _receive(self, join_ref: str | None, ref: str | None, topic: str, event: str, payload: Fields) -> None:
+        self.heartbeat.heard(ref)
         if ref and ref == self._token_ref and event == "phx_reply":
             return self._token_answered(payload["status"] == "ok")
         channel = self._channels.get(topic)

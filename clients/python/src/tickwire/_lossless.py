@@ -5,12 +5,15 @@ from abc import abstractmethod
 
 from ._connection import Connection
 from ._errors import TickwireError
+from ._heartbeat import LATE, now
 from ._newest import TickerSource
 from ._requests import backoff
 from ._stream import Source, T, log
 
-# The status of a ticker does not wait for its rate.
-STATUS_RATE_MS = 60_000
+# A status can wait in the server behind the update that its rate holds back.
+STATUS_RATE_MS = 1000
+# Bars and missed trades can still be old for this many seconds after their ticker has recovered.
+RECOVERY = 2.0
 
 
 class Lossless(Source[T]):
@@ -30,7 +33,10 @@ class Lossless(Source[T]):
             self._fetching.cancel()
 
     def _is_fresh(self) -> bool:
-        return self._ticker.status == "live" and not self._is_behind()
+        since = self._unread_since()
+        if since is not None and now() - since > LATE:
+            return False
+        return self._ticker.status == "live" and now() - self._ticker.recovered_at >= RECOVERY and not self._is_behind()
 
     def _catch_up(self) -> None:
         if self._fetching is None and self._can_fetch():
@@ -51,6 +57,10 @@ class Lossless(Source[T]):
 
     def _can_fetch(self) -> bool:
         return self._is_behind()
+
+    @abstractmethod
+    def _unread_since(self) -> float | None:
+        """When the server sent the next value that waits for the reader."""
 
     @abstractmethod
     def _is_behind(self) -> bool: ...

@@ -1,9 +1,11 @@
 """Tickers and books. Only the newest value waits for the reader, and `n` adds up."""
 
+import math
 from abc import abstractmethod
 
 from ._connection import Connection
 from ._errors import TickwireError
+from ._heartbeat import now
 from ._stream import Source, T, log
 from ._values import Book, Fields, Quote, Status, read_book, read_quote
 
@@ -26,31 +28,47 @@ class _Newest(Source[T]):
             return None
         n, self._n = self._n, 0
         self._shown = status
-        return self._read(n, status)
+        if status == "stale" and self._connection.heartbeat.is_late():
+            return self._read(n, status, TickwireError("connection_late", "the connection is more than 3 s behind the server"))
+        return self._read(n, status, self.error)
 
     @abstractmethod
-    def _read(self, n: int, status: Status) -> T: ...
+    def _read(self, n: int, status: Status, error: TickwireError | None) -> T: ...
 
 
 class TickerSource(_Newest[Quote]):
     reply_key = "quote"
+    # When the server last changed the status of a known quote from stale to ok.
+    recovered_at = -math.inf
     _is_ok = False
+    _accepted_at: float | None = None
+    # An update from a stale feed can have any age, unless the feed recovers with it.
+    _is_age_in_doubt = False
 
     def _is_fresh(self) -> bool:
         return self._is_ok and self.error is None
 
     def _receive(self, event: str, payload: Fields) -> None:
+        was_stale = not self._is_ok and bool(self._value)
         if event == "update":
+            self._accepted_at = self._connection.heartbeat.origin()
+            self._is_age_in_doubt = not self._is_ok
             self._apply(payload)
         elif event == "status":
             self._is_ok = payload["state"] == "ok"
+            self._is_age_in_doubt &= not self._is_ok
         elif event in ("reply", "snapshot"):
             self._is_ok = payload["status"] == "ok"
+            age_us = payload.get("age_us")
+            self._accepted_at = None if age_us is None else self._connection.heartbeat.origin() - age_us / 1e6
+            self._is_age_in_doubt = False
             if payload["quote"]:
                 self._apply(payload["quote"])
             elif self.error is None:
                 self.error = TickwireError("unknown_symbol", f"the server has no quote for {self.symbol}; check the symbol, or wait for its first quote")
                 log.warning("%s", self.error)
+        if was_stale and self._is_ok:
+            self.recovered_at = now()
 
     def _apply(self, quote: Fields) -> None:
         self.error = None
@@ -59,8 +77,9 @@ class TickerSource(_Newest[Quote]):
             self._value = quote
             self._n += step
 
-    def _read(self, n: int, status: Status) -> Quote:
-        return read_quote(self.symbol, self._value, n, status, self.error)
+    def _read(self, n: int, status: Status, error: TickwireError | None) -> Quote:
+        age = None if self._accepted_at is None or self._is_age_in_doubt or not self._value else now() - self._accepted_at
+        return read_quote(self.symbol, self._value, n, status, error, age)
 
 
 class BookSource(_Newest[Book]):
@@ -74,5 +93,5 @@ class BookSource(_Newest[Book]):
             self._value = payload
             self._n += payload.get("n", 1)
 
-    def _read(self, n: int, status: Status) -> Book:
-        return read_book(self.symbol, self._value, n, status, self.error)
+    def _read(self, n: int, status: Status, error: TickwireError | None) -> Book:
+        return read_book(self.symbol, self._value, n, status, error)

@@ -41,7 +41,7 @@ class Source(ABC, Generic[T]):
 
     @property
     def status(self) -> Status:
-        return self._link or ("live" if self._is_fresh() else "stale")
+        return self._link or ("live" if not self._connection.heartbeat.is_late() and self._is_fresh() else "stale")
 
     def start(self) -> None:
         self._connection.listen(self._topic, self.reply_key, self.params, self, self._rate_ms)
@@ -64,6 +64,9 @@ class Source(ABC, Generic[T]):
         self._link = status
         self.error = error
         self._refusal = error if status == "refused" else None
+        self.wake(self)
+
+    def recheck(self) -> None:
         self.wake(self)
 
     def withhold(self) -> None:
@@ -116,7 +119,8 @@ class _Sources(Generic[T]):
 class Stream(Generic[T]):
     """Read it with `async for`. `async with` also waits for the joins, and leaves the topics at its end."""
 
-    def __init__(self, sources: Iterable[Source[T]]) -> None:
+    def __init__(self, connection: Connection, sources: Iterable[Source[T]]) -> None:
+        self._connection = connection
         self._loop = asyncio.get_running_loop()
         self._sources = _Sources(sources)
 
@@ -131,6 +135,11 @@ class Stream(Generic[T]):
     async def __anext__(self) -> T:
         sources = self._sources
         while sources.is_open:
+            heartbeat = self._connection.heartbeat
+            if heartbeat.is_yield_due():
+                await heartbeat.catch_up()
+                if not sources.is_open:
+                    break
             while sources.due:
                 source = next(iter(sources.due))
                 del sources.due[source]

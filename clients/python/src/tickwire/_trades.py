@@ -1,5 +1,6 @@
 """The trades of a symbol, each once and in order."""
 
+import math
 import urllib.parse
 from collections import deque
 from collections.abc import Callable
@@ -13,6 +14,8 @@ from ._values import Fields, Trade, read_trade
 
 # Later trades stay at the server until the reader has taken half of these.
 WAITING_MAX = 20_000
+# Missed trades can have any age.
+MISSED = -math.inf
 
 
 class TradesSource(Lossless[Trade]):
@@ -24,17 +27,22 @@ class TradesSource(Lossless[Trade]):
         super().__init__(connection, symbol, f"trades:{symbol}")
         self._on_gap = on_gap
         self._order: TradeOrder | None = None
-        self._waiting: deque[Fields | TradesMissed] = deque()
+        # Each with the time at which the server sent it.
+        self._waiting: deque[tuple[float, Fields | TradesMissed]] = deque()
 
     def _receive(self, event: str, payload: Fields) -> None:
         if self._order is None:
             self._order = TradeOrder(self.symbol, payload)
         elif event in ("reply", "trades"):
-            self._waiting.extend(self._order.receive(payload, self._room()))
+            origin = MISSED if event == "reply" else self._connection.heartbeat.origin()
+            self._waiting.extend((origin, item) for item in self._order.receive(payload, self._room()))
             self._catch_up()
 
     def _room(self) -> int:
         return WAITING_MAX - len(self._waiting)
+
+    def _unread_since(self) -> float | None:
+        return self._waiting[0][0] if self._waiting else None
 
     def _is_behind(self) -> bool:
         return self._order is not None and self._order.waiting is not None
@@ -48,12 +56,12 @@ class TradesSource(Lossless[Trade]):
         since = f"{order.epoch}/{order.seq}"
         page = await self._connection.get(f"/v1/trades/{urllib.parse.quote(self.symbol, safe='')}", {"since": since, "limit": self._room()})
         if since == f"{order.epoch}/{order.seq}":
-            self._waiting.extend(order.fill(page, self._room()))
+            self._waiting.extend((MISSED, item) for item in order.fill(page, self._room()))
 
     def _take(self) -> Trade | None:
         self._catch_up()
         while self._waiting:
-            item = self._waiting.popleft()
+            _, item = self._waiting.popleft()
             if not isinstance(item, TradesMissed):
                 return read_trade(self.symbol, item)
             if self._on_gap is None:

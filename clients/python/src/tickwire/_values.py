@@ -12,7 +12,10 @@ Fields = dict[str, Any]
 
 @dataclass(slots=True)
 class Quote:
-    """The newest value of a symbol. `n` is the number of updates since the previous one, and 0 if only the status has changed."""
+    """The newest value of a symbol. `n` is the number of updates since the previous one, and 0 if only the status has changed.
+
+    `age` is in seconds. It includes the connection's delay and the time that the quote has waited for its reader, and is `None` if it is unknown.
+    """
 
     symbol: str
     bid: Decimal | None
@@ -26,6 +29,7 @@ class Quote:
     status: Status
     error: TickwireError | None
     raw: Fields = field(repr=False)
+    age: float | None = field(default=None, compare=False)
 
 
 @dataclass(slots=True)
@@ -76,7 +80,7 @@ def _exact(text: str | None) -> Decimal | None:
     return None if text is None else Decimal(text)
 
 
-def read_quote(symbol: str, raw: Fields, n: int, status: Status, error: TickwireError | None) -> Quote:
+def read_quote(symbol: str, raw: Fields, n: int, status: Status, error: TickwireError | None, age: float | None) -> Quote:
     get = raw.get
     return Quote(
         symbol,
@@ -91,6 +95,7 @@ def read_quote(symbol: str, raw: Fields, n: int, status: Status, error: Tickwire
         status,
         error,
         raw,
+        age,
     )
 
 
