@@ -1,6 +1,6 @@
 /** The chart in the address of the page, so that a link opens it: `?symbol=AAPL&interval=5m&price=mid`. */
 
-import { INTERVALS, PRICES, type Interval, type Price } from "./chart/bars";
+import { INTERVALS, PRICES, type Interval, type Price } from "./chart/choices";
 
 export interface Selection {
   readonly symbol: string;

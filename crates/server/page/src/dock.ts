@@ -2,7 +2,7 @@
 
 import { DEFAULT_INTERVAL, readSelection, withSelection, type Selection } from "./address";
 import type { Ladder } from "./book/ladder";
-import { INTERVALS, PRICES } from "./chart/bars";
+import { INTERVALS, PRICES } from "./chart/choices";
 import type { ChartPanel, PanelButtons, PanelElements, PanelSource } from "./chart/panel";
 import type { Ticker } from "./quotes";
 import { RadioButtons } from "./radio";

@@ -19,7 +19,7 @@ import { RadioButtons } from "./radio";
 import { describe, EMPTY_SUMMARY, isRecovered, withReply } from "./resume";
 import { Session, type Connection } from "./session";
 import { SignIn } from "./signin";
-import { describeClosed, describeStatus, isFresh, SIGNED_OUT } from "./status";
+import { describeClosed, describeStatus, SIGNED_OUT } from "./status";
 import { bindTheme } from "./theme";
 import { browserStorage, Watchlist } from "./watchlist";
 
@@ -45,25 +45,27 @@ function find<T extends HTMLElement>(id: string, kind: new () => T): T {
   return element;
 }
 
+const findElement = (id: string): HTMLElement => find(id, HTMLElement);
+
 const page = {
-  connection: find("connection", HTMLElement),
-  age: find("age", HTMLElement),
-  resume: find("resume", HTMLElement),
-  simulated: find("simulated", HTMLElement),
-  problem: find("problem", HTMLElement),
+  connection: findElement("connection"),
+  age: findElement("age"),
+  resume: findElement("resume"),
+  simulated: findElement("simulated"),
+  problem: findElement("problem"),
   filter: find("filter", HTMLInputElement),
   watched: find("watched", HTMLButtonElement),
   rate: find("rate", HTMLSelectElement),
   drop: find("drop", HTMLButtonElement),
-  updates: find("updates", HTMLElement),
-  conflated: find("conflated", HTMLElement),
-  lost: find("lost", HTMLElement),
-  card: find("card", HTMLElement),
-  grid: find("grid", HTMLElement),
-  nomatch: find("nomatch", HTMLElement),
-  truncated: find("truncated", HTMLElement),
-  empty: find("empty", HTMLElement),
-  example: find("example", HTMLElement),
+  updates: findElement("updates"),
+  conflated: findElement("conflated"),
+  lost: findElement("lost"),
+  card: findElement("card"),
+  grid: findElement("grid"),
+  nomatch: findElement("nomatch"),
+  truncated: findElement("truncated"),
+  empty: findElement("empty"),
+  example: findElement("example"),
 };
 
 /** What a command needs to find this server. */
@@ -73,7 +75,7 @@ for (const part of document.querySelectorAll(".url-option")) part.textContent = 
 const signIn = new SignIn({
   button: find("account", HTMLButtonElement),
   form: find("signin", HTMLFormElement),
-  reason: find("signin-reason", HTMLElement),
+  reason: findElement("signin-reason"),
   field: find("token", HTMLInputElement),
 });
 const client = new Tickwire("/", { token: signIn.token ?? undefined });
@@ -85,9 +87,9 @@ const zoneOf = bindClock(find("zone", HTMLSelectElement), () => {
   dock.reload();
   showStatus();
 });
-const grid = new Grid(find("rows", HTMLElement), tickers, watchlist, { open: (symbol) => dock.open(symbol), scrolled: joinVisible, zoneOf });
+const grid = new Grid(findElement("rows"), tickers, watchlist, { open: (symbol) => dock.open(symbol), scrolled: joinVisible, zoneOf });
 const labels = { all: "All", movers: "Movers", active: "Most active" };
-const tabs = new RadioButtons(find("tabs", HTMLElement), { name: "tab", values: TABS, labels }, showTab);
+const tabs = new RadioButtons(findElement("tabs"), { name: "tab", values: TABS, labels }, showTab);
 /** The joined symbols: how to leave their topics, and whether their statistics have arrived. */
 const joined = new Map<string, { leaveTicker(): void; leaveStats(): void; hasStats: boolean }>();
 const meter = new RateMeter();
@@ -128,6 +130,7 @@ function apply(symbol: string, change: TickerChange): void {
   grid.row(symbol)?.refuse(null);
   grid.row(symbol)?.remember(ticker, now);
   store(ticker);
+  if (ticker.state !== before.state) session.report();
   if (change.recovered === undefined) return;
   rejoins = withReply(rejoins, change.recovered, change.received);
   showRejoins();
@@ -154,14 +157,18 @@ function showStatus(): void {
   const visible = [...joined.keys()].flatMap((symbol) => tickers.get(symbol) ?? []);
   const times = visible.flatMap((ticker) => ticker.acceptedAtMs ?? []);
   const ageMs = times.length === 0 ? null : performance.now() - Math.max(...times);
-  const closed = connection === "connected" ? describeClosed(visible, zoneOf) : null;
-  const { state, label, age } = needsToken ? SIGNED_OUT : (closed ?? describeStatus(connection, ageMs));
+  const isLate = visible.some(({ symbol }) => client.ticker(symbol).get().error?.code === "connection_late");
+  const link = isLate ? "delayed" : connection;
+  const hasLive = visible.some(({ state }) => state === "ok");
+  const closed = link === "connected" ? describeClosed(visible, zoneOf) : null;
+  const { state, label, age } = needsToken ? SIGNED_OUT : (closed ?? describeStatus(link, ageMs, hasLive));
   // Screen readers announce every write.
   if (page.connection.dataset.state !== state) page.connection.textContent = label;
   page.connection.dataset.state = state;
   page.age.textContent = age;
   // Without a connection, all prices are marked as old. An offline browser still reaches a server on its own machine.
-  page.grid.dataset.live = String(connection === "connected" || (connection === "offline" && isFresh(ageMs)));
+  page.grid.dataset.live = String(link === "connected" || (link === "offline" && hasLive));
+  page.grid.dataset.link = link;
   page.drop.disabled = connection !== "connected";
 }
 
@@ -175,18 +182,19 @@ const session = new Session(client, {
 
 const dock = new Dock(
   {
-    section: find("chart", HTMLElement),
-    title: find("chart-title", HTMLElement),
-    instrument: find("chart-instrument", HTMLElement),
-    intervals: find("intervals", HTMLElement),
-    prices: find("prices", HTMLElement),
-    book: find("book", HTMLElement),
-    tape: find("tape", HTMLElement),
+    section: findElement("chart"),
+    title: findElement("chart-title"),
+    instrument: findElement("chart-instrument"),
+    intervals: findElement("intervals"),
+    prices: findElement("prices"),
+    book: findElement("book"),
+    tape: findElement("tape"),
     close: find("chart-close", HTMLButtonElement),
-    legend: find("legend", HTMLElement),
-    plot: find("plot", HTMLElement),
+    legend: findElement("legend"),
+    plot: findElement("plot"),
     newest: find("newest", HTMLButtonElement),
-    status: find("chart-status", HTMLElement),
+    status: findElement("chart-status"),
+    warning: findElement("chart-warning"),
   },
   { client, catalog, zoneOf },
   (symbol) => {
@@ -345,7 +353,7 @@ function showTab(tab: Tab): void {
   rankingLeaves = topics.map((topic, index) =>
     client.follow(topic, tab).subscribe(({ value, status, error }) => {
       if (status === "refused") return showRanking([], `The server refused this list: ${error?.code}`);
-      if (status !== "live") return;
+      if (value === undefined) return;
       lists[index] = parseRanking(value);
       const [ofDay, rolling = []] = lists;
       if (ofDay !== undefined) showRanking(ofDay.length > 0 ? ofDay : rolling, note);
@@ -453,7 +461,7 @@ setInterval(() => {
   showTotals(now - tickedAtMs);
   tickedAtMs = now;
   grid.paintAges(now);
-  showStatus();
+  session.report();
 }, 1000);
 
 tabs.mark("all");

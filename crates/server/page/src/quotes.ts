@@ -58,7 +58,8 @@ export function withListing(ticker: Ticker, listing: Listing, nowMs: number): Ti
     return { ...tickerFromListing(listing, nowMs), firstMid: ticker.firstMid ?? middle(listing.quote) };
   }
   const same = ticker.position?.epoch === listing.position?.epoch && ticker.position?.seq === listing.position?.seq;
-  const acceptedAtMs = same && listing.ageMs !== null ? nowMs - listing.ageMs : ticker.acceptedAtMs;
+  // Only the list tells the age of the updates from a stale feed.
+  const acceptedAtMs = (same || (ticker.state === "stale" && listing.state === "stale")) && listing.ageMs !== null ? nowMs - listing.ageMs : ticker.acceptedAtMs;
   return { ...ticker, acceptedAtMs, simulated: listing.simulated, stats: listing.stats, instrument: listing.instrument };
 }
 
@@ -68,8 +69,8 @@ export function withChange(ticker: Ticker, change: TickerChange, nowMs: number):
   if (change.quote === null) return { ...ticker, state, position: null, orphaned: middle(ticker.quote) !== null };
   const quote = parseQuote(change.quote);
   const position = { epoch: change.quote.epoch, seq: change.quote.seq };
-  // Without an age, the same price as in the list, or as before a restart of the server, is not a new one.
-  const unknownAtMs = middle(ticker.quote) === middle(quote) ? (ticker.acceptedAtMs ?? nowMs) : nowMs;
+  // Without an age, the same price as in the list, or as before a restart of the server, is not a new one. Nor is one from a stale feed.
+  const unknownAtMs = change.isStale || middle(ticker.quote) === middle(quote) ? (ticker.acceptedAtMs ?? nowMs) : nowMs;
   const acceptedAtMs = change.ageMs === undefined ? unknownAtMs : nowMs - change.ageMs;
   return { ...ticker, state, quote, position, orphaned: false, acceptedAtMs, firstMid: ticker.firstMid ?? middle(quote) };
 }

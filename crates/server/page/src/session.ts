@@ -2,7 +2,7 @@
 
 import type { Tickwire } from "@tickwire/client";
 
-export type Connection = "connecting" | "connected" | "reconnecting" | "offline";
+export type Connection = "connecting" | "connected" | "delayed" | "reconnecting" | "offline";
 
 /** How long "Test reconnect" stays disconnected, so that the user sees it and updates are missed. */
 const DISCONNECT_PAUSE_MS = 1500;
@@ -50,7 +50,6 @@ export class Session {
   }
 
   #state(): Connection {
-    // A socket stays open for a while after the network is gone.
     if (globalThis.navigator?.onLine === false) return "offline";
     if (this.#socket.isConnected()) return "connected";
     return this.#wasConnected ? "reconnecting" : "connecting";

@@ -19,17 +19,12 @@ export interface Status {
 
 export const SIGNED_OUT: Status = { state: "signed-out", label: "not signed in", age: "" };
 
-/** Whether a price of this age shows that prices arrive. */
-export function isFresh(ageMs: number | null): boolean {
-  return ageMs !== null && ageMs < QUIET_MS;
-}
-
-/** `ageMs` is the age of the newest price that is shown, or `null` without one. */
-export function describeStatus(connection: Connection, ageMs: number | null): Status {
+/** `ageMs` is the age of the newest price that is shown, or `null` without one. `hasLive` says whether any shown price is live. */
+export function describeStatus(connection: Connection, ageMs: number | null, hasLive = true): Status {
   if (ageMs === null) return { state: connection, label: connection, age: "" };
   const age = ageMs < 1000 ? `${(Math.floor(Math.max(0, ageMs) / 100) / 10).toFixed(1)} s` : formatAge(ageMs);
   if (connection !== "connected") return { state: connection, label: connection, age: `prices ${age} old` };
-  if (!isFresh(ageMs)) return { state: "quiet", label: "no new prices", age: `for ${age}` };
+  if (ageMs >= QUIET_MS || !hasLive) return { state: "quiet", label: "no new prices", age: `for ${age}` };
   return { state: "live", label: "live", age: `prices ${age} old` };
 }
 

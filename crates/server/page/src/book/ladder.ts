@@ -41,9 +41,7 @@ export class Ladder {
   /** The most characters that each column has had. */
   private widths: number[] = [];
   /** Why the channel has no current view. */
-  private interruption: "offline" | "loading" | null = null;
-  /** A socket stays open for a while after the network is gone. */
-  private isOffline = false;
+  private interruption: "offline" | "loading" | "delayed" | null = null;
   private framePending = false;
 
   constructor(element: HTMLElement, client: Tickwire) {
@@ -52,12 +50,6 @@ export class Ladder {
     this.step = this.part("select");
     this.step.addEventListener("change", () => this.join());
     new ResizeObserver(() => this.draw()).observe(this.part(".levels"));
-    for (const change of ["online", "offline"]) {
-      addEventListener(change, () => {
-        this.isOffline = !navigator.onLine;
-        this.draw();
-      });
-    }
   }
 
   /** Shows the book of a symbol, or none. */
@@ -82,13 +74,13 @@ export class Ladder {
     this.interrupt("loading");
     if (symbol === null) return;
     let isFirst = true;
-    this.leave = this.client.book(symbol, { depth: DEPTH, step: this.step.value, maxRate: MAX_RATE }).subscribe(({ value, status }) => {
+    this.leave = this.client.book(symbol, { depth: DEPTH, step: this.step.value, maxRate: MAX_RATE }).subscribe(({ value, status, error }) => {
       if (status === "connecting") return;
       if (status === "offline") return this.interrupt("offline");
       const view = status === "refused" ? null : parseView(value);
       if (isFirst) this.scales = NO_SCALES;
       isFirst = false;
-      if (view !== null) return this.show(view);
+      if (view !== null) return this.show(view, error?.code === "connection_late");
       this.view = null;
       this.draw();
     });
@@ -99,7 +91,7 @@ export class Ladder {
     this.draw();
   }
 
-  private show(view: View): void {
+  private show(view: View, isLate: boolean): void {
     const [price] = view.bids[0] ?? view.asks[0] ?? [];
     if (price === undefined && this.view === null) return;
     const scales = growScales(this.scales, view);
@@ -108,9 +100,7 @@ export class Ladder {
     if (price !== undefined && hasNewDigits && !this.isGrouped) this.offerSteps(stepsFor(price, scales.price));
     this.scales = scales;
     this.view = view;
-    this.interruption = null;
-    // An offline browser still reaches a server on its own machine.
-    this.isOffline = false;
+    this.interruption = isLate ? "delayed" : null;
     this.draw();
   }
 
@@ -132,7 +122,7 @@ export class Ladder {
     const { view } = this;
     this.element.hidden = view === null;
     if (view === null) return;
-    const stale = this.isOffline ? "offline" : (this.interruption ?? view.stale);
+    const stale = this.interruption ?? view.stale;
     this.element.dataset.live = String(stale === null);
     write(this.part(".state"), stale ?? "");
     write(this.part(".book-spread"), describeSpread(view, this.scales.price, this.isGrouped));

@@ -10,6 +10,7 @@ const STALE_TEXTS: Readonly<Record<string, string>> = {
   gap: "stale: updates lost",
   source: "stale: source lost",
   silent: "stale: no updates",
+  late: "stale: source delayed",
   unreachable: "stale: node unreachable",
   no_book: "no book",
 };

@@ -1,7 +1,8 @@
 /** Bars as the chart needs them: numbers, in the order of time. Times are seconds since 1970. */
 
-export const INTERVALS = ["1s", "5s", "1m", "5m", "15m", "1h", "1d"] as const;
-export type Interval = (typeof INTERVALS)[number];
+import type { Interval } from "./choices";
+
+export * from "./choices";
 
 /** The length of each interval in seconds. */
 export const SECONDS: Readonly<Record<Interval, number>> = {
@@ -13,10 +14,6 @@ export const SECONDS: Readonly<Record<Interval, number>> = {
   "1h": 3600,
   "1d": 86_400,
 };
-
-/** The prices of which candles are made. */
-export const PRICES = ["mid", "trade"] as const;
-export type Price = (typeof PRICES)[number];
 
 /** The sums of some trades. */
 export interface Traded {

@@ -85,7 +85,7 @@ export function followBars(source: BarSource, { symbol, interval, price, adjuste
     // The reply does not tell of an import during the interruption.
     if (wasInterrupted && (status === "live" || status === "stale")) outdated();
     wasInterrupted = status === "offline" || (wasInterrupted && status === "connecting");
-    isPolling = error !== undefined && (status === "refused" || status === "offline");
+    isPolling = error !== undefined && error.code !== "connection_late" && (status === "refused" || status === "offline");
     if (isPolling) timer ??= setTimeout(() => void poll());
   });
 

@@ -19,6 +19,7 @@ import { Tape } from "./tape";
 import { seriesName, Udf, type SymbolInfo } from "./udf";
 import type { Drawn } from "./volume";
 import { firstWholeMinute, readDayStart, startOf, tradingDays, UTC_DAYS, vwaps, type DayOf, type DayStart } from "./vwap";
+import { Warning } from "./warning";
 
 /** The number of bars that are loaded at once. */
 const PAGE_BARS = 500;
@@ -48,6 +49,7 @@ export interface PanelElements {
   readonly legend: HTMLElement;
   readonly status: HTMLElement;
   readonly tape: HTMLElement;
+  readonly warning: HTMLElement;
 }
 
 export interface PanelButtons {
@@ -84,6 +86,7 @@ export class ChartPanel {
   private readonly buttons: PanelButtons;
   private readonly candles: Candles;
   private readonly tape: Tape;
+  private readonly warning: Warning;
   /** The trades before the loaded bars, and the minute for which they were requested last. */
   private dayStart: DayStart | null = null;
   private dayStartWanted: number | null = null;
@@ -103,6 +106,7 @@ export class ChartPanel {
     this.elements = elements;
     this.buttons = buttons;
     this.tape = new Tape(elements.tape, source.client, () => this.offerTrades());
+    this.warning = new Warning(elements.warning, source.client);
     this.source = source;
     this.udf = new Udf(source.client);
     this.candles = new Candles(elements.plot, {
@@ -135,6 +139,7 @@ export class ChartPanel {
     this.mayLengthen = !isSameSymbol && selection.interval === DEFAULT_INTERVAL;
     this.stop();
     this.tape.follow(selection.symbol);
+    this.warning.follow(selection.symbol);
     this.report("Loading…");
     await this.load(selection, to);
   }
@@ -166,6 +171,7 @@ export class ChartPanel {
   close(): void {
     this.stop();
     this.tape.follow(null);
+    this.warning.follow(null);
   }
 
   private abort(): void {
@@ -268,6 +274,7 @@ export class ChartPanel {
     };
     const events = { changed: (bars: readonly Bar[]) => this.apply(bars), outdated: () => this.reload() };
     signal.addEventListener("abort", followBars(feed, { symbol, interval, price, adjustedUntil }, events));
+    this.warning.follow(symbol, this.source.client.bars(symbol, interval, { price }));
     // An empty chart gets no push if another price or interval is imported.
     setTimeout(() => {
       if (!signal.aborted && this.bars.length === 0) this.reload();
