@@ -1,30 +1,16 @@
 // The programs of the READMEs as apps that Vite builds, in Chromium, with three nodes.
 import assert from "node:assert/strict";
-import { mkdirSync, readFileSync, writeFileSync } from "node:fs";
-import { readFile } from "node:fs/promises";
+import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
 import { gzipSync } from "node:zlib";
 import { CHROMIUM, chromium } from "../../support/js/browser.mjs";
 import { ROOT, eventually, run, startNode, startNodes } from "../../support/js/harness.mjs";
-import { PROJECT, blocksOf, load } from "./project.mjs";
-import { serve, shortToken } from "./proxies.mjs";
+import { buildApp, serveApp } from "./apps.mjs";
+import { blocksOf } from "./project.mjs";
 
-const { build } = await load("vite");
 const own = (name) => readFileSync(new URL(`app/${name}`, import.meta.url), "utf8");
 const until = (what, check) => eventually(check, { what, within: 30_000 });
-
-/** Builds a page in the project, and returns its folder and its scripts. */
-async function buildApp(name, source, head = "") {
-  const root = join(PROJECT, name);
-  mkdirSync(root, { recursive: true });
-  writeFileSync(join(root, "main.tsx"), source);
-  writeFileSync(join(root, "index.html"), `<title></title>${head}<div id="app"></div><script type="module" src="/main.tsx"></script>`);
-  // Only the development build of React subscribes twice in strict mode.
-  const define = { "process.env.NODE_ENV": '"development"' };
-  const { output } = await build({ root, configFile: false, logLevel: "error", define, build: { modulePreload: false, chunkSizeWarningLimit: 1000 } });
-  return { root, scripts: output.flatMap(({ code }) => code ?? []) };
-}
 
 /** All programs of the package's README as one app. */
 function buildReadme(name, node) {
@@ -32,12 +18,8 @@ function buildReadme(name, node) {
   return buildApp(name, programs + own("render.tsx"), `<script>${own("chart-stand-in.js")}</script>`);
 }
 
-async function open(t, browser, { root }) {
-  const url = await serve(t, async (request, response) => {
-    if (request.url === "/token") return response.end(shortToken());
-    response.setHeader("content-type", request.url === "/" ? "text/html; charset=utf-8" : "text/javascript");
-    response.end(await readFile(join(root, "dist", request.url === "/" ? "index.html" : request.url)).catch(() => ""));
-  });
+async function open(t, browser, app) {
+  const url = await serveApp(t, app);
   const page = await browser.newPage();
   const seen = { sent: [], sockets: 0, logs: [], errors: [] };
   page.on("websocket", (socket) => {
