@@ -1,6 +1,6 @@
 /** The bars of one series. After a long absence, the missing ones are fetched. */
 
-import { callEach, guarded, type TickwireError } from "./error.js";
+import { guarded, type TickwireError } from "./error.js";
 import type { Http, Query } from "./http.js";
 import type { Live } from "./live.js";
 import { Topic } from "./topic.js";
@@ -31,8 +31,8 @@ const PAGE_MAX = 10_000;
 export async function readBars(http: Http, symbol: string, query: Query, limit: number): Promise<{ bars: Bar[]; missing: readonly string[] }> {
   const pages: BarsPage[] = [];
   let page: BarsPage | undefined;
-  for (let left = limit; left > 0 && (page === undefined || page.next !== undefined); left -= page.bars.length) {
-    const place: Query = page === undefined ? {} : { before: page.next, price: page.price };
+  for (let left = limit; left > 0 && (!page || page.next !== undefined); left -= page.bars.length) {
+    const place: Query | undefined = page && { before: page.next, price: page.price };
     page = await http.get<BarsPage>(`/v1/bars/${encodeURIComponent(symbol)}`, { ...query, ...place, limit: Math.min(left, PAGE_MAX) });
     pages.unshift(page);
   }
@@ -44,6 +44,7 @@ function merge(older: readonly Bar[], newer: readonly Bar[]): Bar[] {
 }
 
 export class BarsTopic extends Topic<readonly Bar[], { onBars: (bars: readonly Bar[]) => void; onReset: (() => void) | undefined }> {
+  protected override readonly replyField = "bars";
   protected readonly events = ["bar_update", "bar", "history"];
   #series: BarsPage | undefined;
   /** The start of the first bar that must be fetched, and the later bars that wait for it. */
@@ -55,10 +56,6 @@ export class BarsTopic extends Topic<readonly Bar[], { onBars: (bars: readonly B
       return this.listen({ onBars, onReset }, rateMs, onError);
     };
     return { ...super.live(rateMs), each };
-  }
-
-  protected accepts(reply: object): boolean {
-    return "bars" in reply;
   }
 
   protected override reset(): void {
@@ -84,7 +81,7 @@ export class BarsTopic extends Topic<readonly Bar[], { onBars: (bars: readonly B
     const newest = this.#hole?.waiting.at(-1) ?? this.value?.at(-1);
     if (first && newest && first.start > newest.start) this.#fetchFrom(newest.start);
     // The known bars were withheld from listeners that began while the user was changing.
-    if (this.value?.length && !this.state.value) callEach(this.listeners, ({ onBars }) => onBars(this.value!));
+    if (this.value?.length && !this.state.value) this.emit(({ onBars }) => onBars(this.value!));
     this.#apply(reply.bars);
   }
 
@@ -96,7 +93,7 @@ export class BarsTopic extends Topic<readonly Bar[], { onBars: (bars: readonly B
   }
 
   #reportReset(): void {
-    callEach(this.listeners, ({ onReset }) => onReset?.());
+    this.emit(({ onReset }) => onReset?.());
   }
 
   #fetchFrom(from: number): void {
@@ -127,6 +124,6 @@ export class BarsTopic extends Topic<readonly Bar[], { onBars: (bars: readonly B
     const changed = bars.filter((bar) => JSON.stringify(bar) !== JSON.stringify(byStart.get(bar.start)));
     if (changed.length === 0) return;
     this.value = merge(known, changed.filter(({ start }) => start >= oldest)).slice(-KEPT_MAX);
-    callEach(this.listeners, ({ onBars }) => onBars(changed));
+    this.emit(({ onBars }) => onBars(changed));
   }
 }

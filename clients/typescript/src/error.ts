@@ -18,9 +18,9 @@ export function isRefusal({ httpStatus = 500 }: TickwireError): boolean {
 }
 
 /** Calls a function of the application. Its error must not stop other listeners. */
-export function guarded<A extends unknown[]>(listener: (...values: A) => void, ...values: A): void {
+export function guarded<T>(listener: (value: T) => void, value: T): void {
   try {
-    listener(...values);
+    listener(value);
   } catch (error) {
     console.error(error);
   }

@@ -30,7 +30,7 @@ export function combine<T>(parts: ReadonlyMap<string, Live<T>>): Live<Readonly<R
   const get = (): typeof state => {
     const entries = [...parts].map(([name, part]) => [name, part.get()] as const);
     if (entries.every(([name, part]) => part === (state.value?.[name] ?? CONNECTING))) return state;
-    const rank = ({ status, error }: LiveState<T>): number => 2 * STATUSES.indexOf(status) + Number(error !== undefined);
+    const rank = ({ status, error }: LiveState<T>): number => 2 * STATUSES.indexOf(status) + (error ? 1 : 0);
     const { status, error } = entries.map(([, part]) => part).reduce((worst, part) => (rank(part) > rank(worst) ? part : worst));
     return (state = { value: Object.fromEntries(entries), status, error });
   };

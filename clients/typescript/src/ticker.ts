@@ -1,7 +1,7 @@
 /** The newest quote of a symbol. Each join resumes after the last update. */
 
 import { nowMs } from "./clock.js";
-import { callEach, guarded, TickwireError } from "./error.js";
+import { guarded, TickwireError } from "./error.js";
 import type { Live, Status } from "./live.js";
 import { Topic } from "./topic.js";
 import type { Position, Quote } from "./wire.js";
@@ -40,6 +40,7 @@ interface Snapshot {
 const NO_UPDATES = { received: 0, merged: 0, lost: 0 };
 
 export class TickerTopic extends Topic<Quote, { onChange: (change: TickerChange) => void }> {
+  protected override readonly replyField = "quote";
   protected readonly events = ["update", "snapshot", "status"];
   #position: Position | null = null;
   #isStale = true;
@@ -63,12 +64,8 @@ export class TickerTopic extends Topic<Quote, { onChange: (change: TickerChange)
     super.publish();
   }
 
-  protected accepts(reply: object): boolean {
-    return "quote" in reply;
-  }
-
   protected override params(): object {
-    return this.#position === null ? {} : { since: this.#position };
+    return this.#position ? { since: this.#position } : {};
   }
 
   protected override reset(): void {
@@ -76,7 +73,7 @@ export class TickerTopic extends Topic<Quote, { onChange: (change: TickerChange)
   }
 
   protected override freshness(): [Status, TickwireError?] {
-    if (this.#position !== null) return [this.#isStale ? "stale" : "live"];
+    if (this.#position) return [this.#isStale ? "stale" : "live"];
     return ["stale", new TickwireError("unknown_symbol", `The server has no quote for ${this.name}. Check the symbol, or wait for its first quote.`)];
   }
 
@@ -97,7 +94,7 @@ export class TickerTopic extends Topic<Quote, { onChange: (change: TickerChange)
 
   #report(details: Partial<TickerChange>): void {
     this.#wasStale = this.current().status !== "live";
-    callEach(this.listeners, ({ onChange }) => onChange(this.#change(details)));
+    this.emit(({ onChange }) => onChange(this.#change(details)));
   }
 
   #change(details: Partial<TickerChange>): TickerChange {
@@ -107,7 +104,7 @@ export class TickerTopic extends Topic<Quote, { onChange: (change: TickerChange)
   }
 
   #applySnapshot({ quote, status = "ok", recovered = false, missed = [] }: Snapshot, isReply: boolean): Partial<TickerChange> {
-    const wasResumed = isReply && this.#position !== null;
+    const wasResumed = isReply && this.#position;
     const counts = this.#applyUpdates(recovered ? missed : []);
     this.#isStale = status !== "ok";
     this.#position = quote && { epoch: quote.epoch, seq: quote.seq };

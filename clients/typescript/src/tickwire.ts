@@ -1,17 +1,18 @@
 /** The client. Equal arguments give the same `Live`, and nothing connects before the first subscriber. */
 
 import type { Socket } from "phoenix";
-import { BarsTopic, readBars, type BarsLive } from "./bars.js";
-import { WeakCache } from "./cache.js";
+// A bundle has the order of these imports. It compresses best with phoenix.js first, and the topics next to each other.
 import { Connection, type Transport } from "./connection.js";
 import { TickwireError } from "./error.js";
 import { Http, type Query } from "./http.js";
-import { combine, type Live, type LiveState } from "./live.js";
-import { TickerTopic, type TickerLive } from "./ticker.js";
 import { Token, type TokenSource } from "./token.js";
+import { WeakCache } from "./cache.js";
+import { combine, type Live, type LiveState } from "./live.js";
 import type { Topic } from "./topic.js";
-import { TradesTopic, type TradesLive } from "./trades.js";
 import { BookTopic, ViewTopic } from "./views.js";
+import { TickerTopic, type TickerLive } from "./ticker.js";
+import { BarsTopic, readBars, type BarsLive } from "./bars.js";
+import { TradesTopic, type TradesLive } from "./trades.js";
 import type { Bar, Book, Interval, Listing, Price, Quote, Stats } from "./wire.js";
 
 export interface TickwireOptions {

@@ -8,7 +8,7 @@ import { callEach, guarded, isRefusal, TickwireError } from "./error.js";
 import { CONNECTING, type Live, type LiveState, type Status } from "./live.js";
 
 /** After these refusals, a later join can succeed. */
-const TEMPORARY = new Set(["busy", "owner_unreachable", "join timeout", "join crashed", "logic_unavailable", "too_many_derived_topics", "too_many_book_views"]);
+const TEMPORARY = ["busy", "owner_unreachable", "join timeout", "join crashed", "logic_unavailable", "too_many_derived_topics", "too_many_book_views"];
 
 /** A channel and its rate stay this long after a subscriber has left. React's strict mode subscribes twice. */
 const LINGER_MS = 1000;
@@ -36,7 +36,7 @@ export abstract class Topic<T, L = never> implements Follower {
   protected value: T | undefined;
   /** Counts the ends of the subscription. A request of an earlier one is ignored. */
   #run = 0;
-  protected readonly listeners = new Set<L>();
+  readonly #listeners = new Set<L>();
   readonly #subscribers = new Set<Subscriber<T>>();
   /** The ticker of the symbol, for topics without their own status. */
   readonly #ticker: Live<unknown> | undefined;
@@ -64,8 +64,8 @@ export abstract class Topic<T, L = never> implements Follower {
   /** Takes a push, or the event `reply` of a join. */
   protected abstract receive(event: string, payload: never): void;
 
-  /** Whether a reply is from this kind of topic. An application can give the name to a room. */
-  protected abstract accepts(reply: Readonly<Record<string, unknown>>): boolean;
+  /** A field that each reply of this kind of topic has. An application can give the name to a room. */
+  protected readonly replyField: string | undefined;
 
   /** The parameters of the next join. */
   protected params(): object {
@@ -93,11 +93,15 @@ export abstract class Topic<T, L = never> implements Follower {
       if (error || status === "live") reported = error?.code;
     };
     const stop = this.#subscribe({ listener: report, rateMs });
-    this.listeners.add(listener);
+    this.#listeners.add(listener);
     return () => {
-      this.listeners.delete(listener);
+      this.#listeners.delete(listener);
       stop();
     };
+  }
+
+  protected emit(call: (listener: L) => void): void {
+    callEach(this.#listeners, call);
   }
 
   interrupted(error: TickwireError): void {
@@ -127,20 +131,20 @@ export abstract class Topic<T, L = never> implements Follower {
     this.#stopTicker?.();
     this.connection.remove(this);
     this.#backlog = undefined;
-    this.listeners.clear();
+    this.#listeners.clear();
     this.reset();
     this.#setLink([this.#subscribers.size > 0 ? "offline" : "connecting"]);
     this.#subscribers.clear();
   }
 
   /** Repeats a step until `isDone`, also after failures. The topic is stale in the meantime. */
-  protected async catchUp(isDone: () => boolean, step: () => Promise<void>): Promise<void> {
+  protected async catchUp(isDone: () => boolean, step: () => Promise<undefined>): Promise<void> {
     if (this.#backlog) return;
     const run = this.#run;
     this.#backlog = {};
     for (let failures = 0; !isDone(); ) {
       // A request would fail for the same reason as the channel.
-      const error = this.#link?.[1] ?? (await step().then(() => undefined, (error: TickwireError) => error));
+      const error = this.#link?.[1] ?? (await step().catch((error: TickwireError) => error));
       if (run !== this.#run) return;
       failures = error ? failures + 1 : 0;
       this.#backlog = { error };
@@ -227,7 +231,7 @@ export abstract class Topic<T, L = never> implements Follower {
   }
 
   #joined(reply: Readonly<Record<string, unknown>>): void {
-    if (!this.accepts(reply)) return this.#refuse("wrong_topic", "a [[channel]] of the server uses this name for something else");
+    if (this.replyField && !(this.replyField in reply)) return this.#refuse("wrong_topic", "a [[channel]] of the server uses this name for something else");
     this.#link = undefined;
     this.#receive("reply", reply);
   }
@@ -238,7 +242,7 @@ export abstract class Topic<T, L = never> implements Follower {
   }
 
   #refuse(code: string, detail = code): void {
-    const isTemporary = TEMPORARY.has(code);
+    const isTemporary = TEMPORARY.includes(code);
     // phoenix.js repeats a refused join until the channel is left.
     if (!isTemporary) this.#leave();
     this.#setLink([isTemporary ? "offline" : "refused", new TickwireError(code, `The server refused ${this.name}: ${detail}`)]);

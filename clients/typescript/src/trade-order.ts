@@ -57,7 +57,7 @@ export class TradeOrder {
   /** Takes the answer to a request for the trades after `position`. */
   fill(page: TradeMessage): Step[] {
     const { waiting } = this;
-    if (waiting === undefined) return [];
+    if (!waiting) return [];
     // If the page is of no use, the trades before the waiting ones are lost.
     const next = page.epoch === this.position.epoch && page.seq > this.position.seq ? page : waiting;
     const count = this.#missingBefore(next);

@@ -1,6 +1,6 @@
 /** The trades of a symbol, each once and in order. Missed ones are fetched. */
 
-import { callEach, type TickwireError } from "./error.js";
+import type { TickwireError } from "./error.js";
 import type { Live } from "./live.js";
 import { Topic } from "./topic.js";
 import { TradeOrder, type Step, type TradeGap, type TradeMessage } from "./trade-order.js";
@@ -28,6 +28,7 @@ function withTrades(before: readonly Trade[], changes: readonly Trade[]): Trade[
 }
 
 export class TradesTopic extends Topic<readonly Trade[], { onTrade: (trade: Trade) => void; onGap: (gap: TradeGap) => void }> {
+  protected override readonly replyField = "trades";
   protected readonly events = ["trades"];
   #order: TradeOrder | undefined;
 
@@ -35,12 +36,8 @@ export class TradesTopic extends Topic<readonly Trade[], { onTrade: (trade: Trad
     return { ...super.live(rateMs), each: (onTrade, onGap = console.error, onError) => this.listen({ onTrade, onGap }, rateMs, onError) };
   }
 
-  protected accepts(reply: object): boolean {
-    return "trades" in reply;
-  }
-
   protected override params(): object {
-    return this.#order === undefined ? { limit: SHOWN_MAX } : { limit: REPLY_MAX, since: this.#order.position };
+    return this.#order ? { limit: REPLY_MAX, since: this.#order.position } : { limit: SHOWN_MAX };
   }
 
   protected override reset(): void {
@@ -58,7 +55,7 @@ export class TradesTopic extends Topic<readonly Trade[], { onTrade: (trade: Trad
     if (order.waiting) void this.catchUp(() => !order.waiting, () => this.#fetch(order));
   }
 
-  async #fetch(order: TradeOrder): Promise<void> {
+  async #fetch(order: TradeOrder): Promise<undefined> {
     const place = (): string => `${order.position.epoch}/${order.position.seq}`;
     const since = place();
     const symbol = encodeURIComponent(this.name.slice("trades:".length));
@@ -68,7 +65,7 @@ export class TradesTopic extends Topic<readonly Trade[], { onTrade: (trade: Trad
 
   #deliver({ gap, trades }: Step): void {
     if (trades.length > 0) this.value = withTrades(this.value ?? [], trades);
-    if (gap) callEach(this.listeners, ({ onGap }) => onGap(gap));
-    for (const trade of trades) callEach(this.listeners, ({ onTrade }) => onTrade(trade));
+    if (gap) this.emit(({ onGap }) => onGap(gap));
+    for (const trade of trades) this.emit(({ onTrade }) => onTrade(trade));
   }
 }

@@ -14,10 +14,6 @@ export class ViewTopic<T> extends Topic<T> {
     this.events = [event];
   }
 
-  protected accepts(_reply: object): boolean {
-    return true;
-  }
-
   protected receive(_: string, value: T): void {
     this.value = value;
   }
@@ -29,9 +25,7 @@ export class ViewTopic<T> extends Topic<T> {
 }
 
 export class BookTopic extends ViewTopic<Book> {
-  protected override accepts(reply: object): boolean {
-    return "bids" in reply;
-  }
+  protected override readonly replyField = "bids";
 
   protected override freshness(): [Status] {
     return [this.value?.status === "ok" ? "live" : "stale"];
