@@ -172,6 +172,8 @@ test("the page shows shares", async (t) => {
     assert.ok(topics.size <= 2 * 20, `${topics.size} topics`);
     await byId("row-S0400").scrollIntoViewIfNeeded();
     await until("the joins of other rows", () => topics.has("ticker:S0400") && !topics.has("ticker:S0000"), nodes);
+    // Each topic lingers on its own timer, so the leaves arrive one by one.
+    await until("the leaves of all hidden rows", () => topics.size <= 2 * 25, nodes);
     assert.ok(topics.size <= 2 * 25, `${topics.size} topics`);
     await nodes[1].publish(quote(400, "1.7"));
     await has(cells("S0400", ".bid"), ["1.7"]);
