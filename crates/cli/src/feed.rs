@@ -5,7 +5,7 @@ mod report;
 
 use std::{collections::BTreeMap, path::PathBuf, sync::Arc, time::Duration};
 
-use tickwire_feeds::unstable::{BUILT_IN, FeedBooks, Numbering, Profile, Reader, Secrets, Venue, listen};
+use tickwire_feeds::unstable::{BUILT_IN, FeedBooks, Profile, Proxy, Reader, Secrets, Venue, listen};
 use tickwire_quotes::Symbol;
 use tokio_util::sync::CancellationToken;
 
@@ -40,7 +40,8 @@ enum Command {
 /// Show what a profile reads, live or from a recording
 ///
 /// Records go to standard output as lines of JSON. Unmatched messages, problems and a summary go to standard error. The exit code is 1 if there
-/// was no record, a book became stale, or the connection has ended.
+/// was no record, the venue reported an error, a book became stale, or the connection has ended. The command honours `HTTPS_PROXY`,
+/// `HTTP_PROXY` and `NO_PROXY`.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:
   tickwire feed try kraken --symbols BTC/USD --count 10
@@ -97,7 +98,8 @@ async fn try_profile(args: &TryArgs) -> Outcome {
     let symbols = names.iter().map(|name| Symbol::new(name.trim()).map(|symbol| (name.trim().to_owned(), symbol)));
     let symbols = symbols.collect::<Result<BTreeMap<_, _>, _>>().map_err(Failure::usage)?;
     let files = BTreeMap::from_iter(args.secret_file.clone());
-    let mut reader = Reader::new(Arc::new(profile.clone()), symbols.clone(), FeedBooks::new("try", Numbering::Own));
+    let mut reader =
+        Reader::new(Arc::new(profile.clone()), symbols.clone(), FeedBooks::new("try", profile.numbering()));
     if let Some(path) = &args.recording {
         let mut report = Report::new(args, &profile, Secrets::read(&files).map_err(Failure::usage)?);
         let outcome = recording::read(path, &mut reader, &mut report)
@@ -110,14 +112,16 @@ async fn try_profile(args: &TryArgs) -> Outcome {
     if let Some(name) = profile.secret_names().into_iter().find(|name| !files.contains_key(*name)) {
         return Err(Failure::usage(format!("the profile needs a secret; add --secret-file {name}=FILE")));
     }
-    let venue = Venue::new(profile.clone(), args.url.as_deref(), symbols, &files).map_err(Failure::usage)?;
+    let mut venue = Venue::new(profile.clone(), args.url.as_deref(), symbols, &files).map_err(Failure::usage)?;
+    venue.options.proxy = Proxy::from_variables(|name| std::env::var(name).ok());
     let mut report = Report::new(args, &profile, venue.secrets.clone());
     read_live(&venue, args.duration, &mut reader, &mut report).await.and(report.finish(&reader))
 }
 
 async fn read_live(venue: &Venue, duration: Option<Duration>, reader: &mut Reader, report: &mut Report) -> Outcome {
     let done = CancellationToken::new();
-    let connection = Box::pin(listen(venue, reader, |number, event| {
+    let connection = Box::pin(listen(venue, reader, |number, event, secrets| {
+        report.secrets.clone_from(secrets);
         report.print(&format!("message {number}"), event);
         if report.is_done() {
             done.cancel();

@@ -7,6 +7,7 @@ import { test } from "node:test";
 import { createGunzip } from "node:zlib";
 import { metric, startNodes, until } from "../../support/js/harness.mjs";
 import { MockBinance } from "./binance-mock.mjs";
+import { OLD_CLOCK } from "./recordings.mjs";
 
 const IS_WHOLE = Boolean(process.env.TICKWIRE_WHOLE_RECORDINGS);
 const DELTAS_MAX = IS_WHOLE ? Infinity : 350;
@@ -46,7 +47,7 @@ const recordings = skip ? [] : await Promise.all(Object.keys(RECORDINGS).map(rea
 /** Three nodes: one runs the feeds, one is read, and the third owns some of the books. */
 async function startScene(t) {
   const venues = await Promise.all(recordings.map(async (recording) => Object.assign(await MockBinance.start(t, recording), recording)));
-  const feeds = venues.map((venue) => venue.feed).join("");
+  const feeds = venues.map((venue) => venue.feed + OLD_CLOCK).join("");
   const [runner, ...others] = await startNodes(t, 3, (_data, index) => `[market]\nattract_max = 0\n${index === 0 ? feeds : ""}`);
   const owner = await until("a book at another node", async () => {
     const counts = await Promise.all(others.map((node) => metric(node, "tickwire_books")));

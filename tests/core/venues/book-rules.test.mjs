@@ -177,3 +177,33 @@ test("a mistake in a rule for books is named", () => {
     [`${RULE}level = ["p", "q"]`, /set change/],
   ]) assert.match(tryMessages(profile(text), []).stderr, message);
 });
+
+test("coinbase's ticker follows its book, and never goes back in time", WITH_DATA, (t) => {
+  const symbols = {};
+  let samples = 0;
+  for (const record of tryMessages("coinbase", received("COINBASE.ws.28.0").slice(0, 2 * MESSAGES_MAX)).records) {
+    const known = symbols[record.symbol] ??= { model: new BookModel() };
+    if (record.book) {
+      if (known.ts >= known.quote?.ts) {
+        const { bids, asks } = known.model.view;
+        assert.deepEqual([known.quote.bid, known.quote.ask].map(Number), [bids[0][0], asks[0][0]].map(Number));
+        samples++;
+      }
+      known.model.apply(record, record.book === "snapshot");
+      known.ts = record.ts;
+    } else if (!record.trade) {
+      assert.ok(record.ts >= (known.quote?.ts ?? 0));
+      known.quote = record;
+    }
+  }
+  assert.ok(samples > MESSAGES_MAX);
+  t.diagnostic(`${samples} samples`);
+});
+
+test("the newer of ticker and book supplies bid and ask", () => {
+  const at = (millis) => ({ product_id: "A", time: 1_700_000_000_000 + millis });
+  const delta = (millis, price) => ({ type: "l2update", changes: [["buy", price, "1"]], ...at(millis) });
+  const ticker = (millis, best_bid) => ({ type: "ticker", best_bid, ...at(millis) });
+  const messages = [{ type: "snapshot", bids: [], asks: [], ...at(0) }, delta(2, "5"), ticker(1, "4"), ticker(4, "7"), delta(3, "6"), delta(5, "1")];
+  assert.deepEqual(tryMessages("coinbase", messages).records.flatMap((it) => it.bid ?? []), ["5", "7", "6"]);
+});

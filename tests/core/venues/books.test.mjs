@@ -6,11 +6,11 @@ import { metric, requestReload, startNodes, until } from "../../support/js/harne
 import { okxChecksum } from "./book-model.mjs";
 import { runnerFirst } from "./feeds.mjs";
 import { MockVenue } from "./mock.mjs";
-import { WITH_DATA, received } from "./recordings.mjs";
+import { OLD_CLOCK, WITH_DATA, received } from "./recordings.mjs";
 
 async function start(t, symbols) {
   const venue = await MockVenue.start(t);
-  const nodes = await runnerFirst(await startNodes(t, 3, PATIENT + venue.feed(JSON.stringify(symbols), "books = true")));
+  const nodes = await runnerFirst(await startNodes(t, 3, PATIENT + venue.feed(JSON.stringify(symbols), `${OLD_CLOCK}books = true`)));
   await until("all subscriptions", () => venue.open[0].topics.size === 3 * symbols.length, nodes);
   return { venue, nodes };
 }

@@ -5,14 +5,14 @@ import { feedsOf, metric, requestReload, startNodes, until } from "../../support
 import { LAST_RELEASE, needsRelease, startMixedCluster } from "../../support/js/releases.mjs";
 import { freshPrices, get, quoteOf, runnerFirst, streamRows } from "./feeds.mjs";
 import { MockVenue } from "./mock.mjs";
-import { WITH_DATA, received } from "./recordings.mjs";
+import { OLD_CLOCK, WITH_DATA, received } from "./recordings.mjs";
 
 const SYMBOLS = ["A", "B", "C", "D", "E", "F"];
 
 test("another node has the recorded quotes and trades, from one connection", WITH_DATA, async (t) => {
   const names = ["BTC-USDT", "BTC-USD-220527", "UNI-USD-SWAP"];
   const venue = await MockVenue.start(t);
-  const [runner, other] = await runnerFirst(await startNodes(t, 3, venue.feed(`{ ${names.map((name) => `${name} = "OKX:${name}"`)} }`)));
+  const [runner, other] = await runnerFirst(await startNodes(t, 3, venue.feed(`{ ${names.map((name) => `${name} = "OKX:${name}"`)} }`, OLD_CLOCK)));
   await until("all subscriptions", () => venue.open[0].topics.size === 2 * names.length);
 
   const trades = new Map(names.map((name) => [name, []]));

@@ -15,7 +15,8 @@ export function file(content) {
   return path;
 }
 
-export const BITMEX = fileURLToPath(new URL("../../../examples/venues/bitmex.toml", import.meta.url));
+export const example = (name) => fileURLToPath(new URL(`../../../examples/venues/${name}.toml`, import.meta.url));
+export const BITMEX = example("bitmex");
 export const URL_LINE = 'url = "ws://127.0.0.1"\n';
 export const profile = (text) => file(URL_LINE + text);
 

@@ -179,3 +179,8 @@ test("alpaca reads quotes, conditions, corrections and cancellations", () => {
   ];
   assertReads("alpaca", [[{ T: "success", msg: "connected" }], [{ T: "error", msg: "no such symbol" }], records], expected);
 });
+
+test("alpaca's condition B sets the last price only on tape C", () => {
+  const messages = [..."ABC"].flatMap((z) => [{ T: "t", i: 7, p: 5, c: ["B"] }, { T: "c", oi: 7, cp: 6, cc: ["B"] }].map((it) => ({ S: "A", x: "V", z, ...it })));
+  assert.equal(tryMessages("alpaca", messages).records.map((it) => it.effect ?? "all").join(), "volume,volume,volume,volume,all,all");
+});

@@ -20,3 +20,6 @@ export function parseExactly(json) {
 
 /** A small number without its exponent. */
 export const plain = (text) => text.replace(/^(\d)\.?(\d*)e-(\d+)$/i, (_, first, rest, power) => `0.${"0".repeat(power - 1)}${first}${rest}`);
+
+/** The setting with which a live feed takes the age of a recording for a clock difference. */
+export const OLD_CLOCK = 'clock_offset_max = "36500d"\n';

@@ -25,6 +25,11 @@ test("config check names the setting that is wrong", async () => {
     ['profile="okx", symbol=["A"]', /did you mean feed\[0\]\.symbols/],
     ['profile="okx", symbols=[]', /feed\[0\]\.symbols.*is empty/],
     ['profile="okx", url="http://127.0.0.1:1"', /feed\[0\]\.url/],
+    ['profile="okx", proxy="http://me:hunter2@127.0.0.1:1"', /feed\[0\]\.proxy.*proxy_file/],
+    ['profile="okx", proxy_file="http://me:hunter2@127.0.0.1:1"', /feed\[0\]\.proxy_file.*into a file/],
+    [`profile="okx", proxy_file="${fileWith("proxy", "http://hunter2:1/x@127.0.0.1:1")}"`, /percent-encode/],
+    ['profile="okx", proxy="socks5://127.0.0.1:1"', /SOCKS/],
+    ['profile="okx", size_scale={A="0"}', /feed\[0\]\.size_scale.*above 0/],
     ['profile="alpaca"', /feed\[0\]\.secret_files.*needs the secret "key"/],
     ['profile="alpaca", secret_files={key="hunter2", secret="hunter2"}', /feed\[0\]\.secret_files.*cannot read/],
   ]) {
@@ -46,4 +51,11 @@ test("config check warns of two venues on one symbol", async () => {
 test("config check warns of two feeds for one venue", async () => {
   const feeds = ["A", "B"].map((name) => `{kind="websocket", profile="kraken", name="${name}", symbols=["${name}"]}`);
   assert.match((await config("check", feeds)).text, /the feed "A" reads the same venue/);
+});
+
+test("config check warns of contracts without a factor, and of a factor without a symbol", async () => {
+  const check = async (name, more = "") => (await config("check", `{kind="websocket", profile="okx", symbols=["${name}"]${more}}`)).text;
+  for (const name of ["A-USDT-SWAP", "A-USD-270326", "A-USD-270326-100-C"]) assert.match(await check(name), /contracts.*size_scale/);
+  assert.doesNotMatch(await check("A-USDT") + await check("A-USDT-SWAP", ', size_scale={"*"="10"}'), /size_scale/);
+  assert.match(await check("A-USDT", ', size_scale={B="10"}'), /"B" matches none/);
 });

@@ -80,6 +80,11 @@ test("a secret is not shown with other escapes, or in part", () => {
   assert.doesNotMatch(stderr, /hidden/);
 });
 
+test("an error of the venue is a failure, although other symbols have records", () => {
+  const { status, records } = tryMessages(profile(`error.when.e = "*"\n${RULE}`), [{ e: "no such symbol" }, MESSAGE]);
+  assert.deepEqual([status, records], [1, [RECORD]]);
+});
+
 test("an error can be an array", () => {
   assert.match(tryMessages(profile(`error = { when.0 = "error", text = "1" }\n${RULE}`), [["error", "busy"]]).stderr, /venue error: busy/);
 });
@@ -111,6 +116,9 @@ test("a mistake in a profile is named", () => {
     [RULE.replace("ask", "offer"), /"offer" is not a field/],
     [RULE.replace("ask", "side"), /a trade needs its id/],
     [RULE.replace("symbol", "id"), /the symbol is missing/],
+    [`price_scale.A = 0.1\n${RULE}`, /in quotation marks/],
+    [`${RULE}order = "newest_first"`, /a list of trades/],
+    [`${RULE}request.url = "http://127.0.0.1:1"`, /book = "snapshot"/],
     [`${RULE}each = "d[0]"`, /is not a path/],
     [`${RULE}when.t = "*.{symbol}"`, /only one \*/],
     [`${RULE}subscribe = "[{symbols}]"`, /cannot have \{symbols\}/],

@@ -24,14 +24,23 @@ pub(super) fn read(path: &Path, reader: &mut Reader, report: &mut Report) -> Res
         }
         for line in split_lines(&buffer) {
             number += 1;
-            if let Some(message) = received(without_padding(line).trim_ascii()) {
-                let place = format!("line {number}");
+            let line = without_padding(line).trim_ascii();
+            let place = format!("line {number}");
+            if let Some((url, body)) = response(line) {
+                reader.read_response(url, &body, &mut |event| report.print(&place, &event));
+            } else if let Some(message) = received(line) {
                 reader.read(&message, 0, &mut |event| report.print(&place, &event));
             }
         }
         buffer.clear();
     }
     Ok(())
+}
+
+/// The address and the body of an HTTP response: `URL -> BODY`.
+fn response(line: &[u8]) -> Option<(&str, Cow<'_, [u8]>)> {
+    let (url, rest) = line.starts_with(b"http").then(|| std::str::from_utf8(line))?.ok()?.split_once(" -> ")?;
+    Some((url, received(rest.as_bytes())?))
 }
 
 /// The message without the time before it. A line that begins with an address has what the client did.

@@ -20,6 +20,7 @@ const SHOWN_MAX: u64 = 10;
 const SHOWN_CHARS_MAX: usize = 400;
 
 const STALE: &str = "stale";
+const VENUE_ERROR: &str = "venue error";
 const NO_SNAPSHOT: &str = "deltas without a snapshot";
 
 pub(super) struct Report {
@@ -31,7 +32,7 @@ pub(super) struct Report {
     has_book: bool,
     has_crossed_book: bool,
     shows_all: bool,
-    secrets: Secrets,
+    pub(super) secrets: Secrets,
     /// Why standard output takes no more.
     failure: Option<Failure>,
 }
@@ -62,6 +63,9 @@ impl Report {
                 output::print_warning(format!("no record of {name} had {field}; check its path"));
             }
         }
+        if let Some(warning) = reader.scale_warning() {
+            output::print_warning(warning);
+        }
         if has_crossed_book {
             output::print_warning(
                 "a book record has its best bid above its best ask; check whether the sides are swapped",
@@ -75,11 +79,16 @@ impl Report {
         if rules.iter().all(|(_, count)| *count == 0) {
             return Err(Failure::failed("the profile has read no record"));
         }
+        if others.contains_key(VENUE_ERROR) {
+            return Err(Failure::failed("the venue has reported an error; check the symbols and the requests"));
+        }
         if others.contains_key(STALE) {
             return Err(Failure::failed("a book became stale; check the rules for books"));
         }
         if others.contains_key(NO_SNAPSHOT) && !has_book {
-            return Err(Failure::failed("no book has had a snapshot; check the rule that reads them"));
+            return Err(Failure::failed(
+                "no book has had a snapshot; check the rule that reads them, or pass --no-books",
+            ));
         }
         Ok(())
     }
@@ -106,7 +115,7 @@ impl Report {
                 self.failure = records.iter().try_for_each(print_record).err();
                 self.note(place, STALE, &format!("{symbol}: {reason}"));
             }
-            Event::Book { .. } => {}
+            Event::Book { .. } | Event::Notice(_) => {}
             Event::NoSnapshot(_) => *self.others.entry(NO_SNAPSHOT).or_default() += 1,
             Event::Rejected { rule, rejection } => {
                 // The explanation has the start of a value, and a part of a secret cannot be recognised.
@@ -119,7 +128,7 @@ impl Report {
                 self.note(place, "rejected", &text);
             }
             Event::Malformed(text) => self.note(place, "malformed", text),
-            Event::Error(text) => self.note(place, "venue error", text),
+            Event::Error(text) | Event::FetchFailed(text) => self.note(place, VENUE_ERROR, text),
             Event::Unmatched(text) => self.note(place, "unmatched", text),
             Event::Reply(text) => self.note(place, "reply", text),
             Event::LoggedIn | Event::Ignored => *self.others.entry("ignored").or_default() += 1,

@@ -8,14 +8,13 @@
 
 pub(crate) mod address;
 mod books;
-mod depth;
-mod snapshots;
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::Bytes;
-use tickwire_quotes::{Quote, QuoteFields, Symbol, internal::excerpt};
+use tickwire_quotes::unstable::{JsonMessage, json_text, refusal_notice};
+use tickwire_quotes::{Field, Quote, QuoteFields, Rejection, Symbol, internal::excerpt, parse_ts};
 use tickwire_timing::{Backoff, unstable::Throttle};
 use tokio::sync::mpsc;
 use tokio::time::Instant;
@@ -23,12 +22,12 @@ use tokio_tungstenite::tungstenite::Message;
 use tokio_util::sync::CancellationToken;
 
 use self::address::{connection_urls, snapshot_url, streams_of, with_depth};
-use self::books::StreamBooks;
-use self::snapshots::SnapshotClient;
-use super::book_ticker;
+use self::books::{DepthApi, StreamBooks};
+use super::book_ticker::{self, MessageError};
 use super::books::{FeedBooks, Numbering};
-use super::connection::{Burst, Connections, Endpoint, Policy, Protocol, Resubscribed, Turns, origin};
-use super::subscriptions::{Channel, Observation, Retry, State, VenueClock};
+use super::connection::{Burst, Connections, Endpoint, LiveOptions, Policy, Protocol, Resubscribed, Turns, origin};
+use super::snapshots::SnapshotClient;
+use super::subscriptions::{Channel, Observation, Retry, State};
 use super::supervisor::{FEED_BACK_OFF, Reporter, RunError};
 use super::venue_depth;
 use super::venue_message::VenueMessage;
@@ -128,26 +127,24 @@ pub(super) async fn run<S: QuoteSink>(
         });
         endpoints.push((Endpoint { url, ..Endpoint::default() }, reader));
     }
+    let live = sink.live_options();
     let turns = Turns::default();
-    let connections = Connections::new(policy(config, endpoints.len()), &turns, sink, reporter, &|_| true);
+    let connections =
+        Connections::new(policy(config, live.clone(), endpoints.len()), &turns, sink, reporter, &|_| true);
     let streams = connections.run(endpoints, rng, cancel);
     let Some(options) = sink.books() else { return Ok(streams.await?) };
     let refused = |problem| BinanceError::Url { url: origin(&config.url), problem: format!("books {problem}") };
-    let url = snapshot_url(config, options).map_err(refused)?;
-    let snapshots = SnapshotClient::new(url, options.snapshots_per_minute, reporter);
-    tokio::select! {
-        result = streams => Ok(result?),
-        () = Box::pin(snapshots.run(queue)) => Ok(()),
-    }
+    let api = DepthApi(snapshot_url(config, options).map_err(refused)?);
+    Ok(SnapshotClient::new(&api, &live.proxy, options.snapshots_per_minute, reporter).serve(queue, streams).await?)
 }
 
-fn policy(config: &BinanceConfig, connections: usize) -> Policy {
+fn policy(config: &BinanceConfig, options: LiveOptions, connections: usize) -> Policy {
     Policy {
         connect_timeout: config.connect_timeout,
         message_bytes_max: MESSAGE_MAX,
         silence: config.silence,
         mute_after: config.silence * QUIET_MAX,
-        clock_offset_max: VenueClock::OFFSET_MAX,
+        options,
         has_deltas: true,
         renew_after: config.renew_after,
         overlaps: true,
@@ -230,7 +227,7 @@ impl Protocol for StreamReader<'_> {
             return;
         }
         burst.has_shutdown |= book_ticker::is_shutdown(message);
-        if let Some((quote, ts)) = self.quote(message) {
+        if let Some((quote, ts)) = self.quote(message, &mut burst.quotes) {
             burst.observations.push(Observation::Price { index: burst.quotes.len(), ts, is_change: true });
             burst.quotes.push(quote);
         }
@@ -282,11 +279,15 @@ impl<'a> StreamReader<'a> {
     }
 
     /// The quote or trade of a message, with the venue's time. Spot quotes have none, so they get the time of arrival.
-    fn quote(&mut self, message: &[u8]) -> Option<(Quote, Option<i64>)> {
+    fn quote(&mut self, message: &[u8], notices: &mut Vec<Quote>) -> Option<(Quote, Option<i64>)> {
         let parsed = match VenueMessage::parse(message) {
             Ok(parsed) => parsed?,
             Err(error) => {
                 self.report_bad_message(&error.to_string(), message);
+                if let MessageError::Number { field, source, .. } = error {
+                    let field = if matches!(field, "p" | "q") { Field::Last } else { Field::Bid };
+                    notices.extend(self.refusal(message, &Rejection::number(field, source, &[])));
+                }
                 return None;
             }
         };
@@ -321,10 +322,20 @@ impl<'a> StreamReader<'a> {
                 ticker.record(fields)
             }
         };
-        quote
-            .inspect_err(|rejection| self.report_bad_message(&rejection.to_string(), message))
-            .ok()
-            .map(|quote| (quote, ts))
+        if let Err(rejection) = &quote {
+            self.report_bad_message(&rejection.to_string(), message);
+            notices.extend(self.refusal(message, rejection));
+        }
+        Some((quote.ok()?, ts))
+    }
+
+    /// The notice that the price in a message was refused, so that the previous one is no longer live.
+    fn refusal(&self, message: &[u8], rejection: &Rejection) -> Option<Quote> {
+        let mut message = JsonMessage::object(std::str::from_utf8(message).ok()?).ok()?;
+        let mut find = |paths: &[&'static str]| paths.iter().find_map(|path| message.find(path)).map(json_text);
+        let symbol = self.instruments.get(&*find(&["data.s", "s"])?)?.symbol.clone();
+        let ts = find(&["data.T", "T", "data.E", "E"]).and_then(|text| parse_ts(text.as_bytes()).ok());
+        refusal_notice(symbol, ts, rejection)
     }
 
     fn report_bad_message(&mut self, problem: &str, message: &[u8]) {

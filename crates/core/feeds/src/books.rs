@@ -219,7 +219,7 @@ impl FeedBooks {
     }
 
     pub(crate) fn is_verified(&self, symbol: &Symbol) -> bool {
-        self.has_venue_numbers() || self.copies.get(symbol).is_some_and(|copy| copy.is_verified)
+        self.copies.get(symbol).is_some_and(|copy| copy.is_verified)
     }
 
     pub(crate) fn has_venue_numbers(&self) -> bool {

@@ -30,6 +30,7 @@ use self::turns::Outbox;
 pub(crate) use self::turns::Turns;
 use crate::books::{FeedBooks, POLL_EVERY};
 use crate::delivery::{CLOSE_TIMEOUT, Delivery, RetryLimit, offer_size};
+use crate::proxy::Proxy;
 use crate::subscriptions::{Channel, Observation, Retry, Subscriptions, Tolerances, VenueClock};
 use crate::supervisor::Reporter;
 use crate::websocket::IsOpen;
@@ -41,8 +42,6 @@ const BURST_MAX: usize = 256;
 const OVERLAP: Duration = Duration::from_secs(1);
 /// The pause after a failed attempt to open the next connection.
 const RENEWAL_PAUSE: Duration = Duration::from_secs(10);
-/// The pause of all dials after a refusal. Venues ban an address that repeats a wrong login.
-const REFUSAL_PAUSE: Duration = Duration::from_secs(60);
 /// The answers to a handshake after too many attempts. Binance bans with 418.
 const RATE_LIMITS: [StatusCode; 2] = [StatusCode::TOO_MANY_REQUESTS, StatusCode::IM_A_TEAPOT];
 /// How long a quote may wait while the market is busy.
@@ -57,6 +56,11 @@ pub(crate) trait Protocol: Send {
 
     /// Requests a subscription of the instrument with this name again.
     fn resubscribe(&mut self, name: &str, retry: Retry, burst: &mut Burst) -> Resubscribed;
+
+    /// Runs before each attempt to connect, and may change the endpoint.
+    fn prepare(&mut self, _endpoint: &mut Endpoint) -> impl Future<Output = Result<(), Disconnect>> + Send {
+        async { Ok(()) }
+    }
 
     /// A connection has opened after a time without one. Returns the first messages to send.
     fn begin(&mut self) -> Vec<String>;
@@ -131,6 +135,21 @@ pub(crate) struct Burst {
     pub(crate) end: Option<Disconnect>,
 }
 
+/// The settings that all live feeds have.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct LiveOptions {
+    /// For connections and HTTP requests.
+    pub proxy: Proxy,
+    /// A steady offset between the venue's times and our clock is a delay if it is larger than this.
+    pub clock_offset_max: Duration,
+}
+
+impl Default for LiveOptions {
+    fn default() -> Self {
+        Self { proxy: Proxy::default(), clock_offset_max: VenueClock::OFFSET_MAX }
+    }
+}
+
 /// The times and limits of the connections of a feed.
 pub(crate) struct Policy {
     pub(crate) connect_timeout: Duration,
@@ -139,8 +158,7 @@ pub(crate) struct Policy {
     pub(crate) silence: Duration,
     /// A connection without a quote is replaced after this time, although the venue still answers. It may have lost the subscription.
     pub(crate) mute_after: Duration,
-    /// A steady offset between the venue's times and our clock is a delay if it is larger than this.
-    pub(crate) clock_offset_max: Duration,
+    pub(crate) options: LiveOptions,
     /// Whether the venue sends every change of a book.
     pub(crate) has_deltas: bool,
     pub(crate) renew_after: Duration,
@@ -177,7 +195,7 @@ impl<'a, S: QuoteSink> Connections<'a, S> {
         is_open: &'a IsOpen,
     ) -> Self {
         let delivery = Delivery::new(&reporter.name(), sink, RetryLimit::For(DELIVERY_TIMEOUT));
-        let clock = Mutex::new(VenueClock::new(policy.clock_offset_max, Instant::now()));
+        let clock = Mutex::new(VenueClock::new(policy.options.clock_offset_max, Instant::now()));
         let states = ConnectionStates::new(reporter);
         Self { policy, turns, reporter, states, delivery, is_open, clock, log_limit: ThrottleByCode::new(LOG_EVERY) }
     }
@@ -202,8 +220,10 @@ impl<'a, S: QuoteSink> Connections<'a, S> {
     }
 
     /// Runs one connection, and returns why it ended.
-    pub(crate) async fn run_once(&self, endpoint: Endpoint, protocol: impl Protocol) -> Result<Disconnect, SinkError> {
-        self.add(endpoint, protocol).read_connection().await
+    pub(crate) async fn run_once(&self, endpoint: Endpoint, protocol: impl Protocol) -> Result<String, SinkError> {
+        let mut connection = self.add(endpoint, protocol);
+        let ended = connection.read_connection().await?;
+        Ok(connection.protocol.redact(&ended.to_string()))
     }
 
     fn add<P: Protocol>(&self, endpoint: Endpoint, protocol: P) -> Connection<'_, S, P> {
@@ -267,8 +287,8 @@ impl<S: QuoteSink, P: Protocol> Connection<'_, S, P> {
             }
             let mut pause = policy.back_off.steady_delay_at(failures, rng.f64());
             failures = failures.saturating_add(1);
-            if matches!(ended, Disconnect::Refused(_)) {
-                pause = REFUSAL_PAUSE;
+            if let Some(demanded) = ended.demanded_pause() {
+                pause = demanded;
                 turns.dials.hold(pause);
             }
             let reason = self.protocol.redact(&ended.to_string());
@@ -294,8 +314,10 @@ impl<S: QuoteSink, P: Protocol> Connection<'_, S, P> {
 
     /// Runs one connection from start to end, with those that overlap it.
     async fn read_connection(&mut self) -> Result<Disconnect, SinkError> {
-        let Policy { connect_timeout, message_bytes_max, .. } = self.feed.policy;
-        let mut socket = match self.endpoint.connect(connect_timeout, message_bytes_max).await {
+        if let Err(ended) = self.protocol.prepare(&mut self.endpoint).await {
+            return Ok(ended);
+        }
+        let mut socket = match self.endpoint.connect(&self.feed.policy).await {
             Ok(socket) => socket,
             Err(ended) => return Ok(self.protocol.explain(ended.refused_by(&RATE_LIMITS))),
         };
@@ -473,10 +495,10 @@ impl<S: QuoteSink, P: Protocol> Connection<'_, S, P> {
     /// The old connection is read a little longer, so that it delivers what was on its way when the new one opened.
     async fn overlap(&mut self, old: &mut Socket, liveness: &mut Liveness) -> Result<Option<Socket>, SinkError> {
         let feed = self.feed.reporter.name();
-        let Policy { connect_timeout, message_bytes_max, .. } = self.feed.policy;
+        let policy = &self.feed.policy;
         let endpoint = self.endpoint.clone();
         let mut dial = Box::pin(async {
-            let socket = endpoint.connect(connect_timeout, message_bytes_max).await;
+            let socket = endpoint.connect(policy).await;
             tokio::time::sleep(OVERLAP).await;
             socket
         });

@@ -41,12 +41,15 @@ mod delivery;
 #[cfg(test)]
 mod fixtures;
 mod health;
+mod http;
 pub mod metrics;
 mod pace;
 mod played_books;
 mod profile;
+mod proxy;
 pub mod replay;
 pub mod simulated;
+mod snapshots;
 mod subscriptions;
 mod supervisor;
 #[cfg(feature = "testing")]
@@ -67,6 +70,7 @@ pub use pace::{Speed, SpeedError};
 pub use supervisor::{FeedConfig, FeedKind, FeedState, FeedStatus, Feeds, RestartPolicy};
 
 use self::books::{BookOptions, Refusal};
+use self::connection::LiveOptions;
 use self::simulated::SimulatedPast;
 
 /// A quote or a trade with its time in a playback.
@@ -132,6 +136,12 @@ pub trait QuoteSink: Send + Sync + 'static {
     #[doc(hidden)]
     fn books(&self) -> Option<&BookOptions> {
         None
+    }
+
+    /// The further settings of a feed from Binance.
+    #[doc(hidden)]
+    fn live_options(&self) -> LiveOptions {
+        LiveOptions::default()
     }
 
     /// The memory for the feed's copies of books.

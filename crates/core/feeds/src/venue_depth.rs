@@ -19,6 +19,13 @@ pub(crate) struct Depth {
     pub(crate) book: BookFields,
 }
 
+impl Depth {
+    /// The venue's time in microseconds.
+    pub(crate) fn ts(&self) -> Option<i64> {
+        self.venue_ns.map(|time| time.div_euclid(1_000))
+    }
+}
+
 type RawLevels<'a> = Vec<[&'a RawValue; 2]>;
 
 #[derive(Deserialize)]

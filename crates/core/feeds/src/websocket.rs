@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use tickwire_quotes::{Quote, Symbol};
-use tokio::sync::watch;
+use tokio::sync::{mpsc, watch};
 use tokio_util::sync::CancellationToken;
 
 pub use self::activity::{Activity, RuleActivity};
@@ -20,7 +20,7 @@ use self::session::Session;
 pub use self::venue::{Venue, VenueError};
 use crate::connection::{Connections, Turns};
 use crate::health::FeedHealth;
-use crate::profile::{Event, Reader};
+use crate::profile::{Event, Reader, Secrets};
 use crate::supervisor::{Reporter, RunError, supervise, with_age};
 use crate::{FeedState, FeedStatus, Offered, QuoteSink, RestartPolicy, SinkError, metrics as names};
 
@@ -113,13 +113,16 @@ impl WebSocketFeed {
             let name = self.reporter.name();
             let mut readers: Vec<_> =
                 venue.groups.iter().map(|group| venue.reader(group, &name, sink.book_budget())).collect();
+            // An instrument has one request at a time.
+            let (snapshots, queue) = mpsc::channel(venue.symbols().count());
             let mut endpoints = Vec::new();
             for (group, reader) in venue.groups.iter().zip(&mut readers) {
                 let report = Report::new(venue, &self.reporter, activity);
-                endpoints.push((group.endpoint.clone(), Session::new(group, reader, report)));
+                endpoints.push((group.endpoint.clone(), Session::new(group, reader, report, snapshots.clone())));
             }
             let connections = Connections::new(venue.policy(), &self.turns, sink, &self.reporter, is_open);
-            connections.run(endpoints, rng, cancel).await.map_err(RunError::from)
+            let streams = connections.run(endpoints, rng, cancel);
+            venue.snapshot_client(&self.reporter).serve(queue, streams).await.map_err(RunError::from)
         };
         supervise(&self.reporter, RestartPolicy::default(), cancel, run_once).await;
         cancel.cancelled().await;
@@ -135,18 +138,22 @@ impl WebSocketFeed {
     }
 }
 
-/// Opens the first connection of a venue once, and calls `each` with every event and the number of its message. Returns why it ended.
-pub async fn listen(venue: &Venue, reader: &mut Reader, mut each: impl FnMut(u64, &Event<'_>) + Send) -> String {
+/// Opens the first connection of a venue once, and returns why it ended. `each` gets every event, the number of its message, and the secrets to mask.
+pub async fn listen(
+    venue: &Venue,
+    reader: &mut Reader,
+    mut each: impl FnMut(u64, &Event<'_>, &Secrets) + Send,
+) -> String {
     let reporter = Reporter::new(WebSocketFeed::KIND, WebSocketFeed::KIND);
     let activity = Mutex::new(Activity::new(&reporter.name(), venue));
     let turns = Turns::default();
     let group = &venue.groups[0];
-    let session = Session::new(group, reader, Report::new(venue, &reporter, &activity)).with_listener(&mut each);
+    let (snapshots, queue) = mpsc::channel(group.symbols.len());
+    let session =
+        Session::new(group, reader, Report::new(venue, &reporter, &activity), snapshots).with_listener(&mut each);
     let connections = Connections::new(venue.policy(), &turns, &NullSink, &reporter, &|_| true);
-    match Box::pin(connections.run_once(group.endpoint.clone(), session)).await {
-        Ok(ended) => venue.secrets.redact(&ended.to_string()),
-        Err(error) => error.to_string(),
-    }
+    let stream = Box::pin(connections.run_once(group.endpoint.clone(), session));
+    venue.snapshot_client(&reporter).serve(queue, stream).await.unwrap_or_else(|error| error.to_string())
 }
 
 struct NullSink;

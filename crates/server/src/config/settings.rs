@@ -8,7 +8,7 @@ use tickwire_cluster::balance::BalanceRule;
 use tickwire_market::{
     TradesConfig,
     bars::BarPrices,
-    feed::unstable::{BookOptions, Venue},
+    feed::unstable::{BookOptions, LiveOptions, Venue},
     unstable::{BooksConfig, Instruments},
 };
 use tickwire_rooms::RoomBounds;
@@ -26,7 +26,7 @@ use super::{
     prefixes::PrefixRule,
     read,
     reader::Reader,
-    venues::VenueSettings,
+    venues::{LiveSettings, VenueSettings},
 };
 
 /// The typed values of the settings that have no field in [`Config`].
@@ -61,6 +61,10 @@ pub(crate) struct Settings {
     pub(crate) sources: Vec<SourceConfig>,
     /// Those of [`Config::feeds`] that publish order books, by name.
     pub(crate) feed_books: BTreeMap<String, BookOptions>,
+    /// Those of them that read Binance, by name.
+    pub(crate) live_settings: BTreeMap<String, LiveSettings>,
+    /// The same with their proxies. Empty until [`with_files`](Self::with_files) has read those.
+    pub(crate) live_options: BTreeMap<String, LiveOptions>,
     /// The feeds of the kind `websocket`.
     pub(crate) venue_settings: Vec<VenueSettings>,
     /// These feeds by their names. Empty until [`with_files`](Self::with_files) has read their profiles and secrets.
@@ -119,10 +123,14 @@ impl Settings {
     /// # Errors
     /// If a file has become invalid since then.
     pub(crate) fn with_files(mut self) -> Result<Self, ConfigErrors> {
+        let problem = |(key, message)| {
+            ConfigErrors(vec![Problem { key: format!("feed.{key}"), origin: Origin::Default, message }])
+        };
         for settings in &self.venue_settings {
-            let problem = |(key, message)| Problem { key: format!("feed.{key}"), origin: Origin::Default, message };
-            let venue = settings.load().map_err(|error| ConfigErrors(vec![problem(error)]))?;
-            self.venues.insert(settings.name.clone(), Arc::new(venue));
+            self.venues.insert(settings.name.clone(), Arc::new(settings.load().map_err(problem)?));
+        }
+        for (name, settings) in &self.live_settings {
+            self.live_options.insert(name.clone(), settings.load().map_err(problem)?);
         }
         self.with_instruments()
     }

@@ -1,11 +1,38 @@
-//! The settings of `[[feed]]` entries of the kind `websocket`, and the files that they name.
+//! The settings of live feeds, and the files that they name.
 
 use std::{collections::BTreeMap, path::PathBuf, time::Duration};
 
 use tickwire_market::{
     Symbol,
-    feed::unstable::{Profile, Venue, VenueError},
+    feed::unstable::{LiveOptions, Profile, Proxy, Scaled, Venue, VenueError},
 };
+
+use super::layers::{read_secret, without_line_end};
+
+/// What the kinds `websocket` and `binance` have in common.
+#[derive(Debug, Clone)]
+pub(crate) struct LiveSettings {
+    /// A URL without credentials, or `none`.
+    pub(super) proxy: Option<String>,
+    pub(super) proxy_file: Option<String>,
+    pub(super) clock_offset_max: Duration,
+}
+
+impl LiveSettings {
+    /// Reads the proxy's file or the environment. An error has the key to change, and the problem.
+    pub(super) fn load(&self) -> Result<LiveOptions, (&'static str, String)> {
+        let parse = |url: &str| Proxy::new(without_line_end(url)).map_err(|error| error.to_string());
+        let proxy = match (&self.proxy, &self.proxy_file) {
+            (Some(_), Some(_)) => return Err(("proxy_file", "proxy is also set; remove one of the two".to_owned())),
+            (Some(url), None) => parse(url).map_err(|problem| ("proxy", problem))?,
+            (None, Some(path)) => {
+                read_secret(path).and_then(|url| parse(&url)).map_err(|problem| ("proxy_file", problem))?
+            }
+            (None, None) => Proxy::from_variables(|name| std::env::var(name).ok()),
+        };
+        Ok(LiveOptions { proxy, clock_offset_max: self.clock_offset_max })
+    }
+}
 
 #[derive(Debug, Clone)]
 pub(crate) struct VenueSettings {
@@ -19,6 +46,9 @@ pub(crate) struct VenueSettings {
     pub(super) silence: Duration,
     pub(super) mute_after: Duration,
     pub(super) books: bool,
+    /// The factors by patterns of the venue's names.
+    pub(super) scales: [(Scaled, Vec<(String, String)>); 2],
+    pub(super) live: LiveSettings,
 }
 
 impl VenueSettings {
@@ -29,7 +59,10 @@ impl VenueSettings {
     /// Reads the profile and the secrets. An error has the key to change, and the problem.
     pub(super) fn load(&self) -> Result<Venue, (&'static str, String)> {
         let profile = Profile::load(&self.profile).map_err(|error| ("profile", error.to_string()))?;
-        let profile = profile.with_books(self.books).map_err(|error| ("books", error.to_string()))?;
+        let mut profile = profile.with_books(self.books).map_err(|error| ("books", error.to_string()))?;
+        for (scaled, factors) in &self.scales {
+            profile.add_factors(*scaled, factors).map_err(|error| (scaled.key(), error.to_string()))?;
+        }
         let venue = Venue::new(profile, self.url.as_deref(), self.symbols.clone(), &self.secret_files);
         let mut venue = venue.map_err(|error| match error {
             VenueError::Url(problem) => ("url", problem),
@@ -38,6 +71,7 @@ impl VenueSettings {
         })?;
         venue.silence = self.silence;
         venue.mute_after = self.mute_after;
+        venue.options = self.live.load()?;
         Ok(venue)
     }
 }

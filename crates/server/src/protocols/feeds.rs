@@ -4,7 +4,7 @@ mod past;
 mod sink;
 mod venues;
 
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::{sync::Arc, time::Duration};
 
 use tickwire_market::feed::{
     FeedState,
@@ -15,7 +15,7 @@ use tickwire_market::{
     feed::{
         FeedConfig, FeedKind, FeedStatus, Feeds, Offered, QuoteSink, SinkError,
         simulated::SimulatedPast,
-        unstable::{BookOptions, Refusal, WebSocketFeed},
+        unstable::{BookOptions, LiveOptions, Refusal, WebSocketFeed},
     },
     unstable::BookBudget,
 };
@@ -39,9 +39,16 @@ pub(crate) struct RunningFeeds {
 #[derive(Debug)]
 struct Running {
     config: FeedConfig,
-    books: Option<BookOptions>,
+    options: FeedOptions,
     feed: Feeds,
     tasks: Tasks,
+}
+
+/// The settings that have no field in [`FeedConfig`].
+#[derive(Debug, Clone, PartialEq)]
+struct FeedOptions {
+    books: Option<BookOptions>,
+    live: LiveOptions,
 }
 
 /// The status of a feed on this node.
@@ -89,16 +96,20 @@ impl RunningFeeds {
 
     /// Runs exactly the configured feeds. Feeds with an unchanged configuration keep running. The others are stopped before new ones start.
     pub(crate) async fn replace(&self, settings: &ActiveSettings) {
-        self.replace_local(&settings.config.feeds, &settings.extra.feed_books).await;
+        self.replace_local(settings).await;
         self.venues.replace(settings).await;
     }
 
     /// The feeds that each node runs for itself.
-    async fn replace_local(&self, configs: &[FeedConfig], books: &BTreeMap<String, BookOptions>) {
+    async fn replace_local(&self, settings: &ActiveSettings) {
         /// A feed stops between two quotes. A feed that hangs for longer is abandoned.
         const STOP_TIMEOUT: Duration = Duration::from_secs(5);
-        let stays =
-            |feed: &Running| configs.contains(&feed.config) && books.get(&feed.config.name) == feed.books.as_ref();
+        let configs = &settings.config.feeds;
+        let options = |config: &FeedConfig| FeedOptions {
+            books: settings.extra.feed_books.get(&config.name).cloned(),
+            live: settings.extra.live_options.get(&config.name).cloned().unwrap_or_default(),
+        };
+        let stays = |feed: &Running| configs.contains(&feed.config) && options(&feed.config) == feed.options;
         let ending: Vec<_> = {
             let mut running = self.running.lock();
             running.extract_if(.., |feed| !stays(feed)).map(|feed| feed.tasks).collect()
@@ -109,13 +120,10 @@ impl RunningFeeds {
         }
         let mut running = self.running.lock();
         let mut before = std::mem::take(&mut *running);
-        *running = configs
-            .iter()
-            .map(|config| self.keep_or_start(config, books.get(&config.name).cloned(), &mut before))
-            .collect();
+        *running = configs.iter().map(|config| self.keep_or_start(config, options(config), &mut before)).collect();
     }
 
-    fn keep_or_start(&self, config: &FeedConfig, books: Option<BookOptions>, before: &mut Vec<Running>) -> Running {
+    fn keep_or_start(&self, config: &FeedConfig, options: FeedOptions, before: &mut Vec<Running>) -> Running {
         if let Some(at) = before.iter().position(|feed| feed.config == *config) {
             return before.swap_remove(at);
         }
@@ -131,10 +139,10 @@ impl RunningFeeds {
         let sink = Arc::new(NodeSink {
             quotes: self.sink.of_feed(&config.name),
             node: Arc::clone(&self.node),
-            books: books.clone(),
+            options: options.clone(),
         });
         let feed = Feeds::start(vec![config.clone()], &sink, tasks.tracker(), tasks.cancelled());
-        Running { config: config.clone(), books, feed, tasks }
+        Running { config: config.clone(), options, feed, tasks }
     }
 
     /// The status of all feeds.
@@ -158,7 +166,7 @@ impl RunningFeeds {
 #[derive(Debug)]
 struct NodeSink {
     quotes: FeedSink,
-    books: Option<BookOptions>,
+    options: FeedOptions,
     node: Arc<Node>,
 }
 
@@ -179,7 +187,11 @@ impl QuoteSink for NodeSink {
     }
 
     fn books(&self) -> Option<&BookOptions> {
-        self.books.as_ref()
+        self.options.books.as_ref()
+    }
+
+    fn live_options(&self) -> LiveOptions {
+        self.options.live.clone()
     }
 
     fn book_budget(&self) -> Arc<BookBudget> {

@@ -5,18 +5,36 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use memchr::memmem;
+use reqwest::Url;
 use tickwire_quotes::{Quote, Symbol};
 use tickwire_timing::unstable::Throttle;
 use tokio::sync::mpsc;
 
-use super::depth::{DepthSync, venue_us};
-use super::snapshots::Request;
 use crate::book_ticker::MessageError;
 use crate::books::{BookFault, FeedBooks};
 use crate::connection::Burst;
+use crate::http::HttpRequest;
 use crate::metrics::count_bad_input;
+use crate::snapshots::{DepthSync, Request, SnapshotApi};
 use crate::subscriptions::Observation;
-use crate::venue_depth::parse_delta;
+use crate::venue_depth::{Depth, parse_delta, parse_snapshot};
+
+/// The levels on a side of a snapshot. Futures allow no more, and a deeper one of the spot market counts five times.
+const LEVELS: usize = 1_000;
+
+pub(super) struct DepthApi(pub(super) Url);
+
+impl SnapshotApi for DepthApi {
+    fn request(&self, instrument: &str) -> HttpRequest {
+        let mut url = self.0.clone();
+        url.query_pairs_mut().append_pair("symbol", instrument).append_pair("limit", &LEVELS.to_string());
+        HttpRequest { url: url.into(), ..HttpRequest::default() }
+    }
+
+    fn parse(&self, _: &str, body: &[u8]) -> Result<Depth, String> {
+        parse_snapshot(body).map_err(|error| error.to_string())
+    }
+}
 
 pub(super) struct StreamBooks {
     pub(super) copies: FeedBooks,
@@ -36,7 +54,7 @@ impl StreamBooks {
         let mut instruments = BTreeMap::new();
         for (name, symbol) in symbols {
             copies.announce(symbol.clone());
-            instruments.insert(name, (symbol.clone(), DepthSync::new(symbol)));
+            instruments.insert(name, (symbol.clone(), DepthSync::new(symbol, LEVELS)));
         }
         let faults = FaultLog { feed, limit: Throttle::lines_per(5, Duration::from_secs(60)) };
         Self { copies, instruments, requests, faults }
@@ -55,7 +73,7 @@ impl StreamBooks {
         let mut delta = parse_delta(message).inspect_err(|_| self.invalidate_named(message, &mut burst.quotes))?;
         let name = delta.instrument.take().unwrap_or_default();
         if let Some((symbol, sync)) = self.instruments.get_mut(name.as_str()) {
-            let ts = venue_us(&delta);
+            let ts = delta.ts();
             self.faults.note(symbol, sync.read_delta(delta, &mut self.copies, &mut burst.quotes));
             burst.observations.push(match self.copies.book(symbol) {
                 Some(_) => Observation::Book { symbol: symbol.clone(), ts },
@@ -68,12 +86,12 @@ impl StreamBooks {
     /// Applies the snapshots that have arrived, and requests those that are due.
     pub(super) fn tick(&mut self, burst: &mut Burst) {
         for (name, (symbol, sync)) in &mut self.instruments {
+            let Some(Ok(snapshot)) = sync.poll(name, &self.requests) else { continue };
             let had_book = self.copies.book(symbol).is_some();
-            self.faults.note(symbol, sync.receive(&mut self.copies, &mut burst.quotes));
+            self.faults.note(symbol, sync.read_snapshot(snapshot, &mut self.copies, &mut burst.quotes));
             if !had_book && self.copies.book(symbol).is_some() {
                 burst.observations.push(Observation::Book { symbol: symbol.clone(), ts: None });
             }
-            sync.request(name, &self.requests);
         }
     }
 

@@ -64,7 +64,7 @@ impl BookCopy {
             publisher: Some(publisher.clone()),
             numbering,
             book: None,
-            is_verified: false,
+            is_verified: numbering == Numbering::Venue,
             is_suspended: false,
             repeats_since: None,
             seq: 0,

@@ -7,10 +7,17 @@ use tokio::net::TcpStream;
 use tokio_tungstenite::tungstenite::{
     self, Message,
     client::IntoClientRequest,
-    http::HeaderMap,
+    http::{HeaderMap, StatusCode},
     protocol::{CloseFrame, WebSocketConfig},
 };
 use tokio_tungstenite::{MaybeTlsStream, WebSocketStream};
+
+use super::Policy;
+use crate::http::FetchError;
+use crate::proxy::ProxyError;
+
+/// The pause of all dials after a refusal. Venues ban an address that repeats a wrong login.
+const REFUSAL_PAUSE: Duration = Duration::from_secs(60);
 
 pub(super) type Socket = WebSocketStream<MaybeTlsStream<TcpStream>>;
 
@@ -22,17 +29,26 @@ pub(crate) struct Endpoint {
 }
 
 impl Endpoint {
-    pub(super) async fn connect(&self, timeout: Duration, bytes_max: usize) -> Result<Socket, Disconnect> {
+    pub(super) async fn connect(&self, policy: &Policy) -> Result<Socket, Disconnect> {
+        let timeout = policy.connect_timeout;
+        tokio::time::timeout(timeout, Box::pin(self.dial(policy)))
+            .await
+            .map_err(|_| Disconnect::ConnectTimeout(timeout))?
+    }
+
+    async fn dial(&self, policy: &Policy) -> Result<Socket, Disconnect> {
         let failed = |error| Disconnect::Connect(Box::new(error));
         let mut request = self.url.as_str().into_client_request().map_err(failed)?;
         request.headers_mut().extend(self.headers.clone());
-        let limits = WebSocketConfig::default().max_message_size(Some(bytes_max)).max_frame_size(Some(bytes_max));
-        let dial = tokio_tungstenite::connect_async_with_config(request, Some(limits), true);
-        match tokio::time::timeout(timeout, Box::pin(dial)).await {
-            Ok(Ok((socket, _))) => Ok(socket),
-            Ok(Err(error)) => Err(failed(error)),
-            Err(_) => Err(Disconnect::ConnectTimeout(timeout)),
-        }
+        let bytes_max = Some(policy.message_bytes_max);
+        let limits = Some(WebSocketConfig::default().max_message_size(bytes_max).max_frame_size(bytes_max));
+        let opened = match policy.options.proxy.route(&self.url)? {
+            Some(route) => {
+                tokio_tungstenite::client_async_tls_with_config(request, route.tunnel().await?, limits, None).await
+            }
+            None => tokio_tungstenite::connect_async_with_config(request, limits, true).await,
+        };
+        opened.map(|(socket, _)| socket).map_err(failed)
     }
 }
 
@@ -41,6 +57,10 @@ impl Endpoint {
 pub(crate) enum Disconnect {
     #[error("cannot connect: {0}")]
     Connect(Box<tungstenite::Error>),
+    #[error("cannot connect: {0}")]
+    Proxy(#[from] ProxyError),
+    #[error("cannot fetch a token: {0}")]
+    Token(#[from] FetchError),
     #[error("connection timeout after {0:?}")]
     ConnectTimeout(Duration),
     #[error("no quote for {0:?}, and no answer to a ping")]
@@ -63,11 +83,22 @@ pub(crate) enum Disconnect {
 
 impl Disconnect {
     /// Turns a handshake that was answered with one of these statuses into a refusal.
-    pub(crate) fn refused_by(self, statuses: &[tungstenite::http::StatusCode]) -> Self {
+    pub(crate) fn refused_by(self, statuses: &[StatusCode]) -> Self {
         let Self::Connect(error) = &self else { return self };
         match &**error {
             tungstenite::Error::Http(answer) if statuses.contains(&answer.status()) => Self::Refused(error.to_string()),
             _ => self,
+        }
+    }
+
+    /// How long no connection of the feed may dial.
+    pub(super) fn demanded_pause(&self) -> Option<Duration> {
+        match self {
+            Self::Refused(_) | Self::Token(FetchError::Status { status: StatusCode::UNAUTHORIZED, .. }) => {
+                Some(REFUSAL_PAUSE)
+            }
+            Self::Token(FetchError::Limited { pause, .. }) => Some(*pause),
+            _ => None,
         }
     }
 
@@ -79,7 +110,7 @@ impl Disconnect {
 
     pub(super) fn label(&self) -> &'static str {
         match self {
-            Self::Connect(_) => "connect",
+            Self::Connect(_) | Self::Proxy(_) | Self::Token(_) => "connect",
             Self::ConnectTimeout(_) => "connect_timeout",
             Self::Silent(_) => "silent",
             Self::Mute(_) => "mute",

@@ -3,10 +3,10 @@
 use std::collections::HashMap;
 
 use tickwire_quotes::{
-    Decimal, Quote, QuoteFields, Rejection, Symbol,
+    Quote, QuoteFields, Rejection, Symbol,
     internal::excerpt,
     parse_ts, parse_whole,
-    unstable::{Book, BookFields, BookKind, JsonMessage, Level, invalid_book},
+    unstable::{Book, BookFields, BookKind, JsonMessage, invalid_book},
 };
 
 use super::{
@@ -14,14 +14,19 @@ use super::{
     levels::{LevelReader, PricesById},
     record::Record,
     rule::Rule,
+    scale::Scale,
 };
 use crate::books::{BookFault, FeedBooks};
+use crate::snapshots::DepthSync;
+use crate::venue_depth::Depth;
 
 /// The books of one connection.
 #[derive(Debug)]
 pub(crate) struct Books {
     pub(crate) copies: FeedBooks,
     states: HashMap<Symbol, BookState>,
+    /// The levels on a side of a snapshot, if the profile fetches them over HTTP.
+    fetched_depth: Option<usize>,
     /// The number of checksums that matched.
     pub(super) checksums: u64,
 }
@@ -30,14 +35,15 @@ pub(crate) struct Books {
 struct BookState {
     /// The venue's number of the last record.
     seq: Option<u64>,
-    /// The best levels in the last quote.
-    top: [Option<Level>; 2],
+    /// The number that the last delta got from its time, if none was lost since.
+    seq_by_time: Option<u64>,
+    sync: Option<DepthSync>,
     prices: PricesById,
 }
 
 impl Books {
-    pub(super) fn new(copies: FeedBooks) -> Self {
-        Self { copies, states: HashMap::new(), checksums: 0 }
+    pub(super) fn new(copies: FeedBooks, fetched_depth: Option<usize>) -> Self {
+        Self { copies, states: HashMap::new(), fetched_depth, checksums: 0 }
     }
 
     pub(super) fn restart(&mut self) {
@@ -49,10 +55,16 @@ impl Books {
         &mut self,
         rule: &'a Rule,
         symbol: &Symbol,
+        scale: Scale,
         source: &mut JsonMessage<'a>,
         now_us: i64,
         out: &mut Vec<Quote>,
     ) -> Result<Option<i64>, BookFault> {
+        if self.fetched_depth.is_some() {
+            let depth = read_depth(rule, scale, source)?;
+            let ts = depth.ts();
+            return self.join(rule, symbol, depth, out).map(|()| ts);
+        }
         let state = self.states.entry(symbol.clone()).or_default();
         let Header { mut book, ts, checksum } = Header::read(rule, source).map_err(BookFault::Invalid)?;
         if book.kind == BookKind::Snapshot {
@@ -62,20 +74,65 @@ impl Books {
         } else if !state.can_precede(&book) {
             return Err(BookFault::Gap);
         }
-        LevelReader { rule, prices: &mut state.prices, book: &mut book }.read(source).map_err(BookFault::Invalid)?;
+        LevelReader { rule, scale, prices: &mut state.prices, book: &mut book }
+            .read(source)
+            .map_err(BookFault::Invalid)?;
         // The copies would drop a delta with the current number. It can be a further part, and a true repeat is harmless.
         state.seq = book.seq.take();
         book.prev = None;
         let fields = QuoteFields { ts, ..QuoteFields::new(symbol.clone()) };
         let checksum = rule.checksum.zip(checksum);
-        let is_right = |book: &Book| checksum.is_none_or(|(method, stated)| method.of(book) == stated);
-        self.copies.apply_checked(fields.clone(), book, is_right, now_us, out)?;
+        let is_right = |book: &Book| checksum.is_none_or(|(method, stated)| method.of(book, scale) == stated);
+        self.copies.apply_checked(fields, book, is_right, now_us, out)?;
         self.copies.set_verified(symbol, state.seq.is_some() || checksum.is_some());
         self.checksums += u64::from(checksum.is_some());
-        if rule.top {
-            out.extend(self.copies.book(symbol).and_then(|book| state.top_quote(book, fields)));
-        }
         Ok(ts)
+    }
+
+    /// Applies a record of a profile that fetches its snapshots.
+    pub(super) fn join(
+        &mut self,
+        rule: &Rule,
+        symbol: &Symbol,
+        mut depth: Depth,
+        out: &mut Vec<Quote>,
+    ) -> Result<(), BookFault> {
+        let state = self.states.entry(symbol.clone()).or_default();
+        let sync =
+            state.sync.get_or_insert_with(|| DepthSync::new(symbol.clone(), self.fetched_depth.unwrap_or(usize::MAX)));
+        state.seq = depth.book.seq.filter(|_| rule.has("book_seq"));
+        if depth.book.kind == BookKind::Snapshot {
+            sync.read_snapshot(depth, &mut self.copies, out)?;
+            self.copies.set_verified(symbol, state.seq.is_some());
+            return Ok(());
+        }
+        if let Some(time) = depth.book.seq.filter(|_| state.seq.is_none()) {
+            // Several deltas can have the same time.
+            depth.book.prev = state.seq_by_time;
+            depth.book.seq = Some(state.seq_by_time.map_or(time, |last| time.max(last + 1)));
+            state.seq_by_time = depth.book.seq;
+        }
+        sync.read_delta(depth, &mut self.copies, out)?;
+        self.copies.book(symbol).map(drop).ok_or(BookFault::NoSnapshot)
+    }
+
+    /// `None` unless the profile fetches its snapshots.
+    pub(super) fn sync(&mut self, symbol: &Symbol) -> Option<&mut DepthSync> {
+        let depth = self.fetched_depth?;
+        Some(
+            self.states
+                .entry(symbol.clone())
+                .or_default()
+                .sync
+                .get_or_insert_with(|| DepthSync::new(symbol.clone(), depth)),
+        )
+    }
+
+    /// A delta may be lost. Times do not reveal that, so the next delta must not count as the successor of the last.
+    pub(super) fn note_loss(&mut self, symbol: &Symbol) {
+        if let Some(state) = self.states.get_mut(symbol) {
+            state.seq_by_time = None;
+        }
     }
 
     /// Makes a book stale until its next snapshot. `records` has what the copies have already said about it.
@@ -102,16 +159,15 @@ impl BookState {
         let prev = delta.prev.unwrap_or(seq.saturating_sub(1));
         prev == current || (prev..=seq).contains(&current)
     }
+}
 
-    fn top_quote(&mut self, book: &Book, fields: QuoteFields) -> Option<Quote> {
-        let top = [book.bids().best(), book.asks().best()];
-        if std::mem::replace(&mut self.top, top) == top {
-            return None;
-        }
-        let [bid, ask] = top.map(|best| Some(best.map_or(Decimal::ZERO, |level| level.price)));
-        let [bid_size, ask_size] = top.map(|best| best.map(|level| level.size));
-        Quote::new(QuoteFields { bid, ask, bid_size, ask_size, ..fields }).ok()
-    }
+/// Reads a record of a profile that fetches its snapshots. If the venue has no numbers, the time serves as one.
+pub(super) fn read_depth<'a>(rule: &'a Rule, scale: Scale, source: &mut JsonMessage<'a>) -> Result<Depth, Rejection> {
+    let Header { mut book, ts, .. } = Header::read(rule, source)?;
+    LevelReader { rule, scale, prices: &mut PricesById::new(), book: &mut book }.read(source)?;
+    let seq = if rule.has("book_seq") { book.seq } else { ts.map(i64::unsigned_abs) };
+    book.seq = Some(seq.ok_or_else(|| invalid_book("the record lacks its book_seq or ts"))?);
+    Ok(Depth { instrument: None, venue_ns: ts.map(|ts| ts.saturating_mul(1_000)), book })
 }
 
 /// A record without its levels.

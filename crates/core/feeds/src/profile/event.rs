@@ -20,6 +20,8 @@ pub enum Event<'a> {
         /// The reason.
         rejection: Rejection,
     },
+    /// The notice that a ticker is stale, because its newest price was rejected.
+    Notice(Quote),
     /// A book may be wrong, and needs a snapshot.
     Stale {
         /// Our symbol.
@@ -42,6 +44,8 @@ pub enum Event<'a> {
     Malformed(&'a str),
     /// The venue's explanation of an error.
     Error(&'a str),
+    /// Why a request for a snapshot has failed.
+    FetchFailed(&'a str),
     /// The venue has accepted the login.
     LoggedIn,
     /// The venue expects this answer.

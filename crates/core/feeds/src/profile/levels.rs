@@ -12,6 +12,7 @@ use tickwire_quotes::{
 use super::{
     record::translate,
     rule::{LEVEL_LISTS, Rule},
+    scale::{Factor, Scale},
 };
 
 const BID_WORDS: [&str; 2] = ["buy", "bid"];
@@ -30,6 +31,7 @@ pub(super) enum Side {
 /// Adds the levels of one record to `book`.
 pub(super) struct LevelReader<'a, 'b> {
     pub(super) rule: &'a Rule,
+    pub(super) scale: Scale,
     pub(super) prices: &'b mut PricesById,
     pub(super) book: &'b mut BookFields,
 }
@@ -57,8 +59,8 @@ impl<'a> LevelReader<'a, '_> {
     fn read_level(&mut self, list: &str, json: &'a str) -> Result<(), Rejection> {
         let mut level = LevelJson::new(json);
         let (side, [price, size]) = self.layout(list, &mut level)?;
-        let size = if list == "removals" { Decimal::ZERO } else { level.number(size)? };
-        let price = level.number(price);
+        let size = if list == "removals" { Decimal::ZERO } else { level.number(size, self.scale.size)? };
+        let price = level.number(price, self.scale.price);
         let rule = self.rule;
         let Some(id) = &rule.level_id else { return self.add(side, Level { price: price?, size }) };
         let id = level.text(id)?;
@@ -146,8 +148,8 @@ impl<'a> LevelJson<'a> {
         self.parts.find(path).map(json_text).ok_or_else(|| self.refuse(path, "is missing"))
     }
 
-    fn number(&mut self, path: &'a str) -> Result<Decimal, Rejection> {
-        Decimal::parse(self.text(path)?.as_bytes()).map_err(|problem| self.refuse(path, &problem.to_string()))
+    fn number(&mut self, path: &'a str, factor: Factor) -> Result<Decimal, Rejection> {
+        factor.apply(&self.text(path)?).map_err(|problem| self.refuse(path, &problem.to_string()))
     }
 
     fn refuse(&self, path: &str, problem: &str) -> Rejection {

@@ -1,33 +1,39 @@
 //! Profiles: how a venue speaks JSON over WebSocket. A [`Profile`] gives the texts to send, and a [`Reader`] turns the answers into records.
 //!
-//! Nothing here has a socket or a clock. `docs/profiles.md` describes the format.
+//! Nothing here does network I/O. `docs/profiles.md` describes the format.
 
 mod books;
 mod checksum;
 mod event;
+mod http;
 mod levels;
+mod order;
 mod reader;
 mod record;
 mod requests;
 mod rule;
+mod scale;
 mod secrets;
 mod syntax;
 mod template;
 #[cfg(test)]
 mod tests;
 
-use std::{collections::BTreeMap, path::Path, time::Duration};
+use std::{collections::BTreeMap, num::NonZeroU32, path::Path, time::Duration};
 
 use serde::Deserialize;
 use tickwire_quotes::text::{ReadError, Text, split_lines, without_padding};
 use tickwire_quotes::unstable::BookKind;
 
-pub use self::{event::Event, reader::Reader, secrets::Secrets};
+pub use self::{event::Event, reader::Reader, scale::Scaled, secrets::Secrets};
 use self::{
+    http::Token,
     rule::{Condition, Rule},
+    scale::Factors,
     syntax::List,
     template::Template,
 };
+use crate::books::{BookOptions, Numbering};
 use crate::subscriptions::Channel;
 
 /// The names and texts of the built-in profiles.
@@ -62,6 +68,11 @@ pub struct Profile {
     /// What the venue allows.
     #[serde(default)]
     pub limits: Limits,
+    pub(crate) token: Option<Token>,
+    #[serde(default)]
+    price_scale: Factors,
+    #[serde(default)]
+    size_scale: Factors,
     login: Option<Login>,
     /// What keeps the connection open.
     pub ping: Option<Ping>,
@@ -90,6 +101,8 @@ pub struct Limits {
     /// The most requests on one connection in an hour. A repair that would exceed them waits.
     #[serde(deserialize_with = "syntax::count")]
     pub requests_per_hour: usize,
+    /// The most HTTP requests for snapshots in any minute.
+    pub snapshots_per_minute: NonZeroU32,
     /// The shortest time between two messages to the venue.
     #[serde(deserialize_with = "syntax::duration")]
     pub message_every: Duration,
@@ -108,6 +121,7 @@ impl Default for Limits {
             symbols_per_connection: usize::MAX,
             connections: usize::MAX,
             requests_per_hour: usize::MAX,
+            snapshots_per_minute: BookOptions::default().snapshots_per_minute,
             message_every: Duration::from_millis(250),
             dial_every: Duration::from_secs(1),
             lifetime: None,
@@ -186,6 +200,7 @@ impl Profile {
         if profile.has_books() && !profile.book_rules().any(|rule| rule.can_read(BookKind::Snapshot)) {
             return Err(ProfileError("deltas need a snapshot; add a [[read]] for it".to_owned()));
         }
+        profile.check_snapshot_rule().map_err(|problem| ProfileError(problem.to_owned()))?;
         profile.check_requests().map_err(ProfileError)?;
         Ok(profile)
     }
@@ -212,6 +227,16 @@ impl Profile {
 
     pub(crate) fn has_books(&self) -> bool {
         self.book_rules().next().is_some()
+    }
+
+    pub(crate) fn fetches_snapshots(&self) -> bool {
+        self.snapshot_rule().is_some()
+    }
+
+    /// Numbers that join a fetched snapshot with the deltas mean the same on every connection, so the books keep them.
+    #[must_use]
+    pub fn numbering(&self) -> Numbering {
+        if self.fetches_snapshots() { Numbering::Venue } else { Numbering::Own }
     }
 
     /// Without deltas, each message repairs its book.

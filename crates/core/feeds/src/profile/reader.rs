@@ -1,19 +1,21 @@
 //! Turns the messages of one connection into events.
 
 mod book_records;
+mod instrument;
+mod snapshots;
 
 use std::{collections::HashMap, io::Cursor, sync::Arc};
 
 use serde::de::IgnoredAny;
 use tickwire_quotes::{
-    Quote, Rejection, Sides, Symbol, TradeAction,
+    Rejection, Symbol,
     internal::quote_numbers,
-    parse_whole,
     text::Text,
-    unstable::{JsonMessage, json_elements, json_text, mark_gap},
+    unstable::{JsonMessage, json_elements, json_text},
 };
 
-use super::{Profile, books::Books, event::Event, record::Record, rule::Rule};
+use self::instrument::{BestPrices, Instrument};
+use super::{Profile, books::Books, event::Event, order::TradeOrder, record::Record, rule::Rule};
 use crate::books::FeedBooks;
 
 const GZIP_MAGIC: &[u8] = &[0x1f, 0x8b];
@@ -43,26 +45,6 @@ pub struct Reader {
     records: usize,
 }
 
-#[derive(Debug)]
-struct Instrument {
-    symbol: Symbol,
-    sides: Sides,
-    has_gap: bool,
-    /// The highest id of a trade, if the ids are consecutive.
-    last_trade: Option<u64>,
-}
-
-impl Instrument {
-    fn new(symbol: Symbol) -> Self {
-        Self { symbol, sides: Sides::default(), has_gap: false, last_trade: None }
-    }
-
-    fn note_trade_id(&mut self, id: Option<u64>) {
-        self.has_gap |= id.zip(self.last_trade).is_some_and(|(id, last)| id > last.saturating_add(1));
-        self.last_trade = self.last_trade.max(id);
-    }
-}
-
 /// Why a record was not read.
 #[derive(Debug, thiserror::Error)]
 enum Unread {
@@ -75,15 +57,19 @@ enum Unread {
 impl Reader {
     /// Takes the venue's names with our symbols. Without any, it reads all instruments under their own names.
     pub fn new(profile: Arc<Profile>, symbols: impl IntoIterator<Item = (String, Symbol)>, copies: FeedBooks) -> Self {
-        let instruments: HashMap<_, _> =
-            symbols.into_iter().map(|(name, symbol)| (name, Instrument::new(symbol))).collect();
-        let unseen = profile.read.iter().map(|rule| rule.fields.keys().cloned().collect()).collect();
+        let instruments: HashMap<_, _> = symbols
+            .into_iter()
+            .map(|(name, symbol)| (name.clone(), Instrument::new(symbol, profile.scale(&name))))
+            .collect();
+        let fields = |rule: &Rule| rule.fields.keys().filter(|_| rule.request.is_none()).cloned().collect();
+        let unseen = profile.read.iter().map(fields).collect();
+        let fetched_depth = profile.snapshot_rule().map(|(_, rule)| rule.depth.map_or(usize::MAX, usize::from));
         Self {
             profile,
             reads_all: instruments.is_empty(),
             instruments,
             unseen,
-            books: Books::new(copies),
+            books: Books::new(copies, fetched_depth),
             now_us: 0,
             has_lost_record: false,
             records: 0,
@@ -92,7 +78,7 @@ impl Reader {
 
     /// Forgets the previous connection.
     pub(crate) fn restart(&mut self) {
-        self.instruments.values_mut().for_each(|instrument| instrument.sides = Sides::default());
+        self.instruments.values_mut().for_each(|instrument| instrument.best = BestPrices::default());
         self.books.restart();
     }
 
@@ -118,6 +104,12 @@ impl Reader {
     #[must_use]
     pub fn unseen_fields(&self, rule: usize) -> &[String] {
         &self.unseen[rule]
+    }
+
+    /// A warning if an instrument lacks a factor for its prices or sizes.
+    #[must_use]
+    pub fn scale_warning(&self) -> Option<String> {
+        self.instruments.keys().filter_map(|name| self.profile.scale_warning(name)).min()
     }
 
     /// Reads a text or binary message, in a time that is linear in its size.
@@ -213,7 +205,7 @@ impl Reader {
         let mut is_matched = false;
         let mut has_book = false;
         for (number, rule) in profile.read.iter().enumerate() {
-            if !(has_book && rule.is_book()) && rule.when.matches(message) {
+            if !(has_book && rule.is_book()) && rule.matches(message) {
                 has_book |= rule.is_book() && rule.keep.is_empty();
                 is_matched = true;
                 self.read_records(number, rule, message, emit);
@@ -232,6 +224,7 @@ impl Reader {
         emit: &mut dyn FnMut(Event<'_>),
     ) {
         let captured = rule.when.symbol(message);
+        let mut records = Vec::new();
         let is_complete = message.for_each(rule.each.as_deref(), &mut |source| {
             if !rule.keep.matches(source) {
                 return emit(Event::Ignored);
@@ -244,66 +237,69 @@ impl Reader {
             let result = if rule.is_book() {
                 self.read_book(number, rule, source, captured.as_deref(), emit)
             } else {
-                self.read_quote(rule, source, captured.as_deref())
-                    .map(|quote| emit(Event::Record { rule: number, quote }))
+                Record::read(rule, source).map(|record| records.push(record)).map_err(Unread::from)
             };
-            match result {
-                Ok(()) => {}
-                Err(Unread::Rejected(rejection)) => emit(self.reject(number, rejection)),
-                Err(other @ Unread::OtherSymbol(_)) => emit(Event::Unmatched(&other.to_string())),
+            if let Err(unread) = result {
+                self.report(number, unread, emit);
             }
         });
+        if rule.has("trade") && rule.order.unwrap_or_else(|| TradeOrder::of(&records)) == TradeOrder::NewestFirst {
+            records.reverse();
+        }
+        for record in records {
+            if let Err(unread) = self.read_quote(number, rule, record, captured.as_deref(), emit) {
+                self.report(number, unread, emit);
+            }
+        }
         if !is_complete {
-            emit(self.reject(number, Rejection::MissingField("the message has nothing at the path in `each`")));
+            self.report(number, Rejection::MissingField("the message has nothing at the path in `each`").into(), emit);
         }
     }
 
-    fn reject(&mut self, rule: usize, rejection: Rejection) -> Event<'static> {
+    fn report(&mut self, rule: usize, unread: Unread, emit: &mut dyn FnMut(Event<'_>)) {
+        let Unread::Rejected(rejection) = unread else { return emit(Event::Unmatched(&unread.to_string())) };
         self.has_lost_record |= self.profile.read[rule].is_book();
-        Event::Rejected { rule, rejection }
+        emit(Event::Rejected { rule, rejection });
     }
 
-    fn read_quote<'a>(
+    fn read_quote(
         &mut self,
-        rule: &'a Rule,
-        source: &mut JsonMessage<'a>,
+        number: usize,
+        rule: &Rule,
+        mut record: Record<'_>,
         captured: Option<&str>,
-    ) -> Result<Quote, Unread> {
-        let mut record = Record::read(rule, source)?;
+        emit: &mut dyn FnMut(Event<'_>),
+    ) -> Result<(), Unread> {
         let instrument = self.instrument(record.get("symbol").or(captured))?;
-        record.complete(rule, &instrument.sides);
-        if rule.consecutive_ids {
-            instrument.note_trade_id(record.get("trade").and_then(|id| parse_whole(id.as_bytes())));
-        }
-        let mut quote =
-            record.into_quote(&instrument.symbol).inspect_err(|_| instrument.has_gap |= rule.has("trade"))?;
-        instrument.sides = quote.sides().copied().unwrap_or(instrument.sides);
-        if quote.trade().is_some_and(|terms| terms.action == TradeAction::New)
-            && std::mem::take(&mut instrument.has_gap)
-        {
-            mark_gap(&mut quote);
-        }
-        Ok(quote)
+        let quote = instrument.read(rule, &mut record).inspect_err(|rejection| {
+            instrument.has_gap |= rule.has("trade");
+            if let Some(notice) = record.refusal(&instrument.symbol, rejection) {
+                emit(Event::Notice(notice));
+            }
+        })?;
+        emit(quote.map_or(Event::Ignored, |quote| Event::Record { rule: number, quote }));
+        Ok(())
     }
 
     fn instrument(&mut self, name: Option<&str>) -> Result<&mut Instrument, Unread> {
         let name = name.filter(|name| (1..=NAME_BYTES_MAX).contains(&name.len()));
         let name = name.ok_or(Rejection::MissingField("a record needs a symbol of 1 to 256 bytes"))?;
         if self.reads_all && !self.instruments.contains_key(name) {
-            self.instruments.insert(name.to_owned(), Instrument::new(Symbol::new(name).map_err(Rejection::from)?));
+            let symbol = Symbol::new(name).map_err(Rejection::from)?;
+            self.instruments.insert(name.to_owned(), Instrument::new(symbol, self.profile.scale(name)));
         }
-        self.find_in_any_case(name).ok_or_else(|| Unread::OtherSymbol(name.to_owned()))
+        find_in_any_case(&mut self.instruments, name).ok_or_else(|| Unread::OtherSymbol(name.to_owned()))
     }
+}
 
-    /// Some venues take names in one case, and answer in the other.
-    fn find_in_any_case(&mut self, name: &str) -> Option<&mut Instrument> {
-        if self.instruments.contains_key(name) {
-            return self.instruments.get_mut(name);
-        }
-        let spellings = [name.to_ascii_lowercase(), name.to_ascii_uppercase()];
-        let known = spellings.iter().find(|name| self.instruments.contains_key(*name))?;
-        self.instruments.get_mut(known)
+/// Some venues take names in one case, and answer in the other.
+fn find_in_any_case<'a>(instruments: &'a mut HashMap<String, Instrument>, name: &str) -> Option<&'a mut Instrument> {
+    if instruments.contains_key(name) {
+        return instruments.get_mut(name);
     }
+    let spellings = [name.to_ascii_lowercase(), name.to_ascii_uppercase()];
+    let known = spellings.iter().find(|name| instruments.contains_key(*name))?;
+    instruments.get_mut(known)
 }
 
 /// The event of a message that is about the connection.

@@ -3,14 +3,16 @@
 use std::{borrow::Cow, collections::BTreeMap};
 
 use tickwire_quotes::{
-    Decimal, Quote, Rejection, Sides, Symbol, TradeEffect,
+    Decimal, Field, Quote, Rejection, Sides, Symbol, TradeEffect,
     decode::decode_json,
     internal::{BatchParts, excerpt},
-    unstable::{JsonMessage, json_elements, json_text, match_pattern},
+    parse_ts,
+    unstable::{JsonMessage, json_elements, json_text, match_pattern, refusal_notice},
 };
 
 use super::{
     rule::{LEVEL_LISTS, Rule},
+    scale::{Factor, Scale},
     syntax::Texts,
 };
 
@@ -49,6 +51,30 @@ impl<'a> Record<'a> {
         self.0.get(name).map(|text| &**text).filter(|text| !text.is_empty())
     }
 
+    pub(super) fn ts(&self) -> Option<i64> {
+        parse_ts(self.get("ts")?.as_bytes()).ok()
+    }
+
+    /// The notice that the previous price is no longer live, if this record should have replaced it.
+    pub(super) fn refusal(&self, symbol: &Symbol, rejection: &Rejection) -> Option<Quote> {
+        let is = |name, usual| self.get(name).is_none_or(|word| word.eq_ignore_ascii_case(usual));
+        refusal_notice(symbol.clone(), self.ts(), rejection).filter(|_| is("action", "new") && is("effect", "all"))
+    }
+
+    pub(super) fn scale(&mut self, scale: Scale) -> Result<(), Rejection> {
+        for field in Field::ALL {
+            let factor = if field.is_price() { scale.price } else { scale.size };
+            if factor != Factor::ONE
+                && let Some(text) = self.get(field.name())
+            {
+                let number =
+                    factor.apply(text).map_err(|problem| Rejection::number(field, problem, text.as_bytes()))?;
+                self.0.insert(field.name(), number.to_string().into());
+            }
+        }
+        Ok(())
+    }
+
     /// Adds the parts of bid and ask that an update leaves out, because a quote replaces both sides.
     pub(super) fn complete(&mut self, rule: &Rule, known: &Sides) {
         if !SIDES.as_flattened().iter().any(|name| self.0.contains_key(name)) {
@@ -76,7 +102,7 @@ impl<'a> Record<'a> {
         }
     }
 
-    pub(super) fn into_quote(mut self, symbol: &Symbol) -> Result<Quote, Rejection> {
+    pub(super) fn decode(&mut self, symbol: &Symbol) -> Result<Quote, Rejection> {
         self.0.insert("symbol", symbol.as_str().to_owned().into());
         self.0.retain(|_, text| !text.is_empty());
         let json = serde_json::to_vec(&self.0).expect("a map of texts is JSON");

@@ -1,11 +1,13 @@
 //! What a profile sends: the address, the headers, the login and the subscriptions.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
+use reqwest::header::{HeaderMap, HeaderName, HeaderValue};
 use serde::de::IgnoredAny;
 
 use super::{
     Profile, ProfileError, Secrets,
+    http::{RequestTemplate, TOKEN},
     rule::Rule,
     template::{Place, SECRET_PREFIX, Template},
 };
@@ -16,20 +18,26 @@ const ANY_SECRET: &str = "secret.NAME";
 const IN_SUBSCRIPTIONS: &[&str] = &["items", "symbol", "id", "time", "time_ms", ANY_SECRET];
 
 impl Profile {
-    /// Replaces the address.
+    /// Replaces the address, and also the one that comes with a token.
     ///
     /// # Errors
     /// If it is not an address of a WebSocket, or has an unknown placeholder.
     pub fn set_url(&mut self, url: &str) -> Result<(), ProfileError> {
         self.url = Template(url.to_owned());
+        if let Some(token) = &mut self.token {
+            token.endpoint = None;
+        }
         self.check_requests().map_err(ProfileError)
     }
 
-    /// The secrets that the profile needs.
+    /// The secrets that the user must supply.
     #[must_use]
     pub fn secret_names(&self) -> BTreeSet<&str> {
         let names = self.templates().into_iter().flat_map(|(_, template, _)| template.names());
-        names.filter_map(|name| name.strip_prefix(SECRET_PREFIX)).collect()
+        names
+            .filter_map(|name| name.strip_prefix(SECRET_PREFIX))
+            .filter(|name| self.token.is_none() || *name != TOKEN)
+            .collect()
     }
 
     /// The address of a connection for these symbols of the venue.
@@ -41,10 +49,8 @@ impl Profile {
     }
 
     /// The headers of the handshake.
-    #[must_use]
-    pub fn headers(&self, secrets: &Secrets) -> Vec<(String, String)> {
-        let fill = |value: &Template| value.fill(&|name| secret(name, secrets, Place::Plain));
-        self.headers.iter().map(|(name, value)| (name.clone(), fill(value))).collect()
+    pub(crate) fn headers(&self, secrets: &Secrets) -> Result<HeaderMap, String> {
+        fill_headers(&self.headers, |value| value.fill(&|name| secret(name, secrets, Place::Plain)))
     }
 
     /// The first message.
@@ -72,7 +78,8 @@ impl Profile {
 
     /// The messages that repeat a subscription. If there are none, only a new connection does that.
     pub(crate) fn resubscription(&self, symbol: &str, retry: Retry, secrets: &Secrets, first_id: usize) -> Vec<String> {
-        let needs_snapshot = retry.channel == Channel::Book && retry.unsubscribes() && self.has_deltas();
+        let needs_snapshot =
+            retry.channel == Channel::Book && retry.unsubscribes() && self.has_deltas() && !self.fetches_snapshots();
         let rules = self.subscribers(retry.channel).filter(|rule| !needs_snapshot || !rule.unsubscribe.is_empty());
         let templates = rules.flat_map(|rule| {
             let unsubscribe = rule.unsubscribe.iter().filter(move |_| retry.unsubscribes());
@@ -139,7 +146,19 @@ impl Profile {
         all.extend(self.headers.values().map(|it| ("headers", it, &[ANY_SECRET][..])));
         all.extend(self.login.iter().map(|it| ("login.text", &it.text, &[ANY_SECRET][..])));
         all.extend(self.reply.iter().map(|it| ("reply.text", &it.text, &["value"][..])));
+        all.extend(
+            self.token
+                .iter()
+                .flat_map(|token| token.request.templates())
+                .map(|it| ("token.request", it, &[ANY_SECRET][..])),
+        );
         for rule in self.read.iter() {
+            all.extend(
+                rule.request
+                    .iter()
+                    .flat_map(RequestTemplate::templates)
+                    .map(|it| ("request", it, &["symbol", ANY_SECRET][..])),
+            );
             all.extend(rule.subscribe.iter().map(|it| ("subscribe", it, IN_SUBSCRIPTIONS)));
             all.extend(rule.unsubscribe.iter().map(|it| ("unsubscribe", it, IN_SUBSCRIPTIONS)));
             all.extend(rule.item.iter().map(|it| ("item", it, &["symbol"][..])));
@@ -156,6 +175,13 @@ impl Profile {
                 |name: &str| allowed.contains(&if name.starts_with(SECRET_PREFIX) { ANY_SECRET } else { name });
             if let Some(name) = template.names().find(|name| !is_allowed(name)) {
                 return Err(format!("{key} cannot have {{{name}}}; its placeholders are {{{}}}", allowed.join("}, {")));
+            }
+        }
+        let requests = self.read.iter().filter_map(|rule| rule.request.as_ref());
+        for request in requests.chain(self.token.iter().map(|token| &token.request)) {
+            request.fill("", &Secrets::default())?;
+            if self.token.is_some() && request.templates().any(|it| it.has("secret.token")) {
+                return Err("a request cannot have {secret.token}, which belongs to one connection".to_owned());
             }
         }
         if self.reply.as_ref().is_some_and(|reply| reply.text.has("value") != reply.value.is_some()) {
@@ -183,6 +209,17 @@ fn items(item: Option<&Template>, symbols: &[String], place: Place) -> Vec<Strin
     symbols.iter().map(|symbol| item.unwrap_or(&usual).fill(&|_| place.escape(symbol))).collect()
 }
 
-fn secret(placeholder: &str, secrets: &Secrets, place: Place) -> String {
+pub(super) fn fill_headers(
+    headers: &BTreeMap<String, Template>,
+    fill: impl Fn(&Template) -> String,
+) -> Result<HeaderMap, String> {
+    let header = |(name, value)| {
+        let header = HeaderName::try_from(name).ok().zip(HeaderValue::try_from(fill(value)).ok());
+        header.ok_or_else(|| format!("the header {name:?} has a character that HTTP forbids"))
+    };
+    headers.iter().map(header).collect()
+}
+
+pub(super) fn secret(placeholder: &str, secrets: &Secrets, place: Place) -> String {
     place.escape(placeholder.strip_prefix(SECRET_PREFIX).and_then(|name| secrets.get(name)).unwrap_or_default())
 }

@@ -1,13 +1,15 @@
 //! A `[[read]]` of a profile: which messages it reads, and where their fields are.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::num::NonZeroU32;
+use std::num::{NonZeroU32, NonZeroUsize};
 
 use serde::Deserialize;
 use tickwire_quotes::unstable::{BookKind, Fields, Filter, JsonMessage, check_paths, json_text, match_pattern};
 
 use super::{
     checksum::Checksum,
+    http::RequestTemplate,
+    order::TradeOrder,
     syntax::{List, Texts},
     template::Template,
 };
@@ -29,6 +31,13 @@ pub(super) struct Rule {
     pub(super) item: Option<Template>,
     /// Chooses messages.
     pub(super) when: Condition,
+    /// Excludes some of them.
+    unless: Option<Condition>,
+    /// The rule reads the response to this request instead of messages.
+    pub(super) request: Option<RequestTemplate>,
+    /// The most levels on a side of that response.
+    pub(super) depth: Option<NonZeroUsize>,
+    pub(super) order: Option<TradeOrder>,
     pub(super) each: Option<String>,
     /// Chooses among the records of a message.
     pub(super) keep: Condition,
@@ -49,6 +58,12 @@ pub(super) struct Rule {
 }
 
 impl Rule {
+    pub(super) fn matches<'a>(&'a self, message: &mut JsonMessage<'a>) -> bool {
+        self.request.is_none()
+            && self.when.matches(message)
+            && !self.unless.as_ref().is_some_and(|unless| unless.matches(message))
+    }
+
     pub(super) fn has(&self, field: &str) -> bool {
         self.fields.contains_key(field) || self.defaults.0.contains_key(field)
     }
@@ -105,12 +120,18 @@ impl Rule {
             return Err(format!("values.{name} translates nothing; add {name} to fields"));
         }
         if self.is_book() { self.check_book() } else { self.check_quote() }?;
-        let problem = if !self.has("symbol") && self.when.symbol.is_none() {
+        let problem = if !self.has("symbol") && self.when.symbol.is_none() && self.request.is_none() {
             "the symbol is missing; add it to fields, or {symbol} to a pattern of `when`"
         } else if self.item.is_some() && !self.subscribe.iter().any(|it| it.has("items")) {
             "item is not used; add {items} to subscribe"
         } else if !self.unsubscribe.is_empty() && self.subscribe.is_empty() {
             "unsubscribe belongs to the rule that has subscribe"
+        } else if self.order.is_some() && !(self.has("trade") && self.each.is_some()) {
+            "order belongs to a rule that reads a list of trades with `each`"
+        } else if self.request.is_some() && (!self.is_book() || self.can_read(BookKind::Delta)) {
+            r#"a rule with a request needs defaults = { book = "snapshot" }"#
+        } else if self.depth.is_some() && self.request.is_none() {
+            "depth belongs to the rule that has a request; for a subscription, set window"
         } else if self.consecutive_ids && !self.fields.contains_key("trade") {
             "consecutive_ids needs fields.trade"
         } else {

@@ -52,6 +52,10 @@ impl Secrets {
         mask(without_unicode_escapes(&mask(text.to_owned())))
     }
 
+    pub(super) fn insert(&mut self, name: &str, secret: String) {
+        self.0.insert(name.to_owned(), secret);
+    }
+
     pub(super) fn get(&self, name: &str) -> Option<&str> {
         self.0.get(name).map(String::as_str)
     }

@@ -59,6 +59,9 @@ impl TryFrom<toml::Table> for Texts {
                     pending.extend(inner.into_iter().map(|(last, value)| (format!("{key}.{last}"), value)));
                     continue;
                 }
+                toml::Value::Float(_) => {
+                    return Err(format!("write the value of {key} in quotation marks, so that it stays exact"));
+                }
                 _ => return Err(format!(r#"{key} must be a text; write alternatives as "a|b""#)),
             };
             texts.insert(key, text);

@@ -31,7 +31,7 @@ fn secret_is_escaped_for_its_place_and_redacted_in_each_form() {
     let secrets = Secrets::from_iter([("key".to_owned(), "a\"&{items}".to_owned())]);
     let sent = [
         profile.url(&["A/B".into()], &secrets),
-        profile.headers(&secrets).remove(0).1,
+        profile.headers(&secrets).unwrap()["authorization"].to_str().unwrap().to_owned(),
         profile.login(&secrets).unwrap(),
     ];
     assert_eq!(

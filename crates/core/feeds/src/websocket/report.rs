@@ -11,6 +11,7 @@ use tokio::time::Instant;
 use super::activity::Activity;
 use super::venue::Venue;
 use crate::metrics::count_bad_input;
+use crate::profile::Secrets;
 use crate::supervisor::Reporter;
 
 /// The most characters of a venue's text in the log and the status.
@@ -21,6 +22,8 @@ const LOG_EVERY: Duration = Duration::from_secs(10);
 /// The venue can repeat a secret in any of its texts.
 pub(super) struct Report<'a> {
     pub(super) venue: &'a Venue,
+    /// Those of the venue, and the token of this connection.
+    pub(super) secrets: Secrets,
     reporter: &'a Reporter,
     pub(super) activity: &'a Mutex<Activity>,
     log_limit: ThrottleByCode,
@@ -28,7 +31,7 @@ pub(super) struct Report<'a> {
 
 impl<'a> Report<'a> {
     pub(super) fn new(venue: &'a Venue, reporter: &'a Reporter, activity: &'a Mutex<Activity>) -> Self {
-        Self { venue, reporter, activity, log_limit: ThrottleByCode::new(LOG_EVERY) }
+        Self { venue, secrets: venue.secrets.clone(), reporter, activity, log_limit: ThrottleByCode::new(LOG_EVERY) }
     }
 
     pub(super) fn stale_book(&self, symbol: &Symbol, reason: &'static str) {
@@ -39,7 +42,7 @@ impl<'a> Report<'a> {
 
     /// Returns the text that may be shown.
     pub(super) fn venue_error(&self, text: &str) -> String {
-        let error = shorten(&self.venue.secrets.redact(text));
+        let error = shorten(&self.secrets.redact(text));
         if let Some(suppressed) = self.count("venue_error") {
             tracing::warn!(feed = &*self.reporter.name(), error, suppressed, "the venue reports an error");
         }

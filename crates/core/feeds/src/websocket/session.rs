@@ -1,15 +1,17 @@
 //! The dialogue on one connection: the login, the subscriptions, and then the records.
 
 use tickwire_quotes::{Symbol, unstable::book_of};
+use tokio::sync::mpsc;
 use tokio::time::Instant;
 use tokio_tungstenite::tungstenite::http::StatusCode;
 
 use super::report::Report;
 use super::request_log::RequestLog;
-use super::venue::{SymbolGroup, Venue};
+use super::venue::SymbolGroup;
 use crate::books::FeedBooks;
-use crate::connection::{Burst, Disconnect, Protocol, Resubscribed};
-use crate::profile::{Event, Reader};
+use crate::connection::{Burst, Disconnect, Endpoint, Protocol, Resubscribed};
+use crate::profile::{Event, Reader, Secrets};
+use crate::snapshots::Request;
 use crate::subscriptions::{Channel, Observation, Retry, State};
 
 /// The answers to a handshake with a wrong login.
@@ -17,11 +19,12 @@ const REFUSALS: [StatusCode; 2] = [StatusCode::UNAUTHORIZED, StatusCode::FORBIDD
 /// How much of an error message is searched for the names of instruments.
 const ERROR_BYTES_MAX: usize = 1_024;
 
-/// Gets each event with the number of its message.
-type Listener<'a> = &'a mut (dyn FnMut(u64, &Event<'_>) + Send);
+/// Gets each event with the number of its message, and the secrets that it may repeat.
+type Listener<'a> = &'a mut (dyn FnMut(u64, &Event<'_>, &Secrets) + Send);
 
 pub(super) struct Session<'a> {
     reader: &'a mut Reader,
+    snapshots: mpsc::Sender<Request>,
     dialogue: Dialogue<'a>,
 }
 
@@ -45,7 +48,12 @@ enum Login {
 }
 
 impl<'a> Session<'a> {
-    pub(super) fn new(group: &'a SymbolGroup, reader: &'a mut Reader, report: Report<'a>) -> Self {
+    pub(super) fn new(
+        group: &'a SymbolGroup,
+        reader: &'a mut Reader,
+        report: Report<'a>,
+        snapshots: mpsc::Sender<Request>,
+    ) -> Self {
         let dialogue = Dialogue {
             group,
             login: Login::Done,
@@ -54,7 +62,7 @@ impl<'a> Session<'a> {
             report,
             listener: None,
         };
-        Self { reader, dialogue }
+        Self { reader, snapshots, dialogue }
     }
 
     pub(super) fn with_listener(mut self, listener: Listener<'a>) -> Self {
@@ -65,31 +73,30 @@ impl<'a> Session<'a> {
 
 impl Dialogue<'_> {
     fn begin(&mut self) -> Vec<String> {
-        let SymbolGroup { login, .. } = self.group;
         let subscriptions = self.subscriptions();
         let venue = self.report.venue;
+        let login = venue.profile.login(&self.report.secrets);
         self.requests = RequestLog::default();
         self.requests.queued = usize::from(login.is_some()) + subscriptions.len();
         if venue.profile.awaits_login() {
             self.login = Login::Awaited;
-            return login.iter().cloned().collect();
+            return login.into_iter().collect();
         }
-        let has_login = login.is_some() || venue.has_secrets();
+        let has_login = login.is_some() || !venue.profile.secret_names().is_empty();
         self.login = if has_login { Login::Unconfirmed(None) } else { Login::Done };
-        login.iter().cloned().chain(subscriptions).collect()
+        login.into_iter().chain(subscriptions).collect()
     }
 
     /// They can contain the present time.
     fn subscriptions(&self) -> Vec<String> {
-        let Venue { profile, secrets, .. } = self.report.venue;
         let names: Vec<_> = self.group.symbols.iter().map(|(name, _)| name.clone()).collect();
-        profile.subscriptions_at(&names, secrets, crate::unix_us())
+        self.report.venue.profile.subscriptions_at(&names, &self.report.secrets, crate::unix_us())
     }
 
     fn handle(&mut self, event: Event<'_>, message: &[u8], burst: &mut Burst) {
         let Self { login, messages, report, listener, .. } = self;
         if let Some(listener) = listener {
-            listener(*messages, &event);
+            listener(*messages, &event, &report.secrets);
         }
         match event {
             Event::Record { rule, quote } => {
@@ -123,6 +130,7 @@ impl Dialogue<'_> {
                     Login::Done => {}
                 }
             }
+            Event::Notice(notice) => burst.quotes.push(notice),
             Event::Reply(text) => burst.replies.push(text),
             Event::Rejected { rule, rejection } => report.refuse_record(rule, &rejection, message),
             Event::Malformed(problem) => {
@@ -134,7 +142,7 @@ impl Dialogue<'_> {
                 burst.quotes.extend(records);
                 burst.observations.push(Observation::BookFault(symbol));
             }
-            Event::LoggedIn | Event::Ignored => {}
+            Event::LoggedIn | Event::Ignored | Event::FetchFailed(_) => {}
         }
     }
 }
@@ -152,8 +160,13 @@ impl Protocol for Session<'_> {
 
     fn resubscribe(&mut self, name: &str, retry: Retry, burst: &mut Burst) -> Resubscribed {
         let Dialogue { requests, report, .. } = &mut self.dialogue;
-        let Venue { profile, secrets, .. } = report.venue;
-        let messages = profile.resubscription(name, retry, secrets, requests.queued + 1);
+        let profile = &report.venue.profile;
+        let fetches_snapshot = retry.channel == Channel::Book && profile.fetches_snapshots();
+        if fetches_snapshot && retry.state == State::Broken {
+            self.reader.want_snapshot(name, false);
+            return Resubscribed::Skipped;
+        }
+        let messages = profile.resubscription(name, retry, &report.secrets, requests.queued + 1);
         let is_lost = matches!(retry.state, State::Silent | State::Broken);
         // Half of the venue's limit is kept for subscriptions that have failed.
         let limit = profile.limits.requests_per_hour / if retry.is_precaution() { 2 } else { 1 };
@@ -162,6 +175,9 @@ impl Protocol for Session<'_> {
         }
         if retry.unsubscribes() && profile.interrupts_trades(retry.channel) {
             self.reader.mark_gap_of(name);
+        }
+        if fetches_snapshot && retry.state != State::Refused {
+            self.reader.want_snapshot(name, true);
         }
         if messages.is_empty() {
             let needs_snapshot = retry.channel == Channel::Book && profile.has_deltas();
@@ -175,6 +191,20 @@ impl Protocol for Session<'_> {
         requests.queued += messages.len();
         burst.requests.extend(messages);
         Resubscribed::Requested
+    }
+
+    async fn prepare(&mut self, endpoint: &mut Endpoint) -> Result<(), Disconnect> {
+        let Dialogue { group, report, .. } = &mut self.dialogue;
+        *endpoint = report.venue.endpoint(group, &mut report.secrets).await?;
+        Ok(())
+    }
+
+    fn tick(&mut self, burst: &mut Burst) {
+        if self.dialogue.report.venue.profile.fetches_snapshots() {
+            for (name, _) in &self.dialogue.group.symbols {
+                self.reader.poll_snapshot(name, &self.snapshots, &mut |event| self.dialogue.handle(event, &[], burst));
+            }
+        }
     }
 
     fn begin(&mut self) -> Vec<String> {
@@ -225,6 +255,6 @@ impl Protocol for Session<'_> {
     }
 
     fn redact(&self, text: &str) -> String {
-        self.dialogue.report.venue.secrets.redact(text)
+        self.dialogue.report.secrets.redact(text)
     }
 }

@@ -7,16 +7,18 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use reqwest::Url;
 use tickwire_quotes::Symbol;
-use tickwire_quotes::unstable::BookBudget;
-use tokio_tungstenite::tungstenite::http::{HeaderName, HeaderValue};
+use tickwire_quotes::unstable::{BookBudget, match_pattern};
 use tokio_tungstenite::tungstenite::{Message, client::IntoClientRequest};
 
-use crate::books::{FeedBooks, Numbering};
-use crate::connection::{Endpoint, Policy};
+use crate::books::FeedBooks;
+use crate::connection::{Endpoint, LiveOptions, Policy};
+use crate::http::{FetchError, HttpClient, HttpRequest};
 use crate::profile::{Profile, ProfileError, Reader, Secrets};
-use crate::subscriptions::VenueClock;
-use crate::supervisor::FEED_BACK_OFF;
+use crate::snapshots::{SnapshotApi, SnapshotClient};
+use crate::supervisor::{FEED_BACK_OFF, Reporter};
+use crate::venue_depth::Depth;
 
 /// Some venues begin with a message of several megabytes.
 const MESSAGE_BYTES_MAX: usize = 32 << 20;
@@ -32,6 +34,8 @@ pub struct Venue {
     pub silence: Duration,
     /// A connection without a record for this long is closed, if one of its markets is open. Such a book is stale.
     pub mute_after: Duration,
+    /// The proxy, and the tolerance for clocks.
+    pub options: LiveOptions,
     pub(super) profile: Arc<Profile>,
     /// What its messages can repeat.
     pub secrets: Secrets,
@@ -39,12 +43,11 @@ pub struct Venue {
     pub(super) groups: Vec<SymbolGroup>,
 }
 
-/// The symbols of one connection, with its address and login. These contain the secrets.
+/// The symbols of one connection, with its address and headers. These contain the secrets.
 #[derive(PartialEq)]
 pub(super) struct SymbolGroup {
     pub(super) symbols: Vec<(String, Symbol)>,
     pub(super) endpoint: Endpoint,
-    pub(super) login: Option<String>,
 }
 
 /// Settings that do not fit a profile, by the setting that must change. No text contains a secret.
@@ -84,7 +87,14 @@ impl Venue {
         let symbols = choose_symbols(&profile, symbols).map_err(VenueError::Symbols)?;
         let groups = symbols.chunks(profile.limits.symbols_per_connection);
         let groups = groups.map(|symbols| SymbolGroup::new(&profile, symbols, &secrets)).collect::<Result<_, _>>()?;
-        Ok(Self { silence: Self::SILENCE, mute_after: Self::MUTE_AFTER, profile: Arc::new(profile), secrets, groups })
+        Ok(Self {
+            silence: Self::SILENCE,
+            mute_after: Self::MUTE_AFTER,
+            options: LiveOptions::default(),
+            profile: Arc::new(profile),
+            secrets,
+            groups,
+        })
     }
 
     /// The symbols that the feed publishes.
@@ -92,8 +102,48 @@ impl Venue {
         self.groups.iter().flat_map(|group| &group.symbols).map(|(_, symbol)| symbol)
     }
 
+    /// The warnings about instruments that lack a factor for their prices or sizes.
+    pub fn scale_warnings(&self) -> impl Iterator<Item = String> {
+        self.names().filter_map(|name| self.profile.scale_warning(name))
+    }
+
+    /// Whether the venue's name of any symbol matches a pattern.
+    #[must_use]
+    pub fn has_name_like(&self, pattern: &str) -> bool {
+        self.names().any(|name| match_pattern(pattern, name).is_some())
+    }
+
+    fn names(&self) -> impl Iterator<Item = &str> {
+        self.groups.iter().flat_map(|group| &group.symbols).map(|(name, _)| name.as_str())
+    }
+
+    /// The endpoint for the next connection. If the profile needs a token, this fetches one and adds it to `secrets`.
+    pub(super) async fn endpoint(&self, group: &SymbolGroup, secrets: &mut Secrets) -> Result<Endpoint, FetchError> {
+        let Some(token) = &self.profile.token else { return Ok(group.endpoint.clone()) };
+        let request = token.request(secrets).map_err(FetchError::Malformed)?;
+        let has_tls = request.url.starts_with("https:");
+        let body = HttpClient::new(&self.options.proxy).fetch(request).await?;
+        let address = token.read(&body, secrets).map_err(FetchError::Malformed)?;
+        let group = SymbolGroup::new(&self.profile, &group.symbols, secrets);
+        let mut endpoint = group.map_err(|error| FetchError::Malformed(error.to_string()))?.endpoint;
+        if let Some(address) = address {
+            let address =
+                Url::parse(&address).ok().filter(|url| url.scheme() == "wss" || (url.scheme() == "ws" && !has_tls));
+            let address =
+                address.ok_or_else(|| FetchError::Malformed("the endpoint is not a wss:// URL".to_owned()))?;
+            let separator = if address.query().is_some() { '&' } else { '?' };
+            let query = endpoint.url.split_once('?').map(|(_, query)| format!("{separator}{query}"));
+            endpoint.url = format!("{address}{}", query.unwrap_or_default());
+        }
+        Ok(endpoint)
+    }
+
+    pub(super) fn snapshot_client<'a>(&'a self, reporter: &'a Reporter) -> SnapshotClient<'a> {
+        SnapshotClient::new(self, &self.options.proxy, self.profile.limits.snapshots_per_minute, reporter)
+    }
+
     pub(super) fn reader(&self, group: &SymbolGroup, feed: &str, budget: Arc<BookBudget>) -> Reader {
-        let mut copies = FeedBooks::new(feed, Numbering::Own).with_budget(budget);
+        let mut copies = FeedBooks::new(feed, self.profile.numbering()).with_budget(budget);
         for (_, symbol) in &group.symbols {
             copies.announce(symbol.clone());
         }
@@ -101,7 +151,7 @@ impl Venue {
     }
 
     pub(super) fn has_secrets(&self) -> bool {
-        !self.profile.secret_names().is_empty()
+        self.profile.token.is_some() || !self.profile.secret_names().is_empty()
     }
 
     pub(super) fn policy(&self) -> Policy {
@@ -112,7 +162,7 @@ impl Venue {
             message_bytes_max: MESSAGE_BYTES_MAX,
             silence: self.silence,
             mute_after: self.mute_after,
-            clock_offset_max: VenueClock::OFFSET_MAX,
+            options: self.options.clone(),
             has_deltas: self.profile.has_deltas(),
             renew_after: limits.lifetime.unwrap_or(LIFETIME_MAX),
             // Venues count connections.
@@ -127,6 +177,18 @@ impl Venue {
     }
 }
 
+impl SnapshotApi for Venue {
+    fn request(&self, instrument: &str) -> HttpRequest {
+        self.profile.snapshot_request(instrument, &self.secrets).unwrap_or_default()
+    }
+
+    fn parse(&self, instrument: &str, body: &[u8]) -> Result<Depth, String> {
+        let may_quote = self.secrets == Secrets::default();
+        let snapshot = self.profile.parse_snapshot(instrument, body);
+        snapshot.map_err(|rejection| if may_quote { rejection.to_string() } else { rejection.code().to_owned() })
+    }
+}
+
 impl fmt::Debug for Venue {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Venue").field("connections", &self.groups.len()).finish_non_exhaustive()
@@ -136,17 +198,12 @@ impl fmt::Debug for Venue {
 impl SymbolGroup {
     fn new(profile: &Profile, symbols: &[(String, Symbol)], secrets: &Secrets) -> Result<Self, VenueError> {
         let names: Vec<_> = symbols.iter().map(|(name, _)| name.clone()).collect();
-        let mut endpoint = Endpoint { url: profile.url(&names, secrets), ..Endpoint::default() };
+        let headers = profile.headers(secrets).map_err(VenueError::Secrets)?;
+        let endpoint = Endpoint { url: profile.url(&names, secrets), headers };
         if endpoint.url.as_str().into_client_request().is_err() {
             return Err(VenueError::Url("the address is not a valid URL".to_owned()));
         }
-        for (name, value) in profile.headers(secrets) {
-            let (Ok(header), Ok(value)) = (HeaderName::try_from(&name), HeaderValue::try_from(value)) else {
-                return Err(VenueError::Secrets(format!("the header {name:?} has a character that HTTP forbids")));
-            };
-            endpoint.headers.append(header, value);
-        }
-        Ok(Self { symbols: symbols.to_vec(), endpoint, login: profile.login(secrets) })
+        Ok(Self { symbols: symbols.to_vec(), endpoint })
     }
 }
 

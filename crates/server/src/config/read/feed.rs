@@ -15,7 +15,7 @@ use tickwire_market::{
         binance::BinanceConfig,
         replay::{ReplayConfig, SymbolMap},
         simulated::SimulatedConfig,
-        unstable::{BookOptions, Venue, WebSocketFeed, snapshot_url},
+        unstable::{BookOptions, LiveOptions, Scaled, Venue, WebSocketFeed, snapshot_url},
     },
     table::{Columns, TableError},
 };
@@ -29,7 +29,7 @@ use crate::config::{
     layers::{Item, TreeNode},
     reader::Section,
     values::Setting,
-    venues::VenueSettings,
+    venues::{LiveSettings, VenueSettings},
 };
 
 const KINDS: &str = "\"replay\", \"binance\", \"websocket\", \"simulated\", \"kafka\", \"nats\", \"rabbitmq\"";
@@ -41,6 +41,8 @@ pub(super) struct FeedEntries {
     pub(super) local: Vec<FeedConfig>,
     /// Those of them that publish order books, by name.
     pub(super) books: BTreeMap<String, BookOptions>,
+    /// Those of them that read Binance, by name.
+    pub(super) live: BTreeMap<String, LiveSettings>,
     /// The nodes share the partitions of these.
     pub(super) sources: Vec<SourceConfig>,
     /// One node runs each of these.
@@ -64,6 +66,13 @@ pub(super) fn feeds(root: &Section<'_>, mut surroundings: Surroundings<'_>) -> F
             feeds.sources.push(source(s, broker, name.clone(), &mut surroundings));
         } else {
             feeds.books.extend(books(s, kind.as_deref()).map(|options| (name.clone(), options)));
+            if kind.as_deref() == Some("binance") {
+                let live = live(s);
+                if let Some(Err((key, problem))) = s.on_load(|| live.load()) {
+                    s.problem(key, problem);
+                }
+                feeds.live.insert(name.clone(), live);
+            }
             let feed = s.on_load(|| feed(s, kind, name.clone())).flatten()?;
             if let FeedKind::Binance(binance) = &feed.kind {
                 writers.add(s, &name, binance.symbols.values());
@@ -182,6 +191,25 @@ fn binance(s: &Section<'_>) -> BinanceConfig {
     BinanceConfig { silence, symbols, ..BinanceConfig::of(&url, []) }
 }
 
+fn live(s: &Section<'_>) -> LiveSettings {
+    /// Enough for a mock that plays a recording of any age.
+    const OFFSET_DAYS_MAX: u32 = 36_500;
+    let without_credentials = |key| {
+        let text: String = s.option(key)?;
+        if text.contains('@') && (key == "proxy" || text.contains(':')) {
+            s.problem(key, "must not contain credentials; write the URL into a file, and name that in proxy_file");
+            return None;
+        }
+        Some(text)
+    };
+    let usual_offset = LiveOptions::default().clock_offset_max;
+    LiveSettings {
+        proxy: without_credentials("proxy"),
+        proxy_file: without_credentials("proxy_file"),
+        clock_offset_max: s.between("clock_offset_max", usual_offset, secs(1), DAY * OFFSET_DAYS_MAX),
+    }
+}
+
 fn profile(s: &Section<'_>) -> String {
     if !s.has("profile") {
         s.problem("profile", "is missing; name a built-in profile such as \"kraken\", or a file");
@@ -203,6 +231,8 @@ fn venue(s: &Section<'_>, name: String, profile: String) -> VenueSettings {
         silence: s.between("silence", Venue::SILENCE, secs(1), HOUR),
         mute_after: s.between("mute_after", Venue::MUTE_AFTER, secs(1), DAY),
         books: s.value("books", false),
+        scales: Scaled::ALL.map(|scaled| (scaled, s.string_map(scaled.key()))),
+        live: live(s),
     }
 }
 
@@ -214,9 +244,23 @@ fn check_venue(s: &Section<'_>, settings: &VenueSettings, earlier: &[VenueSettin
         );
     }
     match settings.load() {
-        Ok(venue) => writers.add(s, &settings.name, venue.symbols()),
+        Ok(venue) => {
+            writers.add(s, &settings.name, venue.symbols());
+            check_scales(s, settings, &venue);
+        }
         Err((key, problem)) if s.is_valid(key) => s.problem(key, problem),
         Err(_) => {}
+    }
+}
+
+fn check_scales(s: &Section<'_>, settings: &VenueSettings, venue: &Venue) {
+    venue.scale_warnings().for_each(|warning| s.warn("symbols", warning));
+    for (scaled, factors) in &settings.scales {
+        for (pattern, _) in factors {
+            if !venue.has_name_like(pattern) {
+                s.warn(scaled.key(), format!("{pattern:?} matches none of the feed's symbols; use the venue's name"));
+            }
+        }
     }
 }
 

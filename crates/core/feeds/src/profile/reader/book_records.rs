@@ -2,9 +2,9 @@
 
 use std::collections::HashSet;
 
-use tickwire_quotes::{Symbol, unstable::JsonMessage};
+use tickwire_quotes::{Quote, Symbol, unstable::JsonMessage};
 
-use super::{NAME_BYTES_MAX, Reader, Unread};
+use super::{NAME_BYTES_MAX, Reader, Unread, find_in_any_case};
 use crate::{
     books::BookFault,
     profile::{event::Event, record::Record, rule::Rule},
@@ -20,25 +20,46 @@ impl Reader {
         emit: &mut dyn FnMut(Event<'_>),
     ) -> Result<(), Unread> {
         let name = Record::read_symbol(rule, source)?;
-        let symbol = self.instrument(name.as_deref().or(captured))?.symbol.clone();
+        let name = name.as_deref().or(captured).unwrap_or_default();
+        let instrument = self.instrument(Some(name))?;
+        let symbol = instrument.symbol.clone();
+        let scale = instrument.scale;
         let mut records = Vec::new();
-        match self.books.apply(rule, &symbol, source, self.now_us, &mut records) {
+        match self.books.apply(rule, &symbol, scale, source, self.now_us, &mut records) {
             Ok(ts) => {
                 emit(Event::Book { symbol, ts });
-                for quote in records {
-                    emit(Event::Record { rule: number, quote });
-                }
+                self.publish_book(number, name, ts, records, emit);
             }
             Err(BookFault::NoSnapshot) => emit(Event::NoSnapshot(symbol)),
             Err(fault) => {
                 let reason = fault.label();
                 if let BookFault::Invalid(rejection) = fault {
+                    self.books.note_loss(&symbol);
                     emit(Event::Rejected { rule: number, rejection });
                 }
                 emit(self.books.invalidate(&symbol, reason, records));
             }
         }
         Ok(())
+    }
+
+    /// Emits the records of a book, and its best levels if the rule asks for them.
+    pub(super) fn publish_book(
+        &mut self,
+        rule: usize,
+        name: &str,
+        ts: Option<i64>,
+        mut records: Vec<Quote>,
+        emit: &mut dyn FnMut(Event<'_>),
+    ) {
+        if self.profile.read[rule].top
+            && let Some(instrument) = find_in_any_case(&mut self.instruments, name)
+        {
+            records.extend(self.books.copies.book(&instrument.symbol).and_then(|book| instrument.top_quote(book, ts)));
+        }
+        for quote in records {
+            emit(Event::Record { rule, quote });
+        }
     }
 
     /// Makes the books stale that may have lost a change in this message.
@@ -50,6 +71,7 @@ impl Reader {
             suspects.extend(self.books.unnumbered());
         }
         for symbol in suspects {
+            self.books.note_loss(&symbol);
             if self.books.copies.book(&symbol).is_some() {
                 emit(self.books.invalidate(&symbol, "book_unreadable", Vec::new()));
             }

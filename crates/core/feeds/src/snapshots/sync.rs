@@ -11,7 +11,7 @@ use tickwire_timing::Backoff;
 use tokio::sync::{mpsc, oneshot, oneshot::error::TryRecvError};
 use tokio::time::Instant;
 
-use super::snapshots::{LEVELS, Request};
+use super::Request;
 use crate::books::{BookFault, FeedBooks};
 use crate::unix_us;
 use crate::venue_depth::Depth;
@@ -23,15 +23,19 @@ const QUEUED_BYTES_MAX: usize = 32 << 10;
 /// The pauses after failed snapshots. An unknown instrument must not use up the requests of the others.
 const BACK_OFF: Backoff = Backoff { first: Duration::from_millis(125), cap: Duration::from_secs(60) };
 
+#[derive(Debug)]
 enum Snapshot {
     Unneeded,
     WantedAt(Instant),
-    Requested { has_begun: Arc<AtomicBool>, receiver: oneshot::Receiver<Depth> },
+    Requested { has_begun: Arc<AtomicBool>, receiver: oneshot::Receiver<Result<Depth, String>> },
 }
 
 /// The order book of one instrument on one connection.
-pub(super) struct DepthSync {
+#[derive(Debug)]
+pub(crate) struct DepthSync {
     symbol: Symbol,
+    /// A side of a snapshot with this many levels may have been cut off.
+    depth: usize,
     snapshot: Snapshot,
     failures: u32,
     buffer: VecDeque<BookFields>,
@@ -46,9 +50,10 @@ pub(super) struct DepthSync {
 
 impl DepthSync {
     /// The first delta asks for a snapshot.
-    pub(super) fn new(symbol: Symbol) -> Self {
+    pub(crate) fn new(symbol: Symbol, depth: usize) -> Self {
         Self {
             symbol,
+            depth,
             snapshot: Snapshot::Unneeded,
             failures: 0,
             buffer: VecDeque::new(),
@@ -60,23 +65,23 @@ impl DepthSync {
     }
 
     /// Forgets the deltas and the request so far, and asks for a snapshot.
-    pub(super) fn restart(&mut self) {
-        *self = Self::new(self.symbol.clone());
+    pub(crate) fn restart(&mut self) {
+        *self = Self::new(self.symbol.clone(), self.depth);
         self.want_snapshot();
     }
 
     /// The next connection begins with deltas that the last one has delivered.
-    pub(super) fn note_overlap(&mut self) {
+    pub(crate) fn note_overlap(&mut self) {
         self.last_id = None;
     }
 
-    fn want_snapshot(&mut self) {
+    pub(crate) fn want_snapshot(&mut self) {
         if matches!(self.snapshot, Snapshot::Unneeded) {
             self.snapshot = Snapshot::WantedAt(Instant::now());
         }
     }
 
-    pub(super) fn read_delta(
+    pub(crate) fn read_delta(
         &mut self,
         delta: Depth,
         books: &mut FeedBooks,
@@ -88,8 +93,8 @@ impl DepthSync {
             return Err(BookFault::Gap);
         }
         self.last_id = delta.book.seq;
-        self.ts = venue_us(&delta);
-        let result = books.apply(self.fields(venue_us(&delta)), delta.book.clone(), unix_us(), out);
+        self.ts = delta.ts();
+        let result = books.apply(self.fields(delta.ts()), delta.book.clone(), unix_us(), out);
         if books.book(&self.symbol).is_none_or(|book| self.is_shallow(book)) {
             self.want_snapshot();
         }
@@ -99,8 +104,8 @@ impl DepthSync {
         if matches!(result, Err(BookFault::NoSnapshot)) { Ok(()) } else { result }
     }
 
-    /// Sends the request that is due. If the queue is full, the next call tries again.
-    pub(super) fn request(&mut self, instrument: &str, requests: &mpsc::Sender<Request>) {
+    /// Sends the request that is due, or returns its answer, which the caller must [apply](Self::read_snapshot).
+    pub(crate) fn poll(&mut self, instrument: &str, requests: &mpsc::Sender<Request>) -> Option<Result<Depth, String>> {
         if matches!(self.snapshot, Snapshot::WantedAt(at) if at <= Instant::now())
             && let Ok(permit) = requests.try_reserve()
         {
@@ -109,25 +114,31 @@ impl DepthSync {
             permit.send(Request { instrument: instrument.to_owned(), has_begun: Arc::clone(&has_begun), answer });
             self.snapshot = Snapshot::Requested { has_begun, receiver };
         }
+        let Snapshot::Requested { receiver, .. } = &mut self.snapshot else { return None };
+        let answer = receiver.try_recv();
+        if matches!(answer, Ok(Err(_)) | Err(TryRecvError::Closed)) {
+            self.retry_later();
+        }
+        answer.ok()
     }
 
-    /// Applies the snapshot if it has arrived.
-    pub(super) fn receive(&mut self, books: &mut FeedBooks, out: &mut Vec<Quote>) -> Result<(), BookFault> {
-        let Snapshot::Requested { receiver, .. } = &mut self.snapshot else { return Ok(()) };
-        match receiver.try_recv() {
-            Ok(snapshot) => self.join(snapshot, books, out).inspect_err(|_| self.retry_later())?,
-            Err(TryRecvError::Closed) => self.retry_later(),
-            Err(TryRecvError::Empty) => {}
-        }
-        Ok(())
+    pub(crate) fn read_snapshot(
+        &mut self,
+        snapshot: Depth,
+        books: &mut FeedBooks,
+        out: &mut Vec<Quote>,
+    ) -> Result<(), BookFault> {
+        self.join(snapshot, books, out).inspect_err(|_| self.retry_later())
     }
 
     /// Publishes the snapshot together with the deltas after it, so that a live book never goes back.
     fn join(&mut self, snapshot: Depth, books: &mut FeedBooks, out: &mut Vec<Quote>) -> Result<(), BookFault> {
-        let ts = self.ts.max(venue_us(&snapshot));
+        let ts = self.ts.max(snapshot.ts());
         let sides = [&snapshot.book.bids, &snapshot.book.asks];
-        let known_min = sides.map(|levels| if levels.len() < LEVELS { 0 } else { levels.len() / 2 });
-        let known_to = sides.map(|levels| levels.last().filter(|_| levels.len() >= LEVELS).map(|worst| worst.price));
+        let known_min = sides.map(|levels| if levels.len() < self.depth { 0 } else { levels.len() / 2 });
+        let [bids, asks] =
+            sides.map(|levels| levels.iter().filter(|_| levels.len() >= self.depth).map(|level| level.price));
+        let known_to = [bids.min(), asks.max()];
         let record = BookRecord::new(BookFields { is_partial: false, known_to, ..snapshot.book })?;
         let mut book = Book::new(&record, Book::LEVELS_MAX);
         let seq = book.seq();
@@ -139,8 +150,11 @@ impl DepthSync {
                 DeltaPlace::Heartbeat | DeltaPlace::Repeated => {}
             }
         }
+        if book.seq() < self.last_id {
+            return Err(BookFault::Gap);
+        }
         books.apply(self.fields(ts), book.snapshot(None).fields().clone(), unix_us(), out)?;
-        *self = Self { known_min, last_id: self.last_id, ..Self::new(self.symbol.clone()) };
+        *self = Self { known_min, last_id: self.last_id, ..Self::new(self.symbol.clone(), self.depth) };
         Ok(())
     }
 
@@ -173,10 +187,6 @@ impl DepthSync {
     fn fields(&self, ts: Option<i64>) -> QuoteFields {
         QuoteFields { ts, ..QuoteFields::new(self.symbol.clone()) }
     }
-}
-
-pub(super) fn venue_us(depth: &Depth) -> Option<i64> {
-    depth.venue_ns.map(|time| time.div_euclid(1_000))
 }
 
 fn bytes_of(delta: &BookFields) -> usize {

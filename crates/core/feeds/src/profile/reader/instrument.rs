@@ -1,0 +1,77 @@
+//! What the reader remembers about one instrument, to complete its quotes and to notice lost trades.
+
+use tickwire_quotes::unstable::{Book, mark_gap};
+use tickwire_quotes::{Decimal, Quote, QuoteFields, Rejection, Sides, Symbol, TradeAction, parse_whole};
+
+use crate::profile::{record::Record, rule::Rule, scale::Scale};
+
+/// How far the quotes and the book of a symbol overtake each other. A larger difference can be a wrong time, which must not mute either.
+const OVERTAKING_MAX_US: i64 = 5_000_000;
+
+#[derive(Debug)]
+pub(super) struct Instrument {
+    pub(super) symbol: Symbol,
+    pub(super) scale: Scale,
+    pub(super) has_gap: bool,
+    /// The highest id of a trade, if the ids are consecutive.
+    last_trade: Option<u64>,
+    pub(super) best: BestPrices,
+}
+
+/// The last bid and ask on this connection. They can come from quotes and from the book, and the newer source wins.
+#[derive(Debug, Default)]
+pub(super) struct BestPrices {
+    sides: Sides,
+    quote_ts: Option<i64>,
+    book_ts: Option<i64>,
+}
+
+impl Instrument {
+    pub(super) fn new(symbol: Symbol, scale: Scale) -> Self {
+        Self { symbol, scale, has_gap: false, last_trade: None, best: BestPrices::default() }
+    }
+
+    /// `None` if the book has already supplied a newer bid and ask.
+    pub(super) fn read(&mut self, rule: &Rule, record: &mut Record<'_>) -> Result<Option<Quote>, Rejection> {
+        if rule.consecutive_ids {
+            let id = record.get("trade").and_then(|id| parse_whole(id.as_bytes()));
+            self.has_gap |= id.zip(self.last_trade).is_some_and(|(id, last)| id > last.saturating_add(1));
+            self.last_trade = self.last_trade.max(id);
+        }
+        record.scale(self.scale)?;
+        record.complete(rule, &self.best.sides);
+        let mut quote = record.decode(&self.symbol)?;
+        if let Some(sides) = quote.sides() {
+            if quote.last().is_none() && lead(self.best.book_ts, quote.ts()).is_some_and(|lead| lead >= 0) {
+                return Ok(None);
+            }
+            self.best.sides = *sides;
+            self.best.quote_ts = quote.ts();
+        }
+        if quote.trade().is_some_and(|terms| terms.action == TradeAction::New) && std::mem::take(&mut self.has_gap) {
+            mark_gap(&mut quote);
+        }
+        Ok(Some(quote))
+    }
+
+    /// The best levels of a book, unless the last quote is the same or newer.
+    pub(super) fn top_quote(&mut self, book: &Book, ts: Option<i64>) -> Option<Quote> {
+        if lead(self.best.quote_ts, ts).is_some_and(|lead| lead > 0) {
+            return None;
+        }
+        let top = [book.bids().best(), book.asks().best()];
+        let [bid, ask] = top.map(|best| Some(best.map_or(Decimal::ZERO, |level| level.price)));
+        let [bid_size, ask_size] = top.map(|best| best.map(|level| level.size));
+        let quote =
+            Quote::new(QuoteFields { bid, ask, bid_size, ask_size, ts, ..QuoteFields::new(self.symbol.clone()) })
+                .ok()?;
+        let sides = *quote.sides()?;
+        self.best.book_ts = ts;
+        (std::mem::replace(&mut self.best.sides, sides) != sides).then_some(quote)
+    }
+}
+
+/// How far the other source is ahead of a record.
+fn lead(other: Option<i64>, ts: Option<i64>) -> Option<i64> {
+    Some(other?.saturating_sub(ts?)).filter(|lead| *lead <= OVERTAKING_MAX_US)
+}
