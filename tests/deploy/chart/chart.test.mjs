@@ -57,6 +57,16 @@ test("a site with several nodes and no volume is valid for Kubernetes and the se
   return good(render(join(CHART, "ci/site-values.yaml"), "--set=edge.volume.enabled=false,autoscaling.enabled=true,canary.replicas=1"));
 });
 
+test("the production values with the live feed allow the port of its exchange", async () => {
+  const objects = render(join(CHART, "ci/ha-values.yaml"), `--values=${join(CHART, "examples/live-feed-values.yaml")}`);
+  await good(objects);
+  const [{ profile }] = parse(read("examples/live-feed-values.yaml")).config.feed;
+  const [, url] = spawnSync(process.env.TICKWIRE_BIN, ["feed", "show", profile], { encoding: "utf8" }).stdout.match(/^url = "(wss:.*)"/m);
+  const { egress } = objects.find(({ kind }) => kind === "NetworkPolicy").spec;
+  const toInternet = egress.find(({ to }) => to?.[0].ipBlock?.cidr === "0.0.0.0/0");
+  assert.deepEqual(toInternet.ports, [{ port: Number(new URL(url).port || 443), protocol: "TCP" }]);
+});
+
 test("the values in docs/kubernetes.md are valid", async () => {
   const page = readFileSync(join(ROOT, "docs/kubernetes.md"), "utf8");
   const blocks = [...page.matchAll(/```yaml test\n(.*?)```/gs)].map(([, block]) => block);

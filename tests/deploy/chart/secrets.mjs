@@ -7,6 +7,7 @@ export const secrets = {
   "device-keys": { "meter-7": "h".repeat(32), "meter-8": "0f".repeat(16) },
   "site-keys": { paris: "i".repeat(64) },
   "tickwire-site": { key: "i".repeat(64) },
+  "egress-proxy": { url: "http://tickwire:secret@proxy.egress:3128" },
   "kafka-user": { password: "g".repeat(20) },
   "tickwire-tokens": { secret: "f".repeat(64) },
   "tickwire-store": { url: "postgres://quotes:secret@db.example/quotes", address: "postgres://quotes:secret@db.example/quotes" },

@@ -29,6 +29,7 @@ autoscaling:
   enabled: true
   minReplicas: 3
   maxReplicas: 12
+# This policy blocks connections to exchanges. examples/live-feed-values.yaml adds a feed and the rule that it needs.
 networkPolicy:
   enabled: true
   monitoring:
