@@ -18,6 +18,7 @@ pub enum State {
     /// The symbol gets quotes.
     Ok,
     /// There was no quote for [`stale_after`](crate::MarketConfig::stale_after) or none at all, only trades have followed bid and ask in this time, or the owner is unreachable.
+    /// A late or failed feed and a refused newer price have the same effect.
     Stale,
 }
 
