@@ -4,7 +4,7 @@ use tickwire_faults::{AttractionMutation, Mutation};
 use tickwire_market::{
     PartitionMutation, TakeoverMutation, TradeMutation,
     feed::unstable::FeedBookMutation,
-    unstable::{BookMutation, OwnerMutation},
+    unstable::{BookMutation, OwnerMutation, RecencyMutation},
 };
 use tickwire_sources::SourceMutation;
 use tickwire_state::StateMutation;
@@ -27,6 +27,7 @@ pub(crate) fn try_all(scenario: Scenario) {
         .or_else(|| mutate_named(FeedBookMutation::ALL))
         .or_else(|| mutate_named(OwnerMutation::ALL))
         .or_else(|| mutate_named(PartitionMutation::ALL))
+        .or_else(|| mutate_named(RecencyMutation::ALL))
         .or_else(|| mutate_named(SourceMutation::ALL))
         .or_else(|| mutate_named(StateMutation::ALL))
         .or_else(|| mutate_named(TakeoverMutation::ALL))

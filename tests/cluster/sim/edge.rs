@@ -76,6 +76,7 @@ struct World {
     time: Duration,
     delay: Duration,
     interval: Duration,
+    stale_after: Duration,
     /// The time that the line needs for one byte of frames.
     byte_time: Duration,
     /// Whether the core has started without its values.
@@ -143,10 +144,15 @@ impl Client {
 
 impl World {
     fn new(seed: u64) -> Result<Self, String> {
+        Self::with_stale_after(seed, MarketConfig::default().stale_after)
+    }
+
+    fn with_stale_after(seed: u64, stale_after: Duration) -> Result<Self, String> {
         let (mut random, start) = (fastrand::Rng::with_seed(seed), Moment::now());
         let mut world = Self {
             delay: Duration::from_millis(random.choice([40, 500]).unwrap()),
             interval: Duration::from_millis(random.choice([0, 300]).unwrap()),
+            stale_after,
             random,
             start,
             time: Duration::ZERO,
@@ -273,7 +279,7 @@ impl World {
                         confirmations: VecDeque::new(),
                         sender: FrameSender::new(self.interval, self.now().instant),
                         received: ReceivedBytes::default(),
-                        lag: Lag::default(),
+                        lag: Lag::new(self.stale_after),
                         reader: FrameCodec::default(),
                         has_ended: false,
                     };
@@ -448,6 +454,30 @@ fn crawling_line(seed: u64) -> Outcome {
     world.overload(600)?;
     world.run(Duration::from_secs(20))?;
     world.settle()
+}
+
+/// The delay of the link grows to half a minute.
+fn growing_delay(seed: u64) -> Outcome {
+    let mut world = World::with_stale_after(seed, Duration::from_secs(5))?;
+    let growth = STEP / world.random.u32(1..5);
+    let mut quoted_at = BTreeMap::new();
+    world.is_quoting = false;
+    while world.delay < Duration::from_secs(30) {
+        world.delay += growth;
+        world.quote(0);
+        quoted_at.insert(world.newest[0], world.time);
+        world.run(STEP)?;
+        let Client { stamp, is_live, .. } = world.clients[0];
+        let is_old = quoted_at.get(&stamp).is_some_and(|at| *at + Duration::from_secs(8) < world.time);
+        ensure(!is_live || !is_old, "an old value is live")?;
+    }
+    Ok(())
+}
+
+#[test]
+fn any_seed_shows_no_old_value_as_live_at_an_edge_node_with_a_growing_delay() {
+    let _active = mutate_named(EdgeMutation::ALL);
+    try_seeds(|seed| growing_delay(seed).err());
 }
 
 #[test]

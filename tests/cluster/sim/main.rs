@@ -30,6 +30,7 @@ mod ledger;
 mod mutations;
 mod node;
 mod publisher;
+mod recency;
 mod recovery;
 mod rooms;
 mod scenarios;

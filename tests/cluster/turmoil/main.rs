@@ -13,6 +13,7 @@
 
 mod forming;
 mod indirect;
+mod late;
 mod log;
 mod network;
 mod node;

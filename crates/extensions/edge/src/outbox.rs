@@ -256,6 +256,24 @@ mod tests {
     use super::*;
 
     #[test]
+    fn late_updates_are_merged_although_a_status_follows_each_one() {
+        let topic = Topic::new("ticker:A").unwrap();
+        let now = Instant::now();
+        let mut outbox = Outbox::new(Duration::from_secs(1));
+        outbox.follow(1, &topic, false);
+        for (role, seq) in (1..=100).flat_map(|seq| [(Role::Update, seq), (Role::Status, seq)]) {
+            let payload = Payload::Json(r#"{"state":"stale"}"#.into());
+            let stamp = Stamp { seq, ..Stamp::default() };
+            outbox.receive(&Arc::new(Broadcast::latest(topic.clone(), "".into(), payload, role, stamp, now)));
+        }
+        let mut frames = Vec::new();
+        outbox.take(now, &mut frames).unwrap();
+        let sent = Vec::from_iter(frames.iter().map(|frame| (frame.role, frame.covers)));
+        assert_eq!(sent, [(Role::Update, 1), (Role::Status, 1), (Role::Update, 99), (Role::Status, 1)]);
+        assert_eq!(outbox.waiting(), 0);
+    }
+
+    #[test]
     fn slow_line_gets_merged_updates_and_a_dead_one_ends() {
         let (topic, now) = (Topic::new("ticker:A").unwrap(), Instant::now());
         let message = |role, seq| {

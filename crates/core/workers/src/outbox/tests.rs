@@ -305,6 +305,18 @@ fn lossless_messages_before_the_reply_are_limited() {
 }
 
 #[test]
+fn stale_status_does_not_wait_for_the_interval() {
+    let mut fixture = Fixture::new(Some(Duration::from_secs(1)));
+    let payload = Payload::Json(r#"{"state":"stale"}"#.into());
+    let stale =
+        Broadcast::latest(Topic::new("a").unwrap(), "t".into(), payload, Role::Status, stamp(1, 2), fixture.now);
+    fixture.update(1);
+    fixture.update(2);
+    fixture.outbox.offer(0, &Arc::new(stale), 0, fixture.now, fixture.now);
+    assert_eq!(Pipe::all(&mut fixture.outbox)[1..], [r#"[null,null,"a","t",{"state":"stale"}]"#]);
+}
+
+#[test]
 fn interval_limits_updates_and_sends_the_latest_last() {
     let mut fixture = Fixture::new(Some(Duration::from_secs(1)));
     let start = fixture.now;

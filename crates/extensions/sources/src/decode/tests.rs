@@ -2,6 +2,7 @@ use bytes::Bytes;
 use proptest::prelude::*;
 use prost::Message as _;
 use tickwire_proto::v1 as pb;
+use tickwire_quotes::unstable::notice_of;
 
 use super::*;
 use crate::FieldError;
@@ -41,8 +42,18 @@ fn quotes(decoder: &Decoder, record: &Record) -> Vec<Quote> {
 fn summary(decoder: &Decoder, record: &Record) -> String {
     let mut quotes = VecDeque::new();
     let fault = decoder.decode(record, &mut quotes).map(|fault| format!("{} {:?}", fault.code, fault.places));
+    quotes.retain(|quote| notice_of(quote).is_none());
     let quotes = quotes.iter().map(|quote| format!("{} {}", quote.symbol(), quote.sides().unwrap().bid.unwrap()));
     quotes.chain(fault).collect::<Vec<_>>().join(", ")
+}
+
+#[test]
+fn refused_price_leaves_a_notice_in_its_place() {
+    let body = r#"[{"symbol":"A","bid":1},{"symbol":"A","bid":-1},{"symbol":"A","bid":2}]"#;
+    let mut quotes = VecDeque::new();
+    assert_eq!(json(&[]).decode(&record(body), &mut quotes).unwrap().places, [1]);
+    let places = quotes.iter().map(|quote| (pseq_of(quote) % (1 << PLACE_BITS), notice_of(quote).is_some()));
+    assert_eq!(Vec::from_iter(places), [(0, false), (1, true), (2, false)]);
 }
 
 #[test]
