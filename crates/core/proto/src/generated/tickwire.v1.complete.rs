@@ -858,7 +858,7 @@ pub struct Book {
     /// "ok" or "stale"
     #[prost(string, tag = "6")]
     pub status: ::prost::alloc::string::String,
-    /// if it is stale: "gap", "source", "silent", "no_book" or "unreachable"
+    /// if it is stale: "gap", "source", "silent", "late", "no_book" or "unreachable"
     #[prost(string, tag = "7")]
     pub reason: ::prost::alloc::string::String,
     /// whether the best bid is above the best ask
