@@ -29,21 +29,23 @@ const PAGE_MAX = 10_000;
 
 /** Reads the newest `limit` bars of a range, page by page. `missing` has the absent nodes that may have further ones. */
 export async function readBars(http: Http, symbol: string, query: Query, limit: number): Promise<{ bars: Bar[]; missing: readonly string[] }> {
-  const pages: BarsPage[] = [];
-  let page: BarsPage | undefined;
-  for (let left = limit; left > 0 && (!page || page.next !== undefined); left -= page.bars.length) {
-    const place: Query | undefined = page && { before: page.next, price: page.price };
-    page = await http.get<BarsPage>(`/v1/bars/${encodeURIComponent(symbol)}`, { ...query, ...place, limit: Math.min(left, PAGE_MAX) });
-    pages.unshift(page);
+  let bars: Bar[] = [];
+  let missing: string[] = [];
+  while (bars.length < limit) {
+    const page = await http.get<BarsPage>(`/v1/bars/${encodeURIComponent(symbol)}`, { ...query, limit: Math.min(limit - bars.length, PAGE_MAX) });
+    bars = [...page.bars, ...bars];
+    missing = [...new Set([...(page.missing ?? []), ...missing])];
+    if (page.next === undefined) break;
+    query = { ...query, before: page.next, price: page.price };
   }
-  return { bars: pages.flatMap(({ bars }) => bars), missing: [...new Set(pages.flatMap(({ missing = [] }) => missing))] };
+  return { bars, missing };
 }
 
 function merge(older: readonly Bar[], newer: readonly Bar[]): Bar[] {
   return [...new Map([...older, ...newer].map((bar) => [bar.start, bar])).values()].sort((one, other) => one.start - other.start);
 }
 
-export class BarsTopic extends Topic<readonly Bar[], { onBars: (bars: readonly Bar[]) => void; onReset: (() => void) | undefined }> {
+export class BarsTopic extends Topic<readonly Bar[], [onBars: (bars: readonly Bar[]) => void, onReset: (() => void) | undefined]> {
   protected override readonly replyField = "bars";
   protected readonly events = ["bar_update", "bar", "history"];
   #series: BarsPage | undefined;
@@ -51,11 +53,13 @@ export class BarsTopic extends Topic<readonly Bar[], { onBars: (bars: readonly B
   #hole: { readonly from: number; waiting: readonly Bar[] } | undefined;
 
   override live(rateMs: number): BarsLive {
-    const each: BarsLive["each"] = (onBars, onReset, onError) => {
-      if (this.#series && this.state.value) guarded(onBars, this.value ?? []);
-      return this.listen({ onBars, onReset }, rateMs, onError);
+    return {
+      ...super.live(rateMs),
+      each: (onBars, onReset, onError) => {
+        if (this.#series && this.state.value) guarded(onBars, this.value ?? []);
+        return this.listen([onBars, onReset], rateMs, onError);
+      },
     };
-    return { ...super.live(rateMs), each };
   }
 
   protected override reset(): void {
@@ -75,25 +79,21 @@ export class BarsTopic extends Topic<readonly Bar[], { onBars: (bars: readonly B
     if (!before || before.price !== reply.price) {
       this.value = [];
       this.#hole = undefined;
-      if (before) this.#reportReset();
+      if (before) this.emit(([, onReset]) => onReset?.());
     }
     const [first] = reply.bars;
     const newest = this.#hole?.waiting.at(-1) ?? this.value?.at(-1);
     if (first && newest && first.start > newest.start) this.#fetchFrom(newest.start);
     // The known bars were withheld from listeners that began while the user was changing.
-    if (this.value?.length && !this.state.value) this.emit(({ onBars }) => onBars(this.value!));
+    if (this.value?.length && !this.state.value) this.emit(([onBars]) => onBars(this.value!));
     this.#apply(reply.bars);
   }
 
   #reload(from: number, to: number): void {
     const oldest = this.value?.[0]?.start ?? from;
-    this.value = this.value?.filter(({ start }) => start < from || start >= to);
-    this.#reportReset();
+    this.value = this.value?.filter((bar) => bar.start < from || bar.start >= to);
+    this.emit(([, onReset]) => onReset?.());
     if (to > oldest) this.#fetchFrom(Math.max(from, oldest));
-  }
-
-  #reportReset(): void {
-    this.emit(({ onReset }) => onReset?.());
   }
 
   #fetchFrom(from: number): void {
@@ -123,7 +123,7 @@ export class BarsTopic extends Topic<readonly Bar[], { onBars: (bars: readonly B
     const byStart = new Map(known.map((bar) => [bar.start, bar]));
     const changed = bars.filter((bar) => JSON.stringify(bar) !== JSON.stringify(byStart.get(bar.start)));
     if (changed.length === 0) return;
-    this.value = merge(known, changed.filter(({ start }) => start >= oldest)).slice(-KEPT_MAX);
-    this.emit(({ onBars }) => onBars(changed));
+    this.value = merge(known, changed.filter((bar) => bar.start >= oldest)).slice(-KEPT_MAX);
+    this.emit(([onBars]) => onBars(changed));
   }
 }

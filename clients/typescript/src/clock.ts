@@ -18,10 +18,10 @@ export function nowMs(): number {
 /** Runs a function after the events that are already waiting. A hidden tab throttles timers, but not messages. */
 export function soon(run: () => void): void {
   if (!globalThis.document?.hidden) return void setTimeout(run);
-  const { port1, port2 } = new MessageChannel();
-  port1.onmessage = () => {
-    port1.close();
+  const channel = new MessageChannel();
+  channel.port1.onmessage = () => {
+    channel.port1.close();
     run();
   };
-  port2.postMessage(0);
+  channel.port2.postMessage(0);
 }

@@ -1,21 +1,15 @@
 /** The one socket of a client. It is open while topics are followed, renews its token, and finds out why it cannot connect. */
 
 import { Socket, type Channel, type SocketConnectOption } from "phoenix";
-import { backoffMs } from "./backoff.js";
+import { backOff, backoffMs } from "./backoff.js";
 import { TickwireError } from "./error.js";
 import { Heartbeat } from "./heartbeat.js";
 import type { Http } from "./http.js";
+import type { Topic } from "./topic.js";
 
 export type Transport = new (address: string, protocols?: string[]) => unknown;
 
-export interface Follower {
-  /** The socket cannot open. */
-  interrupted(error: TickwireError): void;
-  /** The socket has opened or has a new token, so a refused join may succeed now. */
-  retry(): void;
-  /** The socket has become late, or has caught up. */
-  publish(): void;
-}
+type Follower = Pick<Topic<unknown>, "interrupt" | "retry" | "publish">;
 
 /** The parts of phoenix.js that its type definitions lack. */
 interface Internals {
@@ -24,7 +18,6 @@ interface Internals {
   authToken: (() => string) | undefined;
 }
 
-const NETWORK_EVENTS = ["offline", "online"];
 const DIAL_TIMEOUT_MS = 10_000;
 const CLOSE_TIMEOUT_MS = 1000;
 /** Timers overflow after 24 days. */
@@ -69,17 +62,18 @@ export class Connection {
   add(follower: Follower): void {
     if (!this.#isWanted) this.socket.connect();
     this.#followers.add(follower);
-    if (this.#problem) follower.interrupted(this.#problem);
+    if (this.#problem) follower.interrupt(this.#problem);
   }
 
   remove(follower: Follower): void {
     this.#followers.delete(follower);
-    if (this.#followers.size === 0 && !this.#isPinned) this.close();
+    if (!this.#followers.size && !this.#isPinned) this.close();
   }
 
   close(): void {
     this.#isPinned = false;
-    for (const event of NETWORK_EVENTS) globalThis.removeEventListener?.(event, this.#networkChanged);
+    globalThis.removeEventListener?.("offline", this.#networkChanged);
+    globalThis.removeEventListener?.("online", this.#networkChanged);
     this.#disconnect();
   }
 
@@ -88,6 +82,11 @@ export class Connection {
     if (!this.#isWanted) return;
     this.#disconnect();
     this.socket.connect();
+  }
+
+  /** The socket has become late, or has caught up. */
+  publish(): void {
+    for (const follower of this.#followers) follower.publish();
   }
 
   /** A socket stays open for a while after the network is gone. An offline browser dials too, because it still reaches its own machine. */
@@ -106,21 +105,23 @@ export class Connection {
 
   #create(): Socket & Internals {
     const transport = this.#transport ?? globalThis.WebSocket;
-    if (!transport) throw new TickwireError("no_transport", 'There is no WebSocket here. Set the option transport to that of the package "ws".');
-    const options = {
+    if (!transport) throw new TickwireError("no_transport", "WebSocket is missing. Set the option transport.");
+    const socket = new Socket(this.http.url(this.#path).replace(/^http/, "ws"), {
       transport,
       // The heartbeats of phoenix.js would close a socket that is slow but works.
       heartbeatIntervalMs: TIMER_MAX_MS,
       reconnectAfterMs: backoffMs,
       rejoinAfterMs: backoffMs,
-    };
-    const socket = new Socket(this.http.url(this.#path).replace(/^http/, "ws"), options as unknown as Partial<SocketConnectOption>);
+    } as unknown as Partial<SocketConnectOption>);
     const connect = socket.connect.bind(socket);
     const disconnect = socket.disconnect.bind(socket);
     // phoenix.js calls this for each reconnect too, and cannot wait for a token itself.
     socket.connect = () => void this.#dial(connect);
     socket.disconnect = (...values) => {
-      this.#stop();
+      this.#attempt++;
+      this.#isWanted = false;
+      this.#problem = undefined;
+      this.#clearTimers();
       disconnect(...values);
     };
     // phoenix.js does not reconnect in a hidden tab, and the server would forget its missed trades.
@@ -139,9 +140,10 @@ export class Connection {
     if (this.#isWanted && this.socket.isConnected()) return;
     const attempt = ++this.#attempt;
     this.#isWanted = true;
-    for (const event of NETWORK_EVENTS) globalThis.addEventListener?.(event, this.#networkChanged);
-    for (let tries = 1; !(await this.#renewToken()); tries += 1) {
-      await new Promise((resolve) => setTimeout(resolve, backoffMs(tries)));
+    globalThis.addEventListener?.("offline", this.#networkChanged);
+    globalThis.addEventListener?.("online", this.#networkChanged);
+    for (let tries = 1; !(await this.#renewToken()); tries++) {
+      await backOff(tries);
       if (attempt !== this.#attempt) return;
     }
     if (attempt !== this.#attempt) return;
@@ -159,13 +161,6 @@ export class Connection {
     }
   }
 
-  #stop(): void {
-    this.#attempt += 1;
-    this.#isWanted = false;
-    this.#problem = undefined;
-    this.#clearTimers();
-  }
-
   #clearTimers(): void {
     clearTimeout(this.#dialTimer);
     clearTimeout(this.#tokenTimer);
@@ -174,11 +169,7 @@ export class Connection {
 
   #opened(): void {
     this.#clearTimers();
-    this.heartbeat = new Heartbeat({
-      send: (onReply) => this.socket.ping(onReply),
-      changed: () => this.#followers.forEach((follower) => follower.publish()),
-      dead: () => this.reconnect(),
-    });
+    this.heartbeat = new Heartbeat(this);
     this.#hasOpened = true;
     this.#problem = undefined;
     this.#scheduleToken(0);
@@ -195,7 +186,7 @@ export class Connection {
     const token = this.#sentToken;
     // Browsers hide why an upgrade has failed. A request gets the reason.
     const error = await this.http.get("/v1/symbols", { limit: 1 }).then(
-      () => new TickwireError("socket_failed", "The server answers requests, but its socket does not open. Check socketPath, the setting origins, and proxies."),
+      () => new TickwireError("socket_failed", "Cannot open the socket. Check the option socketPath, proxies and the server's setting origins."),
       (error: TickwireError) => error,
     );
     const hasBetterToken = error.code === "socket_failed" && token !== this.http.token.text;
@@ -205,11 +196,11 @@ export class Connection {
   #report(error: TickwireError): void {
     if (!this.#isWanted || this.socket.isConnected()) return;
     this.#problem = error;
-    for (const follower of this.#followers) follower.interrupted(error);
+    for (const follower of this.#followers) follower.interrupt(error);
   }
 
   async #renewToken(): Promise<boolean> {
-    const { token } = this.http;
+    const token = this.http.token;
     try {
       await token.get();
       return true;
@@ -221,25 +212,23 @@ export class Connection {
 
   #scheduleToken(failures: number): void {
     clearTimeout(this.#tokenTimer);
-    const { token } = this.http;
+    const token = this.http.token;
     if (!token.isRenewable || !this.#isWanted || !this.socket.isConnected()) return;
-    const renew = async (): Promise<void> => {
+    this.#tokenTimer = setTimeout(async () => {
       const isRenewed = await this.#renewToken();
       this.#sendToken();
       this.#scheduleToken(isRenewed ? 0 : failures + 1);
-    };
-    this.#tokenTimer = setTimeout(renew, failures > 0 ? backoffMs(failures) : Math.min(token.dueAt - Date.now(), TIMER_MAX_MS));
+    }, failures > 0 ? backoffMs(failures) : Math.min(token.dueAt - Date.now(), TIMER_MAX_MS));
   }
 
   #sendToken(): void {
-    const { socket } = this;
-    const { text } = this.http.token;
-    if (text === this.#sentToken || !socket.isConnected()) return;
-    const channel = socket.channels.find(({ state }) => state === "joined");
-    if (!channel && socket.channels.some(({ state }) => state === "joining")) return;
+    const text = this.http.token.text;
+    if (text === this.#sentToken || !this.socket.isConnected()) return;
+    const channel = this.socket.channels.find((channel) => channel.state === "joined");
+    if (!channel && this.socket.channels.find((channel) => channel.state === "joining")) return;
     this.#sentToken = text;
     // Without a joined channel, only a new socket can bring the token.
-    if (!channel) return socket.conn?.close();
-    channel.push("access_token", { access_token: text }).receive("ok", () => this.#retryRefused()).receive("error", () => socket.conn?.close());
+    if (!channel) this.socket.conn?.close();
+    else channel.push("access_token", { access_token: text }).receive("ok", () => this.#retryRefused()).receive("error", () => this.socket.conn?.close());
   }
 }

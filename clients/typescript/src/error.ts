@@ -1,9 +1,9 @@
 export class TickwireError extends Error {
   override readonly name = "TickwireError";
   /** The server's code, or one of those in the README. */
-  readonly code: string;
+  declare readonly code: string;
   /** The status of the answer to a request. */
-  readonly httpStatus: number | undefined;
+  declare readonly httpStatus: number | undefined;
 
   constructor(code: string, message: string, httpStatus?: number) {
     super(message);
@@ -28,5 +28,5 @@ export function guarded<T>(listener: (value: T) => void, value: T): void {
 
 /** Listeners that are added or removed in the meantime are left out. */
 export function callEach<L>(listeners: ReadonlySet<L>, call: (listener: L) => void): void {
-  for (const listener of Array.from(listeners)) if (listeners.has(listener)) guarded(call, listener);
+  for (const listener of new Set(listeners)) if (listeners.has(listener)) guarded(call, listener);
 }

@@ -6,6 +6,7 @@
  */
 
 import { nowMs } from "./clock.js";
+import type { Connection } from "./connection.js";
 
 const INTERVAL_MS = 1000;
 const LATE_MS = 3000;
@@ -16,15 +17,8 @@ const SILENT_MAX = 10;
 /** A socket that delivers data is kept until this many replies are outstanding. */
 const UNANSWERED_MAX = 120;
 
-export interface HeartbeatEvents {
-  send(onReply: () => void): void;
-  /** `isLate` has changed. */
-  changed(): void;
-  dead(): void;
-}
-
 export class Heartbeat {
-  readonly #events: HeartbeatEvents;
+  readonly #connection: Connection;
   #sentAtMs = nowMs();
   /** When the newest answered heartbeat was sent. */
   #confirmedAtMs = this.#sentAtMs;
@@ -35,8 +29,8 @@ export class Heartbeat {
   #isStopped = false;
   #timer: ReturnType<typeof setTimeout> | undefined;
 
-  constructor(events: HeartbeatEvents) {
-    this.#events = events;
+  constructor(connection: Connection) {
+    this.#connection = connection;
     this.#send();
   }
 
@@ -47,7 +41,7 @@ export class Heartbeat {
       // The caller may be rendering, and must not run listeners.
       queueMicrotask(() => {
         this.#tick();
-        this.#events.changed();
+        this.#connection.publish();
       });
     }
     return this.#isLate;
@@ -75,11 +69,11 @@ export class Heartbeat {
 
   #send(): void {
     if (this.#isStopped) return;
-    if (++this.#silent > SILENT_MAX || ++this.#unanswered > UNANSWERED_MAX) return this.#events.dead();
+    if (++this.#silent > SILENT_MAX || ++this.#unanswered > UNANSWERED_MAX) return this.#connection.reconnect();
     const sentAtMs = nowMs();
     this.#sentAtMs = sentAtMs;
     this.#schedule();
-    this.#events.send(() => this.#answered(sentAtMs));
+    this.#connection.socket.ping(() => this.#answered(sentAtMs));
     this.isLate();
   }
 
@@ -91,7 +85,7 @@ export class Heartbeat {
     this.#schedule();
     if (!this.#isLate || this.#roundTripMs > RECOVERED_MS) return;
     this.#isLate = false;
-    this.#events.changed();
+    this.#connection.publish();
   }
 
   #schedule(): void {

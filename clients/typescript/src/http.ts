@@ -14,7 +14,7 @@ export class Http {
 
   constructor(address: string, token: Token) {
     if (!/^((http|ws)s?:\/\/[^/?#@]+|(?=\/))[^?#]*$/i.test(address)) {
-      throw new TickwireError("invalid_address", 'Expected an address without a query or a password, such as "https://quotes.example" or "/".');
+      throw new TickwireError("invalid_address", 'The address is invalid. Expected "https://host" or "/", with no query or password.');
     }
     this.#address = address.replace(/^ws/i, "http").replace(/(\/socket)?\/*$/, "");
     this.token = token;
@@ -27,8 +27,8 @@ export class Http {
 
   /** A refused token is renewed once. If the user changes in the meantime, the request is repeated for the new one. */
   async get<T>(path: string, query: Query, signal?: AbortSignal): Promise<T> {
-    const { token } = this;
-    for (let tries = 1; token === this.token; tries += 1) {
+    const token = this.token;
+    for (let tries = 1; token === this.token; tries++) {
       let text = "";
       try {
         text = await token.get();
@@ -45,30 +45,31 @@ export class Http {
   }
 
   async #request<T>(path: string, query: Query, token: string, signal: AbortSignal | undefined): Promise<T> {
-    const given = Object.entries(query).flatMap(([name, value]) => (value === undefined ? [] : [[name, String(value)]]));
+    const given = Object.entries(query).filter(([, value]) => value !== undefined) as string[][];
     let answer: Response;
     let text: string;
     try {
-      const headers = token ? { authorization: `Bearer ${token}` } : {};
-      answer = await fetch(this.url(`${path}?${new URLSearchParams(given)}`), { headers, signal: signal ?? AbortSignal.timeout(TIMEOUT_MS) });
+      answer = await fetch(this.url(`${path}?${new URLSearchParams(given)}`), {
+        headers: token ? { authorization: `Bearer ${token}` } : {},
+        signal: signal ?? AbortSignal.timeout(TIMEOUT_MS),
+      });
       text = await answer.text();
     } catch (error) {
       if (signal?.aborted) throw error;
-      throw new TickwireError("unreachable", `Cannot reach ${this.#address || "the server"}. Check the address, and the server's setting origins.`);
+      throw new TickwireError("unreachable", `Cannot reach ${this.#address || "the server"}. Check the address and the server's setting origins.`);
     }
-    const body = parse(text);
-    if (answer.ok && body !== undefined) return body as T;
-    const { code, detail } = (body ?? {}) as { code?: string; detail?: string };
-    if (typeof code === "string") throw new TickwireError(code, detail ?? code, answer.status);
-    const message = `The answer for ${this.#address}${path} has the status ${answer.status}, and is not from Tickwire.`;
-    throw new TickwireError(answer.status < 500 ? "not_tickwire" : "unreachable", message, answer.status);
-  }
-}
-
-function parse(text: string): unknown {
-  try {
-    return JSON.parse(text);
-  } catch {
-    return undefined;
+    let body: { code?: string; detail?: string } | undefined;
+    try {
+      body = JSON.parse(text);
+      if (answer.ok) return body as T;
+    } catch {
+      // Tickwire always answers with JSON.
+    }
+    if (typeof body?.code === "string") throw new TickwireError(body.code, body.detail ?? body.code, answer.status);
+    throw new TickwireError(
+      answer.status < 500 ? "not_tickwire" : "unreachable",
+      `The reply from ${this.#address}${path} (status ${answer.status}) is not from Tickwire.`,
+      answer.status,
+    );
   }
 }

@@ -25,14 +25,14 @@ export interface Live<T> {
 export const CONNECTING: LiveState<never> = { value: undefined, status: "connecting", error: undefined };
 
 /** Several values by their names, with the worst of their statuses. */
-export function combine<T>(parts: ReadonlyMap<string, Live<T>>): Live<Readonly<Record<string, LiveState<T>>>> {
+export function combine<T>(parts: readonly (readonly [name: string, part: Live<T>])[]): Live<Readonly<Record<string, LiveState<T>>>> {
   let state: LiveState<Record<string, LiveState<T>>> = CONNECTING;
   const get = (): typeof state => {
-    const entries = [...parts].map(([name, part]) => [name, part.get()] as const);
+    const entries = parts.map(([name, part]) => [name, part.get()] as const);
     if (entries.every(([name, part]) => part === (state.value?.[name] ?? CONNECTING))) return state;
     const rank = ({ status, error }: LiveState<T>): number => 2 * STATUSES.indexOf(status) + (error ? 1 : 0);
-    const { status, error } = entries.map(([, part]) => part).reduce((worst, part) => (rank(part) > rank(worst) ? part : worst));
-    return (state = { value: Object.fromEntries(entries), status, error });
+    const worst = entries.map(([, part]) => part).reduce((worst, part) => (rank(part) > rank(worst) ? part : worst));
+    return (state = { ...worst, value: Object.fromEntries(entries) });
   };
   return {
     get,
@@ -48,7 +48,7 @@ export function combine<T>(parts: ReadonlyMap<string, Live<T>>): Live<Readonly<R
         if (!isDue) soon(notify);
         isDue = true;
       };
-      const stops = [...parts.values()].map((part) => part.subscribe(schedule));
+      const stops = parts.map(([, part]) => part.subscribe(schedule));
       notify();
       return () => {
         isDue = false;

@@ -39,7 +39,7 @@ interface Snapshot {
 
 const NO_UPDATES = { received: 0, merged: 0, lost: 0 };
 
-export class TickerTopic extends Topic<Quote, { onChange: (change: TickerChange) => void }> {
+export class TickerTopic extends Topic<Quote, [onChange: (change: TickerChange) => void]> {
   protected override readonly replyField = "quote";
   protected readonly events = ["update", "snapshot", "status"];
   #position: Position | null = null;
@@ -51,11 +51,13 @@ export class TickerTopic extends Topic<Quote, { onChange: (change: TickerChange)
   #isAgeInDoubt = false;
 
   override live(rateMs: number): TickerLive {
-    const each: TickerLive["each"] = (onChange, onError) => {
-      if (this.#position && this.state.value) guarded(onChange, this.#change({}));
-      return this.listen({ onChange }, rateMs, onError);
+    return {
+      ...super.live(rateMs),
+      each: (onChange, onError) => {
+        if (this.#position && this.state.value) guarded(onChange, this.#change({}));
+        return this.listen([onChange], rateMs, onError);
+      },
     };
-    return { ...super.live(rateMs), each };
   }
 
   override publish(): void {
@@ -74,7 +76,7 @@ export class TickerTopic extends Topic<Quote, { onChange: (change: TickerChange)
 
   protected override freshness(): [Status, TickwireError?] {
     if (this.#position) return [this.#isStale ? "stale" : "live"];
-    return ["stale", new TickwireError("unknown_symbol", `The server has no quote for ${this.name}. Check the symbol, or wait for its first quote.`)];
+    return ["stale", new TickwireError("unknown_symbol", `The server has no quote for ${this.name}. Check the symbol.`)];
   }
 
   protected receive(event: string, payload: Quote & Snapshot & { state: string }): void {
@@ -94,7 +96,7 @@ export class TickerTopic extends Topic<Quote, { onChange: (change: TickerChange)
 
   #report(details: Partial<TickerChange>): void {
     this.#wasStale = this.current().status !== "live";
-    this.emit(({ onChange }) => onChange(this.#change(details)));
+    this.emit(([onChange]) => onChange(this.#change(details)));
   }
 
   #change(details: Partial<TickerChange>): TickerChange {
@@ -115,14 +117,14 @@ export class TickerTopic extends Topic<Quote, { onChange: (change: TickerChange)
   #applyUpdates(updates: readonly Quote[]): typeof NO_UPDATES {
     const counts = { ...NO_UPDATES };
     for (const update of updates) {
-      const { epoch, seq, n = 1 } = update;
-      const step = this.#position?.epoch === epoch ? seq - this.#position.seq : n;
+      const n = update.n ?? 1;
+      const step = this.#position?.epoch === update.epoch ? update.seq - this.#position.seq : n;
       if (step <= 0) continue;
       const received = Math.min(n, step);
       counts.received += received;
       counts.merged += received - 1;
       counts.lost += step - received;
-      this.#position = { epoch, seq };
+      this.#position = { epoch: update.epoch, seq: update.seq };
       this.value = update;
     }
     return counts;

@@ -57,7 +57,7 @@ function parseRate({ maxRate = "0s" }: RateOptions): number {
   const [, number, unit] = /^(\d+(?:\.\d+)?) ?(ms|s|m)$/.exec(maxRate) ?? [];
   const rateMs = Math.round(Number(number) * UNITS_MS[unit as keyof typeof UNITS_MS]);
   if (rateMs <= UNITS_MS.m) return rateMs;
-  throw new RangeError(`maxRate is ${JSON.stringify(maxRate)}, expected a time such as "250ms", up to "1m"`);
+  throw new RangeError(`The option maxRate is invalid: ${maxRate}. Expected a time from "0ms" to "1m".`);
 }
 
 export class Tickwire {
@@ -76,8 +76,7 @@ export class Tickwire {
 
   /** The state of each symbol by its name. The status is the worst of theirs. */
   tickers(symbols: readonly string[], options: RateOptions = {}): Live<Readonly<Record<string, LiveState<Quote>>>> {
-    const parts = (): Map<string, Live<Quote>> => new Map(symbols.map((symbol) => [symbol, this.ticker(symbol, options)]));
-    return this.#lives.get(JSON.stringify([symbols, parseRate(options)]), () => combine(parts()));
+    return this.#lives.get(JSON.stringify([symbols, parseRate(options)]), () => combine(symbols.map((symbol) => [symbol, this.ticker(symbol, options)])));
   }
 
   trades(symbol: string, options: RateOptions = {}): TradesLive {
@@ -85,8 +84,7 @@ export class Tickwire {
   }
 
   bars(symbol: string, interval: Interval, { price }: BarOptions = {}): BarsLive {
-    const topic = `bars:${symbol}:${interval}${price ? `:${price}` : ""}`;
-    return this.#live(topic, {}, (name) => new BarsTopic(this.#connection, name, this.#statusOf(symbol)));
+    return this.#live(`bars:${symbol}:${interval}${price ? `:${price}` : ""}`, {}, (name) => new BarsTopic(this.#connection, name, this.#statusOf(symbol)));
   }
 
   stats(symbol: string): Live<Stats> {
@@ -95,8 +93,11 @@ export class Tickwire {
 
   book(symbol: string, options: BookOptions = {}): Live<Book> {
     // With the depth in the name, the client does not appear among the members of a room `book:SYMBOL`.
-    const topic = `book:${symbol}@${options.depth ?? 20}${options.step ? `@${options.step}` : ""}`;
-    return this.#live(topic, options, (name) => new BookTopic(this.#connection, name, "book"));
+    return this.#live(
+      `book:${symbol}@${options.depth ?? 20}${options.step ? `@${options.step}` : ""}`,
+      options,
+      (name) => new BookTopic(this.#connection, name, "book"),
+    );
   }
 
   /** Any other topic whose reply and whose `event` have the whole value, such as `top:movers` with `movers`. */
@@ -112,11 +113,11 @@ export class Tickwire {
 
   /** Past bars, oldest first. */
   async history(symbol: string, interval: Interval, { from, to, limit, price, adjusted, partial }: HistoryOptions = {}): Promise<Bar[]> {
-    const [start, end] = [from, to].map((time) => (time instanceof Date ? time.toISOString() : time));
-    const query = { interval, price, adjusted, from: start, to: end };
+    const format = (time: HistoryOptions["from"]): Query[string] => (time instanceof Date ? time.toISOString() : time);
+    const query = { interval, price, adjusted, from: format(from), to: format(to) };
     const { bars, missing } = await readBars(this.#connection.http, symbol, query, limit ?? (from === undefined ? 100 : Infinity));
     if (missing.length === 0 || partial) return bars;
-    throw new TickwireError("nodes_missing", `The bars of ${symbol} lack those of ${missing.join(", ")}. Set partial to get the others.`);
+    throw new TickwireError("nodes_missing", `The bars of ${symbol} from ${missing.join(", ")} are missing. Set the option partial to get the rest.`);
   }
 
   /** Reads any path of the HTTP API with the token. */

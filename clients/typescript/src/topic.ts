@@ -1,9 +1,9 @@
 /** One channel that all subscribers of a topic share, because a second join of a topic closes the first. */
 
 import type { Channel } from "phoenix";
-import { backoffMs } from "./backoff.js";
+import { backOff } from "./backoff.js";
 import { nowMs } from "./clock.js";
-import type { Connection, Follower } from "./connection.js";
+import type { Connection } from "./connection.js";
 import { callEach, guarded, isRefusal, TickwireError } from "./error.js";
 import { CONNECTING, type Live, type LiveState, type Status } from "./live.js";
 
@@ -21,21 +21,16 @@ const RECOVERY_MS = 2000;
 
 const LATE = new TickwireError("connection_late", "The connection is more than 3 s behind the server.");
 
-interface Subscriber<T> {
-  readonly listener: (state: LiveState<T>) => void;
-  readonly rateMs: number;
-}
+type Subscriber<T> = readonly [listener: (state: LiveState<T>) => void, rateMs: number];
 
 /** `L` has the functions that a caller of `each` has passed. */
-export abstract class Topic<T, L = never> implements Follower {
+export abstract class Topic<T, L = never> {
   state: LiveState<T> = CONNECTING;
   /** The state that the subscribers know. */
   #published = this.state;
   protected readonly connection: Connection;
   protected readonly name: string;
   protected value: T | undefined;
-  /** Counts the ends of the subscription. A request of an earlier one is ignored. */
-  #run = 0;
   readonly #listeners = new Set<L>();
   readonly #subscribers = new Set<Subscriber<T>>();
   /** The ticker of the symbol, for topics without their own status. */
@@ -48,8 +43,8 @@ export abstract class Topic<T, L = never> implements Follower {
   #rateMs = 0;
   /** The status while the channel is not joined. */
   #link: [Status, TickwireError?] | undefined = ["connecting"];
-  /** Set while missed values are fetched. */
-  #backlog: { error?: TickwireError | undefined } | undefined;
+  /** The status while missed values are fetched. */
+  #backlog: [Status, (TickwireError | undefined)?] | undefined;
   #lingerTimer: ReturnType<typeof setTimeout> | undefined;
 
   constructor(connection: Connection, name: string, ticker?: Live<unknown>) {
@@ -82,7 +77,7 @@ export abstract class Topic<T, L = never> implements Follower {
   }
 
   live(rateMs: number): Live<T> {
-    return { get: () => this.current(), subscribe: (listener) => this.#subscribe({ listener, rateMs }) };
+    return { get: () => this.current(), subscribe: (listener) => this.#subscribe(listener, rateMs) };
   }
 
   /** Adds a listener of single messages. Its topic stays joined, and a refusal is reported to `onError`. */
@@ -92,7 +87,7 @@ export abstract class Topic<T, L = never> implements Follower {
       if (error && error.code !== reported) onError(error);
       if (error || status === "live") reported = error?.code;
     };
-    const stop = this.#subscribe({ listener: report, rateMs });
+    const stop = this.#subscribe(report, rateMs);
     this.#listeners.add(listener);
     return () => {
       this.#listeners.delete(listener);
@@ -104,11 +99,13 @@ export abstract class Topic<T, L = never> implements Follower {
     callEach(this.#listeners, call);
   }
 
-  interrupted(error: TickwireError): void {
+  /** The socket cannot open. */
+  interrupt(error: TickwireError): void {
     // A refused topic keeps its own reason.
     if (this.#channel) this.#setLink([isRefusal(error) ? "refused" : "offline", error]);
   }
 
+  /** The socket has opened or has a new token, so a refused join may succeed now. */
   retry(): void {
     if (this.#isActive && !this.#channel) this.#join();
   }
@@ -125,7 +122,6 @@ export abstract class Topic<T, L = never> implements Follower {
   close(): void {
     if (!this.#isActive) return;
     this.#isActive = false;
-    this.#run += 1;
     clearTimeout(this.#lingerTimer);
     this.#leave();
     this.#stopTicker?.();
@@ -140,31 +136,33 @@ export abstract class Topic<T, L = never> implements Follower {
   /** Repeats a step until `isDone`, also after failures. The topic is stale in the meantime. */
   protected async catchUp(isDone: () => boolean, step: () => Promise<undefined>): Promise<void> {
     if (this.#backlog) return;
-    const run = this.#run;
-    this.#backlog = {};
+    this.#backlog = ["stale"];
+    // `close` discards it, which ends this loop.
+    const backlog = this.#backlog;
     for (let failures = 0; !isDone(); ) {
       // A request would fail for the same reason as the channel.
       const error = this.#link?.[1] ?? (await step().catch((error: TickwireError) => error));
-      if (run !== this.#run) return;
+      if (backlog !== this.#backlog) return;
       failures = error ? failures + 1 : 0;
-      this.#backlog = { error };
+      backlog[1] = error;
       this.publish();
-      if (error) await new Promise((resolve) => setTimeout(resolve, backoffMs(failures)));
-      if (run !== this.#run) return;
+      if (error) await backOff(failures);
+      if (backlog !== this.#backlog) return;
     }
     this.#backlog = undefined;
     this.publish();
   }
 
-  #subscribe(subscriber: Subscriber<T>): () => void {
-    if (!this.#isActive) this.#start(subscriber.rateMs);
-    if (this.#subscribers.size === 0 || subscriber.rateMs < this.#rateMs) this.#setRate(subscriber.rateMs);
-    if (this.#subscribers.size === 0) this.#stopTicker = this.#ticker?.subscribe((state) => this.#tickerChanged(state));
+  #subscribe(listener: (state: LiveState<T>) => void, rateMs: number): () => void {
+    const subscriber: Subscriber<T> = [listener, rateMs];
+    if (!this.#isActive) this.#start(rateMs);
+    if (!this.#subscribers.size || rateMs < this.#rateMs) this.#setRate(rateMs);
+    if (!this.#subscribers.size) this.#stopTicker = this.#ticker?.subscribe((state) => this.#tickerChanged(state));
     this.#subscribers.add(subscriber);
-    guarded(subscriber.listener, this.current());
+    guarded(listener, this.current());
     return () => {
       if (!this.#subscribers.delete(subscriber)) return;
-      if (this.#subscribers.size === 0) this.#stopTicker?.();
+      if (!this.#subscribers.size) this.#stopTicker?.();
       clearTimeout(this.#lingerTimer);
       this.#lingerTimer = setTimeout(() => this.#settle(), LINGER_MS);
     };
@@ -182,8 +180,8 @@ export abstract class Topic<T, L = never> implements Follower {
   }
 
   #settle(): void {
-    if (this.#subscribers.size === 0) this.close();
-    else this.#setRate([...this.#subscribers].reduce((fastest, { rateMs }) => Math.min(fastest, rateMs), Infinity));
+    if (!this.#subscribers.size) this.close();
+    else this.#setRate([...this.#subscribers].reduce((fastest, [, rateMs]) => Math.min(fastest, rateMs), Infinity));
   }
 
   #start(rateMs: number): void {
@@ -222,7 +220,7 @@ export abstract class Topic<T, L = never> implements Follower {
     // The reason of a failed dial stays until the next result.
     const interrupt = ifCurrent(() => !this.#link?.[1] && this.#setLink(["offline"]));
     channel.onError(interrupt);
-    channel.onClose(ifCurrent(() => this.#refuse("unauthorized", "the right to it has ended")));
+    channel.onClose(ifCurrent(() => this.#refuse("unauthorized", "access has ended")));
     channel
       .join(JOIN_TIMEOUT_MS)
       .receive("ok", ifCurrent((reply: Record<string, unknown>) => this.#joined(reply)))
@@ -231,7 +229,7 @@ export abstract class Topic<T, L = never> implements Follower {
   }
 
   #joined(reply: Readonly<Record<string, unknown>>): void {
-    if (this.replyField && !(this.replyField in reply)) return this.#refuse("wrong_topic", "a [[channel]] of the server uses this name for something else");
+    if (this.replyField && !(this.replyField in reply)) return this.#refuse("wrong_topic", "a [[channel]] of the server uses this name");
     this.#link = undefined;
     this.#receive("reply", reply);
   }
@@ -253,6 +251,7 @@ export abstract class Topic<T, L = never> implements Follower {
     this.publish();
   }
 
+  /** Tells the subscribers if the state has changed. */
   publish(): void {
     if (this.current() !== this.#published) this.#notify();
   }
@@ -260,7 +259,7 @@ export abstract class Topic<T, L = never> implements Follower {
   #notify(): void {
     this.#published = this.state;
     // A slow listener can make the value late for the next one.
-    callEach(this.#subscribers, ({ listener }) => listener(this.current()));
+    callEach(this.#subscribers, ([listener]) => listener(this.current()));
   }
 
   /** Brings the state up to date, without telling the subscribers. */
@@ -277,6 +276,6 @@ export abstract class Topic<T, L = never> implements Follower {
     // A late socket also explains why a join has no reply.
     if (this.#link) return isLate && !this.#link[1] && this.connection.socket.isConnected() ? [this.#link[0], LATE] : this.#link;
     if (isLate) return ["stale", LATE];
-    return this.#backlog ? ["stale", this.#backlog.error] : this.freshness();
+    return this.#backlog ?? this.freshness();
   }
 }

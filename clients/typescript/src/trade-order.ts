@@ -18,7 +18,7 @@ export interface TradeMessage extends Position {
 
 export interface Step {
   /** It comes before the trades. */
-  readonly gap?: TradeGap;
+  readonly gap: TradeGap | false;
   readonly trades: readonly Trade[];
 }
 
@@ -27,8 +27,8 @@ const RECENT_MAX = 2000;
 /** The id of a trade can return after this time. */
 const SAME_TRADE_US = 4 * 3600e6;
 
-function keyOf({ trade, action, price, size, ts }: Trade): string {
-  return `${action} ${price} ${size} ${trade ?? ts}`;
+function keyOf(trade: Trade): string {
+  return `${trade.action} ${trade.price} ${trade.size} ${trade.trade ?? trade.ts}`;
 }
 
 export class TradeOrder {
@@ -39,9 +39,9 @@ export class TradeOrder {
   /** The times of the trades before the last new epoch, which can repeat them. */
   #repeats = new Map<string, number>();
 
-  constructor({ epoch, seq, trades }: TradeMessage) {
-    this.position = { epoch, seq };
-    this.#recent = [...trades];
+  constructor(message: TradeMessage) {
+    this.position = { epoch: message.epoch, seq: message.seq };
+    this.#recent = [...message.trades];
   }
 
   /** Takes a message of the socket. */
@@ -51,28 +51,28 @@ export class TradeOrder {
     const isNewEpoch = message.epoch !== this.position.epoch;
     if (isNewEpoch) this.#beginEpoch(message);
     this.waiting = this.#missingBefore(message) > 0 ? message : undefined;
-    return { ...(isNewEpoch && { gap: { reason: "new_epoch" } }), trades: this.waiting ? [] : this.#take(message) };
+    return { gap: isNewEpoch && { reason: "new_epoch" }, trades: this.waiting ? [] : this.#take(message) };
   }
 
   /** Takes the answer to a request for the trades after `position`. */
   fill(page: TradeMessage): Step[] {
-    const { waiting } = this;
+    const waiting = this.waiting;
     if (!waiting) return [];
     // If the page is of no use, the trades before the waiting ones are lost.
     const next = page.epoch === this.position.epoch && page.seq > this.position.seq ? page : waiting;
     const count = this.#missingBefore(next);
-    return [{ ...(count > 0 && { gap: { reason: "forgotten", count } }), trades: this.#take(next) }, this.receive(waiting)];
+    return [{ gap: count > 0 && { reason: "forgotten", count }, trades: this.#take(next) }, this.receive(waiting)];
   }
 
-  #missingBefore({ seq, trades }: TradeMessage): number {
-    return seq - trades.length - this.position.seq;
+  #missingBefore(message: TradeMessage): number {
+    return message.seq - message.trades.length - this.position.seq;
   }
 
-  #beginEpoch({ epoch, seq, n, trades, recovered }: TradeMessage): void {
+  #beginEpoch(message: TradeMessage): void {
     this.#repeats = new Map(this.#recent.map((trade) => [keyOf(trade), trade.ts]));
     // A reply reaches back to the trades before the first join.
-    const known = recovered === false ? trades.findLastIndex((trade) => this.#isRepeat(trade)) + 1 : 0;
-    this.position = { epoch, seq: Math.max(0, seq - n) + known };
+    const known = message.recovered === false ? message.trades.findLastIndex((trade) => this.#isRepeat(trade)) + 1 : 0;
+    this.position = { epoch: message.epoch, seq: Math.max(0, message.seq - message.n) + known };
   }
 
   #isRepeat(trade: Trade): boolean {

@@ -27,13 +27,13 @@ function withTrades(before: readonly Trade[], changes: readonly Trade[]): Trade[
   return trades.slice(-SHOWN_MAX).reverse();
 }
 
-export class TradesTopic extends Topic<readonly Trade[], { onTrade: (trade: Trade) => void; onGap: (gap: TradeGap) => void }> {
+export class TradesTopic extends Topic<readonly Trade[], [onTrade: (trade: Trade) => void, onGap: (gap: TradeGap) => void]> {
   protected override readonly replyField = "trades";
   protected readonly events = ["trades"];
   #order: TradeOrder | undefined;
 
   override live(rateMs: number): TradesLive {
-    return { ...super.live(rateMs), each: (onTrade, onGap = console.error, onError) => this.listen({ onTrade, onGap }, rateMs, onError) };
+    return { ...super.live(rateMs), each: (onTrade, onGap = console.error, onError) => this.listen([onTrade, onGap], rateMs, onError) };
   }
 
   protected override params(): object {
@@ -58,14 +58,13 @@ export class TradesTopic extends Topic<readonly Trade[], { onTrade: (trade: Trad
   async #fetch(order: TradeOrder): Promise<undefined> {
     const place = (): string => `${order.position.epoch}/${order.position.seq}`;
     const since = place();
-    const symbol = encodeURIComponent(this.name.slice("trades:".length));
-    const page = await this.connection.http.get<TradeMessage>(`/v1/trades/${symbol}`, { since });
+    const page = await this.connection.http.get<TradeMessage>(`/v1/trades/${encodeURIComponent(this.name.slice("trades:".length))}`, { since });
     if (order === this.#order && since === place()) order.fill(page).forEach((step) => this.#deliver(step));
   }
 
   #deliver({ gap, trades }: Step): void {
     if (trades.length > 0) this.value = withTrades(this.value ?? [], trades);
-    if (gap) this.emit(({ onGap }) => onGap(gap));
-    for (const trade of trades) this.emit(({ onTrade }) => onTrade(trade));
+    if (gap) this.emit(([, onGap]) => onGap(gap));
+    for (const trade of trades) this.emit(([onTrade]) => onTrade(trade));
   }
 }

@@ -7,7 +7,7 @@ import { Topic } from "./topic.js";
 import type { Book } from "./wire.js";
 
 export class ViewTopic<T> extends Topic<T> {
-  protected readonly events: readonly string[];
+  declare protected readonly events: readonly string[];
 
   constructor(connection: Connection, name: string, event: string, ticker?: Live<unknown>) {
     super(connection, name, ticker);
