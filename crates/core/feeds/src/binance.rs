@@ -27,7 +27,7 @@ use super::book_ticker::{self, MessageError};
 use super::books::{FeedBooks, Numbering};
 use super::connection::{Burst, Connections, Endpoint, LiveOptions, Policy, Protocol, Resubscribed, Turns, origin};
 use super::snapshots::SnapshotClient;
-use super::subscriptions::{Channel, Observation, Retry, State};
+use super::subscriptions::{Channel, Observation, Origin, Retry};
 use super::supervisor::{FEED_BACK_OFF, Reporter, RunError};
 use super::venue_depth;
 use super::venue_message::VenueMessage;
@@ -201,13 +201,12 @@ impl Protocol for StreamReader<'_> {
         self.wanted.clone()
     }
 
-    /// The streams are part of the URL, so only a reconnect restores one. A broken book fetches its snapshot by itself.
-    fn resubscribe(&mut self, _: &str, retry: Retry, _: &mut Burst) -> Resubscribed {
-        if retry.state == State::Silent && retry.is_repeated {
-            Resubscribed::NeedsReconnect
-        } else {
-            Resubscribed::Skipped
+    /// The streams are part of the URL, so only a reconnect restores one. A book that is merely quiet needs only a snapshot.
+    fn resubscribe(&mut self, name: &str, retry: Retry, _: &mut Burst) -> Resubscribed {
+        if let Some(books) = self.books.as_mut().filter(|_| retry.channel == Channel::Book) {
+            books.want_snapshot(name);
         }
+        if retry.justifies_reconnect() { Resubscribed::NeedsReconnect } else { Resubscribed::Skipped }
     }
 
     fn begin(&mut self) -> Vec<String> {
@@ -228,7 +227,7 @@ impl Protocol for StreamReader<'_> {
         }
         burst.has_shutdown |= book_ticker::is_shutdown(message);
         if let Some((quote, ts)) = self.quote(message, &mut burst.quotes) {
-            burst.observations.push(Observation::Price { index: burst.quotes.len(), ts, is_change: true });
+            burst.observations.push(Observation::Price { index: burst.quotes.len(), ts, origin: Origin::Change });
             burst.quotes.push(quote);
         }
     }

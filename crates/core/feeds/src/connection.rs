@@ -31,7 +31,7 @@ pub(crate) use self::turns::Turns;
 use crate::books::{FeedBooks, POLL_EVERY};
 use crate::delivery::{CLOSE_TIMEOUT, Delivery, RetryLimit, offer_size};
 use crate::proxy::Proxy;
-use crate::subscriptions::{Channel, Observation, Retry, Subscriptions, Tolerances, VenueClock};
+use crate::subscriptions::{Channel, Observation, Retry, SeparateTrades, Subscriptions, Tolerances, VenueClock};
 use crate::supervisor::Reporter;
 use crate::websocket::IsOpen;
 use crate::{QuoteSink, SinkError, metrics as names, unix_us};
@@ -183,6 +183,7 @@ pub(crate) struct Connections<'a, S> {
     delivery: Delivery<'a, S>,
     is_open: &'a IsOpen,
     clock: Mutex<VenueClock>,
+    separate_trades: Mutex<SeparateTrades>,
     log_limit: ThrottleByCode,
 }
 
@@ -197,7 +198,17 @@ impl<'a, S: QuoteSink> Connections<'a, S> {
         let delivery = Delivery::new(&reporter.name(), sink, RetryLimit::For(DELIVERY_TIMEOUT));
         let clock = Mutex::new(VenueClock::new(policy.options.clock_offset_max, Instant::now()));
         let states = ConnectionStates::new(reporter);
-        Self { policy, turns, reporter, states, delivery, is_open, clock, log_limit: ThrottleByCode::new(LOG_EVERY) }
+        Self {
+            policy,
+            turns,
+            reporter,
+            states,
+            delivery,
+            is_open,
+            clock,
+            separate_trades: Mutex::default(),
+            log_limit: ThrottleByCode::new(LOG_EVERY),
+        }
     }
 
     /// Keeps a connection to each endpoint until cancelled.
@@ -353,7 +364,7 @@ impl<S: QuoteSink, P: Protocol> Connection<'_, S, P> {
                     let mut burst = Burst::default();
                     self.protocol.tick(&mut burst);
                     self.deliver(&mut burst, &mut liveness).await?;
-                    let mut burst = self.check_subscriptions(!outbox.is_empty() || self.protocol.awaits_login());
+                    let mut burst = self.check_subscriptions(!outbox.is_empty() || self.protocol.awaits_login(), &liveness);
                     outbox.extend(std::mem::take(&mut burst.requests));
                     self.apply(burst, socket, &mut liveness).await?;
                     self.poll_books(&liveness).await?;
@@ -443,7 +454,8 @@ impl<S: QuoteSink, P: Protocol> Connection<'_, S, P> {
         while quotes.len() > 0 {
             let size = offer_size(quotes.as_slice());
             let size = self.gaps.prepare(&mut quotes.as_mut_slice()[..size]);
-            let offer: Vec<_> = quotes.by_ref().take(size).collect();
+            let mut offer: Vec<_> = quotes.by_ref().take(size).collect();
+            upkeep::add_wait(&mut offer, now.elapsed());
             let offered = offer.len() as u64;
             let delivered = match self.protocol.books() {
                 Some(books) => self.feed.delivery.deliver_with_books(offer, books).await?,
@@ -452,6 +464,7 @@ impl<S: QuoteSink, P: Protocol> Connection<'_, S, P> {
             self.gaps.note_result(delivered.rejected > 0);
             if delivered.accepted + delivered.rejected < offered {
                 self.protocol.note_loss();
+                self.subscriptions.note_loss();
                 quotes.as_mut_slice().iter_mut().for_each(mark_gap);
             }
         }

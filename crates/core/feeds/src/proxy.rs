@@ -52,9 +52,11 @@ impl Proxy {
         let get = |name: &str| {
             [&name.to_lowercase(), name].into_iter().filter_map(&lookup).find(|value| !value.trim().is_empty())
         };
+        // It often names a SOCKS proxy, which feeds cannot use.
+        let for_all = || get("ALL_PROXY").filter(|url| normalize(url).is_ok());
         Self {
-            for_tls: get("HTTPS_PROXY").or_else(|| get("ALL_PROXY")),
-            for_plain: get("HTTP_PROXY").or_else(|| get("ALL_PROXY")),
+            for_tls: get("HTTPS_PROXY").or_else(for_all),
+            for_plain: get("HTTP_PROXY").or_else(for_all),
             exceptions: get("NO_PROXY").unwrap_or_default(),
         }
     }

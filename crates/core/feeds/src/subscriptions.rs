@@ -5,6 +5,7 @@
 
 mod clock;
 mod instrument;
+mod pauses;
 mod subscription;
 #[cfg(test)]
 mod tests;
@@ -17,13 +18,14 @@ use tickwire_quotes::{Quote, Symbol};
 use tokio::time::Instant;
 
 pub(crate) use self::clock::VenueClock;
-use self::instrument::Instrument;
+use self::instrument::{Instrument, TradeHealth};
+use self::pauses::Retries;
 pub(crate) use self::subscription::{ANSWER_TIMEOUT, Retry, State};
-use self::subscription::{Arrival, DOUBT_MAX, Retries};
+use self::subscription::{Arrival, DOUBT_MAX};
 use crate::books::FeedBooks;
 
 /// A smaller delay is normal, also because some venues give their times in whole seconds.
-const DELAY_MIN: Duration = Duration::from_secs(1);
+pub(crate) const DELAY_MIN: Duration = Duration::from_secs(1);
 
 /// A kind of data that a feed subscribes to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -46,8 +48,8 @@ impl Channel {
 /// Something that a venue has sent. `ts` is the time on the venue's clock.
 #[derive(Debug)]
 pub(crate) enum Observation {
-    /// The quote or trade at this index of the records. `is_change` says that the book has changed, even if bid and ask look the same.
-    Price { index: usize, ts: Option<i64>, is_change: bool },
+    /// The quote or trade at this index of the records.
+    Price { index: usize, ts: Option<i64>, origin: Origin },
     /// A record after which the copy of the book is right.
     Book { symbol: Symbol, ts: Option<i64> },
     /// A record that has made the copy invalid.
@@ -57,6 +59,20 @@ pub(crate) enum Observation {
     /// An error message, which may name the instruments that it refuses.
     Error(String),
 }
+
+/// Why a quote was sent.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Origin {
+    /// It may repeat the last one.
+    Ticker,
+    /// The book has changed, even if bid and ask look the same.
+    Change,
+    /// The feed has made it from the book, so it says nothing about the subscription of quotes.
+    Book,
+}
+
+/// The trades of symbols whose quotes may come on another connection, as with some markets of Binance.
+pub(crate) type SeparateTrades = HashMap<Symbol, TradeHealth>;
 
 /// The settings that the rules depend on.
 #[derive(Debug, Clone, Copy)]
@@ -131,10 +147,21 @@ impl Subscriptions {
 
     /// The connection has ended, and the next one requests everything again. Returns the notices that make its tickers stale.
     pub(crate) fn disconnect(&mut self) -> Vec<Quote> {
-        self.newest = None;
+        // A new connection is as late as the last one until a record shows otherwise.
         self.late_since = None;
         self.has_unnamed_error = false;
         self.instruments.iter_mut().filter_map(Instrument::disconnect).collect()
+    }
+
+    /// Records were dropped because the market was busy.
+    pub(crate) fn note_loss(&mut self) {
+        self.instruments.iter_mut().for_each(Instrument::note_loss);
+    }
+
+    /// Tells the other connections about trades without quotes, and learns about theirs.
+    pub(crate) fn share_trades(&mut self, shared: &mut SeparateTrades, is_connected: bool, now: Instant) {
+        let context = self.context(now);
+        self.instruments.iter_mut().for_each(|instrument| instrument.share_trades(shared, is_connected, context));
     }
 
     /// Applies an observation, and adds the delay to its quote or trade. Returns the symbol if the venue has sent data for it.
@@ -157,12 +184,15 @@ impl Subscriptions {
         let place = *self.by_symbol.get(symbol)?;
         let delay = ts.map(|ts| clock.delay(symbol, ts, now));
         let is_overtaken = delay.is_some_and(|delay| self.note_delay(Arrival { at: now, delay }, clock));
+        // The old snapshots of a closed market are no backlog.
+        self.late_since = self.late_since.filter(|_| self.instruments[place].has_updates());
         let context = self.context(now);
         let arrival = Arrival { at: now, delay: delay.unwrap_or(context.delay) };
         let instrument = &mut self.instruments[place];
         match observation {
-            Observation::Price { index, is_change, .. } => {
-                instrument.note_price(&mut records[*index], *is_change, arrival, is_overtaken, context);
+            Observation::Price { index, origin, .. } => {
+                let arrival = if ts.is_none() { instrument.estimate(arrival, context) } else { arrival };
+                instrument.note_price(&mut records[*index], *origin, arrival, is_overtaken, context);
             }
             Observation::Book { .. } => instrument.book.note_record(arrival, is_overtaken),
             Observation::BookFault(_) => instrument.book.fail(State::Broken),
@@ -186,7 +216,7 @@ impl Subscriptions {
     /// The connection resumes after it has not even answered a ping. Records without a time count as this old until one with a time arrives.
     pub(crate) fn note_stall(&mut self, duration: Duration, now: Instant) {
         if let Some(newest) = &mut self.newest {
-            *newest = Arrival { at: now, delay: newest.age(now).max(duration) };
+            *newest = Arrival { at: now, delay: newest.delay + duration };
         }
     }
 
@@ -238,14 +268,14 @@ impl Subscriptions {
         findings
     }
 
-    /// The most urgent request that is due, with the venue's name of its instrument.
+    /// The most urgent request that is due, with the venue's name of its instrument. Others wait until `is_open` is true.
     pub(crate) fn next_retry(&self, is_open: &dyn Fn(&Symbol) -> bool, now: Instant) -> Option<(&str, Retry)> {
         let context = self.context(now);
         let due = self.instruments.iter().flat_map(|instrument| {
-            let is_wanted = |retry: &Retry| !retry.is_precaution() || is_open(&instrument.symbol);
+            let is_wanted = |retry: &Retry| retry.is_urgent() || is_open(&instrument.symbol);
             instrument.retries(context).filter(is_wanted).map(|retry| (instrument.name.as_str(), retry))
         });
-        due.min_by_key(|(_, retry)| (retry.is_precaution(), retry.last_request))
+        due.min_by_key(|(_, retry)| (!retry.is_urgent(), retry.is_precaution(), retry.last_request))
     }
 
     /// Notes that a retry was carried out. One that `disturbs` other symbols is not repeated soon.
@@ -259,13 +289,12 @@ impl Subscriptions {
     /// Returns the delay of the connection if it is time to try a new one, which has no backlog.
     pub(crate) fn take_late_reconnect(&mut self, now: Instant) -> Option<Duration> {
         let newest = self.newest?;
-        if newest.delay < DELAY_MIN && self.reconnects.may_retry(now) {
-            self.reconnects = Retries::default();
-        }
-        (newest.at >= self.late_since? + DOUBT_MAX && self.reconnects.may_retry(now)).then(|| {
-            self.reconnects.note(false, now);
-            newest.delay
-        })
+        (newest.at >= self.late_since? + DOUBT_MAX && self.reconnects.take_turn(now)).then_some(newest.delay)
+    }
+
+    /// Whether a retry may end the connection now. All silent subscriptions share the pauses between their reconnects.
+    pub(crate) fn take_reconnect(&mut self, retry: Retry, now: Instant) -> bool {
+        retry.state == State::Broken || self.reconnects.take_turn(now)
     }
 
     pub(crate) fn symbols(&self) -> impl Iterator<Item = &Symbol> {
@@ -278,7 +307,7 @@ impl Subscriptions {
             instrument.subscriptions().map(move |subscription| SubscriptionStatus {
                 symbol: &instrument.symbol,
                 channel: subscription.channel,
-                state: subscription.state,
+                state: subscription.shown_state(),
                 delay: if subscription.has_updates() { subscription.delay(context) } else { Duration::ZERO },
             })
         })

@@ -65,6 +65,12 @@ impl StreamBooks {
         self.instruments.values_mut().for_each(|(_, sync)| sync.restart());
     }
 
+    pub(super) fn want_snapshot(&mut self, name: &str) {
+        if let Some((_, sync)) = self.instruments.get_mut(name) {
+            sync.want_snapshot();
+        }
+    }
+
     pub(super) fn note_overlap(&mut self) {
         self.instruments.values_mut().for_each(|(_, sync)| sync.note_overlap());
     }
@@ -87,11 +93,9 @@ impl StreamBooks {
     pub(super) fn tick(&mut self, burst: &mut Burst) {
         for (name, (symbol, sync)) in &mut self.instruments {
             let Some(Ok(snapshot)) = sync.poll(name, &self.requests) else { continue };
-            let had_book = self.copies.book(symbol).is_some();
-            self.faults.note(symbol, sync.read_snapshot(snapshot, &mut self.copies, &mut burst.quotes));
-            if !had_book && self.copies.book(symbol).is_some() {
-                burst.observations.push(Observation::Book { symbol: symbol.clone(), ts: None });
-            }
+            let result = sync.read_snapshot(snapshot, &mut self.copies, &mut burst.quotes);
+            burst.observations.extend(result.is_ok().then(|| Observation::Book { symbol: symbol.clone(), ts: None }));
+            self.faults.note(symbol, result);
         }
     }
 

@@ -74,7 +74,12 @@ impl Liveness {
 
     /// Whether unchanged books are still right. Answers to pings prove this only for a while, because a subscription can get lost.
     pub(super) fn confirms_books(&self, now: Instant) -> bool {
-        now < self.last_sign + BOOK_SILENCE && self.last_book.is_some_and(|last| now < last + self.times.silence)
+        self.is_responsive(now) && self.last_book.is_some_and(|last| now < last + self.times.silence)
+    }
+
+    /// Whether the venue has sent anything in the last seconds.
+    pub(super) fn is_responsive(&self, now: Instant) -> bool {
+        now < self.last_sign + BOOK_SILENCE
     }
 
     /// The length of the current silence, if even a ping has stayed unanswered. A quiet market does not explain that.

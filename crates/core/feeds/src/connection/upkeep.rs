@@ -2,12 +2,13 @@
 
 use std::time::Duration;
 
-use tickwire_quotes::Quote;
+use tickwire_quotes::unstable::{Recency, recency_of, set_recency};
+use tickwire_quotes::{Quote, Symbol};
 use tokio::time::Instant;
 
-use super::{Burst, Connection, Disconnect, Protocol, Resubscribed};
+use super::{Burst, Connection, Disconnect, Liveness, Protocol, Resubscribed};
 use crate::metrics::{self as names, count_bad_input};
-use crate::subscriptions::{ANSWER_TIMEOUT, Channel, Observation};
+use crate::subscriptions::{ANSWER_TIMEOUT, Channel, DELAY_MIN, Observation};
 use crate::{QuoteSink, unix_us};
 
 const REPORT_EVERY: Duration = Duration::from_secs(1);
@@ -27,8 +28,9 @@ impl<S: QuoteSink, P: Protocol> Connection<'_, S, P> {
     }
 
     /// Returns the notices, the stale books and the requests that are due. `is_sending` says that earlier requests still wait.
-    pub(super) fn check_subscriptions(&mut self, is_sending: bool) -> Burst {
+    pub(super) fn check_subscriptions(&mut self, is_sending: bool, liveness: &Liveness) -> Burst {
         let now = Instant::now();
+        self.subscriptions.share_trades(&mut self.feed.separate_trades.lock(), true, now);
         let findings = self.subscriptions.poll(self.protocol.books(), is_sending, self.feed.is_open, now);
         for (symbol, channel, reason) in findings.faults {
             let feed = &*self.feed.reporter.name();
@@ -45,7 +47,7 @@ impl<S: QuoteSink, P: Protocol> Connection<'_, S, P> {
         burst.end = self.subscriptions.take_late_reconnect(now).map(Disconnect::Late);
         // One retry at a time keeps the outbox bounded.
         if !is_sending {
-            self.retry(&mut burst, now);
+            self.retry(&mut burst, liveness, now);
             self.warn_without_data(now);
         }
         if now >= self.report_at {
@@ -54,14 +56,18 @@ impl<S: QuoteSink, P: Protocol> Connection<'_, S, P> {
         burst
     }
 
-    fn retry(&mut self, burst: &mut Burst, now: Instant) {
-        let Some((name, retry)) = self.subscriptions.next_retry(self.feed.is_open, now) else { return };
+    fn retry(&mut self, burst: &mut Burst, liveness: &Liveness, now: Instant) {
+        // If the whole connection stalls, all subscriptions look lost, and none is.
+        let is_open = |symbol: &Symbol| liveness.is_responsive(now) && (self.feed.is_open)(symbol);
+        let Some((name, retry)) = self.subscriptions.next_retry(&is_open, now) else { return };
         let name = name.to_owned();
         let outcome = self.protocol.resubscribe(&name, retry, burst);
         match outcome {
             Resubscribed::Later => return,
-            Resubscribed::Skipped => {}
-            Resubscribed::NeedsReconnect => burst.end = Some(Disconnect::Repair),
+            Resubscribed::NeedsReconnect if self.subscriptions.take_reconnect(retry, now) => {
+                burst.end = Some(Disconnect::Repair);
+            }
+            Resubscribed::NeedsReconnect | Resubscribed::Skipped => {}
             Resubscribed::Requested => {
                 let feed = self.feed.reporter.name();
                 metrics::counter!(names::RETRIES, "feed" => feed, "channel" => retry.channel.name()).increment(1);
@@ -85,6 +91,7 @@ impl<S: QuoteSink, P: Protocol> Connection<'_, S, P> {
     /// There is no connection. Returns the notices that make the tickers stale.
     pub(super) fn end_subscriptions(&mut self) -> Vec<Quote> {
         let notices = self.subscriptions.disconnect();
+        self.subscriptions.share_trades(&mut self.feed.separate_trades.lock(), false, Instant::now());
         self.subscribed_at = None;
         self.has_warned = false;
         self.feed.reporter.health.lock().await_data(self.subscriptions.symbols());
@@ -100,5 +107,13 @@ impl<S: QuoteSink, P: Protocol> Connection<'_, S, P> {
     fn report(&mut self, is_idle: bool, now: Instant) {
         self.report_at = now + REPORT_EVERY;
         self.feed.reporter.health.lock().update(self.index, is_idle, self.subscriptions.statuses(now));
+    }
+}
+
+/// Adds the time for which records have waited behind earlier offers to their delay.
+pub(super) fn add_wait(records: &mut [Quote], waited: Duration) {
+    for record in records.iter_mut().filter(|_| waited >= DELAY_MIN) {
+        let recency = recency_of(record);
+        set_recency(record, Recency { delay: recency.delay + waited, ..recency });
     }
 }

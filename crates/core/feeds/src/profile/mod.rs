@@ -225,6 +225,14 @@ impl Profile {
         self.read.iter().map(Rule::channel).collect()
     }
 
+    pub(crate) fn is_book_rule(&self, number: usize) -> bool {
+        self.read[number].is_book()
+    }
+
+    pub(crate) fn has_trades_without_ids(&self) -> bool {
+        self.read.iter().any(|rule| rule.has("trade") && !rule.fields.contains_key("trade"))
+    }
+
     pub(crate) fn has_books(&self) -> bool {
         self.book_rules().next().is_some()
     }

@@ -9,10 +9,14 @@ use std::time::Duration;
 use tickwire_quotes::{Quote, Symbol};
 use tokio::time::Instant;
 
+use super::DELAY_MIN;
+
 /// A smaller offset counts once it has appeared in two periods of this length in a row. One wrong time must not make all later records late.
 const PERIOD: Duration = Duration::from_millis(250);
 /// Our clock is slowed by one part in this many, so that the drift between two clocks never adds up to a delay.
 const DRIFT_DIVISOR: u32 = 10_000;
+/// A venue whose clock was ahead has corrected it if all its times have agreed with ours for this long.
+const CORRECTED_AFTER: Duration = Duration::from_secs(30);
 
 /// The clock of a venue, for all connections of a feed. All offsets are in microseconds.
 #[derive(Debug)]
@@ -26,6 +30,7 @@ pub(crate) struct VenueClock {
     leader: Option<(Symbol, i64)>,
     /// The smallest offset that counts for all symbols. A time in our future must be seen in two of them.
     shared: Option<i64>,
+    agrees_since: Option<Instant>,
 }
 
 #[derive(Debug)]
@@ -42,7 +47,15 @@ impl VenueClock {
     pub(crate) const OFFSET_MAX: Duration = Duration::from_secs(90);
 
     pub(crate) fn new(offset_max: Duration, started: Instant) -> Self {
-        Self { started, offset_max: micros(offset_max), zero: 0, symbols: HashMap::new(), leader: None, shared: None }
+        Self {
+            started,
+            offset_max: micros(offset_max),
+            zero: 0,
+            symbols: HashMap::new(),
+            leader: None,
+            shared: None,
+            agrees_since: None,
+        }
     }
 
     /// Call this before measuring the records that have just arrived.
@@ -53,6 +66,7 @@ impl VenueClock {
     /// The delay of a record with the venue's time `ts`.
     pub(super) fn delay(&mut self, symbol: &Symbol, ts: i64, now: Instant) -> Duration {
         let offset = self.offset(ts, now);
+        self.follow_correction(offset, now);
         let own = self.symbols.entry(symbol.clone()).or_insert(SymbolOffsets {
             smallest: i64::MAX,
             period_start: now,
@@ -68,6 +82,19 @@ impl VenueClock {
         let own = own.smallest;
         let smallest = offset.min(own).min(self.share(symbol, own));
         duration(offset - if self.is_too_large(smallest) { self.zero } else { smallest })
+    }
+
+    /// Forgets the offsets of a clock that is no longer ahead. A real delay is unlikely to equal the former lead exactly.
+    fn follow_correction(&mut self, offset: i64, now: Instant) {
+        let tolerance = micros(DELAY_MIN);
+        let was_ahead = self.leader.as_ref().is_some_and(|(_, smallest)| *smallest < self.zero - tolerance);
+        let agrees = was_ahead && (offset - self.zero).abs() < tolerance;
+        self.agrees_since = agrees.then(|| self.agrees_since.unwrap_or(now));
+        if self.agrees_since.is_some_and(|since| now >= since + CORRECTED_AFTER) {
+            self.symbols.clear();
+            self.leader = None;
+            self.shared = None;
+        }
     }
 
     /// The delay that even the most punctual records have had.

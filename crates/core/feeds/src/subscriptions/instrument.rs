@@ -7,7 +7,7 @@ use tickwire_quotes::{Decimal, Quote, Sides, Symbol, TradeAction, TradeEffect, T
 use tokio::time::Instant;
 
 use super::subscription::{Arrival, DOUBT_MAX, Retry, State, Subscription};
-use super::{Channel, Context, DELAY_MIN, Findings};
+use super::{Channel, Context, DELAY_MIN, Findings, Origin, SeparateTrades};
 use crate::books::FeedBooks;
 
 const CONFIRM_EVERY: Duration = Duration::from_secs(1);
@@ -28,7 +28,26 @@ pub(super) struct Instrument {
     pub(super) book: Subscription,
     /// The price of the last trade. The ticker still shows it after a reconnect.
     last_price: Option<Decimal>,
+    /// Set if a later trade may have been lost, and the next one should come soon.
+    awaited_trade: Option<AwaitedTrade>,
+    separate_trades: TradeHealth,
     seen: Seen,
+}
+
+/// Keeps a ticker stale after an outage until its last price is recent too, but only for a few seconds.
+#[derive(Clone, Copy)]
+enum AwaitedTrade {
+    InOutage,
+    Until(Instant),
+}
+
+/// What a ticker must know about trades that come on another connection.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct TradeHealth {
+    delay: Duration,
+    is_disconnected: bool,
+    /// The last price, if the next trade is overdue.
+    overdue_price: Option<Decimal>,
 }
 
 /// What the current connection has shown.
@@ -39,6 +58,8 @@ struct Seen {
     has_moved: bool,
     /// The best prices of the book at the last poll.
     top: Option<Prices>,
+    /// When they last equalled the quotes.
+    agreed_at: Option<Instant>,
     crossed_since: Option<Instant>,
     /// The last trade, if it was at the bid or ask.
     matching_trade: Option<Arrival>,
@@ -59,6 +80,8 @@ impl Instrument {
             trades: Subscription::new(Channel::Trades, wanted, now),
             book: Subscription::new(Channel::Book, wanted, now),
             last_price: None,
+            awaited_trade: None,
+            separate_trades: TradeHealth::default(),
             seen: Seen::default(),
         }
     }
@@ -73,9 +96,39 @@ impl Instrument {
 
     pub(super) fn disconnect(&mut self) -> Option<Quote> {
         self.subscriptions_mut().for_each(Subscription::disconnect);
+        self.note_loss();
         let notice = self.stale_notice();
         self.seen = Seen::default();
         notice
+    }
+
+    pub(super) fn note_loss(&mut self) {
+        self.awaited_trade = self.trades.is_busy().then_some(AwaitedTrade::InOutage);
+    }
+
+    pub(super) fn has_updates(&self) -> bool {
+        self.subscriptions().any(Subscription::has_updates)
+    }
+
+    pub(super) fn share_trades(&mut self, shared: &mut SeparateTrades, is_connected: bool, context: Context) {
+        if self.trades.state == State::Unused {
+            self.separate_trades = shared.get(&self.symbol).copied().unwrap_or_default();
+        } else if self.quotes.state == State::Unused && self.last_price.is_some() {
+            let health = TradeHealth {
+                delay: self.trades.delay(context),
+                is_disconnected: !is_connected,
+                overdue_price: self.last_price.filter(|_| self.trades.is_overdue(context.now)),
+            };
+            shared.insert(self.symbol.clone(), health);
+        }
+    }
+
+    /// Quotes without a time are late if a moving book has disagreed with them for long.
+    pub(super) fn estimate(&self, arrival: Arrival, context: Context) -> Arrival {
+        let apart = self.seen.agreed_at.zip(self.book.last).map(|(agreed_at, book)| book.at - agreed_at);
+        let has_punctual_book = context.tolerances.has_deltas && self.book.delay(context) < DELAY_MIN;
+        let lag = apart.filter(|apart| *apart >= DOUBT_MAX && has_punctual_book && self.differs_from_book());
+        Arrival { delay: arrival.delay.max(lag.unwrap_or_default()), ..arrival }
     }
 
     fn stale_notice(&mut self) -> Option<Quote> {
@@ -89,13 +142,15 @@ impl Instrument {
     pub(super) fn note_price(
         &mut self,
         quote: &mut Quote,
-        is_change: bool,
+        origin: Origin,
         arrival: Arrival,
         is_overtaken: bool,
         context: Context,
     ) {
         let mut delay = Duration::ZERO;
-        if let Some(terms) = quote.trade() {
+        // A trade that is older than the last one shows neither a delay nor that new ones arrive.
+        let is_outdated = self.trades.last.is_some_and(|last| arrival.delay >= last.age(arrival.at) + DELAY_MIN);
+        if let Some(terms) = quote.trade().filter(|_| !is_outdated) {
             // Corrections and late reports have old times, and do not set the last price.
             let sets_last = terms.action == TradeAction::New && terms.effect.unwrap_or_default() == TradeEffect::All;
             self.trades.note_record(arrival, is_overtaken && sets_last);
@@ -103,13 +158,19 @@ impl Instrument {
                 self.note_trade(last.price, terms.side, arrival);
             }
         }
-        if quote.trade().is_none() || quote.sides().is_some() {
+        if origin == Origin::Book {
+            delay = self.book.delay(context);
+        } else if quote.trade().is_none() || quote.sides().is_some() {
             self.quotes.note_record(arrival, is_overtaken);
             delay = arrival.delay;
         }
         if let Some(&sides) = quote.sides() {
-            self.seen.has_moved |= self.seen.sides.replace(sides).is_some_and(|before| is_change || before != sides);
+            let before = self.seen.sides.replace(sides).filter(|_| origin != Origin::Book);
+            self.seen.has_moved |= before.is_some_and(|before| origin == Origin::Change || before != sides);
             self.seen.vouched = Some(arrival);
+            if self.is_outside_spread(self.last_price) && self.trades.doubt.is_none() {
+                self.trades.doubt(Some(arrival), arrival.at);
+            }
         }
         self.seen.ts = self.seen.ts.max(quote.ts());
         self.date(quote, delay, context);
@@ -117,20 +178,25 @@ impl Instrument {
 
     fn note_trade(&mut self, price: Decimal, side: Option<TradeSide>, arrival: Arrival) {
         self.last_price = Some(price);
+        self.awaited_trade = None;
         let [bid, ask] = self.prices().unwrap_or_default();
         let is_sale = bid == Some(price) && side != Some(TradeSide::Buy);
         let is_purchase = ask == Some(price) && side != Some(TradeSide::Sell);
         self.seen.matching_trade = (is_sale || is_purchase).then_some(arrival);
-        if self.is_last_outside_spread() {
+        if self.is_outside_spread(self.last_price) {
             self.quotes.doubt(Some(arrival), arrival.at);
         }
     }
 
     /// A ticker is only as recent as the older of its quotes and its trades.
     fn date(&mut self, record: &mut Quote, delay: Duration, context: Context) {
+        if let Some(awaited @ AwaitedTrade::InOutage) = &mut self.awaited_trade {
+            *awaited = AwaitedTrade::Until(context.now + DOUBT_MAX);
+        }
+        let delay = delay.max(self.trades.delay(context)).max(self.separate_trades.delay);
         let is_stale = self.is_ticker_stale(context.now);
         self.seen.is_live = !is_stale;
-        set_recency(record, Recency { delay: significant(delay.max(self.trades.delay(context))), is_stale });
+        set_recency(record, Recency { delay: significant(delay), is_stale });
     }
 
     pub(super) fn book_recency(&self, context: Context) -> Recency {
@@ -140,7 +206,15 @@ impl Instrument {
     fn is_ticker_stale(&self, now: Instant) -> bool {
         let is_lost =
             |it: &Subscription| it.state == State::Silent || (it.state == State::Refused && it.is_contradicted(now));
-        is_lost(&self.quotes) || is_lost(&self.trades)
+        // The book replaces lost quotes while it agrees with the ticker.
+        let lacks_quotes = is_lost(&self.quotes) && (self.seen.top.is_none() || self.differs_from_book());
+        let awaits_trade = matches!(self.awaited_trade, Some(AwaitedTrade::Until(end)) if now < end);
+        let TradeHealth { is_disconnected, overdue_price, .. } = self.separate_trades;
+        lacks_quotes
+            || is_lost(&self.trades)
+            || awaits_trade
+            || is_disconnected
+            || self.is_outside_spread(overdue_price)
     }
 
     pub(super) fn poll(
@@ -153,7 +227,6 @@ impl Instrument {
         let now = context.now;
         if std::mem::take(&mut self.seen.has_moved) {
             self.book.doubt(self.quotes.last, now);
-            self.trades.doubt(self.quotes.last.filter(|_| self.is_last_outside_spread()), now);
         }
         if let Some(books) = books {
             self.compare_top(books.book(&self.symbol), now);
@@ -179,6 +252,7 @@ impl Instrument {
         let before = std::mem::replace(&mut self.seen.top, top);
         if top.is_some() && top == self.prices() {
             self.quotes.doubt = None;
+            self.seen.agreed_at = Some(now);
         } else if top.zip(before).is_some_and(|(top, before)| top != before) && self.seen.crossed_since.is_none() {
             self.quotes.doubt(self.book.last, now);
         }
@@ -196,17 +270,23 @@ impl Instrument {
         let has_missed_sizes =
             tolerances.has_deltas && self.book.doubt.is_some_and(|(_, polls)| polls >= SIZE_CHANGES_MIN);
         let is_frozen = self.book.is_contradicted(now) && (has_missed_sizes || self.differs_from_book());
-        let is_mute = self.book.silence(now) >= tolerances.mute_after || self.book.is_overdue_by(SNAPSHOT_GRACE, now);
+        let is_mute = self.book.silence(now) >= tolerances.mute_after;
         let (state, reason) = if is_crossed && !books.is_verified(&self.symbol) {
             (State::Broken, "book_crossed")
         } else if is_shallow(book) && !books.has_venue_numbers() {
             (State::Broken, "book_shallow")
         } else if is_frozen || (is_mute && is_open(&self.symbol)) {
+            self.book.doubt = self.book.doubt.filter(|_| is_frozen);
             (State::Silent, "book_mute")
         } else {
-            // The copy of a book in an auction is right, so it needs no snapshot afterwards.
-            if books.suspend(&self.symbol, is_crossed) {
-                out.faults.push((self.symbol.clone(), Channel::Book, "book_crossed"));
+            // After an auction or a pause, the copy is still right and needs no snapshot.
+            let is_overdue = self.book.is_overdue_by(SNAPSHOT_GRACE, now) && is_open(&self.symbol);
+            if books.suspend(&self.symbol, is_crossed || is_overdue) {
+                out.faults.push((
+                    self.symbol.clone(),
+                    Channel::Book,
+                    if is_crossed { "book_crossed" } else { "book_mute" },
+                ));
             }
             return;
         };
@@ -225,7 +305,8 @@ impl Instrument {
             None => (self.seen.matching_trade?, self.prices()?),
         };
         let is_due = |last: Arrival| now >= last.at + CONFIRM_EVERY && witness.age(now) < last.age(now);
-        if self.quotes.state == State::Unused || !self.seen.vouched.is_none_or(is_due) {
+        let has_quotes = self.quotes.state != State::Unused || self.seen.sides.is_some();
+        if !has_quotes || !self.seen.vouched.is_none_or(is_due) {
             return None;
         }
         self.seen.vouched = Some(Arrival { at: now, delay: witness.age(now) });
@@ -238,7 +319,7 @@ impl Instrument {
         let expects_records = move |channel| match channel {
             Channel::Quotes => self.seen.top.is_none() || self.differs_from_book(),
             // Many instruments are quoted for hours without a trade, so this matters only if the quotes have left the last price.
-            Channel::Trades => self.trades.is_contradicted(context.now) || self.quotes.state == State::Unused,
+            Channel::Trades => self.trades.is_contradicted(context.now) || self.seen.sides.is_none(),
             Channel::Book => true,
         };
         self.subscriptions().filter_map(move |it| it.retry(expects_records(it.channel), context))
@@ -252,9 +333,9 @@ impl Instrument {
         self.seen.top.zip(self.prices()).is_some_and(|(top, prices)| top != prices)
     }
 
-    fn is_last_outside_spread(&self) -> bool {
+    fn is_outside_spread(&self, last: Option<Decimal>) -> bool {
         let [bid, ask] = self.prices().unwrap_or_default();
-        self.last_price.is_some_and(|last| bid.is_some_and(|bid| last < bid) || ask.is_some_and(|ask| last > ask))
+        last.is_some_and(|last| bid.is_some_and(|bid| last < bid) || ask.is_some_and(|ask| last > ask))
     }
 }
 

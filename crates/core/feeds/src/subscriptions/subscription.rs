@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use tickwire_timing::Backoff;
 use tokio::time::Instant;
 
-use super::{Channel, Context};
+use super::pauses::{Retries, Rhythm};
+use super::{Channel, Context, DELAY_MIN};
 
 /// How long a venue may take to answer a request.
 pub(crate) const ANSWER_TIMEOUT: Duration = Duration::from_secs(10);
@@ -15,6 +15,8 @@ pub(super) const DOUBT_MAX: Duration = Duration::from_secs(5);
 const REFUSAL_PAUSE: Duration = Duration::from_secs(5);
 /// Records in this time after the first one can be snapshots, whose times tell nothing about the delay.
 const SNAPSHOT_PERIOD: Duration = Duration::from_secs(1);
+/// If retries bring no overdue quote or trade for this long, the market has changed its pace.
+const OVERDUE_MAX: Duration = Duration::from_secs(60);
 /// A retry has succeeded if the subscription then works for this long.
 const SETTLED_AFTER: Duration = Duration::from_secs(30);
 
@@ -41,6 +43,8 @@ pub(crate) struct Retry {
     pub(crate) state: State,
     /// Whether an earlier retry has had no effect.
     pub(crate) is_repeated: bool,
+    /// Whether another channel shows that records are missing.
+    is_contradicted: bool,
     pub(super) last_request: Instant,
 }
 
@@ -48,6 +52,16 @@ impl Retry {
     /// Whether the market may just be quiet.
     pub(crate) fn is_precaution(&self) -> bool {
         matches!(self.state, State::Requested | State::Confirmed)
+    }
+
+    /// Whether a subscription that has worked is lost.
+    pub(crate) fn is_urgent(&self) -> bool {
+        matches!(self.state, State::Silent | State::Broken)
+    }
+
+    /// Whether the loss is certain and lasting enough to interrupt the other symbols.
+    pub(crate) fn justifies_reconnect(&self) -> bool {
+        self.state == State::Silent && self.is_repeated && self.is_contradicted
     }
 
     /// Whether to unsubscribe first. That can lose a trade, but a venue may ignore a request for something that it believes to send.
@@ -122,14 +136,20 @@ impl Subscription {
 
     /// The pauses between retries outlast a connection, because a retry can be a reconnect.
     pub(super) fn disconnect(&mut self) {
+        self.rhythm.interrupt();
         let Self { channel, retries, rhythm, is_overtaken, requested_at, .. } = *self;
-        let rhythm = Rhythm { last_sample: None, ..rhythm };
+
         *self = Self { retries, rhythm, is_overtaken, ..Self::new(channel, &[channel], requested_at) };
     }
 
     pub(super) fn note_record(&mut self, arrival: Arrival, is_overtaken: bool) {
-        // What a busy subscription sends after an outage is no old snapshot.
-        self.is_overtaken |= self.is_overdue(arrival.at) && self.state == State::Silent;
+        // After a proven silence, an old record is late even if it is a snapshot, and it does not end the doubt.
+        let was_lost = self.state == State::Silent && self.doubt.is_some();
+        self.is_overtaken |= was_lost;
+        let is_answer = self.channel == Channel::Book && (was_lost || self.request != Request::Answered);
+        self.doubt = self
+            .doubt
+            .filter(|(since, _)| is_answer && is_overtaken && arrival.delay + DELAY_MIN > arrival.at - *since);
         if self.request != Request::Answered || self.state != State::Confirmed {
             self.answered_at = arrival.at;
         }
@@ -138,7 +158,9 @@ impl Subscription {
         self.is_retried = false;
         self.last = Some(arrival);
         self.is_overtaken = is_overtaken && (self.is_overtaken || self.has_updates());
-        self.doubt = None;
+        if arrival.delay >= DELAY_MIN {
+            self.rhythm.interrupt();
+        }
         self.rhythm.note(arrival.at);
     }
 
@@ -177,6 +199,12 @@ impl Subscription {
 
     /// Makes the changes that depend only on the time.
     pub(super) fn advance(&mut self, is_sending: bool, now: Instant) {
+        if self.channel != Channel::Book && self.is_overdue_by(OVERDUE_MAX, now) {
+            self.rhythm = Rhythm::default();
+            if self.channel == Channel::Trades && self.state == State::Silent {
+                self.state = State::Requested;
+            }
+        }
         match (self.request, self.state) {
             (Request::Queued, _) => {
                 self.requested_at = now;
@@ -191,6 +219,17 @@ impl Subscription {
             }
             _ => {}
         }
+    }
+
+    /// The state for operators. Books can queue for their first snapshots, which is no fault at first.
+    pub(super) fn shown_state(&self) -> State {
+        let is_starting = self.state == State::Broken && self.last.is_none() && !self.retries.has_paused();
+        if is_starting { State::Requested } else { self.state }
+    }
+
+    /// Whether a record usually comes within a few seconds.
+    pub(super) fn is_busy(&self) -> bool {
+        self.rhythm.patience().is_some_and(|patience| patience <= 4 * DOUBT_MAX)
     }
 
     /// Whether records have followed the first snapshots.
@@ -233,68 +272,11 @@ impl Subscription {
         let retry = Retry {
             channel: self.channel,
             state: self.state,
-            is_repeated: self.is_retried || self.is_overtaken,
+            is_repeated: self.is_retried || self.is_overtaken || self.retries.has_paused(),
+            is_contradicted: self.is_contradicted(now),
             last_request: self.requested_at,
         };
         let pauses = if retry.is_precaution() { &self.precautions } else { &self.retries };
         (is_due && !is_waiting && pauses.may_retry(now)).then_some(retry)
-    }
-}
-
-/// Spaces out retries, so that a subscription that never works does not flood the venue.
-#[derive(Clone, Copy, Default)]
-pub(super) struct Retries {
-    quick: u32,
-    slow: u32,
-    paused_until: Option<Instant>,
-}
-
-impl Retries {
-    /// The number of quick retries, after the last of which the pauses begin.
-    const QUICK_MAX: u32 = 10;
-    const PAUSES: Backoff = Backoff { first: Duration::from_secs(10), cap: Duration::from_secs(3_600) };
-
-    pub(super) fn may_retry(&self, now: Instant) -> bool {
-        self.paused_until.is_none_or(|until| until <= now)
-    }
-
-    pub(super) fn note(&mut self, is_quick: bool, now: Instant) {
-        self.quick += 1;
-        if !is_quick || self.quick >= Self::QUICK_MAX {
-            self.paused_until = Some(now + Self::PAUSES.delay_at(self.slow, 1.0));
-            self.slow += 1;
-        }
-    }
-}
-
-/// Learns the usual pauses of a subscription, to tell its loss from a quiet market.
-#[derive(Clone, Copy, Default)]
-struct Rhythm {
-    last_sample: Option<Instant>,
-    samples: u32,
-    /// The longest pause, which slowly fades.
-    longest: Duration,
-}
-
-impl Rhythm {
-    /// Records that are closer together count as one.
-    const RESOLUTION: Duration = Duration::from_millis(100);
-    const SAMPLES_MIN: u32 = 20;
-    const PATIENCE_FACTOR: u32 = 5;
-
-    fn note(&mut self, now: Instant) {
-        let pause = now - *self.last_sample.get_or_insert(now);
-        if pause >= Self::RESOLUTION {
-            // An overlong pause may have been an outage, so it raises the patience only by a step.
-            let step = self.patience().filter(|patience| pause >= *patience).map(|patience| patience / 3);
-            self.longest = step.unwrap_or(pause).max(self.longest.mul_f64(0.99));
-            self.samples = self.samples.saturating_add(1);
-            self.last_sample = Some(now);
-        }
-    }
-
-    /// The longest pause that is no reason for doubt. `None` until enough records have arrived.
-    fn patience(&self) -> Option<Duration> {
-        (self.samples >= Self::SAMPLES_MIN).then(|| (self.longest * Self::PATIENCE_FACTOR).max(DOUBT_MAX))
     }
 }

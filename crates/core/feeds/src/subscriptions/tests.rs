@@ -29,9 +29,12 @@ fn price(number: u32) -> Decimal {
 
 impl Venue {
     fn new() -> Self {
+        Self::with(&[Channel::Quotes, Channel::Trades, Channel::Book])
+    }
+
+    fn with(channels: &[Channel]) -> Self {
         let now = Instant::now();
-        let all = vec![Channel::Quotes, Channel::Trades, Channel::Book];
-        let wanted = ["A", "B"].map(|name| (format!("{name}/USD"), name.parse().unwrap(), all.clone()));
+        let wanted = ["A", "B"].map(|name| (format!("{name}/USD"), name.parse().unwrap(), channels.to_vec()));
         let tolerances =
             Tolerances { silence: Duration::from_secs(30), mute_after: Duration::from_secs(300), has_deltas: true };
         Self {
@@ -58,7 +61,7 @@ impl Venue {
 
     fn send(&mut self, mut quote: Quote) -> Recency {
         self.observe(
-            &Observation::Price { index: 0, ts: quote.ts(), is_change: false },
+            &Observation::Price { index: 0, ts: quote.ts(), origin: Origin::Ticker },
             std::slice::from_mut(&mut quote),
         );
         recency_of(&quote)
@@ -177,7 +180,7 @@ fn corrected_system_time_and_drift_are_no_delay() {
 fn late_trades_delay_the_ticker_but_an_old_snapshot_of_trades_does_not() {
     let mut venue = Venue::new();
     venue.delay_at("A", 0);
-    for (behind_s, delay) in [(600, 0), (20, 20), (0, 0)] {
+    for (behind_s, delay) in [(600, 0), (20, 20), (0, 0), (600, 0)] {
         venue.behind_s = behind_s;
         venue.trade(100);
         assert_eq!([venue.delay_at("A", 0), venue.delay_at("B", 0)], [delay, 0]);
@@ -192,6 +195,8 @@ fn quote_without_a_time_has_the_delay_of_its_connection() {
     venue.run(20, |_, _| ());
     assert_eq!(venue.send(untimed.clone()).delay, Duration::ZERO, "a quiet market");
     venue.subscriptions.note_stall(Duration::from_secs(20), venue.now);
+    assert_eq!(venue.send(untimed.clone()).delay.as_secs(), 20);
+    venue.subscriptions.disconnect();
     assert_eq!(venue.send(untimed.clone()).delay.as_secs(), 20);
     venue.delay_at("A", 0);
     assert_eq!(venue.send(untimed).delay, Duration::ZERO);
@@ -255,6 +260,7 @@ fn busy_book_that_stops_is_requested_again_before_it_is_stale() {
     assert_eq!((venue.retries_of(Channel::Book, State::Confirmed), venue.faults.len()), (1, 0));
     venue.run(1, |_, _| ());
     assert_eq!(venue.faults, ["book_mute"]);
+    assert!(venue.books.book(&"A".parse().unwrap()).is_some(), "the next delta revives it");
 }
 
 #[test]
@@ -286,4 +292,88 @@ fn refused_subscription_is_retried_with_growing_pauses() {
     assert!(recency.is_stale, "the quotes have left the last price");
     assert_eq!(venue.retries_of(Channel::Trades, State::Refused), 3);
     assert!(venue.retries.iter().all(|(name, channel, _)| name == "A/USD" && *channel != Channel::Quotes));
+}
+
+#[test]
+fn venue_that_corrects_its_fast_clock_is_live_again() {
+    let mut venue = Venue::new();
+    venue.delay_at("A", -60);
+    assert_eq!([(); 20].map(|()| venue.delay_at("A", -30)), [30; 20]);
+    assert_eq!([(); 20].map(|()| venue.delay_at("A", 0))[14..16], [60, 0]);
+}
+
+#[test]
+fn trades_that_stay_away_despite_retries_count_as_a_quiet_market() {
+    let mut venue = Venue::new();
+    venue.run(12, |venue, _| venue.trade(100));
+    assert!(venue.run(60, |venue, step| venue.quote("A", 200 + step)).is_stale);
+    assert!(!venue.run(10, |venue, step| venue.quote("A", 200 + step)).is_stale);
+}
+
+#[test]
+fn ticker_waits_briefly_for_its_next_trade_after_an_outage() {
+    let mut venue = Venue::new();
+    venue.run(12, |venue, _| venue.trade(100));
+    venue.subscriptions.disconnect();
+    assert_eq!(
+        [venue.quote("A", 100), venue.quote("B", 100), venue.trade(100)].map(|it| it.is_stale),
+        [true, false, false]
+    );
+    venue.subscriptions.note_loss();
+    assert_eq!([4, 2].map(|seconds| venue.run(seconds, |venue, _| venue.quote("A", 100)).is_stale), [true, false]);
+}
+
+#[test]
+fn ticker_follows_its_trades_on_another_connection() {
+    let mut quotes = Venue::with(&[Channel::Quotes]);
+    let mut trades = Venue::with(&[Channel::Trades]);
+    let mut next_quote = |trades: &mut Venue, is_connected| {
+        let mut shared = SeparateTrades::new();
+        trades.subscriptions.share_trades(&mut shared, is_connected, trades.now);
+        quotes.subscriptions.share_trades(&mut shared, true, quotes.now);
+        quotes.quote("A", 200)
+    };
+    trades.run(12, |venue, _| venue.trade(100));
+    assert_eq!(next_quote(&mut trades, true), Recency::default());
+    assert!(next_quote(&mut trades, false).is_stale);
+    trades.run(20, |_, _| ());
+    assert!(next_quote(&mut trades, true).is_stale);
+    trades.behind_s = 20;
+    let late = trades.trade(100);
+    assert_eq!((next_quote(&mut trades, true), (late.delay + STEP).as_secs()), (late, 20));
+}
+
+#[test]
+fn quotes_without_a_time_are_late_if_they_keep_trailing_the_book() {
+    let mut venue = Venue::new();
+    let mut trail = |seconds, lead| {
+        venue.run(seconds, |venue, step| {
+            venue.book(100 + step + lead);
+            let [bid, ask] = [100, 101].map(|first| Some(price(first + step)));
+            venue.send(Quote::new(QuoteFields { ts: None, bid, ask, ..venue.fields("A") }).unwrap()).delay.as_secs()
+        })
+    };
+    assert_eq!([trail(1, 0), trail(4, 50), trail(4, 50), trail(1, 0)], [0, 0, 8, 0]);
+}
+
+#[test]
+fn quiet_book_justifies_no_reconnect_and_silent_ones_share_their_pauses() {
+    let mut venue = Venue::with(&[Channel::Book]);
+    venue.book(100);
+    venue.run(400, |_, _| ());
+    let later = venue.now + Duration::from_secs(100);
+    let (_, retry) = venue.subscriptions.next_retry(&|_| false, later).unwrap();
+    assert!(retry.is_repeated && !retry.justifies_reconnect());
+    assert_eq!([(); 2].map(|()| venue.subscriptions.take_reconnect(retry, later)), [true, false]);
+}
+
+#[test]
+fn frozen_snapshot_does_not_revive_a_book_that_its_quotes_have_left() {
+    let mut venue = Venue::new();
+    venue.book(100);
+    venue.run(6, |venue, step| venue.quote("A", 100 + step));
+    venue.behind_s = 6;
+    venue.book(100);
+    venue.run(1, |_, _| ());
+    assert_eq!(venue.faults, ["book_mute"; 2]);
 }

@@ -12,7 +12,7 @@ use crate::books::FeedBooks;
 use crate::connection::{Burst, Disconnect, Endpoint, Protocol, Resubscribed};
 use crate::profile::{Event, Reader, Secrets};
 use crate::snapshots::Request;
-use crate::subscriptions::{Channel, Observation, Retry, State};
+use crate::subscriptions::{Channel, Observation, Origin, Retry, State};
 
 /// The answers to a handshake with a wrong login.
 const REFUSALS: [StatusCode; 2] = [StatusCode::UNAUTHORIZED, StatusCode::FORBIDDEN];
@@ -26,6 +26,8 @@ pub(super) struct Session<'a> {
     reader: &'a mut Reader,
     snapshots: mpsc::Sender<Request>,
     dialogue: Dialogue<'a>,
+    /// The instrument whose trades the waiting requests interrupt.
+    interrupted: Option<String>,
 }
 
 /// Acts on the events of the reader.
@@ -62,7 +64,7 @@ impl<'a> Session<'a> {
             report,
             listener: None,
         };
-        Self { reader, snapshots, dialogue }
+        Self { reader, snapshots, dialogue, interrupted: None }
     }
 
     pub(super) fn with_listener(mut self, listener: Listener<'a>) -> Self {
@@ -108,7 +110,7 @@ impl Dialogue<'_> {
                     burst.observations.push(Observation::Price {
                         index: burst.quotes.len(),
                         ts: quote.ts(),
-                        is_change: false,
+                        origin: if report.venue.profile.is_book_rule(rule) { Origin::Book } else { Origin::Ticker },
                     });
                 }
                 burst.quotes.push(quote);
@@ -166,23 +168,26 @@ impl Protocol for Session<'_> {
             self.reader.want_snapshot(name, false);
             return Resubscribed::Skipped;
         }
+        // A venue may answer with its recent trades, which would count twice without ids.
+        let has_trades = profile.interrupts_trades(retry.channel);
+        if has_trades && retry.is_precaution() && profile.has_trades_without_ids() {
+            return Resubscribed::Skipped;
+        }
         let messages = profile.resubscription(name, retry, &report.secrets, requests.queued + 1);
-        let is_lost = matches!(retry.state, State::Silent | State::Broken);
-        // Half of the venue's limit is kept for subscriptions that have failed.
-        let limit = profile.limits.requests_per_hour / if retry.is_precaution() { 2 } else { 1 };
+
+        // Half of the venue's limit is kept for subscriptions that are lost.
+        let limit = profile.limits.requests_per_hour / if retry.is_urgent() { 1 } else { 2 };
         if requests.in_last_hour(Instant::now()) + messages.len() > limit && !messages.is_empty() {
             return Resubscribed::Later;
         }
-        if retry.unsubscribes() && profile.interrupts_trades(retry.channel) {
-            self.reader.mark_gap_of(name);
-        }
+        self.interrupted = (has_trades && retry.unsubscribes() && !messages.is_empty()).then(|| name.to_owned());
         if fetches_snapshot && retry.state != State::Refused {
             self.reader.want_snapshot(name, true);
         }
         if messages.is_empty() {
             let needs_snapshot = retry.channel == Channel::Book && profile.has_deltas();
-            let stays_silent = retry.state == State::Silent && retry.is_repeated;
-            return if (is_lost && needs_snapshot) || stays_silent {
+
+            return if (retry.is_urgent() && needs_snapshot) || retry.justifies_reconnect() {
                 Resubscribed::NeedsReconnect
             } else {
                 Resubscribed::Skipped
@@ -209,6 +214,7 @@ impl Protocol for Session<'_> {
 
     fn begin(&mut self) -> Vec<String> {
         self.reader.restart();
+        self.interrupted = None;
         // Trades are also missing before the first connection: another node may have run the feed until now.
         self.reader.mark_gap();
         self.dialogue.begin()
@@ -230,6 +236,10 @@ impl Protocol for Session<'_> {
 
     fn note_request_sent(&mut self) {
         self.dialogue.requests.note_sent(Instant::now());
+        // A trade that was already on its way can use up an earlier mark.
+        if let Some(name) = &self.interrupted {
+            self.reader.mark_gap_of(name);
+        }
     }
 
     fn note_loss(&mut self) {
