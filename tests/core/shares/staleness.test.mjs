@@ -35,9 +35,9 @@ test("refused records on three nodes", async (t) => {
   });
 });
 
-test("each protocol tells its readers about a refused price", async (t) => {
+test("each protocol with status events tells its readers about a refused price", async (t) => {
   const [node] = await startWithDoors(t, PATIENT);
-  for (const protocol of ["WebSocket", "event stream", "gRPC", "MQTT 5"]) {
+  for (const protocol of ["WebSocket", "event stream", "gRPC"]) {
     await publish(node, { symbol: "A", bid: "7" });
     const reader = await READERS[protocol](t, node, SERVER, "ticker:A");
     await gets(reader, '"bid":"7"');

@@ -178,11 +178,7 @@ impl SymbolState {
 
     fn set_state(&mut self, state: State, since_us: i64, out: &mut Publications<'_>) {
         self.status = Status { state, since_us };
-        if state == State::Stale && self.marks.recency().is_some() {
-            self.publish_status_with_value(out);
-        } else {
-            self.publish_status(out);
-        }
+        self.publish_status(out);
     }
 
     fn publish_status(&self, out: &mut Publications<'_>) {

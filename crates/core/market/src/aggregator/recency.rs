@@ -4,12 +4,11 @@ use std::time::Duration;
 
 use smol_str::format_smolstr;
 use tickwire_faults::mutated;
-use tickwire_pubsub::{Role, json::append_members};
 use tickwire_quotes::unstable::{Notice, Recency, notice_of, recency_of};
 
 use super::{Aggregator, Applied, SymbolState};
 use crate::{
-    Moment, Quote, Sides, State, Status,
+    Moment, Quote, Sides, State,
     publication::Publications,
     recency::{RecencyMutation, ValueRecency},
 };
@@ -60,25 +59,8 @@ impl SymbolState {
     /// Publishes the status `stale` before an update that is not live.
     pub(super) fn announce_late_update(&mut self, now: Moment, stale_after: Duration, out: &mut Publications<'_>) {
         if let Some(since_us) = self.stale_inputs_us(now, stale_after).filter(|_| self.status.state == State::Ok) {
-            self.status = Status { state: State::Stale, since_us };
-            self.publish_status(out);
+            self.set_state(State::Stale, since_us, out);
         }
-    }
-
-    /// Devices get only values, so they need the value again with its status.
-    #[cold]
-    pub(super) fn publish_status_with_value(&self, out: &mut Publications<'_>) {
-        if self.withheld.is_some() {
-            return;
-        }
-        out.push(&self.topic, Role::Status, self.stamp, || {
-            let mut json = Vec::new();
-            append_members(&mut json, &self.status.to_json(), |json| {
-                json.extend_from_slice(b"\"quote\":");
-                self.value.write_json(json, &self.symbol, self.stamp.seq, &self.tag);
-            });
-            json.into()
-        });
     }
 
     /// Notices change the status without a new stamp, so other nodes cannot order the statuses of two owners. The new one has the last word.
@@ -174,18 +156,10 @@ impl Aggregator {
         if self.directory.is_some() && !mutated(RecencyMutation::NoticeNotReplicated) {
             state.mark_replica_due(&mut self.replicas_due);
         }
-        state.status = match (state.status.state, state.old_part_us(now, stale_after)) {
-            (State::Ok, Some(since_us)) => Status { state: State::Stale, since_us },
-            (State::Stale, None) if !state.is_backlog(now, stale_after) => {
-                Status { state: State::Ok, since_us: now.unix_us }
-            }
-            _ => return,
-        };
-        // The value may have a trade of this batch, which has no stamp yet.
-        if self.trades.key_of(&state.symbol).is_some_and(|key| self.trades.at(key).in_batch.is_some()) {
-            state.publish_status(out);
-        } else {
-            state.publish_status_with_value(out);
+        match (state.status.state, state.old_part_us(now, stale_after)) {
+            (State::Ok, Some(since_us)) => state.set_state(State::Stale, since_us, out),
+            (State::Stale, None) if !state.is_backlog(now, stale_after) => state.set_state(State::Ok, now.unix_us, out),
+            _ => {}
         }
     }
 }

@@ -69,8 +69,6 @@ pub(super) struct Ticker {
     shown: Option<Status>,
     /// Whether they have got `stale` because of the line.
     is_line_shown: bool,
-    /// Whether the core has sent its status together with the value, as it does for a late source.
-    is_value_due: bool,
     /// Whether the line is too far behind.
     is_late: bool,
     /// The position of a core that has lost the value. Clients keep theirs until it has a new one.
@@ -164,7 +162,6 @@ impl Ticker {
             return;
         }
         self.status_stamp = frame.stamp;
-        self.is_value_due = frame.role == Role::Status && shown.quote.is_some();
         self.is_live_at_core = shown.status == State::Ok.as_str();
         if frame.role == Role::Snapshot {
             let is_lost = !is_older && shown.quote.is_none() && self.may_be_lost(frame.stamp, is_first);
@@ -263,9 +260,8 @@ impl Ticker {
         let status = self.status(now);
         let is_line = !self.is_confirmed || self.is_late;
         let has_line_changed = std::mem::replace(&mut self.is_line_shown, is_line) != is_line;
-        let is_value_due = std::mem::take(&mut self.is_value_due);
         // Devices get only values, so they need the value again with its mark.
-        let value = self.value.as_ref().filter(|_| has_line_changed || is_value_due);
+        let value = self.value.as_ref().filter(|_| has_line_changed);
         if self.shown.replace(status).is_some_and(|shown| shown != status || value.is_some()) {
             let json = value.map_or_else(|| status.to_json(), |value| with_quote(status, &value.json));
             out.push(events.own(topic, Role::Status, stamp, json, now));
