@@ -114,6 +114,8 @@ pub(crate) struct DerivedSource {
     /// The same for the symbols with the most trades.
     active: Mutex<Option<KnownList<Active>>>,
     day_leaders: Mutex<Option<KnownList<DayLeaders>>>,
+    /// When the symbols of these lists were last found stale.
+    stale_at: Mutex<BTreeMap<Symbol, Instant>>,
 }
 
 /// Returns the nodes that have left in the last 24 hours, and whose bars are in their own folders.
@@ -145,6 +147,7 @@ impl DerivedSource {
             movers: Mutex::default(),
             active: Mutex::default(),
             day_leaders: Mutex::default(),
+            stale_at: Mutex::default(),
         }
     }
 
@@ -248,12 +251,18 @@ impl DerivedSource {
         queries.into_iter().map(|query| answer(query).with_stale(|symbol| self.is_stale_here(symbol))).collect()
     }
 
-    /// The new owner reports on a symbol that has just moved.
+    /// A symbol stays stale in a ranking until a list with its new price has been computed.
     fn is_stale_here(&self, symbol: &Symbol) -> bool {
-        match self.quotes.market.latest(symbol) {
-            Answer::Ready(latest) => !latest.is_ok_and(|latest| latest.status.state == State::Ok),
-            Answer::Waiting(_) => false,
+        const RECOVERY: Duration = Duration::from_millis(2_500);
+        // The new owner reports on a symbol that has just moved.
+        let Answer::Ready(latest) = self.quotes.market.latest(symbol) else { return false };
+        let now = Instant::now();
+        let mut stale_at = self.stale_at.lock();
+        stale_at.retain(|_, at| now < *at + RECOVERY);
+        if !latest.is_ok_and(|latest| latest.status.state == State::Ok) {
+            stale_at.insert(symbol.clone(), now);
         }
+        stale_at.contains_key(symbol)
     }
 
     /// Asks another node. The result has an entry for each query.
