@@ -14,10 +14,8 @@ const LIVE_AGE_MAX_MS = 8000;
 const LIVE_SHARE_MIN = 0.999;
 const CLOCK_OFFSET_MS = 60_000;
 const DELAY_MS = 30_000;
-const SILENCE_MS = 15_000;
 const CALM_PHASE_MS = 30_000;
 const RECOVERY_MAX_MS = 90_000;
-const NEXT_TRADE_MS = 2000;
 const RECOVERED_AGE_MS = 4000;
 
 const seconds = (ms) => `${(ms / 1000).toFixed(1)} s`;
@@ -68,16 +66,6 @@ function arrivals(samples) {
   return [...new Map(samples.toReversed().map((sample) => [`${sample.reader} ${sample.name} ${sample.price}`, sample])).values()];
 }
 
-/** Trades can be lost in an outage. A ticker then recovers with its first quote, and keeps its dated `last` until the next trade. */
-function withoutAwaitedTrades(samples) {
-  const notLiveAt = new Map();
-  return samples.filter(({ reader, name, isLive, at }) => {
-    const key = `${reader} ${name}`;
-    if (!isLive) notLiveAt.set(key, at);
-    return !(isLive && name.startsWith("last ") && at - notLiveAt.get(key) < NEXT_TRADE_MS);
-  });
-}
-
 /** The smallest share of the time for which any of these values was live. */
 function liveShare(samples) {
   const polled = samples.filter(({ isPolled }) => isPolled);
@@ -94,7 +82,7 @@ async function disturb(hops, begin, durationMs) {
 function phasesOf({ exchange, mesh, clientLink, readers }) {
   // It ends soon after the first data with the whole delay has arrived.
   const delay = (hops, slowdown = 4) => () => disturb(hops, (hop) => hop.fallBehind(DELAY_MS, slowdown), (DELAY_MS * slowdown) / (slowdown - 1) + 2000);
-  const silence = (...hops) => () => disturb(hops, (hop) => hop.silence(), SILENCE_MS);
+  const silence = (...hops) => () => disturb(hops, (hop) => hop.silence(), DELAY_MS);
   const block = (ms) => async () => {
     await Promise.all(Object.values(readers).map((reader) => reader.block({ ms, until: Date.now() + DELAY_MS - ms / 2 })));
     await sleep(DELAY_MS);
@@ -106,8 +94,7 @@ function phasesOf({ exchange, mesh, clientLink, readers }) {
     { name: "exchange: delay", run: delay([exchange.link]), deliversLate: true },
     { name: "exchange: silence", run: silence(exchange.link) },
     { name: "subscription: delay", run: delay([books, tickers, trades]), deliversLate: true },
-    // A silent channel of trades cannot be told from a market without trades.
-    { name: "subscription: silence", run: silence(books, tickers) },
+    { name: "subscription: silence", run: silence(books, tickers, trades) },
     // Nodes would take longer pauses between their heartbeats for silence.
     { name: "link between nodes: delay", run: delay([mesh], 1.7) },
     { name: "link between nodes: silence", run: silence(mesh) },
@@ -121,8 +108,7 @@ function phasesOf({ exchange, mesh, clientLink, readers }) {
 async function check(t, world, { run, isCalm, deliversLate }) {
   await run();
   const endedAt = Date.now();
-  const { samples: all, unwell } = await recover(world);
-  const samples = withoutAwaitedTrades(all);
+  const { samples, unwell } = await recover(world);
   const figures = Object.keys(world.readers).map((reader) => {
     const own = samples.filter((sample) => sample.reader === reader);
     const worst = oldest(own.filter(({ isLive }) => isLive));
