@@ -8,7 +8,7 @@ use tickwire_quotes::{
     Batch, Decimal, Quote, TradeAction, TradeEffect, TradeSide,
     decode::{decode_csv, decode_json, decode_ndjson, decode_publish},
     unix_us_of,
-    unstable::book_of,
+    unstable::{book_of, mark_gap},
 };
 
 /// The maximum number of quotes in a body.
@@ -114,8 +114,12 @@ pub fn check_quote(quote: &Quote, csv: bool) {
 
 fn same(quote: &Quote, batch: Batch) {
     assert!(batch.rejected().is_empty(), "{quote:?} came back as {:?}", batch.rejected());
-    let back: Vec<_> = batch.quotes().collect();
+    let mut back: Vec<_> = batch.quotes().cloned().collect();
     assert_eq!(back.len(), 1);
+    // Only feeds set this mark, and no format of publishers has it.
+    if quote.trade().is_some_and(|terms| terms.follows_gap) {
+        mark_gap(&mut back[0]);
+    }
     assert_eq!(format!("{quote:?}"), format!("{:?}", back[0]));
 }
 
