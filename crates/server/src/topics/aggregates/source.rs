@@ -254,12 +254,15 @@ impl DerivedSource {
     /// A symbol stays stale in a ranking until a list with its new price has been computed.
     fn is_stale_here(&self, symbol: &Symbol) -> bool {
         const RECOVERY: Duration = Duration::from_millis(2_500);
-        // The new owner reports on a symbol that has just moved.
-        let Answer::Ready(latest) = self.quotes.market.latest(symbol) else { return false };
+        let is_stale = match self.quotes.market.latest(symbol) {
+            Answer::Ready(latest) => !latest.is_ok_and(|latest| latest.status.state == State::Ok),
+            // A symbol that has just moved keeps its last status here.
+            Answer::Waiting(_) => false,
+        };
         let now = Instant::now();
         let mut stale_at = self.stale_at.lock();
         stale_at.retain(|_, at| now < *at + RECOVERY);
-        if !latest.is_ok_and(|latest| latest.status.state == State::Ok) {
+        if is_stale {
             stale_at.insert(symbol.clone(), now);
         }
         stale_at.contains_key(symbol)
