@@ -22,7 +22,7 @@ use crate::{
     dense_map::{DenseMap, places_of},
     kept_value::KeptValue,
     recipients::Recipients,
-    status::LastStatus,
+    status::{LastStatus, is_stale_status},
     unstable::BatchMutation,
 };
 
@@ -265,6 +265,8 @@ impl Streams {
         self.gaps.remove(topic);
         let Some(stream) = self.by_topic.get_mut(topic.as_bytes()) else { return 0 };
         let mut lost = 0;
+        // The place in `out` of a status that calls a lost update live. The value before the gap must not look live.
+        let mut premature = None;
         while let Some((key, message)) = stream.reorder_buffer.pop_first() {
             let (Class::Latest(role), Some(stamp)) = (message.class, message.stamp) else { continue };
             if stream.last.or(stream.floor).is_some_and(|at| at.epoch < stamp.epoch) {
@@ -276,9 +278,17 @@ impl Streams {
                 let before = stream.last.or(stream.floor).filter(|at| at.epoch == stamp.epoch);
                 lost += before.map_or(0, |at| stamp.seq.saturating_sub(u64::from(message.covers) + at.seq));
             }
-            if stream.classify(role, stamp, message.covers) != Arrival::Stale {
-                stream.deliver(role, stamp, message, out);
+            let arrival = stream.classify(role, stamp, message.covers);
+            if arrival == Arrival::Stale {
+                continue;
             }
+            let is_premature = role == Role::Status && arrival == Arrival::Early && !is_stale_status(&message);
+            stream.deliver(role, stamp, message, out);
+            // That status follows the next update, unless a later status replaces it.
+            if let Some(status) = premature.map(|place| out.remove(place)).filter(|_| role != Role::Status) {
+                out.push(status);
+            }
+            premature = is_premature.then(|| out.len() - 1);
         }
         lost
     }
@@ -523,5 +533,16 @@ mod tests {
             let seen: Vec<_> = order.into_iter().flat_map(|seq| receive(&mut streams, Role::Update, 1, seq)).collect();
             prop_assert_eq!(seen, (1..=40).map(|seq| (1, seq)).collect::<Vec<_>>());
         }
+    }
+
+    #[test]
+    fn status_of_a_lost_update_waits_for_the_next_update() {
+        let mut streams = Streams::default();
+        for (role, seq) in [(Role::Update, 1), (Role::Status, 7), (Role::Status, 8), (Role::Update, 9)] {
+            receive(&mut streams, role, 1, seq);
+        }
+        let mut out = Vec::new();
+        streams.skip_gaps(&Topic::new("t").unwrap(), Instant::now(), &mut out);
+        assert_eq!(stamps(&out), [(1, 9), (1, 8)]);
     }
 }
