@@ -95,18 +95,19 @@ impl Store for EmbeddedStore {
 /// The file with its engine. All functions block.
 #[derive(Debug)]
 struct StateFile {
-    folder: Folder,
     config: EmbeddedConfig,
     /// `None` after a failure, since the engine refuses all work after one. The next call opens the file again.
     engine: RwLock<Option<Engine>>,
     /// The file must be verified when it is opened again.
     is_suspect: AtomicBool,
+    /// The last field, so that the folder stays locked until the engine has closed the file.
+    folder: Folder,
 }
 
 impl StateFile {
     fn open(folder: Folder, config: EmbeddedConfig) -> Result<Self, StoreError> {
         let is_small = fs::metadata(&folder.file).is_ok_and(|file| file.len() <= VERIFIED_BYTES_MAX);
-        let file = Self { folder, config, engine: RwLock::default(), is_suspect: AtomicBool::new(is_small) };
+        let file = Self { config, engine: RwLock::default(), is_suspect: AtomicBool::new(is_small), folder };
         drop(file.engine()?);
         Ok(file)
     }

@@ -30,6 +30,7 @@ mod connection;
 mod embedded;
 mod error;
 mod format;
+mod locked_file;
 mod pages;
 mod postgres;
 mod redis;

@@ -15,6 +15,8 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use tickwire_store::segments::unstable::LockedFile;
+
 use self::{file::Table, part::Part};
 use crate::{
     atomic_file::write_atomically,
@@ -66,7 +68,7 @@ pub struct Export {
     start: Position,
     /// `None` unless the log was restored. Then the names of new files have their run, so that they replace no others.
     runs: Option<Runs>,
-    _lock: File,
+    _lock: LockedFile,
 }
 
 impl Export {
@@ -80,7 +82,7 @@ impl Export {
         let position_file = positions.join(log.id().to_string());
         let lock_path = position_file.with_extension("lock");
         let lock = File::create(&lock_path).map_err(LogError::at(&lock_path))?;
-        lock.try_lock().map_err(|error| match error {
+        let lock = LockedFile::new(lock).map_err(|error| match error {
             TryLockError::WouldBlock => ExportError::Running(target.to_owned()),
             TryLockError::Error(cause) => LogError::at(&lock_path)(cause).into(),
         })?;

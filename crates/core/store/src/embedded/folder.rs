@@ -8,7 +8,7 @@ use std::{
     time::SystemTime,
 };
 
-use crate::StoreError;
+use crate::{StoreError, locked_file::LockedFile};
 
 const FILE_NAME: &str = "state.redb";
 
@@ -23,7 +23,7 @@ pub(super) struct Folder {
     path: PathBuf,
     pub(super) file: PathBuf,
     /// Locked as long as the folder is in use. The lock of the engine does not suffice, because a damaged file is renamed after the engine closed it.
-    _lock: Option<File>,
+    _lock: Option<LockedFile>,
 }
 
 impl Folder {
@@ -41,8 +41,8 @@ impl Folder {
     }
 
     fn locked(path: &Path, lock: Option<File>) -> Result<Self, StoreError> {
-        match lock.as_ref().map_or(Ok(()), File::try_lock) {
-            Ok(()) => Ok(Self { path: path.to_owned(), file: path.join(FILE_NAME), _lock: lock }),
+        match lock.map(LockedFile::new).transpose() {
+            Ok(lock) => Ok(Self { path: path.to_owned(), file: path.join(FILE_NAME), _lock: lock }),
             Err(TryLockError::WouldBlock) => Err(StoreError::InUse(path.to_owned())),
             Err(TryLockError::Error(error)) => Err(io_error(path, &error)),
         }

@@ -3,6 +3,7 @@
 use std::time::SystemTime;
 
 use super::{LogError, Retained, SegmentWriter};
+pub use crate::locked_file::LockedFile;
 
 /// What a removal of old segments must consider besides the retention.
 #[derive(Debug, Clone, Copy, Default)]

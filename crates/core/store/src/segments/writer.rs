@@ -16,7 +16,7 @@ use super::{
     frame::{Frame, FramePositions, write_segment_header},
     head::{HEAD_NAME, Head},
     recovery::recover,
-    unstable::Removal,
+    unstable::{LockedFile, Removal},
 };
 
 const SEGMENT_BYTES_MAX: u64 = 256 << 20;
@@ -60,7 +60,7 @@ pub struct SegmentWriter {
     room: Option<u64>,
     head: Head,
     /// It also holds the lock of the folder.
-    head_file: File,
+    head_file: LockedFile,
     first_at_open: u64,
     segment: Option<OpenSegment>,
 }
@@ -85,7 +85,7 @@ impl SegmentWriter {
         DirBuilder::new().recursive(true).mode(0o750).create(folder).map_err(LogError::at(folder))?;
         let head_path = folder.join(HEAD_NAME);
         let head_file = open_to_write(&head_path).map_err(LogError::at(&head_path))?;
-        head_file.try_lock().map_err(|error| match error {
+        let head_file = LockedFile::new(head_file).map_err(|error| match error {
             TryLockError::WouldBlock => LogError::InUse(folder.to_owned()),
             TryLockError::Error(cause) => LogError::at(&head_path)(cause),
         })?;
