@@ -82,12 +82,13 @@ mod tests {
         let batch = batch_of(&Topic::new("ticker:Az9._:/^=&-").unwrap(), updates).unwrap();
         let wire = Wire { format: WireFormat::V2, deflate: None };
         for index in 0..300 {
+            let Broadcast { topic, event, payload, .. } = &**batch.broadcast(index);
+            assert_eq!(broadcast_frame(wire, topic, event, payload).unwrap(), batch.frame(index));
             assert_eq!(shared_frame(wire, batch.broadcast(index)).unwrap(), batch.frame(index));
         }
     }
 
-    /// A message is compressed once per window, however many sockets receive it, and not at all for sockets without compression. A merged update
-    /// belongs to one socket.
+    /// A message is compressed once per window, however many sockets receive it, and not at all for sockets without compression.
     #[test]
     fn frames_are_shared_by_sockets_with_the_same_format_and_window() {
         let windows = [None, Some(Window::Full), Some(Window::Small)];

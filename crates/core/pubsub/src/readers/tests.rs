@@ -147,6 +147,34 @@ async fn min_interval_does_not_affect_other_readers() {
     assert_eq!(take(&mut fast, Waker::noop()), [(5, 1)]);
 }
 
+#[tokio::test(start_paused = true)]
+async fn limited_reader_gets_its_topics_together_and_is_not_woken_for_each() {
+    let pubsub = lone();
+    let mut queue = ReaderQueue::new(&pubsub, 8, Some(Duration::from_secs(1)));
+    let count = Arc::new(Count::default());
+    let waker = Waker::from(Arc::clone(&count));
+    let publish = |number, seq| pubsub.broadcast(&[latest(&topic(number), Role::Update, stamp(1, seq))]);
+    let wait = |ms| tokio::time::advance(Duration::from_millis(ms));
+    (0..4).for_each(|number| follow(&mut queue, number, stamp(1, 0)));
+    publish(0, 1);
+    assert_eq!(take(&mut queue, &waker), [(1, 1)], "an idle reader does not wait");
+    publish(0, 2);
+    for number in 1..4 {
+        wait(10).await;
+        assert_eq!(take(&mut queue, &waker), []);
+        publish(number, 1);
+    }
+    assert_eq!(count.get(), 1, "only the first of them needs an earlier tick");
+    wait(230).await;
+    assert_eq!(take(&mut queue, &waker), [(1, 1); 3]);
+    publish(1, 2);
+    wait(740).await;
+    assert_eq!(take(&mut queue, &waker), [(2, 1)]);
+    wait(250).await;
+    assert_eq!(take(&mut queue, &waker), [(2, 1)], "the late tick has not stretched the interval");
+    assert_eq!(queue.take(&waker, Instant::now(), &mut Vec::new()), Ok(None));
+}
+
 /// A join's snapshot may be of an epoch of which this node has received nothing yet.
 #[test]
 fn snapshot_of_a_later_epoch_ends_the_old_one_for_its_reader_only() {

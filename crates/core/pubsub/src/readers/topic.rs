@@ -2,9 +2,7 @@
 
 use std::sync::Arc;
 
-use tokio::time::Instant;
-
-use super::UpdateThrottle;
+use super::throttle::UpdateThrottle;
 use crate::{Broadcast, Cursor, Delivery, Epoch, Role, Stamp, Subscription, Topic, Track, status::is_stale_status};
 
 /// The newest messages of a topic, and its readers.
@@ -219,23 +217,22 @@ impl LocalTopic {
         self.readers.get(index)
     }
 
-    /// Takes the unread messages of a reader. If an update must wait for the reader's interval, returns the time when it can be taken.
+    /// Takes the unread messages of a reader. `false`: an update is left, which must wait for a tick.
     pub(super) fn take(
         &mut self,
         index: usize,
-        now: Instant,
         throttle: Option<&mut UpdateThrottle>,
         into: &mut Vec<Delivery>,
-    ) -> Option<Instant> {
-        let reader = self.readers.get_mut(index).filter(|reader| reader.is_started)?;
+    ) -> bool {
+        let Some(reader) = self.readers.get_mut(index).filter(|reader| reader.is_started) else { return true };
         if let Some(newest) = self.snapshot.as_ref().filter(|newest| newest.is_unread_by(Role::Snapshot, reader)) {
             reader.cursor.restart(newest.number);
             (reader.epoch_number, reader.seen_version) = (newest.epoch_number, newest.version);
             into.push(newest.delivery(1));
         }
         if let Some(newest) = self.update.as_ref().filter(|newest| newest.is_unread_by(Role::Update, reader)) {
-            if let Some(due) = throttle.and_then(|throttle| throttle.try_send(reader.slot, now)) {
-                return Some(due);
+            if throttle.is_some_and(|throttle| !throttle.try_send(reader.slot)) {
+                return false;
             }
             if let Some(stale) = &self.first_stale
                 && stale.version < newest.version
@@ -260,7 +257,7 @@ impl LocalTopic {
             into.push(newest.delivery(1));
         }
         reader.seen_version = self.version;
-        None
+        true
     }
 }
 

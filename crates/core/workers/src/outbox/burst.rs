@@ -2,12 +2,11 @@
 //!
 //! All messages that a turn finds for a topic form a [`Burst`]. Their frames are concatenated once per encoding, and a socket without other
 //! data is written this buffer directly. The pending bursts of a socket are a linked list in an arena of the worker, so a delivery needs no
-//! allocation and no reference count. Sockets that are behind, wait for a join's reply, or have asked for an interval are offered the messages
-//! one by one.
+//! allocation and no reference count. Sockets that are behind or wait for a join's reply are offered the messages one by one.
 
 mod message;
 
-use std::{cell::OnceCell, sync::Arc, time::Instant};
+use std::{borrow::Cow, cell::OnceCell, sync::Arc, time::Instant};
 
 use bytes::Bytes;
 use smallvec::SmallVec;
@@ -188,6 +187,11 @@ impl Burst {
         !self.excluded.is_empty() && self.excluded.contains(&origin)
     }
 
+    /// The index of the first message that a limited join may need: usually, only the newest update.
+    pub(crate) fn first_for_limited(&self) -> usize {
+        if self.lossless || !self.excluded.is_empty() { 0 } else { self.messages.len() - 1 }
+    }
+
     /// The time at which the oldest update was accepted.
     pub(super) fn oldest_accepted_at(&self) -> Instant {
         self.oldest_accepted_at
@@ -236,7 +240,7 @@ impl Burst {
 
     fn build(&self, encoding: &Encoding, batches: &Batches) -> Option<Bytes> {
         match self.messages.as_slice() {
-            [one] => encoding.merged_frame(one.broadcast(batches), self.n()),
+            [one] => encoding.merged_frame(one.broadcast(batches), self.n()).map(Cow::into_owned),
             all => {
                 let frames = all.iter().map(|message| encoding.frame(message.broadcast(batches)));
                 let frames: Option<SmallVec<[&Bytes; 16]>> = frames.collect();
