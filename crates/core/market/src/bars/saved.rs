@@ -12,7 +12,7 @@ use super::{
     archive::{ARCHIVES, kept_row_keys},
     closing::ClosingTrade,
     compact::CompactBars,
-    row_wire::{decode_closing, decode_row, encode_newest_row, encode_row},
+    row_wire::{RowEncoder, decode_closing, decode_row},
     series::Series,
     symbol::{PerInterval, SymbolBars},
 };
@@ -55,13 +55,13 @@ pub(super) type RowBars<B = Bar> = PerInterval<Vec<B>>;
 
 /// The bars of a row, of either series.
 trait AnyRow: Debug + Send + Sync {
-    fn encode(&self) -> Bytes;
+    fn encode(&self, encoder: &mut RowEncoder) -> Bytes;
     fn bars(&self) -> usize;
 }
 
 impl<B: SeriesBar> AnyRow for RowBars<B> {
-    fn encode(&self) -> Bytes {
-        encode_row(self)
+    fn encode(&self, encoder: &mut RowEncoder) -> Bytes {
+        encoder.encode(self, &[])
     }
 
     fn bars(&self) -> usize {
@@ -76,8 +76,8 @@ struct NewestRow<B> {
 }
 
 impl<B: SeriesBar> AnyRow for NewestRow<B> {
-    fn encode(&self) -> Bytes {
-        encode_newest_row(&self.bars, &self.closing)
+    fn encode(&self, encoder: &mut RowEncoder) -> Bytes {
+        encoder.encode(&self.bars, &self.closing)
     }
 
     fn bars(&self) -> usize {
@@ -101,8 +101,12 @@ impl UnsavedBars {
     /// Encodes the bars.
     #[must_use]
     pub fn encode(self) -> Vec<SavedBars> {
-        let saved =
-            |UnsavedRow { key, position, bars }| SavedBars { key, position, value: bars.map(|bars| bars.encode()) };
+        let mut encoder = RowEncoder::default();
+        let saved = |UnsavedRow { key, position, bars }| SavedBars {
+            key,
+            position,
+            value: bars.map(|bars| bars.encode(&mut encoder)),
+        };
         self.0.into_iter().map(saved).collect()
     }
 
