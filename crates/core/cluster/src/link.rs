@@ -331,7 +331,8 @@ pub(crate) async fn run(
     for (stream, is_bulk) in [(urgent, false), (bulk, true)] {
         let PeerStream { incoming, outgoing, connection } = stream;
         connections.push(connection);
-        if !outgoing.continue_with(LinkStream { link: Arc::clone(&link), is_bulk, started }) {
+        let lag = Arc::clone(&context.mesh.lag);
+        if !outgoing.continue_with(LinkStream { link: Arc::clone(&link), is_bulk, started, lag }) {
             tasks.spawn(async { LinkEnd::Peer("the connection is closed".to_owned()) });
         }
         reader::spawn(context, &link, is_bulk, incoming, &mut tasks);

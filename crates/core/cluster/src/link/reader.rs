@@ -1,6 +1,9 @@
 //! The receiving end of a link.
 
-use std::sync::{Arc, atomic::Ordering};
+use std::{
+    sync::{Arc, atomic::Ordering},
+    time::Duration,
+};
 
 use bytes::Bytes;
 use futures_util::FutureExt as _;
@@ -24,6 +27,9 @@ use crate::{
 /// Requests of one peer that are served at the same time.
 const REQUESTS_MAX: usize = 16_384;
 
+/// After so much work, a reader lets other tasks run. The one that sends its answers and heartbeats often waits for the same thread.
+const TURN: Duration = Duration::from_millis(2);
+
 /// With fewer threads, the connection and the reader of a busy link use all of them already.
 const INGEST_TASK_THREADS_MIN: usize = 3;
 
@@ -31,7 +37,21 @@ const INGEST_TASK_THREADS_MIN: usize = 3;
 const INGEST_TASK_BYTES_MIN: usize = 2 << 10;
 
 /// When the ingest task has this many runs, the reader waits. So a backlog stays in the sender's lane, which has the limit and the metric.
-const INGEST_TASK_RUNS_MAX: usize = 16;
+const INGEST_TASK_RUNS_MAX: u8 = 16;
+
+/// The time that a task has worked since it last let others run.
+#[derive(Default)]
+struct Turn(Duration);
+
+impl Turn {
+    async fn worked_since(&mut self, began: Instant) {
+        self.0 += began.elapsed();
+        if self.0 >= TURN {
+            self.0 = Duration::ZERO;
+            tokio::task::yield_now().await;
+        }
+    }
+}
 
 /// A second task for [`Lane::Ingest`]. It stamps large batches on another core, while the reader answers joins and delivers updates.
 struct IngestTask {
@@ -42,23 +62,31 @@ struct IngestTask {
 
 impl IngestTask {
     fn spawn(reader: Reader, tasks: &mut JoinSet<LinkEnd>) -> Self {
-        let (runs, mut waiting) = mpsc::channel(INGEST_TASK_RUNS_MAX);
+        let (runs, mut waiting) = mpsc::channel(INGEST_TASK_RUNS_MAX.into());
         tasks.spawn(async move {
+            let mut turn = Turn::default();
             while let Some((run, _permit)) = waiting.recv().await {
+                let began = Instant::now();
                 if let Err(end) = reader.deliver(&reader.link, run).await {
                     return end;
                 }
+                turn.worked_since(began).await;
             }
             // The reader has ended, and reports why.
             std::future::pending().await
         });
-        Self { runs, room: Arc::new(Semaphore::new(INGEST_TASK_RUNS_MAX)) }
+        Self { runs, room: Arc::new(Semaphore::new(INGEST_TASK_RUNS_MAX.into())) }
     }
 
     /// A small run must not overtake the large ones of its lane.
     fn takes(&self, run: &Run, bytes: usize) -> bool {
         run.lane == wire::lane_number(Lane::Ingest)
-            && (bytes >= INGEST_TASK_BYTES_MIN || self.room.available_permits() < INGEST_TASK_RUNS_MAX)
+            && (bytes >= INGEST_TASK_BYTES_MIN || self.room.available_permits() < INGEST_TASK_RUNS_MAX.into())
+    }
+
+    /// Waits until all runs are handled. The last ones of a peer that leaves can be its handovers.
+    async fn finish(&self) {
+        let _all = self.room.acquire_many(INGEST_TASK_RUNS_MAX.into()).await;
     }
 
     async fn push(&self, run: Run) {
@@ -92,7 +120,16 @@ struct Reader {
 }
 
 impl Reader {
-    async fn run(self, mut incoming: Streaming<Packet>) -> LinkEnd {
+    async fn run(self, incoming: Streaming<Packet>) -> LinkEnd {
+        let end = self.read(incoming).await;
+        if let Some(task) = &self.ingest {
+            task.finish().await;
+        }
+        end
+    }
+
+    async fn read(&self, mut incoming: Streaming<Packet>) -> LinkEnd {
+        let mut turn = Turn::default();
         let mut silence = SilenceDetector::default();
         let mut delay = DelayDetector::default();
         let mut began = Instant::now();
@@ -124,7 +161,7 @@ impl Reader {
                     if !self.is_bulk && self.is_too_late(&mut delay, &packet) {
                         return LinkEnd::Late;
                     }
-                    if let Err(end) = self.receive(packet).await {
+                    if let Err(end) = self.receive(packet, &mut turn).await {
                         return end;
                     }
                 }
@@ -136,12 +173,12 @@ impl Reader {
     /// Notes the delay of a packet, and returns whether the link must end.
     fn is_too_late(&self, detector: &mut DelayDetector, packet: &Packet) -> bool {
         let now_us = self.link.elapsed_us();
-        let delay = detector.heard(packet, now_us);
+        let delay = detector.heard(packet, now_us, self.context.mesh.lag.lock().at(Instant::now()));
         self.link.delay_ms.store(delay.as_millis().try_into().unwrap_or(u64::MAX), Ordering::Relaxed);
         detector.is_too_late(now_us)
     }
 
-    async fn receive(&self, packet: Packet) -> Result<(), LinkEnd> {
+    async fn receive(&self, packet: Packet, turn: &mut Turn) -> Result<(), LinkEnd> {
         if packet.ping > 0 {
             self.link.outbox(self.is_bulk).pong(packet.ping);
         }
@@ -150,6 +187,7 @@ impl Reader {
             self.link.round_trip.store(round_trip, Ordering::Relaxed);
         }
         for mut run in packet.runs {
+            let began = Instant::now();
             let bytes: usize = run.messages.iter().map(Bytes::len).sum();
             self.link.received.fetch_add(bytes as u64, Ordering::Relaxed);
             match (run.route.take(), &self.ingest) {
@@ -157,6 +195,7 @@ impl Reader {
                 (None, Some(task)) if task.takes(&run, bytes) => task.push(run).await,
                 (None, _) => self.deliver(&self.link, run).await?,
             }
+            turn.worked_since(began).await;
         }
         Ok(())
     }
