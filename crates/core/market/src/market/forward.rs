@@ -22,7 +22,7 @@ use crate::{
     bars::Receipt,
     batch::FullReport,
     metrics,
-    ownership::{BufferedQuote, Entrance, ForwardBuffer, InFlight, Owner},
+    ownership::{BufferedQuote, ForwardBuffer, InFlight, Origin, Owner},
     publication::Publications,
     shard::{Outcome, RemoteQuotes, Shard},
     unstable::OwnerMutation,
@@ -90,12 +90,13 @@ struct Group {
     quotes: Vec<Indexed>,
     encoded: EncodedForward,
     encoded_quotes: usize,
+    origin: Origin,
 }
 
 impl Group {
-    fn new(batch: &[Indexed], positions: &[u32], now: Moment) -> Self {
+    fn new(batch: &[Indexed], positions: &[u32], origin: Origin, now: Moment) -> Self {
         let quotes: Vec<_> = positions.iter().map(|&position| batch[position as usize].clone()).collect();
-        Self { encoded: EncodedForward::new(quotes.iter(), now), encoded_quotes: quotes.len(), quotes }
+        Self { encoded: EncodedForward::new(quotes.iter(), now), encoded_quotes: quotes.len(), quotes, origin }
     }
 }
 
@@ -165,10 +166,12 @@ impl Market {
         quotes: &[Indexed],
         remote: BTreeMap<NodeId, RemoteQuotes>,
         owner_changes: u64,
+        origin: Origin,
     ) -> Vec<PartialReport> {
         let now = self.0.publisher.clock.now();
-        let encode =
-            |(owner, RemoteQuotes { positions, unclaimed })| (owner, Group::new(quotes, &positions, now), unclaimed);
+        let encode = |(owner, RemoteQuotes { positions, unclaimed })| {
+            (owner, Group::new(quotes, &positions, origin, now), unclaimed)
+        };
         let groups: Vec<_> = remote.into_iter().map(encode).collect();
         let forwarding = &self.0.forwarding;
         let mut buffer = forwarding.buffer.lock();
@@ -197,7 +200,7 @@ impl Market {
         &self,
         buffer: &mut ForwardBuffer,
         owner: &NodeId,
-        Group { mut quotes, encoded, encoded_quotes }: Group,
+        Group { mut quotes, encoded, encoded_quotes, origin }: Group,
         unclaimed: Vec<Symbol>,
         since: Instant,
     ) -> PartialReport {
@@ -206,7 +209,7 @@ impl Market {
         let in_flight = buffer.start_request(owner);
         let now = self.0.publisher.clock.now();
         let encoded = if quotes.len() == encoded_quotes { encoded } else { EncodedForward::new(quotes.iter(), now) };
-        let request = encoded.finish(buffer.order_of(&in_flight), self.room(now.instant));
+        let request = encoded.finish(buffer.order_of(&in_flight), self.room(now.instant), origin.home);
         let answer =
             self.0.publisher.peers.request(owner, Lane::Ingest, Part::Market, request, self.0.config.owner_timeout);
         metrics::forwarded(quotes.iter().filter(|record| !is_notice(record)).count());
@@ -313,13 +316,13 @@ impl Market {
             quotes.push(Indexed { index: u32::try_from(quotes.len()).unwrap_or(u32::MAX), quote });
             answers.push((answer, since));
         }
-        let Outcome { report, remote, mut duplicates, receipts, .. } = self.ingest_local(&quotes, Entrance::Here);
+        let Outcome { report, remote, mut duplicates, receipts, .. } = self.ingest_local(&quotes, Origin::HERE);
         let report = sorted(report);
         duplicates.sort_unstable();
         let mut answers: Vec<_> = answers.into_iter().map(Some).collect();
         let mut in_progress: Vec<BoxFuture<'static, ()>> = Vec::new();
         for (owner, RemoteQuotes { positions, unclaimed }) in remote {
-            let group = Group::new(&quotes, &positions, self.0.publisher.clock.now());
+            let group = Group::new(&quotes, &positions, Origin::HERE, self.0.publisher.clock.now());
             let waiting: Vec<_> =
                 positions.iter().filter_map(|&position| Some((position, answers[position as usize].take()?))).collect();
             let since = waiting.iter().map(|(_, (_, since))| *since).min().unwrap_or(now);

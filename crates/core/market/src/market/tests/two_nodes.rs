@@ -314,7 +314,7 @@ async fn forwarded_quote_is_not_forwarded_again() {
     let (_network, a, _b) = pair();
     let sent = [Indexed { index: 0, quote: quote("B3", 1) }];
     let order = ForwardOrder { number: 1, first_unanswered: 1 };
-    let request = wire::EncodedForward::new(sent.iter(), crate::Moment::now()).finish(order, 0);
+    let request = wire::EncodedForward::new(sent.iter(), crate::Moment::now()).finish(order, 0, None);
     let answer = a.market.handle_request(&NodeId::new("b", 1), request).await;
     let report: IngestReport = wire::decode_report(answer, 1).unwrap().into();
     assert_eq!((report.accepted, codes(&report)), (0, vec![(0, "not_owner")]));
@@ -348,11 +348,11 @@ async fn quote_is_buffered_if_its_owner_changes_before_forwarding() {
     }
     let quotes = [Indexed { index: 0, quote: quote("B3", 2) }];
     let owner_changes = a.market.0.forwarding.owner_changes();
-    let remote = a.market.ingest_local(&quotes, crate::ownership::Entrance::Here).remote;
+    let remote = a.market.ingest_local(&quotes, Origin::HERE).remote;
     let claim = Claim { epoch: Epoch::LAST, handovers: 0, owner: c.clone() };
     let message = ClaimMessage { symbol: symbol("B3"), claim, seq: 0, fresh: None };
     a.market.receive(&c, &[encode_claims(&[message], false, crate::Moment::now())]).unwrap();
-    let _asked = a.market.forward(&quotes, remote, owner_changes);
+    let _asked = a.market.forward(&quotes, remote, owner_changes, Origin::HERE);
     assert!(a.market.forward_buffer().is_buffering(&symbol("B3")));
 }
 
@@ -361,7 +361,7 @@ async fn quote_is_buffered_if_its_owner_changes_before_forwarding() {
 async fn quote_is_not_stamped_if_an_owner_changes_before_its_shard_is_locked() {
     let (_network, a, _b) = pair();
     let quotes = [Indexed { index: 4, quote: quote("A3", 1) }];
-    let outcome = a.market.ingest_unless(&quotes, crate::ownership::Entrance::Here, &|| true);
+    let outcome = a.market.ingest_unless(&quotes, Origin::HERE, &|| true);
     assert_eq!((outcome.report.accepted, outcome.remote.len(), outcome.late), (0, 0, vec![0]));
     let _asked = a.market.hold_back_late(quotes.to_vec());
     assert!(a.market.forward_buffer().is_buffering(&symbol("A3")));
