@@ -41,6 +41,10 @@ pub(super) const WRITTEN: FormatVersions =
 /// The newest version of redb's own format that this version of redb can read.
 pub(super) const ENGINE_FORMAT: u32 = 3;
 
+/// From this much data on, each commit also saves redb's map of free pages, so that a start after a crash need not read the whole file. That costs
+/// several pages and a second sync. A smaller file is read anyway, to verify it.
+const QUICK_REPAIR_BYTES_MIN: u64 = super::VERIFIED_BYTES_MAX / 2;
+
 type Tree<'a> = Table<'a, &'static [u8], &'static [u8]>;
 
 /// Where a commit writes its changes.
@@ -162,8 +166,7 @@ impl Engine {
     pub(super) fn commit(&self, batch: &Batch, route: Route) -> Result<Committed, redb::Error> {
         let journal = self.journal.upgradable_read();
         let mut transaction = self.database.begin_write()?;
-        // After a crash, redb then opens the file without reading all of it.
-        transaction.set_quick_repair(true);
+        transaction.set_quick_repair(journal.size.bytes >= QUICK_REPAIR_BYTES_MIN);
         let mut tree = transaction.open_table(ENTRIES)?;
         let is_folding = journal.has_rows() && (route == Route::Tree || journal.is_fold_due());
         // The step comes first, because it must not overwrite changes of the batch.

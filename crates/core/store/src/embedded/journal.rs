@@ -7,7 +7,7 @@ use bytes::Bytes;
 use super::row::{Effect, Row, Size};
 use crate::{
     StoreStamp,
-    batch::Batch,
+    batch::{Batch, KeyChange},
     pages::{ENTRIES_MAX, KeyRange},
 };
 
@@ -23,7 +23,7 @@ pub(super) struct Limits {
     pub(super) memory_bytes: usize,
     pub(super) file_bytes: usize,
     pub(super) rows: u64,
-    /// A larger batch, such as an import, fills whole pages of the tree, so the journal would only write it twice.
+    /// A batch with more in new keys, such as an import, fills whole pages of the tree, so the journal would only write it twice.
     pub(super) batch_bytes: usize,
     /// How much one commit folds. Each entry can cost a page.
     pub(super) step_bytes: usize,
@@ -32,7 +32,7 @@ pub(super) struct Limits {
 impl Limits {
     /// With ten commits a second, a fold begins after five minutes at the latest.
     pub(super) const DEFAULT: Self =
-        Self { memory_bytes: 32 << 20, file_bytes: 64 << 20, rows: 4_000, batch_bytes: 2 << 20, step_bytes: 256 << 10 };
+        Self { memory_bytes: 64 << 20, file_bytes: 96 << 20, rows: 4_000, batch_bytes: 2 << 20, step_bytes: 256 << 10 };
 }
 
 /// Always equal to a replay of the rows in the file. Its entries take precedence over those of the tree.
@@ -116,11 +116,12 @@ impl Journal {
     }
 
     pub(super) fn has_room_for(&self, batch: &Batch) -> bool {
-        let mut bytes = 0;
-        for (key, change) in &batch.changes {
-            bytes += memory(key, change.put.as_ref().map(|(_, value)| value)) + StoreStamp::LEN;
-        }
-        bytes <= self.limits.batch_bytes
+        let size = |(key, change): (&Bytes, &KeyChange)| {
+            memory(key, change.put.as_ref().map(|(_, value)| value)) + StoreStamp::LEN
+        };
+        let bytes: usize = batch.changes.iter().map(size).sum();
+        let new = batch.changes.iter().filter(|(key, _)| self.get(key).is_none());
+        (bytes <= self.limits.batch_bytes || new.map(size).sum::<usize>() <= self.limits.batch_bytes)
             && self.memory_bytes + bytes <= self.limits.memory_bytes
             && self.file_bytes < self.limits.file_bytes
             && self.rows < self.limits.rows

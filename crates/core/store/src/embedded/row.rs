@@ -13,6 +13,9 @@ const PUT: u8 = 1;
 const DELETED: u8 = 2;
 const IN_TREE: u8 = 3;
 
+/// A tag and two lengths.
+const EFFECT_OVERHEAD: usize = 9;
+
 /// The values of a commit resemble each other, so a fast level suffices.
 const COMPRESSION_LEVEL: i32 = 1;
 
@@ -41,7 +44,11 @@ pub(super) struct Row<'a> {
 
 impl<'a> Row<'a> {
     pub(super) fn compress(&self) -> io::Result<Vec<u8>> {
-        let mut plain = Vec::new();
+        let length = |(key, effect): &(&[u8], Effect)| match effect {
+            Effect::Put(stored) => EFFECT_OVERHEAD + key.len() + stored.len(),
+            Effect::Deleted | Effect::InTree => EFFECT_OVERHEAD + key.len(),
+        };
+        let mut plain = Vec::with_capacity(size_of::<Size>() + self.effects.iter().map(length).sum::<usize>());
         plain.put_u64_le(self.size.entries);
         plain.put_u64_le(self.size.bytes);
         for (key, effect) in &self.effects {
