@@ -33,7 +33,7 @@ class Load:
     seconds: float
     symbols: range = range(10_000)
     records_per_second: int = 5_500
-    warm_up_s: float = 5
+    warm_up_s: float = 15
 
 
 SMOKE_TEST = Load(screens=6, seconds=3, symbols=range(200), records_per_second=110, warm_up_s=0)
@@ -97,15 +97,18 @@ def measure(load: Load, nodes: list[Node], tls: ssl.SSLContext) -> dict:
     addresses = [node.addresses["http"] for node in nodes]
     first_ts = now_us()
     Publisher(addresses, tls).publish([record(symbol, first_ts, is_trade=kind) for symbol in load.symbols for kind in (False, True)])
+    start_us = PROCESSES.RawValue("q")
     end_us = PROCESSES.RawValue("q", sys.maxsize)
     rate = load.records_per_second / FEEDS
-    feeds = [Feed(load.symbols[first::FEEDS], rate, now_us(), end_us, PROCESSES.RawValue("q")) for first in range(FEEDS)]
+    feeds = [Feed(load.symbols[first::FEEDS], rate, start_us, end_us, PROCESSES.RawValue("q")) for first in range(FEEDS)]
     processes = [PROCESSES.Process(target=feed.run, args=(addresses, tls), daemon=True) for feed in feeds]
+    # A process that is forked later would keep the sockets of the screens open.
     for process in processes:
         process.start()
     own_pids = [os.getpid(), *(process.pid for process in processes)]
 
     screens = Screens(load.screens, load.symbols, addresses, tls)
+    start_us.value = now_us()
     screens.watch(load.warm_up_s)
     began_us = now_us()
     # The screens must go on reading while the nodes collect their metrics.

@@ -54,15 +54,15 @@ class Publisher:
         response = received(connection)
         while not response.rstrip().endswith(b"}"):
             response += received(connection)
-        assert b'"rejected_total":0' in response, response
+        assert b'"rejected_total":0' in response, response[:1_000]
 
 
 @dataclass
 class Feed:
     symbols: range
     records_per_second: float
-    start_us: int
-    # Both are shared between the feed's process and the main one.
+    # These are shared with the main process. The feed waits while the start is 0.
+    start_us: c_int64
     end_us: c_int64
     requests: c_int64
 
@@ -71,12 +71,14 @@ class Feed:
         chance = random.Random(self.symbols.start)
         weights = popularity(self.symbols)
         size = self.records_per_second * BATCH_INTERVAL_US / 1e6
-        due_us = self.start_us + self.symbols.start * BATCH_INTERVAL_US // FEEDS
+        due_us = self.start_us.value + self.symbols.start * BATCH_INTERVAL_US // FEEDS
         while due_us < self.end_us.value:
             yield due_us, chance.choices(self.symbols, cum_weights=weights, k=int(size + chance.random()))
             due_us += BATCH_INTERVAL_US
 
     def run(self, addresses: list[str], tls: ssl.SSLContext) -> None:
+        while not self.start_us.value:
+            time.sleep(0.1)
         publisher = Publisher(addresses, tls)
         kinds = itertools.cycle(range(RECORDS_PER_TRADE))
         records = []
