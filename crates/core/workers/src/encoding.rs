@@ -1,9 +1,9 @@
 //! How published messages become bytes for sockets.
 
-use std::{borrow::Cow, sync::OnceLock};
+use std::sync::OnceLock;
 
 use bytes::Bytes;
-use tickwire_pubsub::{Broadcast, unstable::shared_conflated_frame};
+use tickwire_pubsub::Broadcast;
 
 /// The number of encodings of all protocols together.
 pub const ENCODINGS: usize = 10;
@@ -27,7 +27,7 @@ impl Encoding {
         (self.frame)(self.number, message)
     }
 
-    pub(crate) fn merged_frame<'m>(&self, message: &'m Broadcast, n: u64) -> Option<Cow<'m, Bytes>> {
-        shared_conflated_frame(message, self.number, n, || (self.merged_frame)(self.number, message, n))
+    pub(crate) fn merged_frame(&self, message: &Broadcast, n: u64) -> Option<Bytes> {
+        (self.merged_frame)(self.number, message, n)
     }
 }

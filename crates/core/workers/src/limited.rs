@@ -48,6 +48,7 @@ impl LimitedJoins {
         Self { newest: None, version: 0, joins: Slab::with_capacity(1), parked: SmallVec::new(), fast: 0 }
     }
 
+    #[inline]
     pub(crate) fn len(&self) -> usize {
         self.joins.len()
     }
@@ -65,6 +66,7 @@ impl LimitedJoins {
         self.version
     }
 
+    #[inline]
     pub(crate) fn newest(&self) -> Option<&NewestUpdate> {
         self.newest.as_ref()
     }

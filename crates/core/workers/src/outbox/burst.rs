@@ -6,7 +6,7 @@
 
 mod message;
 
-use std::{borrow::Cow, cell::OnceCell, sync::Arc, time::Instant};
+use std::{cell::OnceCell, sync::Arc, time::Instant};
 
 use bytes::Bytes;
 use smallvec::SmallVec;
@@ -240,7 +240,7 @@ impl Burst {
 
     fn build(&self, encoding: &Encoding, batches: &Batches) -> Option<Bytes> {
         match self.messages.as_slice() {
-            [one] => encoding.merged_frame(one.broadcast(batches), self.n()).map(Cow::into_owned),
+            [one] => encoding.merged_frame(one.broadcast(batches), self.n()),
             all => {
                 let frames = all.iter().map(|message| encoding.frame(message.broadcast(batches)));
                 let frames: Option<SmallVec<[&Bytes; 16]>> = frames.collect();

@@ -1,5 +1,4 @@
 use std::{
-    borrow::Cow,
     io::{self, Write},
     time::Duration,
 };
@@ -343,20 +342,6 @@ fn interval_limits_updates_and_sends_the_latest_last() {
     assert!(fixture.outbox.is_empty(), "too early");
     assert!(fixture.tick());
     assert_eq!(Pipe::all(&mut fixture.outbox), [text("a", "u", 4, 1)]);
-}
-
-#[test]
-fn few_conflated_frames_are_shared_by_encoding_and_n_unless_they_merge_changes() {
-    let update = message("a", Role::Update, stamp(1, 100));
-    let other = Encoding { number: 1, merged_frame: |_, _, _| None, ..TEXT };
-    assert_eq!(other.merged_frame(&update, 2), None);
-    for n in 2..100 {
-        let [first, second] = [n, n].map(|n| TEXT.merged_frame(&update, n).unwrap());
-        assert_eq!(&first[2..], text("a", "u", 100, n).as_bytes());
-        assert_eq!(first.as_ptr() == second.as_ptr(), n <= 16);
-    }
-    let change = update.covering(0).merged_by(Arc::new(Changes));
-    assert!(matches!(TEXT.merged_frame(&change, 2), Some(Cow::Owned(_))));
 }
 
 #[test]

@@ -55,7 +55,7 @@ impl Write for LimitedWriter {
     }
 }
 
-/// The bytes of an entry. They are owned if only this socket receives them.
+/// The bytes of an entry.
 type Piece<'a> = Cow<'a, Bytes>;
 
 /// The state of a join's cursor before a write, to restore it if the write fails.
@@ -301,7 +301,7 @@ fn piece_of<'a>(
             if let (Some(until), Some(stamp)) = (message.merged_until(n), message.stamp) {
                 join.cursor.skip(until.seq - stamp.seq, until.seq);
             }
-            let piece = encoding.merged_frame(message, n).unwrap_or(shared);
+            let piece = encoding.merged_frame(message, n).map_or(shared, Piece::Owned);
             (piece, Some(CursorUpdate { slot, before, n }))
         }
         Class::Latest(Role::Snapshot) => {
