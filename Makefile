@@ -413,7 +413,7 @@ bench: dist tools-openssl ## Measure fan-out, ingest, links and a broker's day o
 	bench/bench-local "$(TARGET)/dist/tickwire" "$(TARGET)/bench"
 
 .PHONY: bench-day
-bench-day: $(if $(TICKWIRE_BIN),,build) tools-openssl ## Measure a broker's day on three nodes with TLS, tokens and persistence (2 minutes; SCREENS=2000; SECONDS_EACH=60; TICKWIRE_BIN=path skips the build)
+bench-day: $(if $(TICKWIRE_BIN),,build) tools-openssl ## Measure a broker's day on three nodes with TLS, tokens and persistence (3 minutes; SCREENS=2000; SECONDS_EACH=60; TICKWIRE_BIN=path skips the build)
 	ulimit -n "$$(ulimit -Hn)"; python3 bench/bench_day.py "$(or $(TICKWIRE_BIN),$(TARGET)/release/tickwire)" \
 	  $(if $(SCREENS),--screens $(SCREENS)) $(if $(SECONDS_EACH),--seconds $(SECONDS_EACH))
 
