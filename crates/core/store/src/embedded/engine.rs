@@ -28,8 +28,11 @@ use crate::{
 /// The tree: keys, and their values behind the encoded stamps.
 const ENTRIES: TableDefinition<'_, &[u8], &[u8]> = TableDefinition::new("entries");
 
-/// The rows of the journal by their numbers.
-const JOURNAL: TableDefinition<'_, u64, &[u8]> = TableDefinition::new("journal");
+/// The pieces of the journal, by the number of their row and their position in it.
+const JOURNAL: TableDefinition<'_, (u64, u32), &[u8]> = TableDefinition::new("journal");
+
+/// A piece fills a page of 16 KiB. A whole row would waste up to half of its page, because redb rounds sizes up to powers of two.
+const PIECE_BYTES: usize = (16 << 10) - 64;
 
 /// The number of bytes in all entries, unless the journal has a newer one. Counting them would read the whole file.
 const SIZE: TableDefinition<'_, &str, u64> = TableDefinition::new("size");
@@ -122,11 +125,15 @@ impl Engine {
         };
         self.folded_versions = FOLDED.read(&transaction)?;
         let mut buffer = Vec::new();
-        for row in rows.iter()? {
-            let (number, compressed) = row?;
-            let row = Row::decompress(compressed.value(), &mut buffer)
+        while let Some(first) = rows.range((journal.next_row, 0)..)?.next() {
+            let (number, _) = first?.0.value();
+            let mut compressed = Vec::new();
+            for piece in rows.range((number, 0)..=(number, u32::MAX))? {
+                compressed.extend_from_slice(piece?.1.value());
+            }
+            let row = Row::decompress(&compressed, &mut buffer)
                 .ok_or_else(|| redb::Error::Corrupted("a row of the journal is unreadable".to_owned()))?;
-            journal.apply(number.value(), row, compressed.value().len());
+            journal.apply(number, row, compressed.len());
         }
         Ok(())
     }
@@ -218,10 +225,12 @@ impl Engine {
         }
         let mut rows = transaction.open_table(JOURNAL)?;
         if let Some(finished) = fold.filter(|fold| fold.next_key.is_none()) {
-            rows.retain_in(..finished.end_row, |_, _| false)?;
+            rows.retain_in(..(finished.end_row, 0), |_, _| false)?;
         }
         let compressed = row.compress()?;
-        rows.insert(journal.next_row, &*compressed)?;
+        for (piece, position) in compressed.chunks(PIECE_BYTES).zip(0..) {
+            rows.insert((journal.next_row, position), piece)?;
+        }
         Ok(compressed.len())
     }
 

@@ -146,8 +146,7 @@ impl Journal {
             removed += replaced.map_or(0, |replaced| memory(key, replaced.stored.as_ref()));
         }
         self.memory_bytes = self.memory_bytes + added - removed;
-        // The pages of redb come in powers of two.
-        self.file_bytes += compressed_bytes.next_power_of_two().max(added / REPLAYED_PER_STORED);
+        self.file_bytes += compressed_bytes.max(added / REPLAYED_PER_STORED);
         self.size = row.size;
         self.next_row = number + 1;
         self.rows += 1;

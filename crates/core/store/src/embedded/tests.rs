@@ -211,6 +211,22 @@ fn scattered_changes_cost_few_bytes_and_are_folded_in_small_steps() {
 }
 
 #[test]
+fn large_rows_are_replayed_and_cost_little_more_than_their_size() {
+    let mut random = fastrand::Rng::with_seed(4);
+    let mut model = Model::new();
+    let disk = Disk::new();
+    let engine = disk.open(Limits::DEFAULT);
+    for key in 0..10 {
+        let value = (0..140_000).map(|_| random.u8(..)).collect();
+        let put = Change::Put { key: vec![key].into(), stamp: StoreStamp::default(), value };
+        engine.commit(&apply(&mut model, vec![put]), Route::Journal).unwrap();
+    }
+    assert!(recovered(&disk) == model);
+    let written = disk.0.lock().written_bytes;
+    assert!(written < 10 * 200_000, "{written} bytes");
+}
+
+#[test]
 fn damaged_row_is_never_misread() {
     let row = Row { size: Size::default(), effects: vec![(b"a", Effect::Put((0..50).collect()))] };
     let intact = row.compress().unwrap();
