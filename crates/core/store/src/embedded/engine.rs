@@ -178,7 +178,9 @@ impl Engine {
         let is_folding = journal.has_rows() && (route == Route::Tree || journal.is_fold_due());
         // The step comes first, because it must not overwrite changes of the batch.
         let fold = is_folding.then(|| fold_step(&journal, &mut tree)).transpose()?;
-        let route = if journal.has_room_for(batch) { route } else { Route::Tree };
+        // `resolve` reads the same keys, and reports any error.
+        let is_in_tree = |key: &[u8]| tree.get(key).is_ok_and(|stored| stored.is_some());
+        let route = if journal.has_room_for(batch, is_in_tree) { route } else { Route::Tree };
         let (row, stored) = resolve(batch, route, &journal, &mut tree)?;
         drop(tree);
 

@@ -115,12 +115,12 @@ impl Journal {
         page
     }
 
-    pub(super) fn has_room_for(&self, batch: &Batch) -> bool {
+    pub(super) fn has_room_for(&self, batch: &Batch, is_in_tree: impl Fn(&[u8]) -> bool) -> bool {
         let size = |(key, change): (&Bytes, &KeyChange)| {
             memory(key, change.put.as_ref().map(|(_, value)| value)) + StoreStamp::LEN
         };
         let bytes: usize = batch.changes.iter().map(size).sum();
-        let new = batch.changes.iter().filter(|(key, _)| self.get(key).is_none());
+        let new = batch.changes.iter().filter(|(key, _)| self.get(key).is_none() && !is_in_tree(key));
         (bytes <= self.limits.batch_bytes || new.map(size).sum::<usize>() <= self.limits.batch_bytes)
             && self.memory_bytes + bytes <= self.limits.memory_bytes
             && self.file_bytes < self.limits.file_bytes

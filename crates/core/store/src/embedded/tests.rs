@@ -227,6 +227,17 @@ fn large_rows_are_replayed_and_cost_little_more_than_their_size() {
 }
 
 #[test]
+fn large_batch_bypasses_the_journal_only_if_its_keys_are_new() {
+    let put = |key| Change::Put { key: vec![key].into(), stamp: StoreStamp::default(), value: Bytes::new() };
+    let batch = Batch::new((0..10).map(put).collect()).unwrap();
+    let engine = Disk::new().open(SMALL);
+    engine.commit(&batch, Route::Journal).unwrap();
+    assert_eq!(engine.unfolded_bytes(), 0);
+    engine.commit(&batch, Route::Journal).unwrap();
+    assert!(engine.unfolded_bytes() > 0);
+}
+
+#[test]
 fn damaged_row_is_never_misread() {
     let row = Row { size: Size::default(), effects: vec![(b"a", Effect::Put((0..50).collect()))] };
     let intact = row.compress().unwrap();
