@@ -34,6 +34,7 @@ use tickwire_market::{Market, Symbol, UnsavedValues};
 use tickwire_pubsub::requests::PeerClient;
 use tickwire_store::{Change, Store, StoreError, StoreStamp};
 use tickwire_timing::Backoff;
+use tokio::runtime::{Handle, RuntimeFlavor};
 use tokio::{sync::watch, time::MissedTickBehavior};
 use tokio_util::sync::CancellationToken;
 
@@ -369,6 +370,7 @@ impl Persistence {
         if !is_saved || values > 0 {
             tracing::error!(values, "the last values could not be saved");
         }
+        // Without a fold, 0.5.0 refuses the file. A store that has just failed must not delay the end, though.
         if let Some(store) = self.store().filter(|_| is_saved)
             && let Err(error) = store.use_journal(false).await
         {
@@ -416,6 +418,7 @@ impl Persistence {
 
     /// Saves everything that has changed since the last call. `is_last` means that the node stops.
     async fn save(self: &Arc<Self>, is_last: bool) -> Result<(), StoreError> {
+        const MANY_SYMBOLS: usize = 2_000;
         let is_loaded = self.state.lock().is_loaded;
         if !is_loaded {
             // New epochs must be later than the saved ones, so the saved values come first.
@@ -425,7 +428,14 @@ impl Persistence {
         // This locks the shards for a moment, so it must not happen at a low priority.
         let unsaved =
             if is_last { tickwire_market::unstable::take_final(&self.market) } else { self.market.take_unsaved() };
-        self.rows().iter().for_each(|rows| rows.collect_unsaved());
+        let collect = || self.rows().iter().for_each(|rows| rows.collect_unsaved());
+        // The bars of many symbols take milliseconds, in which another thread must take over the links and requests of this one.
+        let is_long = self.market.symbols() >= MANY_SYMBOLS;
+        if is_long && Handle::current().runtime_flavor() == RuntimeFlavor::MultiThread {
+            tokio::task::block_in_place(collect);
+        } else {
+            collect();
+        }
         let (this, values_store) = (Arc::clone(self), Arc::clone(&store));
         let save = async move { this.save_values(&*values_store, unsaved, is_last).await };
         let saved = background.run(save).await;
