@@ -61,7 +61,10 @@ fn show_request(bytes: Bytes, now: Moment) -> Option<(String, Option<Bytes>)> {
             let shown = format!("{:?}", batch.quotes().collect::<Vec<_>>());
             (
                 shown,
-                Some(wire::EncodedForward::new(BatchParts::from(batch).quotes.iter(), now).finish(order, room, home)),
+                Some(
+                    wire::EncodedForward::new(BatchParts::from(batch).quotes.iter(), true, now)
+                        .finish(order, room, home),
+                ),
             )
         }
         Request::Snapshot { symbol, resumption } => {

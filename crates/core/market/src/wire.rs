@@ -22,7 +22,7 @@ use crate::{
     },
     clock::event_us,
     ownership::{
-        ForwardOrder, HandoverState,
+        ForwardOrder, HandoverState, packed_quotes,
         wire::{handover_from_wire, handover_to_wire},
     },
     recency::wire::{decode_with_recency, encode_recency},
@@ -66,10 +66,15 @@ pub(crate) struct EncodedForward(Vec<u8>);
 
 impl EncodedForward {
     /// `now` is the time at which the quotes arrived.
-    pub(crate) fn new<'a>(quotes: impl Iterator<Item = &'a Indexed>, now: Moment) -> Self {
+    pub(crate) fn new<'a>(quotes: impl Iterator<Item = &'a Indexed>, may_pack: bool, now: Moment) -> Self {
         const ORDER_BYTES_MAX: usize = 40;
-        let quotes = quotes.map(|indexed| quote_to_wire(&indexed.quote, now)).collect();
-        let body = pb::request::Body::Forward(pb::ForwardRequest { quotes, ..pb::ForwardRequest::default() });
+        let quotes = quotes.map(|indexed| &indexed.quote);
+        let body = pb::request::Body::Forward(match may_pack {
+            true => packed_quotes::encode(quotes, now),
+            false => {
+                pb::ForwardRequest { quotes: quotes.map(|it| quote_to_wire(it, now)).collect(), ..Default::default() }
+            }
+        });
         let mut bytes = Vec::with_capacity(body.encoded_len() + ORDER_BYTES_MAX);
         body.encode(&mut bytes);
         Self(bytes)
@@ -83,7 +88,7 @@ impl EncodedForward {
         home: Option<NonZeroU64>,
     ) -> Bytes {
         let home = home.map_or(0, NonZeroU64::get);
-        let order = pb::ForwardRequest { quotes: Vec::new(), number, first_unanswered, room, home };
+        let order = pb::ForwardRequest { number, first_unanswered, room, home, ..Default::default() };
         pb::request::Body::Forward(order).encode(&mut self.0);
         self.0.into()
     }
@@ -163,14 +168,10 @@ pub(crate) fn encode_request(body: pb::request::Body) -> Bytes {
 /// `now` is the time of arrival.
 pub(crate) fn decode_request(bytes: Bytes, now: Moment) -> Result<Request, WireError> {
     match pb::Request::decode(bytes)?.body.ok_or(WireError::Field("request.body"))? {
-        pb::request::Body::Forward(pb::ForwardRequest { quotes, number, first_unanswered, room, home }) => {
+        pb::request::Body::Forward(pb::ForwardRequest { quotes, number, first_unanswered, room, home, packed }) => {
+            let batch = packed_quotes::decode(&packed, quotes).ok_or(WireError::Field("forward.packed"))?;
             let order = ForwardOrder { number, first_unanswered };
-            Ok(Request::Forward {
-                batch: quotes.into_iter().map(quote_from_wire).collect(),
-                order,
-                room,
-                home: NonZeroU64::new(home),
-            })
+            Ok(Request::Forward { batch, order, room, home: NonZeroU64::new(home) })
         }
         pb::request::Body::Snapshot(request) => {
             let symbol = symbol_from_wire(&request.symbol).map_err(|_| WireError::Field("symbol"))?;
@@ -440,7 +441,8 @@ mod tests {
         fields.source = Some(Source::Simulated);
         let sent = Indexed { index: 9, quote: Quote::new(fields).unwrap() };
         let order = ForwardOrder { number: 7, first_unanswered: 5 };
-        let encoded = EncodedForward::new([&sent].into_iter(), Moment::now()).finish(order, 3, NonZeroU64::new(4));
+        let encoded =
+            EncodedForward::new([&sent].into_iter(), false, Moment::now()).finish(order, 3, NonZeroU64::new(4));
         let Request::Forward { batch, order: decoded, room, home } = decode_request(encoded, Moment::now()).unwrap()
         else {
             panic!("a forwarded batch");

@@ -24,8 +24,8 @@ use crate::{
     unstable::{HomeMutation, OwnerMutation},
 };
 
-/// The most symbols that begin to move to one node at once.
-const MOVING_MAX: usize = 1_000;
+/// The most symbols that begin to move to one node at once. Their quotes wait during the move.
+const MOVING_MAX: usize = 400;
 
 const LINK_DELAY_MAX: Duration = Duration::from_millis(250);
 
@@ -152,6 +152,10 @@ impl Market {
         let Some(pattern) = sender.steadiness.note(notes, now, config.steady_time) else {
             return sender.chosen.clear();
         };
+        // Bars are the larger part of a move, and must not pile up.
+        if self.0.peer_state.derived_transfer.backlog() >= MOVING_MAX {
+            return;
+        }
         let was_empty = sender.chosen.is_empty();
         let moving = if mutated(OwnerMutation::MovingSymbolsUncounted) { 0 } else { sender.moving };
         let room = (room as usize).saturating_sub(moving);

@@ -92,8 +92,7 @@ impl Market {
                 Err(owner) => owner,
             };
             if let Some(owner) = owner {
-                // An owner of version 0.5.0, which also reads no notices, never merges.
-                let replays = resumption.is_some_and(|it| !it.merge_missed || !peers.reads_notices(&owner));
+                let replays = resumption.is_some_and(|it| !it.merge_missed || !peers.reads_compact_requests(&owner));
                 let window = self.0.snapshot_windows.to(&owner);
                 let turn = match asker {
                     Asker::CatchUp => None,
@@ -123,6 +122,10 @@ impl Market {
                             // This node has become the owner in the meantime, and its own snapshot is newer.
                             continue;
                         }
+                        if self.has_moved_on(symbol, &snapshot, &owner) {
+                            tokio::time::sleep(RETRY_PAUSE).await;
+                            continue;
+                        }
                         if !self.0.members.view().is_alive(&owner) && !mutated(OwnerMutation::GoneOwnerFollowed) {
                             // The living owner may never learn of this epoch, and clients would ignore its updates.
                             tokio::time::sleep(RETRY_PAUSE).await;
@@ -145,6 +148,14 @@ impl Market {
             tokio::time::sleep_until(deadline.min(Instant::now() + RETRY_PAUSE)).await;
         }
         SnapshotOutcome::Timeout
+    }
+
+    /// Whether the sender of a snapshot has handed the symbol over since. The updates of the next owner may have overtaken its last ones, and
+    /// only a snapshot of that owner contains them.
+    fn has_moved_on(&self, symbol: &Symbol, snapshot: &JoinSnapshot, sender: &NodeId) -> bool {
+        let shard = self.shard(symbol).lock();
+        let last = shard.last_claim(symbol).filter(|last| last.claim.owner != *sender && shard.is_claimed(symbol));
+        last.zip(snapshot.floor).is_some_and(|(last, floor)| last.claim.epoch == floor.epoch)
     }
 
     /// A client has joined with a snapshot from another node. The updates of that node continue from there.

@@ -10,6 +10,7 @@ mod directory;
 mod forgotten;
 mod forward_buffer;
 mod mutation;
+pub(crate) mod packed_quotes;
 pub(crate) mod packed_wire;
 mod refusals;
 mod replica;

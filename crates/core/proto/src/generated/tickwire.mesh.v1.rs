@@ -313,6 +313,10 @@ pub struct ForwardRequest {
     /// The fingerprint of the node that gathers the symbols of the publisher if a load balancer spreads its requests. 0 if unknown.
     #[prost(fixed64, tag = "5")]
     pub home: u64,
+    /// All records in order, with texts and numbers as in `PackedCopies`. Only for nodes with the capability "compact". A byte of 0 stands for the
+    /// next of `quotes`. A byte of 1 is followed by symbol, source, ts, a byte each for whether there is a ts and a mark, the six decimals, and the mark.
+    #[prost(bytes = "bytes", tag = "6")]
+    pub packed: ::prost::bytes::Bytes,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ForwardResponse {
