@@ -40,16 +40,26 @@ pub(crate) fn spread_quotes(seed: u64) -> u64 {
         start(world, &NAMES[..3], config).await;
         world.start_publishers_and_clients();
         let home = home_first(world).remove(0);
-        keeps_all_symbols(world, &home).await;
+        gathers_all_symbols(world, &home).await;
         world.drain(&home.id.name).await;
         world.advance(6_000..6_001).await;
         world.start(&home.id.name);
         world.wait_until_ready().await;
         let home = world.node(&home.id.name).unwrap();
-        keeps_all_symbols(world, &home).await;
+        gathers_all_symbols(world, &home).await;
         finish(world).await;
         world.check_nothing_lost();
     })
+}
+
+/// The last symbols of an owner bring few requests, and each handover that finds a full lane starts the count of them again.
+async fn gathers_all_symbols(world: &mut World, home: &Node) {
+    for _ in 0..60 {
+        if home.market.symbols() < SYMBOLS {
+            world.advance(1_000..1_001).await;
+        }
+    }
+    keeps_all_symbols(world, home).await;
 }
 
 /// Any faults while the symbols gather. Afterwards, all nodes agree on the newest value.

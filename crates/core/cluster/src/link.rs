@@ -151,7 +151,7 @@ impl Link {
 
     pub(crate) fn send_batch(&self, body: Bytes, updates: usize) -> Result<(), SendError> {
         let message = QueuedMessage::new(wire::part_number(Part::PubSub), Kind::Message, body);
-        self.push(Lane::Publish, QueuedMessage { weight: updates, ..message })
+        self.push(Lane::Publish, QueuedMessage { weight: updates, is_batch: true, ..message })
     }
 
     /// Queues a notice from this node's mesh. If the notice does not fit, the link is broken, because the peer would miss a membership
@@ -188,7 +188,7 @@ impl Link {
             (_, answer) => Kind::Unserved(answer, Unserved::try_from(run.unserved).unwrap_or(Unserved::Unknown)),
         };
         for body in run.messages {
-            let message = QueuedMessage { weight: 1, part: run.part, kind, body, route: Some(Arc::clone(route)) };
+            let message = QueuedMessage { route: Some(Arc::clone(route)), ..QueuedMessage::new(run.part, kind, body) };
             let queued = self.outbox(lane == Lane::Bulk).push_forwarded(lane, message);
             queued.inspect_err(|error| count_full(lane, *error))?;
         }

@@ -19,7 +19,7 @@ use tokio::{
 };
 use tokio_stream::wrappers::ReceiverStream;
 
-use crate::{delay::Lag, heartbeat::HeartbeatSchedule, link::Link, outbox::Outbox};
+use crate::{delay::Lag, heartbeat::HeartbeatSchedule, link::Link, outbox::Outbox, piggyback::Piggyback};
 
 /// A peer that has not read anything for so many checks will not catch up.
 const STALLED_CHECKS_MAX: u32 = 5;
@@ -70,6 +70,7 @@ impl LinkStream {
         };
         // The timer may fire too early, because it costs less than one that follows each packet.
         let mut timer = Box::pin(tokio::time::sleep_until(heartbeats.next()));
+        let mut piggyback = Piggyback::new();
         stream::poll_fn(move |context: &mut Context<'_>| {
             while timer.as_mut().poll(context).is_ready() {
                 let heartbeat = heartbeats.heartbeat(Instant::now(), link.elapsed_us());
@@ -80,7 +81,7 @@ impl LinkStream {
                     return Poll::Ready(Some(Packet { sent_us: link.elapsed_us(), waited_ms, lag_ms, ..heartbeat }));
                 }
             }
-            let mut polled = link.outbox(is_bulk).poll_next(context);
+            let mut polled = piggyback.poll_next(link.outbox(is_bulk), context);
             if let Poll::Ready(Some(packet)) = &mut polled {
                 let now = Instant::now();
                 packet.sent_us = link.elapsed_us();
