@@ -22,7 +22,7 @@ use crate::{
     },
     clock::event_us,
     ownership::{
-        ForwardOrder, HandoverState, packed_quotes,
+        ForwardOrder, HandoverState, forward_wire,
         wire::{handover_from_wire, handover_to_wire},
     },
     recency::wire::{decode_with_recency, encode_recency},
@@ -70,7 +70,7 @@ impl EncodedForward {
         const ORDER_BYTES_MAX: usize = 40;
         let quotes = quotes.map(|indexed| &indexed.quote);
         let body = pb::request::Body::Forward(match may_pack {
-            true => packed_quotes::encode(quotes, now),
+            true => forward_wire::encode(quotes, now),
             false => {
                 pb::ForwardRequest { quotes: quotes.map(|it| quote_to_wire(it, now)).collect(), ..Default::default() }
             }
@@ -169,7 +169,7 @@ pub(crate) fn encode_request(body: pb::request::Body) -> Bytes {
 pub(crate) fn decode_request(bytes: Bytes, now: Moment) -> Result<Request, WireError> {
     match pb::Request::decode(bytes)?.body.ok_or(WireError::Field("request.body"))? {
         pb::request::Body::Forward(pb::ForwardRequest { quotes, number, first_unanswered, room, home, packed }) => {
-            let batch = packed_quotes::decode(&packed, quotes).ok_or(WireError::Field("forward.packed"))?;
+            let batch = forward_wire::decode(&packed, quotes).ok_or(WireError::Field("forward.packed"))?;
             let order = ForwardOrder { number, first_unanswered };
             Ok(Request::Forward { batch, order, room, home: NonZeroU64::new(home) })
         }
