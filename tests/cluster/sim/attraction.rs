@@ -3,7 +3,7 @@
 use std::{sync::Arc, time::Duration};
 
 use tickwire_faults::AttractionMutation;
-use tickwire_market::AttractionConfig;
+use tickwire_market::{AttractionConfig, Batch, Symbol};
 use tickwire_pubsub::{Broadcast, MemberState, Sink};
 
 use crate::{
@@ -11,6 +11,7 @@ use crate::{
     homes::spread_quotes,
     mutations::{Found, check_found},
     node::Node,
+    publisher::quote,
     scenarios::{NAMES, any_faults, some_name, start_cluster},
     world::{SYMBOLS, World},
 };
@@ -112,6 +113,32 @@ pub(crate) fn small_node(seed: u64) -> u64 {
     })
 }
 
+/// A node has room for one more symbol. One request arrives during the move, and the next one after it.
+pub(crate) fn room_for_one(seed: u64) -> u64 {
+    World::run(4 * seed, async |world| {
+        let nodes = two_nodes(world).await;
+        let is_remote = |symbol: &Symbol| nodes[0].market.owner_elsewhere(symbol).is_some();
+        let symbols: Vec<_> = World::symbols().into_iter().filter(is_remote).collect();
+        let mut config = config();
+        config.symbols_max = 1;
+        nodes.iter().for_each(|node| node.market.attract_symbols(config));
+        for (symbol, number) in symbols.iter().cycle().zip(1..200) {
+            nodes[0].market.ingest(Batch::from(vec![quote(symbol, number)])).await;
+            world.advance(14..15).await;
+            assert!(nodes[0].market.symbols() <= 1, "a node has taken symbols beyond its bound");
+        }
+        assert_eq!(nodes[0].market.symbols(), 1);
+    })
+}
+
+/// Starts two nodes, and waits until each knows that the other one is ready.
+pub(crate) async fn two_nodes(world: &mut World) -> [Arc<Node>; 2] {
+    ["a", "b"].iter().for_each(|name| world.start(name));
+    world.wait_until_ready().await;
+    world.advance(1_000..1_001).await;
+    ["a", "b"].map(|name| world.node(name).unwrap())
+}
+
 #[derive(Debug)]
 struct Discard;
 
@@ -157,6 +184,7 @@ fn any_seed_nodes_converge_after_faults_while_symbols_move() {
 #[test]
 fn any_seed_node_takes_symbols_up_to_its_bound() {
     try_all(small_node);
+    try_all(room_for_one);
 }
 
 #[test]

@@ -24,7 +24,9 @@ const FOUND: &[Found<HomeMutation>] = &[
 ];
 
 /// The running nodes. The first one is the home of publishers without a name.
-fn home_first(world: &World) -> Vec<Arc<Node>> {
+async fn home_first(world: &mut World) -> Vec<Arc<Node>> {
+    // Each node must learn that the others are ready.
+    world.advance(500..501).await;
     let mut nodes: Vec<_> = NAMES.iter().filter_map(|name| world.node(name)).collect();
     nodes.sort_by_key(|node| node.members.view().preferred_owner("") != Some(&node.id));
     nodes
@@ -39,27 +41,17 @@ pub(crate) fn spread_quotes(seed: u64) -> u64 {
         config.rate_min = 1;
         start(world, &NAMES[..3], config).await;
         world.start_publishers_and_clients();
-        let home = home_first(world).remove(0);
-        gathers_all_symbols(world, &home).await;
+        let home = home_first(world).await.remove(0);
+        keeps_all_symbols(world, &home).await;
         world.drain(&home.id.name).await;
         world.advance(6_000..6_001).await;
         world.start(&home.id.name);
         world.wait_until_ready().await;
         let home = world.node(&home.id.name).unwrap();
-        gathers_all_symbols(world, &home).await;
+        keeps_all_symbols(world, &home).await;
         finish(world).await;
         world.check_nothing_lost();
     })
-}
-
-/// The last symbols of an owner bring few requests, and each handover that finds a full lane starts the count of them again.
-async fn gathers_all_symbols(world: &mut World, home: &Node) {
-    for _ in 0..60 {
-        if home.market.symbols() < SYMBOLS {
-            world.advance(1_000..1_001).await;
-        }
-    }
-    keeps_all_symbols(world, home).await;
 }
 
 /// Any faults while the symbols gather. Afterwards, all nodes agree on the newest value.
@@ -99,7 +91,7 @@ async fn run_feeds(world: &mut World, feeds: &[Feed<'_>], batches: Range<usize>)
 fn two_feeds_with_one_key(seed: u64) -> u64 {
     World::run(4 * seed, async |world| {
         start(world, &NAMES[..3], config()).await;
-        let nodes = home_first(world);
+        let nodes = home_first(world).await;
         let symbols = World::symbols();
         let feeds = [
             Feed { symbols: &symbols[..2], nodes: &nodes[1..2], owner: &nodes[1] },
@@ -117,7 +109,7 @@ fn two_feeds_with_one_key(seed: u64) -> u64 {
 fn home_without_requests(seed: u64) -> u64 {
     World::run(4 * seed, async |world| {
         start(world, &NAMES[..3], config()).await;
-        let nodes = home_first(world);
+        let nodes = home_first(world).await;
         let feed = Feed { symbols: &World::symbols(), nodes: &nodes, owner: &nodes[0] };
         run_feeds(world, &[feed], 1..150).await;
         run_feeds(world, &[Feed { nodes: &nodes[1..], ..feed }], 150..350).await;
@@ -129,7 +121,7 @@ fn home_without_requests(seed: u64) -> u64 {
 fn two_keys_for_the_same_symbols(seed: u64) -> u64 {
     World::run(4 * seed, async |world| {
         start(world, &NAMES[..3], config()).await;
-        let nodes = home_first(world);
+        let nodes = home_first(world).await;
         let view = nodes[0].members.view();
         let other = NAMES.into_iter().find(|key| view.preferred_owner(key) != Some(&nodes[0].id)).unwrap();
         let symbols = World::symbols();

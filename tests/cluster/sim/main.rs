@@ -24,6 +24,7 @@ mod disks;
 mod edge;
 mod final_checks;
 mod folders;
+mod gaps;
 mod homes;
 mod imports;
 mod known_seeds;

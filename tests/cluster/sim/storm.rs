@@ -5,6 +5,7 @@ use tickwire_market::{Batch, JoinRequest, Since, State, unstable::StormMutation}
 use tickwire_pubsub::{Lane, Part, Peers as _};
 
 use crate::{
+    attraction::two_nodes,
     mutations::{Found, check_found},
     publisher::quote,
     world::World,
@@ -18,10 +19,7 @@ const FOUND: &[Found<StormMutation>] = &[
 /// The joins are more than the lane holds, and together they take longer than `owner_timeout`.
 fn storm(seed: u64) -> u64 {
     World::run(4 * seed + 2, async |world| {
-        ["a", "b"].iter().for_each(|name| world.start(name));
-        world.wait_until_ready().await;
-        world.advance(1_000..1_001).await;
-        let node = world.node("a").unwrap();
+        let [node, _] = two_nodes(world).await;
         let with_owner = |symbol| Some((node.market.owner_elsewhere(&symbol)?, symbol));
         let (owner, symbol) = World::symbols().into_iter().find_map(with_owner).unwrap();
         node.market.ingest(Batch::from(Vec::from_iter((1..=4).map(|number| quote(&symbol, number))))).await;
