@@ -279,7 +279,9 @@ impl State {
         if local.receive(role, stamp, message) {
             local.notify_readers(role, |member| {
                 if let Some(reader) = readers.get_mut(member.reader_id as usize) {
-                    reader.enqueue(member.slot);
+                    if !member.is_queued {
+                        reader.enqueue(member.slot);
+                    }
                     if !reader.throttle.as_ref().is_some_and(|it| role == Role::Update && it.returns_for(member.slot)) {
                         wakers.extend(reader.waker.take());
                     }

@@ -370,3 +370,29 @@ async fn status_of_an_earlier_epoch_does_not_follow_a_join() {
         assert_eq!(take(&mut queue, Waker::noop()), expected);
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn stale_does_not_wait_behind_a_throttled_update() {
+    let pubsub = lone();
+    let mut queue = ReaderQueue::new(&pubsub, 8, Some(Duration::from_secs(30)));
+    queue.subscribe(&topic(0)).unwrap().start(Some(stamp(1, 0)));
+    let start = Instant::now();
+    let mut reader = JoinSet::new();
+    reader.spawn(async move {
+        let mut seen = Vec::new();
+        while seen.len() < 4 {
+            let deliveries = queue.next().await.unwrap();
+            seen.extend(deliveries.iter().map(|it| format!("{} at {}", it.message.event, start.elapsed().as_secs())));
+        }
+        seen
+    });
+    let payload = Payload::Json(Bytes::from_static(br#"{"state":"stale"}"#));
+    let stale = Broadcast::latest(topic(0), "stale".into(), payload, Role::Status, stamp(1, 2), start.into_std());
+    let update = |seq| latest(&topic(0), Role::Update, stamp(1, seq));
+    for message in [update(1), update(2), Arc::new(stale)] {
+        pubsub.broadcast(&[message]);
+        tokio::time::sleep(Duration::from_secs(1)).await;
+    }
+    let seen = tokio::time::timeout(Duration::from_secs(60), reader.join_next()).await;
+    assert_eq!(seen.unwrap().unwrap().unwrap(), ["update at 0", "stale at 2", "update at 30", "stale at 30"]);
+}
