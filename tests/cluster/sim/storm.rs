@@ -1,6 +1,5 @@
 //! Very many clients resume at once.
 
-use futures_util::future::join_all;
 use tickwire_market::{Batch, JoinRequest, Since, State, unstable::StormMutation};
 use tickwire_pubsub::{Lane, Part, Peers as _};
 
@@ -28,18 +27,18 @@ fn storm(seed: u64) -> u64 {
         let join = |number: usize| {
             let merge_missed = number.is_multiple_of(2);
             let request = JoinRequest { symbol: symbol.clone(), since: since.clone(), merge_missed };
-            tokio::spawn(node.market.join(request).wait())
+            let answer = node.market.join(request);
+            async move { (merge_missed, answer.wait().await) }
         };
-        let joins: Vec<_> = (0..20_000).map(join).collect();
+        let joins: tokio::task::JoinSet<_> = (0..20_000).map(join).collect();
         for _ in 0..30 {
             world.advance(1..2).await;
             let sent = node.endpoint.send(&owner, Lane::Control, Part::Market, Vec::new().into());
             assert!(sent.is_ok(), "the lane is full");
         }
-        for (number, joined) in join_all(joins).await.into_iter().enumerate() {
-            let snapshot = joined.unwrap().unwrap();
+        for (is_merged, joined) in joins.join_all().await {
+            let snapshot = joined.unwrap();
             assert_eq!(snapshot.status.state, State::Ok, "a live value is stale");
-            let is_merged = number.is_multiple_of(2);
             assert_eq!(snapshot.missed.len(), if is_merged { 1 } else { 3 });
             assert_eq!(snapshot.missed[0].ends_with(br#","n":3}"#), is_merged);
         }
