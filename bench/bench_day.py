@@ -105,7 +105,7 @@ def measure(load: Load, nodes: list[Node], tls: ssl.SSLContext) -> dict:
     # A process that is forked later would keep the sockets of the screens open.
     for process in processes:
         process.start()
-    own_pids = [os.getpid(), *(process.pid for process in processes)]
+    own_pids = [os.getpid(), *(process.pid for process in processes if process.pid)]
 
     screens = Screens(load.screens, load.symbols, addresses, tls)
     start_us.value = now_us()

@@ -14,6 +14,7 @@ import time
 from collections import Counter, defaultdict, deque
 from collections.abc import Callable
 from dataclasses import dataclass, field
+from functools import partial
 
 from bench_node import frame, token, upgrade_request
 from bench_tickers import connected, received, split_frames
@@ -133,7 +134,7 @@ class Screen:
             ts = max(int(update[2]), int(update[3]))
             epoch, seq, previous_ts = self._positions[symbol]
             seq += int(update[6] or 1)
-            assert (update[4], int(update[5])) == (epoch, seq), f"expected seq {seq} of the epoch {epoch}, got {message}"
+            assert (update[4], int(update[5])) == (epoch, seq), f"expected seq {seq} of the epoch {epoch!r}, got {message!r}"
             self._positions[symbol] = (epoch, seq, ts)
             if is_measured:
                 published = tally.published[symbol]
@@ -145,7 +146,7 @@ class Screen:
         _, _, topic, event, payload = json.loads(message)
         assert event not in ("phx_error", "phx_close"), message
         if topic.startswith("ticker:") and event != "status" and payload.get("status") != "error":
-            assert event in ("phx_reply", "snapshot"), f"cannot read {message}"
+            assert event in ("phx_reply", "snapshot"), f"cannot read {message!r}"
             value = payload.get("response", payload)
             ts = max((value["quote"] or {}).get(key, 0) for key in ("ts", "last_ts"))
             self._positions[int(topic.removeprefix("ticker:S"))] = ((value["epoch"] or "").encode(), value["seq"], ts)
@@ -192,7 +193,7 @@ class Screens:
         self.read_until("joins", lambda: not self._joining)
         for screen in self._open:
             self._read()
-            self.read_until("the last values", lambda screen=screen: screen.has_last_values(tally))
+            self.read_until("the last values", partial(screen.has_last_values, tally))
         for screen in self._closed:
             screen.check_recording(tally)
 
