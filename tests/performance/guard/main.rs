@@ -12,7 +12,6 @@ mod budget;
 mod callgrind;
 mod cluster;
 mod cores;
-mod day;
 mod device;
 mod market;
 mod publisher;

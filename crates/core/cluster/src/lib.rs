@@ -31,7 +31,6 @@ pub mod metrics;
 mod network;
 mod node;
 mod outbox;
-mod piggyback;
 mod proof;
 mod report;
 mod secrets;

@@ -10,7 +10,6 @@ mod announcements;
 mod backlog;
 mod batch;
 mod broadcast;
-mod cadence;
 mod conflate;
 mod crashes;
 mod dense_map;

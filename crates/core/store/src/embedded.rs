@@ -2,12 +2,7 @@
 
 mod engine;
 mod folder;
-mod journal;
 mod read_only;
-mod row;
-#[cfg(test)]
-mod tests;
-mod versions;
 
 use std::{
     any::Any,
@@ -16,7 +11,7 @@ use std::{
     panic::{AssertUnwindSafe, catch_unwind},
     sync::{
         Arc,
-        atomic::{AtomicBool, AtomicUsize, Ordering},
+        atomic::{AtomicBool, Ordering},
     },
     time::SystemTime,
 };
@@ -25,7 +20,7 @@ use futures_util::{FutureExt, StreamExt, future::BoxFuture, stream::BoxStream};
 use parking_lot::{RwLock, RwLockReadGuard};
 
 use self::{
-    engine::{ENGINE_FORMAT, Engine, Route, WRITTEN, newer_engine_format},
+    engine::{ENGINE_FORMAT, Engine, WRITTEN, newer_engine_format},
     folder::{Folder, io_error},
 };
 use crate::{
@@ -56,23 +51,27 @@ impl EmbeddedStore {
         });
         Ok(Self { file: Arc::new(file.await?) })
     }
+
+    /// Runs `job` on a thread that may block.
+    async fn run<T: Send + 'static>(
+        &self,
+        job: impl Fn(&Engine) -> Result<T, redb::Error> + Send + 'static,
+    ) -> Result<T, StoreError> {
+        let file = Arc::clone(&self.file);
+        blocking(move || file.run(job)).await
+    }
 }
 
 impl Store for EmbeddedStore {
     fn scan_range(&self, range: KeyRange) -> BoxStream<'_, Result<Vec<Entry>, StoreError>> {
-        let read = |range| {
-            let file = Arc::clone(&self.file);
-            blocking(move || file.run(|engine| engine.page(&range)))
-        };
-        pages::scan(range, read).boxed()
+        pages::scan(range, |range| self.run(move |engine| engine.page(&range))).boxed()
     }
 
     fn commit(&self, changes: Vec<Change>) -> BoxFuture<'_, Result<Committed, StoreError>> {
         async {
             let batch = Batch::new(changes)?;
             self.file.check_writable()?;
-            let file = Arc::clone(&self.file);
-            blocking(move || file.run(|engine| engine.commit(&batch, file.route()))).await
+            self.run(move |engine| engine.commit(&batch)).await
         }
         .boxed()
     }
@@ -91,16 +90,6 @@ impl Store for EmbeddedStore {
         let file = Arc::clone(&self.file);
         blocking(move || file.compact()).boxed()
     }
-
-    fn use_journal(&self, is_used: bool) -> BoxFuture<'_, Result<(), StoreError>> {
-        self.file.uses_journal.store(is_used, Ordering::Relaxed);
-        let file = Arc::clone(&self.file);
-        blocking(move || if is_used || file.config.is_read_only { Ok(()) } else { file.run(Engine::fold) }).boxed()
-    }
-
-    fn unfolded_bytes(&self) -> usize {
-        self.file.unfolded_bytes.load(Ordering::Relaxed)
-    }
 }
 
 /// The file with its engine. All functions block.
@@ -111,9 +100,6 @@ struct StateFile {
     engine: RwLock<Option<Engine>>,
     /// The file must be verified when it is opened again.
     is_suspect: AtomicBool,
-    uses_journal: AtomicBool,
-    /// As of the last call, so that metrics never wait for the engine.
-    unfolded_bytes: AtomicUsize,
     /// The last field, so that the folder stays locked until the engine has closed the file.
     folder: Folder,
 }
@@ -121,20 +107,9 @@ struct StateFile {
 impl StateFile {
     fn open(folder: Folder, config: EmbeddedConfig) -> Result<Self, StoreError> {
         let is_small = fs::metadata(&folder.file).is_ok_and(|file| file.len() <= VERIFIED_BYTES_MAX);
-        let file = Self {
-            config,
-            engine: RwLock::default(),
-            is_suspect: AtomicBool::new(is_small),
-            uses_journal: AtomicBool::new(true),
-            unfolded_bytes: AtomicUsize::new(0),
-            folder,
-        };
+        let file = Self { config, engine: RwLock::default(), is_suspect: AtomicBool::new(is_small), folder };
         drop(file.engine()?);
         Ok(file)
-    }
-
-    fn route(&self) -> Route {
-        if self.uses_journal.load(Ordering::Relaxed) { Route::Journal } else { Route::Tree }
     }
 
     fn run<T>(&self, job: impl Fn(&Engine) -> Result<T, redb::Error>) -> Result<T, StoreError> {
@@ -142,10 +117,7 @@ impl StateFile {
             let guard = self.engine()?;
             let Some(engine) = &*guard else { continue };
             let failure = match caught(|| job(engine)) {
-                Ok(result) => {
-                    self.unfolded_bytes.store(engine.unfolded_bytes(), Ordering::Relaxed);
-                    return Ok(result);
-                }
+                Ok(result) => return Ok(result),
                 Err(failure) => failure,
             };
             drop(guard);
@@ -160,16 +132,12 @@ impl StateFile {
     }
 
     fn status(&self) -> Result<Status, StoreError> {
-        let (size, versions) = self.run(|engine| {
-            // What matters for a rollback is the format in which this process leaves the file.
-            let versions = if self.config.is_read_only { &engine.versions_at_open } else { &engine.folded_versions };
-            Ok((engine.size(), versions.clone()))
-        })?;
+        let ((entries, bytes), versions) = self.run(|engine| Ok((engine.size()?, engine.versions.clone())))?;
         let files = || Ok((fs::metadata(&self.folder.file)?, self.folder.damaged_files()?));
         let (file, damaged) = files().map_err(|error| io_error(&self.folder.file, &error))?;
         Ok(Status {
-            entries: size.entries,
-            bytes: size.bytes,
+            entries,
+            bytes,
             file_bytes: file.len(),
             format: versions.format,
             oldest_version: versions.oldest_version.into_owned(),
@@ -270,7 +238,7 @@ impl StateFile {
         }
         let engine = caught(|| Engine::open(file, self.config.cache_bytes, is_verified, self.config.is_read_only))
             .map_err(|error| self.explain(error))?;
-        engine.versions_at_open.check(&WRITTEN, &path.display().to_string())?;
+        engine.versions.check(&WRITTEN, &path.display().to_string())?;
         Ok(engine)
     }
 
@@ -290,15 +258,6 @@ impl StateFile {
             }
             redb::Error::Io(error) => io_error(path, &error),
             error => StoreError::Unavailable { place: path.display().to_string(), reason: error.to_string() },
-        }
-    }
-}
-
-impl Drop for StateFile {
-    fn drop(&mut self) {
-        if let Some(engine) = self.engine.get_mut().as_ref().filter(|_| !self.config.is_read_only) {
-            // If this fails, the journal stays in the file, as after a crash.
-            caught(|| engine.fold()).ok();
         }
     }
 }

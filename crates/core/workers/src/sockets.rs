@@ -15,7 +15,6 @@ use crate::{
     outbox::{BurstId, Bursts, OfferResult, Tally},
     panics::catch_panic,
     socket::{Socket, State},
-    ticks::Ticks,
     timers::{Timer, TimerKind, Timers},
     topics::Subscriber,
     traffic::Period,
@@ -29,7 +28,6 @@ pub(crate) const LINGER: Duration = Duration::from_secs(3);
 pub(crate) struct Sockets {
     pub(crate) slab: Slab<Box<Socket>>,
     pub(crate) timers: Timers,
-    pub(crate) ticks: Ticks,
     /// The bursts of this turn.
     pub(crate) bursts: Bursts,
     pub(crate) tally: Tally,
@@ -54,7 +52,6 @@ impl Sockets {
         Self {
             slab: Slab::new(),
             timers: Timers::default(),
-            ticks: Ticks::new(Instant::now()),
             bursts: Bursts::default(),
             tally: Tally::default(),
             period: Period::default(),
@@ -74,7 +71,7 @@ impl Sockets {
 
     /// Queues a burst for a join, to be written in this turn. If that is not possible, offers its messages one by one.
     #[inline]
-    pub(crate) fn deliver(&mut self, to: Subscriber, burst: BurstId) {
+    pub(crate) fn deliver(&mut self, to: Subscriber, burst: BurstId, now: Instant) {
         let Some(socket) = self.slab.get_mut(to.socket) else { return };
         // Custom links need separate messages.
         if !socket.link.is_custom() && socket.outbox.queue_burst(to.slot, burst, &mut self.bursts) {
@@ -86,16 +83,30 @@ impl Sockets {
         }
         let mut index = 0;
         while let Some((message, number, oldest_accepted_at)) = self.bursts.message(burst, index) {
-            self.offer(to, &message, number, oldest_accepted_at);
+            self.offer(to, &message, number, oldest_accepted_at, now);
             index += 1;
         }
     }
 
     /// Offers a message to a join.
-    pub(crate) fn offer(&mut self, to: Subscriber, message: &Arc<Broadcast>, number: u64, oldest_accepted_at: Instant) {
+    pub(crate) fn offer(
+        &mut self,
+        to: Subscriber,
+        message: &Arc<Broadcast>,
+        number: u64,
+        oldest_accepted_at: Instant,
+        now: Instant,
+    ) {
         let Some(socket) = self.slab.get_mut(to.socket) else { return };
-        match socket.outbox.offer(to.slot, message, number, oldest_accepted_at) {
+        let outcome = socket.outbox.offer(to.slot, message, number, oldest_accepted_at, now);
+        self.handle_offer_result(to, outcome);
+    }
+
+    /// Handles the result of an offer.
+    pub(crate) fn handle_offer_result(&mut self, to: Subscriber, outcome: OfferResult) {
+        match outcome {
             OfferResult::Accepted => self.schedule_write(to.socket),
+            OfferResult::HeldUntil(at) => self.set_timer(to.socket, at, TimerKind::HeldUpdate(to.slot)),
             OfferResult::Overflow => self.schedule_close(to.socket, CloseReason::SlowConsumer),
         }
     }

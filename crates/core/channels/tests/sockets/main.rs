@@ -5,7 +5,6 @@
 mod delivery;
 mod faults;
 mod lifecycle;
-mod limited;
 mod model;
 mod polling;
 mod protocol;

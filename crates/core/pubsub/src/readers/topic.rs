@@ -2,7 +2,9 @@
 
 use std::sync::Arc;
 
-use super::throttle::UpdateThrottle;
+use tokio::time::Instant;
+
+use super::UpdateThrottle;
 use crate::{Broadcast, Cursor, Delivery, Epoch, Role, Stamp, Subscription, Topic, Track, status::is_stale_status};
 
 /// The newest messages of a topic, and its readers.
@@ -35,8 +37,6 @@ pub(super) struct TopicReader {
     /// Whether the topic is in the reader's list of topics with unread messages.
     pub(super) is_queued: bool,
     is_started: bool,
-    /// Whether the reader got `stale` while its update waited for a tick.
-    is_told_stale: bool,
     /// The epoch of the reader's snapshot, or of the last message that it got.
     epoch_number: u32,
     /// The reader has seen all messages up to this version.
@@ -80,7 +80,6 @@ impl LocalTopic {
             slot,
             is_queued: false,
             is_started: false,
-            is_told_stale: false,
             epoch_number,
             seen_version,
             cursor,
@@ -179,8 +178,7 @@ impl LocalTopic {
         newest.as_ref().is_some_and(|newest| newest.is_unread_by(role, reader))
     }
 
-    /// Calls `notify` for the readers that have to read the new message and do not have this topic in their list yet. A value that has
-    /// just become stale concerns the others too, because they may sleep until a tick.
+    /// Calls `notify` for the readers that have to read the new message and do not have this topic in their list yet.
     pub(super) fn notify_readers(&mut self, role: Role, mut notify: impl FnMut(&TopicReader)) {
         let newest = match role {
             Role::Update => &self.update,
@@ -188,11 +186,10 @@ impl LocalTopic {
             Role::Status => &self.status,
         };
         let Some(newest) = newest else { return };
-        let is_urgent = self.first_stale.as_ref().is_some_and(|stale| stale.version == newest.version);
-        for reader in self.readers.iter_mut().filter(|reader| !reader.is_queued || is_urgent) {
+        for reader in self.readers.iter_mut().filter(|reader| !reader.is_queued) {
             if newest.is_unread_by(role, reader) {
-                notify(reader);
                 reader.is_queued = true;
+                notify(reader);
             }
         }
     }
@@ -222,34 +219,29 @@ impl LocalTopic {
         self.readers.get(index)
     }
 
-    /// Takes the unread messages of a reader. `false`: an update is left, which must wait for a tick.
+    /// Takes the unread messages of a reader. If an update must wait for the reader's interval, returns the time when it can be taken.
     pub(super) fn take(
         &mut self,
         index: usize,
+        now: Instant,
         throttle: Option<&mut UpdateThrottle>,
         into: &mut Vec<Delivery>,
-    ) -> bool {
-        let Some(reader) = self.readers.get_mut(index).filter(|reader| reader.is_started) else { return true };
+    ) -> Option<Instant> {
+        let reader = self.readers.get_mut(index).filter(|reader| reader.is_started)?;
         if let Some(newest) = self.snapshot.as_ref().filter(|newest| newest.is_unread_by(Role::Snapshot, reader)) {
             reader.cursor.restart(newest.number);
             (reader.epoch_number, reader.seen_version) = (newest.epoch_number, newest.version);
-            reader.is_told_stale = false;
             into.push(newest.delivery(1));
         }
         if let Some(newest) = self.update.as_ref().filter(|newest| newest.is_unread_by(Role::Update, reader)) {
-            let is_unread = |stale: &&NewestMessage| {
-                stale.stamp.epoch == newest.stamp.epoch && stale.is_unread_by(Role::Status, reader)
-            };
-            let stale = self.first_stale.as_deref().filter(is_unread);
-            if throttle.is_some_and(|throttle| !throttle.try_send(reader.slot)) {
-                if let Some(stale) = stale.filter(|_| !reader.is_told_stale) {
-                    reader.is_told_stale = true;
-                    into.push(stale.delivery(1));
-                }
-                return false;
+            if let Some(due) = throttle.and_then(|throttle| throttle.try_send(reader.slot, now)) {
+                return Some(due);
             }
-            let is_told_stale = std::mem::take(&mut reader.is_told_stale);
-            if let Some(stale) = stale.filter(|stale| stale.version < newest.version && !is_told_stale) {
+            if let Some(stale) = &self.first_stale
+                && stale.version < newest.version
+                && stale.stamp.epoch == newest.stamp.epoch
+                && stale.is_unread_by(Role::Status, reader)
+            {
                 reader.seen_version = stale.version;
                 into.push(stale.delivery(1));
             }
@@ -268,7 +260,7 @@ impl LocalTopic {
             into.push(newest.delivery(1));
         }
         reader.seen_version = self.version;
-        true
+        None
     }
 }
 
