@@ -409,8 +409,13 @@ chart: ## Regenerate the schema of the chart's `config`, its README and the snap
 	"$(TARGET)/tools/helm-unittest" --strict --update-snapshot --file='tests/*_test.yaml' $(CHART)
 
 .PHONY: bench
-bench: dist ## Measure fan-out, ingest and links on this machine: half an hour (ONLY=fan-out, RUNS=5)
+bench: dist tools-openssl ## Measure fan-out, ingest, links and a broker's day on this machine: half an hour (ONLY=fan-out, RUNS=5)
 	bench/bench-local "$(TARGET)/dist/tickwire" "$(TARGET)/bench"
+
+.PHONY: bench-day
+bench-day: $(if $(TICKWIRE_BIN),,build) tools-openssl ## Measure a broker's day on three nodes with TLS, tokens and persistence (3 minutes; SCREENS=2000; SECONDS_EACH=60; TICKWIRE_BIN=path skips the build)
+	ulimit -n "$$(ulimit -Hn)"; python3 bench/bench_day.py "$(or $(TICKWIRE_BIN),$(TARGET)/release/tickwire)" \
+	  $(if $(SCREENS),--screens $(SCREENS)) $(if $(SECONDS_EACH),--seconds $(SECONDS_EACH))
 
 .PHONY: bench-micro
 bench-micro: ## Run small benchmarks of codec, registry, outbox, aggregator, decimals, decoders and links (ONLY=pattern)

@@ -18,9 +18,17 @@ import statistics
 import sys
 import time
 from collections.abc import Iterator
-from pathlib import Path
 
-from bench_node import KEY, SECRET, Node, cluster_settings, joined, shown, started
+from bench_node import (
+    KEY,
+    SECRET,
+    Node,
+    cluster_settings,
+    cpu_seconds,
+    joined,
+    shown,
+    started,
+)
 
 TICKWIRE = sys.argv[1]
 RUNS = int(os.environ.get("RUNS", "3"))
@@ -74,19 +82,14 @@ class Publisher:
             self.send("delta", self.changes, min(max(due, 1), DELTAS_PER_SECOND))
 
 
-def cpu_seconds(node: Node) -> float:
-    user, system = Path(f"/proc/{node.pid}/stat").read_text().rsplit(")", 1)[1].split()[11:13]
-    return (int(user) + int(system)) / os.sysconf("SC_CLK_TCK")
-
-
 def million_levels_per_cpu_second() -> float:
     with started(TICKWIRE) as node:
         publisher = Publisher(node)
-        before = cpu_seconds(node)
+        before = cpu_seconds(node.pid)
         end = time.monotonic() + SECONDS
         while time.monotonic() < end:
             publisher.send("delta", publisher.changes, 20)
-        return (publisher.seq - 1) * len(SYMBOLS) * DELTA_LEVELS / (cpu_seconds(node) - before) / 1e6
+        return (publisher.seq - 1) * len(SYMBOLS) * DELTA_LEVELS / (cpu_seconds(node.pid) - before) / 1e6
 
 
 def levels() -> None:

@@ -17,12 +17,10 @@ import urllib.error
 import urllib.request
 from pathlib import Path
 
-from bench_node import KEY, Node, cluster_settings, started
+from bench_node import KEY, OPENER, Node, cluster_settings, started
 
 MINUTES_PER_DAY = 390
 RECORDS_PER_BATCH = 4_000
-# Building one reads all certificates of the system.
-OPENER = urllib.request.build_opener(urllib.request.ProxyHandler({}))
 
 
 def publish(node: Node, lines: list[str]) -> None:

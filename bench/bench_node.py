@@ -23,12 +23,18 @@ SETTINGS = [
     *(f"listen.{name}=127.0.0.1:0" for name in ("http", "grpc", "admin")),
     f'auth.key=[{{name="bench",secret="{KEY}",scopes=["publish","admin"]}}]',
 ]
+# Building one reads all certificates of the system.
+OPENER = urllib.request.build_opener(urllib.request.ProxyHandler({}))
 
 
 def request(url: str, body: bytes | None = None) -> bytes:
-    opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
-    with opener.open(urllib.request.Request(url, body, {"content-type": "application/json"}), timeout=600) as answer:
+    with OPENER.open(urllib.request.Request(url, body, {"content-type": "application/json"}), timeout=600) as answer:
         return answer.read()
+
+
+def cpu_seconds(pid: int) -> float:
+    user, system = Path(f"/proc/{pid}/stat").read_text().rsplit(")", 1)[1].split()[11:13]
+    return (int(user) + int(system)) / os.sysconf("SC_CLK_TCK")
 
 
 @dataclass
@@ -86,11 +92,11 @@ def cluster_settings(count: int) -> list[list[str]]:
     return [[f"node.id=n{index}", f"listen.mesh={'127.0.0.1:0' if index else seed}", *shared] for index in range(count)]
 
 
-def token(user: str) -> str:
+def token(user: str, **more_claims: object) -> str:
     def encoded(data: bytes) -> str:
         return base64.urlsafe_b64encode(data).decode().rstrip("=")
 
-    claims = {"sub": user, "exp": int(time.time()) + 3_600}
+    claims = {"sub": user, "exp": int(time.time()) + 3_600, **more_claims}
     signed = ".".join(encoded(json.dumps(part).encode()) for part in ({"alg": "HS256"}, claims))
     return f"{signed}.{encoded(hmac.digest(SECRET.encode(), signed.encode(), 'sha256'))}"
 
@@ -100,12 +106,16 @@ def frame(text: str) -> bytes:
     return bytes([0x81, 0x80 | len(text), 0, 0, 0, 0]) + text.encode()
 
 
+def upgrade_request(user_token: str) -> bytes:
+    headers = f"Connection: upgrade\r\nUpgrade: websocket\r\nSec-WebSocket-Version: 13\r\nSec-WebSocket-Key: {'A' * 22}=="
+    return f"GET /socket/websocket?vsn=2.0.0&token={user_token} HTTP/1.1\r\nHost: 127.0.0.1\r\n{headers}\r\n\r\n".encode()
+
+
 def joined(node: Node, user: str, topic: str) -> socket.socket:
     """A Phoenix client with a token of its own."""
     host, port = node.addresses["http"].split(":")
     client = socket.create_connection((host, int(port)), timeout=30)
-    headers = f"Host: {host}\r\nConnection: upgrade\r\nUpgrade: websocket\r\nSec-WebSocket-Version: 13\r\nSec-WebSocket-Key: {'A' * 22}=="
-    client.sendall(f"GET /socket/websocket?vsn=2.0.0&token={token(user)} HTTP/1.1\r\n{headers}\r\n\r\n".encode())
+    client.sendall(upgrade_request(token(user)))
     response = client.recv(4_096)
     assert response.startswith(b"HTTP/1.1 101"), response
     client.sendall(frame(json.dumps(["1", "1", topic, "phx_join", {}])))

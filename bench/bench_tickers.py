@@ -31,6 +31,22 @@ def received(connection: socket.socket) -> bytes:
     return data
 
 
+def split_frames(data: bytes) -> tuple[list[bytes], bytes]:
+    """The complete text messages of a WebSocket, and the remaining bytes."""
+    messages = []
+    at = 0
+    while len(data) - at >= 10:
+        start = at + {126: 4, 127: 10}.get(data[at + 1], 2)
+        end = start + (int.from_bytes(data[at + 2 : start], "big") if start > at + 2 else data[at + 1])
+        if len(data) < end:
+            break
+        assert data[at] != 0x88, f"the node has closed the socket: {data[start:end]!r}"
+        if data[at] == 0x81:
+            messages.append(data[start:end])
+        at = end
+    return messages, data[at:]
+
+
 class Reader(Protocol):
     socket: socket.socket
 
@@ -87,19 +103,9 @@ class Client:
         self._take(received(self.socket), now)
 
     def _take(self, data: bytes, now: float) -> None:
-        data = self._unread + data
-        at = 0
-        while len(data) - at >= 10:
-            start = at + {126: 4, 127: 10}.get(data[at + 1], 2)
-            end = start + (int.from_bytes(data[at + 2 : start], "big") if start > at + 2 else data[at + 1])
-            if len(data) < end:
-                break
-            assert data[at] != 0x88, f"the node has closed the socket: {data[start:end]!r}"
-            if data[at] == 0x81:
-                _, _, topic, event, payload = json.loads(data[start:end])
-                self._handle(topic, event, payload, now)
-            at = end
-        self._unread = data[at:]
+        messages, self._unread = split_frames(self._unread + data)
+        for _, _, topic, event, payload in map(json.loads, messages):
+            self._handle(topic, event, payload, now)
 
     def _handle(self, topic: str, event: str, payload: dict, now: float) -> None:
         if event == "update":

@@ -9,7 +9,7 @@ from collections import Counter
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parent.parent
-LOADS = {"ROWS": "ticker-cluster batches-cluster", "SERVERS": "tickwire tickwire-http", "RUNS": "1", "SECONDS_EACH": "6", "PIN": "1"}
+LOADS = {"ROWS": "ticker-cluster spread-cluster", "SERVERS": "tickwire tickwire-http", "RUNS": "1", "SECONDS_EACH": "6", "PIN": "1"}
 SAMPLES_MIN = 4
 # A generic function counts with all its instances, because only their hashes differ.
 BYTES_MAX = 1_500_000
@@ -33,12 +33,16 @@ def sizes_of(binary: str) -> Counter[str]:
 
 
 def samples_of(binary: str) -> Counter[str]:
-    """The nodes run on core 0, and the bench on another one."""
+    """Only core 0 counts, because `tickwire bench` runs on another one."""
+    samples: list[list[str]] = []
     with tempfile.TemporaryDirectory() as folder:
         profile = f"{folder}/profile"
         record = ["perf", "record", "--quiet", "--no-buildid-cache", "--sample-cpu", "--freq=10000", f"--output={profile}"]
-        subprocess.run([*record, ROOT / "bench/bench-peers", binary, folder, folder], env=os.environ | LOADS, check=True)
-        samples = output_fields("perf", "script", f"--input={profile}", "--cpu=0", "--no-demangle", "--fields=ip,sym")
+        peers = [str(ROOT / "bench/bench-peers"), binary, folder, folder]
+        day = [sys.executable, str(ROOT / "bench/bench_day.py"), binary, "--screens=500", "--seconds=10"]
+        for load in peers, day:
+            subprocess.run([*record, *load], env=os.environ | LOADS, check=True)
+            samples += output_fields("perf", "script", f"--input={profile}", "--cpu=0", "--no-demangle", "--fields=ip,sym")
     return Counter(without_hash(fields[1]) for fields in samples if len(fields) == 2)
 
 

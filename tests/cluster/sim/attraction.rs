@@ -3,13 +3,15 @@
 use std::{sync::Arc, time::Duration};
 
 use tickwire_faults::AttractionMutation;
-use tickwire_market::AttractionConfig;
-use tickwire_pubsub::{Broadcast, MemberState, Members as _, Sink};
+use tickwire_market::{AttractionConfig, Batch, Symbol};
+use tickwire_pubsub::{Broadcast, MemberState, Sink};
 
 use crate::{
     any_seed::try_all,
+    homes::spread_quotes,
     mutations::{Found, check_found},
     node::Node,
+    publisher::quote,
     scenarios::{NAMES, any_faults, some_name, start_cluster},
     world::{SYMBOLS, World},
 };
@@ -19,25 +21,25 @@ const FOUND: &[Found<AttractionMutation>] = &[
     (AttractionMutation::AttractedForGood, moving_publisher, 0, "its symbols"),
     (AttractionMutation::AttractedNotDrained, moving_publisher, 0, "drains, but keeps"),
     (AttractionMutation::AttractionUnbounded, small_node, 0, "beyond its bound"),
-    (AttractionMutation::AttractedByAnyQuote, spread_quotes, 0, "left its preferred owner"),
+    (AttractionMutation::AttractedByAnyQuote, spread_quotes, 0, "its symbols"),
     (AttractionMutation::MoveUnannounced, followed_everywhere, 0, "does not know its followers"),
 ];
 
 /// The simulated publishers are slow, and runs are short.
-fn config() -> AttractionConfig {
+pub(crate) fn config() -> AttractionConfig {
     let mut config = AttractionConfig::default();
     (config.rate_min, config.stay_time) = (10, Duration::from_secs(3));
     config
 }
 
-async fn start(world: &mut World, names: &[&str], config: AttractionConfig) {
+pub(crate) async fn start(world: &mut World, names: &[&str], config: AttractionConfig) {
     world.attract_symbols(config);
     names.iter().for_each(|name| world.start(name));
     world.wait_until_ready().await;
 }
 
 /// After the last quote, the symbols go back to their preferred owners.
-async fn finish(world: &mut World) {
+pub(crate) async fn finish(world: &mut World) {
     world.settle().await;
     world.advance(4_000..4_001).await;
     world.check();
@@ -66,7 +68,7 @@ fn moving_publisher(seed: u64) -> u64 {
 }
 
 /// Waits until a node has owned all symbols for a second.
-async fn keeps_all_symbols(world: &mut World, node: &Node) {
+pub(crate) async fn keeps_all_symbols(world: &mut World, node: &Node) {
     let mut in_a_row = 0;
     for _ in 0..1_500 {
         world.advance(10..11).await;
@@ -90,23 +92,6 @@ pub(crate) fn faults_while_symbols_move(seed: u64) -> u64 {
     })
 }
 
-/// A load balancer spreads the quotes, so no symbol has a reason to move.
-fn spread_quotes(seed: u64) -> u64 {
-    World::run(seed, async |world| {
-        let mut config = config();
-        config.steady_time = Duration::from_secs(5);
-        start(world, &NAMES[..3], config).await;
-        world.start_publishers(&[]);
-        world.advance(12_000..12_001).await;
-        let node = world.node("a").unwrap();
-        for symbol in World::symbols() {
-            let owner = node.market.owner_elsewhere(&symbol).unwrap_or_else(|| node.id.clone());
-            let view = node.members.view();
-            assert_eq!(Some(&owner), view.preferred_owner(symbol.as_str()), "{symbol} has left its preferred owner");
-        }
-    })
-}
-
 /// The node with the quotes has room for half of the symbols.
 pub(crate) fn small_node(seed: u64) -> u64 {
     World::run(seed, async |world| {
@@ -126,6 +111,32 @@ pub(crate) fn small_node(seed: u64) -> u64 {
         assert!(most >= config.symbols_max, "{name} has taken only {most} symbols");
         assert!(most < SYMBOLS, "{name} has taken symbols far beyond its bound");
     })
+}
+
+/// A node has room for one more symbol. One request arrives during the move, and the next one after it.
+pub(crate) fn room_for_one(seed: u64) -> u64 {
+    World::run(4 * seed, async |world| {
+        let nodes = two_nodes(world).await;
+        let is_remote = |symbol: &Symbol| nodes[0].market.owner_elsewhere(symbol).is_some();
+        let symbols: Vec<_> = World::symbols().into_iter().filter(is_remote).collect();
+        let mut config = config();
+        config.symbols_max = 1;
+        nodes.iter().for_each(|node| node.market.attract_symbols(config));
+        for (symbol, number) in symbols.iter().cycle().zip(1..200) {
+            nodes[0].market.ingest(Batch::from(vec![quote(symbol, number)])).await;
+            world.advance(14..15).await;
+            assert!(nodes[0].market.symbols() <= 1, "a node has taken symbols beyond its bound");
+        }
+        assert_eq!(nodes[0].market.symbols(), 1);
+    })
+}
+
+/// Starts two nodes, and waits until each knows that the other one is ready.
+pub(crate) async fn two_nodes(world: &mut World) -> [Arc<Node>; 2] {
+    ["a", "b"].iter().for_each(|name| world.start(name));
+    world.wait_until_ready().await;
+    world.advance(1_000..1_001).await;
+    ["a", "b"].map(|name| world.node(name).unwrap())
 }
 
 #[derive(Debug)]
@@ -171,13 +182,9 @@ fn any_seed_nodes_converge_after_faults_while_symbols_move() {
 }
 
 #[test]
-fn any_seed_symbols_stay_behind_a_load_balancer() {
-    try_all(spread_quotes);
-}
-
-#[test]
 fn any_seed_node_takes_symbols_up_to_its_bound() {
     try_all(small_node);
+    try_all(room_for_one);
 }
 
 #[test]

@@ -7,7 +7,8 @@ use tickwire_market::unstable::OwnerMutation;
 use tickwire_pubsub::unstable::BatchMutation;
 
 use crate::{
-    attraction::{faults_while_symbols_move, small_node},
+    attraction::{faults_while_symbols_move, room_for_one},
+    gaps::status_lost_with_its_update,
     scenarios::{
         Scenario, cold_start, failure, faults_before_the_close, faults_with_saved_values,
         goodbye_with_a_quote_in_flight, interrupted_handover, last_handover, lost_handover, lost_relays, random_faults,
@@ -115,13 +116,13 @@ fn every_mutation_is_tried() {
 #[test]
 fn simulator_finds_each_mutation_of_owners() {
     let found: &[Found<_>] = &[
-        (OwnerMutation::MovingSymbolsUncounted, small_node, 300_000_987, "beyond its bound"),
+        (OwnerMutation::MovingSymbolsUncounted, room_for_one, 0, "beyond its bound"),
         (OwnerMutation::HandoverTimeoutsAddUp, faults_with_saved_values, 400_000_010, "is owned by"),
         (OwnerMutation::OpenedBeforePeersKnow, simultaneous_start, 0, "was opened twice"),
         (OwnerMutation::ClaimOfDeadOwnerUntold, faults_while_symbols_move, 7_000_011, "no quote is accepted"),
         (OwnerMutation::StatusInFlightLost, random_faults, 20_294_096_577_310, "shows the wrong state"),
         (OwnerMutation::NewOwnerOvertakesItsQuotes, faults_while_symbols_move, 13, "OutOfOrder"),
-        (OwnerMutation::StatusOfGapLost, faults_while_symbols_move, 119_887_667_285_647, "shows the wrong state"),
+        (OwnerMutation::StatusOfGapLost, status_lost_with_its_update, 0, "shows the wrong state"),
         (OwnerMutation::GoneOwnerFollowed, random_faults, 5_560_000_002_423, "shows an old value"),
     ];
     check_found(found, OwnerMutation::ALL);

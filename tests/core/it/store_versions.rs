@@ -17,6 +17,7 @@ use tickwire_tests::{
     eventually,
     load::{Numbers, Pace, Publisher, Watcher},
     soon,
+    versions::named,
 };
 
 /// The field that the next version adds to all values.
@@ -124,7 +125,7 @@ async fn upgrade_and_go_back(nodes: usize, store: &[String], place: StoreConfig)
         // The store keeps its newer format when the older version returns.
         let saved = tickwire_store::open(place.clone()).await.unwrap();
         let status = saved.status().await.unwrap();
-        assert_eq!((status.format, &*status.oldest_version), (2, "0.3.0"));
+        assert_eq!((status.format, &*status.oldest_version), (3, "0.3.0"));
         let values: Vec<_> = saved.scan(b"quote/").try_concat().await.unwrap();
         assert_eq!(values.iter().any(|entry| entry.value.ends_with(NEW_FIELD)), is_next);
         drop(saved);
@@ -163,17 +164,18 @@ fn folder_settings(folder: &Path) -> [String; 2] {
 }
 
 /// Starts this version on data that needs the next one.
-async fn refuse_newer_data(store: &[String]) {
+async fn refuse_newer_data(store: &[String], known: u32) {
     let mut upgrade = Upgrade::start(1, store).await;
     upgrade.quote_once(0).await;
     upgrade.stop_all().await;
-    set_oldest_reader(store, 2).await;
+    set_oldest_reader(store, 3).await;
 
     upgrade.cluster.nodes[0].spawn();
     upgrade.cluster.ready(0).await;
     let node = &upgrade.cluster.nodes[0];
-    let message =
-        "has format 2, which needs Tickwire 99.0.0 or newer. This version knows format 1, and has changed nothing";
+    let message = &format!(
+        "has format 3, which needs Tickwire 99.0.0 or newer. This version knows format {known}, and has changed nothing"
+    );
     let checks = reqwest::get(node.admin_url("/readyz?verbose")).await.unwrap().text().await.unwrap();
     assert!(checks.contains(message), "{checks}");
     assert!(node.errors().iter().any(|line| line.contains(message)), "{}", node.log_tail());
@@ -186,6 +188,41 @@ async fn refuse_newer_data(store: &[String]) {
     upgrade.start_all().await;
 }
 
+#[tokio::test]
+#[ignore = "make test-faults: needs version 0.5.0"]
+async fn version_without_a_journal_opens_a_folder_after_a_stop_and_refuses_it_after_a_crash() {
+    let folder = tempfile::tempdir().unwrap();
+    let old = named("0.5.0").program;
+    let mut upgrade = Upgrade::start(1, &folder_settings(folder.path())).await;
+    for program in [old.clone(), binary()] {
+        upgrade.quote_once(0).await;
+        upgrade.stop_all().await;
+        upgrade.cluster.nodes[0].program = program;
+        upgrade.start_all().await;
+    }
+    upgrade.quote_once(0).await;
+    let node = &mut upgrade.cluster.nodes[0];
+    let export = node.admin_url("/store/export");
+    eventually("the quote is saved", async || {
+        let response = reqwest::Client::new().get(&export).bearer_auth(PUBLISH_KEY).send().await.ok()?;
+        response.text().await.ok()?.contains("quote/QUIET2").then_some(())
+    })
+    .await;
+    node.kill().await;
+
+    node.program.clone_from(&old);
+    node.spawn();
+    node.ready().await;
+    let message = "has format 2, which needs Tickwire 0.6.0 or newer";
+    assert!(node.errors().iter().any(|line| line.contains(message)), "{}", node.log_tail());
+    assert_eq!(node.get("/v1/quotes/QUIET0").await, None);
+    for program in [binary(), old] {
+        upgrade.stop_all().await;
+        upgrade.cluster.nodes[0].program = program;
+        upgrade.start_all().await;
+    }
+}
+
 async fn set_oldest_reader(store: &[String], format: u32) {
     let set = format!("next.oldest_reader={format}");
     let mut command = tickwire_tests::command(next_version());
@@ -196,13 +233,13 @@ async fn set_oldest_reader(store: &[String], format: u32) {
 #[tokio::test]
 async fn newer_data_in_a_folder_is_refused_and_kept() {
     let folder = tempfile::tempdir().unwrap();
-    refuse_newer_data(&folder_settings(folder.path())).await;
+    refuse_newer_data(&folder_settings(folder.path()), 2).await;
 }
 
 #[tokio::test]
 #[ignore = "needs PostgreSQL and Redis"]
 async fn newer_data_in_a_database_is_refused_and_kept() {
     for kind in [Kind::Postgres, Kind::Redis] {
-        refuse_newer_data(&Database::start(kind).await.settings()).await;
+        refuse_newer_data(&Database::start(kind).await.settings(), 1).await;
     }
 }

@@ -15,7 +15,7 @@ use anyhow::{Context as _, Result};
 pub(crate) struct Count {
     /// Instructions in user space.
     pub(crate) instructions: f64,
-    /// Writing system calls: on sockets, and on descriptors that wake a thread.
+    /// Writing system calls: on sockets, on files, and on descriptors that wake a thread.
     pub(crate) writes: f64,
     /// Calls of the allocator that return memory.
     pub(crate) allocations: f64,
@@ -66,7 +66,7 @@ impl Sub for Count {
 
 /// The functions of the C library that make writing system calls. Calls that bypass the C library are not counted. The writes would then be below the
 /// budget, and the guard reports that.
-const WRITES: [&str; 6] = ["send", "sendto", "sendmsg", "sendmmsg", "write", "writev"];
+const WRITES: [&str; 8] = ["pwrite", "pwrite64", "send", "sendto", "sendmsg", "sendmmsg", "write", "writev"];
 
 const ALLOCATIONS: [&str; 3] = ["mi_malloc_aligned", "mi_zalloc_aligned", "mi_realloc_aligned"];
 

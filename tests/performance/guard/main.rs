@@ -12,6 +12,7 @@ mod budget;
 mod callgrind;
 mod cluster;
 mod cores;
+mod day;
 mod device;
 mod market;
 mod publisher;

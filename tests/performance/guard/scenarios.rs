@@ -7,7 +7,7 @@ use tickwire_proto::v1 as pb;
 
 use crate::{
     callgrind::Count,
-    cluster, market,
+    cluster, day, market,
     publisher::{Body, GrpcPublisher, HttpPublisher, SYMBOLS, quote, symbol, trade},
     server::Server,
     socket::{Events, Format, Http, Socket},
@@ -223,6 +223,26 @@ pub(crate) const ALL: &[Scenario] = &[
         name: "room_message",
         what: "a message in a room, from a socket at one node to a socket at the room's home, for both nodes",
         method: Method::Windows(|binary| cluster::with_retries(binary, windows::room_messages)),
+    },
+    Scenario {
+        name: "delivery_limited",
+        what: "4 updates conflated into one, to one of 100 sockets with 40 of 80 symbols each and a max_rate of 1 s",
+        method: Method::Windows(day::limited_deliveries),
+    },
+    Scenario {
+        name: "quote_saved",
+        what: "as quote_ndjson, and the embedded store saves its value and its bars",
+        method: Method::WindowsAlone(day::saved_quotes),
+    },
+    Scenario {
+        name: "request_forwarded",
+        what: "an HTTP request with 10 quotes that another node owns, for both nodes; nobody follows",
+        method: Method::Windows(|binary| cluster::with_retries(binary, day::forwarded_requests)),
+    },
+    Scenario {
+        name: "join_resumed",
+        what: "one of a socket's 10 joins with max_rate and 50 missed updates, at a node that follows the symbol, for both nodes",
+        method: Method::Windows(|binary| cluster::with_retries(binary, day::resumed_joins)),
     },
 ];
 

@@ -4,7 +4,7 @@
 use std::{
     fs::File,
     net::SocketAddr,
-    path::Path,
+    path::{Path, PathBuf},
     process::{Child, Command, Stdio},
     time::{Duration, Instant},
 };
@@ -109,6 +109,10 @@ impl Server {
         callgrind::read(&self.folder.path().join("count"), Span::WholeRun)
     }
 
+    pub(crate) fn threads(&self) -> Threads {
+        Threads(format!("/proc/{}/task", self.child.id()).into())
+    }
+
     pub(crate) fn begin_counting(&self) -> Result<()> {
         self.command_callgrind(&["instrumentation", "on"])
     }
@@ -155,6 +159,27 @@ impl Server {
     fn signal(&self, signal: Signal) -> Result<()> {
         let pid = Pid::from_child(&self.child);
         kill_process(pid, signal).context("signal the server")
+    }
+}
+
+/// The threads of a server, as the system lists them.
+pub(crate) struct Threads(PathBuf);
+
+impl Threads {
+    /// Waits for background work. Time counts only while all threads sleep, so a busy machine or a slow disk does not cut the work short.
+    pub(crate) fn wait_until_idle_for(&self, mut time: Duration) -> Result<()> {
+        const INTERVAL: Duration = Duration::from_millis(10);
+        let deadline = Instant::now() + PATIENCE;
+        while !time.is_zero() {
+            ensure!(Instant::now() < deadline, "the server is still busy after {PATIENCE:?}");
+            std::thread::sleep(INTERVAL);
+            let threads = std::fs::read_dir(&self.0)?.flatten();
+            let mut states = threads.flat_map(|thread| std::fs::read_to_string(thread.path().join("stat")));
+            if states.all(|state| state.contains(") S ")) {
+                time = time.saturating_sub(INTERVAL);
+            }
+        }
+        Ok(())
     }
 }
 

@@ -6,6 +6,7 @@ use std::{
 };
 
 use anyhow::{Context as _, Result, bail, ensure};
+use serde_json::Value;
 
 use crate::server::PATIENCE;
 
@@ -93,6 +94,10 @@ impl Socket {
 
     /// Sends a message and waits for the reply.
     pub(crate) fn ask(&mut self, topic: &str, event: &str, payload: &str) -> Result<()> {
+        self.reply_to(topic, event, payload).map(drop)
+    }
+
+    fn reply_to(&mut self, topic: &str, event: &str, payload: &str) -> Result<Vec<u8>> {
         self.next_ref += 1;
         let number = self.next_ref;
         let text = match self.format {
@@ -115,11 +120,17 @@ impl Socket {
         // Compressed replies are not checked.
         let ok = self.format == Format::Deflate || contains(&answer, br#""status":"ok""#);
         ensure!(ok, "expected an ok reply to {text}, got {}", String::from_utf8_lossy(&answer));
-        Ok(())
+        Ok(answer)
     }
 
     pub(crate) fn join(&mut self, topic: &str) -> Result<()> {
         self.ask(topic, "phx_join", "{}")
+    }
+
+    /// Returns the response in the reply. It needs [`Format::V2`].
+    pub(crate) fn join_ticker(&mut self, symbol: &str, parameters: &Value) -> Result<Value> {
+        let reply = self.reply_to(&format!("ticker:{symbol}"), "phx_join", &parameters.to_string())?;
+        Ok(serde_json::from_slice::<Value>(&reply)?[4]["response"].take())
     }
 
     fn send(&mut self, text: &[u8]) -> Result<()> {
@@ -145,6 +156,17 @@ impl Socket {
             ensure!(compressed == (self.format == Format::Deflate), "unexpected compression of a frame");
             let good = compressed || contains(&payload, event.as_bytes()) && !contains(&payload, br#","n":"#);
             ensure!(good, "expected one {event}, got {}", String::from_utf8_lossy(&payload));
+        }
+        Ok(())
+    }
+
+    /// Reads updates until their `n` adds up to this number. It needs [`Format::V2`].
+    pub(crate) fn conflated_updates(&mut self, mut count: usize) -> Result<()> {
+        while count > 0 {
+            let text = String::from_utf8(self.message()?.1)?;
+            let n = text.rsplit_once(r#","n":"#).map_or(Ok(1), |(_, n)| n.trim_end_matches("}]").parse())?;
+            ensure!(text.contains(r#""update""#) && n <= count, "expected up to {count} updates, got {text}");
+            count -= n;
         }
         Ok(())
     }

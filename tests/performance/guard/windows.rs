@@ -86,9 +86,13 @@ pub(crate) fn room_messages(cluster: &mut Cluster) -> Result<Count> {
     })
 }
 
-/// The batch with this number. Its quotes take turns among the symbols.
 fn batch_of(symbols: &[String], number: usize) -> Vec<pb::Quote> {
-    symbols.iter().cycle().zip(number * BATCH..(number + 1) * BATCH).map(|(name, at)| quote(name.clone(), at)).collect()
+    quotes_of(symbols, BATCH, number)
+}
+
+/// The batch with this number, among batches of this size. Its quotes take turns among the symbols.
+pub(crate) fn quotes_of(symbols: &[String], size: usize, number: usize) -> Vec<pb::Quote> {
+    symbols.iter().cycle().zip(number * size..(number + 1) * size).map(|(name, at)| quote(name.clone(), at)).collect()
 }
 
 /// The cost of one piece for all servers together. `step` gets the numbers from 0 on.

@@ -1,18 +1,31 @@
 //! Published messages as WebSocket frames. All sockets with the same format and compression share them.
 
-use bytes::Bytes;
-use tickwire_pubsub::{Broadcast, FrameSlot, RARE_FRAME_SLOTS};
+use std::{borrow::Cow, cell::RefCell, io::Write as _};
+
+use bytes::{Bytes, BytesMut};
+use tickwire_pubsub::{Broadcast, FrameSlot, Payload, RARE_FRAME_SLOTS, unstable::shared_conflated_frame};
 use tickwire_workers::{ENCODINGS, Encoding, unstable::BATCH_ENCODING};
 
 use crate::{
     deflate::Window,
     serializer::{Wire, WireFormat, broadcast_frame, conflated_frame},
+    websocket::{Header, Opcode},
 };
 
 /// Per format: one without compression, and one for each window.
 const PER_FORMAT: usize = 1 + Window::COUNT;
 const COUNT: usize = WireFormat::COUNT * PER_FORMAT;
 const _: () = assert!(COUNT <= ENCODINGS && WireFormat::COUNT * Window::COUNT <= RARE_FRAME_SLOTS);
+
+/// The format that most clients use, and that batches have.
+const PLAIN_V2: Wire = Wire { format: WireFormat::V2, deflate: None };
+
+/// The size of the buffer for spliced frames. A socket that has accepted only a part of such a frame keeps its buffer alive.
+const SPLICED_BYTES: usize = 4_096;
+
+thread_local! {
+    static SPLICED: RefCell<BytesMut> = RefCell::default();
+}
 
 static ALL: [Encoding; COUNT] = {
     const FIRST: Encoding = Encoding { number: 0, frame, merged_frame };
@@ -32,7 +45,7 @@ pub(crate) fn encoding(wire: Wire) -> &'static Encoding {
 
 /// Tells the workers which sockets can be written the frames of a batch.
 pub(crate) fn register_batch_encoding() {
-    BATCH_ENCODING.get_or_init(|| encoding(Wire { format: WireFormat::V2, deflate: None }));
+    BATCH_ENCODING.get_or_init(|| encoding(PLAIN_V2));
 }
 
 fn wire(number: usize) -> Wire {
@@ -45,10 +58,48 @@ fn frame(number: usize, message: &Broadcast) -> Option<&Bytes> {
 }
 
 fn merged_frame(number: usize, message: &Broadcast, n: u64) -> Option<Bytes> {
-    match message.merged_payload(n) {
-        Some(payload) => broadcast_frame(wire(number), &message.topic, &message.event, &payload).ok(),
-        None => conflated_frame(wire(number), &message.topic, &message.event, &message.payload, n).ok(),
+    let wire = wire(number);
+    let Broadcast { topic, event, payload, .. } = message;
+    if let Some(payload) = message.merged_payload(n) {
+        return broadcast_frame(wire, topic, event, &payload).ok();
     }
+    if wire == PLAIN_V2
+        && let Some(frame) = spliced_frame(message, n)
+    {
+        return Some(frame);
+    }
+    shared_conflated_frame(message, number, n, || conflated_frame(wire, topic, event, payload, n).ok())
+        .map(Cow::into_owned)
+}
+
+/// Copies the [`PLAIN_V2`] frame of an update and inserts `n`, which costs less than keeping the result for other sockets. `None` unless the
+/// payload is a short, compact object with members.
+fn spliced_frame(message: &Broadcast, n: u64) -> Option<Bytes> {
+    let Payload::Json(json) = &message.payload else { return None };
+    if n < 2 || json.len() > SPLICED_BYTES / 4 || !json.starts_with(br#"{""#) {
+        return None;
+    }
+    let ([_, 126, _, _, text @ .., b'}', b']'] | [_, 0..126, text @ .., b'}', b']']) =
+        &shared_frame(PLAIN_V2, message)?[..]
+    else {
+        return None;
+    };
+    let mut end = [0; 32];
+    let mut unused = &mut end[..];
+    write!(unused, r#","n":{n}}}]"#).ok()?;
+    let unused = unused.len();
+    let end = &end[..end.len() - unused];
+    let header = Header::new(Opcode::Text, text.len() + end.len());
+    SPLICED.with_borrow_mut(|buffer| {
+        // This reuses the buffer if all its frames have been written.
+        if !buffer.try_reclaim(SPLICED_BYTES) && buffer.capacity() < Header::LEN_MAX + text.len() + end.len() {
+            *buffer = BytesMut::with_capacity(SPLICED_BYTES);
+        }
+        for part in [header.as_ref(), text, end] {
+            buffer.extend_from_slice(part);
+        }
+        Some(buffer.split().freeze())
+    })
 }
 
 const fn frame_slot(format: WireFormat) -> FrameSlot {
@@ -71,7 +122,7 @@ pub(crate) fn shared_frame(wire: Wire, message: &Broadcast) -> Option<&Bytes> {
 mod tests {
     use std::{collections::HashSet, time::Instant};
 
-    use tickwire_pubsub::{Epoch, Payload, Role, Stamp, Topic, unstable::batch_of};
+    use tickwire_pubsub::{Epoch, Role, Stamp, Topic, unstable::batch_of};
 
     use super::*;
 
@@ -82,12 +133,49 @@ mod tests {
         let batch = batch_of(&Topic::new("ticker:Az9._:/^=&-").unwrap(), updates).unwrap();
         let wire = Wire { format: WireFormat::V2, deflate: None };
         for index in 0..300 {
+            let Broadcast { topic, event, payload, .. } = &**batch.broadcast(index);
+            assert_eq!(broadcast_frame(wire, topic, event, payload).unwrap(), batch.frame(index));
             assert_eq!(shared_frame(wire, batch.broadcast(index)).unwrap(), batch.frame(index));
         }
     }
 
-    /// A message is compressed once per window, however many sockets receive it, and not at all for sockets without compression. A merged update
-    /// belongs to one socket.
+    fn update(json: String) -> Broadcast {
+        Broadcast::latest(
+            Topic::new("a").unwrap(),
+            "e".into(),
+            Payload::Json(json.into()),
+            Role::Update,
+            Stamp::default(),
+            Instant::now(),
+        )
+    }
+
+    #[test]
+    fn spliced_frames_equal_those_of_the_serializer() {
+        let usual = (0..300).map(|len| (format!(r#"{{"a":"{}"}}"#, "a".repeat(len)), true));
+        let unusual = ["{}", "{ }", "[{}]", "1", r#" {"a":1}"#, r#"{"a":1} "#].map(|json| (json.to_owned(), false));
+        for (json, is_spliced) in usual.chain(unusual) {
+            let message = update(json);
+            assert_eq!(spliced_frame(&message, 2).is_some(), is_spliced, "{message:?}");
+            let counts = [1, 2, 10, u64::MAX];
+            let expected = counts.map(|n| conflated_frame(PLAIN_V2, "a", "e", &message.payload, n).ok());
+            assert_eq!(counts.map(|n| merged_frame(encoding(PLAIN_V2).number, &message, n)), expected);
+        }
+    }
+
+    #[test]
+    fn update_shares_its_first_sixteen_conflated_frames() {
+        let message = update(r#"{"a":1}"#.to_owned());
+        for n in 2..20 {
+            for wire in WireFormat::ALL.map(|format| Wire { format, deflate: Some(Window::Full) }) {
+                let [first, second] = [n, n].map(|n| merged_frame(encoding(wire).number, &message, n).unwrap());
+                assert_eq!(first, conflated_frame(wire, "a", "e", &message.payload, n).unwrap());
+                assert_eq!(first.as_ptr() == second.as_ptr(), n < 10);
+            }
+        }
+    }
+
+    /// A message is compressed once per window, however many sockets receive it, and not at all for sockets without compression.
     #[test]
     fn frames_are_shared_by_sockets_with_the_same_format_and_window() {
         let windows = [None, Some(Window::Full), Some(Window::Small)];

@@ -17,15 +17,22 @@ pub(crate) struct Capabilities {
     pub(crate) books: bool,
     /// Reads records that change only the status of a symbol.
     pub(crate) notices: bool,
+    /// Reads packed quotes, and merges the missed updates of a join if asked to.
+    pub(crate) compact: bool,
 }
 
 impl Capabilities {
     /// The capabilities of this version.
-    pub(crate) const OWN: Self = Self { baseline: true, batch: true, books: true, notices: true };
+    pub(crate) const OWN: Self = Self { baseline: true, batch: true, books: true, notices: true, compact: true };
 
     pub(crate) fn write(self) -> Vec<String> {
         let baseline = BASELINE.into_iter().filter(|_| self.baseline);
-        let later = [self.batch.then_some("batch"), self.books.then_some("books"), self.notices.then_some("notices")];
+        let later = [
+            self.batch.then_some("batch"),
+            self.books.then_some("books"),
+            self.notices.then_some("notices"),
+            self.compact.then_some("compact"),
+        ];
         baseline.chain(later.into_iter().flatten()).map(str::to_owned).collect()
     }
 
@@ -39,6 +46,7 @@ impl Capabilities {
             batch: has("batch"),
             books: has("books"),
             notices: has("notices"),
+            compact: has("compact"),
         }
     }
 }

@@ -7,6 +7,9 @@ use std::time::Duration;
 
 use tickwire_faults::mutated;
 use tickwire_proto::mesh::v1::Packet;
+use tokio::time::Instant;
+
+use crate::start_wait::TICK;
 
 /// With a longer delay, forwarded quotes and joins time out by default.
 const DELAY_MAX: Duration = Duration::from_secs(2);
@@ -28,6 +31,31 @@ tickwire_faults::mutations! {
     LinkDelayUntold,
 }
 
+/// How far a node has lately been behind its own timers. So much of a delay is due to overload, against which a new link would not help.
+#[derive(Debug)]
+pub(crate) struct Lag {
+    last_tick: Instant,
+    sum: Duration,
+}
+
+impl Lag {
+    /// Beyond this, clients must learn that their prices are not live, whatever the cause.
+    const MAX: Duration = Duration::from_secs(3);
+
+    pub(crate) const fn new(now: Instant) -> Self {
+        Self { last_tick: now, sum: Duration::ZERO }
+    }
+
+    /// Call this every [`TICK`]. The lag fades while the calls are on time.
+    pub(crate) fn tick(&mut self, now: Instant) {
+        *self = Self { last_tick: now, sum: self.at(now).saturating_sub(TICK / 2) };
+    }
+
+    pub(crate) fn at(&self, now: Instant) -> Duration {
+        (self.sum + now.saturating_duration_since(self.last_tick + TICK)).min(Self::MAX)
+    }
+}
+
 /// The delay of one stream. All times are microseconds since the start of the link.
 #[derive(Debug, Default)]
 pub(crate) struct DelayDetector {
@@ -46,13 +74,14 @@ struct LatePeriod {
 
 impl DelayDetector {
     /// A packet has arrived. Returns the delay of its messages.
-    pub(crate) fn heard(&mut self, packet: &Packet, now_us: u64) -> Duration {
+    pub(crate) fn heard(&mut self, packet: &Packet, now_us: u64, own_lag: Duration) -> Duration {
         if packet.sent_us == 0 {
             return Duration::ZERO;
         }
         let transit = self.transit(packet, now_us);
         let delay = transit + Duration::from_millis(packet.waited_ms);
-        if delay > DELAY_MAX && transit >= TRANSIT_MIN {
+        let lag = own_lag.max(Duration::from_millis(packet.lag_ms).min(Lag::MAX));
+        if delay > DELAY_MAX + lag && transit >= TRANSIT_MIN {
             let late =
                 self.late.get_or_insert(LatePeriod { idle: Duration::ZERO, counted_us: now_us, is_waiting: false });
             late.count(now_us);
@@ -119,7 +148,7 @@ mod tests {
             }
             free_ms = now_ms + busy_ms;
             let packet = Packet { sent_us: 60_000_000 + number * 100_000, waited_ms, ..Packet::default() };
-            let delay = detector.heard(&packet, now_ms * 1_000);
+            let delay = detector.heard(&packet, now_ms * 1_000, Duration::ZERO);
             detector.is_too_late(now_ms * 1_000).then_some(delay.as_millis())
         })
     }
@@ -140,12 +169,36 @@ mod tests {
     }
 
     #[test]
+    fn lag_of_either_node_excuses_as_much_delay() {
+        let ends = |lag_ms, own_ms, delay_ms: u64| {
+            let mut detector = DelayDetector::default();
+            let packet = Packet { sent_us: 1, lag_ms, ..Packet::default() };
+            for now_us in [0, delay_ms * 1_000] {
+                detector.heard(&packet, now_us, Duration::from_millis(own_ms));
+            }
+            detector.began_waiting(delay_ms * 1_000);
+            detector.is_too_late((delay_ms + 600) * 1_000)
+        };
+        assert!(!ends(1_500, 0, 3_000) && !ends(0, 1_500, 3_000));
+        assert!(ends(0, 0, 3_000) && ends(1_500, 0, 4_000) && ends(60_000, 0, 6_000));
+    }
+
+    #[test]
+    fn lag_counts_at_once_and_fades() {
+        let start = Instant::now();
+        let mut lag = Lag::new(start);
+        assert_eq!(lag.at(start + TICK * 5), TICK * 4);
+        (5..13).for_each(|ticks| lag.tick(start + TICK * ticks));
+        assert_eq!(lag.at(start + TICK * 13), Duration::ZERO);
+    }
+
+    #[test]
     fn drifting_clock_and_older_peer_have_no_delay() {
         let mut detector = DelayDetector::default();
         for now_us in (1..100).map(|number| number * 5_000_000) {
             let packet = Packet { sent_us: now_us / 10 * 9, pong: now_us - 1_000, ..Packet::default() };
-            assert!(detector.heard(&packet, now_us) <= Duration::from_millis(1));
-            assert_eq!(detector.heard(&Packet::default(), now_us), Duration::ZERO);
+            assert!(detector.heard(&packet, now_us, Duration::ZERO) <= Duration::from_millis(1));
+            assert_eq!(detector.heard(&Packet::default(), now_us, Duration::ZERO), Duration::ZERO);
         }
     }
 }

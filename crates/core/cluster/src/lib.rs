@@ -31,6 +31,7 @@ pub mod metrics;
 mod network;
 mod node;
 mod outbox;
+mod piggyback;
 mod proof;
 mod report;
 mod secrets;

@@ -1,5 +1,7 @@
 //! A link to a peer, from the end of the handshake until it breaks.
 
+mod reader;
+
 use std::{
     sync::{
         Arc,
@@ -10,7 +12,7 @@ use std::{
 
 use ::metrics::counter;
 use bytes::Bytes;
-use futures_util::{FutureExt as _, future::BoxFuture};
+use futures_util::future::BoxFuture;
 use hashbrown::HashMap;
 use parking_lot::Mutex;
 use prost::Message as _;
@@ -19,15 +21,11 @@ use tickwire_proto::mesh::v1::{Notice, Packet, Route, RouteStep, Run, Unserved};
 use tickwire_pubsub::{Lane, NodeId, Part, RequestError, SendError};
 use tokio::{sync::oneshot, task::JoinSet, time::Instant};
 use tokio_util::sync::CancellationToken;
-use tonic::Streaming;
 
 use crate::{
     LinkReport,
-    delay::{DelayDetector, LinkMutation},
-    forwarding,
+    delay::LinkMutation,
     handshake::{AuthenticatedPeer, PeerStream},
-    heartbeat::SilenceDetector,
-    indirect,
     membership::NodeInfo,
     membership_task::Event,
     mesh::TaskContext,
@@ -36,9 +34,6 @@ use crate::{
     sending::{LinkStream, stalled},
     wire,
 };
-
-/// Requests of one peer that are served at the same time.
-const REQUESTS_MAX: usize = 16_384;
 
 /// A link to a peer. Messages of one lane arrive in the order in which they were queued.
 #[derive(Debug)]
@@ -156,7 +151,7 @@ impl Link {
 
     pub(crate) fn send_batch(&self, body: Bytes, updates: usize) -> Result<(), SendError> {
         let message = QueuedMessage::new(wire::part_number(Part::PubSub), Kind::Message, body);
-        self.push(Lane::Publish, QueuedMessage { weight: updates, ..message })
+        self.push(Lane::Publish, QueuedMessage { weight: updates, is_batch: true, ..message })
     }
 
     /// Queues a notice from this node's mesh. If the notice does not fit, the link is broken, because the peer would miss a membership
@@ -193,7 +188,7 @@ impl Link {
             (_, answer) => Kind::Unserved(answer, Unserved::try_from(run.unserved).unwrap_or(Unserved::Unknown)),
         };
         for body in run.messages {
-            let message = QueuedMessage { weight: 1, part: run.part, kind, body, route: Some(Arc::clone(route)) };
+            let message = QueuedMessage { route: Some(Arc::clone(route)), ..QueuedMessage::new(run.part, kind, body) };
             let queued = self.outbox(lane == Lane::Bulk).push_forwarded(lane, message);
             queued.inspect_err(|error| count_full(lane, *error))?;
         }
@@ -336,10 +331,11 @@ pub(crate) async fn run(
     for (stream, is_bulk) in [(urgent, false), (bulk, true)] {
         let PeerStream { incoming, outgoing, connection } = stream;
         connections.push(connection);
-        if !outgoing.continue_with(LinkStream { link: Arc::clone(&link), is_bulk, started }) {
+        let lag = Arc::clone(&context.mesh.lag);
+        if !outgoing.continue_with(LinkStream { link: Arc::clone(&link), is_bulk, started, lag }) {
             tasks.spawn(async { LinkEnd::Peer("the connection is closed".to_owned()) });
         }
-        tasks.spawn(Reader { context: context.clone(), link: Arc::clone(&link), is_bulk }.run(incoming));
+        reader::spawn(context, &link, is_bulk, incoming, &mut tasks);
     }
     let end = tokio::select! {
         biased;
@@ -354,201 +350,6 @@ pub(crate) async fn run(
     // This fails only if the membership task has ended, and then nothing needs to know.
     let _ = context.events.send(Event::LinkDown { link, end: end.clone() }).await;
     end
-}
-
-/// Receives the messages of one stream.
-struct Reader {
-    context: TaskContext,
-    link: Arc<Link>,
-    is_bulk: bool,
-}
-
-impl Reader {
-    async fn run(self, mut incoming: Streaming<Packet>) -> LinkEnd {
-        let mut silence = SilenceDetector::default();
-        let mut delay = DelayDetector::default();
-        let mut began = Instant::now();
-        let mut timer = std::pin::pin!(tokio::time::sleep_until(began + silence.wait()));
-        loop {
-            let due = began + silence.wait();
-            // The timer may fire too early, because it costs less than one that follows each packet.
-            if timer.is_elapsed() || timer.deadline() > due {
-                timer.as_mut().reset(due);
-            }
-            let received = tokio::select! {
-                biased;
-                received = incoming.message() => Some(received),
-                () = &mut timer => None,
-                () = tokio::task::yield_now(), if delay.watches_for_wait() => {
-                    delay.began_waiting(self.link.elapsed_us());
-                    continue;
-                }
-            };
-            match received {
-                None if timer.deadline() < due => continue,
-                None if silence.waited(began.elapsed()) => return LinkEnd::HeartbeatTimeout,
-                None if delay.is_too_late(self.link.elapsed_us()) => return LinkEnd::Late,
-                None => {}
-                Some(Err(status)) => return LinkEnd::Peer(status.message().to_owned()),
-                Some(Ok(None)) => return LinkEnd::Peer("the peer has closed the connection".to_owned()),
-                Some(Ok(Some(packet))) => {
-                    silence.heard(&packet);
-                    if !self.is_bulk && self.is_too_late(&mut delay, &packet) {
-                        return LinkEnd::Late;
-                    }
-                    if let Err(end) = self.receive(packet).await {
-                        return end;
-                    }
-                }
-            }
-            began = Instant::now();
-        }
-    }
-
-    /// Notes the delay of a packet, and returns whether the link must end.
-    fn is_too_late(&self, detector: &mut DelayDetector, packet: &Packet) -> bool {
-        let now_us = self.link.elapsed_us();
-        let delay = detector.heard(packet, now_us);
-        self.link.delay_ms.store(delay.as_millis().try_into().unwrap_or(u64::MAX), Ordering::Relaxed);
-        detector.is_too_late(now_us)
-    }
-
-    async fn receive(&self, packet: Packet) -> Result<(), LinkEnd> {
-        if packet.ping > 0 {
-            self.link.outbox(self.is_bulk).pong(packet.ping);
-        }
-        if packet.pong > 0 && !self.is_bulk {
-            let round_trip = self.link.elapsed_us().saturating_sub(packet.pong).max(1);
-            self.link.round_trip.store(round_trip, Ordering::Relaxed);
-        }
-        for run in packet.runs {
-            let bytes: usize = run.messages.iter().map(Bytes::len).sum();
-            self.link.received.fetch_add(bytes as u64, Ordering::Relaxed);
-            self.receive_run(run).await?;
-        }
-        Ok(())
-    }
-
-    async fn receive_run(&self, mut run: Run) -> Result<(), LinkEnd> {
-        match run.route.take() {
-            None => self.deliver(&self.link, run).await,
-            Some(route) => self.receive_routed(route, run).await,
-        }
-    }
-
-    /// Takes a run of an indirect link, or forwards it if this is the third node.
-    async fn receive_routed(&self, route: Route, mut run: Run) -> Result<(), LinkEnd> {
-        let (Some(origin), Some(target)) = (&route.origin, &route.target) else { return Ok(()) };
-        let mesh = &self.context.mesh;
-        if wire::read_node(target) != mesh.config.node {
-            forwarding::forward(mesh, &self.link, route, run);
-            return Ok(());
-        }
-        let origin = wire::read_node(origin);
-        if route.step() != RouteStep::Unspecified {
-            let hello = run.messages.pop().unwrap_or_default();
-            indirect::handle_step(&self.context, &self.link, &route, &origin, hello);
-            return Ok(());
-        }
-        // Messages of a link that has ended are lost with it.
-        let Some(session) = mesh.sessions.find(&origin, route.session) else { return Ok(()) };
-        let Some(_delivery) = session.begin_delivery().await else { return Ok(()) };
-        let delivered = self.deliver(&session.link, run).await;
-        if let Err(LinkEnd::ProtocolViolation(cause)) = delivered {
-            tracing::error!(peer = %session.link, cause, "indirect link ended: protocol violation by the peer");
-            session.link.cancel.cancel();
-            return Ok(());
-        }
-        delivered
-    }
-
-    /// Passes a run to the part of this node that it is for. `link` is the one of the node that sent it.
-    async fn deliver(&self, link: &Arc<Link>, run: Run) -> Result<(), LinkEnd> {
-        if run.answer > 0 {
-            complete_request(link, run);
-            return Ok(());
-        }
-        if run.part == wire::MESH_PART {
-            return self.receive_notices(link, run).await;
-        }
-        let Some(lane) = wire::lane(run.lane) else {
-            wire::count_skipped("lane", run.messages.len());
-            return Ok(());
-        };
-        let peer = &link.peer.node;
-        match wire::part(run.part) {
-            Some(part) if run.request > 0 => self.serve_request(link, lane, part, run),
-            Some(part) => {
-                let taken = self.context.inbound.messages(peer, lane, part, &run.messages);
-                taken.map_err(|violation| LinkEnd::ProtocolViolation(violation.to_string()))?;
-            }
-            None => {
-                wire::count_skipped("part", run.messages.len());
-                if run.request > 0 {
-                    link.answer(lane, run.part, Kind::Unserved(run.request, Unserved::Unknown), Bytes::new());
-                }
-            }
-        }
-        Ok(())
-    }
-
-    fn serve_request(&self, link: &Arc<Link>, lane: Lane, part: Part, mut run: Run) {
-        let (number, part_number) = (run.request, run.part);
-        if link.active_requests.load(Ordering::Relaxed) >= REQUESTS_MAX as u64 {
-            return link.answer(lane, part_number, Kind::Unserved(number, Unserved::Busy), Bytes::new());
-        }
-        let body = run.messages.pop().unwrap_or_default();
-        let mut answer = self.context.inbound.request(&link.peer.node, lane, part, body);
-        // The market has done its work by now. Its answer needs no task, and shares a packet with the updates of forwarded quotes.
-        if part == Part::Market
-            && let Some(body) = (&mut answer).now_or_never()
-        {
-            return link.answer(lane, part_number, Kind::Answer(number), body);
-        }
-        link.active_requests.fetch_add(1, Ordering::Relaxed);
-        let link = Arc::clone(link);
-        // The request is served to its end even if the link breaks, because it may be half done.
-        self.context.tasks.spawn(self.context.cancel.clone().run_until_cancelled_owned(async move {
-            let served = ServedRequest(link);
-            let body = answer.await;
-            served.0.answer(lane, part_number, Kind::Answer(number), body);
-        }));
-    }
-
-    async fn receive_notices(&self, link: &Link, run: Run) -> Result<(), LinkEnd> {
-        for message in run.messages {
-            let notice = Notice::decode(message).map_err(|error| LinkEnd::ProtocolViolation(error.to_string()))?;
-            let event = Event::Notice { from: link.peer.node.clone(), notice };
-            if self.context.events.send(event).await.is_err() {
-                return Err(LinkEnd::Local);
-            }
-        }
-        if run.request > 0 {
-            link.answer(Lane::Control, wire::MESH_PART, Kind::Answer(run.request), Bytes::new());
-        }
-        Ok(())
-    }
-}
-
-/// Passes an answer to the caller.
-fn complete_request(link: &Link, mut run: Run) {
-    // The caller may have given up.
-    let Some(waiting) = link.requests.lock().remove(&run.answer) else { return };
-    let answer = match run.unserved() {
-        _ if run.unserved == 0 => Ok(run.messages.pop().unwrap_or_default()),
-        Unserved::Busy => Err(RequestError::Full),
-        Unserved::Unspecified | Unserved::Unknown => Err(RequestError::Unreachable),
-    };
-    let _ = waiting.send(answer);
-}
-
-/// Counts as an active request until it is dropped.
-struct ServedRequest(Arc<Link>);
-
-impl Drop for ServedRequest {
-    fn drop(&mut self) {
-        self.0.active_requests.fetch_sub(1, Ordering::Relaxed);
-    }
 }
 
 /// The peer's name and address, for the log.

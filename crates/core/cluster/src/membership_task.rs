@@ -130,6 +130,7 @@ impl MembershipTask {
                 _ = ticks.tick() => self.tick(),
                 _ = pause_checks.tick() => {
                     let now = self.now();
+                    self.context.mesh.lag.lock().tick(now);
                     self.open_indirect_links(now);
                     if let Some(wait) = &mut self.start_wait {
                         wait.tick(now);

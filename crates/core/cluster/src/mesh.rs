@@ -27,6 +27,7 @@ use tokio_util::{sync::CancellationToken, task::TaskTracker};
 use crate::{
     ClusterConfig,
     capabilities::Capabilities,
+    delay::Lag,
     discovery::Discovery,
     forwarding::Forwarding,
     gossip::{Gossip, GossipConfig, GossipMember},
@@ -53,6 +54,7 @@ pub(crate) type Links = HashMap<NodeId, Arc<Link>>;
 #[derive(Debug)]
 pub(crate) struct Mesh {
     pub(crate) started: Instant,
+    pub(crate) lag: Arc<Mutex<Lag>>,
     pub(crate) network: Arc<dyn Network>,
     pub(crate) config: ClusterConfig,
     /// The bound address.
@@ -109,6 +111,7 @@ impl Mesh {
         discovery.add_own(address);
         let mesh = Self {
             started: Instant::now(),
+            lag: Arc::new(Mutex::new(Lag::new(Instant::now()))),
             network,
             proof_keys: ProofKeys::new(&config.secrets),
             config,

@@ -280,6 +280,10 @@ impl Peers for Cluster {
         self.mesh.links.load().get(node).map(|link| link.peer.capabilities.books)
     }
 
+    fn reads_compact_requests(&self, node: &NodeId) -> bool {
+        self.mesh.links.load().get(node).is_some_and(|link| link.peer.capabilities.compact)
+    }
+
     fn reads_notices(&self, node: &NodeId) -> bool {
         self.mesh.links.load().get(node).is_some_and(|link| link.peer.capabilities.notices)
     }

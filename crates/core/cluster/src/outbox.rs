@@ -15,11 +15,14 @@ use tokio::time::Instant;
 
 use crate::wire;
 
-/// The most messages in a packet. A packet never waits for more messages.
+/// The most messages in a packet.
 const PACKET_MESSAGES_MAX: usize = 256;
 
 /// A packet takes no more messages once it has this many bytes. This limits how long an urgent message waits for the packet before it.
 const PACKET_BYTES: usize = 256 << 10;
+
+/// So many held updates are worth a packet of their own.
+const HELD_UPDATES_MAX: usize = 1_024;
 
 /// The most bytes that may wait for one peer in all lanes.
 const BYTES_MAX: usize = 64 << 20;
@@ -49,6 +52,8 @@ struct Queues {
     depths: [usize; Lane::ALL.len()],
     bytes: usize,
     pong: u64,
+    /// Whether batches of updates wait for the next packet instead of causing one.
+    holds_updates: bool,
     stalled_checks: u32,
     is_closed: bool,
 }
@@ -61,13 +66,14 @@ pub(crate) struct QueuedMessage {
     pub(crate) body: Bytes,
     /// A batch counts as one message for each of its updates.
     pub(crate) weight: usize,
+    pub(crate) is_batch: bool,
     /// Only on indirect links.
     pub(crate) route: Option<Arc<Route>>,
 }
 
 impl QueuedMessage {
     pub(crate) const fn new(part: u32, kind: Kind, body: Bytes) -> Self {
-        Self { part, kind, body, weight: 1, route: None }
+        Self { part, kind, body, weight: 1, is_batch: false, route: None }
     }
 }
 
@@ -123,11 +129,20 @@ impl Outbox {
                 return Err(SendError::Full);
             }
             *depth += message.weight;
+            let is_held = message.is_batch && queues.holds_updates && *depth < HELD_UPDATES_MAX;
             queues.lanes[lane as usize].push_back((message, now));
             queues.bytes += length;
+            if is_held {
+                return Ok(());
+            }
         }
         self.connection.wake();
         Ok(())
+    }
+
+    /// While updates are held, they do not wake the connection. It must poll again after it has ended the hold.
+    pub(crate) fn hold_updates(&self, holds_updates: bool) {
+        self.queues.lock().holds_updates = holds_updates;
     }
 
     /// Answers a heartbeat, before all queued messages.

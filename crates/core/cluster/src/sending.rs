@@ -10,6 +10,7 @@ use futures_util::{
     StreamExt as _,
     stream::{self, Stream},
 };
+use parking_lot::Mutex;
 use tickwire_proto::mesh::v1::Packet;
 use tickwire_pubsub::unstable::ticks_every;
 use tokio::{
@@ -18,7 +19,7 @@ use tokio::{
 };
 use tokio_stream::wrappers::ReceiverStream;
 
-use crate::{heartbeat::HeartbeatSchedule, link::Link, outbox::Outbox};
+use crate::{delay::Lag, heartbeat::HeartbeatSchedule, link::Link, outbox::Outbox, piggyback::Piggyback};
 
 /// A peer that has not read anything for so many checks will not catch up.
 const STALLED_CHECKS_MAX: u32 = 5;
@@ -38,6 +39,7 @@ pub(crate) struct LinkStream {
     pub(crate) is_bulk: bool,
     /// The start of this node.
     pub(crate) started: Instant,
+    pub(crate) lag: Arc<Mutex<Lag>>,
 }
 
 impl Outgoing {
@@ -60,27 +62,32 @@ impl Outgoing {
 impl LinkStream {
     /// Queued messages and heartbeats, until the link is closed.
     fn packets(self) -> impl Stream<Item = Packet> {
-        let Self { link, is_bulk, started } = self;
+        let Self { link, is_bulk, started, lag } = self;
+        let lag_ms = move |now| lag.lock().at(now).as_millis().try_into().unwrap_or(u64::MAX);
         let mut heartbeats = match is_bulk {
             true => HeartbeatSchedule::bulk(started, Instant::now()),
             false => HeartbeatSchedule::urgent(started, Instant::now()),
         };
         // The timer may fire too early, because it costs less than one that follows each packet.
         let mut timer = Box::pin(tokio::time::sleep_until(heartbeats.next()));
+        let mut piggyback = Piggyback::new();
         stream::poll_fn(move |context: &mut Context<'_>| {
             while timer.as_mut().poll(context).is_ready() {
                 let heartbeat = heartbeats.heartbeat(Instant::now(), link.elapsed_us());
                 timer.as_mut().reset(heartbeats.next());
                 if let Some(heartbeat) = heartbeat {
                     let waited_ms = link.outbox(is_bulk).waited_ms();
-                    return Poll::Ready(Some(Packet { sent_us: link.elapsed_us(), waited_ms, ..heartbeat }));
+                    let lag_ms = lag_ms(Instant::now());
+                    return Poll::Ready(Some(Packet { sent_us: link.elapsed_us(), waited_ms, lag_ms, ..heartbeat }));
                 }
             }
-            let mut polled = link.outbox(is_bulk).poll_next(context);
+            let mut polled = piggyback.poll_next(link.outbox(is_bulk), context);
             if let Poll::Ready(Some(packet)) = &mut polled {
+                let now = Instant::now();
                 packet.sent_us = link.elapsed_us();
+                packet.lag_ms = lag_ms(now);
                 link.count_sent(packet);
-                heartbeats.sent(Instant::now());
+                heartbeats.sent(now);
                 // The packet may have ended a rest.
                 if is_bulk && timer.deadline() > heartbeats.next() {
                     timer.as_mut().reset(heartbeats.next());

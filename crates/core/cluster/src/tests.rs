@@ -1,6 +1,10 @@
 //! Tests with several nodes on real sockets.
 
-use std::{net::SocketAddr, sync::Arc, time::Duration};
+use std::{
+    net::SocketAddr,
+    sync::{Arc, OnceLock},
+    time::Duration,
+};
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
@@ -34,11 +38,12 @@ enum InboundEvent {
 }
 
 /// Records all calls. A request is answered with its own body, except for "never", which gets no answer. The message "nonsense" is a
-/// protocol violation.
+/// protocol violation. A request that begins with "slow" keeps its thread until `gate` is set.
 #[derive(Default)]
 struct RecordingInbound {
     events: Mutex<Vec<InboundEvent>>,
     changed: Notify,
+    gate: OnceLock<()>,
 }
 
 impl RecordingInbound {
@@ -104,6 +109,9 @@ impl Inbound for RecordingInbound {
     }
 
     fn request(&self, from: &NodeId, lane: Lane, part: Part, request: Bytes) -> BoxFuture<'static, Bytes> {
+        if request.starts_with(b"slow") {
+            tokio::task::block_in_place(|| self.gate.wait());
+        }
         self.note([InboundEvent::Request(from.clone(), lane, part, request.clone())]);
         if request == "never" { Box::pin(std::future::pending()) } else { Box::pin(std::future::ready(request)) }
     }

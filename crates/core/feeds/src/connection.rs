@@ -15,7 +15,10 @@ use futures_util::{
     future::{join_all, try_join_all},
 };
 use parking_lot::Mutex;
-use tickwire_quotes::{Quote, Symbol, unstable::mark_gap};
+use tickwire_quotes::{
+    Quote, Symbol,
+    unstable::{add_delay, mark_gap},
+};
 use tickwire_timing::{Backoff, unstable::ThrottleByCode};
 use tokio::time::Instant;
 use tokio_tungstenite::tungstenite::{self, Message, http::StatusCode};
@@ -455,7 +458,7 @@ impl<S: QuoteSink, P: Protocol> Connection<'_, S, P> {
             let size = offer_size(quotes.as_slice());
             let size = self.gaps.prepare(&mut quotes.as_mut_slice()[..size]);
             let mut offer: Vec<_> = quotes.by_ref().take(size).collect();
-            upkeep::add_wait(&mut offer, now.elapsed());
+            add_delay(&mut offer, now.elapsed());
             let offered = offer.len() as u64;
             let delivered = match self.protocol.books() {
                 Some(books) => self.feed.delivery.deliver_with_books(offer, books).await?,

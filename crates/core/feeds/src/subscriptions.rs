@@ -13,6 +13,7 @@ mod tests;
 use std::collections::HashMap;
 use std::time::Duration;
 
+use tickwire_quotes::unstable::DELAY_MIN;
 use tickwire_quotes::unstable::{book_of, set_recency};
 use tickwire_quotes::{Quote, Symbol};
 use tokio::time::Instant;
@@ -23,9 +24,6 @@ use self::pauses::Retries;
 pub(crate) use self::subscription::{ANSWER_TIMEOUT, Retry, State};
 use self::subscription::{Arrival, DOUBT_MAX};
 use crate::books::FeedBooks;
-
-/// A smaller delay is normal, also because some venues give their times in whole seconds.
-pub(crate) const DELAY_MIN: Duration = Duration::from_secs(1);
 
 /// A kind of data that a feed subscribes to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -9,7 +9,6 @@ use std::time::Duration;
 use futures_util::FutureExt;
 use parking_lot::Mutex;
 use tickwire_timing::Backoff;
-use tokio::sync::watch;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
@@ -154,7 +153,7 @@ const AGE_EVERY: Duration = Duration::from_secs(1);
 /// Reports the state of a running feed.
 #[derive(Debug)]
 pub(super) struct Reporter {
-    status: watch::Sender<FeedStatus>,
+    status: Mutex<FeedStatus>,
     /// When the last valid quote arrived. It is kept across connections and restarts.
     last_quote: Mutex<Instant>,
     pub(super) health: Mutex<FeedHealth>,
@@ -171,7 +170,7 @@ impl Reporter {
             last_error: None,
         };
         let health = Mutex::new(FeedHealth::new(Arc::clone(&status.name)));
-        Self { status: watch::Sender::new(status), last_quote: Mutex::new(Instant::now()), health }
+        Self { status: Mutex::new(status), last_quote: Mutex::new(Instant::now()), health }
     }
 
     /// Records a valid quote of a live feed.
@@ -191,31 +190,30 @@ impl Reporter {
 
     /// Sets the state. `error` is the reason for a bad state.
     pub(super) fn set_state(&self, state: FeedState, error: Option<String>) {
-        self.status.send_modify(|status| {
-            status.state = state;
-            match state {
-                FeedState::Reconnecting => status.reconnects += 1,
-                FeedState::Restarting => status.restarts += 1,
-                _ => {}
-            }
-            status.last_error = error.or(status.last_error.take());
-        });
-        let name = self.name();
+        let mut status = self.status.lock();
+        status.state = state;
+        match state {
+            FeedState::Reconnecting => status.reconnects += 1,
+            FeedState::Restarting => status.restarts += 1,
+            _ => {}
+        }
+        status.last_error = error.or(status.last_error.take());
+        let name = &status.name;
         ::metrics::gauge!(names::UP, "feed" => name.to_string()).set(if state == FeedState::Up { 1.0 } else { 0.0 });
     }
 
     /// Replaces the last error, and keeps the state.
     pub(super) fn set_error(&self, error: Option<String>) {
-        self.status.send_modify(|status| status.last_error = error);
+        self.status.lock().last_error = error;
     }
 
     pub(super) fn status(&self) -> FeedStatus {
-        self.status.borrow().clone()
+        self.status.lock().clone()
     }
 
     /// The name of the feed.
     pub(super) fn name(&self) -> Arc<str> {
-        self.status.borrow().name.clone()
+        self.status.lock().name.clone()
     }
 }
 

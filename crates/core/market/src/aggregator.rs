@@ -30,9 +30,10 @@ use crate::{
     ownership::{Arrivals, Directory, Owner, SymbolReplica, Withheld},
     partitions::is_of_partition,
     publication::Publications,
+    snapshot::Resumption,
     trades::Ledgers,
     update_ring::Ring,
-    value::Value,
+    value::{Value, with_n},
 };
 
 mod attraction;
@@ -250,7 +251,7 @@ impl SymbolState {
     }
 
     /// The updates after `since`, if all of them are still in the ring.
-    fn missed(&self, since: &Since, resume_max: usize) -> Result<Vec<Bytes>, Resume> {
+    fn missed(&self, Resumption { since, merge_missed }: &Resumption, resume_max: usize) -> Result<Vec<Bytes>, Resume> {
         if since.epoch() != self.tag.as_str() {
             return Err(Resume::OtherEpoch);
         }
@@ -259,6 +260,9 @@ impl SymbolState {
             return Err(Resume::TooMany);
         }
         let kept = self.ring.after(since.seq()).ok_or(Resume::RingExceeded)?;
+        if *merge_missed && missed > 0 {
+            return Ok(self.payload().iter().map(|newest| with_n(newest, missed)).collect());
+        }
         Ok(kept.map(|(seq, value)| self.update_json(seq, value)).collect())
     }
 }
@@ -616,7 +620,7 @@ impl Aggregator {
             sides_us: Some(0),
             quote_ts: None,
             status: Status { state: State::Stale, since_us: self.opened.unix_us },
-            arrivals: Arrivals::Unknown,
+            arrivals: Arrivals::default(),
             promised_to: None,
             withheld: None,
             book: None,
@@ -706,11 +710,11 @@ impl Aggregator {
     }
 
     /// The snapshot for a joining client: the newest value and, if possible, all updates that the client missed.
-    pub(crate) fn snapshot(&self, symbol: &Symbol, since: Option<&Since>, now: Moment) -> JoinSnapshot {
-        let Some(state) = self.state(symbol) else { return self.empty_snapshot(since) };
+    pub(crate) fn snapshot(&self, symbol: &Symbol, resumption: Option<&Resumption>, now: Moment) -> JoinSnapshot {
+        let Some(state) = self.state(symbol) else { return self.empty_snapshot(resumption.map(|it| &it.since)) };
         let mut snapshot = state.snapshot(now);
-        if let Some(since) = since {
-            match state.missed(since, self.config.resume_max) {
+        if let Some(resumption) = resumption {
+            match state.missed(resumption, self.config.resume_max) {
                 Ok(missed) => (snapshot.resume, snapshot.missed) = (Resume::Recovered, missed),
                 Err(reason) => snapshot.resume = reason,
             }

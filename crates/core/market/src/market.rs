@@ -14,6 +14,7 @@ mod publisher_clocks;
 mod recency;
 mod remote;
 mod saved;
+mod snapshot_window;
 mod takeover;
 mod trade_overlaps;
 mod trade_readers;
@@ -45,7 +46,8 @@ use self::{
     forward::Forwarding,
     publisher_clocks::PublisherClocks,
     recency::{add_notices, without_notices},
-    remote::SnapshotOutcome,
+    remote::{Asker, SnapshotOutcome},
+    snapshot_window::SnapshotWindows,
     trade_readers::TradeReaders,
 };
 use crate::{
@@ -54,8 +56,9 @@ use crate::{
     aggregator::{Aggregator, SymbolBudget},
     batch::FullReport,
     metrics,
-    ownership::{Directory, Entrance, Owner},
+    ownership::{Directory, Origin, Owner},
     shard::{Outcome, Shard, ShardPublisher, open_epoch},
+    snapshot::Resumption,
 };
 
 /// Up to this many quotes, which take less than a millisecond, workers are woken at the end of a batch. In a larger one they write in the meantime.
@@ -122,6 +125,7 @@ struct Inner {
     ready_wait: ReadyWait,
     publisher_clocks: PublisherClocks,
     removals: Removals,
+    snapshot_windows: SnapshotWindows,
     trade_readers: Arc<TradeReaders>,
     upstream: OnceLock<Arc<dyn Upstream>>,
     ingested: OnceLock<::metrics::Counter>,
@@ -165,6 +169,7 @@ impl Market {
             ready_wait,
             publisher_clocks: PublisherClocks::default(),
             removals: Removals::default(),
+            snapshot_windows: SnapshotWindows::default(),
             trade_readers: Arc::default(),
             upstream: OnceLock::new(),
             ingested: OnceLock::new(),
@@ -208,9 +213,9 @@ impl Market {
         let notices = add_notices(&mut quotes, notices);
         let owner_changes = self.0.forwarding.owner_changes();
         let (quotes, mut asked) = self.hold_back(quotes);
+        let origin = self.origin_of(publisher.as_deref());
         let is_late = || self.0.forwarding.owner_changes() != owner_changes;
-        let Outcome { report: own, remote, ahead, late, receipts, .. } =
-            self.ingest_unless(&quotes, Entrance::Here, &is_late);
+        let Outcome { report: own, remote, ahead, late, receipts, .. } = self.ingest_unless(&quotes, origin, &is_late);
         report.add(own);
         if awaits_bars && !receipts.is_empty() {
             asked.push(self.with_receipts(FullReport::default(), receipts));
@@ -222,7 +227,7 @@ impl Market {
             self.0.publisher_clocks.report(&quotes, &ahead, publisher.as_deref());
         }
         if !remote.is_empty() {
-            asked.extend(self.forward(&quotes, remote, owner_changes));
+            asked.extend(self.forward(&quotes, remote, owner_changes, origin));
         }
         if asked.is_empty() {
             return Answer::Ready(sorted(without_notices(report, notices)).into());
@@ -234,15 +239,15 @@ impl Market {
     }
 
     /// Applies the quotes of symbols that this node owns.
-    fn ingest_local(&self, quotes: &[Indexed], entrance: Entrance) -> Outcome {
-        self.ingest_unless(quotes, entrance, &|| false)
+    fn ingest_local(&self, quotes: &[Indexed], origin: Origin) -> Outcome {
+        self.ingest_unless(quotes, origin, &|| false)
     }
 
     /// The same, except for the shards that are locked only when `is_late` is true.
-    fn ingest_unless(&self, quotes: &[Indexed], entrance: Entrance, is_late: &dyn Fn() -> bool) -> Outcome {
+    fn ingest_unless(&self, quotes: &[Indexed], origin: Origin, is_late: &dyn Fn() -> bool) -> Outcome {
         let shard_batches =
             ShardBatches::new(self.0.shards.len(), quotes.iter().map(|quote| self.shard_of(quote.quote.symbol())));
-        let way = self.0.attraction.way(entrance);
+        let way = self.0.attraction.way(origin);
         let mut outcome = Outcome::default();
         let wakeups = (quotes.len() <= WOKEN_ONCE_MAX).then(HeldWakeups::begin);
         for (shard, positions) in shard_batches.by_shard() {
@@ -268,21 +273,20 @@ impl Market {
         if let Some(upstream) = self.upstream() {
             return upstream.join(JoinRequest { symbol, since, merge_missed });
         }
-        let finish = move |mut snapshot: JoinSnapshot| {
-            if merge_missed {
-                snapshot.merge_missed();
-            }
-            snapshot
-        };
-        if let Ok(snapshot) = self.local_snapshot(&symbol, since.as_ref()) {
-            return Answer::Ready(Ok(finish(snapshot)));
+        let resumption = since.map(|since| Resumption { since, merge_missed });
+        if let Ok(snapshot) = self.local_snapshot(&symbol, resumption.as_ref()) {
+            return Answer::Ready(Ok(snapshot));
         }
         let market = self.clone();
         Answer::Waiting(Box::pin(async move {
-            match market.request_snapshot(&symbol, since, market.0.config.owner_timeout).await {
-                SnapshotOutcome::Snapshot(snapshot) => {
+            match market.request_snapshot(&symbol, resumption, Asker::Client).await {
+                SnapshotOutcome::Snapshot(mut snapshot) => {
                     market.begin_stream(&symbol, &snapshot);
-                    Ok(finish(snapshot))
+                    if merge_missed {
+                        // An owner of version 0.5.0 sends all missed updates.
+                        snapshot.merge_missed();
+                    }
+                    Ok(snapshot)
                 }
                 SnapshotOutcome::UnknownSymbol => Err(JoinRefusal::UnknownSymbol),
                 SnapshotOutcome::Timeout => {
@@ -310,7 +314,7 @@ impl Market {
         }
         let (market, symbol) = (self.clone(), symbol.clone());
         Answer::Waiting(Box::pin(async move {
-            match market.request_snapshot(&symbol, None, market.0.config.owner_timeout).await {
+            match market.request_snapshot(&symbol, None, Asker::Client).await {
                 SnapshotOutcome::Snapshot(snapshot) => snapshot.into_latest(symbol).ok_or(LatestError::UnknownSymbol),
                 SnapshotOutcome::UnknownSymbol => Err(LatestError::UnknownSymbol),
                 SnapshotOutcome::Timeout => Err(LatestError::OwnerUnreachable),

@@ -51,6 +51,9 @@ pub const MESSAGES_UNSENT: &str = "tickwire_market_messages_unsent_total";
 /// Snapshots for joining clients by `resume`, the result of the resume.
 pub const SNAPSHOTS: &str = "tickwire_snapshots_total";
 
+/// Joins and reads that wait for a snapshot from another node.
+const SNAPSHOTS_PENDING: &str = "tickwire_snapshots_pending";
+
 /// Trades, corrections and cancellations that this node accepted as the owner of their symbols.
 pub const TRADES_ACCEPTED: &str = "tickwire_trades_accepted_total";
 /// The size of the remembered trades, and of the trades that are kept for readers.
@@ -92,6 +95,7 @@ pub fn describe() {
     describe_gauge!(RING_BYTES, Unit::Bytes, "Size of the updates kept for resuming clients");
     describe_counter!(SHARD_RESTARTS, Unit::Count, "Shards that crashed and continued in a new epoch");
     describe_counter!(SNAPSHOTS, Unit::Count, "Snapshots for joining clients by the result of the resume");
+    describe_gauge!(SNAPSHOTS_PENDING, Unit::Count, "Joins and reads that wait for a snapshot from another node");
     describe_counter!(HANDOVERS, Unit::Count, "Symbols handed over to another owner, by outcome");
     describe_counter!(TAKEOVERS, Unit::Count, "Symbols taken over because their owner was gone");
     describe_counter!(SHOWN_UNCONFIRMED, Unit::Count, "Symbols shown in a new epoch without the answers of all nodes");
@@ -255,4 +259,8 @@ pub(crate) fn trades_overlapped(is_exact: bool) {
 #[expect(clippy::cast_precision_loss, reason = "a gauge is a float, and exact up to 2^53")]
 pub(crate) fn gauge_value(count: usize) -> f64 {
     count as f64
+}
+
+pub(crate) fn snapshots_pending(requests: usize) {
+    gauge!(SNAPSHOTS_PENDING).set(requests as f64);
 }

@@ -29,7 +29,7 @@ use crate::{
     batch::FullReport,
     clock::clock_lead,
     metrics,
-    ownership::{ClaimMessage, Entrance, Hint, wire::encode_claims},
+    ownership::{ArrivalNotes, ClaimMessage, Hint, Origin, wire::encode_claims},
     panic_message::panic_message,
     publication::{Publications, message},
     tap::BarsTap,
@@ -180,16 +180,8 @@ pub(crate) struct Outcome {
 /// How the quotes of a batch have reached this node, if symbols may move to where their quotes arrive.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Way {
-    pub(crate) entrance: Entrance,
+    pub(crate) origin: Origin,
     pub(crate) stay_time: Duration,
-}
-
-/// The [`Hint`]s of the quotes of a batch.
-#[derive(Debug, Default)]
-pub(crate) struct ArrivalNotes {
-    /// The positions of quotes.
-    pub(crate) repeated: Vec<u32>,
-    pub(crate) switched: usize,
 }
 
 /// Quotes for another node.
@@ -308,9 +300,10 @@ impl Shard {
                     | Applied::Booked(slot)),
                 )) => {
                     report.accepted += 1;
-                    match way.map(|way| aggregator.note_arrival(slot, way.entrance, now, way.stay_time)) {
+                    match way.map(|way| aggregator.note_arrival(slot, way.origin, now, way.stay_time)) {
                         Some(Hint::Repeated) => outcome.arrivals.repeated.push(position),
                         Some(Hint::Switched) => outcome.arrivals.switched += 1,
+                        Some(Hint::Unchanged) => outcome.arrivals.unchanged += 1,
                         Some(Hint::None) | None => {}
                     }
                     if !publisher.taps.is_empty() && !matches!(applied, Applied::Traded(_) | Applied::Booked(_)) {

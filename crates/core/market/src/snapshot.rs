@@ -151,6 +151,14 @@ impl TryFrom<RawSince> for Since {
     }
 }
 
+/// What a returning client asks for.
+#[derive(Debug)]
+pub(crate) struct Resumption {
+    pub(crate) since: Since,
+    /// Whether one update with `n` stands for all missed ones.
+    pub(crate) merge_missed: bool,
+}
+
 /// The result of a resume.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Resume {

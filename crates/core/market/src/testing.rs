@@ -56,13 +56,19 @@ pub fn mesh_messages(bytes: &Bytes) -> Vec<(String, String)> {
 /// The content of a request, and the request encoded again.
 fn show_request(bytes: Bytes, now: Moment) -> Option<(String, Option<Bytes>)> {
     Some(match wire::decode_request(bytes, now).ok()? {
-        Request::Forward { batch, order, room } => {
+        Request::Forward { batch, order, room, home } => {
             // Rejected quotes leave gaps in the indexes, so the indexes are left out.
             let shown = format!("{:?}", batch.quotes().collect::<Vec<_>>());
-            (shown, Some(wire::EncodedForward::new(BatchParts::from(batch).quotes.iter(), now).finish(order, room)))
+            (
+                shown,
+                Some(
+                    wire::EncodedForward::new(BatchParts::from(batch).quotes.iter(), true, now)
+                        .finish(order, room, home),
+                ),
+            )
         }
-        Request::Snapshot { symbol, since } => {
-            (format!("{symbol} {since:?}"), Some(wire::encode_snapshot_request(&symbol, since.as_ref())))
+        Request::Snapshot { symbol, resumption } => {
+            (format!("{symbol} {resumption:?}"), Some(wire::encode_snapshot_request(&symbol, resumption.as_ref())))
         }
         Request::Handover(symbols) => (format!("{symbols:?}"), Some(wire::encode_handover(&symbols, now))),
         Request::Derived(symbols) => (format!("{symbols:?}"), Some(wire::encode_derived(symbols))),

@@ -93,3 +93,31 @@ tickwire_faults::mutations! {
     /// An owner whose clock is behind does not raise the version of a row.
     VersionFromClock,
 }
+
+tickwire_faults::mutations! {
+    /// A deliberate bug in how one node gathers the symbols of a publisher behind a load balancer. The simulator must find each of them.
+    #[non_exhaustive]
+    HomeMutation:
+
+    /// A symbol moves to any node that gets some of its quotes.
+    GatheredByAnyNode,
+    /// The home also takes the symbols of a feed that has the same key and keeps its node.
+    PinnedSymbolsGathered,
+    /// Gathered symbols scatter while the load balancer leaves their home out.
+    SpreadSymbolsExpire,
+    /// The node that has gathered symbols while their home was down keeps them for good.
+    FormerHomeKeepsSymbols,
+    /// A symbol with two publishers moves between their homes again and again.
+    HomesTakeTurns,
+}
+
+tickwire_faults::mutations! {
+    /// A deliberate bug in how a node asks an owner for the snapshots of very many joins. The simulator must find each of them.
+    #[non_exhaustive]
+    StormMutation:
+
+    /// All requests are sent at once.
+    JoinsFillTheLane,
+    /// The time that a request waits behind others counts as silence of the owner.
+    BusyOwnerTakenForDead,
+}

@@ -1,6 +1,6 @@
 //! Requests and responses between the markets of two nodes, as protobuf.
 
-use std::time::Duration;
+use std::{num::NonZeroU64, time::Duration};
 
 use bytes::Bytes;
 use prost::Message as _;
@@ -22,10 +22,11 @@ use crate::{
     },
     clock::event_us,
     ownership::{
-        ForwardOrder, HandoverState,
+        ForwardOrder, HandoverState, forward_wire,
         wire::{handover_from_wire, handover_to_wire},
     },
     recency::wire::{decode_with_recency, encode_recency},
+    snapshot::Resumption,
     trades::{
         TradeQuery,
         wire::{add_terms, queries_from_wire, trade_from_wire},
@@ -37,9 +38,9 @@ use crate::{
 #[derive(Debug)]
 pub(crate) enum Request {
     /// Apply these quotes. The sender believes that this node owns their symbols. It would take `room` of these symbols.
-    Forward { batch: Batch, order: ForwardOrder, room: u32 },
+    Forward { batch: Batch, order: ForwardOrder, room: u32, home: Option<NonZeroU64> },
     /// Return the snapshot for a client that joins on the other node.
-    Snapshot { symbol: Symbol, since: Option<Since> },
+    Snapshot { symbol: Symbol, resumption: Option<Resumption> },
     /// Take over these symbols.
     Handover(Vec<HandoverState>),
     /// Merge the derived state of these symbols.
@@ -65,29 +66,42 @@ pub(crate) struct EncodedForward(Vec<u8>);
 
 impl EncodedForward {
     /// `now` is the time at which the quotes arrived.
-    pub(crate) fn new<'a>(quotes: impl Iterator<Item = &'a Indexed>, now: Moment) -> Self {
-        const ORDER_BYTES_MAX: usize = 32;
-        let quotes = quotes.map(|indexed| quote_to_wire(&indexed.quote, now)).collect();
-        let body = pb::request::Body::Forward(pb::ForwardRequest { quotes, ..pb::ForwardRequest::default() });
+    pub(crate) fn new<'a>(quotes: impl Iterator<Item = &'a Indexed>, may_pack: bool, now: Moment) -> Self {
+        const ORDER_BYTES_MAX: usize = 40;
+        let quotes = quotes.map(|indexed| &indexed.quote);
+        let body = pb::request::Body::Forward(match may_pack {
+            true => forward_wire::encode(quotes, now),
+            false => {
+                pb::ForwardRequest { quotes: quotes.map(|it| quote_to_wire(it, now)).collect(), ..Default::default() }
+            }
+        });
         let mut bytes = Vec::with_capacity(body.encoded_len() + ORDER_BYTES_MAX);
         body.encode(&mut bytes);
         Self(bytes)
     }
 
     /// Protobuf merges two messages in the same field.
-    pub(crate) fn finish(mut self, ForwardOrder { number, first_unanswered }: ForwardOrder, room: u32) -> Bytes {
-        let order = pb::ForwardRequest { quotes: Vec::new(), number, first_unanswered, room };
+    pub(crate) fn finish(
+        mut self,
+        ForwardOrder { number, first_unanswered }: ForwardOrder,
+        room: u32,
+        home: Option<NonZeroU64>,
+    ) -> Bytes {
+        let home = home.map_or(0, NonZeroU64::get);
+        let order = pb::ForwardRequest { number, first_unanswered, room, home, ..Default::default() };
         pb::request::Body::Forward(order).encode(&mut self.0);
         self.0.into()
     }
 }
 
-pub(crate) fn encode_snapshot_request(symbol: &Symbol, since: Option<&Since>) -> Bytes {
+pub(crate) fn encode_snapshot_request(symbol: &Symbol, resumption: Option<&Resumption>) -> Bytes {
+    let since = resumption.map(|resumption| &resumption.since);
     encode_request(pb::request::Body::Snapshot(pb::SnapshotRequest {
         symbol: Bytes::copy_from_slice(symbol.as_str().as_bytes()),
         since_epoch: since.map(|since| since.epoch().to_owned()).unwrap_or_default(),
         since_seq: since.map(Since::seq).unwrap_or_default(),
         has_since: since.is_some(),
+        merge_missed: resumption.is_some_and(|resumption| resumption.merge_missed),
     }))
 }
 
@@ -154,14 +168,17 @@ pub(crate) fn encode_request(body: pb::request::Body) -> Bytes {
 /// `now` is the time of arrival.
 pub(crate) fn decode_request(bytes: Bytes, now: Moment) -> Result<Request, WireError> {
     match pb::Request::decode(bytes)?.body.ok_or(WireError::Field("request.body"))? {
-        pb::request::Body::Forward(pb::ForwardRequest { quotes, number, first_unanswered, room }) => {
+        pb::request::Body::Forward(pb::ForwardRequest { quotes, number, first_unanswered, room, home, packed }) => {
+            let batch = forward_wire::decode(&packed, quotes).ok_or(WireError::Field("forward.packed"))?;
             let order = ForwardOrder { number, first_unanswered };
-            Ok(Request::Forward { batch: quotes.into_iter().map(quote_from_wire).collect(), order, room })
+            Ok(Request::Forward { batch, order, room, home: NonZeroU64::new(home) })
         }
         pb::request::Body::Snapshot(request) => {
             let symbol = symbol_from_wire(&request.symbol).map_err(|_| WireError::Field("symbol"))?;
             let since = request.has_since.then(|| Since::new(&request.since_epoch, request.since_seq)).transpose();
-            Ok(Request::Snapshot { symbol, since: since.map_err(|_| WireError::Field("since_epoch"))? })
+            let since = since.map_err(|_| WireError::Field("since_epoch"))?;
+            let resumption = since.map(|since| Resumption { since, merge_missed: request.merge_missed });
+            Ok(Request::Snapshot { symbol, resumption })
         }
         pb::request::Body::Handover(handover) => {
             let symbols = handover.symbols.into_iter().map(|state| handover_from_wire(state, now));
@@ -424,11 +441,13 @@ mod tests {
         fields.source = Some(Source::Simulated);
         let sent = Indexed { index: 9, quote: Quote::new(fields).unwrap() };
         let order = ForwardOrder { number: 7, first_unanswered: 5 };
-        let encoded = EncodedForward::new([&sent].into_iter(), Moment::now()).finish(order, 3);
-        let Request::Forward { batch, order: decoded, room } = decode_request(encoded, Moment::now()).unwrap() else {
+        let encoded =
+            EncodedForward::new([&sent].into_iter(), false, Moment::now()).finish(order, 3, NonZeroU64::new(4));
+        let Request::Forward { batch, order: decoded, room, home } = decode_request(encoded, Moment::now()).unwrap()
+        else {
             panic!("a forwarded batch");
         };
-        assert_eq!((decoded, room), (order, 3));
+        assert_eq!((decoded, room, home), (order, 3, NonZeroU64::new(4)));
         assert_eq!(format!("{:?}", batch.quotes().next().unwrap()), format!("{:?}", sent.quote));
     }
 

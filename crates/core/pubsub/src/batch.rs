@@ -15,7 +15,7 @@ use std::{
 use bytes::Bytes;
 
 use self::frame::FramePosition;
-use crate::{Broadcast, Payload, Role, Stamp, Topic};
+use crate::{Broadcast, FrameSlot, Payload, Role, Stamp, Topic};
 
 /// The event of all updates in a batch.
 pub(crate) static UPDATE: LazyLock<Arc<str>> = LazyLock::new(|| "update".into());
@@ -95,8 +95,12 @@ impl UpdateBatch {
 
     fn copy(&self, index: usize) -> Broadcast {
         let topic = Topic::new(self.topic(index)).expect("topics of a batch have at most 255 bytes");
-        let payload = Payload::Json(Bytes::copy_from_slice(self.payload(index)));
-        Broadcast::latest(topic, Arc::clone(&UPDATE), payload, Role::Update, self.stamp(index), self.accepted_at)
+        let frame = Bytes::copy_from_slice(self.frame(index));
+        let payload = Payload::Json(frame.slice(self.updates[index].frame.at_start().payload()));
+        let copy =
+            Broadcast::latest(topic, Arc::clone(&UPDATE), payload, Role::Update, self.stamp(index), self.accepted_at);
+        copy.frame(FrameSlot::PhoenixV2.index(), || Some(frame));
+        copy
     }
 }
 

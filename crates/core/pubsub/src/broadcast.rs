@@ -1,6 +1,7 @@
 //! The message that goes to every subscriber of a topic.
 
 use std::{
+    borrow::Cow,
     fmt,
     sync::{Arc, OnceLock},
     time::Instant,
@@ -98,6 +99,19 @@ pub const RARE_FRAME_SLOTS: usize = 8;
 /// An encoding, built on first use. `None` inside if the message cannot be encoded this way.
 type Frame = OnceLock<Option<Bytes>>;
 
+/// The most conflated frames that a message keeps. Searching a longer list would cost more than encoding a frame.
+const CONFLATED_FRAMES_MAX: usize = 16;
+
+/// A list that only grows, so that readers need neither a lock nor a reference count.
+type ConflatedFrames = OnceLock<Box<ConflatedFrame>>;
+
+struct ConflatedFrame {
+    encoding: usize,
+    n: u64,
+    frame: Option<Bytes>,
+    next: ConflatedFrames,
+}
+
 /// Writes one message instead of several updates, for topics in which the newest update does not replace the earlier ones.
 pub trait MergedUpdates: Send + Sync {
     /// The payload that stands for `n` updates, of which the last one has this `seq`. It also contains all later ones.
@@ -133,6 +147,7 @@ pub struct Broadcast {
     frames: [Frame; FRAME_SLOTS],
     /// Allocated on first use, because few broadcasts need one of these encodings.
     rare_frames: OnceLock<Box<[Frame; RARE_FRAME_SLOTS]>>,
+    conflated_frames: ConflatedFrames,
 }
 
 impl Broadcast {
@@ -164,6 +179,7 @@ impl Broadcast {
             trace: None,
             frames,
             rare_frames,
+            conflated_frames: OnceLock::new(),
         }
     }
 
@@ -242,6 +258,28 @@ impl Broadcast {
         let frames = self.rare_frames.get_or_init(Box::default);
         frames[slot].get_or_init(build).as_ref()
     }
+}
+
+/// The frame of an update that stands for `n` updates, built by the first caller that needs it in this encoding. A
+/// [merged payload](Broadcast::merged_payload) changes with later updates, so its frame is never shared.
+pub fn shared_conflated_frame(
+    message: &Broadcast,
+    encoding: usize,
+    n: u64,
+    build: impl Fn() -> Option<Bytes>,
+) -> Option<Cow<'_, Bytes>> {
+    if message.merges.is_none() {
+        let mut list = &message.conflated_frames;
+        for _ in 0..CONFLATED_FRAMES_MAX {
+            let kept =
+                list.get_or_init(|| Box::new(ConflatedFrame { encoding, n, frame: build(), next: OnceLock::new() }));
+            if kept.encoding == encoding && kept.n == n {
+                return kept.frame.as_ref().map(Cow::Borrowed);
+            }
+            list = &kept.next;
+        }
+    }
+    build().map(Cow::Owned)
 }
 
 impl fmt::Debug for Broadcast {

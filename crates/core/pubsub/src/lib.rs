@@ -10,6 +10,7 @@ mod announcements;
 mod backlog;
 mod batch;
 mod broadcast;
+mod cadence;
 mod conflate;
 mod crashes;
 mod dense_map;

@@ -169,6 +169,13 @@ pub trait Peers: Send + Sync + Debug {
         false
     }
 
+    /// Whether a linked node reads packed quotes, and merges the missed updates of a join if asked to.
+    #[doc(hidden)]
+    fn reads_compact_requests(&self, node: &NodeId) -> bool {
+        let _ = node;
+        false
+    }
+
     /// How much longer than usual the messages of a node are on their way now.
     #[doc(hidden)]
     fn delay_from(&self, node: &NodeId) -> Duration {

@@ -531,6 +531,10 @@ impl Peers for Endpoint {
         self.network.upgrade().is_some_and(|network| (network.state.lock().hands_over_sessions)(node))
     }
 
+    fn reads_compact_requests(&self, node: &NodeId) -> bool {
+        self.reads_notices(node)
+    }
+
     fn reads_notices(&self, node: &NodeId) -> bool {
         self.knows_books(node) == Some(true)
     }

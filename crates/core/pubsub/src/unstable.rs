@@ -4,6 +4,8 @@
 pub use crate::fixtures::batch_of;
 pub use crate::{
     batch::UpdateBatch,
+    broadcast::shared_conflated_frame,
+    cadence::{Cadence, TickTime},
     dense_map::{DenseMap, places_of},
     disconnects::{DISCONNECTS_KEPT, DisconnectLog, DisconnectMutation, PastDisconnect, RecentDisconnects},
     peers::BatchPeers,

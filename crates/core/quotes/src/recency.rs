@@ -2,7 +2,13 @@
 
 use std::time::Duration;
 
-use crate::Decimal;
+use crate::{
+    Decimal, Quote,
+    quote::{recency_of, set_recency},
+};
+
+/// A smaller delay is normal, also because some venues give their times in whole seconds.
+pub const DELAY_MIN: Duration = Duration::from_secs(1);
 
 /// How far a record is behind its market when it is published. The default describes a punctual record.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -42,4 +48,14 @@ pub enum Notice {
     },
     /// A book record was malformed. The notice carries an empty book record with its publisher and its number.
     BookRefused,
+}
+
+/// Adds the time that records have spent in a queue or on a link to their delay.
+pub fn add_delay<'a>(records: impl IntoIterator<Item = &'a mut Quote>, waited: Duration) {
+    if waited >= DELAY_MIN {
+        for record in records {
+            let recency = recency_of(record);
+            set_recency(record, Recency { delay: recency.delay + waited, ..recency });
+        }
+    }
 }

@@ -24,7 +24,7 @@ pub use crate::{
         message::{JsonMessage, json_elements, json_text},
     },
     quote::{book_of, book_quote, identified_notice, mark_gap, notice_of, notice_quote, recency_of, set_recency},
-    recency::{Notice, Recency},
+    recency::{DELAY_MIN, Notice, Recency, add_delay},
     reserved_publishers::rename_reserved_publishers,
     table::{
         reader::{FileFacts, FileOptions, TableReader},

@@ -2,7 +2,12 @@
 
 mod engine;
 mod folder;
+mod journal;
 mod read_only;
+mod row;
+#[cfg(test)]
+mod tests;
+mod versions;
 
 use std::{
     any::Any,
@@ -11,7 +16,7 @@ use std::{
     panic::{AssertUnwindSafe, catch_unwind},
     sync::{
         Arc,
-        atomic::{AtomicBool, Ordering},
+        atomic::{AtomicBool, AtomicUsize, Ordering},
     },
     time::SystemTime,
 };
@@ -20,7 +25,7 @@ use futures_util::{FutureExt, StreamExt, future::BoxFuture, stream::BoxStream};
 use parking_lot::{RwLock, RwLockReadGuard};
 
 use self::{
-    engine::{ENGINE_FORMAT, Engine, WRITTEN, newer_engine_format},
+    engine::{ENGINE_FORMAT, Engine, Route, WRITTEN, newer_engine_format},
     folder::{Folder, io_error},
 };
 use crate::{
@@ -51,27 +56,23 @@ impl EmbeddedStore {
         });
         Ok(Self { file: Arc::new(file.await?) })
     }
-
-    /// Runs `job` on a thread that may block.
-    async fn run<T: Send + 'static>(
-        &self,
-        job: impl Fn(&Engine) -> Result<T, redb::Error> + Send + 'static,
-    ) -> Result<T, StoreError> {
-        let file = Arc::clone(&self.file);
-        blocking(move || file.run(job)).await
-    }
 }
 
 impl Store for EmbeddedStore {
     fn scan_range(&self, range: KeyRange) -> BoxStream<'_, Result<Vec<Entry>, StoreError>> {
-        pages::scan(range, |range| self.run(move |engine| engine.page(&range))).boxed()
+        let read = |range| {
+            let file = Arc::clone(&self.file);
+            blocking(move || file.run(|engine| engine.page(&range)))
+        };
+        pages::scan(range, read).boxed()
     }
 
     fn commit(&self, changes: Vec<Change>) -> BoxFuture<'_, Result<Committed, StoreError>> {
         async {
             let batch = Batch::new(changes)?;
             self.file.check_writable()?;
-            self.run(move |engine| engine.commit(&batch)).await
+            let file = Arc::clone(&self.file);
+            blocking(move || file.run(|engine| engine.commit(&batch, file.route()))).await
         }
         .boxed()
     }
@@ -90,6 +91,16 @@ impl Store for EmbeddedStore {
         let file = Arc::clone(&self.file);
         blocking(move || file.compact()).boxed()
     }
+
+    fn use_journal(&self, is_used: bool) -> BoxFuture<'_, Result<(), StoreError>> {
+        self.file.uses_journal.store(is_used, Ordering::Relaxed);
+        let file = Arc::clone(&self.file);
+        blocking(move || if is_used || file.config.is_read_only { Ok(()) } else { file.run(Engine::fold) }).boxed()
+    }
+
+    fn unfolded_bytes(&self) -> usize {
+        self.file.unfolded_bytes.load(Ordering::Relaxed)
+    }
 }
 
 /// The file with its engine. All functions block.
@@ -100,6 +111,9 @@ struct StateFile {
     engine: RwLock<Option<Engine>>,
     /// The file must be verified when it is opened again.
     is_suspect: AtomicBool,
+    uses_journal: AtomicBool,
+    /// As of the last call, so that metrics never wait for the engine.
+    unfolded_bytes: AtomicUsize,
     /// The last field, so that the folder stays locked until the engine has closed the file.
     folder: Folder,
 }
@@ -107,9 +121,20 @@ struct StateFile {
 impl StateFile {
     fn open(folder: Folder, config: EmbeddedConfig) -> Result<Self, StoreError> {
         let is_small = fs::metadata(&folder.file).is_ok_and(|file| file.len() <= VERIFIED_BYTES_MAX);
-        let file = Self { config, engine: RwLock::default(), is_suspect: AtomicBool::new(is_small), folder };
+        let file = Self {
+            config,
+            engine: RwLock::default(),
+            is_suspect: AtomicBool::new(is_small),
+            uses_journal: AtomicBool::new(true),
+            unfolded_bytes: AtomicUsize::new(0),
+            folder,
+        };
         drop(file.engine()?);
         Ok(file)
+    }
+
+    fn route(&self) -> Route {
+        if self.uses_journal.load(Ordering::Relaxed) { Route::Journal } else { Route::Tree }
     }
 
     fn run<T>(&self, job: impl Fn(&Engine) -> Result<T, redb::Error>) -> Result<T, StoreError> {
@@ -117,7 +142,10 @@ impl StateFile {
             let guard = self.engine()?;
             let Some(engine) = &*guard else { continue };
             let failure = match caught(|| job(engine)) {
-                Ok(result) => return Ok(result),
+                Ok(result) => {
+                    self.unfolded_bytes.store(engine.unfolded_bytes(), Ordering::Relaxed);
+                    return Ok(result);
+                }
                 Err(failure) => failure,
             };
             drop(guard);
@@ -132,12 +160,16 @@ impl StateFile {
     }
 
     fn status(&self) -> Result<Status, StoreError> {
-        let ((entries, bytes), versions) = self.run(|engine| Ok((engine.size()?, engine.versions.clone())))?;
+        let (size, versions) = self.run(|engine| {
+            // What matters for a rollback is the format in which this process leaves the file.
+            let versions = if self.config.is_read_only { &engine.versions_at_open } else { &engine.folded_versions };
+            Ok((engine.size(), versions.clone()))
+        })?;
         let files = || Ok((fs::metadata(&self.folder.file)?, self.folder.damaged_files()?));
         let (file, damaged) = files().map_err(|error| io_error(&self.folder.file, &error))?;
         Ok(Status {
-            entries,
-            bytes,
+            entries: size.entries,
+            bytes: size.bytes,
             file_bytes: file.len(),
             format: versions.format,
             oldest_version: versions.oldest_version.into_owned(),
@@ -238,7 +270,7 @@ impl StateFile {
         }
         let engine = caught(|| Engine::open(file, self.config.cache_bytes, is_verified, self.config.is_read_only))
             .map_err(|error| self.explain(error))?;
-        engine.versions.check(&WRITTEN, &path.display().to_string())?;
+        engine.versions_at_open.check(&WRITTEN, &path.display().to_string())?;
         Ok(engine)
     }
 
@@ -258,6 +290,15 @@ impl StateFile {
             }
             redb::Error::Io(error) => io_error(path, &error),
             error => StoreError::Unavailable { place: path.display().to_string(), reason: error.to_string() },
+        }
+    }
+}
+
+impl Drop for StateFile {
+    fn drop(&mut self) {
+        if let Some(engine) = self.engine.get_mut().as_ref().filter(|_| !self.config.is_read_only) {
+            // If this fails, the journal stays in the file, as after a crash.
+            caught(|| engine.fold()).ok();
         }
     }
 }

@@ -53,6 +53,18 @@ pub trait Store: Send + Sync + Debug {
     /// Of several databases, each gets the entries that belong to it. Other processes can read and write in the meantime. Only an entry that they delete
     /// while it is on its way can come back.
     fn compact(&self) -> BoxFuture<'_, Result<(), StoreError>>;
+
+    /// Turns the journal of an embedded store on or off. Turning it off folds it, so that older versions can open the file. Dropping the store does too.
+    #[doc(hidden)]
+    fn use_journal(&self, _is_used: bool) -> BoxFuture<'_, Result<(), StoreError>> {
+        async { Ok(()) }.boxed()
+    }
+
+    /// The memory that the changes in the journal take.
+    #[doc(hidden)]
+    fn unfolded_bytes(&self) -> usize {
+        0
+    }
 }
 
 /// A stored value with its key.

@@ -9,7 +9,13 @@ use tickwire_pubsub::{
 };
 
 use crate::{
-    close::CloseReason, inbox::Arrival, outbox::Message, panics::catch_panic, sockets::Sockets, topics::LocalTopic,
+    close::CloseReason,
+    inbox::Arrival,
+    limited::LimitedJoins,
+    outbox::{BurstId, Message},
+    panics::catch_panic,
+    sockets::Sockets,
+    topics::LocalTopic,
     worker::Worker,
 };
 
@@ -18,12 +24,15 @@ impl Worker {
     /// them together. If the worker is late, only the newest update of each topic is kept; otherwise, every socket would have to merge the
     /// updates itself. Omitted updates still have numbers, so `n` stays correct.
     pub(crate) fn drain_inbox(&mut self) {
-        let Some(waiting_since) = self.shared.inbox.take(&mut self.arrivals) else { return };
+        let waiting_since = self.shared.inbox.take(&mut self.arrivals);
+        if self.arrivals.list.is_empty() {
+            return;
+        }
         let mut arrivals = std::mem::take(&mut self.arrivals);
         let now = Instant::now();
         // A pause for collecting messages does not count as being late.
         let late_after = self.config.conflate_after + self.pacer.last_pause();
-        let late = now.saturating_duration_since(waiting_since) > late_after;
+        let late = waiting_since.is_some_and(|since| now.saturating_duration_since(since) > late_after);
         for arrival in arrivals.list.drain(..) {
             match arrival {
                 Arrival::Batch(batch, part) => self.add_updates(&batch, &arrivals.updates[part], late, now),
@@ -53,7 +62,7 @@ impl Worker {
     /// Reports the messages that belong to a trace, after they were written to the sockets.
     pub(crate) fn report_traced(&mut self) {
         for message in std::mem::take(&mut self.traced) {
-            let sockets = self.topics.get_mut(&message.topic).map_or(0, |topic| topic.subscribers.len());
+            let sockets = self.topics.get_mut(&message.topic).map_or(0, |topic| topic.joins());
             let (Some(tracer), Some(cause)) = (self.shared.pubsub.tracer(), &message.trace) else { return };
             let (cause, topic, accepted_at) = (**cause, message.topic.clone(), message.accepted_at);
             tracer.delivered(TracedDelivery { cause, topic, accepted_at, sockets });
@@ -92,7 +101,9 @@ impl Worker {
     #[cold]
     fn delivery_crashed(&mut self, key: SubscriptionKey, panic: &str) {
         self.crashed("panic while delivering a message; the sockets of its topic are closed", panic);
-        for subscriber in self.topics.by_key(key).into_iter().flat_map(|topic| &topic.subscribers) {
+        let Some(topic) = self.topics.by_key(key) else { return };
+        let limited = topic.limited.iter().flat_map(|limited| limited.subscribers());
+        for subscriber in topic.subscribers.iter().copied().chain(limited) {
             self.sockets.schedule_close(subscriber.socket, CloseReason::InternalError);
         }
     }
@@ -148,7 +159,11 @@ fn add_to_burst(
 fn offer_to_all(sockets: &mut Sockets, topic: &mut LocalTopic, message: &Arc<Broadcast>, number: u64, now: Instant) {
     deliver_burst(sockets, topic, now);
     for subscriber in &topic.subscribers {
-        sockets.offer(*subscriber, message, number, message.accepted_at, now);
+        sockets.offer(*subscriber, message, number, message.accepted_at);
+    }
+    if let Some(limited) = &topic.limited {
+        hold_newest(sockets, limited);
+        limited.subscribers().for_each(|to| sockets.offer(to, message, number, message.accepted_at));
     }
 }
 
@@ -156,6 +171,39 @@ fn offer_to_all(sockets: &mut Sockets, topic: &mut LocalTopic, message: &Arc<Bro
 fn deliver_burst(sockets: &mut Sockets, topic: &mut LocalTopic, now: Instant) {
     let Some(burst) = topic.burst.take() else { return };
     for subscriber in &topic.subscribers {
-        sockets.deliver(*subscriber, burst, now);
+        sockets.deliver(*subscriber, burst);
+    }
+    if topic.limited.is_some() {
+        deliver_to_limited(sockets, topic, burst, now);
+    }
+}
+
+/// Keeps the newest update of a burst for the ticks of the limited joins. Lossless messages do not wait.
+fn deliver_to_limited(sockets: &mut Sockets, topic: &mut LocalTopic, burst: BurstId, now: Instant) {
+    let Some(limited) = &mut topic.limited else { return };
+    for index in sockets.bursts.get(burst).first_for_limited().. {
+        let Some((message, number, accepted_at)) = sockets.bursts.message(burst, index) else { break };
+        if message.class == Class::Lossless {
+            limited.subscribers().for_each(|to| sockets.offer(to, &message, number, accepted_at));
+            continue;
+        }
+        if message.except.is_some() {
+            // The excluded join still needs the update that this one replaces.
+            hold_newest(sockets, limited);
+        }
+        limited.keep(message, number);
+        while let Some(join) = limited.unpark() {
+            sockets.ticks.add(topic.key, join, now);
+        }
+    }
+}
+
+/// Gives each limited join the newest update, so that it can order the next message behind it.
+fn hold_newest(sockets: &mut Sockets, limited: &LimitedJoins) {
+    let Some(newest) = limited.newest() else { return };
+    for to in limited.subscribers() {
+        if let Some(socket) = sockets.get_mut(to.socket) {
+            socket.outbox.hold_newest(to.slot, newest);
+        }
     }
 }

@@ -6,7 +6,7 @@
 //!
 //! A worker is one thread with one `mio` poll. It owns its sockets with their queues, so they need no locks. Each turn handles all pending input
 //! (published messages, commands, readable sockets and timers), which fills the queues. Then each socket with new data is written once. Under
-//! high load, writes are delayed a little to combine messages.
+//! high load, writes are delayed a little to combine messages. Joins with an interval get their updates at the ticks of their socket.
 
 mod adopting;
 mod client;
@@ -20,6 +20,7 @@ mod encoding;
 mod fixtures;
 mod inbox;
 mod lag_histogram;
+mod limited;
 mod link;
 pub mod metrics;
 mod node;
@@ -38,6 +39,7 @@ pub mod survey;
 mod surveying;
 #[cfg(feature = "testing")]
 pub mod testing;
+mod ticks;
 mod timers;
 mod tls;
 mod topics;

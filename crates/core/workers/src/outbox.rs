@@ -11,15 +11,12 @@
 //! have written them when the turn ends. Pending bursts are written before the queue.
 
 mod burst;
+mod held;
 mod join;
 mod rewrite;
 mod write;
 
-use std::{
-    collections::VecDeque,
-    sync::Arc,
-    time::{Duration, Instant},
-};
+use std::{collections::VecDeque, sync::Arc, time::Instant};
 
 use bytes::Bytes;
 use smallvec::SmallVec;
@@ -27,7 +24,7 @@ use tickwire_pubsub::{Broadcast, Class, Cursor, Epoch, OriginId, Role, Stamp};
 
 use self::{
     burst::PendingBursts,
-    join::{BeforeReply, Join, JoinDetails, Numbered, UpdateLimit},
+    join::{BeforeReply, Join, JoinDetails},
     rewrite::{Rewrite, Rewrites},
 };
 pub(crate) use self::{
@@ -93,10 +90,8 @@ enum Entry {
 /// The result of offering a message.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum OfferResult {
-    /// The message was queued, or the join does not need it.
+    /// The message was queued or waits for a tick, or the join does not need it.
     Accepted,
-    /// The message waits for the join's interval. [`Outbox::release_held`] must be called at this time.
-    HeldUntil(Instant),
     /// The queue of messages that must not be lost is full.
     Overflow,
 }
@@ -185,34 +180,36 @@ impl Outbox {
         self.joins[slot] = Some(Join::new(origin));
     }
 
+    /// Whether a join waits for its reply.
+    pub(crate) fn is_pending(&self, slot: u32) -> bool {
+        matches!(self.joins.get(slot as usize), Some(Some(join)) if join.details.before_reply.is_some())
+    }
+
     /// Changes each frame of a join before it is written.
     pub(crate) fn rewrite_frames(&mut self, slot: u32, rewrite: Rewrite) {
         self.rewrites.set(slot, rewrite);
     }
 
     /// Starts to send published messages, after the join's reply has been queued. Messages that were collected in the meantime come first.
-    /// Messages that `floor` covers are omitted.
+    /// Messages that `floor` covers are omitted. A limited join begins at the current version of its topic.
     pub(crate) fn start_join(
         &mut self,
         slot: u32,
         cursor: Cursor,
         floor: Option<Stamp>,
-        min_interval: Option<Duration>,
+        limited_from: Option<u32>,
         now: Instant,
-    ) -> OfferResult {
-        let Some(Some(join)) = self.joins.get_mut(slot as usize) else { return OfferResult::Accepted };
-        let Some(before_reply) = join.details.before_reply.take() else { return OfferResult::Accepted };
+    ) {
+        let Some(Some(join)) = self.joins.get_mut(slot as usize) else { return };
+        let Some(before_reply) = join.details.before_reply.take() else { return };
         join.cursor = cursor;
         join.details.floor = floor;
-        join.details.update_limit = min_interval.map(|min_interval| Box::new(UpdateLimit::new(min_interval, now)));
-        let mut result = OfferResult::Accepted;
+        join.is_limited = limited_from.is_some();
+        join.fetched_version = limited_from.unwrap_or(0);
         let BeforeReply { latest, lossless } = *before_reply;
         for (message, number) in latest.into_iter().flatten().chain(lossless.into_iter().map(|message| (message, 0))) {
-            if let held @ OfferResult::HeldUntil(_) = self.offer(slot, &message, number, now, now) {
-                result = held;
-            }
+            self.offer(slot, &message, number, now);
         }
-        result
     }
 
     /// Removes joins and their messages that may be conflated. Frames that were queued for them stay, and so do changes in front of
@@ -289,10 +286,9 @@ impl Outbox {
         message: &Arc<Broadcast>,
         number: u64,
         oldest_accepted_at: Instant,
-        now: Instant,
     ) -> OfferResult {
         let Some(Some(join)) = self.joins.get_mut(slot as usize) else { return OfferResult::Accepted };
-        if message.except == Some(join.details.origin) || join.details.reply_contains(message) {
+        if !join.details.needs(message) {
             return OfferResult::Accepted;
         }
         if let Some(before_reply) = &mut join.details.before_reply {
@@ -310,39 +306,11 @@ impl Outbox {
                 if role == Role::Update {
                     join.details.oldest_accepted_at.get_or_insert(oldest_accepted_at);
                 }
-                if let Some(limit) = &mut join.details.update_limit
-                    && let Some(held) = limit.hold(role, message, number, now)
-                {
-                    return held;
+                if !(join.is_limited && join.hold(role, message, number)) {
+                    self.queue_latest(slot, role, message, number);
                 }
-                self.queue_latest(slot, role, message, number);
                 OfferResult::Accepted
             }
-        }
-    }
-
-    /// Queues the messages that waited for the join's interval.
-    pub(crate) fn release_held(&mut self, slot: u32, now: Instant) {
-        let Some(Some(join)) = self.joins.get_mut(slot as usize) else { return };
-        let Some(limit) = &mut join.details.update_limit else { return };
-        let (update, status) = limit.release(now);
-        self.queue_released(slot, update, status);
-    }
-
-    /// Queues the held update of a join at once if it [merges](Broadcast::merges) changes, because a reply that follows may refer to them.
-    pub(crate) fn release_changes(&mut self, slot: u32) {
-        let Some(Some(join)) = self.joins.get_mut(slot as usize) else { return };
-        let Some(limit) = &mut join.details.update_limit else { return };
-        let (update, status) = limit.release_changes();
-        self.queue_released(slot, update, status);
-    }
-
-    fn queue_released(&mut self, slot: u32, update: Option<Numbered>, status: Option<Arc<Broadcast>>) {
-        if let Some((message, number)) = update {
-            self.queue_latest(slot, Role::Update, &message, number);
-        }
-        if let Some(message) = status {
-            self.queue_latest(slot, Role::Status, &message, 0);
         }
     }
 

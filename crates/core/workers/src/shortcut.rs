@@ -80,6 +80,7 @@ impl Worker {
         self.write_dirty();
         self.report_traced();
         self.report_counters();
+        self.defer_until_tick();
         (self.timeout(now) == timeout && self.sockets.written.is_empty() && !self.pacer.is_paused(now)).then_some(())
     }
 }

@@ -88,8 +88,25 @@ pub(crate) enum State {
 /// A subscription of a socket.
 pub(crate) struct Subscribed {
     pub(crate) topic: Topic,
-    /// The index among the subscribers of the topic.
-    pub(crate) index: usize,
+    /// The index among the subscribers of the topic, or among its limited joins.
+    index: u32,
+    pub(crate) is_limited: bool,
+}
+
+impl Subscribed {
+    pub(crate) fn new(topic: Topic, index: usize) -> Self {
+        let mut subscribed = Self { topic, index: 0, is_limited: false };
+        subscribed.set_index(index);
+        subscribed
+    }
+
+    pub(crate) fn index(&self) -> usize {
+        self.index as usize
+    }
+
+    pub(crate) fn set_index(&mut self, index: usize) {
+        self.index = u32::try_from(index).expect("a topic has fewer than 2^32 joins");
+    }
 }
 
 impl Socket {

@@ -15,6 +15,7 @@ use crate::{
     outbox::{BurstId, Bursts, OfferResult, Tally},
     panics::catch_panic,
     socket::{Socket, State},
+    ticks::Ticks,
     timers::{Timer, TimerKind, Timers},
     topics::Subscriber,
     traffic::Period,
@@ -28,6 +29,7 @@ pub(crate) const LINGER: Duration = Duration::from_secs(3);
 pub(crate) struct Sockets {
     pub(crate) slab: Slab<Box<Socket>>,
     pub(crate) timers: Timers,
+    pub(crate) ticks: Ticks,
     /// The bursts of this turn.
     pub(crate) bursts: Bursts,
     pub(crate) tally: Tally,
@@ -52,6 +54,7 @@ impl Sockets {
         Self {
             slab: Slab::new(),
             timers: Timers::default(),
+            ticks: Ticks::new(Instant::now()),
             bursts: Bursts::default(),
             tally: Tally::default(),
             period: Period::default(),
@@ -71,7 +74,7 @@ impl Sockets {
 
     /// Queues a burst for a join, to be written in this turn. If that is not possible, offers its messages one by one.
     #[inline]
-    pub(crate) fn deliver(&mut self, to: Subscriber, burst: BurstId, now: Instant) {
+    pub(crate) fn deliver(&mut self, to: Subscriber, burst: BurstId) {
         let Some(socket) = self.slab.get_mut(to.socket) else { return };
         // Custom links need separate messages.
         if !socket.link.is_custom() && socket.outbox.queue_burst(to.slot, burst, &mut self.bursts) {
@@ -83,30 +86,16 @@ impl Sockets {
         }
         let mut index = 0;
         while let Some((message, number, oldest_accepted_at)) = self.bursts.message(burst, index) {
-            self.offer(to, &message, number, oldest_accepted_at, now);
+            self.offer(to, &message, number, oldest_accepted_at);
             index += 1;
         }
     }
 
     /// Offers a message to a join.
-    pub(crate) fn offer(
-        &mut self,
-        to: Subscriber,
-        message: &Arc<Broadcast>,
-        number: u64,
-        oldest_accepted_at: Instant,
-        now: Instant,
-    ) {
+    pub(crate) fn offer(&mut self, to: Subscriber, message: &Arc<Broadcast>, number: u64, oldest_accepted_at: Instant) {
         let Some(socket) = self.slab.get_mut(to.socket) else { return };
-        let outcome = socket.outbox.offer(to.slot, message, number, oldest_accepted_at, now);
-        self.handle_offer_result(to, outcome);
-    }
-
-    /// Handles the result of an offer.
-    pub(crate) fn handle_offer_result(&mut self, to: Subscriber, outcome: OfferResult) {
-        match outcome {
+        match socket.outbox.offer(to.slot, message, number, oldest_accepted_at) {
             OfferResult::Accepted => self.schedule_write(to.socket),
-            OfferResult::HeldUntil(at) => self.set_timer(to.socket, at, TimerKind::HeldUpdate(to.slot)),
             OfferResult::Overflow => self.schedule_close(to.socket, CloseReason::SlowConsumer),
         }
     }

@@ -314,7 +314,7 @@ fn report(topic: &Topic, local: &LocalTopic, now: Instant, period: Period) -> To
     let quiet = local.last_message_at.map(|at| now.saturating_duration_since(at));
     TopicReport {
         topic: topic.clone(),
-        subscribers: local.subscribers.len() as u64,
+        subscribers: local.joins() as u64,
         messages_per_second,
         bytes_per_second,
         quiet,

@@ -44,14 +44,13 @@ impl Turns {
         for (message, number) in updates {
             bursts.extend(burst, message, number);
         }
-        let now = Instant::now();
         for outbox in &mut *outboxes {
             if outbox.queue_burst(0, burst, bursts) {
                 continue;
             }
             let messages = (0..).map_while(|index| bursts.message(burst, index));
             for (message, number, oldest_accepted_at) in messages {
-                outbox.offer(0, &message, number, oldest_accepted_at, now);
+                outbox.offer(0, &message, number, oldest_accepted_at);
             }
         }
         for outbox in outboxes {

@@ -28,8 +28,6 @@ pub(crate) enum TimerKind {
     Lifetime,
     /// Check whether the client has accepted no data for too long.
     WriteTimeout,
-    /// Send the update that was held back for this join's interval.
-    HeldUpdate(u32),
     /// Close this socket, because the node is draining.
     Drain,
     /// Close this socket, so that its client reconnects to another node.

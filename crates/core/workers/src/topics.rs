@@ -1,6 +1,6 @@
 //! The topics that a worker's sockets have joined.
 
-use std::time::Instant;
+use std::{sync::Arc, time::Instant};
 
 use hashbrown::HashMap;
 use slab::Slab;
@@ -10,12 +10,13 @@ use tickwire_pubsub::{
     unstable::{KeyedUpdate, SubscriptionKey, subscribe_with_key},
 };
 
-use crate::{outbox::BurstId, traffic::Traffic};
+use crate::{inbox::Inbox, limited::LimitedJoins, outbox::BurstId, traffic::Traffic};
 
 /// The topics of one worker. Each topic has one subscription to the node's pubsub, shared by all sockets.
 pub(crate) struct Topics {
     pubsub: PubSub,
     sink: SinkId,
+    inbox: Arc<Inbox>,
     slots: HashMap<Topic, usize>,
     topics: Slab<LocalTopic>,
     serials: u32,
@@ -25,7 +26,9 @@ pub(crate) struct LocalTopic {
     pub(crate) name: Topic,
     pub(crate) key: SubscriptionKey,
     pub(crate) track: Track,
+    /// The joins that get each message: those without an interval, and those that wait for their reply.
     pub(crate) subscribers: SmallVec<[Subscriber; 3]>,
+    pub(crate) limited: Option<Box<LimitedJoins>>,
     /// The burst to which new messages are added, until it is delivered.
     pub(crate) burst: Option<BurstId>,
     /// What was published.
@@ -41,9 +44,20 @@ pub(crate) struct Subscriber {
     pub(crate) slot: u32,
 }
 
+impl LocalTopic {
+    /// The number of all joins.
+    pub(crate) fn joins(&self) -> usize {
+        self.subscribers.len() + self.limited.as_ref().map_or(0, |limited| limited.len())
+    }
+
+    pub(crate) fn limited_or_new(&mut self) -> &mut LimitedJoins {
+        self.limited.get_or_insert_with(|| Box::new(LimitedJoins::new()))
+    }
+}
+
 impl Topics {
-    pub(crate) fn new(pubsub: PubSub, sink: SinkId) -> Self {
-        Self { pubsub, sink, slots: HashMap::new(), topics: Slab::new(), serials: 0 }
+    pub(crate) fn new(pubsub: PubSub, sink: SinkId, inbox: Arc<Inbox>) -> Self {
+        Self { pubsub, sink, inbox, slots: HashMap::new(), topics: Slab::new(), serials: 0 }
     }
 
     pub(crate) fn get_mut(&mut self, topic: &Topic) -> Option<&mut LocalTopic> {
@@ -55,13 +69,19 @@ impl Topics {
         self.topics.get_mut(key.slot as usize).filter(|local| local.key == key)
     }
 
+    #[inline]
+    pub(crate) fn limited(&mut self, key: SubscriptionKey) -> Option<&mut LimitedJoins> {
+        self.by_key(key)?.limited.as_deref_mut()
+    }
+
     /// Brings topics into the processor's cache, and counts their joins. In such a short loop, it waits for many at once.
     pub(crate) fn load(&self, updates: &[KeyedUpdate]) -> usize {
-        let load = |LocalTopic { key, track, burst, subscribers, traffic, last_message_at, .. }: &LocalTopic| {
-            let slot = subscribers.last().map(|it| it.slot);
-            std::hint::black_box((*key, track.newest(), *burst, slot, *traffic, *last_message_at));
-            subscribers.len()
-        };
+        let load =
+            |local @ LocalTopic { key, track, burst, subscribers, traffic, last_message_at, .. }: &LocalTopic| {
+                let slot = subscribers.last().map(|it| it.slot);
+                std::hint::black_box((*key, track.newest(), *burst, slot, *traffic, *last_message_at));
+                local.joins()
+            };
         updates.iter().filter_map(|update| self.topics.get(update.key.slot as usize)).map(load).sum()
     }
 
@@ -81,6 +101,7 @@ impl Topics {
                 key,
                 track: Track::default(),
                 subscribers: SmallVec::new(),
+                limited: None,
                 burst: None,
                 traffic: Traffic::default(),
                 last_message_at: None,
@@ -88,6 +109,9 @@ impl Topics {
             })
         });
         let local = &mut self.topics[slot];
+        if local.limited.is_some() && local.subscribers.is_empty() {
+            self.inbox.set_deferrable(local.key, false);
+        }
         local.subscribers.push(subscriber);
         local.subscribers.len() - 1
     }
@@ -106,8 +130,31 @@ impl Topics {
         local.subscribers.swap_remove(index);
         let moved = local.subscribers.get(index).copied();
         if local.subscribers.is_empty() {
-            self.topics.remove(self.slots.remove(topic)?);
+            let key = local.key;
+            self.join_left(key);
         }
         moved
+    }
+
+    /// Removes the limited join at an index.
+    pub(crate) fn unsubscribe_limited(&mut self, topic: &Topic, index: usize) {
+        let Some(LocalTopic { key, limited: Some(limited), .. }) = self.get_mut(topic) else { return };
+        limited.remove(index);
+        let key = *key;
+        self.join_left(key);
+    }
+
+    /// Tells the inbox whether the remaining joins can wait, and removes a topic without joins.
+    fn join_left(&mut self, key: SubscriptionKey) {
+        let local = &mut self.topics[key.slot as usize];
+        if local.limited.is_some() {
+            local.limited.take_if(|limited| limited.len() == 0);
+            let can_wait = local.limited.as_ref().is_some_and(|limited| limited.can_wait());
+            self.inbox.set_deferrable(key, can_wait && local.subscribers.is_empty());
+        }
+        if local.joins() == 0 {
+            self.slots.remove(&local.name);
+            self.topics.remove(key.slot as usize);
+        }
     }
 }

@@ -12,6 +12,7 @@ use tickwire_faults::{Unit, point};
 use crate::{
     close::CloseReason,
     command::Command,
+    limited::DEFERRAL_MAX,
     pacer::WritePass,
     panics::catch_panic,
     protocol::Protocol,
@@ -87,12 +88,14 @@ impl EventLoop {
         self.worker.fire_timers();
         self.close_scheduled();
         self.worker.write_dirty();
+        self.worker.fire_ticks();
         self.report_written();
         self.close_scheduled();
         self.worker.continue_survey();
         self.worker.report_traced();
         point(Unit::Turn, || "end");
         self.worker.report_counters();
+        self.worker.defer_until_tick();
         true
     }
 
@@ -191,7 +194,10 @@ impl Worker {
 
     /// How long the worker may wait for events.
     pub(crate) fn timeout(&self, now: Instant) -> Option<Duration> {
-        let timers = self.sockets.timers.until_next(now);
+        let mut timers = self.sockets.timers.until_next(now);
+        if let Some(tick) = self.sockets.ticks.next_at().map(|at| at.saturating_duration_since(now)) {
+            timers = Some(timers.map_or(tick, |timers| timers.min(tick)));
+        }
         match (self.is_busy(), self.pacer.remaining_pause(now)) {
             (true, _) => Some(Duration::ZERO),
             // Wake-ups are suppressed during a pause.
@@ -225,6 +231,37 @@ impl Worker {
         }
     }
 
+    /// Writes to the sockets whose tick has come, after those whose messages cannot wait. The pacer does not count these writes, because a pause
+    /// would not combine them.
+    fn fire_ticks(&mut self) {
+        if self.sockets.ticks.next_at().is_none() {
+            return;
+        }
+        let began = self.sockets.ticks.time(Instant::now());
+        while let Some(key) = self.sockets.ticks.pop(began) {
+            if let Err(panic) = catch_panic(|| self.tick(key)) {
+                self.connection_crashed(key, &panic);
+            }
+        }
+    }
+
+    fn tick(&mut self, key: usize) {
+        let Some(socket) = self.sockets.slab.get_mut(key) else { return self.sockets.ticks.remove_socket(key) };
+        self.sockets.ticks.collect(key, &mut socket.outbox, &mut self.topics, Instant::now());
+        if !socket.outbox.is_blocked() && !socket.outbox.is_empty() {
+            self.sockets.write(key);
+        }
+        // This checks the backlog of a blocked socket.
+        self.sockets.schedule_write(key);
+    }
+
+    /// Saves the wake-ups for updates that only wait for ticks, if the worker soon wakes up anyway.
+    pub(crate) fn defer_until_tick(&self) {
+        if self.sockets.ticks.next_at().is_some_and(|at| at <= self.now + DEFERRAL_MAX) {
+            self.shared.inbox.defer();
+        }
+    }
+
     fn fire_timers(&mut self) {
         while let Some(timer) = self.sockets.timers.pop(self.now) {
             let alive = self.sockets.get_mut(timer.socket).is_some_and(|socket| socket.id == timer.id);
@@ -240,12 +277,6 @@ impl Worker {
         match kind {
             TimerKind::Lifetime => self.lifetime_timer_fired(key, at),
             TimerKind::WriteTimeout => self.sockets.check_write_timeout(key, now),
-            TimerKind::HeldUpdate(slot) => {
-                if let Some(socket) = self.sockets.get_mut(key) {
-                    socket.outbox.release_held(slot, now);
-                    self.sockets.schedule_write(key);
-                }
-            }
             TimerKind::Drain => self.sockets.schedule_close(key, CloseReason::Shutdown),
             TimerKind::Retire => self.sockets.schedule_close(key, CloseReason::MaxConnectionAge),
             TimerKind::Linger { until } => self.check_linger(key, until),

@@ -11,7 +11,10 @@ use bytes::Bytes;
 use metrics::{Counter, Gauge, counter, gauge};
 use mio::Registry;
 use smallvec::SmallVec;
-use tickwire_pubsub::{Broadcast, OriginId, PubSub, Stamp, Topic, unstable::SubscriptionKey};
+use tickwire_pubsub::{
+    Broadcast, OriginId, PubSub, Stamp, Topic,
+    unstable::{Cadence, SubscriptionKey},
+};
 use tickwire_timing::unstable::{Throttle, ThrottleByCode};
 
 use crate::{
@@ -66,7 +69,7 @@ pub(crate) struct Meters {
 
 impl Worker {
     pub(crate) fn new(registry: Registry, shared: Arc<Shared>, config: Arc<PoolConfig>) -> Self {
-        let topics = Topics::new(shared.pubsub.clone(), shared.sink);
+        let topics = Topics::new(shared.pubsub.clone(), shared.sink, Arc::clone(&shared.inbox));
         let sockets = Sockets::new(config.outbox_bytes_max, config.write_timeout);
         let meters = Meters {
             connections: gauge!(names::CONNECTIONS),
@@ -134,10 +137,14 @@ impl Worker {
     /// Queues a reply on a joined topic. If the topic's updates [merge](tickwire_pubsub::Broadcast::merges) changes, the reply follows all that were
     /// delivered, also one that waits for the join's interval.
     pub fn push_reply(&mut self, key: usize, slot: u32, frame: Bytes) {
-        if let Some(socket) = self.sockets.get_mut(key) {
+        let Some(socket) = self.sockets.get_mut(key) else { return };
+        if let Some(subscribed) = socket.subscribed(slot).filter(|subscribed| subscribed.is_limited) {
+            if let Some(newest) = self.topics.get_mut(&subscribed.topic).and_then(|it| it.limited.as_ref()?.newest()) {
+                socket.outbox.hold_newest(slot, newest);
+            }
             socket.outbox.release_changes(slot);
-            self.sockets.push(key, frame);
         }
+        self.sockets.push(key, frame);
     }
 
     /// Queues data that may overtake other data if the client reads slowly.
@@ -206,7 +213,7 @@ impl Worker {
         let slot_index = slot as usize;
         ensure_slot(&mut socket.subscriptions, slot_index);
         let index = self.topics.subscribe(topic, Subscriber { socket: key, slot });
-        socket.subscriptions[slot_index] = Some(Subscribed { topic: topic.clone(), index });
+        socket.subscriptions[slot_index] = Some(Subscribed::new(topic.clone(), index));
     }
 
     /// Has each shared frame of a subscription changed for this socket before it is written. Call it before [`start`](Self::start).
@@ -220,12 +227,25 @@ impl Worker {
     /// them. With an interval, the client receives at most one update in this time.
     pub fn start(&mut self, key: usize, slot: u32, floor: Option<Stamp>, min_interval: Option<Duration>) {
         let Some(socket) = self.sockets.get_mut(key) else { return };
-        let Some(subscribed) = socket.subscribed(slot) else { return };
+        let Some(Some(subscribed)) = socket.subscriptions.get_mut(slot as usize) else { return };
         let Some(topic) = self.topics.get_mut(&subscribed.topic) else { return };
         let cursor = topic.track.join(floor);
-        let outcome = socket.outbox.start_join(slot, cursor, floor, min_interval, self.now);
+        let Some(interval) = min_interval.filter(|it| !it.is_zero() && socket.outbox.is_pending(slot)) else {
+            socket.outbox.start_join(slot, cursor, floor, None, self.now);
+            return self.sockets.schedule_write(key);
+        };
+        let pending = Subscribed::new(subscribed.topic.clone(), subscribed.index());
+        let limited = topic.limited_or_new();
+        subscribed.set_index(limited.add(Subscriber { socket: key, slot }, Cadence::new(interval, socket.id)));
+        subscribed.is_limited = true;
+        socket.outbox.start_join(slot, cursor, floor, Some(limited.version()), self.now);
+        if socket.outbox.holds_update(slot)
+            && let Some(join) = limited.unpark()
+        {
+            self.sockets.ticks.add(topic.key, join, self.now);
+        }
+        self.remove_subscriber(&pending);
         self.sockets.schedule_write(key);
-        self.sockets.handle_offer_result(Subscriber { socket: key, slot }, outcome);
     }
 
     /// Ends a subscription. Updates that wait are dropped, unless they are changes in front of a reply. Other messages are still written.
@@ -243,14 +263,24 @@ impl Worker {
 
     fn leave_topic(&mut self, key: usize, slot: u32) {
         let Some(socket) = self.sockets.get_mut(key) else { return };
-        let Some(Subscribed { topic, index }) = socket.subscriptions.get_mut(slot as usize).and_then(Option::take)
-        else {
-            return;
-        };
-        if let Some(Subscriber { socket, slot }) = self.topics.unsubscribe(&topic, index)
+        let Some(subscribed) = socket.subscriptions.get_mut(slot as usize).and_then(Option::take) else { return };
+        if !subscribed.is_limited {
+            return self.remove_subscriber(&subscribed);
+        }
+        if socket.is_open() {
+            self.sockets.ticks.remove(Subscriber { socket: key, slot });
+        } else {
+            // All its joins end, and searching for each one would take quadratic time.
+            self.sockets.ticks.remove_socket(key);
+        }
+        self.topics.unsubscribe_limited(&subscribed.topic, subscribed.index());
+    }
+
+    fn remove_subscriber(&mut self, subscribed: &Subscribed) {
+        if let Some(Subscriber { socket, slot }) = self.topics.unsubscribe(&subscribed.topic, subscribed.index())
             && let Some(moved) = self.sockets.get_mut(socket).and_then(|socket| socket.subscribed(slot))
         {
-            moved.index = index;
+            moved.set_index(subscribed.index());
         }
     }
 

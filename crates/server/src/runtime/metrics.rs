@@ -101,6 +101,8 @@ pub(crate) const STORE_CACHE_LAG: &str = "tickwire_store_cache_lag_seconds";
 pub(crate) const STORE_BYTES: &str = "tickwire_store_bytes";
 /// The size from which the store takes only last values.
 pub(crate) const STORE_BYTES_MAX: &str = "tickwire_store_bytes_max";
+/// The memory for changes in the journal of the embedded store.
+pub(crate) const STORE_UNFOLDED: &str = "tickwire_store_unfolded_bytes";
 /// Bars that imports have added or replaced.
 pub(crate) const BARS_IMPORTED: &str = "tickwire_bars_imported_total";
 pub(crate) const IMPORTS_WITHOUT_COPY: &str = "tickwire_bars_imports_without_copy_total";
@@ -165,6 +167,7 @@ pub(crate) fn describe() {
     describe_counter!(IMPORTS_WITHOUT_COPY, Unit::Count, "Imports whose second copy no other node has saved");
     describe_gauge!(STORE_BYTES, Unit::Bytes, "Size of the store");
     describe_gauge!(STORE_BYTES_MAX, Unit::Bytes, "The setting store.bytes");
+    describe_gauge!(STORE_UNFOLDED, Unit::Bytes, "Memory for changes in the journal of the embedded store");
     describe_counter!(
         STORE_DROPPED,
         Unit::Count,

@@ -129,10 +129,11 @@ fn interval_between_updates_is_kept_and_the_latest_is_sent() {
     let mut client = server.v2();
     client.join("ticker:A", r#"{"floor":0,"min_interval_ms":200}"#);
     let started = std::time::Instant::now();
-    for seq in 1..=50 {
+    server.update("ticker:A", 1);
+    assert_eq!(seq_and_n(&client.text()), (1, 1));
+    for seq in 2..=50 {
         server.update("ticker:A", seq);
     }
-    assert_eq!(seq_and_n(&client.text()), (1, 1));
     assert_eq!(seq_and_n(&client.text()), (50, 49));
     assert!(started.elapsed() >= Duration::from_millis(199));
     client.expect_nothing();

@@ -5,6 +5,7 @@
 mod delivery;
 mod faults;
 mod lifecycle;
+mod limited;
 mod model;
 mod polling;
 mod protocol;

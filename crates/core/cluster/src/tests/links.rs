@@ -243,3 +243,23 @@ async fn parts_of_a_node_learn_that_it_was_paused() {
     }
     a.sees(&[&a, &b]).await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+async fn large_batch_delays_only_its_own_lane() {
+    let (a, b) = pair().await;
+    let ask = |lane, body: &Bytes| a.cluster.request(&b.id(), lane, Part::Market, body.clone(), MINUTE);
+    let mut bodies: Vec<Bytes> = vec!["slow".repeat(1_000).into(), "small".into()];
+    let mut answers: Vec<_> = bodies.iter().map(|body| ask(Lane::Ingest, body)).collect();
+    // This lane is less urgent, so its request arrives after the two others.
+    let other = ask(Lane::Publish, &"other".into()).await;
+    bodies.extend((0..200).map(|number| format!("{number:4}").repeat(number % 3 * 300 + 1).into()));
+    answers.extend(bodies[2..].iter().map(|body| ask(Lane::Ingest, body)));
+    b.inbound.gate.set(()).unwrap();
+    assert_eq!(other.unwrap(), "other");
+    assert_eq!(futures_util::future::try_join_all(answers).await.unwrap(), bodies);
+    let of_lane = |event: &InboundEvent| match event {
+        InboundEvent::Request(_, Lane::Ingest, _, body) => Some(body.clone()),
+        _ => None,
+    };
+    assert_eq!(b.inbound.events.lock().iter().filter_map(of_lane).collect::<Vec<_>>(), bodies);
+}

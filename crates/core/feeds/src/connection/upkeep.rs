@@ -2,13 +2,12 @@
 
 use std::time::Duration;
 
-use tickwire_quotes::unstable::{Recency, recency_of, set_recency};
 use tickwire_quotes::{Quote, Symbol};
 use tokio::time::Instant;
 
 use super::{Burst, Connection, Disconnect, Liveness, Protocol, Resubscribed};
 use crate::metrics::{self as names, count_bad_input};
-use crate::subscriptions::{ANSWER_TIMEOUT, Channel, DELAY_MIN, Observation};
+use crate::subscriptions::{ANSWER_TIMEOUT, Channel, Observation};
 use crate::{QuoteSink, unix_us};
 
 const REPORT_EVERY: Duration = Duration::from_secs(1);
@@ -107,13 +106,5 @@ impl<S: QuoteSink, P: Protocol> Connection<'_, S, P> {
     fn report(&mut self, is_idle: bool, now: Instant) {
         self.report_at = now + REPORT_EVERY;
         self.feed.reporter.health.lock().update(self.index, is_idle, self.subscriptions.statuses(now));
-    }
-}
-
-/// Adds the time for which records have waited behind earlier offers to their delay.
-pub(super) fn add_wait(records: &mut [Quote], waited: Duration) {
-    for record in records.iter_mut().filter(|_| waited >= DELAY_MIN) {
-        let recency = recency_of(record);
-        set_recency(record, Recency { delay: recency.delay + waited, ..recency });
     }
 }

@@ -8,7 +8,7 @@ use tickwire_pubsub::{MemberState, NodeId};
 use super::{Aggregator, Slot};
 use crate::{
     Moment, Symbol,
-    ownership::{Entrance, Hint},
+    ownership::{Arrivals, Hint, Origin},
 };
 
 /// The next owner of a symbol.
@@ -21,8 +21,13 @@ pub(super) struct Destination {
 
 impl Aggregator {
     /// Notes where the quote came from that a symbol has just got.
-    pub(crate) fn note_arrival(&mut self, slot: Slot, entrance: Entrance, now: Moment, stay_time: Duration) -> Hint {
-        self.symbols[slot.0 as usize].arrivals.note(entrance, now.instant, stay_time)
+    pub(crate) fn note_arrival(&mut self, slot: Slot, origin: Origin, now: Moment, stay_time: Duration) -> Hint {
+        self.symbols[slot.0 as usize].arrivals.note(origin, now.instant, stay_time)
+    }
+
+    /// Where the quotes of each symbol arrive.
+    pub(crate) fn arrivals(&self) -> impl Iterator<Item = (&Symbol, &Arrivals)> {
+        self.symbols.iter().map(|(_, state)| (&state.symbol, &state.arrivals))
     }
 
     /// Lets a symbol move to the node where its quotes arrive, with the next handovers.

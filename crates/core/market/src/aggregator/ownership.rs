@@ -639,7 +639,7 @@ impl Aggregator {
             accepted: newest.accepted,
             sides_us: (status.state == State::Stale).then_some(status.since_us),
             status,
-            arrivals: if is_attracted { Arrivals::Attracted(now.instant) } else { Arrivals::Unknown },
+            arrivals: if is_attracted { Arrivals::attracted(now.instant) } else { Arrivals::default() },
             promised_to: None,
             withheld: None,
             book: book.and_then(|book| self.resume_book(&book)),

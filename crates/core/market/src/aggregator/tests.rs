@@ -65,7 +65,8 @@ impl Bench {
     /// The result of a resume and the bids of the missed updates.
     fn resume(&self, name: &str, clock: u64, seq: u64) -> (Resume, Vec<String>) {
         let since = Since::new(epoch(clock).tag().as_str(), seq).unwrap();
-        let snapshot = self.aggregator.snapshot(&symbol(name), Some(&since), self.now);
+        let snapshot =
+            self.aggregator.snapshot(&symbol(name), Some(&Resumption { since, merge_missed: false }), self.now);
         (snapshot.resume, snapshot.missed.iter().map(|update| json_field(update, "bid")).collect())
     }
 

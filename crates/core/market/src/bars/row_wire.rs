@@ -20,22 +20,39 @@ use super::{
 use crate::Decimal;
 
 pub(super) fn encode_row<B: SeriesBar>(bars: &RowBars<B>) -> Bytes {
-    encode_newest_row(bars, &[])
+    RowEncoder::default().encode(bars, &[])
 }
 
-/// The row with the newest bars also has the closing auctions.
-pub(super) fn encode_newest_row<B: SeriesBar>(bars: &RowBars<B>, closing: &[ClosingTrade]) -> Bytes {
-    let mut row = pb::StoredBars { closing: closing_to_wire(closing), ..Default::default() };
-    for (interval, bars) in Interval::ALL.into_iter().zip(bars).filter(|(_, bars)| !bars.is_empty()) {
-        let series = encode_series(bars, interval.micros(), Periods::Newest);
-        match interval {
-            Interval::Second => row.seconds = Some(series),
-            Interval::Minute => row.minutes = Some(series),
-            Interval::Day => row.days = Some(series),
-            _ => row.more.push(pb::stored_bars::Interval { seconds: interval.seconds(), bars: Some(series) }),
+/// Encodes rows one after the other. Most rows have only a few bars of each length, so allocating their lists would cost more than filling them.
+#[derive(Debug, Default)]
+pub(super) struct RowEncoder {
+    spare: Vec<pb::stored_bars::Series>,
+    row: pb::StoredBars,
+    bytes: Vec<u8>,
+}
+
+impl RowEncoder {
+    /// Only the row with the newest bars has closing auctions.
+    pub(super) fn encode<B: SeriesBar>(&mut self, bars: &RowBars<B>, closing: &[ClosingTrade]) -> Bytes {
+        let Self { spare, row, bytes } = self;
+        row.closing = closing_to_wire(closing);
+        for (interval, bars) in Interval::ALL.into_iter().zip(bars).filter(|(_, bars)| !bars.is_empty()) {
+            let mut series = spare.pop().unwrap_or_default();
+            fill_series(&mut series, bars, interval.micros(), Periods::Newest);
+            match interval {
+                Interval::Second => row.seconds = Some(series),
+                Interval::Minute => row.minutes = Some(series),
+                Interval::Day => row.days = Some(series),
+                _ => row.more.push(pb::stored_bars::Interval { seconds: interval.seconds(), bars: Some(series) }),
+            }
         }
+        bytes.clear();
+        // Unlike `encode`, this does not measure all lists once more.
+        row.encode_raw(bytes);
+        spare.extend(row.more.drain(..).filter_map(|more| more.bars));
+        spare.extend([&mut row.days, &mut row.minutes, &mut row.seconds].into_iter().filter_map(Option::take));
+        Bytes::copy_from_slice(bytes)
     }
-    row.encode_to_vec().into()
 }
 
 pub(super) fn decode_row<B: SeriesBar>(bytes: Bytes) -> Result<RowBars<B>, WireError> {
@@ -126,23 +143,33 @@ fn prices(bar: &Bar) -> [Decimal; 4] {
 }
 
 pub(super) fn encode_series<B: SeriesBar>(bars: &[B], length: i64, periods: Periods) -> pb::stored_bars::Series {
-    let volumes = (B::PRICE == BarPrice::Trade).then(|| encode_volumes(bars.iter().map(|bar| bar.any()), periods));
-    pb::stored_bars::Series { volumes, ..encode_prices(bars.iter().map(B::bar), length) }
+    let mut series = pb::stored_bars::Series::default();
+    fill_series(&mut series, bars, length, periods);
+    series
 }
 
-fn encode_prices<'a>(bars: impl ExactSizeIterator<Item = &'a Bar> + Clone, length: i64) -> pb::stored_bars::Series {
-    let scale = bars.clone().flat_map(prices).map(Decimal::scale).max().unwrap_or_default();
-    let mut series = pb::stored_bars::Series { scale: scale.into(), ..Default::default() };
-    let (mut digits, mut interval, mut price) = (Vec::with_capacity(4 * bars.len()), 0, 0);
-    for (bar, position) in bars.clone().zip(0..) {
+fn fill_series<B: SeriesBar>(series: &mut pb::stored_bars::Series, bars: &[B], length: i64, periods: Periods) {
+    series.clear();
+    if fill_lists(series, bars, length).is_none() {
+        series.clear();
+        series.bars.extend(bars.iter().map(B::bar).map(bar_to_wire));
+    }
+    series.volumes = (B::PRICE == BarPrice::Trade).then(|| encode_volumes(bars.iter().map(|bar| bar.any()), periods));
+}
+
+/// `None` if a price has too many digits for the lists.
+fn fill_lists<B: SeriesBar>(series: &mut pb::stored_bars::Series, bars: &[B], length: i64) -> Option<()> {
+    let digits = bars.iter().map(|bar| prices(bar.bar()).map(Decimal::scale));
+    let scale = digits.clone().flatten().max().unwrap_or_default();
+    series.scale = scale.into();
+    let mut interval = 0;
+    let mut price = 0;
+    for (bar, position) in bars.iter().map(B::bar).zip(0..) {
         let next = bar.start / length;
         series.starts.push(next - std::mem::replace(&mut interval, next));
         for decimal in prices(bar) {
-            let Some(next) = multiple(decimal, scale) else {
-                return pb::stored_bars::Series { bars: bars.map(bar_to_wire).collect(), ..Default::default() };
-            };
+            let next = multiple(decimal, scale)?;
             series.prices.push(next - std::mem::replace(&mut price, next));
-            digits.push(decimal.scale());
         }
         series.counts.push(bar.count);
         series.revisions.push(bar.revision);
@@ -153,26 +180,19 @@ fn encode_prices<'a>(bars: impl ExactSizeIterator<Item = &'a Bar> + Clone, lengt
     if series.revisions.iter().all(|revision| *revision == 0) {
         series.revisions.clear();
     }
-    match shorter(&digits, scale) {
-        Some(shorter) => series.shorter = shorter.into(),
-        None => series.digits = digits.into(),
+    // Usually, a mid price has at most one digit fewer than the others. Then two bits for each price suffice.
+    if digits.clone().flatten().all(|digits| scale - digits < 4) {
+        series.shorter = digits.map(|bar| bar.iter().rfold(0, |bits, digits| bits << 2 | (scale - digits))).collect();
+    } else {
+        series.digits = digits.flatten().collect();
     }
-    series
-}
-
-/// How many digits fewer than `scale` the prices have, in one byte for each bar. `None` if a price has more than three fewer. Usually, the mid price has
-/// at most one fewer.
-fn shorter(digits: &[u8], scale: u8) -> Option<Vec<u8>> {
-    let bar = |digits: &[u8]| {
-        digits.iter().rev().try_fold(0, |bits, digits| Some(bits << 2 | Some(scale - digits).filter(|it| *it < 4)?))
-    };
-    digits.chunks(4).map(bar).collect()
+    Some(())
 }
 
 /// A price as a multiple of `10^-scale`. `None` if that has too many digits.
 fn multiple(price: Decimal, scale: u8) -> Option<i64> {
-    let factor = 10_u128.checked_pow((scale - price.scale()).into())?;
-    price.mantissa().checked_mul(factor)?.try_into().ok()
+    let factor = 10_i64.checked_pow((scale - price.scale()).into())?;
+    i64::try_from(price.mantissa()).ok()?.checked_mul(factor)
 }
 
 pub(super) fn decode_series<B: SeriesBar>(series: &pb::stored_bars::Series, length: i64) -> Result<Vec<B>, WireError> {
@@ -270,6 +290,12 @@ mod tests {
         row[Interval::QuarterHour.index()] = vec![bar(900_000_000, ["1", "3", "0.50", "2"])];
         let read: RowBars = decode_row(encode_row(&row)).unwrap();
         assert_eq!(format!("{read:?}"), format!("{row:?}"));
+
+        let mut encoder = RowEncoder::default();
+        for _ in Interval::ALL {
+            row.rotate_left(1);
+            assert_eq!(encoder.encode(&row, &[]), encode_row(&row), "nothing remains of the row before");
+        }
     }
 
     #[test]

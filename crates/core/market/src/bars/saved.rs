@@ -3,7 +3,7 @@
 //! Each symbol has a row with its newest bars, which is saved about once a second. These rows lie together in the store, so saving many of them is
 //! cheap. Once a minute, the complete bars are copied to rows that stay, for example one for the minutes of an hour and one for the seconds of a minute.
 
-use std::{collections::BTreeMap, fmt::Debug, ops::Range};
+use std::{collections::BTreeMap, ops::Range};
 
 use bytes::Bytes;
 
@@ -12,7 +12,7 @@ use super::{
     archive::{ARCHIVES, kept_row_keys},
     closing::ClosingTrade,
     compact::CompactBars,
-    row_wire::{decode_closing, decode_row, encode_newest_row, encode_row},
+    row_wire::{RowEncoder, decode_closing, decode_row},
     series::Series,
     symbol::{PerInterval, SymbolBars},
 };
@@ -47,77 +47,49 @@ pub struct SavedBars {
 #[must_use]
 pub fn key_prefixes(symbol: &Symbol) -> [String; 2] {
     // Symbols contain no spaces, but all other characters that are usual in keys.
-    [format!(" {symbol} "), format!("{symbol} ")]
+    [newest_key(symbol), format!("{symbol} ")]
+}
+
+fn newest_key(symbol: &Symbol) -> String {
+    [" ", symbol.as_str(), " "].concat()
 }
 
 /// Bars of each length.
 pub(super) type RowBars<B = Bar> = PerInterval<Vec<B>>;
 
-/// The bars of a row, of either series.
-trait AnyRow: Debug + Send + Sync {
-    fn encode(&self) -> Bytes;
-    fn bars(&self) -> usize;
-}
-
-impl<B: SeriesBar> AnyRow for RowBars<B> {
-    fn encode(&self) -> Bytes {
-        encode_row(self)
-    }
-
-    fn bars(&self) -> usize {
-        self.iter().map(Vec::len).sum()
-    }
-}
-
-#[derive(Debug)]
-struct NewestRow<B> {
-    bars: RowBars<B>,
-    closing: Vec<ClosingTrade>,
-}
-
-impl<B: SeriesBar> AnyRow for NewestRow<B> {
-    fn encode(&self) -> Bytes {
-        encode_newest_row(&self.bars, &self.closing)
-    }
-
-    fn bars(&self) -> usize {
-        self.bars.bars()
-    }
-}
-
-/// Copies of bars that have to be saved. Encoding them takes longer than copying them, and another thread can do it.
+/// Rows of bars that have to be saved. Each is encoded while its bars are in the processor's cache, which costs less than keeping a copy of them.
 #[derive(Debug, Default)]
-pub struct UnsavedBars(Vec<UnsavedRow>);
-
-#[derive(Debug)]
-struct UnsavedRow {
-    key: String,
-    position: (u64, u64),
-    /// `None`: the row has to be removed.
-    bars: Option<Box<dyn AnyRow>>,
+pub struct UnsavedBars {
+    rows: Vec<SavedBars>,
+    /// The work that the rows have taken, in bars.
+    bars: usize,
+    encoder: Box<RowEncoder>,
 }
 
 impl UnsavedBars {
-    /// Encodes the bars.
+    /// Returns the encoded rows.
     #[must_use]
     pub fn encode(self) -> Vec<SavedBars> {
-        let saved =
-            |UnsavedRow { key, position, bars }| SavedBars { key, position, value: bars.map(|bars| bars.encode()) };
-        self.0.into_iter().map(saved).collect()
+        self.rows
+    }
+
+    fn push<B: SeriesBar>(&mut self, key: String, position: (u64, u64), bars: &RowBars<B>, closing: &[ClosingTrade]) {
+        self.bars += bars.iter().map(Vec::len).sum::<usize>().max(ROW_BARS_MIN);
+        self.rows.push(SavedBars { key, position, value: Some(self.encoder.encode(bars, closing)) });
     }
 
     pub(super) fn rows(&self) -> usize {
-        self.0.len()
+        self.rows.len()
     }
 
     pub(super) fn append(&mut self, others: &mut Self) {
-        self.0.append(&mut others.0);
+        self.rows.append(&mut others.rows);
     }
 
     /// Removes the bars of a symbol.
     pub fn forget(&mut self, symbol: &Symbol) {
         let prefixes = key_prefixes(symbol);
-        self.0.retain(|row| !prefixes.iter().any(|prefix| row.key.starts_with(prefix)));
+        self.rows.retain(|row| !prefixes.iter().any(|prefix| row.key.starts_with(prefix)));
     }
 }
 
@@ -230,17 +202,18 @@ impl<B: SeriesBar> SymbolBars<B> {
         self.saving.is_postponed &= !budget.is_left();
         if std::mem::take(&mut self.saving.is_behind) {
             let [key, _] = key_prefixes(symbol);
-            into.0.push(UnsavedRow { key, position: (0, 0), bars: None });
+            into.rows.push(SavedBars { key, position: (0, 0), value: None });
             self.saving.next = now + REMOVAL_US;
             self.saving.is_postponed = false;
             return;
         }
-        let starts = self.series().each_ref().map(|series| series.newest_first().next().map(|bar| bar.start()));
+        let starts = self.series().each_ref().map(Series::newest_known);
         let Some(minute) = starts[Interval::Minute.index()] else { return };
         // The bars before these times are complete.
         let complete = starts.map(|newest| newest.map_or(minute, |newest| newest.min(minute)));
-        let rows = into.0.len();
-        into.0.push(self.newest_row(symbol, &complete, now));
+        let rows = into.rows();
+        let bars_before = into.bars;
+        self.add_newest_row(symbol, &complete, now, into);
         // If the node stops, the newest row has everything else.
         let has_more = self.series().iter().any(|series| !series.overflow.bars().is_empty())
             || self.saving.archived.iter().all(Option::is_none)
@@ -248,12 +221,11 @@ impl<B: SeriesBar> SymbolBars<B> {
         // The newest row still has these bars until it is saved again. So a crash between both loses nothing.
         if budget.archives > 0 && (!is_last || has_more) {
             self.archive(symbol, &complete, into);
-            budget.archives -= usize::from(into.0.len() > rows + 1);
+            budget.archives -= usize::from(into.rows() > rows + 1);
         } else if !is_last {
             self.saving.is_postponed |= self.saving.archived != complete.map(Some);
         }
-        let copied = into.0[rows..].iter().flat_map(|row| &row.bars).map(|row| row.bars().max(ROW_BARS_MIN)).sum();
-        budget.bars = budget.bars.saturating_sub(copied);
+        budget.bars = budget.bars.saturating_sub(into.bars - bars_before);
     }
 
     /// Continues the saving of a former process. Its archived bars need not wait for the store when they leave the memory.
@@ -266,12 +238,12 @@ impl<B: SeriesBar> SymbolBars<B> {
         self.saving = saving;
     }
 
-    /// The bars that are not archived yet, with those that late quotes can still change.
-    fn newest_row(&mut self, symbol: &Symbol, complete: &PerInterval<i64>, now: i64) -> UnsavedRow {
+    /// Adds the bars that are not archived yet, with those that late quotes can still change.
+    fn add_newest_row(&mut self, symbol: &Symbol, complete: &PerInterval<i64>, now: i64, into: &mut UnsavedBars) {
         let archived = self.saving.archived;
         let mut bars = RowBars::<B>::default();
         for (index, series) in self.series().iter().enumerate() {
-            bars[index] = since(series, archived[index].unwrap_or(complete[index]));
+            bars[index] = series.since(archived[index].unwrap_or(complete[index]));
         }
         let is_changed = std::mem::take(&mut self.saving.is_changed);
         self.saving.next = now + SAVE_INTERVAL_US;
@@ -296,9 +268,7 @@ impl<B: SeriesBar> SymbolBars<B> {
         let newest = bars[0].last().map_or(0, |bar| bar.start().unsigned_abs());
         // Every price counts for a day. Days before the last two no longer change.
         let prices: u64 = bars[Interval::Day.index()].iter().rev().take(2).map(|day| day.changes()).sum();
-        let [key, _] = key_prefixes(symbol);
-        let row = NewestRow { bars, closing: self.closing.all().to_vec() };
-        UnsavedRow { key, position: (newest, 8 * prices + complete), bars: Some(Box::new(row)) }
+        into.push(newest_key(symbol), (newest, 8 * prices + complete), &bars, self.closing.all());
     }
 
     /// Adds the rows that stay, as far as they have changed.
@@ -313,9 +283,9 @@ impl<B: SeriesBar> SymbolBars<B> {
             let series = &mut self.series()[index];
             // A late quote can have changed the bar before. The row of that bar needs all of its bars.
             let changed = archived
-                .map(|archived| since(series, archived).first().map_or(archived, |bar| bar.start().min(archived)));
+                .map(|archived| series.since(archived).first().map_or(archived, |bar| bar.start().min(archived)));
             let from = changed.map_or(i64::MIN, |changed| archive.start_of(changed));
-            let memory = since(series, from).into_iter().map(B::any).collect();
+            let memory = series.since(from).into_iter().map(B::any).collect();
             let bars = CompactBars::unite(
                 vec![series.overflow.bars().iter_any().collect(), memory],
                 from..complete[index],
@@ -325,7 +295,7 @@ impl<B: SeriesBar> SymbolBars<B> {
             for bar in bars.iter_as::<B>() {
                 rows.entry(archive.row_of(bar.start())).or_default().push(bar);
             }
-            let unsaved = since(series, complete[index]).first().map_or(complete[index], B::start);
+            let unsaved = series.since(complete[index]).first().map_or(complete[index], B::start);
             returned[index] = archive.start_of(unsaved);
             for (row, complete) in rows {
                 let Some(last) = complete.last() else { continue };
@@ -333,20 +303,11 @@ impl<B: SeriesBar> SymbolBars<B> {
                 let position = (last.start().unsigned_abs(), changes);
                 let mut bars = RowBars::<B>::default();
                 bars[index] = complete;
-                into.0.push(UnsavedRow { key: archive.key(symbol, row), position, bars: Some(Box::new(bars)) });
+                into.push(archive.key(symbol, row), position, &bars, &[]);
             }
         }
         self.saving.returned = returned.iter().any(|until| *until > i64::MIN).then_some(returned);
     }
-}
-
-/// The bars that start at this time or later and the one before them, oldest first.
-fn since<B: SeriesBar>(series: &Series<B>, from: i64) -> Vec<B> {
-    let mut is_last = false;
-    let wanted = |bar: &B| !std::mem::replace(&mut is_last, bar.start() < from);
-    let mut bars: Vec<_> = series.newest_first().take_while(wanted).collect();
-    bars.reverse();
-    bars
 }
 
 /// The result of [`Bars::restore`].
@@ -359,7 +320,7 @@ pub struct RestoredBars {
 }
 
 impl<B: SeriesBar> Bars<B> {
-    /// Copies the bars that should be saved now. Call it five to ten times a second; `now` is the time in microseconds since the Unix epoch. `is_last`
+    /// Returns the bars that should be saved now. Call it five to ten times a second; `now` is the time in microseconds since the Unix epoch. `is_last`
     /// means that the node stops: then the open bars are saved too.
     #[must_use]
     pub fn take_unsaved(&self, now: i64, is_last: bool) -> UnsavedBars {

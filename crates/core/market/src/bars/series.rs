@@ -148,6 +148,26 @@ impl<B: SeriesBar> Series<B> {
         own.map(self.completion()).chain(self.restored.range(0..earlier).rev())
     }
 
+    /// The bars that start at this time or later and the one before them, oldest first.
+    pub(super) fn since(&self, from: i64) -> Vec<B> {
+        let before =
+            self.newest.iter().rposition(|timed| timed.bar.start < from).or(self.older.is_empty().then_some(0));
+        // Each changed symbol asks for this every second, and mostly no packed or restored bar has a part in the answer.
+        let is_whole = |first: &usize| {
+            let oldest = self.newest.get(*first).map(|timed| timed.bar.start);
+            let has_no_past = self.restored.is_empty() && !self.missing_history;
+            has_no_past || (*first > 0 && oldest > Some(self.first))
+        };
+        if let Some(first) = before.filter(is_whole) {
+            return self.newest.range(first..).map(|timed| timed.whole()).collect();
+        }
+        let mut is_last = false;
+        let wanted = |bar: &B| !std::mem::replace(&mut is_last, bar.start() < from);
+        let mut bars: Vec<_> = self.newest_first().take_while(wanted).collect();
+        bars.reverse();
+        bars
+    }
+
     /// Gives a bar of this node its restored part and its gap.
     fn completion(&self) -> impl Fn(B) -> B {
         let oldest = self.oldest_start().unwrap_or(i64::MAX);

@@ -1,7 +1,9 @@
-//! Moves symbols to the node where their quotes arrive. Their quotes then need no forwarding, and a batch reaches each node in one piece.
+//! Moves symbols to the node where their quotes arrive, or to the home of a publisher behind a load balancer. A batch then has one owner, and reaches
+//! each node in one piece.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
+    num::NonZeroU64,
     sync::{
         OnceLock,
         atomic::{AtomicU64, Ordering},
@@ -17,13 +19,15 @@ use tickwire_quotes::internal::Indexed;
 use super::Market;
 use crate::{
     AttractionConfig, Symbol,
-    ownership::{Entrance, QuoteRate, Steadiness, wire::encode_moving},
-    shard::{ArrivalNotes, Way},
-    unstable::OwnerMutation,
+    ownership::{ArrivalNotes, Entrance, Origin, Pattern, QuoteRate, Steadiness, wire::encode_moving},
+    shard::Way,
+    unstable::{HomeMutation, OwnerMutation},
 };
 
-/// The most symbols that begin to move to one node at once.
-const MOVING_MAX: usize = 1_000;
+/// The most symbols that begin to move to one node at once. Their quotes wait during the move.
+const MOVING_MAX: usize = 400;
+
+const LINK_DELAY_MAX: Duration = Duration::from_millis(250);
 
 /// How long after its announcement a move counts as done or failed.
 const MOVE_TIME: Duration = Duration::from_secs(1);
@@ -50,6 +54,8 @@ struct Sender {
     chosen: BTreeSet<Symbol>,
     /// How many symbols are on their way to this node. The room that it reports does not count them yet.
     moving: usize,
+    /// When all symbols are searched again for those that belong to this node.
+    next_search: Option<Instant>,
     /// Whether the log says that symbols move to this node.
     is_logged: bool,
 }
@@ -63,9 +69,9 @@ impl Attraction {
         self.offered.fetch_add(quotes as u64, Ordering::Relaxed);
     }
 
-    /// The way of quotes with this entrance, for the shards. `None` if symbols never move.
-    pub(super) fn way(&self, entrance: Entrance) -> Option<Way> {
-        self.config.get().map(|config| Way { entrance, stay_time: config.stay_time })
+    /// The way of quotes with this origin, for the shards. `None` if symbols never move.
+    pub(super) fn way(&self, origin: Origin) -> Option<Way> {
+        self.config.get().map(|config| Way { origin, stay_time: config.stay_time })
     }
 
     pub(super) fn move_failed(&self, to: &NodeId, now: Instant) {
@@ -93,6 +99,14 @@ impl Market {
         }
     }
 
+    /// The origin of a request that arrives at this node. All publishers without a name share one home.
+    pub(super) fn origin_of(&self, publisher: Option<&str>) -> Origin {
+        let home = self.0.attraction.config.get().and_then(|_| {
+            NonZeroU64::new(self.0.members.view().preferred_owner(publisher.unwrap_or_default())?.fingerprint())
+        });
+        Origin { entrance: Entrance::Here, home }
+    }
+
     /// How many symbols this node takes from an owner to which it forwards quotes.
     pub(super) fn room(&self, now: Instant) -> u32 {
         let Attraction { config, offered, rate, .. } = &self.0.attraction;
@@ -106,35 +120,70 @@ impl Market {
         let is_settled = || {
             view.members().iter().all(|member| {
                 member.state == MemberState::Ready
-                    && (member.node == *view.local() || self.0.publisher.peers.attracts_symbols(&member.node))
+                    && (member.node == *view.local()
+                        || (self.0.publisher.peers.attracts_symbols(&member.node) && !self.is_congested(&member.node)))
             })
         };
         if room > 0 && is_settled() { room } else { 0 }
     }
 
-    /// Chooses the symbols of forwarded quotes that should move to their sender, which has `room` for them.
-    pub(super) fn choose_moves(&self, from: &NodeId, room: u32, quotes: &[Indexed], notes: &ArrivalNotes) {
+    /// Handovers add work, and one that times out costs an epoch. So they wait while a link is far behind.
+    fn is_congested(&self, peer: &NodeId) -> bool {
+        self.0.publisher.peers.delay_from(peer) >= LINK_DELAY_MAX
+    }
+
+    /// Chooses the symbols that should move to the sender of forwarded quotes, which has `room` for them.
+    pub(super) fn choose_moves(
+        &self,
+        from: &NodeId,
+        room: u32,
+        origin: Origin,
+        quotes: &[Indexed],
+        notes: &ArrivalNotes,
+    ) {
         let Some(config) = self.0.attraction.config.get() else { return };
         let mut senders = self.0.attraction.senders.lock();
-        if room == 0 || self.0.attraction.failed.lock().contains_key(from) {
+        if room == 0 || self.is_congested(from) || self.0.attraction.failed.lock().contains_key(from) {
             senders.remove(from);
             return;
         }
         let sender = senders.entry(from.clone()).or_default();
         let now = self.0.publisher.clock.now().instant;
-        if sender.steadiness.note(quotes.len(), notes.switched, now) < config.steady_time {
+        let Some(pattern) = sender.steadiness.note(notes, now, config.steady_time) else {
             return sender.chosen.clear();
+        };
+        // Bars are the larger part of a move, and must not pile up.
+        if self.0.peer_state.derived_transfer.backlog() >= MOVING_MAX {
+            return;
         }
         let was_empty = sender.chosen.is_empty();
         let moving = if mutated(OwnerMutation::MovingSymbolsUncounted) { 0 } else { sender.moving };
         let room = (room as usize).saturating_sub(moving);
         let free = MOVING_MAX.min(room).saturating_sub(sender.chosen.len());
-        let repeated = notes.repeated.iter().take(free);
-        sender.chosen.extend(repeated.map(|&position| quotes[position as usize].quote.symbol().clone()));
+        let peer = from.fingerprint();
+        let suggests_more = match pattern {
+            Pattern::Steady => !notes.repeated.is_empty(),
+            Pattern::Spread => origin.home == NonZeroU64::new(peer) || mutated(HomeMutation::GatheredByAnyNode),
+        };
+        let may_search = suggests_more && was_empty && sender.moving == 0;
+        // Quiet symbols must not wait for their next quote, because a batch with one symbol of another owner costs nearly twice as much.
+        if may_search && *sender.next_search.get_or_insert(now + config.steady_time) <= now {
+            for shard in &self.0.shards {
+                let shard = shard.lock();
+                let found = shard.arrivals().filter(|(_, it)| it.belongs_to(peer, pattern, now, config.stay_time));
+                sender.chosen.extend(found.take(free - sender.chosen.len()).map(|(symbol, _)| symbol.clone()));
+            }
+            if sender.chosen.len() < free {
+                sender.next_search = Some(now + config.steady_time);
+            }
+        } else if pattern == Pattern::Steady {
+            let repeated = notes.repeated.iter().take(free);
+            sender.chosen.extend(repeated.map(|&position| quotes[position as usize].quote.symbol().clone()));
+        }
         if was_empty && !sender.chosen.is_empty() {
             self.0.peer_state.handover_due.notify_one();
             if !std::mem::replace(&mut sender.is_logged, true) {
-                tracing::info!(to = %from, "symbols move to the node where their quotes arrive");
+                tracing::info!(to = %from, ?pattern, "symbols move to the node where their quotes arrive");
             }
         }
     }

@@ -17,7 +17,10 @@ use tickwire_pubsub::{
     Epoch, Lane, MemberState, NodeId, Part, RequestError, Role, SendError, Stamp, Topic, View,
     metrics::skipped_message, unstable::reads_packed_replicas, wire::WireError,
 };
-use tickwire_quotes::{internal::BatchParts, unstable::insert_notices};
+use tickwire_quotes::{
+    internal::BatchParts,
+    unstable::{add_delay, insert_notices},
+};
 use tokio::sync::Notify;
 
 use super::{Market, derived::DerivedTransfer, listing::MovedSymbols};
@@ -29,7 +32,8 @@ use crate::{
     books::wire::encode_answers,
     metrics,
     ownership::{
-        ClaimMessage, ClaimOutcome, Entrance, ForwardOrder, HandoverState, Owner, Refusals, SymbolReplica, packed_wire,
+        ClaimMessage, ClaimOutcome, Entrance, ForwardOrder, HandoverState, Origin, Owner, Refusals, SymbolReplica,
+        packed_wire,
         wire::{Message, decode_message, encode_claims, encode_replicas},
     },
     publication::Publications,
@@ -588,17 +592,18 @@ impl Market {
     /// calls. The future only carries the response. A malformed request gets an empty response.
     pub fn handle_request(&self, from: &NodeId, request: Bytes) -> BoxFuture<'static, Bytes> {
         let answer = match wire::decode_request(request, self.0.publisher.clock.now()) {
-            Ok(Request::Forward { batch, order, room }) => {
-                let (report, receipts) = self.ingest_forwarded(from, batch, order, room);
+            Ok(Request::Forward { batch, order, room, home }) => {
+                let origin = Origin { entrance: Entrance::Peer(from.fingerprint()), home };
+                let (report, receipts) = self.ingest_forwarded(from, batch, order, room, origin);
                 if !receipts.is_empty() {
                     let report = self.with_receipts(report, receipts);
                     return Box::pin(async move { wire::encode_report(&report.await) });
                 }
                 wire::encode_report(&report)
             }
-            Ok(Request::Snapshot { symbol, since }) => {
+            Ok(Request::Snapshot { symbol, resumption }) => {
                 if self.0.config.symbols.take(&symbol) {
-                    match self.local_snapshot(&symbol, since.as_ref()) {
+                    match self.local_snapshot(&symbol, resumption.as_ref()) {
                         Ok(snapshot) => {
                             self.0.publisher.pubsub.confirmed(from, &symbol.ticker_topic());
                             wire::encode_snapshot(Some(snapshot))
@@ -637,10 +642,11 @@ impl Market {
         batch: Batch,
         order: ForwardOrder,
         room: u32,
+        origin: Origin,
     ) -> (FullReport, Vec<Receipt>) {
         let BatchParts { mut quotes, rejected, notices, .. } = batch.into();
         insert_notices(&mut quotes, notices);
-        self.add_link_delay(from, &mut quotes);
+        add_delay(quotes.iter_mut().map(|it| &mut it.quote), self.0.publisher.peers.delay_from(from));
         let mut report = FullReport { rejected, ..FullReport::default() };
         if self.0.publisher.pubsub.admit().is_err() || self.0.peer_state.is_resyncing() {
             quotes.iter().for_each(|quote| report.reject(quote.index, Rejection::Busy));
@@ -658,9 +664,8 @@ impl Market {
             early.extend(quotes.extract_if(.., |quote| !is_owned(quote.quote.symbol())));
         }
         early.iter().for_each(|quote| report.reject(quote.index, Rejection::NotOwner));
-        let Outcome { report: own, remote, arrivals, receipts, .. } =
-            self.ingest_local(&quotes, Entrance::Peer(from.fingerprint()));
-        self.choose_moves(from, room, &quotes, &arrivals);
+        let Outcome { report: own, remote, arrivals, receipts, .. } = self.ingest_local(&quotes, origin);
+        self.choose_moves(from, room, origin, &quotes, &arrivals);
         report.add(own);
         let misrouted = remote.into_values().flat_map(|to_owner| to_owner.positions);
         let misrouted: Vec<_> = misrouted.map(|position| &quotes[position as usize]).collect();

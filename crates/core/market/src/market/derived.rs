@@ -65,6 +65,11 @@ impl DerivedTransfer {
         self.state.lock().offered.extend(symbols);
     }
 
+    /// The number of symbols whose state waits for the next round.
+    pub(super) fn backlog(&self) -> usize {
+        self.state.lock().due.len()
+    }
+
     pub(super) fn is_idle(&self) -> bool {
         let state = self.state.lock();
         state.offered.is_empty() && !state.is_sending && state.due.values().all(|attempts| attempts.is_withheld)

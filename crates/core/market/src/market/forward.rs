@@ -22,7 +22,7 @@ use crate::{
     bars::Receipt,
     batch::FullReport,
     metrics,
-    ownership::{BufferedQuote, Entrance, ForwardBuffer, InFlight, Owner},
+    ownership::{BufferedQuote, ForwardBuffer, InFlight, Origin, Owner},
     publication::Publications,
     shard::{Outcome, RemoteQuotes, Shard},
     unstable::OwnerMutation,
@@ -90,13 +90,7 @@ struct Group {
     quotes: Vec<Indexed>,
     encoded: EncodedForward,
     encoded_quotes: usize,
-}
-
-impl Group {
-    fn new(batch: &[Indexed], positions: &[u32], now: Moment) -> Self {
-        let quotes: Vec<_> = positions.iter().map(|&position| batch[position as usize].clone()).collect();
-        Self { encoded: EncodedForward::new(quotes.iter(), now), encoded_quotes: quotes.len(), quotes }
-    }
+    origin: Origin,
 }
 
 /// The report on a part of a batch.
@@ -165,10 +159,12 @@ impl Market {
         quotes: &[Indexed],
         remote: BTreeMap<NodeId, RemoteQuotes>,
         owner_changes: u64,
+        origin: Origin,
     ) -> Vec<PartialReport> {
         let now = self.0.publisher.clock.now();
-        let encode =
-            |(owner, RemoteQuotes { positions, unclaimed })| (owner, Group::new(quotes, &positions, now), unclaimed);
+        let encode = |(owner, RemoteQuotes { positions, unclaimed })| {
+            (self.group(&owner, quotes, &positions, origin, now), owner, unclaimed)
+        };
         let groups: Vec<_> = remote.into_iter().map(encode).collect();
         let forwarding = &self.0.forwarding;
         let mut buffer = forwarding.buffer.lock();
@@ -176,7 +172,7 @@ impl Market {
         let is_late = forwarding.owner_changes() != owner_changes;
         let since = now.instant;
         let mut reports = Vec::with_capacity(groups.len());
-        for (owner, mut group, unclaimed) in groups {
+        for (mut group, owner, unclaimed) in groups {
             if is_late || !buffer.is_empty() {
                 let (free, waiting) = Self::hold_back_from(&mut buffer, group.quotes, since, |_| is_late);
                 group.quotes = free;
@@ -192,12 +188,18 @@ impl Market {
         reports
     }
 
+    fn group(&self, owner: &NodeId, batch: &[Indexed], positions: &[u32], origin: Origin, now: Moment) -> Group {
+        let quotes: Vec<_> = positions.iter().map(|&position| batch[position as usize].clone()).collect();
+        let encoded = EncodedForward::new(quotes.iter(), self.0.publisher.peers.reads_compact_requests(owner), now);
+        Group { encoded, encoded_quotes: quotes.len(), quotes, origin }
+    }
+
     /// Sends quotes to an owner. The report has the indexes of the publisher's batch.
     fn send_forward(
         &self,
         buffer: &mut ForwardBuffer,
         owner: &NodeId,
-        Group { mut quotes, encoded, encoded_quotes }: Group,
+        Group { mut quotes, encoded, encoded_quotes, origin }: Group,
         unclaimed: Vec<Symbol>,
         since: Instant,
     ) -> PartialReport {
@@ -205,8 +207,9 @@ impl Market {
         unsupported.extend(self.reject_unsupported_books(owner, &mut quotes));
         let in_flight = buffer.start_request(owner);
         let now = self.0.publisher.clock.now();
-        let encoded = if quotes.len() == encoded_quotes { encoded } else { EncodedForward::new(quotes.iter(), now) };
-        let request = encoded.finish(buffer.order_of(&in_flight), self.room(now.instant));
+        let encoded =
+            if quotes.len() == encoded_quotes { encoded } else { EncodedForward::new(quotes.iter(), false, now) };
+        let request = encoded.finish(buffer.order_of(&in_flight), self.room(now.instant), origin.home);
         let answer =
             self.0.publisher.peers.request(owner, Lane::Ingest, Part::Market, request, self.0.config.owner_timeout);
         metrics::forwarded(quotes.iter().filter(|record| !is_notice(record)).count());
@@ -313,13 +316,13 @@ impl Market {
             quotes.push(Indexed { index: u32::try_from(quotes.len()).unwrap_or(u32::MAX), quote });
             answers.push((answer, since));
         }
-        let Outcome { report, remote, mut duplicates, receipts, .. } = self.ingest_local(&quotes, Entrance::Here);
+        let Outcome { report, remote, mut duplicates, receipts, .. } = self.ingest_local(&quotes, Origin::HERE);
         let report = sorted(report);
         duplicates.sort_unstable();
         let mut answers: Vec<_> = answers.into_iter().map(Some).collect();
         let mut in_progress: Vec<BoxFuture<'static, ()>> = Vec::new();
         for (owner, RemoteQuotes { positions, unclaimed }) in remote {
-            let group = Group::new(&quotes, &positions, self.0.publisher.clock.now());
+            let group = self.group(&owner, &quotes, &positions, Origin::HERE, self.0.publisher.clock.now());
             let waiting: Vec<_> =
                 positions.iter().filter_map(|&position| Some((position, answers[position as usize].take()?))).collect();
             let since = waiting.iter().map(|(_, (_, since))| *since).min().unwrap_or(now);

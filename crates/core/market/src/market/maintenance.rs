@@ -67,6 +67,7 @@ impl Market {
         metrics::symbols(self.symbols(), live, self.unreachable(), ring_bytes);
         metrics::ingest_lag(lag_max.unwrap_or_default());
         metrics::trade_bytes(trade_bytes);
+        metrics::snapshots_pending(self.0.snapshot_windows.sweep());
         self.report_books();
         self.0.peer_state.moved_symbols.expire(self.0.publisher.clock.now());
         self.sweep_attracted();
@@ -120,13 +121,17 @@ impl Market {
     /// Sends new values to the replica nodes. Also sends the values that waited for room in a queue, and confirms updates that may be lost.
     #[inline(never)] // `make guard` finds it by its name.
     fn replicate(&self) {
-        let mut replicas = BTreeMap::<NodeId, Vec<SymbolReplica>>::new();
+        // Only a message without trades can have the cheap, packed layout.
+        let mut plain = BTreeMap::<NodeId, Vec<SymbolReplica>>::new();
+        let mut with_trades = BTreeMap::new();
         for shard in &self.0.shards {
             for (replica_node, replica) in shard.lock().take_due_replicas() {
+                let replicas = if replica.trades.is_some() { &mut with_trades } else { &mut plain };
                 replicas.entry(replica_node).or_default().push(replica);
             }
         }
-        self.send_replicas(replicas);
+        self.send_replicas(with_trades);
+        self.send_replicas(plain);
         self.0.publisher.pubsub.flush_backlog();
         self.confirm_relayed();
         self.confirm_followers();

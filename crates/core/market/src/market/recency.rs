@@ -1,15 +1,13 @@
-//! Notices and late records on their way to the owner.
+//! Notices on their way to the owner.
 //!
 //! A notice travels among the quotes of its batch, so it keeps its place in their order. On that way it counts like any record, and in the end it is
 //! removed from the publisher's report.
-
-use std::time::Duration;
 
 use tickwire_faults::mutated;
 use tickwire_pubsub::NodeId;
 use tickwire_quotes::{
     internal::Indexed,
-    unstable::{Recency, insert_notices, notice_of, recency_of, set_recency},
+    unstable::{insert_notices, notice_of},
 };
 
 use super::Market;
@@ -17,9 +15,6 @@ use crate::{Rejected, Rejection, batch::FullReport, recency::RecencyMutation};
 
 /// No record of a publisher has this index.
 const NOTICE_INDEX: u32 = u32::MAX;
-
-/// A shorter delay of a link is not worth the work for each record.
-const LINK_DELAY_MIN: Duration = Duration::from_secs(1);
 
 pub(super) fn is_notice(record: &Indexed) -> bool {
     notice_of(&record.quote).is_some()
@@ -54,17 +49,5 @@ impl Market {
         }
         let notices = quotes.extract_if(.., |record| is_notice(record));
         notices.map(|notice| Rejected { index: notice.index, rejection: Rejection::OwnerUnreachable }).collect()
-    }
-
-    /// Adds the time that forwarded records have spent on a late link.
-    pub(super) fn add_link_delay(&self, from: &NodeId, quotes: &mut [Indexed]) {
-        let delay = self.0.publisher.peers.delay_from(from);
-        if delay < LINK_DELAY_MIN {
-            return;
-        }
-        for Indexed { quote, .. } in quotes {
-            let recency = recency_of(quote);
-            set_recency(quote, Recency { delay: recency.delay + delay, ..recency });
-        }
     }
 }

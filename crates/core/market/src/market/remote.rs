@@ -7,11 +7,13 @@ use tickwire_pubsub::{
     Broadcast, Epoch, Lane, NodeId, Part, Role, Stamp,
     unstable::{LastStatus, fill_status, with_last_status},
 };
+use tokio::time::{Instant, timeout_at};
 
 use super::Market;
 use crate::{
     JoinSnapshot, Resume, Since, State, Status, Symbol, metrics,
     ownership::{Owner, SymbolReplica, wire::encode_replicas},
+    snapshot::Resumption,
     unstable::{OwnerMutation, RecencyMutation},
     wire::{self, SnapshotResponse},
 };
@@ -21,6 +23,15 @@ const RETRY_PAUSE: Duration = Duration::from_millis(5);
 
 /// How long updates are held back while earlier ones are requested. A busy owner needs several hundred milliseconds to answer.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// Who needs a snapshot.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Asker {
+    /// A client. There can be very many at once, so their requests take turns.
+    Client,
+    /// This node, for the clients that have joined already.
+    CatchUp,
+}
 
 /// The result of a request for a snapshot.
 #[derive(Debug)]
@@ -38,13 +49,13 @@ impl Market {
     pub(super) fn local_snapshot(
         &self,
         symbol: &Symbol,
-        since: Option<&Since>,
+        resumption: Option<&Resumption>,
     ) -> Result<JoinSnapshot, Option<NodeId>> {
         let shard = self.shard(symbol).lock();
         match shard.owner(symbol) {
             Owner::This if shard.is_withheld(symbol) => Err(None),
             Owner::This => {
-                let snapshot = shard.snapshot(symbol, since, self.0.publisher.clock.now());
+                let snapshot = shard.snapshot(symbol, resumption, self.0.publisher.clock.now());
                 // The shard's lock ensures that no claim comes in between.
                 if snapshot.has_no_owner() {
                     self.joined_without_owner(symbol);
@@ -64,33 +75,44 @@ impl Market {
     pub(super) async fn request_snapshot(
         &self,
         symbol: &Symbol,
-        since: Option<Since>,
-        patience: Duration,
+        resumption: Option<Resumption>,
+        asker: Asker,
     ) -> SnapshotOutcome {
-        tokio::time::timeout(patience, self.request_until_answered(symbol, since))
-            .await
-            .unwrap_or(SnapshotOutcome::Timeout)
-    }
-
-    async fn request_until_answered(&self, symbol: &Symbol, since: Option<Since>) -> SnapshotOutcome {
-        let request = wire::encode_snapshot_request(symbol, since.as_ref());
+        let patience = if asker == Asker::Client { self.0.config.owner_timeout } else { CATCH_UP_TIMEOUT };
+        let mut deadline = Instant::now() + patience;
+        let resumption = resumption.as_ref();
+        let request = wire::encode_snapshot_request(symbol, resumption);
+        let peers = &self.0.publisher.peers;
         let (topic, timeout) = (symbol.ticker_topic(), self.0.config.owner_timeout);
         // A newer value that the owner gets before the next request.
         let mut shown = None;
-        loop {
-            let owner = match self.local_snapshot(symbol, since.as_ref()) {
+        while Instant::now() < deadline {
+            let owner = match self.local_snapshot(symbol, resumption) {
                 Ok(snapshot) => return SnapshotOutcome::Snapshot(snapshot),
                 Err(owner) => owner,
             };
             if let Some(owner) = owner {
+                let replays = resumption.is_some_and(|it| !it.merge_missed || !peers.reads_compact_requests(&owner));
+                let window = self.0.snapshot_windows.to(&owner);
+                let turn = match asker {
+                    Asker::CatchUp => None,
+                    Asker::Client => match window.take_turn(replays, &mut deadline).await {
+                        None => break,
+                        turn => turn,
+                    },
+                };
                 // This uses the same lane. So the owner knows that this node follows the symbol before it takes the snapshot.
                 self.0.publisher.pubsub.tell_publisher(&owner, &topic);
                 let has_reported = shown.take().is_some_and(|shown: SymbolReplica| {
                     let report = encode_replicas(std::iter::once(&shown), self.0.publisher.clock.now());
                     self.0.publisher.send(&owner, Lane::Control, report).is_ok()
                 });
-                let answer =
-                    self.0.publisher.peers.request(&owner, Lane::Control, Part::Market, request.clone(), timeout).await;
+                let answer = peers.request(&owner, Lane::Control, Part::Market, request.clone(), timeout);
+                let Ok(answer) = timeout_at(deadline, answer).await else { break };
+                if answer.is_ok() {
+                    window.answered();
+                }
+                drop(turn);
                 match answer.map(wire::decode_snapshot) {
                     Ok(Ok(SnapshotResponse::Snapshot(snapshot))) => {
                         if let Some(floor) = snapshot.floor {
@@ -98,6 +120,10 @@ impl Market {
                         }
                         if self.shard(symbol).lock().stamp_of(symbol).is_some() {
                             // This node has become the owner in the meantime, and its own snapshot is newer.
+                            continue;
+                        }
+                        if self.has_moved_on(symbol, &snapshot, &owner) {
+                            tokio::time::sleep(RETRY_PAUSE).await;
                             continue;
                         }
                         if !self.0.members.view().is_alive(&owner) && !mutated(OwnerMutation::GoneOwnerFollowed) {
@@ -119,8 +145,17 @@ impl Market {
                     Ok(Ok(SnapshotResponse::NotOwner)) | Err(_) => {}
                 }
             }
-            tokio::time::sleep(RETRY_PAUSE).await;
+            tokio::time::sleep_until(deadline.min(Instant::now() + RETRY_PAUSE)).await;
         }
+        SnapshotOutcome::Timeout
+    }
+
+    /// Whether the sender of a snapshot has handed the symbol over since. The updates of the next owner may have overtaken its last ones, and
+    /// only a snapshot of that owner contains them.
+    fn has_moved_on(&self, symbol: &Symbol, snapshot: &JoinSnapshot, sender: &NodeId) -> bool {
+        let shard = self.shard(symbol).lock();
+        let last = shard.last_claim(symbol).filter(|last| last.claim.owner != *sender && shard.is_claimed(symbol));
+        last.zip(snapshot.floor).is_some_and(|(last, floor)| last.claim.epoch == floor.epoch)
     }
 
     /// A client has joined with a snapshot from another node. The updates of that node continue from there.
@@ -290,7 +325,8 @@ impl Market {
     async fn request_missing(&self, symbol: &Symbol) -> (Option<Stamp>, SnapshotOutcome) {
         let at = self.0.publisher.pubsub.position(&symbol.ticker_topic());
         let since = at.and_then(|at| Since::new(at.epoch.tag().as_str(), at.seq).ok());
-        (at, self.request_snapshot(symbol, since, CATCH_UP_TIMEOUT).await)
+        let resumption = since.map(|since| Resumption { since, merge_missed: false });
+        (at, self.request_snapshot(symbol, resumption, Asker::CatchUp).await)
     }
 
     /// Whether this node knows a later epoch than the owner had when it sent a snapshot. Clients that followed the later one would ignore the updates of

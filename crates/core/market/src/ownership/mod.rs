@@ -9,6 +9,7 @@ mod claim;
 mod directory;
 mod forgotten;
 mod forward_buffer;
+pub(crate) mod forward_wire;
 mod mutation;
 pub(crate) mod packed_wire;
 mod refusals;
@@ -17,7 +18,7 @@ pub(crate) mod wire;
 mod withheld;
 
 pub use attraction::AttractionConfig;
-pub(crate) use attraction::{Arrivals, Entrance, Hint, QuoteRate, Steadiness};
+pub(crate) use attraction::{ArrivalNotes, Arrivals, Entrance, Hint, Origin, Pattern, QuoteRate, Steadiness};
 pub(crate) use claim::{Claim, ClaimMessage};
 pub(crate) use directory::{ClaimOutcome, Directory, Owner};
 pub(crate) use forgotten::{Forgotten, ForgottenSymbols};

@@ -34,10 +34,7 @@ fn write(out: &mut Vec<u8>, replica: &SymbolReplica, now: Moment) -> Option<()> 
     out.extend_from_slice([ts.unwrap_or(0), last_ts.map_or(0, NonZeroI64::get)].map(i64::to_le_bytes).as_flattened());
     out.extend_from_slice(&[ts.is_some().into(), is_known.into(), marks.iter().count().try_into().ok()?]);
     for number in [bid, ask, bid_size, ask_size, last.map(|last| last.price), last.and_then(|last| last.size)] {
-        out.push(number.map_or(ABSENT, Decimal::scale));
-        if let Some(number) = number {
-            out.extend_from_slice(split_decimal(number).map(u64::to_le_bytes).as_flattened());
-        }
+        write_decimal(out, number);
     }
     for mark in marks.iter() {
         write_text(out, &mark.publisher)?;
@@ -46,7 +43,15 @@ fn write(out: &mut Vec<u8>, replica: &SymbolReplica, now: Moment) -> Option<()> 
     Some(())
 }
 
-fn write_text(out: &mut Vec<u8>, text: &str) -> Option<()> {
+#[inline]
+pub(super) fn write_decimal(out: &mut Vec<u8>, number: Option<Decimal>) {
+    out.push(number.map_or(ABSENT, Decimal::scale));
+    if let Some(number) = number {
+        out.extend_from_slice(split_decimal(number).map(u64::to_le_bytes).as_flattened());
+    }
+}
+
+pub(super) fn write_text(out: &mut Vec<u8>, text: &str) -> Option<()> {
     out.extend_from_slice(&u16::try_from(text.len()).ok()?.to_le_bytes());
     out.extend_from_slice(text.as_bytes());
     Some(())
@@ -65,7 +70,7 @@ pub(super) fn decode(message: Bytes, now: Moment) -> Result<Vec<SymbolReplica>, 
 }
 
 /// Its methods return `None` if the bytes end too early or are invalid.
-struct Reader<'a>(&'a [u8]);
+pub(super) struct Reader<'a>(pub(super) &'a [u8]);
 
 impl<'a> Reader<'a> {
     fn replica(&mut self, now: Moment) -> Option<SymbolReplica> {
@@ -91,7 +96,7 @@ impl<'a> Reader<'a> {
         Some(SymbolReplica { symbol, stamp, value, accepted, marks, trades: None })
     }
 
-    fn decimals<const N: usize>(&mut self) -> Option<[Option<Decimal>; N]> {
+    pub(super) fn decimals<const N: usize>(&mut self) -> Option<[Option<Decimal>; N]> {
         let mut decimals = [None; N];
         for decimal in &mut decimals {
             let [scale] = self.bytes()?;
@@ -107,12 +112,12 @@ impl<'a> Reader<'a> {
         Some(words.first_chunk()?.map(u64::from_le_bytes))
     }
 
-    fn text(&mut self) -> Option<&'a str> {
+    pub(super) fn text(&mut self) -> Option<&'a str> {
         let len = u16::from_le_bytes(self.bytes()?);
         std::str::from_utf8(self.0.split_off(..usize::from(len))?).ok()
     }
 
-    fn bytes<const N: usize>(&mut self) -> Option<[u8; N]> {
+    pub(super) fn bytes<const N: usize>(&mut self) -> Option<[u8; N]> {
         self.0.split_off(..N)?.try_into().ok()
     }
 }

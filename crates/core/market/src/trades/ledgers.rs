@@ -7,6 +7,9 @@ use tickwire_pubsub::{NodeId, Topic};
 use super::{Ledger, Tenure, TradeRun, TradesConfig, internal_topic};
 use crate::{Symbol, history_share::HistoryShare, ownership::SymbolReplica};
 
+const SWEPT_MIN: usize = 512;
+const SWEEPS_PER_ROUND: usize = 8;
+
 /// A ledger with the shard's notes about it.
 #[derive(Debug)]
 pub(crate) struct SymbolTrades {
@@ -49,6 +52,7 @@ pub(crate) struct Ledgers {
     bytes: usize,
     /// The ledger that is checked next if all together take too much memory.
     eviction_cursor: usize,
+    sweep_cursor: usize,
     /// The number of trades that were forgotten for this reason.
     evicted: u64,
 }
@@ -162,17 +166,21 @@ impl Ledgers {
 
     /// Removes the ledgers that are no longer needed, and the expired trades of the others.
     pub(crate) fn sweep(&mut self, now_us: i64, is_needed: impl Fn(&Symbol) -> bool) {
-        for (_, key) in self.index.extract_if(|symbol, _| !is_needed(symbol)) {
-            self.all.remove(key);
-        }
         // A busy symbol forgets its trades before they are old, and so does not pay for packing them.
         let packed_before = if self.bytes > self.bytes_max / 4 { now_us } else { self.config.old_before(now_us) };
-        self.bytes = 0;
-        for (_, trades) in &mut self.all {
-            trades.ledger.trim(&self.config, now_us);
-            trades.ledger.pack(packed_before);
-            trades.counted_bytes = trades.ledger.bytes();
-            self.bytes += trades.counted_bytes;
+        // Each ledger costs several cache misses, so a large shard takes several sweeps for all of them.
+        let places = self.all.capacity();
+        for _ in 0..places.min(SWEPT_MIN).max(places / SWEEPS_PER_ROUND) {
+            self.sweep_cursor = (self.sweep_cursor + 1) % places;
+            let Some(trades) = self.all.get_mut(self.sweep_cursor) else { continue };
+            if is_needed(&trades.symbol) {
+                trades.ledger.trim(&self.config, now_us);
+                trades.ledger.pack(packed_before);
+                self.count(self.sweep_cursor);
+            } else {
+                let symbol = trades.symbol.clone();
+                self.remove(&symbol);
+            }
         }
         self.evict();
     }

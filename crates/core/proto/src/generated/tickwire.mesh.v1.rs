@@ -310,6 +310,13 @@ pub struct ForwardRequest {
     /// How many symbols the receiver may hand to the sender because their quotes arrive there. Only if all nodes have the capability `attract`.
     #[prost(uint32, tag = "4")]
     pub room: u32,
+    /// The fingerprint of the node that gathers the symbols of the publisher if a load balancer spreads its requests. 0 if unknown.
+    #[prost(fixed64, tag = "5")]
+    pub home: u64,
+    /// All records in order, with texts and numbers as in `PackedCopies`. Only for nodes with the capability "compact". A byte of 0 stands for the
+    /// next of `quotes`. A byte of 1 is followed by symbol, source, ts, a byte each for whether there is a ts and a mark, the six decimals, and the mark.
+    #[prost(bytes = "bytes", tag = "6")]
+    pub packed: ::prost::bytes::Bytes,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ForwardResponse {
@@ -351,6 +358,9 @@ pub struct SnapshotRequest {
     pub since_seq: u64,
     #[prost(bool, tag = "4")]
     pub has_since: bool,
+    /// one update with `n` may stand for all missed ones. Nodes up to 0.5.0 send all of them
+    #[prost(bool, tag = "5")]
+    pub merge_missed: bool,
 }
 /// The owner's answer: the parts of the reply to a join, encoded as clients receive them.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1908,7 +1918,7 @@ pub struct Packet {
     /// The next packet on this stream may take this long. Without it, there is a packet every second. Only for peers with the capability `rest`.
     #[prost(uint32, tag = "9")]
     pub rest_ms: u32,
-    /// The receiver measures the delay of the link with these. Nodes up to 0.5.0 send neither.
+    /// The receiver measures the delay of the link with these. Nodes up to 0.5.0 send none of them.
     ///
     /// the age of the link at the sender; not 0
     #[prost(uint64, tag = "10")]
@@ -1916,6 +1926,9 @@ pub struct Packet {
     /// how long the oldest message of the lanes for ingest and publishing has waited there
     #[prost(uint64, tag = "11")]
     pub waited_ms: u64,
+    /// how far the sender has lately been behind its own timers, because it is overloaded
+    #[prost(uint64, tag = "12")]
+    pub lag_ms: u64,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Hello {

@@ -21,6 +21,11 @@ pub(crate) struct FramePosition {
 }
 
 impl FramePosition {
+    /// The place of the frame in a buffer that begins with it.
+    pub(crate) fn at_start(self) -> Self {
+        Self { text: self.header_len.into(), ..self }
+    }
+
     #[inline]
     pub(crate) fn whole(self) -> Range<usize> {
         self.text - usize::from(self.header_len)..self.text + usize::from(self.text_len)

@@ -8,6 +8,7 @@ mod queue;
 mod shard;
 #[cfg(test)]
 mod tests;
+mod throttle;
 mod topic;
 
 use std::{
@@ -20,7 +21,7 @@ use std::{
 
 pub use queue::{Delivery, ReaderEnd, ReaderQueue, ReaderSubscription, resume_reader};
 use shard::HubShard;
-use tokio::time::{Duration, Instant};
+use tokio::time::Duration;
 
 use crate::PubSub;
 
@@ -31,13 +32,6 @@ use crate::PubSub;
 pub struct ReaderHub {
     shards: Arc<[Arc<HubShard>]>,
     next: Arc<AtomicUsize>,
-}
-
-/// Allows at most one update of a topic per interval.
-struct UpdateThrottle {
-    min_interval: Duration,
-    /// The earliest time of the next update, by the reader's slot for the topic.
-    not_before: Vec<Option<Instant>>,
 }
 
 impl ReaderHub {
@@ -61,18 +55,6 @@ impl ReaderHub {
         for shard in self.shards.iter() {
             shard.close();
         }
-    }
-}
-
-impl UpdateThrottle {
-    /// Records that an update is sent now. If that is too early, returns the time when it is allowed instead.
-    fn try_send(&mut self, slot: u32, now: Instant) -> Option<Instant> {
-        let not_before = self.not_before.get_mut(slot as usize)?;
-        let due = not_before.filter(|&time| time > now);
-        if due.is_none() {
-            *not_before = Some(now + self.min_interval);
-        }
-        due
     }
 }
 

@@ -66,7 +66,7 @@ impl ReaderQueue {
     /// Takes all available messages. Topics come in the order of their first waiting message.
     ///
     /// If there are none, `waker` is woken once when a message arrives. If a message only waits for the reader's interval, the returned time says
-    /// when it can be taken.
+    /// when it can be taken. Further updates that cannot be taken earlier do not wake it.
     ///
     /// # Errors
     /// If the reader has ended.

@@ -7,8 +7,12 @@ use parking_lot::Mutex;
 use slab::Slab;
 use tokio::time::{Duration, Instant};
 
-use super::{Delivery, ReaderEnd, UpdateThrottle, topic::LocalTopic};
-use crate::{Broadcast, Class, OriginId, PubSub, Sink, SinkId, Stamp, Subscription, Topic, metrics};
+use super::{Delivery, ReaderEnd, throttle::UpdateThrottle, topic::LocalTopic};
+use crate::{
+    Broadcast, Class, OriginId, PubSub, Role, Sink, SinkId, Stamp, Subscription, Topic,
+    cadence::{Cadence, TickTime},
+    metrics,
+};
 
 /// The readers that share a sink.
 pub(super) struct HubShard {
@@ -31,6 +35,8 @@ struct State {
     topics: Slab<LocalTopic>,
     by_name: HashMap<Topic, u32>,
     readers: Slab<Reader>,
+    /// The ticks of all readers count from the first read with an interval.
+    tick_origin: Option<Instant>,
     closed: bool,
 }
 
@@ -66,8 +72,11 @@ impl HubShard {
 
     /// Adds a reader and returns its number.
     pub(super) fn add_reader(&self, capacity: usize, min_interval: Option<Duration>) -> u32 {
-        let throttle =
-            min_interval.map(|min_interval| Box::new(UpdateThrottle { min_interval, not_before: Vec::new() }));
+        let mut state = self.shared.0.lock();
+        let number = state.readers.vacant_key() as u64;
+        let throttle = min_interval
+            .filter(|interval| !interval.is_zero())
+            .map(|interval| Box::new(UpdateThrottle::new(Cadence::new(interval, number))));
         let reader = Reader {
             topics: Vec::new(),
             queued: None,
@@ -78,7 +87,7 @@ impl HubShard {
             throttle,
             origin: None,
         };
-        index(self.shared.0.lock().readers.insert(reader))
+        index(state.readers.insert(reader))
     }
 
     pub(super) fn set_origin(&self, reader_id: u32, origin: OriginId) {
@@ -168,7 +177,7 @@ impl State {
         let reader_index = index(self.topics[local as usize].add(reader_id, slot));
         slots.push(ReaderSlot { topic: local, reader_index, next: None });
         if let Some(throttle) = throttle {
-            throttle.not_before.push(None);
+            throttle.add_slot();
         }
         Some((local, slot, known.is_none()))
     }
@@ -199,18 +208,18 @@ impl State {
         }
         let before = into.len();
         reader.take_lossless(into);
-        let mut earliest: Option<Instant> = None;
+        if let Some(throttle) = &mut reader.throttle {
+            throttle.begin_read(TickTime::after(now.saturating_duration_since(*self.tick_origin.get_or_insert(now))));
+        }
         let mut next = reader.queued.take().map(|(first, _)| first);
         while let Some(slot) = next {
             let ReaderSlot { topic, reader_index, next: following } = &mut reader.topics[slot as usize];
             next = following.take();
             let local = &mut self.topics[*topic as usize];
-            match local.take(*reader_index as usize, now, reader.throttle.as_deref_mut(), into) {
-                Some(due) => {
-                    earliest = Some(earliest.map_or(due, |time| time.min(due)));
-                    reader.enqueue(slot);
-                }
-                None => local.clear_queued(*reader_index as usize),
+            if local.take(*reader_index as usize, reader.throttle.as_deref_mut(), into) {
+                local.clear_queued(*reader_index as usize);
+            } else {
+                reader.enqueue(slot);
             }
         }
         if into.len() > before {
@@ -221,7 +230,7 @@ impl State {
         } else {
             reader.waker = Some(waker.clone());
         }
-        Ok(earliest)
+        Ok(reader.throttle.as_ref().and_then(|throttle| throttle.next_tick(self.tick_origin?)))
     }
 
     fn remove_reader(&mut self, reader_id: u32) -> Option<(Reader, Vec<Subscription>)> {
@@ -270,8 +279,12 @@ impl State {
         if local.receive(role, stamp, message) {
             local.notify_readers(role, |member| {
                 if let Some(reader) = readers.get_mut(member.reader_id as usize) {
-                    reader.enqueue(member.slot);
-                    wakers.extend(reader.waker.take());
+                    if !member.is_queued {
+                        reader.enqueue(member.slot);
+                    }
+                    if !reader.throttle.as_ref().is_some_and(|it| role == Role::Update && it.returns_for(member.slot)) {
+                        wakers.extend(reader.waker.take());
+                    }
                 }
             });
         }

@@ -147,6 +147,34 @@ async fn min_interval_does_not_affect_other_readers() {
     assert_eq!(take(&mut fast, Waker::noop()), [(5, 1)]);
 }
 
+#[tokio::test(start_paused = true)]
+async fn limited_reader_gets_its_topics_together_and_is_not_woken_for_each() {
+    let pubsub = lone();
+    let mut queue = ReaderQueue::new(&pubsub, 8, Some(Duration::from_secs(1)));
+    let count = Arc::new(Count::default());
+    let waker = Waker::from(Arc::clone(&count));
+    let publish = |number, seq| pubsub.broadcast(&[latest(&topic(number), Role::Update, stamp(1, seq))]);
+    let wait = |ms| tokio::time::advance(Duration::from_millis(ms));
+    (0..4).for_each(|number| follow(&mut queue, number, stamp(1, 0)));
+    publish(0, 1);
+    assert_eq!(take(&mut queue, &waker), [(1, 1)], "an idle reader does not wait");
+    publish(0, 2);
+    for number in 1..4 {
+        wait(10).await;
+        assert_eq!(take(&mut queue, &waker), []);
+        publish(number, 1);
+    }
+    assert_eq!(count.get(), 1, "only the first of them needs an earlier tick");
+    wait(230).await;
+    assert_eq!(take(&mut queue, &waker), [(1, 1); 3]);
+    publish(1, 2);
+    wait(740).await;
+    assert_eq!(take(&mut queue, &waker), [(2, 1)]);
+    wait(250).await;
+    assert_eq!(take(&mut queue, &waker), [(2, 1)], "the late tick has not stretched the interval");
+    assert_eq!(queue.take(&waker, Instant::now(), &mut Vec::new()), Ok(None));
+}
+
 /// A join's snapshot may be of an epoch of which this node has received nothing yet.
 #[test]
 fn snapshot_of_a_later_epoch_ends_the_old_one_for_its_reader_only() {
@@ -341,4 +369,30 @@ async fn status_of_an_earlier_epoch_does_not_follow_a_join() {
         subscription.start(Some(stamp(joined_epoch, 0)));
         assert_eq!(take(&mut queue, Waker::noop()), expected);
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn stale_does_not_wait_behind_a_throttled_update() {
+    let pubsub = lone();
+    let mut queue = ReaderQueue::new(&pubsub, 8, Some(Duration::from_secs(30)));
+    queue.subscribe(&topic(0)).unwrap().start(Some(stamp(1, 0)));
+    let start = Instant::now();
+    let mut reader = JoinSet::new();
+    reader.spawn(async move {
+        let mut seen = Vec::new();
+        while seen.len() < 4 {
+            let deliveries = queue.next().await.unwrap();
+            seen.extend(deliveries.iter().map(|it| format!("{} at {}", it.message.event, start.elapsed().as_secs())));
+        }
+        seen
+    });
+    let payload = Payload::Json(Bytes::from_static(br#"{"state":"stale"}"#));
+    let stale = Broadcast::latest(topic(0), "stale".into(), payload, Role::Status, stamp(1, 2), start.into_std());
+    let update = |seq| latest(&topic(0), Role::Update, stamp(1, seq));
+    for message in [update(1), update(2), Arc::new(stale)] {
+        pubsub.broadcast(&[message]);
+        tokio::time::sleep(Duration::from_secs(1)).await;
+    }
+    let seen = tokio::time::timeout(Duration::from_secs(60), reader.join_next()).await;
+    assert_eq!(seen.unwrap().unwrap().unwrap(), ["update at 0", "stale at 2", "update at 30", "stale at 30"]);
 }

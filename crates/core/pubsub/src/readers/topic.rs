@@ -2,9 +2,7 @@
 
 use std::sync::Arc;
 
-use tokio::time::Instant;
-
-use super::UpdateThrottle;
+use super::throttle::UpdateThrottle;
 use crate::{Broadcast, Cursor, Delivery, Epoch, Role, Stamp, Subscription, Topic, Track, status::is_stale_status};
 
 /// The newest messages of a topic, and its readers.
@@ -37,6 +35,8 @@ pub(super) struct TopicReader {
     /// Whether the topic is in the reader's list of topics with unread messages.
     pub(super) is_queued: bool,
     is_started: bool,
+    /// Whether the reader got `stale` while its update waited for a tick.
+    is_told_stale: bool,
     /// The epoch of the reader's snapshot, or of the last message that it got.
     epoch_number: u32,
     /// The reader has seen all messages up to this version.
@@ -80,6 +80,7 @@ impl LocalTopic {
             slot,
             is_queued: false,
             is_started: false,
+            is_told_stale: false,
             epoch_number,
             seen_version,
             cursor,
@@ -178,7 +179,8 @@ impl LocalTopic {
         newest.as_ref().is_some_and(|newest| newest.is_unread_by(role, reader))
     }
 
-    /// Calls `notify` for the readers that have to read the new message and do not have this topic in their list yet.
+    /// Calls `notify` for the readers that have to read the new message and do not have this topic in their list yet. A value that has
+    /// just become stale concerns the others too, because they may sleep until a tick.
     pub(super) fn notify_readers(&mut self, role: Role, mut notify: impl FnMut(&TopicReader)) {
         let newest = match role {
             Role::Update => &self.update,
@@ -186,10 +188,11 @@ impl LocalTopic {
             Role::Status => &self.status,
         };
         let Some(newest) = newest else { return };
-        for reader in self.readers.iter_mut().filter(|reader| !reader.is_queued) {
+        let is_urgent = self.first_stale.as_ref().is_some_and(|stale| stale.version == newest.version);
+        for reader in self.readers.iter_mut().filter(|reader| !reader.is_queued || is_urgent) {
             if newest.is_unread_by(role, reader) {
-                reader.is_queued = true;
                 notify(reader);
+                reader.is_queued = true;
             }
         }
     }
@@ -219,29 +222,34 @@ impl LocalTopic {
         self.readers.get(index)
     }
 
-    /// Takes the unread messages of a reader. If an update must wait for the reader's interval, returns the time when it can be taken.
+    /// Takes the unread messages of a reader. `false`: an update is left, which must wait for a tick.
     pub(super) fn take(
         &mut self,
         index: usize,
-        now: Instant,
         throttle: Option<&mut UpdateThrottle>,
         into: &mut Vec<Delivery>,
-    ) -> Option<Instant> {
-        let reader = self.readers.get_mut(index).filter(|reader| reader.is_started)?;
+    ) -> bool {
+        let Some(reader) = self.readers.get_mut(index).filter(|reader| reader.is_started) else { return true };
         if let Some(newest) = self.snapshot.as_ref().filter(|newest| newest.is_unread_by(Role::Snapshot, reader)) {
             reader.cursor.restart(newest.number);
             (reader.epoch_number, reader.seen_version) = (newest.epoch_number, newest.version);
+            reader.is_told_stale = false;
             into.push(newest.delivery(1));
         }
         if let Some(newest) = self.update.as_ref().filter(|newest| newest.is_unread_by(Role::Update, reader)) {
-            if let Some(due) = throttle.and_then(|throttle| throttle.try_send(reader.slot, now)) {
-                return Some(due);
+            let is_unread = |stale: &&NewestMessage| {
+                stale.stamp.epoch == newest.stamp.epoch && stale.is_unread_by(Role::Status, reader)
+            };
+            let stale = self.first_stale.as_deref().filter(is_unread);
+            if throttle.is_some_and(|throttle| !throttle.try_send(reader.slot)) {
+                if let Some(stale) = stale.filter(|_| !reader.is_told_stale) {
+                    reader.is_told_stale = true;
+                    into.push(stale.delivery(1));
+                }
+                return false;
             }
-            if let Some(stale) = &self.first_stale
-                && stale.version < newest.version
-                && stale.stamp.epoch == newest.stamp.epoch
-                && stale.is_unread_by(Role::Status, reader)
-            {
+            let is_told_stale = std::mem::take(&mut reader.is_told_stale);
+            if let Some(stale) = stale.filter(|stale| stale.version < newest.version && !is_told_stale) {
                 reader.seen_version = stale.version;
                 into.push(stale.delivery(1));
             }
@@ -260,7 +268,7 @@ impl LocalTopic {
             into.push(newest.delivery(1));
         }
         reader.seen_version = self.version;
-        None
+        true
     }
 }
 

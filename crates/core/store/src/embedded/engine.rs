@@ -1,14 +1,23 @@
 //! The tables of the file. All functions block.
+//!
+//! Changing an entry of the tree copies its whole page. So a commit usually appends one row to the journal instead, and later commits fold the journal
+//! into the tree step by step. Each commit is one transaction of redb, including its step.
 
 use std::{borrow::Cow, fs::File, io, ops::Bound, os::unix::fs::FileExt};
 
-use bytes::Bytes;
+use bytes::{Buf as _, Bytes};
+use parking_lot::{RwLock, RwLockUpgradableReadGuard};
 use redb::{
-    Builder, CompactionMode, Database, ReadableDatabase, ReadableTable, ReadableTableMetadata, TableDefinition,
-    backends::FileBackend,
+    Builder, CompactionMode, Database, ReadableDatabase, ReadableTable, ReadableTableMetadata, Table, TableDefinition,
+    TableError, WriteTransaction, backends::FileBackend,
 };
 
-use super::read_only::ReadOnlyFile;
+use super::{
+    journal::{Fold, Journal, Limits},
+    read_only::ReadOnlyFile,
+    row::{Effect, Row, Size},
+    versions::{CURRENT, FOLDED, PLAIN},
+};
 use crate::{
     Committed, Entry, StoreStamp,
     batch::Batch,
@@ -16,30 +25,49 @@ use crate::{
     pages::{BYTES_MAX, ENTRIES_MAX, KeyRange},
 };
 
-/// Keys, and their values behind the encoded stamps.
+/// The tree: keys, and their values behind the encoded stamps.
 const ENTRIES: TableDefinition<'_, &[u8], &[u8]> = TableDefinition::new("entries");
 
-/// The versions of the format.
-const META: TableDefinition<'_, &str, u32> = TableDefinition::new("meta");
+/// The pieces of the journal, by the number of their row and their position in it.
+const JOURNAL: TableDefinition<'_, (u64, u32), &[u8]> = TableDefinition::new("journal");
 
-/// The versions of Tickwire.
-const PROGRAMS: TableDefinition<'_, &str, &str> = TableDefinition::new("programs");
+/// A piece fills a page of 16 KiB. A whole row would waste up to half of its page, because redb rounds sizes up to powers of two.
+const PIECE_BYTES: usize = (16 << 10) - 64;
 
-/// The number of bytes in all entries. Counting them would read the whole file.
+/// The number of bytes in all entries, unless the journal has a newer one. Counting them would read the whole file.
 const SIZE: TableDefinition<'_, &str, u64> = TableDefinition::new("size");
 
 /// The format that this program writes. Raise it with every change of the tables or of their contents.
 pub(super) const WRITTEN: FormatVersions =
-    FormatVersions { format: 1, oldest_reader: 1, oldest_version: Cow::Borrowed("0.3.0") };
+    FormatVersions { format: 2, oldest_reader: 2, oldest_version: Cow::Borrowed("0.6.0") };
 
 /// The newest version of redb's own format that this version of redb can read.
 pub(super) const ENGINE_FORMAT: u32 = 3;
+
+/// From this much data on, each commit also saves redb's map of free pages, so that a start after a crash need not read the whole file. That costs
+/// several pages and a second sync. A smaller file is read anyway, to verify it.
+const QUICK_REPAIR_BYTES_MIN: u64 = super::VERIFIED_BYTES_MAX / 2;
+
+type Tree<'a> = Table<'a, &'static [u8], &'static [u8]>;
+
+/// Where a commit writes its changes.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Route {
+    /// To the journal if it has room.
+    Journal,
+    /// To the tree. Such commits also fold the journal until it is gone.
+    Tree,
+}
 
 /// An open file.
 #[derive(Debug)]
 pub(super) struct Engine {
     database: Database,
-    pub(super) versions: FormatVersions,
+    /// A commit holds the upgradable lock, so scans continue while it waits for the disk.
+    journal: RwLock<Journal>,
+    pub(super) versions_at_open: FormatVersions,
+    /// The versions of the file without its journal.
+    pub(super) folded_versions: FormatVersions,
 }
 
 impl Engine {
@@ -50,11 +78,7 @@ impl Engine {
         transaction.set_quick_repair(true);
         transaction.open_table(ENTRIES)?;
         transaction.open_table(SIZE)?.insert("entries", 0)?;
-        let mut meta = transaction.open_table(META)?;
-        meta.insert("format", WRITTEN.format)?;
-        meta.insert("oldest_reader", WRITTEN.oldest_reader)?;
-        drop(meta);
-        transaction.open_table(PROGRAMS)?.insert("oldest_version", &*WRITTEN.oldest_version)?;
+        CURRENT.write(&transaction, &PLAIN)?;
         transaction.commit()?;
         Ok(database.close()?)
     }
@@ -76,110 +100,248 @@ impl Engine {
             true => builder.create_with_backend(ReadOnlyFile::new(file)?)?,
             false => builder.create_with_backend(FileBackend::new(file))?,
         };
-        let versions = read_versions(&database)?;
-        Ok(Self { database, versions })
+        Self::load(database, Limits::DEFAULT)
+    }
+
+    pub(super) fn load(database: Database, limits: Limits) -> Result<Self, redb::Error> {
+        let versions = CURRENT.read(&database.begin_read()?)?;
+        let journal = RwLock::new(Journal::new(limits, Size::default()));
+        let mut engine = Self { database, journal, folded_versions: versions.clone(), versions_at_open: versions };
+        // The caller refuses a newer format, whose tables must not be mistaken for damage.
+        if engine.versions_at_open.oldest_reader <= WRITTEN.format {
+            engine.replay()?;
+        }
+        Ok(engine)
+    }
+
+    fn replay(&mut self) -> Result<(), redb::Error> {
+        let transaction = self.database.begin_read()?;
+        let bytes = transaction.open_table(SIZE)?.get("entries")?.map_or(0, |bytes| bytes.value());
+        let journal = self.journal.get_mut();
+        journal.clear(Size { entries: transaction.open_table(ENTRIES)?.len()?, bytes });
+        let rows = match transaction.open_table(JOURNAL) {
+            Err(TableError::TableDoesNotExist(_)) => return Ok(()),
+            rows => rows?,
+        };
+        self.folded_versions = FOLDED.read(&transaction)?;
+        let mut buffer = Vec::new();
+        while let Some(first) = rows.range((journal.next_row, 0)..)?.next() {
+            let (number, _) = first?.0.value();
+            let mut compressed = Vec::new();
+            for piece in rows.range((number, 0)..=(number, u32::MAX))? {
+                compressed.extend_from_slice(piece?.1.value());
+            }
+            let row = Row::decompress(&compressed, &mut buffer)
+                .ok_or_else(|| redb::Error::Corrupted("a row of the journal is unreadable".to_owned()))?;
+            journal.apply(number, row, compressed.len());
+        }
+        Ok(())
     }
 
     pub(super) fn page(&self, range: &KeyRange) -> Result<Vec<Entry>, redb::Error> {
-        let table = self.database.begin_read()?.open_table(ENTRIES)?;
+        let journal = self.journal.read();
+        let transaction = self.database.begin_read()?;
+        let mut unfolded = journal.page(range).into_iter().peekable();
+        drop(journal);
+        let tree = transaction.open_table(ENTRIES)?;
         let end = range.end.as_deref().map_or(Bound::Unbounded, Bound::Excluded);
+        let mut folded = tree.range((Bound::Included(&*range.start), end))?;
+        let mut next_folded = folded.next().transpose()?;
         let mut page = Vec::new();
         let mut bytes = 0;
-        for row in table.range((Bound::Included(&*range.start), end))? {
-            let (key, stored) = row?;
-            let (stamp, value) = split(stored.value())?;
-            bytes += value.len();
-            page.push(Entry { key: Bytes::copy_from_slice(key.value()), stamp, value: Bytes::copy_from_slice(value) });
-            if page.len() == ENTRIES_MAX || bytes >= BYTES_MAX {
-                break;
+        while page.len() < ENTRIES_MAX && bytes < BYTES_MAX {
+            let in_tree = next_folded.as_ref().map(|(key, stored)| (key.value(), stored.value()));
+            let in_journal = unfolded.next_if(|(key, _)| in_tree.is_none_or(|(other, _)| **key <= *other));
+            let (key, stored) = match (in_journal, in_tree) {
+                (Some(change), _) => change,
+                (None, Some((key, stored))) => (Bytes::copy_from_slice(key), Some(Bytes::copy_from_slice(stored))),
+                (None, None) => break,
+            };
+            if in_tree.is_some_and(|(other, _)| key == other) {
+                next_folded = folded.next().transpose()?;
+            }
+            if let Some(mut value) = stored {
+                let (stamp, _) = stamp_and_length(&value)?;
+                value.advance(StoreStamp::LEN);
+                bytes += value.len();
+                page.push(Entry { key, stamp, value });
             }
         }
         Ok(page)
     }
 
-    pub(super) fn commit(&self, batch: &Batch) -> Result<Committed, redb::Error> {
+    pub(super) fn commit(&self, batch: &Batch, route: Route) -> Result<Committed, redb::Error> {
+        let journal = self.journal.upgradable_read();
         let mut transaction = self.database.begin_write()?;
-        // The file opens within milliseconds after a crash, for a few percent more work in each commit.
-        transaction.set_quick_repair(true);
-        let mut stored = 0;
-        let mut table = transaction.open_table(ENTRIES)?;
-        let (mut added, mut removed) = (0, 0);
-        let mut encoded = Vec::new();
-        for (key, change) in &batch.changes {
-            // The stored value is rarely newer. Putting it back then costs less than searching for each key twice.
-            let replaced = match &change.put {
-                Some((stamp, value)) => {
-                    encoded.clear();
-                    encoded.extend_from_slice(&stamp.to_bytes());
-                    encoded.extend_from_slice(value);
-                    table.insert(&**key, encoded.as_slice())?
-                }
-                None => table.remove(&**key)?,
-            };
-            let mut newer = None;
-            if let Some(old) = &replaced {
-                let old = old.value();
-                if split(old)?.0 > change.newest_replaced {
-                    newer = Some(old.to_vec());
-                } else {
-                    removed += key.len() + old.len();
-                }
+        transaction.set_quick_repair(journal.size.bytes >= QUICK_REPAIR_BYTES_MIN);
+        let mut tree = transaction.open_table(ENTRIES)?;
+        let is_folding = journal.has_rows() && (route == Route::Tree || journal.is_fold_due());
+        // The step comes first, because it must not overwrite changes of the batch.
+        let fold = is_folding.then(|| fold_step(&journal, &mut tree)).transpose()?;
+        // `resolve` reads the same keys, and reports any error.
+        let is_in_tree = |key: &[u8]| tree.get(key).is_ok_and(|stored| stored.is_some());
+        let route = if journal.has_room_for(batch, is_in_tree) { route } else { Route::Tree };
+        let (row, stored) = resolve(batch, route, &journal, &mut tree)?;
+        drop(tree);
+
+        let is_folded = !journal.has_rows() || fold.as_ref().is_some_and(|fold| journal.is_covered_by(fold));
+        let appended_bytes = if is_folded && (route == Route::Tree || row.effects.is_empty()) {
+            self.remove_journal(&transaction, row.size)?;
+            None
+        } else {
+            Some(self.append(&transaction, &journal, &row, fold.as_ref())?)
+        };
+
+        // If the batch replaces entries of the journal in the tree, a scan between these two steps would see only a part of it.
+        let mut journal = if route == Route::Tree && !row.effects.is_empty() {
+            let journal = RwLockUpgradableReadGuard::upgrade(journal);
+            transaction.commit()?;
+            journal
+        } else {
+            transaction.commit()?;
+            RwLockUpgradableReadGuard::upgrade(journal)
+        };
+        match appended_bytes {
+            Some(bytes) => {
+                let number = journal.next_row;
+                journal.apply(number, row, bytes);
+                fold.into_iter().for_each(|fold| journal.advance(fold));
             }
-            drop(replaced);
-            if let Some(newer) = newer {
-                table.insert(&**key, newer.as_slice())?;
-            } else if change.put.is_some() {
-                added += key.len() + encoded.len();
-                stored += 1;
-            }
+            None => journal.clear(row.size),
         }
-        drop(table);
-        let mut size = transaction.open_table(SIZE)?;
-        let before = size.get("entries")?.map_or(0, |bytes| bytes.value());
-        size.insert("entries", (before + added as u64).saturating_sub(removed as u64))?;
-        drop(size);
-        transaction.commit()?;
         Ok(batch.committed(stored))
     }
 
-    /// The number of entries, and of the bytes in them.
-    pub(super) fn size(&self) -> Result<(u64, u64), redb::Error> {
-        let transaction = self.database.begin_read()?;
-        let bytes = transaction.open_table(SIZE)?.get("entries")?.map_or(0, |bytes| bytes.value());
-        Ok((transaction.open_table(ENTRIES)?.len()?, bytes))
+    /// Appends a row, and removes those that a finished fold has copied. Returns the size of the row.
+    fn append(
+        &self,
+        transaction: &WriteTransaction,
+        journal: &Journal,
+        row: &Row<'_>,
+        fold: Option<&Fold>,
+    ) -> Result<usize, redb::Error> {
+        if !journal.has_rows() {
+            FOLDED.write(transaction, &self.folded_versions)?;
+            let format = WRITTEN.format.max(self.folded_versions.format);
+            CURRENT.write(transaction, &FormatVersions { format, ..WRITTEN })?;
+        }
+        let mut rows = transaction.open_table(JOURNAL)?;
+        if let Some(finished) = fold.filter(|fold| fold.next_key.is_none()) {
+            rows.retain_in(..(finished.end_row, 0), |_, _| false)?;
+        }
+        let compressed = row.compress()?;
+        for (piece, position) in compressed.chunks(PIECE_BYTES).zip(0..) {
+            rows.insert((journal.next_row, position), piece)?;
+        }
+        Ok(compressed.len())
+    }
+
+    fn remove_journal(&self, transaction: &WriteTransaction, size: Size) -> Result<(), redb::Error> {
+        if transaction.delete_table(JOURNAL)? {
+            CURRENT.write(transaction, &self.folded_versions)?;
+        }
+        transaction.open_table(SIZE)?.insert("entries", size.bytes)?;
+        Ok(())
+    }
+
+    /// Folds the whole journal. Other commits can run between the steps, but must not append.
+    pub(super) fn fold(&self) -> Result<(), redb::Error> {
+        while self.journal.read().has_rows() {
+            self.commit(&Batch::default(), Route::Tree)?;
+        }
+        Ok(())
+    }
+
+    pub(super) fn size(&self) -> Size {
+        self.journal.read().size
+    }
+
+    pub(super) fn unfolded_bytes(&self) -> usize {
+        self.journal.read().memory_bytes
     }
 
     /// Compares all checksums. Returns whether the file was intact.
     pub(super) fn check(&mut self) -> Result<bool, redb::Error> {
-        Ok(self.database.check_integrity()?)
+        let is_intact = self.database.check_integrity()?;
+        if !is_intact {
+            // A repair can undo the last commit.
+            self.replay()?;
+        }
+        Ok(is_intact)
     }
 
     /// Fills half-empty pages, moves pages to the free space at the start of the file, and cuts off its end.
     pub(super) fn compact(&mut self) -> Result<(), redb::Error> {
+        self.fold()?;
         self.database.compact(CompactionMode::Maximum)?;
         Ok(())
     }
 }
 
-/// The stamp and the value of a stored entry.
-fn split(stored: &[u8]) -> Result<(StoreStamp, &[u8]), redb::Error> {
-    let parts = stored.split_at_checked(StoreStamp::LEN);
-    parts
-        .and_then(|(stamp, value)| Some((StoreStamp::from_bytes(stamp)?, value)))
-        .ok_or_else(|| redb::Error::Corrupted("an entry is shorter than its stamp".to_owned()))
+fn fold_step(journal: &Journal, tree: &mut Tree<'_>) -> Result<Fold, redb::Error> {
+    let step = journal.next_step();
+    for (key, unfolded) in step.entries {
+        write(tree, key, unfolded.stored.as_deref())?;
+    }
+    Ok(step.fold)
 }
 
-fn read_versions(database: &Database) -> Result<FormatVersions, redb::Error> {
-    let transaction = database.begin_read()?;
-    let (meta, programs) = (transaction.open_table(META)?, transaction.open_table(PROGRAMS)?);
-    let missing = |name| redb::Error::Corrupted(format!("the file does not name its `{name}`"));
-    let number = |name| Ok::<_, redb::Error>(meta.get(name)?.ok_or_else(|| missing(name))?.value());
-    let oldest_version = programs.get("oldest_version")?.ok_or_else(|| missing("oldest_version"))?.value().to_owned();
-    Ok(FormatVersions {
-        format: number("format")?,
-        oldest_reader: number("oldest_reader")?,
-        oldest_version: oldest_version.into(),
-    })
+/// Drops the outdated changes of a batch, and writes the others to the tree or to the returned row. Also returns the number of stored values.
+fn resolve<'a>(
+    batch: &'a Batch,
+    route: Route,
+    journal: &Journal,
+    tree: &mut Tree<'_>,
+) -> Result<(Row<'a>, usize), redb::Error> {
+    let mut size = journal.size;
+    let mut effects = Vec::with_capacity(batch.changes.len());
+    let mut values = 0;
+    for (key, change) in &batch.changes {
+        let key = &**key;
+        let unfolded = journal.get(key);
+        let old = match unfolded {
+            Some(unfolded) => unfolded.stored.as_deref().map(stamp_and_length),
+            None => tree.get(key)?.map(|stored| stamp_and_length(stored.value())),
+        };
+        match old.transpose()? {
+            Some((stamp, _)) if stamp > change.newest_replaced => continue,
+            Some((_, length)) => {
+                size.entries = size.entries.saturating_sub(1);
+                size.bytes = size.bytes.saturating_sub((key.len() + length) as u64);
+            }
+            None if change.put.is_none() => continue,
+            None => {}
+        }
+        let stored = change.put.as_ref().map(|(stamp, value)| Bytes::from([&stamp.to_bytes(), &**value].concat()));
+        if let Some(stored) = &stored {
+            size.entries += 1;
+            size.bytes += (key.len() + stored.len()) as u64;
+            values += 1;
+        }
+        match route {
+            Route::Journal => effects.push((key, stored.map_or(Effect::Deleted, Effect::Put))),
+            Route::Tree => {
+                write(tree, key, stored.as_deref())?;
+                effects.extend(unfolded.map(|_| (key, Effect::InTree)));
+            }
+        }
+    }
+    Ok((Row { size, effects }, values))
+}
+
+fn write(tree: &mut Tree<'_>, key: &[u8], stored: Option<&[u8]>) -> Result<(), redb::Error> {
+    match stored {
+        Some(stored) => tree.insert(key, stored)?,
+        None => tree.remove(key)?,
+    };
+    Ok(())
+}
+
+/// The stamp of a stored value, and the length of both together.
+fn stamp_and_length(stored: &[u8]) -> Result<(StoreStamp, usize), redb::Error> {
+    let stamp = stored.get(..StoreStamp::LEN).and_then(StoreStamp::from_bytes);
+    let stamp = stamp.ok_or_else(|| redb::Error::Corrupted("an entry is shorter than its stamp".to_owned()))?;
+    Ok((stamp, stored.len()))
 }
 
 /// The version of redb's own format, if only a newer redb can read it. The engine itself reports such a file as damaged.

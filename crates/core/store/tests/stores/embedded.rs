@@ -202,11 +202,11 @@ async fn newer_format_is_refused_and_kept() {
         transaction.open_table(table).unwrap().insert("oldest_version", "0.5.0").unwrap();
         transaction.commit().unwrap();
     };
-    set(3, 2);
+    set(3, 3);
     let error = open(folder.path()).await.unwrap_err();
     let place = file.display().to_string();
     let oldest_version = Some("0.5.0".to_owned());
-    assert_eq!(error, StoreError::NewerFormat { place, format: 3, oldest_version, known: 1 });
+    assert_eq!(error, StoreError::NewerFormat { place, format: 3, oldest_version, known: 2 });
     assert!(error.to_string().contains("has format 3, which needs Tickwire 0.5.0 or newer"), "{error}");
     assert_eq!(fs::read_dir(folder.path()).unwrap().count(), 2);
 
@@ -215,6 +215,27 @@ async fn newer_format_is_refused_and_kept() {
     let store = open(folder.path()).await.unwrap();
     assert_eq!(scan(&*store, b"").await.len(), 1);
     assert_eq!(store.status().await.unwrap().format, 2);
+}
+
+#[tokio::test]
+async fn copy_of_an_open_file_is_complete_and_needs_this_version_until_it_is_folded() {
+    let (folder, file) = stored_file().await;
+    let backup = async || {
+        let copy = tempfile::tempdir().unwrap();
+        fs::copy(&file, copy.path().join("state.redb")).unwrap();
+        let store = open_read_only(copy.path()).await.unwrap();
+        (scan(&*store, b"").await.len(), store.status().await.unwrap().oldest_version)
+    };
+    assert_eq!(backup().await, (1, "0.3.0".to_owned()));
+    let store = open(folder.path()).await.unwrap();
+    // More than one page of a scan.
+    store.commit((0..5000).map(|key| put(format!("{key}"), 1, "")).collect()).await.unwrap();
+    assert!(store.unfolded_bytes() > 0);
+    assert_eq!(backup().await, (5001, "0.6.0".to_owned()));
+    store.use_journal(false).await.unwrap();
+    store.commit(vec![put("late", 1, "")]).await.unwrap();
+    assert_eq!(store.unfolded_bytes(), 0);
+    assert_eq!(backup().await, (5002, "0.3.0".to_owned()));
 }
 
 #[tokio::test]

@@ -45,9 +45,12 @@ async fn process() {
 
     let ballast = disk.join("ballast");
     fill(&ballast);
+    // The journal cannot compress it.
+    let mut noise = vec![0; 500_000];
+    fastrand::fill(&mut noise);
     let mut stored = 0_u64;
     let error = loop {
-        match store.commit(vec![put(format!("large/{stored}"), 1, vec![1; 500_000])]).await {
+        match store.commit(vec![put(format!("large/{stored}"), 1, noise.clone())]).await {
             Ok(_) => stored += 1,
             Err(error) => break error,
         }

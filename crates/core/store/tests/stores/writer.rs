@@ -83,5 +83,7 @@ async fn process() {
     for seq in first.. {
         commit_batch(&*store, seq).await.unwrap();
         println!("committed {seq}");
+        // Kills then also hit folds, and commits that bypass the journal.
+        store.use_journal(seq % 4 != 0).await.unwrap();
     }
 }

@@ -2,8 +2,7 @@
 //!
 //! All messages that a turn finds for a topic form a [`Burst`]. Their frames are concatenated once per encoding, and a socket without other
 //! data is written this buffer directly. The pending bursts of a socket are a linked list in an arena of the worker, so a delivery needs no
-//! allocation and no reference count. Sockets that are behind, wait for a join's reply, or have asked for an interval are offered the messages
-//! one by one.
+//! allocation and no reference count. Sockets that are behind or wait for a join's reply are offered the messages one by one.
 
 mod message;
 
@@ -186,6 +185,11 @@ impl Burst {
     /// Whether a channel must not receive some of the messages.
     pub(super) fn excludes(&self, origin: OriginId) -> bool {
         !self.excluded.is_empty() && self.excluded.contains(&origin)
+    }
+
+    /// The index of the first message that a limited join may need: usually, only the newest update.
+    pub(crate) fn first_for_limited(&self) -> usize {
+        if self.lossless || !self.excluded.is_empty() { 0 } else { self.messages.len() - 1 }
     }
 
     /// The time at which the oldest update was accepted.

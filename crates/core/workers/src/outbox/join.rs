@@ -1,14 +1,10 @@
 //! The state of one join in an outbox.
 
-use std::{
-    collections::VecDeque,
-    sync::Arc,
-    time::{Duration, Instant},
-};
+use std::{collections::VecDeque, sync::Arc, time::Instant};
 
-use tickwire_pubsub::{Broadcast, Class, Cursor, OriginId, Role, Stamp, unstable::is_stale_status};
+use tickwire_pubsub::{Broadcast, Class, Cursor, OriginId, Role, Stamp};
 
-use super::{BEFORE_REPLY_MAX, OfferResult, burst::Burst};
+use super::{BEFORE_REPLY_MAX, OfferResult, burst::Burst, held::Held};
 
 /// A message and its number on its topic; 0 if it is not an update.
 pub(super) type Numbered = (Arc<Broadcast>, u64);
@@ -16,8 +12,12 @@ pub(super) type Numbered = (Arc<Broadcast>, u64);
 /// The joins of a socket lie side by side. While it keeps up, updates do not touch their details.
 pub(super) struct Join {
     pub(super) cursor: Cursor,
-    /// Whether the join has its reply and no limit, and the updates of its topic have passed its floor.
+    /// Whether the join has its reply, and the updates of its topic have passed its floor.
     is_streaming: bool,
+    /// Whether its updates wait for ticks. Such a join is offered no bursts.
+    pub(super) is_limited: bool,
+    /// The version of the last [update of its topic](crate::limited::NewestUpdate) that a limited join has seen.
+    pub(super) fetched_version: u32,
     pub(super) details: Box<JoinDetails>,
 }
 
@@ -33,7 +33,7 @@ pub(super) struct JoinDetails {
     pub(super) oldest_accepted_at: Option<Instant>,
     /// Messages that were published before the join was decided.
     pub(super) before_reply: Option<Box<BeforeReply>>,
-    pub(super) update_limit: Option<Box<UpdateLimit>>,
+    pub(super) held: Option<Box<Held>>,
 }
 
 impl Join {
@@ -45,9 +45,15 @@ impl Join {
             newest_status: None,
             oldest_accepted_at: None,
             before_reply: Some(Box::default()),
-            update_limit: None,
+            held: None,
         };
-        Self { cursor: Cursor::default(), is_streaming: false, details: Box::new(details) }
+        Self {
+            cursor: Cursor::default(),
+            is_streaming: false,
+            is_limited: false,
+            fetched_version: 0,
+            details: Box::new(details),
+        }
     }
 
     /// Whether a burst can be written unchanged: the join needs all its messages now, and its updates directly follow the last one that was
@@ -68,10 +74,7 @@ impl Join {
 impl JoinDetails {
     #[inline]
     fn needs_all_now(&self, burst: &Burst) -> bool {
-        self.before_reply.is_none()
-            && self.update_limit.is_none()
-            && !burst.excludes(self.origin)
-            && !self.reply_contains_part_of(burst)
+        self.before_reply.is_none() && !burst.excludes(self.origin) && !self.reply_contains_part_of(burst)
     }
 
     /// Whether the join's reply already contains a part of a burst. Updates are ordered by their stamps. Lossless messages of several publishers
@@ -87,8 +90,14 @@ impl JoinDetails {
         }
     }
 
+    /// Whether a message is meant for the client, and new to it.
+    #[inline]
+    pub(super) fn needs(&self, message: &Broadcast) -> bool {
+        message.except != Some(self.origin) && !self.reply_contains(message)
+    }
+
     /// Whether the join's reply already contains a message.
-    pub(super) fn reply_contains(&self, message: &Broadcast) -> bool {
+    fn reply_contains(&self, message: &Broadcast) -> bool {
         let (Some(floor), Some(stamp)) = (self.floor, message.stamp) else { return false };
         match message.class {
             Class::Latest(Role::Update) | Class::Lossless => stamp <= floor,
@@ -118,71 +127,5 @@ impl BeforeReply {
             Class::Lossless => return OfferResult::Overflow,
         }
         OfferResult::Accepted
-    }
-}
-
-/// Limits a join to one update per interval.
-pub(super) struct UpdateLimit {
-    min_interval: Duration,
-    next_at: Instant,
-    update: Option<Numbered>,
-    /// A status that followed a held update. It is sent after that update.
-    status: Option<Arc<Broadcast>>,
-    /// Whether the timer of an update that was released early still runs. It serves the next held update.
-    has_spare_timer: bool,
-}
-
-impl UpdateLimit {
-    pub(super) fn new(min_interval: Duration, now: Instant) -> Self {
-        Self { min_interval, next_at: now, update: None, status: None, has_spare_timer: false }
-    }
-
-    /// Holds a message back if it must wait. `None`: it can be queued now.
-    pub(super) fn hold(
-        &mut self,
-        role: Role,
-        message: &Arc<Broadcast>,
-        number: u64,
-        now: Instant,
-    ) -> Option<OfferResult> {
-        match role {
-            Role::Snapshot => {
-                (self.update, self.status) = (None, None);
-                None
-            }
-            Role::Status => {
-                self.update.as_ref()?;
-                let was_stale = self.status.replace(Arc::clone(message)).is_some_and(|held| is_stale_status(&held));
-                // A late update may replace the held one, so the client also gets this status at once.
-                (was_stale || !is_stale_status(message)).then_some(OfferResult::Accepted)
-            }
-            Role::Update if self.update.is_none() && now >= self.next_at => {
-                self.next_at = now + self.min_interval;
-                self.has_spare_timer = false;
-                None
-            }
-            Role::Update => {
-                let first = self.update.replace((Arc::clone(message), number)).is_none();
-                let needs_timer = first && !std::mem::take(&mut self.has_spare_timer);
-                Some(if needs_timer { OfferResult::HeldUntil(self.next_at) } else { OfferResult::Accepted })
-            }
-        }
-    }
-
-    /// Returns the held messages before the end of the interval, if the update merges changes.
-    pub(super) fn release_changes(&mut self) -> (Option<Numbered>, Option<Arc<Broadcast>>) {
-        let Some(update) = self.update.take_if(|(message, _)| message.merges.is_some()) else { return (None, None) };
-        self.has_spare_timer = true;
-        (Some(update), self.status.take())
-    }
-
-    /// Returns the held messages if the interval has passed.
-    pub(super) fn release(&mut self, now: Instant) -> (Option<Numbered>, Option<Arc<Broadcast>>) {
-        if self.update.is_none() || now < self.next_at {
-            // The timer was set for an update that a snapshot has replaced.
-            return (None, None);
-        }
-        self.next_at = now + self.min_interval;
-        (self.update.take(), self.status.take())
     }
 }

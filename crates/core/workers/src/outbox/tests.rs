@@ -1,4 +1,7 @@
-use std::io::{self, Write};
+use std::{
+    io::{self, Write},
+    time::Duration,
+};
 
 use proptest::prelude::*;
 use tickwire_pubsub::{MergedUpdates, Payload, Topic, Track};
@@ -106,6 +109,8 @@ impl MergedUpdates for Changes {
     }
 }
 
+const LIMITED: Option<u32> = Some(0);
+
 /// An outbox with one join, whose snapshot was taken before the first update.
 struct Fixture {
     outbox: Outbox,
@@ -114,24 +119,28 @@ struct Fixture {
 }
 
 impl Fixture {
-    fn new(min_interval: Option<Duration>) -> Self {
+    fn new(limited_from: Option<u32>) -> Self {
         let (mut outbox, mut track, now) = (Outbox::new(&TEXT), Track::default(), Instant::now());
         outbox.open_join(0, OriginId(1));
         let floor = Some(stamp(1, 0));
-        assert_eq!(outbox.start_join(0, track.join(floor), floor, min_interval, now), OfferResult::Accepted);
+        outbox.start_join(0, track.join(floor), floor, limited_from, now);
         Self { outbox, track, now }
     }
 
     fn update(&mut self, seq: u64) -> OfferResult {
         let message = message("a", Role::Update, stamp(1, seq));
         let number = self.track.receive(stamp(1, seq)).unwrap();
-        self.outbox.offer(0, &message, number, self.now, self.now)
+        self.outbox.offer(0, &message, number, self.now)
     }
 
     fn change(&mut self, seq: u64) -> OfferResult {
         let message = message("a", Role::Update, stamp(1, seq)).covering(0).merged_by(Arc::new(Changes));
         let number = self.track.receive(stamp(1, seq)).unwrap();
-        self.outbox.offer(0, &Arc::new(message), number, self.now, self.now)
+        self.outbox.offer(0, &Arc::new(message), number, self.now)
+    }
+
+    fn tick(&mut self) -> bool {
+        self.outbox.release(0, None)
     }
 
     fn reply(&mut self) {
@@ -141,7 +150,7 @@ impl Fixture {
 
     fn other(&mut self, role: Role, stamp: Stamp) {
         let number = if role == Role::Snapshot { self.track.restart(stamp).unwrap() } else { 0 };
-        self.outbox.offer(0, &message("a", role, stamp), number, self.now, self.now);
+        self.outbox.offer(0, &message("a", role, stamp), number, self.now);
     }
 
     /// Makes the socket refuse all data.
@@ -165,7 +174,7 @@ fn large_changes_of_many_topics_leave_a_blocked_socket_a_small_backlog() {
             let topic = Topic::new("a").unwrap();
             let message = Broadcast::latest(topic, "trades".into(), payload.clone(), Role::Update, stamp, fixture.now);
             let message = Arc::new(message.merged_by(Arc::new(Changes)));
-            fixture.outbox.offer(slot, &message, track.receive(stamp).unwrap(), fixture.now, fixture.now);
+            fixture.outbox.offer(slot, &message, track.receive(stamp).unwrap(), fixture.now);
         }
     }
     assert_eq!(fixture.outbox.backlog_bytes(), 20 * CHANGES_BYTES_MAX);
@@ -203,7 +212,7 @@ fn snapshot_replaces_queued_messages_and_n_never_spans_epochs() {
     fixture.other(Role::Snapshot, stamp(2, 0));
     let after = message("a", Role::Update, stamp(2, 1));
     let number = fixture.track.receive(stamp(2, 1)).unwrap();
-    fixture.outbox.offer(0, &after, number, fixture.now, fixture.now);
+    fixture.outbox.offer(0, &after, number, fixture.now);
     assert_eq!(Pipe::all(&mut fixture.outbox), ["x".into(), text("a", "s", 0, 1), text("a", "u", 1, 1)]);
 }
 
@@ -223,14 +232,14 @@ fn updates_in_the_reply_are_omitted_but_their_status_is_sent() {
     outbox.open_join(0, OriginId(1));
     for seq in 1..=4 {
         let number = track.receive(stamp(1, seq)).unwrap();
-        outbox.offer(0, &message("a", Role::Update, stamp(1, seq)), number, now, now);
+        outbox.offer(0, &message("a", Role::Update, stamp(1, seq)), number, now);
     }
-    outbox.offer(0, &message("a", Role::Status, stamp(1, 4)), 0, now, now);
+    outbox.offer(0, &message("a", Role::Status, stamp(1, 4)), 0, now);
     assert!(outbox.is_empty(), "the reply comes first");
     let floor = Some(stamp(1, 4));
     outbox.start_join(0, track.join(floor), floor, None, now);
     let number = track.receive(stamp(1, 5)).unwrap();
-    outbox.offer(0, &message("a", Role::Update, stamp(1, 5)), number, now, now);
+    outbox.offer(0, &message("a", Role::Update, stamp(1, 5)), number, now);
     assert_eq!(Pipe::all(&mut outbox), [text("a", "t", 4, 1), text("a", "u", 5, 1)]);
 }
 
@@ -243,7 +252,7 @@ fn status_older_than_the_reply_is_omitted() {
     let floor = Some(stamp(1, 5));
     fixture.outbox.start_join(1, fixture.track.join(floor), floor, None, fixture.now);
     for seq in [4, 5] {
-        fixture.outbox.offer(1, &message("a", Role::Status, stamp(1, seq)), 0, fixture.now, fixture.now);
+        fixture.outbox.offer(1, &message("a", Role::Status, stamp(1, seq)), 0, fixture.now);
     }
     assert_eq!(Pipe::all(&mut fixture.outbox), [text("a", "t", 5, 1)]);
 }
@@ -257,7 +266,7 @@ fn merged_update_counts_with_the_lag_of_the_oldest() {
         let number = fixture.track.receive(stamp(1, seq)).unwrap();
         let mut message = message("a", Role::Update, stamp(1, seq));
         Arc::get_mut(&mut message).unwrap().accepted_at = accepted;
-        fixture.outbox.offer(0, &message, number, accepted, fixture.now);
+        fixture.outbox.offer(0, &message, number, accepted);
     }
     let mut tally = Tally::default();
     let first = text("a", "u", 1, 1).len() + 2;
@@ -280,7 +289,7 @@ fn updates_before_the_reply_are_merged_and_follow_it() {
     outbox.open_join(0, OriginId(1));
     for seq in 1..=4 {
         let number = track.receive(stamp(1, seq)).unwrap();
-        outbox.offer(0, &message("a", Role::Update, stamp(1, seq)), number, now, now);
+        outbox.offer(0, &message("a", Role::Update, stamp(1, seq)), number, now);
     }
     let floor = Some(stamp(1, 1));
     outbox.start_join(0, track.join(floor), floor, None, now);
@@ -296,43 +305,42 @@ fn lossless_messages_before_the_reply_are_limited() {
     let own = Broadcast::lossless(Topic::new("a").unwrap(), "c".into(), Payload::empty(), now).except(OriginId(1));
     let (chat, own) = (Arc::new(chat), Arc::new(own));
     for _ in 0..BEFORE_REPLY_MAX {
-        assert_eq!(outbox.offer(0, &own, 0, now, now), OfferResult::Accepted);
-        assert_eq!(outbox.offer(0, &chat, 0, now, now), OfferResult::Accepted);
+        assert_eq!(outbox.offer(0, &own, 0, now), OfferResult::Accepted);
+        assert_eq!(outbox.offer(0, &chat, 0, now), OfferResult::Accepted);
     }
-    assert_eq!(outbox.offer(0, &chat, 0, now, now), OfferResult::Overflow);
+    assert_eq!(outbox.offer(0, &chat, 0, now), OfferResult::Overflow);
     outbox.start_join(0, Cursor::default(), None, None, now);
     assert_eq!(Pipe::all(&mut outbox).len(), BEFORE_REPLY_MAX);
 }
 
 #[test]
 fn stale_status_does_not_wait_for_the_interval() {
-    let mut fixture = Fixture::new(Some(Duration::from_secs(1)));
+    let mut fixture = Fixture::new(LIMITED);
     let payload = Payload::Json(r#"{"state":"stale"}"#.into());
     let stale =
         Broadcast::latest(Topic::new("a").unwrap(), "t".into(), payload, Role::Status, stamp(1, 2), fixture.now);
     fixture.update(1);
+    fixture.tick();
     fixture.update(2);
-    fixture.outbox.offer(0, &Arc::new(stale), 0, fixture.now, fixture.now);
+    fixture.outbox.offer(0, &Arc::new(stale), 0, fixture.now);
     assert_eq!(Pipe::all(&mut fixture.outbox)[1..], [r#"[null,null,"a","t",{"state":"stale"}]"#]);
 }
 
 #[test]
 fn interval_limits_updates_and_sends_the_latest_last() {
-    let mut fixture = Fixture::new(Some(Duration::from_secs(1)));
-    let start = fixture.now;
+    let mut fixture = Fixture::new(LIMITED);
     assert_eq!(fixture.update(1), OfferResult::Accepted);
-    assert_eq!(fixture.update(2), OfferResult::HeldUntil(start + Duration::from_secs(1)));
+    assert!(fixture.tick());
+    assert_eq!(fixture.update(2), OfferResult::Accepted);
     assert_eq!(fixture.update(3), OfferResult::Accepted);
     fixture.other(Role::Status, stamp(1, 3));
     assert_eq!(Pipe::all(&mut fixture.outbox), [text("a", "u", 1, 1)]);
-    fixture.outbox.release_held(0, start + Duration::from_millis(900));
-    assert!(fixture.outbox.is_empty(), "too early");
-    fixture.outbox.release_held(0, start + Duration::from_secs(1));
+    assert!(fixture.tick());
     assert_eq!(Pipe::all(&mut fixture.outbox), [text("a", "u", 3, 2), text("a", "t", 3, 1)]);
-    fixture.now = start + Duration::from_millis(1_500);
-    assert_eq!(fixture.update(4), OfferResult::HeldUntil(start + Duration::from_secs(2)));
-    fixture.now = start + Duration::from_secs(5);
-    fixture.outbox.release_held(0, fixture.now);
+    assert!(!fixture.tick());
+    fixture.update(4);
+    assert!(fixture.outbox.is_empty(), "too early");
+    assert!(fixture.tick());
     assert_eq!(Pipe::all(&mut fixture.outbox), [text("a", "u", 4, 1)]);
 }
 
@@ -420,21 +428,22 @@ fn closing_a_join_keeps_the_changes_in_front_of_a_reply() {
 
 #[test]
 fn reply_follows_changes_that_wait_for_the_interval() {
-    let mut fixture = Fixture::new(Some(Duration::from_secs(1)));
-    let end = fixture.now + Duration::from_secs(1);
+    let mut fixture = Fixture::new(LIMITED);
     fixture.change(1);
-    assert_eq!(fixture.change(2), OfferResult::HeldUntil(end));
+    fixture.tick();
+    assert_eq!(fixture.change(2), OfferResult::Accepted);
     fixture.reply();
-    assert_eq!(fixture.change(3), OfferResult::Accepted, "one timer is enough for an interval");
+    assert_eq!(fixture.change(3), OfferResult::Accepted);
     assert_eq!(Pipe::all(&mut fixture.outbox), [text("a", "u", 1, 1), text("a", "u", 2, 1), "r".into()]);
-    fixture.outbox.release_held(0, end);
+    fixture.tick();
     assert_eq!(Pipe::all(&mut fixture.outbox), [text("a", "u", 3, 1)]);
 }
 
 #[test]
 fn reply_does_not_end_the_interval_of_values() {
-    let mut fixture = Fixture::new(Some(Duration::from_secs(1)));
+    let mut fixture = Fixture::new(LIMITED);
     fixture.update(1);
+    fixture.tick();
     fixture.update(2);
     fixture.reply();
     assert_eq!(Pipe::all(&mut fixture.outbox), [text("a", "u", 1, 1), "r".into()]);
@@ -496,14 +505,14 @@ fn lossless(topic: &str, number: u64) -> Arc<Broadcast> {
 }
 
 /// Delivers a burst to one join, as a worker does.
-fn deliver_burst(outbox: &mut Outbox, slot: u32, burst: BurstId, bursts: &mut Bursts, now: Instant) {
+fn deliver_burst(outbox: &mut Outbox, slot: u32, burst: BurstId, bursts: &mut Bursts) {
     let queued = outbox.is_blocked() || !outbox.is_empty();
     if outbox.queue_burst(slot, burst, bursts) {
         return assert!(!queued);
     }
     let mut index = 0;
     while let Some((message, number, oldest_accepted_at)) = bursts.message(burst, index) {
-        outbox.offer(slot, &message, number, oldest_accepted_at, now);
+        outbox.offer(slot, &message, number, oldest_accepted_at);
         index += 1;
     }
 }
@@ -538,7 +547,7 @@ proptest! {
                             Some(burst) => prop_assert!(bursts.extend(burst, &message, 0)),
                         }
                     }
-                    deliver_burst(&mut outbox, u32::from(topic), burst.unwrap(), &mut bursts, now);
+                    deliver_burst(&mut outbox, u32::from(topic), burst.unwrap(), &mut bursts);
                 }
                 Step::Update(topic, lost) => {
                     let index = usize::from(topic);
@@ -548,7 +557,7 @@ proptest! {
                         arrived[index] = seqs[index];
                         let stamp = stamp(1, seqs[index]);
                         let number = tracks[index].receive(stamp).unwrap();
-                        outbox.offer(u32::from(topic), &message(topics[index], Role::Update, stamp), number, now, now);
+                        outbox.offer(u32::from(topic), &message(topics[index], Role::Update, stamp), number, now);
                     }
                 }
                 Step::Burst(topic, count, late) => {
@@ -568,7 +577,7 @@ proptest! {
                             Some(burst) => prop_assert!(bursts.extend(burst, &message, number)),
                         }
                     }
-                    deliver_burst(&mut outbox, slot, burst.unwrap(), &mut bursts, now);
+                    deliver_burst(&mut outbox, slot, burst.unwrap(), &mut bursts);
                 }
                 Step::Rejoin(topic) => {
                     let (slot, index) = (u32::from(topic), usize::from(topic));
@@ -582,7 +591,7 @@ proptest! {
                 }
                 Step::Status(topic) => {
                     let index = usize::from(topic);
-                    outbox.offer(u32::from(topic), &message(topics[index], Role::Status, stamp(1, seqs[index])), 0, now, now);
+                    outbox.offer(u32::from(topic), &message(topics[index], Role::Status, stamp(1, seqs[index])), 0, now);
                 }
                 Step::Reply => {
                     let text = format!("reply {replies}");
@@ -658,7 +667,7 @@ fn burst_messages_in_the_reply_are_omitted_at_any_position() {
     };
     let burst = bursts.begin(say(1, None), 0, false);
     assert!(bursts.extend(burst, &say(2, Some(7)), 0) && bursts.extend(burst, &say(3, Some(8)), 0));
-    deliver_burst(&mut outbox, 0, burst, &mut bursts, now);
+    deliver_burst(&mut outbox, 0, burst, &mut bursts);
     assert_eq!(Pipe::all(&mut outbox), [text("a", "l", 1, 1), text("a", "l", 3, 1)]);
 }
 
@@ -742,6 +751,6 @@ fn no_update_overtakes_a_snapshot_behind_a_pending_burst() {
     fixture.outbox.write(&mut Pipe::default(), &mut bursts, &mut Tally::default()).unwrap();
     assert!(fixture.outbox.is_blocked());
     let number = fixture.track.receive(stamp(2, 1)).unwrap();
-    fixture.outbox.offer(0, &message("a", Role::Update, stamp(2, 1)), number, fixture.now, fixture.now);
+    fixture.outbox.offer(0, &message("a", Role::Update, stamp(2, 1)), number, fixture.now);
     assert_eq!(Pipe::all(&mut fixture.outbox), [text("a", "u", 1, 1), text("a", "s", 0, 1), text("a", "u", 1, 1)]);
 }

@@ -1,6 +1,7 @@
 //! Writes an outbox to its socket.
 
 use std::{
+    borrow::Cow,
     io::{self, IoSlice, Write},
     time::Instant,
 };
@@ -55,20 +56,7 @@ impl Write for LimitedWriter {
 }
 
 /// The bytes of an entry.
-enum Piece<'a> {
-    Shared(&'a Bytes),
-    /// A frame that only this socket receives.
-    Own(Bytes),
-}
-
-impl Piece<'_> {
-    fn bytes(&self) -> &Bytes {
-        match self {
-            Self::Shared(bytes) => bytes,
-            Self::Own(bytes) => bytes,
-        }
-    }
-}
+type Piece<'a> = Cow<'a, Bytes>;
 
 /// The state of a join's cursor before a write, to restore it if the write fails.
 struct CursorUpdate {
@@ -181,16 +169,16 @@ impl Outbox {
                 let (mut piece, cursor_update) = piece_of(entry, encoding, joins);
                 if let Entry::Latest { slot, .. } = entry
                     && let Some(rewrite) = rewrites.get(*slot)
-                    && !piece.bytes().is_empty()
+                    && !piece.is_empty()
                 {
-                    piece = Piece::Own(rewrite(piece.bytes()));
+                    piece = Piece::Owned(rewrite(&piece));
                 }
                 pieces.push(piece);
                 cursor_updates.push(cursor_update);
             }
             let mut slices = [IoSlice::new(&[]); FRAMES_PER_WRITE];
             for (slice, piece) in slices.iter_mut().zip(&pieces) {
-                *slice = IoSlice::new(piece.bytes());
+                *slice = IoSlice::new(piece);
             }
             let slices = &slices[..pieces.len()];
             tally.calls += 1;
@@ -231,7 +219,7 @@ impl Outbox {
         let last_frame = self.entries.iter().rposition(|entry| matches!(entry, Entry::Frame(_))).unwrap_or(0);
         for entry in self.entries.range_mut(..last_frame) {
             if entry.changes().is_some_and(|(slot, _)| slots.contains(&slot)) {
-                let frame = piece_of(entry, self.encoding, &mut self.joins).0.bytes().clone();
+                let frame = piece_of(entry, self.encoding, &mut self.joins).0.into_owned();
                 self.bytes = self.bytes + frame.len() - entry.len(self.encoding);
                 *entry = Entry::Lossless(frame);
             }
@@ -290,12 +278,12 @@ fn piece_of<'a>(
     static NOTHING: Bytes = Bytes::new();
     let (message, slot, number) = match entry {
         Entry::Frame(frame) | Entry::Control(frame) | Entry::Lossless(frame) | Entry::Remainder(frame) => {
-            return (Piece::Shared(frame), None);
+            return (Piece::Borrowed(frame), None);
         }
-        Entry::Removed => return (Piece::Shared(&NOTHING), None),
+        Entry::Removed => return (Piece::Borrowed(&NOTHING), None),
         Entry::Latest { message, slot, number } => (message, *slot, *number),
     };
-    let shared = Piece::Shared(encoding.frame(message).unwrap_or(&NOTHING));
+    let shared = Piece::Borrowed(encoding.frame(message).unwrap_or(&NOTHING));
     let Some(Some(join)) = joins.get_mut(slot as usize) else { return (shared, None) };
     let before = join.cursor;
     match message.class {
@@ -303,7 +291,7 @@ fn piece_of<'a>(
         Class::Latest(Role::Update)
             if message.merges.is_some() && message.stamp.is_some_and(|stamp| join.cursor.had(stamp.seq)) =>
         {
-            (Piece::Shared(&NOTHING), None)
+            (Piece::Borrowed(&NOTHING), None)
         }
         Class::Latest(Role::Update) => {
             let n = join.cursor.write(number);
@@ -313,7 +301,7 @@ fn piece_of<'a>(
             if let (Some(until), Some(stamp)) = (message.merged_until(n), message.stamp) {
                 join.cursor.skip(until.seq - stamp.seq, until.seq);
             }
-            let piece = encoding.merged_frame(message, n).map_or(shared, Piece::Own);
+            let piece = encoding.merged_frame(message, n).map_or(shared, Piece::Owned);
             (piece, Some(CursorUpdate { slot, before, n }))
         }
         Class::Latest(Role::Snapshot) => {
@@ -326,13 +314,13 @@ fn piece_of<'a>(
 
 /// Returns how many pieces were written completely, and the rest of a piece that was written in part.
 fn split_written(pieces: &[Piece<'_>], mut written: usize) -> io::Result<(usize, Option<Bytes>)> {
-    if written == 0 && pieces.iter().any(|piece| !piece.bytes().is_empty()) {
+    if written == 0 && pieces.iter().any(|piece| !piece.is_empty()) {
         return Err(io::ErrorKind::WriteZero.into());
     }
     for (index, piece) in pieces.iter().enumerate() {
-        let len = piece.bytes().len();
+        let len = piece.len();
         if written < len {
-            return Ok((index, (written > 0).then(|| piece.bytes().slice(written..))));
+            return Ok((index, (written > 0).then(|| piece.slice(written..))));
         }
         written -= len;
     }
@@ -345,7 +333,7 @@ fn count_lag(join: &mut Join, message: &Broadcast, n: u64, now: Instant, tally: 
     let oldest = join.details.oldest_accepted_at.take();
     // The updates that still wait are newer than this one. Their exact times are not stored.
     join.details.oldest_accepted_at = join.details.newest_update.map(|_| message.accepted_at);
-    if join.details.update_limit.is_some() {
+    if join.is_limited {
         return;
     }
     tally.lag.record(now.saturating_duration_since(message.accepted_at), 1);

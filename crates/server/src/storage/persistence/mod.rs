@@ -34,6 +34,7 @@ use tickwire_market::{Market, Symbol, UnsavedValues};
 use tickwire_pubsub::requests::PeerClient;
 use tickwire_store::{Change, Store, StoreError, StoreStamp};
 use tickwire_timing::Backoff;
+use tokio::runtime::{Handle, RuntimeFlavor};
 use tokio::{sync::watch, time::MissedTickBehavior};
 use tokio_util::sync::CancellationToken;
 
@@ -42,7 +43,7 @@ use self::{
     bars::NewestTradeRows,
     cache::QuoteCache,
     folders::Folders,
-    pending::{PendingChanges, quote_change},
+    pending::{BATCH, PendingChanges, quote_change},
 };
 pub(crate) use self::{
     bar_history::{StoredHistory, decode_rows as decode_bar_rows},
@@ -143,7 +144,22 @@ struct State {
     resets: Option<u64>,
 }
 
+/// The origin of a batch.
+#[derive(Debug, Clone, Copy)]
+enum Part {
+    Quotes,
+    /// With its index in [`Persistence::rows`].
+    Rows(usize),
+}
+
 impl State {
+    fn pending(&mut self, part: Part) -> &mut PendingChanges {
+        match part {
+            Part::Quotes => &mut self.quotes,
+            Part::Rows(index) => &mut self.rows[index],
+        }
+    }
+
     /// How long the oldest change has been waiting, in seconds.
     fn lag(&self, now: Instant) -> f64 {
         let lags = self.rows.iter().chain([&self.quotes]).map(|pending| pending.lag(now));
@@ -354,6 +370,12 @@ impl Persistence {
         if !is_saved || values > 0 {
             tracing::error!(values, "the last values could not be saved");
         }
+        // Without a fold, 0.5.0 refuses the file. A store that has just failed must not delay the end, though.
+        if let Some(store) = self.store().filter(|_| is_saved)
+            && let Err(error) = store.use_journal(false).await
+        {
+            tracing::warn!(%error, "the journal of the store could not be folded: run `tickwire store compact` before a rollback");
+        }
         if let Some(cache) = &self.cache {
             // A node that starts reads the store as well, so this may fail.
             tokio::time::timeout(LAST_CACHE_TIMEOUT, cache.write(false)).await.ok();
@@ -396,6 +418,7 @@ impl Persistence {
 
     /// Saves everything that has changed since the last call. `is_last` means that the node stops.
     async fn save(self: &Arc<Self>, is_last: bool) -> Result<(), StoreError> {
+        const MANY_SYMBOLS: usize = 2_000;
         let is_loaded = self.state.lock().is_loaded;
         if !is_loaded {
             // New epochs must be later than the saved ones, so the saved values come first.
@@ -405,7 +428,14 @@ impl Persistence {
         // This locks the shards for a moment, so it must not happen at a low priority.
         let unsaved =
             if is_last { tickwire_market::unstable::take_final(&self.market) } else { self.market.take_unsaved() };
-        self.rows().iter().for_each(|rows| rows.collect_unsaved());
+        let collect = || self.rows().iter().for_each(|rows| rows.collect_unsaved());
+        // The bars of many symbols take milliseconds, in which another thread must take over the links and requests of this one.
+        let is_long = self.market.symbols() >= MANY_SYMBOLS;
+        if is_long && Handle::current().runtime_flavor() == RuntimeFlavor::MultiThread {
+            tokio::task::block_in_place(collect);
+        } else {
+            collect();
+        }
         let (this, values_store) = (Arc::clone(self), Arc::clone(&store));
         let save = async move { this.save_values(&*values_store, unsaved, is_last).await };
         let saved = background.run(save).await;
@@ -428,9 +458,9 @@ impl Persistence {
             }
             state.quotes.batches(now, usize::MAX)
         };
+        let mut gathered = Vec::new();
         for changes in quotes {
-            let outdated = self.commit(store, changes, |state| &mut state.quotes).await?;
-            self.state.lock().is_outdated |= outdated > 0;
+            self.gather(store, &mut gathered, Part::Quotes, changes).await?;
         }
         self.remove_rows(store).await?;
         let is_removing = !self.state.lock().removed.is_empty() && !is_last;
@@ -459,9 +489,10 @@ impl Persistence {
                 pending.batches(now, if is_last { usize::MAX } else { ROWS_PER_SAVE })
             };
             for changes in changes {
-                self.commit(store, changes, |state| &mut state.rows[index]).await?;
+                self.gather(store, &mut gathered, Part::Rows(index), changes).await?;
             }
         }
+        self.commit(store, gathered).await?;
         if !is_last {
             self.probe(store).await?;
         }
@@ -486,21 +517,52 @@ impl Persistence {
         Ok(())
     }
 
-    /// Saves a batch. Returns how many values were older than the saved ones.
-    async fn commit(
+    /// Saves a batch now, or together with the next ones: in a folder, a transaction costs more than a few hundred changes.
+    async fn gather(
         &self,
         store: &dyn Store,
+        gathered: &mut Vec<(Part, Vec<Change>)>,
+        part: Part,
         changes: Vec<Change>,
-        pending: impl Fn(&mut State) -> &mut PendingChanges,
-    ) -> Result<usize, StoreError> {
-        let committed = store.commit(changes.clone()).await?;
+    ) -> Result<(), StoreError> {
+        if gathered.iter().map(|(_, changes)| changes.len()).sum::<usize>() + changes.len() > BATCH {
+            self.commit(store, std::mem::take(gathered)).await?;
+        }
+        gathered.push((part, changes));
+        let can_wait = {
+            let state = self.state.lock();
+            // Last values must neither fail again together with other rows, nor wait for removals.
+            state.is_writable && state.removed.is_empty()
+        };
+        if !can_wait || !self.has_folder() {
+            self.commit(store, std::mem::take(gathered)).await?;
+        }
+        Ok(())
+    }
+
+    /// Saves batches in one transaction.
+    async fn commit(&self, store: &dyn Store, batches: Vec<(Part, Vec<Change>)>) -> Result<(), StoreError> {
+        if batches.is_empty() {
+            return Ok(());
+        }
+        let committed = store.commit(batches.iter().flat_map(|(_, changes)| changes).cloned().collect()).await?;
+        let is_outdated = committed.outdated > 0
+            && match &batches[..] {
+                [(Part::Quotes, _)] => true,
+                // Only last values count. Repeating them changes nothing, and shows whether they are among the outdated changes.
+                [(Part::Quotes, values), ..] => store.commit(values.clone()).await?.outdated > 0,
+                _ => false,
+            };
         let mut state = self.state.lock();
-        pending(&mut state).committed(&changes, &committed.unsaved, Instant::now());
+        state.is_outdated |= is_outdated;
+        for (part, changes) in &batches {
+            state.pending(*part).committed(changes, &committed.unsaved, Instant::now());
+        }
         state.is_writable = true;
         state.commits += 1;
         drop(state);
         counter!(metrics::STORE_SAVED).increment(committed.stored as u64);
-        Ok(committed.outdated)
+        Ok(())
     }
 
     fn failed(&self, error: &StoreError) {

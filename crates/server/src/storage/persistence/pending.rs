@@ -15,7 +15,7 @@ use tickwire_store::{Change, StoreStamp};
 pub(crate) const QUOTES: &[u8] = b"quote/";
 
 /// The most changes in one transaction.
-const BATCH: usize = 5_000;
+pub(super) const BATCH: usize = 5_000;
 
 /// How long a change waits that the store could not save although it works: one of several databases is absent.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
@@ -76,13 +76,14 @@ impl PendingChanges {
     pub(super) fn committed(&mut self, changes: &[Change], unsaved: &BTreeSet<Bytes>, now: Instant) {
         for change in changes {
             let (Change::Put { key, .. } | Change::Delete { key, .. }) = change;
-            let Some(pending) = self.0.get_mut(key) else { continue };
+            let Entry::Occupied(mut entry) = self.0.entry(key.clone()) else { continue };
+            let pending = entry.get_mut();
             if unsaved.contains(key) {
                 (pending.retry_at, pending.is_held_up) = (now + RETRY_INTERVAL, true);
             } else if pending.removal.as_ref() == Some(change) {
                 pending.removal = None;
             } else if pending.change == *change && pending.removal.is_none() {
-                self.0.remove(key);
+                entry.remove();
             }
         }
     }

@@ -11,12 +11,19 @@ use tickwire_store::{Store, StoreConfig, StoreError};
 use super::{Persistence, pending::quote_change};
 use crate::runtime::{lifecycle::Check, metrics};
 
+/// With less free space, the embedded store does without its journal, which could take the room that the last values need.
+const JOURNAL_FREE_BYTES_MIN: u64 = 256 << 20;
+
 impl Persistence {
     /// Reads the size of the store and its warnings.
     pub(super) async fn read_status(&self, store: &dyn Store) {
         let disk = self.disk();
         let bytes_max = self.bytes_max(disk.as_ref());
         let is_disk_nearly_full = disk.as_ref().is_some_and(is_nearly_full);
+        let has_room = disk.is_none_or(|disk| disk.f_bavail.saturating_mul(disk.f_frsize) >= JOURNAL_FREE_BYTES_MIN);
+        if let Err(error) = store.use_journal(has_room).await {
+            self.failed(&error);
+        }
         match store.status().await {
             Ok(status) => {
                 gauge!(metrics::STORE_BYTES).set(status.bytes as f64);
@@ -101,6 +108,7 @@ impl Persistence {
     pub(crate) fn sample(&self) {
         if self.is_configured() {
             gauge!(metrics::STORE_LAG).set(self.lag());
+            gauge!(metrics::STORE_UNFOLDED).set(self.store().map_or(0, |store| store.unfolded_bytes()) as f64);
         }
         if let Some(cache) = &self.cache {
             gauge!(metrics::STORE_CACHE_LAG).set(cache.lag(Instant::now()));

@@ -314,7 +314,7 @@ async fn forwarded_quote_is_not_forwarded_again() {
     let (_network, a, _b) = pair();
     let sent = [Indexed { index: 0, quote: quote("B3", 1) }];
     let order = ForwardOrder { number: 1, first_unanswered: 1 };
-    let request = wire::EncodedForward::new(sent.iter(), crate::Moment::now()).finish(order, 0);
+    let request = wire::EncodedForward::new(sent.iter(), true, crate::Moment::now()).finish(order, 0, None);
     let answer = a.market.handle_request(&NodeId::new("b", 1), request).await;
     let report: IngestReport = wire::decode_report(answer, 1).unwrap().into();
     assert_eq!((report.accepted, codes(&report)), (0, vec![(0, "not_owner")]));
@@ -348,11 +348,11 @@ async fn quote_is_buffered_if_its_owner_changes_before_forwarding() {
     }
     let quotes = [Indexed { index: 0, quote: quote("B3", 2) }];
     let owner_changes = a.market.0.forwarding.owner_changes();
-    let remote = a.market.ingest_local(&quotes, crate::ownership::Entrance::Here).remote;
+    let remote = a.market.ingest_local(&quotes, Origin::HERE).remote;
     let claim = Claim { epoch: Epoch::LAST, handovers: 0, owner: c.clone() };
     let message = ClaimMessage { symbol: symbol("B3"), claim, seq: 0, fresh: None };
     a.market.receive(&c, &[encode_claims(&[message], false, crate::Moment::now())]).unwrap();
-    let _asked = a.market.forward(&quotes, remote, owner_changes);
+    let _asked = a.market.forward(&quotes, remote, owner_changes, Origin::HERE);
     assert!(a.market.forward_buffer().is_buffering(&symbol("B3")));
 }
 
@@ -361,7 +361,7 @@ async fn quote_is_buffered_if_its_owner_changes_before_forwarding() {
 async fn quote_is_not_stamped_if_an_owner_changes_before_its_shard_is_locked() {
     let (_network, a, _b) = pair();
     let quotes = [Indexed { index: 4, quote: quote("A3", 1) }];
-    let outcome = a.market.ingest_unless(&quotes, crate::ownership::Entrance::Here, &|| true);
+    let outcome = a.market.ingest_unless(&quotes, Origin::HERE, &|| true);
     assert_eq!((outcome.report.accepted, outcome.remote.len(), outcome.late), (0, 0, vec![0]));
     let _asked = a.market.hold_back_late(quotes.to_vec());
     assert!(a.market.forward_buffer().is_buffering(&symbol("A3")));
@@ -593,4 +593,25 @@ async fn new_symbol_waits_one_second_for_a_peer_that_never_confirms() {
         () = market.clone().run(CancellationToken::new()) => unreachable!("nothing cancels it"),
     };
     assert_eq!((report.accepted, report.duplicates, start.elapsed().as_secs()), (2, 1, 1));
+}
+
+#[tokio::test(start_paused = true)]
+async fn join_asks_the_next_owner_if_a_handover_overtakes_its_snapshot() {
+    let (network, a, b) = pair();
+    assert_eq!(a.market.ingest(Batch::from(vec![quote("B3", 1)])).await.accepted, 1);
+    let mut later = b.market.local_snapshot(&symbol("B3"), None).unwrap();
+    let epoch = later.floor.unwrap().epoch;
+    later.floor = Some(Stamp { epoch, seq: 3 });
+    let c = NodeId::new("c", 1);
+    let next_owner = StubNode { answer: Some(wire::encode_snapshot(Some(later))), ..StubNode::default() };
+    network.add_node(&c, Arc::new(next_owner), MemberState::Ready);
+    let pause = || tokio::time::sleep(std::time::Duration::from_millis(1));
+    pause().await;
+    let mut joining = Box::pin(a.market.join(request("B3")).wait());
+    assert!(futures_util::FutureExt::now_or_never(&mut joining).is_none());
+    pause().await;
+    let claim = Claim { epoch, handovers: 1, owner: c.clone() };
+    let message = ClaimMessage { symbol: symbol("B3"), claim, seq: 2, fresh: None };
+    a.market.receive(&c, &[encode_claims(&[message], false, crate::Moment::now())]).unwrap();
+    assert_eq!(joining.await.unwrap().seq, 3);
 }

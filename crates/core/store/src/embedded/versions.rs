@@ -1,0 +1,58 @@
+//! The format that the file names. It is raised only while the journal has rows, so that older programs refuse exactly the files that they would misread.
+
+use std::borrow::Cow;
+
+use redb::{ReadTransaction, ReadableTable as _, TableDefinition, WriteTransaction};
+
+use crate::format::FormatVersions;
+
+/// The versions of the format.
+const META: TableDefinition<'_, &str, u32> = TableDefinition::new("meta");
+
+/// The versions of Tickwire.
+const PROGRAMS: TableDefinition<'_, &str, &str> = TableDefinition::new("programs");
+
+/// The format of a file without a journal.
+pub(super) const PLAIN: FormatVersions =
+    FormatVersions { format: 1, oldest_reader: 1, oldest_version: Cow::Borrowed("0.3.0") };
+
+/// The keys of one set of versions.
+pub(super) struct VersionKeys {
+    format: &'static str,
+    oldest_reader: &'static str,
+    oldest_version: &'static str,
+}
+
+/// The versions that every program checks.
+pub(super) const CURRENT: VersionKeys =
+    VersionKeys { format: "format", oldest_reader: "oldest_reader", oldest_version: "oldest_version" };
+
+/// The versions to which the file returns when its journal is removed. They count only while it has one.
+pub(super) const FOLDED: VersionKeys = VersionKeys {
+    format: "folded_format",
+    oldest_reader: "folded_oldest_reader",
+    oldest_version: "folded_oldest_version",
+};
+
+impl VersionKeys {
+    pub(super) fn read(&self, transaction: &ReadTransaction) -> Result<FormatVersions, redb::Error> {
+        let meta = transaction.open_table(META)?;
+        let programs = transaction.open_table(PROGRAMS)?;
+        let missing = |name| redb::Error::Corrupted(format!("the file does not name its `{name}`"));
+        let number = |name| Ok::<_, redb::Error>(meta.get(name)?.ok_or_else(|| missing(name))?.value());
+        let oldest_version = programs.get(self.oldest_version)?.ok_or_else(|| missing(self.oldest_version))?;
+        Ok(FormatVersions {
+            format: number(self.format)?,
+            oldest_reader: number(self.oldest_reader)?,
+            oldest_version: oldest_version.value().to_owned().into(),
+        })
+    }
+
+    pub(super) fn write(&self, transaction: &WriteTransaction, versions: &FormatVersions) -> Result<(), redb::Error> {
+        let mut meta = transaction.open_table(META)?;
+        meta.insert(self.format, versions.format)?;
+        meta.insert(self.oldest_reader, versions.oldest_reader)?;
+        transaction.open_table(PROGRAMS)?.insert(self.oldest_version, &*versions.oldest_version)?;
+        Ok(())
+    }
+}
