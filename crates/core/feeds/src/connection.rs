@@ -467,7 +467,7 @@ impl<S: QuoteSink, P: Protocol> Connection<'_, S, P> {
             self.gaps.note_result(delivered.rejected > 0);
             if delivered.accepted + delivered.rejected < offered {
                 self.protocol.note_loss();
-                self.subscriptions.note_loss();
+                self.subscriptions.note_loss(now, quotes.as_mut_slice());
                 quotes.as_mut_slice().iter_mut().for_each(mark_gap);
             }
         }

@@ -151,9 +151,14 @@ impl Subscriptions {
         self.instruments.iter_mut().filter_map(Instrument::disconnect).collect()
     }
 
-    /// Records were dropped because the market was busy.
-    pub(crate) fn note_loss(&mut self) {
-        self.instruments.iter_mut().for_each(Instrument::note_loss);
+    /// Records of the burst that arrived at `since` were dropped, because the market was busy or their owner unreachable. The `rest` follows them.
+    pub(crate) fn note_loss(&mut self, since: Instant, rest: &mut [Quote]) {
+        self.instruments.iter_mut().for_each(|instrument| instrument.note_loss(since));
+        for record in rest.iter_mut().filter(|record| book_of(record).is_none()) {
+            if let Some(&place) = self.by_symbol.get(record.symbol()) {
+                self.instruments[place].date_after_loss(record);
+            }
+        }
     }
 
     /// Tells the other connections about trades without quotes, and learns about theirs.

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use tickwire_quotes::unstable::{Book, Notice, Recency, notice_quote, set_recency};
-use tickwire_quotes::{Decimal, Quote, Sides, Symbol, TradeAction, TradeEffect, TradeSide};
+use tickwire_quotes::unstable::{Book, Notice, Recency, notice_quote, recency_of, set_recency};
+use tickwire_quotes::{Decimal, Quote, Sides, Symbol, TradeAction, TradeEffect, TradeSide, TradeTerms};
 use tokio::time::Instant;
 
 use super::subscription::{Arrival, DOUBT_MAX, Retry, State, Subscription};
@@ -96,14 +96,30 @@ impl Instrument {
 
     pub(super) fn disconnect(&mut self) -> Option<Quote> {
         self.subscriptions_mut().for_each(Subscription::disconnect);
-        self.note_loss();
+        self.await_trade(false);
         let notice = self.stale_notice();
         self.seen = Seen::default();
         notice
     }
 
-    pub(super) fn note_loss(&mut self) {
-        self.awaited_trade = self.trades.is_busy().then_some(AwaitedTrade::InOutage);
+    /// Some of the records that have arrived `since` then were dropped.
+    pub(super) fn note_loss(&mut self, since: Instant) {
+        self.await_trade(self.trades.last.is_some_and(|last| last.at >= since));
+    }
+
+    fn await_trade(&mut self, has_lost_one: bool) {
+        if has_lost_one || self.awaited_trade.is_some() || self.trades.is_busy() {
+            self.awaited_trade = Some(AwaitedTrade::InOutage);
+        }
+    }
+
+    /// Corrects a record that was dated before the loss of earlier ones was known.
+    pub(super) fn date_after_loss(&mut self, record: &mut Quote) {
+        if record.trade().is_some_and(sets_last) {
+            self.awaited_trade = None;
+        } else if self.awaited_trade.is_some() {
+            set_recency(record, Recency { is_stale: true, ..recency_of(record) });
+        }
     }
 
     pub(super) fn has_updates(&self) -> bool {
@@ -151,8 +167,7 @@ impl Instrument {
         // A trade that is older than the last one shows neither a delay nor that new ones arrive.
         let is_outdated = self.trades.last.is_some_and(|last| arrival.delay >= last.age(arrival.at) + DELAY_MIN);
         if let Some(terms) = quote.trade().filter(|_| !is_outdated) {
-            // Corrections and late reports have old times, and do not set the last price.
-            let sets_last = terms.action == TradeAction::New && terms.effect.unwrap_or_default() == TradeEffect::All;
+            let sets_last = sets_last(terms);
             self.trades.note_record(arrival, is_overtaken && sets_last);
             if let Some(last) = quote.last().filter(|_| sets_last) {
                 self.note_trade(last.price, terms.side, arrival);
@@ -337,6 +352,11 @@ impl Instrument {
         let [bid, ask] = self.prices().unwrap_or_default();
         last.is_some_and(|last| bid.is_some_and(|bid| last < bid) || ask.is_some_and(|ask| last > ask))
     }
+}
+
+/// Corrections and late reports have old times, and do not set the last price.
+fn sets_last(terms: TradeTerms) -> bool {
+    terms.action == TradeAction::New && terms.effect.unwrap_or_default() == TradeEffect::All
 }
 
 /// Whether most levels of a side are beyond the price at which the copy was once cut.

@@ -319,8 +319,33 @@ fn ticker_waits_briefly_for_its_next_trade_after_an_outage() {
         [venue.quote("A", 100), venue.quote("B", 100), venue.trade(100)].map(|it| it.is_stale),
         [true, false, false]
     );
-    venue.subscriptions.note_loss();
+    venue.subscriptions.note_loss(venue.now, &mut []);
     assert_eq!([4, 2].map(|seconds| venue.run(seconds, |venue, _| venue.quote("A", 100)).is_stale), [true, false]);
+}
+
+#[test]
+fn dropped_trade_keeps_its_ticker_stale_through_an_outage_even_if_trades_are_rare() {
+    let mut venue = Venue::new();
+    venue.trade(100);
+    venue.subscriptions.note_loss(venue.now, &mut []);
+    venue.run(30, |venue, _| {
+        venue.quote("A", 100);
+        venue.subscriptions.note_loss(venue.now, &mut []);
+    });
+    let after = [venue.quote("A", 100), venue.quote("B", 100), venue.trade(100)];
+    assert_eq!(after.map(|it| it.is_stale), [true, false, false]);
+}
+
+#[test]
+fn rest_of_a_burst_is_stale_between_a_dropped_trade_and_the_next_one() {
+    let mut venue = Venue::new();
+    venue.trade(100);
+    let quote = Quote::new(QuoteFields { bid: Some(price(100)), ..venue.fields("A") }).unwrap();
+    let fields = QuoteFields { last: Some(price(100)), ..venue.fields("A") };
+    let mut rest = [quote.clone(), Quote::new_trade(fields, None, TradeTerms::default()).unwrap(), quote];
+    venue.subscriptions.note_loss(venue.now, &mut rest);
+    assert_eq!(rest.map(|record| recency_of(&record).is_stale), [true, false, false]);
+    assert!(!venue.quote("A", 100).is_stale);
 }
 
 #[test]
