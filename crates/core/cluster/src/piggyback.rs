@@ -15,19 +15,28 @@ use tokio::time::{Instant, Sleep};
 
 use crate::{outbox::Outbox, wire};
 
-/// Answers are frequent if they are less than this apart. It is also the longest wait of an update.
+/// Answers are frequent if they are less than this apart on average. It is also the longest wait of an update.
 const HOLD: Duration = Duration::from_millis(8);
+/// The average follows about this many answers, so that a few which happen to come together delay no update.
+const SMOOTHING: u32 = 16;
+/// A longer pause counts as this long, so that the average soon recovers from it.
+const PAUSE_MAX: Duration = Duration::from_millis(50);
 
 pub(crate) struct Piggyback {
-    /// [`HOLD`] after the last answer.
-    until: Instant,
+    last_answer: Instant,
+    average_pause: Duration,
     timer: Pin<Box<Sleep>>,
     is_holding: bool,
 }
 
 impl Piggyback {
     pub(crate) fn new() -> Self {
-        Self { until: Instant::now(), timer: Box::pin(tokio::time::sleep(HOLD)), is_holding: false }
+        Self {
+            last_answer: Instant::now(),
+            average_pause: PAUSE_MAX,
+            timer: Box::pin(tokio::time::sleep(HOLD)),
+            is_holding: false,
+        }
     }
 
     /// The next packet of an outbox. `None` once it is closed.
@@ -39,8 +48,10 @@ impl Piggyback {
         let packet = ready!(outbox.poll_next(context));
         if packet.iter().flat_map(|packet| &packet.runs).any(answers_quotes) {
             let now = Instant::now();
-            if now < std::mem::replace(&mut self.until, now + HOLD) {
-                self.timer.as_mut().reset(self.until);
+            let pause = now - std::mem::replace(&mut self.last_answer, now);
+            self.average_pause = (self.average_pause * (SMOOTHING - 1) + pause.min(PAUSE_MAX)) / SMOOTHING;
+            if self.average_pause < HOLD {
+                self.timer.as_mut().reset(now + HOLD);
                 self.is_holding = true;
                 outbox.hold_updates(true);
             }
@@ -89,17 +100,24 @@ mod tests {
         connection.join_next().await.unwrap().unwrap()
     }
 
+    /// The same after a second with an answer in each interval.
+    async fn departures_after_answers(interval_ms: usize, messages: &[(u64, &str)]) -> Vec<u128> {
+        let answers = (1..=1000).rev().step_by(interval_ms).map(|at| (at, "answer"));
+        let mut all: Vec<_> = answers.chain(messages.iter().map(|&(at, name)| (1000 + at, name))).collect();
+        all.sort_unstable();
+        departures(&all).await.into_iter().filter(|at| *at > 1000).map(|at| at - 1000).collect()
+    }
+
     #[tokio::test(start_paused = true)]
     async fn updates_wait_only_between_frequent_answers() {
-        let rare = [(1, "answer"), (2, "updates"), (10, "answer"), (11, "updates")];
-        assert_eq!(departures(&rare).await, [1, 2, 10, 11]);
-        let frequent = [(1, "answer"), (5, "answer"), (6, "updates"), (9, "answer"), (10, "updates"), (20, "updates")];
-        assert_eq!(departures(&frequent).await, [1, 5, 9, 17, 20]);
+        let messages = [(1, "answer"), (5, "answer"), (6, "updates"), (9, "answer"), (10, "updates"), (20, "updates")];
+        assert_eq!(departures_after_answers(5, &messages).await, [1, 5, 9, 17, 20]);
+        assert_eq!(departures_after_answers(10, &messages).await, [1, 5, 6, 9, 10, 20]);
     }
 
     #[tokio::test(start_paused = true)]
     async fn other_messages_and_many_updates_leave_at_once() {
         let messages = [(1, "answer"), (2, "answer"), (3, "chat"), (4, "updates"), (5, "updates"), (6, "updates")];
-        assert_eq!(departures(&messages).await, [1, 2, 3, 6]);
+        assert_eq!(departures_after_answers(5, &messages).await, [1, 2, 3, 6]);
     }
 }
