@@ -192,9 +192,10 @@ fn describe(status: &Value) -> String {
     row(
         "format",
         Some(format!(
-            "{}, can be read by Tickwire {} and later",
+            "{}, can be read by Tickwire {} and later{}",
             text(&status["format"]),
-            text(&status["oldest_version"])
+            text(&status["oldest_version"]),
+            if status["kind"] == "embedded" { " after a clean shutdown" } else { "" }
         )),
     );
     row("waiting to be saved", status["lag_s"].as_f64().map(|lag| format!("for {lag:.1} s")));
