@@ -1,6 +1,10 @@
 //! The contents of the journal in memory, and the decisions when to append and what to fold. Pure.
 
-use std::{collections::BTreeMap, ops::Bound};
+use std::{
+    collections::{BTreeSet, HashMap},
+    ops::Bound,
+    sync::Arc,
+};
 
 use bytes::Bytes;
 
@@ -39,7 +43,9 @@ impl Limits {
 #[derive(Debug)]
 pub(super) struct Journal {
     limits: Limits,
-    entries: BTreeMap<Box<[u8]>, Unfolded>,
+    entries: HashMap<Arc<[u8]>, Unfolded>,
+    /// The same keys in order, for scans and folds. Most changes replace an entry, and need not search them.
+    keys: BTreeSet<Arc<[u8]>>,
     /// Of the whole store.
     pub(super) size: Size,
     pub(super) next_row: u64,
@@ -79,7 +85,8 @@ impl Journal {
     pub(super) fn new(limits: Limits, size: Size) -> Self {
         Self {
             limits,
-            entries: BTreeMap::new(),
+            entries: HashMap::new(),
+            keys: BTreeSet::new(),
             size,
             next_row: 0,
             memory_bytes: 0,
@@ -141,7 +148,10 @@ impl Journal {
                     added += memory(key, None);
                     self.insert(key, Unfolded { row: number, stored: None })
                 }
-                Effect::InTree => self.entries.remove(key),
+                Effect::InTree => {
+                    self.keys.remove(key);
+                    self.entries.remove(key)
+                }
             };
             removed += replaced.map_or(0, |replaced| memory(key, replaced.stored.as_ref()));
         }
@@ -153,10 +163,12 @@ impl Journal {
     }
 
     fn insert(&mut self, key: &[u8], unfolded: Unfolded) -> Option<Unfolded> {
-        match self.entries.get_mut(key) {
-            Some(known) => Some(std::mem::replace(known, unfolded)),
-            None => self.entries.insert(key.into(), unfolded),
+        if let Some(known) = self.entries.get_mut(key) {
+            return Some(std::mem::replace(known, unfolded));
         }
+        let key = Arc::from(key);
+        self.keys.insert(Arc::clone(&key));
+        self.entries.insert(key, unfolded)
     }
 
     pub(super) fn is_fold_due(&self) -> bool {
@@ -197,14 +209,15 @@ impl Journal {
         }
         self.fold = None;
         self.entries.retain(|_, unfolded| unfolded.row >= fold.end_row);
+        self.keys.retain(|key| self.entries.contains_key(key));
         self.memory_bytes = self.entries.iter().map(|(key, unfolded)| memory(key, unfolded.stored.as_ref())).sum();
         self.file_bytes -= fold.file_bytes;
         self.rows = self.next_row - fold.end_row;
     }
 
     fn entries_from<'a>(&'a self, start: &[u8]) -> impl Iterator<Item = (&'a [u8], &'a Unfolded)> + use<'a> {
-        let entries = self.entries.range::<[u8], _>((Bound::Included(start), Bound::Unbounded));
-        entries.map(|(key, unfolded)| (&**key, unfolded))
+        let keys = self.keys.range::<[u8], _>((Bound::Included(start), Bound::Unbounded));
+        keys.map(|key| (&**key, &self.entries[key]))
     }
 }
 

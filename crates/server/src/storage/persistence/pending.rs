@@ -82,7 +82,7 @@ impl PendingChanges {
                 (pending.retry_at, pending.is_held_up) = (now + RETRY_INTERVAL, true);
             } else if pending.removal.as_ref() == Some(change) {
                 pending.removal = None;
-            } else if pending.change == *change && pending.removal.is_none() {
+            } else if is_same(&pending.change, change) && pending.removal.is_none() {
                 entry.remove();
             }
         }
@@ -128,6 +128,16 @@ impl PendingChanges {
 
     pub(super) fn len(&self) -> usize {
         self.0.len()
+    }
+}
+
+/// Compares two changes of one key. One is usually a clone of the other, and its value need not be read.
+fn is_same(one: &Change, other: &Change) -> bool {
+    match (one, other) {
+        (Change::Put { stamp, value, .. }, Change::Put { stamp: other_stamp, value: other_value, .. }) => {
+            stamp == other_stamp && (std::ptr::eq::<[u8]>(&**value, &**other_value) || value == other_value)
+        }
+        _ => one == other,
     }
 }
 
