@@ -3,7 +3,10 @@
 //! Bars of a symbol are alike, so each price is stored as the difference to the one before it. That takes a fifth of the space.
 
 use bytes::Bytes;
-use prost::Message as _;
+use prost::{
+    Message as _,
+    encoding::{self, WireType},
+};
 use tickwire_proto::mesh::v1 as pb;
 use tickwire_pubsub::wire::WireError;
 
@@ -19,6 +22,13 @@ use super::{
 };
 use crate::Decimal;
 
+// The field numbers of `StoredBars`.
+const SECONDS_TAG: u32 = 1;
+const MINUTES_TAG: u32 = 2;
+const DAYS_TAG: u32 = 3;
+const MORE_TAG: u32 = 4;
+const MORE_BARS_TAG: u32 = 2;
+
 pub(super) fn encode_row<B: SeriesBar>(bars: &RowBars<B>) -> Bytes {
     RowEncoder::default().encode(bars, &[])
 }
@@ -26,31 +36,39 @@ pub(super) fn encode_row<B: SeriesBar>(bars: &RowBars<B>) -> Bytes {
 /// Encodes rows one after the other. Most rows have only a few bars of each length, so allocating their lists would cost more than filling them.
 #[derive(Debug, Default)]
 pub(super) struct RowEncoder {
-    spare: Vec<pb::stored_bars::Series>,
-    row: pb::StoredBars,
+    series: pb::stored_bars::Series,
+    field: Vec<u8>,
     bytes: Vec<u8>,
 }
 
 impl RowEncoder {
     /// Only the row with the newest bars has closing auctions.
     pub(super) fn encode<B: SeriesBar>(&mut self, bars: &RowBars<B>, closing: &[ClosingTrade]) -> Bytes {
-        let Self { spare, row, bytes } = self;
-        row.closing = closing_to_wire(closing);
-        for (interval, bars) in Interval::ALL.into_iter().zip(bars).filter(|(_, bars)| !bars.is_empty()) {
-            let mut series = spare.pop().unwrap_or_default();
-            fill_series(&mut series, bars, interval.micros(), Periods::Newest);
-            match interval {
-                Interval::Second => row.seconds = Some(series),
-                Interval::Minute => row.minutes = Some(series),
-                Interval::Day => row.days = Some(series),
-                _ => row.more.push(pb::stored_bars::Interval { seconds: interval.seconds(), bars: Some(series) }),
-            }
-        }
+        let Self { series, field, bytes } = self;
         bytes.clear();
-        // Unlike `encode`, this does not measure all lists once more.
-        row.encode_raw(bytes);
-        spare.extend(row.more.drain(..).filter_map(|more| more.bars));
-        spare.extend([&mut row.days, &mut row.minutes, &mut row.seconds].into_iter().filter_map(Option::take));
+        // prost would measure every list again for each message around it, so this writes the fields of `StoredBars` itself.
+        for (interval, bars) in Interval::ALL.into_iter().zip(bars).filter(|(_, bars)| !bars.is_empty()) {
+            fill_series(series, bars, interval.micros(), Periods::Newest);
+            field.clear();
+            series.encode_raw(field);
+            let tag = match interval {
+                Interval::Second => SECONDS_TAG,
+                Interval::Minute => MINUTES_TAG,
+                Interval::Day => DAYS_TAG,
+                _ => {
+                    let more = pb::stored_bars::Interval { seconds: interval.seconds(), bars: None };
+                    let length = more.encoded_len() + encoding::bytes::encoded_len(MORE_BARS_TAG, field);
+                    encoding::encode_key(MORE_TAG, WireType::LengthDelimited, bytes);
+                    encoding::encode_varint(length as u64, bytes);
+                    more.encode_raw(bytes);
+                    MORE_BARS_TAG
+                }
+            };
+            encoding::bytes::encode(tag, field, bytes);
+        }
+        if !closing.is_empty() {
+            pb::StoredBars { closing: closing_to_wire(closing), ..pb::StoredBars::default() }.encode_raw(bytes);
+        }
         Bytes::copy_from_slice(bytes)
     }
 }

@@ -207,6 +207,7 @@ impl<B: SeriesBar> SymbolBars<B> {
             self.saving.is_postponed = false;
             return;
         }
+        self.load();
         let starts = self.series().each_ref().map(Series::newest_known);
         let Some(minute) = starts[Interval::Minute.index()] else { return };
         // The bars before these times are complete.

@@ -107,6 +107,15 @@ impl<B: SeriesBar> Series<B> {
         self.newest_start().or_else(|| self.restored.newest())
     }
 
+    /// Brings what a save reads into the processor's cache.
+    #[inline]
+    pub(super) fn load(&self) {
+        std::hint::black_box((self.older.is_empty(), self.restored.is_empty(), self.overflow.bars().is_empty()));
+        for timed in self.newest.iter().rev().take(CHANGING_BARS) {
+            std::hint::black_box(*timed);
+        }
+    }
+
     /// The start of the oldest bar that was not restored.
     fn oldest_start(&self) -> Option<i64> {
         self.older.oldest().or_else(|| self.newest.front().map(|timed| timed.bar.start))

@@ -227,6 +227,11 @@ impl<B: SeriesBar> SymbolBars<B> {
         &mut self.series
     }
 
+    /// In such a short loop, the processor waits for the memory of all series at once.
+    pub(super) fn load(&self) {
+        self.series.iter().for_each(Series::load);
+    }
+
     /// The series of one interval.
     pub(super) fn series_of(&mut self, interval: Interval) -> &mut Series<B> {
         &mut self.series()[interval.index()]
