@@ -16,7 +16,7 @@ use slab::Slab;
 use smallvec::SmallVec;
 use tickwire_pubsub::{
     Epoch, EpochTag, NodeId, Role, Stamp, Topic,
-    unstable::{DenseMap, Recipients, places_of},
+    unstable::{DenseMap, Recipients, places_of, preload},
 };
 use tickwire_quotes::unstable::{BookBudget, book_of, notice_of};
 
@@ -370,7 +370,7 @@ impl Aggregator {
         &self,
         symbols: impl Iterator<Item = &'s Symbol> + Clone,
     ) -> SmallVec<[Option<Slot>; 8]> {
-        let places = places_of(&self.index, symbols, |&slot| {
+        let places = places_of(&self.index, symbols.clone(), |&slot| {
             let SymbolState { value, stamp, topic, accepted, ring, status, withheld, .. } =
                 &self.symbols[slot as usize];
             (
@@ -384,9 +384,20 @@ impl Aggregator {
                 ring.bytes(),
             )
         });
-        let slots: SmallVec<_> = places.iter().map(|place| Some(Slot(self.index[(*place)?]))).collect();
+        let slots: SmallVec<[Option<Slot>; 8]> = places.iter().map(|place| Some(Slot(self.index[(*place)?]))).collect();
         slots.iter().flatten().for_each(|slot: &Slot| self.symbols[slot.0 as usize].ring.load_next());
+        if let Some(directory) = &self.directory {
+            directory.preload_claims(symbols.zip(&slots).filter(|(_, slot)| slot.is_none()).map(|(symbol, _)| symbol));
+        }
         slots
+    }
+
+    /// Brings what the replicas of own symbols contain into the processor's cache.
+    fn preload_values(&self, symbols: &[Symbol]) {
+        preload(&self.index, symbols.iter(), |&slot| {
+            let SymbolState { symbol, value, stamp, accepted, replica_due, .. } = &self.symbols[slot as usize];
+            (symbol.as_str().len(), *value, stamp.seq, accepted.unix_us, *replica_due)
+        });
     }
 
     #[cfg(test)]

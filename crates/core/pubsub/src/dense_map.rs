@@ -40,6 +40,18 @@ pub fn places_of<'k, K: Borrow<Q>, Q: Hash + Eq + ?Sized + 'k, V, F>(
     places
 }
 
+/// Brings the entries of these keys into the processor's cache. A small map is there anyway.
+#[inline]
+pub fn preload<'k, K: Hash + Eq + 'k, V, F>(
+    map: &DenseMap<K, V>,
+    keys: impl Iterator<Item = &'k K> + Clone,
+    load: impl Fn(&V) -> F,
+) {
+    const CACHED_ENTRIES_MAX: usize = 512;
+    if map.len() > CACHED_ENTRIES_MAX {
+        places_of(map, keys, load);
+    }
+}
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -85,6 +85,11 @@ impl View {
     /// The member with this identity, if it is alive.
     #[must_use]
     pub fn member(&self, node: &NodeId) -> Option<&Member> {
+        // Each forwarded quote and each replica asks. In a small cluster, the start times find a node sooner than the names.
+        const SCANNED_MAX: usize = 16;
+        if self.members.len() <= SCANNED_MAX {
+            return self.members.iter().find(|it| it.node.incarnation == node.incarnation && it.node.name == node.name);
+        }
         let index = self.members.binary_search_by(|member| member.node.cmp(node)).ok()?;
         Some(&self.members[index])
     }

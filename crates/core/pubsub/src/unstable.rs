@@ -6,7 +6,7 @@ pub use crate::{
     batch::UpdateBatch,
     broadcast::shared_conflated_frame,
     cadence::{Cadence, TickTime},
-    dense_map::{DenseMap, places_of},
+    dense_map::{DenseMap, places_of, preload},
     disconnects::{DISCONNECTS_KEPT, DisconnectLog, DisconnectMutation, PastDisconnect, RecentDisconnects},
     peers::BatchPeers,
     publications::{Checkpoint, PublicationList},

@@ -45,6 +45,12 @@ impl Worker {
                 }
             }
         }
+        if self.sockets.ticks.next_at().is_some() {
+            // In such a short loop, the processor waits for the memory of many topics at once.
+            for &(_, key) in &self.begun {
+                std::hint::black_box(self.topics.limited(key).map(|limited| limited.load()));
+            }
+        }
         for index in 0..self.begun.len() {
             let (burst, key) = self.begun[index];
             self.with_topic(key, |sockets, topic| {

@@ -71,6 +71,15 @@ impl LimitedJoins {
         self.newest.as_ref()
     }
 
+    /// Reads from the memory that the next update frees or changes.
+    #[inline]
+    pub(crate) fn load(&self) -> impl Sized + use<> {
+        let replaced = self.newest.as_ref().map(|NewestUpdate { message, .. }| {
+            (Arc::strong_count(message), message.payload.bytes().is_unique(), message.trace.is_some(), message.class)
+        });
+        (replaced, self.parked.last().map(|index| self.joins[*index].subscriber))
+    }
+
     /// Replaces the newest update. The caller must then [unpark](Self::unpark) all joins.
     pub(crate) fn keep(&mut self, message: Arc<Broadcast>, number: u64) {
         self.version = self.version.wrapping_add(1);

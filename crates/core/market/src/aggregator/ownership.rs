@@ -127,15 +127,17 @@ impl Aggregator {
         claimed.iter().filter_map(|symbol| Some(self.state(symbol)?.claim_message(directory.local()))).collect()
     }
 
-    /// The values that changed since the last call, each with a replica node that must receive it.
-    pub(crate) fn take_due_replicas(&mut self) -> Vec<(NodeId, SymbolReplica)> {
+    /// The values that changed since the last call, each with a replica node that must receive it. With `repeats_trades`, each has the
+    /// newest trades of its symbol, even if they were sent before.
+    pub(crate) fn take_due_replicas(&mut self, repeats_trades: bool) -> Vec<(NodeId, SymbolReplica)> {
         let mut replicas = Vec::with_capacity(self.replicas_due.len());
         let mut due = std::mem::take(&mut self.replicas_due);
         self.trades.copy_pause = self.trades.copy_pause.saturating_sub(1);
         let mut budget = if self.trades.copy_pause > 0 { 0 } else { COPIED_TRADES_MAX / self.config.shards.max(1) };
+        self.preload_values(&due);
         for symbol in due.drain(..) {
             let Some(&slot) = self.index.get(&symbol) else { continue };
-            let mut trades = self.take_unreplicated(slot);
+            let mut trades = self.take_unreplicated(slot, repeats_trades);
             let state = &mut self.symbols[slot as usize];
             state.replica_due = false;
             let Some(directory) = self.directory.as_ref().filter(|_| !mutated(Mutation::NoCopies)) else { continue };
@@ -346,6 +348,13 @@ impl Aggregator {
             Some(&slot) => self.start_new_epoch(slot, now, out),
             // If there is no capacity for the symbol now, its next quote tries to open it again.
             None => drop(self.open(&message.symbol, now, out)),
+        }
+    }
+
+    /// Brings what the arrival of replicas reads into the processor's cache.
+    pub(crate) fn preload_replicas<'s>(&self, symbols: impl Iterator<Item = &'s Symbol> + Clone) {
+        if let Some(directory) = &self.directory {
+            directory.preload_replicas(symbols);
         }
     }
 

@@ -14,6 +14,7 @@ impl Aggregator {
     pub(crate) fn take_unsaved(&mut self) -> Vec<SymbolReplica> {
         let Some(unsaved) = self.unsaved.replace(Vec::new()) else { return self.replicas() };
         let mut values = Vec::with_capacity(unsaved.len());
+        self.preload_values(&unsaved);
         for symbol in unsaved {
             // Another node may own the symbol by now.
             let Some(&slot) = self.index.get(&symbol) else { continue };

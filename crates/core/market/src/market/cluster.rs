@@ -130,13 +130,10 @@ impl PeerState {
     }
 }
 
-/// Replaces the waiting replica of a symbol. The trades of both stay, up to a limit. Beyond it, repeats of the earlier ones get `too_late`.
+/// Replaces the waiting replica of a symbol.
 fn keep_early(early: &mut BTreeMap<Symbol, SymbolReplica>, mut replica: SymbolReplica) {
-    const TRADES_MAX: usize = 40_000;
-    let earlier = early.remove(&replica.symbol).and_then(|earlier| earlier.trades);
-    let earlier = earlier.filter(|earlier| earlier.records.len() < TRADES_MAX);
-    if let (Some(trades), Some(earlier)) = (&mut replica.trades, earlier) {
-        trades.prepend(*earlier);
+    if let Some(earlier) = early.remove(&replica.symbol) {
+        replica.keep_trades_of(earlier);
     }
     early.insert(replica.symbol.clone(), replica);
 }
@@ -280,6 +277,7 @@ impl Market {
                     if let Some(early) = self.0.peer_state.awaiting_claims.lock().get_mut(from) {
                         replicas.into_iter().for_each(|replica| keep_early(early, replica));
                     } else {
+                        self.preload_replicas(&replicas);
                         self.merge_replicas(replicas);
                     }
                 }
@@ -298,6 +296,13 @@ impl Market {
         let early = self.0.peer_state.awaiting_claims.lock().remove(peer);
         self.merge_replicas(early.into_iter().flat_map(BTreeMap::into_values));
         self.0.peer_state.claims_received.notify_waiters();
+    }
+
+    fn preload_replicas(&self, replicas: &[SymbolReplica]) {
+        for shard in &self.0.shards {
+            let symbols = replicas.iter().map(|replica| &replica.symbol);
+            shard.lock().preload_replicas(symbols.filter(|symbol| std::ptr::eq(self.shard(symbol), shard)));
+        }
     }
 
     fn merge_replicas(&self, replicas: impl IntoIterator<Item = SymbolReplica>) {

@@ -8,7 +8,10 @@ use std::{
 
 use hashbrown::HashSet;
 use tickwire_faults::{Mutation, mutated};
-use tickwire_pubsub::{Epoch, EpochClock, MemberState, NodeId, View, unstable::DenseMap};
+use tickwire_pubsub::{
+    Epoch, EpochClock, MemberState, NodeId, View,
+    unstable::{DenseMap, preload},
+};
 
 use super::{Claim, ClaimMessage, Forgotten, SymbolReplica};
 use crate::{Moment, Symbol, recency::RecencyMutation};
@@ -109,6 +112,15 @@ impl Directory {
             Some(owner) => Owner::Other(owner.clone()),
             None => Owner::Nobody,
         }
+    }
+
+    pub(crate) fn preload_claims<'s>(&self, symbols: impl Iterator<Item = &'s Symbol> + Clone) {
+        preload(&self.claims, symbols, |claim| (claim.epoch, claim.owner.incarnation));
+    }
+
+    pub(crate) fn preload_replicas<'s>(&self, symbols: impl Iterator<Item = &'s Symbol> + Clone) {
+        self.preload_claims(symbols.clone());
+        preload(&self.replicas, symbols, |kept| (kept.stamp, kept.value, kept.trades.is_some()));
     }
 
     /// The claim of another node that is alive.

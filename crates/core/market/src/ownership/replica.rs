@@ -53,6 +53,16 @@ impl SymbolReplica {
         self.trades.as_ref().is_some_and(|run| run.is_final)
     }
 
+    /// Adds the trades of the replica before this one, up to a limit. Beyond it, repeats of the earlier ones get `too_late`.
+    pub(crate) fn keep_trades_of(&mut self, earlier: Self) {
+        const TRADES_MAX: usize = 40_000;
+        match (&mut self.trades, earlier.trades) {
+            (Some(trades), Some(earlier)) if earlier.records.len() < TRADES_MAX => trades.prepend(*earlier),
+            (None, earlier) => self.trades = earlier,
+            (Some(_), _) => {}
+        }
+    }
+
     /// The replica that corresponds to the last message that this node delivered to its clients.
     pub(crate) fn from_broadcast(symbol: &Symbol, message: &Broadcast, now: Moment) -> Option<Self> {
         let (value, age) = Value::from_json(message.payload.bytes())?;

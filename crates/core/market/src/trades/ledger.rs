@@ -443,6 +443,13 @@ impl Ledger {
         self.end_after(self.last.seq)
     }
 
+    /// Whether these nodes, and no others, were sent every record.
+    pub(crate) fn is_replicated_to<'n>(&self, mut nodes: impl Iterator<Item = &'n NodeId>) -> bool {
+        self.replicated == self.last.seq
+            && nodes.try_fold(0, |count, node| self.copied_to.contains(node).then_some(count + 1))
+                == Some(self.copied_to.len())
+    }
+
     /// The records since the last call, for the replica nodes.
     pub(crate) fn take_unreplicated(&mut self) -> TradeRun {
         let after = std::mem::replace(&mut self.replicated, self.last.seq);

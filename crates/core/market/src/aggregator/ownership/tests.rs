@@ -103,7 +103,7 @@ fn owner_opens_an_epoch_above_a_later_epoch_whose_owner_is_gone() {
     let far = u64::MAX / 2;
     let mut shard = shard();
     assert!(publish(&mut shard, "A3", 1).epoch < later(far));
-    assert_eq!(shard.take_due_replicas().len(), 1);
+    assert_eq!(shard.take_due_replicas(false).len(), 1);
     let ((), published) = published(&["A3"], |out| {
         let now = Moment::now();
         shard.merge_replica(replica("A3", 2, far), now, out);
@@ -112,7 +112,7 @@ fn owner_opens_an_epoch_above_a_later_epoch_whose_owner_is_gone() {
     assert!(shard.stamp_of(&symbol("A3")).unwrap().epoch > later(far));
     let texts: Vec<_> = published.iter().map(|message| String::from_utf8_lossy(&message.payload)).collect();
     assert!(texts[0].contains(r#""bid":"2""#), "clients must not get the old value again: {texts:?}");
-    assert_eq!(shard.take_due_replicas().len(), 1, "the replica node has not received this value");
+    assert_eq!(shard.take_due_replicas(false).len(), 1, "the replica node has not received this value");
 
     let mut shard = self::shard();
     see(&mut shard, &["a", "b", "c"]);
@@ -302,4 +302,32 @@ fn first_trade_of_a_symbol_does_not_resume_without_a_crash() {
     assert!(act(&mut handed_over, |shard, now, out| shard.accept_handover(state("A3", 1, 7), now, out)));
     assert!(!trade_resumes(&mut handed_over, 1));
     assert!(!trade_resumes(&mut shard(), 1));
+}
+
+#[test]
+fn replica_has_trades_only_if_its_node_may_lack_them() {
+    let trade = |shard: &mut Aggregator| {
+        let fields = QuoteFields { last: Some("1".parse().unwrap()), ..QuoteFields::new(symbol("A3")) };
+        let trade = Quote::new_trade(fields, None, TradeTerms::default()).unwrap();
+        act(shard, |shard, now, out| shard.apply(&trade, now, out).unwrap());
+    };
+    let after_quote = |shard: &mut Aggregator, repeats_trades| {
+        publish(shard, "A3", 1);
+        shard.take_due_replicas(repeats_trades).remove(0).1
+    };
+    let mut shard = shard();
+    trade(&mut shard);
+    let first = after_quote(&mut shard, false);
+    let mut second = after_quote(&mut shard, false);
+    assert!(second.trades.is_none());
+    second.keep_trades_of(first);
+    assert_eq!(second.trades.unwrap().records.len(), 1);
+
+    assert!(after_quote(&mut shard, true).trades.is_some(), "for an older node");
+    trade(&mut shard);
+    assert!(after_quote(&mut shard, false).trades.is_some(), "after another trade");
+    shard.mark_replicas_due_for(&node("b"));
+    assert!(after_quote(&mut shard, false).trades.is_some(), "after a broken link");
+    see(&mut shard, &["a", "c"]);
+    assert!(after_quote(&mut shard, false).trades.is_some(), "for another replica node");
 }
