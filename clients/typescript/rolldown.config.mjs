@@ -45,7 +45,7 @@ function minify() {
 }
 
 export default {
-  input: ["src/index.ts", "src/react.ts", "src/tradingview.ts"],
+  input: ["src/index.ts", "src/react.ts", "src/tradingview.ts", "src/watchlist.ts"],
   external: ["phoenix", "react"],
   // Each module keeps its file, and so its "use client".
   checks: { moduleLevelDirective: false },

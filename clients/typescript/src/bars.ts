@@ -20,6 +20,7 @@ interface BarsPage {
   readonly interval: string;
   readonly price: Price;
   readonly bars: readonly Bar[];
+  readonly complete?: boolean;
   readonly next?: string | number;
   readonly missing?: readonly string[];
 }
@@ -49,6 +50,8 @@ export class BarsTopic extends Topic<readonly Bar[], [onBars: (bars: readonly Ba
   protected override readonly replyField = "bars";
   protected readonly events = ["bar_update", "bar", "history"];
   #series: BarsPage | undefined;
+  /** Bars that start before this time have closed. */
+  #openFrom = 0;
   /** The start of the first bar that must be fetched, and the later bars that wait for it. */
   #hole: { readonly from: number; waiting: readonly Bar[] } | undefined;
 
@@ -68,14 +71,16 @@ export class BarsTopic extends Topic<readonly Bar[], [onBars: (bars: readonly Ba
   }
 
   protected receive(event: string, payload: Bar & BarsPage & { from: number; to: number }): void {
-    if (event === "reply") this.#resume(payload);
-    else if (event === "history") this.#reload(payload.from, payload.to);
-    else this.#apply([payload], this.value?.[0]?.start);
+    if (event === "reply") return this.#resume(payload);
+    if (event === "history") return this.#reload(payload.from, payload.to);
+    this.#openFrom = Math.max(this.#openFrom, payload.start + (event === "bar" ? 1 : 0));
+    this.#apply([payload], this.value?.[0]?.start);
   }
 
   #resume(reply: BarsPage): void {
     const before = this.#series;
     this.#series = reply;
+    this.#openFrom = (reply.bars.at(-1)?.start ?? 0) + (reply.complete ? 1 : 0);
     if (!before || before.price !== reply.price) {
       this.value = [];
       this.#hole = undefined;
@@ -121,7 +126,8 @@ export class BarsTopic extends Topic<readonly Bar[], [onBars: (bars: readonly Ba
     }
     const known = this.value ?? [];
     const byStart = new Map(known.map((bar) => [bar.start, bar]));
-    const changed = bars.filter((bar) => JSON.stringify(bar) !== JSON.stringify(byStart.get(bar.start)));
+    const marked = bars.map((bar) => ({ ...bar, complete: bar.start < this.#openFrom }));
+    const changed = marked.filter((bar) => JSON.stringify(bar) !== JSON.stringify(byStart.get(bar.start)));
     if (changed.length === 0) return;
     this.value = merge(known, changed.filter((bar) => bar.start >= oldest)).slice(-KEPT_MAX);
     this.emit(([onBars]) => onBars(changed));

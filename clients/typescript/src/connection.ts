@@ -1,6 +1,6 @@
 /** The one socket of a client. It is open while topics are followed, renews its token, and finds out why it cannot connect. */
 
-import { Socket, type Channel, type SocketConnectOption } from "phoenix";
+import { LongPoll, Socket, type Channel, type SocketConnectOption } from "phoenix";
 import { backOff, backoffMs } from "./backoff.js";
 import { TickwireError } from "./error.js";
 import { Heartbeat } from "./heartbeat.js";
@@ -9,16 +9,19 @@ import type { Topic } from "./topic.js";
 
 export type Transport = new (address: string, protocols?: string[]) => unknown;
 
-type Follower = Pick<Topic<unknown>, "interrupt" | "retry" | "publish">;
+type Follower = Pick<Topic<unknown>, "interrupt" | "retry" | "publish" | "needsRoom" | "giveWay">;
 
 /** The parts of phoenix.js that its type definitions lack. */
 interface Internals {
   readonly conn: { close(): void; terminate?(): void } | null;
   readonly channels: readonly Channel[];
+  transport: unknown;
   authToken: (() => string) | undefined;
 }
 
 const DIAL_TIMEOUT_MS = 10_000;
+/** A single WebSocket can also fail because its node is restarting. */
+const FAILURES_BEFORE_POLLING = 2;
 const CLOSE_TIMEOUT_MS = 1000;
 /** Timers overflow after 24 days. */
 const TIMER_MAX_MS = 86_400_000;
@@ -27,12 +30,16 @@ export class Connection {
   readonly http: Http;
   /** That of the socket which has opened last. */
   heartbeat: Heartbeat | undefined;
+  /** How many topics have left. */
+  departures = 0;
   readonly #path: string;
   readonly #transport: Transport | undefined;
   readonly #followers = new Set<Follower>();
   #socket: (Socket & Internals) | undefined;
   /** Counts dials and disconnects. A late result of an earlier one is ignored. */
   #attempt = 0;
+  /** Counts the dials that have failed although HTTP requests work. */
+  #failures = 0;
   #isWanted = false;
   #isPinned = false;
   #hasOpened = false;
@@ -67,7 +74,14 @@ export class Connection {
 
   remove(follower: Follower): void {
     this.#followers.delete(follower);
+    this.departures++;
+    [...this.#followers].find((follower) => follower.needsRoom())?.retry();
     if (!this.#followers.size && !this.#isPinned) this.close();
+  }
+
+  /** The socket has as many topics as the server allows. */
+  makeRoom(): void {
+    for (const follower of this.#followers) follower.giveWay();
   }
 
   close(): void {
@@ -116,7 +130,7 @@ export class Connection {
     const connect = socket.connect.bind(socket);
     const disconnect = socket.disconnect.bind(socket);
     // phoenix.js calls this for each reconnect too, and cannot wait for a token itself.
-    socket.connect = () => void this.#dial(connect);
+    socket.connect = () => void this.#dial(connect, transport);
     socket.disconnect = (...values) => {
       this.#attempt++;
       this.#isWanted = false;
@@ -136,7 +150,7 @@ export class Connection {
     return socket as Socket & Internals;
   }
 
-  async #dial(connect: () => void): Promise<void> {
+  async #dial(connect: () => void, transport: Transport): Promise<void> {
     if (this.#isWanted && this.socket.isConnected()) return;
     const attempt = ++this.#attempt;
     this.#isWanted = true;
@@ -147,6 +161,10 @@ export class Connection {
       if (attempt !== this.#attempt) return;
     }
     if (attempt !== this.#attempt) return;
+    // The fallback of phoenix.js would also follow a mere outage, and never return to WebSockets.
+    const isBlocked = this.#failures >= FAILURES_BEFORE_POLLING;
+    this.socket.transport = isBlocked ? LongPoll : transport;
+    if (isBlocked) this.#failures = 0;
     this.#hasOpened = false;
     this.#sentToken = this.http.token.text;
     // A parameter would be part of the address, and so appear in the logs of proxies.
@@ -171,6 +189,7 @@ export class Connection {
     this.#clearTimers();
     this.heartbeat = new Heartbeat(this);
     this.#hasOpened = true;
+    this.#failures = 0;
     this.#problem = undefined;
     this.#scheduleToken(0);
     this.#retryRefused();
@@ -184,11 +203,13 @@ export class Connection {
     this.#clearTimers();
     if (this.#hasOpened || !this.#isWanted) return;
     const token = this.#sentToken;
+    const attempt = this.#attempt;
     // Browsers hide why an upgrade has failed. A request gets the reason.
     const error = await this.http.get("/v1/symbols", { limit: 1 }).then(
       () => new TickwireError("socket_failed", "Cannot open the socket. Check the option socketPath, proxies and the server's setting origins."),
       (error: TickwireError) => error,
     );
+    if (error.code === "socket_failed" && attempt === this.#attempt) this.#failures++;
     const hasBetterToken = error.code === "socket_failed" && token !== this.http.token.text;
     if (!hasBetterToken) this.#report(error);
   }

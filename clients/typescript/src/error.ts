@@ -12,6 +12,14 @@ export class TickwireError extends Error {
   }
 }
 
+export function refusal(name: string, code: string, detail = code): TickwireError {
+  return new TickwireError(code, `The server refused ${name}: ${detail}`);
+}
+
+export function noQuote(name: string): TickwireError {
+  return new TickwireError("unknown_symbol", `The server has no quote for ${name}. Check the symbol.`);
+}
+
 /** Whether the same request will fail again. */
 export function isRefusal({ httpStatus = 500 }: TickwireError): boolean {
   return httpStatus < 500 && httpStatus !== 408 && httpStatus !== 429;

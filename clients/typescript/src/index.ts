@@ -3,6 +3,7 @@ export { Tickwire, type BarOptions, type BookOptions, type HistoryOptions, type 
 export type { BarsLive } from "./bars.js";
 export { TickwireError } from "./error.js";
 export type { Live, LiveState, Status } from "./live.js";
+export type { StrictTickwire } from "./strict.js";
 export type { TickerChange, TickerLive } from "./ticker.js";
 export type { TradeGap, TradesLive } from "./trades.js";
 export { RESOLUTIONS } from "./wire.js";

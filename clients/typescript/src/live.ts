@@ -1,7 +1,6 @@
 /** Values that change, with one status. */
 
-import { soon } from "./clock.js";
-import { guarded, type TickwireError } from "./error.js";
+import type { TickwireError } from "./error.js";
 
 /** From the best to the worst. */
 const STATUSES = ["live", "stale", "connecting", "offline", "refused"] as const;
@@ -23,37 +22,14 @@ export interface Live<T> {
 }
 
 export const CONNECTING: LiveState<never> = { value: undefined, status: "connecting", error: undefined };
+export const LIVE: LiveState<never> = { value: undefined, status: "live", error: undefined };
 
-/** Several values by their names, with the worst of their statuses. */
-export function combine<T>(parts: readonly (readonly [name: string, part: Live<T>])[]): Live<Readonly<Record<string, LiveState<T>>>> {
-  let state: LiveState<Record<string, LiveState<T>>> = CONNECTING;
-  const get = (): typeof state => {
-    const entries = parts.map(([name, part]) => [name, part.get()] as const);
-    if (entries.every(([name, part]) => part === (state.value?.[name] ?? CONNECTING))) return state;
-    const rank = ({ status, error }: LiveState<T>): number => 2 * STATUSES.indexOf(status) + (error ? 1 : 0);
-    const worst = entries.map(([, part]) => part).reduce((worst, part) => (rank(part) > rank(worst) ? part : worst));
-    return (state = { ...worst, value: Object.fromEntries(entries) });
-  };
-  return {
-    get,
-    subscribe(listener) {
-      let isDue = true;
-      const notify = (): void => {
-        if (!isDue) return;
-        isDue = false;
-        guarded(listener, get());
-      };
-      // Each call copies all parts, so changes that arrive together share one.
-      const schedule = (): void => {
-        if (!isDue) soon(notify);
-        isDue = true;
-      };
-      const stops = parts.map(([, part]) => part.subscribe(schedule));
-      notify();
-      return () => {
-        isDue = false;
-        for (const stop of stops) stop();
-      };
-    },
-  };
+/** Keeps the earlier object if nothing has changed. */
+export function updated<T>(before: LiveState<T>, next: LiveState<T>): LiveState<T> {
+  return next.value === before.value && next.status === before.status && next.error?.code === before.error?.code ? before : next;
+}
+
+/** With equal statuses, the first state that has an error counts as worse. */
+export function worse(one: LiveState<unknown>, other: LiveState<unknown>): LiveState<unknown> {
+  return (one.status === other.status ? one.error : STATUSES.indexOf(one.status) > STATUSES.indexOf(other.status)) ? one : other;
 }

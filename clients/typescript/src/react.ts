@@ -41,16 +41,19 @@ function schedule(render: () => void): void {
 }
 
 /** The state of a `Live`. The component renders at most once per frame, and also in a hidden tab. On a server, the status is `connecting`. */
-export function useLive<T>(live: Live<T>): LiveState<T> {
+export function useLive<T>(live: Live<T>): LiveState<T>;
+/** Without a `Live`, the hook subscribes to nothing, and stays `connecting`. */
+export function useLive<T>(live: Live<T> | null | undefined): LiveState<T>;
+export function useLive<T>(live: Live<T> | null | undefined): LiveState<T> {
   const subscribe = useCallback(
     (render: () => void) => {
-      const stop = live.subscribe(() => schedule(render));
+      const stop = live?.subscribe(() => schedule(render));
       return () => {
-        stop();
+        stop?.();
         due.delete(render);
       };
     },
     [live],
   );
-  return useSyncExternalStore(subscribe, live.get, () => CONNECTING);
+  return useSyncExternalStore(subscribe, () => live?.get() ?? CONNECTING, () => CONNECTING);
 }

@@ -1,7 +1,7 @@
 /** The newest quote of a symbol. Each join resumes after the last update. */
 
 import { nowMs } from "./clock.js";
-import { guarded, TickwireError } from "./error.js";
+import { guarded, noQuote, type TickwireError } from "./error.js";
 import type { Live, Status } from "./live.js";
 import { Topic } from "./topic.js";
 import type { Position, Quote } from "./wire.js";
@@ -76,7 +76,7 @@ export class TickerTopic extends Topic<Quote, [onChange: (change: TickerChange) 
 
   protected override freshness(): [Status, TickwireError?] {
     if (this.#position) return [this.#isStale ? "stale" : "live"];
-    return ["stale", new TickwireError("unknown_symbol", `The server has no quote for ${this.name}. Check the symbol.`)];
+    return ["stale", noQuote(this.name)];
   }
 
   protected receive(event: string, payload: Quote & Snapshot & { state: string }): void {

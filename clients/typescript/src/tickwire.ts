@@ -7,12 +7,15 @@ import { TickwireError } from "./error.js";
 import { Http, type Query } from "./http.js";
 import { Token, type TokenSource } from "./token.js";
 import { WeakCache } from "./cache.js";
-import { combine, type Live, type LiveState } from "./live.js";
+import type { Live, LiveState } from "./live.js";
 import type { Topic } from "./topic.js";
 import { BookTopic, ViewTopic } from "./views.js";
 import { TickerTopic, type TickerLive } from "./ticker.js";
 import { BarsTopic, readBars, type BarsLive } from "./bars.js";
 import { TradesTopic, type TradesLive } from "./trades.js";
+import { ListTopic, type RowFormat } from "./list.js";
+import { table } from "./table.js";
+import { QUOTE_FIELDS, toQuote } from "./fields.js";
 import type { Bar, Book, Interval, Listing, Price, Quote, Stats } from "./wire.js";
 
 export interface TickwireOptions {
@@ -53,7 +56,7 @@ export interface HistoryOptions extends BarOptions {
 
 const UNITS_MS = { ms: 1, s: 1000, m: 60_000 };
 
-function parseRate({ maxRate = "0s" }: RateOptions): number {
+export function parseRate({ maxRate = "0s" }: RateOptions): number {
   const [, number, unit] = /^(\d+(?:\.\d+)?) ?(ms|s|m)$/.exec(maxRate) ?? [];
   const rateMs = Math.round(Number(number) * UNITS_MS[unit as keyof typeof UNITS_MS]);
   if (rateMs <= UNITS_MS.m) return rateMs;
@@ -74,9 +77,17 @@ export class Tickwire {
     return this.#live(`ticker:${symbol}`, options, (name) => new TickerTopic(this.#connection, name));
   }
 
-  /** The state of each symbol by its name. The status is the worst of theirs. */
+  /** The state of each symbol by its name. The status is the worst of theirs. All calls with the same rate share one watchlist. */
   tickers(symbols: readonly string[], options: RateOptions = {}): Live<Readonly<Record<string, LiveState<Quote>>>> {
-    return this.#lives.get(JSON.stringify([symbols, parseRate(options)]), () => combine(symbols.map((symbol) => [symbol, this.ticker(symbol, options)])));
+    const rateMs = parseRate(options);
+    const names = [...symbols];
+    const list = this.list<Quote>(`tickers ${rateMs}`, [QUOTE_FIELDS, toQuote, (symbol) => this.ticker(symbol, options)]);
+    return this.#lives.get(JSON.stringify([names, rateMs]), () => table(list, rateMs, () => names));
+  }
+
+  /** @internal */
+  list<R>(key: string, format: RowFormat<R>): ListTopic<R> {
+    return this.#topics.get(key, () => new ListTopic(this.#connection, format));
   }
 
   trades(symbol: string, options: RateOptions = {}): TradesLive {

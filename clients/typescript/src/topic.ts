@@ -4,11 +4,13 @@ import type { Channel } from "phoenix";
 import { backOff } from "./backoff.js";
 import { nowMs } from "./clock.js";
 import type { Connection } from "./connection.js";
-import { callEach, guarded, isRefusal, TickwireError } from "./error.js";
-import { CONNECTING, type Live, type LiveState, type Status } from "./live.js";
+import { callEach, guarded, isRefusal, refusal, TickwireError } from "./error.js";
+import { CONNECTING, updated, type Live, type LiveState, type Status } from "./live.js";
 
 /** After these refusals, a later join can succeed. */
 const TEMPORARY = ["busy", "owner_unreachable", "join timeout", "join crashed", "logic_unavailable", "too_many_derived_topics", "too_many_book_views"];
+
+const SOCKET_FULL = "too many channels joined";
 
 /** A channel and its rate stay this long after a subscriber has left. React's strict mode subscribes twice. */
 const LINGER_MS = 1000;
@@ -20,6 +22,11 @@ const JOIN_TIMEOUT_MS = 120_000;
 const RECOVERY_MS = 2000;
 
 const LATE = new TickwireError("connection_late", "The connection is more than 3 s behind the server.");
+
+export interface Refusal {
+  readonly reason?: string;
+  readonly message?: string;
+}
 
 type Subscriber<T> = readonly [listener: (state: LiveState<T>) => void, rateMs: number];
 
@@ -41,6 +48,8 @@ export abstract class Topic<T, L = never> {
   #channel: Channel | undefined;
   #isActive = false;
   #rateMs = 0;
+  /** How many topics had left the socket before the last join. */
+  #departures = 0;
   /** The status while the channel is not joined. */
   #link: [Status, TickwireError?] | undefined = ["connecting"];
   /** The status while missed values are fetched. */
@@ -69,6 +78,14 @@ export abstract class Topic<T, L = never> {
 
   /** Forgets the position, so that a later subscriber begins with the present value. */
   protected reset(): void {}
+
+  /** The server has refused the topic, and the join is not repeated. */
+  protected onRefusal?(code: string): void;
+
+  /** The channel, if a push would be sent now. phoenix.js would otherwise keep it for the next join. */
+  protected joinedChannel(): Channel | undefined {
+    return this.#channel?.state === "joined" && this.connection.socket.isConnected() ? this.#channel : undefined;
+  }
 
   /** The status of a joined channel. */
   protected freshness(): [Status, (TickwireError | undefined)?] {
@@ -108,6 +125,16 @@ export abstract class Topic<T, L = never> {
   /** The socket has opened or has a new token, so a refused join may succeed now. */
   retry(): void {
     if (this.#isActive && !this.#channel) this.#join();
+  }
+
+  /** Whether the topic was refused because the socket has too many. */
+  needsRoom(): boolean {
+    return !this.#channel && this.#link?.[1]?.code === SOCKET_FULL;
+  }
+
+  /** Ends the lingering of a topic without subscribers. */
+  giveWay(): void {
+    if (!this.#subscribers.size) this.close();
   }
 
   /** Withholds the value until the server admits the next user. The position stays, so that a permitted topic resumes without a gap. */
@@ -210,6 +237,7 @@ export abstract class Topic<T, L = never> {
     this.#leave();
     const channel = this.connection.socket.channel(this.name, () => ({ ...this.params(), ...(this.#rateMs > 0 && { max_rate: `${this.#rateMs}ms` }) }));
     this.#channel = channel;
+    this.#departures = this.connection.departures;
     const ifCurrent = <P>(handle: (payload: P) => void) => (payload?: P): void => {
       if (this.#channel === channel) handle(payload as P);
     };
@@ -225,7 +253,7 @@ export abstract class Topic<T, L = never> {
       .join(JOIN_TIMEOUT_MS)
       .receive("ok", ifCurrent((reply: Record<string, unknown>) => this.#joined(reply)))
       .receive("timeout", interrupt)
-      .receive("error", ifCurrent(({ reason, message }: { reason?: string; message?: string }) => this.#refuse(reason ?? "refused", message)));
+      .receive("error", ifCurrent(({ reason = "refused", message }: Refusal) => this.#refuse(reason, message)));
   }
 
   #joined(reply: Readonly<Record<string, unknown>>): void {
@@ -239,11 +267,19 @@ export abstract class Topic<T, L = never> {
     this.publish();
   }
 
-  #refuse(code: string, detail = code): void {
+  #refuse(code: string, detail?: string): void {
+    if (code === SOCKET_FULL) {
+      this.connection.makeRoom();
+      if (!this.#isActive) return;
+      if (this.#departures !== this.connection.departures) return this.#join();
+    }
     const isTemporary = TEMPORARY.includes(code);
     // phoenix.js repeats a refused join until the channel is left.
-    if (!isTemporary) this.#leave();
-    this.#setLink([isTemporary ? "offline" : "refused", new TickwireError(code, `The server refused ${this.name}: ${detail}`)]);
+    if (!isTemporary) {
+      this.#leave();
+      this.onRefusal?.(code);
+    }
+    this.#setLink([isTemporary ? "offline" : "refused", refusal(this.name, code, detail)]);
   }
 
   #setLink(link: [Status, TickwireError?]): void {
@@ -265,10 +301,7 @@ export abstract class Topic<T, L = never> {
   /** Brings the state up to date, without telling the subscribers. */
   protected current(): LiveState<T> {
     const [status, error] = this.#status();
-    const before = this.state;
-    const value = this.#link ? before.value : this.value;
-    if (value !== before.value || status !== before.status || error?.code !== before.error?.code) this.state = { value, status, error };
-    return this.state;
+    return (this.state = updated(this.state, { value: this.#link ? this.state.value : this.value, status, error }));
   }
 
   #status(): [Status, (TickwireError | undefined)?] {

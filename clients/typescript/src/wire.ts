@@ -56,6 +56,8 @@ export interface Bar extends Fields {
   readonly trades?: number;
   /** Whether quotes or trades may be missing. */
   readonly gap?: boolean;
+  /** Whether the bar has closed. A late trade can still change it. The bars of `history` lack this field. */
+  readonly complete?: boolean;
 }
 
 interface Range extends Fields {

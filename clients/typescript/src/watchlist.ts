@@ -1,0 +1,103 @@
+/** A table of symbols in one subscription, with only the fields that a screen shows. */
+
+import { pick, QUOTE_FIELDS } from "./fields.js";
+import type { Cells } from "./list.js";
+import { CONNECTING, LIVE, updated, worse, type Live, type LiveState } from "./live.js";
+import { table } from "./table.js";
+import { parseRate, type RateOptions, type Tickwire } from "./tickwire.js";
+import type { Stats } from "./wire.js";
+
+/** All fields that a row can have. Those from `date` on describe the trading day. */
+export interface WatchlistRow {
+  readonly bid?: string;
+  readonly ask?: string;
+  readonly bid_size?: string;
+  readonly ask_size?: string;
+  readonly last?: string;
+  readonly last_size?: string;
+  readonly last_ts?: number;
+  readonly ts?: number;
+  readonly crossed?: boolean;
+  readonly source?: string;
+  readonly epoch?: string;
+  readonly seq?: number;
+  readonly date?: string;
+  readonly open?: string;
+  readonly high?: string;
+  readonly low?: string;
+  /** The day's latest price. For a symbol without trades, this is the mid price. */
+  readonly close?: string;
+  readonly volume?: string;
+  readonly previous_close?: string;
+  readonly change?: string;
+  readonly change_percent?: string;
+  /** Whether the day's figures may be incomplete. */
+  readonly gap?: boolean;
+  readonly market_open?: boolean;
+}
+
+/** The state of each row by its symbol. A row stays the same object until it changes. */
+export interface Watchlist<Row> extends Live<Readonly<Record<string, LiveState<Row>>>> {
+  add(symbols: readonly string[]): void;
+  remove(symbols: readonly string[]): void;
+  /** Replaces the symbols. Rows that stay are not interrupted. */
+  set(symbols: readonly string[]): void;
+}
+
+let keyCount = 0;
+
+/** Creates a new list, which connects with its first subscriber. The default `maxRate` is 250 ms. */
+export function watchlist<Field extends keyof WatchlistRow>(
+  tw: Tickwire,
+  symbols: readonly string[],
+  fields: readonly Field[],
+  options: RateOptions = {},
+): Watchlist<Pick<WatchlistRow, Field>> {
+  const rate = { maxRate: options.maxRate ?? "250ms" };
+  const names = [...fields];
+  const list = tw.list<Cells>(`watchlist ${++keyCount}`, [names, (cells, before) => toRow(cells, names, before), (symbol) => fromTopics(tw, symbol, names, rate)]);
+  let wanted = [...new Set(symbols)];
+  const set = (symbols: readonly string[]): void => {
+    const next = [...new Set(symbols)];
+    if (next.length === wanted.length && next.every((symbol, index) => symbol === wanted[index])) return;
+    wanted = next;
+    list.scheduleUpdate();
+  };
+  const remove = (symbols: readonly string[]): void => {
+    const removed = new Set(symbols);
+    set(wanted.filter((symbol) => !removed.has(symbol)));
+  };
+  const add = (symbols: readonly string[]): void => set([...wanted, ...symbols]);
+  return { ...table(list, parseRate(rate), () => wanted), add, remove, set } as Watchlist<Pick<WatchlistRow, Field>>;
+}
+
+/** A symbol without a quote has no value, unless its trading day has one of the fields. */
+function toRow(cells: Cells, fields: readonly string[], before: Cells | undefined): Cells | undefined {
+  const row = pick(cells, fields);
+  if (!cells.epoch && Object.keys(row).length === 0) return;
+  return before && fields.every((field) => row[field] === before[field]) ? before : row;
+}
+
+/** Builds a row from the ticker and the statistics, for a server without watchlists. */
+function fromTopics(tw: Tickwire, symbol: string, fields: readonly string[], rate: RateOptions): Live<Cells> {
+  const ticker = tw.ticker(symbol, rate);
+  const stats = fields.every((field) => QUOTE_FIELDS.includes(field)) ? undefined : tw.stats(symbol);
+  let state: LiveState<Cells> = CONNECTING;
+  const get = (): typeof state => {
+    const quote = ticker.get();
+    const day = stats?.get() ?? LIVE;
+    const value = toRow({ ...dayCells(day.value), ...quote.value }, fields, state.value);
+    return (state = updated(state, { ...worse(quote, day), value }));
+  };
+  return {
+    get,
+    subscribe(listener) {
+      const stops = [ticker, stats].map((live) => live?.subscribe(() => listener(get())));
+      return () => stops.forEach((stop) => stop?.());
+    },
+  };
+}
+
+function dayCells({ day, session, missing }: Stats = {}): Cells {
+  return { ...day, last: undefined, close: day?.last, gap: missing ? true : day?.gap, market_open: session?.open };
+}
