@@ -11,8 +11,11 @@ from ._errors import (
 )
 from ._history import read_bars
 from ._publisher import Publisher, publisher
+from ._row import Row
 from ._stream import Stream
+from ._sync import SyncClient, SyncStream, SyncWatchlist, connect_sync
 from ._values import Bar, Book, Quote, Status, Trade
+from ._watchlist import Watchlist
 
 __all__ = [
     "Bar",
@@ -24,12 +27,18 @@ __all__ = [
     "Quote",
     "Rejected",
     "Rejection",
+    "Row",
     "Status",
     "Stream",
+    "SyncClient",
+    "SyncStream",
+    "SyncWatchlist",
     "TickwireError",
     "Trade",
     "TradesMissed",
+    "Watchlist",
     "connect",
+    "connect_sync",
     "publisher",
     "read_bars",
 ]

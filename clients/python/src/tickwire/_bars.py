@@ -36,9 +36,9 @@ class BarsSource(Lossless[Bar]):
             bars = payload["bars"]
             if bars and self._newest is not None and bars[0]["start"] > self._newest:
                 self._fetch_from(self._newest)
-            self._apply(bars)
+            self._apply([bar | {"complete": bar is not bars[-1] or payload.get("complete", False)} for bar in bars])
         elif event in ("bar", "bar_update"):
-            self._apply([payload])
+            self._apply([payload | {"complete": event == "bar"}])
         elif event == "history" and self._known and payload["to"] > min(self._known):
             self._fetch_from(max(payload["from"], min(self._known)))
         self._catch_up()
@@ -87,9 +87,13 @@ class BarsSource(Lossless[Bar]):
         self._hole = None if end > newest else end
         # The channel sends each later change of its bars, so they win.
         held = {at: self._held.pop(at) for at in list(self._held) if self._hole is None or at < end}
-        for index, (_, bar) in enumerate(sorted(({bar["start"]: bar for bar in page["bars"]} | held).items())):
+        fetched = {bar["start"]: bar | {"complete": bar["start"] < newest or self._was_complete(bar["start"])} for bar in page["bars"]}
+        for index, (_, bar) in enumerate(sorted((fetched | held).items())):
             # An absent node may have further bars of this time.
             self._offer(bar | {"gap": True} if index == 0 and page.get("missing") else bar)
+
+    def _was_complete(self, start: int) -> bool:
+        return start in self._known and self._known[start]["complete"]
 
     def _take(self) -> Bar | None:
         bar = self._waiting.pop(next(iter(self._waiting)))[1] if self._waiting else None

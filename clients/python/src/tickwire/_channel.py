@@ -15,7 +15,7 @@ class Listener(Protocol):
         """The topic is no longer joined."""
 
     def recheck(self) -> None:
-        """The socket has become late, or has caught up."""
+        """The socket has become late or has caught up, or the event loop was blocked."""
 
     def withhold(self) -> None:
         """The user has changed. The reader must get no earlier value unless the topic is joined again."""
@@ -49,5 +49,6 @@ class Channel:
     def interrupt(self, status: Status, error: TickwireError | None = None) -> None:
         self.is_joined = False
         self.join_ref = None
-        for listener in self.listeners:
+        # A listener may leave in response.
+        for listener in list(self.listeners):
             listener.interrupt(status, error)

@@ -1,28 +1,29 @@
 """The client that reads."""
 
+import asyncio
 import re
 from collections.abc import AsyncIterator, Callable, Iterable
-from contextlib import asynccontextmanager
-
-import aiohttp
+from contextlib import aclosing, asynccontextmanager
 
 from ._bars import BarsSource
 from ._connection import Connection
-from ._errors import TradesMissed
-from ._newest import BookSource, TickerSource
+from ._errors import TickwireError, TradesMissed
+from ._list_tickers import ticker_sources
+from ._newest import BookSource
 from ._requests import base_address
 from ._stream import Stream
 from ._token import Token, TokenSource
 from ._trades import TradesSource
-from ._values import Bar, Book, Quote, Trade
-
-Symbols = str | Iterable[str]
+from ._transport import new_session
+from ._values import Bar, Book, Quote, Symbols, Trade, unique
+from ._watchlist import Watchlist
 
 UNITS_MS = {"ms": 1, "s": 1000, "m": 60_000}
+QUOTE_TIMEOUT = 10
 
 
 def _names(symbols: Symbols) -> list[str]:
-    names = [symbols] if isinstance(symbols, str) else list(dict.fromkeys(symbols))
+    names = unique(symbols)
     if not names:
         raise ValueError("a stream needs at least one symbol")
     return names
@@ -41,10 +42,28 @@ class Client:
     def __init__(self, connection: Connection) -> None:
         self._connection = connection
 
+    async def quote(self, symbol: str) -> Quote:
+        """The latest quote, which is `live` or `stale`. Raises `unknown_symbol` if there is none, and `unreachable` after 10 s without a response."""
+        try:
+            async with asyncio.timeout(QUOTE_TIMEOUT), aclosing(self.tickers([symbol])) as quotes:
+                quote = await anext(quotes)
+                while quote.status not in ("live", "stale"):
+                    quote = await anext(quotes)
+        except TimeoutError:
+            raise TickwireError("unreachable", f"the server has not sent the quote of {symbol} within {QUOTE_TIMEOUT} s") from None
+        if quote.error and not quote.raw:
+            raise quote.error
+        return quote
+
     def tickers(self, symbols: Symbols, *, max_rate: str = "0s") -> Stream[Quote]:
         """The newest quote of each symbol, also when only its status changes."""
-        rate_ms = _rate_ms(max_rate)
-        return Stream(self._connection, (TickerSource(self._connection, symbol, f"ticker:{symbol}", rate_ms) for symbol in _names(symbols)))
+        return Stream(self._connection, ticker_sources(self._connection, _names(symbols), _rate_ms(max_rate)))
+
+    def watchlist(self, symbols: Symbols, fields: Iterable[str], *, max_rate: str = "250ms") -> Watchlist:
+        """A table with these fields for up to 5,000 symbols. It may start empty."""
+        watchlist = Watchlist(self._connection, fields, _rate_ms(max_rate))
+        watchlist.add(symbols)
+        return watchlist
 
     def trades(self, symbols: Symbols, *, on_gap: Callable[[TradesMissed], object] | None = None) -> Stream[Trade]:
         """Each trade, correction and cancellation after the join. A loss raises `TradesMissed`, or goes to `on_gap`."""
@@ -75,7 +94,7 @@ async def connect(url: str, *, token: TokenSource = None, socket_path: str = "/s
     `token` can be a function, also an async one. It is called before its token expires, and returns `None` if nobody is logged in.
     """
     address = base_address(url)
-    async with aiohttp.ClientSession(trust_env=True) as session:
+    async with new_session() as session:
         connection = Connection(session, address, socket_path, Token(token))
         try:
             await connection.open()

@@ -1,7 +1,6 @@
 """The socket of a client: the Phoenix format, joins, heartbeats, tokens and reconnects."""
 
 import asyncio
-import base64
 import itertools
 import json
 import logging
@@ -16,13 +15,13 @@ from ._errors import TickwireError
 from ._heartbeat import Heartbeat
 from ._requests import authorization, backoff, parse_object, problem, unreachable
 from ._token import Token
+from ._transport import Dialer, Transport
 from ._values import Fields
 
 log = logging.getLogger("tickwire")
 
-DIAL_TIMEOUT = 10.0
 REQUEST_TIMEOUT = aiohttp.ClientTimeout(total=30)
-MESSAGE_BYTES_MAX = 32 << 20
+TOO_MANY_TOPICS = "too many channels joined"
 # After these refusals, a later join can succeed.
 TEMPORARY = {"busy", "owner_unreachable", "join timeout", "join crashed", "logic_unavailable", "too_many_derived_topics", "too_many_book_views"}
 
@@ -31,14 +30,16 @@ class Connection:
     def __init__(self, session: aiohttp.ClientSession, address: str, socket_path: str, token: Token) -> None:
         self._session = session
         self._address = address
-        self._socket_path = socket_path
+        self._dialer = Dialer(session, address, socket_path)
         self._token = token
         self._channels: dict[str, Channel] = {}
         self._refs = map(str, itertools.count(1))
         self._tasks: set[asyncio.Task[None]] = set()
-        self._socket: aiohttp.ClientWebSocketResponse | None = None
+        self._socket: Transport | None = None
         # It has a few messages for each topic, and ends with its socket.
         self._outbox: asyncio.Queue[str] = asyncio.Queue()
+        self._requests: dict[str | None, asyncio.Future[str | None]] = {}
+        self._last_leave_ref = 0
         self.heartbeat = self._new_heartbeat()
         # The token that the server has for this socket, and the reference of the message that has brought it.
         self._sent_token = ""
@@ -102,13 +103,14 @@ class Connection:
             self._token.reject(token)
         raise problem(self._address, answer.status, body)
 
-    def listen(self, topic: str, reply_key: str, params: Fields, listener: Listener, rate_ms: int) -> None:
+    def listen(self, topic: str, reply_key: str, params: Fields, listener: Listener, rate_ms: int) -> Channel:
         if self._is_closed:
             raise TickwireError("closed", "the client is closed; read its streams inside `async with tickwire.connect(...)`")
         channel = self._channels.setdefault(topic, Channel(topic, reply_key, params))
         channel.listeners[listener] = rate_ms
         # The new listener needs a reply. The others skip what they know of it.
         self._join(channel)
+        return channel
 
     def leave(self, topic: str, listener: Listener) -> None:
         channel = self._channels[topic]
@@ -116,11 +118,18 @@ class Connection:
         if not channel.listeners:
             del self._channels[topic]
             if channel.join_ref:
-                self._send(channel.join_ref, topic, "phx_leave", {})
+                self._send_leave(channel)
         elif rate_ms < channel.rate_ms and not channel.refusal:
             self._join(channel)
 
-    async def _dial(self) -> aiohttp.ClientWebSocketResponse:
+    def request(self, join_ref: str | None, topic: str, event: str, payload: Fields) -> asyncio.Future[str | None]:
+        """The result is the code of a refusal, or `None`. The caller must cancel it when its channel is interrupted."""
+        ref = self._send(join_ref, topic, event, payload)
+        reply = self._requests[ref] = asyncio.get_running_loop().create_future()
+        reply.add_done_callback(lambda _: self._requests.pop(ref))
+        return reply
+
+    async def _dial(self) -> Transport:
         token = await self._token.get()
         try:
             return await self._dial_with(token)
@@ -129,24 +138,11 @@ class Connection:
                 raise
         return await self._dial_with(await self._token.get())
 
-    async def _dial_with(self, token: str) -> aiohttp.ClientWebSocketResponse:
-        # A parameter would be part of the address, and so appear in the logs of proxies.
-        protocols = ["phoenix", "base64url.bearer.phx." + base64.b64encode(token.encode()).decode().rstrip("=")] if token else []
-        url = f"{self._address}{self._socket_path}/websocket?vsn=2.0.0"
+    async def _dial_with(self, token: str) -> Transport:
         self._sent_token = token
-        try:
-            async with asyncio.timeout(DIAL_TIMEOUT):
-                closing = aiohttp.ClientWSTimeout(ws_close=1)
-                return await self._session.ws_connect(url, protocols=protocols, max_msg_size=MESSAGE_BYTES_MAX, timeout=closing)
-        except aiohttp.WSServerHandshakeError as error:
-            # Its text and its request contain the token.
-            reason = error.headers.get("x-tickwire-reason") if error.headers else None
-            code = reason or ("socket_failed" if error.status < 500 else "unreachable")
-            raise TickwireError(code, f"{url} has answered the upgrade with the status {error.status}", error.status) from None
-        except (aiohttp.ClientError, TimeoutError) as error:
-            raise unreachable(self._address, error) from None
+        return await self._dialer.dial(token)
 
-    async def _run(self, socket: aiohttp.ClientWebSocketResponse | None) -> None:
+    async def _run(self, socket: Transport | None) -> None:
         tries = 0
         while True:
             try:
@@ -170,14 +166,15 @@ class Connection:
             if not channel.refusal:
                 channel.interrupt("refused" if is_refused else "offline", error)
 
-    async def _serve(self, socket: aiohttp.ClientWebSocketResponse) -> None:
+    async def _serve(self, socket: Transport) -> None:
         """Returns when the socket has ended."""
         self._socket = socket
         self._outbox = asyncio.Queue()
         self.heartbeat = self._new_heartbeat()
         for channel in self._channels.values():
             self._join(channel)
-        tasks = [asyncio.create_task(work) for work in (self._read(socket), self._write(socket), self.heartbeat.run(), self._renew_tokens())]
+        reading = socket.read(lambda message: self._receive(*json.loads(message)) if socket is self._socket else None)
+        tasks = [asyncio.create_task(work) for work in (reading, socket.write(self._outbox), self.heartbeat.run(), self._renew_tokens())]
         try:
             done, _ = await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
             for error in (task.exception() for task in done):
@@ -188,15 +185,6 @@ class Connection:
             for task in tasks:
                 task.cancel()
             await asyncio.gather(*tasks, socket.close(), return_exceptions=True)
-
-    async def _read(self, socket: aiohttp.ClientWebSocketResponse) -> None:
-        async for message in socket:
-            if message.type is aiohttp.WSMsgType.TEXT:
-                self._receive(*json.loads(message.data))
-
-    async def _write(self, socket: aiohttp.ClientWebSocketResponse) -> None:
-        while True:
-            await socket.send_str(await self._outbox.get())
 
     def _new_heartbeat(self) -> Heartbeat:
         return Heartbeat(send=lambda: self._send(None, "phoenix", "heartbeat", {}), changed=self._recheck)
@@ -233,6 +221,9 @@ class Connection:
             self._outbox.put_nowait(json.dumps([ref if event == "phx_join" else join_ref, ref, topic, event, payload]))
         return ref
 
+    def _send_leave(self, channel: Channel) -> None:
+        self._last_leave_ref = int(self._send(channel.join_ref, channel.topic, "phx_leave", {}))
+
     def _join(self, channel: Channel) -> None:
         channel.is_joined = False
         channel.refusal = None
@@ -243,6 +234,8 @@ class Connection:
         self.heartbeat.heard(ref)
         if ref and ref == self._token_ref and event == "phx_reply":
             return self._token_answered(payload["status"] == "ok")
+        if event == "phx_reply" and (reply := self._requests.get(ref)) and not reply.done():
+            return reply.set_result(None if payload["status"] == "ok" else payload["response"].get("reason", "refused"))
         channel = self._channels.get(topic)
         if channel is None or join_ref not in (None, channel.join_ref):
             return
@@ -265,10 +258,13 @@ class Connection:
                 self._join(channel)
 
     def _join_answered(self, channel: Channel, is_ok: bool, reply: Fields) -> None:
-        if not is_ok:
+        if not is_ok and reply.get("reason") == TOO_MANY_TOPICS and int(channel.join_ref or 0) < self._last_leave_ref:
+            # Another topic has made room since.
+            self._join(channel)
+        elif not is_ok:
             self._refuse(channel, reply.get("reason", "refused"), reply.get("message", ""))
         elif channel.reply_key not in reply:
-            self._send(channel.join_ref, channel.topic, "phx_leave", {})
+            self._send_leave(channel)
             self._refuse(channel, "wrong_topic", "a [[channel]] of the server uses this name for something else")
         else:
             channel.is_joined = True

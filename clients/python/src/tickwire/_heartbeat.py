@@ -49,7 +49,7 @@ now = _Clock().now
 
 class Heartbeat:
     def __init__(self, send: Callable[[], str], changed: Callable[[], None]) -> None:
-        """`send` sends a heartbeat and returns its reference. `changed` is called when `is_late` changes."""
+        """`send` sends a heartbeat and returns its reference. `changed` is called when `is_late` changes, and after the event loop was blocked."""
         self._send = send
         self._changed = changed
         # When the newest answered heartbeat was sent.
@@ -65,6 +65,7 @@ class Heartbeat:
         # When the event loop last resumed after being blocked, and whether a heartbeat has made its round trip since.
         self._resumed_at = -math.inf
         self._caught_up = asyncio.Event()
+        self._holds: set[asyncio.Task[None]] = set()
 
     def is_late(self) -> bool:
         """It reads the clock, because timers do not run while the event loop is blocked."""
@@ -103,6 +104,11 @@ class Heartbeat:
             self._is_running = False
             self._caught_up.set()
 
+    def hold_readers(self, task: asyncio.Task[None]) -> None:
+        """After a long block, `catch_up` also waits for this task."""
+        self._holds.add(task)
+        task.add_done_callback(self._holds.discard)
+
     def is_yield_due(self) -> bool:
         return now() - self._yielded_at > YIELD_EVERY
 
@@ -111,10 +117,12 @@ class Heartbeat:
         self._tick()
         await self._read_arrived()
         # After a long block, newer values may still wait in the server.
-        if not self._caught_up.is_set() and (patience := self._resumed_at + RECOVERED - now()) > 0:
+        if (self._holds or not self._caught_up.is_set()) and (patience := self._resumed_at + RECOVERED - now()) > 0:
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout(patience):
                     await self._caught_up.wait()
+                    while self._holds:
+                        await asyncio.wait(self._holds)
         self._yielded_at = now()
 
     async def _read_arrived(self) -> None:
@@ -134,5 +142,6 @@ class Heartbeat:
         if pause > BLOCKED:
             self._resumed_at = self._sent_at
             self._caught_up.clear()
+            self._changed()
         self._silent += 1
         self._unanswered[self._send()] = self._sent_at

@@ -6,7 +6,7 @@ from abc import abstractmethod
 from ._connection import Connection
 from ._errors import TickwireError
 from ._heartbeat import now
-from ._stream import Source, T, log
+from ._stream import Source, T, connection_late, log
 from ._values import Book, Fields, Quote, Status, read_book, read_quote
 
 
@@ -16,6 +16,10 @@ class _Newest(Source[T]):
         self._value: Fields = {}
         self._n = 0
         self._shown: Status = "connecting"
+
+    @property
+    def raw(self) -> Fields:
+        return self._value
 
     def withhold(self) -> None:
         self._value = {}
@@ -28,8 +32,8 @@ class _Newest(Source[T]):
             return None
         n, self._n = self._n, 0
         self._shown = status
-        if status == "stale" and self._connection.heartbeat.is_late():
-            return self._read(n, status, TickwireError("connection_late", "the connection is more than 3 s behind the server"))
+        if status == "stale" and self._is_late():
+            return self._read(n, status, connection_late())
         return self._read(n, status, self.error)
 
     @abstractmethod

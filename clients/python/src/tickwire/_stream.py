@@ -20,6 +20,10 @@ REFUSAL_PAUSE = 0.25
 STATUSES: tuple[Status, ...] = ("live", "stale", "connecting", "offline", "refused")
 
 
+def connection_late() -> TickwireError:
+    return TickwireError("connection_late", "the connection is more than 3 s behind the server")
+
+
 class Source(ABC, Generic[T]):
     """One symbol of a stream. It keeps a bounded amount for its reader."""
 
@@ -41,7 +45,7 @@ class Source(ABC, Generic[T]):
 
     @property
     def status(self) -> Status:
-        return self._link or ("live" if not self._connection.heartbeat.is_late() and self._is_fresh() else "stale")
+        return self._link or ("live" if not self._is_late() and self._is_fresh() else "stale")
 
     def start(self) -> None:
         self._connection.listen(self._topic, self.reply_key, self.params, self, self._rate_ms)
@@ -60,7 +64,7 @@ class Source(ABC, Generic[T]):
         if status == self._link and (error is None or (self.error and self.error.code == error.code)):
             return
         if error and status == "offline":
-            log.warning("%s is offline: %s", self._topic, error)
+            self._log_outage(error)
         self._link = status
         self.error = error
         self._refusal = error if status == "refused" else None
@@ -80,6 +84,12 @@ class Source(ABC, Generic[T]):
             refusal, self._refusal = self._refusal, None
             raise refusal
         return value
+
+    def _is_late(self) -> bool:
+        return self._connection.heartbeat.is_late()
+
+    def _log_outage(self, error: TickwireError) -> None:
+        log.warning("%s is offline: %s", self._topic, error)
 
     @abstractmethod
     def _is_fresh(self) -> bool: ...
@@ -154,8 +164,10 @@ class Stream(Generic[T]):
                 if sources.due:
                     continue
                 raise error
-            sources.changed.clear()
-            await sources.changed.wait()
+            # Reading a status can reveal that the socket is late, which makes sources due.
+            if not sources.due:
+                sources.changed.clear()
+                await sources.changed.wait()
         raise StopAsyncIteration
 
     async def aclose(self) -> None:

@@ -1,5 +1,6 @@
 """The values that streams give. Prices are exact, and times are microseconds since 1970. `raw` has all fields as they arrived."""
 
+from collections.abc import Iterable
 from dataclasses import dataclass, field
 from decimal import Decimal
 from typing import Any, Literal
@@ -8,6 +9,7 @@ from ._errors import TickwireError
 
 Status = Literal["live", "stale", "connecting", "offline", "refused"]
 Fields = dict[str, Any]
+Symbols = str | Iterable[str]
 
 
 @dataclass(slots=True)
@@ -48,7 +50,7 @@ class Trade:
 
 @dataclass(slots=True)
 class Bar:
-    """It replaces the bar with the same `start`. With `gap`, quotes or trades may be missing."""
+    """It replaces the bar with the same `start`. With `gap`, quotes or trades may be missing. It is `complete` once it has closed."""
 
     symbol: str
     start: int
@@ -59,6 +61,7 @@ class Bar:
     volume: Decimal | None
     gap: bool
     raw: Fields = field(repr=False)
+    complete: bool = False
 
 
 @dataclass(slots=True)
@@ -74,6 +77,10 @@ class Book:
     status: Status
     error: TickwireError | None
     raw: Fields = field(repr=False)
+
+
+def unique(names: str | Iterable[str]) -> list[str]:
+    return [names] if isinstance(names, str) else list(dict.fromkeys(names))
 
 
 def _exact(text: str | None) -> Decimal | None:
@@ -103,9 +110,11 @@ def read_trade(symbol: str, raw: Fields) -> Trade:
     return Trade(symbol, raw.get("trade"), Decimal(raw["price"]), _exact(raw.get("size")), raw.get("side"), raw["action"], raw["ts"], raw)
 
 
-def read_bar(symbol: str, raw: Fields) -> Bar:
+def read_bar(symbol: str, bar: Fields) -> Bar:
+    raw = dict(bar)
+    complete = raw.pop("complete")
     open_, high, low, close = (Decimal(raw[name]) for name in ("open", "high", "low", "close"))
-    return Bar(symbol, raw["start"], open_, high, low, close, _exact(raw.get("volume")), raw.get("gap", False), raw)
+    return Bar(symbol, raw["start"], open_, high, low, close, _exact(raw.get("volume")), raw.get("gap", False), raw, complete)
 
 
 def read_book(symbol: str, raw: Fields, n: int, status: Status, error: TickwireError | None) -> Book:

@@ -7,8 +7,8 @@ import typing
 import tickwire
 
 # Only the package itself calls their constructors.
-HANDLES = (tickwire.Client, tickwire.Publisher, tickwire.Stream)
-PROTOCOLS = ("__aenter__", "__aexit__", "__aiter__", "__anext__")
+HANDLES = (tickwire.Client, tickwire.Publisher, tickwire.Stream, tickwire.SyncClient, tickwire.SyncStream, tickwire.SyncWatchlist, tickwire.Watchlist)
+PROTOCOLS = ("__aenter__", "__aexit__", "__aiter__", "__anext__", "__enter__", "__exit__", "__iter__", "__next__")
 
 
 def function_lines(name, function):

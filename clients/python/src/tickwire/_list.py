@@ -1,0 +1,200 @@
+"""The channel of a watchlist. It keeps the server's list equal to its members, and passes each row to its member."""
+
+import asyncio
+import contextlib
+import itertools
+from collections.abc import Callable, Iterable
+from typing import Protocol
+
+from ._channel import Channel, Listener
+from ._connection import Connection
+from ._errors import TickwireError
+from ._list_recovery import Recovery
+from ._list_wire import RowDecoder, in_parts, is_sendable
+from ._requests import backoff
+from ._values import Fields, Status
+
+ROWS_MAX = 5000
+RATE_MS_MIN = 20
+
+_numbers = itertools.count(1)
+
+
+class Member(Listener, Protocol):
+    """One symbol of a list. It receives the event `row`, unless it has joined the symbol's own topics instead."""
+
+    symbol: str
+    has_topics: bool
+
+    def join_topics(self) -> None: ...
+
+    def leave_topics(self) -> None: ...
+
+    def refuse(self, error: TickwireError) -> None: ...
+
+
+class ListChannel:
+    def __init__(self, connection: Connection, fields: Iterable[str], rate_ms: int) -> None:
+        self.members: dict[str, Member] = {}
+        self.recovery = Recovery(connection, self._recheck_members)
+        # Reports why the whole list is unavailable, or `None` when it works.
+        self.on_link: Callable[[Status | None, TickwireError | None], None] = lambda _status, _error: None
+        self._connection = connection
+        self._fields = list(fields)
+        self._rate_ms = max(rate_ms, RATE_MS_MIN)
+        self._channel: Channel | None = None
+        # Whether the members use their own topics, because the list is not open or the server has no watchlists.
+        self._is_bypassed = True
+        self._refused: set[str] = set()
+        self._edited = asyncio.Event()
+        # The rest belongs to one join. `_listed` has the members for which the server has accepted a symbol.
+        self._listed: dict[str, Member] = {}
+        self._decoder = RowDecoder([])
+        self._editor: asyncio.Task[None] | None = None
+
+    @property
+    def is_open(self) -> bool:
+        return self._channel is not None
+
+    def open(self) -> None:
+        self._end_bypass()
+        self._channel = self._connection.listen(f"$watchlist:{next(_numbers)}", "fields", {"fields": self._fields}, self, self._rate_ms)
+
+    def close(self) -> None:
+        self._end_join()
+        if self._channel:
+            self._connection.leave(self._channel.topic, self)
+            self._channel = None
+
+    def add(self, member: Member) -> None:
+        self.members[member.symbol] = member
+        self._edited.set()
+        if self._is_bypassed:
+            member.join_topics()
+
+    def remove(self, symbol: str) -> None:
+        self.members.pop(symbol).leave_topics()
+        self._refused.discard(symbol)
+        self._edited.set()
+
+    def receive(self, event: str, payload: Fields) -> None:
+        if event == "reply":
+            self._end_bypass()
+            self._listed = {}
+            self._decoder = RowDecoder(payload["fields"])
+            self._editor = self._connection.spawn(self._keep_editing())
+            self.on_link(None, None)
+            if self._connection.heartbeat.is_late():
+                self.recovery.start()
+        elif event == "rows":
+            for symbol, row in self._decoder.apply(payload):
+                self.recovery.count(symbol)
+                if member := self.members.get(symbol):
+                    self._deliver(member, row)
+
+    def interrupt(self, status: Status, error: TickwireError | None) -> None:
+        self._end_join()
+        if self._channel and self._channel.refusal:
+            # A list needs no permission, so only another server can accept it. Until then, it must still learn of outages.
+            self._channel.refusal = None
+            return self._bypass()
+        if status != "offline":
+            self._refused.clear()
+        for member in self.members.values():
+            if not member.has_topics and member.symbol not in self._refused:
+                member.interrupt(status, error)
+        self.on_link(status, error)
+
+    def recheck(self) -> None:
+        if self._editor:
+            self.recovery.start()
+        self._recheck_members()
+
+    def withhold(self) -> None:
+        for member in self.members.values():
+            member.withhold()
+
+    def _recheck_members(self) -> None:
+        for member in self.members.values():
+            member.recheck()
+
+    def _bypass(self) -> None:
+        self._is_bypassed = True
+        for member in self.members.values():
+            member.join_topics()
+        self.on_link(None, None)
+
+    def _end_bypass(self) -> None:
+        if self._is_bypassed:
+            self._is_bypassed = False
+            for member in self.members.values():
+                member.leave_topics()
+                member.interrupt("connecting", None)
+
+    def _end_join(self) -> None:
+        self.recovery.stop()
+        if self._editor:
+            self._editor.cancel()
+            self._editor = None
+
+    def _deliver(self, member: Member, row: Fields | None) -> None:
+        if row is None:
+            # The symbol was removed and added again, so its new row follows.
+            member.interrupt("connecting", None)
+        elif row["status"] in ("ok", "stale"):
+            self._refused.discard(member.symbol)
+            member.leave_topics()
+            member.receive("row", row)
+        else:
+            self._refuse(member, row["status"])
+
+    def _refuse(self, member: Member, code: str) -> None:
+        if self.members.get(member.symbol) is member:
+            self._refused.add(member.symbol)
+            member.refuse(TickwireError(code, f"the server refused {member.symbol}"))
+
+    async def _keep_editing(self) -> None:
+        """Only one round of edits is under way at a time, however often the members change."""
+        failures = 0
+        while True:
+            self._edited.clear()
+            is_done = await self._send_removals() and await self._send_additions()
+            failures = 0 if is_done else failures + 1
+            with contextlib.suppress(TimeoutError):
+                async with asyncio.timeout(backoff(failures) if failures else None):
+                    await self._edited.wait()
+
+    async def _send_removals(self) -> bool:
+        codes = await self._push("remove", [symbol for symbol, member in self._listed.items() if self.members.get(symbol) is not member])
+        for symbol, code in codes.items():
+            if code is None:
+                del self._listed[symbol]
+        return not any(codes.values())
+
+    async def _send_additions(self) -> bool:
+        new: dict[str, Member] = {}
+        for symbol, member in self.members.items():
+            if symbol in self._listed:
+                continue
+            if not is_sendable(symbol):
+                self._refuse(member, "unknown_symbol")
+            elif len(self._listed) + len(new) < ROWS_MAX:
+                new[symbol] = member
+            # Otherwise, the next round may make room.
+            elif not self._edited.is_set():
+                self._refuse(member, "watchlist_full")
+        codes = await self._push("add", new)
+        for symbol, code in codes.items():
+            if code is None:
+                self._listed[symbol] = new[symbol]
+            elif code != "busy":
+                self._refuse(new[symbol], code)
+        return not any(codes.values())
+
+    async def _push(self, event: str, symbols: Iterable[str]) -> dict[str, str | None]:
+        """Returns the code of the refusal for each symbol, or `None` if it was accepted."""
+        channel = self._channel
+        assert channel is not None
+        parts = in_parts(symbols)
+        codes = await asyncio.gather(*(self._connection.request(channel.join_ref, channel.topic, event, {"symbols": part}) for part in parts))
+        return {symbol: code for part, code in zip(parts, codes, strict=True) for symbol in part}

@@ -1,0 +1,66 @@
+"""A row of a watchlist, and the fields that it can have."""
+
+from collections.abc import Callable
+from dataclasses import dataclass
+from decimal import Decimal
+from typing import Any, Generic, TypeVar
+
+from ._errors import TickwireError
+from ._values import Fields, Status
+
+T = TypeVar("T")
+
+QUOTE_FIELDS = ("bid", "ask", "bid_size", "ask_size", "last", "last_size", "last_ts", "ts", "crossed", "source", "epoch", "seq")
+DAY_FIELDS = ("date", "open", "high", "low", "close", "volume", "previous_close", "change", "change_percent", "gap", "market_open")
+
+
+class _Field(Generic[T]):
+    """Converts a value only when it is read, because most cells of a large table never are."""
+
+    def __init__(self, convert: Callable[[Any], T]) -> None:
+        self._convert = convert
+
+    def __set_name__(self, _owner: type, name: str) -> None:
+        self._name = name
+
+    def __get__(self, row: "Row | None", _owner: type) -> T | None:
+        if row is None:
+            return None
+        if self._name not in row.raw:
+            raise AttributeError(f"this watchlist has no field {self._name!r}; add it to the argument `fields`")
+        value = row.raw[self._name]
+        return None if value is None else self._convert(value)
+
+
+@dataclass(frozen=True, slots=True)
+class Row:
+    """A snapshot of one symbol. It has only the fields of its watchlist, which are `None` while they have no value."""
+
+    symbol: str
+    status: Status
+    error: TickwireError | None
+    raw: Fields
+
+    bid = _Field(Decimal)
+    ask = _Field(Decimal)
+    bid_size = _Field(Decimal)
+    ask_size = _Field(Decimal)
+    last = _Field(Decimal)
+    last_size = _Field(Decimal)
+    last_ts = _Field(int)
+    ts = _Field(int)
+    crossed = _Field(bool)
+    source = _Field(str)
+    epoch = _Field(str)
+    seq = _Field(int)
+    date = _Field(str)
+    open = _Field(Decimal)
+    high = _Field(Decimal)
+    low = _Field(Decimal)
+    close = _Field(Decimal)
+    volume = _Field(Decimal)
+    previous_close = _Field(Decimal)
+    change = _Field(Decimal)
+    change_percent = _Field(Decimal)
+    gap = _Field(bool)
+    market_open = _Field(bool)
