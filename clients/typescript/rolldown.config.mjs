@@ -1,7 +1,8 @@
 // Builds the package. An application's bundler cannot know which properties are internal, so their names are shortened here.
 import { readFileSync, readdirSync } from "node:fs";
-import { join } from "node:path";
+import { basename, join } from "node:path";
 import { Visitor, minifySync, parseSync } from "rolldown/utils";
+import { phoenixNames, trimPhoenix } from "./trim-phoenix.mjs";
 
 const PUBLIC_CLASSES = ["Tickwire", "TickwireError"];
 /** The sources, and the declarations of all that they use: JavaScript, the browser and phoenix.js. */
@@ -9,7 +10,7 @@ const TYPED_FOLDERS = ["src", `node_modules/@typescript/typescript-${process.pla
 
 /** The members of internal classes. A name that any other class or type has too must stay, because the minifier knows no types. */
 function internalNames() {
-  const internal = new Set();
+  const internal = new Set(phoenixNames());
   const kept = new Set();
   const keep = ({ key }) => kept.add(key.name ?? key.value);
   for (const folder of TYPED_FOLDERS) {
@@ -46,9 +47,10 @@ function minify() {
 
 export default {
   input: ["src/index.ts", "src/react.ts", "src/tradingview.ts", "src/watchlist.ts"],
-  external: ["phoenix", "react"],
+  external: ["react"],
   // Each module keeps its file, and so its "use client".
   checks: { moduleLevelDirective: false },
-  plugins: [minify()],
-  output: { dir: "dist", sourcemap: true, minify: false, preserveModules: true },
+  plugins: [trimPhoenix(), minify()],
+  // npm would not pack phoenix.js under its own path.
+  output: { dir: "dist", sourcemap: true, minify: false, preserveModules: true, entryFileNames: ({ name }) => `${basename(name)}.js` },
 };
