@@ -1,13 +1,14 @@
 // The programs of the READMEs as apps that Vite builds, in Chromium, with three nodes.
 import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
-import { join } from "node:path";
 import { test } from "node:test";
 import { gzipSync } from "node:zlib";
 import { CHROMIUM, chromium } from "../../support/js/browser.mjs";
 import { ROOT, eventually, run, startNode, startNodes } from "../../support/js/harness.mjs";
-import { buildApp, serveApp } from "./apps.mjs";
+import { RELEASES } from "../../support/js/releases.mjs";
+import { buildApp, checkTypes, serveApp, writeApp } from "./apps.mjs";
 import { blocksOf } from "./project.mjs";
+import { blockWebSockets } from "./proxies.mjs";
 
 const own = (name) => readFileSync(new URL(`app/${name}`, import.meta.url), "utf8");
 const until = (what, check) => eventually(check, { what, within: 30_000 });
@@ -52,10 +53,7 @@ test("in Chromium", async (t) => {
   const { page, seen } = await open(t, browser, app);
   const count = (event, topic) => seen.sent.filter((message) => message[3] === event && message[2] === topic).length;
 
-  await t.test("the programs have no errors of types", async () => {
-    const flags = ["--noEmit", "--strict", "--jsx", "react-jsx", "--module", "nodenext", "--target", "es2022", "--types", ""];
-    await run(join(ROOT, "clients/typescript/node_modules/.bin/tsc"), [...flags, "main.tsx"], { cwd: app.root }).catch((error) => assert.fail(error.stdout));
-  });
+  await t.test("the programs have no errors of types", () => checkTypes(app));
 
   await t.test("100 components on one symbol make one join, and leave it", async () => {
     const shows = (bid) => until(bid, async () => (await page.locator("span.live", { hasText: bid }).count()) === 100);
@@ -97,8 +95,49 @@ test("in Chromium", async (t) => {
     assert.deepEqual(await page.evaluate("chart.faults"), []);
   });
 
+  await t.test("the manual's watchlist fills a table in React, on a network that blocks WebSockets", async (t) => {
+    const { url } = await blockWebSockets(t, node);
+    const start = `import { Tickwire } from "@tickwire/client";\nconst tw = new Tickwire("${url}");\n`;
+    const app = await buildApp("watchlist", start + blocksOf("docs/watchlists.md", /^jsx/)[0] + own("table.tsx"));
+    await checkTypes(app);
+    const { page, seen } = await open(t, browser, app);
+    const shows = (selector, text) => until(text, async () => (await page.locator(selector).allTextContents()).join().includes(text));
+    await shows("tr.stale > *", "MSFT");
+    await writer.publish(trade(1, "200", 24 * 60, { symbol: "MSFT" }), trade(2, "210.00", 0, { symbol: "MSFT" }));
+    await shows("tr.live > *", "MSFT,210.00,5.00 %,3");
+    // The hook skips its subscription until a symbol is chosen.
+    for (const text of ["connecting none", "live 210.00", "connecting none"]) {
+      await shows("button", text);
+      await page.click("button");
+    }
+    assert.deepEqual(seen.errors, []);
+  });
+
+  await t.test("the recipe for Lightweight Charts draws late trades", async (t) => {
+    const recipe = blocksOf("clients/typescript/README.md", /^ts chart$/)[0].replace("https://quotes.example", node.url("")).replace("AAPL", "LATE");
+    const app = await buildApp("chart", `${recipe}Object.assign(globalThis, { series });`);
+    await checkTypes(app);
+    const late = (...values) => trade(...values, { symbol: "LATE" });
+    await writer.publish(late(1, "10", 3), late(2, "12", 1));
+    const { page, seen } = await open(t, browser, app);
+    const shows = (highs) => until(highs, async () => String(await page.evaluate("series.data().map((candle) => candle.high)")) === highs);
+    await shows("10,12");
+    await writer.publish(late(3, "15", 3), late(4, "11", 2), late(5, "13", 0));
+    await shows("15,11,12,13");
+    assert.deepEqual([seen.errors, seen.logs.filter((line) => line.includes("Error"))], [[], []]);
+  });
+
   await t.test("the other programs print prices and trades", () => {
     assert.ok(seen.logs.includes("1.10 1.20 live") && seen.logs.includes("103 3 new"), seen.logs.join("\n"));
     assert.deepEqual(seen.errors, []);
   });
+});
+
+test("strict types and watchlists reject unknown fields, and the usual types accept them", () => checkTypes(writeApp("types", own("types.ts"))));
+
+test("the programs of version 0.5.0 compile unchanged", async () => {
+  const { commit } = RELEASES.find(({ name }) => name === "0.5.0");
+  const released = async (path) => (await run("git", ["show", `${commit}:${path}`], { cwd: ROOT })).stdout;
+  const programs = (await released("clients/typescript/README.md")).match(/(?<=^```tsx? test\n)[^]*?(?=^```)/gm);
+  await checkTypes(writeApp("released", programs.join("\n") + (await released("tests/packages/app/render.tsx"))));
 });

@@ -1,6 +1,6 @@
 // What stands between the packages and the nodes.
 import { once } from "node:events";
-import { createServer } from "node:http";
+import { createServer, request as send } from "node:http";
 import { buffer } from "node:stream/consumers";
 import { Daemon, fileWith, freePorts, mint } from "../../support/js/harness.mjs";
 import { blocksOf } from "./project.mjs";
@@ -11,6 +11,17 @@ export async function serve(t, handle) {
   await once(server.listen(0, "127.0.0.1"), "listening");
   t.after(() => server.close().closeAllConnections());
   return `http://127.0.0.1:${server.address().port}`;
+}
+
+/** Passes on all requests to a node, but refuses upgrades. */
+export async function blockWebSockets(t, node) {
+  const url = await serve(t, (request, response) => {
+    const { method, headers } = request;
+    if (headers.upgrade) return response.writeHead(403).end();
+    const upstream = send(node.url(request.url), { method, headers }, (answer) => answer.pipe(response.writeHead(answer.statusCode, answer.headers)));
+    request.pipe(upstream).on("error", () => response.destroy());
+  });
+  return { url };
 }
 
 /** A token of 5 s. */

@@ -4,8 +4,8 @@ import { readFileSync } from "node:fs";
 import { test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import { ROOT, eventually, freePorts, mint, startNode, startNodes } from "../../support/js/harness.mjs";
-import { client, load, reaches } from "./project.mjs";
-import { serve, shortToken } from "./proxies.mjs";
+import { PROJECT, client, load, reaches } from "./project.mjs";
+import { blockWebSockets, serve, shortToken } from "./proxies.mjs";
 
 const { WebSocket } = await load("ws");
 const quote = (symbol, bid) => ({ symbol, bid, ask: "9" });
@@ -102,6 +102,32 @@ test("on three nodes", { concurrency: true }, async (t) => {
       assert.deepEqual(seen, ids);
     },
 
+    async "a bar says whether it is complete"(t) {
+      const day = Math.floor(Date.now() / 86_400_000);
+      const publish = (daysAgo) => writer.publish({ symbol: "CLOSES", trade: true, last: "1", ts: (day - daysAgo) * 86_400_000 });
+      const has = (live, flags) => reaches(live, "live", ({ value }) => String(value.map(({ complete }) => complete)) === flags);
+      const bars = (interval) => client(t, node.url(), { token }).bars("CLOSES", interval, { price: "trade" });
+      const daily = bars("1d");
+      await publish(2);
+      await has(daily, "false");
+      await publish(1);
+      await has(daily, "true,false");
+      await has(bars("1d"), "true,false");
+      // The first reader sees the last bar close without a further trade, and the second learns it from its reply.
+      await has(bars("1s"), "true,true");
+      await has(bars("1s"), "true,true");
+    },
+
+    async "long polling replaces blocked WebSockets, also for the next user"(t) {
+      await writer.publish(quote("POLLED", "1"));
+      const tw = client(t, (await blockWebSockets(t, node)).url, { token });
+      await reaches(tw.ticker("POLLED"), "live");
+      await writer.publish(quote("POLLED", "2"));
+      await reaches(tw.ticker("POLLED"), "live", ({ value }) => value.bid === "2");
+      tw.setToken(mint({ sub: "bob", exp: Date.now() / 1000 + 600, allow: ["ticker:OTHER"] }));
+      assert.equal((await reaches(tw.ticker("POLLED"), "refused")).value, undefined);
+    },
+
     async "a listener can subscribe again, and ends with close"(t) {
       const tw = client(t, node.url(), { token });
       const live = tw.trades("AGAIN");
@@ -156,6 +182,22 @@ test("prices that stop are stale, and a killed node is offline", async (t) => {
   await node.down("SIGKILL");
   await all("offline");
   assert.equal(lives[0].get().value.last, "1");
+});
+
+test("the included phoenix.js has its public members, binary messages and presence", async (t) => {
+  const { Presence } = await load("phoenix");
+  const node = await startNode(t, "[demo]\nenabled = true\n");
+  const { socket } = client(t, node.url());
+  const room = socket.channel("room:a", { user_id: "ann", meta: {} });
+  const presence = new Presence(room);
+  const types = readFileSync(`${PROJECT}/node_modules/@types/phoenix/index.d.ts`, "utf8");
+  for (const [name, object] of Object.entries({ Socket: socket, Channel: room, Push: room.join() })) {
+    const [declaration] = new RegExp(`class ${name} [^]*?^}`, "m").exec(types);
+    assert.deepEqual(declaration.match(/(?<=^ {4})\w+/gm).filter((member) => !(member in object)), [], name);
+  }
+  await eventually(() => String(presence.list((key) => key)) === "ann");
+  const { buffer } = Uint8Array.of(0, 255);
+  assert.deepEqual(await new Promise((resolve) => room.push("binary_echo", buffer).receive("ok", resolve)), buffer);
 });
 
 test("rendering on a server opens no socket", async (t) => {

@@ -1,5 +1,6 @@
 // Follows each kind of value with the package for TypeScript.
 import { Tickwire } from "@tickwire/client";
+import { watchlist } from "@tickwire/client/watchlist";
 
 const tw = new Tickwire(settings.url, { token: settings.token });
 const shown = new Map();
@@ -11,7 +12,13 @@ function follow(name, live, priceOf, isMarked = () => false) {
   });
 }
 
+const rowOf = (list, symbol) => ({ subscribe: (listener) => list.subscribe((state) => listener(state.value?.[symbol] ?? state)) });
+const prices = watchlist(tw, settings.symbols, ["bid"]);
+const days = watchlist(tw, settings.symbols, ["close"]);
+
 for (const symbol of settings.symbols) {
+  follow(`watchlist bid ${symbol}`, rowOf(prices, symbol), (row) => row.bid);
+  follow(`watchlist close ${symbol}`, rowOf(days, symbol), (row) => row.close);
   follow(`bid ${symbol}`, tw.ticker(symbol), (quote) => quote.bid);
   follow(`last ${symbol}`, tw.ticker(symbol), (quote) => quote.last);
   follow(`book ${symbol}`, tw.book(symbol), (book) => book.bids[0]?.[0]);
