@@ -1,15 +1,18 @@
 // The package for Python with three real nodes: the programs of its README, its example, and python/checks.py.
 import assert from "node:assert/strict";
-import { readFileSync } from "node:fs";
+import { execFile } from "node:child_process";
+import { readFileSync, symlinkSync, writeFileSync } from "node:fs";
+import { join } from "node:path";
 import { test } from "node:test";
-import { PUBLISH_KEY, ROOT, freePorts, mint, startNodes } from "../../support/js/harness.mjs";
-import { blocksOf, client, load, python, reaches, script } from "./project.mjs";
+import { promisify } from "node:util";
+import { Daemon, PUBLISH_KEY, ROOT, TICKWIRE, freePorts, mint, startNodes, temporaryFolder } from "../../support/js/harness.mjs";
+import { PROJECT, blocksOf, client, load, python, reaches, script } from "./project.mjs";
 import { serve, shortToken } from "./proxies.mjs";
 
 const { WebSocketServer } = await load("ws");
 
 /** A program as a cell of a notebook, in which an event loop runs already. */
-const inNotebook = (code) => `import asyncio, os, tickwire\nKEY = os.environ["TICKWIRE_KEY"]\nasync def cell():\n${code.replace(/^/gm, "    ")}\nasyncio.run(cell())`;
+const inNotebook = (code) => `import asyncio, tickwire\nasync def cell():\n${code.replace(/^/gm, "    ")}\nasyncio.run(cell())`;
 
 test("the package for Python", { concurrency: 2 }, async (t) => {
   const [writer, node] = await startNodes(t, 3, '[market]\nstale_after = "10m"\n');
@@ -18,14 +21,18 @@ test("the package for Python", { concurrency: 2 }, async (t) => {
 
   const readme = t.test("the programs of the README run", async (t) => {
     const blocks = blocksOf("clients/python/README.md", /^python test$/).map((code) => code.replace("http://127.0.0.1:4000", node.url("")));
-    assert.equal(blocks.length, 5);
-    const [tickers, trades, users, frame, publishing] = blocks;
-    assert.deepEqual(await python(t, "-c", inNotebook(publishing)).ended(), ["everything is confirmed"]);
+    assert.equal(blocks.length, 8);
+    const [first, tickers, trades, bars, watchlist, users, frame, publishing] = blocks;
+    assert.deepEqual(await python(t, "-c", publishing).ended(), ["everything is confirmed"]);
     await reaches(client(t, writer.url()).book("ACME"), "live", ({ value }) => String(value.bids) === "189.51,200");
     await reaches(client(t, writer.url()).ticker("ACME"), "live", ({ value }) => value.bid === "189.51" && value.last === "189.52");
     await writer.publish({ symbol: "EURUSD", bid: "1.0825", ask: "1.0826" });
     const quotes = python(t, "-c", tickers);
     await quotes.until("a quote", () => quotes.lines.includes("EURUSD 1.0825 live") && quotes.errors.includes("no quote for GBPUSD"));
+    for (const [code, line] of [[first, /^1.0826$[^]*^EURUSD 1.0825 live$/m], [bars, /closed at 1.08255/], [watchlist, /EURUSD 1.0825 None live\nAAPL None None stale/]]) {
+      const cell = python(t, "-c", inNotebook(code));
+      await cell.until(String(line), () => line.test(cell.lines.join("\n")));
+    }
     const login = python(t, "-c", inNotebook(`fetch_token = lambda: "${mint({ sub: "ann", exp: Date.now() / 1000 + 600 })}"\n${users}`));
     assert.deepEqual(await login.ended(), ["live", "connecting"]);
     const tape = python(t, "-c", inNotebook(trades));
@@ -58,4 +65,28 @@ test("the package for Python", { concurrency: 2 }, async (t) => {
   const settings = JSON.stringify({ url: node.url(), writer: writer.url(), key: PUBLISH_KEY, tokens, closed: `http://127.0.0.1:${closed}` });
   const checks = names.map((name) => t.test(name.slice("check_".length).replaceAll("_", " "), (t) => python(t, script("checks"), name, settings).ended()));
   await Promise.all([readme, example, ...checks]);
+});
+
+test("the manual's programs work against the node of make run", async (t) => {
+  const folder = temporaryFolder();
+  const [http, grpc, admin, mesh] = await freePorts(4);
+  const listen = Object.entries({ http, grpc, admin, mesh }).map(([name, port]) => [`TICKWIRE_LISTEN__${name.toUpperCase()}`, `127.0.0.1:${port}`]);
+  const env = { PATH: `${PROJECT}/venv/bin:${process.env.PATH}`, XDG_RUNTIME_DIR: folder, ...Object.fromEntries(listen) };
+  symlinkSync(TICKWIRE, join(folder, "server"));
+  symlinkSync(`${ROOT}proto`, join(folder, "proto"));
+  const isReady = async () => (await fetch(`http://127.0.0.1:${http}/v1/books/AAPL`)).ok;
+  const node = new Daemon(`${ROOT}deploy/run-local`, [join(folder, "server"), "", "", "1"], isReady, { env, cwd: folder });
+  t.after(() => node.kill());
+  await node.up();
+  const shell = (commands) => promisify(execFile)("bash", ["-ec", commands], { env, cwd: folder });
+  const blockWith = (page, text) => blocksOf(page, /^(sh|python)/).find((code) => code.includes(text)).replace(/400[01]/, (port) => (port === "4000" ? http : grpc));
+
+  writeFileSync(join(folder, "publish.py"), blockWith("clients/python/README.md", "tickwire.publisher"));
+  const { stdout } = await shell(`${blockWith("clients/python/README.md", "export TICKWIRE_KEY")}python publish.py`);
+  assert.equal(stdout, "everything is confirmed\n");
+
+  await shell(blockWith("docs/api.md", "grpc_tools").replace("pip install grpcio-tools\n", ""));
+  writeFileSync(join(folder, "subscribe.py"), `from tickwire import connect\n${blockWith("docs/api.md", "import grpc")}`);
+  const program = python(t, join(folder, "subscribe.py"));
+  await program.until("an update over gRPC", () => /^[\d.]+ [\d.]+$/.test(program.lines[0]));
 });

@@ -3,9 +3,10 @@
 import asyncio
 import json
 import sys
+import threading
 import urllib.request
 from contextlib import asynccontextmanager, contextmanager
-from datetime import UTC
+from datetime import UTC, datetime, timedelta
 from decimal import Decimal
 
 import aiohttp
@@ -124,6 +125,43 @@ async def check_unread_trades_wait_until_the_next_user_is_admitted():
         assert (await anext(unread)).trade == "7"
     with raises("closed"):
         tw.set_token(None)
+
+
+async def check_bar_arrives_again_when_it_is_complete():
+    # The clock of this series starts at its first trade, so its first bar stays open for an hour.
+    hour = datetime.now(UTC).replace(minute=0, second=0) - timedelta(hours=2)
+    async with tickwire.connect(URL) as tw, tw.bars("CLOSING", "1h", price="trade") as bars, tickwire.publisher(WRITER, key=KEY) as out:
+        await out.trade("CLOSING", price=1, ts=hour)
+        opened = await anext(bars)
+        await out.trade("CLOSING", price=2, ts=hour + timedelta(hours=1))
+        closed = await anext(bar async for bar in bars if bar.complete)
+        assert not opened.complete and (closed.start, closed.close) == (opened.start, 1) and "complete" not in closed.raw
+        later = tw.bars("CLOSING", "1h", price="trade")
+        assert [(await anext(later)).complete for _ in range(2)] == [True, False]
+
+
+async def check_blocking_client_works_inside_a_running_loop():
+    with raises("unreachable"), tickwire.connect_sync(CLOSED):
+        pass
+    with tickwire.connect_sync(URL) as tw, tw.trades("SYNC") as trades, tw.watchlist([], ["last"]) as watchlist:
+        with raises("unknown_symbol"):
+            tw.quote("SYNC")
+        async with tickwire.publisher(WRITER, key=KEY) as out:
+            await out.trade("SYNC", price="1.50", id=7)
+            await out.book("SYNC", bids=[(1, 1)], asks=[(2, 1)])
+        assert next(trades).trade == "7" and next(tw.bars("SYNC", price="trade")).close == Decimal("1.5")
+        assert next(book for book in tw.books("SYNC") if book.bids).bids == [(1, 1)]
+        tw.set_token(None)
+        assert str(tw.quote("SYNC").last) == "1.50"
+        watchlist.add("SYNC")
+        assert next(table for table in watchlist if table["SYNC"].status == "live")["SYNC"].last == Decimal("1.5")
+        watchlist.remove("SYNC")
+        assert watchlist.table == {}
+        threading.Timer(0.05, trades.close).start()
+        assert list(trades) == []
+    with raises("closed"):
+        tw.quote("SYNC")
+    assert "tickwire" not in [thread.name for thread in threading.enumerate()]
 
 
 async def check_retry_counts_trades_without_ids_once():

@@ -1,4 +1,4 @@
-"""Follows tickers, books and trades with a wrong clock, and prints samples: package.py SETTINGS. Each line of the input is a plan for blocking."""
+"""Follows tickers, a watchlist, books and trades with a wrong clock, and prints samples: package.py SETTINGS. Each line of the input is a plan for blocking."""
 
 import asyncio
 import importlib
@@ -7,6 +7,8 @@ import os
 import sys
 import threading
 import time
+from collections.abc import AsyncIterator
+from typing import Any
 
 POLL = 0.1
 
@@ -45,6 +47,13 @@ async def follow(kind, stream, price_of):
             block()
 
 
+async def follow_rows(watchlist: AsyncIterator[dict[str, Any]]) -> None:
+    async for table in watchlist:
+        for symbol, row in table.items():
+            shown[f"row {symbol}"] = (row.bid, row)
+            note(f"row {symbol}", row.bid, row.status)
+
+
 def block():
     time.sleep(plan["ms"] / 1000)
     # The package cannot take back what a blocked program has already read.
@@ -64,6 +73,7 @@ async def main():
         await asyncio.gather(
             poll(),
             follow("bid", tw.tickers(symbols), lambda quote: quote.bid),
+            follow_rows(tw.watchlist(symbols, ["bid", "ts"])),
             follow("book", tw.books(symbols), lambda book: book.bids[0][0] if book.bids else None),
             *(follow("trades", tw.trades(symbol, on_gap=lambda _: None), lambda trade: trade.price) for symbol in symbols),
         )
