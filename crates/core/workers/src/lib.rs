@@ -29,6 +29,7 @@ mod pacer;
 mod panics;
 mod pool;
 mod protocol;
+mod rate_limits;
 mod read;
 mod retiring;
 mod shared;

@@ -9,7 +9,10 @@ use slab::Slab;
 use smallvec::SmallVec;
 use tickwire_pubsub::{Broadcast, unstable::Cadence};
 
-use crate::topics::Subscriber;
+use crate::{
+    rate_limits::{RateLimit, RateLimits},
+    topics::Subscriber,
+};
 
 /// The longest time that a worker leaves updates in its inbox because it will wake up for a tick anyway.
 pub(crate) const DEFERRAL_MAX: Duration = Duration::from_millis(20);
@@ -24,6 +27,7 @@ pub(crate) struct LimitedJoins {
     parked: SmallVec<[usize; 2]>,
     /// The number of joins that tick so often that a deferred update could miss a tick.
     fast: usize,
+    limits: RateLimits,
 }
 
 /// The newest update of a topic.
@@ -39,13 +43,21 @@ pub(crate) struct NewestUpdate {
 pub(crate) struct LimitedJoin {
     pub(crate) subscriber: Subscriber,
     pub(crate) cadence: Cadence,
+    limit: RateLimit,
     /// The position among the parked joins.
     parked_at: Option<usize>,
 }
 
 impl LimitedJoins {
     pub(crate) fn new() -> Self {
-        Self { newest: None, version: 0, joins: Slab::with_capacity(1), parked: SmallVec::new(), fast: 0 }
+        Self {
+            newest: None,
+            version: 0,
+            joins: Slab::with_capacity(1),
+            parked: SmallVec::new(),
+            fast: 0,
+            limits: RateLimits::default(),
+        }
     }
 
     #[inline]
@@ -55,6 +67,15 @@ impl LimitedJoins {
 
     pub(crate) fn subscribers(&self) -> impl Iterator<Item = Subscriber> {
         self.joins.iter().map(|(_, join)| join.subscriber)
+    }
+
+    /// An estimate of the messages per second to all these joins.
+    pub(crate) fn deliveries_per_second(&self, published_per_second: f64) -> f64 {
+        // A topic that has never had an update carries lossless messages, which ignore the interval.
+        if self.version == 0 {
+            return published_per_second * self.len() as f64;
+        }
+        self.limits.deliveries_per_second(published_per_second)
     }
 
     /// Whether updates may stay in the inbox for [`DEFERRAL_MAX`].
@@ -87,15 +108,19 @@ impl LimitedJoins {
     }
 
     /// Adds a parked join, and returns its index.
-    pub(crate) fn add(&mut self, subscriber: Subscriber, cadence: Cadence) -> usize {
+    pub(crate) fn add(&mut self, subscriber: Subscriber, interval: Duration, socket_id: u64) -> usize {
+        let cadence = Cadence::new(interval, socket_id);
+        let limit = RateLimit::of(interval);
+        self.limits.add(limit);
         self.fast += usize::from(is_fast(cadence));
-        let index = self.joins.insert(LimitedJoin { subscriber, cadence, parked_at: None });
+        let index = self.joins.insert(LimitedJoin { subscriber, cadence, limit, parked_at: None });
         self.park(index);
         index
     }
 
     pub(crate) fn remove(&mut self, index: usize) {
         let Some(join) = self.joins.try_remove(index) else { return };
+        self.limits.remove(join.limit);
         self.fast -= usize::from(is_fast(join.cadence));
         if let Some(position) = join.parked_at {
             self.parked.swap_remove(position);

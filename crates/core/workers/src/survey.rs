@@ -5,7 +5,7 @@ use std::{cmp::Reverse, net::SocketAddr, time::Duration};
 use hashbrown::{HashMap, HashSet};
 use tickwire_pubsub::Topic;
 
-use crate::{close::CloseReason, pool::Pool};
+use crate::{close::CloseReason, pool::Pool, unstable::TopicLoad};
 
 /// What sockets are sorted by. The largest value comes first.
 #[derive(Debug, Default, Clone, Copy, PartialEq, Eq)]
@@ -192,13 +192,14 @@ pub struct TopicReport {
     pub quiet: Option<Duration>,
 }
 
-impl TopicReport {
+impl TopicLoad {
     pub(crate) fn rank(&self, order: TopicOrder, reverse: bool) -> u64 {
         let rank = match order {
-            TopicOrder::Deliveries => self.messages_per_second.saturating_mul(self.subscribers),
-            TopicOrder::Messages => self.messages_per_second,
-            TopicOrder::Bytes => self.bytes_per_second,
-            TopicOrder::Subscribers => self.subscribers,
+            // The bits of positive floats have the same order as their values.
+            TopicOrder::Deliveries => self.deliveries_per_second.to_bits(),
+            TopicOrder::Messages => self.report.messages_per_second,
+            TopicOrder::Bytes => self.report.bytes_per_second,
+            TopicOrder::Subscribers => self.report.subscribers,
         };
         if reverse { !rank } else { rank }
     }
@@ -326,11 +327,15 @@ impl Pool {
 
     /// The topics that come first in the order of the query.
     pub async fn topics(&self, query: TopicQuery) -> Vec<TopicReport> {
+        self.topic_loads(query).await.into_iter().map(|load| load.report).collect()
+    }
+
+    pub(crate) async fn topic_loads(&self, query: TopicQuery) -> Vec<TopicLoad> {
         let TopicQuery { order, reverse, limit, .. } = query;
         let mut topics = unite(self.survey_topics(query.clone()).await);
         if query.only.is_none() && self.count() > 1 {
             // Another worker may have more subscribers of a topic without listing it.
-            let only = Some(topics.iter().map(|topic| topic.topic.clone()).collect());
+            let only = Some(topics.iter().map(|load| load.report.topic.clone()).collect());
             topics = unite(self.survey_topics(TopicQuery { only, limit: usize::MAX, ..query }).await);
         }
         topics.sort_by_key(|topic| Reverse(topic.rank(order, reverse)));
@@ -340,13 +345,15 @@ impl Pool {
 }
 
 /// Adds up the subscribers of all workers. Each worker gets all messages.
-fn unite(reports: Vec<TopicReport>) -> Vec<TopicReport> {
-    let mut topics: HashMap<Topic, TopicReport> = HashMap::with_capacity(reports.len());
-    for report in reports {
-        let Some(known) = topics.get_mut(&report.topic) else {
-            topics.insert(report.topic.clone(), report);
+fn unite(loads: Vec<TopicLoad>) -> Vec<TopicLoad> {
+    let mut topics: HashMap<Topic, TopicLoad> = HashMap::with_capacity(loads.len());
+    for load in loads {
+        let report = &load.report;
+        let Some(TopicLoad { report: known, deliveries_per_second }) = topics.get_mut(&report.topic) else {
+            topics.insert(report.topic.clone(), load);
             continue;
         };
+        *deliveries_per_second += load.deliveries_per_second;
         known.subscribers += report.subscribers;
         known.messages_per_second = known.messages_per_second.max(report.messages_per_second);
         known.bytes_per_second = known.bytes_per_second.max(report.bytes_per_second);

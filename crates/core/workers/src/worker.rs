@@ -11,10 +11,7 @@ use bytes::Bytes;
 use metrics::{Counter, Gauge, counter, gauge};
 use mio::Registry;
 use smallvec::SmallVec;
-use tickwire_pubsub::{
-    Broadcast, OriginId, PubSub, Stamp, Topic,
-    unstable::{Cadence, SubscriptionKey},
-};
+use tickwire_pubsub::{Broadcast, OriginId, PubSub, Stamp, Topic, unstable::SubscriptionKey};
 use tickwire_timing::unstable::{Throttle, ThrottleByCode};
 
 use crate::{
@@ -236,7 +233,7 @@ impl Worker {
         };
         let pending = Subscribed::new(subscribed.topic.clone(), subscribed.index());
         let limited = topic.limited_or_new();
-        subscribed.set_index(limited.add(Subscriber { socket: key, slot }, Cadence::new(interval, socket.id)));
+        subscribed.set_index(limited.add(Subscriber { socket: key, slot }, interval, socket.id));
         subscribed.is_limited = true;
         socket.outbox.start_join(slot, cursor, floor, Some(limited.version()), self.now);
         if socket.outbox.holds_update(slot)

@@ -61,8 +61,7 @@ impl Fixture {
         let local = self.topics.get_mut(&name(topic)).unwrap();
         let cursor = local.track.join(floor);
         let limited = local.limited_or_new();
-        let cadence = Cadence::new(Duration::from_millis(interval_ms), socket as u64);
-        let index = limited.add(Subscriber { socket, slot }, cadence);
+        let index = limited.add(Subscriber { socket, slot }, Duration::from_millis(interval_ms), socket as u64);
         self.outboxes[socket].open_join(slot, OriginId(1));
         self.outboxes[socket].start_join(slot, cursor, floor, Some(limited.version()), self.now);
         assert_eq!(self.topics.unsubscribe(&name(topic), pending), None);
