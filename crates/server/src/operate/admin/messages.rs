@@ -19,7 +19,7 @@ use super::{CalledByAddress, Operator};
 use crate::{
     access::permissions::Actor,
     operate::observe::Observer,
-    protocols::problem::HttpProblem,
+    protocols::{http::compression, problem::HttpProblem},
     reading::{Form, ReadError, streams::StreamSubscription},
 };
 
@@ -73,7 +73,8 @@ pub(super) async fn follow(
         Some((Ok::<_, Infallible>(lines), watching))
     });
     let headers = [(header::CONTENT_TYPE, "application/x-ndjson"), (header::CACHE_CONTROL, "no-store")];
-    Ok((headers, Body::from_stream(lines)).into_response())
+    // The stream mixes the private messages of different clients.
+    Ok(compression::exempt((headers, Body::from_stream(lines)).into_response()))
 }
 
 struct Watching {

@@ -14,7 +14,7 @@ use axum::{
     body::Body,
     extract::{FromRequestParts, Request, State},
     http::{HeaderMap, HeaderValue, Method, StatusCode, Uri, header, request::Parts, uri::Authority},
-    middleware::{Next, from_fn_with_state},
+    middleware::{Next, from_fn, from_fn_with_state},
     response::{IntoResponse, Response},
     routing::{delete, get, post},
 };
@@ -27,7 +27,7 @@ use crate::{
     config::DrainConfig,
     operate::observe::{Observer, is_ready},
     protocols::{
-        http::{page, path},
+        http::{compression::ContentCoding, page, path},
         problem,
         problem::HttpProblem,
     },
@@ -49,7 +49,7 @@ pub(crate) fn router(state: Arc<Observer>, added: Vec<Router<Arc<Observer>>>) ->
     let tidied = routes.clone().fallback(problem::not_found).with_state(Arc::clone(&state));
     let unrouted = |request: Request| path::serve_unrouted(tidied, request);
     let refuse_web_pages = from_fn_with_state(Arc::clone(&state), refuse_web_pages);
-    routes.fallback(unrouted).layer(refuse_web_pages).with_state(state)
+    routes.fallback(unrouted).layer(refuse_web_pages).layer(from_fn(compress)).with_state(state)
 }
 
 fn routes() -> Router<Arc<Observer>> {
@@ -74,6 +74,12 @@ fn routes() -> Router<Arc<Observer>> {
         .route("/observe/{view}", get(observe::show))
         .route("/observe/sockets/{node}/{socket}", delete(observe::disconnect))
         .route("/drain", post(drain))
+}
+
+async fn compress(request: Request, next: Next) -> Response {
+    let coding = ContentCoding::negotiate(&request);
+    let response = next.run(request).await;
+    if let Some(coding) = coding { coding.apply(response) } else { response }
 }
 
 /// Refuses requests from web pages of other hosts, because the browser of an operator can reach this port on loopback.

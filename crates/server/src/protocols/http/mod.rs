@@ -5,6 +5,7 @@ pub(crate) mod body;
 mod books;
 mod broadcast;
 mod browser;
+pub(crate) mod compression;
 mod control;
 mod demo;
 mod direct;
@@ -28,6 +29,7 @@ mod topics;
 mod trades;
 mod udf;
 mod unread;
+mod watchlist;
 pub(crate) mod ws;
 
 use std::{
@@ -53,8 +55,8 @@ use tickwire_channels::handshake;
 use tickwire_faults::{Unit, point};
 use tickwire_market::Symbol;
 
-use self::browser::PageRead;
 pub(crate) use self::gateway::SocketGateway;
+use self::{browser::PageRead, compression::ContentCoding};
 use crate::{
     access::{
         admission::Connection,
@@ -123,6 +125,7 @@ fn routes() -> Router<Arc<Node>> {
         .route("/v1/trades/{*symbol}", get(trades::read))
         .route("/v1/books/{*symbol}", get(books::read))
         .route("/v1/stream", get(stream::follow))
+        .route("/v1/watchlist", get(watchlist::follow))
         .route("/v1/topics/{*rest}", get(topics::read).post(broadcast::publish).fallback(topics::wrong_method))
         .route("/v1/presence/{*topic}", get(presence::read))
         .route("/v1/disconnect", post(control::disconnect))
@@ -144,7 +147,8 @@ async fn serve_unrouted(entrance: Arc<Entrance>, request: Request) -> Response {
     let Entrance { sockets, after, tidied, .. } = &*entrance;
     match sockets.node.settings.load().transport(request.uri().path()) {
         Some((mount, Transport::WebSocket)) => ws::upgrade(Arc::clone(sockets), mount, request).await,
-        Some((mount, Transport::LongPoll)) => longpoll::answer(sockets, &mount, request).await,
+        // Each response has the token of the session beside the messages of other clients.
+        Some((mount, Transport::LongPoll)) => compression::exempt(longpoll::answer(sockets, &mount, request).await),
         None => offer(after, &sockets.node, request, |request| path::serve_unrouted(tidied.clone(), request)).await,
     }
 }
@@ -158,19 +162,21 @@ async fn offer<F: Future<Output = Response>>(
 ) -> Response {
     for endpoint in endpoints {
         request = match Arc::clone(endpoint).serve(node, request).await {
-            ControlFlow::Break(response) => return response,
+            // Only custom code knows whether its responses hold secrets.
+            ControlFlow::Break(response) => return compression::exempt(response),
             ControlFlow::Continue(request) => request,
         };
     }
     otherwise(request).await
 }
 
-/// Passes a request to its route, counts and times it, and adapts the response to browsers.
+/// Passes a request to its route, counts and times it, adapts the response to browsers, and compresses it.
 async fn serve(State(entrance): State<Arc<Entrance>>, request: Request, next: Next) -> Response {
     let Entrance { sockets, before, tidied, .. } = &*entrance;
     let state = &sockets.node;
     let request = unread::discard_rest(request, &state.lifecycle.frontend);
     let read = PageRead::of(&state.settings, &request);
+    let coding = ContentCoding::negotiate(&request);
     let (method, uri) = (request.method().clone(), request.uri().clone());
     let response = observed(&method, uri.path(), async {
         let built_in = |request| path::serve(state, tidied.clone(), request, next);
@@ -180,8 +186,11 @@ async fn serve(State(entrance): State<Arc<Entrance>>, request: Request, next: Ne
             None => Box::pin(offer(before, state, request, built_in)).await,
         }
     });
-    let response = response.await;
-    if let Some(read) = read { read.adapt(response) } else { response }
+    let mut response = response.await;
+    if let Some(read) = read {
+        response = read.adapt(response);
+    }
+    if let Some(coding) = coding { coding.apply(response) } else { response }
 }
 
 /// Answers a request, counts and times it, and turns a panic into a 500.
