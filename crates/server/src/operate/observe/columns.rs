@@ -69,6 +69,7 @@ const NODES: View = View {
         column("version", "Version", Unit::Text),
         column("zone", "Zone", Unit::Text),
         column("program", "Program", Unit::Text),
+        column("watchlist_rows_per_second", "Rows/s", Unit::Count),
     ],
 };
 

@@ -49,6 +49,11 @@ impl Rates {
         (increase / self.seconds()).round()
     }
 
+    /// The latest value of a gauge without labels. `None` if it was never set.
+    pub(super) fn gauge(&self, name: &str) -> Option<f64> {
+        self.after.counters.labelled(name).map(|(_, value)| value).next()
+    }
+
     /// The number and name of each thread, and how much of a core it has used, in percent.
     pub(super) fn threads(&self) -> Vec<(u32, String, f64)> {
         let used = |(number, (name, after)): (&u32, &(String, Duration))| {

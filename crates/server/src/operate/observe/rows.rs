@@ -4,18 +4,22 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 use tickwire_pubsub::MemberState;
-use tickwire_workers::survey::{ClientReport, ClosedSocket, SocketNumber, SocketReport, TopicReport, UserReport};
+use tickwire_workers::{
+    survey::{ClientReport, ClosedSocket, SocketNumber, SocketReport, UserReport},
+    unstable::{TopicLoad, topic_loads},
+};
 
 use super::{
     Observer, Row, ViewQuery,
     memory::MemoryPart,
+    rates::Rates,
     sort,
     table::{matches, number},
     venues::venue_rows,
 };
 use crate::{
     protocols::feeds::NodeFeedStatus,
-    runtime::{memory, metrics::REFUSED, telemetry, telemetry::Counters},
+    runtime::{memory, metrics, telemetry, telemetry::Counters},
 };
 
 impl Observer {
@@ -24,7 +28,7 @@ impl Observer {
         let view = self.views().find(|view| view.name == query.view)?;
         let mut rows = match view.name {
             "sockets" => self.workers.pool().sockets(query.for_sockets()).await.iter().map(socket_row).collect(),
-            "topics" => self.workers.topics(query.for_topics()).await.iter().map(topic_row).collect(),
+            "topics" => topic_loads(self.workers.pool(), query.for_topics()).await.iter().map(topic_row).collect(),
             "users" => self.workers.users(query.for_users()).await.into_iter().map(user_row).collect(),
             "memory" => self.memory_parts().into_iter().map(memory_row).collect(),
             "nodes" => vec![self.node_row().await],
@@ -53,14 +57,14 @@ impl Observer {
         let memory = memory::usage();
         let lag = |share| rates.lag(share).map(|lag| number(lag.as_secs_f64() * 1000.0));
         let refused =
-            [REFUSED, tickwire_channels::metrics::JOINS_REFUSED, tickwire_channels::metrics::MESSAGES_REFUSED];
+            [metrics::REFUSED, tickwire_channels::metrics::JOINS_REFUSED, tickwire_channels::metrics::MESSAGES_REFUSED];
         let mut problems: Vec<_> = self
             .checks()
             .into_iter()
             .filter_map(|check| Some(format!("{}: {}", check.name, check.problem.or(check.note)?)))
             .collect();
         problems.extend(self.slow_clients().await);
-        row(json!({
+        let mut columns = row(json!({
             "admin": self.admin,
             "state": self.lifecycle.health.is_draining().then_some(MemberState::Draining.as_str()),
             "cpu_percent": cpu.round(),
@@ -78,6 +82,26 @@ impl Observer {
             "uptime_s": self.lifecycle.started_at.elapsed().as_secs(),
             "program": self.program_version,
             "problems": problems,
+        }));
+        columns.extend(self.overview_columns(&rates));
+        columns
+    }
+
+    /// What the overview of the admin page needs to know about a node, besides its load and its checks.
+    fn overview_columns(&self, rates: &Rates) -> Row {
+        row(json!({
+            "memory_used_bytes": rates.gauge(metrics::MEMORY_USED),
+            "symbols_live": rates.gauge("tickwire_symbols_live"),
+            "symbols_closed": rates.gauge(metrics::SYMBOLS_CLOSED),
+            "symbols_unreachable": rates.gauge("tickwire_symbols_unreachable"),
+            "rejected_per_second": rates.per_second("tickwire_quotes_rejected_total"),
+            "watchlist_rows": rates.gauge(metrics::WATCHLIST_ROWS),
+            "watchlist_rows_per_second": rates.per_second(metrics::WATCHLIST_ROWS_SENT),
+            "has_store": self.persistence.is_configured(),
+            "store_lag_s": rates.gauge(metrics::STORE_LAG),
+            "store_bytes": rates.gauge(metrics::STORE_BYTES),
+            "store_bytes_max": rates.gauge(metrics::STORE_BYTES_MAX),
+            "history_missing": self.persistence.lately_missing_nodes(),
         }))
     }
 
@@ -173,13 +197,14 @@ fn closed_row(socket: &ClosedSocket) -> Row {
     columns
 }
 
-fn topic_row(topic: &TopicReport) -> Row {
+fn topic_row(load: &TopicLoad) -> Row {
+    let topic = &load.report;
     row(json!({
         "topic": topic.topic.as_str(),
         "subscribers": topic.subscribers,
         "messages_per_second": topic.messages_per_second,
         "bytes_per_second": topic.bytes_per_second,
-        "deliveries_per_second": topic.messages_per_second.saturating_mul(topic.subscribers),
+        "deliveries_per_second": load.deliveries_per_second.round(),
         "quiet_s": topic.quiet.map(seconds),
     }))
 }

@@ -123,6 +123,8 @@ impl Persistence {
             false => format!("saved values are not loaded: {problem}"),
         });
         let note = state.warnings.iter().flatten().next().cloned();
+        let note =
+            note.or_else(|| state.is_full.then(|| "it is full, so bars and room messages are not saved".to_owned()));
         let note = note.or_else(|| self.cache.as_ref()?.problem());
         self.is_configured().then(|| Check::optional("store", problem).with_note(note))
     }
