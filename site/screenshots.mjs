@@ -2,9 +2,11 @@
 // Takes the screenshots of the manual from three real nodes with a simulated market. `make screenshots` runs it.
 import { execFileSync, spawn } from "node:child_process";
 import { once } from "node:events";
+import { rmSync } from "node:fs";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { CHROMIUM, chromium } from "../tests/support/js/browser.mjs";
+import { temporaryFolder } from "../tests/support/js/programs.mjs";
 import { freePorts, PUBLISH_KEY, Server } from "../tests/support/js/server.mjs";
 
 /** @typedef {Awaited<ReturnType<typeof chromium.launch>>} Browser */
@@ -39,14 +41,36 @@ async function capturePage(browser, node) {
   await page.close();
 }
 
+/** @param {Server[]} nodes */
+function startClients(nodes) {
+  return nodes.flatMap((node) => Array.from({ length: 8 }, () =>
+    spawn(BINARY, ["watch", "BTCUSDT", "EURUSD", "book:BTCUSDT", "--url", node.socket(), "--for", "2m"], { stdio: "ignore" })));
+}
+
+/**
+ * @param {Browser} browser
+ * @param {Server[]} nodes
+ */
+async function captureAdmin(browser, nodes) {
+  const clients = startClients(nodes);
+  const { admin } = /** @type {Server & { admin: number }} */ (nodes[0]);
+  const page = await browser.newPage({ viewport: { width: 1440, height: 700 }, colorScheme: "dark" });
+  await page.goto(`http://127.0.0.1:${admin}/`);
+  // The start of the clients would show as delay.
+  await sleep(10_000);
+  await page.getByText("All checks pass").waitFor();
+  save("admin.png", await page.screenshot());
+  for (const client of clients) client.kill();
+  await page.close();
+}
+
 /**
  * Records `tickwire observe` on a pseudo-terminal while clients load the cluster, and replays its output in xterm.js.
  * @param {Browser} browser
  * @param {Server[]} nodes
  */
 async function captureObserve(browser, nodes) {
-  const clients = nodes.flatMap((node) => Array.from({ length: 8 }, () =>
-    spawn(BINARY, ["watch", "BTCUSDT", "EURUSD", "book:BTCUSDT", "--url", node.socket(), "--for", "2m"], { stdio: "ignore" })));
+  const clients = startClients(nodes);
   const { admin } = /** @type {Server & { admin: number }} */ (nodes[0]);
   const command = `stty cols ${TERMINAL.cols} rows ${TERMINAL.rows}; exec "$BINARY" observe --admin http://127.0.0.1:${admin}`;
   const env = { PATH: process.env.PATH, TERM: "xterm-256color", LANG: "C.UTF-8", TICKWIRE_KEY: PUBLISH_KEY, BINARY };
@@ -75,18 +99,22 @@ async function captureObserve(browser, nodes) {
 }
 
 const seeds = (await freePorts(3)).map((port) => `127.0.0.1:${port}`);
+const stores = temporaryFolder();
 const browser = await chromium.launch(CHROMIUM);
 /** @type {Server[]} */
 const nodes = [];
 try {
   for (const [index, mesh] of seeds.entries()) {
     const settings = ["edition=2026", `node.id=node-${index + 1}`, `listen.mesh=${mesh}`, "cluster.discovery=static", `cluster.seeds=${JSON.stringify(seeds)}`];
-    nodes.push(await Server.start('[[feed]]\nkind = "simulated"\nbooks = true', settings.flatMap((setting) => ["--set", setting])));
+    settings.push("store.kind=embedded", `store.path=${join(stores, String(index))}`);
+    nodes.push(await Server.start(index === 0 ? '[[feed]]\nkind = "simulated"\nbooks = true' : "", settings.flatMap((setting) => ["--set", setting])));
   }
   console.log(`waiting ${WARM_UP_MS / 1000} s for the chart to fill`);
   await sleep(WARM_UP_MS);
   await capturePage(browser, nodes[0]);
   await captureObserve(browser, nodes);
+  await captureAdmin(browser, nodes);
 } finally {
   await Promise.all([browser.close(), ...nodes.map((node) => node.stop())]);
+  rmSync(stores, { recursive: true, force: true });
 }

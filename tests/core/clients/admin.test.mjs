@@ -4,7 +4,30 @@ import { after, before, describe, test } from "node:test";
 import { chromium } from "playwright-core";
 import WebSocket from "ws";
 import { CHROMIUM } from "../../support/js/browser.mjs";
-import { PUBLISH_KEY, Server, eventually, freePorts, mint } from "../../support/js/harness.mjs";
+import { PUBLISH_KEY, Server, eventually, freePorts, mint, tokenOf } from "../../support/js/harness.mjs";
+
+/** @param {import("playwright-core").Page} page @param {string} section @param {string} view */
+async function openView(page, section, view) {
+  await page.getByTestId(`section-${section}`).click();
+  await page.getByTestId(`view-${view}`).click();
+}
+
+/** Waits until an element has a text. @param {import("playwright-core").Page} page @param {string} id @param {RegExp} pattern */
+function reads(page, id, pattern) {
+  return eventually(async () => assert.match(await page.getByTestId(id).innerText(), pattern) ?? true, { what: id, within: 60_000 });
+}
+
+/**
+ * Opens the page with the figures of an idle machine, because the real delay and memory would affect the verdict.
+ * @param {import("playwright-core").Page} page @param {Server} server
+ */
+async function openAsIfIdle(page, server) {
+  await page.route("**/observe/nodes?*", async (route) => {
+    const json = await (await fetch(route.request().url())).json();
+    await route.fulfill({ json: { ...json, rows: json.rows.map((row) => ({ ...row, lag_p99_ms: 1, memory_used_bytes: 0 })) } });
+  });
+  await page.goto(`http://127.0.0.1:${server.admin}/`);
+}
 
 describe("the admin page in Chromium", () => {
   let server, browser, page, client;
@@ -34,9 +57,48 @@ seed = 7
   const table = () => page.getByTestId("table").innerText();
   const shows = (text) => eventually(async () => (await table()).includes(text), { what: text });
 
-  test("the nodes come first, with a summary", async () => {
+  test("the overview comes first, with the nodes", async () => {
     await shows("ready");
+    await reads(page, "tile-feeds", /OK\s+1 of 1 up/);
+    await reads(page, "tile-prices", /[1-9]\d* of \d+ symbols live/);
     assert.match(await page.getByTestId("summary").textContent(), /^1 node · 1 socket · /);
+  });
+
+  test("a tile leads to its details, and the browser's back button returns", async () => {
+    await reads(page, "tile-history", /Memory only/);
+    await page.getByTestId("tile-history").click();
+    await shows("Oldest unsaved change");
+    await page.goBack();
+    await page.getByTestId("tile-feeds").click();
+    await shows("simulated");
+  });
+
+  test("the overview withdraws its verdict when it cannot check", async (t) => {
+    const other = await browser.newPage();
+    t.after(() => other.close());
+    await openAsIfIdle(other, server);
+    await reads(other, "verdict", /All checks pass/);
+    await other.route("**/observe/feeds?*", (route) => route.abort());
+    await reads(other, "verdict", /no result/);
+    await reads(other, "tile-feeds", /Unknown/);
+    await other.route("**/observe/**", (route) => route.abort());
+    await reads(other, "verdict", /unknown/);
+    assert.equal(await other.locator("[data-level=ok]").count(), 0);
+  });
+
+  test("a phone reaches every view without scrolling sideways", async (t) => {
+    const phone = await browser.newPage({ viewport: { width: 360, height: 740 } });
+    t.after(() => phone.close());
+    await phone.goto(`http://127.0.0.1:${server.admin}/`);
+    const views = new Set();
+    for (const section of await phone.locator("#sections a").all()) {
+      await section.click();
+      await section.and(phone.locator("[aria-current=true]")).waitFor();
+      const links = await phone.locator("nav a:visible").evaluateAll((all) => all.map((link) => [link.hash, link.getBoundingClientRect().right]));
+      for (const [view, right] of links) if (right <= 360) views.add(view);
+      assert.equal(await phone.locator("html").evaluate((html) => html.scrollWidth), 360);
+    }
+    assert.equal(views.size, 16);
   });
 
   test("each list opens by its key", async () => {
@@ -48,7 +110,7 @@ seed = 7
   });
 
   test("a topic shows its messages as they pass", async () => {
-    await page.getByTestId("view-topics").click();
+    await openView(page, "clients", "topics");
     await shows("ticker:EURUSD");
     await page.keyboard.press("ArrowDown");
     await page.keyboard.press("Enter");
@@ -58,7 +120,7 @@ seed = 7
   });
 
   test("text from clients stays text, and a socket is disconnected after a question", async () => {
-    await page.getByTestId("view-sockets").click();
+    await openView(page, "clients", "sockets");
     await shows("<b>ann</b>");
     assert.equal(await page.locator("td b").count(), 0);
     const closed = new Promise((resolve) => client.once("close", resolve));
@@ -66,12 +128,12 @@ seed = 7
     await page.getByTestId("disconnect").click();
     await page.getByTestId("yes").click();
     await closed;
-    await page.getByTestId("view-closed").click();
+    await openView(page, "clients", "closed");
     await shows("disconnected");
   });
 
   test("the filter and a click on a title change the rows", async () => {
-    await page.getByTestId("view-queues").click();
+    await openView(page, "runtime", "queues");
     await shows("bars");
     await page.keyboard.press("/");
     await page.keyboard.type("no such queue");
@@ -80,6 +142,15 @@ seed = 7
     await shows("bars");
     await page.getByRole("button", { name: "Queue" }).click();
     await eventually(() => page.locator("th[aria-sort]", { hasText: "Queue" }).isVisible(), { what: "sorted by name" });
+  });
+
+  test("a node whose only client has a watchlist does not look idle", async (t) => {
+    const reader = new WebSocket(`${server.socket()}/websocket?vsn=2.0.0&token=${tokenOf("bob")}`);
+    t.after(() => reader.terminate());
+    await new Promise((open) => reader.once("open", open));
+    reader.send(JSON.stringify(["1", "1", "$watchlist:main", "phx_join", { symbols: ["EURUSD", "GBPUSD"], fields: ["bid", "ts"] }]));
+    await page.keyboard.press("o");
+    await reads(page, "tile-clients", /[1-9]\d* updates\/s\s+1 socket\s+2 watchlist rows/);
   });
 
   test("the page causes no errors", () => assert.deepEqual(problems, []));
@@ -94,6 +165,7 @@ seed = 7
     });
     await other.goto(`http://127.0.0.1:${server.admin}/`);
     await other.getByTestId("sign-in").waitFor();
+    await reads(other, "verdict", /need an API key/);
     await eventually(async () => (await other.getByTestId("table").innerText()).includes("ready"), { what: "the nodes" });
     await other.getByTestId("key").fill("wrong");
     await other.keyboard.press("Enter");
@@ -124,11 +196,11 @@ describe("the admin page of a cluster in Chromium", () => {
     for (const node of nodes) await node.stop();
   });
 
-  const shows = (id, pattern) => eventually(async () => pattern.test(await page.getByTestId(id).innerText()), { what: `${pattern}`, within: 60_000 });
+  const shows = (id, pattern) => reads(page, id, pattern);
 
   test("a node that was killed stays in the list as lost, and its event says so", async () => {
     await shows("summary", /^3 nodes/);
-    await page.getByTestId("view-events").click();
+    await openView(page, "cluster", "events");
     // The first node reports a change only if it has looked at the whole cluster before. An event of its own shows such a look.
     await eventually(async () => {
       await fetch(`http://127.0.0.1:${nodes[0].http}/v1/quotes`, { method: "POST", headers: { authorization: "Bearer wrong" } });
@@ -136,17 +208,25 @@ describe("the admin page of a cluster in Chromium", () => {
     }, { what: "an event of the first node", within: 60_000 });
     await nodes[2].down("SIGKILL");
     await shows("table", /node_left\s+n3\s+1\s+lost/);
-    await page.getByTestId("view-nodes").click();
+    await openView(page, "cluster", "nodes");
     await shows("table", /n3\s+lost/);
     await shows("summary", /^2 of 3 nodes/);
     await shows("problems", /n3: lost \d+ s ago/);
     assert.equal(await page.locator("tr.attention", { hasText: "n3" }).count(), 1);
   });
 
+  test("the overview names the lost node, and links to the list of nodes", async () => {
+    await page.getByTestId("section-overview").click();
+    await shows("verdict", /^\d+ problem/);
+    await shows("tile-nodes", /Problem\s+2 of 3 nodes/);
+    await page.getByRole("link", { name: "n3: lost" }).click();
+    await page.waitForURL(/#nodes$/);
+  });
+
   test("if the node of the page ends, its values are marked as old, and a link leads to another node", async () => {
     await nodes[0].down("SIGKILL");
     await shows("outage", /does not answer/);
-    await page.getByRole("link", { name: "n2" }).click();
+    await page.getByTestId("outage").getByRole("link", { name: "n2" }).click();
     await shows("table", /n1\s+lost/);
     assert.ok(await page.getByTestId("outage").isHidden());
   });

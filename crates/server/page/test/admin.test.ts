@@ -1,6 +1,7 @@
 import { expect, it } from "vitest";
+import { checkNodes } from "../src/admin/health";
 import type { Column, Unit } from "../src/admin/port";
-import { countNodes, formatBytes, formatClock, formatSeconds, formatValue, otherPages, problemsOf, summarize } from "../src/admin/values";
+import { countNodes, formatBytes, formatClock, formatSeconds, formatValue, otherPages, summarize } from "../src/admin/values";
 
 it("shows values with their units", () => {
   const shown = (unit: Unit, value: unknown): string => formatValue({ key: "a", title: "A", unit } satisfies Column, { a: value });
@@ -17,7 +18,7 @@ it("adds up the nodes and lists what is wrong", () => {
     { node: "n2", sockets: 1, problems: ["feed fx: reconnecting"] },
   ];
   expect(summarize(nodes)).toBe("2 nodes · 1\u202f501 sockets · 0 quotes/s · 9\u202f000 sent/s · 0 B · lag p99 2.0 ms");
-  expect(problemsOf(nodes, [{ node: "n3", reason: "unreachable" }])).toEqual(["n3 is missing: there is no link to it", "n2: feed fx: reconnecting"]);
+  expect(checkNodes({ rows: nodes, missing: [{ node: "n3", reason: "unreachable" }] }).map(({ text }) => text)).toEqual(["n3 is missing: there is no link to it", "n2: feed fx: reconnecting"]);
 });
 
 it("counts failed nodes apart, and stopped ones not at all", () => {

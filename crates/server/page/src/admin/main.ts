@@ -1,17 +1,15 @@
-/** The page of the admin port: lists of the whole cluster, which are updated about once a second. */
+/** The page of the admin port: an overview and lists of the whole cluster, which are updated about once a second. */
 
 import { bindTheme } from "../theme";
 import { Detail } from "./detail";
-import { AdminPort, PortError, ROWS_MAX, type Column, type Question, type Row } from "./port";
+import { checkNodes, members } from "./health";
+import { Overview, readLists } from "./overview";
+import { AdminPort, PortError, ROWS_MAX, UNFILTERED, type Answer, type Column, type Question, type Row } from "./port";
 import { Table } from "./table";
-import { countNodes, formatClock, otherPages, problemsOf, summarize } from "./values";
-
-/** The lists, in the order of their keys. */
-const VIEWS = ["nodes", "sockets", "users", "closed", "topics", "threads", "queues", "memory", "feeds", "events", "tasks", "streams", "logic", "sites"];
+import { countNodes, formatClock, otherPages, summarize } from "./values";
+import { HISTORY_COLUMNS, Navigation, SHORTCUTS, listOf, viewOf } from "./views";
 
 const PAUSE_MS = 700;
-
-const NONE: Question = { view: "nodes", sort: null, reverse: false, filter: "", node: "" };
 
 function find<T extends HTMLElement>(id: string, kind: new () => T): T {
   const element = document.getElementById(id);
@@ -25,8 +23,6 @@ const page = {
   key: find("key", HTMLInputElement),
   denied: find("denied", HTMLElement),
   outage: find("outage", HTMLElement),
-  problems: find("problems", HTMLElement),
-  views: find("views", HTMLElement),
   filter: find("filter", HTMLInputElement),
   node: find("node", HTMLSelectElement),
   pause: find("pause", HTMLButtonElement),
@@ -35,7 +31,7 @@ const page = {
 };
 
 const port = new AdminPort();
-let question: Question = { ...NONE, view: VIEWS.find((view) => view === location.hash.slice(1)) ?? "nodes" };
+let question = UNFILTERED;
 let columns: readonly Column[] = [];
 let isPaused = false;
 /** Whether the node has refused the last request, which the page reports. */
@@ -46,6 +42,9 @@ let lastAnswerMs = Date.now();
 let asking = new AbortController();
 
 const report = (text: string): void => void (page.note.textContent = text);
+
+const navigation = new Navigation({ sections: find("sections", HTMLElement), views: find("views", HTMLElement) });
+const overview = new Overview({ verdict: find("verdict", HTMLElement), problems: find("problems", HTMLElement), tiles: find("tiles", HTMLElement) });
 
 const detail = new Detail(
   {
@@ -71,20 +70,24 @@ const table = new Table(find("head", HTMLElement), find("rows", HTMLElement), {
 /** Asks for other rows at once. */
 function change(changed: Partial<Question>): void {
   question = { ...question, ...changed };
-  for (const tab of page.views.querySelectorAll<HTMLElement>("[role=tab]")) {
-    const isOpen = tab.dataset.view === question.view;
-    tab.ariaSelected = String(isOpen);
-    tab.tabIndex = isOpen ? 0 : -1;
-  }
   asking.abort();
   void run();
 }
 
-function open(view: string): void {
-  if (view === question.view) return;
+/** Opens the view that the address names. */
+function open(): void {
+  const view = viewOf(location.hash);
   if (detail.isOpen) detail.close();
-  history.replaceState(null, "", `#${view}`);
-  change({ view, sort: null, reverse: false });
+  document.body.dataset.view = view;
+  navigation.show(view);
+  overview.showUnknown("Checking…");
+  if (view === "overview") {
+    // The overview is about the whole cluster as it is now, and its links must not lead to filtered lists.
+    page.filter.value = "";
+    page.node.value = "";
+    if (isPaused) togglePause();
+  }
+  change({ view, sort: null, reverse: false, filter: page.filter.value, node: page.node.value });
 }
 
 function showNodes(nodes: readonly Row[]): void {
@@ -94,16 +97,6 @@ function showNodes(nodes: readonly Row[]): void {
   const options = names.map((name) => new Option(name, name));
   page.node.replaceChildren(page.node.options[0]!, ...options);
   page.node.value = names.includes(question.node) ? question.node : "";
-}
-
-function showProblems(problems: readonly string[]): void {
-  page.problems.hidden = problems.length === 0;
-  const items = problems.map((problem) => {
-    const item = document.createElement("li");
-    item.textContent = problem;
-    return item;
-  });
-  page.problems.replaceChildren(...items);
 }
 
 /** Marks all values as old. A page may not ask another node, so it links to their pages. */
@@ -127,30 +120,37 @@ function endOutage(): void {
   document.body.classList.remove("outage");
 }
 
-async function refresh(signal: AbortSignal): Promise<void> {
-  const nodes = port.ask(NONE, signal);
-  // If the other request fails first, nobody waits for this one.
-  nodes.catch(() => {});
-  const isNodes = (Object.keys(NONE) as (keyof Question)[]).every((key) => question[key] === NONE[key]);
-  const answer = await (isNodes ? nodes : port.ask(question, signal));
-  if (signal.aborted) return;
-  if (isRefused) report("");
-  isRefused = false;
-  endOutage();
-  page.signIn.hidden = true;
+function showRows(answer: Answer): void {
   columns = answer.columns;
   table.show(answer, question.reverse);
   detail.refresh(answer.rows, columns);
   page.none.hidden = answer.rows.length > 0 && answer.rows.length < ROWS_MAX;
   const empty = question.filter === "" ? "None at the moment." : "Nothing matches the filter.";
   page.none.textContent = answer.rows.length > 0 ? `Only the first ${ROWS_MAX} rows are shown.` : empty;
+}
+
+async function refresh(signal: AbortSignal): Promise<void> {
+  const nodes = port.ask(UNFILTERED, signal);
+  // If the other request fails first, nobody waits for this one.
+  nodes.catch(() => {});
+  const asked = { ...question, view: listOf(question.view) };
+  const isNodes = (Object.keys(UNFILTERED) as (keyof Question)[]).every((key) => asked[key] === UNFILTERED[key]);
+  const answer = await (isNodes ? nodes : port.ask(asked, signal));
+  if (signal.aborted) return;
+  if (isRefused) report("");
+  isRefused = false;
+  endOutage();
+  page.signIn.hidden = true;
+  showRows(question.view === "history" ? { ...answer, columns: HISTORY_COLUMNS } : answer);
   // The nodes measure for half a second, so the other lists do not wait for them.
   const { rows } = await nodes;
+  const lists = question.view === "overview" ? await readLists(port, signal) : null;
   if (signal.aborted) return;
   lastNodes = rows;
   page.summary.textContent = summarize(rows);
-  showNodes(rows.filter(({ left_s }) => left_s === undefined).sort((one, other) => String(one.node).localeCompare(String(other.node))));
-  showProblems(problemsOf(rows, answer.missing));
+  showNodes(members(rows).sort((one, other) => String(one.node).localeCompare(String(other.node))));
+  if (lists === null) overview.showFindings(checkNodes({ rows, missing: answer.missing }));
+  else overview.show({ ...lists, nodes: answer });
 }
 
 /** Without a key, the page shows only the nodes. */
@@ -166,6 +166,7 @@ async function showDenied(error: PortError, signal: AbortSignal): Promise<void> 
 }
 
 async function showFailure(error: unknown, signal: AbortSignal): Promise<void> {
+  overview.showUnknown(error instanceof PortError && error.isDenied ? "The checks need an API key" : "The state of the cluster is unknown");
   if (!(error instanceof PortError) || error.isOutage) return showOutage();
   if (error.isDenied) return showDenied(error, signal).catch(() => {});
   isRefused = true;
@@ -195,17 +196,11 @@ function togglePause(): void {
   page.pause.textContent = isPaused ? "Continue" : "Pause";
 }
 
-for (const [index, view] of VIEWS.entries()) {
-  const tab = document.createElement("button");
-  tab.type = "button";
-  tab.role = "tab";
-  tab.dataset.view = view;
-  tab.dataset.testid = `view-${view}`;
-  tab.textContent = view.charAt(0).toUpperCase() + view.slice(1);
-  if (index < 10) tab.title = `Key ${(index + 1) % 10}`;
-  tab.addEventListener("click", () => open(view));
-  page.views.append(tab);
-}
+window.addEventListener("hashchange", open);
+// Browsers suspend hidden pages, so the verdict may be hours old.
+document.addEventListener("visibilitychange", () => {
+  if (!document.hidden && question.view === "overview") open();
+});
 page.signIn.addEventListener("submit", (event) => {
   event.preventDefault();
   port.key = page.key.value.trim();
@@ -235,11 +230,13 @@ document.addEventListener("keydown", (event) => {
     return;
   }
   if (isTyping) return;
-  if (/^[0-9]$/.test(event.key)) open(VIEWS[(Number(event.key) + 9) % 10]!);
+  const view = SHORTCUTS.get(event.key);
+  if (view !== undefined) location.hash = view;
+  else if (question.view === "overview") return;
   else if (event.key === "p") togglePause();
   else if (event.key === "/") page.filter.focus();
   else return;
   event.preventDefault();
 });
 
-change({});
+open();

@@ -21,6 +21,8 @@ export interface Question {
   readonly node: string;
 }
 
+export const UNFILTERED: Question = { view: "nodes", sort: null, reverse: false, filter: "", node: "" };
+
 export interface Answer {
   readonly columns: readonly Column[];
   readonly sort: string;
@@ -56,6 +58,9 @@ export class PortError extends Error {
 /** The most rows of a list. */
 export const ROWS_MAX = 200;
 
+/** The most rows that a node returns. */
+export const ROWS_MAX_FOR_CHECKS = 1000;
+
 /** How long a node may take. It waits 1.4 s for the other nodes. */
 const ANSWER_TIMEOUT_MS = 5000;
 
@@ -65,9 +70,9 @@ export class AdminPort {
   /** The API key. Without one, only nodes on loopback answer. */
   key: string | null = null;
 
-  async ask(question: Question, signal: AbortSignal): Promise<Answer> {
+  async ask(question: Question, signal: AbortSignal, limit = ROWS_MAX): Promise<Answer> {
     const { view, sort, reverse, filter, node } = question;
-    const params = new URLSearchParams({ limit: String(ROWS_MAX), reverse: String(reverse), filter });
+    const params = new URLSearchParams({ limit: String(limit), reverse: String(reverse), filter });
     if (sort !== null) params.set("sort", sort);
     if (node !== "") params.set("node", node);
     const body = (await (await this.fetch(`/observe/${view}?${params}`, { signal: withTimeout(signal) })).json()) as Answer & { sort_columns: string[] };

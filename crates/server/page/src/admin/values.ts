@@ -36,7 +36,8 @@ export function identity(row: Row): string {
 export function formatValue(column: Column, row: Row): string {
   const value = row[column.key];
   if (value === undefined || value === null || value === "") return "–";
-  if (typeof value !== "number") return Array.isArray(value) ? value.join(", ") : String(value);
+  if (typeof value === "boolean") return value ? "yes" : "no";
+  if (typeof value !== "number") return Array.isArray(value) ? value.join(", ") || "–" : String(value);
   switch (column.unit) {
     case "count":
       return formatCount(value);
@@ -60,7 +61,18 @@ export function needsAttention({ state }: Row): boolean {
   return state === "lost" || state === "unreachable" || state === "slow";
 }
 
-const count = (number: number, name: string): string => `${formatCount(number)} ${name}${number === 1 ? "" : "s"}`;
+export const count = (number: number, name: string): string => `${formatCount(number)} ${name}${number === 1 ? "" : "s"}`;
+
+/** The sum of a column. */
+export function sum(rows: readonly Row[], key: string): number {
+  return rows.reduce((total, row) => total + Number(row[key] ?? 0), 0);
+}
+
+/** The highest value of a column. `null` if no row has one. */
+export function highest(rows: readonly Row[], key: string): number | null {
+  const values = rows.map((row) => row[key]).filter((value) => typeof value === "number");
+  return values.length > 0 ? Math.max(...values) : null;
+}
 
 /** `3 nodes`, or `2 of 3 nodes` if one has failed. Nodes that were stopped on purpose do not count. */
 export function countNodes(nodes: readonly Row[]): string {
@@ -81,27 +93,26 @@ export function otherPages(nodes: readonly Row[], host: string): { node: string;
 
 /** The whole cluster in one line. */
 export function summarize(nodes: readonly Row[]): string {
-  const sum = (key: string): number => nodes.reduce((total, node) => total + Number(node[key] ?? 0), 0);
-  const lags = nodes.flatMap(({ lag_p99_ms }) => (typeof lag_p99_ms === "number" ? [lag_p99_ms] : []));
+  const lag = highest(nodes, "lag_p99_ms");
+  const rows = sum(nodes, "watchlist_rows_per_second");
   const parts = [
     countNodes(nodes),
-    count(sum("sockets"), "socket"),
-    `${formatCount(sum("quotes_per_second"))} quotes/s`,
-    `${formatCount(sum("messages_per_second"))} sent/s`,
-    formatBytes(sum("memory_bytes")),
+    count(sum(nodes, "sockets"), "socket"),
+    `${formatCount(sum(nodes, "quotes_per_second"))} quotes/s`,
+    `${formatCount(sum(nodes, "messages_per_second"))} sent/s`,
+    ...(rows > 0 ? [`${formatCount(rows)} rows/s`] : []),
+    formatBytes(sum(nodes, "memory_bytes")),
   ];
-  if (lags.length > 0) parts.push(`lag p99 ${Math.max(...lags).toFixed(1)} ms`);
+  if (lag !== null) parts.push(`lag p99 ${lag.toFixed(1)} ms`);
   return parts.join(" · ");
 }
 
-/** What is wrong now. */
-export function problemsOf(nodes: readonly Row[], missing: readonly { node: string; reason: string }[]): string[] {
+/** Why a list lacks the rows of a node. */
+export function missingText({ node, reason }: { node: string; reason: string }): string {
   const reasons: Readonly<Record<string, string>> = {
     not_understood: "its version is too old",
     unreachable: "there is no link to it",
     timeout: "it does not answer",
   };
-  const absent = missing.map(({ node, reason }) => `${node} is missing: ${reasons[reason] ?? reason}`);
-  const found = nodes.flatMap(({ node, problems }) => (Array.isArray(problems) ? problems.map((problem) => `${node}: ${problem}`) : []));
-  return [...absent, ...found];
+  return `${node} is missing: ${reasons[reason] ?? reason}`;
 }
