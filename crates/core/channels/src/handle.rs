@@ -70,6 +70,8 @@ pub(crate) enum ChannelCommand {
     Interrupt,
     /// The sender is dropped when little data waits for the socket.
     Flush(oneshot::Sender<()>),
+    /// The sender is dropped when the client has read all earlier messages.
+    Ping(oneshot::Sender<()>),
     Resume(Box<Resumed>),
     /// A deferred reply panicked with this message.
     Crash(String),

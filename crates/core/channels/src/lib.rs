@@ -29,6 +29,7 @@ pub mod longpoll;
 pub mod message;
 pub mod metrics;
 mod panics;
+mod read_window;
 pub mod router;
 pub mod serializer;
 mod session;

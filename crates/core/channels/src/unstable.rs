@@ -6,6 +6,8 @@ use tokio::sync::oneshot;
 
 use crate::{ChannelHandle, Joined, handle::ChannelCommand};
 
+pub use crate::read_window::ReadWindow;
+
 /// Keeps the broadcasts of a topic from the client, because its channel reads and pushes them itself.
 #[must_use]
 pub fn without_broadcasts(joined: Joined) -> Joined {

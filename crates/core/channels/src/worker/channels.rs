@@ -247,6 +247,7 @@ impl Turn<'_> {
                 self.end_channel(key, slot, Some(Left::Stopped));
                 self.send_stopped(key, slot, &Stop::Failed(String::new()));
             }
+            ChannelCommand::Ping(answered) => self.ping(key, answered),
             ChannelCommand::Flush(flushed) => self.flush(key, flushed),
             ChannelCommand::Resume(resumed) => self.resume_event(handle, *resumed),
             ChannelCommand::Crash(panic) => self.crash_channel(key, slot, &panic),

@@ -6,6 +6,7 @@ mod command;
 mod config;
 mod joins;
 mod phoenix;
+mod pings;
 mod poll;
 mod poll_link;
 mod poll_requests;

@@ -8,7 +8,7 @@ use metrics::{Gauge, gauge};
 use tickwire_workers::{Protocol, Worker, catch_panic};
 use tokio::sync::oneshot;
 
-use super::{Command, PollId, Shared, WorkersConfig, poll_link::PollLink};
+use super::{Command, PollId, Shared, WorkersConfig, pings::Pings, poll_link::PollLink};
 use crate::{
     channel::Channel,
     close::CloseReason,
@@ -31,6 +31,7 @@ pub(super) struct Phoenix {
     pub(super) polls: HashMap<PollId, usize>,
     /// The channels that wait until their socket has written its data.
     pub(super) flushes: HashMap<usize, Vec<oneshot::Sender<()>>>,
+    pub(super) pings: HashMap<usize, Pings>,
     commands: VecDeque<Command>,
     /// Empty between uses. It is kept for its memory.
     pub(super) actions: Vec<Action>,
@@ -75,6 +76,7 @@ impl Phoenix {
             sockets: Vec::new(),
             polls: HashMap::new(),
             flushes: HashMap::new(),
+            pings: HashMap::new(),
             commands: VecDeque::new(),
             actions: Vec::new(),
             joins: gauge!(names::JOINS),
@@ -187,6 +189,7 @@ impl Protocol for Phoenix {
 
     fn removed(&mut self, key: usize) {
         self.flushes.remove(&key);
+        self.pings.remove(&key);
         if let Some(socket) = self.sockets.get_mut(key) {
             *socket = None;
         }

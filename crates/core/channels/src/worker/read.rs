@@ -30,6 +30,10 @@ impl Turn<'_> {
     }
 
     fn handle_incoming(&mut self, key: usize, incoming: Incoming) {
+        // The server has asked for it, so it does not count towards the client's rate.
+        if matches!(&incoming, Incoming::Pong(payload) if self.take_pong(key, payload)) {
+            return;
+        }
         let Some(socket) = self.phoenix.socket(key) else { return };
         let messages = if socket.info.deflate.is_some() { 1 + incoming.len() / INFLATED_PER_MESSAGE } else { 1 };
         if !self.worker.take_messages(key, messages) {
