@@ -27,6 +27,7 @@ use crate::{
         aggregates::{DerivedSource, DerivedTopics},
         quotes::Quotes,
         room::Rooms,
+        watchlist::Watchlists,
     },
 };
 
@@ -86,6 +87,7 @@ pub(crate) struct Node {
     pub(crate) persistence: Arc<Persistence>,
     pub(crate) bars: Arc<BarArchive>,
     pub(crate) derived_source: Arc<DerivedSource>,
+    pub(crate) watchlists: Arc<Watchlists>,
 }
 
 impl Deref for Node {

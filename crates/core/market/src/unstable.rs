@@ -1,12 +1,12 @@
 //! Items that only the crates of Tickwire use. They may change in any release.
 
 pub use tickwire_feeds::unstable::describe_file;
-pub use tickwire_quotes::Auction;
 pub use tickwire_quotes::unstable::{
     BarBody, BodyNotes, Book, BookBudget, BookFields, BookKind, BookRecord, BooksConfig, FileOptions, Level, Notice,
     PriceStep, Recency, TableBar, ViewShape, book_of, book_quote, decode_body, decode_file, notice_quote,
     read_bar_body, rename_reserved_publishers, set_recency,
 };
+pub use tickwire_quotes::{Auction, internal::write_integer};
 
 pub use crate::{
     bars::imported::{BarImport, ImportCounts, ImportLevel, ImportedRow, ImportedSeries, RecentImports},

@@ -10,6 +10,7 @@ use parking_lot::Mutex;
 use tickwire_auth::{digest_of, digests_equal};
 use tickwire_channels::{SocketInfo, handshake::AuthToken};
 use tickwire_timing::RateLimit;
+use tokio::sync::watch;
 
 use crate::{
     access::{admission::SocketPermit, authorizer::GuardRefusal},
@@ -93,11 +94,34 @@ struct Credential {
     renewed_with: Option<[u8; 32]>,
     /// The state of [`TOKEN_LIMIT`]. `None` until the client sends a token.
     tokens_used_until: Option<Instant>,
+    watchlists: Option<Arc<SocketWatchlists>>,
+}
+
+/// What the watchlists of one socket share.
+#[derive(Debug, Default)]
+pub(crate) struct SocketWatchlists {
+    pub(crate) usage: Mutex<WatchlistUsage>,
+    /// Changes with each new token.
+    pub(crate) renewals: watch::Sender<()>,
+    /// The lists take turns, because their events together could overflow the outbox.
+    pub(crate) sending: tokio::sync::Mutex<()>,
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct WatchlistUsage {
+    pub(crate) rows: usize,
+    /// The state of the rate limit for new rows.
+    pub(crate) added_until: Option<Instant>,
 }
 
 impl SocketOwner {
     pub(crate) fn new(principal: Principal, permit: SocketPermit) -> Self {
-        let credential = Credential { principal: Arc::new(principal), renewed_with: None, tokens_used_until: None };
+        let credential = Credential {
+            principal: Arc::new(principal),
+            renewed_with: None,
+            tokens_used_until: None,
+            watchlists: None,
+        };
         Self { credential: Mutex::new(credential), connect_token: None, is_polling: false, _permit: permit }
     }
 
@@ -112,7 +136,12 @@ impl SocketOwner {
         let mut credential = self.credential.lock();
         credential.principal = Arc::clone(&principal);
         credential.renewed_with = Some(digest_of(token.as_bytes()));
+        credential.watchlists.iter().for_each(|lists| lists.renewals.send_replace(()));
         principal
+    }
+
+    pub(crate) fn watchlists(&self) -> Arc<SocketWatchlists> {
+        Arc::clone(self.credential.lock().watchlists.get_or_insert_default())
     }
 
     /// Whether the socket already uses this token.

@@ -211,6 +211,7 @@ impl ActiveSettings {
             Route::Channel(index) => Some(&self.channels[index]),
             Route::UserCode(_)
             | Route::Family(_)
+            | Route::Watchlist
             | Route::Occupancy
             | Route::Operators
             | Route::Internal
@@ -226,7 +227,7 @@ impl ActiveSettings {
     pub(crate) fn mqtt_channel_of(&self, topic: &str) -> Option<&ChannelSetting> {
         match self.routes.find(topic)? {
             Route::Channel(index) => Some(&self.channels[index]),
-            Route::Family(_) | Route::Occupancy => {
+            Route::Family(_) | Route::Watchlist | Route::Occupancy => {
                 let catch_all = self.channels.iter().find(|setting| setting.rule.pattern.matches(topic));
                 catch_all.filter(|setting| matches!(setting.rule.kind, ChannelKind::Topic { .. }))
             }
@@ -263,6 +264,7 @@ impl ActiveSettings {
             Route::Operators => Some(&self.events),
             Route::UserCode(_)
             | Route::Family(_)
+            | Route::Watchlist
             | Route::Occupancy
             | Route::Internal
             | Route::CoreRoom(_)

@@ -25,3 +25,6 @@ pub(crate) const DEVICE_EVENTS: &str = "events:devices";
 
 /// Devices read the topic `PREFIX:REST` as `$PREFIX/REST`. No device can publish on such a name.
 pub(crate) const DEVICE_PREFIX: char = '$';
+
+/// The beginning of the topics of watchlists. The `$` leaves `watchlist:*` to applications, which are likely to use it.
+pub(crate) const WATCHLIST_PREFIX: &str = "$watchlist:";

@@ -10,7 +10,7 @@ use crate::{
         permissions::Gate,
         settings::{ActiveSettings, Route},
     },
-    protocols::phoenix::{demo, reading::FamilyKind, renewal::Renewer},
+    protocols::phoenix::{demo, reading::FamilyKind, renewal::Renewer, watchlist::WatchlistKind},
     topics::{presence::TrackedKind, room::RoomKind},
 };
 
@@ -31,6 +31,9 @@ impl Server {
             (Some(entry), _) => (&entry.rule, entry.gate),
             (None, Route::UserCode(index)) => {
                 (&settings.own_channels[index], Gate::of_own_channel(&settings.own_channels[index]))
+            }
+            (None, Route::Watchlist) => {
+                return family.check_for(Arc::new(WatchlistKind(Arc::clone(&self.watchlists))));
             }
             _ => return Arc::new(family),
         };

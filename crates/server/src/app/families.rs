@@ -14,6 +14,7 @@ use crate::{
         books::BookFamily,
         occupancy::OccupancyFamily,
         room::{RoomFamily, Rooms},
+        symbol_count::SymbolCountFamily,
         ticker::TickerFamily,
         trades::TradesFamily,
     },
@@ -32,6 +33,7 @@ pub(super) fn catalog(
         Arc::new(TradesFamily(market.clone())),
         Arc::new(DerivedFamily(Arc::clone(derived))),
         Arc::new(BookFamily::start(market, &runtime.pubsub, &runtime.lifecycle)),
+        SymbolCountFamily::start(market, &runtime.pubsub, &runtime.lifecycle),
     ];
     let relayed_at_site = |family: Arc<dyn Family>| match &hooks.site {
         Some(site) if !family.has_copies_at_sites() => Arc::new(RelayedFamily { family, site: Arc::clone(site) }),

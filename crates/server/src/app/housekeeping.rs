@@ -37,6 +37,10 @@ impl Server {
         self.supervise("derived topics", &self.derived, move |derived, cancel| {
             derived.run(Arc::clone(&source), cancel)
         });
+        let source = Arc::clone(&self.derived_source);
+        self.supervise("watchlist days", &self.watchlists, move |lists, cancel| {
+            lists.read_days(Arc::clone(&source), cancel)
+        });
         self.supervise("store", &self.persistence, Persistence::run);
         self.supervise("store cache", &self.persistence, Persistence::run_cache);
         self.supervise("folders", &self.persistence, Persistence::watch_folders);

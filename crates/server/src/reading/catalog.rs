@@ -166,6 +166,8 @@ impl Catalog {
         match route {
             Route::Family(index) => check_subject(settings, reader, &self.named[index].resolve(name)?, name),
             Route::NotAtEdge => Err(ReadError::NotAtEdge { topic: shown(name) }),
+            // A list checks each of its symbols.
+            Route::Watchlist => Ok(()),
             Route::Occupancy | Route::Internal => Err(ReadError::unmatched(name)),
             Route::Channel(_) | Route::CoreRoom(_) | Route::UserCode(_) | Route::Operators => {
                 check_read(settings.gate_on(Some(route), name), reader, name)
@@ -180,7 +182,7 @@ impl Catalog {
         reader: Actor<'_>,
         name: &str,
     ) -> Result<ReadPermit, ReadError> {
-        if let Route::UserCode(_) = route {
+        if let Route::UserCode(_) | Route::Watchlist = route {
             return Err(ReadError::unmatched(name));
         }
         if let Route::Family(index) = route {
@@ -207,7 +209,7 @@ impl Catalog {
             Route::Family(index) => Some(&self.named[index]),
             Route::CoreRoom(_) => Some(rooms),
             Route::Operators => Some(events),
-            Route::UserCode(_) | Route::Occupancy | Route::Internal | Route::NotAtEdge => None,
+            Route::UserCode(_) | Route::Watchlist | Route::Occupancy | Route::Internal | Route::NotAtEdge => None,
         }
     }
 }

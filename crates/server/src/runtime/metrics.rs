@@ -32,6 +32,10 @@ pub(crate) const SYMBOLS_CLOSED: &str = "tickwire_symbols_closed";
 pub(crate) const DERIVED_TOPICS: &str = "tickwire_derived_topics";
 /// Values of such topics that were not read, because the owner of the symbol did not answer.
 pub(crate) const DERIVED_UNREAD: &str = "tickwire_derived_unread_total";
+/// Rows in the watchlists of this node, without refused ones.
+pub(crate) const WATCHLIST_ROWS: &str = "tickwire_watchlist_rows";
+/// Whole and changed rows that watchlists have sent.
+pub(crate) const WATCHLIST_ROWS_SENT: &str = "tickwire_watchlist_rows_sent_total";
 /// Different views of order books that clients of this node follow.
 pub(crate) const BOOK_VIEWS: &str = "tickwire_book_views";
 /// Panics caught, anywhere in the process.
@@ -138,6 +142,8 @@ pub(crate) fn describe() {
     describe_gauge!(SYMBOLS_CLOSED, Unit::Count, "Symbols of this node whose market is closed");
     describe_gauge!(DERIVED_TOPICS, Unit::Count, "Joined topics of bars, statistics and movers, by kind");
     describe_counter!(DERIVED_UNREAD, Unit::Count, "Values of these topics that their owner did not send in time");
+    describe_gauge!(WATCHLIST_ROWS, Unit::Count, "Rows in the watchlists of clients");
+    describe_counter!(WATCHLIST_ROWS_SENT, Unit::Count, "Whole and changed rows that watchlists have sent");
     describe_gauge!(BOOK_VIEWS, Unit::Count, "Different views of order books that clients follow");
     describe_counter!(PANICS, Unit::Count, "Panics caught");
     describe_counter!(UNITS, Unit::Count, "Tasks that ended before their time, by outcome");

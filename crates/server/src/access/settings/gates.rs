@@ -36,7 +36,8 @@ impl ActiveSettings {
             None if name.starts_with(TICKER_PREFIX) && !self.is_closed_to_site(name) => {
                 Gate::read_only(Content::Local, self.narrowed_by_core(self.default_join(), name))
             }
-            Some(Route::Family(_) | Route::Occupancy | Route::Internal | Route::NotAtEdge) | None => Gate::CLOSED,
+            Some(Route::Family(_) | Route::Watchlist | Route::Occupancy | Route::Internal | Route::NotAtEdge)
+            | None => Gate::CLOSED,
         }
     }
 

@@ -4,7 +4,7 @@ use tickwire_channels::Pattern;
 use tickwire_presence::OCCUPANCY_PREFIX;
 
 use crate::{
-    access::topic_names::{CLUSTER_EVENTS, DEVICE_EVENTS, INTERNAL_PREFIX, OWN_STATE_PREFIX},
+    access::topic_names::{CLUSTER_EVENTS, DEVICE_EVENTS, INTERNAL_PREFIX, OWN_STATE_PREFIX, WATCHLIST_PREFIX},
     config::{
         ChannelKind, ChannelRule, Config, Settings,
         prefixes::{PrefixRule, is_catch_all_for},
@@ -20,6 +20,8 @@ pub(crate) enum Route {
     UserCode(usize),
     /// The family with this index in the catalog.
     Family(usize),
+    /// A watchlist. It belongs to one join, so nothing is published on its topic.
+    Watchlist,
     /// Events of presence that no entry of the kind `occupancy` offers to clients.
     Occupancy,
     /// Events that only API keys can follow.
@@ -130,6 +132,7 @@ impl Routes {
         routes.extend(named(Precedence::AfterEntries).filter(|(names, _)| is_listed(names)));
         let mut built_in: Vec<_> = named(Precedence::BeforeCatchAll).collect();
         built_in.push((Pattern::Prefix(OWN_STATE_PREFIX.into()), Route::Internal));
+        built_in.push((Pattern::Prefix(WATCHLIST_PREFIX.into()), Route::Watchlist));
         // Presence publishes the names of occupied topics there. Without presence, applications can use these names.
         if channels.iter().chain(own).any(|rule| rule.presence) {
             built_in.push((Pattern::Prefix(OCCUPANCY_PREFIX.into()), Route::Occupancy));

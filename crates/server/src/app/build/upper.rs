@@ -21,7 +21,10 @@ use crate::{
         bar_history::{BarArchive, imports::Imports},
         persistence::{BarRows, Persistence, RemovedSymbols, RoomRows},
     },
-    topics::aggregates::{AbsentNodes, DerivedSource},
+    topics::{
+        aggregates::{AbsentNodes, DerivedSource},
+        watchlist::Watchlists,
+    },
 };
 
 /// The workers have no routes yet, and the store has no rows, because extensions add to both.
@@ -37,6 +40,13 @@ pub(crate) fn build_node(
     let bars = bar_history(&core, config, &persistence);
     let absent_nodes = absent_nodes(&core.market, Arc::clone(&persistence));
     let derived_source = Arc::new(DerivedSource::new(Arc::clone(&core.quotes), core.settings.clone(), absent_nodes));
+    let watchlists = Watchlists::new(
+        &core.pubsub,
+        core.layout.io_threads(),
+        Arc::clone(&core.catalog),
+        core.settings.clone(),
+        core.lifecycle.backend.clone(),
+    );
 
     let mut config = part_settings::workers(config, &core.layout);
     let limiter = Arc::clone(&core.limiter);
@@ -45,7 +55,7 @@ pub(crate) fn build_node(
     let workers = Workers::start_with(config, Router::new(), &core.pubsub, &Handle::current(), tasks, protocols)
         .map_err(BuildError::of("the socket workers"))?;
     let disconnects = Arc::new(Disconnects::new(core.peers.clone(), workers.clone(), core.settings.clone(), sessions));
-    Ok(Arc::new(Node { core, workers, connect_hook, disconnects, persistence, bars, derived_source }))
+    Ok(Arc::new(Node { core, workers, connect_hook, disconnects, persistence, bars, derived_source, watchlists }))
 }
 
 fn bar_history(core: &Core, config: &Config, persistence: &Arc<Persistence>) -> Arc<BarArchive> {

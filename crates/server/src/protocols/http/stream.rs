@@ -47,7 +47,7 @@ const END: &[u8] = b"
 
 /// A comment is sent after this much silence. Proxies close connections that are silent for a minute, and writing shows whether the client is
 /// still there.
-const KEEP_ALIVE: Duration = Duration::from_secs(15);
+pub(super) const KEEP_ALIVE: Duration = Duration::from_secs(15);
 
 #[derive(Debug, Deserialize)]
 pub(crate) struct StreamParams {

@@ -3,3 +3,4 @@
 pub(crate) mod demo;
 pub(crate) mod reading;
 pub(crate) mod renewal;
+pub(crate) mod watchlist;

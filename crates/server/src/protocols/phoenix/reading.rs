@@ -19,7 +19,7 @@ use crate::{
     runtime::telemetry,
 };
 
-const UNHANDLED: &str = "unhandled event";
+pub(super) const UNHANDLED: &str = "unhandled event";
 
 /// Serves the topics of one route through their family.
 #[derive(Debug, Clone)]

@@ -30,14 +30,11 @@ use tickwire_pubsub::{EpochClock, NodeId, PubSub, unstable::ticks_every};
 use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 
-use self::{
-    board::{Board, Read, TICK},
-    source::DerivedAnswer,
-};
+use self::board::{Board, Read, TICK};
 pub(crate) use self::{
     family::DerivedFamily,
     name::DerivedTopic,
-    source::{AbsentNodes, DerivedSource},
+    source::{AbsentNodes, DerivedAnswer, DerivedQuery, DerivedSource},
 };
 
 /// The derived topics that clients of this node have joined.

@@ -92,7 +92,7 @@ pub(crate) fn statistics_value(LastDay { mid, traded, activity, days, session }:
     json
 }
 
-fn trading_day(day: &TradingDay) -> Value {
+pub(crate) fn trading_day(day: &TradingDay) -> Value {
     let AnyBar { bar, totals } = &day.daily;
     let mut json = json!({
         "date": day.date(),

@@ -157,8 +157,13 @@ impl DerivedSource {
         handlers.serve(move |_, ReadDerived(queries)| ready(source.answer_derived(queries)));
     }
 
+    /// Whether a node is away with bars that statistics may need.
+    pub(crate) fn lacks_nodes(&self) -> bool {
+        !(self.absent_nodes.0)().is_empty()
+    }
+
     /// Reads values from their owners, with one request for each owner. Each result has a part of the answers.
-    pub(super) fn read_derived<R: Send + 'static>(
+    pub(crate) fn read_derived<R: Send + 'static>(
         self: &Arc<Self>,
         reads: Vec<R>,
         query: fn(&R) -> &DerivedQuery,

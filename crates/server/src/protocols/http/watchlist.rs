@@ -1,0 +1,79 @@
+//! `GET /v1/watchlist`: a watchlist as server-sent events.
+
+use std::{
+    convert::Infallible,
+    sync::Arc,
+    task::{Context, Poll},
+};
+
+use axum::{
+    body::Body,
+    extract::{Query, State, rejection::QueryRejection},
+    response::Response,
+};
+use bytes::Bytes;
+use futures_util::{StreamExt as _, stream};
+use serde::Deserialize;
+
+use super::{Client, stream::KEEP_ALIVE, topics::refusal};
+use crate::{
+    access::event_source,
+    node::Node,
+    protocols::{listener::EndlessBody, problem::HttpProblem},
+    reading::streams::StreamSubscription,
+    topics::watchlist::{Options, Watchlist, WatchlistError},
+};
+
+#[derive(Debug, Deserialize)]
+pub(crate) struct WatchlistParams {
+    #[serde(default)]
+    symbols: String,
+    #[serde(default)]
+    fields: String,
+    max_rate: Option<String>,
+}
+
+/// Returns a stream that ends for the same reasons as any other event stream.
+pub(crate) async fn follow(
+    State(node): State<Arc<Node>>,
+    params: Result<Query<WatchlistParams>, QueryRejection>,
+    client: Client,
+) -> Result<Response, HttpProblem> {
+    let refused = |error: WatchlistError| HttpProblem::bad_request(error.code(), error.to_string());
+    let Query(params) = params.map_err(|error| refused(WatchlistError::Invalid(error.body_text())))?;
+    let options = Options::read(items(&params.fields), params.max_rate.as_deref()).map_err(refused)?;
+    let first = Bytes::from(format!("retry: 1000\n\nevent: fields\ndata: {}\n\n", options.reply()));
+    let client = Arc::new(client.principal);
+    let mut list = Watchlist::new(&node.watchlists, options, Arc::clone(&client));
+    let has_symbols = |count| match count {
+        0 => Err(WatchlistError::Invalid("symbols: at least one is required, as in symbols=IBM,AAPL".to_owned())),
+        _ => Ok(()),
+    };
+    list.add(items(&params.symbols), has_symbols).map_err(refused)?;
+    // It has no topics, and only says when the stream must end or show a sign of life.
+    let lifetime = StreamSubscription::new(&node.streams, Some(&client), "sse", None).map_err(refusal)?;
+    let mut lifetime = Some(lifetime.with_keep_alive(KEEP_ALIVE));
+    let next = move |context: &mut Context<'_>| {
+        let Some(open) = &mut lifetime else { return Poll::Ready(None) };
+        let event = match open.poll_next(context, &mut Vec::new()) {
+            Poll::Pending => {
+                let rows = std::task::ready!(list.poll_event(&client, context));
+                [b"event: rows\ndata: ", &rows[..], b"\n\n"].concat().into()
+            }
+            Poll::Ready(Ok(_)) => Bytes::from_static(b": keep-alive\n\n"),
+            Poll::Ready(Err(end)) => {
+                lifetime = None;
+                event_source::close_event(end.as_str()).into()
+            }
+        };
+        Poll::Ready(Some(event))
+    };
+    let events = stream::iter([first]).chain(stream::poll_fn(next)).map(Ok::<_, Infallible>);
+    let mut response = event_source::stream(Body::from_stream(events));
+    response.extensions_mut().insert(EndlessBody);
+    Ok(response)
+}
+
+fn items(list: &str) -> impl Iterator<Item = &str> {
+    list.split(',').map(str::trim).filter(|item| !item.is_empty())
+}

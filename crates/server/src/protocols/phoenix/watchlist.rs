@@ -1,0 +1,145 @@
+//! Serves a watchlist as a Phoenix channel. The channel edits the list, and a task sends its events as fast as the client reads them.
+
+mod sender;
+
+use std::{
+    sync::Arc,
+    time::{Duration, Instant},
+};
+
+use parking_lot::Mutex;
+use serde::{Deserialize, de::DeserializeOwned};
+use tickwire_channels::{
+    Channel, Context, Flow, JoinRequest, Joined, Joining, Kind, Refusal, Status, channel::reason_payload,
+    unstable::without_broadcasts,
+};
+use tickwire_pubsub::Payload;
+use tickwire_timing::RateLimit;
+use tokio::sync::watch;
+
+use self::sender::Sender;
+use super::reading::UNHANDLED;
+use crate::{
+    access::gate::{self, SocketWatchlists},
+    reading::refuse,
+    runtime::telemetry,
+    topics::watchlist::{Options, Watchlist, WatchlistError, Watchlists},
+};
+
+/// A client can open a full list before it leaves another one.
+const SOCKET_ROWS_MAX: usize = 10_000;
+/// A socket may add 20,000 symbols at once, and then 5,000 a second.
+const ADDITIONS: RateLimit = RateLimit::every(Duration::from_micros(200), 20_000);
+
+#[derive(Debug)]
+pub(crate) struct WatchlistKind(pub(crate) Arc<Watchlists>);
+
+#[derive(Deserialize)]
+#[serde(expecting = "an object of parameters")]
+struct JoinParams {
+    #[serde(default)]
+    symbols: Vec<String>,
+    #[serde(default)]
+    fields: Vec<String>,
+    max_rate: Option<String>,
+}
+
+#[derive(Deserialize)]
+#[serde(expecting = "an object with symbols")]
+struct Edit {
+    symbols: Vec<String>,
+}
+
+struct WatchlistChannel {
+    list: Arc<Mutex<Watchlist>>,
+    of_socket: Arc<SocketWatchlists>,
+    /// Wakes the task. Dropping it ends the task.
+    edits: watch::Sender<()>,
+}
+
+impl Kind for WatchlistKind {
+    fn join(&self, request: JoinRequest) -> Joining {
+        self.open(request).into()
+    }
+}
+
+impl WatchlistKind {
+    fn open(&self, JoinRequest { params, socket, handle, .. }: JoinRequest) -> Result<Joined, Refusal> {
+        let owner = gate::owner(&socket).ok_or_else(|| Refusal::reason("unauthorized"))?;
+        let example = r#"{"symbols": ["IBM"], "fields": ["bid", "ask"], "max_rate": "250ms"}"#;
+        let JoinParams { symbols, fields, max_rate } = parse(&params, example)?;
+        let options = Options::read(fields.iter().map(String::as_str), max_rate.as_deref())?;
+        let reply = Payload::Json(options.reply().into());
+        let list = Arc::new(Mutex::new(Watchlist::new(&self.0, options, owner.principal())));
+        let (edits, edited) = watch::channel(());
+        let channel = WatchlistChannel { list: Arc::clone(&list), of_socket: owner.watchlists(), edits };
+        channel.add(&symbols)?;
+
+        let changes = [edited, channel.of_socket.renewals.subscribe(), self.0.settings.reloads()];
+        let sender = Sender { list, socket, channel: handle };
+        self.0.spawn(sender.run(changes));
+        Ok(without_broadcasts(Joined::new(channel).reply(reply)))
+    }
+}
+
+impl WatchlistChannel {
+    fn add(&self, symbols: &[String]) -> Result<(), WatchlistError> {
+        self.list.lock().add(symbols.iter().map(String::as_str), |count| {
+            let mut usage = self.of_socket.usage.lock();
+            if usage.rows + count > SOCKET_ROWS_MAX {
+                return Err(WatchlistError::SocketFull(SOCKET_ROWS_MAX));
+            }
+            let now = Instant::now();
+            let taken = ADDITIONS.take(usage.added_until.unwrap_or(now), now, count.try_into().unwrap_or(u32::MAX));
+            usage.added_until = Some(taken.map_err(|_| WatchlistError::Busy)?);
+            usage.rows += count;
+            Ok(())
+        })
+    }
+
+    fn remove(&self, symbols: &[String]) {
+        let count = self.list.lock().remove(symbols.iter().map(String::as_str));
+        self.of_socket.usage.lock().rows -= count;
+    }
+
+    fn edit(&self, event: &str, payload: &Payload) -> Result<(), Refusal> {
+        let symbols = || parse::<Edit>(payload, r#"{"symbols": ["IBM"]}"#).map(|edit| edit.symbols);
+        match event {
+            "add" => self.add(&symbols()?)?,
+            "remove" => self.remove(&symbols()?),
+            _ => return Err(Refusal(reason_payload(UNHANDLED))),
+        }
+        self.edits.send_replace(());
+        Ok(())
+    }
+}
+
+impl Channel for WatchlistChannel {
+    fn handle(&mut self, event: &str, payload: &Payload, context: &mut Context<'_>) -> Flow {
+        match self.edit(event, payload) {
+            Ok(()) => context.reply(Status::Ok, Payload::empty()),
+            Err(Refusal(response)) => context.reply(Status::Error, response),
+        }
+        Flow::Continue
+    }
+}
+
+impl Drop for WatchlistChannel {
+    fn drop(&mut self) {
+        let count = self.list.lock().len();
+        self.of_socket.usage.lock().rows -= count;
+    }
+}
+
+impl From<WatchlistError> for Refusal {
+    fn from(error: WatchlistError) -> Self {
+        telemetry::refused(error.code(), "a request for a watchlist is refused", &error);
+        refuse(error.code(), &error.to_string())
+    }
+}
+
+fn parse<T: DeserializeOwned>(payload: &Payload, example: &str) -> Result<T, WatchlistError> {
+    // The error repeats a value of the wrong type, however long it is.
+    let invalid = |error: String| WatchlistError::Invalid(format!("{error:.200}; expected for example {example}"));
+    serde_json::from_slice(payload.bytes()).map_err(|error| invalid(error.to_string()))
+}

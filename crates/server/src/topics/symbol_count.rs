@@ -1,0 +1,91 @@
+//! The topic `$symbols:count`, which tells a client when to read the list of symbols again.
+//!
+//! Every node knows the names of all symbols of its cluster, so each one counts them for its own readers.
+
+use std::{
+    sync::Arc,
+    time::{Duration, Instant},
+};
+
+use bytes::Bytes;
+use hashbrown::HashSet;
+use serde_json::json;
+use tickwire_market::{Answer, Market};
+use tickwire_pubsub::{Broadcast, Pattern, Payload, PubSub, Topic, unstable::ticks_every};
+use tokio::sync::watch;
+use tokio_util::sync::CancellationToken;
+
+use crate::{
+    access::settings::Precedence,
+    reading::{Family, OpenRequest, Opened, Opening, ReadError, Subject},
+    runtime::lifecycle::Lifecycle,
+};
+
+const TOPIC: &str = "$symbols:count";
+const EVENT: &str = "count";
+const COUNT_EVERY: Duration = Duration::from_secs(1);
+
+#[derive(Debug)]
+pub(crate) struct SymbolCountFamily {
+    market: Market,
+    pubsub: PubSub,
+    /// Each reader holds a receiver. Without readers, nothing is counted and the value is `None`.
+    count: watch::Sender<Option<usize>>,
+}
+
+impl SymbolCountFamily {
+    pub(crate) fn start(market: &Market, pubsub: &PubSub, Lifecycle { backend, stop, .. }: &Lifecycle) -> Arc<Self> {
+        let family = Arc::new(Self { market: market.clone(), pubsub: pubsub.clone(), count: watch::Sender::new(None) });
+        let running = Arc::clone(&family);
+        let cancel = backend.cancelled().clone();
+        backend.supervise("symbol count", stop, move || Arc::clone(&running).run(cancel.clone()));
+        family
+    }
+
+    async fn run(self: Arc<Self>, cancel: CancellationToken) {
+        let topic = Topic::new(TOPIC).expect("the constant is a valid topic");
+        let mut ticks = ticks_every(COUNT_EVERY);
+        while cancel.run_until_cancelled(ticks.tick()).await.is_some() {
+            let count = if self.count.is_closed() { None } else { self.count_symbols().await };
+            if let Some((before, count)) = self.count.send_replace(count).zip(count)
+                && count != before
+            {
+                let json = Payload::Json(payload(count));
+                let message = Broadcast::lossless(topic.clone(), EVENT.into(), json, Instant::now());
+                self.pubsub.dispatch(&[Arc::new(message)]);
+            }
+        }
+    }
+
+    /// A large market takes milliseconds, for which no socket should wait.
+    async fn count_symbols(&self) -> Option<usize> {
+        let market = self.market.clone();
+        tokio::task::spawn_blocking(move || market.known_symbols().iter().collect::<HashSet<_>>().len()).await.ok()
+    }
+}
+
+impl Family for SymbolCountFamily {
+    fn patterns(&self) -> Vec<(Pattern, Precedence)> {
+        vec![(Pattern::Exact(TOPIC.into()), Precedence::BeforeCatchAll)]
+    }
+
+    fn resolve(&self, _: &str) -> Result<Subject, ReadError> {
+        Ok(Subject::AllSymbols)
+    }
+
+    fn open(&self, _: OpenRequest<'_>) -> Opening {
+        let mut count = self.count.subscribe();
+        Answer::Waiting(Box::pin(async move {
+            let first = count.wait_for(Option::is_some).await.ok().and_then(|count| *count).map(payload);
+            Ok(Opened { first, hold: Some(Box::new(count)), ..Opened::default() })
+        }))
+    }
+
+    fn has_copies_at_sites(&self) -> bool {
+        true
+    }
+}
+
+fn payload(count: usize) -> Bytes {
+    json!({ "count": count }).to_string().into()
+}

@@ -1,0 +1,112 @@
+//! The fields that a watchlist can show, and their values as JSON. Pure.
+
+use std::ops::Range;
+
+/// The members of an update, in the order in which the market writes them.
+pub(super) const QUOTE_FIELDS: &[&str] =
+    &["bid", "ask", "bid_size", "ask_size", "last", "last_size", "last_ts", "ts", "crossed", "source", "epoch", "seq"];
+pub(super) const DAY_FIELDS: &[&str] = &[
+    "date",
+    "open",
+    "high",
+    "low",
+    "close",
+    "volume",
+    "previous_close",
+    "change",
+    "change_percent",
+    "gap",
+    "market_open",
+];
+const CELLS_MAX: usize = QUOTE_FIELDS.len();
+
+/// A column, with its index in the list of names.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Field {
+    Quote(usize),
+    Day(usize),
+    Status,
+}
+
+impl Field {
+    pub(super) fn all() -> impl Iterator<Item = Self> {
+        (0..QUOTE_FIELDS.len()).map(Self::Quote).chain((0..DAY_FIELDS.len()).map(Self::Day)).chain([Self::Status])
+    }
+
+    pub(super) fn name(self) -> &'static str {
+        match self {
+            Self::Quote(index) => QUOTE_FIELDS[index],
+            Self::Day(index) => DAY_FIELDS[index],
+            Self::Status => "status",
+        }
+    }
+}
+
+/// The value of one field.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Cell<'a> {
+    Null,
+    /// A string with its quotation marks, or a boolean.
+    Json(&'a [u8]),
+    Status(&'a str),
+    Number(i64),
+}
+
+/// A quote or a trading day, divided into its fields once for all lists. Prices stay the text that the owner has written.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) struct Cells {
+    json: Box<[u8]>,
+    places: [Place; CELLS_MAX],
+}
+
+#[derive(Debug, PartialEq, Eq, Default)]
+enum Place {
+    #[default]
+    Absent,
+    Json(Range<u32>),
+    Number(i64),
+}
+
+impl Cells {
+    /// Finds the named members of an object that a node has written. It has no blanks, escapes, fractions or nested values, so this takes a
+    /// fraction of the time of a JSON parser.
+    pub(super) fn of(json: &[u8], names: &[&str]) -> Self {
+        let mut places: [Place; CELLS_MAX] = Default::default();
+        let mut end = 0;
+        while let Some((name, value)) = member_after(json, end) {
+            end = value.end;
+            if let Some(index) = names.iter().position(|known| known.as_bytes() == name) {
+                places[index] = place_of(json, value).unwrap_or_default();
+            }
+        }
+        Self { json: json.into(), places }
+    }
+
+    #[inline]
+    pub(super) fn get(&self, index: usize) -> Cell<'_> {
+        match &self.places[index] {
+            Place::Absent => Cell::Null,
+            Place::Json(text) => Cell::Json(&self.json[text.start as usize..text.end as usize]),
+            Place::Number(number) => Cell::Number(*number),
+        }
+    }
+}
+
+/// The name and the value of the member after the `{` or `,` at this position.
+fn member_after(json: &[u8], position: usize) -> Option<(&[u8], Range<usize>)> {
+    let closing_quote = |from: usize| Some(from + json.get(from..)?.iter().position(|byte| *byte == b'"')?);
+    let name = position + 2..closing_quote(position + 2)?;
+    let start = name.end + 2;
+    let end = match json.get(start)? {
+        b'"' => closing_quote(start + 1)? + 1,
+        _ => start + json[start..].iter().position(|byte| matches!(byte, b',' | b'}'))?,
+    };
+    Some((&json[name], start..end))
+}
+
+fn place_of(json: &[u8], value: Range<usize>) -> Option<Place> {
+    Some(match json[value.start] {
+        b'"' | b't' | b'f' => Place::Json(value.start.try_into().ok()?..value.end.try_into().ok()?),
+        _ => Place::Number(std::str::from_utf8(&json[value]).ok()?.parse().ok()?),
+    })
+}

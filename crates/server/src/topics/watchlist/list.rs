@@ -1,0 +1,301 @@
+//! The table of one client: which rows it may see, what it has been sent, and when the next event is due.
+
+use std::{
+    collections::VecDeque,
+    pin::Pin,
+    sync::Arc,
+    task::{Context, Poll, Waker},
+    time::Duration,
+};
+
+use bytes::Bytes;
+use hashbrown::{HashMap, HashSet};
+use slab::Slab;
+use tickwire_market::{Symbol, TICKER_PREFIX};
+use tickwire_pubsub::unstable::{Cadence, TickTime};
+use tokio::time::{Instant, Sleep};
+
+use super::{
+    Options, Watch, WatchlistError, Watchlists,
+    options::{NAME_BYTES_MAX, ROWS_MAX},
+    row::RowsEvent,
+    symbol::{Inbox, Values},
+};
+use crate::{
+    access::{permissions::Actor, settings::ActiveSettings},
+    auth::Principal,
+    reading::{ReadError, Updates},
+    runtime::telemetry,
+};
+
+/// However long the interval is, a new status waits only this long.
+const STATUS_DELAY_MAX: Duration = Duration::from_secs(1);
+/// Further rows follow at once in another event. This is enough for a new bid, ask and time in every row.
+const EVENT_BYTES_MAX: usize = 256 << 10;
+/// After checking the permissions of so many rows, a list lets other tasks run.
+const CHECKS_MAX: usize = 500;
+
+#[derive(Debug)]
+pub(crate) struct Watchlist {
+    all: Arc<Watchlists>,
+    options: Options,
+    /// The client and the settings with which the rows are checked.
+    client: Arc<Principal>,
+    settings: Arc<ActiveSettings>,
+    rows: Slab<Row>,
+    numbers: HashMap<Arc<str>, usize>,
+    /// The number of rows that the client has not got yet.
+    unsent: usize,
+    inbox: Arc<Inbox>,
+    /// Rows that the client still shows.
+    removed: Vec<usize>,
+    /// A row is in at most one of these two queues. The first waits for a tick, and the second only for the client.
+    changed: Vec<usize>,
+    ready: VecDeque<usize>,
+    cadence: Cadence,
+    /// The earliest time for the next changes.
+    due: TickTime,
+    /// `None` while the list is idle.
+    tick: Option<TickTime>,
+    timer: Option<Pin<Box<Sleep>>>,
+}
+
+#[derive(Debug)]
+struct Row {
+    name: Arc<str>,
+    /// The symbol, or the code of its refusal.
+    source: Result<Watch, &'static str>,
+    is_checked: bool,
+    is_queued: bool,
+    sent: Option<Values>,
+}
+
+impl Watchlist {
+    pub(crate) fn new(all: &Arc<Watchlists>, options: Options, client: Arc<Principal>) -> Self {
+        Self {
+            all: Arc::clone(all),
+            client,
+            settings: all.settings.load(),
+            rows: Slab::new(),
+            numbers: HashMap::new(),
+            unsent: 0,
+            inbox: Arc::default(),
+            removed: Vec::new(),
+            changed: Vec::new(),
+            ready: VecDeque::new(),
+            cadence: Cadence::new(options.interval, all.next_list_number()),
+            due: TickTime::default(),
+            tick: None,
+            timer: None,
+            options,
+        }
+    }
+
+    pub(crate) fn len(&self) -> usize {
+        self.rows.len()
+    }
+
+    /// Adds the symbols that the list lacks, if `admit` accepts their number. Poll the list afterwards.
+    pub(crate) fn add<'a>(
+        &mut self,
+        names: impl Iterator<Item = &'a str>,
+        admit: impl FnOnce(usize) -> Result<(), WatchlistError>,
+    ) -> Result<(), WatchlistError> {
+        let mut seen = HashSet::new();
+        let new = names.filter(|name| !self.numbers.contains_key(*name) && seen.insert(*name));
+        let new: Vec<_> = new.take(ROWS_MAX + 1).collect();
+        if self.len() + new.len() > ROWS_MAX {
+            return Err(WatchlistError::ListFull);
+        }
+        if let Some(long) = new.iter().find(|name| name.len() > NAME_BYTES_MAX) {
+            let limit = Symbol::MAX_BYTES;
+            return Err(WatchlistError::Invalid(format!("symbols: {long:.40}… is far longer than {limit} bytes")));
+        }
+        admit(new.len())?;
+        self.unsent += new.len();
+        for name in new.into_iter().map(Arc::from) {
+            let row = Row { name: Arc::clone(&name), source: Err(""), is_checked: false, is_queued: true, sent: None };
+            let number = self.rows.insert(row);
+            self.numbers.insert(name, number);
+            self.ready.push_back(number);
+        }
+        Ok(())
+    }
+
+    /// Returns how many of these symbols the list has had. Poll the list afterwards.
+    pub(crate) fn remove<'a>(&mut self, names: impl Iterator<Item = &'a str>) -> usize {
+        let before = self.len();
+        for number in names.filter_map(|name| self.numbers.remove(name)) {
+            match self.rows.remove(number).sent {
+                Some(_) => self.removed.push(number),
+                None => self.unsent -= 1,
+            }
+        }
+        if self.len() < before {
+            self.changed.retain(|number| self.rows.contains(*number));
+            self.ready.retain(|number| self.rows.contains(*number));
+        }
+        before - self.len()
+    }
+
+    /// Whether rows only wait for the client.
+    pub(crate) fn has_ready_rows(&self) -> bool {
+        !self.ready.is_empty()
+    }
+
+    /// Sends all changes without waiting for a tick. Poll the list afterwards.
+    pub(crate) fn catch_up(&mut self) {
+        self.take_inbox(Waker::noop());
+        self.ready.extend(self.changed.drain(..));
+    }
+
+    /// The payload of the next event `rows`. Poll only when the client can take it, because it has the values of this moment.
+    pub(crate) fn poll_event(&mut self, client: &Arc<Principal>, context: &mut Context<'_>) -> Poll<Bytes> {
+        self.follow_rights(client);
+        loop {
+            let now = Instant::now();
+            self.take_inbox(context.waker());
+            // The changes of one tick leave before those of the next. New rows hold nothing up.
+            if self.ready.front().is_none_or(|number| self.rows[*number].sent.is_none()) {
+                self.run_tick(now);
+            }
+            if let Some(event) = self.write_ready(now) {
+                return Poll::Ready(event);
+            }
+            if !self.ready.is_empty() {
+                context.waker().wake_by_ref();
+                return Poll::Pending;
+            }
+            // The list may have become idle, and then needs its waker in the inbox.
+            self.take_inbox(context.waker());
+            let has_work = match self.tick {
+                Some(tick) => self.poll_timer(tick, context).is_ready(),
+                None => !self.changed.is_empty(),
+            };
+            if !has_work && self.ready.is_empty() {
+                return Poll::Pending;
+            }
+        }
+    }
+
+    /// After a new token or a reload, checks each row again before it sends anything more.
+    fn follow_rights(&mut self, client: &Arc<Principal>) {
+        let settings = self.all.settings.load();
+        if Arc::ptr_eq(client, &self.client) && Arc::ptr_eq(&settings, &self.settings) {
+            return;
+        }
+        self.client = Arc::clone(client);
+        self.settings = settings;
+        self.ready.extend(self.changed.drain(..));
+        for (number, row) in &mut self.rows {
+            row.is_checked = false;
+            if !std::mem::replace(&mut row.is_queued, true) {
+                self.ready.push_back(number);
+            }
+        }
+    }
+
+    fn take_inbox(&mut self, waker: &Waker) {
+        let waker = (self.tick.is_none() || self.unsent > 0).then_some(waker);
+        self.inbox.take(waker, |number| {
+            let Some(row) = self.rows.get_mut(number).filter(|row| !row.is_queued) else { return };
+            row.is_queued = true;
+            match row.sent {
+                Some(_) => self.changed.push(number),
+                None => self.ready.push_back(number),
+            }
+        });
+    }
+
+    /// Makes the changed rows ready if their time has come, and plans the next tick.
+    fn run_tick(&mut self, now: Instant) {
+        let elapsed = now - self.all.origin;
+        let time = TickTime::after(elapsed);
+        match self.tick {
+            Some(tick) if time < tick => return,
+            _ if self.changed.is_empty() => return self.tick = None,
+            None => self.due = self.due.max(self.cadence.tick_from(time)),
+            Some(_) if self.due <= time => {
+                self.ready.extend(self.changed.drain(..));
+                self.due = self.cadence.next_due(self.due..time);
+            }
+            Some(_) => self.ready.extend(self.changed.extract_if(.., |number| self.rows[*number].has_new_status(now))),
+        }
+        self.tick = Some(self.due.min(TickTime::after(elapsed + STATUS_DELAY_MAX)));
+    }
+
+    fn poll_timer(&mut self, tick: TickTime, context: &mut Context<'_>) -> Poll<()> {
+        let deadline = tick.instant(self.all.origin.into_std()).into();
+        let timer = self.timer.get_or_insert_with(|| Box::pin(tokio::time::sleep_until(deadline)));
+        if timer.deadline() != deadline {
+            timer.as_mut().reset(deadline);
+        }
+        timer.as_mut().poll(context)
+    }
+
+    fn write_ready(&mut self, now: Instant) -> Option<Bytes> {
+        if self.ready.is_empty() && self.removed.is_empty() {
+            return None;
+        }
+        let bytes_max = EVENT_BYTES_MAX.min(self.settings.config.limits.outbox_bytes / 4);
+        let mut event = RowsEvent::for_rows(self.ready.len());
+        self.removed.drain(..).for_each(|number| event.remove(number));
+        let mut checks = 0;
+        while event.len() <= bytes_max
+            && checks < CHECKS_MAX
+            && let Some(number) = self.ready.pop_front()
+        {
+            if !self.rows[number].is_checked {
+                self.check(number);
+                checks += 1;
+            }
+            let row = &mut self.rows[number];
+            row.is_queued = false;
+            let Some(newest) = row.read(now) else { continue };
+            event.update(number, &row.name, &self.options.fields, row.sent.as_ref(), &newest);
+            self.unsent -= usize::from(row.sent.replace(newest).is_none());
+        }
+        self.all.rows_sent.increment(event.rows);
+        event.finish()
+    }
+
+    /// Follows the symbol of a row if the client may join its ticker.
+    fn check(&mut self, number: usize) {
+        let permitted = self.permit(&self.rows[number].name);
+        let row = &mut self.rows[number];
+        row.is_checked = true;
+        let (code, cause) = match permitted {
+            Ok(_) if row.source.is_ok() => return,
+            Ok(symbol) => match self.all.watch(&symbol, &self.inbox, number, self.options.has_day()) {
+                Some(watch) => return row.source = Ok(watch),
+                None => ("too_many_symbols", "the watchlists of this node have too many different symbols".to_owned()),
+            },
+            Err(error @ ReadError::Denied { .. }) => ("unauthorized", error.to_string()),
+            Err(error) => (error.code(), error.to_string()),
+        };
+        if std::mem::replace(&mut row.source, Err(code)).err() != Some(code) {
+            telemetry::refused(code, "a symbol of a watchlist is refused", &cause);
+        }
+    }
+
+    fn permit(&self, name: &str) -> Result<Symbol, ReadError> {
+        let topic = [TICKER_PREFIX, name].concat();
+        let permit = self.all.catalog.permit(&self.settings, Actor::Client(&self.client), &topic)?;
+        // A channel rule can give the name of a ticker to a room.
+        let symbol = permit.symbol().filter(|_| permit.family().updates() == Updates::Quotes);
+        symbol.cloned().ok_or_else(|| ReadError::unmatched(&topic))
+    }
+}
+
+impl Row {
+    fn read(&self, now: Instant) -> Option<Values> {
+        match &self.source {
+            Ok(watch) => watch.read(now),
+            Err(code) => Some(Values { quote: None, day: None, status: code }),
+        }
+    }
+
+    fn has_new_status(&self, now: Instant) -> bool {
+        self.read(now).zip(self.sent.as_ref()).is_some_and(|(newest, sent)| newest.status != sent.status)
+    }
+}

@@ -1,0 +1,140 @@
+//! Watchlists: tables of symbols, of which a client gets only the fields that have changed.
+//!
+//! A node reads each symbol once, as a [`WatchedSymbol`], however many lists show it. A change only marks the symbol's rows. At its next tick, each
+//! [`Watchlist`] compares the newest values with those that it has sent. So a slow client has no queue. Protocols poll a list when they can send.
+
+mod days;
+mod fields;
+mod list;
+mod options;
+mod row;
+mod symbol;
+
+use std::sync::{
+    Arc,
+    atomic::{AtomicU64, Ordering},
+};
+
+use ::metrics::{Counter, Gauge, counter, gauge};
+use hashbrown::HashMap;
+use parking_lot::Mutex;
+use tickwire_market::Symbol;
+use tickwire_pubsub::{PubSub, ReaderHub};
+use tokio::{runtime::Handle, sync::Notify, time::Instant};
+
+use self::symbol::{Inbox, Values, WatchedSymbol, Watcher};
+pub(crate) use self::{
+    list::Watchlist,
+    options::{Options, WatchlistError},
+};
+use crate::{
+    access::settings::SettingsHandle,
+    reading::Catalog,
+    runtime::{lifecycle::Tasks, metrics},
+};
+
+/// Clients can watch symbols that do not exist yet. A node follows this many symbols more than the market can have.
+const UNQUOTED_MAX: usize = 100_000;
+
+/// What all watchlists of a node share.
+#[derive(Debug)]
+pub(crate) struct Watchlists {
+    pub(crate) settings: SettingsHandle,
+    tasks: Tasks,
+    runtime: Handle,
+    catalog: Arc<Catalog>,
+    readers: ReaderHub,
+    symbols: Mutex<HashMap<Symbol, Arc<WatchedSymbol>>>,
+    /// A symbol needs its trading day for the first time.
+    day_wanted: Notify,
+    /// The ticks of all lists count from here, so that groups of them wake up together.
+    origin: Instant,
+    lists_opened: AtomicU64,
+    rows: Gauge,
+    rows_sent: Counter,
+}
+
+/// The interest of one row in a symbol. The node follows the symbol until the last one is dropped.
+#[derive(Debug)]
+struct Watch {
+    all: Arc<Watchlists>,
+    symbol: Arc<WatchedSymbol>,
+    key: usize,
+    has_day: bool,
+}
+
+impl Watchlists {
+    /// [`read_days`](Self::read_days) must run.
+    pub(crate) fn new(
+        pubsub: &PubSub,
+        threads: usize,
+        catalog: Arc<Catalog>,
+        settings: SettingsHandle,
+        tasks: Tasks,
+    ) -> Arc<Self> {
+        Arc::new(Self {
+            settings,
+            tasks,
+            runtime: Handle::current(),
+            catalog,
+            readers: ReaderHub::new(pubsub, threads),
+            symbols: Mutex::default(),
+            day_wanted: Notify::new(),
+            origin: Instant::now(),
+            lists_opened: AtomicU64::new(0),
+            rows: gauge!(metrics::WATCHLIST_ROWS),
+            rows_sent: counter!(metrics::WATCHLIST_ROWS_SENT),
+        })
+    }
+
+    /// Starts the task of a list from any thread.
+    pub(crate) fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
+        let _runtime = self.runtime.enter();
+        self.tasks.spawn("watchlist", task);
+    }
+
+    fn next_list_number(&self) -> u64 {
+        self.lists_opened.fetch_add(1, Ordering::Relaxed)
+    }
+
+    /// Reports the changes of a symbol to the inbox of a row. `None` if the node follows too many symbols.
+    fn watch(self: &Arc<Self>, name: &Symbol, inbox: &Arc<Inbox>, row: usize, has_day: bool) -> Option<Watch> {
+        let market = &self.catalog.market;
+        let mut symbols = self.symbols.lock();
+        let is_new = !symbols.contains_key(name);
+        if is_new && symbols.len() >= market.config().symbols_max.saturating_add(UNQUOTED_MAX) {
+            return None;
+        }
+        let symbol = Arc::clone(symbols.entry(name.clone()).or_insert_with(|| WatchedSymbol::new(name.clone())));
+        let key = symbol.add(Watcher::new(inbox, row));
+        drop(symbols);
+        if is_new {
+            self.tasks.spawn("watched symbol", Arc::clone(&symbol).open(market.clone(), self.readers.clone()));
+        }
+        if has_day && symbol.with_day(days::Day::add_reader) {
+            self.day_wanted.notify_one();
+        }
+        self.rows.increment(1);
+        Some(Watch { all: Arc::clone(self), symbol, key, has_day })
+    }
+}
+
+impl Watch {
+    /// The newest values, or `None` until they are known. The inbox learns of the next change.
+    fn read(&self, now: Instant) -> Option<Values> {
+        self.symbol.read(self.key, self.has_day, now)
+    }
+}
+
+impl Drop for Watch {
+    fn drop(&mut self) {
+        self.all.rows.decrement(1);
+        if self.has_day {
+            self.symbol.with_day(days::Day::remove_reader);
+        }
+        let mut symbols = self.all.symbols.lock();
+        if self.symbol.remove(self.key) == 0 {
+            symbols.remove(&self.symbol.name);
+        }
+    }
+}

@@ -1,0 +1,84 @@
+//! What a client asks of a watchlist, and why it can be refused.
+
+use std::time::Duration;
+
+use super::fields::Field;
+use crate::reading::params::read_max_rate;
+
+/// The most symbols of one list.
+pub(super) const ROWS_MAX: usize = 5_000;
+/// A list keeps the names of invalid symbols too, up to this length.
+pub(super) const NAME_BYTES_MAX: usize = 256;
+const INTERVAL: Duration = Duration::from_millis(250);
+/// About one frame of a screen.
+const INTERVAL_MIN: Duration = Duration::from_millis(20);
+
+/// The fields and the rate of a list.
+#[derive(Debug)]
+pub(crate) struct Options {
+    pub(super) fields: Vec<Field>,
+    pub(super) interval: Duration,
+}
+
+/// A request is refused as a whole, and the list stays as it was.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+pub(crate) enum WatchlistError {
+    #[error("{0}")]
+    Invalid(String),
+    #[error("a watchlist can have at most {ROWS_MAX} symbols")]
+    ListFull,
+    #[error("the watchlists of one socket can have at most {0} symbols together")]
+    SocketFull(usize),
+    #[error("this socket adds symbols too quickly; try again in a second")]
+    Busy,
+}
+
+impl WatchlistError {
+    /// The stable code of `docs/codes.md`.
+    pub(crate) fn code(&self) -> &'static str {
+        match self {
+            Self::Invalid(_) => "invalid_params",
+            Self::ListFull | Self::SocketFull(_) => "watchlist_full",
+            Self::Busy => "busy",
+        }
+    }
+}
+
+impl Options {
+    /// Every list gets the status, so that no client can mistake an old price for a live one.
+    pub(crate) fn read<'a>(
+        names: impl Iterator<Item = &'a str>,
+        max_rate: Option<&str>,
+    ) -> Result<Self, WatchlistError> {
+        let invalid = |problem: &str| {
+            let known: Vec<_> = Field::all().map(Field::name).collect();
+            WatchlistError::Invalid(format!("fields: {problem}; choose from {}", known.join(", ")))
+        };
+        let mut fields = Vec::new();
+        for name in names {
+            let field = Field::all().find(|field| field.name() == name);
+            let field = field.ok_or_else(|| invalid(&format!("{:?} is unknown", format!("{name:.40}"))))?;
+            if !fields.contains(&field) {
+                fields.push(field);
+            }
+        }
+        if fields.is_empty() {
+            return Err(invalid("at least one is required"));
+        }
+        if !fields.contains(&Field::Status) {
+            fields.push(Field::Status);
+        }
+        let interval = max_rate.map_or(Ok(Some(INTERVAL)), read_max_rate).map_err(WatchlistError::Invalid)?;
+        Ok(Self { fields, interval: interval.unwrap_or_default().max(INTERVAL_MIN) })
+    }
+
+    /// The join reply, which names the columns of all rows.
+    pub(crate) fn reply(&self) -> String {
+        let names: Vec<_> = self.fields.iter().map(|field| field.name()).collect();
+        serde_json::json!({ "fields": names }).to_string()
+    }
+
+    pub(super) fn has_day(&self) -> bool {
+        self.fields.iter().any(|field| matches!(field, Field::Day(_)))
+    }
+}

@@ -1,0 +1,235 @@
+//! One symbol that watchlists show: its newest values, and the rows that wait for a change.
+//!
+//! Publishers only wake these rows. The first list that reads takes the newest messages from the queue, so skipped updates are never parsed.
+
+use std::{
+    sync::Arc,
+    task::{Wake, Waker},
+};
+
+use parking_lot::Mutex;
+use serde::Deserialize;
+use serde_json::value::RawValue;
+use slab::Slab;
+use tickwire_market::{JoinRequest, Market, State, Symbol};
+use tickwire_pubsub::{
+    Broadcast, Class, ReaderEnd, ReaderHub, ReaderQueue, Role,
+    unstable::{is_stale_status, resume_reader},
+};
+use tokio::time::Instant;
+
+use super::{
+    days::Day,
+    fields::{Cell, Cells, Field, QUOTE_FIELDS},
+};
+
+/// The most custom events that wait on the topic of a ticker. Lists ignore them.
+const EVENTS_MAX: usize = 16;
+
+/// All that a row shows at one time.
+#[derive(Debug, Clone)]
+pub(super) struct Values {
+    pub(super) quote: Option<Arc<Cells>>,
+    pub(super) day: Option<Arc<Cells>>,
+    /// `ok`, `stale` or the code of a refusal.
+    pub(super) status: &'static str,
+}
+
+impl Values {
+    #[inline]
+    pub(super) fn get(&self, field: Field) -> Cell<'_> {
+        match field {
+            Field::Quote(index) => self.quote.as_ref().map_or(Cell::Null, |cells| cells.get(index)),
+            Field::Day(index) => self.day.as_ref().map_or(Cell::Null, |cells| cells.get(index)),
+            Field::Status => Cell::Status(self.status),
+        }
+    }
+}
+
+/// Lock order: `newest`, `watchers`, and then the [`Inbox`] of a list. Publishers take only the last two.
+#[derive(Debug)]
+pub(super) struct WatchedSymbol {
+    pub(super) name: Symbol,
+    newest: Mutex<Newest>,
+    watchers: Arc<SharedWatchers>,
+}
+
+#[derive(Debug, Default)]
+struct Newest {
+    /// `None` until the snapshot has arrived.
+    queue: Option<ReaderQueue>,
+    quote: Option<Arc<Cells>>,
+    is_live: bool,
+    day: Day,
+}
+
+#[derive(Debug, Default)]
+struct SharedWatchers(Mutex<Watchers>);
+
+#[derive(Debug, Default)]
+struct Watchers {
+    all: Slab<Watcher>,
+    /// Those that have read the newest values. It can name removed ones.
+    parked: Vec<usize>,
+    /// Whether the queue may have messages.
+    has_news: bool,
+}
+
+#[derive(Debug)]
+pub(super) struct Watcher {
+    inbox: Arc<Inbox>,
+    row: usize,
+    is_parked: bool,
+}
+
+/// The rows of a list whose symbols have changed since it has read them, and its waker unless it will look anyway.
+#[derive(Debug, Default)]
+pub(super) struct Inbox(Mutex<(Vec<usize>, Option<Waker>)>);
+
+impl WatchedSymbol {
+    pub(super) fn new(name: Symbol) -> Arc<Self> {
+        Arc::new(Self { name, newest: Mutex::default(), watchers: Arc::default() })
+    }
+
+    /// Joins the ticker as a client does, so the same rules keep it right through handovers and failures.
+    pub(super) async fn open(self: Arc<Self>, market: Market, readers: ReaderHub) {
+        let mut queue = readers.queue(EVENTS_MAX, None);
+        let subscription = queue.subscribe(&self.name.ticker_topic()).expect("a new queue has no topic");
+        let request = JoinRequest { symbol: self.name.clone(), since: None, merge_missed: true };
+        // An edge node refuses a symbol that its core has not sent yet, but may send later.
+        let snapshot = market.join(request).wait().await.ok();
+        subscription.start(snapshot.as_ref().and_then(|snapshot| snapshot.floor));
+        let mut newest = self.newest.lock();
+        newest.is_live = snapshot.as_ref().is_some_and(|snapshot| snapshot.status.state == State::Ok);
+        newest.set_quote(snapshot.and_then(|snapshot| snapshot.quote).as_deref());
+        newest.queue = Some(queue);
+        self.wake_rows();
+    }
+
+    /// Returns the key of the watcher.
+    pub(super) fn add(&self, watcher: Watcher) -> usize {
+        self.watchers.0.lock().all.insert(watcher)
+    }
+
+    /// Returns the number of remaining watchers.
+    pub(super) fn remove(&self, key: usize) -> usize {
+        let Watchers { all, parked, .. } = &mut *self.watchers.0.lock();
+        all.remove(key);
+        if parked.len() > 2 * all.len() {
+            *parked = all.iter().filter(|(_, watcher)| watcher.is_parked).map(|(key, _)| key).collect();
+        }
+        all.len()
+    }
+
+    pub(super) fn read(&self, key: usize, has_day: bool, now: Instant) -> Option<Values> {
+        let mut newest = self.newest.lock();
+        let has_news = self.watchers.0.lock().park(key);
+        if has_news {
+            newest.take_messages(&Arc::clone(&self.watchers).into(), now);
+        }
+        newest.queue.as_ref()?;
+        let day = if has_day { Some(newest.day.cells()?) } else { None };
+        let is_live = newest.is_live && (!has_day || newest.day.is_current());
+        let state = if is_live { State::Ok } else { State::Stale };
+        Some(Values { quote: newest.quote.clone(), day, status: state.as_str() })
+    }
+
+    pub(super) fn with_day<T>(&self, change: impl FnOnce(&mut Day) -> T) -> T {
+        change(&mut self.newest.lock().day)
+    }
+
+    pub(super) fn wake_rows(&self) {
+        self.watchers.wake_by_ref();
+    }
+}
+
+impl Newest {
+    /// Empties the queue, because only then does it keep the waker.
+    fn take_messages(&mut self, waker: &Waker, now: Instant) {
+        let mut deliveries = Vec::new();
+        while let Some(queue) = &mut self.queue {
+            if queue.take(waker, now, &mut deliveries) == Err(ReaderEnd::SlowReader) {
+                resume_reader(queue, &mut deliveries);
+            }
+            if deliveries.is_empty() {
+                return;
+            }
+            deliveries.drain(..).for_each(|delivery| self.apply(&delivery.message, now));
+        }
+    }
+
+    fn apply(&mut self, message: &Broadcast, now: Instant) {
+        #[derive(Default, Deserialize)]
+        struct Snapshot<'a> {
+            #[serde(borrow)]
+            quote: Option<&'a RawValue>,
+            status: &'a str,
+        }
+        let was_live = self.is_live;
+        match message.class {
+            Class::Latest(Role::Update) => self.set_quote(Some(message.payload.bytes())),
+            Class::Latest(Role::Status) => self.is_live = !is_stale_status(message),
+            Class::Latest(Role::Snapshot) => {
+                let Snapshot { quote, status } = serde_json::from_slice(message.payload.bytes()).unwrap_or_default();
+                self.set_quote(quote.map(|quote| quote.get().as_bytes()));
+                self.is_live = status == State::Ok.as_str();
+            }
+            Class::Lossless => {}
+        }
+        if self.is_live && !was_live {
+            self.day.outdate(now);
+        }
+    }
+
+    fn set_quote(&mut self, json: Option<&[u8]>) {
+        self.quote = json.map(|json| Arc::new(Cells::of(json, QUOTE_FIELDS)));
+    }
+}
+
+impl Watchers {
+    /// Lets a watcher wait for the next change. Returns whether the caller must empty the queue.
+    fn park(&mut self, key: usize) -> bool {
+        if !std::mem::replace(&mut self.all[key].is_parked, true) {
+            self.parked.push(key);
+        }
+        std::mem::take(&mut self.has_news)
+    }
+}
+
+impl Wake for SharedWatchers {
+    fn wake(self: Arc<Self>) {
+        self.wake_by_ref();
+    }
+
+    fn wake_by_ref(self: &Arc<Self>) {
+        let Watchers { all, parked, has_news } = &mut *self.0.lock();
+        *has_news = true;
+        for key in parked.drain(..) {
+            if let Some(watcher) = all.get_mut(key).filter(|watcher| watcher.is_parked) {
+                watcher.is_parked = false;
+                watcher.inbox.push(watcher.row);
+            }
+        }
+    }
+}
+
+impl Watcher {
+    pub(super) fn new(inbox: &Arc<Inbox>, row: usize) -> Self {
+        Self { inbox: Arc::clone(inbox), row, is_parked: false }
+    }
+}
+
+impl Inbox {
+    fn push(&self, row: usize) {
+        let (rows, waker) = &mut *self.0.lock();
+        rows.push(row);
+        waker.take().into_iter().for_each(Waker::wake);
+    }
+
+    /// Takes the rows. The waker is woken when the next one arrives.
+    pub(super) fn take(&self, next_waker: Option<&Waker>, take: impl FnMut(usize)) {
+        let (rows, waker) = &mut *self.0.lock();
+        rows.drain(..).for_each(take);
+        *waker = next_waker.cloned();
+    }
+}
