@@ -17,7 +17,7 @@ const UNUSED = new RegExp(`\\b(${[
 ].join("|")})\\b`);
 
 /** The types lack these members, but `Presence`, the client or applications use them. */
-const IN_USE = ["joinRef", "pageHidden", "canPush", "isClosed", "isErrored", "isJoined", "isJoining", "isLeaving"];
+const IN_USE = ["joinPush", "joinRef", "rejoinTimer", "reconnectTimer", "pageHidden", "canPush", "isClosed", "isErrored", "isJoined", "isJoining", "isLeaving"];
 
 const source = readFileSync(PHOENIX, "utf8");
 const visit = (handlers) => new Visitor(handlers).visit(parseSync(PHOENIX, source).program);

@@ -3,9 +3,9 @@
 import { backoffMs } from "./backoff.js";
 import { soon } from "./clock.js";
 import type { Connection } from "./connection.js";
-import { noQuote, refusal } from "./error.js";
-import { CONNECTING, LIVE, type Live, type LiveState } from "./live.js";
-import { Topic, type Refusal } from "./topic.js";
+import { noQuote, refusal, type TickwireError } from "./error.js";
+import { CONNECTING, LIVE, type Live, type LiveState, type Status } from "./live.js";
+import { LATE, Topic, type Refusal } from "./topic.js";
 
 export type Cells = Record<string, unknown>;
 
@@ -17,6 +17,7 @@ export type RowFormat<R> = readonly [
 
 interface Message {
   readonly fields: readonly string[];
+  readonly state?: string;
   readonly removed?: readonly number[];
   readonly whole?: readonly [number: number, symbol: string, ...values: unknown[]][];
   readonly changed?: readonly [number: number, ...values: unknown[]][];
@@ -32,7 +33,7 @@ let listCount = 0;
 
 export class ListTopic<R> extends Topic<never> {
   protected override readonly replyField = "fields";
-  protected readonly events = ["rows"];
+  protected readonly events = ["rows", "status"];
   /** Each subscriber's function that returns its symbols. */
   readonly demands = new Set<() => readonly string[]>();
   /** Counts the changes of the user, after which tables forget their values. */
@@ -46,6 +47,8 @@ export class ListTopic<R> extends Topic<never> {
   readonly #sent = new Map<string, readonly string[]>();
   #cells: Cells[] = [];
   #fields: readonly string[] = [];
+  /** The server has paused the list, or is catching up. */
+  #isStale = false;
   #isDue = false;
   #failures = 0;
   #retryTimer: ReturnType<typeof setTimeout> | undefined;
@@ -84,13 +87,18 @@ export class ListTopic<R> extends Topic<never> {
     this.#clear();
   }
 
+  protected override freshness(): [Status, TickwireError?] {
+    return this.#isStale ? ["stale", LATE] : ["live"];
+  }
+
   /** An older server refuses the topic, or treats it by a rule for all topics. Each new socket tries the watchlist again. */
   protected override onRefusal(code: string): void {
     if (code !== "invalid_params") this.fallbacks ??= new Map();
     this.scheduleUpdate();
   }
 
-  protected receive(event: string, { fields, removed = [], whole = [], changed = [] }: Message): void {
+  protected receive(event: string, { fields, state, removed = [], whole = [], changed = [] }: Message): void {
+    if (event !== "rows") this.#isStale = state === "stale";
     if (event === "reply") {
       this.#clear();
       this.#fields = fields;

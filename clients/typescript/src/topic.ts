@@ -21,7 +21,7 @@ const JOIN_TIMEOUT_MS = 120_000;
 /** The server sends bars and statistics at intervals, so they can still be old for this long after their ticker has recovered. */
 const RECOVERY_MS = 2000;
 
-const LATE = new TickwireError("connection_late", "The connection is more than 3 s behind the server.");
+export const LATE = new TickwireError("connection_late", "The connection is more than 3 s behind the server.");
 
 export interface Refusal {
   readonly reason?: string;

@@ -49,7 +49,7 @@ now = _Clock().now
 
 class Heartbeat:
     def __init__(self, send: Callable[[], str], changed: Callable[[], None]) -> None:
-        """`send` sends a heartbeat and returns its reference. `changed` is called when `is_late` changes, and after the event loop was blocked."""
+        """`send` sends a heartbeat and returns its reference. `changed` is called when `is_late` changes."""
         self._send = send
         self._changed = changed
         # When the newest answered heartbeat was sent.
@@ -65,7 +65,7 @@ class Heartbeat:
         # When the event loop last resumed after being blocked, and whether a heartbeat has made its round trip since.
         self._resumed_at = -math.inf
         self._caught_up = asyncio.Event()
-        self._holds: set[asyncio.Task[None]] = set()
+        self._holds: set[asyncio.Future[None]] = set()
 
     def is_late(self) -> bool:
         """It reads the clock, because timers do not run while the event loop is blocked."""
@@ -104,10 +104,10 @@ class Heartbeat:
             self._is_running = False
             self._caught_up.set()
 
-    def hold_readers(self, task: asyncio.Task[None]) -> None:
-        """After a long block, `catch_up` also waits for this task."""
-        self._holds.add(task)
-        task.add_done_callback(self._holds.discard)
+    def hold_readers(self, until: asyncio.Future[None]) -> None:
+        """After a long block, `catch_up` also waits for this future."""
+        self._holds.add(until)
+        until.add_done_callback(self._holds.discard)
 
     def is_yield_due(self) -> bool:
         return now() - self._yielded_at > YIELD_EVERY
@@ -142,6 +142,5 @@ class Heartbeat:
         if pause > BLOCKED:
             self._resumed_at = self._sent_at
             self._caught_up.clear()
-            self._changed()
         self._silent += 1
         self._unanswered[self._send()] = self._sent_at

@@ -9,7 +9,6 @@ from typing import Protocol
 from ._channel import Channel, Listener
 from ._connection import Connection
 from ._errors import TickwireError
-from ._list_recovery import Recovery
 from ._list_wire import RowDecoder, in_parts, is_sendable
 from ._requests import backoff
 from ._values import Fields, Status
@@ -36,7 +35,8 @@ class Member(Listener, Protocol):
 class ListChannel:
     def __init__(self, connection: Connection, fields: Iterable[str], rate_ms: int) -> None:
         self.members: dict[str, Member] = {}
-        self.recovery = Recovery(connection, self._recheck_members)
+        # Exists while the server has paused the list for a slow client, or is catching up.
+        self._recovery: asyncio.Future[None] | None = None
         # Reports why the whole list is unavailable, or `None` when it works.
         self.on_link: Callable[[Status | None, TickwireError | None], None] = lambda _status, _error: None
         self._connection = connection
@@ -55,6 +55,10 @@ class ListChannel:
     @property
     def is_open(self) -> bool:
         return self._channel is not None
+
+    @property
+    def is_behind(self) -> bool:
+        return self._recovery is not None
 
     def open(self) -> None:
         self._end_bypass()
@@ -84,11 +88,11 @@ class ListChannel:
             self._decoder = RowDecoder(payload["fields"])
             self._editor = self._connection.spawn(self._keep_editing())
             self.on_link(None, None)
-            if self._connection.heartbeat.is_late():
-                self.recovery.start()
+        elif event == "status":
+            self._set_behind(payload["state"] != "ok")
+            self.recheck()
         elif event == "rows":
             for symbol, row in self._decoder.apply(payload):
-                self.recovery.count(symbol)
                 if member := self.members.get(symbol):
                     self._deliver(member, row)
 
@@ -106,17 +110,20 @@ class ListChannel:
         self.on_link(status, error)
 
     def recheck(self) -> None:
-        if self._editor:
-            self.recovery.start()
-        self._recheck_members()
+        for member in self.members.values():
+            member.recheck()
 
     def withhold(self) -> None:
         for member in self.members.values():
             member.withhold()
 
-    def _recheck_members(self) -> None:
-        for member in self.members.values():
-            member.recheck()
+    def _set_behind(self, is_behind: bool) -> None:
+        if self._recovery:
+            self._recovery.set_result(None)
+            self._recovery = None
+        if is_behind:
+            self._recovery = asyncio.get_running_loop().create_future()
+            self._connection.heartbeat.hold_readers(self._recovery)
 
     def _bypass(self) -> None:
         self._is_bypassed = True
@@ -132,7 +139,7 @@ class ListChannel:
                 member.interrupt("connecting", None)
 
     def _end_join(self) -> None:
-        self.recovery.stop()
+        self._set_behind(False)
         if self._editor:
             self._editor.cancel()
             self._editor = None

@@ -59,7 +59,7 @@ class _ListedTicker(TickerSource):
             super().interrupt(status, error)
 
     def _is_late(self) -> bool:
-        return super()._is_late() or self._list.recovery.is_behind
+        return super()._is_late() or self._list.is_behind
 
     def _receive(self, event: str, payload: Fields) -> None:
         if event != "row":

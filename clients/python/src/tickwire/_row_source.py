@@ -121,7 +121,7 @@ class RowSource(Source[Row]):
         """The watchlist logs it once for all rows."""
 
     def _is_late(self) -> bool:
-        return super()._is_late() or self._list.recovery.is_behind
+        return super()._is_late() or self._list.is_behind
 
     def _is_fresh(self) -> bool:
         return self._values.get("status") == "ok"
