@@ -49,6 +49,7 @@ const SUBSCRIPTION = {
   isLive: true,
 };
 const TICKER = { names: symbols("ticker"), allowed: mayFetch, marker: price };
+const ROW = { ...SUBSCRIPTION, names: symbols("ticker"), allowed: ofKind(["ticker"], mayRead), marker: price };
 const LIST = { ...TICKER, isList: true, admitted: ({ config, who }) => mayList(config, who), allowed: (it) => LIST.admitted(it) && mayFetch(it) };
 const PUBLICATION = { allowed: isPublisher, isWrite: true };
 const STATE_CHANGE = { names: topics(/^state:/), allowed: ofKind(["state"], isPublisher), isWrite: true };
@@ -75,6 +76,13 @@ async function readPages(attempt) {
     next = JSON.parse(page.text).next;
   } while (next);
 }
+
+/** A watchlist reports a refusal in the status of its row. `open` gets the symbol and the fields. */
+const watchlist = (open) => async (attempt, { name }) => {
+  await open(attempt, restOf(name), ["bid", "last", "close"]);
+  const [, status] = await attempt.until("a whole row", () => attempt.received.match(/whole.*?"(\w+)\\?"]]/));
+  if (!["ok", "stale"].includes(status)) throw new Refusal(status);
+};
 
 const HTTP = [
   http("GET /v1/quotes", LIST),
@@ -105,6 +113,10 @@ const HTTP = [
     http(`${udf("quotes")}?symbols=NAME`, TICKER),
   ]),
   http("GET /v1/stream?topics=TOPIC", { ...SUBSCRIPTION, isStream: true }),
+  http("GET /v1/watchlist", {
+    ...ROW,
+    run: watchlist((attempt, symbols, fields) => request(attempt, "GET", `/v1/watchlist?${new URLSearchParams({ symbols, fields })}`, { isStream: true })),
+  }),
   http("GET /v1/topics/{TOPIC}", { ...SUBSCRIPTION, marker: firstValue, isLive: false, triesAllNames: true }),
   http("GET /v1/state/{NAME}", { names: topics(/^state:/), allowed: ofKind(["state"], mayRead), marker: firstValue }),
   http("GET /v1/presence/{TOPIC}", {
@@ -215,6 +227,12 @@ async function joinAndRenew(attempt, it) {
 const PHOENIX = [
   ...Object.entries({ "mount ws": overWebSocket, "mount longpoll": overLongPolling }).flatMap(([route, transport]) => [
     { ...SUBSCRIPTION, route, variant: "join", run: (attempt, { name }) => join(attempt, name, transport) },
+    {
+      ...ROW,
+      route,
+      variant: "watchlist",
+      run: watchlist(async (attempt, symbol, fields) => (await openPhoenix(attempt, transport)).push("$watchlist:1", "phx_join", { symbols: [symbol], fields })),
+    },
     { ...PUSH, route, variant: "push", run: async (attempt, it) => push(await join(attempt, it.name, transport), it) },
   ]),
   {

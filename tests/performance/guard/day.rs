@@ -15,10 +15,32 @@ use crate::{
     windows::{Window, cheapest, quotes_of},
 };
 
+const ROWS: usize = 40;
+const CONFLATED: usize = 4;
+
 pub(crate) fn limited_deliveries(binary: &Path) -> Result<Count> {
+    let join = |socket: &mut Socket, symbols: &[&String]| {
+        symbols.iter().try_for_each(|symbol| socket.join_ticker(symbol, &json!({"max_rate": "1s"})).map(drop))
+    };
+    screens(binary, join, |socket| socket.conflated_updates(CONFLATED * ROWS))
+}
+
+pub(crate) fn changed_rows(binary: &Path) -> Result<Count> {
+    let join = |socket: &mut Socket, symbols: &[&String]| {
+        let parameters = json!({"symbols": symbols, "fields": ["seq", "bid", "ask", "ts"], "max_rate": "1s"});
+        socket.ask("$watchlist:1", "phx_join", &parameters.to_string())?;
+        socket.rows(CONFLATED * ROWS)
+    };
+    screens(binary, join, |socket| socket.rows(CONFLATED * ROWS))
+}
+
+/// The cost of one changed row on one screen.
+fn screens(
+    binary: &Path,
+    join: impl Fn(&mut Socket, &[&String]) -> Result<()>,
+    read: impl Fn(&mut Socket) -> Result<()>,
+) -> Result<Count> {
     const SOCKETS: usize = 100;
-    const ROWS: usize = 40;
-    const CONFLATED: usize = 4;
     // With one shard, the worker receives a batch at once, so no timer divides it.
     let mut server = Server::start_uncounted(binary, &["market.shards=1"])?;
     let symbols: Vec<_> = (0..2 * ROWS).map(symbol).collect();
@@ -28,14 +50,12 @@ pub(crate) fn limited_deliveries(binary: &Path) -> Result<Count> {
     let mut sockets = Vec::new();
     for first in 0..SOCKETS {
         let mut socket = Socket::open(server.http, Format::V2)?;
-        for symbol in symbols.iter().cycle().skip(first).take(ROWS) {
-            socket.join_ticker(symbol, &json!({"max_rate": "1s"}))?;
-        }
+        join(&mut socket, &symbols.iter().cycle().skip(first).take(ROWS).collect::<Vec<_>>())?;
         sockets.push(socket);
     }
     cheapest(&mut [&mut server], Window { steps: 3, pieces_per_step: SOCKETS * ROWS }, |step| {
         publish(step + 1)?;
-        sockets.iter_mut().try_for_each(|socket| socket.conflated_updates(CONFLATED * ROWS))
+        sockets.iter_mut().try_for_each(&read)
     })
 }
 

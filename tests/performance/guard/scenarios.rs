@@ -230,6 +230,11 @@ pub(crate) const ALL: &[Scenario] = &[
         method: Method::Windows(day::limited_deliveries),
     },
     Scenario {
+        name: "watchlist_row",
+        what: "a changed row with 4 fields, under the load of delivery_limited",
+        method: Method::Windows(day::changed_rows),
+    },
+    Scenario {
         name: "quote_saved",
         what: "as quote_ndjson, and the embedded store saves its value and its bars",
         method: Method::WindowsAlone(day::saved_quotes),

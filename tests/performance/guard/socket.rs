@@ -10,6 +10,11 @@ use serde_json::Value;
 
 use crate::server::PATIENCE;
 
+// The first bytes of WebSocket frames.
+const TEXT: u8 = 0x81;
+const PING: u8 = 0x89;
+const PONG: u8 = 0x8a;
+
 /// A connection that speaks HTTP/1.1.
 pub(crate) struct Http(pub(crate) BufReader<TcpStream>);
 
@@ -115,7 +120,7 @@ impl Socket {
             }
             Format::V2 | Format::Deflate => format!(r#"["1","{number}","{topic}","{event}",{payload}]"#),
         };
-        self.send(text.as_bytes())?;
+        self.send(TEXT, text.as_bytes())?;
         let (_, answer) = self.message()?;
         // Compressed replies are not checked.
         let ok = self.format == Format::Deflate || contains(&answer, br#""status":"ok""#);
@@ -133,9 +138,9 @@ impl Socket {
         Ok(serde_json::from_slice::<Value>(&reply)?[4]["response"].take())
     }
 
-    fn send(&mut self, text: &[u8]) -> Result<()> {
+    fn send(&mut self, first_byte: u8, text: &[u8]) -> Result<()> {
         const MASK: [u8; 4] = [0x37, 0xfa, 0x21, 0x3d];
-        let mut frame = vec![0x81];
+        let mut frame = vec![first_byte];
         match u8::try_from(text.len()) {
             Ok(len) if len < 126 => frame.push(0x80 | len),
             _ => {
@@ -171,6 +176,21 @@ impl Socket {
         Ok(())
     }
 
+    /// Reads the rows of a watchlist, whose first field is `seq`, until they stand for this number of updates.
+    pub(crate) fn rows(&mut self, count: usize) -> Result<()> {
+        let mut left = count as u64;
+        while left > 0 {
+            let event = serde_json::from_slice::<Value>(&self.message()?.1)?[4].take();
+            let sum = |list: &str, column: usize| -> u64 {
+                event[list].as_array().into_iter().flatten().filter_map(|row| row[column].as_u64()).sum()
+            };
+            let updates = sum("whole", 2) + sum("changed", 1);
+            ensure!((1..=left).contains(&updates), "expected up to {left} updates, got {event}");
+            left -= updates;
+        }
+        Ok(())
+    }
+
     /// Reads the next frame that is not skipped.
     fn message(&mut self) -> Result<(bool, Vec<u8>)> {
         loop {
@@ -197,7 +217,11 @@ impl Socket {
         };
         let mut payload = vec![0; len];
         stream.read_exact(&mut payload)?;
-        ensure!(head[0] & !0x40 == 0x81, "expected a text frame, got {head:?} {}", String::from_utf8_lossy(&payload));
+        if head[0] == PING {
+            self.send(PONG, &payload)?;
+            return self.frame();
+        }
+        ensure!(head[0] & !0x40 == TEXT, "expected a text frame, got {head:?} {}", String::from_utf8_lossy(&payload));
         Ok((head[0] & 0x40 != 0, payload))
     }
 }
