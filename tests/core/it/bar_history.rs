@@ -233,7 +233,7 @@ async fn simulated_market_fills_two_days_once_and_sends_no_old_price() {
     assert!(quote["seq"].as_u64().unwrap() < past_quotes / 100, "old prices were published: {quote}");
     let close: f64 = minutes.last().unwrap()["close"].as_str().unwrap().parse().unwrap();
     assert!((bid(&quote) / close - 1.0).abs() < 0.01, "{quote} does not continue from {close}");
-    for (interval, count) in [("1s", 290), ("5s", 350), ("5m", 570), ("1h", 48), ("1d", 2)] {
+    for (interval, count) in [("1s", 290), ("5s", 350), ("5m", 570), ("1h", 48), ("1d", 365)] {
         assert!(bars(&server, &format!("interval={interval}&limit=1000")).await.len() >= count, "{interval}");
     }
     server.restart(Signal::TERM).await;

@@ -1,4 +1,4 @@
-//! The two days before a simulated market begins, as bars. They give the first chart a past, and none of their prices becomes a quote.
+//! The year before a simulated market begins, as bars. They give the first chart a past, and none of their prices becomes a quote.
 
 use std::time::Duration;
 
@@ -12,6 +12,9 @@ const REACH: [(Interval, Duration); 3] = [
     (Interval::FiveSeconds, Duration::from_mins(30)),
     (Interval::Second, Duration::from_mins(5)),
 ];
+
+/// The number of daily bars before the shorter ones.
+const DAYS: i64 = 365;
 
 /// The past of a simulated market. The same seed and the same end produce the same bars.
 #[derive(Debug, Clone)]
@@ -91,9 +94,32 @@ impl SimulatedPast {
     /// The movements of an instrument, and the factor with which they end at its present price.
     fn movements(&self, index: usize) -> (Vec<Movement>, f64) {
         let present = &self.instruments[index];
-        let movements = self.walk(present.clone(), index);
+        let recent = self.walk(present.clone(), index);
+        let mut movements = recent.first().map(|first| self.days_before(first, index)).unwrap_or_default();
+        movements.extend(recent);
         let factor = movements.last().map_or(1.0, |last| present.mid / last.close);
         (movements, factor)
+    }
+
+    /// The whole days before a movement, oldest first. The model is made for short steps, so this is a plain random walk back in time.
+    fn days_before(&self, first: &Movement, index: usize) -> Vec<Movement> {
+        let instrument = &self.instruments[index];
+        let volatility = instrument.listing.daily_volatility;
+        let quotes = u64::try_from(whole(instrument.rate() * DAY_S)).unwrap_or(u64::MAX);
+        let interval = Interval::Day;
+        let mut rng = self.rng(Class::COUNT + 2 * Self::SYMBOLS_MAX + index);
+        let mut close = first.open;
+        let mut days = Vec::new();
+        for age in 1..=DAYS {
+            let start = start_of(interval, first.start) - age * interval.micros();
+            let open = close * (volatility * normal(&mut rng)).exp();
+            let high = open.midpoint(close) + excursion(close - open, open * volatility, &mut rng);
+            let low = open.midpoint(close) - excursion(close - open, open * volatility, &mut rng);
+            days.push(Movement { interval, start, open, high, low, close, quotes });
+            close = open;
+        }
+        days.reverse();
+        days
     }
 
     /// Runs the model with one step for each bar.
@@ -179,7 +205,8 @@ mod tests {
     #[test]
     fn past_covers_two_days_and_ends_at_the_first_price() {
         let past = past(SimulatedConfig { count: 1, ..SimulatedConfig::default() });
-        let bars = past.bars(&Symbol::new("EURUSD").unwrap());
+        let mut bars = past.bars(&Symbol::new("EURUSD").unwrap());
+        bars.retain(|(interval, _)| *interval != Interval::Day);
         assert_eq!(bars[0].1.start, start_of(Interval::Minute, NOW - 2 * Interval::Day.micros()));
         for pair in bars.windows(2) {
             let (interval, bar) = pair[0];
@@ -190,6 +217,18 @@ mod tests {
         }
         let (interval, last) = bars[bars.len() - 1];
         assert_eq!((last.start + interval.micros(), last.close.to_string()), (past.until(), "1.08254".to_owned()));
+    }
+
+    #[test]
+    fn year_of_days_leads_up_to_the_first_minute() {
+        let bars = past(SimulatedConfig::default()).bars(&Symbol::new("EURUSD").unwrap());
+        for pair in bars[..=365].windows(2) {
+            let (interval, day) = pair[0];
+            let (_, next) = pair[1];
+            assert_eq!(interval, Interval::Day);
+            assert_eq!((start_of(interval, next.start), next.open), (day.start + interval.micros(), day.close));
+            assert!(day.low <= day.open.min(day.close) && day.open.max(day.close) <= day.high, "{day:?}");
+        }
     }
 
     #[test]
@@ -207,7 +246,8 @@ mod tests {
     fn large_market_has_a_past_for_its_first_symbols_and_no_bars_without_quotes() {
         let past = past(SimulatedConfig { count: 20_000, ..SimulatedConfig::default() });
         assert_eq!(past.symbols().count(), SimulatedPast::SYMBOLS_MAX);
-        let bars = past.bars(&Symbol::new("XOM").unwrap());
+        let mut bars = past.bars(&Symbol::new("XOM").unwrap());
+        bars.retain(|(interval, _)| *interval != Interval::Day);
         assert!((100..2_000).contains(&bars.len()), "{} bars", bars.len());
         assert!(bars.iter().all(|(_, bar)| bar.count > 1 || (bar.count == 1 && bar.high == bar.low)));
     }
