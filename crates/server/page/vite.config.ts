@@ -1,10 +1,11 @@
 import { fileURLToPath } from "node:url";
 import { defineConfig } from "vitest/config";
+import { shortenNames } from "./shorten-names.ts";
 
 /** The address of a running node for `npm run dev`. The built page connects to the host that served it. */
 const node = process.env.TICKWIRE_URL ?? "http://127.0.0.1:4000";
 
-const CLIENT = fileURLToPath(new URL("../../../clients/typescript/src/index.ts", import.meta.url));
+const CLIENT = fileURLToPath(new URL("../../../clients/typescript/src", import.meta.url));
 
 /** By the name of the chunk. */
 const NOTICES: Readonly<Record<string, string>> = {
@@ -17,6 +18,7 @@ const NOTICES: Readonly<Record<string, string>> = {
 export default defineConfig({
   // The package is built from its sources, with the page's copy of phoenix.js.
   resolve: { alias: { "@tickwire/client": CLIENT }, dedupe: ["phoenix"] },
+  plugins: [shortenNames()],
   build: {
     outDir: process.env.TICKWIRE_PAGE ?? "dist",
     emptyOutDir: true,

@@ -71,6 +71,10 @@ seed = 7
     await first.getByTestId("price-mid").click();
     await first.getByTestId("legend").getByText("quote").waitFor();
     assert.ok(Number(await first.getByTestId("plot").getAttribute("data-bars")) >= 500, "the mid price has a past too");
+    assert.equal(await first.getByTestId("resume").textContent(), "", "nothing was interrupted");
+    await first.getByTestId("interval-1d").click();
+    // Without a store, a node keeps half of the year.
+    await eventually(async () => (await first.getByTestId("plot").getAttribute("data-bars")) === "183", { what: "daily candles" });
     await first.close();
   });
 
@@ -198,6 +202,9 @@ seed = 7
   });
 
   test("the page resumes after a dropped connection", async () => {
+    assert.ok((await page.getByTestId("drop").isHidden()) && (await page.getByTestId("updates").isHidden()));
+    await page.getByTestId("diagnostics").click();
+    await eventually(async () => (await total()) > 0, { what: "counted updates" });
     await page.getByTestId("drop").click();
     await eventually(async () => (await page.getByTestId("resume").getAttribute("data-recovered")) === "true", { what: "resumed" });
     await eventually(async () => (await state()) === "live", { what: "live again" });
@@ -212,6 +219,7 @@ seed = 7
   });
 
   test("the page applies the chosen rate and fits on a phone", async () => {
+    await page.getByTestId("diagnostics").click();
     await page.getByTestId("rate").selectOption("1s");
     await eventually(async () => (await state()) === "live", { what: "live at 1 s" });
     await page.setViewportSize({ width: 390, height: 844 });
@@ -343,6 +351,66 @@ describe("the page in Chromium, with published quotes", () => {
     await page.setViewportSize({ width: 390, height: 844 });
     await eventually(() => page.evaluate(() => document.documentElement.scrollWidth <= window.innerWidth), { what: "the chart fits on a phone" });
     assert.ok(await page.getByTestId("tape").isVisible());
+  });
+
+  const tradeAt = (symbol, last, second) => ({ symbol, trade: `t${second}`, last, last_size: "1", ts: noon + second });
+
+  test("a new symbol appears, although the page polls nothing", async (t) => {
+    const { server, page } = await start(t);
+    await page.clock.install();
+    await page.goto(server.url("/"));
+    await page.getByTestId("empty").waitFor();
+    const requests = [];
+    page.on("request", (request) => requests.push(new URL(request.url()).pathname));
+    await page.clock.runFor(6000);
+    await server.publish(quote("A"));
+    await hasRows(page, ["A"]);
+    assert.deepEqual(requests.filter((path) => path === "/v1/quotes"), ["/v1/quotes"]);
+    await server.publish(quote("B"));
+    await hasRows(page, ["A", "B"]);
+    const count = (allow) => fetch(server.url("/v1/topics/$symbols:count"), { headers: { authorization: `Bearer ${mint({ sub: "ann", allow, exp: Date.now() / 1000 + 600 })}` } });
+    assert.deepEqual(await (await count(["ticker:*"])).json(), { count: 2 });
+    assert.equal((await count(["ticker:A"])).status, 403);
+  });
+
+  test("the keyboard sorts by a column, and rows out of view move up", async (t) => {
+    const { server, page } = await start(t);
+    const names = Array.from({ length: 60 }, (_, number) => `S${number + 10}`);
+    await server.publish({ symbol: "BLANK", bid: "1" }, ...names.flatMap((name, number) => [tradeAt(name, "30", 0), tradeAt(name, String(number + 1), 1)]));
+    await page.goto(server.url("/"));
+    const sortsTo = async (name, order, expected) => {
+      await page.getByRole("button", { name, exact: true }).press("Enter");
+      await hasRows(page, expected);
+      assert.equal(await page.getByRole("columnheader", { name }).getAttribute("aria-sort"), order);
+      assert.equal(await page.locator("[aria-sort]").count(), order === null ? 0 : 1);
+    };
+    await sortsTo("Last", "descending", [...names.toReversed(), "BLANK"]);
+    await sortsTo("Symbol", "ascending", ["BLANK", ...names]);
+    await sortsTo("Change", "descending", [...names.toReversed(), "BLANK"]);
+    await server.publish(tradeAt("S10", "100", 2));
+    await hasRows(page, ["S10", ...names.slice(1).reverse(), "BLANK"]);
+    await sortsTo("Change", "ascending", [...names.slice(1), "S10", "BLANK"]);
+    await sortsTo("Change", null, ["BLANK", ...names]);
+  });
+
+  test("the headline has the day's change, and a sparkline the colour of its own direction", async (t) => {
+    const { server, page } = await start(t, '[market]\nstale_after = "10m"');
+    const hasHeadline = (...texts) => eventually(async () => String(await page.locator("#headline > *").allTextContents()) === String(texts), { what: `the headline ${texts}` });
+    const colour = (selector) => page.locator(`#rows ${selector}`).evaluate((element) => getComputedStyle(element).color);
+    await server.publish(tradeAt("ACME", "100", -86_400), tradeAt("ACME", "80", 0));
+    await page.goto(server.url("/?symbol=ACME"));
+    await hasHeadline("80", "−20.000%");
+    let second = 0;
+    await eventually(async () => {
+      second += 1;
+      await server.publish(tradeAt("ACME", (80 + second / 100).toFixed(2), second));
+      return (await page.locator(".spark").getAttribute("data-trend")) === "up";
+    }, { what: "a rising line" });
+    assert.notEqual(await colour(".spark"), await colour(".change"));
+    await page.getByTestId("filter").fill("other");
+    await hasRows(page, []);
+    await server.publish(tradeAt("ACME", "110.25", second + 1));
+    await hasHeadline("110.25", "+10.250%");
   });
 
   test("the ladder shows a book with its state, and only to readers with the right", async (t) => {

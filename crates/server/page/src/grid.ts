@@ -23,6 +23,8 @@ export interface GridHost {
   /** Other rows are in the window. */
   scrolled(): void;
   readonly zoneOf: ZoneOf;
+  /** Repeats the price and the change of the symbol whose chart is open. */
+  readonly headline: HTMLElement;
 }
 
 export class Grid {
@@ -112,9 +114,11 @@ export class Grid {
   /** Marks the row of the symbol whose chart is open. The focus returns to it. */
   markOpen(symbol: string | null): void {
     this.#openSymbol = symbol;
+    this.#host.headline.replaceChildren();
     for (const row of this.#rows.values()) row.showOpen(row.symbol === symbol);
     const row = this.#rows.get(symbol ?? "");
     if (row === undefined) return;
+    this.invalidate(row.symbol);
     this.#makeFocusable(row);
     this.revealOpen();
   }
@@ -199,8 +203,10 @@ export class Grid {
     this.#paintedAtMs = now;
     for (const row of this.#dirty) {
       const ticker = this.#tickers.get(row.symbol);
-      if (ticker === undefined || row.element.hidden) continue;
+      const isOpen = row.symbol === this.#openSymbol;
+      if (ticker === undefined || (row.element.hidden && !isOpen)) continue;
       row.paint(ticker, now);
+      if (isOpen) row.copyFigures(this.#host.headline);
       this.#highlighted.add(row);
     }
     this.#dirty.clear();

@@ -1,22 +1,24 @@
 /**
- * Connects the parts of the page: the catalog lists the symbols, channels receive their updates, and the grid shows
- * them.
+ * Connects the parts of the page: the catalog lists the symbols, a watchlist follows those in view, and the grid
+ * shows them.
  */
 
-import { Tickwire, type TickerChange } from "@tickwire/client";
+import { Tickwire, type LiveState } from "@tickwire/client";
+import { watchlist } from "@tickwire/client/watchlist";
 import { CatalogReader, isFromServer, type Catalog } from "./catalog";
 import { bindClock } from "./clock";
 import { Dock } from "./dock";
 import { lastTrade } from "./figures";
-import { formatCount, quoteForShell } from "./format";
+import { quoteForShell } from "./format";
 import { Grid } from "./grid";
 import { isShortcut } from "./keys";
 import { arrange, TABS, type Tab } from "./lists";
-import { RateMeter } from "./meter";
-import { parseRanking, parseStats, type Listing } from "./protocol";
-import { middle, tickerFromListing, withChange, withListing, type Ticker } from "./quotes";
+import type { Diagnostics, Sorting } from "./on-demand";
+import { paced } from "./paced";
+import { parseRanking, type Fields, type Listing } from "./protocol";
+import { middle, tickerFromListing, withListing, type Ticker } from "./quotes";
 import { RadioButtons } from "./radio";
-import { describe, EMPTY_SUMMARY, isRecovered, withReply } from "./resume";
+import { FIELDS, needsListing, withRow } from "./rows";
 import { Session, type Connection } from "./session";
 import { SignIn } from "./signin";
 import { describeClosed, describeStatus, SIGNED_OUT } from "./status";
@@ -31,11 +33,12 @@ const WATCHED_MAX = 300;
 /** How long after the last key the server is asked for the symbols that match. */
 const SEARCH_DELAY_MS = 150;
 
-/** How often to look for new symbols. */
-const CATALOG_MS = 5000;
+/** The shortest time between two requests for listings, and the further time for each listing. A market can gain symbols all day. */
+const PAUSE_MS = 1000;
+const PAUSE_PER_LISTING_MS = 100;
 
-/** How often to look for symbols without a quote, which is more work for a cluster. */
-const UNQUOTED_MS = 60_000;
+/** How long to wait before a failed request for the list is repeated. */
+const RETRY_MS = 5000;
 
 const NO_SYMBOLS: Catalog = { listings: [], truncated: false };
 
@@ -50,16 +53,13 @@ const findElement = (id: string): HTMLElement => find(id, HTMLElement);
 const page = {
   connection: findElement("connection"),
   age: findElement("age"),
-  resume: findElement("resume"),
   simulated: findElement("simulated"),
   problem: findElement("problem"),
   filter: find("filter", HTMLInputElement),
   watched: find("watched", HTMLButtonElement),
   rate: find("rate", HTMLSelectElement),
   drop: find("drop", HTMLButtonElement),
-  updates: findElement("updates"),
-  conflated: findElement("conflated"),
-  lost: findElement("lost"),
+  diagnostics: find("diagnostics", HTMLButtonElement),
   card: findElement("card"),
   grid: findElement("grid"),
   nomatch: findElement("nomatch"),
@@ -81,27 +81,32 @@ const signIn = new SignIn({
 const client = new Tickwire("/", { token: signIn.token ?? undefined });
 const catalog = new CatalogReader(client);
 const tickers = new Map<string, Ticker>();
-const watchlist = new Watchlist(browserStorage());
+const starred = new Watchlist(browserStorage());
 const zoneOf = bindClock(find("zone", HTMLSelectElement), () => {
   for (const symbol of tickers.keys()) grid.invalidate(symbol);
   dock.reload();
   showStatus();
 });
-const grid = new Grid(findElement("rows"), tickers, watchlist, { open: (symbol) => dock.open(symbol), scrolled: joinVisible, zoneOf });
+const grid = new Grid(findElement("rows"), tickers, starred, { open: (symbol) => dock.open(symbol), scrolled: watchVisible, zoneOf, headline: findElement("headline") });
 const labels = { all: "All", movers: "Movers", active: "Most active" };
 const tabs = new RadioButtons(findElement("tabs"), { name: "tab", values: TABS, labels }, showTab);
-/** The joined symbols: how to leave their topics, and whether their statistics have arrived. */
-const joined = new Map<string, { leaveTicker(): void; leaveStats(): void; hasStats: boolean }>();
-const meter = new RateMeter();
-const totals = { received: 0, conflated: 0, lost: 0 };
-let rejoins = EMPTY_SUMMARY;
+/** The rows that the watchlist has sent. */
+const rows = new Map<string, LiveState<Fields>>();
+/** The symbols whose listings must be read again. */
+const outdated = new Set<string>();
+// Phones often pay for their data.
+if (matchMedia("(max-width: 820px), (pointer: coarse)").matches) page.rate.value = "1s";
+let inView = watchlist(client, [], FIELDS, { maxRate: page.rate.value });
+let sorting: Sorting | undefined;
+let diagnostics: Diagnostics | undefined;
 let connection: Connection = "connecting";
 let needsToken = false;
 /** The first symbols by name with a quote, the first without one, and the results of the search. */
 let firstSymbols = NO_SYMBOLS;
 let unquoted = NO_SYMBOLS;
 let found = NO_SYMBOLS;
-let unquotedDueMs = 0;
+/** The number of quoted symbols when the list was last requested. */
+let symbolCount: number | undefined;
 /** The symbols that got their rows for a search, a ranking, the watchlist or the chart. */
 const guests = new Set<string>();
 /** The symbols of the chosen tab, and what to say if there are none. `null` for all symbols. */
@@ -118,46 +123,28 @@ function store(ticker: Ticker): void {
   dock.describe(ticker);
 }
 
-function apply(symbol: string, change: TickerChange): void {
-  const before = tickers.get(symbol);
-  if (before === undefined) return;
+function showRows({ value = {} }: LiveState<Readonly<Record<string, LiveState<Fields>>>>): void {
   const now = performance.now();
-  const ticker = withChange(before, change, now);
-  totals.received += change.received;
-  totals.conflated += change.merged;
-  totals.lost += change.lost;
-  meter.add(change.received);
-  grid.row(symbol)?.refuse(null);
-  grid.row(symbol)?.remember(ticker, now);
-  store(ticker);
-  if (ticker.state !== before.state) session.report();
-  if (change.recovered === undefined) return;
-  rejoins = withReply(rejoins, change.recovered, change.received);
-  showRejoins();
-}
-
-function forgetRejoins(): void {
-  rejoins = EMPTY_SUMMARY;
-  showRejoins();
-}
-
-function showRejoins(): void {
-  const recovered = isRecovered(rejoins);
-  page.resume.textContent = describe(rejoins);
-  if (recovered === null) {
-    delete page.resume.dataset.recovered;
-    delete page.resume.dataset.missed;
-  } else {
-    page.resume.dataset.recovered = String(recovered);
-    page.resume.dataset.missed = String(rejoins.missed);
+  for (const [symbol, row] of Object.entries(value)) {
+    const known = tickers.get(symbol);
+    const before = rows.get(symbol);
+    if (known === undefined || row === before || row.status === "connecting") continue;
+    const ticker = withRow(known, row, before, now);
+    if (row.value !== undefined && needsListing(known, ticker, row.value, before === undefined)) outdated.add(symbol);
+    rows.set(symbol, row);
+    grid.row(symbol)?.refuse(row.status === "refused" ? (row.error?.code ?? null) : null);
+    if (row.value?.seq !== before?.value?.seq) grid.row(symbol)?.remember(ticker, now);
+    store(ticker);
   }
+  if (outdated.size > 0) void refreshOutdated();
+  session.report();
 }
 
 function showStatus(): void {
-  const visible = [...joined.keys()].flatMap((symbol) => tickers.get(symbol) ?? []);
+  const visible = [...grid.inWindow].flatMap((symbol) => tickers.get(symbol) ?? []);
   const times = visible.flatMap((ticker) => ticker.acceptedAtMs ?? []);
   const ageMs = times.length === 0 ? null : performance.now() - Math.max(...times);
-  const isLate = visible.some(({ symbol }) => client.ticker(symbol).get().error?.code === "connection_late");
+  const isLate = Object.values(inView.get().value ?? {}).some(({ error }) => error?.code === "connection_late");
   const link = isLate ? "delayed" : connection;
   const hasLive = visible.some(({ state }) => state === "ok");
   const closed = link === "connected" ? describeClosed(visible, zoneOf) : null;
@@ -174,10 +161,12 @@ function showStatus(): void {
 
 const session = new Session(client, {
   connection(state) {
+    // A browser does not say why a socket is refused. A request does, for example if the token has expired.
+    if (connection === "connected" && state === "reconnecting") void reporting(catalog.search("", 1));
     connection = state;
     showStatus();
   },
-  interrupted: forgetRejoins,
+  interrupted: () => void refreshCatalog(),
 });
 
 const dock = new Dock(
@@ -203,62 +192,40 @@ const dock = new Dock(
     const ticker = tickers.get(symbol ?? "");
     if (ticker !== undefined) dock.describe(ticker);
     if (symbol === null) grid.focus();
+    watchVisible();
   },
 );
 
 bindTheme(find("theme", HTMLButtonElement), () => dock.recolour());
 
-function followTicker(symbol: string): () => void {
-  const live = client.ticker(symbol, { maxRate: page.rate.value === "raw" ? undefined : page.rate.value });
-  return live.each(
-    (change) => apply(symbol, change),
-    ({ code }) => {
-      if (live.get().status !== "refused") return;
-      grid.row(symbol)?.refuse(code);
-      grid.invalidate(symbol);
-    },
-  );
-}
-
-function join(symbol: string): void {
-  const entry = { leaveTicker: followTicker(symbol), leaveStats: () => {}, hasStats: false };
-  joined.set(symbol, entry);
-  entry.leaveStats = client.stats(symbol).subscribe(({ value, status }) => {
-    const ticker = tickers.get(symbol);
-    if (value === undefined || status === "connecting" || ticker === undefined) return;
-    entry.hasStats = true;
-    store({ ...ticker, stats: parseStats(value) });
-  });
-}
-
-function leave(symbol: string): void {
-  joined.get(symbol)?.leaveTicker();
-  joined.get(symbol)?.leaveStats();
-  joined.delete(symbol);
-  const ticker = tickers.get(symbol);
-  if (ticker !== undefined) store({ ...ticker, position: null });
-}
-
+/** The rate is a parameter of a join, so it takes a new watchlist. */
 function changeRate(): void {
-  forgetRejoins();
-  for (const [symbol, entry] of joined) {
-    entry.leaveTicker();
-    entry.leaveTicker = followTicker(symbol);
-  }
+  leaveInView();
+  inView = watchlist(client, [], FIELDS, { maxRate: page.rate.value });
+  watchVisible();
+  leaveInView = inView.subscribe(showRows);
 }
 
-/** Joins the symbols in the window, and leaves all others. Their rows follow the catalog. */
-function joinVisible(): void {
-  for (const symbol of joined.keys()) if (!grid.inWindow.has(symbol)) leave(symbol);
-  for (const symbol of grid.inWindow) if (!joined.has(symbol)) join(symbol);
+/** Watches the symbols in the window and that of the chart. All other rows keep their last values. */
+function watchVisible(): void {
+  const symbols = [...tickers.keys()].filter((symbol) => grid.inWindow.has(symbol) || symbol === dock.symbol);
+  inView.set(symbols);
+  for (const symbol of rows.keys()) {
+    if (symbols.includes(symbol)) continue;
+    const ticker = tickers.get(symbol);
+    rows.delete(symbol);
+    if (ticker !== undefined) store({ ...ticker, position: null });
+  }
+  diagnostics?.follow(page.diagnostics.ariaExpanded === "true" ? symbols : [], page.rate.value);
   showStatus();
 }
 
 function list(listing: Listing, nowMs: number): void {
   const { symbol } = listing;
   const known = tickers.get(symbol);
-  // The statistics of a channel are newer than those of a list.
-  const { stats } = known !== undefined && joined.get(symbol)?.hasStats === true ? known : listing;
+  // The trading day of a watchlist is newer than that of a listing.
+  const day = rows.has(symbol) ? known?.stats.day : undefined;
+  const stats = { ...listing.stats, ...(day && { day }) };
   const ticker = known === undefined ? tickerFromListing(listing, nowMs) : withListing(known, { ...listing, stats }, nowMs);
   const row = grid.row(symbol) ?? grid.add(symbol);
   if (middle(ticker.quote) !== middle(known?.quote ?? null)) row.remember(ticker, nowMs);
@@ -266,7 +233,7 @@ function list(listing: Listing, nowMs: number): void {
 }
 
 function unlist(symbol: string): void {
-  leave(symbol);
+  rows.delete(symbol);
   grid.remove(symbol);
   tickers.delete(symbol);
   guests.delete(symbol);
@@ -276,9 +243,8 @@ function symbolsOf(listings: readonly Listing[]): string[] {
   return listings.map(({ symbol }) => symbol);
 }
 
-function showListings(listings: readonly Listing[]): void {
-  const now = performance.now();
-  for (const listing of listings) list(listing, now);
+/** Shows the labels and columns that depend on all symbols. */
+function showColumns(): void {
   const all = [...tickers.values()];
   const simulated = all.filter((ticker) => ticker.simulated).length;
   const mixed = simulated > 0 && simulated < all.length;
@@ -288,12 +254,20 @@ function showListings(listings: readonly Listing[]): void {
   // Columns without any value are left out.
   page.grid.dataset.quoted = String(all.some(({ quote }) => (quote?.bid ?? quote?.ask) !== undefined));
   page.grid.dataset.traded = String(all.some((ticker) => (lastTrade(ticker) ?? ticker.instrument.currency) !== undefined || ticker.acceptedAtMs === null));
+}
+
+function showListings(listings: readonly Listing[]): void {
+  const now = performance.now();
+  for (const listing of listings) list(listing, now);
+  showColumns();
+  const all = [...tickers.values()];
   const isFirst = page.card.hidden && all.length > 0;
   page.card.hidden = all.length === 0;
   page.empty.hidden = all.length > 0;
   page.example.textContent = `${quoteForShell(`ticker:${all[0]?.symbol ?? "EURUSD"}`)}${urlOption}`;
   applyFilter();
   if (isFirst) grid.revealOpen();
+  watchVisible();
 }
 
 /** Shows the symbols beyond the first ones that the user wants: those that match the filter, are ranked, are watched or have the chart. */
@@ -301,7 +275,7 @@ async function showFurtherSymbols(): Promise<void> {
   const search = ++searches;
   const query = page.filter.value.trim();
   const first = new Set(symbolsOf([...firstSymbols.listings, ...unquoted.listings]));
-  const wanted = [dock.symbol ?? [], ranking?.symbols ?? [], watchlist.all.filter((symbol) => !first.has(symbol)).slice(0, WATCHED_MAX)];
+  const wanted = [dock.symbol ?? [], ranking?.symbols ?? [], starred.all.filter((symbol) => !first.has(symbol)).slice(0, WATCHED_MAX)];
   const [results, named] = await Promise.all([
     query === "" ? NO_SYMBOLS : catalog.search(query, RESULTS_MAX),
     catalog.named(wanted.flat().filter((symbol) => !first.has(symbol))),
@@ -322,15 +296,35 @@ async function refreshUnquoted(): Promise<void> {
   const room = SYMBOLS_MAX - firstSymbols.listings.length;
   const { listings, truncated } = room > 0 ? await catalog.search("", SYMBOLS_MAX) : NO_SYMBOLS;
   unquoted = { listings: listings.filter(({ position }) => position === null).slice(0, room), truncated };
-  unquotedDueMs = performance.now() + UNQUOTED_MS;
   showListings(unquoted.listings);
 }
 
-async function refreshCatalog(): Promise<void> {
+async function readCatalog(): Promise<void> {
   firstSymbols = await catalog.first(SYMBOLS_MAX);
   if (firstSymbols.listings.length > 0) showListings(firstSymbols.listings);
-  if (tickers.size === 0 || performance.now() >= unquotedDueMs) await refreshUnquoted();
+  await refreshUnquoted();
   await showFurtherSymbols();
+}
+
+const refreshCatalog = paced(async (): Promise<number> => {
+  const pauseMs = PAUSE_MS + PAUSE_PER_LISTING_MS * tickers.size;
+  if ((await reporting(readCatalog())) || needsToken) return pauseMs;
+  void refreshCatalog();
+  return RETRY_MS;
+});
+
+const refreshOutdated = paced(async (): Promise<number> => {
+  const symbols = [...outdated].filter((symbol) => rows.has(symbol));
+  outdated.clear();
+  const listings = await catalog.named(symbols).catch(() => []);
+  showListings(listings.filter(({ symbol }) => tickers.has(symbol)));
+  return PAUSE_MS;
+});
+
+function countChanged({ value }: LiveState<{ count: number }>): void {
+  if (value === undefined) return;
+  if (value.count !== (symbolCount ?? firstSymbols.listings.length)) void refreshCatalog();
+  symbolCount = value.count;
 }
 
 function showRanking(symbols: readonly string[], note: string): void {
@@ -361,11 +355,11 @@ function showTab(tab: Tab): void {
   );
 }
 
-/** Shows why a request for symbols has failed, or removes the last reason. */
-async function reporting(request: Promise<void>): Promise<void> {
+/** Shows why a request for symbols has failed, or removes the last reason. Returns whether it has succeeded. */
+async function reporting(request: Promise<unknown>): Promise<boolean> {
   // If the server cannot be reached, the connection state says so. Show only errors that the server sent.
-  const error: unknown = await request.catch((error: unknown) => error);
-  if (error !== undefined && !isFromServer(error)) return;
+  const error: unknown = await request.then(() => {}, (error: unknown) => error);
+  if (error !== undefined && !isFromServer(error)) return false;
   const neededToken = needsToken;
   needsToken = error?.httpStatus === 401;
   page.problem.hidden = error === undefined || needsToken;
@@ -379,11 +373,7 @@ async function reporting(request: Promise<void>): Promise<void> {
     session.connect();
   }
   showStatus();
-}
-
-async function pollCatalog(): Promise<void> {
-  if (!document.hidden) await reporting(refreshCatalog());
-  setTimeout(() => void pollCatalog(), CATALOG_MS);
+  return error === undefined;
 }
 
 function filterChanged(): void {
@@ -398,30 +388,34 @@ function filterChanged(): void {
 function explainNoRows(query: string): string {
   if (ranking?.symbols.length === 0) return ranking.note;
   if (isSearching) return "Searching…";
-  if (watchlist.only) return "No watched symbol matches. The star of a row adds it to the watchlist.";
+  if (starred.only) return "No watched symbol matches. The star of a row adds it to the watchlist.";
   return query === "" ? "Loading…" : `No symbol ${ranking === null ? "" : "of this list "}matches the search.`;
 }
 
 function applyFilter(): void {
   const query = page.filter.value.trim();
-  page.nomatch.hidden = grid.show(arrange(tickers, { query, found: symbolsOf(found.listings), ranked: ranking?.symbols ?? null })) > 0;
+  const symbols = arrange(tickers, { query, found: symbolsOf(found.listings), ranked: ranking?.symbols ?? null });
+  page.nomatch.hidden = grid.show(sorting?.arrange(symbols) ?? symbols) > 0;
   page.nomatch.textContent = explainNoRows(query);
   const hasMore = query === "" ? firstSymbols.truncated || unquoted.truncated : found.truncated;
-  page.truncated.hidden = !hasMore || watchlist.only || ranking !== null;
+  page.truncated.hidden = !hasMore || starred.only || ranking !== null;
   page.truncated.textContent =
     query === "" ? `The first ${SYMBOLS_MAX} symbols are shown. The search finds all others.` : "More symbols match. Type more of the name.";
-  page.watched.setAttribute("aria-pressed", String(watchlist.only));
+  page.watched.setAttribute("aria-pressed", String(starred.only));
   showStatus();
 }
 
-function showTotals(elapsedMs: number): void {
-  page.updates.textContent = formatCount(meter.tick(elapsedMs));
-  page.updates.dataset.total = String(totals.received);
-  for (const name of ["conflated", "lost"] as const) {
-    page[name].textContent = formatCount(totals[name]);
-    page[name].dataset.total = String(totals[name]);
-  }
-  page.lost.classList.toggle("bad", totals.lost > 0);
+async function sortBy(header: HTMLElement): Promise<void> {
+  const { Sorting } = await import("./on-demand");
+  sorting ??= new Sorting(client, applyFilter);
+  sorting.toggle(header);
+}
+
+async function toggleDiagnostics(): Promise<void> {
+  const { Diagnostics } = await import("./on-demand");
+  diagnostics ??= new Diagnostics(client, findElement);
+  page.diagnostics.ariaExpanded = String(!findElement("diagnostics-panel").toggleAttribute("hidden"));
+  watchVisible();
 }
 
 function onKey(event: KeyboardEvent): void {
@@ -440,10 +434,12 @@ function onKey(event: KeyboardEvent): void {
   }
 }
 
+for (const header of document.querySelectorAll<HTMLElement>("[data-column]")) header.addEventListener("click", () => void sortBy(header));
+page.diagnostics.addEventListener("click", () => void toggleDiagnostics());
 page.rate.addEventListener("change", changeRate);
 page.drop.addEventListener("click", () => session.drop());
 page.watched.addEventListener("click", () => {
-  watchlist.only = !watchlist.only;
+  starred.only = !starred.only;
   filterChanged();
 });
 page.filter.addEventListener("input", filterChanged);
@@ -455,16 +451,14 @@ page.filter.addEventListener("keydown", (event) => {
 document.addEventListener("keydown", onKey);
 for (const change of ["online", "offline"]) addEventListener(change, () => session.report());
 
-let tickedAtMs = performance.now();
 setInterval(() => {
-  const now = performance.now();
-  showTotals(now - tickedAtMs);
-  tickedAtMs = now;
-  grid.paintAges(now);
+  showColumns();
+  grid.paintAges(performance.now());
   session.report();
 }, 1000);
 
+let leaveInView = inView.subscribe(showRows);
+client.follow<{ count: number }>("$symbols:count", "count").subscribe(countChanged);
 tabs.mark("all");
-session.report();
 dock.followAddress();
-void pollCatalog();
+void refreshCatalog();

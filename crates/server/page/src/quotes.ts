@@ -52,7 +52,7 @@ export function tickerFromListing(listing: Listing, nowMs: number): Ticker {
   };
 }
 
-/** Updates the values that a `ticker` channel does not send. A ticker that is not joined takes the quote too. */
+/** Updates the values that a watchlist does not send. A ticker that is not joined takes the quote too. */
 export function withListing(ticker: Ticker, listing: Listing, nowMs: number): Ticker {
   if (ticker.position === null && listing.position !== null) {
     return { ...tickerFromListing(listing, nowMs), firstMid: ticker.firstMid ?? middle(listing.quote) };
@@ -63,7 +63,9 @@ export function withListing(ticker: Ticker, listing: Listing, nowMs: number): Ti
   return { ...ticker, acceptedAtMs, simulated: listing.simulated, stats: listing.stats, instrument: listing.instrument };
 }
 
-export function withChange(ticker: Ticker, change: TickerChange, nowMs: number): Ticker {
+export type QuoteChange = Pick<TickerChange, "quote" | "isStale" | "ageMs">;
+
+export function withChange(ticker: Ticker, change: QuoteChange, nowMs: number): Ticker {
   const state = change.isStale ? "stale" : "ok";
   // The server has no quote. Keep showing the old price, marked as stale.
   if (change.quote === null) return { ...ticker, state, position: null, orphaned: middle(ticker.quote) !== null };

@@ -147,10 +147,17 @@ export class Row {
     if (nowMs - this.#drawnAtMs >= DRAW_MS) this.#draw(nowMs);
     this.element.dataset.state = state;
     this.element.dataset.simulated = String(ticker.simulated);
-    if (position !== null) this.element.dataset.seq = String(position.seq);
+    this.element.dataset.followed = String(position !== null);
     write(this.#mark, this.#refusal ?? (state === "ok" ? "" : state));
     annotate(this.#mark, "title", state === "stale" ? "No prices arrive" : state === "closed" ? describeOpening(stats, this.#zoneOf) : "");
     this.paintAge(ticker, nowMs);
+  }
+
+  /** Shows the painted price and change in another place too. */
+  copyFigures(target: HTMLElement): void {
+    target.replaceChildren(this.#cells.last.cloneNode(true), this.#cells.change.cloneNode(true));
+    target.dataset.state = this.element.dataset.state;
+    for (const copy of target.children) copy.removeAttribute("role");
   }
 
   /** Repaints the values that change without an update: the age, and the line if it was not drawn in the last frame. */
@@ -262,9 +269,6 @@ export class Row {
     write(change, percent === null ? UNKNOWN : formatPercent(percent, places));
     const shown = percent === null ? 0 : Number(percent.toFixed(places));
     const trend = shown > 0 ? "up" : shown < 0 ? "down" : "flat";
-    if (change.dataset.direction !== trend) {
-      change.dataset.direction = trend;
-      this.element.dataset.trend = trend;
-    }
+    if (change.dataset.direction !== trend) change.dataset.direction = trend;
   }
 }

@@ -23,8 +23,8 @@ export class Session {
     this.#events = events;
     this.#socket = client.socket;
     this.#socket.onOpen(() => {
+      if (this.#wasConnected) events.interrupted();
       this.#wasConnected = true;
-      events.interrupted();
       this.report();
     });
     this.#socket.onClose(() => this.report());

@@ -5,6 +5,9 @@ const SVG = "http://www.w3.org/2000/svg";
 /** The largest number of points, about one for every two pixels. */
 const POINTS_MAX = 64;
 
+/** So many points fill the width. Further ones move closer together. */
+const PLACES_MIN = 12;
+
 /** Prices within this time share a point, so that the line of a busy symbol covers enough time. */
 const POINT_MS = 250;
 
@@ -35,8 +38,9 @@ export class History {
   path(): { readonly x: number; readonly y: number }[] {
     const low = Math.min(...this.#points);
     const span = Math.max(...this.#points) - low;
-    const step = (WIDTH - 2 * MARGIN) / (POINTS_MAX - 1);
-    const first = POINTS_MAX - this.#points.length;
+    const places = Math.max(this.#points.length, PLACES_MIN);
+    const step = (WIDTH - 2 * MARGIN) / (places - 1);
+    const first = places - this.#points.length;
     return this.#points.map((price, index) => ({
       x: MARGIN + (first + index) * step,
       y: span === 0 ? HEIGHT / 2 : MARGIN + (1 - (price - low) / span) * (HEIGHT - 2 * MARGIN),
@@ -44,25 +48,23 @@ export class History {
   }
 }
 
-/** The SVG element. It uses `currentColor`, so it follows the theme without a new drawing. */
+function svg(tag: string, name: string): SVGElement {
+  const element = document.createElementNS(SVG, tag);
+  element.setAttribute("class", name);
+  return element;
+}
+
+/** The SVG element. Its colour tells whether the line ends above or below its start. */
 export class Sparkline {
-  readonly element: SVGSVGElement;
-  readonly #area: SVGPathElement;
-  readonly #line: SVGPathElement;
-  readonly #dot: SVGCircleElement;
+  readonly element = svg("svg", "spark");
+  readonly #area = svg("path", "spark-area");
+  readonly #line = svg("path", "spark-line");
+  readonly #dot = svg("circle", "spark-dot");
 
   constructor() {
-    this.element = document.createElementNS(SVG, "svg");
     this.element.setAttribute("viewBox", `0 0 ${WIDTH} ${HEIGHT}`);
     this.element.setAttribute("preserveAspectRatio", "xMaxYMid meet");
-    this.element.setAttribute("class", "spark");
     this.element.setAttribute("aria-hidden", "true");
-    this.#area = document.createElementNS(SVG, "path");
-    this.#area.setAttribute("class", "spark-area");
-    this.#line = document.createElementNS(SVG, "path");
-    this.#line.setAttribute("class", "spark-line");
-    this.#dot = document.createElementNS(SVG, "circle");
-    this.#dot.setAttribute("class", "spark-dot");
     this.#dot.setAttribute("r", "2");
     this.element.append(this.#area, this.#line, this.#dot);
   }
@@ -73,6 +75,7 @@ export class Sparkline {
     const first = path[0];
     if (last === undefined || first === undefined) return;
     const line = `M${path.map(({ x, y }) => `${x.toFixed(1)} ${y.toFixed(1)}`).join("L")}`;
+    this.element.dataset.trend = last.y < first.y ? "up" : last.y > first.y ? "down" : "flat";
     this.#line.setAttribute("d", line);
     this.#area.setAttribute("d", `${line}V${HEIGHT}H${first.x.toFixed(1)}Z`);
     this.#dot.setAttribute("cx", last.x.toFixed(1));

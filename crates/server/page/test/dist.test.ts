@@ -13,13 +13,13 @@ function files(folder: string): Record<string, string> {
   return Object.fromEntries(named.map((path) => [path.slice(folder.length + 1), readFileSync(path, "utf8")]));
 }
 
-it("has the chart and the ladder in files of their own, so that the page itself stays small", () => {
+it("has the chart, the ladder and the optional tools in files of their own, so that the page itself stays small", () => {
   const assets = Object.entries(files(join(PAGE, "dist", "assets"))).filter(([name]) => name.endsWith(".js"));
-  const [page, chart, ladder] = ["index-", "panel-", "ladder-"].map((prefix) => assets.find(([name]) => name.startsWith(prefix))?.[1] ?? "");
-  expect(assets).toHaveLength(3);
+  const [page, chart, ladder, tools] = ["index-", "panel-", "ladder-", "on-demand-"].map((prefix) => assets.find(([name]) => name.startsWith(prefix))?.[1] ?? "");
+  expect(assets).toHaveLength(4);
   expect(page?.length).toBeLessThan(80 * 1024);
   expect(chart?.length).toBeLessThan(192 * 1024);
-  expect(ladder?.length).toBeLessThan(8 * 1024);
+  expect(`${ladder}${tools}`.length).toBeLessThan(8 * 1024);
   expect(chart).toContain("TradingView Lightweight Charts™, Copyright");
 });
 

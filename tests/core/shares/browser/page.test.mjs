@@ -34,13 +34,15 @@ async function importDays(node, symbol, rows, query = "") {
   assert.ok(answer.ok, await answer.text());
 }
 
-/** The topics that the newest socket of a page has joined. */
+/** The topics that the newest socket of a page has joined. Each symbol of a watchlist counts as `row:SYMBOL`. */
 function watchJoins(page) {
   const topics = new Set();
   page.on("websocket", (socket) => {
     topics.clear();
     socket.on("framesent", ({ payload }) => {
-      const [topic, event] = JSON.parse(payload).slice(2);
+      const [topic, event, { symbols = [] }] = JSON.parse(payload).slice(2);
+      for (const symbol of symbols) topics[event === "remove" ? "delete" : "add"](`row:${symbol}`);
+      if (topic.startsWith("$")) return;
       if (event === "phx_join") topics.add(topic);
       if (event === "phx_leave") topics.delete(topic);
     });
@@ -168,19 +170,20 @@ test("the page shows shares", async (t) => {
     const quote = (number, bid = "1.1") => ({ symbol: `S${String(number).padStart(4, "0")}`, bid, ask: "2.5" });
     await nodes[1].publish(...Array.from({ length: 10_000 }, (_, number) => quote(number)));
     await page.goto(nodes[2].url("/"));
-    await until("the join of the first row", () => topics.has("ticker:S0000"), nodes);
-    assert.ok(topics.size <= 2 * 20, `${topics.size} topics`);
+    await until("the join of the first row", () => topics.has("row:S0000"), nodes);
+    assert.ok(topics.size <= 20, `${topics.size} topics`);
     await byId("row-S0400").scrollIntoViewIfNeeded();
-    await until("the joins of other rows", () => topics.has("ticker:S0400") && !topics.has("ticker:S0000"), nodes);
-    // Each topic lingers on its own timer, so the leaves arrive one by one.
-    await until("the leaves of all hidden rows", () => topics.size <= 2 * 25, nodes);
-    assert.ok(topics.size <= 2 * 25, `${topics.size} topics`);
+    await until("the joins of other rows", () => topics.has("row:S0400") && !topics.has("row:S0000"), nodes);
+    await until("the leaves of all hidden rows", () => topics.size <= 25, nodes);
+    assert.ok(topics.size <= 25, `${topics.size} topics`);
     await nodes[1].publish(quote(400, "1.7"));
     await has(cells("S0400", ".bid"), ["1.7"]);
     assert.match(await cells("S0400", ".time").textContent(), /^\d\d:\d\d:\d\d$/, "a quote without a time has that of its arrival");
     await byId("filter").fill("zürich");
     await hasRows(["S9999"]);
-    await same("the topics", () => [...topics], ["ticker:S9999", "stats:S9999"], nodes);
+    await same("the topics", () => [...topics], ["row:S9999"], nodes);
+    await byId("diagnostics").click();
+    await same("the topics with diagnostics", () => [...topics], ["row:S9999", "ticker:S9999"], nodes);
     await has(byId("lost"), ["0"]);
   });
 
