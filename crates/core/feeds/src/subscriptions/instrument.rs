@@ -104,6 +104,8 @@ impl Instrument {
 
     /// Some of the records that have arrived `since` then were dropped.
     pub(super) fn note_loss(&mut self, since: Instant) {
+        // During an outage, one loss follows the other before the wait is over.
+        self.awaited_trade.take_if(|awaited| matches!(awaited, AwaitedTrade::Until(end) if *end <= since));
         self.await_trade(self.trades.last.is_some_and(|last| last.at >= since));
     }
 

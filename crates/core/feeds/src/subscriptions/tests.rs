@@ -337,6 +337,16 @@ fn dropped_trade_keeps_its_ticker_stale_through_an_outage_even_if_trades_are_rar
 }
 
 #[test]
+fn later_loss_does_not_renew_a_wait_for_a_rare_trade_that_is_over() {
+    let mut venue = Venue::new();
+    venue.trade(100);
+    venue.subscriptions.note_loss(venue.now, &mut []);
+    venue.run(10, |venue, _| venue.quote("A", 100));
+    venue.subscriptions.note_loss(venue.now, &mut []);
+    assert!(!venue.quote("A", 100).is_stale);
+}
+
+#[test]
 fn rest_of_a_burst_is_stale_between_a_dropped_trade_and_the_next_one() {
     let mut venue = Venue::new();
     venue.trade(100);
