@@ -361,19 +361,17 @@ impl Aggregator {
     /// Stores a replica from the current epoch of a living owner, as nearly all are. Returns any other one, which needs
     /// [`merge_replica`](Self::merge_replica).
     pub(crate) fn keep_if_current(&mut self, mut replica: SymbolReplica, now: Moment) -> Option<SymbolReplica> {
-        let Some(directory) = &mut self.directory else { return Some(replica) };
+        let Some(directory) = &self.directory else { return Some(replica) };
         let claim = directory.claim_of(&replica.symbol).filter(|claim| claim.epoch == replica.stamp.epoch);
         let tenure = claim.map(|claim| Tenure { epoch: claim.epoch, handovers: claim.handovers });
         if tenure.is_none() || self.index.contains_key(&replica.symbol) {
             return Some(replica);
         }
-        let trades = replica.trades.take().map(|trades| (replica.symbol.clone(), trades));
-        directory.keep_replica(replica);
-        if let Some((symbol, trades)) = trades {
-            self.merge_trades(&symbol, Some(trades), now);
-            let key = self.trades.open(&symbol);
+        self.merge_trades(&replica.symbol, replica.trades.take(), now);
+        if let Some(key) = self.trades.key_of(&replica.symbol) {
             self.trades.at(key).replica_of = tenure;
         }
+        self.keep_replica(replica);
         None
     }
 
