@@ -80,7 +80,7 @@ export class Tickwire {
   /** The state of each symbol by its name. The status is the worst of theirs. All calls with the same rate share one watchlist. */
   tickers(symbols: readonly string[], options: RateOptions = {}): Live<Readonly<Record<string, LiveState<Quote>>>> {
     const rateMs = parseRate(options);
-    const names = [...symbols];
+    const names = symbols.map(String);
     const list = this.list<Quote>(`tickers ${rateMs}`, [QUOTE_FIELDS, toQuote, (symbol) => this.ticker(symbol, options)]);
     return this.#lives.get(JSON.stringify([names, rateMs]), () => table(list, rateMs, () => names));
   }

@@ -1,5 +1,6 @@
 /** A table of symbols in one subscription, with only the fields that a screen shows. */
 
+import { refusal } from "./error.js";
 import { pick, QUOTE_FIELDS } from "./fields.js";
 import type { Cells } from "./list.js";
 import { CONNECTING, LIVE, updated, worse, type Live, type LiveState } from "./live.js";
@@ -44,6 +45,8 @@ export interface Watchlist<Row> extends Live<Readonly<Record<string, LiveState<R
   set(symbols: readonly string[]): void;
 }
 
+const OTHER_FIELDS = ["date", "open", "high", "low", "close", "volume", "previous_close", "change", "change_percent", "gap", "market_open", "status"];
+
 let keyCount = 0;
 
 /** Creates a new list, which connects with its first subscriber. The default `maxRate` is 250 ms. */
@@ -54,21 +57,26 @@ export function watchlist<Field extends keyof WatchlistRow>(
   options: RateOptions = {},
 ): Watchlist<Pick<WatchlistRow, Field>> {
   const rate = { maxRate: options.maxRate ?? "250ms" };
-  const names = [...fields];
+  const names = toNames(fields);
   const list = tw.list<Cells>(`watchlist ${++keyCount}`, [names, (cells, before) => toRow(cells, names, before), (symbol) => fromTopics(tw, symbol, names, rate)]);
-  let wanted = [...new Set(symbols)];
+  let wanted = toNames(symbols);
   const set = (symbols: readonly string[]): void => {
-    const next = [...new Set(symbols)];
+    const next = toNames(symbols);
     if (next.length === wanted.length && next.every((symbol, index) => symbol === wanted[index])) return;
     wanted = next;
     list.scheduleUpdate();
   };
   const remove = (symbols: readonly string[]): void => {
-    const removed = new Set(symbols);
+    const removed = new Set(toNames(symbols));
     set(wanted.filter((symbol) => !removed.has(symbol)));
   };
-  const add = (symbols: readonly string[]): void => set([...wanted, ...symbols]);
+  const add = (symbols: readonly string[]): void => set([...wanted, ...toNames(symbols)]);
   return { ...table(list, parseRate(rate), () => wanted), add, remove, set } as Watchlist<Pick<WatchlistRow, Field>>;
+}
+
+/** Programs without types also pass a single string, or numbers. */
+function toNames(names: Iterable<unknown>): string[] {
+  return typeof names === "string" ? [names] : [...new Set(Array.from(names, String))];
 }
 
 /** A symbol without a quote has no value, unless its trading day has one of the fields. */
@@ -83,7 +91,11 @@ function fromTopics(tw: Tickwire, symbol: string, fields: readonly string[], rat
   const ticker = tw.ticker(symbol, rate);
   const stats = fields.every((field) => QUOTE_FIELDS.includes(field)) ? undefined : tw.stats(symbol);
   let state: LiveState<Cells> = CONNECTING;
+  // The next version of the server would refuse it too.
+  const unknown = fields.find((field) => !QUOTE_FIELDS.includes(field) && !OTHER_FIELDS.includes(field));
+  if (unknown) state = { value: undefined, status: "refused", error: refusal(`the field ${unknown}`, "invalid_params") };
   const get = (): typeof state => {
+    if (unknown) return state;
     const quote = ticker.get();
     const day = stats?.get() ?? LIVE;
     const value = toRow({ ...dayCells(day.value), ...quote.value }, fields, state.value);

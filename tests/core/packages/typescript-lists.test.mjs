@@ -55,6 +55,19 @@ const ON_BOTH = {
     assert.deepEqual(seen.filter((row) => row.endsWith("live 1")), []);
   },
 
+  async "numbers and single strings are symbols, and an unknown field is refused"(t, start) {
+    const node = await start();
+    await publish(node, ["7203", "IBM"], "1");
+    const tw = client(t, node.url());
+    await shows(tw.tickers([7203, undefined]), "7203 live 1", "undefined stale unknown_symbol");
+    const list = watchlist(tw, "IBM", "bid");
+    list.add([7203]);
+    await shows(list, "7203 live 1", "IBM live 1");
+    list.remove("IBM");
+    await shows(list, "7203 live 1");
+    await shows(watchlist(tw, ["IBM"], ["changePercent"]), "IBM refused invalid_params");
+  },
+
   async "the next user inherits no values, and a renewed token changes the rows"(t, start) {
     const node = await start("[auth.anonymous]\nread = false\n");
     await publish(node, ["FREE", "PAID"], "1");

@@ -61,6 +61,8 @@ class RowSource(Source[Row]):
         """Returns the same object until something changes."""
         status = self.status
         error = connection_late() if status == "stale" and self._is_late() else self.error
+        if status == "stale" and not error and not self._values.get("epoch"):
+            error = TickwireError("unknown_symbol", f"the server has no quote for {self.symbol}; check the symbol, or wait for its first quote")
         raw = dict.fromkeys(self._fields) if status == "refused" else {name: self._values.get(name) for name in self._fields}
         if self._row is None or (self._row.raw, self._row.status, str(self._row.error)) != (raw, status, str(error)):
             self._row = Row(self.symbol, status, error, raw)

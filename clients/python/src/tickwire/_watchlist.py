@@ -49,7 +49,8 @@ class _TableSource(Source[Table]):
     def __init__(self, connection: Connection, fields: list[str], rate_ms: int) -> None:
         super().__init__(connection, "", "a watchlist", rate_ms)
         self._fields = fields
-        self._list = ListChannel(connection, [*fields, "status"], rate_ms)
+        # Only a symbol without a quote has no epoch.
+        self._list = ListChannel(connection, [*fields, "status", "epoch"], rate_ms)
         self._list.on_link = self._set_link
         self._sources: dict[str, RowSource] = {}
         self._table: Table = {}
@@ -115,6 +116,7 @@ class _TableSource(Source[Table]):
         if status:
             self.interrupt(status, error)
         else:
+            self._is_unread |= not self._table
             self.receive("reply", {})
 
     def _outdate(self, source: Source[Any]) -> None:

@@ -69,7 +69,10 @@ async def check_rows_are_exact_and_follow_edits_and_a_restart() -> None:
         watchlist.add(["B", "NEW"])
         watchlist.remove("C")
         async with watchlist:
-            assert summary(watchlist) == {"A": "live 1.10", "B": "live 1.10", "NEW": "stale None"} | dict.fromkeys(invalid, "unknown_symbol None")
+            assert summary(watchlist) == {"A": "live 1.10", "B": "live 1.10", "NEW": "unknown_symbol None"} | dict.fromkeys(invalid, "unknown_symbol None")
+            assert [watchlist.table[symbol].status for symbol in ("NEW", "no symbol")] == ["stale", "refused"]
+            async with tw.watchlist([], ["bid"]) as empty:
+                assert await anext(empty) == {}
             watchlist.remove([*invalid, "NEW"])
             before = watchlist.table
             await do("publish", ["A"], "9.000000010")
@@ -128,7 +131,7 @@ async def upgrade_and_roll_back(settings: str) -> None:
             if version:
                 await do("restart", version)
             await do("publish", ["A", "B"], bid)
-            await shows(watchlist, A=f"live {bid}", NEW="stale None", **{"no symbol": "unknown_symbol None"})
+            await shows(watchlist, A=f"live {bid}", NEW="unknown_symbol None", **{"no symbol": "unknown_symbol None"})
             await until(watchlist, lambda: watchlist.table["A"].close == 5)
             await live_quotes(quotes, 2, bid)
             rows.append({name: getattr(watchlist.table["A"], name) for name in watchlist.table["A"].raw})
