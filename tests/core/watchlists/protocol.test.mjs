@@ -2,6 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
+import { hasUplinks, openLine, siteKey, startCore, startEdge } from "../../support/js/edge.mjs";
 import { PUBLISH_KEY, channel, get, metric, reload, same, startNode, startNodes, tokenOf, until } from "../../support/js/harness.mjs";
 import { connect } from "../../support/js/phoenix.mjs";
 import { TOPIC, names, watch } from "./table.mjs";
@@ -135,6 +136,31 @@ test("a client that pauses has no backlog and is told so, and one that ignores p
   assert.deepEqual(paused.states[1].rows, deaf.rows());
   const bytes = paused.tcp.bytesRead - before;
   assert.ok(bytes < 16_000 && deaf.tcp.bytesRead > 60_000, `${bytes} and ${deaf.tcp.bytesRead} bytes`);
+});
+
+test("invented names cannot keep a quoted symbol out", async (t) => {
+  const node = await startNode(t, `${CALM}symbols_max = 1`);
+  await node.publish({ symbol: "A", bid: "1" });
+  for (const prefix of names(21)) watch(t, node, { ...FAST, symbols: names(5000, `${prefix}-`) });
+  await same("a full node", () => metric(node, "tickwire_watchlist_rows"), 100_001);
+  await same("the quoted symbol", watch(t, node, { ...FAST, symbols: ["A", "B"] }).rows, { A: live("1"), B: empty("too_many_symbols") });
+});
+
+test("at an edge node, rows are stale while the line is cut", async (t) => {
+  const core = await startCore(t, 1, CALM + siteKey("paris", { allow: ["*"] }));
+  const line = await openLine(t, core, 10);
+  const edge = await startEdge(t, line);
+  await hasUplinks(edge, 2);
+  const list = watch(t, edge, { symbols: ["A"], fields: ["last", "volume"] });
+  const trade = (last) => core[0].publish({ symbol: "A", last, last_size: "5", trade: last });
+  await trade("1");
+  await same("a live row", list.rows, { A: { last: "1", volume: "5", status: "ok" } });
+  line.cut();
+  line.reset();
+  await same("a stale row", () => list.rows().A.status, "stale");
+  await trade("2");
+  line.mend();
+  await same("the missed trade", list.rows, { A: { last: "2", volume: "10", status: "ok" } });
 });
 
 test("channel rules keep their names", async (t) => {

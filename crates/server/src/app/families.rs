@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use tickwire_market::Market;
 use tickwire_presence::Presence;
 
 use super::build::lower::{Hooks, Runtime};
@@ -13,6 +12,7 @@ use crate::{
         aggregates::{DerivedFamily, DerivedTopics},
         books::BookFamily,
         occupancy::OccupancyFamily,
+        quotes::Quotes,
         room::{RoomFamily, Rooms},
         symbol_count::SymbolCountFamily,
         ticker::TickerFamily,
@@ -23,17 +23,18 @@ use crate::{
 pub(super) fn catalog(
     runtime: &Runtime,
     hooks: &Hooks,
-    market: &Market,
+    quotes: &Arc<Quotes>,
     derived: &Arc<DerivedTopics>,
     rooms: &Arc<Rooms>,
     presence: &Presence,
 ) -> Catalog {
+    let market = &quotes.market;
     // A new kind of data adds its line here.
     let named: Vec<Arc<dyn Family>> = vec![
         Arc::new(TradesFamily(market.clone())),
         Arc::new(DerivedFamily(Arc::clone(derived))),
         Arc::new(BookFamily::start(market, &runtime.pubsub, &runtime.lifecycle)),
-        SymbolCountFamily::start(market, &runtime.pubsub, &runtime.lifecycle),
+        SymbolCountFamily::start(quotes, &runtime.pubsub, &runtime.lifecycle),
     ];
     let relayed_at_site = |family: Arc<dyn Family>| match &hooks.site {
         Some(site) if !family.has_copies_at_sites() => Arc::new(RelayedFamily { family, site: Arc::clone(site) }),

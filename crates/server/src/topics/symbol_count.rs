@@ -10,7 +10,7 @@ use std::{
 use bytes::Bytes;
 use hashbrown::HashSet;
 use serde_json::json;
-use tickwire_market::{Answer, Market};
+use tickwire_market::Answer;
 use tickwire_pubsub::{Broadcast, Pattern, Payload, PubSub, Topic, unstable::ticks_every};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
@@ -19,6 +19,7 @@ use crate::{
     access::settings::Precedence,
     reading::{Family, OpenRequest, Opened, Opening, ReadError, Subject},
     runtime::lifecycle::Lifecycle,
+    topics::quotes::Quotes,
 };
 
 const TOPIC: &str = "$symbols:count";
@@ -27,15 +28,20 @@ const COUNT_EVERY: Duration = Duration::from_secs(1);
 
 #[derive(Debug)]
 pub(crate) struct SymbolCountFamily {
-    market: Market,
+    quotes: Arc<Quotes>,
     pubsub: PubSub,
     /// Each reader holds a receiver. Without readers, nothing is counted and the value is `None`.
     count: watch::Sender<Option<usize>>,
 }
 
 impl SymbolCountFamily {
-    pub(crate) fn start(market: &Market, pubsub: &PubSub, Lifecycle { backend, stop, .. }: &Lifecycle) -> Arc<Self> {
-        let family = Arc::new(Self { market: market.clone(), pubsub: pubsub.clone(), count: watch::Sender::new(None) });
+    pub(crate) fn start(
+        quotes: &Arc<Quotes>,
+        pubsub: &PubSub,
+        Lifecycle { backend, stop, .. }: &Lifecycle,
+    ) -> Arc<Self> {
+        let family =
+            Arc::new(Self { quotes: Arc::clone(quotes), pubsub: pubsub.clone(), count: watch::Sender::new(None) });
         let running = Arc::clone(&family);
         let cancel = backend.cancelled().clone();
         backend.supervise("symbol count", stop, move || Arc::clone(&running).run(cancel.clone()));
@@ -59,8 +65,13 @@ impl SymbolCountFamily {
 
     /// A large market takes milliseconds, for which no socket should wait.
     async fn count_symbols(&self) -> Option<usize> {
-        let market = self.market.clone();
-        tokio::task::spawn_blocking(move || market.known_symbols().iter().collect::<HashSet<_>>().len()).await.ok()
+        let market = self.quotes.market.clone();
+        let settings = self.quotes.settings.get()?.load();
+        let count = move || {
+            let symbols = market.known_symbols();
+            symbols.iter().filter(|symbol| settings.is_for_readers_of_all_tickers(symbol)).collect::<HashSet<_>>().len()
+        };
+        tokio::task::spawn_blocking(count).await.ok()
     }
 }
 

@@ -112,7 +112,7 @@ impl Runtime {
         let rooms = rooms(&self.pubsub, &self.peers, config, &plan.settings);
         rooms.wait_for(Arc::clone(&self.formation));
         let presence = Presence::new(mode.members(), mode.peers(), self.pubsub.clone(), config.presence.clone());
-        let catalog = Arc::new(families::catalog(&self, hooks, &quotes.market, &derived, &rooms, &presence));
+        let catalog = Arc::new(families::catalog(&self, hooks, &quotes, &derived, &rooms, &presence));
 
         let settings = first_settings(plan, hooks, &catalog);
         part_settings::log_kept_prefixes(config, &plan.settings);
