@@ -39,6 +39,7 @@ impl ReadWindow {
     /// # Errors
     /// Like [`ChannelHandle::push`].
     pub async fn push(&mut self, event: &str, payload: Payload) -> Result<(), HandleError> {
+        let is_large = payload.bytes().len() >= BYTES_PER_PING;
         self.bytes_since_ping += payload.bytes().len() + self.channel.topic().len();
         self.channel.push(event, payload)?;
         let is_due = self.bytes_since_ping >= BYTES_PER_PING;
@@ -46,7 +47,8 @@ impl ReadWindow {
             self.bytes_since_ping = 0;
             self.ping();
         }
-        if is_due || is_behind(&self.channel) {
+        // A flush costs a wake-up, and pongs already limit a series of small events.
+        if is_large || (is_due && !self.has_answered) || is_behind(&self.channel) {
             flush(&self.channel).await.ok();
         }
         Ok(())

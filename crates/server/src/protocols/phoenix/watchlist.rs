@@ -68,12 +68,12 @@ impl WatchlistKind {
         let owner = gate::owner(&socket).ok_or_else(|| Refusal::reason("unauthorized"))?;
         let example = r#"{"symbols": ["IBM"], "fields": ["bid", "ask"], "max_rate": "250ms"}"#;
         let JoinParams { symbols, fields, max_rate } = parse(&params, example)?;
-        let options = Options::read(fields.iter().map(String::as_str), max_rate.as_deref())?;
+        let options = Options::read(fields.iter().map(String::as_str), max_rate.as_deref()).map_err(refusal)?;
         let reply = Payload::Json(options.reply().into());
         let list = Arc::new(Mutex::new(Watchlist::new(&self.0, options, owner.principal())));
         let (edits, edited) = watch::channel(());
         let channel = WatchlistChannel { list: Arc::clone(&list), of_socket: owner.watchlists(), edits };
-        channel.add(&symbols)?;
+        channel.add(&symbols).map_err(refusal)?;
 
         let changes = [edited, channel.of_socket.renewals.subscribe(), self.0.settings.reloads()];
         let sender = Sender { list, socket, channel: handle };
@@ -105,7 +105,7 @@ impl WatchlistChannel {
     fn edit(&self, event: &str, payload: &Payload) -> Result<(), Refusal> {
         let symbols = || parse::<Edit>(payload, r#"{"symbols": ["IBM"]}"#).map(|edit| edit.symbols);
         match event {
-            "add" => self.add(&symbols()?)?,
+            "add" => self.add(&symbols()?).map_err(refusal)?,
             "remove" => self.remove(&symbols()?),
             _ => return Err(Refusal(reason_payload(UNHANDLED))),
         }
@@ -131,15 +131,13 @@ impl Drop for WatchlistChannel {
     }
 }
 
-impl From<WatchlistError> for Refusal {
-    fn from(error: WatchlistError) -> Self {
-        telemetry::refused(error.code(), "a request for a watchlist is refused", &error);
-        refuse(error.code(), &error.to_string())
-    }
+fn refusal(error: WatchlistError) -> Refusal {
+    telemetry::refused(error.code(), "a request for a watchlist is refused", &error);
+    refuse(error.code(), &error.to_string())
 }
 
-fn parse<T: DeserializeOwned>(payload: &Payload, example: &str) -> Result<T, WatchlistError> {
+fn parse<T: DeserializeOwned>(payload: &Payload, example: &str) -> Result<T, Refusal> {
     // The error repeats a value of the wrong type, however long it is.
     let invalid = |error: String| WatchlistError::Invalid(format!("{error:.200}; expected for example {example}"));
-    serde_json::from_slice(payload.bytes()).map_err(|error| invalid(error.to_string()))
+    serde_json::from_slice(payload.bytes()).map_err(|error| refusal(invalid(error.to_string())))
 }

@@ -2,6 +2,8 @@
 
 use std::ops::Range;
 
+use smallvec::SmallVec;
+
 /// The members of an update, in the order in which the market writes them.
 pub(super) const QUOTE_FIELDS: &[&str] =
     &["bid", "ask", "bid_size", "ask_size", "last", "last_size", "last_ts", "ts", "crossed", "source", "epoch", "seq"];
@@ -43,7 +45,7 @@ impl Field {
 }
 
 /// The value of one field.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy)]
 pub(super) enum Cell<'a> {
     Null,
     /// A string with its quotation marks, or a boolean.
@@ -52,10 +54,24 @@ pub(super) enum Cell<'a> {
     Number(i64),
 }
 
+impl Cell<'_> {
+    #[inline(always)]
+    pub(super) fn is_same(self, other: Self) -> bool {
+        match (self, other) {
+            (Self::Null, Self::Null) => true,
+            (Self::Number(one), Self::Number(other)) => one == other,
+            // The text of an unchanged day or status is shared, and need not be read.
+            (Self::Json(one), Self::Json(other)) => std::ptr::eq(one, other) || one == other,
+            (Self::Status(one), Self::Status(other)) => std::ptr::eq(one, other) || one == other,
+            _ => false,
+        }
+    }
+}
+
 /// A quote or a trading day, divided into its fields once for all lists. Prices stay the text that the owner has written.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Cells {
-    json: Box<[u8]>,
+    json: SmallVec<[u8; 192]>,
     places: [Place; CELLS_MAX],
 }
 
@@ -79,10 +95,17 @@ impl Cells {
                 places[index] = place_of(json, value).unwrap_or_default();
             }
         }
-        Self { json: json.into(), places }
+        Self { json: SmallVec::from_slice(json), places }
     }
 
+    /// Reads from the cache lines that a comparison usually needs.
     #[inline]
+    pub(super) fn load(&self) -> u8 {
+        let is_absent = |index: usize| u8::from(matches!(self.places[index], Place::Absent));
+        is_absent(0) ^ is_absent(7) ^ self.json.get(32).copied().unwrap_or_default()
+    }
+
+    #[inline(always)]
     pub(super) fn get(&self, index: usize) -> Cell<'_> {
         match &self.places[index] {
             Place::Absent => Cell::Null,

@@ -198,8 +198,11 @@ impl Watchlist {
     fn take_inbox(&mut self, waker: &Waker) {
         let waker = (self.tick.is_none() || self.unsent > 0).then_some(waker);
         self.inbox.take(waker, |number| {
-            let Some(row) = self.rows.get_mut(number).filter(|row| !row.is_queued) else { return };
-            row.is_queued = true;
+            let Some(row) = self.rows.get_mut(number) else { return };
+            row.source.iter_mut().for_each(|watch| watch.is_parked = false);
+            if std::mem::replace(&mut row.is_queued, true) {
+                return;
+            }
             match row.sent {
                 Some(_) => self.changed.push(number),
                 None => self.ready.push_back(number),
@@ -240,16 +243,19 @@ impl Watchlist {
         let bytes_max = EVENT_BYTES_MAX.min(self.settings.config.limits.outbox_bytes / 4);
         let mut event = RowsEvent::for_rows(self.ready.len());
         self.removed.drain(..).for_each(|number| event.remove(number));
+        // In such a short loop, the processor waits for the memory of many rows at once.
+        self.ready.iter().take(CHECKS_MAX).for_each(|number| self.rows[*number].load());
         let mut checks = 0;
         while event.len() <= bytes_max
             && checks < CHECKS_MAX
             && let Some(number) = self.ready.pop_front()
         {
-            if !self.rows[number].is_checked {
+            let mut row = &mut self.rows[number];
+            if !row.is_checked {
                 self.check(number);
                 checks += 1;
+                row = &mut self.rows[number];
             }
-            let row = &mut self.rows[number];
             row.is_queued = false;
             let Some(newest) = row.read(now) else { continue };
             event.update(number, &row.name, &self.options.fields, row.sent.as_ref(), &newest);
@@ -288,14 +294,21 @@ impl Watchlist {
 }
 
 impl Row {
-    fn read(&self, now: Instant) -> Option<Values> {
-        match &self.source {
+    #[inline]
+    fn load(&self) {
+        if let (Some(Values { quote: Some(sent), .. }), Ok(watch)) = (&self.sent, &self.source) {
+            std::hint::black_box(Arc::strong_count(sent) ^ usize::from(sent.load()) ^ usize::from(watch.symbol.load()));
+        }
+    }
+
+    fn read(&mut self, now: Instant) -> Option<Values> {
+        match &mut self.source {
             Ok(watch) => watch.read(now),
             Err(code) => Some(Values { quote: None, day: None, status: code }),
         }
     }
 
-    fn has_new_status(&self, now: Instant) -> bool {
+    fn has_new_status(&mut self, now: Instant) -> bool {
         self.read(now).zip(self.sent.as_ref()).is_some_and(|(newest, sent)| newest.status != sent.status)
     }
 }

@@ -61,6 +61,8 @@ struct Watch {
     symbol: Arc<WatchedSymbol>,
     key: usize,
     has_day: bool,
+    /// Whether the next change of the symbol reaches the inbox, or is there already.
+    is_parked: bool,
 }
 
 impl Watchlists {
@@ -117,14 +119,15 @@ impl Watchlists {
             self.day_wanted.notify_one();
         }
         self.rows.increment(1);
-        Some(Watch { all: Arc::clone(self), symbol, key, has_day })
+        Some(Watch { all: Arc::clone(self), symbol, key, has_day, is_parked: false })
     }
 }
 
 impl Watch {
     /// The newest values, or `None` until they are known. The inbox learns of the next change.
-    fn read(&self, now: Instant) -> Option<Values> {
-        self.symbol.read(self.key, self.has_day, now)
+    fn read(&mut self, now: Instant) -> Option<Values> {
+        let was_parked = std::mem::replace(&mut self.is_parked, true);
+        self.symbol.read((!was_parked).then_some(self.key), self.has_day, now)
     }
 }
 

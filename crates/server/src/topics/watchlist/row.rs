@@ -70,8 +70,9 @@ fn write_changes(out: &mut Vec<u8>, row: usize, fields: &[Field], sent: &Values,
     begin_row(out, row);
     for &field in fields {
         match (sent.get(field), newest.get(field)) {
-            (old, new) if old == new => {
-                out.extend_from_slice(b",0");
+            (old, new) if old.is_same(new) => {
+                out.push(b',');
+                out.push(b'0');
                 continue;
             }
             (Cell::Number(old), Cell::Number(new)) => write_cell(out, Cell::Number(new - old)),
@@ -91,11 +92,12 @@ fn write_changes(out: &mut Vec<u8>, row: usize, fields: &[Field], sent: &Values,
 }
 
 fn begin_row(out: &mut Vec<u8>, row: usize) {
-    out.extend_from_slice(b",[");
+    out.push(b',');
+    out.push(b'[');
     write_integer(out, row as u64);
 }
 
-#[inline]
+#[inline(always)]
 fn write_cell(out: &mut Vec<u8>, cell: Cell<'_>) {
     out.push(b',');
     match cell {

@@ -11,6 +11,7 @@ use parking_lot::Mutex;
 use serde::Deserialize;
 use serde_json::value::RawValue;
 use slab::Slab;
+use smallvec::SmallVec;
 use tickwire_market::{JoinRequest, Market, State, Symbol};
 use tickwire_pubsub::{
     Broadcast, Class, ReaderEnd, ReaderHub, ReaderQueue, Role,
@@ -36,12 +37,12 @@ pub(super) struct Values {
 }
 
 impl Values {
-    #[inline]
+    #[inline(always)]
     pub(super) fn get(&self, field: Field) -> Cell<'_> {
-        match field {
-            Field::Quote(index) => self.quote.as_ref().map_or(Cell::Null, |cells| cells.get(index)),
-            Field::Day(index) => self.day.as_ref().map_or(Cell::Null, |cells| cells.get(index)),
-            Field::Status => Cell::Status(self.status),
+        match (field, &self.quote, &self.day) {
+            (Field::Quote(index), Some(cells), _) | (Field::Day(index), _, Some(cells)) => cells.get(index),
+            (Field::Status, ..) => Cell::Status(self.status),
+            _ => Cell::Null,
         }
     }
 }
@@ -69,8 +70,8 @@ struct SharedWatchers(Mutex<Watchers>);
 #[derive(Debug, Default)]
 struct Watchers {
     all: Slab<Watcher>,
-    /// Those that have read the newest values. It can name removed ones.
-    parked: Vec<usize>,
+    /// Those that have read the newest values. The key of a removed one can wake its successor in vain.
+    parked: SmallVec<[usize; 4]>,
     /// Whether the queue may have messages.
     has_news: bool,
 }
@@ -79,7 +80,6 @@ struct Watchers {
 pub(super) struct Watcher {
     inbox: Arc<Inbox>,
     row: usize,
-    is_parked: bool,
 }
 
 /// The rows of a list whose symbols have changed since it has read them, and its waker unless it will look anyway.
@@ -116,12 +116,21 @@ impl WatchedSymbol {
         let Watchers { all, parked, .. } = &mut *self.watchers.0.lock();
         all.remove(key);
         if parked.len() > 2 * all.len() {
-            *parked = all.iter().filter(|(_, watcher)| watcher.is_parked).map(|(key, _)| key).collect();
+            parked.retain(|key| all.contains(*key));
+            parked.sort_unstable();
+            parked.dedup();
         }
         all.len()
     }
 
-    pub(super) fn read(&self, key: usize, has_day: bool, now: Instant) -> Option<Values> {
+    /// Brings what a read needs first into the processor's cache.
+    #[inline]
+    pub(super) fn load(&self) -> bool {
+        self.newest.is_locked() ^ self.watchers.0.is_locked()
+    }
+
+    /// With its key, a watcher learns of the next change.
+    pub(super) fn read(&self, key: Option<usize>, has_day: bool, now: Instant) -> Option<Values> {
         let mut newest = self.newest.lock();
         let has_news = self.watchers.0.lock().park(key);
         if has_news {
@@ -188,10 +197,8 @@ impl Newest {
 
 impl Watchers {
     /// Lets a watcher wait for the next change. Returns whether the caller must empty the queue.
-    fn park(&mut self, key: usize) -> bool {
-        if !std::mem::replace(&mut self.all[key].is_parked, true) {
-            self.parked.push(key);
-        }
+    fn park(&mut self, key: Option<usize>) -> bool {
+        self.parked.extend(key);
         std::mem::take(&mut self.has_news)
     }
 }
@@ -204,18 +211,19 @@ impl Wake for SharedWatchers {
     fn wake_by_ref(self: &Arc<Self>) {
         let Watchers { all, parked, has_news } = &mut *self.0.lock();
         *has_news = true;
-        for key in parked.drain(..) {
-            if let Some(watcher) = all.get_mut(key).filter(|watcher| watcher.is_parked) {
-                watcher.is_parked = false;
-                watcher.inbox.push(watcher.row);
-            }
+        // In such a short loop, the processor waits for the memory of many lists at once.
+        for watcher in parked.iter().filter_map(|key| all.get(*key)) {
+            std::hint::black_box(watcher.inbox.0.is_locked());
+        }
+        for watcher in parked.drain(..).filter_map(|key| all.get(key)) {
+            watcher.inbox.push(watcher.row);
         }
     }
 }
 
 impl Watcher {
     pub(super) fn new(inbox: &Arc<Inbox>, row: usize) -> Self {
-        Self { inbox: Arc::clone(inbox), row, is_parked: false }
+        Self { inbox: Arc::clone(inbox), row }
     }
 }
 

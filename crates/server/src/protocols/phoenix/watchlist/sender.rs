@@ -3,6 +3,7 @@
 use std::{future::poll_fn, pin::pin, sync::Arc, task::Poll, time::Duration};
 
 use bytes::Bytes;
+use futures_util::FutureExt as _;
 use parking_lot::Mutex;
 use tickwire_channels::{ChannelHandle, HandleError, SocketInfo, unstable::ReadWindow};
 use tickwire_pubsub::Payload;
@@ -56,7 +57,7 @@ impl Sender {
         let mut time = Punctuality { channel: &self.channel, deadline: None, is_stale: false };
         time.begin_round();
         loop {
-            // The list has the turn while it writes an event, so no event waits with old values or the rights of an old token.
+            // The list has the turn while it writes an event, so no event waits for another list with old values or the rights of an old token.
             let turn = time.wait(of_socket.sending.lock()).await?;
             if !self.list.lock().has_ready_rows() {
                 match time.begin_round() {
@@ -66,6 +67,8 @@ impl Sender {
             }
             let polled = poll_fn(|context| Poll::Ready(self.list.lock().poll_event(&owner.principal(), context))).await;
             if let Poll::Ready(event) = polled {
+                // The other lists of this tick write their events first, so that a worker wakes up once for all of them.
+                tokio::task::yield_now().await;
                 time.wait(window.push("rows", Payload::Json(event))).await??;
                 drop(turn);
                 time.wait(window.opened()).await?;
@@ -88,6 +91,10 @@ impl Drop for Sender {
 impl Punctuality<'_> {
     async fn wait<T>(&mut self, client: impl Future<Output = T>) -> Result<T, HandleError> {
         let mut client = pin!(client);
+        // Usually, there is no wait that would need a timer.
+        if let Some(done) = (&mut client).now_or_never() {
+            return Ok(done);
+        }
         if let Some(deadline) = self.deadline
             && let Ok(done) = timeout_at(deadline, &mut client).await
         {
