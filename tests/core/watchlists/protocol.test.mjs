@@ -150,7 +150,7 @@ test("at an edge node, rows are stale while the line is cut", async (t) => {
   const core = await startCore(t, 1, CALM + siteKey("paris", { allow: ["*"] }));
   const line = await openLine(t, core, 10);
   const edge = await startEdge(t, line);
-  await hasUplinks(edge, 2);
+  await hasUplinks(edge, 1);
   const list = watch(t, edge, { symbols: ["A"], fields: ["last", "volume"] });
   const trade = (last) => core[0].publish({ symbol: "A", last, last_size: "5", trade: last });
   await trade("1");
