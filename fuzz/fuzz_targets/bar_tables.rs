@@ -7,7 +7,7 @@ use libfuzzer_sys::fuzz_target;
 use tickwire_quotes::{
     Interval,
     text::split_lines,
-    unstable::{BarFile, BarOptions, BarTable, TableBar, read_bar_body},
+    unstable::{BarFile, BarOptions, BarRow, BarTable, BarTimes, NoCalendar, TableBar, read_bar_body},
 };
 
 fuzz_target!(|data: &[u8]| {
@@ -18,7 +18,9 @@ fuzz_target!(|data: &[u8]| {
     let (path, columns) = first.split_once('?').map_or((&*first, None), |(path, columns)| (path, Some(columns)));
     for interval in [Interval::Minute, Interval::Day] {
         check(
-            &read_bar_body(body, interval, columns, path.is_empty()).map(|body| body.bars).unwrap_or_default(),
+            &read_bar_body(body, interval, columns, path.is_empty().then_some(BarTimes::End), &NoCalendar)
+                .map(|body| body.bars)
+                .unwrap_or_default(),
             interval,
         );
     }
@@ -29,9 +31,11 @@ fuzz_target!(|data: &[u8]| {
     };
     let interval = table.interval();
     for (number, line) in (1..).zip(lines) {
-        if let Err(error) = table.read(number, line, |_, bar| check(&[bar], interval)) {
-            assert!(error.line == Some(number) && error.message.len() < 1_000);
-        }
+        table.read(number, line, &NoCalendar, |_, row| match row {
+            BarRow::Bar(bar, _) => check(&[bar], interval),
+            BarRow::Invalid(error, _) => assert!(error.line == Some(number) && error.message.len() < 1_000),
+            BarRow::Skipped(_) | BarRow::Missing(_) => {}
+        });
     }
 });
 
@@ -43,5 +47,5 @@ fn check(bars: &[TableBar], interval: Interval) {
         bar.write_row(interval, &mut body);
     }
     let expected = (2..).zip(bars).map(|(line, bar)| TableBar { line, ..*bar }).collect();
-    assert_eq!(read_bar_body(&body, interval, None, false).map(|body| body.bars), Ok(expected));
+    assert_eq!(read_bar_body(&body, interval, None, None, &NoCalendar).map(|body| body.bars), Ok(expected));
 }

@@ -1,6 +1,8 @@
 //! `tickwire import`: reads all files, lets the node check all bars, and only then changes them.
 
+mod calendar;
 mod files;
+mod merge;
 mod node;
 mod report;
 mod series;
@@ -15,6 +17,7 @@ use tickwire_quotes::{
 };
 
 use self::{
+    calendar::NodeCalendar,
     node::{Mode, Node},
     series::{Input, Price},
     upload::Upload,
@@ -90,6 +93,13 @@ pub(crate) struct Args {
     json: bool,
 }
 
+impl Args {
+    /// Whether `--only` admits a symbol.
+    fn selects(&self, name: &str) -> bool {
+        self.only.is_empty() || self.only.iter().any(|wanted| wanted.eq_ignore_ascii_case(name))
+    }
+}
+
 fn parse_times(text: &str) -> Result<BarTimes, &'static str> {
     match text {
         "start" => Ok(BarTimes::Start),
@@ -102,9 +112,15 @@ pub(crate) async fn run(args: Args) -> Outcome {
     let began = Instant::now();
     let node = Node::new(&args.url, args.key.find(&args.url)?, &args.ca)?;
     let progress = Progress::new();
-    let input = Input::read(&args, &progress).map_err(report::unchanged)?;
+    let asked = node.clone();
+    let reading = tokio::task::spawn_blocking(move || {
+        let input = Input::read(&args, &NodeCalendar::new(asked), &progress);
+        (input, args, progress)
+    });
+    let (input, args, progress) = reading.await.map_err(|error| Failure::failed(error.to_string()))?;
+    let input = input.map_err(report::unchanged)?;
     progress.suspend(|| input.warnings().for_each(output::print_warning));
-    let mut upload = Upload::new(&node, &input, args.replace, &progress);
+    let mut upload = Upload::new(&node, &input, &args, &progress);
     upload.run(Mode::Check).await.map_err(report::unchanged)?;
     upload.check_sessions().map_err(report::unchanged)?;
     if let Some(doubt) = upload.other_series().filter(|_| args.price.is_none()) {

@@ -120,8 +120,8 @@ test("tickwire import", async (t) => {
 
   await t.test("a bad row in the last file is named, and no file is imported", async () => {
     for (const [row, reason] of [
-      [`${NEW_YEAR - 60},5,4,1,3,1`, /open 5 is outside of low 1 and high 4/],
-      [`${NEW_YEAR},2,4,1,3,1`, /occurs twice, also in line 2/],
+      [`${NEW_YEAR - 60},50,4,1,3,1`, /open 50 is far outside of low 1 and high 4/],
+      [`${NEW_YEAR},2,4,1,4,1`, /occurs twice, also in line 2/],
       [`${NEW_YEAR - 90},2,4,1,3,1`, /1m/],
     ]) {
       const error = await refused(second, folderWith({ "GOOD.csv": minutes(range(9)), "WRONG.csv": minutes(range(9)) + row }));
@@ -129,7 +129,7 @@ test("tickwire import", async (t) => {
       assert.match(error, reason);
     }
     assert.deepEqual(await bars(first, "GOOD 1m trade"), []);
-    const report = await imported(first, fileWith("WRONG.csv", `${minutes(range(9))}${NEW_YEAR - 60},5,4,1,3,1`), "--skip-invalid");
+    const report = await imported(first, fileWith("WRONG.csv", `${minutes(range(9))}${NEW_YEAR - 60},50,4,1,3,1`), "--skip-invalid");
     assert.deepEqual([report.added, report.left_out.invalid], [9, 1]);
   });
 

@@ -27,11 +27,16 @@ pub(super) fn print(args: &Args, input: &Input, upload: &Upload<'_>, took: Durat
         ));
     }
     let seconds = took.as_secs_f64();
+    let [taken, repaired, skipped] = input.verdicts.totals();
     if args.json {
         let series: Vec<Value> = upload.totals.iter().map(|(target, totals)| series_json(target, totals)).collect();
-        let all = json!({"bars": upload.accepted_bars, "series": series, "left_out": input.left_out,
+        let all = json!({"bars": upload.accepted_bars, "series": series, "left_out": input.left_out(),
+            "rows": {"taken": taken, "repaired": repaired, "skipped": skipped},
             "warnings": input.warnings().collect::<Vec<_>>(), "dry_run": args.dry_run, "seconds": seconds});
         return output::print_json(&with_changes(all, changes));
+    }
+    if repaired + skipped > 0 {
+        output::print_info(format!("rows: {taken} taken, {repaired} repaired, {skipped} skipped"));
     }
     for (target, totals) in &upload.totals {
         output::print(format_args!("{}\n", series_line(target, totals)))?;
@@ -84,7 +89,7 @@ pub(super) fn broken_off(failure: Failure, input: &Input, upload: &Upload<'_>) -
     let mut lines =
         vec![format!("the import stopped after {} of {}", upload.accepted_bars, count(input.bars(), "bar"))];
     lines.extend(upload.totals.iter().map(|(target, totals)| format!("imported: {}", series_line(target, totals))));
-    lines.extend(upload.position.map(|(target, start)| {
+    lines.extend(upload.unconfirmed.iter().map(|(target, &start)| {
         format!("not confirmed: {target} from {} on", TableBar::show_time(start, target.interval))
     }));
     lines.push("run the same command again to complete it; no bar counts twice".to_owned());

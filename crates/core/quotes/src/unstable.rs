@@ -2,7 +2,8 @@
 
 pub use crate::decimal::{join_decimal, split_decimal};
 pub use crate::table::bars::{
-    BarBody, BarColumns, BarFile, BarOptions, BarTable, BarTableError, BarTimes, TableBar, read_bar_body,
+    BarBody, BarCalendar, BarColumns, BarFile, BarOptions, BarRow, BarTable, BarTableError, BarTimes, NoCalendar,
+    TableBar, is_generic_name, read_bar_body,
 };
 pub use crate::{
     batch::insert_notices,
@@ -29,6 +30,7 @@ pub use crate::{
     table::{
         reader::{FileFacts, FileOptions, TableReader},
         records::Records,
+        verdicts::{Verdict, Verdicts},
     },
     text::json::{JsonScanner, Quoting, ScanStep},
 };

@@ -4,7 +4,7 @@ use std::path::Path;
 
 use tickwire_quotes::{
     internal::{days_from_civil, without_copy_marks},
-    unstable::FileFacts,
+    unstable::{FileFacts, is_generic_name},
 };
 
 use super::naming::{SymbolMap, source_of_stream, utc_offset_hours};
@@ -78,8 +78,7 @@ fn former_source(name: &str) -> String {
     without_date.map_or(stem, |(source, _)| source).to_owned()
 }
 
-/// Words about the content of a file, which are not part of an instrument's name. They are removed only from names with a date, so that
-/// `my_ticks.csv` keeps its symbol.
+/// Words about the content of a file, which are not part of an instrument's name.
 const CONTENT: [&str; 22] = [
     "quote",
     "quotes",
@@ -105,9 +104,6 @@ const CONTENT: [&str; 22] = [
     "stream",
 ];
 
-/// The endings that are also removed from names without a date, as QuantConnect Lean and Binance write them.
-const ENDINGS: [&str; 4] = ["-quote", "_quote", "-trades", "-aggtrades"];
-
 /// A name without its extensions, taken apart.
 #[derive(Debug, Default)]
 struct Parts {
@@ -130,7 +126,7 @@ impl Parts {
         let stem = without_extensions(&rest);
         let stem = stem.as_str();
         if start.is_none() {
-            let stem = ENDINGS.iter().find_map(|ending| stem.strip_suffix(ending)).unwrap_or(stem);
+            let stem = without_content(stem);
             return Self { source: Some(stem.to_owned()).filter(|stem| !stem.is_empty()), start };
         }
         let mut source = String::new();
@@ -152,6 +148,17 @@ impl Parts {
         let letter = stem.split(SEPARATORS).find(|word| *word == "t").filter(|_| source.is_empty());
         Self { source: Some(letter.map_or(source, str::to_owned)).filter(|source| !source.is_empty()), start }
     }
+}
+
+/// Shortens `eurusd_tick_data` to `eurusd`. Without a date, a short word such as `t` can belong to the symbol.
+fn without_content(name: &str) -> &str {
+    let mut stem = name;
+    while let Some((rest, _)) =
+        stem.rsplit_once(SEPARATORS).filter(|(_, word)| word.len() > 3 && CONTENT.contains(word))
+    {
+        stem = rest;
+    }
+    if is_generic_name(name) { name } else { stem }
 }
 
 /// Endings that name the format of a file. Any other word after a dot belongs to the instrument: `BRK.A.csv` is not `BRK.B.csv`.

@@ -33,6 +33,7 @@ mod shape;
 mod small_times;
 mod times;
 mod trades;
+pub(crate) mod verdicts;
 mod volume;
 mod warnings;
 mod zone;

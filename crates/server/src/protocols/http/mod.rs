@@ -5,6 +5,7 @@ pub(crate) mod body;
 mod books;
 mod broadcast;
 mod browser;
+mod calendar;
 pub(crate) mod compression;
 mod control;
 mod demo;
@@ -122,6 +123,7 @@ fn routes() -> Router<Arc<Node>> {
         .route("/v1/quotes/{*symbol}", get(quotes::one).delete(control::remove))
         .route("/v1/symbols", get(search::symbols))
         .route("/v1/bars/{*symbol}", get(bars::read).post(import::write))
+        .route("/v1/calendar/{*symbol}", get(calendar::read))
         .route("/v1/trades/{*symbol}", get(trades::read))
         .route("/v1/books/{*symbol}", get(books::read))
         .route("/v1/stream", get(stream::follow))

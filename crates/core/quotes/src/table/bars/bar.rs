@@ -55,6 +55,11 @@ impl TableBar {
         let _ = writeln!(out, ",{interval}");
     }
 
+    /// Appends the line that marks a skipped bar. Nodes that know no such marks read it as a row without prices.
+    pub fn write_skipped_row(start: i64, interval: Interval, out: &mut Vec<u8>) {
+        let _ = writeln!(out, "{},,,,,,,skipped,{interval}", Self::show_time(start, interval));
+    }
+
     /// The start of a bar as a date for days, and otherwise as a time in UTC.
     #[must_use]
     pub fn show_time(start: i64, interval: Interval) -> String {

@@ -5,11 +5,11 @@ use std::collections::{BTreeMap, HashSet};
 use smallvec::SmallVec;
 
 use super::{
-    BarColumns, BarFile, BarTableError, lean,
+    BarColumns, BarFile, BarTableError, dates, lean,
     names::{PRICES, Role},
 };
 use crate::{
-    parse_whole,
+    Decimal, parse_whole,
     rejection::excerpt,
     table::{
         FIRST_LINES,
@@ -39,6 +39,10 @@ pub(super) enum Vendor {
     Stooq,
     Databento,
     MetaTrader,
+    /// Its times are the ends of bars.
+    NinjaTrader,
+    /// A table without names, whose prices have the usual order.
+    Unnamed,
     /// Days and hours of Lean.
     Lean,
     /// Minutes and seconds of Lean, with one file for each day.
@@ -64,11 +68,30 @@ impl Vendor {
     }
 }
 
-/// A line that has a cell for each column that is read.
-#[derive(Debug, PartialEq, Eq)]
+/// The content of a line.
+#[expect(clippy::large_enum_variant, reason = "nearly every line is a row")]
+pub(super) enum Line<'a> {
+    /// A header, or an empty line.
+    Frame,
+    /// A comment, a sum or a footer.
+    Remark,
+    Row(Row<'a>),
+}
+
+/// A line that should have bars.
+#[derive(Debug)]
 pub(super) struct Row<'a> {
     pub(super) line: u64,
-    pub(super) cells: CellList<'a>,
+    cells: CellList<'a>,
+    pub(super) lacks_last_cell: bool,
+    /// Why the cells do not fit the columns.
+    pub(super) defect: Option<String>,
+}
+
+impl<'a> Row<'a> {
+    pub(super) fn cell(&self, column: usize) -> &'a [u8] {
+        self.cells.get(column).copied().unwrap_or_default()
+    }
 }
 
 /// The columns of one bar in each row. yfinance writes the groups of several symbols side by side.
@@ -84,11 +107,14 @@ impl Group {
     }
 
     pub(super) fn cell<'a>(&self, role: Role, row: &Row<'a>) -> Option<&'a [u8]> {
-        self.column(role).map(|column| row.cells[column])
+        self.column(role).map(|column| row.cell(column))
     }
 
-    pub(super) fn symbol<'a>(&'a self, row: &Row<'a>) -> Option<&'a [u8]> {
-        self.symbol.as_deref().or_else(|| self.cell(Role::Symbol, row))
+    pub(super) fn symbol<'a>(&'a self, row: &'a Row<'_>) -> Option<&'a [u8]> {
+        let cell = self.symbol.as_deref().or_else(|| self.cell(Role::Symbol, row))?;
+        // Spreadsheets write a numeric code as `500901.0`, or protect its zeros as `'000001`.
+        let code = cell.strip_suffix(b".0").or(cell.strip_prefix(b"'"));
+        Some(code.filter(|code| code.iter().all(u8::is_ascii_digit)).unwrap_or(cell))
     }
 
     /// Adds a column, unless one with a better name has its role.
@@ -130,6 +156,7 @@ pub(super) struct Layout {
     /// The lines before the first row. Joined files repeat them.
     head: Vec<Vec<u8>>,
     cells_min: usize,
+    is_last_cell_optional: bool,
 }
 
 impl Layout {
@@ -138,13 +165,20 @@ impl Layout {
         let Some(text) = lines.iter().map(|line| line.trim_ascii()).find(|line| !line.is_empty()) else {
             return Ok(None);
         };
-        let lines = &lines[..lines.len().min(FIRST_LINES)];
+        let lines = &lines[..lines.len().min(2 * FIRST_LINES)];
         let given: CellList<'_> = given.names.iter().map(String::as_bytes).collect();
-        let first_row = find_line(lines, |cells| cells.len() > PRICES.len() && count_numbers(cells) >= PRICES.len());
+        let has_numbers = |cells: &[&[u8]]| cells.len() > PRICES.len() && count_numbers(cells) >= PRICES.len();
+        let first_row = find_line(lines, has_numbers);
+        // Statistics above the header have numbers too, but do not begin with dates.
+        let dated_row = find_line(lines, |cells| has_numbers(cells) && cells.iter().take(2).any(|cell| is_time(cell)));
+        let top = &lines[..dated_row.or(first_row).map_or(lines.len(), |(at, _)| at)];
         let above = &lines[..first_row.map_or(lines.len(), |(at, _)| at)];
         // A title above the header can name the prices too.
-        let headers = (0..above.len()).filter_map(|at| Some((at, find_line(&above[at..=at], is_header)?.1)));
-        let known = |at: usize, delimiter| split(above[at], delimiter).iter().filter_map(|name| Role::of(name)).count();
+        let names_prices = |cells: &[&[u8]]| is_header(&without_prefix(cells));
+        let headers = (0..top.len()).filter_map(|at| Some((at, find_line(&top[at..=at], names_prices)?.1)));
+        let known = |at: usize, delimiter| {
+            without_prefix(&split(top[at], delimiter)).iter().filter_map(|name| Role::of(name)).count()
+        };
         if let Some((at, delimiter)) = headers.max_by_key(|&(at, delimiter)| known(at, delimiter)) {
             let layout = Self::with_header(lines, at, delimiter, &given, file);
             return layout.map(Some).map_err(|message| BarTableError::at(at as u64 + 1, message));
@@ -161,7 +195,13 @@ impl Layout {
         let invalid = |message| BarTableError::at(at as u64 + 1, message);
         let (vendor, names) = match (shape(&cells, file), given.is_empty()) {
             (Some((vendor, names)), true) => (vendor, names.split(',').map(str::as_bytes).collect()),
-            (None, true) => return Err(invalid(unknown_columns(&cells))),
+            (None, true) => {
+                let has_names = above
+                    .last()
+                    .is_some_and(|line| split(line, delimiter).get(PRICES.len()).is_some_and(|name| !name.is_empty()));
+                let usual = usual_columns(&lines[at..], delimiter).filter(|_| !has_names);
+                usual.ok_or_else(|| invalid(unknown_columns(&cells)))?
+            }
             (shape, false) => (shape.map_or(Vendor::Unknown, |(vendor, _)| vendor), given),
         };
         // A damaged first row is not a title.
@@ -180,13 +220,20 @@ impl Layout {
         given: &[&[u8]],
         file: BarFile<'_>,
     ) -> Result<Self, String> {
-        let mut names = split(lines[at], delimiter);
+        let mut names = without_prefix(&split(lines[at], delimiter));
+        name_volumes(&mut names, &lines[at + 1..], delimiter);
+        // CoinMarketCap has the number of a currency in `name`.
+        if names.contains(&&b"timeOpen"[..]) {
+            names.iter_mut().filter(|name| **name == b"name").for_each(|name| *name = b"-");
+        }
         let vendor = Vendor::of(&names, file);
         let cells_at = |at: usize| lines.get(at).map(|line| split(line, delimiter));
         // yfinance labels its rows of names `Price` and `Ticker`, in the column of the times.
-        let index = names.iter().position(|name| name.eq_ignore_ascii_case(b"price"));
+        let is_wide = names.iter().filter(|name| name.eq_ignore_ascii_case(b"open")).count() > 1;
+        let index = names.iter().position(|name| is_any(name, "price attributes") || (is_wide && name.is_empty()));
         let has_symbols = |cells: &CellList<'_>| {
-            index.and_then(|index| cells.get(index)).is_some_and(|label| label.eq_ignore_ascii_case(b"ticker"))
+            let label = index.and_then(|index| cells.get(index));
+            label.is_some_and(|label| is_any(label, "ticker symbols") || (is_wide && label.is_empty()))
         };
         let is_filled = |at: &usize| !lines[*at].trim_ascii().is_empty();
         let neighbours = [(at + 1..lines.len()).find(is_filled), (0..at).rfind(is_filled)];
@@ -217,8 +264,10 @@ impl Layout {
         let mut groups = BTreeMap::<_, Group>::new();
         let mut times = Vec::new();
         let mut cells_min = 0;
+        let mut is_last_cell_optional = false;
         for (column, (role, _)) in names.iter().enumerate().filter_map(|(at, name)| Some((at, Role::of(name)?))) {
             cells_min = column + 1;
+            is_last_cell_optional = role.is_optional();
             if role == Role::Time {
                 times.push(column);
                 continue;
@@ -227,7 +276,10 @@ impl Layout {
             let new = || Group { symbol: symbol.map(<[u8]>::to_vec), columns: Vec::new() };
             groups.entry(symbol).or_insert_with(new).add(role, column, names)?;
         }
-        let groups: Vec<Group> = groups.into_values().collect();
+        let mut groups: Vec<Group> = groups.into_values().collect();
+        for group in groups.iter_mut().filter(|group| group.column(Role::Price(3)).is_none()) {
+            group.columns.extend(group.column(Role::Settlement).map(|column| (Role::Price(3), column)));
+        }
         if let Some(price) = groups.iter().find_map(Group::missing_price).or(groups.is_empty().then_some(PRICES[0])) {
             return Err(format!(
                 "the table has no column {price:?}; name all columns in their order, such as --columns date,open,high,low,close,-,volume"
@@ -235,47 +287,59 @@ impl Layout {
         }
         times.sort_by_cached_key(|column| Role::of(names[*column]).map(|(_, rank)| rank));
         let owned = |texts: &[&[u8]]| texts.iter().map(|text| text.to_vec()).collect();
-        Ok(Self { vendor, names: owned(names), groups, times, delimiter, head: owned(head), cells_min })
+        Ok(Self {
+            vendor,
+            names: owned(names),
+            groups,
+            times,
+            delimiter,
+            head: owned(head),
+            cells_min,
+            is_last_cell_optional,
+        })
     }
 
     pub(super) fn has(&self, role: Role) -> bool {
         self.groups[0].column(role).is_some()
     }
 
-    /// The cells of a line. `None` for headers, comments, empty lines and sums.
-    pub(super) fn row<'a>(&self, number: u64, line: &'a [u8]) -> Result<Option<Row<'a>>, BarTableError> {
-        if line.is_empty() || self.head.iter().any(|head| head == line) {
-            return Ok(None);
-        }
+    pub(super) fn line<'a>(&self, number: u64, line: &'a [u8]) -> Line<'a> {
         let cells = split(line, self.delimiter);
-        if self.is_remark(&cells) {
-            return Ok(None);
+        let first = cells.iter().find(|cell| cell.iter().any(|byte| !b"-=+".contains(byte)));
+        let Some(first) = first.filter(|_| !self.head.iter().any(|head| head == line)) else { return Line::Frame };
+        if self.is_remark(first, &cells) {
+            return Line::Remark;
         }
-        if cells.len() >= self.cells_min && cells.iter().skip(self.names.len()).all(|cell| cell.is_empty()) {
-            return Ok(Some(Row { line: number, cells }));
-        }
-        let message = match Cells::new(line, self.delimiter).are_complete() {
+        let lacks_last_cell = self.is_last_cell_optional && cells.len() + 1 == self.cells_min;
+        let fits = cells.len() >= self.cells_min && cells.iter().skip(self.names.len()).all(|cell| cell.is_empty());
+        let defect = (!fits && !lacks_last_cell).then(|| match Cells::new(line, self.delimiter).are_complete() {
             true => format!("the row has {} cells, but the table has {} columns", cells.len(), self.names.len()),
             false => "a cell begins with a quotation mark, but does not end with one".to_owned(),
-        };
-        Err(BarTableError::at(number, message))
+        });
+        Line::Row(Row { line: number, cells, lacks_last_cell, defect })
     }
 
-    fn is_remark(&self, cells: &[&[u8]]) -> bool {
-        let mut filled = cells.iter().filter(|cell| cell.iter().any(|byte| !b"-=+".contains(byte)));
-        let Some(first) = filled.next() else { return true };
-        if first[0].is_ascii_digit() {
-            return false;
+    fn is_remark(&self, first: &[u8], cells: &[&[u8]]) -> bool {
+        let has_time = || self.times.iter().filter_map(|column| cells.get(*column)).any(|cell| is_time(cell));
+        let has_numbers = || cells.iter().any(|cell| numbers::is_number(cell));
+        // Yahoo's page lists events among the days.
+        let is_event = |cell: &&[u8]| [&b" Dividend"[..], b" Split", b" Splits"].iter().any(|end| cell.ends_with(end));
+        if cells.get(1).is_some_and(is_event) && !has_numbers() {
+            return true;
         }
-        let is_sum =
-            ["total", "sum", "average", "count"].iter().any(|word| first.eq_ignore_ascii_case(word.as_bytes()));
-        if is_sum || first[0] == b'#' {
+        if first[0] == b'#' || is_any(first, "total sum average count") {
             // `SUM` and `#AAPL` are also symbols.
-            return *first == b"Total"
-                || !self.times.iter().filter_map(|column| cells.get(*column)).any(|cell| is_time(cell));
+            return first == b"Total"
+                || !(has_time() || (self.times.is_empty() && self.has(Role::Symbol) && has_numbers()));
         }
-        // A row with another delimiter is a single cell too.
-        filled.next().is_none() && DELIMITERS.iter().all(|other| count_numbers(&split(first, *other)) < PRICES.len())
+        // A row with another delimiter is a single cell. Another header would change the meaning of the rows below it.
+        let is_other_row = || DELIMITERS.iter().any(|other| count_numbers(&split(first, *other)) >= PRICES.len());
+        let is_caption = first.ends_with(b":");
+        !(first[0].is_ascii_digit()
+            || (has_numbers() && !is_caption)
+            || has_time()
+            || is_other_row()
+            || is_header(cells))
     }
 
     /// A note with the names of the columns that are not read.
@@ -318,8 +382,75 @@ fn is_header(cells: &[&[u8]]) -> bool {
     roles.filter(|role| role.is_price()).collect::<HashSet<_>>().len() >= 3
 }
 
-fn is_time(cell: &[u8]) -> bool {
-    !cell.is_empty() && (times::is_calendar(cell) || parse_whole(cell).is_some_and(|number| number >= 1_000_000))
+/// Whether a cell is one of these words, in any case.
+pub(super) fn is_any(cell: &[u8], words: &str) -> bool {
+    words.split(' ').any(|word| cell.eq_ignore_ascii_case(word.as_bytes()))
+}
+
+pub(super) fn is_time(cell: &[u8]) -> bool {
+    let is_large = parse_whole(cell).is_some_and(|number| number >= 1_000_000);
+    is_large || (!cell.is_empty() && times::is_calendar(&dates::respelled(cell)))
+}
+
+/// Shortens names such as `AAPL.High`, `VIX High` or `PX_HIGH`, if the table has only one high.
+fn without_prefix<'a>(names: &[&'a [u8]]) -> CellList<'a> {
+    let parts = names.iter().map(|name| name.split_at(name.len().saturating_sub(4)));
+    let prefixes: CellList<'_> = parts.filter(|(_, end)| is_any(end, "high")).map(|(prefix, _)| prefix).collect();
+    let prefix = if prefixes.len() == 1 && !is_header(names) { prefixes[0] } else { b"" };
+    names.iter().map(|name| name.strip_prefix(prefix).unwrap_or(name)).collect()
+}
+
+/// The numbers in the cells of each line. Other cells are NaN.
+fn numbers_in(lines: &[&[u8]], delimiter: Delimiter, columns: usize) -> Vec<Vec<f64>> {
+    let rows = lines.iter().map(|line| split(line, delimiter)).filter(|cells| cells.len() >= columns);
+    rows.map(|cells| cells.iter().map(|cell| numbers::value(cell).map_or(f64::NAN, Decimal::to_f64)).collect())
+        .collect()
+}
+
+/// Of two columns such as `Volume BTC` and `Volume USD`, the turnover is the volume times the price. Vendors mix up their names.
+fn name_volumes(names: &mut CellList<'_>, lines: &[&[u8]], delimiter: Delimiter) {
+    let is_volume = |at: &usize| names[*at].len() > "volume".len() && normalized(names[*at]).starts_with(b"volume");
+    let high = names.iter().position(|name| is_any(name, "high"));
+    let (&[one, other], Some(high)) = (&(0..names.len()).filter(is_volume).collect::<Vec<_>>()[..], high) else {
+        return;
+    };
+    let mut rows = numbers_in(lines, delimiter, names.len());
+    rows.retain(|row| row[one] > 0.0);
+    let fits = |&[volume, turnover]: &[usize; 2]| {
+        2 * rows.iter().filter(|row| (0.8..1.001).contains(&(row[turnover] / row[volume] / row[high]))).count()
+            > rows.len()
+    };
+    let is_named = names.iter().any(|name| is_any(name, "volume turnover"));
+    if let Some([volume, turnover]) = [[one, other], [other, one]].into_iter().find(fits).filter(|_| !is_named) {
+        names[volume] = b"volume";
+        names[turnover] = b"turnover";
+    }
+}
+
+/// The columns of a table without names, if its rows show that high and low are in their usual places.
+fn usual_columns<'a>(lines: &[&[u8]], delimiter: Delimiter) -> Option<(Vendor, CellList<'a>)> {
+    let cells = split(lines[0], delimiter);
+    let is_date = |cell: &&[u8]| is_time(cell) && (cell.len() > 8 || times::is_calendar(&dates::respelled(cell)));
+    let date = cells.iter().take(2).position(is_date).filter(|at| *at == 0 || !numbers::is_number(cells[0]))?;
+    let open = date + 1 + usize::from(cells[date + 1].contains(&b':'));
+    let rows = numbers_in(lines, delimiter, cells.len());
+    let further = cells.len().checked_sub(open + PRICES.len())?;
+    let is_bar =
+        |row: &&Vec<f64>| [open, open + 3].iter().all(|at| (row[open + 2]..=row[open + 1]).contains(&row[*at]));
+    let moving = || {
+        rows.iter()
+            .filter(|row| row[open..open + 4].windows(2).map(|pair| (pair[0] - pair[1]).abs()).sum::<f64>() > 0.0)
+    };
+    // An adjusted close can stand before the volume, but it does not double from one row to the next.
+    let has_volume = || rows.windows(2).any(|pair| pair[0][open + 4] > 2.0 * pair[1][open + 4]);
+    if 10 * moving().filter(is_bar).count() <= 8 * moving().count() || further > 2 || (further == 2 && !has_volume()) {
+        return None;
+    }
+    let names =
+        ["symbol", "date", "time"][1 - date..=open - date].iter().chain(&PRICES).chain(&["volume", "-"][..further]);
+    // HistData has the same rows, with starts and without volume.
+    let has_ends = begins_like(lines[0], "00000000 000000;") && further == 1 && rows.iter().any(|row| row[5] > 0.0);
+    Some((if has_ends { Vendor::NinjaTrader } else { Vendor::Unnamed }, names.map(|name| name.as_bytes()).collect()))
 }
 
 /// Whether a cell begins with this pattern, in which `0` stands for any digit.

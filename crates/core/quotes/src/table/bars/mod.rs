@@ -3,6 +3,9 @@
 //! [`BarTable::detect`] finds the layout in the first lines. Then [`BarTable::read`] takes every line, beginning with the first.
 
 mod bar;
+mod body;
+mod dates;
+mod days;
 mod file_name;
 mod layout;
 mod lean;
@@ -16,25 +19,54 @@ use std::{fmt, path::Path};
 
 pub use self::{
     bar::TableBar,
+    body::{BarBody, read_bar_body},
+    days::{BarCalendar, NoCalendar},
+    file_name::is_generic_name,
     options::{BarColumns, BarOptions, BarTimes},
 };
 use self::{
     file_name::FileName,
-    layout::{Layout, Row, Vendor},
+    layout::{Layout, Line, Row, Vendor, is_any},
     names::Role,
     spacing::Spacing,
-    starts::{Starts, TimeCells},
+    starts::{DAY, HOUR, Starts, TimeCells},
     values::Values,
 };
 use crate::{
     Interval, Symbol,
-    rejection::excerpt,
-    table::records::{ANY_DELIMITER, split_records},
-    text::{to_utf8, unsupported_format, without_padding},
+    table::{times::is_clock, verdicts::Verdict},
 };
 
 /// The number of rows that show the notation of numbers and the interval.
 const SAMPLE_ROWS: usize = 500;
+
+/// The series of the NSE in which a symbol means its own security. Bonds, warrants and block deals borrow the symbol of the stock.
+const OWN_SERIES: &str = "EQ BE BZ SM ST SZ RR IV GS GB SG TB MF";
+
+const REMARK: Verdict = Verdict::Skipped("with a comment, a total or a footer");
+const OTHER_SERIES: Verdict = Verdict::Skipped("of bonds, block deals or other series that share an issuer's symbol");
+const SHORT_HOUR: Verdict = Verdict::Repaired("by starting the short first bar of a session at the full hour");
+const UNFINISHED: Verdict = Verdict::Skipped("whose bar has not ended yet");
+
+/// What a row says about one symbol.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum BarRow {
+    /// A bar that is taken or repaired.
+    Bar(TableBar, Verdict),
+    /// A recognised row that stands for no bar of the symbol.
+    Skipped(Verdict),
+    /// The start of a bar that should exist, but has no prices.
+    Missing(i64),
+    /// A row that only the user can decide to skip, and the start of its bar if that is readable.
+    Invalid(BarTableError, Option<i64>),
+}
+
+impl BarRow {
+    /// The verdict on placeholders, such as those of Yahoo for holidays.
+    pub const WITHOUT_PRICES: Verdict = Verdict::Skipped("without prices");
+    /// The verdict on a copy of another row.
+    pub const DUPLICATE: Verdict = Verdict::Skipped("with the same time and values as an earlier row");
+}
 
 /// The reason why a table of bars, or one of its rows, cannot be read.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -82,9 +114,13 @@ pub struct BarTable {
     values: Values,
     times: TimeCells,
     starts: Starts,
+    spacing: Spacing,
     interval: Interval,
-    file_symbol: Option<Symbol>,
-    rows_without_prices: u64,
+    name: FileName,
+    /// Whether the table mixes stocks with other series.
+    has_series: bool,
+    /// Whether each group has had a bar. A wide table has empty cells until a stock is listed.
+    has_begun: Vec<bool>,
 }
 
 impl BarTable {
@@ -97,49 +133,115 @@ impl BarTable {
     /// If the layout is unknown or ambiguous, or contradicts the options.
     pub fn detect(lines: &[&[u8]], file: BarFile<'_>, options: &BarOptions) -> Result<Option<Self>, BarTableError> {
         let Some(layout) = Layout::find(lines, file, &options.columns)? else { return Ok(None) };
-        if !(1..).zip(lines).any(|(number, line)| layout.row(number, line) != Ok(None)) {
-            return Ok(None);
-        }
-        let rows = || (1..).zip(lines).filter_map(|(number, line)| layout.row(number, line).ok().flatten());
+        let all_rows = || {
+            (1..).zip(lines).filter_map(|(number, line)| match layout.line(number, line) {
+                Line::Row(row) => Some(row),
+                Line::Frame | Line::Remark => None,
+            })
+        };
+        let rows = || all_rows().filter(|row| row.defect.is_none());
         let sample: Vec<Row<'_>> = rows().take(SAMPLE_ROWS).collect();
         if sample.is_empty() {
-            (1..).zip(lines).try_for_each(|(number, line)| layout.row(number, line).map(drop))?;
+            return all_rows().find_map(|row| Some(BarTableError::at(row.line, row.defect?))).map_or(Ok(None), Err);
         }
         let name = FileName::of(file, layout.vendor);
         let times = TimeCells::find(&layout, &sample, rows(), name.day, &options.columns)?;
         let values = Values::find(&layout, &sample, file, &options.columns)?;
-        let spacing = Spacing::of(&layout, &times, rows())?;
-        let interval = spacing.interval(options.interval, name.seconds)?;
         let known_zone = || times.zone(&layout).or_else(|| lean::zone(file).filter(|_| layout.vendor.is_lean()));
         let zone = options.columns.zone.clone().or_else(known_zone);
-        let starts = Starts::new(interval, options.times.or(times.meaning()), zone, spacing.is_descending());
-        Ok(Some(Self { layout, values, times, starts, interval, file_symbol: name.symbol, rows_without_prices: 0 }))
+        let spacing = Spacing::of(&layout, &times, zone.as_ref(), rows())?;
+        let interval = spacing.interval(options.interval, name.seconds)?;
+        let starts = Starts::new(interval, options.times.or(times.meaning()), zone, &spacing);
+        let has_series = rows().map_while(|row| layout.groups[0].cell(Role::Series, &row)).any(|cell| cell == b"EQ");
+        let has_begun = vec![false; layout.groups.len()];
+        Ok(Some(Self { layout, values, times, starts, spacing, interval, name, has_series, has_begun }))
     }
 
-    /// Reads a line, and passes each of its bars to `take`, with the symbol if the table names it.
-    ///
-    /// # Errors
-    /// If the row is invalid. The next line can still be read.
+    /// Reads a line, and passes the result for each of its symbols to `take`, with the symbol if the table names it.
     pub fn read(
         &mut self,
         number: u64,
         line: &[u8],
-        mut take: impl FnMut(Option<&[u8]>, TableBar),
-    ) -> Result<(), BarTableError> {
-        let Some(row) = self.layout.row(number, line)? else { return Ok(()) };
-        let invalid = |message| BarTableError::at(number, message);
-        let mut has_prices = false;
-        for group in &self.layout.groups {
-            let Some(bar) = self.values.bar(group, &row).map_err(invalid)? else { continue };
-            spacing::check_cell(group.cell(Role::Interval, &row), self.interval).map_err(invalid)?;
+        calendar: &dyn BarCalendar,
+        mut take: impl FnMut(Option<&[u8]>, BarRow),
+    ) {
+        let row = match self.layout.line(number, line) {
+            Line::Frame => return,
+            Line::Remark => return take(None, BarRow::Skipped(REMARK)),
+            Line::Row(row) => row,
+        };
+        let time = self.times.read(&row);
+        for (index, group) in self.layout.groups.iter().enumerate() {
             let symbol = group.symbol(&row);
-            let time = self.times.read(&row).map_err(invalid)?;
-            let start = self.starts.of(time, symbol.unwrap_or_default()).map_err(invalid)?;
-            take(symbol, TableBar { start, ..bar });
-            has_prices = true;
+            let start = time.clone().and_then(|time| self.starts.of(time, symbol, calendar));
+            let known = start.as_ref().ok().copied();
+            let judged = self.judge(index, &row, start, calendar);
+            self.has_begun[index] |= matches!(judged, Ok(BarRow::Bar(..)));
+            take(symbol, judged.unwrap_or_else(|message| BarRow::Invalid(BarTableError::at(number, message), known)));
         }
-        self.rows_without_prices += u64::from(!has_prices);
-        Ok(())
+    }
+
+    fn judge(
+        &self,
+        index: usize,
+        row: &Row<'_>,
+        start: Result<i64, String>,
+        calendar: &dyn BarCalendar,
+    ) -> Result<BarRow, String> {
+        let group = &self.layout.groups[index];
+        let interval = self.interval;
+        let is_day = interval == Interval::Day;
+        let end_of_day = |day| is_day.then(|| calendar.end_of_day(group.symbol(row), day)).flatten();
+        let now = calendar.now();
+        // A trading day can begin and end on another date than its own in UTC.
+        let margin = if is_day { DAY } else { 0 };
+        let has_ended = |start: i64| {
+            let end = start + interval.micros();
+            end + margin <= now || end_of_day(start).unwrap_or(end) <= now
+        };
+        let is_unfinished = match start {
+            Ok(start) => start - margin <= now && !has_ended(start),
+            // Nasdaq begins with the current day, which has a time in place of its date.
+            Err(_) => {
+                is_day
+                    && !self.has_begun[index]
+                    && self.times.cell(row).contains(&b':')
+                    && is_clock(self.times.cell(row))
+            }
+        };
+        if is_unfinished {
+            return Ok(BarRow::Skipped(UNFINISHED));
+        }
+        row.defect.clone().map_or(Ok(()), Err)?;
+        if self.has_series && group.cell(Role::Series, row).is_some_and(|series| !is_any(series, OWN_SERIES)) {
+            return Ok(BarRow::Skipped(OTHER_SERIES));
+        }
+        let written = start.as_ref().ok().copied();
+        let start = start.and_then(|start| self.aligned(start, now.saturating_add(margin)));
+        let Some((bar, verdict)) = self.values.bar(group, row)? else {
+            let is_mark = group.cell(Role::Trades, row) == Some(b"skipped");
+            let is_listed = self.has_begun[index] || self.has_begun.len() == 1;
+            let missing = start.ok().filter(|start| is_mark || (is_listed && end_of_day(*start).is_some()));
+            return Ok(missing.map_or(BarRow::Skipped(BarRow::WITHOUT_PRICES), BarRow::Missing));
+        };
+        // Tickwire's own tables fill a gap with the prices of the bar before it.
+        if bar.trades == Some(0) && group.cell(Role::Gap, row) == Some(b"true") {
+            return start.map(BarRow::Missing);
+        }
+        spacing::check_cell(group.cell(Role::Interval, row), interval)?;
+        let start = start?;
+        Ok(BarRow::Bar(TableBar { start, ..bar }, if written == Some(start) { verdict } else { SHORT_HOUR }))
+    }
+
+    fn aligned(&self, start: i64, latest: i64) -> Result<i64, String> {
+        let interval = self.interval;
+        let has_short_hours = interval == Interval::Hour && self.spacing.has_full_hours();
+        let reason = match start.rem_euclid(interval.micros()) {
+            _ if start > latest => "it is not finished yet; remove it, or check its time zone".to_owned(),
+            late if late == 0 || (has_short_hours && late % (HOUR / 4) == 0) => return Ok(start - late),
+            _ => format!("bars of {interval} begin at multiples of {interval} in UTC; import a shorter interval"),
+        };
+        Err(format!("the bar of {} is refused: {reason}", TableBar::show_time(start, interval)))
     }
 
     /// The interval of all bars.
@@ -151,7 +253,13 @@ impl BarTable {
     /// The symbol in the name of the file, if the name can mean only one.
     #[must_use]
     pub fn file_symbol(&self) -> Option<&Symbol> {
-        self.file_symbol.as_ref()
+        self.name.symbol.as_ref()
+    }
+
+    /// Whether the name of the file looks like no symbol, so that it counts only if an instrument has it.
+    #[must_use]
+    pub fn is_file_symbol_doubtful(&self) -> bool {
+        self.name.is_doubtful && !self.layout.has(Role::Symbol)
     }
 
     /// Whether the table has a column of traded volume.
@@ -166,12 +274,6 @@ impl BarTable {
         !self.layout.has(Role::Price(0))
     }
 
-    /// The number of rows so far that were left out because they have no prices, as Yahoo writes for holidays.
-    #[must_use]
-    pub fn rows_without_prices(&self) -> u64 {
-        self.rows_without_prices
-    }
-
     /// Facts about the meaning of this table that the user may not expect.
     #[must_use]
     pub fn notes(&self) -> Vec<String> {
@@ -183,86 +285,33 @@ impl BarTable {
                  instruments, or they apply twice",
             ),
             (
-                self.layout.vendor == Vendor::Stooq && self.interval != Interval::Day && !self.starts.has_meaning(),
+                (self.layout.vendor == Vendor::Stooq
+                    || (self.spacing.suggests_ends() && !self.layout.has(Role::Interval)))
+                    && self.interval != Interval::Day
+                    && !self.starts.has_meaning(),
                 "the times are read as starts; if the first bar of a day is later than the open, they are ends, and need --times end",
             ),
             (
                 self.layout.vendor == Vendor::MetaTrader,
                 "MetaTrader's bars of currencies have bid prices, and its tick volume is not imported as volume",
             ),
+            (
+                self.layout.vendor == Vendor::Unnamed,
+                "the columns have no names, and are read as open, high, low, close and volume; --columns sets another order",
+            ),
+            (
+                self.layout.vendor == Vendor::NinjaTrader,
+                "NinjaTrader's times are read as the ends of bars, unless you add --times start",
+            ),
+            (
+                self.starts.begins_on_sundays(),
+                "the rows run from Sunday to Thursday, so a time in the evening opens the next trading day; --times end changes this",
+            ),
             (self.has_quotes(), "each price is the middle of bid and ask, so high and low are estimates"),
         ];
         let facts = facts.into_iter().filter(|(holds, _)| *holds).map(|(_, note)| note.to_owned());
         facts.chain(self.values.notes()).chain(self.layout.unread()).collect()
     }
-}
-
-/// The table in the body of a request.
-#[derive(Debug, Default)]
-pub struct BarBody {
-    /// The bars, oldest first.
-    pub bars: Vec<TableBar>,
-    /// The symbol, if the table names it.
-    pub symbol: Option<String>,
-    /// What the user may not expect.
-    pub notes: Vec<String>,
-}
-
-/// Reads the bars of one symbol in the body of a request, and sorts them by their starts.
-///
-/// # Errors
-/// If the layout is unknown, a row is invalid, a time occurs twice, or the table has several symbols.
-pub fn read_bar_body(
-    body: &[u8],
-    interval: Interval,
-    columns: Option<&str>,
-    times_are_ends: bool,
-) -> Result<BarBody, BarTableError> {
-    let is_packed = body.starts_with(b"PK\x03\x04") || body.starts_with(b"\x1f\x8b");
-    let packed = is_packed.then(|| "it is compressed; decompress it first, or use `tickwire import`".to_owned());
-    if let Some(format) = packed.or_else(|| unsupported_format(body)) {
-        return Err(format!("the body is not a table: {format}").into());
-    }
-    let columns = columns.map(str::parse).transpose()?.unwrap_or_default();
-    let options = BarOptions { interval: Some(interval), columns, times: times_are_ends.then_some(BarTimes::End) };
-    let text = to_utf8(body);
-    let lines = || {
-        split_records(&text, ANY_DELIMITER)
-            .map(|line| without_padding(line.strip_prefix(b"\xef\xbb\xbf").unwrap_or(line)))
-    };
-    let first: Vec<&[u8]> = lines().take(BarTable::FIRST_LINES).collect();
-    let Some(mut table) = BarTable::detect(&first, BarFile::default(), &options)? else {
-        return match lines().skip(first.len()).all(<[u8]>::is_empty) {
-            true => Ok(BarBody::default()),
-            false => Err(format!("the first {} lines have no bars", first.len()).into()),
-        };
-    };
-    let mut bars = Vec::new();
-    let mut symbols: Vec<Vec<u8>> = Vec::new();
-    for (number, line) in (1..).zip(lines()) {
-        table.read(number, line, |symbol, bar| {
-            let is_new = |symbol: &&[u8]| symbols.first().is_none_or(|first| first != symbol);
-            symbols.extend(symbol.filter(is_new).map(<[u8]>::to_vec));
-            bars.push(bar);
-        })?;
-        if let [one, other, ..] = symbols.as_slice() {
-            let [one, other] = [one, other].map(|symbol| excerpt(symbol));
-            let message =
-                format!("the table has the symbols {one:?} and {other:?}; send one, or use `tickwire import`");
-            return Err(BarTableError::at(number, message));
-        }
-    }
-    bars.sort_by_key(|bar| bar.start);
-    if let Some([first, second]) = bars.windows(2).find(|pair| pair[0].start == pair[1].start) {
-        let time = TableBar::show_time(first.start, interval);
-        return Err(BarTableError::at(second.line, format!("{time} occurs twice, also in line {}", first.line)));
-    }
-    let mut notes = table.notes();
-    notes.extend(
-        (table.rows_without_prices > 0)
-            .then(|| format!("rows without prices are left out: {}", table.rows_without_prices)),
-    );
-    Ok(BarBody { bars, symbol: symbols.first().map(|symbol| excerpt(symbol)), notes })
 }
 
 #[cfg(test)]

@@ -40,6 +40,8 @@ pub struct BarColumns {
     pub(super) names: Vec<String>,
     pub(super) settings: Columns,
     pub(super) zone: Option<BarZone>,
+    /// The day of a table without dates.
+    pub(super) day: Option<i64>,
 }
 
 impl FromStr for BarColumns {
@@ -55,6 +57,9 @@ impl FromStr for BarColumns {
                     return Err("--columns: zone= occurs twice".to_owned().into());
                 }
                 Some(("zone", zone)) => columns.zone = Some(zone.parse()?),
+                Some(("date", date)) if date.starts_with(char::is_numeric) => {
+                    columns.day = Some(starts::limit(date.as_bytes(), BarTimes::Start, Interval::Day, None)?);
+                }
                 Some(("decimal", "point")) => decimals = Some(Decimals::Point),
                 Some(_) => settings.push(item),
                 None if item == "-" || Role::of(item.as_bytes()).is_some() => columns.names.push(item.to_owned()),

@@ -3,10 +3,11 @@
 use std::collections::HashMap;
 
 use super::{
-    BarTableError, SAMPLE_ROWS,
+    BarTableError, SAMPLE_ROWS, dates,
+    days::Week,
     layout::{Layout, Row, Vendor},
     names::Role,
-    starts::TimeCells,
+    starts::{self, BarZone, TimeCells},
 };
 use crate::{Interval, parse_ts, parse_whole, rejection::excerpt};
 
@@ -25,7 +26,13 @@ pub(super) struct Spacing {
     backward_steps: usize,
     /// The seconds of a bar according to a column.
     stated: Option<i64>,
-    has_clocks: bool,
+    /// The local times other than midnight.
+    clocks: Vec<i64>,
+    rows: usize,
+    /// The number of rows at a full hour of UTC.
+    full_hours: usize,
+    /// Whether the rows have only dates, or are of several symbols.
+    may_be_one_day: bool,
     /// Whether the vendor's names of files always have the right interval.
     trusts_name: bool,
 }
@@ -34,6 +41,7 @@ impl Spacing {
     pub(super) fn of<'a>(
         layout: &Layout,
         times: &TimeCells,
+        zone: Option<&BarZone>,
         rows: impl Iterator<Item = Row<'a>>,
     ) -> Result<Self, BarTableError> {
         let mut spacing = Self { trusts_name: layout.vendor == Vendor::LeanDay, ..Self::default() };
@@ -55,9 +63,16 @@ impl Spacing {
                 let length = end.map(|end| end / 1_000_000 + 1 - time.seconds()).filter(|_| times.meaning().is_none());
                 spacing.stated = group.cell(Role::Interval, &row).and_then(in_cell).or(length.map(rounded));
             }
-            spacing.has_clocks |= !time.is_midnight();
+            spacing.rows += 1;
+            spacing.full_hours += usize::from(time.instant(zone).is_some_and(|instant| instant % starts::HOUR == 0));
+            spacing.clocks.extend(Some(time.local(zone)).filter(|local| local % starts::DAY != 0));
             let before = latest.insert(group.cell(Role::Symbol, &row), time.seconds());
+            spacing.may_be_one_day = time.is_date || latest.len() > 1;
             if let Some(step) = before.map(|before| time.seconds() - before).filter(|step| *step != 0) {
+                if rounded(step.abs()) == 12 * MONTH && dates::has_short_year(times.cell(&row)) {
+                    let message = "the date may begin with its year; write years with four digits";
+                    return Err(BarTableError::at(row.line, message.to_owned()));
+                }
                 spacing.steps.push(rounded(step.abs()));
                 spacing.backward_steps += usize::from(step < 0);
             }
@@ -66,7 +81,23 @@ impl Spacing {
             }
         }
         spacing.steps.sort_unstable();
-        error.filter(|_| spacing.steps.len() < STEPS_MIN).map_or(Ok(spacing), Err)
+        error.filter(|_| latest.is_empty()).map_or(Ok(spacing), Err)
+    }
+
+    pub(super) fn week(&self) -> Week {
+        let week = Week::of(&self.clocks);
+        if week == Week::Unknown && 2 * self.clocks.len() < self.rows { Week::Midnights } else { week }
+    }
+
+    pub(super) fn has_full_hours(&self) -> bool {
+        4 * self.full_hours >= 3 * self.rows
+    }
+
+    /// Whether there is a bar at the start of China's lunch break, but none at its end.
+    pub(super) fn suggests_ends(&self) -> bool {
+        let minutes = || self.clocks.iter().map(|time| time.rem_euclid(starts::DAY) * 60 / starts::HOUR);
+        minutes().any(|minute| minute == 11 * 60 + 30)
+            && minutes().filter(|minute| *minute > 11 * 60 + 30).min() > Some(13 * 60)
     }
 
     pub(super) fn is_descending(&self) -> bool {
@@ -77,7 +108,7 @@ impl Spacing {
     pub(super) fn interval(&self, given: Option<Interval>, named: Option<i64>) -> Result<Interval, String> {
         // `AAPL_1m.csv` can also be a month of days.
         let fits = |named: &i64| match self.steps.get(self.steps.len() / 2) {
-            Some(usual) => usual >= named && (self.has_clocks || *named >= DAY),
+            Some(usual) => usual >= named && (!self.clocks.is_empty() || *named >= DAY),
             None => given.is_none(),
         };
         let stated = self.stated.or(named.filter(|_| self.trusts_name));
@@ -111,10 +142,10 @@ impl Spacing {
 
     /// The interval of a short or sparse table, if no other one is likely.
     fn shortest_step(&self) -> Option<Interval> {
-        match *self.steps.first()? {
+        match self.steps.first().copied().or(self.may_be_one_day.then_some(DAY))? {
             1 => Some(Interval::Second),
             60 => Some(Interval::Minute),
-            DAY..WEEK if !self.has_clocks => Some(Interval::Day),
+            DAY..WEEK if self.clocks.is_empty() || self.week() != Week::Unknown => Some(Interval::Day),
             _ => None,
         }
     }

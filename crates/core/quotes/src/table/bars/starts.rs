@@ -5,9 +5,11 @@ use std::{collections::HashMap, ops::Range, str::FromStr};
 use jiff::{Timestamp, tz::TimeZone};
 
 use super::{
-    BarColumns, BarTimes,
-    layout::{Layout, Row, Vendor},
+    BarColumns, BarTimes, dates,
+    days::{BarCalendar, Week},
+    layout::{Layout, Row, Vendor, begins_like, is_time},
     names::Role,
+    spacing::Spacing,
 };
 use crate::{
     Interval, parse_whole,
@@ -24,13 +26,13 @@ use crate::{
 };
 
 const SECOND: i64 = 1_000_000;
-const HOUR: i64 = 3_600 * SECOND;
-const DAY: i64 = 24 * HOUR;
+pub(super) const HOUR: i64 = 3_600 * SECOND;
+pub(super) const DAY: i64 = 24 * HOUR;
 
 /// The years 1700 to 2200.
 const TIMES: Range<i64> = -98_615 * DAY..84_006 * DAY;
 
-const ADD_ZONE: &str = "add its zone, such as --columns zone=America/New_York or zone=UTC";
+pub(super) const ADD_ZONE: &str = "add its zone, such as --columns zone=America/New_York or zone=UTC";
 
 /// The clock of a table: a time zone, which can be set ahead. Many servers of MetaTrader run at `America/New_York+7`.
 #[derive(Debug, Clone)]
@@ -76,15 +78,16 @@ pub(super) struct WrittenTime {
     wall: i64,
     /// The microseconds by which `wall` is ahead of UTC, if the row says it.
     pub(super) offset: Option<i64>,
-    is_date: bool,
+    pub(super) is_date: bool,
 }
 
 impl WrittenTime {
     fn parse(cell: &[u8], calendar: &Calendar) -> Result<Self, String> {
-        let time = Self::of_any(cell, calendar).filter(|time| TIMES.contains(&time.wall));
+        let respelled = dates::respelled(cell);
+        let time = Self::of_any(&respelled, calendar).filter(|time| TIMES.contains(&time.wall));
         time.ok_or_else(|| {
             let is_serial = numbers::value(cell).is_some_and(|number| SERIAL_DAYS.contains(&number.times(1)));
-            let reason = match times::order_hint(cell) {
+            let reason = match times::order_hint(&respelled) {
                 Some(OrderHint::Open(_)) if calendar.order.is_none() => {
                     "can begin with the day or the month; add --columns date=dmy or date=mdy"
                 }
@@ -112,8 +115,6 @@ impl WrittenTime {
             let RowTime::Local(nanos) = calendar.small.time(number)? else { return None };
             return local((nanos / 1_000 + SECOND / 2) / SECOND * SECOND, number.is_whole());
         }
-        let reordered = day_before_month(cell);
-        let cell = reordered.as_ref().map_or(cell, String::as_bytes);
         match calendar.parse_ts(cell).ok()? {
             RowTime::Utc(nanos) if cell.starts_with(b"-") && nanos % 1_000_000_000 != 0 => None,
             RowTime::Utc(nanos) => {
@@ -130,14 +131,32 @@ impl WrittenTime {
         (self.wall - self.offset.unwrap_or(0)).div_euclid(SECOND)
     }
 
-    pub(super) fn is_midnight(self) -> bool {
+    fn is_midnight(self) -> bool {
         self.wall % DAY == 0
+    }
+
+    pub(super) fn near_midnight(self) -> Option<i64> {
+        [self.wall - HOUR, self.wall + HOUR].into_iter().find(|time| time % DAY == 0 && self.offset != Some(0))
+    }
+
+    /// The time on the clocks of a zone. Midnight stands for its date in any zone.
+    pub(super) fn local(self, zone: Option<&BarZone>) -> i64 {
+        let zone = zone.filter(|_| !self.is_midnight());
+        zone.and_then(|zone| zone.wall_time(self.wall - self.offset?)).unwrap_or(self.wall)
+    }
+
+    pub(super) fn instant(self, zone: Option<&BarZone>) -> Option<i64> {
+        self.offset.map(|offset| self.wall - offset).or_else(|| Some(zone?.instants(self.wall)?[0]))
     }
 }
 
 /// pandas writes the digits of dates and clocks as floats if a column has gaps.
 fn whole(cell: &[u8]) -> &[u8] {
     cell.strip_suffix(b".0").unwrap_or(cell)
+}
+
+fn integer(cell: &[u8]) -> Option<i64> {
+    std::str::from_utf8(cell).ok()?.parse().ok()
 }
 
 /// Midnight of a date such as `20240102`.
@@ -147,23 +166,18 @@ pub(super) fn date_in_digits(cell: &[u8]) -> Option<i64> {
     crate::parse_ts(&[digits, b"T000000Z"].concat()).ok().filter(|day| TIMES.contains(day))
 }
 
-/// Writes `Jan 2, 2024` as `2 Jan 2024`.
-fn day_before_month(cell: &[u8]) -> Option<String> {
-    cell.first().filter(|first| first.is_ascii_alphabetic())?;
-    let (month, rest) = std::str::from_utf8(cell).ok()?.split_once(' ')?;
-    let (day, rest) = rest.split_once(' ')?;
-    Some(format!("{} {} {rest}", day.trim_end_matches(','), month.get(..3)?))
-}
-
 /// The columns that have the time of a row, and their notation.
 #[derive(Debug)]
 pub(super) struct TimeCells {
-    column: usize,
+    /// `None` if all rows are of `day`.
+    column: Option<usize>,
     /// The column of the time of day, and the number of its digits, because spreadsheets drop zeros at the start.
     clock: Option<(usize, usize)>,
-    /// The day of a file whose times count milliseconds since midnight.
+    /// The day of a file that has no times, or counts milliseconds since midnight.
     day: Option<i64>,
     is_end: bool,
+    /// Whether other rows show that small numbers are seconds around 1970.
+    has_seconds: bool,
     calendar: Calendar,
 }
 
@@ -176,7 +190,7 @@ impl TimeCells {
         options: &BarColumns,
     ) -> Result<Self, String> {
         let cells =
-            |column: usize| sample.iter().map(move |row| whole(row.cells[column])).filter(|cell| !cell.is_empty());
+            |column: usize| sample.iter().map(move |row| whole(row.cell(column))).filter(|cell| !cell.is_empty());
         let width = |column: usize| cells(column).map(<[u8]>::len).max().unwrap_or(0);
         let is_clock = |cell: &[u8]| match cell.contains(&b':') {
             true => times::is_clock(cell.split(|byte| *byte == b'-').next().unwrap_or(cell)),
@@ -189,40 +203,72 @@ impl TimeCells {
         let instant = dated.clone().find(|column| cells(*column).take(1).all(is_instant));
         let with_clock = dated.clone().find(|column| cells(*column).take(1).all(|cell| cell.contains(&b':')));
         let end = layout.groups[0].column(Role::EndTime);
-        // pandas writes its index without a name.
-        let index = layout.names[0].is_empty().then_some(0);
-        let column = instant.or(with_clock).or(dated.next()).or(end).or(index).ok_or(
-            "the table has no column of dates or times; name all columns in their order, such as --columns date,open,high,low,close",
-        )?;
-        let known = |row: Row<'_>| match times::order_hint(row.cells[column]) {
+        // The index of pandas and R has any name, or none.
+        let index = cells(0).take(1).any(is_time).then_some(0).filter(|_| Role::of(&layout.names[0]).is_none());
+        let column = instant.or(with_clock).or(dated.next()).or(end).or(index);
+        let day = options.day.or(day.filter(|_| layout.vendor == Vendor::LeanDay || layout.has(Role::Symbol)));
+        let column = column.or((day.is_none() && layout.names[0].is_empty()).then_some(0));
+        if column.is_none() && day.is_none() {
+            return Err("the table has no column of dates or times; give the day of all rows with --columns date=2024-05-01, or name \
+                        all columns in their order, such as --columns date,open,high,low,close".to_owned());
+        }
+        if column.is_some() && options.day.is_some() && layout.vendor != Vendor::LeanDay {
+            return Err("the table has its own dates; remove date= from --columns".to_owned());
+        }
+        let known = |row: Row<'_>| match times::order_hint(&dates::respelled(row.cell(column?))) {
             Some(OrderHint::Known(order)) => Some(order),
             _ => None,
         };
-        let order = options.settings.dates.or_else(|| rows.take_while(|_| instant.is_none()).find_map(known));
+        let needs_order = column.is_some_and(|column| cells(column).any(|cell| !begins_like(cell, "0000")));
+        let order = options.settings.dates.or_else(|| rows.take_while(|_| needs_order).find_map(known));
         let small = options.settings.small_times.filter(|small| *small == SmallTime::Days).unwrap_or_default();
         let clock = clock.filter(|_| instant.or(with_clock).is_none());
         Ok(Self {
             column,
             clock: clock.map(|clock| (clock, if width(clock) > 4 { 6 } else { 4 })),
-            day: day.filter(|_| layout.vendor == Vendor::LeanDay),
-            is_end: end == Some(column),
+            day: day.filter(|_| layout.vendor == Vendor::LeanDay || column.is_none()),
+            is_end: (end.is_some() && end == column) || layout.vendor == Vendor::NinjaTrader,
+            has_seconds: column.is_some_and(|column| {
+                cells(column)
+                    .filter_map(integer)
+                    .filter(|time| matches!(time, ..0 | 100_000_000..1_000_000_000))
+                    .count()
+                    * 2
+                    > sample.len()
+            }),
             calendar: Calendar { order, small, ..Calendar::default() },
         })
     }
 
-    /// The meaning of the times, if the name of their column says it.
+    /// The meaning of the times, if the layout says it.
     pub(super) fn meaning(&self) -> Option<BarTimes> {
         self.is_end.then_some(BarTimes::End)
     }
 
     /// The zone in a name such as `Gmt time`. `Time (UTC+8)` does not count.
     pub(super) fn zone(&self, layout: &Layout) -> Option<BarZone> {
-        let name = String::from_utf8_lossy(&layout.names[self.column]).to_lowercase();
+        let name = String::from_utf8_lossy(&layout.names[self.column?]).to_lowercase();
+        if name == "window_start" {
+            // The days of Massive (Polygon) begin at midnight there, or in UTC.
+            return "America/New_York".parse().ok();
+        }
         ((name.contains("utc") || name.contains("gmt")) && !name.contains(char::is_numeric)).then_some(BarZone::UTC)
     }
 
+    pub(super) fn cell<'a>(&self, row: &Row<'a>) -> &'a [u8] {
+        self.column.map_or(&[], |column| whole(row.cell(column)))
+    }
+
     pub(super) fn read(&self, row: &Row<'_>) -> Result<WrittenTime, String> {
-        let cell = whole(row.cells[self.column]);
+        let cell = self.cell(row);
+        if let (Some(wall), None) = (self.day, self.column) {
+            return Ok(WrittenTime { wall, offset: None, is_date: true });
+        }
+        if self.has_seconds
+            && let Some(seconds @ -99_999_999..=99_999_999) = integer(cell)
+        {
+            return Ok(WrittenTime { wall: seconds * SECOND, offset: Some(0), is_date: false });
+        }
         if let Some(day) = self.day {
             let millis = parse_whole(cell).and_then(|millis| i64::try_from(millis).ok());
             let millis = millis.filter(|millis| *millis < DAY / 1_000);
@@ -231,7 +277,7 @@ impl TimeCells {
         }
         match self
             .clock
-            .map(|(column, digits)| (whole(row.cells[column]), digits))
+            .map(|(column, digits)| (whole(row.cell(column)), digits))
             .filter(|(clock, _)| !clock.is_empty())
         {
             Some((clock, digits)) => {
@@ -250,26 +296,42 @@ pub(super) struct Starts {
     meaning: Option<BarTimes>,
     zone: Option<BarZone>,
     is_descending: bool,
+    week: Week,
     /// The last instant of each symbol in an hour that the clock repeats.
     repeated: HashMap<Vec<u8>, i64>,
 }
 
 impl Starts {
-    pub(super) fn new(
-        interval: Interval,
-        meaning: Option<BarTimes>,
-        zone: Option<BarZone>,
-        is_descending: bool,
-    ) -> Self {
-        Self { interval, meaning, zone, is_descending, repeated: HashMap::new() }
+    pub(super) fn new(interval: Interval, meaning: Option<BarTimes>, zone: Option<BarZone>, spacing: &Spacing) -> Self {
+        Self {
+            interval,
+            meaning,
+            zone,
+            is_descending: spacing.is_descending(),
+            week: spacing.week(),
+            repeated: HashMap::new(),
+        }
     }
 
     pub(super) fn has_meaning(&self) -> bool {
         self.meaning.is_some()
     }
 
-    pub(super) fn of(&mut self, time: WrittenTime, symbol: &[u8]) -> Result<i64, String> {
-        let start = if self.interval == Interval::Day { self.trading_day(time)? } else { self.intraday(time, symbol)? };
+    pub(super) fn begins_on_sundays(&self) -> bool {
+        self.interval == Interval::Day && self.week == Week::FromSunday && self.meaning.is_none()
+    }
+
+    pub(super) fn of(
+        &mut self,
+        time: WrittenTime,
+        symbol: Option<&[u8]>,
+        calendar: &dyn BarCalendar,
+    ) -> Result<i64, String> {
+        let day_at = |instant| calendar.trading_day(symbol, instant);
+        let start = match self.interval {
+            Interval::Day => self.week.trading_day(time, self.meaning, self.zone.as_ref(), day_at)?,
+            _ => self.intraday(time, symbol.unwrap_or_default())?,
+        };
         TIMES.contains(&start).then_some(start).ok_or_else(|| format!("{} is out of range", show(time.wall)))
     }
 
@@ -309,30 +371,6 @@ impl Starts {
         self.repeated.insert(symbol.to_vec(), instant);
         Ok(instant)
     }
-
-    /// Midnight UTC of the date that the exchange gives to this day.
-    fn trading_day(&self, time: WrittenTime) -> Result<i64, String> {
-        let is_end = self.meaning == Some(BarTimes::End) && !time.is_date;
-        let wall = match (time.offset, &self.zone) {
-            _ if time.is_midnight() => time.wall,
-            (Some(offset), Some(zone)) => zone.wall_time(time.wall - offset).unwrap_or(time.wall),
-            // From 11:00 UTC on, some exchange has the next date.
-            (Some(0), None) if time.wall.rem_euclid(DAY) >= 11 * HOUR && !is_end => {
-                return Err(format!("the trading day of {} UTC depends on the exchange; {ADD_ZONE}", show(time.wall)));
-            }
-            _ => time.wall,
-        };
-        let midnight = |wall: i64| wall - wall.rem_euclid(DAY);
-        match self.meaning {
-            _ if is_end => Ok(midnight(wall - 1)),
-            _ if wall.rem_euclid(DAY) <= 12 * HOUR => Ok(midnight(wall)),
-            Some(_) => Ok(midnight(wall) + DAY),
-            None => Err(format!(
-                "{} can be the close of this day or the start of the next trading day; add --times end or --times start",
-                show(wall)
-            )),
-        }
-    }
 }
 
 /// Reads the limit of a range of bars.
@@ -344,10 +382,10 @@ pub(super) fn limit(text: &[u8], side: BarTimes, interval: Interval, zone: Optio
     match interval {
         Interval::Day if time.is_midnight() => Ok(time.wall),
         Interval::Day => Err(format!("{:?} is not a date such as 2024-05-01, which days need", excerpt(text))),
-        _ => Starts::new(interval, None, zone.or(Some(BarZone::UTC)), false).instant(time, b""),
+        _ => Starts::new(interval, None, zone.or(Some(BarZone::UTC)), &Spacing::default()).instant(time, b""),
     }
 }
 
-fn show(wall: i64) -> String {
+pub(super) fn show(wall: i64) -> String {
     Timestamp::from_microsecond(wall).map_or_else(|_| wall.to_string(), |time| time.strftime("%F %T").to_string())
 }

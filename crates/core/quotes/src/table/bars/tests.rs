@@ -1,6 +1,10 @@
 //! The layouts of vendors, with invented prices.
 
 use super::*;
+use crate::{
+    rejection::excerpt,
+    table::records::{ANY_DELIMITER, split_records},
+};
 
 fn options(columns: &str) -> BarOptions {
     BarOptions {
@@ -17,11 +21,16 @@ fn read_with(path: &str, text: &str, options: &BarOptions) -> Result<Vec<String>
     let named = table.file_symbol().map_or("?".to_owned(), Symbol::to_string);
     let mut bars = Vec::new();
     for (number, line) in (1..).zip(lines) {
-        table.read(number, line, |symbol, bar| {
+        let mut result = Ok(());
+        table.read(number, line, &NoCalendar, |symbol, row| {
+            if let BarRow::Invalid(error, _) = &row {
+                result = Err(error.clone());
+            }
+            let BarRow::Bar(bar, _) = row else { return };
             let mut body = TableBar::HEADER.as_bytes().to_vec();
             bar.write_row(interval, &mut body);
             assert_eq!(
-                read_bar_body(&body, interval, None, false).map(|body| body.bars),
+                read_bar_body(&body, interval, None, None, &NoCalendar).map(|body| body.bars),
                 Ok(vec![TableBar { line: 2, ..bar }])
             );
             let row = std::str::from_utf8(&body[TableBar::HEADER.len()..]).unwrap().trim();
@@ -31,7 +40,8 @@ fn read_with(path: &str, text: &str, options: &BarOptions) -> Result<Vec<String>
                 TableBar::show_time(bar.start, interval),
                 row.split_once(',').unwrap().1
             ));
-        })?;
+        });
+        result?;
     }
     Ok(bars)
 }
@@ -191,15 +201,20 @@ fn layouts_of_vendors_are_read() {
 fn refusals_name_the_line_and_the_cause() {
     let row = |row: &str| at(&["2024-01-02"]) + row;
     let cases = [
-        (row("2024-01-03;5;4;1;3"), "line 3: open 5 is outside of low 1 and high 4"),
+        (row("2024-01-03;50;4;1;3"), "line 3: open 50 is far outside of low 1 and high 4"),
         (row("2024-01-03;2;1;4;3"), "line 3: high 1 is below low 4"),
-        (row("2024-01-03;0;0;0;0"), "line 3: low is 0"),
+        (row("2024-01-03;2;4;1;0"), "line 3: close is 0"),
         (row("2024-01-03;2;4;;3"), "line 3: low is missing"),
         (row("2024-01-03;2;4;1"), "line 3: the row has 4 cells"),
         (row("2024-01-03;2;4;1,234;3"), "decimal=comma or decimal=point"),
-        (row("2024-01-02;2;4;1;3"), "line 3: 2024-01-02 occurs twice, also in line 2"),
+        (row("2024-01-02;2;4;1;4"), "line 3: 2024-01-02 occurs twice, also in line 2"),
         (row("2024-01-03;16.828;16.963;16.648;16.769"), "decimal=point or decimal=comma"),
         (at(&["01/02/2024"]), "date=dmy"),
+        (at(&["24/01/16", "24/01/17"]), "may begin with its year"),
+        (row("time;close;high;low;open"), "line 3: open \"close\""),
+        ("date,o,h,l,c,v\n2024-01-02,4,3,2,7".to_owned(), "lacks a cell"),
+        ("code,o,h,l,c\nA,2,4,1,3".to_owned(), "--columns date=2024-05-01"),
+        ("2024-01-02,2,4,1,3,2.5,70\n2024-01-03,2,4,1,3,2.6,9".to_owned(), "without known names"),
         (at(&["45293"]), "time=days"),
         (at(&["2024-01-02 17:00"]), "--times end or --times start"),
         (at(&["2024-01-02T15:00:00Z"]), "zone=America/New_York"),
@@ -214,7 +229,7 @@ fn refusals_name_the_line_and_the_cause() {
         ("[[1704067200000,2,4,1,3,7]]".to_owned(), "JSON"),
     ];
     for (text, expected) in cases {
-        let error = read_bar_body(text.as_bytes(), Interval::Day, None, false)
+        let error = read_bar_body(text.as_bytes(), Interval::Day, None, None, &NoCalendar)
             .map(|body| body.bars)
             .expect_err(&text)
             .to_string();
@@ -225,7 +240,7 @@ fn refusals_name_the_line_and_the_cause() {
 #[test]
 fn body_is_sorted_and_can_be_empty() {
     let lines = |text: &str| {
-        read_bar_body(text.as_bytes(), Interval::Day, None, false)
+        read_bar_body(text.as_bytes(), Interval::Day, None, None, &NoCalendar)
             .map(|body| body.bars)
             .unwrap()
             .iter()
@@ -287,4 +302,81 @@ fn file_name_gives_a_symbol_only_if_it_has_one_candidate() {
         assert_eq!(symbol(name, Vendor::Unknown), None, "{name}");
     }
     assert_eq!(symbol("US305.csv", Vendor::MetaTrader), None);
+}
+
+#[test]
+fn name_that_looks_like_no_symbol_is_not_trusted() {
+    let symbol = |name: &str| {
+        let name = FileName::of(BarFile { path: Some(Path::new(name)), member: None }, Vendor::Unknown);
+        name.symbol.filter(|_| !name.is_doubtful).map(|symbol| symbol.to_string())
+    };
+    for name in ["FIX", "aapl", "brk-b", "btcusdt", "BAJAJ-AUTO.NS", "GC=F"] {
+        assert_eq!(symbol(name), Some(name.to_uppercase()));
+    }
+    for name in ["HistoricalQuotes", "HISTORICALPRICES", "fix", "Sheet1", "bitcoin", "Gold", "FTSE 100 Historical Data"]
+    {
+        assert_eq!(symbol(name), None, "{name}");
+    }
+}
+
+#[test]
+fn dates_have_many_spellings() {
+    for date in
+        ["01/16/24", "16.01.24", "16-Jan-24", "16JAN2024", "Tuesday, January 16, 2024", "2024年1月16日", "1/16/24 0:00"]
+    {
+        assert_eq!(
+            starts(&[date], &BarOptions { interval: Some(Interval::Day), ..options("") }),
+            ["2024-01-16"],
+            "{date}"
+        );
+    }
+    assert_eq!(starts(&["31-Dec-62"], &options("")), ["1962-12-31"]);
+}
+
+#[test]
+fn same_day_is_found_in_any_layout() {
+    for (path, text) in [
+        ("X", "Index,X.Open,X.High,X.Low,X.Close,X.Volume\n2024-01-16,2,4,1,3,100000"),
+        ("X", "date,1. open,2. high,3. low,4. close,5. volume\n2024-01-16,2,4,1,3,\"1,00,000\""),
+        ("X", "Fecha,Último,Apertura,Máximo,Mínimo,Vol.\n16.01.2024,3,2,4,1,100K\n,Máximo: 4,Mínimo: 1"),
+        ("X", "日期,开盘,收盘,最高,最低,成交量\n2024-01-16,2,3,4,1,100000"),
+        ("X", "Range,1,2,3,4\nDate,Open,High,Low,Last,Settle,Volume\n2024-01-16,2,4,1,,3,100000"),
+        ("X", "date,open,high,low,close,Volume USD,Volume X\n2024-01-16,2,4,1,3,350000,100000"),
+        ("X", "2024-01-16,2,4,1,3,100000"),
+        ("all", "X,20240116,2,4,1,3,100000"),
+        ("EQ160124.CSV", "SC_CODE,OPEN,HIGH,LOW,CLOSE,NO_OF_SHRS\nX,2,4,1,3,100000"),
+        (
+            "all",
+            "symbol,series,o,h,l,c,tottrdqty,timestamp\nX,BL,9,9,9,9,1,16-JAN-2024\nX,EQ,2,4,1,3,100000,16-JAN-2024",
+        ),
+    ] {
+        let bars = read_with(path, text, &options("")).expect(text);
+        assert!(matches!(&bars[..], [bar] if bar.starts_with("X 2024-01-16 2,4,1,3,100000,")), "{text}: {bars:?}");
+    }
+}
+
+#[test]
+fn weekdays_tell_opening_times_from_closing_times_without_a_calendar() {
+    for (days, clock) in
+        [([10, 11, 14, 15, 16], "23:00"), ([11, 12, 15, 16, 17], "14:30"), ([11, 12, 15, 16, 17], "21:00")]
+    {
+        let times = days.map(|day| format!("2024-01-{day}T{clock}:00Z"));
+        for zone in ["", "zone=UTC", "zone=America/New_York"] {
+            let found = starts(&times.each_ref().map(String::as_str), &options(zone));
+            assert_eq!(found, [11, 12, 15, 16, 17].map(|day| format!("2024-01-{day}")), "{clock} {zone}");
+        }
+    }
+}
+
+#[test]
+fn other_rows_explain_an_unusual_time() {
+    let days = BarOptions { interval: Some(Interval::Day), ..options("zone=UTC") };
+    assert_eq!(starts(&["-120600", "-34200", "138600"], &days), ["1969-12-30", "1969-12-31", "1970-01-02"]);
+    let changed_clocks = ["2023-10-27 00:00+03:00", "2023-10-28 00:00+03:00", "2023-10-28 23:00+02:00"];
+    assert_eq!(starts(&changed_clocks, &days)[2], "2023-10-29");
+    let summer = ["01", "02", "03"].map(|day| format!("2023-11-{day}T00:00:00Z"));
+    let evenings = [&summer[0], &summer[1], &summer[2], "2023-11-06T01:00:00Z", "2023-11-13T01:00:00Z"];
+    assert_eq!(starts(&evenings, &options("zone=America/Chicago"))[3], "2023-11-06");
+    let hours = ["09:30", "10:00", "11:00", "12:00", "13:00"].map(|clock| format!("2024-01-02 {clock}"));
+    assert_eq!(starts(&hours.each_ref().map(String::as_str), &options("zone=UTC"))[0], "2024-01-02T09:00:00Z");
 }

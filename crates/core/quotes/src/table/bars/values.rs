@@ -1,4 +1,4 @@
-//! Reads the prices and sums of a row, and checks that they are a bar.
+//! Reads the prices and sums of a row, and repairs the conventions of vendors.
 
 use super::{
     BarColumns, BarFile, TableBar,
@@ -13,11 +13,22 @@ use crate::{
         cells::Delimiter,
         numbers::{self, Decimals, Notation},
         scale::FixedPoint,
+        verdicts::Verdict,
     },
 };
 
-/// The relative error of prices that were computed with floats. yfinance can adjust a close to just above its high.
-const FLOAT_ERROR: f64 = 1e-13;
+/// An open or a close that is this many times beyond low or high is no settlement, but a slipped digit or column.
+const OUTSIDE_FACTOR_MAX: f64 = 5.0;
+
+const WIDENED: Verdict = Verdict::Repaired("by widening low and high to include the open and the close");
+const NO_OPEN: Verdict = Verdict::Repaired("by taking the missing open from the close");
+const NO_RANGE: Verdict = Verdict::Repaired("by taking the missing low or high from the other prices");
+const NO_CLOSE: Verdict = Verdict::Repaired("by taking the missing close from the settlement price");
+const NO_SUM: Verdict = Verdict::Repaired("by reading -1 as an unknown volume or count");
+const SHORT: Verdict = Verdict::Repaired("by reading the missing last cell as empty");
+
+/// Open, high, low and close, and the verdict on them.
+type Prices = ([Decimal; 4], Verdict);
 
 /// The notation of the numbers in a table.
 #[derive(Debug)]
@@ -39,7 +50,7 @@ impl Values {
         let cells = |is_wanted: fn(Role) -> bool| {
             let columns = layout.groups.iter().flat_map(|group| &group.columns);
             let wanted = columns.filter(move |(role, _)| is_wanted(*role));
-            wanted.flat_map(|(_, column)| sample.iter().map(|row| row.cells[*column]))
+            wanted.flat_map(|(_, column)| sample.iter().map(|row| row.cell(*column)))
         };
         let volumes = || cells(|role| role == Role::Volume);
         let shown = || cells(Role::is_price).chain(volumes()).find_map(decimals_of);
@@ -61,7 +72,7 @@ impl Values {
             has_rounded_volume: volumes().any(|cell| split_unit(cell).1 > 1),
         };
         let prices = || cells(Role::is_price).filter_map(|cell| values.price("", cell).ok()?).collect::<Vec<_>>();
-        let is_lean = layout.vendor.is_lean() || sample.first().is_some_and(|row| lean::has_time(row.cells[0]));
+        let is_lean = layout.vendor.is_lean() || sample.first().is_some_and(|row| lean::has_time(row.cell(0)));
         values.shift = match (options.settings.shift, layout.vendor) {
             (Some(shift), _) => shift,
             (None, Vendor::Databento) => {
@@ -88,17 +99,27 @@ impl Values {
     }
 
     /// The bar of a row, without its start. `None` if the row has no prices.
-    pub(super) fn bar(&self, group: &Group, row: &Row<'_>) -> Result<Option<TableBar>, String> {
+    pub(super) fn bar(&self, group: &Group, row: &Row<'_>) -> Result<Option<(TableBar, Verdict)>, String> {
         let has_quotes = group.column(Role::Price(0)).is_none();
         let prices = if has_quotes {
             let sides = self.prices(Role::Bid, group, row)?.zip(self.prices(Role::Ask, group, row)?);
-            sides.map(|(bids, asks)| std::array::from_fn(|price| bids[price].midpoint(asks[price])))
+            sides.map(|((bids, of_bids), (asks, of_asks))| {
+                (std::array::from_fn(|price| bids[price].midpoint(asks[price])), of_bids.max(of_asks))
+            })
         } else {
             self.prices(Role::Price, group, row)?
         };
-        let Some([open, high, low, close]) = prices else { return Ok(None) };
-        let sum =
-            |role, name| group.cell(role, row).filter(|_| !has_quotes).map_or(Ok(None), |cell| self.sum(name, cell));
+        let Some(([open, high, low, close], mut verdict)) = prices else { return Ok(None) };
+        if row.lacks_last_cell && std::mem::replace(&mut verdict, SHORT) != Verdict::Taken {
+            return Err("the row lacks a cell, and its prices do not fit their columns".to_owned());
+        }
+        let mut sum = |role, name| match group.cell(role, row).filter(|_| !has_quotes).unwrap_or_default() {
+            [b'-', digits @ ..] if numbers::value(digits) == Decimal::from_parts(1, 0) => {
+                verdict = verdict.max(NO_SUM);
+                Ok(None)
+            }
+            cell => self.sum(name, cell),
+        };
         // MetaTrader writes 0 if the broker reports no volume.
         let is_known = |volume: &Decimal| !volume.is_zero() || group.column(Role::TickVolume).is_none();
         let volume = sum(Role::Volume, "volume")?.filter(is_known).map(Amount::from);
@@ -108,19 +129,45 @@ impl Values {
             count.ok_or_else(|| format!("the number of trades {trades} is not a whole number"))
         };
         let trades = sum(Role::Trades, "trades")?.map(whole).transpose()?;
-        Ok(Some(TableBar { line: row.line, start: 0, open, high, low, close, volume, turnover, trades }))
+        Ok(Some((TableBar { line: row.line, start: 0, open, high, low, close, volume, turnover, trades }, verdict)))
     }
 
-    fn prices(&self, role: fn(usize) -> Role, group: &Group, row: &Row<'_>) -> Result<Option<[Decimal; 4]>, String> {
+    fn prices(&self, role: fn(usize) -> Role, group: &Group, row: &Row<'_>) -> Result<Option<Prices>, String> {
         let mut found = [None; 4];
         for (index, price) in found.iter_mut().enumerate() {
             *price = self.price(PRICES[index], group.cell(role(index), row).unwrap_or_default())?;
         }
-        match found {
-            [Some(open), Some(high), Some(low), Some(close)] => checked([open, high, low, close]).map(Some),
-            [None, None, None, None] => Ok(None),
-            _ => Err(format!("{} is missing", PRICES[found.iter().take_while(|price| price.is_some()).count()])),
-        }
+        let known = found.map(|price| price.filter(|price| !price.is_zero()));
+        let missing = |index: usize| match found[index] {
+            Some(_) => format!("{} is 0, but prices must be above zero", PRICES[index]),
+            None => format!("{} is missing", PRICES[index]),
+        };
+        let (prices, verdict) = match known {
+            [None, None, None, None] => return Ok(None),
+            // On a thin day, Yahoo has the settlement of a future in three cells, and its only trade in the fourth.
+            [Some(open), Some(high), Some(low), Some(close)]
+                if high < low && open == close && [high, low].contains(&close) =>
+            {
+                ([open, low, high, close], WIDENED)
+            }
+            [Some(open), Some(high), Some(low), Some(close)] => ([open, high, low, close], Verdict::Taken),
+            [None, Some(high), Some(low), Some(close)] => ([close, high, low, close], NO_OPEN),
+            [open, None, None, Some(close)] => ([open.unwrap_or(close), close, close, close], NO_RANGE),
+            [open, Some(high), Some(low), None] => {
+                let settlement = self.price("settlement", group.cell(Role::Settlement, row).unwrap_or_default())?;
+                let close = settlement.filter(|price| !price.is_zero()).ok_or_else(|| missing(3))?;
+                ([open.unwrap_or(close), high, low, close], NO_CLOSE)
+            }
+            [Some(open), Some(only), None, Some(close)] | [Some(open), None, Some(only), Some(close)]
+                if !found.contains(&None) =>
+            {
+                ([open, only, only, close], NO_RANGE)
+            }
+            [_, None, ..] => return Err(missing(1)),
+            [_, _, None, _] => return Err(missing(2)),
+        };
+        let wide = widened(prices)?;
+        Ok(Some((wide, if verdict == Verdict::Taken && wide != prices { WIDENED } else { verdict })))
     }
 
     fn price(&self, name: &str, cell: &[u8]) -> Result<Option<Decimal>, String> {
@@ -156,8 +203,13 @@ impl Values {
             let at = cell.len().checked_sub(4).filter(|at| cell[*at] == separator && cell[0] != b'0')?;
             notation.parse(field, &[&cell[..at], &cell[at + 1..]].concat()).ok().filter(|_| decimals_of(cell).is_none())
         };
-        notation.parse(field, cell).ok().or_else(without_separator).ok_or_else(|| {
-            let reason = match Decimal::parse(cell) {
+        notation
+            .parse(field, cell)
+            .ok()
+            .or_else(without_separator)
+            .or_else(|| notation.parse(field, &without_lakhs(cell)?).ok())
+            .ok_or_else(|| {
+                let reason = match Decimal::parse(cell) {
                 _ if numbers::is_ambiguous(cell) => {
                     "can have a decimal comma or a thousands separator; add --columns decimal=comma or decimal=point"
                         .to_owned()
@@ -167,8 +219,8 @@ impl Values {
                 }
                 result => result.err().unwrap_or(DecimalError::TooSmall).to_string(),
             };
-            format!("{name} {:?} {reason}", excerpt(cell))
-        })
+                format!("{name} {:?} {reason}", excerpt(cell))
+            })
     }
 }
 
@@ -177,6 +229,14 @@ fn decimals_of(cell: &[u8]) -> Option<Decimals> {
     let (cell, _) = split_unit(cell);
     let has_two = |sign| memchr::memchr_iter(sign, cell).nth(1).is_some() && numbers::is_number(cell);
     numbers::decimals_of(cell).or(has_two(b',').then_some(Decimals::Point)).or(has_two(b'.').then_some(Decimals::Comma))
+}
+
+/// Removes the commas of the Indian notation `12,34,567.5`.
+fn without_lakhs(cell: &[u8]) -> Option<Vec<u8>> {
+    let groups: Vec<_> = cell.split(|byte| *byte == b',').collect();
+    let [_, pairs @ .., last] = &groups[..] else { return None };
+    let ends_with_three = last.iter().take_while(|byte| byte.is_ascii_digit()).count() == 3;
+    (ends_with_three && !pairs.is_empty() && pairs.iter().all(|pair| pair.len() == 2)).then(|| groups.concat())
 }
 
 /// Splits `1.25M` into its digits and its unit.
@@ -190,19 +250,16 @@ fn split_unit(cell: &[u8]) -> (&[u8], u64) {
     }
 }
 
-fn checked([open, high, low, close]: [Decimal; 4]) -> Result<[Decimal; 4], String> {
+fn widened([open, high, low, close]: [Decimal; 4]) -> Result<[Decimal; 4], String> {
     if high < low {
         return Err(format!("high {high} is below low {low}"));
     }
     for (name, price) in [("open", open), ("close", close)] {
         if !(low..=high).contains(&price)
-            && price.distance(price.clamp(low, high)).to_f64() > price.to_f64() * FLOAT_ERROR
+            && !(low.to_f64() / OUTSIDE_FACTOR_MAX..high.to_f64() * OUTSIDE_FACTOR_MAX).contains(&price.to_f64())
         {
-            return Err(format!("{name} {price} is outside of low {low} and high {high}"));
+            return Err(format!("{name} {price} is far outside of low {low} and high {high}"));
         }
-    }
-    if low.is_zero() {
-        return Err("low is 0, but prices must be above zero".to_owned());
     }
     // Of equal prices, `max` returns the last and `min` the first, so high and low keep their digits.
     Ok([open, open.max(close).max(high), low.min(open).min(close), close])

@@ -1,0 +1,48 @@
+//! Rewrites the dates of web pages and spreadsheets, such as `Tuesday, January 16, 2024` or `01/16/24`, for the parser of times.
+
+use std::borrow::Cow;
+
+/// The cell with a year of four digits, and with the name of its month, if any, in the middle.
+pub(super) fn respelled(cell: &[u8]) -> Cow<'_, [u8]> {
+    let is_usual = cell.get(..4).is_some_and(|year| year.iter().all(u8::is_ascii_digit))
+        && cell.iter().take(8).all(u8::is_ascii_graphic);
+    let text = Some(cell).filter(|_| !is_usual).and_then(respell);
+    text.map_or(Cow::Borrowed(cell), |text| Cow::Owned(text.into_bytes()))
+}
+
+/// Whether any of the date's three numbers could be the year.
+pub(super) fn has_short_year(cell: &[u8]) -> bool {
+    split(cell).is_some_and(|(parts, _)| parts.iter().all(|part| part.len() <= 2))
+}
+
+fn respell(cell: &[u8]) -> Option<String> {
+    let ([first, second, third], clock) = split(cell)?;
+    let is_name = |part: &str| part.starts_with(char::is_alphabetic);
+    let (first, second) = if is_name(first) { (second, first) } else { (first, second) };
+    let second = if is_name(second) { second.get(..3)? } else { second };
+    let century = match (first.len(), third.len()) {
+        (1 | 2, 2) if third < "50" => "20",
+        (1 | 2, 2) => "19",
+        _ => "",
+    };
+    // Points show that the day comes first.
+    let sign = if cell.get(first.len()) == Some(&b'.') { '.' } else { '/' };
+    let space = if clock.is_empty() || clock.starts_with(['T', 't', 'D']) { "" } else { " " };
+    Some(format!("{first}{sign}{second}{sign}{century}{third}{space}{clock}"))
+}
+
+/// The three parts of a date without its weekday, and the text after them.
+fn split(cell: &[u8]) -> Option<([&str; 3], &str)> {
+    let mut rest = std::str::from_utf8(cell).ok()?;
+    if ["Mon", "Tue", "Wed", "Thu", "Fri", "Sat", "Sun"].iter().any(|day| rest.starts_with(day)) {
+        rest = rest.split_once(' ')?.1;
+    }
+    let mut next = || {
+        let is_number = rest.bytes().next()?.is_ascii_digit();
+        let fits = |byte: &u8| if is_number { byte.is_ascii_digit() } else { byte.is_ascii_alphabetic() };
+        let (part, after) = rest.split_at(rest.bytes().take_while(fits).count());
+        rest = after.trim_start_matches(|sign| " ,-./年月日년월일".contains(sign));
+        Some(part).filter(|part| !part.is_empty() && (!is_number || part.len() <= 4))
+    };
+    Some(([next()?, next()?, next()?], rest))
+}
