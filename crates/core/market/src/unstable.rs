@@ -2,15 +2,16 @@
 
 pub use tickwire_feeds::unstable::describe_file;
 pub use tickwire_quotes::unstable::{
-    BarBody, BodyNotes, Book, BookBudget, BookFields, BookKind, BookRecord, BooksConfig, FileOptions, Level, Notice,
-    PriceStep, Recency, TableBar, ViewShape, book_of, book_quote, decode_body, decode_file, notice_quote,
-    read_bar_body, rename_reserved_publishers, set_recency,
+    BarBody, BarCalendar, BarRow, BarTimes, BodyNotes, Book, BookBudget, BookFields, BookKind, BookRecord, BooksConfig,
+    FileOptions, Level, Notice, PriceStep, Recency, TableBar, ViewShape, book_of, book_quote, decode_body, decode_file,
+    notice_quote, read_bar_body, rename_reserved_publishers, set_recency,
 };
 pub use tickwire_quotes::{Auction, internal::write_integer};
 
 pub use crate::{
     bars::imported::{BarImport, ImportCounts, ImportLevel, ImportedRow, ImportedSeries, RecentImports},
     bars::row_union::ArchivedRow,
+    bars::shortage::{is_overflow_full, refused_symbols, set_archive_paused},
     books::{
         BookMutation,
         follower::BookFollower,
@@ -22,7 +23,7 @@ pub use crate::{
     },
     computed::{ComputedKind, ComputedTerms, InputAge},
     history_share::HistoryShare,
-    instruments::{Instrument, Instruments, InstrumentsError, InstrumentsFile, SplitRatio, Splits},
+    instruments::{Instrument, InstrumentColumns, Instruments, InstrumentsError, InstrumentsFile, SplitRatio, Splits},
     market::books::{book_budget, read_book, read_books},
     market::listing::{CHECK_SYMBOL, is_discoverable},
     market::unstable::{
@@ -39,6 +40,7 @@ pub use crate::{
 };
 pub use crate::{
     batch::FullReport,
+    market::trade_log::{UnloggedTrades, restore_trade_log},
     market::unstable::{offer_counted, take_final},
     tap::BarsTap,
 };

@@ -67,6 +67,11 @@ pub(super) struct BarBuilder<B: SeriesBar = Bar> {
     left_behind: UnsavedBars,
     /// The symbols whose saving was postponed, in this order. Otherwise the first symbols of the table could take the whole budget for ever.
     postponed: VecDeque<Symbol>,
+    is_archive_paused: bool,
+    /// The symbols whose prices have found no room. The market's limit of symbols bounds them.
+    refused: HashSet<Symbol>,
+    /// The same for imported bars.
+    refused_imports: HashSet<Symbol>,
 }
 
 impl BarBuilder {
@@ -117,6 +122,9 @@ impl<B: SeriesBar> BarBuilder<B> {
             is_restored: false,
             left_behind: UnsavedBars::default(),
             postponed: VecDeque::new(),
+            is_archive_paused: false,
+            refused: HashSet::new(),
+            refused_imports: HashSet::new(),
         }
     }
 
@@ -148,7 +156,9 @@ impl<B: SeriesBar> BarBuilder<B> {
         if !self.is_built_for(symbol) {
             return Applied::NotBuilt;
         }
-        self.bars_of(symbol);
+        if self.bars_of(symbol).is_none() {
+            self.refuse(symbol);
+        }
         apply(&mut self.symbols).unwrap_or(Applied::TooManySymbols)
     }
 
@@ -203,23 +213,26 @@ impl<B: SeriesBar> BarBuilder<B> {
         } else if !self.is_full_for(symbol) && self.is_built_for(symbol) {
             let create = || SymbolBars::without_history(&self.bounds, hours_of(&self.calendar, self.since, symbol));
             self.symbols.get_or_insert_with(symbol, create);
+            self.refused.remove(symbol);
         }
     }
 
     /// Removes the bars of a symbol, also those that only wait for the store.
     pub(super) fn remove(&mut self, symbol: &Symbol) -> Option<SymbolBars<B>> {
         self.left_behind.forget(symbol);
+        self.refused.remove(symbol);
         self.symbols.remove(symbol)
     }
 
     /// Removes the bars of a symbol, which go to another node. Bars that only wait for the store stay here until they are saved.
     pub(super) fn hand_over(&mut self, symbol: &Symbol, now: i64) -> Option<SymbolBars<B>> {
         let is_restored = self.is_restored(symbol);
+        self.refused.remove(symbol);
         let mut bars = self.symbols.remove(symbol)?;
         let waiting: usize = bars.series().iter().map(|series| series.overflow.bars().len()).sum();
-        if self.left_behind.rows() >= LEFT_BEHIND_MAX {
-            metrics::counter!(names::UNSAVED).increment(waiting as u64);
-        } else if is_restored && waiting > 0 {
+        if self.is_archive_paused || !is_restored || self.left_behind.rows() >= LEFT_BEHIND_MAX {
+            metrics::counter!(names::UNSAVED).increment(bars.give_up_overflow() as u64);
+        } else if waiting > 0 {
             let mut budget = Budget::UNLIMITED;
             bars.saving.changed();
             bars.take_unsaved(symbol, now, true, &mut budget, &mut self.left_behind);
@@ -232,6 +245,8 @@ impl<B: SeriesBar> BarBuilder<B> {
         if let Some(later) = self.bars_of(symbol) {
             later.prepend(&mut earlier);
             later.note_revision(i64::MIN);
+        } else if earlier.newest_second().is_some() {
+            self.refuse(symbol);
         }
     }
 
@@ -264,7 +279,23 @@ impl<B: SeriesBar> BarBuilder<B> {
             return None;
         }
         let create = || SymbolBars::new(&self.bounds, hours_of(&self.calendar, self.since, symbol));
-        Some(self.symbols.get_or_insert_with(symbol, create))
+        let bars = self.symbols.get_or_insert_with(symbol, create);
+        if self.refused.remove(symbol) {
+            bars.mark_gap();
+        }
+        Some(bars)
+    }
+
+    fn refuse(&mut self, symbol: &Symbol) {
+        if !self.refused.contains(symbol) && self.is_built_for(symbol) {
+            self.refused.insert(symbol.clone());
+        }
+    }
+
+    pub(super) fn refused_symbols(&self) -> usize {
+        // While there is room, a symbol gets bars with its next price.
+        let live = if self.symbols.len() < self.bounds.symbols { 0 } else { self.refused.len() };
+        live.max(self.refused_imports.len())
     }
 
     /// Whether a symbol gets no bars because the limit of symbols is reached.
@@ -275,6 +306,9 @@ impl<B: SeriesBar> BarBuilder<B> {
     /// Adds saved bars of a symbol. Newer bars stay as they are.
     pub(super) fn restore(&mut self, symbol: &Symbol, saved: SavedSymbolBars<B>) {
         let is_known = self.has(symbol);
+        if self.is_full_for(symbol) && saved.bars.iter().any(|bars| !bars.is_empty()) {
+            self.refuse(symbol);
+        }
         let Some(bars) = self.bars_of(symbol) else { return };
         if is_known {
             bars.saving.is_behind |= saved.saving.is_behind;
@@ -316,10 +350,17 @@ impl<B: SeriesBar> BarBuilder<B> {
         self.symbols.for_each(|bars| bars.saving.not_saved());
     }
 
+    pub(super) fn set_archive_paused(&mut self, is_paused: bool) {
+        if std::mem::replace(&mut self.is_archive_paused, is_paused) && !is_paused {
+            self.symbols.for_each(|bars| bars.saving.changed());
+        }
+    }
+
     /// Adds the bars that should be saved now.
     pub(super) fn take_unsaved(&mut self, now: i64, is_last: bool, into: &mut UnsavedBars) {
         into.append(&mut self.left_behind);
         let mut budget = if is_last { Budget::UNLIMITED } else { Budget::new(self.symbols.len()) };
+        budget.is_archive_paused = self.is_archive_paused;
         // The second call for a symbol would take the rows of the first one for saved.
         let mut served = HashSet::new();
         while budget.is_left()

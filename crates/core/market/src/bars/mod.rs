@@ -44,6 +44,7 @@ mod saved;
 mod series;
 mod series_bar;
 mod sessions;
+pub(crate) mod shortage;
 mod symbol;
 mod table;
 #[cfg(test)]

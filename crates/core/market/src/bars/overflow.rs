@@ -8,8 +8,17 @@ use super::{AnyBar, Bar, Interval, compact::CompactBars, metrics as names, packe
 /// Further bars are dropped, and the next one gets a gap.
 const BARS_MAX: usize = 2_000_000;
 
+/// Seconds leave room for the longer bars, which stay in the store for years.
+const SHORT_BARS_MAX: usize = BARS_MAX / 2;
+
 /// The number of bars that wait.
 static WAITING: AtomicUsize = AtomicUsize::new(0);
+
+/// Whether so many bars wait for the store that further ones are dropped.
+#[must_use]
+pub fn is_overflow_full() -> bool {
+    WAITING.load(Ordering::Relaxed) >= SHORT_BARS_MAX
+}
 
 /// Bars that the store still needs although the memory has no place for them.
 #[derive(Debug)]
@@ -25,8 +34,7 @@ impl Overflow {
     pub(super) fn new(length: i64, is_saved: bool) -> Self {
         Self {
             saved_until: if is_saved { i64::MIN } else { i64::MAX },
-            // Seconds leave room for the longer bars, which stay in the store for years.
-            waiting_max: if length < Interval::Minute.micros() { BARS_MAX / 2 } else { BARS_MAX },
+            waiting_max: if length < Interval::Minute.micros() { SHORT_BARS_MAX } else { BARS_MAX },
             bars: PackedBars::default(),
         }
     }

@@ -113,6 +113,8 @@ pub(super) struct Saving {
     is_revised: bool,
     /// A call had no budget left for these bars. They come first in the next calls.
     pub(super) is_postponed: bool,
+    /// Archiving has been paused, and has not caught up yet.
+    has_backlog: bool,
 }
 
 impl Saving {
@@ -164,15 +166,17 @@ impl Saving {
 pub(super) struct Budget {
     bars: usize,
     archives: usize,
+    /// The store has no room for further rows, so complete bars wait in memory.
+    pub(super) is_archive_paused: bool,
 }
 
 impl Budget {
     /// The budget for one of about five calls in a second. Most symbols need fewer than 100 bars in this time, and one new archived row in a minute.
     pub(super) fn new(symbols: usize) -> Self {
-        Self { bars: 4_096 + 24 * symbols, archives: 16 + symbols / 64 }
+        Self { bars: 4_096 + 24 * symbols, archives: 16 + symbols / 64, is_archive_paused: false }
     }
 
-    pub(super) const UNLIMITED: Self = Self { bars: usize::MAX, archives: usize::MAX };
+    pub(super) const UNLIMITED: Self = Self { bars: usize::MAX, archives: usize::MAX, is_archive_paused: false };
 
     pub(super) fn is_left(&self) -> bool {
         self.bars > 0 && self.archives > 0
@@ -214,16 +218,18 @@ impl<B: SeriesBar> SymbolBars<B> {
         let complete = starts.map(|newest| newest.map_or(minute, |newest| newest.min(minute)));
         let rows = into.rows();
         let bars_before = into.bars;
+        self.saving.has_backlog |= budget.is_archive_paused;
         self.add_newest_row(symbol, &complete, now, into);
         // If the node stops, the newest row has everything else.
         let has_more = self.series().iter().any(|series| !series.overflow.bars().is_empty())
             || self.saving.archived.iter().all(Option::is_none)
-            || self.saving.is_revised;
+            || self.saving.is_revised
+            || self.saving.has_backlog;
         // The newest row still has these bars until it is saved again. So a crash between both loses nothing.
-        if budget.archives > 0 && (!is_last || has_more) {
+        if !budget.is_archive_paused && budget.archives > 0 && (!is_last || has_more) {
             self.archive(symbol, &complete, into);
             budget.archives -= usize::from(into.rows() > rows + 1);
-        } else if !is_last {
+        } else if !budget.is_archive_paused && !is_last {
             self.saving.is_postponed |= self.saving.archived != complete.map(Some);
         }
         budget.bars = budget.bars.saturating_sub(into.bars - bars_before);
@@ -239,12 +245,21 @@ impl<B: SeriesBar> SymbolBars<B> {
         self.saving = saving;
     }
 
+    /// Marks the loss of the bars that have left the memory and are not archived. Returns their number.
+    pub(super) fn give_up_overflow(&mut self) -> usize {
+        let archived = self.saving.archived;
+        self.series().iter_mut().zip(archived).map(|(series, archived)| series.give_up_overflow(archived)).sum()
+    }
+
     /// Adds the bars that are not archived yet, with those that late quotes can still change.
     fn add_newest_row(&mut self, symbol: &Symbol, complete: &PerInterval<i64>, now: i64, into: &mut UnsavedBars) {
-        let archived = self.saving.archived;
+        let Saving { archived, has_backlog, .. } = self.saving;
         let mut bars = RowBars::<B>::default();
         for (index, series) in self.series().iter().enumerate() {
-            bars[index] = series.since(archived[index].unwrap_or(complete[index]));
+            bars[index] = match has_backlog {
+                true => series.after_backlog(archived[index], complete[index]),
+                false => series.since(archived[index].unwrap_or(complete[index])),
+            };
         }
         let is_changed = std::mem::take(&mut self.saving.is_changed);
         self.saving.next = now + SAVE_INTERVAL_US;
@@ -276,6 +291,7 @@ impl<B: SeriesBar> SymbolBars<B> {
     fn archive(&mut self, symbol: &Symbol, complete: &PerInterval<i64>, into: &mut UnsavedBars) {
         let mut returned = [i64::MIN; ARCHIVES.len()];
         self.saving.is_revised = false;
+        self.saving.has_backlog = false;
         for (index, archive) in ARCHIVES.iter().enumerate() {
             let archived = self.saving.archived[index].replace(complete[index]);
             if archived.is_some_and(|archived| archived >= complete[index]) {

@@ -1,5 +1,6 @@
 //! The bars of one symbol and one length. Pure and exact.
 
+mod backlog;
 mod changes;
 
 use std::{
@@ -356,6 +357,7 @@ impl<B: SeriesBar> Series<B> {
         self.is_shortened |= earlier.oldest_start() > Some(earlier.first);
         self.prepend_bars(earlier);
         self.restore(earlier.restored.iter_as().collect());
+        self.keep_mark_of(earlier);
     }
 
     /// Keeps those prepended bars for the store that the memory had no place for.

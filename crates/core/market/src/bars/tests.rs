@@ -116,6 +116,24 @@ fn bars_and_symbols_are_limited() {
     assert_eq!(builder.apply(&symbol("Z"), 0, decimal("1")), Applied::TooManySymbols);
 }
 
+#[test]
+fn mark_of_a_lost_backlog_outlasts_the_memory_of_the_next_owner() {
+    let bounds = Bounds { bars: [10; 7], symbols: 1, is_saved: true };
+    let [mut full, mut next] = [0..30, 30..33].map(|seconds| {
+        let mut builder = BarBuilder::new(bounds);
+        builder.set_restored();
+        builder.resume(&symbol("X"));
+        seconds
+            .for_each(|second| assert_eq!(builder.apply(&symbol("X"), second * SECOND, decimal("1")), Applied::Added));
+        builder
+    });
+    full.set_archive_paused(true);
+    let sent = wire::encode_symbol(&mut full.hand_over(&symbol("X"), 0).unwrap());
+    next.merge_earlier(&symbol("X"), wire::decode_symbol(sent, &bounds).unwrap());
+    let shown: Vec<_> = all(&mut next, Interval::Second).iter().map(|bar| (bar.start / SECOND, bar.gap)).collect();
+    assert_eq!(shown, Vec::from_iter((20..33).map(|second| (second, second == 20))));
+}
+
 /// `docs/capacity.md` has this number.
 #[test]
 fn symbol_with_all_its_bars_needs_less_than_180_kib() {

@@ -13,9 +13,11 @@ impl<B: SeriesBar> BarBuilder<B> {
     /// Sets or removes the imported bars of a symbol. Returns `false` if there is no room.
     pub(in crate::bars) fn set_imports(&mut self, symbol: &Symbol, recent: Option<RecentImports>) -> bool {
         self.imports.remove(symbol);
+        self.refused_imports.remove(symbol);
         let Some(recent) = recent else { return true };
         let has_room = self.imports.len() < self.bounds.symbols || self.has(symbol);
         self.imports.extend(has_room.then(|| (symbol.clone(), Box::new(recent))));
+        self.refused_imports.extend((!has_room).then(|| symbol.clone()));
         has_room
     }
 

@@ -1,0 +1,50 @@
+//! The backlog: complete bars that the store could not take yet. Wherever they can be lost, the bar after them gets a gap.
+//!
+//! `archived` is the time before which the store has all bars, if that is known.
+
+use super::Series;
+use crate::bars::{Bar, SeriesBar};
+
+impl<B: SeriesBar> Series<B> {
+    /// Like [`since`](Self::since), for a row that leaves the backlog out. Once the backlog is archived, the version without the gap prevails.
+    pub(in crate::bars) fn after_backlog(&self, archived: Option<i64>, from: i64) -> Vec<B> {
+        let mut bars = self.since(from);
+        if let Some(first) = bars.first_mut()
+            && self.known_in(archived.unwrap_or(i64::MIN)..first.start()).next().is_some()
+        {
+            *first = with_gap(*first);
+        }
+        bars
+    }
+
+    /// Marks the oldest bar in memory if the store lacks bars of the overflow. Returns their number.
+    pub(in crate::bars) fn give_up_overflow(&mut self, archived: Option<i64>) -> usize {
+        let waiting = self.overflow.bars();
+        let lost = waiting.len() - waiting.before(archived.unwrap_or(i64::MIN));
+        if lost > 0 {
+            let packed = if self.restored.is_empty() { &mut self.older } else { &mut self.restored };
+            if let Some(oldest) = packed.get::<B>(0) {
+                packed.put(with_gap(oldest).any());
+            } else if let Some(oldest) = self.newest.front_mut() {
+                oldest.bar.gap = true;
+            }
+        }
+        lost
+    }
+
+    /// Keeps that mark for the store of the next owner, whose own bars may have pushed it out of the memory.
+    pub(super) fn keep_mark_of(&mut self, earlier: &Self) {
+        let oldest = self.oldest().unwrap_or(i64::MAX);
+        let first = earlier.restored.get::<B>(0).or_else(|| earlier.timed_bars().next().map(|timed| timed.whole()));
+        // Readers take the memory for complete from its oldest bar on.
+        let is_adjacent = earlier.newest_known() >= Some(oldest);
+        if is_adjacent && first.is_some_and(|first| first.bar().gap && first.start() < oldest) {
+            let left_out: Vec<_> = earlier.known_in(i64::MIN..oldest).collect();
+            self.overflow.take_past(left_out.into_iter().rev().map(B::any).collect());
+        }
+    }
+}
+
+fn with_gap<B: SeriesBar>(bar: B) -> B {
+    bar.with_bar(Bar { gap: true, ..*bar.bar() })
+}
