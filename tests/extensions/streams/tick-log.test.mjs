@@ -1,11 +1,10 @@
 // The tick log of real nodes: crashes, damage, full disks, retention and moves.
 import assert from "node:assert/strict";
-import { spawn } from "node:child_process";
 import { randomBytes } from "node:crypto";
-import { once } from "node:events";
 import { appendFileSync, readFileSync, readdirSync, rmSync, statSync, utimesSync, writeFileSync } from "node:fs";
 import { test } from "node:test";
-import { PUBLISH_KEY, TICKWIRE, eventually, killAtExit, metric, run, startNode, startNodes, temporaryFolder } from "../../support/js/harness.mjs";
+import { PUBLISH_KEY, TICKWIRE, eventually, metric, run, startNode, startNodes } from "../../support/js/harness.mjs";
+import { fill, smallDisk } from "../../support/js/small-disk.mjs";
 import { exportLogs, query, report } from "./exported.mjs";
 import { receiver } from "./receiver.mjs";
 
@@ -26,22 +25,6 @@ async function publishSynced(node, batch) {
   const before = await metric(node, "tickwire_tick_log_ticks_total");
   await node.publish(...batch);
   await reaches(node, "ticks_total", before + batch.length);
-}
-
-/** A disk of 1 MiB in a mount namespace that ends with the test. Returns its path, or nothing without the right to mount. */
-async function smallDisk(t) {
-  const folder = temporaryFolder();
-  const script = 'mount -t tmpfs -o size=1m tickwire "$0" && echo mounted && exec cat';
-  const holder = spawn("unshare", ["--mount", "sh", "-c", script, folder], { stdio: ["pipe", "pipe", "ignore"] });
-  killAtExit(holder);
-  t.after(() => holder.kill());
-  const isMounted = await Promise.race([once(holder.stdout, "data").then(() => true), once(holder, "close").then(() => false, () => false)]);
-  if (!isMounted) t.skip("only root can mount a small disk");
-  return isMounted ? `/proc/${holder.pid}/root${folder}` : undefined;
-}
-
-function fill(disk) {
-  assert.throws(() => writeFileSync(`${disk}/filler`, Buffer.alloc(2 << 20)), { code: "ENOSPC" });
 }
 
 test("a node that is killed under load keeps its synced ticks without a hole", async (t) => {

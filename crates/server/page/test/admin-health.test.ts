@@ -22,6 +22,7 @@ it.each<[string, string, Partial<Cluster>]>([
   ["n1: updates wait up to 500 ms", "nodes", node({ lag_p99_ms: 500 })],
   ["n1: memory is 90 % full", "memory", node({ memory_used_bytes: 9, memory_limit_bytes: 10 })],
   ["n1: the store is 90 % full", "history", node({ store_bytes: 9, store_bytes_max: 10 })],
+  ["n1: history: the store is full", "history", node({ problems: ["history: the store is full"], store_bytes: 10, store_bytes_max: 10 })],
   ["n1: changes have waited 30 s to be saved", "history", node({ store_lag_s: 30 })],
   ["n1: no owner responds for 1 symbol", "nodes", node({ symbols_unreachable: 1 })],
   ["Recent bars that n2 has saved are missing", "history", node({ history_missing: ["n2"] })],

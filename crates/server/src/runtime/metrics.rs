@@ -105,12 +105,18 @@ pub(crate) const STORE_CACHE_LAG: &str = "tickwire_store_cache_lag_seconds";
 pub(crate) const STORE_BYTES: &str = "tickwire_store_bytes";
 /// The size from which the store takes only last values.
 pub(crate) const STORE_BYTES_MAX: &str = "tickwire_store_bytes_max";
+/// The size of the disk of an embedded store.
+pub(crate) const STORE_DISK: &str = "tickwire_store_disk_bytes";
+/// The free space on it.
+pub(crate) const STORE_DISK_FREE: &str = "tickwire_store_disk_free_bytes";
+/// Whether bars are missing or at risk for a `reason`, 0 or 1.
+pub(crate) const HISTORY_FAULT: &str = "tickwire_history_fault";
 /// The memory for changes in the journal of the embedded store.
 pub(crate) const STORE_UNFOLDED: &str = "tickwire_store_unfolded_bytes";
 /// Bars that imports have added or replaced.
 pub(crate) const BARS_IMPORTED: &str = "tickwire_bars_imported_total";
 pub(crate) const IMPORTS_WITHOUT_COPY: &str = "tickwire_bars_imports_without_copy_total";
-/// Changes of bars and rooms that were not saved because the store is full.
+/// Changes of rooms that were not saved because the store is full.
 pub(crate) const STORE_DROPPED: &str = "tickwire_store_dropped_total";
 /// Reasons for which the store may lose data, or has lost some.
 pub(crate) const STORE_WARNINGS: &str = "tickwire_store_warnings";
@@ -173,6 +179,9 @@ pub(crate) fn describe() {
     describe_counter!(IMPORTS_WITHOUT_COPY, Unit::Count, "Imports whose second copy no other node has saved");
     describe_gauge!(STORE_BYTES, Unit::Bytes, "Size of the store");
     describe_gauge!(STORE_BYTES_MAX, Unit::Bytes, "The setting store.bytes");
+    describe_gauge!(STORE_DISK, Unit::Bytes, "Size of the disk of the embedded store");
+    describe_gauge!(STORE_DISK_FREE, Unit::Bytes, "Free space on the disk of the embedded store");
+    describe_gauge!(HISTORY_FAULT, "Whether bars are missing or at risk for this reason");
     describe_gauge!(STORE_UNFOLDED, Unit::Bytes, "Memory for changes in the journal of the embedded store");
     describe_counter!(
         STORE_DROPPED,

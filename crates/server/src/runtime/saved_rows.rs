@@ -30,6 +30,14 @@ pub(crate) trait SavedRows: Send + Sync + std::fmt::Debug {
         false
     }
 
+    /// Says before each save whether the store lacks room for further rows. Only parts that [can hold rows back](Self::can_hold_back) need this.
+    fn hold_back(&self, _lacks_room: bool) {}
+
+    /// Whether the part limits its rows itself, so that none of them may be dropped.
+    fn can_hold_back(&self) -> bool {
+        false
+    }
+
     /// The beginnings of the keys of all rows of a symbol.
     fn rows_of(&self, _: &Symbol) -> Vec<Vec<u8>> {
         Vec::new()
@@ -41,6 +49,11 @@ pub(crate) trait SavedRows: Send + Sync + std::fmt::Debug {
     /// The stamp of the newest rows that go with a symbol. `removal` is the time of its removal in microseconds since the Unix epoch.
     fn last_removed(&self, _removal: u64) -> StoreStamp {
         StoreStamp::MAX
+    }
+
+    /// Stops holding changes back, for an export. Resolves when the next [`take_unsaved`](Self::take_unsaved) at the latest returns all earlier ones.
+    fn flush(&self) -> BoxFuture<'_, ()> {
+        async {}.boxed()
     }
 
     /// Prepares [`take_unsaved`](Self::take_unsaved), which runs at a low priority. What clients wait for may be locked only here: a thread of low

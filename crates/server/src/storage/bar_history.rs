@@ -78,9 +78,7 @@ impl BarArchive {
                 let history = reader?.series_history(&symbol, query, price).await.ok()?;
                 let mut bars = series_of(history.price, history.bars.iter_any());
                 bars.prices.day = history.day;
-                // An unknown symbol has lost nothing.
-                let lost = history.lost.into_iter().filter(|_| history.day.is_some() || !history.bars.is_empty());
-                Some((bars, history.missing.into_iter().chain(lost).collect()))
+                Some((bars, history.missing.into_iter().chain(history.lost).collect()))
             }
         });
     }

@@ -2,6 +2,7 @@
 
 mod feeds;
 mod sinks;
+mod storage;
 
 use std::time::{Duration, Instant, SystemTime};
 
@@ -101,8 +102,7 @@ pub async fn run(args: Args) -> Outcome {
     }
     client.close().await;
     if args.uses_admin_port() {
-        let seen = crate::store::probe(&args.admin(), &args.ca, deadline).await?;
-        seen.map_or(Ok(()), |seen| args.print_step("store", &seen))?;
+        storage::run(&args, deadline).await?;
         for seen in feeds::probe(&args.admin(), &args.ca, deadline).await? {
             args.print_step("feed", &seen)?;
         }

@@ -1,11 +1,6 @@
 //! `tickwire store`
 
-use std::{
-    fs::File,
-    io::{BufReader, BufWriter, Read, Seek as _, Write as _},
-    path::{Path, PathBuf},
-    time::{Duration, Instant},
-};
+mod backup;
 
 use reqwest::Method;
 use serde_json::Value;
@@ -16,17 +11,15 @@ use crate::{
     config::ConfigArgs,
     failure::{Failure, Outcome},
     output,
-    remote::{self, CaArg, PublicPort, Url},
+    remote::PublicPort,
 };
-
-/// A node saves every 100 ms. After this time, it has tried to save the quote that `tickwire check` has published.
-const SAVE_TIME: Duration = Duration::from_millis(300);
 
 /// Show, check, copy or compact the persisted data, or remove a symbol
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:
   tickwire store status
   tickwire store export > backup.jsonl
+  tickwire store verify backup.jsonl
   tickwire store import -c tickwire.toml backup.jsonl
   tickwire store forget EURUSD")]
 pub struct Args {
@@ -37,8 +30,9 @@ pub struct Args {
 #[derive(Debug, clap::Subcommand)]
 enum Command {
     Status(Status),
-    Export(Export),
-    Import(Import),
+    Export(backup::Export),
+    Verify(backup::Verify),
+    Import(backup::Import),
     /// Read every stored record, and count the damaged ones. An embedded store must not be in use
     Check(Direct),
     /// Compact an embedded store that no node uses, or move values to the databases where they belong
@@ -57,32 +51,6 @@ struct Status {
     /// Print JSON
     #[arg(long)]
     json: bool,
-}
-
-/// Write all stored records as lines of JSON. The node can keep running
-#[derive(Debug, clap::Args)]
-#[command(after_help = "Examples:
-  tickwire store export > backup.jsonl
-  tickwire store export | jq -r 'select(.quote) | [.quote.symbol, .quote.bid, .quote.ask] | @csv'")]
-struct Export {
-    #[command(flatten)]
-    source: Source,
-}
-
-/// Add the records of an export to a store, keeping newer values and merging bars
-///
-/// Nodes read the store when they start. A file with an invalid line changes nothing. If you import from a pipe, the lines before the invalid one may
-/// already be stored.
-#[derive(Debug, clap::Args)]
-#[command(after_help = "Examples:
-  tickwire store import -c tickwire.toml backup.jsonl
-  tickwire store import --set store.kind=embedded --set store.path=/var/lib/tickwire < backup.jsonl")]
-struct Import {
-    #[command(flatten)]
-    config: ConfigArgs,
-    /// The export. Without it, standard input is read
-    #[arg(value_name = "FILE")]
-    input: Option<PathBuf>,
 }
 
 /// A store that the command opens itself.
@@ -127,8 +95,9 @@ struct Source {
 pub async fn run(args: Args) -> Outcome {
     match args.command {
         Command::Status(status) => show_status(status).await,
-        Command::Export(export) => write_export(export).await,
-        Command::Import(import) => read_export(import).await,
+        Command::Export(export) => backup::export(export).await,
+        Command::Verify(verify) => backup::verify(verify),
+        Command::Import(import) => backup::import(import).await,
         Command::Check(direct) => check(direct).await,
         Command::Compact(direct) => compact(direct).await,
         Command::Forget(forget) => remove(forget).await,
@@ -189,6 +158,7 @@ fn describe(status: &Value) -> String {
     });
     row("size", size);
     row("on disk", mebibytes("file_bytes"));
+    row("free on disk", mebibytes("disk_free_bytes"));
     row(
         "format",
         Some(format!(
@@ -200,6 +170,7 @@ fn describe(status: &Value) -> String {
     );
     row("waiting to be saved", status["lag_s"].as_f64().map(|lag| format!("for {lag:.1} s")));
     row("problem", status["problem"].as_str().map(str::to_owned));
+    row("history", status["history"].as_str().map(str::to_owned));
     for warning in status["warnings"].as_array().into_iter().flatten() {
         row("warning", Some(text(warning)));
     }
@@ -214,78 +185,6 @@ fn describe(status: &Value) -> String {
         row("lost data", Some(format!("{} has returned without some of its history", text(node))));
     }
     table(&rows)
-}
-
-async fn write_export(Export { source }: Export) -> Outcome {
-    let mut out = BufWriter::new(output::PrintableJson::new(std::io::stdout()));
-    if source.offline {
-        open_for_reading(source.config).await?.export(&mut out).await?;
-    } else {
-        source.admin.download("/store/export", &mut out).await?;
-    }
-    out.flush().map_err(output::write_failure)
-}
-
-async fn read_export(Import { config, input }: Import) -> Outcome {
-    let name = input.as_ref().map_or_else(|| "standard input".to_owned(), |path| path.display().to_string());
-    let failure = |error| match error {
-        StoredDataError::Io(_) | StoredDataError::Line { .. } => Failure::failed(format!("{name}: {error}")),
-        error => error.into(),
-    };
-    let input: Box<dyn Read + Send> = match &input {
-        Some(path) => Box::new(checked(open_export(path)?).map_err(failure)?),
-        None => Box::new(std::io::stdin()),
-    };
-    let (stored, outdated) = open(config).await?.import(BufReader::new(input)).await.map_err(failure)?;
-    output::print_info(format_args!(
-        "{} stored, {outdated} older than the stored ones",
-        output::count(stored, "value")
-    ));
-    Ok(())
-}
-
-fn open_export(path: &Path) -> Result<File, Failure> {
-    File::open(path).map_err(|error| Failure::usage(format!("{}: {error}", path.display())))
-}
-
-/// Reads a file once before the import, so that a wrong one changes nothing. A pipe cannot be read twice.
-fn checked(mut file: File) -> Result<File, StoredDataError> {
-    if file.metadata()?.is_file() {
-        StoredData::check_export(BufReader::new(&file))?;
-        file.rewind()?;
-    }
-    Ok(file)
-}
-
-/// The state of the store of a node, for `tickwire check`. `None` if the node has no store, or its admin port does not answer.
-///
-/// # Errors
-/// If the store does not work.
-pub(crate) async fn probe(admin: &Url, ca: &CaArg, deadline: Instant) -> Result<Option<String>, Failure> {
-    let mut line = health_line(admin, ca, deadline).await;
-    if line.as_ref().is_some_and(|line| line.starts_with("[+]")) {
-        tokio::time::sleep(SAVE_TIME).await;
-        line = health_line(admin, ca, deadline).await.or(line);
-    }
-    let Some(line) = line else { return Ok(None) };
-    match line.strip_prefix("[-] store: ") {
-        Some(problem) => Err(Failure::failed(format!("the store does not work: {problem}"))),
-        None => Ok(line.strip_prefix("[+] store ok").map(|note| format!("it accepts changes{note}"))),
-    }
-}
-
-/// The line of the store in the health list of a node. Reading the list needs no key.
-async fn health_line(admin: &Url, ca: &CaArg, deadline: Instant) -> Option<String> {
-    let mut list = Vec::new();
-    let download = remote::download(admin, "/readyz?verbose", None, ca, &mut list);
-    if !matches!(tokio::time::timeout_at(deadline.into(), download).await, Ok(Ok(()))) {
-        output::print_info(format_args!(
-            "the store was not tested: {admin} is not the admin port of a ready node (--admin)"
-        ));
-        return None;
-    }
-    let list = String::from_utf8_lossy(&list);
-    list.lines().find(|line| line.starts_with("[+] store ok") || line.starts_with("[-] store: ")).map(str::to_owned)
 }
 
 async fn check(Direct { config }: Direct) -> Outcome {

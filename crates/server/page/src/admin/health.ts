@@ -40,7 +40,7 @@ const SINKS: Place = { area: "history", view: "streams" };
 /** Where a problem that a node reports belongs, by the name of its check. */
 const CHECKS: readonly (readonly [RegExp, Place])[] = [
   [/^feed /, FEEDS],
-  [/^(store|bars):/, HISTORY],
+  [/^(store|bars|history):/, HISTORY],
   [/^tick log:/, SINKS],
   [/^(queue for the )?core:/, { area: "nodes", view: "sites" }],
   [/^\d.* too slowly/, { area: "clients", view: "sockets" }],
@@ -73,7 +73,7 @@ export function reportsAll(node: Row): boolean {
 
 /** What the list of nodes reveals by itself. */
 export function checkNodes({ rows, missing }: List): Finding[] {
-  const withoutBars = new Set(rows.flatMap(({ history_missing }) => texts(history_missing)));
+  const withoutBars = new Set(rows.filter((node) => !reportsHistory(node)).flatMap(({ history_missing }) => texts(history_missing)));
   return [
     ...missing.map((node) => problem(NODES, missingText(node))),
     ...rows.flatMap((node) => [...checkNode(node)]),
@@ -102,11 +102,16 @@ function* checkNode(node: Row): Generator<Finding> {
   const memory = Number(node.memory_used_bytes) / Number(node.memory_limit_bytes);
   if (memory > USAGE_MAX) yield problem({ area: "nodes", view: "memory" }, onNode(node, `memory is ${Math.round(100 * memory)} % full`));
   const store = Number(node.store_bytes) / Number(node.store_bytes_max);
-  if (store > USAGE_MAX) yield problem(HISTORY, onNode(node, `the store is ${Math.round(100 * store)} % full`));
+  if (store > USAGE_MAX && !reportsHistory(node)) yield problem(HISTORY, onNode(node, `the store is ${Math.round(100 * store)} % full`));
   const unsaved = Number(node.store_lag_s);
-  if (unsaved > STORE_LAG_S_MAX) yield problem(HISTORY, onNode(node, `changes have waited ${formatSeconds(unsaved)} to be saved`));
+  if (unsaved > STORE_LAG_S_MAX && !reportsHistory(node)) yield problem(HISTORY, onNode(node, `changes have waited ${formatSeconds(unsaved)} to be saved`));
   const orphans = Number(node.symbols_unreachable);
   if (orphans > 0) yield problem({ area: "prices", view: "nodes" }, onNode(node, `no owner responds for ${count(orphans, "symbol")}`));
+}
+
+/** Whether the node's own check `history` already describes what its figures show. */
+function reportsHistory(node: Row): boolean {
+  return texts(node.problems).some((text) => text.startsWith("history:"));
 }
 
 /** Single symbols can be stale because nobody trades them. */

@@ -1,5 +1,6 @@
 //! The admin port: health, metrics and administration.
 
+mod export;
 mod feeds;
 #[cfg(heap_profile)]
 mod heap;
@@ -11,7 +12,6 @@ use std::{collections::BTreeMap, fmt::Write as _, net::IpAddr, sync::Arc, time::
 
 use axum::{
     Router,
-    body::Body,
     extract::{FromRequestParts, Request, State},
     http::{HeaderMap, HeaderValue, Method, StatusCode, Uri, header, request::Parts, uri::Authority},
     middleware::{Next, from_fn, from_fn_with_state},
@@ -37,7 +37,6 @@ use crate::{
         telemetry,
         telemetry::truncated,
     },
-    storage::stored_data::export_stream,
 };
 
 /// How long `/cluster` waits for the loads of the other nodes.
@@ -65,7 +64,7 @@ fn routes() -> Router<Arc<Observer>> {
         .route("/metrics", get(metrics))
         .route("/cluster", get(describe_cluster))
         .route("/store", get(store))
-        .route("/store/export", get(export_store))
+        .route("/store/export", get(export::download))
         .route("/store/nodes/{node}", delete(retirement::forget))
         .route("/retire", get(retirement::progress).post(retirement::retire))
         .route("/debug/memory", get(memory))
@@ -281,20 +280,17 @@ fn member_json(state: &Observer, member: &MemberReport, load: Option<NodeLoad>) 
 
 async fn store(State(state): State<Arc<Observer>>, _: CalledByAddress) -> Result<Response, HttpProblem> {
     let described = state.persistence.describe(&state.peers.view()).await;
-    described.map(no_store).map_err(|error| store_problem(&error))
+    let mut described = described.map_err(|error| store_problem(&error))?;
+    let Check { problem, note, .. } = state.history_health().check();
+    if let Some(finding) = problem.or(note) {
+        described["history"] = json!(finding);
+    }
+    Ok(no_store(described))
 }
 
 fn store_problem(error: &tickwire_store::StoreError) -> HttpProblem {
     let title = "The store does not answer";
     HttpProblem::new(StatusCode::SERVICE_UNAVAILABLE, "store_unavailable", title, format!("{error}."))
-}
-
-async fn export_store(State(state): State<Arc<Observer>>, _: CalledByAddress) -> Result<Response, HttpProblem> {
-    let store = state.persistence.store().ok_or_else(|| {
-        HttpProblem::not_found("no_store", "The node has no store, or has not opened it yet; see store.kind.")
-    })?;
-    let headers = [(header::CONTENT_TYPE, "application/x-ndjson"), (header::CACHE_CONTROL, "no-store")];
-    Ok((headers, Body::from_stream(export_stream(store))).into_response())
 }
 
 async fn memory(State(state): State<Arc<Observer>>, _: Operator) -> Response {

@@ -1,6 +1,6 @@
 //! The checks of `/readyz`.
 
-use tickwire_market::feed::FeedState;
+use tickwire_market::{feed::FeedState, unstable::refused_symbols};
 
 use super::Observer;
 use crate::{
@@ -10,6 +10,7 @@ use crate::{
         lifecycle::Check,
         telemetry::{printable, recorder_problem},
     },
+    storage::persistence::{HistoryFault, HistoryHealth},
 };
 
 impl Observer {
@@ -35,6 +36,7 @@ impl Observer {
         }
         checks.extend(recorder_problem().map(|problem| Check::optional("metrics", Some(problem.to_owned()))));
         checks.extend(self.persistence.check());
+        checks.push(self.history_health().check());
         checks.extend(self.extensions.iter().flat_map(|extension| extension.checks()));
         checks.extend(self.feeds.status().iter().map(feed_check));
         // `/readyz` has a line for each check, and errors can quote other servers.
@@ -44,6 +46,14 @@ impl Observer {
             *text = printable(text);
         }
         checks
+    }
+
+    pub(crate) fn history_health(&self) -> HistoryHealth {
+        let mut health = self.persistence.history_health();
+        let refused = refused_symbols(&self.quotes.bars) + refused_symbols(&self.quotes.trade_bars);
+        let problem = (refused > 0).then(|| format!("the memory for bars is full, with no room for {refused} series"));
+        health.add(HistoryFault::BarsFull, problem);
+        health
     }
 
     pub(crate) fn cluster_health(&self) -> ClusterHealth {

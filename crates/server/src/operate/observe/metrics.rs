@@ -37,6 +37,7 @@ impl Observer {
         self.quotes.trade_bars.sample();
         gauge!(metrics::SYMBOLS_CLOSED).set(self.quotes.closed_symbols(Moment::now().unix_us) as f64);
         self.persistence.sample();
+        self.history_health().sample();
         self.sample_cluster();
         metrics_process::Collector::default().collect();
     }

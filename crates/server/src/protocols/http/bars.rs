@@ -91,6 +91,7 @@ pub(super) async fn read(
     })?;
     // A further bar shows that the range has more.
     let mut history = read_history(&state, &symbol, BarsQuery { limit: query.limit + 1, ..query }, price).await?;
+    history.missing.extend(std::mem::take(&mut history.lost));
     if history.bars.is_empty() && history.day.is_none() && history.missing.is_empty() {
         let first = match price {
             Some(BarPrice::Trade) => "trade",
@@ -101,7 +102,11 @@ pub(super) async fn read(
         let detail = format!("{symbol} has no bars yet; they begin with its first {first} while its market is open.");
         return Err(HttpProblem::not_found("unknown_symbol", detail));
     }
-    history.missing.extend(std::mem::take(&mut history.lost));
+    // The stored bars of a symbol without room in memory end early.
+    if history.day.is_none() && !history.bars.is_empty() && check_room(&state, &symbol, history.price).await.is_err() {
+        let owner = state.market.owner_elsewhere(&symbol);
+        history.missing.insert(owner.as_ref().unwrap_or(state.peers.local()).name.to_string());
+    }
     let answer = move || page(&settings, symbol, history, query, &params).answer(format, permit);
     if query.limit <= LIMIT {
         return answer();

@@ -21,6 +21,7 @@ use parking_lot::Mutex;
 use tickwire_market::{
     Market, Moment, Symbol,
     bars::{Bar, BarAges, BarPrice, Bars, SavedBars, SeriesBar, TradeBar, UnsavedBars, key_prefixes, traded_until},
+    unstable::set_archive_paused,
 };
 use tickwire_store::{Change, Entry, Store, StoreError, StoreStamp};
 use tickwire_timing::Backoff;
@@ -78,6 +79,9 @@ const HANDOVER_TIMEOUT: Duration = Duration::from_secs(30);
 /// How long rows stay after their symbol has moved to another node, which saves its bars within a minute.
 const REMOVE_AFTER: Duration = Duration::from_mins(2);
 
+/// How often a flush checks its progress.
+const FLUSH_POLL: Duration = Duration::from_millis(50);
+
 /// How many symbols are read at the same time.
 const READS_MAX: usize = 16;
 
@@ -101,6 +105,15 @@ pub(crate) struct BarRows<B: SeriesBar = Bar> {
     loaded: Mutex<BTreeSet<Symbol>>,
     /// Rows of symbols that have moved to other nodes.
     unneeded: Mutex<Vec<Change>>,
+    flushes: Mutex<Flushes>,
+}
+
+/// The number of the latest flush that has reached each stage.
+#[derive(Debug, Default)]
+struct Flushes {
+    requested: u64,
+    collected: u64,
+    taken: u64,
 }
 
 impl<B: SeriesBar> SavedRows for Arc<BarRows<B>> {
@@ -126,10 +139,41 @@ impl<B: SeriesBar> SavedRows for Arc<BarRows<B>> {
         self.bars.save_again();
     }
 
+    fn hold_back(&self, lacks_room: bool) {
+        set_archive_paused(&self.bars, lacks_room);
+    }
+
+    fn can_hold_back(&self) -> bool {
+        true
+    }
+
+    fn flush(&self) -> BoxFuture<'_, ()> {
+        async {
+            // The bars of a symbol are not saved before its stored ones are loaded.
+            let mut loading = self.bars.not_restored(self.market.owned_symbols());
+            while !loading.is_empty() {
+                tokio::time::sleep(FLUSH_POLL).await;
+                loading = self.bars.not_restored(loading);
+                loading.retain(|symbol| self.bars.has(symbol));
+            }
+            self.flushes.lock().requested += 1;
+            let number = self.flushes.lock().requested;
+            while self.flushes.lock().taken < number {
+                tokio::time::sleep(FLUSH_POLL).await;
+            }
+        }
+        .boxed()
+    }
+
     fn collect_unsaved(&self) {
         let mut unsaved = self.unsaved.lock();
         if unsaved.is_none() {
-            *unsaved = Some(self.bars.take_unsaved(Moment::now().unix_us, false));
+            let is_flush = {
+                let mut flushes = self.flushes.lock();
+                flushes.collected = flushes.requested;
+                flushes.collected > flushes.taken
+            };
+            *unsaved = Some(self.bars.take_unsaved(Moment::now().unix_us, is_flush));
         }
     }
 
@@ -137,7 +181,12 @@ impl<B: SeriesBar> SavedRows for Arc<BarRows<B>> {
         let copied = self.unsaved.lock().take();
         let last = is_last.then(|| self.bars.take_unsaved(Moment::now().unix_us, true));
         let unneeded = std::mem::take(&mut *self.unneeded.lock());
-        let saved = copied.into_iter().chain(last).flat_map(UnsavedBars::encode).map(change::<B>);
+        let saved: Vec<_> = copied.into_iter().chain(last).flat_map(UnsavedBars::encode).map(change::<B>).collect();
+        // A row that is deleted after a wrong clock is written again by the next call.
+        if saved.iter().all(|change| matches!(change, Change::Put { .. })) {
+            let mut flushes = self.flushes.lock();
+            flushes.taken = flushes.collected;
+        }
         unneeded.into_iter().chain(saved).collect()
     }
 
@@ -177,6 +226,7 @@ impl<B: SeriesBar> BarRows<B> {
             unsaved: Mutex::default(),
             loaded: Mutex::default(),
             unneeded: Mutex::default(),
+            flushes: Mutex::default(),
         }
     }
 

@@ -7,8 +7,11 @@ mod bar_history;
 mod bars;
 mod cache;
 mod cluster;
+mod disk;
+mod flush;
 mod folders;
 mod free_space;
+mod history_health;
 pub(crate) mod imported;
 mod pending;
 mod readable;
@@ -28,11 +31,14 @@ use std::{
 };
 
 use ::metrics::{counter, gauge};
-use futures_util::TryStreamExt as _;
+use futures_util::{
+    FutureExt as _, TryStreamExt as _,
+    future::{BoxFuture, Shared},
+};
 use parking_lot::Mutex;
 use tickwire_market::{Market, Symbol, UnsavedValues};
-use tickwire_pubsub::requests::PeerClient;
-use tickwire_store::{Change, Store, StoreError, StoreStamp};
+use tickwire_pubsub::{MemberState, requests::PeerClient};
+use tickwire_store::{Change, Store, StoreConfig, StoreError, StoreStamp};
 use tickwire_timing::Backoff;
 use tokio::runtime::{Handle, RuntimeFlavor};
 use tokio::{sync::watch, time::MissedTickBehavior};
@@ -42,12 +48,14 @@ use self::{
     background::Background,
     bars::NewestTradeRows,
     cache::QuoteCache,
+    disk::Disk,
     folders::Folders,
     pending::{BATCH, PendingChanges, quote_change},
 };
 pub(crate) use self::{
     bar_history::{StoredHistory, decode_rows as decode_bar_rows},
     bars::BarRows,
+    history_health::{HistoryFault, HistoryHealth},
     pending::QUOTES,
     readable::is_readable,
     removed_symbols::RemovedSymbols,
@@ -90,6 +98,8 @@ const LAST_CACHE_TIMEOUT: Duration = Duration::from_secs(1);
 /// No row has this key. Deleting it changes nothing, and fails if the store refuses changes.
 const PROBE_KEY: &str = "probe";
 
+type Opening = Shared<BoxFuture<'static, Result<Arc<dyn Store>, StoreError>>>;
+
 /// The store of a node and its state.
 #[derive(Debug)]
 pub(crate) struct Persistence {
@@ -98,6 +108,7 @@ pub(crate) struct Persistence {
     /// What is saved beside the quotes.
     rows: OnceLock<Vec<Box<dyn SavedRows>>>,
     store: Mutex<Option<Arc<dyn Store>>>,
+    opening: Mutex<Option<Opening>>,
     cache: Option<Arc<QuoteCache>>,
     state: Mutex<State>,
     /// The number of successful saves.
@@ -136,8 +147,13 @@ struct State {
     folders: Folders,
     /// Symbols that were removed and still have rows, with the clocks of their removals.
     removed: VecDeque<(Symbol, u64)>,
-    /// Whether the store has reached `store.bytes`.
+    /// Whether the store has reached `store.bytes`, or its disk is nearly full.
     is_full: bool,
+    /// The size of the store at the last look.
+    bytes: u64,
+    /// The disk of an embedded store at the last look.
+    disk: Option<Disk>,
+    has_damaged_file: bool,
     /// [`tickwire_store::Status::returned_databases`] at the last look.
     returned_databases: u64,
     /// [`tickwire_store::Status::resets`] at the last look.
@@ -180,6 +196,7 @@ impl Persistence {
             market,
             rows: OnceLock::new(),
             store: Mutex::default(),
+            opening: Mutex::default(),
             cache,
             state: Mutex::default(),
             saves: watch::Sender::new(0),
@@ -230,8 +247,12 @@ impl Persistence {
                 tracing::error!(%error, "the store cannot be read: the node starts without the saved values");
             }
             Err(_) => {
-                self.state.lock().problem = Some("no answer in time".to_owned());
-                tracing::error!(load_timeout = ?timeout, "the store does not answer in time: the node starts without the saved values");
+                let problem = match *self.opening.lock() {
+                    Some(_) => "its file is still being checked or repaired",
+                    None => "no answer in time",
+                };
+                self.state.lock().problem = Some(problem.to_owned());
+                tracing::error!(load_timeout = ?timeout, problem, "the store does not answer in time: the node starts without the saved values");
             }
         }
     }
@@ -258,7 +279,7 @@ impl Persistence {
         let store = self.store.lock().clone();
         let store = match store {
             Some(store) => store,
-            None => tickwire_store::open(place.clone()).await?,
+            None => self.open(place).await?,
         };
         *self.store.lock() = Some(Arc::clone(&store));
         self.load_nodes(&*store).await?;
@@ -275,6 +296,18 @@ impl Persistence {
         gauge!(metrics::STORE_UP).set(1.0);
         tracing::info!(symbols, took = ?began.elapsed(), "loaded the saved values");
         Ok(())
+    }
+
+    /// The repair of a file goes on after `store.load_timeout`, and keeps its directory locked. So the next call waits for the same attempt.
+    async fn open(&self, place: &StoreConfig) -> Result<Arc<dyn Store>, StoreError> {
+        let attempt = tickwire_store::open(place.clone()).boxed();
+        if place.is_shared() {
+            return attempt.await;
+        }
+        let attempt = self.opening.lock().get_or_insert_with(|| attempt.shared()).clone();
+        let opened = attempt.await;
+        *self.opening.lock() = None;
+        opened
     }
 
     /// Passes all saved values to the market. Returns their number.
@@ -334,7 +367,8 @@ impl Persistence {
                     cancel.run_until_cancelled(self.tidy(store)).await;
                 }
             }
-            cancel.run_until_cancelled(tokio::time::sleep(STATUS_INTERVAL.min(self.expiry_interval()))).await;
+            let pause = STATUS_INTERVAL.min(self.expiry_interval());
+            cancel.run_until_cancelled(tokio::time::timeout(pause, self.disk_changed())).await;
         }
     }
 
@@ -428,6 +462,7 @@ impl Persistence {
         // This locks the shards for a moment, so it must not happen at a low priority.
         let unsaved =
             if is_last { tickwire_market::unstable::take_final(&self.market) } else { self.market.take_unsaved() };
+        self.hold_back_rows(is_last);
         let collect = || self.rows().iter().for_each(|rows| rows.collect_unsaved());
         // The bars of many symbols take milliseconds, in which another thread must take over the links and requests of this one.
         let is_long = self.market.symbols() >= MANY_SYMBOLS;
@@ -443,6 +478,21 @@ impl Persistence {
             self.restore(&*store).await?;
         }
         Ok(())
+    }
+
+    /// Tells each part whether the store has room for its rows.
+    fn hold_back_rows(&self, is_last: bool) {
+        let view = self.peers.view();
+        let is_leaving = is_last || view.member(view.local()).is_some_and(|own| own.state == MemberState::Draining);
+        for (index, rows) in self.rows().iter().enumerate().filter(|(_, rows)| rows.can_hold_back()) {
+            let state = self.state.lock();
+            // Raising `store.bytes` takes a restart, which should not cost the bars that wait for it.
+            let may_exceed = is_leaving && state.disk.is_some_and(Disk::has_spare_room);
+            let held_up = state.rows[index].len() - state.rows[index].due();
+            let lacks_room = (state.is_full && !may_exceed) || held_up >= HELD_UP_ROWS_MAX;
+            drop(state);
+            rows.hold_back(lacks_room);
+        }
     }
 
     /// Returns whether this node has to continue from values that others have saved.
@@ -472,17 +522,13 @@ impl Persistence {
                 // New rows of a symbol must not be saved before its old ones are deleted.
                 if !is_removing && (is_last || pending.due() < WAITING_ROWS_MAX) {
                     let mut changes = rows.take_unsaved(is_last);
-                    if is_full && !rows.is_saved_when_full() {
+                    if is_full && !rows.is_saved_when_full() && !rows.can_hold_back() {
                         let before = changes.len();
-                        // The newest bars of a symbol replace their row, and the ages of its other rows count from them.
-                        changes.retain(|change| match change {
-                            Change::Delete { .. } => true,
-                            Change::Put { key, .. } => bars::is_newest_row(key),
-                        });
+                        changes.retain(|change| matches!(change, Change::Delete { .. }));
                         counter!(metrics::STORE_DROPPED).increment((before - changes.len()) as u64);
                     }
                     changes.into_iter().for_each(|change| pending.add(change, now));
-                    let dropped = pending.drop_held_up(HELD_UP_ROWS_MAX);
+                    let dropped = if rows.can_hold_back() { 0 } else { pending.drop_held_up(HELD_UP_ROWS_MAX) };
                     counter!(metrics::STORE_DROPPED).increment(dropped as u64);
                 }
                 // Much history can arrive at once. The last values of all symbols must not wait for it.

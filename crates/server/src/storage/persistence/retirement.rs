@@ -26,6 +26,9 @@ use crate::runtime::telemetry;
 /// The receiver commits them at once, and its last values wait for that.
 const ROWS_PER_REQUEST: usize = 512;
 
+/// How many data directories hold each imported bar.
+const IMPORT_COPIES: usize = 2;
+
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(30);
 
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
@@ -84,7 +87,10 @@ impl Persistence {
                 // The owner of a symbol keeps replacing the row with its newest bars.
                 let page: Vec<_> = page.into_iter().flat_map(as_archived).collect();
                 for part in page.chunks(ROWS_PER_REQUEST) {
-                    self.send_rows(part.to_vec()).await?;
+                    match prefix {
+                        imported::wire::PREFIX => self.send_copies(part).await?,
+                        _ => self.send_rows(part.to_vec()).await?,
+                    }
                 }
             }
         }
@@ -112,16 +118,44 @@ impl Persistence {
                 by_heir.entry(heir).or_default().push(row);
             }
             for (heir, part) in by_heir {
-                let request = ShareFolders { records: FolderRecords::new(), rows: part };
-                if let Ok(FolderAnswer::Saved(records)) = self.peers.ask(&heir, &request, ANSWER_TIMEOUT).await {
-                    self.change_register(|register, _| register.merge(&records)).await?;
-                } else {
+                if !self.offer(&heir, &part).await? {
                     heirs.retain(|other| *other != heir);
-                    rows.extend(request.rows);
+                    rows.extend(part);
                 }
             }
         }
         Ok(())
+    }
+
+    /// Sends imported rows to two nodes, unless only one is left. A single receiver could be the one that already has the other copy.
+    async fn send_copies(&self, rows: &[Entry]) -> Result<(), StoreError> {
+        let mut holders = BTreeSet::new();
+        loop {
+            let mut heirs = self.heirs();
+            fastrand::shuffle(&mut heirs);
+            holders.retain(|holder| heirs.contains(holder));
+            let needed = heirs.len().clamp(1, IMPORT_COPIES);
+            for heir in heirs {
+                if holders.len() < needed && !holders.contains(&heir) && self.offer(&heir, rows).await? {
+                    holders.insert(heir);
+                }
+            }
+            if holders.len() >= needed {
+                return Ok(());
+            }
+            tracing::warn!(needed, "too few nodes take a copy of the imported bars; trying again");
+            tokio::time::sleep(RETRY_PAUSE).await;
+        }
+    }
+
+    /// Returns whether the node has saved the rows.
+    async fn offer(&self, heir: &NodeId, rows: &[Entry]) -> Result<bool, StoreError> {
+        let request = ShareFolders { records: FolderRecords::new(), rows: rows.to_vec() };
+        let Ok(FolderAnswer::Saved(records)) = self.peers.ask(heir, &request, ANSWER_TIMEOUT).await else {
+            return Ok(false);
+        };
+        self.change_register(|register, _| register.merge(&records)).await?;
+        Ok(true)
     }
 
     /// Saves rows of a node that retires. Returns whether the folder has all of them.

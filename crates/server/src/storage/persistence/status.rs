@@ -3,25 +3,19 @@
 use std::{sync::Arc, time::Instant};
 
 use ::metrics::gauge;
-use rustix::fs::StatVfs;
 use serde_json::{Value, json};
 use tickwire_pubsub::View;
-use tickwire_store::{Store, StoreConfig, StoreError};
+use tickwire_store::{Store, StoreError, Warning};
 
-use super::{Persistence, pending::quote_change};
+use super::{Persistence, disk::Disk, pending::quote_change};
 use crate::runtime::{lifecycle::Check, metrics};
-
-/// With less free space, the embedded store does without its journal, which could take the room that the last values need.
-const JOURNAL_FREE_BYTES_MIN: u64 = 256 << 20;
 
 impl Persistence {
     /// Reads the size of the store and its warnings.
     pub(super) async fn read_status(&self, store: &dyn Store) {
-        let disk = self.disk();
-        let bytes_max = self.bytes_max(disk.as_ref());
-        let is_disk_nearly_full = disk.as_ref().is_some_and(is_nearly_full);
-        let has_room = disk.is_none_or(|disk| disk.f_bavail.saturating_mul(disk.f_frsize) >= JOURNAL_FREE_BYTES_MIN);
-        if let Err(error) = store.use_journal(has_room).await {
+        let disk = self.measure_disk();
+        let bytes_max = self.bytes_max(disk);
+        if let Err(error) = store.use_journal(disk.is_none_or(Disk::has_spare_room)).await {
             self.failed(&error);
         }
         match store.status().await {
@@ -40,7 +34,10 @@ impl Persistence {
                     // The values of a database that was absent must be loaded now.
                     state.is_loaded &= status.returned_databases == state.returned_databases;
                     state.returned_databases = status.returned_databases;
-                    let is_full = status.bytes >= bytes_max || is_disk_nearly_full;
+                    state.bytes = status.bytes;
+                    state.disk = disk;
+                    state.has_damaged_file = status.warnings.iter().any(|it| matches!(it, Warning::DamagedFile(_)));
+                    let is_full = status.bytes >= bytes_max || disk.is_some_and(Disk::is_nearly_full);
                     if is_full && !state.is_full {
                         tracing::error!(
                             bytes = status.bytes,
@@ -79,24 +76,14 @@ impl Persistence {
         };
         let absent = self.absent_nodes(view).into_iter().map(|(node, age)| json!({"node": node, "last_seen_s": age}));
         shown["place"] = json!(place.to_string());
-        shown["bytes_max"] = json!(self.bytes_max(self.disk().as_ref()));
+        let disk = self.measure_disk();
+        shown["bytes_max"] = json!(self.bytes_max(disk));
+        shown["disk_free_bytes"] = json!(disk.map(|disk| disk.free_bytes));
         shown["lag_s"] = json!(lag);
         shown["problem"] = json!(problem);
         shown["absent_nodes"] = absent.collect();
         shown["lost_folders"] = json!(self.nodes_with_losses(None));
         Ok(shown)
-    }
-
-    /// The disk of a folder.
-    fn disk(&self) -> Option<StatVfs> {
-        let Some(StoreConfig::Embedded(folder)) = &self.settings.place else { return None };
-        rustix::fs::statvfs(&folder.path).ok()
-    }
-
-    /// The size at which the store counts as full: `store.bytes`, or three quarters of the disk if that is less. The file needs free pages for changes.
-    fn bytes_max(&self, disk: Option<&StatVfs>) -> u64 {
-        let disk = disk.map(|disk| disk.f_blocks.saturating_mul(disk.f_frsize) / 4 * 3);
-        disk.map_or(self.settings.bytes_max, |disk| disk.min(self.settings.bytes_max))
     }
 
     /// The store, to read it while the node runs. `None` if there is none, or it is not open yet.
@@ -123,17 +110,9 @@ impl Persistence {
             false => format!("saved values are not loaded: {problem}"),
         });
         let note = state.warnings.iter().flatten().next().cloned();
-        let note =
-            note.or_else(|| state.is_full.then(|| "it is full, so bars and room messages are not saved".to_owned()));
         let note = note.or_else(|| self.cache.as_ref()?.problem());
         self.is_configured().then(|| Check::optional("store", problem).with_note(note))
     }
-}
-
-/// Whether the rest of the disk is needed for the last values.
-fn is_nearly_full(disk: &StatVfs) -> bool {
-    let needed = (disk.f_blocks.saturating_mul(disk.f_frsize) / 20).min(256 << 20);
-    disk.f_bavail.saturating_mul(disk.f_frsize) < needed
 }
 
 /// The state of a store, whether a node uses it or not.

@@ -1,0 +1,172 @@
+// History that is missing or at risk: what operators see, and how readers learn of it.
+import assert from "node:assert/strict";
+import { randomBytes } from "node:crypto";
+import { appendFileSync, rmSync, statfsSync } from "node:fs";
+import { describe, test } from "node:test";
+import {
+  PUBLISH_KEY, fileWith, formCluster, get, metric, operate, readiness, same, startNode, startNodes, temporaryFolder, tickwire, until,
+} from "../../support/js/harness.mjs";
+import { fill, smallDisk } from "../../support/js/small-disk.mjs";
+import { SYMBOLS, allShow, flat, post } from "../shares/imports.mjs";
+
+const DAY = 86_400;
+const FIRST = (Math.floor(Date.now() / 1000 / DAY) - 1000) * DAY;
+const headers = { authorization: `Bearer ${PUBLISH_KEY}` };
+
+const store = (folder) => `[store]\nkind = "embedded"\npath = "${folder}/state"\n`;
+const range = (from, to) => Array.from({ length: to - from }, (_, index) => from + index);
+const trade = (symbol, day) => ({ symbol, trade: day, last: 10, last_size: 1, ts: FIRST + day * DAY });
+const read = (node, symbol = "A") => get(node, `/v1/bars/${symbol}?interval=1d&price=trade&limit=10000`);
+const days = async (node) => (await read(node)).bars?.map(({ start, gap }) => ({ day: (start / 1e6 - FIRST) / DAY, gap })) ?? [];
+const hasAllDays = (node, count) => same("all days", async () => (await days(node)).length, count, [node]);
+const says = (node, pattern) => until(`${pattern} among the checks`, async () => pattern.test((await readiness(node)).checks), [node]);
+const check = (node) => operate(node, "check", "--read-only", "--within", "1m", "--url", node.url(""));
+const exported = async (node, ...args) => (await operate(node, "store", "export", ...args)).stdout;
+
+async function publish(node, from, to) {
+  await node.publish(...range(from, to).map((day) => trade("A", day)));
+  await same("the last day", async () => (await days(node)).at(-1)?.day, to - 1, [node]);
+}
+
+function leaveFree(disk, mebibytes) {
+  const { bavail, bsize } = statfsSync(disk);
+  appendFileSync(`${disk}/filler`, Buffer.alloc(bavail * bsize - (mebibytes << 20)));
+}
+
+/** The settings of a store that is larger than 16 MiB. */
+async function largeStore() {
+  const settings = store(temporaryFolder());
+  const value = randomBytes(512 << 10).toString("base64");
+  const rows = range(0, 34).map((index) => `${JSON.stringify({ key: `filler/${index}`, stamp: "1.0.0.0", value })}\n`);
+  const { code, stderr } = await tickwire(["store", "import", "-c", fileWith("store.toml", settings), fileWith("rows.jsonl", rows.join(""))]);
+  assert.equal(code, 0, stderr);
+  return settings;
+}
+
+/** Every tool of the operator shows the fault, and the node stays in the load balancer. */
+async function reports(node, reason, pattern) {
+  await says(node, new RegExp(`\\[-\\] history: .*${pattern.source}`));
+  assert.ok((await readiness(node)).isReady);
+  assert.equal(await metric(node, "tickwire_history_fault", { reason }), 1);
+  const [checked, ...shown] = await Promise.all([check(node), operate(node, "store", "status"), operate(node, "observe", "nodes", "--json")]);
+  assert.equal(checked.code, 1);
+  for (const { stdout, stderr } of [checked, ...shown]) assert.match(stdout + stderr, pattern);
+}
+
+async function recovers(node) {
+  await says(node, /\[\+\] history ok\n/);
+  assert.equal(await metric(node, "tickwire_history_fault"), 0);
+  assert.match((await check(node)).stdout, /ok {2}history/);
+}
+
+describe("history", { concurrency: 3 }, () => {
+  test("a disk that fills up is reported early, and its backlog is saved when space returns", async (t) => {
+    const disk = await smallDisk(t, 64);
+    if (!disk) return;
+    const node = await startNode(t, store(disk));
+    await publish(node, 0, 50);
+    leaveFree(disk, 10);
+    await says(node, /history ok, but the store is running out of space/);
+    leaveFree(disk, 2);
+    await reports(node, "store_full", /the store is full \(\d MiB free on its disk/);
+    assert.equal(await metric(node, "tickwire_store_disk_bytes"), 64 << 20);
+    assert.ok(await metric(node, "tickwire_store_disk_free_bytes") < 4 << 20);
+    await publish(node, 50, 400);
+    rmSync(`${disk}/filler`);
+    await recovers(node);
+    await exported(node);
+    await node.restart("SIGKILL");
+    await hasAllDays(node, 400);
+    assert.deepEqual((await days(node)).slice(0, -1).filter(({ gap }) => gap), []);
+  });
+
+  test("a full store saves its backlog at a shutdown, and marks the one that a crash loses", async (t) => {
+    const node = await startNode(t, `${await largeStore()}bytes = "16MiB"\n`);
+    await reports(node, "store_full", /the store is full \(\d+ % of its 16 MiB/);
+    await publish(node, 0, 300);
+    await node.restart();
+    await hasAllDays(node, 300);
+
+    await says(node, /the store is full/);
+    await publish(node, 300, 650);
+    await until("the newest bars are saved", async () => {
+      const row = (await exported(node, "--saved-only")).split("\n").find((line) => line.includes('"trades/ A "'));
+      return JSON.parse(row).stamp.startsWith(`${(FIRST + 649 * DAY) * 1e6}.`);
+    });
+    const holes = async () => (await days(node)).filter(({ day }, index, all) => index > 0 && all[index - 1].day < day - 1);
+    await node.restart("SIGKILL");
+    await same("the mark", holes, [{ day: 648, gap: true }], [node]);
+    await publish(node, 650, 900);
+    await node.restart();
+    await same("the mark in the archive", holes, [{ day: 648, gap: true }], [node]);
+  });
+
+  test("a journal on a completely full disk is reported, and loses nothing when space returns", async (t) => {
+    const disk = await smallDisk(t, 270);
+    if (!disk) return;
+    const node = await startNode(t, store(disk));
+    await publish(node, 0, 50);
+    await until("a journal", async () => await metric(node, "tickwire_store_unfolded_bytes") > 0);
+    // Otherwise, the node could fold its journal in time.
+    node.process.kill("SIGSTOP");
+    fill(disk);
+    node.process.kill("SIGCONT");
+    await publish(node, 50, 400);
+    await node.publish(...range(0, 500).map((index) => trade(`S${index}`, 0)));
+    await says(node, /\[-\] store: .*no space left.*\n\[-\] history: .*bars are not saved/);
+    assert.ok((await readiness(node)).isReady);
+    assert.equal(await metric(node, "tickwire_history_fault", { reason: "store_behind" }), 1);
+    rmSync(`${disk}/filler`);
+    await recovers(node);
+    await node.restart();
+    await hasAllDays(node, 400);
+  });
+
+  test("an absent or lost data directory is reported, also to the readers of its symbols", async (t) => {
+    const nodes = await startNodes(t, 2, store);
+    const [reader, lost] = nodes;
+    await until("the peer is known", async () => (await exported(reader)).includes('"node/n2"'));
+    await reader.down();
+    await publish(lost, 0, 3);
+    await lost.down();
+    await reader.up();
+    await reports(reader, "directory_absent", /the data directory of n2 is offline/);
+    await same("the absent node", async () => (await read(reader)).missing, ["n2"], [reader]);
+    rmSync(`${lost.data}/state`, { recursive: true });
+    await lost.up();
+    await reports(reader, "directory_lost", /the data directory of n2 is lost/);
+    await same("the lost directory", async () => (await read(reader)).missing, ["n2"], nodes);
+    await operate(reader, "cluster", "forget", "n2");
+    await recovers(reader);
+    await same("no bars", async () => (await read(reader)).code, "unknown_symbol", nodes);
+  });
+
+  test("a symbol without memory for bars is reported, and its first bar has a gap", async (t) => {
+    const node = await startNode(t, store, { set: { "limits.memory": "256MiB", "runtime.compute_threads": 1 } });
+    for (const part of range(0, 6)) await node.publish(...range(0, 500).map((index) => trade(`S${500 * part + index}`, 0)));
+    await node.publish(trade("A", 0));
+    await reports(node, "bars_full", /the memory for bars is full/);
+    assert.equal((await read(node)).code, "bars_full");
+    assert.ok((await fetch(node.url("/v1/quotes/S0"), { method: "DELETE", headers })).ok);
+    await publish(node, 1, 2);
+    assert.deepEqual(await days(node), [{ day: 1, gap: true }]);
+  });
+
+  test("imported bars have two copies after a retirement", async (t) => {
+    const nodes = await startNodes(t, 3, store);
+    const heirs = nodes.slice(0, 2);
+    for (const symbol of SYMBOLS) await post(nodes[0], `${symbol}?interval=1d`, [flat("2024-01-02", 5)]);
+    assert.equal((await operate(nodes[2], "cluster", "retire")).code, 0);
+    await nodes[2].down();
+    await formCluster(heirs);
+    await allShow(heirs, "1d", [[5, 5, 5, 5, 1]]);
+    for (const heir of heirs) assert.equal((await exported(heir)).match(/"imports\/\w trade 1d/g).length, SYMBOLS.length);
+    await recovers(heirs[0]);
+  });
+
+  test("a node whose file opens slowly does not take itself for another process", async (t) => {
+    const node = await startNode(t, `${await largeStore()}load_timeout = "0s"\n`);
+    await says(node, /\[\+\] store ok/);
+    assert.doesNotMatch(node.log, /in use by another process/);
+  });
+});
