@@ -783,6 +783,105 @@ tests:
               description: At 100 %, no further bars and messages of rooms are saved.
               runbook: The store is nearly full
 
+  - name: StoreDiskLow follows the disk, whatever the size of the data is
+    interval: 1m
+    input_series:
+      - series: tickwire_store_disk_free_bytes{job="t", instance="a"}
+        values: 30x4 15x10
+      - series: tickwire_store_disk_bytes{job="t", instance="a"}
+        values: 100x15
+      - series: tickwire_store_disk_free_bytes{job="fine", instance="a"}
+        values: 1e11x15
+      - series: tickwire_store_disk_bytes{job="fine", instance="a"}
+        values: 1e12x15
+    alert_rule_test:
+      - alertname: TickwireStoreDiskLow
+        eval_time: 4m
+        exp_alerts: []
+      - alertname: TickwireStoreDiskLow
+        eval_time: 8m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: t, instance: a}
+            exp_annotations:
+              summary: The disk of the store of Tickwire node a is nearly full
+              description: The node stops saving bars when 5 % of the disk is left, or 256 MiB on a large disk.
+              runbook: The store is nearly full
+
+  - name: StoreFillingUp fires hours ahead for steady growth, but not after an import
+    interval: 1m
+    input_series:
+      - series: tickwire_store_disk_free_bytes{job="disk", instance="a"}
+        values: 700-1x60
+      - series: tickwire_store_disk_bytes{job="disk", instance="a"}
+        values: 1000x60
+      - series: tickwire_store_bytes{job="disk", instance="a"}
+        values: 10x60
+      - series: tickwire_store_bytes{job="limit", instance="a"}
+        values: 400+1x60
+      - series: tickwire_store_bytes_max{job="limit", instance="a"}
+        values: 1000x60
+      - series: tickwire_store_disk_free_bytes{job="fine-import", instance="a"}
+        values: 900x16 600x44
+      - series: tickwire_store_disk_bytes{job="fine-import", instance="a"}
+        values: 1000x60
+      - series: tickwire_store_bytes{job="fine-import", instance="a"}
+        values: 100x16 300x44
+      - series: tickwire_store_bytes_max{job="fine-import", instance="a"}
+        values: 750x60
+      - series: tickwire_store_bytes{job="fine-slow", instance="a"}
+        values: 100+0.5x60
+      - series: tickwire_store_bytes_max{job="fine-slow", instance="a"}
+        values: 1000x60
+    alert_rule_test:
+      - alertname: TickwireStoreFillingUp
+        eval_time: 20m
+        exp_alerts: []
+      - alertname: TickwireStoreFillingUp
+        eval_time: 40m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: disk, instance: a}
+            exp_annotations:
+              summary: The store of Tickwire node a will be full within 12 hours
+              description: At the rate of the last hour, it will reach its size limit or fill its disk, and stop saving bars.
+              runbook: The store is nearly full
+          - exp_labels: {severity: warning, job: limit, instance: a}
+            exp_annotations:
+              summary: The store of Tickwire node a will be full within 12 hours
+              description: At the rate of the last hour, it will reach its size limit or fill its disk, and stop saving bars.
+              runbook: The store is nearly full
+
+  - name: HistoryAtRisk fires for lasting faults, but not in a rollout
+    interval: 1m
+    input_series:
+      - series: tickwire_history_fault{job="t", instance="a", reason="store_full"}
+        values: 1x10 0x10
+      - series: tickwire_history_fault{job="t", instance="a", reason="directory_absent"}
+        values: 1x20
+      - series: tickwire_history_fault{job="fine", instance="a", reason="directory_absent"}
+        values: 1x10 0x10
+      - series: tickwire_history_fault{job="fine", instance="a", reason="store_behind"}
+        values: 1x2 0x18
+    alert_rule_test:
+      - alertname: TickwireHistoryAtRisk
+        eval_time: 2m
+        exp_alerts: []
+      - alertname: TickwireHistoryAtRisk
+        eval_time: 6m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: t, reason: store_full}
+            exp_annotations:
+              summary: Bars are missing or at risk in Tickwire (store_full)
+              description: Live prices are not affected. The line "history" of /readyz?verbose shows the details.
+              runbook: History is missing or at risk
+      - alertname: TickwireHistoryAtRisk
+        eval_time: 16m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: t, reason: directory_absent}
+            exp_annotations:
+              summary: Bars are missing or at risk in Tickwire (directory_absent)
+              description: Live prices are not affected. The line "history" of /readyz?verbose shows the details.
+              runbook: History is missing or at risk
+
   - name: MqttDropped fires for messages that clients should have got
     interval: 30s
     input_series:

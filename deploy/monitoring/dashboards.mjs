@@ -302,7 +302,8 @@ export const dashboards = [
       graph("Stores with problems", [
         [`max by (instance) (1 - ${of("tickwire_store_up")})`, "{{instance}} is down"],
         [`max by (instance) (${of("tickwire_store_warnings")})`, "warnings of {{instance}}"],
-      ], { thresholds: limits(1) }, "0 is normal. The panel is empty without a store. See \"The store is down\" and \"The store can lose values\"."),
+        [`max by (reason) (${of("tickwire_history_fault")})`, "history: {{reason}}"],
+      ], { thresholds: limits(1) }, "0 is normal. See \"History is missing or at risk\", \"The store is down\" and \"The store can lose values\"."),
       graph("Age of the oldest value that is not saved", [[`max by (instance) (${of("tickwire_store_lag_seconds")})`]], { unit: "s", thresholds: limits(10) },
         "Below one second is normal. See \"Values are saved late\"."),
       graph("Saved values", [

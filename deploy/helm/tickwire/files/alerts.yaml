@@ -313,6 +313,60 @@ groups:
           description: At 100 %, no further bars and messages of rooms are saved.
           runbook: The store is nearly full
 
+      # The file is larger than its data, and other files can share the disk.
+      - alert: TickwireStoreDiskLow
+        expr: tickwire_store_disk_free_bytes < clamp_max(tickwire_store_disk_bytes / 5, 1024 * 1024 * 1024)
+        for: 2m
+        labels:
+          severity: warning
+        annotations:
+          summary: The disk of the store of Tickwire node {{ $labels.instance }} is nearly full
+          description: The node stops saving bars when 5 % of the disk is left, or 256 MiB on a large disk.
+          runbook: The store is nearly full
+
+      # The shorter range ignores a single step, such as an import. A new node needs some samples first.
+      - alert: TickwireStoreFillingUp
+        expr: |
+          (
+            predict_linear(tickwire_store_disk_free_bytes[1h], 12 * 3600) < clamp_max(tickwire_store_disk_bytes / 20, 256 * 1024 * 1024)
+            and
+            predict_linear(tickwire_store_disk_free_bytes[15m], 24 * 3600) < clamp_max(tickwire_store_disk_bytes / 20, 256 * 1024 * 1024)
+            or
+            predict_linear(tickwire_store_bytes[1h], 12 * 3600) > tickwire_store_bytes_max
+            and
+            predict_linear(tickwire_store_bytes[15m], 24 * 3600) > tickwire_store_bytes_max
+          )
+          and count_over_time(tickwire_store_bytes[1h]) > count_over_time(tickwire_store_bytes[15m])
+        for: 20m
+        labels:
+          severity: warning
+        annotations:
+          summary: The store of Tickwire node {{ $labels.instance }} will be full within 12 hours
+          description: At the rate of the last hour, it will reach its size limit or fill its disk, and stop saving bars.
+          runbook: The store is nearly full
+
+      # One alert for the cluster, because every node reports a lost data directory.
+      - alert: TickwireHistoryAtRisk
+        expr: max by (cluster, namespace, job, reason) (tickwire_history_fault{reason!="directory_absent"}) == 1
+        for: 5m
+        labels:
+          severity: critical
+        annotations:
+          summary: Bars are missing or at risk in Tickwire ({{ $labels.reason }})
+          description: Live prices are not affected. The line "history" of /readyz?verbose shows the details.
+          runbook: History is missing or at risk
+
+      # During a rollout, one data directory after another is offline.
+      - alert: TickwireHistoryAtRisk
+        expr: max by (cluster, namespace, job, reason) (tickwire_history_fault{reason="directory_absent"}) == 1
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: Bars are missing or at risk in Tickwire ({{ $labels.reason }})
+          description: Live prices are not affected. The line "history" of /readyz?verbose shows the details.
+          runbook: History is missing or at risk
+
       - alert: TickwireStoreWarning
         expr: tickwire_store_warnings > 0
         labels:
