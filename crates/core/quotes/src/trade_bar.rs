@@ -45,6 +45,12 @@ impl TradeBar {
     pub fn new(bar: Bar, volume: Amount, turnover: Amount) -> Self {
         Self { bar, totals: TradeTotals { volume, turnover, trades: bar.count, ..TradeTotals::ZERO } }
     }
+
+    /// Like [`TradeTotals::vwap`], but also precise if the turnover has fewer digits than price times size, as in imported bars.
+    #[must_use]
+    pub fn vwap(&self) -> Option<Decimal> {
+        self.totals.average(self.bar.low.scale().max(self.bar.high.scale()))
+    }
 }
 
 impl TradeTotals {
@@ -104,7 +110,11 @@ impl TradeTotals {
     /// The average price, weighted by volume. It has four more digits after the point than the prices, and at most 18. `None` without volume or turnover.
     #[must_use]
     pub fn vwap(&self) -> Option<Decimal> {
-        let places = self.turnover.scale().saturating_sub(self.volume.scale()) + VWAP_PLACES;
+        self.average(0)
+    }
+
+    fn average(&self, price_places_min: u8) -> Option<Decimal> {
+        let places = self.turnover.scale().saturating_sub(self.volume.scale()).max(price_places_min) + VWAP_PLACES;
         self.known_turnover()?.divide(self.volume, places.min(Decimal::DIGITS_MAX))
     }
 }

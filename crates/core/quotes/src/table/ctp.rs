@@ -1,11 +1,15 @@
 //! The times of CTP, the interface of China's futures exchanges. Its `TradingDay` begins on the evening before.
 
 use super::{RowTime, TableRow, cells::Cells, header::normalized, times::Calendar};
-use crate::{Rejection, parse_whole};
+use crate::{Field, Rejection, parse_whole};
 
 const MILLISECOND_NS: i64 = 1_000_000;
-const HOUR_NS: i64 = 3_600_000 * MILLISECOND_NS;
+const SECOND_NS: i64 = 1_000 * MILLISECOND_NS;
+const HOUR_NS: i64 = 3_600 * SECOND_NS;
 const DAY_NS: i64 = 24 * HOUR_NS;
+
+/// The hours and minutes at which sessions end.
+const SESSION_ENDS: [(i64, i64); 7] = [(1, 0), (2, 30), (10, 15), (11, 30), (15, 0), (15, 15), (23, 0)];
 
 /// The indexes of the columns.
 #[derive(Debug, Clone, Copy)]
@@ -27,6 +31,7 @@ impl CtpTimes {
 
     /// Moves a row to its calendar day, and adds the milliseconds. Returns whether the day had to be derived from the trading day.
     pub(super) fn correct(self, row: &mut TableRow, cells: &Cells<'_>, calendar: Calendar) -> Result<bool, Rejection> {
+        let has_volume = row.number(Field::LastSize).is_some();
         let Some(RowTime::Utc(time) | RowTime::Local(time)) = &mut row.time else { return Ok(false) };
         let cell = |at: usize| cells.clone().nth(at).filter(|cell| !cell.is_empty());
         let calendar = Calendar { zone: None, needs_zone: false, ..calendar };
@@ -38,16 +43,22 @@ impl CtpTimes {
             || self.action_day == Some(self.date)
             || row.symbol.as_deref().is_some_and(is_of_zhengzhou);
         let days = if is_calendar_day { 0 } else { days_before_trading_day(written) };
-        let milliseconds = self
-            .milliseconds
-            .and_then(cell)
-            .filter(|_| written % (1_000 * MILLISECOND_NS) == 0)
-            .map_or(Ok(0), milliseconds)?;
+        let milliseconds =
+            self.milliseconds.and_then(cell).filter(|_| written % SECOND_NS == 0).map_or(Ok(0), milliseconds)?;
         *time = time
             .saturating_add(acted.saturating_sub(written))
             .saturating_add(milliseconds * MILLISECOND_NS - days * DAY_NS);
+        // A snapshot reports the trades before it, so the last one of a session is dated slightly after its end.
+        if has_volume && ends_session(written) {
+            *time = time.saturating_sub(time.rem_euclid(SECOND_NS));
+        }
         Ok(days > 0)
     }
+}
+
+fn ends_session(local_ns: i64) -> bool {
+    let second = local_ns.rem_euclid(DAY_NS) / SECOND_NS;
+    SESSION_ENDS.iter().any(|(hour, minute)| second == hour * 3_600 + minute * 60)
 }
 
 fn milliseconds(cell: &[u8]) -> Result<i64, Rejection> {

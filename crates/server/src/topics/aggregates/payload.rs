@@ -133,7 +133,7 @@ fn prices(statistics: &Statistics) -> Value {
     json
 }
 
-fn trades(TradeBar { bar, totals }: &TradeBar) -> Value {
+fn trades(traded @ TradeBar { bar, totals }: &TradeBar) -> Value {
     let mut json = prices(&bar.into());
     json["last"] = json!(bar.close.to_string());
     json["trades"] = json!(totals.trades);
@@ -141,7 +141,7 @@ fn trades(TradeBar { bar, totals }: &TradeBar) -> Value {
     if let Some(turnover) = totals.known_turnover() {
         json["turnover"] = json!(turnover.to_string());
     }
-    if let Some(vwap) = totals.vwap() {
+    if let Some(vwap) = traded.vwap() {
         json["vwap"] = json!(vwap.to_string());
     }
     json
