@@ -1,10 +1,10 @@
 //! The scripts that edge nodes get: those whose running versions all have `edge = true`.
 
-use std::sync::Arc;
+use std::{collections::BTreeSet, sync::Arc};
 
 use hashbrown::HashSet;
 use tickwire_broker::fingerprint;
-use tickwire_logic::{NO_ENGINES, Versions};
+use tickwire_logic::{Hook, NO_ENGINES, Versions};
 use tickwire_pubsub::{Epoch, Stamp};
 use tickwire_state::{Records, Update};
 use tokio::sync::watch;
@@ -12,9 +12,10 @@ use tokio::sync::watch;
 use super::{
     Logic,
     catalog::{file_key, script_key},
-    runner::Running,
+    runner::{Running, Version},
     states::topic_of,
 };
+use crate::runtime::lifecycle::Check;
 
 fn is_for_edge(running: &Running) -> bool {
     running.versions().count() == running.shares.len() && running.versions().all(|it| it.manifest().is_for_edge)
@@ -24,6 +25,38 @@ impl Logic {
     /// Changes whenever the node has loaded what the catalog says.
     pub(crate) fn rounds(&self) -> watch::Receiver<u64> {
         self.rounds.subscribe()
+    }
+
+    /// Without the script of `auth.logic`, an edge node refuses every token, so it is not ready. Any other guard closes only its own topics.
+    pub(super) fn checks_at_edge(&self) -> Vec<Check> {
+        let settings = self.devices.core.settings.load();
+        if !settings.is_edge() {
+            return Vec::new();
+        }
+        let rights = settings.rights_script.as_deref().map(|name| {
+            Check::new(format!("script {name}"), self.problem_of(name, |version| version.manifest().has(Hook::Rights)))
+        });
+        let guards: BTreeSet<_> = settings.channels.iter().filter_map(|entry| entry.guard.as_deref()).collect();
+        let check =
+            |name: &str| Check::optional(format!("guard {name}"), self.problem_of(name, Version::guards_topics));
+        rights.into_iter().chain(guards.into_iter().map(check)).collect()
+    }
+
+    /// Why a guard refuses clients with `logic_unavailable`.
+    fn problem_of(&self, name: &str, has_hook: fn(&Version) -> bool) -> Option<String> {
+        let Some(script) = self.scripts.find(name) else {
+            return Some("is not loaded; push it to the core cluster with edge = true".to_owned());
+        };
+        let running = script.running();
+        if running.current.is_none() || running.versions().count() < running.shares.len() {
+            let cause =
+                script.all_stats().into_iter().filter(|it| running.lacks(&it.id)).find_map(|it| it.last_error());
+            return Some(
+                format!("cannot run: {}", cause.as_deref().unwrap_or("no version is loaded")).replace('\n', " "),
+            );
+        }
+        let lacks_hook = running.versions().any(|version| !has_hook(version));
+        lacks_hook.then(|| "lacks the hook that admits clients".to_owned())
     }
 
     /// Whether a script that edge nodes run uses a state.

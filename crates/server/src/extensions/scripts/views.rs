@@ -14,6 +14,7 @@ use crate::operate::observe::{
     rows::row,
     table::number,
 };
+use crate::runtime::lifecycle::Check;
 
 const LOGIC: View = View {
     name: "logic",
@@ -36,6 +37,10 @@ const LOGIC: View = View {
 
 #[async_trait]
 impl Observable for Scripting {
+    fn checks(&self) -> Vec<Check> {
+        self.0.checks_at_edge()
+    }
+
     fn metrics(&self, out: &mut String) {
         self.0.scripts.write_prometheus(out);
     }
