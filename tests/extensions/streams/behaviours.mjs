@@ -183,3 +183,19 @@ export function busiestReader(nodes) {
     return isSettled && nodes[counts.indexOf(Math.max(...counts))];
   }, { what: "all nodes have reached the broker", within: 40_000, detail: () => nodes[0].log });
 }
+
+/** `topic` has room for a part of the rows. `read` makes room, and returns this many rows in the order in which they were stored. */
+export async function keepsOrderWhenFull(t, broker, topic, read) {
+  const node = await startNode(t, (data) => `${tickLog(data)}[[sink]]\n${openConnection(broker)}\ntopic = "${topic}"`);
+  // A short row can fit where a long one did not.
+  const quoteOf = (_, index) => ({ symbol: index % 4 ? "BUSY" : "QUIET", bid: index + 1, id: String(index).padEnd(index % 3 ? 0 : 120, "x") });
+  const sent = Array.from({ length: 300 }, quoteOf);
+  await node.publish(...sent);
+  await eventually(() => /sink_unavailable/.test(node.log), { what: "a full broker", detail: () => node.log });
+  const stored = (await read(sent.length)).map((row) => JSON.parse(row));
+  for (const symbol of ["BUSY", "QUIET"]) {
+    const bids = (rows) => rows.filter((row) => row.symbol === symbol).map(({ bid }) => Number(bid));
+    assert.deepEqual(bids(stored), bids(sent));
+  }
+  assert.match(node.log, /has not stored a message/);
+}

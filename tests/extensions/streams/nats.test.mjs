@@ -4,8 +4,8 @@ import { cpSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { test } from "node:test";
 import { eventually, feedsOf, metric, rewind, startNode, temporaryFolder } from "../../support/js/harness.mjs";
 import {
-  expectNewest, keepsContract, openConnection, passesQuotesOn, quotes, readsReplacedTopicAndRewinds, startRelay, survivesOutageAndCrash, tickLog,
-  usesTlsAndPasswords,
+  expectNewest, keepsContract, keepsOrderWhenFull, openConnection, passesQuotesOn, quotes, readsReplacedTopicAndRewinds, startRelay,
+  survivesOutageAndCrash, tickLog, usesTlsAndPasswords,
 } from "./behaviours.mjs";
 import { readsBooks } from "./books.mjs";
 import { Nats, creds } from "./nats.mjs";
@@ -99,6 +99,24 @@ test("a sink of bars continues after the rows that a full stream has taken", asy
   await nats.streams.update("bounded", { max_msgs: -1 });
   await eventually(async () => (await metric(node, "tickwire_sink_rows_total")) >= 120);
   assert.deepEqual((await nats.read("bounded", 120)).map((row) => Number(JSON.parse(row).close)), bids);
+});
+
+test("a sink keeps the order of each symbol while a stream is full", async (t) => {
+  const topic = await nats.create("ordered", { discard: "new" });
+  // NATS can exceed its limit by a few bytes, and then removes its oldest messages.
+  const padding = Array(600).fill({ key: "padding", value: "" });
+  await nats.send("ordered", padding);
+  const makeRoom = async () => {
+    const { state } = await nats.streams.info("ordered");
+    await nats.streams.update("ordered", { max_bytes: state.bytes + 5_000 });
+    return state.last_seq - padding.length;
+  };
+  await makeRoom();
+  await keepsOrderWhenFull(t, nats, topic, async (count) => {
+    await eventually(async () => (await makeRoom()) >= count, { what: "all rows", within: 60_000 });
+    const read = async (_, index) => (await nats.streams.getMessage("ordered", { seq: padding.length + index + 1 })).string();
+    return Promise.all(Array.from({ length: count }, read));
+  });
 });
 
 test("a point of the line protocol has the time of its quote, and a repeat has the same time and key", async (t) => {

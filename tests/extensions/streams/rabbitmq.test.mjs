@@ -3,7 +3,8 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { eventually, feedsOf, metric, startNode } from "../../support/js/harness.mjs";
 import {
-  expectNewest, keepsContract, openConnection, passesQuotesOn, quotes, readsReplacedTopicAndRewinds, survivesOutageAndCrash, usesTlsAndPasswords,
+  expectNewest, keepsContract, keepsOrderWhenFull, openConnection, passesQuotesOn, quotes, readsReplacedTopicAndRewinds, survivesOutageAndCrash,
+  usesTlsAndPasswords,
 } from "./behaviours.mjs";
 import { readsBooks } from "./books.mjs";
 import { RabbitMq } from "./rabbitmq.mjs";
@@ -54,6 +55,21 @@ test("a sink continues after the rows that a full queue has taken", async (t) =>
   await rabbit.channel.consume("bounded", ({ content }) => bids.push(Number(JSON.parse(content).bid)), { noAck: true });
   await eventually(() => new Set(bids).size === 200, { what: "all rows", within: 60_000, detail: () => node.log });
   assert.equal(bids.length, 200);
+});
+
+test("a sink keeps the order of each symbol while a queue is full", async (t) => {
+  await rabbit.channel.assertQueue("ordered", { durable: true, arguments: { "x-max-length-bytes": 3_000, "x-overflow": "reject-publish" } });
+  await keepsOrderWhenFull(t, rabbit, "ordered", async (count) => {
+    const channel = await rabbit.client.createChannel();
+    const rows = [];
+    await channel.prefetch(1);
+    await channel.consume("ordered", (message) => {
+      rows.push(String(message.content));
+      setTimeout(() => channel.ack(message), 2);
+    });
+    await eventually(() => rows.length >= count, { what: "all rows", within: 60_000 });
+    return rows;
+  });
 });
 
 test("a dead letter waits until a queue is bound to its routing key", async (t) => {

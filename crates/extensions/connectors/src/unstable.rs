@@ -11,6 +11,9 @@ use crate::{BrokerError, ConnectionSettings, Connector};
 /// The header with the number of times that a quorum queue has taken a message back.
 pub const DELIVERY_COUNT: &str = "x-delivery-count";
 
+/// The start of the error message if a broker is running but has declined a record, usually because it is full.
+pub const NOT_STORED: &str = "the message broker has not stored a message";
+
 /// The settings of a connection besides [`ConnectionSettings`].
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct ConnectionOptions {
