@@ -2,10 +2,17 @@
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;
-use tickwire_market::{Decimal, unstable::InstrumentsFile};
+use tickwire_market::{
+    Decimal,
+    unstable::{InstrumentColumns, InstrumentsFile},
+};
 
 fuzz_target!(|data: &[u8]| {
-    let Ok(file) = InstrumentsFile::parse(data) else { return };
+    let numbers = [("symbol".into(), "2".into()), ("name".into(), "1".into())];
+    let numbered = |_| InstrumentsFile::parse_with(data, &InstrumentColumns::new(&numbers).expect("valid columns"));
+    let Ok(file) = InstrumentsFile::parse(data).or_else(numbered) else { return };
+    let [taken, repaired, _] = file.verdicts.totals();
+    assert_eq!(taken + repaired, file.instruments.iter().len() as u64);
     for (_, instrument) in file.instruments.iter() {
         assert!(!instrument.name.contains(['\n', '\r']));
         assert!(!instrument.tick_size.is_some_and(Decimal::is_zero));

@@ -1,7 +1,10 @@
 //! The descriptions of symbols: names, tick sizes, markets and splits. Pure.
 
+mod cells;
 mod code_page;
+mod columns;
 mod file;
+mod foreign;
 mod header;
 mod splits;
 #[cfg(test)]
@@ -14,6 +17,7 @@ use serde::{Serialize, Serializer};
 use smol_str::SmolStr;
 
 pub use self::{
+    columns::InstrumentColumns,
     file::{InstrumentsError, InstrumentsFile},
     splits::{SplitRatio, Splits},
 };

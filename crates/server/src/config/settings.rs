@@ -9,7 +9,7 @@ use tickwire_market::{
     TradesConfig,
     bars::BarPrices,
     feed::unstable::{BookOptions, LiveOptions, Venue},
-    unstable::{BooksConfig, Instruments},
+    unstable::{BooksConfig, InstrumentColumns, Instruments},
 };
 use tickwire_rooms::RoomBounds;
 use tickwire_sinks::{log::TickLogConfig, unstable::SinkSettings};
@@ -75,6 +75,8 @@ pub(crate) struct Settings {
     pub(crate) instruments_file: Option<PathBuf>,
     /// The content of that file. Empty until [`with_files`](Self::with_files) has read it.
     pub(crate) instruments: Arc<Instruments>,
+    /// `market.instrument_columns`
+    pub(crate) instrument_columns: InstrumentColumns,
     pub(crate) trades: TradesConfig,
     /// `trades.topics`: whether `trades:SYMBOL` has trades even if a `[[channel]]` entry matches it.
     pub(crate) reserves_trade_topics: bool,
@@ -138,7 +140,8 @@ impl Settings {
     fn with_instruments(self) -> Result<Self, ConfigErrors> {
         let Some(path) = &self.instruments_file else { return Ok(self) };
         let problem = |message| Problem { key: "market.instruments".to_owned(), origin: Origin::Default, message };
-        let file = read_instruments(path).map_err(|message| ConfigErrors(vec![problem(message)]))?;
+        let file =
+            read_instruments(path, &self.instrument_columns).map_err(|message| ConfigErrors(vec![problem(message)]))?;
         Ok(Self { instruments: Arc::new(file.instruments), ..self })
     }
 }

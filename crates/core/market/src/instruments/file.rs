@@ -1,28 +1,29 @@
-//! Reads the rows of a table of instruments.
+//! Reads a table of instruments. Each row is taken, repaired or skipped, and any other row refuses the table.
 
-use std::{borrow::Cow, collections::BTreeMap};
+use std::collections::BTreeMap;
 
 use csv::ByteRecord;
-use hashbrown::hash_map::Entry;
+use hashbrown::HashMap;
 use smol_str::SmolStr;
-use tickwire_quotes::internal::excerpt;
+use tickwire_quotes::{
+    internal::excerpt,
+    unstable::{Verdict, Verdicts},
+};
 
 use super::{
     Instrument, Instruments,
-    code_page::from_windows_1252,
-    header::{Column, Header, reader},
-    positive_number,
+    cells::Cells,
+    columns::{Column, InstrumentColumns},
+    foreign::{self, Author, Listing, NO_SYMBOL, NOTE, OTHER_LISTING, UNUSABLE_SYMBOL},
+    header::{Header, SETTING, reader},
 };
 use crate::{
-    Decimal, Symbol,
+    Symbol,
     text::{split_lines, without_padding},
 };
 
-/// The longest cell that is read. It has room for 200 splits.
-const CELL_BYTES_MAX: usize = 4_096;
-
-/// Databases and spreadsheets write these for an empty cell.
-const NO_VALUE: [&str; 7] = ["-", "n/a", "#n/a", "null", "nan", "none", "\\n"];
+/// With more further listings per symbol on average, the column probably holds something else, such as the underlyings of options.
+const OTHER_LISTINGS_MAX: u64 = 2;
 
 /// The content of a file of instruments.
 #[derive(Debug, Default)]
@@ -31,8 +32,10 @@ pub struct InstrumentsFile {
     pub instruments: Instruments,
     /// Each market, with the first line that names it.
     pub markets: BTreeMap<SmolStr, usize>,
-    /// Each omission or assumption, with the first line to which it applies.
-    pub warnings: BTreeMap<Cow<'static, str>, usize>,
+    /// Which columns are read, if that is not obvious, after the line of the header.
+    pub columns_note: Option<(usize, String)>,
+    /// What has happened to the rows.
+    pub verdicts: Verdicts,
 }
 
 /// The reason why a file of instruments is refused.
@@ -51,17 +54,20 @@ impl InstrumentsFile {
     /// # Errors
     /// The first line that is wrong or ambiguous.
     pub fn parse(text: &[u8]) -> Result<Self, InstrumentsError> {
-        let header = Header::find(text)?;
+        Self::parse_with(text, &InstrumentColumns::default())
+    }
+
+    /// The same with columns that the operator has chosen.
+    ///
+    /// # Errors
+    /// The first line that is wrong or ambiguous.
+    pub fn parse_with(text: &[u8], columns: &InstrumentColumns) -> Result<Self, InstrumentsError> {
+        let header = Header::find(text, columns)?;
         let body = rows_below(text, header.line);
         let mut records = reader(&body, header.delimiter);
-        let mut rows = Rows { line: header.line, header, file: Self::default(), first_width: None };
-        let unread = rows.header.unread();
-        if !unread.is_empty() {
-            rows.warn(format!("the columns {unread:?} are not read"));
-        }
+        let mut rows = Rows::new(&header);
         let mut record = ByteRecord::new();
         let mut start = 0;
-        rows.line += 1;
         while records.read_byte_record(&mut record).map_err(|error| rows.error(error.to_string()))? {
             let end = usize::try_from(records.position().byte()).unwrap_or(body.len());
             let source = &body[start..end];
@@ -75,7 +81,7 @@ impl InstrumentsFile {
             rows.line += lines;
             start = end;
         }
-        Ok(rows.file)
+        rows.finish()
     }
 }
 
@@ -91,41 +97,84 @@ fn rows_below(text: &[u8], header_line: usize) -> Vec<u8> {
     rows
 }
 
-struct Rows {
-    header: Header,
+struct Rows<'a> {
+    header: &'a Header,
+    author: Author,
     file: InstrumentsFile,
+    /// Their verdicts are counted at the end, because a later row can replace them.
+    kept: HashMap<Symbol, KeptRow>,
     line: usize,
     /// The number of cells of the first row.
     first_width: Option<usize>,
 }
 
-impl Rows {
-    fn add(&mut self, record: &ByteRecord) -> Result<(), String> {
-        if record.as_slice().trim_ascii().is_empty() || *record == self.header.cells {
+struct KeptRow {
+    instrument: Box<Instrument>,
+    listing: Listing,
+    verdict: Verdict,
+    line: usize,
+}
+
+impl<'a> Rows<'a> {
+    fn new(header: &'a Header) -> Self {
+        let file = InstrumentsFile::default();
+        Self {
+            header,
+            author: Author::of(header),
+            file,
+            kept: HashMap::new(),
+            line: header.line + 1,
+            first_width: None,
+        }
+    }
+
+    fn add(&mut self, row: &ByteRecord) -> Result<(), String> {
+        if String::from_utf8_lossy(row.as_slice()).trim().is_empty() || *row == self.header.cells {
             return Ok(());
         }
-        if record.as_slice().starts_with(b"#") {
-            self.warn("rows that begin with # are left out");
+        let mut cells = Cells { row, header: self.header, author: self.author, verdict: Verdict::Taken };
+        let first = row.iter().find(|cell| !cell.is_empty()).unwrap_or_default();
+        // A note can be longer than any cell, so it is recognised before the cells are read.
+        let raw_symbol = String::from_utf8_lossy(cells.bytes(Column::Symbol));
+        if first.starts_with(b"#") || foreign::is_note(row, raw_symbol.trim(), self.header) {
+            self.count(NOTE, self.line, first);
             return Ok(());
         }
-        let symbol = self.cell(record, Column::Symbol)?;
-        if symbol == "Total" {
-            self.warn("the row Total is left out");
+        let symbol = cells.text(Column::Symbol)?;
+        if foreign::is_header(row, &symbol) {
+            return Err(format!("the row is an unexpected header; keep one table, and number no columns in {SETTING}"));
+        }
+        if let Some(verdict) = foreign::judge_symbol(&symbol, self.author) {
+            self.count(verdict, self.line, if verdict == NO_SYMBOL { first } else { symbol.as_bytes() });
             return Ok(());
         }
         let symbol = Symbol::new(&symbol).map_err(|error| error.to_string())?;
-        self.check_width(record)?;
-        let instrument = self.instrument(record)?;
-        if !instrument.market.is_empty() {
-            self.file.markets.entry(instrument.market.clone()).or_insert(self.line);
+        self.check_width(row)?;
+        let instrument = Box::new(cells.instrument()?);
+        let listing = Listing::of(row, &instrument, self.header);
+        self.keep(symbol, KeptRow { instrument, listing, verdict: cells.verdict, line: self.line })
+    }
+
+    /// Of several listings of a symbol, the first main one stays, or else the first one.
+    fn keep(&mut self, symbol: Symbol, mut row: KeptRow) -> Result<(), String> {
+        let Some(earlier) = self.kept.get_mut(&symbol) else {
+            self.kept.insert(symbol, row);
+            return Ok(());
+        };
+        let verdict = if earlier.instrument == row.instrument {
+            Verdict::Skipped("with the same values as another row")
+        } else if self.author == Author::Vendor && earlier.listing.identity != row.listing.identity {
+            OTHER_LISTING
+        } else {
+            return Err(format!(
+                "an earlier row has other values for {symbol}; keep this row or line {}",
+                earlier.line
+            ));
+        };
+        if row.listing.is_main && !earlier.listing.is_main {
+            std::mem::swap(earlier, &mut row);
         }
-        match self.file.instruments.0.entry(symbol) {
-            Entry::Vacant(entry) => _ = entry.insert(Box::new(instrument)),
-            Entry::Occupied(entry) if **entry.get() == instrument => {}
-            Entry::Occupied(entry) => {
-                return Err(format!("an earlier row has other values for {}; keep one row", entry.key()));
-            }
-        }
+        self.count(verdict, row.line, symbol.as_str().as_bytes());
         Ok(())
     }
 
@@ -142,63 +191,54 @@ impl Rows {
                 "{row} has {width} cells, and the header {columns}; put cells with {delimiter:?} in quotes"
             ));
         }
-        if width < columns {
-            self.warn("the row has fewer cells than the header; its last columns count as empty");
-        }
         Ok(())
     }
 
-    fn instrument(&mut self, record: &ByteRecord) -> Result<Instrument, String> {
-        let mut value = |column| {
-            let cell = self.cell(record, column)?;
-            let is_empty = NO_VALUE.iter().any(|word| cell.eq_ignore_ascii_case(word));
-            Ok::<_, String>(if is_empty { SmolStr::default() } else { cell })
-        };
-        Ok(Instrument {
-            name: value(Column::Name)?,
-            kind: value(Column::Type)?,
-            exchange: value(Column::Exchange)?,
-            currency: value(Column::Currency)?,
-            tick_size: tick_size(&value(Column::TickSize)?)?,
-            market: value(Column::Market)?,
-            splits: value(Column::Splits)?.parse()?,
-        })
-    }
-
-    /// The text of a cell in one line, without blanks around it.
-    fn cell(&mut self, record: &ByteRecord, column: Column) -> Result<SmolStr, String> {
-        let bytes = self.header.place(column).and_then(|place| record.get(place)).unwrap_or_default();
-        if bytes.len() > CELL_BYTES_MAX {
-            return Err(format!("the cell {:?} has more than {CELL_BYTES_MAX} bytes", excerpt(bytes)));
+    fn finish(mut self) -> Result<InstrumentsFile, InstrumentsError> {
+        self.line = self.header.line.max(1);
+        self.check_skipped()?;
+        let unread = self.header.unread();
+        if !unread.is_empty() {
+            let note = format!("the columns {unread:?} are not read; the symbols come from {:?}", self.symbol_column());
+            self.file.columns_note = Some((self.line, note));
         }
-        let text = match std::str::from_utf8(bytes) {
-            Ok(text) => Cow::Borrowed(text),
-            Err(_) => {
-                self.warn("the text is not UTF-8, and is read as Windows-1252; save it as UTF-8 if names look wrong");
-                let unknown = || format!("{:?} has an unknown encoding; save the file as UTF-8", excerpt(bytes));
-                Cow::Owned(from_windows_1252(bytes).ok_or_else(unknown)?)
+        let mut kept: Vec<_> = std::mem::take(&mut self.kept).into_iter().collect();
+        kept.sort_unstable_by_key(|(_, row)| row.line);
+        for (symbol, row) in kept {
+            self.file.verdicts.add(row.verdict, format_args!("line {}: {symbol:?}", row.line));
+            if !row.instrument.market.is_empty() {
+                self.file.markets.entry(row.instrument.market.clone()).or_insert(row.line);
             }
-        };
-        // The reader keeps quotes that follow a blank.
-        let quoted = text.strip_prefix(' ').and_then(|text| text.trim().strip_prefix('"')?.strip_suffix('"'));
-        let text = quoted.unwrap_or(&text).trim();
-        if text.bytes().any(|byte| byte.is_ascii_control()) {
-            return Ok(text.replace(char::is_control, " ").trim().into());
+            self.file.instruments.0.insert(symbol, row.instrument);
         }
-        Ok(text.into())
+        Ok(self.file)
     }
 
-    fn warn(&mut self, warning: impl Into<Cow<'static, str>>) {
-        self.file.warnings.entry(warning.into()).or_insert(self.line);
+    /// Foreign rows are exceptions. If they are the rule, the wrong column is being read.
+    fn check_skipped(&self) -> Result<(), InstrumentsError> {
+        let verdicts = &self.file.verdicts;
+        let kept = self.kept.len() as u64;
+        let is_plausible = verdicts.rows(UNUSABLE_SYMBOL) + verdicts.rows(NO_SYMBOL) <= kept
+            && verdicts.rows(OTHER_LISTING) <= OTHER_LISTINGS_MAX * kept;
+        if is_plausible || self.author == Author::Operator {
+            return Ok(());
+        }
+        Err(self.error(format!(
+            "most rows have no usable symbol of their own in the column {:?}: {}; remove them, or choose another column with {SETTING}",
+            self.symbol_column(),
+            verdicts.warnings().collect::<Vec<_>>().join(", ")
+        )))
+    }
+
+    fn symbol_column(&self) -> String {
+        self.header.place(Column::Symbol).map(|place| excerpt(&self.header.cells[place])).unwrap_or_default()
+    }
+
+    fn count(&mut self, verdict: Verdict, line: usize, text: &[u8]) {
+        self.file.verdicts.add(verdict, format_args!("line {line}: {:?}", excerpt(text)));
     }
 
     fn error(&self, message: String) -> InstrumentsError {
         InstrumentsError { line: self.line, message }
     }
-}
-
-fn tick_size(text: &str) -> Result<Option<Decimal>, String> {
-    let wrong =
-        || format!("tick_size is {:?}, expected a number above 0 such as 0.01 or 1000", excerpt(text.as_bytes()));
-    (!text.is_empty()).then(|| positive_number(text).ok_or_else(wrong)).transpose()
 }

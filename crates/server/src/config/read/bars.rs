@@ -76,10 +76,11 @@ fn calendar(s: &Section<'_>, instruments: Option<&InstrumentsSetting>) -> Option
         format!("{error}{hint}")
     };
     let mut calendar = calendar.with_markets(&markets).map_err(|error| s.problem("markets", with_hint(error))).ok()?;
-    if let Some(InstrumentsSetting { path, file }) = instruments
+    if let Some(InstrumentsSetting { path, file, .. }) = instruments
         && let Err((line, error)) = list_instruments(&mut calendar, file)
     {
-        s.problem("calendar", format!("{}:{line}: {}", path.display(), with_hint(error)));
+        let advice = "to ignore the column, set market.instrument_columns = { market = \"-\" }";
+        s.problem("calendar", format!("{}:{line}: {} ({advice})", path.display(), with_hint(error)));
     }
     Some(calendar)
 }

@@ -4,7 +4,8 @@ use std::{path::PathBuf, time::Duration};
 
 use tickwire_channels::WorkersConfig;
 use tickwire_market::{
-    AttractionConfig, MarketConfig, OutOfOrder, Symbol, Symbols, TradesConfig, unstable::InstrumentsFile,
+    AttractionConfig, MarketConfig, OutOfOrder, Symbol, Symbols, TradesConfig,
+    unstable::{InstrumentColumns, InstrumentsFile},
 };
 
 use super::{
@@ -12,7 +13,12 @@ use super::{
     channel::{Channels, Gateways},
     millis, secs,
 };
-use crate::config::{instruments::read_instruments, reader::Section, sections::DeliveryConfig, values::Size};
+use crate::config::{
+    instruments::{read_instruments, report},
+    reader::Section,
+    sections::DeliveryConfig,
+    values::Size,
+};
 
 /// The defaults are those of the crate `tickwire-market`.
 pub(super) fn market(s: &Section<'_>) -> MarketConfig {
@@ -43,19 +49,23 @@ pub(super) fn market(s: &Section<'_>) -> MarketConfig {
 /// `market.instruments`.
 pub(super) struct InstrumentsSetting {
     pub(super) path: PathBuf,
+    pub(super) columns: InstrumentColumns,
     /// Empty unless the sources are being loaded.
     pub(super) file: InstrumentsFile,
 }
 
 pub(super) fn instruments(s: &Section<'_>) -> Option<InstrumentsSetting> {
     const KEY: &str = "instruments";
-    let path = s.option::<PathBuf>(KEY)?;
-    let file = s.on_load(|| read_instruments(&path).map_err(|message| s.problem(KEY, message)).ok());
+    const COLUMNS: &str = "instrument_columns";
+    let path = s.option::<PathBuf>(KEY);
+    let columns = InstrumentColumns::new(&s.string_map(COLUMNS)).map_err(|message| s.problem(COLUMNS, message));
+    let (path, columns) = path.zip(columns.ok().filter(|_| s.is_valid(COLUMNS)))?;
+    let file = s.on_load(|| read_instruments(&path, &columns).map_err(|message| s.problem(KEY, message)).ok());
     let file = file.flatten().unwrap_or_default();
-    for (warning, line) in &file.warnings {
-        s.warn(KEY, format!("{}:{line}: {warning}", path.display()));
+    for warning in report(&path, &file) {
+        s.warn(KEY, warning);
     }
-    Some(InstrumentsSetting { path, file })
+    Some(InstrumentsSetting { path, columns, file })
 }
 
 pub(super) fn attract_max(s: &Section<'_>) -> usize {

@@ -1,4 +1,4 @@
-//! Finds the files with secrets and instruments that a configuration names, and reads single ones again.
+//! Finds the files with secrets, instruments and the cluster's size that a configuration names, and reads single ones again.
 //!
 //! Each file is checked as at the start, but on its own: a broken list of instruments must not delay the revocation of a key.
 
@@ -35,6 +35,8 @@ pub(crate) enum FileRole {
     Instruments,
     /// All API keys, from `TICKWIRE_AUTH__KEY_FILE`.
     KeyList,
+    /// From `TICKWIRE_CLUSTER__EXPECT_FILE`, so that scaling a cluster restarts no node.
+    ExpectedNodes,
 }
 
 /// The settings in force with the present content of some files.
@@ -68,6 +70,7 @@ impl MountedFile {
         let mut files = Vec::new();
         let mut add = |path: Option<String>, role| files.extend(path.map(|path| Self { path: path.into(), role }));
         Reader::default().root(&tree, |root| {
+            root.section("cluster", |s| add(from_variable(s, "expect"), FileRole::ExpectedNodes));
             root.section("auth", |s| {
                 s.section("jwt", |s| {
                     add(s.secret_file("hs256_secret"), FileRole::TokenSecret);
@@ -100,6 +103,7 @@ pub(crate) fn reread(config: &Config, settings: &Settings, files: &[MountedFile]
             }
             FileRole::Instruments => new.read_instruments(),
             FileRole::KeyList => content_of(&file.path).and_then(|list| new.read_key_list(list)),
+            FileRole::ExpectedNodes => content_of(&file.path).and_then(|count| new.read_expected_nodes(count)),
             FileRole::ApiKey(_) => Ok(()),
         };
         new.refused.extend(read.err().map(|cause| (file.clone(), cause)));
@@ -128,6 +132,15 @@ impl Reread {
     fn read_token_secret(&mut self, setting: (&str, TreeNode)) -> Result<(), String> {
         let (secret, _) = self.checked(&table([setting]), |s| s.secret("secret", STRONG_SECRET_BYTES))?;
         self.config.auth.jwt.hs256_secret = Some(secret);
+        Ok(())
+    }
+
+    fn read_expected_nodes(&mut self, count: TreeNode) -> Result<(), String> {
+        let tree = table([("cluster", table([("expect", count)]))]);
+        let (count, entries) = self.checked(&tree, |root| root.section("cluster", |s| s.option::<u32>("expect")))?;
+        self.config.entries.retain(|entry| entry.key != "cluster.expect");
+        self.config.entries.extend(entries);
+        self.config.cluster.expect = Some(count);
         Ok(())
     }
 
@@ -169,8 +182,11 @@ impl Reread {
 
     /// Reads `[bars]` too, because the calendar must know the markets of the instruments.
     fn read_instruments(&mut self) -> Result<(), String> {
-        let needed =
-            self.config.entries.iter().filter(|it| it.key == "market.instruments" || it.key.starts_with("bars."));
+        let needed = self
+            .config
+            .entries
+            .iter()
+            .filter(|it| it.key.starts_with("market.instrument") || it.key.starts_with("bars."));
         let tree = entries::to_tree(&needed.cloned().collect::<Vec<_>>());
         let ((instruments, bars), _) = self.checked(&tree, |root| {
             let instruments = root.section("market", market::instruments);

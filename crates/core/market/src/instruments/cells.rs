@@ -1,0 +1,98 @@
+//! Reads the cells of one row, and repairs the conventions of vendors and spreadsheets.
+
+use std::borrow::Cow;
+
+use csv::ByteRecord;
+use smol_str::SmolStr;
+use tickwire_quotes::{internal::excerpt, unstable::Verdict};
+
+use super::{
+    Instrument, code_page::from_windows_1252, columns::Column, foreign::Author, header::Header, positive_number,
+};
+use crate::Decimal;
+
+/// The longest cell that is read. It has room for 200 splits.
+const CELL_BYTES_MAX: usize = 4_096;
+
+/// Databases and spreadsheets write these for an empty cell.
+const NO_VALUE: [&str; 8] = ["-", "--", "n/a", "#n/a", "null", "nan", "none", "\\n"];
+
+pub(super) struct Cells<'a> {
+    pub(super) row: &'a ByteRecord,
+    pub(super) header: &'a Header,
+    pub(super) author: Author,
+    /// The latest repair, if there was one.
+    pub(super) verdict: Verdict,
+}
+
+impl<'a> Cells<'a> {
+    pub(super) fn instrument(&mut self) -> Result<Instrument, String> {
+        if self.row.len() < self.header.cells.len() {
+            self.verdict = Verdict::Repaired("with fewer cells than the header, by leaving the last columns empty");
+        }
+        Ok(Instrument {
+            name: self.value(Column::Name)?,
+            kind: self.value(Column::Type)?,
+            exchange: self.value(Column::Exchange)?,
+            currency: self.value(Column::Currency)?,
+            tick_size: self.tick_size()?,
+            market: self.value(Column::Market)?,
+            splits: self.value(Column::Splits)?.parse()?,
+        })
+    }
+
+    pub(super) fn bytes(&self, column: Column) -> &'a [u8] {
+        self.header.place(column).and_then(|place| self.row.get(place)).unwrap_or_default()
+    }
+
+    /// The text of a cell in one line, without spaces around it.
+    pub(super) fn text(&mut self, column: Column) -> Result<SmolStr, String> {
+        let text = self.decoded(self.bytes(column))?;
+        // The reader keeps quotes that follow a space.
+        let quoted = text.strip_prefix(' ').and_then(|text| text.trim().strip_prefix('"')?.strip_suffix('"'));
+        let mut text = Cow::Borrowed(quoted.unwrap_or(&text).trim());
+        if let Some(inner) = text.strip_prefix("=\"").and_then(|text| text.strip_suffix('"')) {
+            self.verdict = Verdict::Repaired("by removing Excel's =\"…\" around a cell");
+            text = Cow::Owned(inner.trim().to_owned());
+        }
+        if column == Column::Symbol && text.contains("&amp;") {
+            self.verdict = Verdict::Repaired("by reading &amp; in a symbol as &");
+            text = Cow::Owned(text.replace("&amp;", "&"));
+        }
+        if text.bytes().any(|byte| byte.is_ascii_control()) {
+            return Ok(text.replace(char::is_control, " ").trim().into());
+        }
+        Ok(SmolStr::new(text))
+    }
+
+    fn decoded(&mut self, bytes: &'a [u8]) -> Result<Cow<'a, str>, String> {
+        if bytes.len() > CELL_BYTES_MAX {
+            return Err(format!("the cell {:?} has more than {CELL_BYTES_MAX} bytes", excerpt(bytes)));
+        }
+        std::str::from_utf8(bytes).map(Cow::Borrowed).or_else(|_| {
+            self.verdict = Verdict::Repaired("by reading Windows-1252; save the file as UTF-8 if names look wrong");
+            let unknown = || format!("{:?} has an unknown encoding; save the file as UTF-8", excerpt(bytes));
+            from_windows_1252(bytes).map(Cow::Owned).ok_or_else(unknown)
+        })
+    }
+
+    fn value(&mut self, column: Column) -> Result<SmolStr, String> {
+        let text = self.text(column)?;
+        // R writes `NA` for an empty cell, but it is also a name and the code of an exchange.
+        let is_empty = NO_VALUE.iter().any(|word| text.eq_ignore_ascii_case(word))
+            || (text == "NA" && matches!(column, Column::Currency | Column::TickSize | Column::Splits));
+        Ok(if is_empty { SmolStr::default() } else { text })
+    }
+
+    fn tick_size(&mut self) -> Result<Option<Decimal>, String> {
+        let text = self.value(Column::TickSize)?;
+        // Brokers write these for indices.
+        if self.author == Author::Vendor && text.parse::<f64>().is_ok_and(|size| [0.0, -1.0].contains(&size)) {
+            self.verdict = Verdict::Repaired("by treating a tick size of 0 or -1 as unknown");
+            return Ok(None);
+        }
+        let wrong =
+            || format!("tick_size is {:?}, expected a number above 0 such as 0.01 or 1000", excerpt(text.as_bytes()));
+        (!text.is_empty()).then(|| positive_number(&text).ok_or_else(wrong)).transpose()
+    }
+}
