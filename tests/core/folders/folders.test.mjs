@@ -258,7 +258,7 @@ describe("folders", { concurrency: 2 }, () => {
     const settings = ["--config", fileWith("tickwire.toml", store(folder))];
     const rows = (await tickwire(["store", "export", "--offline", ...settings])).stdout.replace(/("sink\/.*?)\d{16}/, (_, start) => start + FIRST * 1e6);
     rmSync(join(folder, "state"), { recursive: true });
-    assert.equal((await tickwire(["store", "import", ...settings, fileWith("rows.jsonl", rows)])).code, 0);
+    assert.equal((await tickwire(["store", "import", "--no-verify", ...settings, fileWith("rows.jsonl", rows)])).code, 0);
     receiver.rows.length = 0;
     await node.up();
     const bars = () => new Set(receiver.rows.map((row) => `${row.symbol} ${row.series} ${row.start}`)).size;

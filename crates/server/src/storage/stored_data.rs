@@ -1,5 +1,6 @@
 //! Stored data without a running node, for `tickwire store`.
 
+mod checks;
 mod lines;
 
 use std::{
@@ -15,7 +16,11 @@ use tickwire_market::saved_to_json;
 use tickwire_store::{Entry, KEY_BYTES_MAX, Store, StoreConfig, StoreError, StoreStamp, Warning};
 use tokio::sync::mpsc;
 
-use self::lines::ExportLines;
+pub use self::{
+    checks::ExportSummary,
+    lines::{check_export_syntax, verify_export},
+};
+use self::{checks::ExportWriter, lines::ExportLines};
 use crate::{
     config::StoreSettings,
     storage::persistence::{QUOTES, add_rows, describe, is_readable},
@@ -45,7 +50,7 @@ pub enum StoredDataError {
     /// The export cannot be read or written.
     #[error(transparent)]
     Io(#[from] io::Error),
-    /// A line is not from an export.
+    /// A line is not from an export, or shows that the export is not whole.
     #[error("line {line}: {reason}")]
     Line {
         /// Its number, from 1.
@@ -79,6 +84,8 @@ struct Line {
     /// The value of a symbol for readers. An import ignores it.
     #[serde(skip_serializing_if = "Option::is_none")]
     quote: Option<Box<RawValue>>,
+    /// See [`checks`]. Releases up to 0.5.0 neither write nor read it.
+    check: Option<String>,
 }
 
 impl Line {
@@ -96,6 +103,7 @@ impl Line {
             key: key_text,
             binary_key,
             value: BASE64_STANDARD.encode(&value),
+            check: None,
         }
     }
 
@@ -123,17 +131,6 @@ impl Line {
     }
 }
 
-/// Entries as lines of JSON.
-fn to_lines(entries: Vec<Entry>) -> Vec<u8> {
-    let mut lines = Vec::new();
-    for entry in entries {
-        // This cannot fail: all keys are strings, and the buffer grows.
-        let _ = serde_json::to_writer(&mut lines, &Line::new(entry));
-        lines.push(b'\n');
-    }
-    lines
-}
-
 /// The next entries of an import. There are none at its end.
 fn next_batch(lines: &mut ExportLines<impl BufRead>) -> Result<Vec<Entry>, StoredDataError> {
     let mut batch = Vec::new();
@@ -150,15 +147,20 @@ fn next_batch(lines: &mut ExportLines<impl BufRead>) -> Result<Vec<Entry>, Store
 pub(crate) fn export_stream(store: Arc<dyn Store>) -> impl Stream<Item = Result<Vec<u8>, StoredDataError>> {
     let (lines, received) = mpsc::channel(1);
     let read = async move {
+        let mut writer = ExportWriter::default();
         let mut chunks = store.scan(b"");
         while let Some(chunk) = chunks.try_next().await.transpose() {
+            let is_failed = chunk.is_err();
+            let chunk = chunk.map(|entries| writer.add(entries.into_iter().map(Line::new)));
             // The client may have left.
-            if lines.send(chunk.map(to_lines).map_err(Into::into)).await.is_err() {
+            if lines.send(chunk.map_err(Into::into)).await.is_err() || is_failed {
                 return;
             }
         }
+        let complete = check_complete(&*store).await;
+        let _ = lines.send(Ok(writer.finish(complete.is_ok()))).await;
         // An error breaks the download off, so that nobody takes it for complete.
-        if let Err(error) = check_complete(&*store).await {
+        if let Err(error) = complete {
             tracing::warn!(%error, "an export of the store is not complete");
             let _ = lines.send(Err(error)).await;
         }
@@ -227,24 +229,27 @@ impl StoredData {
     /// # Errors
     /// If the store cannot be read, or the output cannot be written.
     pub async fn export(&self, out: &mut (impl Write + Send)) -> Result<u64, StoredDataError> {
+        let mut writer = ExportWriter::default();
         let (mut entries, mut chunks) = (0, self.store.scan(b""));
         while let Some(chunk) = chunks.try_next().await? {
             entries += chunk.len() as u64;
-            out.write_all(&to_lines(chunk))?;
+            out.write_all(&writer.add(chunk.into_iter().map(Line::new)))?;
         }
-        check_complete(&*self.store).await?;
-        Ok(entries)
+        let complete = check_complete(&*self.store).await;
+        out.write_all(&writer.finish(complete.is_ok()))?;
+        complete.map(|()| entries)
     }
 
-    /// Reads an export without storing it.
+    /// Verifies an export without storing it. Exports of releases up to 0.5.0 have no checksums, so only their syntax is checked.
     ///
     /// # Errors
-    /// If a line is malformed, or the input cannot be read.
+    /// If the export is empty, truncated or damaged, or cannot be read.
     pub fn check_export(lines: impl BufRead) -> Result<(), StoredDataError> {
-        ExportLines::new(lines).try_for_each(|entry| entry.map(drop))
+        verify_export(lines).map(drop)
     }
 
     /// Adds the entries of an export. Newer values in the store stay, and bars are united. Returns how many were stored, and how many were outdated.
+    /// Call [`check_export`](Self::check_export) first, because this function also accepts a part of an export.
     ///
     /// # Errors
     /// If a line is malformed, or the store cannot be written. The lines before may be stored.

@@ -1044,6 +1044,9 @@ pub struct BarImport {
     pub bars: ::core::option::Option<stored_bars::Series>,
     #[prost(message, optional, tag = "3")]
     pub replaced: ::core::option::Option<TimeRange>,
+    /// exceptions from `replaced`; only in the request `replace_periods`
+    #[prost(message, repeated, tag = "4")]
+    pub kept: ::prost::alloc::vec::Vec<TimeRange>,
 }
 /// A snapshot or a delta of an order book, or the notice that it is stale.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -2568,7 +2571,7 @@ pub struct PresenceHeard {
 pub struct ServerRequest {
     #[prost(
         oneof = "server_request::Body",
-        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 32, 22, 23, 24, 25, 26, 33, 27, 28, 29, 30"
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 32, 22, 23, 24, 25, 26, 33, 34, 27, 28, 29, 30"
     )]
     pub body: ::core::option::Option<server_request::Body>,
 }
@@ -2633,6 +2636,9 @@ pub mod server_request {
         Folder(super::ServerFolderRequest),
         #[prost(message, tag = "33")]
         Imports(super::ServerImportRequest),
+        /// an `apply` with kept times
+        #[prost(message, tag = "34")]
+        ReplacePeriods(super::ServerImportRequest),
         #[prost(message, tag = "27")]
         Disconnects(super::ServerDisconnectsRequest),
         /// only from edge nodes
@@ -2967,7 +2973,11 @@ pub struct ServerLogSynced {
 pub struct ServerLoadRequest {}
 /// Asks for an answer as soon as all earlier changes are in the store of the node.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct ServerSavedRequest {}
+pub struct ServerSavedRequest {
+    /// including the bars that are not due to be saved yet; 0.5.0 ignores it
+    #[prost(bool, tag = "1")]
+    pub flush: bool,
+}
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ServerLoad {
     #[prost(uint64, tag = "1")]

@@ -46,7 +46,10 @@ use crate::{
         idempotency::wire::{ClaimKey, KeyDone},
     },
     storage::{
-        bar_history::{imports::wire::ImportRequest, wire::ReadHistory},
+        bar_history::{
+            imports::wire::{ImportRequest, ReplacePeriods},
+            wire::ReadHistory,
+        },
         persistence::wire::{AwaitSaved, ReadBarRows, ShareFolders},
     },
     topics::{
@@ -115,7 +118,8 @@ fn control_exchanges() -> Vec<Exchange> {
     let load = pb::ServerLoad { connections: 1, joins: 2, symbols: 3, uptime_s: 4 };
     let exchanges = [
         (Asked::Load(pb::ServerLoadRequest {}), Answered::Load(load)),
-        (Asked::Saved(pb::ServerSavedRequest {}), done()),
+        (Asked::Saved(pb::ServerSavedRequest { flush: false }), done()),
+        (Asked::Saved(pb::ServerSavedRequest { flush: true }), done()),
         disconnect(Whose::User("ann".into())),
         disconnect(Whose::Id("users:ann".into())),
         disconnect(Whose::Socket(pb::ServerSocketNumber { worker: 0, number: 2 })),
@@ -341,6 +345,7 @@ fn start_exchanges() -> Vec<Exchange> {
     vec![
         Exchange(Lane::Control, Asked::Progress(pb::ServerProgressRequest {}), Answered::Progress(progress)),
         Exchange(Lane::Bulk, Asked::Folder(shared), Answered::Folder(folder)),
+        Exchange(Lane::Bulk, Asked::ReplacePeriods(read.clone()), Answered::Imports(imported.clone())),
         Exchange(Lane::Bulk, Asked::Imports(read), Answered::Imports(imported)),
     ]
 }
@@ -395,6 +400,7 @@ fn messages_have_the_bytes_of_the_generated_types() {
             Asked::Site(_) => exchange.check::<SiteRequest>(),
             Asked::Progress(_) => exchange.check::<ReadProgress>(),
             Asked::Folder(_) => exchange.check::<ShareFolders>(),
+            Asked::ReplacePeriods(_) => exchange.check::<ReplacePeriods>(),
             Asked::Imports(_) => exchange.check::<ImportRequest>(),
             Asked::BarHistory(_) => exchange.check::<ReadHistory>(),
             Asked::Script(_) => exchange.check::<ScriptRequest>(),

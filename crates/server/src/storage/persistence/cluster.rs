@@ -14,18 +14,18 @@ impl Persistence {
     /// Answers the requests of other nodes.
     pub(crate) fn register(self: &Arc<Self>, handlers: &mut Handlers) {
         let persistence = Arc::clone(self);
-        handlers.serve(move |_, AwaitSaved| persistence.saved_here());
+        handlers.serve(move |_, AwaitSaved { flush }| persistence.saved_here(flush));
         let persistence = Arc::clone(self);
         handlers.serve(move |_, request: ShareFolders| Arc::clone(&persistence).answer_folders(request));
     }
 
     /// Waits until each node has all its earlier changes in its store. The deadline applies to each node.
     pub(crate) async fn saved_everywhere(self: &Arc<Self>, deadline: Duration) -> Vec<NodeAnswer<()>> {
-        self.peers.ask_all(&AwaitSaved, self.saved_here(), deadline).await
+        self.peers.ask_all(&AwaitSaved { flush: false }, self.saved_here(false), deadline).await
     }
 
-    fn saved_here(self: &Arc<Self>) -> BoxFuture<'static, ()> {
+    fn saved_here(self: &Arc<Self>, flush: bool) -> BoxFuture<'static, ()> {
         let persistence = Arc::clone(self);
-        async move { persistence.saved().await }.boxed()
+        async move { if flush { persistence.flush().await } else { persistence.saved().await } }.boxed()
     }
 }

@@ -14,7 +14,10 @@ use crate::topics::quotes::wire::{ReadBars, bars_request, read_bars_request};
 
 /// Asks for an answer as soon as all earlier changes are in the node's store.
 #[derive(Debug)]
-pub(crate) struct AwaitSaved;
+pub(crate) struct AwaitSaved {
+    /// Whether that includes the bars that are not due to be saved yet.
+    pub(super) flush: bool,
+}
 
 /// Reads the rows with the bars of a symbol that the node has in its own store. The answer is `None` if the store does not work.
 #[derive(Debug)]
@@ -29,10 +32,12 @@ impl Request for AwaitSaved {
         Lane::Control
     }
 
-    fn encode(&self, _: &mut BytesMut) {}
+    fn encode(&self, body: &mut BytesMut) {
+        write_message(&pb::ServerSavedRequest { flush: self.flush }, body);
+    }
 
-    fn decode(_: Bytes) -> Option<Self> {
-        Some(Self)
+    fn decode(body: Bytes) -> Option<Self> {
+        Some(Self { flush: pb::ServerSavedRequest::decode(body).ok()?.flush })
     }
 
     fn encode_answer((): &(), _: &mut BytesMut) {}

@@ -4,7 +4,7 @@ use std::io::{BufRead, Read as _};
 
 use tickwire_store::Entry;
 
-use super::{Line, StoredDataError};
+use super::{ExportSummary, Line, StoredDataError, checks::ExportVerifier};
 
 /// The beginning of a line that is checked before the rest is read. The longest key and the stamp fit into it.
 const HEAD_BYTES: u64 = 32 << 10;
@@ -20,6 +20,28 @@ const BYTE_ORDER_MARK: &[u8] = b"\xef\xbb\xbf";
 
 const EXPECTED: &str = "expected a line of `tickwire store export`";
 
+/// Reads one or more exports, and proves that those with checksums are whole.
+///
+/// # Errors
+/// If the input is empty, truncated or damaged, or cannot be read.
+pub fn verify_export(input: impl BufRead) -> Result<ExportSummary, StoredDataError> {
+    let mut lines = ExportLines::new(input);
+    let mut verifier = ExportVerifier::default();
+    while let Some(line) = lines.next_line()? {
+        let verified = verifier.add(&line);
+        line.into_entry().and(verified).map_err(|reason| lines.refuse(reason))?;
+    }
+    verifier.finish().map_err(|reason| lines.refuse(reason))
+}
+
+/// Reads an export without looking at its checksums.
+///
+/// # Errors
+/// If a line is malformed, or the input cannot be read.
+pub fn check_export_syntax(input: impl BufRead) -> Result<(), StoredDataError> {
+    ExportLines::new(input).try_for_each(|entry| entry.map(drop))
+}
+
 /// The entries of an export.
 pub(super) struct ExportLines<R> {
     input: R,
@@ -33,7 +55,7 @@ impl<R: BufRead> ExportLines<R> {
         Self { input, number: 0, has_ended: false }
     }
 
-    fn next_entry(&mut self) -> Result<Option<Entry>, StoredDataError> {
+    fn next_line(&mut self) -> Result<Option<Line>, StoredDataError> {
         while !self.has_ended {
             let line = self.read_line()?;
             let text = content(&line);
@@ -76,7 +98,8 @@ impl<R: BufRead> Iterator for ExportLines<R> {
     type Item = Result<Entry, StoredDataError>;
 
     fn next(&mut self) -> Option<Self::Item> {
-        self.next_entry().transpose()
+        let line = self.next_line().transpose()?;
+        Some(line.and_then(|line| line.into_entry().map_err(|reason| self.refuse(reason))))
     }
 }
 
@@ -87,16 +110,16 @@ fn content(line: &[u8]) -> &[u8] {
 /// Whether a long line is worth reading: it begins with a field of an entry, and its value has begun.
 fn can_begin_entry(head: &[u8]) -> bool {
     let Some(fields) = head.strip_prefix(b"{").map(<[u8]>::trim_ascii_start) else { return false };
-    let names = ["\"key\"", "\"binary_key\"", "\"stamp\"", "\"value\""];
+    let names = ["\"key\"", "\"binary_key\"", "\"stamp\"", "\"value\"", "\"check\""];
     names.iter().any(|name| fields.starts_with(name.as_bytes())) && String::from_utf8_lossy(head).contains("\"value\"")
 }
 
-fn parse(text: &[u8]) -> Result<Entry, String> {
-    let line: Line = serde_json::from_slice(text).map_err(|error| {
+fn parse(text: &[u8]) -> Result<Line, String> {
+    serde_json::from_slice(text).map_err(|error| {
         let message: String = error.to_string().chars().take(MESSAGE_CHARS_MAX).collect();
-        wrong_format(text).unwrap_or_else(|| format!("{message}; {EXPECTED}"))
-    })?;
-    line.into_entry()
+        let hint = if error.is_eof() && text.starts_with(b"{\"") { "the line is truncated" } else { EXPECTED };
+        wrong_format(text).unwrap_or_else(|| format!("{message}; {hint}"))
+    })
 }
 
 /// Recognizes files that are often confused with an export, and gives advice for each.
