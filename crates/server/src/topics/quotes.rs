@@ -4,6 +4,7 @@ mod imported;
 mod kept_bars;
 mod last_day;
 mod list;
+mod other_past;
 mod prices;
 mod refresh;
 mod sessions;
@@ -35,6 +36,7 @@ pub(crate) use self::{
     kept_bars::{KeptBars, series_of},
     last_day::LastDay,
     list::QuotesPage,
+    other_past::with_other_past,
     prices::Prices,
     refresh::Refreshed,
     sessions::Sessions,
@@ -91,10 +93,19 @@ impl Quotes {
 
     /// The bars in the memory of this node. Bars of trades come with the earlier ones that have changed since `revised_since`.
     pub(crate) fn own_bars(&self, ReadBars { symbol, query, price }: &ReadBars, revised_since: i64) -> SeriesAnswer {
-        match price.unwrap_or_else(|| self.default_price(symbol)) {
+        let read = |price| match price {
             BarPrice::Mid => self.bars.read(symbol, *query),
             BarPrice::Trade => self.trade_bars.read_with_revised(symbol, *query, revised_since),
-        }
+        };
+        let own = read(price.unwrap_or_else(|| self.default_price(symbol)));
+        let Some(other) = self.own_other_past(symbol, own.price()).filter(|_| price.is_none()) else { return own };
+        let newest_first = |answer: &SeriesAnswer| Vec::from_iter(answer.bars()).into_iter().rev();
+        let bars = with_other_past(newest_first(&own), newest_first(&read(other)));
+        let bars: Vec<_> = bars.take(query.limit.max(own.prices.bars.len())).collect();
+        let mut both = series_of(own.price(), bars.into_iter().rev());
+        both.prices.day = own.prices.day;
+        both.prices.oldest = own.prices.oldest;
+        both
     }
 
     /// The same without imported and earlier bars.
@@ -107,13 +118,21 @@ impl Quotes {
 
     /// The series with live bars, or else the one with an imported past. If both are equal in this, it is the mid price.
     fn default_price(&self, symbol: &Symbol) -> BarPrice {
-        let rank = |price, is_live: bool| (is_live, self.imported.get(&SeriesName::new(symbol, price)).is_some());
-        let mid = rank(BarPrice::Mid, has_live_bars(&self.bars, symbol));
-        if rank(BarPrice::Trade, has_live_bars(&self.trade_bars, symbol)) > mid {
-            BarPrice::Trade
-        } else {
-            BarPrice::Mid
+        let rank = |price| (self.is_live(symbol, price), self.imported.get(&SeriesName::new(symbol, price)).is_some());
+        if rank(BarPrice::Trade) > rank(BarPrice::Mid) { BarPrice::Trade } else { BarPrice::Mid }
+    }
+
+    fn is_live(&self, symbol: &Symbol, price: BarPrice) -> bool {
+        match price {
+            BarPrice::Mid => has_live_bars(&self.bars, symbol),
+            BarPrice::Trade => has_live_bars(&self.trade_bars, symbol),
         }
+    }
+
+    /// The last import that has changed the chart of a series, for a symbol that this node owns.
+    pub(crate) fn last_import(&self, symbol: &Symbol, price: BarPrice) -> Option<LastImport> {
+        let shown = [price].into_iter().chain(self.own_other_past(symbol, price));
+        shown.filter_map(|price| self.imported.last(&SeriesName::new(symbol, price))).max_by_key(|last| last.version)
     }
 
     /// The series of a symbol, if only one has live bars.

@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { CHROMIUM, chromium } from "../../../support/js/browser.mjs";
 import { fileWith, restartAll, same, until } from "../../../support/js/harness.mjs";
-import { KEY, NEW_YORK, calendar, startCluster } from "../market.mjs";
+import { KEY, NEW_YORK, calendar, get, startCluster } from "../market.mjs";
 
 const DAY_MS = 86_400_000;
 const dateIn = (days) => new Date(Date.now() + days * DAY_MS).toISOString().slice(0, 10);
@@ -157,6 +157,13 @@ test("the page shows shares", async (t) => {
     await page.reload();
     await hasFigures();
     await hasOldest(["2020-08-28", "127.00", "200"]);
+  });
+
+  await t.test("the chart continues imported days with the first quote", async () => {
+    await nodes[0].publish({ symbol: "AAPL", bid: 130, ask: 130, ts: "2020-09-01T15:00:00Z" });
+    await same("the series", async () => (await get(nodes[1], "/udf/symbols?symbol=AAPL")).prices, ["mid", "trade"]);
+    await page.reload();
+    await page.locator('[data-price="mid"] [data-bars="3"]').waitFor();
   });
 
   await t.test("an open page follows new trades after a drain", async () => {

@@ -215,9 +215,9 @@ export class ChartPanel {
   private async start(selection: Selection, to: number, signal: AbortSignal): Promise<void> {
     const { symbol, interval } = selection;
     const [known, [listing]] = await Promise.all([this.udf.symbol(symbol, signal), this.source.catalog.named([symbol])]);
-    // Trades come first, because only they have a volume.
+    // Unless an imported past decides, trades come first, because only they have a volume.
     const prices = known.prices.length === 0 && this.tape.hasTrades ? (["trade"] as const) : known.prices;
-    const price = [selection.price, "trade" as const].find((price) => price !== null && prices.includes(price)) ?? "mid";
+    const price = [selection.price, known.defaultPrice ?? "trade" as const].find((price) => price !== null && prices.includes(price)) ?? "mid";
     const name = seriesName(symbol, price);
     // A reload must reach back to the first visible bar.
     const count = Math.min(RANGE_MAX, Math.max(PAGE_BARS, this.indexAt(to - 1) + 1));

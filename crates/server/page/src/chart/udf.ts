@@ -11,6 +11,8 @@ export interface SymbolInfo {
   readonly intervals: readonly Interval[];
   /** The prices for which the server has bars. */
   readonly prices: readonly Price[];
+  /** The price whose chart has both the imported past and the live bars. */
+  readonly defaultPrice?: Price | undefined;
   /** How many seconds before midnight a trading day with a night session begins. */
   readonly evening: number;
 }
@@ -58,6 +60,7 @@ export function parseSymbol(body: Fields): SymbolInfo {
     places: Math.max(0, Math.round(Math.log10(scale))),
     intervals: INTERVALS.filter((interval) => names.includes(RESOLUTIONS[interval])),
     prices: PRICES.filter((price) => Array.isArray(body.prices) && body.prices.includes(price)),
+    defaultPrice: PRICES.find((price) => price === body.default_price),
     evening: parseEvening(String(body.session)),
   };
 }

@@ -303,8 +303,9 @@ impl Subscribed {
         match &self.source {
             DerivedTopic::Bars { symbol, interval, price } => {
                 let query = BarsQuery { interval: *interval, from, to: None, limit };
-                // A topic stays with the mid price, although the next owner of its symbol can lack these bars for a moment.
-                let has_mid_bars = matches!(&self.content, Some(Content::Bars(_, sent)) if sent.price() == BarPrice::Mid && sent.changes_from().is_some());
+                // A topic stays with the mid price, although the next owner of its symbol can lack these bars for a moment. With imported bars,
+                // only the owner knows which series continues them.
+                let has_mid_bars = matches!(&self.content, Some(Content::Bars(_, sent)) if sent.price() == BarPrice::Mid && sent.changes_from().is_some() && sent.import == 0);
                 let price = price.or(has_mid_bars.then_some(BarPrice::Mid));
                 DerivedQuery::Bars(ReadBars { symbol: symbol.clone(), query, price })
             }

@@ -30,7 +30,7 @@ use super::{
 use crate::{
     access::settings::SettingsHandle,
     runtime::metrics,
-    topics::quotes::{LastDay, LastImport, Quotes, SeriesName, wire::ReadBars},
+    topics::quotes::{LastDay, LastImport, Quotes, wire::ReadBars},
 };
 
 /// How long a node may take to answer.
@@ -233,7 +233,7 @@ impl DerivedSource {
         let answer = |query| match query {
             DerivedQuery::Bars(bars) if is_owner(&bars.symbol) => {
                 // The bars must not be older than the import that the answer names.
-                let last_import = |price| (price, self.quotes.imported.last(&SeriesName::new(&bars.symbol, price)));
+                let last_import = |price| (price, self.quotes.last_import(&bars.symbol, price));
                 let imports = [BarPrice::Mid, BarPrice::Trade].map(last_import);
                 let read = self.quotes.own_bars(&bars, now - REVISED_US);
                 let last = read.prices.bars.last();

@@ -116,6 +116,12 @@ impl ImportedList {
         SeriesName::both(symbol).iter().any(|name| self.all.read().contains_key(name))
     }
 
+    /// The series of a symbol, if only one has imported bars.
+    pub(crate) fn only_price(&self, symbol: &Symbol) -> Option<BarPrice> {
+        let [mid, trade] = SeriesName::both(symbol).map(|name| self.get(&name).map(|_| name.price()));
+        mid.xor(trade)
+    }
+
     /// A symbol with two series is in the list twice.
     pub(crate) fn symbols(&self) -> Vec<Symbol> {
         self.all.read().keys().map(|name| name.symbol.clone()).collect()

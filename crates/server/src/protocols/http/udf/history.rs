@@ -96,7 +96,7 @@ async fn read(
     query: BarsQuery,
     price: Option<BarPrice>,
 ) -> Result<BarHistory, HttpProblem> {
-    let history = read_history(state, symbol, query, price).await?;
+    let history = read_chart(state, symbol, query, price).await?;
     let BarHistory { price, bars, day, missing, .. } = &history;
     // Charts take an empty answer for the end of the history. So it must not come from a present node whose store fails.
     let view = state.peers.view();
@@ -107,6 +107,25 @@ async fn read(
         check_room(state, symbol, *price).await?;
     }
     Ok(history)
+}
+
+/// Charts always name their series. If that is the default one, they get it with the imported past of the other.
+async fn read_chart(
+    state: &Node,
+    symbol: &Symbol,
+    query: BarsQuery,
+    price: Option<BarPrice>,
+) -> Result<BarHistory, HttpProblem> {
+    // An edge node does not know which series have imports.
+    if let Some(price) = price
+        && (state.market.upstream().is_some() || state.quotes.other_imported(symbol, price).is_some())
+    {
+        let default = read_history(state, symbol, query, None).await?;
+        if default.price == price {
+            return Ok(default);
+        }
+    }
+    read_history(state, symbol, query, price).await
 }
 
 fn range(params: &HistoryParams) -> Result<BarsQuery, HttpProblem> {

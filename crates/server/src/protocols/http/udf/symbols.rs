@@ -73,7 +73,10 @@ pub(in super::super) async fn symbol(
         return Err(unknown_symbol(&symbol).into());
     }
     let prices: Vec<_> = [&mid, &trades].iter().filter(|it| !it.bars.is_empty()).map(|it| it.price.name()).collect();
-    let is_traded = price.map_or(mid.bars.is_empty() && !trades.bars.is_empty(), |price| price == BarPrice::Trade);
+    let default_price = if prices.len() > 1 { price_with_past(&state, &symbol).await } else { None };
+    let is_traded = price
+        .or(default_price)
+        .map_or(mid.bars.is_empty() && !trades.bars.is_empty(), |price| price == BarPrice::Trade);
     let history = if is_traded { trades } else { mid };
     // The library uses this name in all later requests, so one chart never mixes two prices.
     let ticker =
@@ -105,6 +108,9 @@ pub(in super::super) async fn symbol(
         "volume_precision": volume_places(&history),
         "data_status": "streaming",
     });
+    if let Some(price) = default_price {
+        body["default_price"] = json!(price.name());
+    }
     if let Some(instrument) = instrument {
         describe(instrument, &mut body);
         describe_prices(instrument, &mut body);
@@ -113,6 +119,15 @@ pub(in super::super) async fn symbol(
         session::describe(hours, Moment::now().unix_us, &mut body);
     }
     Ok(json_answer(body.to_string()))
+}
+
+/// The series whose chart has both the imported past and the live bars, if only one has them.
+async fn price_with_past(state: &Node, symbol: &Symbol) -> Option<BarPrice> {
+    let imported = &state.quotes.imported;
+    if !imported.has(symbol) {
+        return None;
+    }
+    state.quotes.only_live_price(symbol).await.or_else(|| imported.only_price(symbol))
 }
 
 /// The newest hours of a series, or its days if only these were imported.

@@ -26,7 +26,7 @@ use super::{
 use crate::{
     runtime::{metrics, telemetry},
     storage::bar_history::{BarArchive, BarHistory},
-    topics::quotes::SeriesName,
+    topics::quotes::{SeriesName, with_other_past},
 };
 
 /// The most rows of an answer, usually half a megabyte.
@@ -73,7 +73,30 @@ impl BarArchive {
         if is_imported(&history.price) {
             Box::pin(self.add_imported(&SeriesName::new(symbol, history.price), query, &mut history)).await?;
         }
+        if price.is_none() {
+            Box::pin(self.add_other_past(symbol, query, &mut history)).await?;
+        }
         Ok(history)
+    }
+
+    async fn add_other_past(
+        &self,
+        symbol: &Symbol,
+        query: BarsQuery,
+        history: &mut BarHistory,
+    ) -> Result<(), CallError> {
+        let Some(other) = self.quotes.other_past(symbol, history.price).await else { return Ok(()) };
+        let own = std::mem::take(&mut history.bars);
+        let from = own.iter().next().filter(|_| own.len() >= query.limit).map(|bar| bar.start).or(query.from);
+        self.add_imported(&SeriesName::new(symbol, other), BarsQuery { from, ..query }, history).await?;
+        let past = std::mem::take(&mut history.bars);
+        let unite = move || {
+            let newest_first: CompactBars =
+                with_other_past(own.iter_any().rev(), past.iter_any().rev()).take(query.limit).collect();
+            newest_first.iter_any().rev().collect()
+        };
+        history.bars = blocking(unite).await;
+        Ok(())
     }
 
     async fn add_imported(
