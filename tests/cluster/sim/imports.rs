@@ -46,6 +46,7 @@ fn random_import(random: &mut Rng) -> BarImport {
         interval: Interval::Minute,
         bars,
         replaced: random.bool().then_some(first * MINUTE..(first + 10) * MINUTE),
+        kept: Vec::new(),
     }
 }
 

@@ -1,11 +1,14 @@
 //! Sends one table to `POST /v1/bars/SYMBOL`. A repeated request changes nothing, so it is repeated while the cluster is busy or changes.
 
-use std::time::{Duration, Instant};
+use std::{
+    ops::Range,
+    time::{Duration, Instant},
+};
 
 use bytes::Bytes;
 use reqwest::{StatusCode, header};
 use serde::{Deserialize, Serialize};
-use tickwire_quotes::{Interval, unstable::TableBar};
+use tickwire_quotes::{Interval, Symbol, unstable::TableBar};
 
 use super::series::{Limits, Price, Target};
 use crate::{
@@ -29,9 +32,13 @@ pub(super) enum Mode {
 /// One request.
 pub(super) struct Part<'a> {
     pub(super) target: &'a Target,
+    /// The node may know the series better.
+    pub(super) is_price_guessed: bool,
     pub(super) mode: Mode,
     /// The range whose bars are replaced.
     pub(super) replaces: Option<Limits>,
+    /// The times within it whose bars stay.
+    pub(super) kept: Vec<Range<i64>>,
     pub(super) body: Bytes,
 }
 
@@ -62,6 +69,9 @@ impl std::ops::AddAssign for Changes {
 
 #[derive(Deserialize)]
 pub(super) struct Answer {
+    pub(super) price: Option<Price>,
+    /// The number of marked bars. Nodes up to 0.5.0 do not send it.
+    pub(super) invalid: Option<u64>,
     #[serde(flatten)]
     pub(super) changes: Changes,
     #[serde(default)]
@@ -81,6 +91,8 @@ pub(super) enum RefusalKind {
         reason: String,
     },
     TooLarge,
+    /// The node replaces only one unbroken range at a time.
+    CannotKeep,
     /// The part may be accepted after this pause.
     Temporary(Duration),
     Final,
@@ -92,6 +104,14 @@ struct ProblemBody {
     line: Option<usize>,
 }
 
+/// The response of `GET /v1/calendar/SYMBOL`.
+#[derive(Default, Deserialize)]
+pub(super) struct CalendarPage {
+    pub(super) listed: bool,
+    pub(super) sessions: Option<Vec<[i64; 3]>>,
+}
+
+#[derive(Clone)]
 pub(super) struct Node {
     client: reqwest::Client,
     origin: String,
@@ -101,6 +121,31 @@ pub(super) struct Node {
 impl Node {
     pub(super) fn new(url: &Url, key: Option<String>, ca: &CaArg) -> Result<Self, Failure> {
         Ok(Self { client: http_client(url, ca)?, origin: url.origin(), key })
+    }
+
+    fn endpoint(&self, route: &str, symbol: &Symbol) -> String {
+        format!("{}/v1/{route}/{}", self.origin, symbol.as_str().replace('/', "%2F").replace('^', "%5E"))
+    }
+
+    pub(super) async fn calendar(&self, symbol: &Symbol, from: i64) -> Result<CalendarPage, Failure> {
+        let endpoint = self.endpoint("calendar", symbol);
+        let mut request = self.client.get(format!("{endpoint}?from={from}"));
+        if let Some(key) = &self.key {
+            request = request.bearer_auth(key);
+        }
+        let lost = |error: reqwest::Error| request_error("GET", &endpoint, &error);
+        let response = request.send().await.map_err(lost)?;
+        let status = response.status();
+        let text = response.text().await.map_err(lost)?;
+        // Nodes up to 0.5.0 lack this route.
+        if status == StatusCode::NOT_FOUND {
+            return Ok(CalendarPage::default());
+        }
+        serde_json::from_str(&text).map_err(|_| {
+            let problem: ProblemBody = serde_json::from_str(&text).unwrap_or_default();
+            let detail = problem.detail.unwrap_or_else(|| "the response is not from a node".to_owned());
+            refused_request(&format!("GET {endpoint}"), status, &detail, self.key.is_some())
+        })
     }
 
     /// Sends a part. `waiting` gets the reason of each pause.
@@ -120,8 +165,7 @@ impl Node {
     }
 
     async fn send_once(&self, part: &Part<'_>) -> Result<Answer, Refusal> {
-        let endpoint =
-            format!("{}/v1/bars/{}", self.origin, part.target.symbol.as_str().replace('/', "%2F").replace('^', "%5E"));
+        let endpoint = self.endpoint("bars", &part.target.symbol);
         let mut request = self.client.post(format!("{endpoint}?{}", part.query())).timeout(ANSWER_TIMEOUT);
         if let Some(key) = &self.key {
             request = request.bearer_auth(key);
@@ -152,7 +196,8 @@ impl Node {
             None => "the response is not from a node; expected the port of listen.http, by default 4000".to_owned(),
         };
         let kind = match (status.as_u16(), problem.line) {
-            (413, _) => RefusalKind::TooLarge,
+            (413 | 414, _) => RefusalKind::TooLarge,
+            (400, None) if detail.contains("unknown field `keep`") => RefusalKind::CannotKeep,
             (408 | 429 | 502..=504, _) => RefusalKind::Temporary(pause),
             (_, Some(line)) => {
                 RefusalKind::Row { line, reason: detail.trim_start_matches(&format!("Line {line}: ")).to_owned() }
@@ -168,8 +213,8 @@ impl Node {
 
 impl Part<'_> {
     fn query(&self) -> String {
-        let mut pairs =
-            vec![format!("interval={}", self.target.interval), format!("price={}", self.target.price.name())];
+        let mut pairs = vec![format!("interval={}", self.target.interval)];
+        pairs.extend((!self.is_price_guessed).then(|| format!("price={}", self.target.price.name())));
         pairs.extend((self.mode == Mode::Check).then(|| "check=true".to_owned()));
         if let Some(Limits { from, to }) = self.replaces {
             // Days also get a time, because a date in `to` would include that day.
@@ -178,6 +223,9 @@ impl Part<'_> {
             pairs.extend(from.map(|from| format!("from={}", time(from))));
             pairs.extend(to.map(|to| format!("to={}", time(to))));
         }
+        let seconds = |time: i64| time.div_euclid(Interval::Second.micros());
+        let kept: Vec<_> = self.kept.iter().map(|it| format!("{}..{}", seconds(it.start), seconds(it.end))).collect();
+        pairs.extend((!kept.is_empty()).then(|| format!("keep={}", kept.join(","))));
         pairs.join("&")
     }
 }

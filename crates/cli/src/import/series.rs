@@ -1,7 +1,7 @@
 //! Reads the files of an import, and decides which symbol and series gets each bar.
 
 use std::{
-    collections::{BTreeMap, BTreeSet, HashMap, HashSet},
+    collections::{BTreeSet, HashMap, HashSet},
     fmt,
     sync::{
         Arc,
@@ -11,13 +11,14 @@ use std::{
 
 use tickwire_quotes::{
     Interval, Symbol,
-    unstable::{BarOptions, BarTable, BarTableError, BarTimes, TableBar},
+    unstable::{BarOptions, BarRow, BarTable, BarTableError, BarTimes, TableBar, Verdict, Verdicts},
 };
 
 use super::{
     Args,
+    calendar::{FileCalendar, NodeCalendar},
     files::{InputFile, Listing},
-    spool::Spool,
+    spool::{Origin, Spool},
 };
 use crate::{
     failure::{Failure, Outcome},
@@ -28,8 +29,14 @@ use crate::{
 /// The most invalid rows that are listed. More are only counted.
 const LISTED_MAX: usize = 20;
 
+const INVALID: Verdict = Verdict::Skipped("with errors");
+const OUTSIDE_RANGE: Verdict = Verdict::Skipped("outside of --from and --until");
+const NOT_SELECTED: Verdict = Verdict::Skipped("of symbols that --only leaves out");
+const UNUSABLE_SYMBOL: Verdict =
+    Verdict::Skipped("whose symbol has unsupported characters; --only and --symbol rename it");
+
 /// The series of a symbol.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, clap::ValueEnum, serde::Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, clap::ValueEnum, serde::Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub(super) enum Price {
     Trade,
@@ -46,7 +53,7 @@ impl Price {
 }
 
 /// The place of bars in the server.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(super) struct Target {
     pub(super) symbol: Symbol,
     pub(super) interval: Interval,
@@ -66,21 +73,20 @@ pub(super) struct Limits {
     pub(super) to: Option<i64>,
 }
 
-/// Bars that cover one range of a target. Each file has its own series, so that `--replace` keeps the bars between two files. With a range from
-/// the user, the files share one.
+impl Limits {
+    fn contains(self, start: i64) -> bool {
+        self.from.is_none_or(|from| from <= start) && self.to.is_none_or(|to| start < to)
+    }
+}
+
+/// The bars that all files have for a target.
 pub(super) struct Series {
     pub(super) target: Target,
     pub(super) limits: Limits,
     pub(super) bars: u64,
     has_traded: bool,
-}
-
-/// The numbers of rows that are not imported.
-#[derive(Default, serde::Serialize)]
-pub(super) struct LeftOut {
-    without_prices: u64,
-    outside_range: u64,
-    invalid: u64,
+    /// Whether it has the mid price only because all its volumes are 0.
+    pub(super) is_price_guessed: bool,
 }
 
 /// The content of all files.
@@ -89,22 +95,23 @@ pub(super) struct Input {
     pub(super) files: Vec<InputFile>,
     pub(super) series: Vec<Series>,
     pub(super) spool: Spool,
-    pub(super) left_out: LeftOut,
+    pub(super) verdicts: Verdicts,
     notes: BTreeSet<String>,
     invalid_rows: Vec<String>,
 }
 
 impl Input {
-    pub(super) fn read(args: &Args, progress: &Progress) -> Result<Self, Failure> {
+    pub(super) fn read(args: &Args, calendar: &NodeCalendar, progress: &Progress) -> Result<Self, Failure> {
         let Listing { files, left_out } = Listing::of(&args.paths)?;
         progress.begin("reading", files.iter().map(|file| file.bytes).sum());
         let columns = args.columns.clone().unwrap_or_default();
         let mut reader = Reader {
             args,
+            calendar,
             progress,
             options: BarOptions { interval: args.interval, columns, times: args.times },
             input: Self::default(),
-            open_series: BTreeMap::new(),
+            open_series: HashMap::new(),
             renamed: None,
             has_rows: false,
             bytes_read: Arc::default(),
@@ -122,26 +129,28 @@ impl Input {
     }
 
     pub(super) fn warnings(&self) -> impl Iterator<Item = String> {
-        let LeftOut { without_prices, outside_range, invalid } = self.left_out;
-        let counts = [
-            (invalid, "with errors"),
-            (without_prices, "without prices"),
-            (outside_range, "outside of --from and --until"),
-        ];
-        let counts = counts.into_iter().filter(|(rows, _)| *rows > 0);
-        let counts = counts.map(|(rows, reason)| format!("left out {} {reason}", count(rows, "row")));
-        self.notes.iter().chain(&self.invalid_rows).cloned().chain(counts)
+        self.notes.iter().chain(&self.invalid_rows).cloned().chain(self.verdicts.warnings())
+    }
+
+    pub(super) fn left_out(&self) -> serde_json::Value {
+        let rows = |verdict| self.verdicts.rows(verdict);
+        serde_json::json!({"without_prices": rows(BarRow::WITHOUT_PRICES), "outside_range": rows(OUTSIDE_RANGE), "invalid": rows(INVALID)})
+    }
+
+    pub(super) fn invalid_row(&self, origin: Origin, reason: &str) -> Failure {
+        self.files[origin.file].failure(format_args!("line {}: {reason}", origin.line))
     }
 
     /// Vendors write the volume 0 for currencies, whose live bars are those of the mid price.
     fn move_untraded_to_mid(&mut self) {
         let traded = self.series.iter().filter(|series| series.has_traded);
         let traded: HashSet<Symbol> = traded.map(|series| series.target.symbol.clone()).collect();
-        for Series { target, .. } in &mut self.series {
+        for Series { target, is_price_guessed, .. } in &mut self.series {
             if target.price == Price::Trade && !traded.contains(&target.symbol) {
                 target.price = Price::Mid;
+                *is_price_guessed = true;
                 self.notes.insert(
-                    "symbols without any volume get bars of the mid price; --price trade changes this".to_owned(),
+                    "symbols without any volume get bars of the mid price, unless their imported history has trades; --price trade changes this".to_owned(),
                 );
             }
         }
@@ -150,15 +159,33 @@ impl Input {
 
 struct Reader<'a> {
     args: &'a Args,
+    calendar: &'a NodeCalendar,
     progress: &'a Progress,
     options: BarOptions,
     input: Input,
-    /// The indexes of the series that can get more bars.
-    open_series: BTreeMap<Target, usize>,
+    /// The indexes of the series.
+    open_series: HashMap<Target, usize>,
     /// The symbol of the files that `--symbol` replaces.
     renamed: Option<String>,
     has_rows: bool,
     bytes_read: Arc<AtomicU64>,
+}
+
+/// A line, and what is known about its file.
+struct Place<'a> {
+    index: usize,
+    file: &'a InputFile,
+    table: &'a BarTable,
+    limits: Limits,
+    /// Whether the name of the file can stand for a symbol.
+    trusts_name: bool,
+    line: u64,
+}
+
+impl fmt::Display for Place<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}: line {}", self.file, self.line)
+    }
 }
 
 impl Reader<'_> {
@@ -172,85 +199,108 @@ impl Reader<'_> {
         if table.has_quotes() && self.args.price == Some(Price::Trade) {
             return Err(file.failure("the table has bids and asks, but --price is trade"));
         }
-        if !self.args.replace || (self.args.from.is_none() && self.args.until.is_none()) {
-            self.open_series.clear();
-        }
         let limits = self.limits(table.interval())?;
-        let mut series_by_name = HashMap::new();
-        let mut bars = Vec::new();
-        let mut has_valid_rows = false;
-        open.for_each_line(|number, line| {
-            if number % 4_096 == 1 {
+        let trusts_name = match table.file_symbol().filter(|_| table.is_file_symbol_doubtful()) {
+            Some(symbol) if self.args.symbol.is_none() && self.args.only.is_empty() => {
+                self.calendar.is_listed(symbol)?
+            }
+            _ => true,
+        };
+        let calendar = FileCalendar { node: self.calendar, args: self.args, file_symbol: table.file_symbol().cloned() };
+        let mut rows = Vec::new();
+        open.for_each_line(|line, text| {
+            if line % 4_096 == 1 {
                 self.progress.show(self.bytes_read.load(Ordering::Relaxed), file);
             }
-            let read = table.read(number, line, |name, bar| bars.push((name.map(<[u8]>::to_vec), bar)));
-            if let Err(error) = read {
-                bars.clear();
-                return self.skip_row(file, &error, has_valid_rows);
-            }
-            for (name, bar) in bars.drain(..) {
-                has_valid_rows = true;
-                let series = match series_by_name.get(&name) {
-                    Some(series) => *series,
-                    None => {
-                        let symbol = self.symbol(name.as_deref(), file, &table);
-                        let symbol = symbol.map_err(|reason| file.failure(format_args!("line {number}: {reason}")))?;
-                        *series_by_name.entry(name).or_insert(symbol.map(|symbol| self.series(symbol, &table, limits)))
-                    }
-                };
-                series.map_or(Ok(()), |series| self.add(series, &bar, index))?;
+            table.read(line, text, &calendar, |cell, row| {
+                rows.push((cell.map(|cell| String::from_utf8_lossy(cell).into_owned()), row));
+            });
+            self.calendar.check()?;
+            let place = Place { index, file, table: &table, limits, trusts_name, line };
+            for (cell, row) in rows.drain(..) {
+                let verdict = self.take_row(cell.as_deref(), row, &place)?;
+                self.input.verdicts.add(verdict, &place);
             }
             Ok(())
         })?;
-        if self.args.replace && table.rows_without_prices() > 0 {
+        if self.args.replace && self.input.verdicts.rows(BarRow::WITHOUT_PRICES) > 0 {
             self.input.notes.insert("--replace removes the stored bars at the times of rows without prices".to_owned());
         }
-        self.input.left_out.without_prices += table.rows_without_prices();
         self.input.notes.extend(table.notes());
         Ok(())
     }
 
-    fn skip_row(&mut self, file: &InputFile, error: &BarTableError, has_valid_rows: bool) -> Outcome {
+    /// Applies the user's options to a row with this cell of the symbol.
+    fn take_row(&mut self, cell: Option<&str>, row: BarRow, place: &Place<'_>) -> Result<Verdict, Failure> {
+        let name = cell.or(place.table.file_symbol().filter(|_| place.trusts_name).map(Symbol::as_str));
+        let is_unusable = self.args.symbol.is_none() && cell.is_some_and(|cell| Symbol::new(cell).is_err());
+        let (start, bar, verdict) = match row {
+            BarRow::Skipped(verdict) => return Ok(verdict),
+            _ if name.is_some_and(|name| !self.args.selects(name)) => return Ok(NOT_SELECTED),
+            BarRow::Invalid(_, Some(start)) if !place.limits.contains(start) => return Ok(OUTSIDE_RANGE),
+            BarRow::Invalid(error, start) => (start.filter(|_| !is_unusable), None, self.skip_row(place.file, &error)?),
+            _ if is_unusable && cell == Some("") => {
+                let error = BarTableError { line: Some(place.line), message: "the symbol is missing".to_owned() };
+                return self.skip_row(place.file, &error);
+            }
+            _ if is_unusable => return Ok(UNUSABLE_SYMBOL),
+            BarRow::Missing(start) => (Some(start), None, BarRow::WITHOUT_PRICES),
+            BarRow::Bar(bar, verdict) => (Some(bar.start), Some(bar), verdict),
+        };
+        let Some(start) = start else { return Ok(verdict) };
+        // The user's own files of one symbol can have any names.
+        let name = name.filter(|_| cell.is_some() || place.file.is_in_folder || self.args.symbol.is_none());
+        let symbol = self.symbol(name).map_err(|reason| Failure::failed(format!("{place}: {reason}")))?;
+        let series = self.series(symbol, place.table, place.limits);
+        match bar {
+            Some(bar) => self.add(series, &bar, place.index)?,
+            None => self.mark_skipped(series, start, place.line, place.index)?,
+        }
+        Ok(if place.limits.contains(start) { verdict } else { OUTSIDE_RANGE })
+    }
+
+    fn skip_row(&mut self, file: &InputFile, error: &BarTableError) -> Result<Verdict, Failure> {
         if !self.args.skip_invalid {
-            let advice =
-                if has_valid_rows && !self.args.replace { "\n--skip-invalid leaves out such rows" } else { "" };
+            let advice = match self.args.replace {
+                _ if error.message.contains(" --") => "",
+                true => "\n--replace needs valid rows; correct this one, or exclude it with --from and --until",
+                false => "\n--skip-invalid leaves out such rows",
+            };
             return Err(file.failure(format_args!("{error}{advice}")));
         }
-        self.input.left_out.invalid += 1;
         if self.input.invalid_rows.len() < LISTED_MAX {
             self.input.invalid_rows.push(format!("{file}: {error}"));
         }
-        Ok(())
+        Ok(INVALID)
     }
 
-    /// The symbol for the rows with this cell of the symbol. `None` if `--only` leaves them out.
-    fn symbol(&mut self, cell: Option<&[u8]>, file: &InputFile, table: &BarTable) -> Result<Option<Symbol>, String> {
-        let Args { only, symbol, .. } = self.args;
-        let name = cell.map(|cell| String::from_utf8_lossy(cell).into_owned());
-        let Some(name) = name.or_else(|| table.file_symbol().map(Symbol::to_string)) else {
-            let unknown = || "neither the table nor the name of its file shows the symbol; add --symbol".to_owned();
-            return symbol.clone().map(Some).ok_or_else(unknown);
+    /// The symbol that gets the rows with this name.
+    fn symbol(&mut self, name: Option<&str>) -> Result<Symbol, String> {
+        let Some(symbol) = &self.args.symbol else {
+            let name = name.ok_or("neither the table nor the name of its file shows the symbol; add --symbol")?;
+            return Symbol::new(name).map_err(|error| error.to_string());
         };
-        if !only.is_empty() && !only.iter().any(|wanted| wanted.eq_ignore_ascii_case(&name)) {
-            return Ok(None);
-        }
-        let Some(symbol) = symbol else { return Symbol::new(&name).map(Some).map_err(|error| error.to_string()) };
-        // The user's own files of one symbol can have any names.
-        if cell.is_some() || file.is_in_folder {
-            let first = self.renamed.get_or_insert_with(|| name.clone());
-            if *first != name {
+        if let Some(name) = name {
+            let first = self.renamed.get_or_insert_with(|| name.to_owned());
+            if first.as_str() != name {
                 return Err(format!(
                     "--symbol {symbol} would get the bars of both {first:?} and {name:?}; choose one with --only"
                 ));
             }
         }
-        Ok(Some(symbol.clone()))
+        Ok(symbol.clone())
     }
 
     fn series(&mut self, symbol: Symbol, table: &BarTable, limits: Limits) -> usize {
         let price = self.args.price.unwrap_or(if table.has_volume() { Price::Trade } else { Price::Mid });
         *self.open_series.entry(Target { symbol, interval: table.interval(), price }).or_insert_with_key(|target| {
-            self.input.series.push(Series { target: target.clone(), limits, bars: 0, has_traded: false });
+            self.input.series.push(Series {
+                target: target.clone(),
+                limits,
+                bars: 0,
+                has_traded: false,
+                is_price_guessed: false,
+            });
             self.input.series.len() - 1
         })
     }
@@ -258,13 +308,23 @@ impl Reader<'_> {
     fn add(&mut self, index: usize, bar: &TableBar, file: usize) -> Outcome {
         let series = &mut self.input.series[index];
         series.has_traded |= bar.volume.is_some_and(|volume| !volume.is_zero());
-        if series.limits.from.is_some_and(|from| bar.start < from) || series.limits.to.is_some_and(|to| bar.start >= to)
-        {
-            self.input.left_out.outside_range += 1;
+        if !series.limits.contains(bar.start) {
             return Ok(());
         }
         series.bars += 1;
-        self.input.spool.push(index, series.target.interval, file, bar).map_err(|error| {
+        let interval = series.target.interval;
+        self.spool(index, Origin { start: bar.start, file, line: bar.line }, |row| bar.write_row(interval, row))
+    }
+
+    /// Notes the time of an invalid row, so that readers see a gap there.
+    fn mark_skipped(&mut self, index: usize, start: i64, line: u64, file: usize) -> Outcome {
+        let Series { target, limits, .. } = &self.input.series[index];
+        let is_marked = !self.args.replace && limits.contains(start) && start % target.interval.micros() == 0;
+        if is_marked { self.spool(index, Origin { start, file, line }, |_| {}) } else { Ok(()) }
+    }
+
+    fn spool(&mut self, index: usize, origin: Origin, write: impl FnOnce(&mut Vec<u8>)) -> Outcome {
+        self.input.spool.push(index, self.input.series[index].target.interval, origin, write).map_err(|error| {
             let folder = std::env::temp_dir();
             Failure::failed(format!(
                 "cannot write a temporary file in {}: {error}; set TMPDIR to another directory",
@@ -300,7 +360,13 @@ impl Reader<'_> {
                 ..
             } if !self.has_rows => {
                 let target = Target { symbol: symbol.clone(), interval: *interval, price: *price };
-                self.input.series.push(Series { target, limits: self.limits(*interval)?, bars: 0, has_traded: false });
+                self.input.series.push(Series {
+                    target,
+                    limits: self.limits(*interval)?,
+                    bars: 0,
+                    has_traded: false,
+                    is_price_guessed: false,
+                });
             }
             Args { only, .. } => {
                 let selection = if only.is_empty() { String::new() } else { format!(" of {}", only.join(", ")) };

@@ -1,15 +1,17 @@
 //! Sorts any number of bars in little memory. Each bar goes into the bucket of its series and its window of time, and the buckets overflow into
-//! a temporary file. One bucket is small enough to be sorted in memory.
+//! a temporary file. The distinct bars of one bucket are few enough to be sorted in memory.
 
 use std::{
     collections::BTreeMap,
     fs::{self, File},
-    io::{self, Write},
+    io::{self, BufWriter, Write},
     os::unix::fs::{FileExt, OpenOptionsExt},
 };
 
 use bytes::{Buf, BufMut, Bytes};
-use tickwire_quotes::{Interval, unstable::TableBar};
+use tickwire_quotes::Interval;
+
+use crate::failure::{Failure, Outcome};
 
 /// The length of a window in bars. Their rows have 1 to 3 MB, and a node accepts 8 MiB by default.
 pub(super) const WINDOW_BARS: u16 = 20_000;
@@ -17,21 +19,37 @@ pub(super) const WINDOW_BARS: u16 = 20_000;
 /// The most bytes of all buckets in memory.
 const BUFFERED_BYTES_MAX: usize = 8 << 20;
 
-/// A bar as it is sent, and its origin.
-pub(super) struct SpooledBar {
+/// The time of a row, and where it is from.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Origin {
     pub(super) start: i64,
     /// The index of the file.
     pub(super) file: usize,
     pub(super) line: u64,
+}
+
+/// A bar as it is sent.
+pub(super) struct SpooledBar {
+    pub(super) origin: Origin,
+    /// Empty if the bar was skipped as invalid.
     pub(super) row: Bytes,
 }
 
+/// A part of a bucket in the file. The position of the part before follows it, so that the memory does not grow with their number.
+#[derive(Default, Clone, Copy)]
+struct Piece {
+    offset: u64,
+    length: u32,
+}
+
+impl Piece {
+    const LINK_BYTES: usize = size_of::<u64>() + size_of::<u32>();
+}
+
 #[derive(Default)]
-struct Bucket {
-    /// The offsets and lengths of its pieces in the file.
-    written: Vec<(u64, usize)>,
+pub(super) struct Bucket {
+    last_written: Piece,
     buffered: Vec<u8>,
-    bars: u16,
 }
 
 #[derive(Default)]
@@ -45,68 +63,78 @@ pub(super) struct Spool {
 }
 
 impl Spool {
-    /// Adds a bar of the file with the index `file`. A bucket takes one bar more than its window can have, which proves that the table is invalid.
-    pub(super) fn push(&mut self, series: usize, interval: Interval, file: usize, bar: &TableBar) -> io::Result<()> {
-        let window = bar.start.div_euclid(interval.micros() * i64::from(WINDOW_BARS));
+    /// Adds the row that `write` produces.
+    pub(super) fn push(
+        &mut self,
+        series: usize,
+        interval: Interval,
+        origin: Origin,
+        write: impl FnOnce(&mut Vec<u8>),
+    ) -> io::Result<()> {
+        let window = origin.start.div_euclid(interval.micros() * i64::from(WINDOW_BARS));
         let bucket = self.buckets.entry((series, window)).or_default();
-        if bucket.bars > WINDOW_BARS {
-            return Ok(());
-        }
         self.row.clear();
-        bar.write_row(interval, &mut self.row);
+        write(&mut self.row);
         let before = bucket.buffered.len();
-        bucket.buffered.put_i64(bar.start);
-        bucket.buffered.put_u32(u32::try_from(file).map_err(io::Error::other)?);
-        bucket.buffered.put_u64(bar.line);
+        bucket.buffered.put_i64(origin.start);
+        bucket.buffered.put_u32(u32::try_from(origin.file).map_err(io::Error::other)?);
+        bucket.buffered.put_u64(origin.line);
         bucket.buffered.put_u16(u16::try_from(self.row.len()).map_err(io::Error::other)?);
         bucket.buffered.put_slice(&self.row);
-        bucket.bars += 1;
         self.buffered_bytes += bucket.buffered.len() - before;
         if self.buffered_bytes > BUFFERED_BYTES_MAX { self.overflow() } else { Ok(()) }
     }
 
     fn overflow(&mut self) -> io::Result<()> {
-        let file = match &mut self.file {
+        let mut file = BufWriter::new(match &mut self.file {
             Some(file) => file,
             none => none.insert(temporary_file()?),
-        };
+        });
         for bucket in self.buckets.values_mut().filter(|bucket| !bucket.buffered.is_empty()) {
-            let piece = std::mem::take(&mut bucket.buffered);
-            file.write_all(&piece)?;
-            bucket.written.push((self.file_bytes, piece.len()));
-            self.file_bytes += piece.len() as u64;
+            let mut bytes = std::mem::take(&mut bucket.buffered);
+            let piece = Piece { offset: self.file_bytes, length: bytes.len().try_into().map_err(io::Error::other)? };
+            let before = std::mem::replace(&mut bucket.last_written, piece);
+            bytes.put_u64(before.offset);
+            bytes.put_u32(before.length);
+            file.write_all(&bytes)?;
+            self.file_bytes += bytes.len() as u64;
         }
         self.buffered_bytes = 0;
+        file.flush()
+    }
+
+    /// The buckets of a series in the order of time.
+    pub(super) fn buckets(&self, series: usize) -> impl Iterator<Item = &Bucket> {
+        self.buckets.range((series, i64::MIN)..=(series, i64::MAX)).map(|(_, bucket)| bucket)
+    }
+
+    /// Passes the bars of a bucket to `take` in the order in which they were added.
+    pub(super) fn read(&self, bucket: &Bucket, mut take: impl FnMut(SpooledBar) -> Outcome) -> Outcome {
+        let mut pieces = Vec::new();
+        let mut piece = bucket.last_written;
+        while piece.length > 0 {
+            pieces.push(piece);
+            let mut link = self.bytes_at(piece.offset + u64::from(piece.length), Piece::LINK_BYTES)?;
+            piece = Piece { offset: link.get_u64(), length: link.get_u32() };
+        }
+        let written = pieces.iter().rev().map(|piece| self.bytes_at(piece.offset, piece.length as usize));
+        for bytes in written.chain([Ok(Bytes::copy_from_slice(&bucket.buffered))]) {
+            let mut bytes = &bytes?[..];
+            while bytes.has_remaining() {
+                let origin = Origin { start: bytes.get_i64(), file: bytes.get_u32() as usize, line: bytes.get_u64() };
+                let length = bytes.get_u16();
+                // A copy, so that one row does not keep its whole piece in memory.
+                take(SpooledBar { origin, row: bytes.copy_to_bytes(length.into()) })?;
+            }
+        }
         Ok(())
     }
 
-    /// The bars of a series in the order of time, one window after the other.
-    pub(super) fn windows(&self, series: usize) -> impl Iterator<Item = io::Result<Vec<SpooledBar>>> {
-        self.buckets.range((series, i64::MIN)..=(series, i64::MAX)).map(|(_, bucket)| self.load(bucket))
-    }
-
-    fn load(&self, bucket: &Bucket) -> io::Result<Vec<SpooledBar>> {
-        let mut pieces = Vec::new();
-        if let Some(file) = &self.file {
-            for &(offset, length) in &bucket.written {
-                let mut piece = vec![0; length];
-                file.read_exact_at(&mut piece, offset)?;
-                pieces.push(piece);
-            }
-        }
-        pieces.push(bucket.buffered.clone());
-        let mut bars = Vec::with_capacity(bucket.bars.into());
-        for mut piece in pieces.into_iter().map(Bytes::from) {
-            while piece.has_remaining() {
-                let start = piece.get_i64();
-                let file = piece.get_u32() as usize;
-                let line = piece.get_u64();
-                let length = piece.get_u16();
-                bars.push(SpooledBar { start, file, line, row: piece.split_to(length.into()) });
-            }
-        }
-        bars.sort_by_key(|bar| bar.start);
-        Ok(bars)
+    fn bytes_at(&self, offset: u64, length: usize) -> Result<Bytes, Failure> {
+        let mut bytes = vec![0; length];
+        let read = self.file.iter().try_for_each(|file| file.read_exact_at(&mut bytes, offset));
+        read.map_err(|error| Failure::failed(format!("cannot read the temporary file: {error}")))?;
+        Ok(bytes.into())
     }
 }
 

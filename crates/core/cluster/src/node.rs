@@ -299,7 +299,13 @@ impl Peers for Cluster {
     fn lacks_request(&self, node: &NodeId, number: u32) -> bool {
         /// The last request of version 0.4.0. The later ones came in the same release as the capability `batch`.
         const LAST_BEFORE_BATCH: u32 = 24;
-        number > LAST_BEFORE_BATCH && self.mesh.links.load().get(node).is_some_and(|link| !link.peer.capabilities.batch)
+        /// The same for version 0.5.0 and the capability `compact`.
+        const LAST_BEFORE_COMPACT: u32 = 33;
+        number > LAST_BEFORE_BATCH
+            && self.mesh.links.load().get(node).is_some_and(|link| {
+                let capabilities = link.peer.capabilities;
+                !capabilities.batch || (number > LAST_BEFORE_COMPACT && !capabilities.compact)
+            })
     }
 
     fn relink(&self, peer: &NodeId) {

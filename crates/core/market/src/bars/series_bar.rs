@@ -58,6 +58,13 @@ pub struct AnyBar {
     pub totals: Option<TradeTotals>,
 }
 
+impl AnyBar {
+    /// Whether the bar has no data of its own, and only marks that some is missing.
+    pub(crate) fn is_gap_mark(&self) -> bool {
+        self.bar.gap && self.totals.map_or(self.bar.count, |totals| totals.trades) == 0
+    }
+}
+
 impl From<Bar> for AnyBar {
     fn from(bar: Bar) -> Self {
         Self { bar, totals: None }

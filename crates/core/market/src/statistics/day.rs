@@ -14,7 +14,7 @@ use crate::{
 pub struct TradingDay {
     /// The daily bar.
     pub daily: AnyBar,
-    /// The close of the day before, adjusted for the splits since then. `None` on the first day.
+    /// The close of the day before, adjusted for the splits since then. `None` on the first day, and after a day that is marked as missing.
     pub previous_close: Option<Decimal>,
 }
 
@@ -31,7 +31,7 @@ impl TradingDays {
     /// Finds the days in the newest daily bars of both series, which can be in any order.
     #[must_use]
     pub fn of(bars: &[AnyBar], splits: &Splits) -> Self {
-        let mid = bars.iter().filter(|any| any.totals.is_none());
+        let mid = bars.iter().filter(|any| any.totals.is_none() && !any.is_gap_mark());
         let traded = bars.iter().filter(|any| any.totals.is_some_and(|totals| totals.trades > 0));
         let day = |daily: &AnyBar| TradingDay::new(*daily, bars, splits);
         Self {
@@ -50,12 +50,14 @@ impl TradingDays {
 impl TradingDay {
     fn new(mut daily: AnyBar, bars: &[AnyBar], splits: &Splits) -> Self {
         let start = daily.bar.start;
-        let earlier = bars.iter().filter(|any| any.bar.start < start && any.bar.count > 0);
+        let earlier = bars.iter().filter(|any| any.bar.start < start && (any.bar.count > 0 || any.is_gap_mark()));
         // Exchanges compare with the last trade, also after days that had only quotes.
         let previous = match daily.totals {
             Some(_) => earlier.max_by_key(|any| (any.totals.is_some(), any.bar.start)),
-            None => earlier.max_by_key(|any| (any.bar.start, any.totals.is_some())),
+            None => earlier.max_by_key(|any| (any.bar.start, !any.is_gap_mark(), any.totals.is_some())),
         };
+        daily.bar.gap |= previous.is_some_and(AnyBar::is_gap_mark);
+        let previous = previous.filter(|any| !any.is_gap_mark());
         let previous_close = previous.map(|any| splits.between(any.bar.start, start).price(any.bar.close));
         // Until a trade sets prices, the bar repeats a close that can be from before a split.
         if let Some(close) = previous_close.filter(|_| daily.bar.count == 0) {

@@ -3,6 +3,7 @@
 use std::{ops::Range, sync::Arc};
 
 use axum::{
+    body::HttpBody as _,
     extract::{Query, Request, State, rejection::QueryRejection},
     http::{HeaderValue, StatusCode, header},
     response::Response,
@@ -11,13 +12,14 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 use tickwire_market::{
     Moment, Symbol,
-    bars::{Amount, AnyBar, Bar, BarPrice, Interval, SeriesBar as _, TradeBar},
+    bars::{Amount, AnyBar, Bar, BarPrice, BarsQuery, Interval, SeriesBar as _, TradeBar},
     calendar::MarketHours,
-    unstable::{BarBody, BarImport, ImportCounts, TableBar, read_bar_body},
+    unstable::{BarBody, BarImport, BarRow, BarTimes, ImportCounts, TableBar, read_bar_body},
 };
 
 use super::{
     PathText, Writer, body,
+    calendar::SymbolCalendar,
     quotes::json_answer,
     symbol,
     times::{TimeParams, bar_range},
@@ -40,6 +42,7 @@ pub(super) struct ImportParams {
     replace: bool,
     from: Option<String>,
     to: Option<String>,
+    keep: Option<String>,
     columns: Option<String>,
     times: Option<Times>,
     #[serde(default)]
@@ -57,6 +60,8 @@ enum Times {
 struct CheckedTable {
     price: BarPrice,
     import: BarImport,
+    /// The starts of the bars that the sender has skipped as invalid.
+    skipped: Vec<i64>,
     outside_sessions: usize,
     warnings: Vec<String>,
 }
@@ -77,15 +82,19 @@ pub(super) async fn write(
         let reason = "imported bars need a store; set [store] on all nodes".to_owned();
         return Err(problem(ImportError::Refused(reason))).inspect_err(log_refusal);
     }
-    let permit = state.bars.imports.requests.try_acquire();
-    let _permit = permit.map_err(|_| HttpProblem::busy("Too many imports are under way.")).inspect_err(log_refusal)?;
+    let bytes =
+        request.body().size_hint().exact().filter(|_| !request.headers().contains_key(header::CONTENT_ENCODING));
+    let permit = state.bars.imports.turns.admit(bytes.and_then(|bytes| bytes.try_into().ok()));
+    let _permit =
+        permit.ok_or_else(|| HttpProblem::busy("Too many imports are under way.")).inspect_err(log_refusal)?;
     let (parts, body) = request.into_parts();
     let body = body::read(&parts.headers, body, state.settings.load().config.limits.body_bytes).await?;
     let only_checks = params.check;
     let hours = state.settings.load().config.bars.hours(&symbol);
     let guesses_replaced_series = params.replace && params.price.is_none();
     let name = symbol.clone();
-    let table = tokio::task::spawn_blocking(move || read_table(&name, &body, &params, hours.as_deref()));
+    let imported = state.quotes.imported.only_price(&symbol);
+    let table = tokio::task::spawn_blocking(move || read_table(&name, &body, &params, imported, hours.as_deref()));
     let table = table.await.map_err(|_| HttpProblem::internal())?.inspect_err(log_refusal)?;
     let live_price =
         state.quotes.only_live_price(&symbol).await.filter(|live| *live != table.price).map(BarPrice::name);
@@ -105,15 +114,17 @@ pub(super) async fn write(
 }
 
 async fn import(state: &Node, symbol: &Symbol, table: CheckedTable, only_checks: bool) -> Result<Value, ImportError> {
-    let CheckedTable { price, import, outside_sessions, mut warnings } = table;
+    let CheckedTable { price, mut import, skipped, outside_sessions, mut warnings } = table;
     let interval = import.interval;
     let name = SeriesName::new(symbol, price);
     state.bars.check_import(&name).await?;
+    let marked = if only_checks { 0 } else { mark_skipped(state, &name, &mut import, &skipped).await? };
     let ImportCounts { added, replaced, removed, skipped, changed_closes } =
         if only_checks { ImportCounts::default() } else { state.bars.import(name, import).await? };
     let mut answer = json!({
         "symbol": symbol.as_str(), "interval": interval.name(), "price": price.name(),
         "added": added, "replaced": replaced, "removed": removed, "skipped": skipped, "outside_sessions": outside_sessions,
+        "invalid": marked,
     });
     if changed_closes > 0 {
         warnings.push(format!(
@@ -126,19 +137,43 @@ async fn import(state: &Node, symbol: &Symbol, table: CheckedTable, only_checks:
     Ok(answer)
 }
 
+async fn mark_skipped(
+    state: &Node,
+    name: &SeriesName,
+    import: &mut BarImport,
+    starts: &[i64],
+) -> Result<usize, ImportError> {
+    let Some(&first) = starts.first() else { return Ok(0) };
+    let query = BarsQuery { interval: import.interval, from: None, to: Some(first), limit: 1 };
+    let history = state.bars.series_history(&name.symbol, query, Some(name.price())).await;
+    let history = history.ok().filter(|history| history.missing.is_empty());
+    let history = history.ok_or_else(|| ImportError::Unavailable("the earlier bars cannot be read".to_owned()))?;
+    let earlier = history.bars.iter_any().next();
+    let hours = state.settings.load().config.bars.hours(&name.symbol);
+    Ok(import.mark_skipped(starts, earlier, hours.as_deref(), Moment::now().unix_us))
+}
+
 fn read_table(
     symbol: &Symbol,
     body: &[u8],
     params: &ImportParams,
+    imported: Option<BarPrice>,
     hours: Option<&MarketHours>,
 ) -> Result<CheckedTable, HttpProblem> {
     let interval: Interval = params.interval.parse().map_err(|error| invalid(format!("{error}.")))?;
-    let rows = read_bar_body(body, interval, params.columns.as_deref(), params.times == Some(Times::End));
-    let BarBody { bars: rows, symbol: named, notes: mut warnings } =
+    let now = Moment::now().unix_us;
+    let times = params.times.map(|times| if times == Times::End { BarTimes::End } else { BarTimes::Start });
+    let rows = read_bar_body(body, interval, params.columns.as_deref(), times, &SymbolCalendar { hours, now });
+    let BarBody { bars: rows, mut skipped, symbol: named, notes: mut warnings, verdicts } =
         rows.map_err(|error| invalid_bars(error.line, &error.message))?;
+    warnings.extend(verdicts.warnings());
+    // A replacement removes the bars at the times of rows without prices.
+    if params.replace && verdicts.rows(BarRow::WITHOUT_PRICES) > 0 {
+        skipped.clear();
+    }
     let other = named.filter(|named| !named.eq_ignore_ascii_case(symbol.as_str()));
     warnings.extend(other.map(|named| format!("the table names the symbol {named:?}, but its bars go to {symbol}")));
-    if rows.len() > BARS_MAX {
+    if rows.len() + skipped.len() > BARS_MAX {
         let detail = format!("The body has more than {BARS_MAX} bars; send it in parts, or use `tickwire import`.");
         return Err(HttpProblem::new(StatusCode::PAYLOAD_TOO_LARGE, "body_too_large", "The body is too large", detail));
     }
@@ -148,10 +183,20 @@ fn read_table(
             return Err(invalid("A body without bars needs price=trade or price=mid.".to_owned()));
         }
         None if rows.iter().any(|row| row.volume.is_some_and(|volume| !volume.is_zero())) => BarPrice::Trade,
-        None => BarPrice::Mid,
+        // A stock's day without trades belongs to its other days.
+        None => imported.filter(|_| rows.iter().any(|row| row.volume.is_some())).unwrap_or(BarPrice::Mid),
     };
-    let now = Moment::now().unix_us;
-    let mut import = BarImport { interval, bars: rows.iter().map(|row| bar(row, price)).collect(), replaced: None };
+    if params.replace && !skipped.is_empty() {
+        return Err(invalid("A table with skipped bars cannot replace others.".to_owned()));
+    }
+    // Without any valid row, the sender can only have guessed the series.
+    let price = imported.filter(|_| rows.is_empty() && !skipped.is_empty()).unwrap_or(price);
+    let mut import = BarImport {
+        interval,
+        bars: rows.iter().map(|row| bar(row, price)).collect(),
+        replaced: None,
+        kept: kept(params)?,
+    };
     import.replaced = replaced(params, &import, hours)?;
     if let Some((index, reason)) = import.first_invalid(hours, now) {
         let start = jiff::Timestamp::from_microsecond(rows[index].start).unwrap_or_default();
@@ -159,7 +204,7 @@ fn read_table(
     }
     warnings.extend(import.doubts(hours).map(str::to_owned));
     import.keep_unfinished(hours, now);
-    Ok(CheckedTable { price, outside_sessions: import.remove_closed(hours), import, warnings })
+    Ok(CheckedTable { price, skipped, outside_sessions: import.remove_closed(hours), import, warnings })
 }
 
 fn replaced(
@@ -179,6 +224,20 @@ fn replaced(
         (Some(_), Some(_)) => Err(invalid("The replaced range is empty: from must be before to.".to_owned())),
         _ => Err(invalid("A body without bars needs from and to.".to_owned())),
     }
+}
+
+fn kept(params: &ImportParams) -> Result<Vec<Range<i64>>, HttpProblem> {
+    let Some(text) = &params.keep else { return Ok(Vec::new()) };
+    let time = |seconds: &str| seconds.parse::<i64>().ok()?.checked_mul(Interval::Second.micros());
+    let range = |text: &str| text.split_once("..").and_then(|(from, to)| Some(time(from)?..time(to)?));
+    let ranges: Option<Vec<_>> = text.split(',').map(range).collect();
+    ranges.filter(|ranges| params.replace && ranges.iter().flat_map(|it| [it.start, it.end]).is_sorted()).ok_or_else(
+        || {
+            invalid(
+                "keep needs replace=true, and ascending ranges of Unix seconds, such as 60..120,300..360.".to_owned(),
+            )
+        },
+    )
 }
 
 /// A count of 0 would say that the prices are those of the bar before.

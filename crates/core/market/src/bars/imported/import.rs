@@ -10,7 +10,7 @@ use super::{
     series::{Entry, ImportedSeries},
 };
 use crate::{
-    bars::{AnyBar, Bar, Interval},
+    bars::{AnyBar, Bar, Interval, TradeBar, TradeTotals},
     calendar::{MarketHours, Period},
     unstable::ImportMutation,
 };
@@ -27,6 +27,8 @@ pub struct BarImport {
     pub bars: Vec<AnyBar>,
     /// The time in which no other bars stay. `None`: existing bars win.
     pub replaced: Option<Range<i64>>,
+    /// The parts of that time whose bars stay, such as the weekends between daily files. They are sorted, and do not overlap.
+    pub kept: Vec<Range<i64>>,
 }
 
 /// What became of the bars in the interval of an import.
@@ -42,6 +44,16 @@ pub struct ImportCounts {
     pub skipped: u64,
     /// Days whose close has followed their shorter bars.
     pub changed_closes: u64,
+}
+
+impl std::ops::AddAssign for ImportCounts {
+    fn add_assign(&mut self, other: Self) {
+        self.added += other.added;
+        self.replaced += other.replaced;
+        self.removed += other.removed;
+        self.skipped += other.skipped;
+        self.changed_closes += other.changed_closes;
+    }
 }
 
 /// What a symbol has in one interval around the time of an import.
@@ -85,7 +97,7 @@ impl BarImport {
             } else if Grid(hours).end_of(interval, start) > now_us {
                 Some("it is not finished yet; remove it, or check its time zone".to_owned())
             } else {
-                let is_outside = self.replaced.as_ref().is_some_and(|time| !time.contains(&start));
+                let is_outside = self.replaced.is_some() && !self.replaces(start);
                 is_outside.then(|| "it lies outside of the replaced range".to_owned())
             }
         };
@@ -99,9 +111,11 @@ impl BarImport {
         let hours = hours.filter(|_| self.interval == Interval::Day);
         let has_closed_days =
             hours.is_some_and(|hours| self.bars.iter().any(|any| !hours.is_trading_day(any.bar.start)));
-        let has_odd_turnover = self.bars.iter().any(|AnyBar { bar, totals }| {
+        let has_odd_turnover = self.bars.iter().any(|&AnyBar { bar, totals }| {
             let plausible = bar.low.to_f64() / MARGIN..=bar.high.to_f64() * MARGIN;
-            totals.and_then(|totals| totals.vwap()).is_some_and(|vwap| !plausible.contains(&vwap.to_f64()))
+            totals
+                .and_then(|totals| TradeBar { bar, totals }.vwap())
+                .is_some_and(|vwap| !plausible.contains(&vwap.to_f64()))
         });
         let doubts = [
             (
@@ -140,6 +154,56 @@ impl BarImport {
         before - self.bars.len()
     }
 
+    /// Adds an empty bar with a gap for each of the sorted starts at which a finished bar belongs, and returns their number. It repeats the close
+    /// before it, which for the first ones is that of `earlier`. It never takes the place of an existing bar.
+    pub fn mark_skipped(
+        &mut self,
+        starts: &[i64],
+        earlier: Option<AnyBar>,
+        hours: Option<&MarketHours>,
+        now_us: i64,
+    ) -> usize {
+        let interval = self.interval;
+        let is_open = |start: i64| match interval {
+            Interval::Day => hours.is_none_or(|hours| hours.is_trading_day(start)),
+            _ => Grid(hours).session_in(start..start.saturating_add(interval.micros())).is_some(),
+        };
+        let is_due = |&start: &i64| {
+            round_down(start, interval) == start && is_open(start) && Grid(hours).end_of(interval, start) <= now_us
+        };
+        let mark = |start: i64| {
+            let next = self.bars.binary_search_by_key(&start, |any| any.bar.start).err()?;
+            let before = self.bars[..next].last().copied().or(earlier).map(|any| (any.bar.close, any.totals));
+            let (close, totals) = before.or_else(|| self.bars.first().map(|any| (any.bar.open, any.totals)))?;
+            let bar = Bar { start, open: close, high: close, low: close, close, count: 0, revision: 0, gap: true };
+            Some(AnyBar { bar, totals: totals.map(|_| TradeTotals::ZERO) })
+        };
+        let mut marks: Vec<_> = starts.iter().copied().filter(is_due).filter_map(mark).collect();
+        marks.dedup();
+        self.bars.extend(&marks);
+        self.bars.sort_by_key(|any| any.bar.start);
+        marks.len()
+    }
+
+    fn replaces(&self, start: i64) -> bool {
+        let kept = self.kept.get(self.kept.partition_point(|kept| kept.end <= start));
+        self.replaced.as_ref().is_some_and(|time| time.contains(&start)) && kept.is_none_or(|kept| start < kept.start)
+    }
+
+    /// One replacement for each period between the kept times. Together they have the effect of this one.
+    #[must_use]
+    pub fn periods(&self) -> Vec<Self> {
+        let time = self.time();
+        let starts = [time.start].into_iter().chain(self.kept.iter().map(|kept| kept.end.max(time.start)));
+        let ends = self.kept.iter().map(|kept| kept.start.min(time.end)).chain([time.end]);
+        let period = |(start, end)| {
+            let mut bars: Vec<_> = newest_first(&self.bars, &(start..end)).collect();
+            bars.reverse();
+            Self { interval: self.interval, bars, replaced: Some(start..end), kept: Vec::new() }
+        };
+        starts.zip(ends).filter(|(start, end)| start < end).map(period).collect()
+    }
+
     /// The starts that the import can change in its own interval.
     #[must_use]
     pub fn time(&self) -> Range<i64> {
@@ -167,7 +231,7 @@ impl BarImport {
         let mut counts = self.apply_own(&before, &mut shorter.imported);
         // Unchanged bars count too. So a repeat completes an import of which only some rows were saved.
         let all = newest_first(&before, &self.time()).chain(newest_first(&shorter.live, &self.time()));
-        let removable = all.filter(|_| self.replaced.is_some());
+        let removable = all.filter(|any| self.replaces(any.bar.start));
         let mut starts: Vec<_> = self.bars.iter().copied().chain(removable).map(|any| any.bar.start).collect();
         for level in longer {
             let interval = level.imported.interval;
@@ -206,6 +270,8 @@ impl BarImport {
         for new in &self.bars {
             let known = bar_at(before, new.bar.start);
             match known.filter(has_content) {
+                _ if new.is_gap_mark() && known.is_some() => continue,
+                None if new.is_gap_mark() => {}
                 Some(known) if self.replaced.is_none() || is_same(&known, new) => {
                     counts.skipped += 1;
                     continue;
@@ -216,7 +282,7 @@ impl BarImport {
             imported.set(new.bar.start, Entry { bar: Some(revision_of(known, *new)), built: None });
         }
         let replaced = self.replaced.iter().flat_map(|time| newest_first(before, time));
-        for old in replaced.filter(|old| bar_at(&self.bars, old.bar.start).is_none()) {
+        for old in replaced.filter(|old| self.replaces(old.bar.start) && bar_at(&self.bars, old.bar.start).is_none()) {
             counts.removed += 1;
             imported.set(old.bar.start, Entry { bar: None, built: None });
         }
@@ -229,7 +295,7 @@ impl BarImport {
         let shown = entry.map_or(live, |entry| entry.bar);
         let are_parts_expired = live.as_ref().is_some_and(has_content) && parts.live.is_none();
         let is_independent = are_parts_expired || entry.is_some_and(|entry| entry.built.is_none());
-        let Some(own) = shown.filter(|_| is_independent) else {
+        let Some(own) = shown.filter(|own| is_independent && !own.is_gap_mark()) else {
             let mut bar = parts.after.map(|after| rebuilt(start, live, parts.live, after));
             // Only a repair ends a gap whose place is unknown.
             let keeps_gap = self.replaced.is_none() && has_gap(shown) && !has_gap(parts.before);

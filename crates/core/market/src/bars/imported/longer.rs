@@ -10,6 +10,8 @@ pub(super) fn merged(newest_first: impl Iterator<Item = AnyBar>) -> Option<AnyBa
         Some((totals, more)) => {
             TradeBar { bar: earlier.bar, totals }.followed_by(TradeBar { bar: later.bar, totals: more }).any()
         }
+        None if earlier.is_gap_mark() => Bar { start: earlier.bar.start, gap: true, ..later.bar }.any(),
+        None if later.is_gap_mark() => Bar { gap: true, ..earlier.bar }.any(),
         None => earlier.bar.followed_by(later.bar).any(),
     })
 }

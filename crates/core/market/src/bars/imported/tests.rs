@@ -73,9 +73,12 @@ proptest! {
         for (kind, distance, prices) in steps {
             let first = if kind < 2 { now } else { now - distance };
             let end = if kind < 2 { now + prices.len() as i64 } else { now.min(first + prices.len() as i64) };
-            let bars: Vec<_> = (first..end).zip(prices).filter_map(|(it, price)| Some(minute(it, price?))).collect();
+            let kept = (kind == 3 && distance % 3 == 0).then_some((first + 2) * MINUTE..(first + 4) * MINUTE);
+            let is_kept = |start: &i64| kept.as_ref().is_some_and(|time| time.contains(start));
+            let bars = (first..end).zip(prices).filter_map(|(it, price)| Some(minute(it, price?)));
+            let bars: Vec<_> = bars.filter(|any| !is_kept(&any.bar.start)).collect();
             let replaced = (kind == 3).then_some(first * MINUTE..end * MINUTE);
-            expected.retain(|start, _| !replaced.as_ref().is_some_and(|time| time.contains(start)));
+            expected.retain(|start, _| is_kept(start) || !replaced.as_ref().is_some_and(|time| time.contains(start)));
             for any in &bars {
                 expected.entry(any.bar.start).or_insert(*any);
             }
@@ -85,8 +88,11 @@ proptest! {
                     owner.builder.apply(&symbol("X"), bar.start, bar.close);
                 }
             } else {
-                let import = BarImport { interval: Interval::Minute, bars, replaced };
-                owner.import(&import);
+                let import = BarImport { interval: Interval::Minute, bars, replaced, kept: Vec::from_iter(kept) };
+                // An owner of an earlier version gets the periods one by one.
+                for part in if kind == 3 && distance > 20 { import.periods() } else { vec![import.clone()] } {
+                    owner.import(&part);
+                }
                 prop_assert_eq!(owner.import(&import), 0, "a repeat changes no row");
             }
             for interval in Interval::ALL.into_iter().filter(|it| *it >= Interval::Minute && distance % 2 == 0) {

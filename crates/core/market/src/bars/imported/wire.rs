@@ -42,6 +42,7 @@ impl BarImport {
             seconds: self.interval.seconds(),
             bars: Some(bars_to_wire(&self.bars, self.interval)),
             replaced: self.replaced.as_ref().map(|time| pb::TimeRange { from: time.start, to: time.end }),
+            kept: self.kept.iter().map(|time| pb::TimeRange { from: time.start, to: time.end }).collect(),
         }
     }
 
@@ -50,7 +51,8 @@ impl BarImport {
     pub fn from_wire(message: &pb::BarImport) -> Option<Self> {
         let interval = Interval::from_seconds(message.seconds)?;
         let bars = bars_from_wire(message.bars.as_ref(), interval).ok()?;
-        Some(Self { interval, bars, replaced: message.replaced.map(|time| time.from..time.to) })
+        let kept = message.kept.iter().map(|time| time.from..time.to).collect();
+        Some(Self { interval, bars, replaced: message.replaced.map(|time| time.from..time.to), kept })
     }
 }
 

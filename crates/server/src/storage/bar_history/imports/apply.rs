@@ -1,6 +1,10 @@
 //! Applies an import at the owner of its symbol, and saves its rows.
 
-use std::{collections::BTreeSet, sync::Arc, time::Duration};
+use std::{
+    collections::BTreeSet,
+    sync::Arc,
+    time::{Duration, Instant},
+};
 
 use ::metrics::counter;
 use tickwire_market::{
@@ -8,14 +12,18 @@ use tickwire_market::{
     bars::BarsQuery,
     unstable::{BarImport, ImportCounts, ImportLevel},
 };
-use tickwire_pubsub::{NodeId, requests::NodeAnswer};
+use tickwire_pubsub::{
+    NodeId,
+    requests::{CallError, NodeAnswer},
+};
 use tickwire_store::Entry;
 
 use super::{
     ImportError,
     keys::{bars_row, name_row},
     reading::MissingRows,
-    wire::ImportRequest,
+    turns::EXISTING_MAX,
+    wire::{ImportRequest, ReplacePeriods},
     with_bars,
 };
 use crate::{
@@ -30,8 +38,8 @@ const OWNER_DEADLINE: Duration = Duration::from_mins(1);
 /// How long another node may take to save the rows, or to note the series.
 const PEER_DEADLINE: Duration = Duration::from_secs(10);
 
-/// The most bars of one interval that a symbol can have in the time of an import. They take about 100 MB.
-const EXISTING_MAX: usize = 200_000;
+/// How long the same nodes are not asked again whether they take imports. A whole market would ask them twice for each symbol.
+const CONFIRMED_TIME: Duration = Duration::from_secs(1);
 
 impl BarArchive {
     /// Whether the cluster can take bars of a series at the moment.
@@ -40,8 +48,14 @@ impl BarArchive {
             let price = name.price().name();
             return Err(ImportError::Refused(format!("bars.price gives {} no bars of {price}", name.symbol)));
         }
-        needs_all(&self.persistence.absent_nodes(&self.peers.view()).into_keys().collect())?;
-        self.tell_all(Vec::new()).await
+        let view = self.peers.view();
+        needs_all(&self.persistence.absent_nodes(&view).into_keys().collect())?;
+        let confirmed = self.imports.confirmed.lock().clone();
+        if !confirmed.is_some_and(|(asked, time)| Arc::ptr_eq(&asked, &view) && time.elapsed() < CONFIRMED_TIME) {
+            self.tell_all(Vec::new()).await?;
+            *self.imports.confirmed.lock() = Some((view, Instant::now()));
+        }
+        Ok(())
     }
 
     /// Imports bars. It returns when they are saved, and all nodes show them.
@@ -53,8 +67,21 @@ impl BarArchive {
         let Some(owner) = self.quotes.market.owner_elsewhere(&name.symbol) else {
             return Arc::clone(self).apply_here(name, import).await;
         };
-        let answer = self.peers.ask(&owner, &ImportRequest::Apply(name, import), OWNER_DEADLINE).await;
-        Ok(answer.map_err(|error| ImportError::of_call(&owner, error))??.counts)
+        let periods = if import.kept.is_empty() {
+            vec![import]
+        } else {
+            let request = ReplacePeriods(ImportRequest::Apply(name.clone(), import.clone()));
+            match self.peers.ask(&owner, &request, OWNER_DEADLINE).await {
+                Err(CallError::NotUnderstood) => import.periods(),
+                answer => return Ok(answer.map_err(|error| ImportError::of_call(&owner, error))??.counts),
+            }
+        };
+        let mut counts = ImportCounts::default();
+        for period in periods {
+            let answer = self.peers.ask(&owner, &ImportRequest::Apply(name.clone(), period), OWNER_DEADLINE).await;
+            counts += answer.map_err(|error| ImportError::of_call(&owner, error))??.counts;
+        }
+        Ok(counts)
     }
 
     /// The import goes on if its client leaves, so that no saved rows stay unknown to the nodes.
@@ -70,8 +97,8 @@ impl BarArchive {
     }
 
     async fn apply(&self, name: &SeriesName, import: BarImport) -> Result<ImportCounts, ImportError> {
-        let _place = self.imports.waiting.try_acquire().map_err(|_| unavailable("too many imports wait"))?;
-        let _turn = self.imports.turn.lock().await;
+        let _turn =
+            self.imports.turns.wait(&name.symbol, &import).await.ok_or_else(|| unavailable("too many imports wait"))?;
         self.check_owner(name)?;
         self.imports.list_new_peers().await;
         let mut levels = self.read_levels(name, &import).await?;
@@ -92,7 +119,7 @@ impl BarArchive {
         self.check_owner(name)?;
         let mut copied = Ok(());
         if !rows.is_empty() {
-            self.persistence.save_imported(rows.clone()).await?;
+            self.imports.turns.save(&self.persistence, rows.clone()).await?;
             counter!(metrics::BARS_IMPORTED).increment(counts.added + counts.replaced);
             copied = self.save_copy(name, rows, heirs).await;
         }

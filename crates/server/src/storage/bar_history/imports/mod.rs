@@ -1,31 +1,34 @@
 //! Imported bars in the stores of a cluster.
 //!
-//! The owner of a symbol applies one import at a time, and saves whole rows with a new version. Readers take the newest copy of each row from all
+//! The owner of a symbol applies its imports one at a time, and saves whole rows with a new version. Readers take the newest copy of each row from all
 //! stores. Every node lists the series that have such rows, so other symbols pay nothing.
 
 mod apply;
 mod owned;
 mod reading;
 mod saved;
+mod turns;
 pub(crate) mod wire;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::Arc,
-    time::Duration,
+    time::{Duration, Instant},
 };
 
 use futures_util::future::join_all;
 use parking_lot::Mutex;
 use tickwire_market::unstable::set_kept;
 use tickwire_pubsub::{
-    NodeId,
+    NodeId, View,
     requests::{CallError, Handlers},
 };
 use tickwire_store::Entry;
-use tokio::sync::Semaphore;
 
-use self::wire::{ImportAnswer, ImportRequest};
+use self::{
+    turns::Turns,
+    wire::{ImportAnswer, ImportRequest, ReplacePeriods},
+};
 use super::BarArchive;
 use crate::{
     runtime::lifecycle::Tasks,
@@ -39,9 +42,6 @@ const LISTED_MAX: usize = 5_000;
 /// How long a node may take to list its series. Readers of bars wait for this after a new link.
 const LIST_DEADLINE: Duration = Duration::from_secs(1);
 
-/// The most imports that a node reads from clients at a time, and the most that wait for their turn at an owner.
-const IMPORTS_MAX: usize = 4;
-
 /// What a node keeps for imports.
 #[derive(Debug)]
 pub(crate) struct Imports {
@@ -51,9 +51,9 @@ pub(crate) struct Imports {
     unlisted: Mutex<BTreeSet<NodeId>>,
     /// Rows that have followed live bars. There is at most one for each row in memory.
     unsaved: Mutex<BTreeMap<bytes::Bytes, Entry>>,
-    pub(crate) requests: Semaphore,
-    waiting: Semaphore,
-    turn: tokio::sync::Mutex<()>,
+    /// The nodes that have all said that they take imports, and when.
+    confirmed: Mutex<Option<(Arc<View>, Instant)>>,
+    pub(crate) turns: Turns,
 }
 
 impl Imports {
@@ -63,9 +63,8 @@ impl Imports {
             tasks,
             unlisted: Mutex::default(),
             unsaved: Mutex::default(),
-            requests: Semaphore::new(IMPORTS_MAX),
-            waiting: Semaphore::new(IMPORTS_MAX),
-            turn: tokio::sync::Mutex::default(),
+            confirmed: Mutex::default(),
+            turns: Turns::new(),
         }
     }
 
@@ -119,6 +118,8 @@ impl BarArchive {
     pub(super) fn register_imports(self: &Arc<Self>, handlers: &mut Handlers) {
         let reader = Arc::clone(self);
         handlers.serve(move |_, request: ImportRequest| Arc::clone(&reader).answer(request));
+        let reader = Arc::clone(self);
+        handlers.serve(move |_, ReplacePeriods(request)| Arc::clone(&reader).answer(request));
         if self.persistence.is_configured() {
             let imports = Arc::clone(&self.imports);
             handlers.on_linked(move |peer| imports.unlisted.lock().extend([peer.clone()]));
@@ -143,7 +144,7 @@ impl BarArchive {
             }
             ImportRequest::Save { rows, keep } => {
                 if keep {
-                    self.persistence.save_imported(rows.clone()).await?;
+                    self.imports.turns.save(&self.persistence, rows.clone()).await?;
                 }
                 self.imports.note(&rows);
             }

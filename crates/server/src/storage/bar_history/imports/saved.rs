@@ -47,6 +47,10 @@ impl SavedRows for Arc<Imports> {
         }
     }
 
+    fn flush(&self) -> BoxFuture<'_, ()> {
+        async { self.loaded_names().iter().for_each(|name| self.collect(name)) }.boxed()
+    }
+
     fn take_unsaved(&self, is_last: bool) -> Vec<Change> {
         if is_last {
             self.loaded_names().iter().for_each(|name| self.collect(name));

@@ -126,3 +126,33 @@ impl Request for ImportRequest {
         Some(if error.is_empty() { Ok(answer) } else { Err(ImportError::from_code(&error, message)) })
     }
 }
+
+/// An import with kept times. It is a request of its own, because a node that overlooked them would remove their bars.
+#[derive(Debug)]
+pub(crate) struct ReplacePeriods(pub(super) ImportRequest);
+
+impl Request for ReplacePeriods {
+    type Answer = Result<ImportAnswer, ImportError>;
+    const NUMBER: u32 = 34;
+    const ANSWER_NUMBER: u32 = ImportRequest::ANSWER_NUMBER;
+
+    fn lane(&self) -> Lane {
+        self.0.lane()
+    }
+
+    fn encode(&self, body: &mut BytesMut) {
+        self.0.encode(body);
+    }
+
+    fn decode(body: Bytes) -> Option<Self> {
+        ImportRequest::decode(body).map(Self)
+    }
+
+    fn encode_answer(answer: &Self::Answer, body: &mut BytesMut) {
+        ImportRequest::encode_answer(answer, body);
+    }
+
+    fn decode_answer(body: Bytes) -> Option<Self::Answer> {
+        ImportRequest::decode_answer(body)
+    }
+}
