@@ -16,6 +16,7 @@ mod remote;
 mod saved;
 mod snapshot_window;
 mod takeover;
+pub(crate) mod trade_log;
 mod trade_overlaps;
 mod trade_readers;
 mod trades;

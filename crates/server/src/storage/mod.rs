@@ -3,3 +3,4 @@
 pub(crate) mod bar_history;
 pub(crate) mod persistence;
 pub(crate) mod stored_data;
+pub(crate) mod trade_log;

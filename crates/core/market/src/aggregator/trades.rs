@@ -233,6 +233,17 @@ impl Aggregator {
         self.trades.trim(key, now.unix_us);
     }
 
+    pub(crate) fn take_unlogged_trades(&mut self, budget: &mut usize) -> Vec<(Symbol, TradeRun)> {
+        self.trades.take_unlogged(budget)
+    }
+
+    /// A symbol without a ledger was removed, and stays so.
+    pub(crate) fn restore_logged_trades(&mut self, symbol: &Symbol, logged: TradeRun, now: Moment) {
+        let Some(key) = self.trades.key_of(symbol) else { return };
+        self.trades.at(key).ledger.restore_logged(logged);
+        self.trades.trim(key, now.unix_us);
+    }
+
     /// Takes the last price from an older value, if only quotes have made the own value newer.
     pub(super) fn take_later_trade(&mut self, slot: u32, older: &SymbolReplica, out: &mut Publications<'_>) {
         let SymbolState { symbol, value, accepted, stamp, .. } = &self.symbols[slot as usize];

@@ -97,6 +97,8 @@ pub(crate) struct Ledger {
     newest_ts: Option<i64>,
     /// The number of the last record that the replica nodes were sent.
     replicated: u64,
+    /// The position of the last record that was taken for the trade log.
+    logged: Stamp,
     /// The replica nodes that were also sent all earlier records.
     pub(crate) copied_to: Vec<NodeId>,
 }

@@ -7,6 +7,9 @@ use tickwire_pubsub::{NodeId, Topic};
 use super::{Ledger, Tenure, TradeRun, TradesConfig, internal_topic};
 use crate::{Symbol, history_share::HistoryShare, ownership::SymbolReplica};
 
+/// The most records of a symbol that one save adds to the trade log, which bounds the size of a row.
+const LOGGED_MAX: usize = 10_000;
+
 const SWEPT_MIN: usize = 512;
 const SWEEPS_PER_ROUND: usize = 8;
 
@@ -24,6 +27,8 @@ pub(crate) struct SymbolTrades {
     pub(crate) in_batch: Option<usize>,
     /// The time of the owner that sends its trades to this node.
     pub(crate) replica_of: Option<Tenure>,
+    /// Whether it is in [`Ledgers::unlogged`].
+    is_unlogged: bool,
     /// Its part of [`Ledgers::bytes`].
     counted_bytes: usize,
 }
@@ -45,6 +50,8 @@ pub(crate) struct Ledgers {
     pub(crate) given_up: Vec<(SymbolReplica, TradeRun)>,
     /// The rounds of replication until earlier trades are copied again.
     pub(crate) copy_pause: u32,
+    /// The keys of the ledgers that have grown since the last save. `None` without a trade log.
+    unlogged: Option<Vec<usize>>,
     index: HashMap<Symbol, usize>,
     /// The key that each slot of the shard had last, which saves a look-up in the index.
     keys_of_slots: Vec<usize>,
@@ -106,6 +113,7 @@ impl Ledgers {
             has_tapped_update: false,
             in_batch: None,
             replica_of: None,
+            is_unlogged: false,
             counted_bytes: 0,
         });
         self.index.insert(symbol.clone(), key);
@@ -130,9 +138,27 @@ impl Ledgers {
 
     /// Applies the limits after a ledger has grown.
     pub(crate) fn trim(&mut self, key: usize, now_us: i64) {
+        if let Some(unlogged) = &mut self.unlogged
+            && !std::mem::replace(&mut self.all[key].is_unlogged, true)
+        {
+            unlogged.push(key);
+        }
         self.all[key].ledger.trim(&self.config, now_us);
         self.count(key);
         self.evict();
+    }
+
+    /// The records since the last call, whose number it takes from `budget`. Beyond that, runs are empty, which marks a gap in the log.
+    pub(crate) fn take_unlogged(&mut self, budget: &mut usize) -> Vec<(Symbol, TradeRun)> {
+        let keys = self.unlogged.replace(Vec::new()).unwrap_or_else(|| self.all.iter().map(|(key, _)| key).collect());
+        let take = |key: usize| {
+            let trades = self.all.get_mut(key)?;
+            trades.is_unlogged = false;
+            let run = trades.ledger.take_unlogged(LOGGED_MAX.min(*budget))?;
+            *budget -= run.records.len();
+            Some((trades.symbol.clone(), run))
+        };
+        keys.into_iter().filter_map(take).collect()
     }
 
     /// Forgets trades until all ledgers together are within their limit.

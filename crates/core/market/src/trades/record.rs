@@ -128,6 +128,20 @@ impl TradeRun {
         self.horizon = earlier.horizon;
     }
 
+    /// Continues with a later run, which replaces the records from its start on. Returns that run if it does not continue this one.
+    pub(crate) fn append(&mut self, later: Self) -> Option<Self> {
+        let is_next = self.last == Stamp { seq: later.before(), ..later.last };
+        let overlaps = self.get(later.before() + 1).is_some_and(|record| later.records.first() == Some(record));
+        if !is_next && !overlaps {
+            return Some(later);
+        }
+        self.records.truncate(usize::try_from(later.before() - self.before()).unwrap_or(usize::MAX));
+        self.records.extend(later.records);
+        self.last = later.last;
+        self.epoch_start = later.epoch_start;
+        None
+    }
+
     /// The record with a number.
     pub(super) fn get(&self, seq: u64) -> Option<&TradeRecord> {
         self.records.get(usize::try_from(seq.checked_sub(self.before() + 1)?).ok()?)

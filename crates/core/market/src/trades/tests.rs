@@ -11,6 +11,7 @@ use crate::{
     Clock, Market, MarketConfig, MarketSeams, Quote, QuoteFields, Since, TapTrades, TapUpdate, TradeAction,
     TradeEffect, TradeJoin, TradeTerms, TradesConfig, UpdateTap,
     fixtures::{quote_with, symbol},
+    unstable::{UnloggedTrades, restore_trade_log},
 };
 
 /// Adds up the sizes as bars do, and counts the updates by quotes.
@@ -241,6 +242,29 @@ async fn trades_of_a_stopped_node_complete_those_of_an_older_value() {
         let last = crate::unstable::take_final(&before.market).encode().pop().unwrap();
         after.market.restore(last.value, false);
         assert_eq!(after.send((1..=9).map(trade).chain([cancel(1), cancel(9)])).await, (9, vec![]));
+    }
+}
+
+#[tokio::test]
+async fn trade_log_restores_the_trades_after_its_last_gap() {
+    // Each save logs three trades. The last row is missing if the node has crashed right after saving the value.
+    let cases: [(&[usize], _); 4] = [(&[0, 1, 2], 1..=9), (&[1, 2], 4..=9), (&[0, 2], 7..=9), (&[0, 1], 1..=6)];
+    for (kept, restored) in cases {
+        let before = Bench::new(100, 100);
+        let mut rows = Vec::new();
+        for first in [1, 4, 7] {
+            before.send((first..first + 3).map(trade)).await;
+            rows.extend(UnloggedTrades::take(&before.market).encode());
+        }
+        assert!(UnloggedTrades::take(&before.market).encode().is_empty());
+        let after = Bench::new(100, 100);
+        after.market.restore(before.saved(), false);
+        assert_eq!(restore_trade_log(&after.market, kept.iter().map(|row| rows[*row].clone())), 0);
+        after.send((1..=9).map(trade)).await;
+        assert_eq!(after.volume(), 0.0, "no trade counts twice");
+        for id in 1..=9 {
+            assert_eq!(after.send([cancel(id)]).await.1.is_empty(), restored.contains(&id), "{id} with {kept:?}");
+        }
     }
 }
 

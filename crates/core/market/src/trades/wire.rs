@@ -9,7 +9,7 @@ use tickwire_quotes::Auction;
 
 use super::{Horizon, ReadOrder, TradePage, TradeQuery, TradeRecord, TradeRun};
 use crate::{
-    Quote, QuoteFields, Rejection, Since, TradeAction, TradeEffect, TradeSide, TradeTerms,
+    Quote, QuoteFields, Rejection, Since, Symbol, TradeAction, TradeEffect, TradeSide, TradeTerms,
     wire::{decimal_from_wire, decimal_to_wire, symbol_from_wire},
 };
 
@@ -167,6 +167,22 @@ pub(crate) fn encode_run(run: &TradeRun) -> Bytes {
 
 pub(crate) fn decode_run(bytes: Bytes) -> Result<TradeRun, WireError> {
     run_from_wire(pb::Trades::decode(bytes)?)
+}
+
+/// Appends to a row of the trade log: a `BytesValue` with the symbol, and `Trades`, each after its length.
+pub(crate) fn write_logged(symbol: &Symbol, run: &TradeRun, row: &mut Vec<u8>) {
+    row.extend(Bytes::copy_from_slice(symbol.as_str().as_bytes()).encode_length_delimited_to_vec());
+    row.extend(run_to_wire(run).encode_length_delimited_to_vec());
+}
+
+pub(crate) fn decode_logged(mut row: Bytes) -> Result<Vec<(Symbol, TradeRun)>, WireError> {
+    let mut runs = Vec::new();
+    while !row.is_empty() {
+        let name = Bytes::decode_length_delimited(&mut row)?;
+        let symbol = symbol_from_wire(&name).map_err(|_| WireError::Field("trades.symbol"))?;
+        runs.push((symbol, run_from_wire(pb::Trades::decode_length_delimited(&mut row)?)?));
+    }
+    Ok(runs)
 }
 
 pub(crate) fn encode_queries(queries: &[TradeQuery]) -> Bytes {

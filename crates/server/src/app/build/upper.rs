@@ -20,6 +20,7 @@ use crate::{
     storage::{
         bar_history::{BarArchive, imports::Imports},
         persistence::{BarRows, Persistence, RemovedSymbols, RoomRows},
+        trade_log::TradeLog,
     },
     topics::{
         aggregates::{AbsentNodes, DerivedSource},
@@ -81,7 +82,9 @@ pub(crate) fn saved_rows(node: &Node) -> Vec<Box<dyn SavedRows>> {
     if node.settings.load().is_edge() {
         return Vec::new();
     }
+    let unreplicated = node.peers.is_single_node().then(|| node.market.clone());
     let mut rows: Vec<Box<dyn SavedRows>> = vec![
+        Box::new(TradeLog::new(unreplicated, node.settings.load().config.store.bytes_max)),
         Box::new(Arc::clone(&node.bars.bar_rows)),
         Box::new(Arc::clone(&node.bars.trade_rows)),
         Box::new(Arc::clone(&node.bars.imports)),

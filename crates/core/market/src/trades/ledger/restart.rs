@@ -1,4 +1,4 @@
-//! Keeps the remembered trades over a restart. A running node saves only the newest ones.
+//! Keeps the remembered trades over a restart. A running node saves the newest ones with each value, and a single node also logs the others.
 
 use tickwire_pubsub::{Epoch, Stamp};
 
@@ -48,6 +48,37 @@ impl Ledger {
         self.inherited = saved.last;
         self.replicated = replicated;
         true
+    }
+
+    /// At most this many of the newest records that this owner has added since the last call.
+    pub(crate) fn take_unlogged(&mut self, records_max: usize) -> Option<TradeRun> {
+        if self.tenure.is_none() || self.last.seq == self.epoch_start || self.logged == self.last {
+            return None;
+        }
+        let logged = std::mem::replace(&mut self.logged, self.last);
+        // A repeated record proves that a new epoch continues the earlier one.
+        let after = if logged.epoch == self.last.epoch { logged.seq } else { self.epoch_start.saturating_sub(1) };
+        Some(self.run(after.max(self.last.seq.saturating_sub(records_max as u64)), self.last.seq))
+    }
+
+    /// Adds the logged records before those of the saved value. The horizon stays, because the log can have gaps.
+    pub(crate) fn restore_logged(&mut self, mut logged: TradeRun) {
+        if logged.records.is_empty() || logged.before() >= self.before() {
+            return;
+        }
+        let mut horizon = self.forgotten;
+        if let Some(unlogged) = logged.append(self.all()) {
+            if unlogged.last.epoch != logged.last.epoch || self.restored_seq.is_some() || self.tenure.is_some() {
+                return;
+            }
+            // The node has crashed after saving the value, and before saving the log. The ledger continues from the log.
+            unlogged.records.iter().for_each(|record| horizon.add(record));
+        }
+        let before = std::mem::take(self);
+        self.replace(TradeRun { horizon, ..logged });
+        self.tenure = before.tenure;
+        self.inherited = before.inherited;
+        self.logged = before.logged;
     }
 
     /// Whether both have the same records under the same numbers, or all records of this ledger are older.
