@@ -331,6 +331,14 @@ impl<'r> Section<'r> {
         value
     }
 
+    /// Reads an optional setting that a running node can set and change, but keeps if it is removed.
+    pub(super) fn adjustable<T: Setting>(&self, key: &str) -> Option<T> {
+        let outer = self.reader.needs_restart.replace(self.lookup(key).is_none());
+        let value = self.option(key);
+        self.reader.needs_restart.set(outer);
+        value
+    }
+
     /// Reads a nested table.
     pub(super) fn section<T>(&self, key: &str, read: impl FnOnce(&Section<'_>) -> T) -> T {
         let node = self.lookup(key);

@@ -37,7 +37,9 @@ impl Config {
         let LimitsConfig { joins_per_second, outbox_bytes, header_timeout, keep_alive_timeout, .. } = limits;
         self.node.clone_from(node);
         self.listen.clone_from(listen);
+        let expect = self.cluster.expect.or(cluster.expect);
         self.cluster.clone_from(cluster);
+        self.cluster.expect = expect;
         self.presence.clone_from(presence);
         self.market.clone_from(market);
         self.delivery.clone_from(delivery);
@@ -92,6 +94,17 @@ mod tests {
                 .iter()
                 .any(|name| entry.key.strip_prefix(name).is_some_and(|rest| rest.is_empty() || rest.starts_with('.')));
             assert_eq!(entry.needs_restart, is_documented && !reloaded.contains(&entry.key), "{}", entry.key);
+        }
+    }
+
+    #[test]
+    fn expected_nodes_change_at_once_but_stay_if_removed() {
+        let running = config(&["cluster.expect=3"]);
+        for (mut new, expected, needs_restart) in [(config(&["cluster.expect=2"]), 2, false), (config(&[]), 3, true)] {
+            new.keep_until_restart(&running);
+            assert_eq!(new.cluster.expect, Some(expected));
+            let entry = new.entries.iter().find(|entry| entry.key == "cluster.expect").unwrap();
+            assert_eq!(entry.needs_restart, needs_restart);
         }
     }
 

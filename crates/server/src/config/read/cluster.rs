@@ -60,7 +60,7 @@ pub(super) fn cluster(s: &Section<'_>, mesh: SocketAddr) -> ClusterConfig {
         secret_previous: s.secret("secret_previous", STRONG_SECRET_BYTES),
         poll_interval: s.between("poll_interval", secs(10), millis(100), HOUR),
         join_timeout: s.between("join_timeout", millis(500), Duration::ZERO, secs(60)),
-        expect: s.option("expect"),
+        expect: s.adjustable("expect"),
         require: s.value("require", false),
         tls: s.section("tls", tls),
     };
