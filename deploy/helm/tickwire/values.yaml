@@ -3,7 +3,7 @@
 # -- Values that a parent chart shares with its subcharts. This chart reads `imageRegistry` and `imagePullSecrets`.
 global: {}
 
-# -- Number of nodes. Ignored with `autoscaling.enabled`.
+# -- Number of nodes, and the default of `config.cluster.expect`. Ignored with `autoscaling.enabled`.
 replicas: 3
 
 image:
@@ -77,7 +77,7 @@ edge:
   volume:
     # -- Give the edge location a volume for its queue, and for restarts during a network outage. The edge location is then a StatefulSet, and needs `replicas: 1`.
     enabled: false
-    # -- Size of the volume, in `Mi`, `Gi` or `Ti`. The queue uses up to four fifths of it. You cannot change the size in an upgrade.
+    # -- Size of the volume, in `Mi`, `Gi` or `Ti`. The queue uses up to four fifths of it. To change it later, see "Enlarging volumes" in docs/kubernetes.md.
     size: 2Gi
     # -- Storage class of the volume. If empty, the default class of the Kubernetes cluster.
     storageClass: ""
@@ -110,7 +110,8 @@ store:
   # -- Key to read from the Secret in `existingSecret`.
   secretKey: url
   volume:
-    # -- Size of the volume of each node, for `embedded`. You cannot change the size in an upgrade: see docs/kubernetes.md.
+    # -- Size of the volume of each node, for `embedded`. The default holds the bars of about 70 busy symbols for a week, or of 14 for two years: see docs/capacity.md.
+    # To change it later, see "Enlarging volumes" in docs/kubernetes.md.
     size: 1Gi
     # -- Storage class of the volumes, for `embedded`. If empty, the default class of the Kubernetes cluster.
     storageClass: ""
@@ -120,7 +121,7 @@ tickLog:
   # -- Give each node a volume for its tick log. The nodes are then a StatefulSet instead of a Deployment.
   enabled: false
   volume:
-    # -- Size of the volume of each node, in `Mi`, `Gi` or `Ti`. The log uses up to four fifths of it. You cannot change the size in an upgrade: see docs/kubernetes.md.
+    # -- Size of the volume of each node, in `Mi`, `Gi` or `Ti`. The log uses up to four fifths of it. To change it later, see "Enlarging volumes" in docs/kubernetes.md.
     size: 25Gi
     # -- Storage class of the volumes. If empty, the default class of the Kubernetes cluster.
     storageClass: ""

@@ -8,6 +8,7 @@ import test from "node:test";
 import { parse } from "yaml";
 import { prepare } from "./container.mjs";
 import { CHART, ROOT, TOOLS, build, complaints, podsOf, render, tool } from "./manifests.mjs";
+import { RECIPES } from "./manual.mjs";
 import { secrets } from "./secrets.mjs";
 
 const read = (...path) => readFileSync(join(CHART, ...path), "utf8");
@@ -68,16 +69,47 @@ test("the production values with the live feed allow the port of its exchange", 
 });
 
 test("the values in docs/kubernetes.md are valid", async () => {
-  const page = readFileSync(join(ROOT, "docs/kubernetes.md"), "utf8");
-  const blocks = [...page.matchAll(/```yaml test\n(.*?)```/gs)].map(([, block]) => block);
+  const blocks = [...RECIPES.values()].flat().flatMap(({ values }) => values ?? []);
   assert.notEqual(blocks.length, 0);
   const folder = mkdtempSync(join(tmpdir(), "tickwire-values-"));
   for (const block of blocks) {
-    writeFileSync(join(folder, "values.yaml"), block);
-    const secret = parse(block).edge ? [] : ["--set=cluster.existingSecret=tickwire-cluster"];
+    writeFileSync(join(folder, "values.yaml"), JSON.stringify(block));
+    const secret = block.edge ? [] : ["--set=cluster.existingSecret=tickwire-cluster"];
     await good(render(join(folder, "values.yaml"), ...secret));
   }
   rmSync(folder, { recursive: true });
+});
+
+test("each `helm upgrade` in the manual takes all values from the file, and is on the page whose recipes are tested", () => {
+  for (const page of readdirSync(join(ROOT, "docs"), { recursive: true }).filter((path) => path.endsWith(".md"))) {
+    for (const command of readFileSync(join(ROOT, "docs", page), "utf8").match(/helm upgrade \w.*/g) ?? []) {
+      assert.match(`${page}: ${command}`, /^kubernetes\.md: helm upgrade quotes \S+ --values values\.yaml( --wait)?( &&)?$/);
+    }
+  }
+});
+
+test("nodes expect the number of replicas, unless the values decide otherwise", async (t) => {
+  const root = mkdtempSync(join(tmpdir(), "tickwire-pod-"));
+  t.after(() => rmSync(root, { recursive: true }));
+  for (const [values, ...expected] of [
+    ["replicas=5,canary.replicas=2", 5, 5],
+    ["autoscaling.enabled=true,autoscaling.minReplicas=4", 4],
+    ["autoscaling.enabled=true,store.kind=embedded", null],
+    ["replicas=1,cluster.enabled=false", null],
+    ["config.cluster.expect=2,config.cluster.require=true", 2],
+    ["config.cluster.require=true", "needs cluster.expect"],
+    ["canary.replicas=1,canary.config.cluster.expect=2", 3, 2],
+    ["extraEnv[0].name=TICKWIRE_CLUSTER__EXPECT,extraEnv[0].value=2", 2],
+  ]) {
+    const objects = render(join(CHART, "ci/default-values.yaml"), `${values.startsWith("extraEnv") ? "--set-string" : "--set"}=${values}`);
+    const found = [];
+    for (const pod of podsOf(objects.filter(({ kind }) => kind !== "Pod"))) {
+      const { args, env } = await prepare({ ...pod, address: "10.0.0.1", root }, objects, secrets);
+      const { stdout, stderr } = spawnSync(process.env.TICKWIRE_BIN, ["config", "print", "--json", ...args.slice(1)], { env, encoding: "utf8" });
+      found.push(stderr.match(/needs cluster\.expect/)?.[0] ?? JSON.parse(stdout).find(({ key }) => key === "cluster.expect").value);
+    }
+    assert.deepEqual({ values, found }, { values, found: expected });
+  }
 });
 
 test("a parent chart can let OpenShift choose the user ids", (t) => {
@@ -92,7 +124,8 @@ test("a parent chart can let OpenShift choose the user ids", (t) => {
 });
 
 test("the plain manifests and the chart have the same pods", () => {
-  const [ours] = podsOf(render(join(CHART, "ci/default-values.yaml"), "--set=fullnameOverride=tickwire"));
+  // An overlay has the expected number of nodes in its configuration file.
+  const [ours] = podsOf(render(join(CHART, "ci/default-values.yaml"), "--set=fullnameOverride=tickwire,config.cluster.expect=3"));
   const [plain] = podsOf(build("base"));
   // Kustomize adds a hash to the name of a ConfigMap. The release has a service account and another name.
   const alike = ({ serviceAccountName, ...spec }) =>

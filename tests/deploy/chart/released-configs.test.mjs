@@ -117,7 +117,13 @@ test("the chart values of the last release keep their settings, with its chart a
     const expected = released.map((command) => settingsOf(RELEASED_BINARY, values, command));
     for (const [index, command] of released.entries()) assertSameSettings(values, command, expected[index]);
     const current = await commandsOfPods(render(file, ...secret));
-    for (const [index, settings] of expected.entries()) assertSameSettings(values, current[index], settings);
+    const { replicas = 3, autoscaling: { enabled, minReplicas = 3 } = {} } = parse(values);
+    for (const [index, settings] of expected.entries()) {
+      // The one intended difference: the chart of 0.5.0 left this setting unset.
+      const expect = settings.find(({ key }) => key === "cluster.expect");
+      if (current[index].env.TICKWIRE_CLUSTER__EXPECT_FILE) expect.value ??= enabled ? minReplicas : replicas;
+      assertSameSettings(values, current[index], settings);
+    }
   }
 });
 

@@ -3,10 +3,27 @@ import assert from "node:assert/strict";
 import { spawn } from "node:child_process";
 import { randomBytes, randomUUID } from "node:crypto";
 import { once } from "node:events";
-import { get } from "node:http";
+import { readFileSync } from "node:fs";
+import http from "node:http";
+import https from "node:https";
 import { createInterface } from "node:readline";
+import { text } from "node:stream/consumers";
 import { setTimeout as sleep } from "node:timers/promises";
 import { eventually } from "../../support/js/eventually.mjs";
+
+/**
+ * Posts `body` with the `key` of a Service, or else reads with its `token`, and returns the response. A Service with TLS has the file `ca` next to its
+ * `address`.
+ */
+export async function ask({ address, ca, key, token }, path, body, timeout = 60_000) {
+  const headers = { authorization: `Bearer ${body ? key : token}`, "content-type": "application/json" };
+  const options = { method: body ? "POST" : "GET", headers, ca: ca && readFileSync(ca), signal: AbortSignal.timeout(timeout) };
+  const request = ca ? https.request(`https://${address}${path}`, options) : http.request(`http://${address}${path}`, options);
+  const response = await new Promise((resolve, reject) => request.on("response", resolve).on("error", reject).end(JSON.stringify(body)));
+  const content = await text(response);
+  assert.ok(response.statusCode < 300, `${response.statusCode} ${content}`);
+  return JSON.parse(content);
+}
 
 class Watcher {
   updates = [];
@@ -14,8 +31,9 @@ class Watcher {
   silence = 0;
   output = "";
 
-  constructor(address) {
-    this.process = spawn(process.env.TICKWIRE_BIN, ["watch", "COUNTER", "--json", `--url=ws://${address}/socket`], { stdio: ["ignore", "pipe", "pipe"] });
+  constructor({ address, ca, token }) {
+    const access = ca ? [`--url=wss://${address}/socket`, `--ca=${ca}`, `--token=${token}`] : [`--url=ws://${address}/socket`];
+    this.process = spawn(process.env.TICKWIRE_BIN, ["watch", "COUNTER", "--json", ...access], { stdio: ["ignore", "pipe", "pipe"] });
     this.process.stderr.on("data", (text) => (this.output += text));
     createInterface({ input: this.process.stdout }).on("line", (line) => {
       const { event, payload } = JSON.parse(line);
@@ -50,7 +68,7 @@ export class Crowd {
   #connect(client) {
     if (this.#ends) return;
     const again = () => setTimeout(() => this.#connect(client), 50);
-    const request = get(`http://${this.address}/socket/websocket?vsn=2.0.0`, { headers: UPGRADE, agent: false });
+    const request = http.get(`http://${this.address}/socket/websocket?vsn=2.0.0`, { headers: UPGRADE, agent: false });
     request.on("error", again).on("response", (refusal) => refusal.resume().on("close", again));
     request.on("upgrade", (_, socket) => {
       this.#sockets.add(socket);
@@ -78,10 +96,10 @@ export class Traffic {
   #sent = 0;
   #ends = false;
 
-  /** `address` is the address of the Service. */
-  constructor(address, key, watchers) {
-    Object.assign(this, { address, key });
-    this.watchers = Array.from({ length: watchers }, () => new Watcher(address));
+  /** `service` is as for `ask`. */
+  constructor(service, watchers) {
+    this.service = service;
+    this.watchers = Array.from({ length: watchers }, () => new Watcher(service));
   }
 
   /** Starts publishing once all clients are connected. */
@@ -94,9 +112,8 @@ export class Traffic {
     while (!this.#ends) {
       const number = this.#sent + 1;
       const quote = { symbol: "COUNTER", last: `${number}`, publisher: this.#publisher, pseq: number };
-      const request = { method: "POST", body: JSON.stringify(quote), headers: { authorization: `Bearer ${this.key}`, "content-type": "application/json" } };
       // Failed requests are repeated with the same number.
-      const taken = await fetch(`http://${this.address}/v1/quotes`, { ...request, signal: AbortSignal.timeout(5000) }).then(({ ok }) => ok, () => false);
+      const taken = await ask(this.service, "/v1/quotes", quote, 5000).then(() => true, () => false);
       if (taken) this.#sent = number;
       await sleep(20);
     }

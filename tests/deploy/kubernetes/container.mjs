@@ -1,6 +1,6 @@
 // Creates the root file system, the files and the environment of a pod's container.
 import { spawn } from "node:child_process";
-import { chmodSync, chownSync, mkdirSync, openSync, writeFileSync } from "node:fs";
+import { chmodSync, chownSync, mkdirSync, openSync, renameSync, writeFileSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { Pod } from "../chart/pod.mjs";
 import { ADDRESS } from "./control-plane.mjs";
@@ -41,13 +41,15 @@ async function folderOf(plane, { metadata, spec }, { claimName }) {
   return path;
 }
 
-/** Creates the root of a pod's container in `root`. Throws if something is still missing. */
+/** Creates the root of a pod's container in `root`, or updates its files. Throws if something is still missing. */
 export async function prepare(plane, program, root, pod) {
   const { metadata, spec } = pod;
   const write = (path, contents, mode) => {
+    const draft = join(root, "draft");
     mkdirSync(dirname(join(root, path)), { recursive: true });
-    writeFileSync(join(root, path), contents, { mode });
-    chownSync(join(root, path), 0, spec.securityContext?.fsGroup ?? 0);
+    writeFileSync(draft, contents, { mode });
+    chownSync(draft, 0, spec.securityContext?.fsGroup ?? 0);
+    renameSync(draft, join(root, path));
   };
   const contents = new Pod(pod, ask(plane, pod));
   const [{ env, volumeMounts = [] }] = spec.containers;

@@ -19,7 +19,7 @@ const PROXY = "http://127.0.0.1:8001";
 export class ControlPlane {
   folder = mkdtempSync(join(tmpdir(), "tickwire-kubernetes-"));
   #running = new Map();
-  #env = { ...process.env, KUBECONFIG: join(this.folder, "kubeconfig"), HOME: this.folder };
+  env = { ...process.env, KUBECONFIG: join(this.folder, "kubeconfig"), HOME: this.folder };
 
   async start() {
     execFileSync("ip", ["addr", "add", `${ADDRESS}/32`, "dev", "lo"]);
@@ -74,11 +74,11 @@ export class ControlPlane {
   /** Starts one of the programs. It stops together with the others. */
   run(name, ...args) {
     const log = openSync(join(this.folder, `${name}.log`), "a");
-    this.#running.set(name, spawn(join(TOOLS, "kubernetes", name), args, { cwd: this.folder, env: this.#env, stdio: ["ignore", log, log] }));
+    this.#running.set(name, spawn(join(TOOLS, "kubernetes", name), args, { cwd: this.folder, env: this.env, stdio: ["ignore", log, log] }));
   }
 
   async #tool(program, args) {
-    const { stdout, stderr } = await promisify(execFile)(program, args, { env: this.#env, maxBuffer: 1 << 26 });
+    const { stdout, stderr } = await promisify(execFile)(program, args, { env: this.env, maxBuffer: 1 << 26 });
     // Warnings of the API are in stderr.
     return { stdout, stderr };
   }

@@ -1,5 +1,5 @@
 // A minimal kubelet: each pod is a process with its own network, file system and user. It supports one container per pod, the probes and volumes of
-// Tickwire's pods, and `kubectl logs`.
+// Tickwire's pods, updates of their mounted files, and `kubectl logs`.
 import { execFileSync } from "node:child_process";
 import { once } from "node:events";
 import { createReadStream, readFileSync } from "node:fs";
@@ -29,7 +29,23 @@ export class Kubelet {
     // One kube-proxy is enough, because all nodes are this machine. It starts after the first node, because it exits without one.
     this.plane.run("kube-proxy", "--kubeconfig=kubeconfig", "--proxy-mode=nftables", `--hostname-override=${machines[0]}`,
       "--detect-local-mode=InterfaceNamePrefix", "--pod-interface-name-prefix=pod", "--conntrack-max-per-core=0");
-    this.#follow();
+    this.#follow("pods", ({ type, object }) => type !== "DELETED" && object.spec.nodeName && this.#see(object));
+    for (const kind of ["configmaps", "secrets"]) this.#follow(kind, ({ type, object }) => type === "MODIFIED" && this.#updateFiles(object.metadata));
+  }
+
+  /** The process ids of the running pods of a namespace, by name. */
+  processes(namespace) {
+    return new Map(this.#running(namespace).map(({ metadata, process }) => [metadata.name, process.pid]));
+  }
+
+  #running(namespace) {
+    return [...this.#pods.values()].filter(({ metadata, process }) => process && metadata.namespace === namespace);
+  }
+
+  /** A pod keeps its files if one of their sources is gone. */
+  #updateFiles({ namespace, name }) {
+    const pods = this.#running(namespace).filter(({ spec }) => JSON.stringify(spec.volumes ?? []).includes(`"${name}"`));
+    return Promise.allSettled(pods.map((pod) => this.#prepare(pod)));
   }
 
   #join(name) {
@@ -55,10 +71,10 @@ export class Kubelet {
     await once(server.listen(10250, ADDRESS), "listening");
   }
 
-  async #follow() {
+  async #follow(kind, handle) {
     for (;; await sleep(500)) {
       try {
-        for await (const { type, object } of this.plane.watch("/api/v1/pods")) if (type !== "DELETED" && object.spec.nodeName) this.#see(object);
+        for await (const event of this.plane.watch(`/api/v1/${kind}`)) await handle(event);
       } catch {
         // The API is not available. The pods keep running.
       }

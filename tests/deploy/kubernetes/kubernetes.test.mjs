@@ -1,21 +1,25 @@
 // Installs the chart and the plain manifests in a real Kubernetes. Each test continues with the state of the previous one.
 import assert from "node:assert/strict";
-import { execFile, execFileSync, spawn } from "node:child_process";
+import { execFileSync, spawn } from "node:child_process";
 import { randomBytes } from "node:crypto";
-import { mkdirSync, readFileSync, readdirSync } from "node:fs";
+import { mkdirSync, readFileSync, readdirSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import test, { after, afterEach, before, beforeEach, describe } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
-import { promisify } from "node:util";
+import { certificate } from "../../support/js/certificate.mjs";
 import { eventually } from "../../support/js/eventually.mjs";
+import { TOKEN_SECRET, tokenOf } from "../../support/js/server.mjs";
 import { startReceiver } from "../../support/js/sink-receiver.mjs";
-import { CHART, ROOT, TOOLS } from "../chart/manifests.mjs";
+import { CHART, ROOT, TOOLS, render } from "../chart/manifests.mjs";
+import { RECIPES, readValues, recipe } from "../chart/manual.mjs";
 import { definitions } from "../chart/modules.mjs";
-import { Crowd, Traffic } from "./clients.mjs";
+import { Crowd, Traffic, ask } from "./clients.mjs";
 import { ADDRESS, ControlPlane } from "./control-plane.mjs";
 import { Observer, request } from "./device.mjs";
+import { History } from "./history.mjs";
 import { Kubelet } from "./kubelet.mjs";
 import { MetricsApi, gaugeOf } from "./metrics-api.mjs";
+import { Terminal } from "./terminal.mjs";
 
 /** The last version in a file. */
 const version = (pattern, ...file) => [...readFileSync(join(...file), "utf8").matchAll(pattern)].at(-1)[1];
@@ -99,16 +103,25 @@ for (const [overlay, name] of [["dev", "tickwire-dev"], ["prod", "tickwire"]]) {
   });
 }
 
+test("Kubernetes adds no defaults to the routes, which Argo CD would report as drift", async () => {
+  const routes = render(join(CHART, "ci/ha-values.yaml"), "--namespace=default").filter(({ kind }) => kind.endsWith("Route"));
+  assert.equal(routes.length, 2);
+  for (const route of routes) {
+    const { spec } = await plane.api("POST", `/apis/${route.apiVersion}/namespaces/default/${route.kind.toLowerCase()}s?dryRun=All`, route);
+    assert.deepEqual(spec, route.spec);
+  }
+});
+
 const kubelet = new Kubelet(plane, { [current]: process.env.TICKWIRE_BIN, [former]: join(TOOLS, "../versions", former, "tickwire") });
 const release = (command, ...args) => helm(command, "quotes", ...args, "--namespace=market");
 const upgrade = (...args) => quietly(release("upgrade", CHART, `--values=${VALUES}`, "--wait", "--timeout=5m", ...args));
 const market = (...args) => quietly(kubectl("--namespace=market", ...args));
-const nodes = async () => (await plane.api("GET", "/api/v1/namespaces/market/pods?labelSelector=app.kubernetes.io/name=tickwire")).items;
+const nodes = async (namespace = "market") => (await plane.api("GET", `/api/v1/namespaces/${namespace}/pods?labelSelector=app.kubernetes.io/name=tickwire`)).items;
 
 /** Waits until the cluster has this number of nodes with the expected versions, and each node sees all others through the expected discovery. */
-const united = (count, discovery = "kubernetes") =>
+const united = (count, discovery = "kubernetes", namespace = "market") =>
   eventually(async () => {
-    const pods = await nodes();
+    const pods = await nodes(namespace);
     assert.equal(pods.length, count);
     for (const { spec, status } of pods) {
       const { version, members, discovery: { kind, found, error } } = await (await fetch(`http://${status.podIP}:4040/cluster`)).json();
@@ -123,17 +136,17 @@ const united = (count, discovery = "kubernetes") =>
 const clusterIp = async (service) => (await plane.api("GET", `/api/v1/namespaces/market/services/${service}`)).spec.clusterIP;
 const serviceAddress = async () => `${await clusterIp("quotes-tickwire")}:4000`;
 
-/** Creates volumes of 1 GiB in folders of this machine. */
-async function createVolumes(...names) {
+/** Creates volumes in folders of this machine. */
+async function createVolumes(names, storageClassName) {
   for (const name of names) {
-    const spec = { capacity: { storage: "1Gi" }, accessModes: ["ReadWriteOnce"], hostPath: { path: join(plane.folder, `volume-${name}`) } };
+    const spec = { storageClassName, capacity: { storage: "100Gi" }, accessModes: ["ReadWriteOnce"], hostPath: { path: join(plane.folder, `volume-${name}`) } };
     await plane.api("POST", "/api/v1/persistentvolumes", { metadata: { name }, spec });
   }
 }
 
 /** Runs `action` while numbers are published through the Service. Clients must not lose any of them. Returns their longest time without an update. */
-async function underLoad(action) {
-  const traffic = new Traffic(await serviceAddress(), key, 4);
+async function underLoad(action, service) {
+  const traffic = new Traffic(service ?? { address: await serviceAddress(), key }, 4);
   try {
     await traffic.start();
     await action();
@@ -266,46 +279,50 @@ describe("a release with autoscaling", () => {
   });
 });
 
-describe("a release of the previous version", () => {
+/** Returns a folder with the chart of the last release in deploy/helm. */
+function previousSource() {
   const commit = version(/^commit = "(.+)"$/gm, ROOT, "tests/compat/versions.toml");
-  const previous = join(plane.folder, "previous");
+  const folder = join(plane.folder, "previous");
+  mkdirSync(folder, { recursive: true });
+  execFileSync("tar", ["--extract", "--directory", folder], { input: execFileSync("git", ["archive", commit, "deploy/helm"], { cwd: ROOT, maxBuffer: 1 << 26 }) });
+  return folder;
+}
+
+/** Checks that all nodes have saved their newest values. */
+const saved = (namespace) =>
+  eventually(async () => {
+    for (const { status } of await nodes(namespace)) {
+      const metrics = await (await fetch(`http://${status.podIP}:4040/metrics`)).text();
+      assert.match(metrics, /^tickwire_store_up 1$/m);
+    }
+    return true;
+  }, { what: "all nodes use their store" });
+
+/** Runs a step under load. No client may wait for an update for longer than in a rolling update that replaces the nodes one by one. */
+async function step(t, name, action, service) {
+  const silence = await underLoad(action, service);
+  t.diagnostic(`${name}: clients waited for at most ${Math.round(silence)} ms`);
+  assert.ok(silence < 15_000, name);
+}
+
+describe("a release of the previous version", () => {
   const redis = join(plane.folder, "redis");
   let server;
 
   before(async () => {
     await machines();
     await kubectl("uncordon", "machine-a", "machine-b");
-    mkdirSync(previous);
-    execFileSync("tar", ["--extract", "--directory", previous], { input: execFileSync("git", ["archive", commit, "deploy/helm"], { cwd: ROOT, maxBuffer: 1 << 26 }) });
     mkdirSync(redis);
     server = spawn("redis-server", ["--bind", ADDRESS, "--protected-mode", "no", "--save", "", "--appendonly", "yes", "--dir", redis], { stdio: "ignore" });
     await market("create", "secret", "generic", "tickwire-store", `--from-literal=url=redis://${ADDRESS}:6379`);
-    await createVolumes("a", "b", "c");
   });
   after(() => server.kill());
 
   beforeEach(async () => {
-    await quietly(release("install", join(previous, "deploy/helm/tickwire"), `--values=${VALUES}`, "--wait", "--timeout=2m"));
+    await quietly(release("install", join(previousSource(), "deploy/helm/tickwire"), `--values=${VALUES}`, "--wait", "--timeout=2m"));
     await united(3);
   });
   afterEach(() => release("uninstall", "--wait"));
-
-  /** Checks that all nodes have saved their newest values. */
-  const saved = () =>
-    eventually(async () => {
-      for (const { status } of await nodes()) {
-        const metrics = await (await fetch(`http://${status.podIP}:4040/metrics`)).text();
-        assert.match(metrics, /^tickwire_store_up 1$/m);
-      }
-      return true;
-    }, { what: "all nodes use their store" });
-
-  /** Runs a step under load. No client may wait for an update for longer than in a rolling update that replaces the nodes one by one. */
-  const step = async (t, name, action) => {
-    const silence = await underLoad(action);
-    t.diagnostic(`${name}: clients waited for at most ${Math.round(silence)} ms`);
-    assert.ok(silence < 15_000, name);
-  };
 
   test("gets a database and is rolled back without a lost update", async (t) => {
     await step(t, "upgrade", async () => {
@@ -315,36 +332,6 @@ describe("a release of the previous version", () => {
     });
     await step(t, "rollback", async () => {
       await quietly(release("rollback", "--wait", "--timeout=5m"));
-      await united(3);
-    });
-  });
-
-  test("gets volumes and is rolled back without a lost update, and volumes outlive their nodes", async (t) => {
-    // As docs/store.md explains, the old nodes stay until the new ones are ready.
-    const keep = (kind) => market("annotate", kind, "quotes-tickwire", "helm.sh/resource-policy=keep");
-    await step(t, "upgrade", async () => {
-      await keep("deployment");
-      await upgrade("--set=store.kind=embedded");
-      await market("delete", "deployment", "quotes-tickwire");
-      assert.deepEqual((await united(3)).map(({ metadata }) => metadata.name).sort(), [0, 1, 2].map((index) => `quotes-tickwire-${index}`));
-      await saved();
-    });
-    await step(t, "scaling", async () => {
-      for (const replicas of [2, 3]) {
-        await upgrade("--set=store.kind=embedded", `--set=replicas=${replicas}`);
-        await united(replicas);
-        const claims = await market("get", "persistentvolumeclaims", "--output=name");
-        assert.equal(claims.trim().split("\n").length, 3);
-      }
-    });
-    await step(t, "restart", async () => {
-      await market("rollout", "restart", "statefulset/quotes-tickwire");
-      await market("rollout", "status", "statefulset/quotes-tickwire", "--timeout=5m");
-    });
-    await step(t, "rollback", async () => {
-      await keep("statefulset");
-      await quietly(release("rollback", "1", "--wait", "--timeout=5m"));
-      await market("delete", "statefulset", "quotes-tickwire");
       await united(3);
     });
   });
@@ -424,7 +411,6 @@ describe("a release with CoAP", () => {
   });
 });
 
-const run = promisify(execFile);
 const get = async (address, path) => (await fetch(`http://${address}:4000${path}`)).json();
 const keyWith = (...scopes) => ({ name: "publisher", scopes, existingSecret: "tickwire-keys", secretKey: "publisher" });
 
@@ -443,73 +429,190 @@ async function replacePods(namespace) {
   await eventually(async () => !(await ids("GET")).some((id) => deleted.includes(id)), { what: "the pods are gone", within: 90_000 });
 }
 
-test("a release with volumes and a sink", async (t) => {
+/** Installs the last release as the manual says, with TLS and tokens. Returns its Service, but no key. */
+async function installByManual(terminal) {
+  const { namespace: name, folder } = terminal;
+  const clusterIP = "10.96.0.200";
+  const tls = certificate(clusterIP, `quotes-tickwire.${name}.svc`, `quotes-tickwire-headless.${name}.svc`);
+  const create = (kind, object) => plane.api("POST", `/api/v1/namespaces/${name}/${kind}`, object);
+  await namespace(name);
+  await create("secrets", { metadata: { name: "certificate" }, stringData: tls });
+  await create("secrets", { metadata: { name: "tickwire-tokens" }, stringData: { secret: TOKEN_SECRET } });
+  const storageClass = { metadata: { name: "expandable" }, provisioner: "kubernetes.io/no-provisioner", allowVolumeExpansion: true };
+  await plane.api("POST", "/apis/storage.k8s.io/v1/storageclasses", storageClass);
+  await createVolumes(Array.from({ length: 9 }, (_, index) => `data-${index}`), "expandable");
+
+  const [install, { values }] = recipe("Install");
+  terminal.checkOut(previousSource());
+  // Version 0.5.0 has no editions.
+  terminal.edit({ ...values, config: { ...values.config, edition: undefined } });
+  terminal.edit({ ...readValues(join(import.meta.dirname, "manual-values.yaml")), image: { tag: former } });
+  await terminal.follow([install]);
+
+  // A copy of the Service, at the address in the certificate.
+  const { spec: { selector, ports } } = await plane.api("GET", `/api/v1/namespaces/${name}/services/quotes-tickwire`);
+  await create("services", { metadata: { name: "public" }, spec: { selector, ports, clusterIP } });
+  writeFileSync(join(folder, "ca.crt"), tls["ca.crt"]);
+  const service = { address: `${clusterIP}:4000`, ca: join(folder, "ca.crt"), token: tokenOf("ann") };
+  await eventually(() => ask(service, "/v1/quotes", undefined, 2000), { what: "the Service answers", within: 60_000 });
+  return service;
+}
+
+test("the recipes of the manual follow each other, and lose no bar", async (t) => {
   await machines();
-  await market("delete", "persistentvolumeclaims", "--all");
-  await createVolumes(...Array.from({ length: 8 }, (_, index) => `data-${index}`));
+  const terminal = new Terminal(kubelet, "manual");
+  const service = await installByManual(terminal);
+  t.after(() => terminal.run("helm uninstall quotes --wait"));
+  const keyOf = async (name) => atob((await plane.api("GET", "/api/v1/namespaces/manual/secrets/tickwire-keys")).data[name]);
+  service.key = await keyOf("publisher");
+  const history = new History(service);
   const receiver = await startReceiver(t, ADDRESS);
-  const values = [
-    "--set=tickLog.enabled=true,tickLog.volume.size=1Gi,store.kind=embedded,config.market.attract_max=0",
-    `--set-json=config.sink=${JSON.stringify([{ kind: "http", url: receiver.url }])}`,
-    `--set-json=auth.keys=${JSON.stringify([keyWith("publish", "admin")])}`,
-  ];
-  await upgrade("--install", ...values);
-  t.after(() => release("uninstall", "--wait"));
-  const received = (count) => eventually(() => receiver.rows.length >= count, { what: "the sink has the ticks", within: 60_000, detail: () => `${receiver.rows.length} rows` });
+  const rowsOf = (prefix) => receiver.rows.filter(({ symbol }) => symbol.startsWith(prefix));
+  const received = (prefix, count) =>
+    eventually(() => rowsOf(prefix).length >= count, { what: "the sink has the ticks", within: 60_000, detail: () => `${rowsOf(prefix).length} rows` });
 
-  await t.test("the ticks that a sink could not send survive the deletion of all pods", async () => {
-    const pods = await united(3);
-    const quotes = Array.from({ length: 60 }, (_, index) => ({ symbol: `S${index}`, last: `${index + 1}` }));
-    await publish(pods[0], quotes);
-    await replacePods("market");
-    await united(3);
-    receiver.isUp = true;
-    await received(quotes.length);
-    const prices = (list) => list.map(({ symbol, last }) => `${symbol} ${last}`).sort();
-    assert.deepEqual(prices(receiver.rows), prices(quotes));
+  const followed = new Set();
+  const stepsOf = (heading) => followed.add(heading) && recipe(heading);
+  const follow = (heading) => terminal.follow(stepsOf(heading));
+  const upgradeWith = (values) => terminal.follow([{ values }, ...stepsOf("Changing a release")]);
+  const running = (count) => united(count, "kubernetes", "manual");
+  const podIds = async (count) => (await running(count)).map(({ metadata }) => metadata.uid);
+  const claimSizes = async () => (await plane.api("GET", "/api/v1/namespaces/manual/persistentvolumeclaims")).items.map(({ spec }) => spec.resources.requests.storage);
+  const expecting = (count) =>
+    eventually(async () => {
+      for (const { status } of await nodes("manual")) assert.equal((await (await fetch(`http://${status.podIP}:4040/cluster`)).json()).expected, count);
+      return true;
+    }, { what: `all nodes expect ${count}`, within: 60_000 });
+
+  /** After the action, a plain upgrade must change nothing, and all bars must be there. */
+  async function verify(name, count, action) {
+    let hasPassed = false;
+    await t.test(name, async () => {
+      await action();
+      const state = async () => [await podIds(count), await terminal.run("helm get manifest quotes")];
+      const before = await state();
+      await upgradeWith({});
+      assert.deepEqual(await state(), before);
+      await history.assertWhole();
+      hasPassed = true;
+    });
+    assert.ok(hasPassed, `the remaining steps depend on "${name}"`);
+  }
+  const verifyUnderLoad = (name, count, action) => verify(name, count, () => step(t, name, () => action().then(() => running(count)), service));
+
+  await verify("the last release is installed", 3, () => running(3).then(() => history.publish("MEMORY", 100)));
+
+  await verifyUnderLoad("the current chart adds volumes", 3, async () => {
+    terminal.checkOut(ROOT);
+    await follow("Adding volumes");
+    assert.deepEqual((await running(3)).map(({ metadata }) => metadata.name).sort(), [0, 1, 2].map((index) => `quotes-tickwire-${index}`));
+    await saved("manual");
+    await expecting(3);
   });
 
-  await t.test("a node retires and its volumes are deleted without a lost bar or tick, and it returns with new ones", async () => {
+  await verifyUnderLoad("a canary joins, and stores bars", 4, async () => {
+    const [values, commands] = stepsOf("Adding a canary");
+    await terminal.follow([values, { values: { image: { tag: former }, canary: { image: { tag: current } } } }, commands]);
+    await running(4);
+    await expecting(3);
     // More than the memory keeps.
-    const MINUTES = 2000;
-    const symbols = Array.from({ length: 12 }, (_, index) => `BARS${index}`);
-    const first = (Math.floor(Date.now() / 60_000) - MINUTES) * 60;
-    const [staying, , leaving] = await united(3);
-    const hasAllBars = () =>
-      eventually(async () => {
-        for (const symbol of symbols) {
-          const { bars, missing } = await get(staying.status.podIP, `/v1/bars/${symbol}?interval=1m&limit=10000`);
-          assert.deepEqual([bars.length, missing], [MINUTES, undefined]);
-        }
-        return true;
-      }, { what: "all bars are there", within: 60_000 });
-    Object.assign(receiver, { isUp: false, rows: [] });
-    for (const symbol of symbols) await publish(staying, Array.from({ length: MINUTES }, (_, minute) => ({ symbol, bid: 1, ask: 2, ts: first + 60 * minute })));
-    await hasAllBars();
-
-    const retired = run(process.env.TICKWIRE_BIN, ["cluster", "retire", `--admin=http://${leaving.status.podIP}:4040`], { env: { TICKWIRE_KEY: key } });
-    let progress = "";
-    retired.child.stderr.on("data", (text) => (progress += text));
-    await eventually(() => progress.includes("waits for: sinks"), { what: "only the sink is left", within: 120_000, detail: () => progress });
-    receiver.isUp = true;
-    await retired;
-    await upgrade(...values, "--set=replicas=2");
-    await market("delete", "pvc", "state-quotes-tickwire-2", "ticks-quotes-tickwire-2");
-    await united(2);
-    await hasAllBars();
-    await received(MINUTES * symbols.length);
-    assert.equal(receiver.rows.length, MINUTES * symbols.length);
-
-    await upgrade(...values);
-    await united(3);
-    await hasAllBars();
+    await history.publish("LIVE", 1000);
+    await history.import("PAST", terminal.folder, await keyOf("operations"));
   });
+
+  await verifyUnderLoad("the canary is removed", 3, () => follow("Removing a canary"));
+
+  await verifyUnderLoad("all nodes are upgraded", 3, async () => {
+    terminal.edit(recipe("Install")[1].values);
+    await follow("Upgrading all nodes");
+    for (const { spec } of await running(3)) assert.ok(spec.containers[0].image.endsWith(current));
+  });
+
+  const [{ revision }] = JSON.parse(await terminal.run("helm list --output json"));
+  const enlarged = Array(3).fill(recipe("Enlarging volumes")[0].values.store.volume.size);
+  await verify("the volumes are enlarged while the nodes keep running", 3, async () => {
+    const before = await podIds(3);
+    assert.match(await follow("Enlarging volumes"), /WARNING: the values ask for .+ also after adding nodes/);
+    assert.deepEqual([await claimSizes(), await podIds(3)], [enlarged, before]);
+  });
+
+  await verify("a rollback to the smaller size keeps the larger volumes", 3, async () => {
+    await terminal.run(`REVISION=${revision}\n${stepsOf("Rolling back")[0].commands}`);
+    assert.deepEqual(await claimSizes(), enlarged);
+  });
+
+  await verifyUnderLoad("volumes outlive a node that is removed without retiring", 3, async () => {
+    for (const replicas of [2, 3]) {
+      await upgradeWith({ replicas });
+      await running(replicas);
+      assert.deepEqual(await claimSizes(), enlarged);
+    }
+  });
+
+  await verifyUnderLoad("a second volume is added for a sink", 3, async () => {
+    terminal.edit({ config: { sink: [{ kind: "http", url: receiver.url }] } });
+    await follow("Adding a second volume");
+  });
+
+  await verify("bars, and the ticks that a sink could not send, survive the deletion of all pods", 3, async () => {
+    const quotes = Array.from({ length: 60 }, (_, index) => ({ symbol: `S${index}`, last: `${index + 1}` }));
+    assert.equal((await ask(service, "/v1/quotes", quotes)).accepted, quotes.length);
+    await replacePods("manual");
+    await running(3);
+    receiver.isUp = true;
+    await received("S", quotes.length);
+    const prices = (list) => list.map(({ symbol, last }) => `${symbol} ${last}`).sort();
+    assert.deepEqual(prices(rowsOf("S")), prices(quotes));
+  });
+
+  await verifyUnderLoad("a node retires without a lost tick, and the others stop expecting it without a restart", 2, async () => {
+    const before = await podIds(3);
+    receiver.isUp = false;
+    const ticks = await history.publish("BARS", 2000);
+    await history.import("OLD", terminal.folder, await keyOf("operations"));
+    await history.assertWhole();
+    const scaled = follow("Scaling down");
+    const waits = eventually(() => terminal.progress.includes("waits for: sinks"), { what: "only the sink is left", within: 120_000, detail: () => terminal.progress });
+    await Promise.all([scaled, waits.then(() => (receiver.isUp = true))]);
+    assert.deepEqual(await podIds(2), before.slice(0, 2));
+    assert.equal((await claimSizes()).length, 4);
+    await received("BARS", ticks);
+    assert.equal(rowsOf("BARS").length, ticks);
+    await expecting(2);
+  });
+
+  await verifyUnderLoad("the cluster secret is rotated", 2, () => follow("Rotating the cluster secret"));
+
+  await verify("an API key is rotated", 2, async () => {
+    await terminal.follow(stepsOf("Keys and instruments without a rollout").slice(0, 1));
+    service.key = await keyOf("publisher");
+    await eventually(() => ask(service, "/v1/quotes", { symbol: "ACME", last: "1" }), { what: "the new key is accepted", within: 60_000 });
+  });
+
+  await verifyUnderLoad("the retired node returns with new volumes", 3, async () => {
+    await upgradeWith({ replicas: 3 });
+    await expecting(3);
+    await terminal.run("helm test quotes --logs");
+  });
+
+  await t.test("a rollback to the last release removes the volumes without a lost update", async () => {
+    // The first revision names the first Secret, which needs the rotated value.
+    const { data } = await plane.api("GET", "/api/v1/namespaces/manual/secrets/tickwire-cluster-2");
+    await plane.api("PATCH", "/api/v1/namespaces/manual/secrets/tickwire-cluster", { data }, "application/merge-patch+json");
+    const commands = recipe("Adding volumes")[1].commands.replaceAll("deployment", "statefulset").replace(/^helm .*/m, recipe("Rolling back")[0].commands);
+    await step(t, "rollback", () => terminal.run(`REVISION=1\n${commands}`).then(() => running(3)), service);
+    await follow("Removing volumes");
+    assert.deepEqual(await claimSizes(), []);
+  });
+
+  const changesRelease = (heading) => RECIPES.get(heading).some(({ commands }) => /helm (upgrade|rollback)/.test(commands));
+  assert.deepEqual([...RECIPES.keys()].filter((heading) => changesRelease(heading) && !followed.has(heading)), []);
 });
 
 test("a site", async (t) => {
   await machines();
   await namespace("paris");
-  await createVolumes("site");
+  await createVolumes(["site"]);
   const secret = `--from-literal=key=${randomBytes(32).toString("hex")}`;
   const paris = (...args) => quietly(kubectl("--namespace=paris", ...args));
   for (const place of [market, paris]) await place("create", "secret", "generic", "tickwire-site", secret);

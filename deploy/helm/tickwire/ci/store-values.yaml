@@ -1,4 +1,4 @@
-# Each node saves the last values of its symbols in a volume, so that they survive a restart of all nodes.
+# Each node saves the last values and bars of its symbols in a volume, so that they survive a restart of all nodes.
 cluster:
   existingSecret: tickwire-cluster
 auth:
@@ -6,6 +6,7 @@ auth:
     - {name: publisher, scopes: [publish], existingSecret: tickwire-keys, secretKey: publisher}
 store:
   kind: embedded
-  volume: {size: 2Gi}
+  volume: {size: 20Gi}
 config:
   edition: 2026
+  store: {bytes: 1000GiB}                   # so that only the volume limits the store

@@ -34,6 +34,7 @@ spec:
   persistentVolumeClaimRetentionPolicy: {whenScaled: Retain, whenDeleted: Retain}
   # These fields cannot be changed later, so they contain no labels with a version.
   volumeClaimTemplates:
+    {{- $installed := include "tickwire.installedSizes" . | fromYaml }}
     {{- range $volumes }}
     - apiVersion: v1
       kind: PersistentVolumeClaim
@@ -44,7 +45,7 @@ spec:
         storageClassName: {{ . | quote }}
         {{- end }}
         resources:
-          requests: {storage: {{ .claim.size | quote }}}
+          requests: {storage: {{ get $installed .name | default .claim.size | quote }}}
     {{- end }}
   {{- with $values.updateStrategy }}
   updateStrategy:
@@ -272,6 +273,10 @@ readinessProbe:
 - name: TICKWIRE_CLUSTER__ADVERTISE
   valueFrom: {fieldRef: {fieldPath: status.podIP}}
 {{- end }}
+{{- if and (include "tickwire.isCluster" .root) (not (include "tickwire.leavesExpectUnset" .)) }}
+- name: TICKWIRE_CLUSTER__EXPECT_FILE
+  value: /etc/tickwire/expected-nodes
+{{- end }}
 {{- $listeners := dict "HTTP" 4000 "GRPC" 4001 "ADMIN" 4040 "MESH" 4100 }}
 {{- if $values.service.mqttPort }}{{ $_ := set $listeners "MQTT" 1883 }}{{ end }}
 {{- if $values.service.mqttsPort }}{{ $_ := set $listeners "MQTTS" 8883 }}{{ end }}
@@ -312,6 +317,33 @@ readinessProbe:
 {{- end }}
 {{- range .root.Values.extraEnv }}
 {{- if eq .name "TICKWIRE_LIMITS__MAX_CONNECTION_AGE" }}true{{ end }}
+{{- end }}
+{{- end }}
+
+{{/*
+Not empty if the chart must not set `cluster.expect`:
+- The values set it themselves.
+- They set `cluster.require`, which needs a majority. If all replicas were required, one restart would make every node unready.
+- An autoscaler adds nodes with embedded stores. A starting cluster must wait for all of them, and only the stores know how many there are.
+*/}}
+{{- define "tickwire.leavesExpectUnset" -}}
+{{- range $config := list .root.Values.config .config }}
+{{- $cluster := ($config).cluster | default dict }}
+{{- if or (hasKey $cluster "expect") $cluster.require }}true{{ end }}
+{{- end }}
+{{- range .root.Values.extraEnv }}
+{{- if regexMatch "^TICKWIRE_CLUSTER(__EXPECT|__REQUIRE)?(_FILE)?$" (upper .name) }}true{{ end }}
+{{- end }}
+{{- if and .root.Values.autoscaling.enabled (eq "embedded" (include "tickwire.storeKind" .root)) }}true{{ end }}
+{{- end }}
+
+{{/*
+The sizes in the claim templates of the installed StatefulSet .name, by volume. Kubernetes refuses to change them, so every revision repeats them.
+Otherwise no upgrade or rollback could cross a change of size.
+*/}}
+{{- define "tickwire.installedSizes" -}}
+{{- range ((lookup "apps/v1" "StatefulSet" .root.Release.Namespace .name).spec).volumeClaimTemplates }}
+{{ .metadata.name }}: {{ .spec.resources.requests.storage | quote }}
 {{- end }}
 {{- end }}
 

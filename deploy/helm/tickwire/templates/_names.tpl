@@ -89,3 +89,12 @@ imagePullSecrets:
 app.kubernetes.io/name: {{ include "tickwire.name" . }}-test
 app.kubernetes.io/instance: {{ .Release.Name | quote }}
 {{- end }}
+
+{{/* The parents of a route, with the defaults of the Gateway API. An empty group stays, because it is that of a Service. */}}
+{{- define "tickwire.parentRefs" -}}
+{{- range . }}
+{{- $parent := dict "group" "gateway.networking.k8s.io" "kind" "Gateway" }}
+{{- include "tickwire.lay" (dict "table" $parent "over" .) }}
+{{ list $parent | toYaml }}
+{{- end }}
+{{- end }}

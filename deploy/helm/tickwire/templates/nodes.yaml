@@ -13,6 +13,10 @@ metadata:
   labels:
     {{- include "tickwire.labels" $ | nindent 4 }}
 data:
+  {{- if include "tickwire.isCluster" $ }}
+  {{- /* Nodes watch this file, so scaling restarts none of them. Canaries come and go, and do not count. */}}
+  expected-nodes: {{ ternary $.Values.autoscaling.minReplicas $.Values.replicas $.Values.autoscaling.enabled | max 1 | quote }}
+  {{- end }}
   tickwire.toml: |
     {{- include "tickwire.toml" . | nindent 4 | replace "\n    \n" "\n\n" }}
 ---

@@ -39,6 +39,7 @@ spec:
     {{- end }}
 {{- end }}
 {{- end }}
+{{- /* The routes spell out the defaults that Kubernetes would add, which Argo CD reports as drift. */}}
 {{- with .Values.httpRoute }}
 {{- if .enabled }}
 ---
@@ -55,14 +56,19 @@ metadata:
   {{- end }}
 spec:
   parentRefs:
-    {{- toYaml .parentRefs | nindent 4 }}
+    {{- include "tickwire.parentRefs" .parentRefs | trim | nindent 4 }}
   {{- with .hostnames }}
   hostnames: {{ toJson . }}
   {{- end }}
   rules:
     - backendRefs:
-        - name: {{ $name | quote }}
+        - group: ""
+          kind: Service
+          name: {{ $name | quote }}
+          weight: 1
           port: {{ $.Values.service.port }}
+      matches:
+        - path: {type: PathPrefix, value: /}
       {{- with .timeouts }}
       # A socket is a single request that can last for days.
       timeouts:
@@ -86,13 +92,16 @@ metadata:
   {{- end }}
 spec:
   parentRefs:
-    {{- toYaml .parentRefs | nindent 4 }}
+    {{- include "tickwire.parentRefs" .parentRefs | trim | nindent 4 }}
   {{- with .hostnames }}
   hostnames: {{ toJson . }}
   {{- end }}
   rules:
     - backendRefs:
-        - name: {{ $name | quote }}
+        - group: ""
+          kind: Service
+          name: {{ $name | quote }}
+          weight: 1
           port: {{ $.Values.service.grpcPort }}
 {{- end }}
 {{- end }}

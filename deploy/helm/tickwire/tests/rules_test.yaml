@@ -463,7 +463,7 @@ tests:
     set: {extraEnv: [{name: TICKWIRE_NODE__ID, value: mine}]}
     asserts:
       - equal: {path: "spec.template.spec.containers[0].env[?(@.name == 'TICKWIRE_NODE__ID')].value", value: mine}
-      - lengthEqual: {path: "spec.template.spec.containers[0].env", count: 7}
+      - lengthEqual: {path: "spec.template.spec.containers[0].env", count: 8}
   - it: lets test.extraEnv replace variables of the test
     template: tests/check.yaml
     set:
@@ -934,7 +934,7 @@ tests:
     set: {grpcRoute: {enabled: true, parentRefs: [{name: public}]}, service.grpcPort: 9090}
     asserts:
       - isKind: {of: GRPCRoute}
-      - equal: {path: "spec.rules[0].backendRefs", value: [{name: quotes-tickwire, port: 9090}]}
+      - equal: {path: "spec.rules[0].backendRefs", value: [{group: "", kind: Service, name: quotes-tickwire, port: 9090, weight: 1}]}
   - it: refuses a route for gRPC without a Gateway
     template: nodes.yaml
     set: {grpcRoute.enabled: true}
