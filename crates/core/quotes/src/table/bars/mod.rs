@@ -151,7 +151,8 @@ impl BarTable {
         let zone = options.columns.zone.clone().or_else(known_zone);
         let spacing = Spacing::of(&layout, &times, zone.as_ref(), rows())?;
         let interval = spacing.interval(options.interval, name.seconds)?;
-        let starts = Starts::new(interval, options.times.or(times.meaning()), zone, &spacing);
+        let starts = Starts::new(interval, options.times.or(times.meaning()), zone, &spacing)
+            .with_openings(rows().filter_map(|row| times.read(&row).ok()));
         let has_series = rows().map_while(|row| layout.groups[0].cell(Role::Series, &row)).any(|cell| cell == b"EQ");
         let has_begun = vec![false; layout.groups.len()];
         Ok(Some(Self { layout, values, times, starts, spacing, interval, name, has_series, has_begun }))

@@ -1,6 +1,10 @@
 //! Reads the time of a row, and finds the start of its bar.
 
-use std::{collections::HashMap, ops::Range, str::FromStr};
+use std::{
+    collections::{BTreeSet, HashMap},
+    ops::Range,
+    str::FromStr,
+};
 
 use jiff::{Timestamp, tz::TimeZone};
 
@@ -297,6 +301,8 @@ pub(super) struct Starts {
     zone: Option<BarZone>,
     is_descending: bool,
     week: Week,
+    /// The local times of the first rows, if their days open on the evening before.
+    openings: BTreeSet<i64>,
     /// The last instant of each symbol in an hour that the clock repeats.
     repeated: HashMap<Vec<u8>, i64>,
 }
@@ -309,8 +315,16 @@ impl Starts {
             zone,
             is_descending: spacing.is_descending(),
             week: spacing.week(),
+            openings: BTreeSet::new(),
             repeated: HashMap::new(),
         }
+    }
+
+    pub(super) fn with_openings(mut self, times: impl Iterator<Item = WrittenTime>) -> Self {
+        if self.interval == Interval::Day && self.week == Week::FromSunday {
+            self.openings = times.map(|time| time.local(self.zone.as_ref())).collect();
+        }
+        self
     }
 
     pub(super) fn has_meaning(&self) -> bool {
@@ -327,7 +341,12 @@ impl Starts {
         symbol: Option<&[u8]>,
         calendar: &dyn BarCalendar,
     ) -> Result<i64, String> {
-        let day_at = |instant| calendar.trading_day(symbol, instant);
+        // A calendar adds a holiday's session to the next day. If that day has its own row, the vendor keeps them apart.
+        let is_free = |day: &i64| {
+            let later = self.openings.range(time.local(self.zone.as_ref()) + DAY / 2..).next();
+            later.is_none_or(|later| *later > day + DAY / 2)
+        };
+        let day_at = |instant| calendar.trading_day(symbol, instant).filter(is_free);
         let start = match self.interval {
             Interval::Day => self.week.trading_day(time, self.meaning, self.zone.as_ref(), day_at)?,
             _ => self.intraday(time, symbol.unwrap_or_default())?,
