@@ -197,5 +197,4 @@ export async function keepsOrderWhenFull(t, broker, topic, read) {
     const bids = (rows) => rows.filter((row) => row.symbol === symbol).map(({ bid }) => Number(bid));
     assert.deepEqual(bids(stored), bids(sent));
   }
-  assert.match(node.log, /has not stored a message/);
 }

@@ -11,9 +11,6 @@ use crate::{BrokerError, ConnectionSettings, Connector};
 /// The header with the number of times that a quorum queue has taken a message back.
 pub const DELIVERY_COUNT: &str = "x-delivery-count";
 
-/// The start of the error message if a broker is running but has declined a record, usually because it is full.
-pub const NOT_STORED: &str = "the message broker has not stored a message";
-
 /// The settings of a connection besides [`ConnectionSettings`].
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct ConnectionOptions {
@@ -25,6 +22,8 @@ pub struct ConnectionOptions {
     pub compression: Compression,
     /// Whether a queue of RabbitMQ first delivers few messages. The reader must then commit before it gets more.
     pub starts_slowly: bool,
+    /// Whether a sink has at most one row of each symbol in flight.
+    pub sends_in_rounds: bool,
 }
 
 /// SASL with OAUTHBEARER.

@@ -6,7 +6,7 @@
 //! - `bar_backlog` reads the bars that have left the memory before they were sent.
 //! - `rows` names the columns, and `format` writes them.
 //! - `delivery` (pure) finds the rows that a receiver refuses, and `refused` keeps them in a file.
-//! - `http` and `broker` talk to the receiver, and `pipelining` (pure) decides which rows may be in flight together.
+//! - `http` and `broker` talk to the receiver.
 
 mod bar_backlog;
 mod bars;
@@ -22,7 +22,6 @@ mod format;
 mod http;
 mod latest;
 pub mod metrics;
-mod pipelining;
 mod refused;
 mod rows;
 mod running;

@@ -29,7 +29,7 @@ use self::creds::Creds;
 use super::routing::{PLACEHOLDER, escape, key_of, with_key};
 use super::stream_reader::reader;
 use super::{CLIENT_NAME, files};
-use crate::unstable::{ConnectionOptions, NOT_STORED};
+use crate::unstable::ConnectionOptions;
 use crate::{
     BrokerError, Connection, ConnectionSettings, ErrorKind, OpenPartition, OutgoingRecord, Partition, Progress, Record,
     Start,
@@ -297,7 +297,6 @@ impl NatsConnection {
             kind if is_too_large || kind == PublishErrorKind::MaxPayloadExceeded => {
                 BrokerError::new(ErrorKind::Refused, error)
             }
-            _ if code.is_some() => BrokerError::new(ErrorKind::Unavailable, format!("{NOT_STORED}: {error}")),
             _ => self.failure(error),
         }
     }

@@ -19,7 +19,6 @@ use super::{
     failure::{Failure, FailureCode},
     http::{HttpReceiver, TooOld},
     latest::LatestSampler,
-    pipelining::Pipelining,
     refused::{self, RefusedFile},
     sampled::SampledRows,
     status::Progress,
@@ -65,7 +64,6 @@ struct Sender {
     source: Arc<Mutex<dyn RowSource>>,
     /// `None` after a failure.
     receiver: Option<Receiver>,
-    pipelining: Pipelining,
     /// A batch whose delivery continues after a failure.
     held: Option<(Batch, Delivery)>,
     /// Whether the last round has left rows of its batch.
@@ -112,14 +110,7 @@ impl SinkTask {
                 }
             }
         };
-        let mut sender = Sender {
-            source,
-            receiver: None,
-            pipelining: Pipelining::default(),
-            held: None,
-            has_unsent: false,
-            has_progress: false,
-        };
+        let mut sender = Sender { source, receiver: None, held: None, has_unsent: false, has_progress: false };
         let mut failures = 0;
         while !self.abort.is_cancelled() {
             if self.phase.has_changed().unwrap_or(false) {
@@ -212,7 +203,7 @@ impl SinkTask {
             }
         };
         let done_before = delivery.done();
-        let delivered = self.deliver(sender, &batch, &mut delivery).await;
+        let delivered = self.deliver(&mut sender.receiver, &batch, &mut delivery).await;
         sender.has_unsent = delivery.done() < batch.rows();
         sender.has_progress = delivery.done() > done_before;
         // A broker knows rows and not batches, so the cursor can move past the rows that it has.
@@ -239,8 +230,13 @@ impl SinkTask {
         delivered.map(|()| has_more)
     }
 
-    async fn deliver(&self, sender: &mut Sender, batch: &Batch, delivery: &mut Delivery) -> Result<(), Failure> {
-        let mut receiver = match sender.receiver.take() {
+    async fn deliver(
+        &self,
+        connected: &mut Option<Receiver>,
+        batch: &Batch,
+        delivery: &mut Delivery,
+    ) -> Result<(), Failure> {
+        let mut receiver = match connected.take() {
             Some(receiver) => receiver,
             None => self.unless_aborted(self.connect()).await?,
         };
@@ -251,8 +247,7 @@ impl SinkTask {
         }
         while let Some(rows) = delivery.next_request() {
             let mut confirmed = vec![false; rows.len()];
-            let sent =
-                self.unless_aborted(receiver.send(batch, rows.clone(), &mut confirmed, &mut sender.pipelining)).await;
+            let sent = self.unless_aborted(receiver.send(batch, rows.clone(), &mut confirmed)).await;
             let given_up = match sent {
                 Ok(too_old) => {
                     let dropped = too_old.map_or(0, |too_old| self.report_too_old(too_old));
@@ -278,7 +273,7 @@ impl SinkTask {
             };
             self.set_aside(batch, &given_up).await;
         }
-        sender.receiver = Some(receiver);
+        *connected = Some(receiver);
         Ok(())
     }
 
@@ -305,7 +300,9 @@ impl SinkTask {
             }
             Destination::Broker { connection, topic } => {
                 let connector = (self.parts.connect.0)(connection, &self.connection)?;
-                Ok(Receiver::Broker(BrokerReceiver::connect(&*connector, connection.kind, topic, &format).await?))
+                Ok(Receiver::Broker(
+                    BrokerReceiver::connect(&*connector, topic, &format, self.connection.sends_in_rounds).await?,
+                ))
             }
         }
     }
@@ -348,11 +345,10 @@ impl Receiver {
         batch: &Batch,
         rows: Range<usize>,
         confirmed: &mut [bool],
-        pipelining: &mut Pipelining,
     ) -> Result<Option<TooOld>, Failure> {
         match self {
             Self::Http(http) => http.send(batch, rows).await,
-            Self::Broker(broker) => broker.send(batch, rows, confirmed, pipelining).await.map(|()| None),
+            Self::Broker(broker) => broker.send(batch, rows, confirmed).await.map(|()| None),
         }
     }
 }

@@ -73,7 +73,10 @@ fn sink(s: &Section<'_>, has_tick_log: bool) -> Option<SinkSettings> {
     let batch_rows = s.between("batch_rows", rows_max, 1, rows_max);
     let all_refused =
         s.choice("all_refused", AllRefused::Wait, &[("wait", AllRefused::Wait), ("skip", AllRefused::Skip)]);
-    let (destination, connection) = destination(s, broker);
+    let (destination, mut connection) = destination(s, broker);
+    // Kafka checks the sequence numbers of its producers, and so keeps the order itself.
+    connection.sends_in_rounds =
+        matches!(broker, Some(BrokerKind::Nats | BrokerKind::RabbitMq)) && s.value("ordered", true);
     let config = SinkConfig { name, what, symbols, format, every, batch_rows, start, all_refused, destination };
     Some(SinkSettings { config, connection, time })
 }

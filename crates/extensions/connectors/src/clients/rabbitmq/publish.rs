@@ -6,7 +6,6 @@ use lapin::{BasicProperties, Channel, Confirmation, PublisherConfirm};
 
 use super::{Destination, classify, is_failed_precondition, name};
 use crate::clients::routing::with_key;
-use crate::unstable::NOT_STORED;
 use crate::{BrokerError, ErrorKind, OutgoingRecord};
 
 /// The delivery mode of messages that survive a restart of the broker.
@@ -70,8 +69,10 @@ impl Publisher {
                     return Err(BrokerError::new(ErrorKind::NotFound, cause));
                 }
                 Confirmation::Nack(_) | Confirmation::NotRequested => {
-                    result =
-                        Err(BrokerError::new(ErrorKind::Unavailable, format!("{NOT_STORED}; a queue may be full")));
+                    result = Err(BrokerError::new(
+                        ErrorKind::Unavailable,
+                        "the message broker has not stored a message; a queue may be full",
+                    ));
                 }
             }
         }
