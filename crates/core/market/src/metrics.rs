@@ -60,6 +60,8 @@ pub const TRADES_ACCEPTED: &str = "tickwire_trades_accepted_total";
 pub const TRADES_BYTES: &str = "tickwire_trades_bytes";
 /// Trades that were forgotten early because of the limit of their memory.
 pub const TRADES_EVICTED: &str = "tickwire_trades_evicted_total";
+/// Trades that did not fit into a save of the trade log.
+const TRADES_UNLOGGED: &str = "tickwire_trades_unlogged_total";
 /// Trades of which the clients of this node only got the number.
 pub const TRADES_SKIPPED: &str = "tickwire_trades_skipped_total";
 /// Symbols with trades on both sides of a split of the cluster, by `outcome`.
@@ -110,6 +112,7 @@ pub fn describe() {
         "Size of the trades in the deduplication window and of the trades for readers"
     );
     describe_counter!(TRADES_EVICTED, Unit::Count, "Trades evicted early because of trades.memory");
+    describe_counter!(TRADES_UNLOGGED, Unit::Count, "Trades that arrived too fast for a single node to save them");
     describe_counter!(TRADES_SKIPPED, Unit::Count, "Trades of which the clients of this node only got the number");
     describe_counter!(TRADES_OVERLAPS, Unit::Count, "Symbols with trades on both sides of a split, by outcome");
     // These counters exist from the start, so that alerts can see their first increase.
@@ -126,6 +129,7 @@ pub fn describe() {
         MESSAGES_UNSENT,
         TRADES_ACCEPTED,
         TRADES_EVICTED,
+        TRADES_UNLOGGED,
         TRADES_SKIPPED,
     ] {
         counter!(name).increment(0);
@@ -242,6 +246,12 @@ pub(crate) fn trade_bytes(bytes: usize) {
 pub(crate) fn trades_evicted(trades: u64) {
     if trades > 0 {
         counter!(TRADES_EVICTED).increment(trades);
+    }
+}
+
+pub(crate) fn trades_unlogged(trades: u64) {
+    if trades > 0 {
+        counter!(TRADES_UNLOGGED).increment(trades);
     }
 }
 

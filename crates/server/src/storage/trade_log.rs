@@ -71,10 +71,6 @@ impl SavedRows for TradeLog {
         self.market.as_ref().map_or(0, |market| restore_trade_log(market, saved.into_iter().map(|row| row.value)))
     }
 
-    fn is_saved_when_full(&self) -> bool {
-        true
-    }
-
     fn collect_unsaved(&self) {
         if let Some(market) = &self.market {
             self.unsaved.lock().get_or_insert_with(|| UnloggedTrades::take(market));

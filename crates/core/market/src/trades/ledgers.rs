@@ -5,7 +5,7 @@ use slab::Slab;
 use tickwire_pubsub::{NodeId, Topic};
 
 use super::{Ledger, Tenure, TradeRun, TradesConfig, internal_topic};
-use crate::{Symbol, history_share::HistoryShare, ownership::SymbolReplica};
+use crate::{Symbol, history_share::HistoryShare, metrics, ownership::SymbolReplica};
 
 /// The most records of a symbol that one save adds to the trade log, which bounds the size of a row.
 const LOGGED_MAX: usize = 10_000;
@@ -154,7 +154,8 @@ impl Ledgers {
         let take = |key: usize| {
             let trades = self.all.get_mut(key)?;
             trades.is_unlogged = false;
-            let run = trades.ledger.take_unlogged(LOGGED_MAX.min(*budget))?;
+            let (run, left_out) = trades.ledger.take_unlogged(LOGGED_MAX.min(*budget))?;
+            metrics::trades_unlogged(left_out);
             *budget -= run.records.len();
             Some((trades.symbol.clone(), run))
         };

@@ -3,6 +3,10 @@
 use tickwire_pubsub::{Epoch, Stamp};
 
 use super::{Ledger, Tenure, TradeRun, position};
+use crate::TradeAction;
+
+/// A log that ends longer than this before the saved value lacks more than the last save, for example because the store was full.
+const LOG_LAG_MAX_US: i64 = 500_000;
 
 impl Ledger {
     /// At most this many of the newest records, for the store of a node that stops.
@@ -50,15 +54,17 @@ impl Ledger {
         true
     }
 
-    /// At most this many of the newest records that this owner has added since the last call.
-    pub(crate) fn take_unlogged(&mut self, records_max: usize) -> Option<TradeRun> {
+    /// At most this many of the newest records that this owner has added since the last call, and the number of the others.
+    pub(crate) fn take_unlogged(&mut self, records_max: usize) -> Option<(TradeRun, u64)> {
         if self.tenure.is_none() || self.last.seq == self.epoch_start || self.logged == self.last {
             return None;
         }
         let logged = std::mem::replace(&mut self.logged, self.last);
         // A repeated record proves that a new epoch continues the earlier one.
         let after = if logged.epoch == self.last.epoch { logged.seq } else { self.epoch_start.saturating_sub(1) };
-        Some(self.run(after.max(self.last.seq.saturating_sub(records_max as u64)), self.last.seq))
+        let run = self.run(after.max(self.last.seq.saturating_sub(records_max as u64)), self.last.seq);
+        let left_out = run.before().saturating_sub(after.max(self.epoch_start));
+        Some((run, left_out))
     }
 
     /// Adds the logged records before those of the saved value. The horizon stays, because the log can have gaps.
@@ -68,7 +74,12 @@ impl Ledger {
         }
         let mut horizon = self.forgotten;
         if let Some(unlogged) = logged.append(self.all()) {
-            if unlogged.last.epoch != logged.last.epoch || self.restored_seq.is_some() || self.tenure.is_some() {
+            let logged_us = logged.records.iter().map(|record| record.accepted_us).max().unwrap_or_default();
+            let is_next_save = unlogged.last.epoch == logged.last.epoch
+                && unlogged.records.iter().all(|it| {
+                    it.action == TradeAction::New && it.accepted_us.saturating_sub(logged_us) <= LOG_LAG_MAX_US
+                });
+            if !is_next_save || self.restored_seq.is_some() || self.tenure.is_some() {
                 return;
             }
             // The node has crashed after saving the value, and before saving the log. The ledger continues from the log.
