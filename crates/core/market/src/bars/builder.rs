@@ -316,6 +316,7 @@ impl<B: SeriesBar> BarBuilder<B> {
             bars.continue_saving(saved.saving);
         }
         bars.series().iter_mut().zip(saved.bars).for_each(|(series, saved)| series.restore(saved));
+        bars.mark_missing_days();
         bars.returns.note_earlier_bars();
         bars.closing.merge(&saved.closing);
         bars.note_revision(i64::MIN);

@@ -108,6 +108,10 @@ impl<B: SeriesBar> Series<B> {
         self.newest_start().or_else(|| self.restored.newest())
     }
 
+    pub(super) fn newest_restored(&self) -> Option<i64> {
+        self.restored.newest()
+    }
+
     /// Brings what a save reads into the processor's cache.
     #[inline]
     pub(super) fn load(&self) {

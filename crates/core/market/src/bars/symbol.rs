@@ -124,6 +124,7 @@ impl<B: SeriesBar> SymbolBars<B> {
                 && self.hours.as_ref().is_some_and(|hours| hours.market.has_begun_after(hours.since, ts));
             if begins_whole {
                 self.series.iter_mut().for_each(|series| series.begins_whole = true);
+                self.mark_missing_days();
             }
             self.day = day;
             self.newest_day = self.newest_day.max(day);
@@ -131,6 +132,17 @@ impl<B: SeriesBar> SymbolBars<B> {
         let is_old = self.series[0].newest_known().is_some_and(|newest| ts < newest.saturating_sub(LATE_MAX_US));
         self.collect(0, single);
         if is_old { Applied::ToLongBars } else { Applied::Added }
+    }
+
+    /// A restart while the market is closed leaves a gap after all if the store lacks the last trading day, as it does after a day of failed writes.
+    pub(super) fn mark_missing_days(&mut self) {
+        let days = &self.series[Interval::Day.index()];
+        if days.begins_whole
+            && let (Some(hours), Some(saved)) = (&self.hours, days.newest_restored())
+            && saved < hours.market.newest_day(hours.since)
+        {
+            self.series.iter_mut().for_each(|series| series.begins_whole = false);
+        }
     }
 
     /// The prices of the newest second that are in no series yet. If they are taken, they must be put back before any other call.

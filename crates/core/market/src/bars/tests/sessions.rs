@@ -92,10 +92,12 @@ fn evening_before_a_holiday_is_no_wrong_clock() {
 
 #[test]
 fn restart_leaves_a_gap_only_if_the_market_was_open() {
-    let (friday, monday) = ("2020-03-06T15:00:00Z", "2020-03-09T15:00:00Z");
-    for (started, expected) in [
-        ("2020-03-07T12:00:00Z", ["2020-03-06 ×1", "2020-03-09 ×1"]),
-        ("2020-03-09T14:59:00Z", ["2020-03-06 ×1", "2020-03-09 ×1 gap"]),
+    let friday = "2020-03-06T15:00:00Z";
+    for (started, monday, expected) in [
+        ("2020-03-07T12:00:00Z", "2020-03-09T15:00:00Z", ["2020-03-06 ×1", "2020-03-09 ×1"]),
+        ("2020-03-09T14:59:00Z", "2020-03-09T15:00:00Z", ["2020-03-06 ×1", "2020-03-09 ×1 gap"]),
+        // The store has taken nothing for a week.
+        ("2020-03-14T12:00:00Z", "2020-03-16T15:00:00Z", ["2020-03-06 ×1", "2020-03-16 ×1 gap"]),
     ] {
         let config = BarsConfig { is_saved: true, calendar: Some(calendar()), ..quick() };
         let start = || Bars::start(&config).unwrap();
