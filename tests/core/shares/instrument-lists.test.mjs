@@ -61,6 +61,7 @@ test("an invalid list is refused with its cause", async () => {
     [`${NASDAQ}Symbol|Exchange|Name\n`, /:6: the row is an unexpected header/],
     ["symbol,name\nA,a\n,b\n", /:3: "" is not a symbol/],
     ["symbol,name\nA,a\nBRK B,b\n", /:3: "BRK B" is not a symbol/],
+    ["symbol,name,sector\nA,a,Banks\nA,b,Mining\n", /:3: an earlier row has other values for A/],
     ["ticker,splits\nA,\nBRK B,2010-01-21 50:1\n", /:3: "BRK B" is not a symbol/],
     ["symbol,tick_size\nA,0\n", /:2: tick_size/],
     ["Instrument,Key\nA Corp,A\nB Corp,B\nC,C\n", /most rows .* "Instrument".*market\.instrument_columns/],

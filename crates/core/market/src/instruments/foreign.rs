@@ -26,6 +26,9 @@ const NO_SYMBOLS: [&str; 6] = ["N/A", "n/a", "#N/A", "null", "NaN", "None"];
 const MAIN_LISTINGS: [(&str, &str); 5] =
     [("status", "active"), ("active", "true"), ("isdelisted", "n"), ("series", "eq"), ("sctysrs", "eq")];
 
+/// Operators add a few columns of their own to a table, such as a sector or a comment.
+const OWN_EXTRA_COLUMNS_MAX: usize = 2;
+
 /// Who has written a table. What is a convention in a vendor's list is a mistake in the operator's own table.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Author {
@@ -36,8 +39,11 @@ pub(super) enum Author {
 impl Author {
     /// A table with splits counts as the operator's, because skipping one of its rows would change prices.
     pub(super) fn of(header: &Header) -> Self {
-        let is_foreign = header.names.iter().any(ColumnName::is_foreign) && header.place(Column::Splits).is_none();
-        if is_foreign { Self::Vendor } else { Self::Operator }
+        let names = &header.names;
+        let is_foreign = names.iter().filter(|name| name.is_foreign()).count() > OWN_EXTRA_COLUMNS_MAX
+            || header.place(Column::Symbol).and_then(|place| names.get(place)).is_some_and(ColumnName::is_foreign)
+            || names.iter().any(|name| MAIN_LISTINGS.iter().any(|(column, _)| name.is(column)));
+        if is_foreign && header.place(Column::Splits).is_none() { Self::Vendor } else { Self::Operator }
     }
 }
 
