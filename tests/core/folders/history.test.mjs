@@ -164,6 +164,17 @@ describe("history", { concurrency: 3 }, () => {
     await recovers(heirs[0]);
   });
 
+  test("imported bars have two copies again after a data directory is given up", async (t) => {
+    const nodes = await startNodes(t, 3, store);
+    const left = nodes.slice(0, 2);
+    await until("the peer is known", async () => (await exported(left[0])).includes('"node/n3"'));
+    for (const symbol of SYMBOLS) await post(nodes[0], `${symbol}?interval=1d`, [flat("2024-01-02", 5)]);
+    await nodes[2].down();
+    await says(left[0], /the data directory of n3 is offline/);
+    assert.equal((await operate(left[0], "cluster", "forget", "n3")).code, 0);
+    for (const node of left) await same("a copy of each symbol", async () => (await exported(node)).match(/"imports\/\w trade 1d/g)?.length, SYMBOLS.length, left);
+  });
+
   test("a node whose file opens slowly does not take itself for another process", async (t) => {
     const node = await startNode(t, `${await largeStore()}load_timeout = "0s"\n`);
     await says(node, /\[\+\] store ok/);

@@ -117,7 +117,7 @@ impl From<StoredDataError> for Failure {
 fn opened(opened: Result<StoredData, StoredDataError>) -> Result<StoredData, Failure> {
     opened.map_err(|error| match error {
         StoredDataError::Store(StoreError::InUse(path)) => Failure::Failed(anyhow::anyhow!(
-            "{} is in use by a running node; stop the node first. `store status` and `store export` can ask the node: leave out --offline",
+            "{} is in use by a running node; stop the node first. Only `store status` and `store export` can ask the node, if you leave out --offline",
             path.display()
         )),
         error => error.into(),

@@ -8,7 +8,10 @@ use std::{
 };
 
 use bytes::Bytes;
-use futures_util::{TryStreamExt as _, future::join_all};
+use futures_util::{
+    TryStreamExt as _,
+    future::{join, join_all},
+};
 use tickwire_cluster::unstable::{FolderRecord, FolderRecords, FolderRegister};
 use tickwire_market::Moment;
 use tickwire_pubsub::{NodeId, View, requests::CallError, unstable::ticks_every};
@@ -30,6 +33,9 @@ const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The time that statistics cover, and an hour for versions that note their peers so rarely.
 const LATELY: Duration = Duration::from_hours(25);
+
+/// The longest time that a node should need to copy its imported bars to another.
+const COPY_TIME: Duration = Duration::from_hours(1);
 
 const SECOND_US: u64 = 1_000_000;
 
@@ -53,6 +59,11 @@ enum PeerFolder {
 impl Folders {
     pub(super) fn is_marked(&self, peer: &NodeId) -> bool {
         self.peers.get(peer) == Some(&PeerFolder::Marked)
+    }
+
+    /// When an operator last gave up a folder.
+    pub(super) fn last_forgotten(&self) -> u64 {
+        self.register.records().values().map(|record| record.forgotten).max().unwrap_or_default()
     }
 
     fn replace(&mut self, register: FolderRegister) {
@@ -160,7 +171,7 @@ impl Persistence {
                 }
             }
         };
-        cancel.run_until_cancelled(watch).await;
+        cancel.run_until_cancelled(join(watch, self.keep_second_copies(time_before(COPY_TIME)))).await;
     }
 
     /// Exchanges the register with the linked peers that lack news of this node. Returns whether all of them have answered.

@@ -20,6 +20,7 @@ mod removal;
 mod removed_symbols;
 mod retirement;
 mod rooms;
+mod second_copies;
 mod status;
 mod union;
 pub(crate) mod wire;

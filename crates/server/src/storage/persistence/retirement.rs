@@ -24,7 +24,7 @@ use super::{
 use crate::runtime::telemetry;
 
 /// The receiver commits them at once, and its last values wait for that.
-const ROWS_PER_REQUEST: usize = 512;
+pub(super) const ROWS_PER_REQUEST: usize = 512;
 
 /// How many data directories hold each imported bar.
 const IMPORT_COPIES: usize = 2;
@@ -149,7 +149,7 @@ impl Persistence {
     }
 
     /// Returns whether the node has saved the rows.
-    async fn offer(&self, heir: &NodeId, rows: &[Entry]) -> Result<bool, StoreError> {
+    pub(super) async fn offer(&self, heir: &NodeId, rows: &[Entry]) -> Result<bool, StoreError> {
         let request = ShareFolders { records: FolderRecords::new(), rows: rows.to_vec() };
         let Ok(FolderAnswer::Saved(records)) = self.peers.ask(heir, &request, ANSWER_TIMEOUT).await else {
             return Ok(false);

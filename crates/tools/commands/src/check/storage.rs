@@ -28,7 +28,7 @@ pub(super) async fn run(args: &Args, deadline: Instant) -> Outcome {
         args.print_step("store", &format!("it accepts changes{note}"))?;
     }
     if let Some(problem) = after("[-] history: ") {
-        return Err(Failure::failed(format!("history is missing or at risk: {problem}")));
+        return Err(Failure::failed(format!("history is missing or at risk: {problem}; see docs/runbook.md")));
     }
     let note = after(STORE_OK).and(after("[+] history ok"));
     note.map_or(Ok(()), |note| args.print_step("history", &format!("bars are being saved{note}")))
