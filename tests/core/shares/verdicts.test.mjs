@@ -60,6 +60,12 @@ test("verdicts on rows", async (t) => {
     await bothGive("NOW", ["16:00,2,4,1,3,7", `${today},2,4,1,3,7`, day(17), day(17), "16-Jan-24,2,4,1,3,7"], [day(16), day(17)]);
   });
 
+  await t.test("rows that contradict each other count as skipped", async () => {
+    const report = await imported(table("TWICE.csv", HEADER, day(16), day(17), "2024-01-17,2,5,1,3,7"), "--skip-invalid");
+    assert.deepEqual(report.rows, { taken: 1, repaired: 0, skipped: 2 });
+    assert.match(report.warnings.join("\n"), /contradict each other/);
+  });
+
   await t.test("a row without prices leaves a mark only on a trading day", async () => {
     await bothGive("US-NULL", [day(18), "2024-01-19,,,,,", "2024-01-20,,,,,", day(22)], [day(18), "2024-01-19,gap", day(22)]);
     assert.equal((await request(node, "US-NULL?interval=1d&replace=true", [day(18), "2024-01-19,,,,,"])).status, 200);
@@ -104,11 +110,11 @@ test("verdicts on rows", async (t) => {
     for (const name of ["FIX", "Reliance"]) assert.equal((await imported(named(name))).series[0].symbol, name.toUpperCase());
   });
 
-  await t.test("words about the content are no symbol for ticks either", async () => {
+  await t.test("a file of ticks loses words about its content, unless its name has no others", async () => {
     const ticks = (name) => table(name, "time,bid,ask", "2024-01-16T10:00:00Z,1,2");
     await send(node, "replay", ticks("EURUSD_Ticks.csv"));
     assert.equal((await get(node, "/v1/quotes/EURUSD")).symbol, "EURUSD");
-    assert.match(await refused("replay", ticks("ticks.csv")), /--map/);
-    assert.equal((await send(node, "replay", ticks("ticks.csv"), "--map", "ticks=GBPUSD")).code, 0);
+    await send(node, "replay", ticks("my_ticks.csv"));
+    assert.equal((await get(node, "/v1/quotes/MY_TICKS")).symbol, "MY_TICKS");
   });
 });

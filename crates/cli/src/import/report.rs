@@ -27,12 +27,12 @@ pub(super) fn print(args: &Args, input: &Input, upload: &Upload<'_>, took: Durat
         ));
     }
     let seconds = took.as_secs_f64();
-    let [taken, repaired, skipped] = input.verdicts.totals();
+    let [taken, repaired, skipped] = row_totals(input, upload);
     if args.json {
         let series: Vec<Value> = upload.totals.iter().map(|(target, totals)| series_json(target, totals)).collect();
         let all = json!({"bars": upload.accepted_bars, "series": series, "left_out": input.left_out(),
             "rows": {"taken": taken, "repaired": repaired, "skipped": skipped},
-            "warnings": input.warnings().collect::<Vec<_>>(), "dry_run": args.dry_run, "seconds": seconds});
+            "warnings": input.warnings().chain(upload.warnings.iter().cloned()).collect::<Vec<_>>(), "dry_run": args.dry_run, "seconds": seconds});
         return output::print_json(&with_changes(all, changes));
     }
     if repaired + skipped > 0 {
@@ -102,4 +102,11 @@ fn with_note(failure: Failure, note: &str) -> Failure {
         Failure::Unreachable(message) => Failure::Unreachable(format!("{message}\n{note}")),
         other => other,
     }
+}
+
+/// The numbers of taken, repaired and skipped rows. Repeated rows are found only after all files have been read.
+fn row_totals(input: &Input, upload: &Upload<'_>) -> [u64; 3] {
+    let [taken, repaired, skipped] = input.verdicts.totals();
+    let dropped = upload.dropped_rows;
+    [taken.saturating_sub(dropped), repaired.saturating_sub(dropped.saturating_sub(taken)), skipped + dropped]
 }

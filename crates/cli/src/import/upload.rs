@@ -56,6 +56,8 @@ pub(super) struct Upload<'a> {
     /// The results of the latest run.
     pub(super) totals: BTreeMap<Target, Totals>,
     pub(super) accepted_bars: u64,
+    /// The rows that repeat or contradict another one.
+    pub(super) dropped_rows: u64,
     pub(super) warnings: BTreeSet<String>,
     /// The first bar of each request that the node has not accepted.
     pub(super) unconfirmed: BTreeMap<&'a Target, i64>,
@@ -86,6 +88,7 @@ impl<'a> Upload<'a> {
             conflicts: 0,
             totals: BTreeMap::new(),
             accepted_bars: 0,
+            dropped_rows: 0,
             warnings: BTreeSet::new(),
             unconfirmed: BTreeMap::new(),
         }
@@ -96,6 +99,7 @@ impl<'a> Upload<'a> {
         let context = self.context;
         self.totals.clear();
         self.accepted_bars = 0;
+        self.dropped_rows = 0;
         context.progress.begin(if mode == Mode::Check { "checking" } else { "importing" }, context.input.bars());
         let run = Run { context, mode, upload: RefCell::new(self) };
         tokio::select! {
@@ -157,6 +161,7 @@ impl<'a> Upload<'a> {
         if invalid.is_none() && count < bars.len() {
             self.warnings.insert("this server cannot mark skipped bars; upgrade it, and import again".to_owned());
         }
+        self.dropped_rows += dropped;
         self.accepted_bars += count as u64 + dropped;
         let totals = self.totals.entry(Target { price: price.unwrap_or(target.price), ..target.clone() }).or_default();
         totals.bars += count as u64 + dropped;

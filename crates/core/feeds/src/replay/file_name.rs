@@ -104,6 +104,9 @@ const CONTENT: [&str; 22] = [
     "stream",
 ];
 
+/// The endings that are removed from any name, as QuantConnect Lean and Binance write them.
+const ENDINGS: [&str; 4] = ["-quote", "_quote", "-trades", "-aggtrades"];
+
 /// A name without its extensions, taken apart.
 #[derive(Debug, Default)]
 struct Parts {
@@ -158,7 +161,12 @@ fn without_content(name: &str) -> &str {
     {
         stem = rest;
     }
-    if is_generic_name(name) { name } else { stem }
+    // Running feeds have symbols such as `MY_TICKS`.
+    if is_generic_name(name) {
+        ENDINGS.iter().find_map(|ending| name.strip_suffix(ending)).unwrap_or(name)
+    } else {
+        stem
+    }
 }
 
 /// Endings that name the format of a file. Any other word after a dot belongs to the instrument: `BRK.A.csv` is not `BRK.B.csv`.

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use tickwire_quotes::{Symbol, unstable::is_generic_name};
+use tickwire_quotes::Symbol;
 
 use super::file_name::FileName;
 
@@ -130,9 +130,6 @@ impl SymbolMap {
 
     /// The symbol of a file with one instrument.
     pub(super) fn symbol_of_file(&self, name: &FileName) -> Result<Symbol, UnnamedSource> {
-        if self.mapping_of(name).is_none() && is_generic_name(&name.source) {
-            return Err(self.unnamed(&name.source));
-        }
         let former = name.former_source.as_ref().and_then(|source| self.overrides.get(source));
         former.cloned().map_or_else(|| self.symbol_of(&name.source), Ok)
     }

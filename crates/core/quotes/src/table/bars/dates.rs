@@ -15,6 +15,40 @@ pub(super) fn has_short_year(cell: &[u8]) -> bool {
     split(cell).is_some_and(|(parts, _)| parts.iter().all(|part| part.len() <= 2))
 }
 
+/// Whether a date such as `24/01/16` is also valid with its year first.
+pub(super) fn may_begin_with_year(cell: &[u8]) -> bool {
+    let fits = |part: &str, most: u8| part.len() == 2 && part.parse().is_ok_and(|number| (1..=most).contains(&number));
+    cell.get(2) != Some(&b'.')
+        && split(cell).is_some_and(|([year, month, day], _)| fits(year, 99) && fits(month, 12) && fits(day, 31))
+}
+
+/// The order of dates such as `240116`.
+#[derive(Debug, Clone, Copy)]
+pub(super) enum SixDigits {
+    YearFirst,
+    DayFirst,
+}
+
+impl SixDigits {
+    /// The day is the end that changes more often. One above 12 tells the dates from months such as `200101`.
+    pub(super) fn of(dates: &[&[u8]]) -> Option<Self> {
+        if !dates.iter().all(|date| date.len() == 6 && date.iter().all(u8::is_ascii_digit)) {
+            return None;
+        }
+        let changes = |at: usize| dates.windows(2).filter(|pair| pair[0][at..at + 2] != pair[1][at..at + 2]).count();
+        let is_day =
+            |at: usize| changes(at) > 4 * changes(4 - at) && dates.iter().any(|date| date[at..at + 2] > b"12"[..]);
+        [(4, Self::YearFirst), (0, Self::DayFirst)].into_iter().find(|(at, _)| is_day(*at)).map(|(_, order)| order)
+    }
+
+    /// The date as `20240116`.
+    pub(super) fn complete(self, date: &[u8]) -> Option<Vec<u8>> {
+        let (&[first, month, last], []) = date.as_chunks::<2>() else { return None };
+        let (year, day) = if matches!(self, Self::YearFirst) { (first, last) } else { (last, first) };
+        Some([if year < *b"50" { *b"20" } else { *b"19" }, year, month, day].concat())
+    }
+}
+
 fn respell(cell: &[u8]) -> Option<String> {
     let ([first, second, third], clock) = split(cell)?;
     let is_name = |part: &str| part.starts_with(char::is_alphabetic);

@@ -11,6 +11,11 @@ const DATE_LINE: i64 = 11 * HOUR;
 /// No exchange opens its next trading day until this local time.
 const EVENING: i64 = 15 * HOUR;
 
+/// By this time in UTC, all exchanges that trade on Sundays have closed.
+const MIDDLE_EAST_CLOSED: i64 = 17 * HOUR;
+
+const ASK_TIMES: &str = "can end or begin at that time; add --times end or --times start";
+
 /// The node's calendar. `symbol` is as the table writes it, times are microseconds, and a day is midnight UTC of its date.
 pub trait BarCalendar {
     /// The present time.
@@ -84,7 +89,15 @@ impl Week {
         let known = ending.or_else(|| calendar(instant.filter(|_| !is_end)?));
         let is_eve = !is_end && (clock > EVENING || (clock >= DATE_LINE && instant == Some(local)));
         let unclear = |reason: &str| Err(format!("the trading day of {} {reason}", show(local)));
+        // Exchanges that trade from Sunday to Thursday close long before those in America open their next day.
+        let may_close = instant.filter(|instant| (DATE_LINE..MIDDLE_EAST_CLOSED).contains(&instant.rem_euclid(DAY)));
         match (self, known, meaning) {
+            (Self::FromSunday, _, None) if may_close.and_then(|instant| calendar(instant - 1)) == Some(date) => {
+                Ok(date)
+            }
+            (Self::FromSunday, None, None) if is_eve && may_close.is_some_and(|instant| instant != local) => {
+                unclear(ASK_TIMES)
+            }
             (Self::FromSunday, ..) if is_eve => Ok(known.unwrap_or(date).max(date + DAY)),
             (_, Some(day), _) => Ok(day),
             _ if !is_eve => Ok(date),
@@ -95,7 +108,7 @@ impl Week {
             _ if clock <= EVENING => Ok(date),
             (Self::FromMonday, ..) => unclear("depends on the trading hours; add the symbol to bars.calendar"),
             (_, _, Some(_)) => Ok(date + DAY),
-            (_, _, None) => unclear("can end or begin at that time; add --times end or --times start"),
+            (_, _, None) => unclear(ASK_TIMES),
         }
     }
 }

@@ -228,6 +228,12 @@ impl Layout {
         }
         let vendor = Vendor::of(&names, file);
         let cells_at = |at: usize| lines.get(at).map(|line| split(line, delimiter));
+        // The Moscow Exchange has symbols in `secid`, and other vendors have numbers of their own.
+        for (name, cell) in names.iter_mut().zip(cells_at(at + 1).unwrap_or_default()) {
+            if is_any(name, "secid") && numbers::is_number(cell) {
+                *name = b"-";
+            }
+        }
         // yfinance labels its rows of names `Price` and `Ticker`, in the column of the times.
         let is_wide = names.iter().filter(|name| name.eq_ignore_ascii_case(b"open")).count() > 1;
         let index = names.iter().position(|name| is_any(name, "price attributes") || (is_wide && name.is_empty()));
@@ -310,7 +316,8 @@ impl Layout {
         if self.is_remark(first, &cells) {
             return Line::Remark;
         }
-        let lacks_last_cell = self.is_last_cell_optional && cells.len() + 1 == self.cells_min;
+        let is_cut_off = line.ends_with(b".");
+        let lacks_last_cell = self.is_last_cell_optional && !is_cut_off && cells.len() + 1 == self.cells_min;
         let fits = cells.len() >= self.cells_min && cells.iter().skip(self.names.len()).all(|cell| cell.is_empty());
         let defect = (!fits && !lacks_last_cell).then(|| match Cells::new(line, self.delimiter).are_complete() {
             true => format!("the row has {} cells, but the table has {} columns", cells.len(), self.names.len()),
@@ -335,7 +342,9 @@ impl Layout {
         // A row with another delimiter is a single cell. Another header would change the meaning of the rows below it.
         let is_other_row = || DELIMITERS.iter().any(|other| count_numbers(&split(first, *other)) >= PRICES.len());
         let is_caption = first.ends_with(b":");
+        let is_word = |cell: &&[u8]| !cell.is_empty() && !cell.iter().any(|byte| b" :".contains(byte));
         !(first[0].is_ascii_digit()
+            || (cells.len() == self.names.len() && cells.iter().all(is_word))
             || (has_numbers() && !is_caption)
             || has_time()
             || is_other_row()
@@ -443,7 +452,9 @@ fn usual_columns<'a>(lines: &[&[u8]], delimiter: Delimiter) -> Option<(Vendor, C
     };
     // An adjusted close can stand before the volume, but it does not double from one row to the next.
     let has_volume = || rows.windows(2).any(|pair| pair[0][open + 4] > 2.0 * pair[1][open + 4]);
-    if 10 * moving().filter(is_bar).count() <= 8 * moving().count() || further > 2 || (further == 2 && !has_volume()) {
+    let may_be_adjusted = further == 2 || (further == 1 && rows.iter().any(|row| row[open + 4].fract() > 0.0));
+    if 10 * moving().filter(is_bar).count() <= 8 * moving().count() || further > 2 || (may_be_adjusted && !has_volume())
+    {
         return None;
     }
     let names =

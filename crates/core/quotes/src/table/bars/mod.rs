@@ -15,7 +15,7 @@ mod spacing;
 mod starts;
 mod values;
 
-use std::{fmt, path::Path};
+use std::{collections::HashSet, fmt, path::Path};
 
 pub use self::{
     bar::TableBar,
@@ -117,8 +117,8 @@ pub struct BarTable {
     spacing: Spacing,
     interval: Interval,
     name: FileName,
-    /// Whether the table mixes stocks with other series.
-    has_series: bool,
+    /// The symbols of the series `EQ`. If there are any, the table mixes stocks with other series.
+    stocks: HashSet<Vec<u8>>,
     /// Whether each group has had a bar. A wide table has empty cells until a stock is listed.
     has_begun: Vec<bool>,
 }
@@ -153,9 +153,12 @@ impl BarTable {
         let interval = spacing.interval(options.interval, name.seconds)?;
         let starts = Starts::new(interval, options.times.or(times.meaning()), zone, &spacing)
             .with_openings(rows().filter_map(|row| times.read(&row).ok()));
-        let has_series = rows().map_while(|row| layout.groups[0].cell(Role::Series, &row)).any(|cell| cell == b"EQ");
+        let group = &layout.groups[0];
+        let stocks =
+            rows().take_while(|_| layout.has(Role::Series)).filter(|row| group.cell(Role::Series, row) == Some(b"EQ"));
+        let stocks = stocks.map(|row| group.symbol(&row).unwrap_or_default().to_vec()).collect();
         let has_begun = vec![false; layout.groups.len()];
-        Ok(Some(Self { layout, values, times, starts, spacing, interval, name, has_series, has_begun }))
+        Ok(Some(Self { layout, values, times, starts, spacing, interval, name, stocks, has_begun }))
     }
 
     /// Reads a line, and passes the result for each of its symbols to `take`, with the symbol if the table names it.
@@ -214,7 +217,7 @@ impl BarTable {
             return Ok(BarRow::Skipped(UNFINISHED));
         }
         row.defect.clone().map_or(Ok(()), Err)?;
-        if self.has_series && group.cell(Role::Series, row).is_some_and(|series| !is_any(series, OWN_SERIES)) {
+        if group.cell(Role::Series, row).is_some_and(|series| self.is_other_series(series, group.symbol(row))) {
             return Ok(BarRow::Skipped(OTHER_SERIES));
         }
         let written = start.as_ref().ok().copied();
@@ -232,6 +235,12 @@ impl BarTable {
         spacing::check_cell(group.cell(Role::Interval, row), interval)?;
         let start = start?;
         Ok(BarRow::Bar(TableBar { start, ..bar }, if written == Some(start) { verdict } else { SHORT_HOUR }))
+    }
+
+    /// Partly paid shares, such as `E1`, often have a symbol of their own.
+    fn is_other_series(&self, series: &[u8], symbol: Option<&[u8]>) -> bool {
+        let is_share = matches!(series, [] | [b'E' | b'X', _]) && !self.stocks.contains(symbol.unwrap_or_default());
+        !self.stocks.is_empty() && !is_any(series, OWN_SERIES) && !is_share
     }
 
     fn aligned(&self, start: i64, latest: i64) -> Result<i64, String> {

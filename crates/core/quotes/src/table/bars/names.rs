@@ -35,7 +35,7 @@ const NAMES: [(Role, &str); 15] = [
         Role::Time,
         "start opentime starttime windowstart timeperiodstart timeopen begin tsevent datetime timestamp date time unix unixtimestamp ts t \
          gmttime utctime timeutc dateutc datetimeutc timestamputc localtime day tradedate tradingday dtyyyymmdd data czas datum zeit \
-         date1 traddt tradingdate exchangedate dates fecha tarih tanggal ngày дата время 日期 交易日期 时间 日付 날짜 일자",
+         date1 traddt tradingdate exchangedate dates fecha tarih tanggal ngày дата время 日期 交易日期 时间 日付 날짜 일자 mdate",
     ),
     (Role::EndTime, "end closetime endtime timeperiodend timeclose"),
     (
@@ -49,23 +49,23 @@ const NAMES: [(Role, &str); 15] = [
     (
         Role::Price(0),
         "open openprice priceopen o otwarcie eröffnung eröffn erster \
-         opening openingprice opnpric openindexvalue eröffnungskurs apertura abertura ouverture ouv açılış pembukaan mở откр 开盘 开盘价 開盤價 始値 시가",
+         opening openingprice opnpric openindexvalue eröffnungskurs apertura abertura ouverture ouv açılış pembukaan mở откр 开盘 开盘价 開盤價 始値 시가 opend",
     ),
     (
         Role::Price(1),
         "high highprice pricehigh h najwyzszy najwyższy hoch \
-         highest highestprice hghpric highindexvalue max tageshoch máximo máxima massimo plushaut haut yüksek tertinggi cao макс 最高 最高价 最高價 高値 고가",
+         highest highestprice hghpric highindexvalue max tageshoch máximo máxima massimo plushaut haut yüksek tertinggi cao макс 最高 最高价 最高價 高値 고가 highd maxima maximo",
     ),
     (
         Role::Price(2),
         "low lowprice pricelow l najnizszy najniższy tief \
-         lowest lowestprice lwpric lowindexvalue min tagestief mínimo mínima minimo plusbas bas düşük terendah thấp мин 最低 最低价 最低價 安値 저가",
+         lowest lowestprice lwpric lowindexvalue min tagestief mínimo mínima minimo plusbas bas düşük terendah thấp мин 最低 最低价 最低價 安値 저가 lowd minima",
     ),
     (
         Role::Price(3),
         "close closeprice priceclose closelast c zamkniecie zamknięcie schluss schlusskurs zuletzt closing closingprice \
          clspric closingindexvalue cierre fechamento chiusura clôture kapanış last price lastprice latest último ultimo dernier şimdi \
-         terakhir lầncuối цена 收盘 收盘价 收盤價 終値 종가",
+         terakhir lầncuối цена 收盘 收盘价 收盤價 終値 종가 closed",
     ),
     (
         Role::Volume,
@@ -105,7 +105,7 @@ impl Role {
     }
 
     pub(super) const fn is_optional(self) -> bool {
-        !self.is_price() && !matches!(self, Self::Time | Self::Symbol | Self::Series)
+        !self.is_price() && !matches!(self, Self::Time | Self::Symbol)
     }
 
     pub(super) const fn is_price(self) -> bool {

@@ -182,6 +182,7 @@ pub(super) struct TimeCells {
     is_end: bool,
     /// Whether other rows show that small numbers are seconds around 1970.
     has_seconds: bool,
+    six_digits: Option<dates::SixDigits>,
     calendar: Calendar,
 }
 
@@ -219,12 +220,23 @@ impl TimeCells {
         if column.is_some() && options.day.is_some() && layout.vendor != Vendor::LeanDay {
             return Err("the table has its own dates; remove date= from --columns".to_owned());
         }
-        let known = |row: Row<'_>| match times::order_hint(&dates::respelled(row.cell(column?))) {
+        let known = |cell: &&[u8]| match times::order_hint(&dates::respelled(cell)) {
             Some(OrderHint::Known(order)) => Some(order),
             _ => None,
         };
-        let needs_order = column.is_some_and(|column| cells(column).any(|cell| !begins_like(cell, "0000")));
-        let order = options.settings.dates.or_else(|| rows.take_while(|_| needs_order).find_map(known));
+        let is_open = |cell: &[u8]| !begins_like(cell, "0000") || cell.len() == 6;
+        let open_column = column.filter(|column| layout.vendor != Vendor::LeanDay && cells(*column).any(is_open));
+        let mut written: Vec<_> = rows.map_while(|row| Some(row.cell(open_column?))).collect();
+        written.dedup();
+        if let ([only], None) = (&written[..], options.settings.dates)
+            && dates::may_begin_with_year(only)
+        {
+            return Err(format!(
+                "{:?} may begin with its year; write years with four digits, or add --columns date=dmy or date=mdy",
+                excerpt(only)
+            ));
+        }
+        let order = options.settings.dates.or_else(|| written.iter().find_map(known));
         let small = options.settings.small_times.filter(|small| *small == SmallTime::Days).unwrap_or_default();
         let clock = clock.filter(|_| instant.or(with_clock).is_none());
         Ok(Self {
@@ -240,6 +252,7 @@ impl TimeCells {
                     * 2
                     > sample.len()
             }),
+            six_digits: dates::SixDigits::of(&written),
             calendar: Calendar { order, small, ..Calendar::default() },
         })
     }
@@ -264,7 +277,8 @@ impl TimeCells {
     }
 
     pub(super) fn read(&self, row: &Row<'_>) -> Result<WrittenTime, String> {
-        let cell = self.cell(row);
+        let completed = self.six_digits.and_then(|order| order.complete(self.cell(row)));
+        let cell = completed.as_deref().unwrap_or_else(|| self.cell(row));
         if let (Some(wall), None) = (self.day, self.column) {
             return Ok(WrittenTime { wall, offset: None, is_date: true });
         }

@@ -211,6 +211,14 @@ fn refusals_name_the_line_and_the_cause() {
         (row("2024-01-03;16.828;16.963;16.648;16.769"), "decimal=point or decimal=comma"),
         (at(&["01/02/2024"]), "date=dmy"),
         (at(&["24/01/16", "24/01/17"]), "may begin with its year"),
+        (at(&["24/01/16"]), "may begin with its year"),
+        (at(&["200101", "200102", "200103"]), "is not a date"),
+        (row("NaT;err;err;err;err"), "line 3: open \"err\""),
+        ("date,o,h,l,c,v\n2024-01-02,0,0,0,0,7".to_owned(), "all prices are 0"),
+        ("date,o,h,l,c,v\n2024-01-02,2,4,1,3.".to_owned(), "the row has 5 cells"),
+        (format!("date,h,o,l,c\n{}", "2024-01-02,2,4,1,3\n".repeat(10)), "nearly every row"),
+        ("2024-01-02,2,4,1,3,2.5\n2024-01-03,2,4,1,3,2.6".to_owned(), "without known names"),
+        (at(&["2024-01-07 17:25+02:00", "2024-01-08 17:25+02:00", "2024-01-14 17:25+02:00"]), "--times end"),
         (row("time;close;high;low;open"), "line 3: open \"close\""),
         ("date,o,h,l,c,v\n2024-01-02,4,3,2,7".to_owned(), "lacks a cell"),
         ("code,o,h,l,c\nA,2,4,1,3".to_owned(), "--columns date=2024-05-01"),
@@ -331,6 +339,16 @@ fn dates_have_many_spellings() {
         );
     }
     assert_eq!(starts(&["31-Dec-62"], &options("")), ["1962-12-31"]);
+    for dates in [["240116", "240117"], ["160124", "170124"]] {
+        assert_eq!(starts(&dates, &options("")), ["2024-01-16", "2024-01-17"]);
+    }
+}
+
+#[test]
+fn partly_paid_share_is_taken_if_it_has_its_own_symbol() {
+    let rows = ["A,EQ", "A,E1", "B,E1", "C,N1"].map(|row| format!("\n{row},2024-01-16,2,4,1,3")).concat();
+    let bars = read_with("all", &format!("symbol,series,date,o,h,l,c{rows}"), &options("")).unwrap();
+    assert_eq!(bars, ["A 2024-01-16 2,4,1,3,,,,1d", "B 2024-01-16 2,4,1,3,,,,1d"]);
 }
 
 #[test]
@@ -343,6 +361,8 @@ fn same_day_is_found_in_any_layout() {
         ("X", "Range,1,2,3,4\nDate,Open,High,Low,Last,Settle,Volume\n2024-01-16,2,4,1,,3,100000"),
         ("X", "date,open,high,low,close,Volume USD,Volume X\n2024-01-16,2,4,1,3,350000,100000"),
         ("X", "2024-01-16,2,4,1,3,100000"),
+        ("X", "secid,date,o,h,l,c,v,series\n101594,2024-01-16,2,4,1,3,100000"),
+        ("X", "mdate,open_d,high_d,low_d,close_d,volume\n2024-01-16,2,4,1,3,100000"),
         ("all", "X,20240116,2,4,1,3,100000"),
         ("EQ160124.CSV", "SC_CODE,OPEN,HIGH,LOW,CLOSE,NO_OF_SHRS\nX,2,4,1,3,100000"),
         (

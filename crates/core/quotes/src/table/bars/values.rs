@@ -20,6 +20,9 @@ use crate::{
 /// An open or a close that is this many times beyond low or high is no settlement, but a slipped digit or column.
 const OUTSIDE_FACTOR_MAX: f64 = 5.0;
 
+/// Fewer rows can all have a settlement outside of their range.
+const MIXED_UP_ROWS_MIN: usize = 10;
+
 const WIDENED: Verdict = Verdict::Repaired("by widening low and high to include the open and the close");
 const NO_OPEN: Verdict = Verdict::Repaired("by taking the missing open from the close");
 const NO_RANGE: Verdict = Verdict::Repaired("by taking the missing low or high from the other prices");
@@ -81,7 +84,20 @@ impl Values {
             (None, vendor) if is_lean => lean::shift(&prices(), vendor, file)?,
             _ => 0,
         };
+        values.check_order(&layout.groups[0], sample)?;
         Ok(values)
+    }
+
+    /// Settlements lie outside of the range on some days. If nearly all prices do, the columns are mixed up.
+    fn check_order(&self, group: &Group, sample: &[Row<'_>]) -> Result<(), String> {
+        let moving = sample.iter().filter(|row| group.cell(Role::Price(1), row) != group.cell(Role::Price(2), row));
+        let verdicts: Vec<_> = moving.filter_map(|row| Some(self.bar(group, row).ok()??.1)).collect();
+        let widened = verdicts.iter().filter(|verdict| **verdict == WIDENED).count();
+        if widened >= MIXED_UP_ROWS_MIN && 5 * widened > 4 * verdicts.len() {
+            return Err("the open or the close of nearly every row is outside of low and high; check whether only some columns are adjusted, \
+                        or set their order with --columns".to_owned());
+        }
+        Ok(())
     }
 
     pub(super) fn notes(&self) -> impl Iterator<Item = String> {
@@ -109,7 +125,11 @@ impl Values {
         } else {
             self.prices(Role::Price, group, row)?
         };
-        let Some(([open, high, low, close], mut verdict)) = prices else { return Ok(None) };
+        let Some(([open, high, low, close], mut verdict)) = prices else {
+            let is_zero = |role| Some(self.sum("", group.cell(role, row)?).ok()??.is_zero());
+            let has_traded = is_zero(Role::Price(3)) == Some(true) && is_zero(Role::Volume) == Some(false);
+            return if has_traded { Err("all prices are 0, but the row has a volume".to_owned()) } else { Ok(None) };
+        };
         if row.lacks_last_cell && std::mem::replace(&mut verdict, SHORT) != Verdict::Taken {
             return Err("the row lacks a cell, and its prices do not fit their columns".to_owned());
         }
