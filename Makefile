@@ -385,7 +385,7 @@ test-chart: runner ## Test the Helm chart and the plain manifests: schemas, rule
 	@$(RUNNER) chart
 
 .PHONY: test-kubernetes
-test-kubernetes: debug-binary last-release tools-libcoap ## Test the chart and k8s/ in a real Kubernetes: ten minutes (as root; ONLY=pattern)
+test-kubernetes: debug-binary last-release tools-libcoap ## Test the chart and k8s/ in a real Kubernetes: twenty minutes (as root; ONLY=pattern)
 	@$(NETWORK_TOOLS)
 	@tests/tools/install/kube-tools "$(TARGET)/tools"
 	@tests/tools/install/kubernetes "$(TARGET)/tools"
