@@ -22,7 +22,7 @@ async function store(node, ...args) {
   return stdout;
 }
 
-const write = (node, rows) => store(node, "import", fileWith("rows.jsonl", rows.map((row) => `${JSON.stringify(row)}\n`).join("")));
+const write = (node, rows) => store(node, "import", "--no-verify", fileWith("rows.jsonl", rows.map((row) => `${JSON.stringify(row)}\n`).join("")));
 const damage = ({ node, row }) => write(node, [{ ...row, value: "////" }]);
 
 /** The rows whose keys begin with a text, each with its node. The nodes must be stopped. */
