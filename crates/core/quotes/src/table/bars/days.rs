@@ -98,7 +98,11 @@ impl Week {
             (Self::FromSunday, None, None) if is_eve && may_close.is_some_and(|instant| instant != local) => {
                 unclear(ASK_TIMES)
             }
-            (Self::FromSunday, ..) if is_eve => Ok(known.unwrap_or(date).max(date + DAY)),
+            (Self::FromSunday, ..) if is_eve => {
+                // After an early close, calendars often lack the evening of a session, but have its morning.
+                let day = known.or_else(|| calendar(instant? + DAY / 2));
+                Ok(day.unwrap_or(date).max(date + DAY))
+            }
             (_, Some(day), _) => Ok(day),
             _ if !is_eve => Ok(date),
             (Self::FromMonday, _, None) => Ok(date),

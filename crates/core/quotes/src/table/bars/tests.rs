@@ -404,23 +404,26 @@ fn other_rows_explain_an_unusual_time() {
 #[test]
 fn session_of_a_holiday_joins_the_next_day_unless_that_has_a_row() {
     const MONDAY: i64 = 19_737 * DAY;
-    struct Holiday;
+    struct Holiday {
+        opens: i64,
+    }
     impl BarCalendar for Holiday {
         fn now(&self) -> i64 {
             i64::MAX
         }
         fn trading_day(&self, _: Option<&[u8]>, time: i64) -> Option<i64> {
-            (MONDAY - HOUR..MONDAY + DAY).contains(&time).then_some(MONDAY + DAY)
+            (self.opens..MONDAY + DAY).contains(&time).then_some(MONDAY + DAY)
         }
         fn end_of_day(&self, _: Option<&[u8]>, _: i64) -> Option<i64> {
             None
         }
     }
-    for (next, expected) in [(15, MONDAY), (16, MONDAY + DAY)] {
+    let evening = MONDAY - HOUR;
+    for (opens, next, expected) in [(evening, 15, MONDAY), (evening, 16, MONDAY + DAY), (MONDAY, 16, MONDAY + DAY)] {
         let times = [10, 11, 14, next, 17].map(|day| format!("2024-01-{day}T23:00:00Z"));
         let text = at(&times.each_ref().map(String::as_str));
         assert_eq!(
-            read_bar_body(text.as_bytes(), Interval::Day, None, None, &Holiday).unwrap().bars[2].start,
+            read_bar_body(text.as_bytes(), Interval::Day, None, None, &Holiday { opens }).unwrap().bars[2].start,
             expected
         );
     }
