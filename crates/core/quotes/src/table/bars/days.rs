@@ -99,8 +99,9 @@ impl Week {
                 unclear(ASK_TIMES)
             }
             (Self::FromSunday, ..) if is_eve => {
-                // After an early close, calendars often lack the evening of a session, but have its morning.
-                let day = known.or_else(|| calendar(instant? + DAY / 2));
+                // Vendors keep the usual opening time even if the market stays closed on that evening, or for a long weekend.
+                let morning = |days: i64| calendar(instant? + days * DAY + DAY / 2);
+                let day = known.or_else(|| (0..4).find_map(morning));
                 Ok(day.unwrap_or(date).max(date + DAY))
             }
             (_, Some(day), _) => Ok(day),

@@ -412,14 +412,16 @@ fn session_of_a_holiday_joins_the_next_day_unless_that_has_a_row() {
             i64::MAX
         }
         fn trading_day(&self, _: Option<&[u8]>, time: i64) -> Option<i64> {
-            (self.opens..MONDAY + DAY).contains(&time).then_some(MONDAY + DAY)
+            (self.opens..MONDAY + DAY + 22 * HOUR).contains(&time).then_some(MONDAY + DAY)
         }
         fn end_of_day(&self, _: Option<&[u8]>, _: i64) -> Option<i64> {
             None
         }
     }
     let evening = MONDAY - HOUR;
-    for (opens, next, expected) in [(evening, 15, MONDAY), (evening, 16, MONDAY + DAY), (MONDAY, 16, MONDAY + DAY)] {
+    for (opens, next, expected) in
+        [(evening, 15, MONDAY), (evening, 16, MONDAY + DAY), (evening + DAY, 16, MONDAY + DAY)]
+    {
         let times = [10, 11, 14, next, 17].map(|day| format!("2024-01-{day}T23:00:00Z"));
         let text = at(&times.each_ref().map(String::as_str));
         assert_eq!(
