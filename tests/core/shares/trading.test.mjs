@@ -49,9 +49,12 @@ function merged(all) {
 /** Waits until all nodes have these days, and minutes that add up to them. Trades after the auction give the minutes another `close`. */
 async function hasDays(nodes, symbol, expected, other = {}) {
   for (const node of nodes) {
-    await same(`the days of ${symbol}`, async () => (await bars(node, symbol, "1d")).map(dayOf), expected);
-    const days = figures({ ...merged(await bars(node, symbol, "1d")), ...other });
-    await same(`the minutes of ${symbol}`, async () => figures(merged(await bars(node, symbol, "1m"))), days);
+    const days = await until(`the days of ${symbol}`, async () => {
+      const found = await bars(node, symbol, "1d");
+      assert.deepEqual(found.map(dayOf), expected);
+      return found;
+    });
+    await same(`the minutes of ${symbol}`, async () => figures(merged(await bars(node, symbol, "1m"))), figures({ ...merged(days), ...other }));
   }
 }
 
@@ -179,6 +182,24 @@ test("auctions and remembered trades outlive drains and restarts", async (t) => 
   await step(nodes, [cancel(low), cancel(largest)], "10 13 10 13 431");
   await restartAll(nodes);
   for (const symbol of symbols) await hasDays(nodes, symbol, ["04: 10 13 10 13 431"]);
+});
+
+test("a chart has all trades while its symbol moves to another node", async (t) => {
+  const nodes = await startCluster(t, CALENDAR);
+  const symbols = Array.from({ length: 30 }, (_, index) => `NY.${index}`);
+  for (const symbol of symbols) await publish(nodes[0], symbol, [trade(ny("10:00:00"), 10, 1), trade(ny("15:00:00"), 12, 2)]);
+  for (const symbol of symbols) await hasDays(nodes, symbol, ["04: 10 12 10 12 3"]);
+  let isMoving = true;
+  const watch = async (symbol) => {
+    while (isMoving) {
+      const asked = Date.now();
+      const days = await bars(nodes[0], symbol, "1d");
+      // The new owner waits only a second for the bars, which a stalled machine can exceed.
+      if (Date.now() - asked > 500) return;
+      assert.deepEqual(days.map(dayOf), ["04: 10 12 10 12 3"], symbol);
+    }
+  };
+  await Promise.all([...symbols.map(watch), nodes[1].down().finally(() => (isMoving = false))]);
 });
 
 test("a site shows an opening auction, whose bars stay until the session begins", async (t) => {

@@ -27,8 +27,8 @@ pub use crate::{
     market::books::{book_budget, read_book, read_books},
     market::listing::{CHECK_SYMBOL, is_discoverable},
     market::unstable::{
-        await_folders, give_up_unloaded, has_live_bars, is_kept, is_known, limit_memory, read_live_bars, set_kept,
-        set_read, set_removed, shorten_bars, unread_symbols,
+        await_folders, give_up_unloaded, has_derived_state, has_live_bars, is_kept, is_known, limit_memory,
+        read_live_bars, set_kept, set_read, set_removed, shorten_bars, unread_symbols,
     },
     recency::RecencyMutation,
     statistics::{

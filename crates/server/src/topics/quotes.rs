@@ -23,7 +23,7 @@ use tickwire_market::{
     Market, Symbol,
     bars::{BarPrice, Bars, BarsQuery, Interval, SeriesAnswer, TradeBar},
     statistics::StatisticsReader,
-    unstable::{has_live_bars, read_live_bars},
+    unstable::{has_derived_state, has_live_bars, read_live_bars},
 };
 use tickwire_pubsub::{
     RequestError,
@@ -77,10 +77,7 @@ impl Quotes {
         let quotes = Arc::clone(self);
         handlers.serve(move |_, Refresh(symbol)| quotes.refresh_here(symbol));
         let quotes = Arc::clone(self);
-        handlers.serve(move |_, request: ReadBars| {
-            let is_owner = quotes.market.owner_elsewhere(&request.symbol).is_none();
-            ready(is_owner.then(|| quotes.own_live_bars(&request)))
-        });
+        handlers.serve(move |_, request: ReadBars| ready(quotes.own_live_bars(&request)));
     }
 
     /// Answers the requests of an edge node, for the whole cluster.
@@ -108,12 +105,12 @@ impl Quotes {
         both
     }
 
-    /// The same without imported and earlier bars.
-    fn own_live_bars(&self, ReadBars { symbol, query, price }: &ReadBars) -> SeriesAnswer {
-        match price.unwrap_or_else(|| self.default_price(symbol)) {
+    /// The same without imported and earlier bars. `None` if the bars are on another node, or on their way to this one.
+    fn own_live_bars(&self, ReadBars { symbol, query, price }: &ReadBars) -> Option<SeriesAnswer> {
+        has_derived_state(&self.market, symbol).then(|| match price.unwrap_or_else(|| self.default_price(symbol)) {
             BarPrice::Mid => read_live_bars(&self.bars, symbol, *query),
             BarPrice::Trade => read_live_bars(&self.trade_bars, symbol, *query),
-        }
+        })
     }
 
     /// The series with live bars, or else the one with an imported past. If both are equal in this, it is the mid price.
@@ -137,23 +134,25 @@ impl Quotes {
 
     /// The series of a symbol, if only one has live bars.
     pub(crate) async fn only_live_price(&self, symbol: &Symbol) -> Option<BarPrice> {
-        let is_live = async |price| {
-            let query = BarsQuery { interval: Interval::Day, from: None, to: None, limit: 1 };
-            let days = self.recent_bars(ReadBars { symbol: symbol.clone(), query, price: Some(price) }).await;
-            days.ok().map(|days| (!days.prices.bars.is_empty()).then_some(price))
-        };
-        is_live(BarPrice::Mid).await?.xor(is_live(BarPrice::Trade).await?)
+        let if_live = async |price| Some(self.has_live_bars(symbol, price).await?.then_some(price));
+        if_live(BarPrice::Mid).await?.xor(if_live(BarPrice::Trade).await?)
+    }
+
+    /// `None` if the owner does not answer.
+    async fn has_live_bars(&self, symbol: &Symbol, price: BarPrice) -> Option<bool> {
+        let query = BarsQuery { interval: Interval::Day, from: None, to: None, limit: 1 };
+        let days = self.recent_bars(ReadBars { symbol: symbol.clone(), query, price: Some(price) }).await;
+        days.ok().map(|days| !days.prices.bars.is_empty())
     }
 
     /// The live bars that the owner of the symbol has in memory.
     pub(crate) async fn recent_bars(&self, request: ReadBars) -> Result<SeriesAnswer, CallError> {
         let began = Instant::now();
         loop {
-            let Some(owner) = self.market.owner_elsewhere(&request.symbol) else {
-                return Ok(self.own_live_bars(&request));
+            let answer = match self.market.owner_elsewhere(&request.symbol) {
+                Some(owner) => self.peers.ask(&owner, &request, DEADLINE.saturating_sub(began.elapsed())).await,
+                None => Ok(self.own_live_bars(&request)),
             };
-            let left = DEADLINE.saturating_sub(began.elapsed());
-            let answer = self.peers.ask(&owner, &request, left).await;
             match answer {
                 Ok(Some(bars)) => return Ok(bars),
                 // The symbol is moving or has lost its owner. It gets a new owner soon.

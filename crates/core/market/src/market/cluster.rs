@@ -624,9 +624,9 @@ impl Market {
                     wire::encode_snapshot(None)
                 }
             }
-            Ok(Request::Handover(symbols)) => wire::encode_handover_response(self.accept_handovers(symbols)),
+            Ok(Request::Handover(symbols)) => wire::encode_handover_response(self.accept_handovers(from, symbols)),
             Ok(Request::Derived(symbols)) => {
-                self.accept_derived(symbols);
+                self.accept_derived(from, symbols);
                 wire::encode_derived_response()
             }
             Ok(Request::Trades(queries)) => encode_pages(&self.read_own_trades(queries)),
@@ -695,7 +695,7 @@ impl Market {
     }
 
     /// Accepts symbols from their owner. Returns the positions of the refused ones.
-    fn accept_handovers(&self, symbols: Vec<HandoverState>) -> Vec<u32> {
+    fn accept_handovers(&self, from: &NodeId, symbols: Vec<HandoverState>) -> Vec<u32> {
         let mut buffer = self.forward_buffer();
         let mut refused = Vec::new();
         for (state, position) in symbols.into_iter().zip(0..) {
@@ -707,6 +707,7 @@ impl Market {
                 }
                 let is_taken = aggregator.accept_handover(state, now, out);
                 if is_taken {
+                    self.0.peer_state.derived_transfer.expect(&symbol, from);
                     self.complete_stream(aggregator, &symbol, now);
                     self.correct_stale_status(aggregator, &symbol, now);
                 }

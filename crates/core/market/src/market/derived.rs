@@ -1,4 +1,4 @@
-//! Sends derived state, such as bars, to the next owners of symbols. This runs in the background, and nothing waits for it.
+//! Sends derived state, such as bars, to the next owners of symbols. This runs in the background, so quotes never wait for it.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -9,7 +9,7 @@ use futures_util::future::join_all;
 use parking_lot::Mutex;
 use tickwire_pubsub::{Lane, MemberState, NodeId, Part, RequestError};
 use tickwire_timing::Backoff;
-use tokio::sync::Notify;
+use tokio::{sync::Notify, time::Instant};
 
 use super::Market;
 use crate::{
@@ -34,7 +34,10 @@ const RETRY: Backoff = Backoff { first: Duration::from_millis(100), cap: Duratio
 /// After this many messages without a confirmation, the state of a symbol stays here.
 const UNCONFIRMED_MAX: u32 = 20;
 
-/// Symbols whose derived state must be sent to their next owners.
+/// How long a new owner expects the state of a symbol. The previous owner sends nothing if it has none.
+const ARRIVAL_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// Symbols whose derived state must be sent to their next owners, or is on its way to this node.
 #[derive(Debug, Default)]
 pub(super) struct DerivedTransfer {
     state: Mutex<State>,
@@ -48,6 +51,15 @@ struct State {
     /// The symbols for the next round. All that a round cannot send returns here.
     due: BTreeMap<Symbol, Attempts>,
     is_sending: bool,
+    /// The symbols that were handed to this node and whose state has not arrived yet.
+    expected: BTreeMap<Symbol, Expected>,
+}
+
+#[derive(Debug)]
+struct Expected {
+    /// Other nodes can send an older state from their disks, which does not end the wait.
+    previous_owner: NodeId,
+    until: Instant,
 }
 
 /// What became of the earlier rounds of a symbol.
@@ -63,6 +75,31 @@ impl DerivedTransfer {
     /// Records the start of a handover.
     pub(super) fn started(&self, symbols: impl Iterator<Item = Symbol>) {
         self.state.lock().offered.extend(symbols);
+    }
+
+    /// Records that this node has accepted a symbol, whose state follows.
+    pub(super) fn expect(&self, symbol: &Symbol, previous_owner: &NodeId) {
+        let expected = Expected { previous_owner: previous_owner.clone(), until: Instant::now() + ARRIVAL_TIMEOUT };
+        self.state.lock().expected.insert(symbol.clone(), expected);
+    }
+
+    pub(super) fn is_expected(&self, symbol: &Symbol) -> bool {
+        self.state.lock().expected.get(symbol).is_some_and(|expected| Instant::now() < expected.until)
+    }
+
+    /// Forgets the symbols whose state never came.
+    pub(super) fn sweep_expected(&self) {
+        let now = Instant::now();
+        self.state.lock().expected.retain(|_, expected| now < expected.until);
+    }
+
+    fn arrived(&self, symbols: &BTreeSet<Symbol>, from: &NodeId) {
+        let mut state = self.state.lock();
+        for symbol in symbols {
+            if state.expected.get(symbol).is_some_and(|expected| expected.previous_owner == *from) {
+                state.expected.remove(symbol);
+            }
+        }
     }
 
     /// The number of symbols whose state waits for the next round.
@@ -113,18 +150,18 @@ impl Market {
     }
 
     /// Merges derived state from another node. If a symbol has already moved on, its state is sent on to the next owner.
-    pub(super) fn accept_derived(&self, states: Vec<DerivedState>) {
-        let mut moved_on = BTreeSet::new();
+    pub(super) fn accept_derived(&self, from: &NodeId, states: Vec<DerivedState>) {
+        let mut merged = BTreeSet::new();
         for DerivedState { symbol, tap, state } in states {
             let Some((_, known)) = self.stateful_taps().find(|(name, _)| *name == tap) else {
                 tracing::debug!(%symbol, %tap, "ignored derived state: this node has no tap of this name");
                 continue;
             };
             known.merge_state(&symbol, state);
-            if self.owner_elsewhere(&symbol).is_some() {
-                moved_on.insert(symbol);
-            }
+            merged.insert(symbol);
         }
+        self.0.peer_state.derived_transfer.arrived(&merged, from);
+        let moved_on: Vec<_> = merged.into_iter().filter(|symbol| self.owner_elsewhere(symbol).is_some()).collect();
         self.transfer_derived(moved_on.into_iter());
     }
 

@@ -71,6 +71,7 @@ impl Market {
         self.report_books();
         self.0.peer_state.moved_symbols.expire(self.0.publisher.clock.now());
         self.sweep_attracted();
+        self.0.peer_state.derived_transfer.sweep_expected();
         self.sweep_trade_readers();
         self.sweep_forgotten();
         self.sweep_joined_without_owner();

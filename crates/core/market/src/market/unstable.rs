@@ -97,3 +97,9 @@ pub fn is_known(market: &Market, symbol: &Symbol) -> bool {
     let shard = market.shard(symbol).lock();
     shard.stamp_of(symbol).is_some() || shard.last_claim(symbol).is_some()
 }
+
+/// Whether this node can answer for the bars and statistics of a symbol: no other node owns it, and the previous owner's bars are not on their way.
+#[must_use]
+pub fn has_derived_state(market: &Market, symbol: &Symbol) -> bool {
+    market.owner_elsewhere(symbol).is_none() && !market.0.peer_state.derived_transfer.is_expected(symbol)
+}

@@ -13,7 +13,7 @@ use tickwire_market::{
     Answer, Moment, State, Symbol,
     bars::{BarPrice, SeriesAnswer},
     statistics::Statistics,
-    unstable::is_discoverable,
+    unstable::{has_derived_state, is_discoverable},
 };
 use tickwire_pubsub::{
     NodeId, RequestError,
@@ -227,9 +227,8 @@ impl DerivedSource {
     fn answer_derived(&self, queries: Vec<DerivedQuery>) -> Vec<DerivedAnswer> {
         let now = Moment::now().unix_us;
         // Until a new owner has the imported bars, it would show the prices from before a repair.
-        let is_owner = |symbol: &Symbol| {
-            self.quotes.market.owner_elsewhere(symbol).is_none() && self.quotes.imported.is_loaded(symbol)
-        };
+        let is_owner =
+            |symbol: &Symbol| has_derived_state(&self.quotes.market, symbol) && self.quotes.imported.is_loaded(symbol);
         let answer = |query| match query {
             DerivedQuery::Bars(bars) if is_owner(&bars.symbol) => {
                 // The bars must not be older than the import that the answer names.

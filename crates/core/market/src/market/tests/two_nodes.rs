@@ -476,6 +476,28 @@ async fn state_of_every_tap_follows_a_symbol_to_its_next_owner() {
     }
 }
 
+#[tokio::test(start_paused = true)]
+async fn new_owner_answers_for_bars_when_they_have_arrived_or_after_a_second() {
+    let network = Network::new();
+    let old = StatefulTap::new("bars");
+    let a = start_with(&network, &NodeId::new("a", 1), vec![old.clone()]);
+    assert_eq!(take(&a.market, vec![quote("B3", 1), quote("B5", 1)]).accepted, 2);
+    old.updates.lock().remove(&symbol("B5"));
+    let b = start_with(&network, &NodeId::new("b", 1), vec![StatefulTap::new("bars")]);
+    let has_states = || ["B3", "B5"].map(|name| crate::unstable::has_derived_state(&b.market, &symbol(name)));
+    while b.market.owned_symbols().len() < 2 {
+        a.market.hand_over_misplaced().await;
+        tokio::time::sleep(Duration::from_millis(5)).await;
+    }
+    let outdated = wire::DerivedState { symbol: symbol("B3"), tap: "bars".into(), state: "old".into() };
+    b.market.accept_derived(&NodeId::new("c", 1), vec![outdated]);
+    assert_eq!(has_states(), [false, false]);
+    let _ = tokio::time::timeout(Duration::from_millis(100), a.market.run_derived_transfer()).await;
+    assert_eq!(has_states(), [true, false], "the previous owner has no state of B5");
+    tokio::time::sleep(Duration::from_secs(1)).await;
+    assert_eq!(has_states(), [true, true]);
+}
+
 /// After a pause, a former owner sends its old state while the symbol is on its way back to it.
 #[tokio::test(start_paused = true)]
 async fn state_stays_until_the_next_owner_has_taken_its_symbol() {
@@ -489,11 +511,10 @@ async fn state_stays_until_the_next_owner_has_taken_its_symbol() {
         while a.market.owner_elsewhere(&symbol("B3")).is_none() {
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
-        a.market.accept_derived(vec![wire::DerivedState {
-            symbol: symbol("B3"),
-            tap: "bars".into(),
-            state: "old".into(),
-        }]);
+        a.market.accept_derived(
+            &NodeId::new("c", 1),
+            vec![wire::DerivedState { symbol: symbol("B3"), tap: "bars".into(), state: "old".into() }],
+        );
         tokio::time::sleep(MarketConfig::default().owner_timeout / 2).await;
     };
     tokio::select! {
