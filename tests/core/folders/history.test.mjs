@@ -8,6 +8,7 @@ import {
 } from "../../support/js/harness.mjs";
 import { fill, smallDisk } from "../../support/js/small-disk.mjs";
 import { SYMBOLS, allShow, flat, post } from "../shares/imports.mjs";
+import { send } from "../shares/market.mjs";
 
 const DAY = 86_400;
 const FIRST = (Math.floor(Date.now() / 1000 / DAY) - 1000) * DAY;
@@ -20,8 +21,10 @@ const read = (node, symbol = "A") => get(node, `/v1/bars/${symbol}?interval=1d&p
 const days = async (node) => (await read(node)).bars?.map(({ start, gap }) => ({ day: (start / 1e6 - FIRST) / DAY, gap })) ?? [];
 const hasAllDays = (node, count) => same("all days", async () => (await days(node)).length, count, [node]);
 const says = (node, pattern) => until(`${pattern} among the checks`, async () => pattern.test((await readiness(node)).checks), [node]);
+const hasFaults = (node, count, labels) => same("the gauge", () => metric(node, "tickwire_history_fault", labels), count, [node]);
 const check = (node) => operate(node, "check", "--read-only", "--within", "1m", "--url", node.url(""));
 const exported = async (node, ...args) => (await operate(node, "store", "export", ...args)).stdout;
+const hasAllImports = (node) => same("a copy of each symbol", async () => (await exported(node)).match(/"imports\/\w trade 1d/g)?.length, SYMBOLS.length, [node]);
 
 async function publish(node, from, to) {
   await node.publish(...range(from, to).map((day) => trade("A", day)));
@@ -47,7 +50,7 @@ async function largeStore() {
 async function reports(node, reason, pattern) {
   await says(node, new RegExp(`\\[-\\] history: .*${pattern.source}`));
   assert.ok((await readiness(node)).isReady);
-  assert.equal(await metric(node, "tickwire_history_fault", { reason }), 1);
+  await hasFaults(node, 1, { reason });
   const [checked, ...shown] = await Promise.all([check(node), operate(node, "store", "status"), operate(node, "observe", "nodes", "--json")]);
   assert.equal(checked.code, 1);
   for (const { stdout, stderr } of [checked, ...shown]) assert.match(stdout + stderr, pattern);
@@ -55,7 +58,7 @@ async function reports(node, reason, pattern) {
 
 async function recovers(node) {
   await says(node, /\[\+\] history ok\n/);
-  assert.equal(await metric(node, "tickwire_history_fault"), 0);
+  await hasFaults(node, 0);
   assert.match((await check(node)).stdout, /ok {2}history/);
 }
 
@@ -74,7 +77,7 @@ describe("history", { concurrency: 3 }, () => {
     await publish(node, 50, 400);
     rmSync(`${disk}/filler`);
     await recovers(node);
-    await exported(node);
+    assert.equal((await operate(node, "store", "export")).code, 0);
     await node.restart("SIGKILL");
     await hasAllDays(node, 400);
     assert.deepEqual((await days(node)).slice(0, -1).filter(({ gap }) => gap), []);
@@ -115,7 +118,7 @@ describe("history", { concurrency: 3 }, () => {
     await node.publish(...range(0, 500).map((index) => trade(`S${index}`, 0)));
     await says(node, /\[-\] store: .*no space left.*\n\[-\] history: .*bars are not saved/);
     assert.ok((await readiness(node)).isReady);
-    assert.equal(await metric(node, "tickwire_history_fault", { reason: "store_behind" }), 1);
+    await hasFaults(node, 1, { reason: "store_behind" });
     rmSync(`${disk}/filler`);
     await recovers(node);
     await node.restart();
@@ -152,6 +155,22 @@ describe("history", { concurrency: 3 }, () => {
     assert.deepEqual(await days(node), [{ day: 1, gap: true }]);
   });
 
+  test("imported bars without memory are reported until other symbols make room", async (t) => {
+    const node = await startNode(t, store, { set: { "limits.memory": "256MiB", "runtime.compute_threads": 1 } });
+    const load = async (symbols) => {
+      const file = fileWith("days.csv", ["ticker,date,open,high,low,close,volume", ...symbols.map((symbol) => [symbol, flat("2024-01-02", 5)])].join("\n"));
+      const { code, stderr } = await send(node, "import", "--interval", "1d", file);
+      assert.equal(code, 0, stderr);
+    };
+    // Half of the memory holds the bars of this many symbols.
+    await load(range(0, 2849).map((index) => `S${index}`));
+    await hasFaults(node, 0);
+    await load(["A"]);
+    await reports(node, "bars_full", /the memory for bars is full/);
+    assert.ok((await fetch(node.url("/v1/quotes/S0"), { method: "DELETE", headers })).ok);
+    await recovers(node);
+  });
+
   test("imported bars have two copies after a retirement", async (t) => {
     const nodes = await startNodes(t, 3, store);
     const heirs = nodes.slice(0, 2);
@@ -160,7 +179,7 @@ describe("history", { concurrency: 3 }, () => {
     await nodes[2].down();
     await formCluster(heirs);
     await allShow(heirs, "1d", [[5, 5, 5, 5, 1]]);
-    for (const heir of heirs) assert.equal((await exported(heir)).match(/"imports\/\w trade 1d/g).length, SYMBOLS.length);
+    for (const heir of heirs) await hasAllImports(heir);
     await recovers(heirs[0]);
   });
 
@@ -172,7 +191,7 @@ describe("history", { concurrency: 3 }, () => {
     await nodes[2].down();
     await says(left[0], /the data directory of n3 is offline/);
     assert.equal((await operate(left[0], "cluster", "forget", "n3")).code, 0);
-    for (const node of left) await same("a copy of each symbol", async () => (await exported(node)).match(/"imports\/\w trade 1d/g)?.length, SYMBOLS.length, left);
+    for (const node of left) await hasAllImports(node);
   });
 
   test("a node whose file opens slowly does not take itself for another process", async (t) => {

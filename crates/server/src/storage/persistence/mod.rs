@@ -488,7 +488,7 @@ impl Persistence {
         for (index, rows) in self.rows().iter().enumerate().filter(|(_, rows)| rows.can_hold_back()) {
             let state = self.state.lock();
             // Raising `store.bytes` takes a restart, which should not cost the bars that wait for it.
-            let may_exceed = is_leaving && state.disk.is_some_and(Disk::has_spare_room);
+            let may_exceed = is_leaving && state.disk.is_none_or(Disk::has_spare_room);
             let held_up = state.rows[index].len() - state.rows[index].due();
             let lacks_room = (state.is_full && !may_exceed) || held_up >= HELD_UP_ROWS_MAX;
             drop(state);

@@ -3,13 +3,14 @@
 use std::time::Duration;
 
 use futures_util::TryStreamExt as _;
+use tickwire_pubsub::NodeId;
 use tickwire_store::StoreError;
 
 use super::{Persistence, imported, retirement::ROWS_PER_REQUEST};
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
-/// The pause after a peer has refused the rows, usually because its store is full.
+/// The pause after all peers have refused the rows, usually because their stores are full.
 const RETRY_PAUSE: Duration = Duration::from_secs(10);
 
 impl Persistence {
@@ -25,22 +26,31 @@ impl Persistence {
                 tracing::info!("the imported bars of this data directory have a second copy");
                 copied_until = forgotten;
             } else {
-                tracing::warn!("the next node takes no copy of the imported bars; trying again");
+                tracing::warn!("no other node takes a copy of the imported bars; trying again");
                 tokio::time::sleep(RETRY_PAUSE).await;
             }
         }
     }
 
-    /// Nobody knows which rows the lost directory had, so all go to the next node by name. Returns whether it has saved them.
+    /// Nobody knows which rows the lost directory had, so all go to the next node by name that takes them. Returns whether one has.
     async fn copy_imports(&self) -> Result<bool, StoreError> {
         let own = &self.peers.local().name;
-        let next = self.heirs().into_iter().min_by_key(|peer| (peer.name < *own, peer.name.clone()));
-        let Some(next) = next else { return Ok(false) };
+        let mut heirs = self.heirs();
+        heirs.sort_by_key(|peer| (peer.name < *own, peer.name.clone()));
+        for heir in heirs {
+            if self.copy_imports_to(&heir).await? {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
+    async fn copy_imports_to(&self, heir: &NodeId) -> Result<bool, StoreError> {
         let store = self.loaded_store()?;
         let mut pages = store.scan(imported::wire::PREFIX);
         while let Some(page) = pages.try_next().await? {
             for part in page.chunks(ROWS_PER_REQUEST) {
-                if !self.offer(&next, part).await? {
+                if !self.offer(heir, part).await? {
                     return Ok(false);
                 }
             }

@@ -21,6 +21,11 @@ impl<B: SeriesBar> BarBuilder<B> {
         has_room
     }
 
+    /// The symbols whose imported bars were refused, and would fit now.
+    pub(in crate::bars) fn imports_with_room(&self) -> impl Iterator<Item = &Symbol> {
+        self.refused_imports.iter().take(self.bounds.symbols.saturating_sub(self.imports.len()))
+    }
+
     /// The imported bars of a symbol, and the live ones that they have just followed.
     pub(in crate::bars) fn imports(
         &mut self,

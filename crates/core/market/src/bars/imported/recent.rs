@@ -63,6 +63,14 @@ impl RecentImports {
         bars.with_builder(symbol, |builder| builder.set_imports(symbol, recent))
     }
 
+    /// The symbols that [`replace`](Self::replace) has refused, and for which there is room now.
+    #[must_use]
+    pub fn with_new_room<B: SeriesBar>(bars: &Bars<B>) -> Vec<Symbol> {
+        let mut symbols = Vec::new();
+        bars.for_each_builder(|builder| symbols.extend(builder.imports_with_room().cloned()));
+        symbols
+    }
+
     /// The rows of a time in the memory of a node that can be newer than their stored copies.
     pub fn newer_rows<B: SeriesBar>(
         bars: &Bars<B>,

@@ -7,7 +7,7 @@ use std::{
 
 use futures_util::{StreamExt as _, stream};
 use tickwire_market::{
-    bars::Interval,
+    bars::{BarPrice, Interval},
     unstable::{ImportedSeries, RecentImports},
 };
 use tokio_util::sync::CancellationToken;
@@ -58,6 +58,16 @@ impl Imports {
 
     /// Unloads the series of other owners. Returns the own ones that are not loaded in their newest version.
     fn outdated(&self) -> Vec<(SeriesName, Imported)> {
+        for price in [BarPrice::Mid, BarPrice::Trade] {
+            for symbol in with_bars!(self.quotes, price, |bars| RecentImports::with_new_room(bars)) {
+                self.quotes
+                    .imported
+                    .loaded
+                    .lock()
+                    .entry(SeriesName::new(&symbol, price))
+                    .and_modify(|version| *version = 0);
+            }
+        }
         let mut all = self.quotes.imported.list(None, usize::MAX);
         all.retain(|(name, imported)| {
             let loaded = self.quotes.imported.loaded.lock().get(name).copied();

@@ -59,7 +59,7 @@ impl Turns {
     pub(super) async fn wait(&self, symbol: &Symbol, import: &BarImport) -> Option<impl Send + use<'_>> {
         let place = self.waiting.try_acquire_many(places(import.bars.len() / PLACE_BARS)).ok()?;
         let [lock, ..] = self.hasher.hash_one(symbol).to_le_bytes();
-        let turn = self.symbols[usize::from(lock) % LOCKS].lock().await;
+        let turn = self.symbols[usize::from(lock)].lock().await;
         let time = import.time();
         let intervals = time.end.abs_diff(time.start) / import.interval.micros().unsigned_abs();
         let bars = u32::try_from(intervals.min(EXISTING_MAX as u64)).ok()?;
