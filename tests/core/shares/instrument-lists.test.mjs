@@ -19,6 +19,7 @@ const LISTS = [
   ["Security Code,Security Id,Security Name,Instrument\n1,X&amp;Y,XY Corp,Equity\n", { "X&Y": "XY Corp" }, "&amp; in a symbol"],
   ["symbol,name,status\nR,Old Corp,Delisted\nR,New Corp,Active\nR 6.5,R Corp,Active\n", { R: "New Corp" }, "listing of the same symbol (line 2"],
   ["Instrument;ISIN;Instrument ID;Mnemonic\nX Corp;DE1;77;XC\n", { XC: "X Corp" }],
+  ["Issuer Name,Sedol,Mnemonic,Long Name\nL Corp,1,LC,ORD 10P\n", { LC: "L Corp" }],
   ["tradingsymbol,name,tick_size\nIDX,Index Corp,0\n", { IDX: "Index Corp" }, "tick size of 0"],
   ['证券代码,证券简称\n="000009",九 Corp\n', { "000009": "九 Corp" }, "Excel"],
   ["Sector Name,Fund Symbol,Fund Name\nBanks,FS,Fund Corp\n", { FS: "Fund Corp" }],

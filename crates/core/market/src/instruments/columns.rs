@@ -39,10 +39,13 @@ const NAMES: [&str; FIELDS.len()] = [
     "splits split stocksplits",
 ];
 
-/// Lists in which the usual names mislead, each with a further column that identifies it: those of the BSE and of Xetra.
-const LAYOUTS: [(&str, [(Column, &str); 2]); 2] = [
+/// Lists in which the usual names mislead, each with a further column that identifies it: those of the BSE, of Xetra, and of the LSE, whose other
+/// names are classes of shares such as `ORD 10P`.
+const LAYOUTS: [(&str, [(Column, &str); 2]); 4] = [
     ("securitycode", [(Column::Symbol, "securityid"), (Column::Type, "instrument")]),
     ("isin", [(Column::Symbol, "mnemonic"), (Column::Name, "instrument")]),
+    ("sedol", [(Column::Symbol, "mnemonic"), (Column::Name, "issuername")]),
+    ("isin", [(Column::Symbol, "tidm"), (Column::Name, "issuername")]),
 ];
 
 /// A cell of a header, without case and punctuation.
