@@ -1,17 +1,17 @@
 // Corrections and cancellations of trades that a single node has accepted before it crashed.
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { setTimeout as sleep } from "node:timers/promises";
-import { same, startNode } from "../../support/js/harness.mjs";
+import { operate, same, startNode } from "../../support/js/harness.mjs";
 import { at, read, trade } from "./imports.mjs";
 import { get } from "./market.mjs";
 
-/** A crash can lose the bars of the last three seconds. */
-const BARS_SAVED_MS = 4_000;
-
 test("bad trades from before a crash leave the day's high and low, also after a second crash", async (t) => {
   const node = await startNode(t, (data) => `[store]\nkind = "embedded"\npath = "${data}/state"\n`);
-  const crash = () => sleep(BARS_SAVED_MS).then(() => node.restart("SIGKILL"));
+  const crash = async () => {
+    // A crash can lose the bars of the last seconds. An export waits until they are saved.
+    assert.equal((await operate(node, "store", "export")).code, 0);
+    await node.restart("SIGKILL");
+  };
   const shows = async (...bar) => {
     for (const interval of ["1m", "1d"]) await same(interval, () => read(node, "A", interval), [bar], [node]);
   };

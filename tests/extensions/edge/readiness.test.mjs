@@ -22,9 +22,11 @@ test("an edge node is ready only while it can run the script of auth.logic", asy
     ['edge = true, private = { "plans" }', 503, /script plans: cannot run: state:plans/],
   ]) {
     await push(core, "plans", plans(fields));
-    await until(`${expected} with ${fields}`, async () => (await status()) === expected, [edge]);
-    const { isReady, checks } = await readiness(edge);
-    assert.equal(isReady, expected === 200, checks);
-    assert.match(checks, check);
+    await until(`${expected} with ${fields}`, async () => {
+      const { isReady, checks } = await readiness(edge);
+      assert.match(checks, check);
+      assert.equal(isReady, expected === 200, checks);
+      return (await status()) === expected;
+    }, [edge]);
   }
 });

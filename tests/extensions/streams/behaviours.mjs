@@ -1,6 +1,6 @@
 // The behaviour of feeds and sinks with every broker. Each function is one test, and creates its own topics.
 import assert from "node:assert/strict";
-import { PUBLISH_KEY, TICKWIRE, describe, eventually, feedsOf, metric, rewind, run, startNode, startNodes } from "../../support/js/harness.mjs";
+import { PUBLISH_KEY, TICKWIRE, describe, eventually, feedsOf, metric, rewind, run, startNode, startNodes, until } from "../../support/js/harness.mjs";
 import { receiver } from "./receiver.mjs";
 import { FILES, PASSWORD, protectedConnection } from "./secrets.mjs";
 
@@ -191,7 +191,7 @@ export async function keepsOrderWhenFull(t, broker, topic, read) {
   const quoteOf = (_, index) => ({ symbol: index % 4 ? "BUSY" : "QUIET", bid: index + 1, id: String(index).padEnd(index % 3 ? 0 : 120, "x") });
   const sent = Array.from({ length: 300 }, quoteOf);
   await node.publish(...sent);
-  await eventually(() => /sink_unavailable/.test(node.log), { what: "a full broker", detail: () => node.log });
+  await until("a full broker", () => /sink_unavailable/.test(node.log), [node]);
   const stored = (await read(sent.length)).map((row) => JSON.parse(row));
   for (const symbol of ["BUSY", "QUIET"]) {
     const bids = (rows) => rows.filter((row) => row.symbol === symbol).map(({ bid }) => Number(bid));
