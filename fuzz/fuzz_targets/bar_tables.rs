@@ -31,7 +31,7 @@ fuzz_target!(|data: &[u8]| {
     };
     let interval = table.interval();
     for (number, line) in (1..).zip(lines) {
-        table.read(number, line, &NoCalendar, |_, row| match row {
+        table.read(number, line, true, &NoCalendar, |_, row| match row {
             BarRow::Bar(bar, _) => check(&[bar], interval),
             BarRow::Invalid(error, _) => assert!(error.line == Some(number) && error.message.len() < 1_000),
             BarRow::Skipped(_) | BarRow::Missing(_) => {}

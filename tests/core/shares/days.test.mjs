@@ -73,7 +73,15 @@ test("daily files on three nodes", async (t) => {
   await t.test("a day without volume stays with the other days of its stock", async () => {
     await importDays(first, table(row("QUIET", 1, 1)));
     await importDays(second, table(row("QUIET", 2, 2, 0)));
-    assert.equal(await closes(third, "QUIET"), "1 2");
+    await importDays(second, table(row("QUIET", 3, 3, -1)));
+    assert.equal(await closes(third, "QUIET", "&price=trade"), "1 2 3");
+  });
+
+  await t.test("the default chart has all days of a stock whose first file had no volume", async () => {
+    await importDays(first, table(row("LISTED", 1, 1, 0)));
+    await importDays(second, table(row("LISTED", 2, 2), row("LISTED", 3, 3)));
+    await same("the days", () => closes(third, "LISTED"), "1 2 3");
+    assert.deepEqual((await chart(third, "LISTED")).c, [1, 2, 3]);
   });
 
   for (const [price, other, volume] of [["trade", "mid", 1], ["mid", "trade", 0]]) {

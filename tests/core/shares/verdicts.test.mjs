@@ -55,6 +55,12 @@ test("verdicts on rows", async (t) => {
     }
   });
 
+  await t.test("a download that ends within a price is refused", async () => {
+    const rows = [day(16), "2024-01-17,20,40,10,3"];
+    assert.match(await refused("import", fileWith("CUT.csv", [HEADER, ...rows].join("\n"))), /line 3: the row has 5 cells/);
+    assert.match((await request(node, "CUT?interval=1d", rows)).detail, /Line 3: the row has 5 cells/);
+  });
+
   await t.test("an unfinished day and a duplicate are skipped", async () => {
     const today = new Date(Date.now() + 600_000).toISOString().slice(0, 10);
     await bothGive("NOW", ["16:00,2,4,1,3,7", `${today},2,4,1,3,7`, day(17), day(17), "16-Jan-24,2,4,1,3,7"], [day(16), day(17)]);

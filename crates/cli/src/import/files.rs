@@ -83,10 +83,12 @@ impl InputFile {
         let lines = if self.is_stdin() { Lines::new(io::stdin()) } else { Lines::open(&self.path, bytes_read) };
         let lines = lines.map_err(|error| self.failure(error))?;
         let member = lines.member().map(str::to_owned);
-        let mut open = OpenFile { file: self, head: Vec::new(), rest: Records::new(lines), member };
+        let mut open =
+            OpenFile { file: self, head: Vec::new(), is_head_ended: true, rest: Records::new(lines), member };
         let mut bytes = 0;
         while open.head.len() < BarTable::FIRST_LINES && bytes < HEAD_BYTES_MAX {
-            let Some(line) = open.next_line()?.map(|line| line.bytes.to_vec()) else { break };
+            let Some((line, ended)) = open.next_line()?.map(|line| (line.bytes.to_vec(), line.ended)) else { break };
+            open.is_head_ended = ended;
             bytes += line.len();
             open.head.push(line);
         }
@@ -108,6 +110,8 @@ impl fmt::Display for InputFile {
 pub(super) struct OpenFile<'a> {
     file: &'a InputFile,
     head: Vec<Vec<u8>>,
+    /// Whether a line end follows the last line of `head`.
+    is_head_ended: bool,
     rest: Records,
     /// The name of the table in a zip archive.
     member: Option<String>,
@@ -127,11 +131,14 @@ impl OpenFile<'_> {
         Ok(table)
     }
 
-    /// Passes each line to `read`, with its number.
-    pub(super) fn for_each_line(mut self, mut read: impl FnMut(u64, &[u8]) -> Outcome) -> Outcome {
-        (1..).zip(std::mem::take(&mut self.head)).try_for_each(|(number, line)| read(number, &line))?;
+    /// Passes each line to `read`.
+    pub(super) fn for_each_line(mut self, mut read: impl FnMut(Line<'_>) -> Outcome) -> Outcome {
+        let last = self.head.len() as u64;
+        for (number, bytes) in (1..).zip(std::mem::take(&mut self.head)) {
+            read(Line { number, bytes: &bytes, ended: number < last || self.is_head_ended, too_long: false })?;
+        }
         while let Some(line) = self.next_line()? {
-            read(line.number, line.bytes)?;
+            read(line)?;
         }
         Ok(())
     }

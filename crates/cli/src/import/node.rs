@@ -6,7 +6,7 @@ use std::{
 };
 
 use bytes::Bytes;
-use reqwest::{StatusCode, header};
+use reqwest::{RequestBuilder, StatusCode, header};
 use serde::{Deserialize, Serialize};
 use tickwire_quotes::{Interval, Symbol, unstable::TableBar};
 
@@ -127,14 +127,22 @@ impl Node {
         format!("{}/v1/{route}/{}", self.origin, symbol.as_str().replace('/', "%2F").replace('^', "%5E"))
     }
 
+    fn with_key(&self, request: RequestBuilder) -> RequestBuilder {
+        self.key.iter().fold(request, RequestBuilder::bearer_auth)
+    }
+
     pub(super) async fn calendar(&self, symbol: &Symbol, from: i64) -> Result<CalendarPage, Failure> {
         let endpoint = self.endpoint("calendar", symbol);
-        let mut request = self.client.get(format!("{endpoint}?from={from}"));
-        if let Some(key) = &self.key {
-            request = request.bearer_auth(key);
-        }
         let lost = |error: reqwest::Error| request_error("GET", &endpoint, &error);
-        let response = request.send().await.map_err(lost)?;
+        let began = Instant::now();
+        let response = loop {
+            let request = self.with_key(self.client.get(format!("{endpoint}?from={from}")));
+            let response = request.send().await.map_err(lost)?;
+            if !is_temporary(response.status()) || began.elapsed() >= RETRY_TIME {
+                break response;
+            }
+            tokio::time::sleep(retry_after(response.headers()).unwrap_or_default().clamp(PAUSE_MIN, PAUSE_MAX)).await;
+        };
         let status = response.status();
         let text = response.text().await.map_err(lost)?;
         // Nodes up to 0.5.0 lack this route.
@@ -166,10 +174,7 @@ impl Node {
 
     async fn send_once(&self, part: &Part<'_>) -> Result<Answer, Refusal> {
         let endpoint = self.endpoint("bars", &part.target.symbol);
-        let mut request = self.client.post(format!("{endpoint}?{}", part.query())).timeout(ANSWER_TIMEOUT);
-        if let Some(key) = &self.key {
-            request = request.bearer_auth(key);
-        }
+        let request = self.with_key(self.client.post(format!("{endpoint}?{}", part.query())).timeout(ANSWER_TIMEOUT));
         let lost = |error: reqwest::Error| {
             let kind = match part.mode {
                 Mode::Apply => RefusalKind::Temporary(PAUSE_MIN),
@@ -198,7 +203,7 @@ impl Node {
         let kind = match (status.as_u16(), problem.line) {
             (413 | 414, _) => RefusalKind::TooLarge,
             (400, None) if detail.contains("unknown field `keep`") => RefusalKind::CannotKeep,
-            (408 | 429 | 502..=504, _) => RefusalKind::Temporary(pause),
+            _ if is_temporary(status) => RefusalKind::Temporary(pause),
             (_, Some(line)) => {
                 RefusalKind::Row { line, reason: detail.trim_start_matches(&format!("Line {line}: ")).to_owned() }
             }
@@ -209,6 +214,10 @@ impl Node {
             kind,
         })
     }
+}
+
+fn is_temporary(status: StatusCode) -> bool {
+    matches!(status.as_u16(), 408 | 429 | 502..=504)
 }
 
 impl Part<'_> {

@@ -48,7 +48,7 @@ pub(super) fn print(args: &Args, input: &Input, upload: &Upload<'_>, took: Durat
         ));
     }
     let Changes { added, replaced, removed, skipped, .. } = changes;
-    if skipped > 0 && !args.replace {
+    if skipped > upload.dropped_rows && !args.replace {
         output::print_info("skipped bars exist already; --replace overwrites them");
     }
     output::print(format_args!(

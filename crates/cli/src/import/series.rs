@@ -11,6 +11,7 @@ use std::{
 
 use tickwire_quotes::{
     Interval, Symbol,
+    text::Line,
     unstable::{BarOptions, BarRow, BarTable, BarTableError, BarTimes, TableBar, Verdict, Verdicts},
 };
 
@@ -87,6 +88,12 @@ pub(super) struct Series {
     has_traded: bool,
     /// Whether it has the mid price only because all its volumes are 0.
     pub(super) is_price_guessed: bool,
+}
+
+impl Series {
+    const fn new(target: Target, limits: Limits) -> Self {
+        Self { target, limits, bars: 0, has_traded: false, is_price_guessed: false }
+    }
 }
 
 /// The content of all files.
@@ -208,11 +215,11 @@ impl Reader<'_> {
         };
         let calendar = FileCalendar { node: self.calendar, args: self.args, file_symbol: table.file_symbol().cloned() };
         let mut rows = Vec::new();
-        open.for_each_line(|line, text| {
+        open.for_each_line(|Line { number: line, bytes: text, ended, .. }| {
             if line % 4_096 == 1 {
                 self.progress.show(self.bytes_read.load(Ordering::Relaxed), file);
             }
-            table.read(line, text, &calendar, |cell, row| {
+            table.read(line, text, ended, &calendar, |cell, row| {
                 rows.push((cell.map(|cell| String::from_utf8_lossy(cell).into_owned()), row));
             });
             self.calendar.check()?;
@@ -294,13 +301,7 @@ impl Reader<'_> {
     fn series(&mut self, symbol: Symbol, table: &BarTable, limits: Limits) -> usize {
         let price = self.args.price.unwrap_or(if table.has_volume() { Price::Trade } else { Price::Mid });
         *self.open_series.entry(Target { symbol, interval: table.interval(), price }).or_insert_with_key(|target| {
-            self.input.series.push(Series {
-                target: target.clone(),
-                limits,
-                bars: 0,
-                has_traded: false,
-                is_price_guessed: false,
-            });
+            self.input.series.push(Series::new(target.clone(), limits));
             self.input.series.len() - 1
         })
     }
@@ -360,13 +361,7 @@ impl Reader<'_> {
                 ..
             } if !self.has_rows => {
                 let target = Target { symbol: symbol.clone(), interval: *interval, price: *price };
-                self.input.series.push(Series {
-                    target,
-                    limits: self.limits(*interval)?,
-                    bars: 0,
-                    has_traded: false,
-                    is_price_guessed: false,
-                });
+                self.input.series.push(Series::new(target, self.limits(*interval)?));
             }
             Args { only, .. } => {
                 let selection = if only.is_empty() { String::new() } else { format!(" of {}", only.join(", ")) };

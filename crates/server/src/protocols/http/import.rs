@@ -164,7 +164,7 @@ fn read_table(
     let now = Moment::now().unix_us;
     let times = params.times.map(|times| if times == Times::End { BarTimes::End } else { BarTimes::Start });
     let rows = read_bar_body(body, interval, params.columns.as_deref(), times, &SymbolCalendar { hours, now });
-    let BarBody { bars: rows, mut skipped, symbol: named, notes: mut warnings, verdicts } =
+    let BarBody { bars: rows, mut skipped, symbol: named, has_volume, notes: mut warnings, verdicts } =
         rows.map_err(|error| invalid_bars(error.line, &error.message))?;
     warnings.extend(verdicts.warnings());
     // A replacement removes the bars at the times of rows without prices.
@@ -183,8 +183,8 @@ fn read_table(
             return Err(invalid("A body without bars needs price=trade or price=mid.".to_owned()));
         }
         None if rows.iter().any(|row| row.volume.is_some_and(|volume| !volume.is_zero())) => BarPrice::Trade,
-        // A stock's day without trades belongs to its other days.
-        None => imported.filter(|_| rows.iter().any(|row| row.volume.is_some())).unwrap_or(BarPrice::Mid),
+        // A stock's day without trades, or with an unknown volume, belongs to its other days.
+        None => imported.filter(|_| has_volume).unwrap_or(BarPrice::Mid),
     };
     if params.replace && !skipped.is_empty() {
         return Err(invalid("A table with skipped bars cannot replace others.".to_owned()));

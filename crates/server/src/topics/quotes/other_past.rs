@@ -14,15 +14,15 @@ impl Quotes {
         self.imported.get(&SeriesName::new(symbol, other)).map(|_| other)
     }
 
-    /// The same if only `price` has live bars, for a symbol that this node owns.
+    /// The same if it has no live bars, for a symbol that this node owns. `price` is the series of the default chart.
     pub(super) fn own_other_past(&self, symbol: &Symbol, price: BarPrice) -> Option<BarPrice> {
-        self.other_imported(symbol, price).filter(|other| self.is_live(symbol, price) && !self.is_live(symbol, *other))
+        self.other_imported(symbol, price).filter(|other| !self.is_live(symbol, *other))
     }
 
     /// The same for any symbol.
     pub(crate) async fn other_past(&self, symbol: &Symbol, price: BarPrice) -> Option<BarPrice> {
         let other = self.other_imported(symbol, price)?;
-        (self.only_live_price(symbol).await == Some(price)).then_some(other)
+        (self.has_live_bars(symbol, other).await == Some(false)).then_some(other)
     }
 }
 

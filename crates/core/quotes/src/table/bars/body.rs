@@ -20,6 +20,8 @@ pub struct BarBody {
     pub skipped: Vec<i64>,
     /// The symbol, if the table names it.
     pub symbol: Option<String>,
+    /// Whether the table has a column of traded volume.
+    pub has_volume: bool,
     /// What the user may not expect.
     pub notes: Vec<String>,
     /// What has happened to the rows.
@@ -56,21 +58,25 @@ pub fn read_bar_body(
             false => Err(format!("the first {} lines have no bars", first.len()).into()),
         };
     };
-    read_rows(&mut table, lines(), calendar)
+    let ends_within_line = !matches!(text.last(), Some(b'\n' | b'\r'));
+    read_rows(&mut table, lines(), ends_within_line, calendar)
 }
 
 fn read_rows<'a>(
     table: &mut BarTable,
     lines: impl Iterator<Item = &'a [u8]>,
+    ends_within_line: bool,
     calendar: &dyn BarCalendar,
 ) -> Result<BarBody, BarTableError> {
-    let mut body = BarBody { notes: table.notes(), ..BarBody::default() };
+    let mut body = BarBody { has_volume: table.has_volume(), notes: table.notes(), ..BarBody::default() };
     let mut bars = Vec::new();
     let mut missing = Vec::new();
     let mut own: Option<Vec<u8>> = None;
-    for (number, line) in (1..).zip(lines) {
+    let mut lines = (1..).zip(lines).peekable();
+    while let Some((number, line)) = lines.next() {
         let mut errors = Vec::new();
-        table.read(number, line, calendar, |symbol, row| match row {
+        let has_line_end = !ends_within_line || lines.peek().is_some();
+        table.read(number, line, has_line_end, calendar, |symbol, row| match row {
             BarRow::Bar(bar, verdict) => {
                 bars.push((bar, verdict));
                 let Some(symbol) = symbol else { return };

@@ -2,6 +2,8 @@
 
 use std::borrow::Cow;
 
+use crate::table::times::DateOrder;
+
 /// The cell with a year of four digits, and with the name of its month, if any, in the middle.
 pub(super) fn respelled(cell: &[u8]) -> Cow<'_, [u8]> {
     let is_usual = cell.get(..4).is_some_and(|year| year.iter().all(u8::is_ascii_digit))
@@ -20,6 +22,20 @@ pub(super) fn may_begin_with_year(cell: &[u8]) -> bool {
     let fits = |part: &str, most: u8| part.len() == 2 && part.parse().is_ok_and(|number| (1..=most).contains(&number));
     cell.get(2) != Some(&b'.')
         && split(cell).is_some_and(|([year, month, day], _)| fits(year, 99) && fits(month, 12) && fits(day, 31))
+}
+
+/// The order of intraday times on three or more dates, such as 11/5, 11/6 and 11/7: the part that they share is the month. Vendors publish the first
+/// day of each month as samples, so a shared 1 shows nothing.
+pub(super) fn order_of_intraday(times: &[&[u8]]) -> Option<DateOrder> {
+    let mut dates = times.iter().map(|time| Some(split(time)?.0)).collect::<Option<Vec<_>>>()?;
+    dates.sort_unstable();
+    dates.dedup();
+    let is_month = |at: usize| {
+        dates[0][at].parse() != Ok(1_u8) && dates.iter().all(|date| date[at] == dates[0][at] && date[2] == dates[0][2])
+    };
+    let orders = [DateOrder::MonthFirst, DateOrder::DayFirst];
+    (dates.len() >= 3 && times.len() >= 4 * dates.len())
+        .then(|| (0..2).find(|at| is_month(*at)).map(|at| orders[at]))?
 }
 
 /// The order of dates such as `240116`.

@@ -49,6 +49,8 @@ impl BarCalendar for NoCalendar {
 pub(super) enum Week {
     FromSunday,
     FromMonday,
+    /// The market also trades at weekends.
+    AllDays,
     /// Most days begin at midnight, and others an hour off when the clocks change.
     Midnights,
     Unknown,
@@ -64,6 +66,7 @@ impl Week {
         match days().max().zip(days().min()).map(|(last, first)| last - first) {
             Some(6..) if sundays > 4 * (fridays + saturdays) => Self::FromSunday,
             Some(4..) if fridays > 4 * (saturdays + sundays) => Self::FromMonday,
+            Some(6..) if fridays.min(saturdays).min(sundays) > 0 => Self::AllDays,
             _ => Self::Unknown,
         }
     }
@@ -88,6 +91,8 @@ impl Week {
         let ending = instant.filter(|_| may_be_end).and_then(|instant| calendar(instant - 1));
         let known = ending.or_else(|| calendar(instant.filter(|_| !is_end)?));
         let is_eve = !is_end && (clock > EVENING || (clock >= DATE_LINE && instant == Some(local)));
+        // TradingView writes the days of crypto markets, which begin at midnight UTC, in the time zone of its user.
+        let utc_day = instant.filter(|instant| instant % DAY == 0 && zone.is_none() && !is_end);
         let unclear = |reason: &str| Err(format!("the trading day of {} {reason}", show(local)));
         // Exchanges that trade from Sunday to Thursday close long before those in America open their next day.
         let may_close = instant.filter(|instant| (DATE_LINE..MIDDLE_EAST_CLOSED).contains(&instant.rem_euclid(DAY)));
@@ -102,9 +107,16 @@ impl Week {
                 // Vendors keep the usual opening time even if the market stays closed on that evening, or for a long weekend.
                 let morning = |days: i64| calendar(instant? + days * DAY + DAY / 2);
                 let day = known.or_else(|| (0..4).find_map(morning));
-                Ok(day.unwrap_or(date).max(date + DAY))
+                match day {
+                    None if meaning.is_none() && (instant.is_none() || may_close.is_some()) => match zone {
+                        None => unclear(&format!("depends on the exchange; {ADD_ZONE}")),
+                        Some(_) => unclear(ASK_TIMES),
+                    },
+                    day => Ok(day.unwrap_or(date).max(date + DAY)),
+                }
             }
             (_, Some(day), _) => Ok(day),
+            (Self::AllDays, ..) if let Some(day) = utc_day => Ok(day),
             _ if !is_eve => Ok(date),
             (Self::FromMonday, _, None) => Ok(date),
             _ if zone.is_none() && time.offset == Some(0) => {

@@ -53,12 +53,19 @@ impl Vendor {
     fn of(names: &[&[u8]], file: BarFile<'_>) -> Self {
         let names: Vec<_> = names.iter().map(|name| normalized(name)).collect();
         let has = |any: &[&str]| names.iter().any(|name| any.iter().any(|known| known.as_bytes() == &name[..]));
-        let is_stooq_name = file.path.is_some_and(|path| path.to_string_lossy().ends_with("_d.csv"));
+        let is_stooq_name = file.path.is_some_and(|path| path.to_string_lossy().ends_with("_d.csv")) && !has(&["unix"]);
+        let has_order_of_yfinance = names
+            .iter()
+            .skip(1)
+            .map(|name| &name[..])
+            .eq(["close", "high", "low", "open", "volume"].map(str::as_bytes));
         let signs = [
             (has(&["tickvol", "tickvolume"]), Self::MetaTrader),
             (has(&["tsevent"]), Self::Databento),
             (has(&["otwarcie", "openint"]) || is_stooq_name, Self::Stooq),
-            (has(&["adjclose", "stocksplits", "closelast", "price"]), Self::Adjusted),
+            // Quandl and Tiingo have all adjusted prices in further columns.
+            (has(&["adjopen"]), Self::Unknown),
+            (has(&["adjclose", "stocksplits", "closelast", "price"]) || has_order_of_yfinance, Self::Adjusted),
         ];
         signs.into_iter().find(|(holds, _)| *holds).map_or(Self::Unknown, |(_, vendor)| vendor)
     }
@@ -305,18 +312,29 @@ impl Layout {
         })
     }
 
+    /// Whether the column of symbols has a name such as `Index Name`, whose cells are often spelt differently from the user's symbols.
+    pub(super) fn has_vendor_codes(&self) -> bool {
+        let rank = |name: &[u8]| Role::of(name).map(|(_, rank)| rank);
+        self.groups[0].column(Role::Symbol).is_some_and(|column| rank(&self.names[column]) >= rank(b"secid"))
+    }
+
+    pub(super) fn ignore_symbols(&mut self) {
+        self.groups[0].columns.retain(|(role, _)| *role != Role::Symbol);
+    }
+
     pub(super) fn has(&self, role: Role) -> bool {
         self.groups[0].column(role).is_some()
     }
 
-    pub(super) fn line<'a>(&self, number: u64, line: &'a [u8]) -> Line<'a> {
+    /// A short row without a line end may be cut off within its last cell, so it is not repaired.
+    pub(super) fn line<'a>(&self, number: u64, line: &'a [u8], has_line_end: bool) -> Line<'a> {
         let cells = split(line, self.delimiter);
         let first = cells.iter().find(|cell| cell.iter().any(|byte| !b"-=+".contains(byte)));
         let Some(first) = first.filter(|_| !self.head.iter().any(|head| head == line)) else { return Line::Frame };
         if self.is_remark(first, &cells) {
             return Line::Remark;
         }
-        let is_cut_off = line.ends_with(b".");
+        let is_cut_off = !has_line_end || line.ends_with(b".");
         let lacks_last_cell = self.is_last_cell_optional && !is_cut_off && cells.len() + 1 == self.cells_min;
         let fits = cells.len() >= self.cells_min && cells.iter().skip(self.names.len()).all(|cell| cell.is_empty());
         let defect = (!fits && !lacks_last_cell).then(|| match Cells::new(line, self.delimiter).are_complete() {

@@ -10,12 +10,13 @@ mod file_name;
 mod layout;
 mod lean;
 mod names;
+mod nse;
 mod options;
 mod spacing;
 mod starts;
 mod values;
 
-use std::{collections::HashSet, fmt, path::Path};
+use std::{fmt, path::Path};
 
 pub use self::{
     bar::TableBar,
@@ -26,10 +27,11 @@ pub use self::{
 };
 use self::{
     file_name::FileName,
-    layout::{Layout, Line, Row, Vendor, is_any},
+    layout::{Layout, Line, Row, Vendor},
     names::Role,
+    nse::NseSeries,
     spacing::Spacing,
-    starts::{DAY, HOUR, Starts, TimeCells},
+    starts::{DAY, HOUR, Starts, TimeCells, WrittenTime},
     values::Values,
 };
 use crate::{
@@ -39,9 +41,6 @@ use crate::{
 
 /// The number of rows that show the notation of numbers and the interval.
 const SAMPLE_ROWS: usize = 500;
-
-/// The series of the NSE in which a symbol means its own security. Bonds, warrants and block deals borrow the symbol of the stock.
-const OWN_SERIES: &str = "EQ BE BZ SM ST SZ RR IV GS GB SG TB MF";
 
 const REMARK: Verdict = Verdict::Skipped("with a comment, a total or a footer");
 const OTHER_SERIES: Verdict = Verdict::Skipped("of bonds, block deals or other series that share an issuer's symbol");
@@ -117,8 +116,7 @@ pub struct BarTable {
     spacing: Spacing,
     interval: Interval,
     name: FileName,
-    /// The symbols of the series `EQ`. If there are any, the table mixes stocks with other series.
-    stocks: HashSet<Vec<u8>>,
+    series: NseSeries,
     /// Whether each group has had a bar. A wide table has empty cells until a stock is listed.
     has_begun: Vec<bool>,
 }
@@ -132,9 +130,9 @@ impl BarTable {
     /// # Errors
     /// If the layout is unknown or ambiguous, or contradicts the options.
     pub fn detect(lines: &[&[u8]], file: BarFile<'_>, options: &BarOptions) -> Result<Option<Self>, BarTableError> {
-        let Some(layout) = Layout::find(lines, file, &options.columns)? else { return Ok(None) };
+        let Some(mut layout) = Layout::find(lines, file, &options.columns)? else { return Ok(None) };
         let all_rows = || {
-            (1..).zip(lines).filter_map(|(number, line)| match layout.line(number, line) {
+            (1..).zip(lines).filter_map(|(number, line)| match layout.line(number, line, true) {
                 Line::Row(row) => Some(row),
                 Line::Frame | Line::Remark => None,
             })
@@ -149,16 +147,27 @@ impl BarTable {
         let values = Values::find(&layout, &sample, file, &options.columns)?;
         let known_zone = || times.zone(&layout).or_else(|| lean::zone(file).filter(|_| layout.vendor.is_lean()));
         let zone = options.columns.zone.clone().or_else(known_zone);
-        let spacing = Spacing::of(&layout, &times, zone.as_ref(), rows())?;
+        let mut spacing = Spacing::of(&layout, &times, zone.as_ref(), rows())?;
+        if spacing.is_unordered() && spacing.interval(options.interval, name.seconds).is_err() {
+            // Days that are sorted as text, such as 01.01.2012 and 01.01.2013, seem to be a year apart.
+            let mut sorted: Vec<_> = rows().collect();
+            sorted.sort_by_cached_key(|row| times.read(row).map(WrittenTime::seconds).ok());
+            spacing = Spacing::of(&layout, &times, zone.as_ref(), sorted.into_iter())?;
+        }
         let interval = spacing.interval(options.interval, name.seconds)?;
         let starts = Starts::new(interval, options.times.or(times.meaning()), zone, &spacing)
             .with_openings(rows().filter_map(|row| times.read(&row).ok()));
         let group = &layout.groups[0];
-        let stocks =
-            rows().take_while(|_| layout.has(Role::Series)).filter(|row| group.cell(Role::Series, row) == Some(b"EQ"));
-        let stocks = stocks.map(|row| group.symbol(&row).unwrap_or_default().to_vec()).collect();
+        let series = NseSeries::of(group, rows());
+        let has_one_code = || rows().all(|row| group.symbol(&row) == group.symbol(&sample[0]));
+        let is_named_by_file =
+            name.symbol.is_some() && !name.is_doubtful && layout.has_vendor_codes() && has_one_code();
+        drop(sample);
+        if is_named_by_file {
+            layout.ignore_symbols();
+        }
         let has_begun = vec![false; layout.groups.len()];
-        Ok(Some(Self { layout, values, times, starts, spacing, interval, name, stocks, has_begun }))
+        Ok(Some(Self { layout, values, times, starts, spacing, interval, name, series, has_begun }))
     }
 
     /// Reads a line, and passes the result for each of its symbols to `take`, with the symbol if the table names it.
@@ -166,10 +175,11 @@ impl BarTable {
         &mut self,
         number: u64,
         line: &[u8],
+        has_line_end: bool,
         calendar: &dyn BarCalendar,
         mut take: impl FnMut(Option<&[u8]>, BarRow),
     ) {
-        let row = match self.layout.line(number, line) {
+        let row = match self.layout.line(number, line, has_line_end) {
             Line::Frame => return,
             Line::Remark => return take(None, BarRow::Skipped(REMARK)),
             Line::Row(row) => row,
@@ -217,7 +227,7 @@ impl BarTable {
             return Ok(BarRow::Skipped(UNFINISHED));
         }
         row.defect.clone().map_or(Ok(()), Err)?;
-        if group.cell(Role::Series, row).is_some_and(|series| self.is_other_series(series, group.symbol(row))) {
+        if self.series.is_foreign(group, row) {
             return Ok(BarRow::Skipped(OTHER_SERIES));
         }
         let written = start.as_ref().ok().copied();
@@ -235,12 +245,6 @@ impl BarTable {
         spacing::check_cell(group.cell(Role::Interval, row), interval)?;
         let start = start?;
         Ok(BarRow::Bar(TableBar { start, ..bar }, if written == Some(start) { verdict } else { SHORT_HOUR }))
-    }
-
-    /// Partly paid shares, such as `E1`, often have a symbol of their own.
-    fn is_other_series(&self, series: &[u8], symbol: Option<&[u8]>) -> bool {
-        let is_share = matches!(series, [] | [b'E' | b'X', _]) && !self.stocks.contains(symbol.unwrap_or_default());
-        !self.stocks.is_empty() && !is_any(series, OWN_SERIES) && !is_share
     }
 
     fn aligned(&self, start: i64, latest: i64) -> Result<i64, String> {

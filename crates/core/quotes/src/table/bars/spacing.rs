@@ -86,7 +86,11 @@ impl Spacing {
 
     pub(super) fn week(&self) -> Week {
         let week = Week::of(&self.clocks);
-        if week == Week::Unknown && 2 * self.clocks.len() < self.rows { Week::Midnights } else { week }
+        if matches!(week, Week::AllDays | Week::Unknown) && 2 * self.clocks.len() < self.rows {
+            Week::Midnights
+        } else {
+            week
+        }
     }
 
     pub(super) fn has_full_hours(&self) -> bool {
@@ -98,6 +102,10 @@ impl Spacing {
         let minutes = || self.clocks.iter().map(|time| time.rem_euclid(starts::DAY) * 60 / starts::HOUR);
         minutes().any(|minute| minute == 11 * 60 + 30)
             && minutes().filter(|minute| *minute > 11 * 60 + 30).min() > Some(13 * 60)
+    }
+
+    pub(super) fn is_unordered(&self) -> bool {
+        (1..self.steps.len()).contains(&self.backward_steps)
     }
 
     pub(super) fn is_descending(&self) -> bool {

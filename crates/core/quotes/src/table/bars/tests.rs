@@ -22,7 +22,7 @@ fn read_with(path: &str, text: &str, options: &BarOptions) -> Result<Vec<String>
     let mut bars = Vec::new();
     for (number, line) in (1..).zip(lines) {
         let mut result = Ok(());
-        table.read(number, line, &NoCalendar, |symbol, row| {
+        table.read(number, line, true, &NoCalendar, |symbol, row| {
             if let BarRow::Invalid(error, _) = &row {
                 result = Err(error.clone());
             }
@@ -220,7 +220,7 @@ fn refusals_name_the_line_and_the_cause() {
         ("2024-01-02,2,4,1,3,2.5\n2024-01-03,2,4,1,3,2.6".to_owned(), "without known names"),
         (at(&["2024-01-07 17:25+02:00", "2024-01-08 17:25+02:00", "2024-01-14 17:25+02:00"]), "--times end"),
         (row("time;close;high;low;open"), "line 3: open \"close\""),
-        ("date,o,h,l,c,v\n2024-01-02,4,3,2,7".to_owned(), "lacks a cell"),
+        ("date,o,h,l,c,v\n2024-01-02,4,3,2,7\n".to_owned(), "lacks a cell"),
         ("code,o,h,l,c\nA,2,4,1,3".to_owned(), "--columns date=2024-05-01"),
         ("2024-01-02,2,4,1,3,2.5,70\n2024-01-03,2,4,1,3,2.6,9".to_owned(), "without known names"),
         (at(&["45293"]), "time=days"),
@@ -345,10 +345,62 @@ fn dates_have_many_spellings() {
 }
 
 #[test]
-fn partly_paid_share_is_taken_if_it_has_its_own_symbol() {
-    let rows = ["A,EQ", "A,E1", "B,E1", "C,N1"].map(|row| format!("\n{row},2024-01-16,2,4,1,3")).concat();
+fn other_series_is_taken_if_it_has_its_own_symbol() {
+    let rows = ["A,EQ", "A,E1", "B,E1", "C,N1", "7D28,N5", "E1,N0", "E1,N1", "F,DR"]
+        .map(|row| format!("\n{row},2024-01-16,2,4,1,3"))
+        .concat();
     let bars = read_with("all", &format!("symbol,series,date,o,h,l,c{rows}"), &options("")).unwrap();
-    assert_eq!(bars, ["A 2024-01-16 2,4,1,3,,,,1d", "B 2024-01-16 2,4,1,3,,,,1d"]);
+    assert_eq!(bars, ["A", "B", "7D28", "F"].map(|symbol| format!("{symbol} 2024-01-16 2,4,1,3,,,,1d")));
+}
+
+#[test]
+fn days_that_are_sorted_as_text_are_no_years() {
+    let dates: Vec<_> = (1..=3).flat_map(|day| (2011..2021).map(move |year| format!("0{day}.01.{year}"))).collect();
+    let found = starts(&dates.iter().map(String::as_str).collect::<Vec<_>>(), &options(""));
+    assert_eq!((found.len(), found[29].as_str()), (30, "2020-01-03"));
+}
+
+#[test]
+fn crypto_day_that_begins_at_midnight_utc_has_that_date() {
+    for clock in ["16:00:00-08:00", "14:00:00-10:00"] {
+        let times = [10, 11, 12, 13, 14, 15, 16].map(|day| format!("2024-01-{day}T{clock}"));
+        assert_eq!(starts(&times.each_ref().map(String::as_str), &options(""))[0], "2024-01-11", "{clock}");
+    }
+}
+
+#[test]
+fn intraday_rows_of_three_dates_share_their_month() {
+    let first_start = |dates: &[&str]| {
+        let times: Vec<_> =
+            dates.iter().flat_map(|date| (0..4).map(move |it| format!("{date}/2019 9:3{it}"))).collect();
+        let bars = read_with("X", &at(&times.iter().map(String::as_str).collect::<Vec<_>>()), &options("zone=UTC"));
+        bars.map(|bars| bars[0][2..12].to_owned()).map_err(|error| error.message.contains("date=dmy"))
+    };
+    assert_eq!(first_start(&["11/5", "11/6", "11/7"]).unwrap(), "2019-11-05");
+    assert_eq!(first_start(&["5/11", "6/11", "7/11"]).unwrap(), "2019-11-05");
+    assert_eq!(first_start(&["11/5", "11/6"]), Err(true));
+    assert_eq!(first_start(&["1/5", "1/6", "1/7"]), Err(true));
+}
+
+#[test]
+fn swapped_high_and_low_concern_the_whole_table() {
+    let rows = (10..25).map(|day| format!("\n2024-01-{day},2,1,4,3")).collect::<Vec<_>>().concat();
+    let error = read_with("X", &format!("date,open,high,low,close{rows}"), &options("")).unwrap_err();
+    assert!(error.line.is_none() && error.message.contains("--columns"), "{error}");
+}
+
+#[test]
+fn only_adjusted_prices_get_the_warning_about_splits() {
+    for (path, header, is_adjusted) in [
+        ("X", "Date,Close,High,Low,Open,Volume", true),
+        ("X", "Date,Open,High,Low,Close,Adj. Open,Adj. Close", false),
+        ("X_d.csv", "unix,open,high,low,close,volume", false),
+    ] {
+        let row = format!("2024-01-16{}", ",2".repeat(header.matches(',').count()));
+        let file = BarFile { path: Some(Path::new(path)), member: None };
+        let table = BarTable::detect(&[header.as_bytes(), row.as_bytes()], file, &options("")).unwrap().unwrap();
+        assert_eq!(table.notes().concat().contains("splits"), is_adjusted, "{header}");
+    }
 }
 
 #[test]
@@ -386,6 +438,36 @@ fn weekdays_tell_opening_times_from_closing_times_without_a_calendar() {
             assert_eq!(found, [11, 12, 15, 16, 17].map(|day| format!("2024-01-{day}")), "{clock} {zone}");
         }
     }
+}
+
+/// Tel Aviv and Riyadh close in the afternoon from Sunday to Thursday, which is when a day begins in East Asia.
+#[test]
+fn afternoons_from_sunday_to_thursday_need_a_zone() {
+    let week = |clock: &str| {
+        at(&[7, 8, 9, 10, 11, 14].map(|day| format!("2024-01-{day:02}T{clock}")).each_ref().map(String::as_str))
+    };
+    for clock in ["17:25:00", "12:00:00Z", "15:00:00Z"] {
+        let error = read_with("X", &week(clock), &options("")).unwrap_err();
+        assert!(error.message.contains("add its zone"), "{clock}: {error}");
+    }
+    for (clock, zone, first) in
+        [("12:00:00Z", "zone=Asia/Riyadh", "X 2024-01-07"), ("15:00:00Z", "zone=Asia/Tokyo", "X 2024-01-08")]
+    {
+        assert!(read_with("X", &week(clock), &options(zone)).unwrap()[0].starts_with(first), "{zone}");
+    }
+}
+
+#[test]
+fn name_of_the_file_wins_over_a_single_code_of_the_vendor() {
+    let symbols = |path, header: &str, codes: [&str; 2]| {
+        let text = format!("{header},date,o,h,l,c\n{},2024-01-16,2,4,1,3\n{},2024-01-17,2,4,1,3", codes[0], codes[1]);
+        let bars = read_with(path, &text, &options("")).unwrap();
+        bars.iter().map(|bar| bar.split(' ').next().unwrap().to_owned()).collect::<Vec<_>>()
+    };
+    assert_eq!(symbols("SBER.ME.csv", "SECID", ["SBER", "SBER"]), ["SBER.ME", "SBER.ME"]);
+    assert_eq!(symbols("NIFTY.csv", "Index Name", ["NIFTY 50", "NIFTY 50"]), ["NIFTY", "NIFTY"]);
+    assert_eq!(symbols("history.csv", "SECID", ["SBER", "SBER"]), ["SBER", "SBER"]);
+    assert_eq!(symbols("MOEX.csv", "SECID", ["SBER", "GAZP"]), ["SBER", "GAZP"]);
 }
 
 #[test]

@@ -23,6 +23,8 @@ const OUTSIDE_FACTOR_MAX: f64 = 5.0;
 /// Fewer rows can all have a settlement outside of their range.
 const MIXED_UP_ROWS_MIN: usize = 10;
 
+const BELOW_LOW: &str = "is below low";
+
 const WIDENED: Verdict = Verdict::Repaired("by widening low and high to include the open and the close");
 const NO_OPEN: Verdict = Verdict::Repaired("by taking the missing open from the close");
 const NO_RANGE: Verdict = Verdict::Repaired("by taking the missing low or high from the other prices");
@@ -91,9 +93,13 @@ impl Values {
     /// Settlements lie outside of the range on some days. If nearly all prices do, the columns are mixed up.
     fn check_order(&self, group: &Group, sample: &[Row<'_>]) -> Result<(), String> {
         let moving = sample.iter().filter(|row| group.cell(Role::Price(1), row) != group.cell(Role::Price(2), row));
-        let verdicts: Vec<_> = moving.filter_map(|row| Some(self.bar(group, row).ok()??.1)).collect();
-        let widened = verdicts.iter().filter(|verdict| **verdict == WIDENED).count();
-        if widened >= MIXED_UP_ROWS_MIN && 5 * widened > 4 * verdicts.len() {
+        let is_outside = |row| match self.bar(group, row) {
+            Ok(bar) => bar.map(|(_, verdict)| verdict == WIDENED),
+            Err(message) => message.contains(BELOW_LOW).then_some(true),
+        };
+        let rows: Vec<_> = moving.filter_map(is_outside).collect();
+        let outside = rows.iter().filter(|is_outside| **is_outside).count();
+        if outside >= MIXED_UP_ROWS_MIN && 5 * outside > 4 * rows.len() {
             return Err("the open or the close of nearly every row is outside of low and high; check whether only some columns are adjusted, \
                         or set their order with --columns".to_owned());
         }
@@ -272,7 +278,7 @@ fn split_unit(cell: &[u8]) -> (&[u8], u64) {
 
 fn widened([open, high, low, close]: [Decimal; 4]) -> Result<[Decimal; 4], String> {
     if high < low {
-        return Err(format!("high {high} is below low {low}"));
+        return Err(format!("high {high} {BELOW_LOW} {low}"));
     }
     for (name, price) in [("open", open), ("close", close)] {
         if !(low..=high).contains(&price)
