@@ -32,7 +32,7 @@ const NAMES: [&str; FIELDS.len()] = [
      holdingname title nom nombre nome bezeichnung название 名称 证券简称 证券名称 股票简称 股票名称 a股简称 公司名稱 證券名稱 股份名稱 銘柄名 종목명 \
      한글종목명 회사명",
     "type instrumenttype securitytype sectype assettype quotetype assetclass kind",
-    "exchange primaryexchange listingexchange listedexchange exchangename exchangecode venue mic miccode exch börse stockexchange",
+    "exchange primaryexchange listingexchange listedexchange exchangename exchangecode venue mic miccode exch börse stockexchange primaryexch",
     "currency quotecurrency currencycode currencyname ccy tradingcurrency währung devise",
     "ticksize tick mintick pricetick pricestep priceincrement minpriceincrement minimumpricevariation ticksz minstep",
     "market calendar",

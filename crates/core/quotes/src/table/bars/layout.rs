@@ -53,7 +53,8 @@ impl Vendor {
     fn of(names: &[&[u8]], file: BarFile<'_>) -> Self {
         let names: Vec<_> = names.iter().map(|name| normalized(name)).collect();
         let has = |any: &[&str]| names.iter().any(|name| any.iter().any(|known| known.as_bytes() == &name[..]));
-        let is_stooq_name = file.path.is_some_and(|path| path.to_string_lossy().ends_with("_d.csv")) && !has(&["unix"]);
+        let is_stooq_name = file.path.is_some_and(|path| path.to_string_lossy().ends_with("_d.csv"))
+            && !has(&["unix", "unixtimestamp"]);
         let has_order_of_yfinance = names
             .iter()
             .skip(1)

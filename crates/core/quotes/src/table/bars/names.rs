@@ -49,23 +49,23 @@ const NAMES: [(Role, &str); 15] = [
     (
         Role::Price(0),
         "open openprice priceopen o otwarcie eröffnung eröffn erster \
-         opening openingprice opnpric openindexvalue eröffnungskurs apertura abertura ouverture ouv açılış pembukaan mở откр 开盘 开盘价 開盤價 始値 시가 opend",
+         opening openingprice opnpric openindexvalue eröffnungskurs apertura abertura ouverture ouv açılış pembukaan mở откр 开盘 开盘价 開盤價 始値 시가 opend openfixed",
     ),
     (
         Role::Price(1),
         "high highprice pricehigh h najwyzszy najwyższy hoch \
-         highest highestprice hghpric highindexvalue max tageshoch máximo máxima massimo plushaut haut yüksek tertinggi cao макс 最高 最高价 最高價 高値 고가 highd maxima maximo",
+         highest highestprice hghpric highindexvalue max tageshoch máximo máxima massimo plushaut haut yüksek tertinggi cao макс 最高 最高价 最高價 高値 고가 highd maxima maximo highfixed",
     ),
     (
         Role::Price(2),
         "low lowprice pricelow l najnizszy najniższy tief \
-         lowest lowestprice lwpric lowindexvalue min tagestief mínimo mínima minimo plusbas bas düşük terendah thấp мин 最低 最低价 最低價 安値 저가 lowd minima",
+         lowest lowestprice lwpric lowindexvalue min tagestief mínimo mínima minimo plusbas bas düşük terendah thấp мин 最低 最低价 最低價 安値 저가 lowd minima lowfixed",
     ),
     (
         Role::Price(3),
         "close closeprice priceclose closelast c zamkniecie zamknięcie schluss schlusskurs zuletzt closing closingprice \
          clspric closingindexvalue cierre fechamento chiusura clôture kapanış last price lastprice latest último ultimo dernier şimdi \
-         terakhir lầncuối цена 收盘 收盘价 收盤價 終値 종가 closed",
+         terakhir lầncuối цена 收盘 收盘价 收盤價 終値 종가 closed closefixed",
     ),
     (
         Role::Volume,

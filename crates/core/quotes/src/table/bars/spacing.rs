@@ -97,11 +97,12 @@ impl Spacing {
         4 * self.full_hours >= 3 * self.rows
     }
 
-    /// Whether there is a bar at the start of China's lunch break, but none at its end.
+    /// Whether there is a bar at the start of China's lunch break, but none at its end, or one at the close of New York, but none at its open.
     pub(super) fn suggests_ends(&self) -> bool {
         let minutes = || self.clocks.iter().map(|time| time.rem_euclid(starts::DAY) * 60 / starts::HOUR);
-        minutes().any(|minute| minute == 11 * 60 + 30)
-            && minutes().filter(|minute| *minute > 11 * 60 + 30).min() > Some(13 * 60)
+        let has_lunch_break = minutes().any(|minute| minute == 11 * 60 + 30)
+            && minutes().filter(|minute| *minute > 11 * 60 + 30).min() > Some(13 * 60);
+        has_lunch_break || (minutes().min() > Some(9 * 60 + 30) && minutes().max() == Some(16 * 60))
     }
 
     pub(super) fn is_unordered(&self) -> bool {

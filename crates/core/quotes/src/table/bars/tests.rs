@@ -390,6 +390,17 @@ fn swapped_high_and_low_concern_the_whole_table() {
 }
 
 #[test]
+fn bar_at_the_close_without_one_at_the_open_gets_a_warning() {
+    for (first, has_ends) in [("09:45", true), ("09:30", false)] {
+        let times = [first, "15:15", "15:30", "15:45", "16:00"].map(|clock| format!("2024-01-16 {clock}"));
+        let text = at(&times.each_ref().map(String::as_str));
+        let body =
+            read_bar_body(text.as_bytes(), Interval::from_seconds(900).unwrap(), Some("zone=UTC"), None, &NoCalendar);
+        assert_eq!(body.unwrap().notes.concat().contains("--times end"), has_ends);
+    }
+}
+
+#[test]
 fn only_adjusted_prices_get_the_warning_about_splits() {
     for (path, header, is_adjusted) in [
         ("X", "Date,Close,High,Low,Open,Volume", true),
@@ -413,6 +424,10 @@ fn same_day_is_found_in_any_layout() {
         ("X", "Range,1,2,3,4\nDate,Open,High,Low,Last,Settle,Volume\n2024-01-16,2,4,1,,3,100000"),
         ("X", "date,open,high,low,close,Volume USD,Volume X\n2024-01-16,2,4,1,3,350000,100000"),
         ("X", "2024-01-16,2,4,1,3,100000"),
+        (
+            "all",
+            "<Ticker>,<DTYYYYMMDD>,<OpenFixed>,<HighFixed>,<LowFixed>,<CloseFixed>,<Volume>\nX,20240116,2,4,1,3,100000",
+        ),
         ("X", "secid,date,o,h,l,c,v,series\n101594,2024-01-16,2,4,1,3,100000"),
         ("X", "mdate,open_d,high_d,low_d,close_d,volume\n2024-01-16,2,4,1,3,100000"),
         ("all", "X,20240116,2,4,1,3,100000"),
