@@ -54,6 +54,8 @@ test("the package for Python", { concurrency: 2 }, async (t) => {
     }));
     await new Promise((resolve) => venue.once("listening", resolve));
     const program = python(t, script("ccxt_venue"), `${ROOT}clients/python/examples/forward_ccxt.py`, writer.url(), `ws://127.0.0.1:${venue.address().port}`);
+    // Python compiles all of ccxt at the first import, which can take half a minute on a busy machine.
+    await program.until("a connection to the venue", () => venue.clients.size > 0);
     const tw = client(t, node.url());
     const [trades, book] = [tw.trades("BTC/USD"), tw.book("BTC/USD")];
     await Promise.all([reaches(trades, "live"), reaches(book, "live")]).catch((error) => assert.fail(`${error.message} ${program.lines} ${program.errors}`));
