@@ -73,6 +73,7 @@ test("daily files on three nodes", async (t) => {
   await t.test("a day without volume stays with the other days of its stock", async () => {
     await importDays(first, table(row("QUIET", 1, 1)));
     await importDays(second, table(row("QUIET", 2, 2, 0)));
+    assert.equal(await closes(third, "QUIET"), "1 2");
     await importDays(second, table(row("QUIET", 3, 3, -1)));
     assert.equal(await closes(third, "QUIET", "&price=trade"), "1 2 3");
   });
