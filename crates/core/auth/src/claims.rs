@@ -7,6 +7,7 @@ use serde_json::Value;
 use tickwire_pubsub::Pattern;
 
 use super::error::{AuthError, TokenError};
+use super::licence::{Licence, LicenceClaims};
 use super::pattern_set::PatternSet;
 use crate::JwtConfig;
 
@@ -24,6 +25,7 @@ pub(super) struct TokenRights {
     pub(super) user: Option<Arc<str>>,
     pub(super) allow: PatternSet,
     pub(super) publish: PatternSet,
+    pub(super) licence: Option<Arc<Licence>>,
     /// Unix seconds.
     pub(super) expires_at: u64,
 }
@@ -68,6 +70,7 @@ pub(super) struct ClaimRules {
     issuers: Vec<String>,
     audiences: Vec<String>,
     leeway: u64,
+    pub(super) licence: LicenceClaims,
 }
 
 impl ClaimRules {
@@ -76,6 +79,7 @@ impl ClaimRules {
             issuers: config.issuers().map(str::to_owned).collect(),
             audiences: config.audiences().map(str::to_owned).collect(),
             leeway: config.leeway.as_secs(),
+            licence: LicenceClaims::default(),
         }
     }
 
@@ -109,9 +113,11 @@ impl ClaimRules {
             sub => sub.filter(|sub| !sub.is_empty()).map(Arc::from),
         };
         let allow = claims.allow.read("allow", claims.has_capitalised_allow)?;
-        let allow = allow.unwrap_or_else(|| PatternSet::from_iter([Pattern::all()]));
+        // Many libraries omit an empty list, so with entitlements, a token without any claim must not grant everything.
+        let allow =
+            allow.unwrap_or_else(|| self.licence.entitlements.is_none().then(Pattern::all).into_iter().collect());
         let publish = claims.publish.read("publish", claims.has_capitalised_publish)?.unwrap_or_else(|| allow.clone());
-        Ok(TokenRights { user, allow, publish, expires_at })
+        Ok(TokenRights { user, allow, publish, licence: self.licence.read(json.as_bytes())?, expires_at })
     }
 
     fn check_issuer(&self, claims: &Claims) -> Result<(), TokenError> {

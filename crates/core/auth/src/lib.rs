@@ -15,6 +15,7 @@ mod jws;
 mod key;
 mod key_sources;
 mod keyring;
+mod licence;
 mod login;
 pub mod metrics;
 mod pattern_set;

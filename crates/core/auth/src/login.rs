@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use super::claims::TokenRights;
+use super::{claims::TokenRights, licence::Licence};
 use crate::{Auth, Principal, Secret, digest_of};
 
 /// A principal without its secret. Stores have it as JSON, so later versions must read these forms.
@@ -52,8 +52,10 @@ impl Auth {
                 Some(if is_site { principal } else { principal.limited_to(patterns(limit)) })
             }
             SavedLogin::Key(name, print) => self.key_of_print(&name, print, now),
-            SavedLogin::Token(user, expires_at, allow, publish) => {
-                let rights = TokenRights { user, expires_at, allow: patterns(allow), publish: patterns(publish) };
+            SavedLogin::Token(user, expires_at, mut allow, publish) => {
+                let licence = Licence::take_saved(&mut allow);
+                let rights =
+                    TokenRights { user, expires_at, allow: patterns(allow), publish: patterns(publish), licence };
                 // Releases up to 0.5.0 accepted times in milliseconds, and their logins can still be in the store.
                 (now < expires_at && expires_at < crate::claims::TIME_LIMIT)
                     .then(|| self.as_client(Principal::of_token(rights, self.scopes(&[]), None)))

@@ -6,6 +6,7 @@ use tickwire_pubsub::Pattern;
 
 use super::claims::TokenRights;
 use super::error::{AuthError, MissingPermission};
+use super::licence::Licence;
 use super::login::SavedLogin;
 use super::pattern_set::PatternSet;
 use crate::{Access, AnonymousRights, Scope};
@@ -70,6 +71,7 @@ impl Identity {
 struct Rights {
     allow: PatternSet,
     publish: PatternSet,
+    licence: Option<Arc<Licence>>,
 }
 
 /// The rights that another node must know to deliver messages to a client that is offline.
@@ -103,7 +105,7 @@ impl Principal {
     pub(super) fn of_key(name: Arc<str>, scopes: Vec<Scope>, expires_at: Option<u64>, key_print: u32) -> Self {
         let all = PatternSet::from_iter([Pattern::all()]);
         let publish = if scopes.contains(&Scope::Publish) { all.clone() } else { PatternSet::default() };
-        let rights = Some(Rights { allow: all, publish });
+        let rights = Some(Rights { allow: all, publish, licence: None });
         Self {
             identity: Identity::ApiKey(name),
             scopes,
@@ -183,6 +185,10 @@ impl Principal {
             && before.scopes.iter().all(|scope| self.scopes.contains(scope))
     }
 
+    pub(super) fn licence(&self) -> Option<&Licence> {
+        self.rights.as_ref()?.licence.as_deref()
+    }
+
     /// The patterns of its limit, if it has one.
     pub(super) fn limit_texts(&self) -> Option<Vec<String>> {
         match &self.limit {
@@ -198,7 +204,7 @@ impl Principal {
     }
 
     pub(super) fn of_token(token: TokenRights, scopes: Vec<Scope>, claims: Option<Arc<[u8]>>) -> Self {
-        let rights = Some(Rights { allow: token.allow, publish: token.publish });
+        let rights = Some(Rights { allow: token.allow, publish: token.publish, licence: token.licence });
         Self {
             identity: Identity::User(token.user),
             scopes,
@@ -215,7 +221,7 @@ impl Principal {
 
     /// A device with a client certificate. It may only use its own topics.
     pub fn of_certificate(name: Arc<str>) -> Self {
-        let rights = Some(Rights { allow: PatternSet::default(), publish: PatternSet::default() });
+        let rights = Some(Rights { allow: PatternSet::default(), publish: PatternSet::default(), licence: None });
         let identity = Identity::Certificate(name);
         Self {
             identity,
@@ -247,8 +253,9 @@ impl Principal {
         match (&self.identity, &self.rights) {
             (Identity::ApiKey(name), _) => SavedLogin::Key(name.clone(), self.key_print),
             (Identity::Certificate(name), _) => SavedLogin::Certificate(name.clone()),
-            (Identity::User(user), Some(Rights { allow, publish })) => {
-                SavedLogin::Token(user.clone(), self.expires_at.unwrap_or(0), allow.texts(), publish.texts())
+            (Identity::User(user), Some(Rights { allow, publish, licence })) => {
+                let allow = allow.texts().into_iter().chain(licence.iter().flat_map(|it| it.to_saved())).collect();
+                SavedLogin::Token(user.clone(), self.expires_at.unwrap_or(0), allow, publish.texts())
             }
             (Identity::User(_) | Identity::Anonymous, _) => SavedLogin::Anonymous,
         }
@@ -265,7 +272,8 @@ impl Principal {
                 limit.iter().filter_map(|text| Pattern::parse_strict(&text[LIMIT_MARK.len()..]).ok()).collect(),
             ),
         };
-        let rights = (identity != Identity::Anonymous).then(|| Rights { allow, publish: PatternSet::default() });
+        let rights =
+            (identity != Identity::Anonymous).then(|| Rights { allow, publish: PatternSet::default(), licence: None });
         Self {
             identity,
             scopes,

@@ -1,14 +1,32 @@
 //! Items that only the crates of Tickwire use. They may change in any release.
 
-use std::sync::Arc;
+use std::{num::NonZeroU32, sync::Arc};
 
 use http::HeaderMap;
 
+pub use crate::licence::LicenceClaims;
 use crate::{
     API_KEY_HEADER, Auth, Pattern, Principal, bearer_of,
     claims::{TokenRights, USER_BYTES_MAX},
     is_credential,
 };
+
+/// Has the claims with these names read from each token.
+pub fn with_licence_claims(mut auth: Auth, claims: LicenceClaims) -> Auth {
+    auth.claims.licence = claims;
+    auth
+}
+
+/// The groups of instruments that a client's token grants.
+#[inline]
+pub fn entitlements_of(principal: &Principal) -> &[Box<str>] {
+    principal.licence().map_or(&[], |licence| &licence.entitlements)
+}
+
+/// The number of simultaneous sessions that a client's token allows, if it sets one.
+pub fn session_limit_of(principal: &Principal) -> Option<NonZeroU32> {
+    principal.licence()?.sessions
+}
 
 /// A number with which the server notes when it has identified a client. 0 if it has set none.
 pub fn generation_of(principal: &Principal) -> u64 {
@@ -54,12 +72,13 @@ pub struct UserGrant {
 ///
 /// # Errors
 ///
-/// The name is empty or too long.
+/// The name is empty or too long, or a claim cannot be read.
 pub fn principal_of_user(auth: &Auth, grant: UserGrant) -> Result<Principal, String> {
     let UserGrant { user, allow, publish, claims, expires_at } = grant;
     if !(1..=USER_BYTES_MAX).contains(&user.len()) {
         return Err(format!("the name of the user has {} bytes, expected 1 to {USER_BYTES_MAX}", user.len()));
     }
-    let rights = TokenRights { user: Some(user), allow: allow.into(), publish: publish.into(), expires_at: 0 };
+    let licence = auth.claims.licence.read(&claims).map_err(|error| format!("the login is invalid: {error}"))?;
+    let rights = TokenRights { user: Some(user), allow: allow.into(), publish: publish.into(), licence, expires_at: 0 };
     Ok(auth.as_client(Principal::of_token(rights, auth.scopes(&[]), Some(claims)).expiring_at(expires_at)))
 }

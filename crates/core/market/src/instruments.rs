@@ -47,6 +47,17 @@ pub struct Instrument {
     /// Past and announced splits.
     #[serde(skip_serializing_if = "Splits::is_empty")]
     pub splits: Splits,
+    /// The entitlement that grants its prices, if that is not named like the exchange.
+    #[serde(skip_serializing_if = "str::is_empty", serialize_with = "as_text")]
+    pub entitlement: SmolStr,
+}
+
+impl Instrument {
+    /// The name by which a token grants this instrument, if there is one.
+    #[must_use]
+    pub fn group(&self) -> Option<&str> {
+        [self.entitlement.as_str(), self.exchange.as_str()].into_iter().find(|name| !name.is_empty())
+    }
 }
 
 /// The instruments of a node, by their symbols.
@@ -57,7 +68,13 @@ impl Instruments {
     /// The instrument of a symbol.
     #[must_use]
     pub fn get(&self, symbol: &Symbol) -> Option<&Instrument> {
-        self.0.get(symbol).map(Box::as_ref)
+        self.named(symbol.as_str())
+    }
+
+    /// The same for a name that has not been parsed.
+    #[must_use]
+    pub fn named(&self, symbol: &str) -> Option<&Instrument> {
+        self.0.get(symbol).map(AsRef::as_ref)
     }
 
     /// The splits of a symbol. An unknown symbol has none.

@@ -1,14 +1,17 @@
 //! The settings that a reload can change, with everything derived from them.
 
 mod core_rules;
+mod entitlements;
 mod gates;
 mod routes;
 
 use std::{net::IpAddr, sync::Arc, time::Duration};
 
 use arc_swap::ArcSwap;
+use hashbrown::HashSet;
 use http::HeaderMap;
-use tickwire_auth::unstable::is_key_withdrawn;
+use tickwire_auth::unstable::{LicenceClaims, is_key_withdrawn, with_licence_claims};
+use tickwire_market::unstable::Instruments;
 use tickwire_pubsub::{Pattern, unstable::Rules};
 use tokio::sync::watch;
 
@@ -92,6 +95,9 @@ pub(crate) struct ActiveSettings {
     /// The rules of the program's own channels, in their order. Only Phoenix clients can use their topics.
     pub(crate) own_channels: Vec<ChannelRule>,
     pub(crate) fixed: FixedParts,
+    pub(crate) instruments: Arc<Instruments>,
+    /// The groups that tokens can grant. `None` if entitlements are turned off.
+    groups: Option<HashSet<String>>,
     prefixes: Vec<PrefixRule>,
     routes: Routes,
     /// The rule of the room with the events of the cluster.
@@ -168,7 +174,10 @@ impl ActiveSettings {
                 (rules.iter().zip(guards).map(|(rule, guard)| ChannelSetting::new(rule, guard)).collect(), routes)
             }
         };
+        let claims = licence_claims(&settings, core_rules.as_deref());
         Self {
+            groups: claims.entitlements.map(|_| entitlements::groups_of(&settings.instruments)),
+            instruments: Arc::clone(&settings.instruments),
             anonymous: anonymous(&config, &settings, core_rules.as_deref()),
             rights_script: rights_script(&settings, core_rules.as_deref()),
             core_rules,
@@ -338,6 +347,7 @@ impl ActiveSettings {
         principal: Principal,
         address: Option<IpAddr>,
     ) -> Result<Principal, Denied> {
+        self.report_unknown_groups(&principal);
         let principal = self.fixed.revocations.identified(principal);
         let Some(script) = self.rights_script.as_ref().filter(|_| principal.awaits_limit()) else {
             return Ok(principal);
@@ -438,6 +448,12 @@ fn rights_script(settings: &Settings, core_rules: Option<&Rules>) -> Option<Arc<
     core_rules.map_or_else(|| settings.rights_script.clone(), |core| core.rights_script.as_deref().map(Arc::from))
 }
 
+/// An edge node reads the core's claim of entitlements, because it would otherwise take a token without `allow` for one that grants everything.
+fn licence_claims(settings: &Settings, core_rules: Option<&Rules>) -> LicenceClaims {
+    let own = settings.licence_claims.clone();
+    LicenceClaims { entitlements: core_rules.map_or(own.entitlements, core_rules::entitlements_claim), ..own }
+}
+
 /// Verifies the credentials that the node accepts. If no API key is configured, the development key is one of them.
 pub(crate) fn new_auth(
     config: &Config,
@@ -452,5 +468,6 @@ pub(crate) fn new_auth(
     }
     let sites = settings.site_keys.iter().map(|(name, site)| (name.clone(), Arc::clone(&site.allow))).collect();
     let auth = before.map_or_else(|| Auth::new(&accepted), |before| before.with_config(&accepted));
+    let auth = with_licence_claims(auth, licence_claims(settings, core_rules));
     auth.with_limits(rights_script(settings, core_rules).is_some()).with_sites(sites)
 }

@@ -60,7 +60,8 @@ impl Server {
                 ));
                 self.workers.route(self.router(&snapshot));
                 self.settings.replace(Arc::clone(&snapshot));
-                self.workers.interrupt_where(move |topic| snapshot.needs_new_join(&old, topic));
+                let catalog = Arc::clone(&self.catalog);
+                self.workers.interrupt_where(move |topic| catalog.needs_new_join(&snapshot, &old, topic));
                 tracing::info!("the rules of the core cluster apply");
             }
             drop(changing);

@@ -222,7 +222,8 @@ impl Reloader {
             self.node.disconnects.close_ended();
         }
         // A channel keeps the rules of its join.
-        self.node.workers.interrupt_where(move |topic| snapshot.needs_new_join(&before, topic));
+        let catalog = Arc::clone(&self.node.catalog);
+        self.node.workers.interrupt_where(move |topic| catalog.needs_new_join(&snapshot, &before, topic));
         changes
     }
 
@@ -287,7 +288,9 @@ impl Reloader {
             applied.push("market.instruments: changed file".to_owned());
         }
         let core_rules = old.core_rules.clone();
-        let is_same = config.auth == old.config.auth && settings.rights_script == old.rights_script;
+        let is_same = config.auth == old.config.auth
+            && settings.rights_script == old.rights_script
+            && settings.licence_claims == old.extra.licence_claims;
         let auth = match is_same && settings.site_keys == old.extra.site_keys && core_rules.is_none() {
             true => Arc::clone(&old.auth),
             false => Arc::new(settings::new_auth(

@@ -144,6 +144,7 @@ pub(super) fn config(root: &Section<'_>, mut warnings: Vec<String>) -> (Config, 
         site_keys: rights.site_keys,
         psk_encodings: rights.psk_encodings,
         rights_script: rights.script,
+        licence_claims: rights.licence_claims,
         is_anonymous_write_set: rights.is_anonymous_write_set,
         room_bounds: memory.rooms,
         memory_limit: memory.process_bytes,
@@ -189,6 +190,12 @@ fn check_sections(root: &Section<'_>, config: &Config, settings: &Settings) {
         if is_enabled && !config.auth.anonymous.read {
             root.warn(key, "opens its topics to clients without a token, although auth.anonymous.read is false");
         }
+    }
+    if settings.licence_claims.entitlements.is_some() && settings.instruments_file.is_none() {
+        root.warn(
+            "auth.jwt.entitlements_claim",
+            "grants nothing, because the groups come from market.instruments, which is not set",
+        );
     }
     if settings.edge.is_some() {
         edge::check_others(root, config, settings);

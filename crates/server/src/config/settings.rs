@@ -4,6 +4,7 @@
 
 use std::{collections::BTreeMap, path::PathBuf, sync::Arc, time::Duration};
 
+use tickwire_auth::unstable::LicenceClaims;
 use tickwire_cluster::balance::BalanceRule;
 use tickwire_market::{
     TradesConfig,
@@ -44,6 +45,7 @@ pub(crate) struct Settings {
     pub(crate) psk_encodings: PskEncodings,
     /// `auth.logic`: the script that limits the topics of clients.
     pub(crate) rights_script: Option<Arc<str>>,
+    pub(crate) licence_claims: LicenceClaims,
     /// Whether a source sets `auth.anonymous.write`.
     pub(crate) is_anonymous_write_set: bool,
     pub(crate) room_bounds: RoomBounds,

@@ -111,7 +111,12 @@ fn key_names(names: Vec<&str>) -> String {
 
 fn tokens(config: &Config, settings: &Settings) -> String {
     let script = settings.rights_script.as_ref().map(|script| format!("; the script {script} narrows that"));
-    if config.has_token_keys() {
+    if let Some(claim) = settings.licence_claims.entitlements.as_ref().filter(|_| config.has_token_keys()) {
+        format!(
+            "grant only the topics in their claim \"allow\" and the instruments in {claim:?}{}",
+            script.unwrap_or_default()
+        )
+    } else if config.has_token_keys() {
         format!("grant the topics in their claim \"allow\", or all topics without it{}", script.unwrap_or_default())
     } else if DevKey::is_wanted(config) {
         "only those from `tickwire token` on this machine are accepted".to_owned()

@@ -170,9 +170,19 @@ impl Catalog {
             Route::Watchlist => Ok(()),
             Route::Occupancy | Route::Internal => Err(ReadError::unmatched(name)),
             Route::Channel(_) | Route::CoreRoom(_) | Route::UserCode(_) | Route::Operators => {
-                check_read(settings.gate_on(Some(route), name), reader, name)
+                check_read(settings, settings.gate_on(Some(route), name), reader, name)
             }
         }
+    }
+
+    /// Whether the readers of a topic must join again after a reload, for example because its symbol has moved to another group of entitlements.
+    pub(crate) fn needs_new_join(&self, now: &ActiveSettings, before: &ActiveSettings, topic: &str) -> bool {
+        let name = topic.trim_start_matches(INTERNAL_PREFIX).trim_start_matches(DEVICE_PREFIX);
+        let named = now.fixed.families.iter().find(|names| names.pattern.matches(name));
+        let family = named.map_or(&self.entries.tickers, |names| &self.named[names.family]);
+        let has_left = |symbol: &str| before.group_of(symbol).is_some_and(|group| now.group_of(symbol) != Some(group));
+        now.needs_new_join(before, topic)
+            || matches!(family.resolve(name), Ok(Subject::Symbol(symbol)) if has_left(symbol.as_str()))
     }
 
     fn permit_any_symbol(
@@ -218,10 +228,10 @@ impl Catalog {
 #[inline(never)]
 fn check_subject(settings: &ActiveSettings, reader: Actor<'_>, subject: &Subject, name: &str) -> Result<(), ReadError> {
     let check_ticker = |ticker: &str| match settings.channel_of(ticker) {
-        Some(entry) => check_read(settings.entry_gate(entry, ticker), reader, ticker),
+        Some(entry) => check_read(settings, settings.entry_gate(entry, ticker), reader, ticker),
         None => Err(ReadError::unmatched(name)),
     };
-    let check_grant = |topic: &str| check_read(settings.family_gate(topic), reader, topic);
+    let check_grant = |topic: &str| check_read(settings, settings.family_gate(topic), reader, topic);
     match subject {
         Subject::Itself => check_grant(name),
         Subject::AllSymbols => check_ticker(ALL_TICKERS),
@@ -232,8 +242,10 @@ fn check_subject(settings: &ActiveSettings, reader: Actor<'_>, subject: &Subject
     }
 }
 
-fn check_read(gate: Gate, reader: Actor<'_>, name: &str) -> Result<(), ReadError> {
-    gate.authorize(reader, Action::Read, name).map_err(|cause| ReadError::Denied { topic: shown(name), cause })
+fn check_read(settings: &ActiveSettings, gate: Gate, reader: Actor<'_>, name: &str) -> Result<(), ReadError> {
+    settings
+        .authorize_at(gate, reader, Action::Read, name)
+        .map_err(|cause| ReadError::Denied { topic: shown(name), cause })
 }
 
 impl ReadPermit {

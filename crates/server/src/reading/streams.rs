@@ -281,7 +281,8 @@ impl StreamSubscription {
     ) -> Result<Opened, ReadError> {
         let settings = self.registry.settings.load();
         let topic = permit.topic();
-        if permit.family().updates() != Updates::Quotes {
+        let has_group = permit.symbol().is_some_and(|symbol| settings.group_of(symbol.as_str()).is_some());
+        if permit.family().updates() != Updates::Quotes || has_group {
             self.guardable.get_or_insert_with(|| Box::new((Vec::new(), Arc::clone(&settings)))).0.push(topic.clone());
         }
         if let Some((script, client)) = settings.guard_of(topic).zip(self.client.as_deref()) {
@@ -378,7 +379,8 @@ impl StreamSubscription {
     fn needs_new_join(&mut self) -> bool {
         let Some((topics, checked)) = self.guardable.as_deref_mut() else { return false };
         let before = std::mem::replace(checked, self.registry.settings.load());
-        !Arc::ptr_eq(&before, checked) && topics.iter().any(|topic| checked.needs_new_join(&before, topic))
+        !Arc::ptr_eq(&before, checked)
+            && topics.iter().any(|topic| self.registry.catalog.needs_new_join(checked, &before, topic))
     }
 
     /// Wakes the task at this time. The timer is moved only if it would fire too late: moving it for each message would cost more than the

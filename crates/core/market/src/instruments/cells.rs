@@ -38,6 +38,7 @@ impl<'a> Cells<'a> {
             tick_size: self.tick_size()?,
             market: self.value(Column::Market)?,
             splits: self.value(Column::Splits)?.parse()?,
+            entitlement: self.value(Column::Entitlement)?,
         })
     }
 

@@ -14,12 +14,14 @@ pub(super) enum Column {
     TickSize,
     Market,
     Splits,
+    Entitlement,
 }
 
 /// The position of each [`Column`] in a row.
 pub(super) type Places = [Option<usize>; FIELDS.len()];
 
-const FIELDS: [&str; 8] = ["symbol", "name", "type", "exchange", "currency", "tick_size", "market", "splits"];
+const FIELDS: [&str; 9] =
+    ["symbol", "name", "type", "exchange", "currency", "tick_size", "market", "splits", "entitlement"];
 
 /// The usual names of each [`Column`], without case and punctuation. If a table has several of them, the earliest is read, so add names at the end.
 const NAMES: [&str; FIELDS.len()] = [
@@ -37,6 +39,7 @@ const NAMES: [&str; FIELDS.len()] = [
     "ticksize tick mintick pricetick pricestep priceincrement minpriceincrement minimumpricevariation ticksz minstep",
     "market calendar",
     "splits split stocksplits",
+    "entitlement entitlements entitlementgroup",
 ];
 
 /// Lists in which the usual names mislead, each with a further column that identifies it: those of the BSE, of Xetra, and of the LSE, whose other

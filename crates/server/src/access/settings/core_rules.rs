@@ -26,6 +26,9 @@ const OWN: &str = "app";
 const FAMILY: &str = "family";
 const RESERVED_FAMILY: &str = "reserved family";
 
+/// The name of the [entry](setting_entry) with `auth.jwt.entitlements_claim`.
+const ENTITLEMENTS: &str = "entitlements";
+
 /// The kind of the rooms that a site reads from the core. The core applies their real settings.
 const CORE_ROOM: ChannelKind =
     ChannelKind::Room { broadcast: Vec::new(), echo: Vec::new(), history: 0, history_keep: Duration::ZERO };
@@ -49,8 +52,9 @@ impl ActiveSettings {
         let own = self.own_channels.iter().chain(configured).map(|rule| Channel { kind: OWN.into(), ..shown(rule) });
         let entries = self.channels.iter();
         let entries = entries.map(|it| Channel { guard: it.guard.as_deref().map(str::to_owned), ..shown(&it.rule) });
+        let claim = self.extra.licence_claims.entitlements.iter().map(|claim| setting_entry(ENTITLEMENTS, claim));
         Rules {
-            channels: own.chain(entries).chain(self.prefixes.iter().map(prefix_entry)).collect(),
+            channels: own.chain(entries).chain(self.prefixes.iter().map(prefix_entry)).chain(claim).collect(),
             anonymous_read: self.anonymous.read,
             anonymous_write: self.anonymous.write,
             rights_script: self.rights_script.as_deref().map(str::to_owned),
@@ -84,6 +88,21 @@ fn prefix_entry(rule: &PrefixRule) -> Channel {
     let pattern = Pattern::Prefix(format!("{INTERNAL_PREFIX}{}:", rule.word).into());
     let kind = if rule.is_reserved { RESERVED_FAMILY } else { FAMILY };
     Channel { kind: kind.into(), ..shown(&ChannelRule { join: rule.join, ..ChannelRule::of_own_channel(pattern) }) }
+}
+
+/// The released [`Rules`] cannot get further fields, so a newer setting travels as an entry that applies to no topic. Its value is in `join`.
+fn setting_entry(name: &str, value: &str) -> Channel {
+    let pattern = Pattern::Exact(format!("{INTERNAL_PREFIX}setting:{name}").into());
+    Channel { kind: FAMILY.into(), join: value.to_owned(), ..shown(&ChannelRule::of_own_channel(pattern)) }
+}
+
+fn setting_entries<'a>(core: &'a Rules, name: &str) -> impl Iterator<Item = &'a Channel> {
+    let pattern = setting_entry(name, "").pattern;
+    core.channels.iter().filter(move |entry| entry.pattern == pattern)
+}
+
+pub(super) fn entitlements_claim(core: &Rules) -> Option<String> {
+    setting_entries(core, ENTITLEMENTS).next().map(|entry| entry.join.clone())
 }
 
 /// The rules of prefixes at a site. The core or the site can reserve one.

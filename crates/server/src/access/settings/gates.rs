@@ -15,7 +15,19 @@ use crate::{
 impl ActiveSettings {
     /// Finds the gate of a name and [asks it](Gate::authorize). For the trades, bars and statistics of a symbol, pass the name of its ticker.
     pub(crate) fn authorize(&self, actor: Actor<'_>, action: Action, name: &str) -> Result<(), AuthError> {
-        self.gate_on(self.route_of(name), name).authorize(actor, action, name)
+        self.authorize_at(self.gate_on(self.route_of(name), name), actor, action, name)
+    }
+
+    /// The same for a known gate. It learns here whether the client's entitlements cover the name.
+    pub(crate) fn authorize_at(
+        &self,
+        gate: Gate,
+        actor: Actor<'_>,
+        action: Action,
+        name: &str,
+    ) -> Result<(), AuthError> {
+        let is_entitled = matches!(actor, Actor::Client(client) if self.is_entitled(client, name));
+        Gate { is_entitled, ..gate }.authorize(actor, action, name)
     }
 
     /// The edge node that has the key with this name.

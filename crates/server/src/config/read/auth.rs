@@ -7,7 +7,7 @@ use std::{
     sync::Arc,
 };
 
-use tickwire_auth::{Secret, digest_of};
+use tickwire_auth::{Secret, digest_of, unstable::LicenceClaims};
 use tickwire_market::parse_ts;
 
 use crate::config::{
@@ -28,6 +28,7 @@ pub(super) struct Rights {
     pub(super) site_keys: BTreeMap<String, SiteKey>,
     pub(super) psk_encodings: PskEncodings,
     pub(super) is_anonymous_write_set: bool,
+    pub(super) licence_claims: LicenceClaims,
 }
 
 pub(super) fn auth(s: &Section<'_>) -> (AuthConfig, Rights) {
@@ -36,7 +37,7 @@ pub(super) fn auth(s: &Section<'_>) -> (AuthConfig, Rights) {
     let (anonymous, is_anonymous_write_set) = s.section("anonymous", |a| {
         (AnonymousRights { read: a.value("read", true), write: a.value("write", false) }, a.has("write"))
     });
-    let jwt = s.field(|it| &it.auth.jwt, |s| s.section("jwt", jwt::jwt));
+    let (licence_claims, jwt) = s.section("jwt", |s| (jwt::licence_claims(s), s.field(|it| &it.auth.jwt, jwt::jwt)));
     let mut keys: Vec<ApiKeyConfig> = Vec::new();
     let mut names = HashSet::new();
     let mut secrets = HashSet::new();
@@ -53,7 +54,10 @@ pub(super) fn auth(s: &Section<'_>) -> (AuthConfig, Rights) {
         keys.push(key);
         Some(())
     });
-    (AuthConfig { publish, anonymous, keys, jwt }, Rights { script, site_keys, psk_encodings, is_anonymous_write_set })
+    (
+        AuthConfig { publish, anonymous, keys, jwt },
+        Rights { script, site_keys, psk_encodings, is_anonymous_write_set, licence_claims },
+    )
 }
 
 /// A warning if DTLS clients may be unable to use the keys of devices. Those are the keys without scopes, and the binary ones.

@@ -160,6 +160,11 @@ pub(super) fn check_others(root: &Section<'_>, config: &Config, settings: &Setti
             "\"open\" would give everybody the permissions of a server",
         ),
         (has_guards(settings), "auth.logic", "the core cluster names the guards, also those of channels"),
+        (
+            settings.licence_claims.entitlements.is_some(),
+            "auth.jwt.entitlements_claim",
+            "the core cluster names this claim",
+        ),
         (demo.enabled, "demo.enabled", "it would let everybody broadcast on every topic"),
         (
             !config.feeds.is_empty() || !settings.sources.is_empty() || !settings.venue_settings.is_empty(),

@@ -145,13 +145,13 @@ fn page(
 
 /// A site without instruments cannot know whether the core has splits.
 pub(super) fn needs_splits(state: &Node) -> Result<(), HttpProblem> {
-    let has_file = !state.settings.load().extra.instruments.is_empty();
+    let has_file = !state.settings.load().instruments.is_empty();
     if has_file { Ok(()) } else { super::needs_core(state, "adjust bars without market.instruments") }
 }
 
 /// Adjusts bars for the splits whose trading day has begun.
 pub(super) fn adjust(settings: &ActiveSettings, symbol: &Symbol, interval: Interval, history: &mut BarHistory) {
-    let splits = settings.extra.instruments.splits(symbol);
+    let splits = settings.instruments.splits(symbol);
     let hours = settings.config.bars.hours(symbol);
     let now = Moment::now().unix_us;
     let today = hours.as_ref().map_or(now, |hours| hours.newest_day(now));

@@ -36,7 +36,7 @@ pub(super) async fn read(
     let from = params.from.unwrap_or_else(|| Moment::now().unix_us).clamp(-FROM_MAX, FROM_MAX);
     let settings = state.settings.load();
     let sessions = settings.config.bars.hours(&symbol).map(|hours| sessions(&hours, from));
-    let listed = settings.extra.instruments.get(&symbol).is_some();
+    let listed = settings.instruments.get(&symbol).is_some();
     Ok(json_answer(json!({"listed": listed, "sessions": sessions}).to_string()))
 }
 

@@ -95,7 +95,7 @@ pub(super) async fn list(
     let symbols: Vec<_> = symbols.into_iter().filter(|symbol| Some(symbol.as_str()) > after).collect();
     let page = &symbols[..limit.min(symbols.len())];
     let next = page.last().filter(|_| symbols.len() > limit).map(Symbol::as_str);
-    let mut quotes = NamedQuotes::read(state, page, &settings.extra.instruments).await;
+    let mut quotes = NamedQuotes::read(state, page, &settings.instruments).await;
     let mut unknown = std::mem::take(&mut quotes.unknown);
     unknown.extend(listed_names(names).filter(|name| after.is_none() && Symbol::new(name).is_err()));
     Ok(quotes.with("next", next).with_list("unknown", &unknown).finish())

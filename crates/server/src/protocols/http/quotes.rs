@@ -222,7 +222,7 @@ impl Listing {
             if std::mem::replace(&mut self.has_quotes, true) {
                 out.push(b',');
             }
-            write_quote(&mut out, &quote.latest, &quote.statistics, &settings.extra.instruments);
+            write_quote(&mut out, &quote.latest, &quote.statistics, &settings.instruments);
         }
         // The position counts all symbols, also those that the client may not read.
         let mut last = quotes.last().filter(|_| !is_last).map(|last| last.latest.symbol.clone());
@@ -267,7 +267,7 @@ pub(super) async fn one(
     match future::try_join(latest, statistics).await {
         Ok((latest, statistics)) => {
             let mut out = Vec::new();
-            write_quote(&mut out, &latest, &statistics, &state.settings.load().extra.instruments);
+            write_quote(&mut out, &latest, &statistics, &state.settings.load().instruments);
             Ok(json_answer(out))
         }
         Err(LatestError::UnknownSymbol) => Err(unknown_symbol(&symbol)),

@@ -47,7 +47,7 @@ pub(super) async fn symbols(
     let limit = limit(params.limit, RESULTS, RESULTS_MAX)?;
     let search = Search::new(&params.query)?;
     let settings = state.settings.load();
-    let instruments = &settings.extra.instruments;
+    let instruments = &settings.instruments;
     let candidates = match &params.names {
         Some(names) => listed_names(names).filter_map(|name| Symbol::new(name).ok()).collect(),
         None => state.market.known_symbols(),
@@ -74,7 +74,7 @@ pub(super) async fn symbols(
 /// The symbols that searches find although they may have no quote.
 pub(super) fn unquoted_symbols(state: &Node) -> Vec<Symbol> {
     let imported = state.quotes.imported.symbols();
-    state.settings.load().extra.instruments.iter().map(|(symbol, _)| symbol.clone()).chain(imported).collect()
+    state.settings.load().instruments.iter().map(|(symbol, _)| symbol.clone()).chain(imported).collect()
 }
 
 /// A search for symbols that contain one of some words, and for instruments whose name contains all of them. Case and accents do not count.
@@ -126,7 +126,7 @@ impl Search {
         let ranked = candidates.into_iter().filter_map(|symbol| {
             fold(symbol.as_str(), &mut upper);
             let by_symbol = self.rank(&upper);
-            let instrument = if self.words.is_empty() { None } else { settings.extra.instruments.get(&symbol) };
+            let instrument = if self.words.is_empty() { None } else { settings.instruments.get(&symbol) };
             let by_name = instrument.and_then(|instrument| {
                 fold(&instrument.name, &mut upper);
                 self.rank_of_name(&upper)

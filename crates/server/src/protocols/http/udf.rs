@@ -77,7 +77,7 @@ pub(super) async fn config(State(state): State<Arc<Node>>, client: Result<Client
     let may_read = |symbol| reader.as_ref().is_some_and(|reader| super::may_read(&settings, reader, symbol).is_ok());
     let choices = |of: fn(&Instrument) -> &str| {
         let mut values = BTreeSet::from([""]);
-        for (symbol, instrument) in settings.extra.instruments.iter().take_while(|_| reader.is_some()) {
+        for (symbol, instrument) in settings.instruments.iter().take_while(|_| reader.is_some()) {
             if !values.contains(of(instrument)) && may_read(symbol) {
                 values.insert(of(instrument));
             }

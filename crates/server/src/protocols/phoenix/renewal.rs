@@ -114,6 +114,7 @@ impl Renewer {
         }
         match self.settings.auth.try_token(&token, unix_now()) {
             Ok(principal) if !principal.awaits_limit() => {
+                self.settings.report_unknown_groups(&principal);
                 let principal = self.settings.fixed.revocations.identified(principal);
                 let (renewal, reply) = self.accept(owner, &token, principal)?;
                 context.reply(Status::Ok, reply);

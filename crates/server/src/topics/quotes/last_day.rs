@@ -63,7 +63,7 @@ impl Quotes {
     pub(crate) fn own_days(&self, symbol: &Symbol) -> Option<TradingDays> {
         let mut bars = newest_days(&self.bars, symbol);
         bars.extend(newest_days(&self.trade_bars, symbol));
-        let days = TradingDays::of(&bars, self.settings.get()?.load().extra.instruments.splits(symbol));
+        let days = TradingDays::of(&bars, self.settings.get()?.load().instruments.splits(symbol));
         days.newest().is_some().then_some(days)
     }
 }

@@ -4,7 +4,10 @@ use std::{path::PathBuf, time::Duration};
 
 use http::Uri;
 
-use tickwire_auth::{KeyError, STRONG_SECRET_BYTES, TokenAlgorithm, check_jwks_file, check_pem, files::read_key_file};
+use tickwire_auth::{
+    KeyError, STRONG_SECRET_BYTES, TokenAlgorithm, check_jwks_file, check_pem, files::read_key_file,
+    unstable::LicenceClaims,
+};
 
 use crate::config::{
     layers::{Item, TreeNode},
@@ -48,6 +51,20 @@ pub(super) fn jwt(s: &Section<'_>) -> JwtConfig {
         );
     }
     config
+}
+
+pub(super) fn licence_claims(s: &Section<'_>) -> LicenceClaims {
+    let read = |node: &TreeNode| match String::read(node)?.trim() {
+        "" => Err("is empty; name a claim of your tokens, or remove the key".to_owned()),
+        "sub" | "exp" | "nbf" | "iat" | "iss" | "aud" | "allow" | "publish" => {
+            Err("is a claim with another meaning; choose a name such as \"entitlements\" or \"sessions\"".to_owned())
+        }
+        name => Ok(name.to_owned()),
+    };
+    LicenceClaims {
+        entitlements: s.option_by("entitlements_claim", read, String::to_toml),
+        sessions: s.option_by("sessions_claim", read, String::to_toml),
+    }
 }
 
 /// Reads one value of a claim or a list of them, and returns them on one line each.

@@ -5,6 +5,7 @@ use std::{sync::Arc, time::Duration};
 use bytes::Bytes;
 use hashbrown::HashMap;
 use smallvec::SmallVec;
+use tickwire_auth::unstable::entitlements_of;
 use tickwire_broker::Subscribed;
 use tickwire_market::Answer;
 use tickwire_mqtt::{Filter, Message, Qos, Reason, write};
@@ -268,12 +269,13 @@ impl Turn<'_> {
         let settings = self.mqtt.devices.settings();
         let catalog = Arc::clone(&self.mqtt.devices.core.catalog);
         let Some(socket) = self.mqtt.socket(key) else { return };
-        let is_refused = |name: &str| match name.starts_with(DEVICE_PREFIX) {
+        let has_groups = !entitlements_of(&socket.client.principal).is_empty();
+        let is_refused = |name: &str| match name.starts_with(DEVICE_PREFIX) || has_groups {
             true => Topics(&settings).may_read(&catalog, &socket.client.principal, name).is_err(),
             false => Topics(&settings).check_guard(&socket.client.principal, name).is_err(),
         };
         let has_guards = settings.channels.iter().any(|setting| setting.guard.is_some());
-        if (has_guards || settings.is_edge())
+        if (has_guards || has_groups || settings.is_edge())
             && socket.followed.filters().filter_map(|filter| name_of(filter.levels())).any(|name| is_refused(&name))
         {
             self.close(key, Reason::NotAuthorized);

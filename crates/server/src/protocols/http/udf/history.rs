@@ -83,7 +83,7 @@ pub(in super::super) async fn history(
             return Ok(json_answer(json!({"s": "no_data", "nextTime": bar.start / MICROS}).to_string()));
         }
     }
-    let is_known = history.day.is_some() || state.settings.load().extra.instruments.get(&symbol).is_some();
+    let is_known = history.day.is_some() || state.settings.load().instruments.get(&symbol).is_some();
     match state.market.latest(&symbol).wait().await {
         Err(LatestError::UnknownSymbol) if !is_known => Err(unknown_symbol(&symbol).into()),
         _ => Ok(json_answer(json!({"s": "no_data"}).to_string())),

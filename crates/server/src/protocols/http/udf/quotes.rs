@@ -79,7 +79,7 @@ async fn read(state: &Node, principal: &Principal, name: &str) -> Result<Map<Str
     if latest.is_none() && statistics.days.is_none() {
         return Err(unknown_symbol(&symbol));
     }
-    let instrument = settings.extra.instruments.get(&symbol);
+    let instrument = settings.instruments.get(&symbol);
     let mut values = values(latest.as_ref().map(Prices::of).unwrap_or_default(), &statistics, price, instrument);
     values.extend(names(&symbol, instrument));
     let status = latest.map_or(QuoteState::Stale, |latest| latest.status.state);

@@ -61,7 +61,7 @@ pub(in super::super) async fn symbol(
     let (symbol, price) = series(required("symbol", params.symbol.as_deref())?)?;
     let settings = state.settings.load();
     may_read(&settings, &client?.principal, &symbol)?;
-    let instrument = settings.extra.instruments.get(&symbol);
+    let instrument = settings.instruments.get(&symbol);
     let latest = match state.market.latest(&symbol).wait().await {
         Ok(latest) => Some(Prices::of(&latest)),
         Err(LatestError::UnknownSymbol) => None,
@@ -228,7 +228,7 @@ pub(in super::super) async fn search(
     let limit = limit(params.limit, RESULTS, RESULTS_MAX)?;
     let search = Search::new(&params.query.unwrap_or_default())?;
     let settings = state.settings.load();
-    let instruments = &settings.extra.instruments;
+    let instruments = &settings.instruments;
     let mut candidates = state.market.known_symbols();
     candidates.extend(unquoted_symbols(&state));
     let mut keep = |wanted: &str, of: fn(&Instrument) -> &str| {

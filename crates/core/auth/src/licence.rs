@@ -1,0 +1,118 @@
+//! The claims about licensed market data: a user's entitlements, and their limit of sessions.
+//!
+//! Identity providers already use names such as `entitlements` for other purposes, so a claim is read only if a setting names it.
+
+use std::{num::NonZeroU32, sync::Arc};
+
+use serde_json::Value;
+
+use crate::TokenError;
+
+/// In a saved login, this marks the entitlements among the patterns. No topic begins with it, so older nodes grant nothing for them.
+const SAVED_MARK: &str = "\u{1}entitlement:";
+
+/// The names of the claims. A name that begins with `/` is a JSON pointer to a nested claim.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct LicenceClaims {
+    /// `auth.jwt.entitlements_claim`
+    pub entitlements: Option<String>,
+    /// `auth.jwt.sessions_claim`
+    pub sessions: Option<String>,
+}
+
+/// The values of these claims in one token.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub(super) struct Licence {
+    pub(super) entitlements: Vec<Box<str>>,
+    pub(super) sessions: Option<NonZeroU32>,
+}
+
+impl LicenceClaims {
+    /// Returns `None` if the token has neither claim.
+    pub(super) fn read(&self, json: &[u8]) -> Result<Option<Arc<Licence>>, TokenError> {
+        if *self == Self::default() {
+            return Ok(None);
+        }
+        let claims: Value = serde_json::from_slice(json).map_err(|_| TokenError::Claims)?;
+        let find = |name: &str| claims.get(name).or_else(|| claims.pointer(name));
+        let entitlements = self.entitlements.as_deref().and_then(find).map(read_entitlements).transpose()?;
+        let sessions = self.sessions.as_deref().and_then(find).map(read_sessions).transpose()?;
+        Ok(Licence { entitlements: entitlements.unwrap_or_default(), sessions }.unless_empty())
+    }
+}
+
+impl Licence {
+    pub(super) fn to_saved(&self) -> impl Iterator<Item = String> {
+        self.entitlements.iter().map(|group| format!("{SAVED_MARK}{group}"))
+    }
+
+    /// Removes the entitlements from the patterns of a saved login.
+    pub(super) fn take_saved(patterns: &mut Vec<String>) -> Option<Arc<Self>> {
+        let marked = patterns.extract_if(.., |text| text.starts_with(SAVED_MARK));
+        Self { entitlements: marked.map(|text| text[SAVED_MARK.len()..].into()).collect(), sessions: None }
+            .unless_empty()
+    }
+
+    fn unless_empty(self) -> Option<Arc<Self>> {
+        (self != Self::default()).then(|| Arc::new(self))
+    }
+}
+
+/// Some providers write a list with a single entry as a string, and Go and Python write `null` for an empty one.
+fn read_entitlements(claim: &Value) -> Result<Vec<Box<str>>, TokenError> {
+    let groups = match claim {
+        Value::Null => &[],
+        Value::Array(groups) => groups.as_slice(),
+        single => std::slice::from_ref(single),
+    };
+    let names: Option<_> = groups.iter().map(|group| Some(group.as_str()?.trim().into())).collect();
+    let expected = "(auth.jwt.entitlements_claim) is not a list of strings, such as [\"NASDAQ\", \"CME\"]";
+    names.ok_or(TokenError::Claim { claim: "entitlements", expected })
+}
+
+/// Some providers write all custom claims as strings.
+fn read_sessions(claim: &Value) -> Result<NonZeroU32, TokenError> {
+    let text = claim.as_str().map(str::to_owned).or_else(|| claim.as_f64().map(|number| number.to_string()));
+    let expected = "(auth.jwt.sessions_claim) is not a whole number of at least 1";
+    text.and_then(|text| text.trim().parse().ok()).ok_or(TokenError::Claim { claim: "sessions", expected })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn read(json: &str) -> Result<Option<Arc<Licence>>, TokenError> {
+        LicenceClaims { entitlements: Some("/app/groups".into()), sessions: Some("logins".into()) }
+            .read(json.as_bytes())
+    }
+
+    #[test]
+    fn usual_spellings_of_the_claims_mean_the_same() {
+        let expected = Arc::new(Licence { entitlements: vec!["CME".into()], sessions: NonZeroU32::new(2) });
+        for (groups, logins) in [(r#"["CME"]"#, "2"), (r#""CME""#, r#""2""#), (r#"[" CME "]"#, "2.0")] {
+            let json = format!(r#"{{"app":{{"groups":{groups}}},"logins":{logins}}}"#);
+            assert_eq!(read(&json), Ok(Some(Arc::clone(&expected))), "{json}");
+        }
+        assert_eq!(read(r#"{"app":{"groups":null}}"#), Ok(None));
+    }
+
+    #[test]
+    fn unreadable_claim_refuses_the_token_and_names_its_setting() {
+        for groups in ["true", "[7]", r#"[{"value":"CME"}]"#] {
+            let error = read(&format!(r#"{{"app":{{"groups":{groups}}}}}"#)).unwrap_err();
+            assert!(error.to_string().contains("entitlements_claim"), "{groups}");
+        }
+        for logins in ["0", "-1", "1.5", "null", r#""many""#] {
+            let error = read(&format!(r#"{{"logins":{logins}}}"#)).unwrap_err();
+            assert!(error.to_string().contains("sessions_claim"), "{logins}");
+        }
+    }
+
+    #[test]
+    fn saved_login_keeps_its_entitlements() {
+        let licence = read(r#"{"app":{"groups":["CME","NYSE Arca"]}}"#).unwrap().unwrap();
+        let mut patterns = licence.to_saved().chain(["room:*".to_owned()]).collect();
+        assert_eq!(Licence::take_saved(&mut patterns), Some(licence));
+        assert_eq!(patterns, ["room:*"]);
+    }
+}
