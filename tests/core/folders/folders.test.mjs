@@ -144,8 +144,8 @@ describe("folders", { concurrency: 2 }, () => {
   test("a node with an empty folder counts no earlier trade before its peers start", async (t) => {
     const args = ["--set", "cluster.expect=3", "--set", "market.stale_after=5m"];
     const node = await startNode(t, store(temporaryFolder()), { seeds: [`127.0.0.1:${(await freePorts(1))[0]}`], args });
-    await assert.rejects(publish(node, 0, 1), /store_not_loaded/);
-    await node.publish({ symbol: "S0", trade: 9, last: 100, last_size: 1 });
+    await assert.rejects(node.publishOnce({ symbol: "S0", trade: 0, last: 100, last_size: 1, ts: FIRST }), /store_not_loaded/);
+    await node.publishOnce({ symbol: "S0", trade: 9, last: 100, last_size: 1 });
     await same("the mark", async () => (await get(node, "/v1/bars/S0?interval=1h&price=trade")).bars[0].gap, true, [node]);
   });
 
