@@ -36,6 +36,9 @@ use crate::{
 /// How long a node may take to answer.
 const DEADLINE: Duration = Duration::from_secs(2);
 
+/// The pause before the statistics of a moving symbol are read again.
+const MOVING_PAUSE: Duration = Duration::from_millis(25);
+
 /// The most queries of a request. A larger one is divided.
 pub(super) const QUERIES_MAX: usize = 500;
 
@@ -214,23 +217,37 @@ impl DerivedSource {
 
     /// The statistics of a symbol, without its activity. Empty if the owner does not answer.
     pub(crate) async fn statistics_of(&self, symbol: &Symbol) -> LastDay {
-        let Some(owner) = self.quotes.market.owner_elsewhere(symbol) else {
-            return self.quotes.own_last_day(symbol, Moment::now().unix_us);
-        };
-        match self.ask_derived(&owner, vec![DerivedQuery::Statistics(symbol.clone())]).await.pop() {
-            Some(Some(DerivedAnswer::Statistics(statistics))) => LastDay { activity: None, ..statistics },
-            _ => LastDay::default(),
+        let began = Instant::now();
+        loop {
+            // The symbol can be moving, and its bars follow it within a second. An edge node gets the same answer for a refused symbol.
+            let may_wait = began.elapsed() < DEADLINE && self.quotes.market.upstream().is_none();
+            match self.quotes.market.owner_elsewhere(symbol) {
+                None if may_wait && !self.answers_for(symbol) => {}
+                None => return self.quotes.own_last_day(symbol, Moment::now().unix_us),
+                Some(owner) => {
+                    match self.ask_derived(&owner, vec![DerivedQuery::Statistics(symbol.clone())]).await.pop() {
+                        Some(Some(DerivedAnswer::Statistics(statistics))) => {
+                            return LastDay { activity: None, ..statistics };
+                        }
+                        Some(Some(DerivedAnswer::Elsewhere)) if may_wait => {}
+                        _ => return LastDay::default(),
+                    }
+                }
+            }
+            tokio::time::sleep(MOVING_PAUSE).await;
         }
+    }
+
+    /// Until a new owner has the imported bars too, it would show the prices from before a repair.
+    fn answers_for(&self, symbol: &Symbol) -> bool {
+        has_derived_state(&self.quotes.market, symbol) && self.quotes.imported.is_loaded(symbol)
     }
 
     /// Answers for the symbols that this node owns.
     fn answer_derived(&self, queries: Vec<DerivedQuery>) -> Vec<DerivedAnswer> {
         let now = Moment::now().unix_us;
-        // Until a new owner has the imported bars, it would show the prices from before a repair.
-        let is_owner =
-            |symbol: &Symbol| has_derived_state(&self.quotes.market, symbol) && self.quotes.imported.is_loaded(symbol);
         let answer = |query| match query {
-            DerivedQuery::Bars(bars) if is_owner(&bars.symbol) => {
+            DerivedQuery::Bars(bars) if self.answers_for(&bars.symbol) => {
                 // The bars must not be older than the import that the answer names.
                 let last_import = |price| (price, self.quotes.last_import(&bars.symbol, price));
                 let imports = [BarPrice::Mid, BarPrice::Trade].map(last_import);
@@ -242,7 +259,7 @@ impl DerivedSource {
                     imports.into_iter().find(|(price, _)| *price == read.price()).and_then(|(_, import)| import);
                 DerivedAnswer::Bars { read, is_over, import }
             }
-            DerivedQuery::Statistics(symbol) if is_owner(&symbol) => {
+            DerivedQuery::Statistics(symbol) if self.answers_for(&symbol) => {
                 DerivedAnswer::Statistics(self.quotes.own_statistics(&symbol, now))
             }
             DerivedQuery::Active { limit } => DerivedAnswer::Active(self.own_active(limit, now), StaleSymbols::new()),
