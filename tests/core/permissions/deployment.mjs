@@ -82,6 +82,7 @@ export async function startNodes(t, config, identities, instruments) {
     ...accessSettings(config, [...KEYS, ...sites]),
     "auth.jwt.hs256_secret": TOKEN_SECRET,
     "auth.publish": config.isPublishOpen ? "open" : undefined,
+    ...(config.groups && { "auth.jwt.entitlements_claim": "groups", 'market.delay."*"': "1s", "tick_log.path": temporaryFolder() }),
     "books.join": config.booksJoin,
     "trades.topics": config.tradeTopics,
     "topics.reserved": { true: ["book"], false: [] }[config.reservesBooks],

@@ -93,7 +93,32 @@ export const SCENARIOS = {
     const { rules, edge } = withEdge(random, names, [rule("room:*")]);
     return { read: true, rules: [rule(`ticker:${names.symbols[1]}`, { join: "token" }), ...rules], edge: { ...edge, read: true, allow: ["*"] } };
   },
+  "entitlements and delayed symbols": withLicences,
+  "entitlements and delayed symbols at an edge node": (random, names) =>
+    ({ ...withLicences(random, names), edge: { allow: ["*"], rules: [], read: true, write: false } }),
 };
+
+/** Gives each symbol a delayed copy, and adds the copies to `names`. `groups` has the symbols of each entitlement. */
+function withLicences(random, names) {
+  const [first, second, third] = names.symbols;
+  const copies = names.symbols.map((symbol) => `DELAYED.${symbol}`);
+  names.topics.push(...names.topics.filter((name) => name.startsWith("top:")).map((name) => `${name}:delayed`));
+  names.topics.push(...copies.flatMap((it) => [`ticker:${it}`, `trades:${it}`, `bars:${it}:1m`, `stats:${it}`]));
+  names.symbols.push(...copies);
+  const tickers = [[copies[1], "token"], ["DELAYED.*", "anyone"], ["*", "token"]].map(([symbols, join]) => rule(`ticker:${symbols}`, { join }));
+  return {
+    read: true,
+    rules: [...tickers, ...EVERY_KIND.slice(1).map((it) => rule(it))],
+    groups: { NYSE: [first, RANKED], "NYSE ARCA": [second], CME: [third] },
+    identities: [
+      { label: "a visitor", isAnonymous: true },
+      token("a customer", { allow: ["ticker:DELAYED.*"], groups: ["nyse", "unknown"] }),
+      token("only an entitlement", { groups: random.pick("NYSE Arca", ["CME"]) }),
+      token("no entitlement and no allow", { groups: random.pick(undefined, null, []) }),
+      token("generated lists and entitlements", { allow: generatePatterns(random, names), groups: random.sample(["NYSE", "NYSE Arca", "CME"], 2) }),
+    ],
+  };
+}
 
 function withEdge(random, names, rules) {
   const allow = [...generatePatterns(random, names), ...random.sample(["*", "ticker:*", "book:*", "room:*", "state:*"], 2)];
@@ -157,7 +182,7 @@ export function generateIdentities(random, names, config) {
   ];
   return [
     { label: "an anonymous client", isAnonymous: true },
-    token("a token for one ticker", { allow: [`ticker:${names.symbols[0]}`] }),
+    token("a token for one ticker", { allow: [`ticker:${names.symbols[0]}`], entitlements: ["Label1Marker"] }),
     token("a token with generated lists", { allow: patterns(), publish: random.pick(undefined, patterns()) }),
     ...(config.isCluster ? [...valid, ...invalid] : [...random.sample(valid, 3), ...random.sample(invalid, 1)]),
   ];

@@ -22,10 +22,10 @@ import {
 import { secretOf } from "./deployment.mjs";
 import { RANKED, token } from "./generate.mjs";
 import { hasScope, kindOf, may, mayConnectDevice, mayList, mayOperate, mayPublish, mayReadMarket } from "./model.mjs";
-import { SCRATCH, levelsOf, restOf } from "./world.mjs";
+import { SCRATCH, copyOf, levelsOf, restOf } from "./world.mjs";
 
 const topics = (pattern = /./) => ({ topics }) => topics.filter((name) => pattern.test(name));
-const symbols = (family) => ({ symbols }) => symbols.map((symbol) => `${family}:${symbol}`);
+const symbols = (family) => (world) => (family === "book" ? world.originals : world.symbols).map((symbol) => `${family}:${symbol}`);
 /** Few of the topics that are read-only by nature, so that most refused writes are refused for lack of a permission. */
 const writeTargets = topics(new RegExp(`^(room|state|plant|device|user):|^(ticker|trades):${RANKED}`));
 const always = () => true;
@@ -49,7 +49,8 @@ const SUBSCRIPTION = {
   isLive: true,
 };
 const TICKER = { names: symbols("ticker"), allowed: mayFetch, marker: price };
-const ROW = { ...SUBSCRIPTION, names: symbols("ticker"), allowed: ofKind(["ticker"], mayRead), marker: price };
+const mayReadOrCopy = (it) => mayRead(it) || (it.world.topics.includes(copyOf(it.name)) && mayRead({ ...it, name: copyOf(it.name) }));
+const ROW = { ...SUBSCRIPTION, names: symbols("ticker"), allowed: ofKind(["ticker"], mayReadOrCopy), marker: price };
 const LIST = { ...TICKER, isList: true, admitted: ({ config, who }) => mayList(config, who), allowed: (it) => LIST.admitted(it) && mayFetch(it) };
 const PUBLICATION = { allowed: isPublisher, isWrite: true };
 const STATE_CHANGE = { names: topics(/^state:/), allowed: ofKind(["state"], isPublisher), isWrite: true };
@@ -79,7 +80,7 @@ async function readPages(attempt) {
 
 /** A watchlist reports a refusal in the status of its row. `open` gets the symbol and the fields. */
 const watchlist = (open) => async (attempt, { name }) => {
-  await open(attempt, restOf(name), ["bid", "last", "close"]);
+  await open(attempt, restOf(name), ["bid", "last", "close", "delay"]);
   const [, status] = await attempt.until("a whole row", () => attempt.received.match(/whole.*?"(\w+)\\?"]]/));
   if (!["ok", "stale"].includes(status)) throw new Refusal(status);
 };

@@ -8,6 +8,9 @@ import { isValid, kindOf, may, mayReadMarket } from "./model.mjs";
 /** The symbol that probes publish to, so that the markers of the others stay in place. */
 export const SCRATCH = "0SCRATCH";
 
+/** A delayed copy has the markers of its original. The suite `licensing` checks that they do not arrive early. */
+export const originalOf = (symbol) => symbol.replace("DELAYED.", "");
+export const copyOf = (name) => name.replace(":", ":DELAYED.");
 export const levelsOf = (name) => name.replace(":", "/");
 export const restOf = (name) => name.slice(name.indexOf(":") + 1);
 
@@ -21,21 +24,24 @@ export class World {
 
   static async start(t, config, names, identities) {
     const world = Object.assign(new World(), { t, config, ...names });
-    const rows = names.symbols.map((symbol) => `${symbol},${world.labelOf(symbol)} Inc.,${world.labelOf(symbol)},2020-08-31 4:1\n`);
-    Object.assign(world, await startNodes(t, config, identities, `symbol,name,exchange,splits\n${rows.join("")}`));
-    await Promise.all([...names.symbols.map((symbol) => world.#fillSymbol(symbol)), ...names.topics.map((name) => world.#fillTopic(name))]);
+    world.originals = names.symbols.filter((symbol) => symbol === originalOf(symbol));
+    const groupOf = (symbol) => Object.keys(config.groups ?? {}).find((group) => config.groups[group].includes(symbol)) ?? "";
+    const rows = world.originals.map((symbol) => `${symbol},${world.labelOf(symbol)} Inc.,${world.labelOf(symbol)},2020-08-31 4:1,${groupOf(symbol)}\n`);
+    Object.assign(world, await startNodes(t, config, identities, `symbol,name,exchange,splits,entitlement\n${rows.join("")}`));
+    await Promise.all([...world.originals.map((symbol) => world.#fillSymbol(symbol)), ...names.topics.map((name) => world.#fillTopic(name))]);
+    for (const copy of names.symbols.slice(world.originals.length)) await world.#awaitCopy(copy);
     world.hasDevice = config.mqtt && may(config, METER, "read", "device:meter/commands/1");
     if (world.hasDevice) await (await openMqtt(world.#witness(world.node, METER))).subscribe("device/meter/commands/#");
     return world;
   }
 
   /** The marker in the name and the exchange of an instrument. */
-  labelOf(symbol) { return `Label${this.symbols.indexOf(symbol)}Marker`; }
+  labelOf(symbol) { return `Label${this.symbols.indexOf(originalOf(symbol))}Marker`; }
 
   /** The marker in a topic of market data. */
   priceOf(name) {
     const [family, symbol] = name.split(/[:@]/);
-    return `${family === "book" ? 86 : 73}${this.symbols.indexOf(family === "top" ? RANKED : symbol)}51.375`;
+    return `${family === "book" ? 86 : 73}${this.symbols.indexOf(family === "top" ? RANKED : originalOf(symbol))}51.375`;
   }
 
   #textOf(name) { return `Text${this.topics.indexOf(name)}Marker`; }
@@ -52,9 +58,11 @@ export class World {
 
   /** The markers that must not appear in anything that `who` receives. */
   hiddenMarkers(who) {
-    const books = this.symbols.map((symbol) => `book:${symbol}`);
+    const hidden = this.hiddenSymbols(who);
+    const isHiddenWithCopy = (original) => this.symbols.every((symbol) => originalOf(symbol) !== original || hidden.includes(symbol));
+    const books = this.originals.map((symbol) => `book:${symbol}`);
     return [
-      ...this.hiddenSymbols(who).flatMap((symbol) => [this.priceOf(`ticker:${symbol}`), this.labelOf(symbol)]),
+      ...this.originals.filter(isHiddenWithCopy).flatMap((symbol) => [this.priceOf(`ticker:${symbol}`), this.labelOf(symbol)]),
       ...books.filter((name) => !isValid(who) || !mayReadMarket(this.config, who, name)).map((name) => this.priceOf(name)),
       ...this.topics.filter((name) => !isValid(who) || !may(this.config, who, "read", name)).map((name) => this.#textOf(name)),
     ];
@@ -88,6 +96,11 @@ export class World {
     }
     await this.#write("POST", "/v1/quotes", { symbol, book: "snapshot", bids: [[this.priceOf(`book:${symbol}`), "1"]], asks: [] });
     await this.#write("POST", "/v1/quotes", { symbol: SCRATCH, last: "1", last_size: "1", trade: true });
+  }
+
+  #awaitCopy(symbol) {
+    const read = () => request(new Attempt(this.core, secretOf(this.config, OPERATOR)), "GET", `/v1/bars/${symbol}?price=trade`);
+    return until(symbol, async () => (await read()).text.includes(this.priceOf(`ticker:${symbol}`)), [this.core]);
   }
 
   async #fillTopic(name) {

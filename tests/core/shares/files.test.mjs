@@ -6,9 +6,9 @@ import { createServer } from "node:http";
 import { dirname, join } from "node:path";
 import { buffer } from "node:stream/consumers";
 import { test } from "node:test";
-import { gzipSync, inflateRawSync } from "node:zlib";
+import { gzipSync } from "node:zlib";
 import { fileWith, formCluster, restartAll, same, temporaryFolder } from "../../support/js/harness.mjs";
-import { EQUITIES, KEY, NEW_YORK, RECORDED, calendar, get, send, startCluster } from "./market.mjs";
+import { EQUITIES, KEY, NEW_YORK, RECORDED, calendar, get, send, startCluster, unzip } from "./market.mjs";
 
 const HEADER = "time,open,high,low,close,volume\n";
 const NEW_YEAR = Date.UTC(2024, 0, 1) / 1000;
@@ -42,8 +42,6 @@ function folderWith(files) {
   return folder;
 }
 
-/** The first file of an archive. It follows a header, its name and its extra field. */
-const unzip = (zip) => inflateRawSync(zip.subarray(30 + zip.readUInt16LE(26) + zip.readUInt16LE(28))).toString();
 const range = (count) => Array.from({ length: count }, (_, index) => index);
 /** A table with these minutes of 2024, each with the volume 1. */
 const minutes = (numbers, prices = "2,4,1,3") => HEADER + numbers.map((minute) => `${NEW_YEAR + 60 * minute},${prices},1\n`).join("");

@@ -1,6 +1,7 @@
 // Starts clusters with stores and calendars, and finds the recordings of shares.
 import { existsSync } from "node:fs";
 import { resolve } from "node:path";
+import { inflateRawSync } from "node:zlib";
 import { PUBLISH_KEY, fileWith, startNodes, tickwire } from "../../support/js/harness.mjs";
 
 const DATA = process.env.TICKWIRE_DATA;
@@ -10,6 +11,9 @@ export const LEAN_CALENDAR = DATA && resolve(DATA, "reference/lean-market-hours-
 export const RECORDED = { skip: !(DATA && existsSync(EQUITIES)) && !process.env.TICKWIRE_REQUIRE_DATA && "needs TICKWIRE_DATA, with the folder equities beside it" };
 export const KEY = { authorization: `Bearer ${PUBLISH_KEY}` };
 export const NEW_YORK = { exchangeTimeZone: "America/New_York", weekdays: "09:30-16:00" };
+
+/** The first file of an archive. It follows a header, its name and its extra field. */
+export const unzip = (zip) => inflateRawSync(zip.subarray(30 + zip.readUInt16LE(26) + zip.readUInt16LE(28))).toString();
 
 /** The table `[bars]` with a calendar of these entries. */
 export const calendar = (entries) => `[bars]\ncalendar = "${fileWith("hours.json", JSON.stringify({ entries }))}"\n`;

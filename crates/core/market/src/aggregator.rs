@@ -26,6 +26,7 @@ use crate::{
     books::owned::OwnedBook,
     computed::ComputedTerms,
     dedupe::{PublisherMarks, RecentIds},
+    delays::is_of_copy,
     history_share::HistoryShare,
     ownership::{Arrivals, Directory, Owner, SymbolReplica, Withheld},
     partitions::is_of_partition,
@@ -491,12 +492,21 @@ impl Aggregator {
         let current = state.value.is_known.then(|| state.event_us());
         if let (Some(seen), Some(current)) = (quote.ts(), current)
             && seen < current
-            && self.config.out_of_order == OutOfOrder::Reject
+            && self.refuses_older(state, quote)
             && !self.has_only_trades(state)
         {
             return Err(Rejection::OutOfOrder { seen, current });
         }
         Ok(())
+    }
+
+    /// A tick log repeats quotes in the order in which their original accepted them. Only a log that another one has overtaken is out of order.
+    #[cold]
+    fn refuses_older(&self, state: &SymbolState, quote: &Quote) -> bool {
+        match quote.mark().filter(|mark| is_of_copy(mark)) {
+            Some(mark) => state.marks.iter().rfind(|it| is_of_copy(it)).is_none_or(|it| it.publisher != mark.publisher),
+            None => self.config.out_of_order == OutOfOrder::Reject,
+        }
     }
 
     /// Stamps a new value from a publisher, and ends the staleness of its symbol. `quote` is `None` if only trades have changed the value.
@@ -803,7 +813,7 @@ impl Aggregator {
     /// One item for each symbol that is not stale: how old its quote was at the acceptance, if it has a time and is from the last second.
     pub(crate) fn live_lags(&self, now: Moment) -> impl Iterator<Item = Option<Duration>> {
         self.symbols.iter().filter(|(_, state)| state.status.state == State::Ok).map(move |(_, state)| {
-            let ts = state.quote_ts?;
+            let ts = state.quote_ts.filter(|_| !state.marks.iter().any(is_of_copy))?;
             let lag = Duration::from_micros(state.accepted.unix_us.saturating_sub(ts).try_into().unwrap_or(0));
             (now.since(state.accepted) <= Duration::from_secs(1)).then_some(lag)
         })

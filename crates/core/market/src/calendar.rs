@@ -19,7 +19,7 @@ use std::{collections::HashMap, fmt, sync::Arc};
 
 use smol_str::SmolStr;
 
-use crate::Symbol;
+use crate::{Symbol, delays::COPY_PREFIX};
 
 pub(crate) use self::auctions::AUCTION_REACH_US;
 pub use self::{
@@ -39,6 +39,8 @@ pub struct Calendar {
     markets: Vec<(Pattern, String)>,
     /// The markets of instruments, where they differ from `markets`.
     listed: hashbrown::HashMap<Symbol, SmolStr>,
+    /// Whether delayed copies have the hours of their originals.
+    has_copies: bool,
     unknown_fields: Vec<String>,
 }
 
@@ -67,7 +69,7 @@ impl Calendar {
     /// The hours of a symbol. `None`: the calendar has no entry for it.
     #[must_use]
     pub fn hours(&self, symbol: &Symbol) -> Option<&Arc<MarketHours>> {
-        let symbol = symbol.as_str();
+        let symbol = symbol.as_str().strip_prefix(COPY_PREFIX).filter(|_| self.has_copies).unwrap_or(symbol.as_str());
         match self.listed.get(symbol).map(SmolStr::as_str).or_else(|| self.market_of(symbol)) {
             Some(market) => self.entries.get(market).or_else(|| self.entry(&format!("{market}-{symbol}"))),
             None => self.entry(symbol),

@@ -10,7 +10,7 @@ mod splits;
 #[cfg(test)]
 mod tests;
 
-use std::fmt;
+use std::{fmt, sync::Arc, time::Duration};
 
 use hashbrown::HashMap;
 use serde::{Serialize, Serializer};
@@ -21,7 +21,7 @@ pub use self::{
     file::{InstrumentsError, InstrumentsFile},
     splits::{SplitRatio, Splits},
 };
-use crate::{Decimal, Symbol};
+use crate::{Decimal, Symbol, delays::Delays};
 
 /// The description of a symbol. Unknown texts are empty.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
@@ -50,6 +50,9 @@ pub struct Instrument {
     /// The entitlement that grants its prices, if that is not named like the exchange.
     #[serde(skip_serializing_if = "str::is_empty", serialize_with = "as_text")]
     pub entitlement: SmolStr,
+    /// How late its vendor delivers the prices.
+    #[serde(skip)]
+    pub feed_delay: Duration,
 }
 
 impl Instrument {
@@ -62,7 +65,7 @@ impl Instrument {
 
 /// The instruments of a node, by their symbols.
 #[derive(Default, PartialEq, Eq)]
-pub struct Instruments(HashMap<Symbol, Box<Instrument>>);
+pub struct Instruments(HashMap<Symbol, Arc<Instrument>>);
 
 impl Instruments {
     /// The instrument of a symbol.
@@ -75,6 +78,17 @@ impl Instruments {
     #[must_use]
     pub fn named(&self, symbol: &str) -> Option<&Instrument> {
         self.0.get(symbol).map(AsRef::as_ref)
+    }
+
+    /// The same instruments, each also under the name of its delayed copy.
+    #[must_use]
+    pub fn with_copies(self: &Arc<Self>, delays: &Delays) -> Arc<Self> {
+        if delays.is_empty() {
+            return Arc::clone(self);
+        }
+        let mut all = self.0.clone();
+        all.extend(self.0.iter().filter_map(|(symbol, it)| Some((delays.copy_of(symbol.as_str())?, Arc::clone(it)))));
+        Arc::new(Self(all))
     }
 
     /// The splits of a symbol. An unknown symbol has none.

@@ -15,6 +15,7 @@ mod clock;
 mod computed;
 mod config;
 mod dedupe;
+mod delays;
 #[cfg(test)]
 mod fixtures;
 mod history_share;

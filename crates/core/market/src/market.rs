@@ -3,6 +3,7 @@
 mod attraction;
 pub(crate) mod books;
 mod cluster;
+pub(crate) mod copies;
 mod derived;
 mod first_claims;
 mod forgotten;
@@ -56,6 +57,7 @@ use crate::{
     TickRecorder, UpdateTap,
     aggregator::{Aggregator, SymbolBudget},
     batch::FullReport,
+    delays::Delays,
     metrics,
     ownership::{Directory, Origin, Owner},
     shard::{Outcome, Shard, ShardPublisher, open_epoch},
@@ -129,6 +131,7 @@ struct Inner {
     snapshot_windows: SnapshotWindows,
     trade_readers: Arc<TradeReaders>,
     upstream: OnceLock<Arc<dyn Upstream>>,
+    delays: OnceLock<Delays>,
     ingested: OnceLock<::metrics::Counter>,
     hasher: hashbrown::DefaultHashBuilder,
 }
@@ -173,6 +176,7 @@ impl Market {
             snapshot_windows: SnapshotWindows::default(),
             trade_readers: Arc::default(),
             upstream: OnceLock::new(),
+            delays: OnceLock::new(),
             ingested: OnceLock::new(),
             hasher: hashbrown::DefaultHashBuilder::default(),
         }))
@@ -195,7 +199,15 @@ impl Market {
 
     /// With `awaits_bars`, the answer waits until the bars have tried to take very late trades.
     fn offer_as<R: From<FullReport> + 'static>(&self, batch: Batch, awaits_bars: bool) -> Answer<R> {
-        let BatchParts { mut quotes, mut rejected, publisher, notices, .. } = batch.into();
+        let mut parts = batch.into();
+        if let Some(delays) = self.0.delays.get() {
+            copies::reject_copies(delays, &mut parts);
+        }
+        self.offer_parts(parts, awaits_bars)
+    }
+
+    fn offer_parts<R: From<FullReport> + 'static>(&self, parts: BatchParts, awaits_bars: bool) -> Answer<R> {
+        let BatchParts { mut quotes, mut rejected, publisher, notices, .. } = parts;
         if !self.0.members.is_lone() {
             self.0.attraction.count(quotes.len());
         } else if self.upstream().is_some() {

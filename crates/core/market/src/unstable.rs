@@ -3,15 +3,16 @@
 pub use tickwire_feeds::unstable::describe_file;
 pub use tickwire_quotes::unstable::{
     BarBody, BarCalendar, BarRow, BarTimes, BodyNotes, Book, BookBudget, BookFields, BookKind, BookRecord, BooksConfig,
-    FileOptions, Level, Notice, PriceStep, Recency, TableBar, ViewShape, book_of, book_quote, decode_body, decode_file,
-    notice_quote, read_bar_body, rename_reserved_publishers, set_recency,
+    FileOptions, Level, Notice, PriceStep, Recency, TableBar, ViewShape, add_delay, book_of, book_quote, decode_body,
+    decode_file, notice_quote, read_bar_body, rename_reserved_publishers, set_recency,
 };
 pub use tickwire_quotes::{Auction, internal::write_integer};
 
 pub use crate::{
     bars::imported::{BarImport, ImportCounts, ImportLevel, ImportedRow, ImportedSeries, RecentImports},
+    bars::prices::share_prices_with_copies,
     bars::row_union::ArchivedRow,
-    bars::shortage::{is_overflow_full, refused_symbols, set_archive_paused},
+    bars::shortage::{is_overflow_full, mark_bar_gap, refused_symbols, set_archive_paused},
     books::{
         BookMutation,
         follower::BookFollower,
@@ -19,12 +20,14 @@ pub use crate::{
     },
     calendar::{
         dates::{first_bar_of_day, parse_day, start_of_day},
-        listed::{list_instruments, lists_same_markets},
+        listed::{list_instruments, lists_same_markets, share_hours_with_copies},
     },
     computed::{ComputedKind, ComputedTerms, InputAge},
+    delays::{COPY_PREFIX, Delays, backlog_of, bar_time_of, copy_publisher, is_copied_tick, names_copies},
     history_share::HistoryShare,
     instruments::{Instrument, InstrumentColumns, Instruments, InstrumentsError, InstrumentsFile, SplitRatio, Splits},
     market::books::{book_budget, read_book, read_books},
+    market::copies::{is_copy, offer_copies, set_delays, was_removed_after},
     market::listing::{CHECK_SYMBOL, is_discoverable},
     market::unstable::{
         await_folders, give_up_unloaded, has_derived_state, has_live_bars, is_kept, is_known, limit_memory,

@@ -216,6 +216,14 @@ impl Manifest {
         self.symbols.contains(symbol.as_str())
     }
 
+    /// The same, counting only the patterns that begin with a prefix.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn follows_symbol_below(&self, prefix: &str, symbol: &Symbol) -> bool {
+        let mut narrow = self.symbols.prefixes.iter().filter(|pattern| pattern.starts_with(prefix));
+        narrow.any(|pattern| symbol.as_str().starts_with(&**pattern)) || self.symbols.exact.contains(symbol.as_str())
+    }
+
     /// Whether `device` is called for a device.
     #[must_use]
     pub fn follows_device(&self, device: &str) -> bool {

@@ -1,6 +1,7 @@
 //! The tick log, and its readers: sinks and Parquet files.
 
 mod atomic_file;
+mod delay;
 #[cfg(feature = "parquet")]
 pub mod export;
 pub mod log;

@@ -16,7 +16,7 @@ use tickwire_market::{
         self,
         replay::{BadInput, Problem, Problems, Replay, ReplayConfig, TickSource},
     },
-    unstable::Auction,
+    unstable::{Auction, is_copied_tick},
 };
 
 use crate::log::{GapCause, LogFolder, LogRead, LogReader, Position};
@@ -113,7 +113,7 @@ impl Playback {
         let symbol = renamed.map_or(&tick.symbol, |(_, symbol)| symbol);
         let is_wanted = self.config.only.is_empty() || self.config.only.contains(symbol);
         // A tick without a stamp has changed nothing when it was recorded.
-        (is_wanted && tick.stamp.seq > 0).then(|| symbol.clone())
+        (is_wanted && tick.stamp.seq > 0 && !is_copied_tick(tick)).then(|| symbol.clone())
     }
 }
 
@@ -128,7 +128,8 @@ impl TickSource for Playback {
             };
             let Some(symbol) = self.symbol_of(&tick) else { continue };
             self.advance_to(tick.accepted_us);
-            match quote_of(tick, self.tracks[track].last_auction(), symbol, self.passes) {
+            // With its `pseq`, the market would take the tick for a duplicate.
+            match quote_of(Tick { mark: None, ..tick }, self.tracks[track].last_auction(), symbol, self.passes) {
                 Ok(quote) => {
                     self.has_played_in_pass = true;
                     return Some(feed::Tick { at: self.at, event: self.at, quote });
@@ -187,11 +188,12 @@ impl LogTrack {
     }
 }
 
-/// The quote or trade that gives this tick again. It has no `id` or `pseq`, because the market would take it for a repetition.
-fn quote_of(tick: Tick, auction: Option<Auction>, symbol: Symbol, pass: u64) -> Result<Quote, Rejection> {
+/// The quote or trade that gives this tick again. A quote has no `id`, because the market would take it for a duplicate.
+pub(crate) fn quote_of(tick: Tick, auction: Option<Auction>, symbol: Symbol, pass: u64) -> Result<Quote, Rejection> {
     let mut fields = QuoteFields::new(symbol);
     fields.ts = tick.ts.or(Some(tick.accepted_us));
     fields.source = tick.source;
+    fields.mark = tick.mark;
     match tick.kind {
         TickKind::Quote { sides, last } => {
             if let Some(Sides { bid, ask, bid_size, ask_size }) = sides {

@@ -13,7 +13,7 @@ mod bars;
 mod batch;
 mod broker;
 mod config;
-mod cursor;
+pub(crate) mod cursor;
 pub(crate) mod delivery;
 mod failure;
 #[cfg(test)]

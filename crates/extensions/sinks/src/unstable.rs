@@ -8,6 +8,7 @@ use tickwire_market::{
     bars::{AnyBar, BarPrice, BarsQuery},
 };
 
+pub use crate::delay::{AbsentLogs, DelayMutation, DelayQueue, DelayReader, DelayedTick, LogState, Losses, TickPlace};
 pub use crate::sink::delivery::{Delivery, NoRowAccepted, RefusedRow};
 use crate::sink::{SinkConfig, Sinks};
 

@@ -5,13 +5,16 @@ mod entitlements;
 mod gates;
 mod routes;
 
-use std::{net::IpAddr, sync::Arc, time::Duration};
+use std::{net::IpAddr, num::NonZeroU32, sync::Arc, time::Duration};
 
 use arc_swap::ArcSwap;
 use hashbrown::HashSet;
 use http::HeaderMap;
 use tickwire_auth::unstable::{LicenceClaims, is_key_withdrawn, with_licence_claims};
-use tickwire_market::unstable::Instruments;
+use tickwire_market::{
+    Symbol,
+    unstable::{Delays, Instruments},
+};
 use tickwire_pubsub::{Pattern, unstable::Rules};
 use tokio::sync::watch;
 
@@ -95,7 +98,12 @@ pub(crate) struct ActiveSettings {
     /// The rules of the program's own channels, in their order. Only Phoenix clients can use their topics.
     pub(crate) own_channels: Vec<ChannelRule>,
     pub(crate) fixed: FixedParts,
+    /// The instruments of the file, and those of their delayed copies.
     pub(crate) instruments: Arc<Instruments>,
+    /// `market.delay`. An edge node has that of the core.
+    pub(crate) delays: Delays,
+    /// Whether any symbol is delayed, by this cluster or by its vendor.
+    pub(crate) has_delays: bool,
     /// The groups that tokens can grant. `None` if entitlements are turned off.
     groups: Option<HashSet<String>>,
     prefixes: Vec<PrefixRule>,
@@ -174,10 +182,13 @@ impl ActiveSettings {
                 (rules.iter().zip(guards).map(|(rule, guard)| ChannelSetting::new(rule, guard)).collect(), routes)
             }
         };
+        let delays = core_rules.as_deref().map_or_else(|| settings.delays.clone(), core_rules::delays);
         let claims = licence_claims(&settings, core_rules.as_deref());
         Self {
             groups: claims.entitlements.map(|_| entitlements::groups_of(&settings.instruments)),
-            instruments: Arc::clone(&settings.instruments),
+            instruments: settings.instruments.with_copies(&delays),
+            has_delays: !delays.is_empty() || settings.instruments.iter().any(|(_, it)| !it.feed_delay.is_zero()),
+            delays,
             anonymous: anonymous(&config, &settings, core_rules.as_deref()),
             rights_script: rights_script(&settings, core_rules.as_deref()),
             core_rules,
@@ -192,6 +203,16 @@ impl ActiveSettings {
             routes,
             events: Arc::new(EVENTS_ROOM.clone()),
         }
+    }
+
+    /// The seconds by which the prices of a symbol are delayed. `None` if they are live.
+    #[inline]
+    pub(crate) fn delay_of(&self, symbol: &Symbol) -> Option<NonZeroU32> {
+        if !self.has_delays {
+            return None;
+        }
+        let of_feed = self.instruments.get(symbol).map(|instrument| instrument.feed_delay).unwrap_or_default();
+        NonZeroU32::new((of_feed + self.delays.of_copy(symbol)).as_secs().try_into().ok()?)
     }
 
     /// Whether this is an edge node.

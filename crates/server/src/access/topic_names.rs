@@ -5,6 +5,9 @@ pub(crate) use tickwire_rooms::INTERNAL_PREFIX;
 /// Only clients that may read every ticker may read this topic.
 pub(crate) const ALL_TICKERS: &str = "ticker:*";
 
+/// The same for the tickers of delayed copies.
+pub(crate) const ALL_COPIES: &str = "ticker:DELAYED.*";
+
 /// The events of the cluster.
 pub(crate) const CLUSTER_EVENTS: &str = "events:cluster";
 

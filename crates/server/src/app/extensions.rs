@@ -17,6 +17,7 @@ use crate::{
     config::own_ports::OwnAddress,
     extension::Registry,
     extensions::{
+        delayed,
         devices::{
             self,
             extension::{DevicePorts, Gateways},
@@ -62,8 +63,8 @@ pub(super) fn build(
     let states = Arc::clone(&shared.states);
     let messages = Arc::<MessagesFamily>::default();
     let runner = Arc::new(Scripts::new(settings.logic));
-    let script_tap = Arc::<ScriptTap>::default();
-    let quote_taps = QuoteTap::all(program);
+    let script_tap = Arc::new(ScriptTap::new(settings.delays.clone()));
+    let quote_taps = QuoteTap::all(program, &settings.delays);
     let taps = quote_taps.iter().map(|tap| Arc::clone(tap) as Arc<dyn UpdateTap>);
     let mut hooks = Hooks {
         taps: taps.chain(NO_ENGINES.is_none().then(|| Arc::clone(&script_tap) as _)).collect(),
@@ -94,6 +95,7 @@ pub(super) fn build(
     user_code::extension::register(code.clone(), own_ports, &node, &mut registry);
     scripts::extension::register(Arc::clone(&logic), &mut registry);
     edge::extension::register(site, EdgeParts { node: Arc::clone(&node), devices, states, logic }, &mut registry);
+    delayed::register(tick_log.as_ref(), &node, &mut registry).map_err(BuildError::of("market.delay"))?;
     pipelines::extension::register(tick_log, plan.root, &node, &mut registry);
     additions.into_iter().for_each(|register| register(&node, &mut registry));
     Ok((Server::new(plan, &hooks, node, &mut registry, bars_workers, code), registry))
@@ -120,6 +122,7 @@ pub(super) fn describe_metrics() {
         devices::messages::metrics::describe();
         tickwire_coap::metrics::describe();
         edge::metrics::describe();
+        delayed::describe_metrics();
         tickwire_sources::metrics::describe();
         tickwire_sinks::sink::metrics::describe();
     });

@@ -8,6 +8,7 @@ mod channel;
 mod cluster;
 mod coap;
 mod connection;
+mod delay;
 mod edge;
 mod edition;
 mod feed;
@@ -87,10 +88,11 @@ pub(super) fn config(root: &Section<'_>, mut warnings: Vec<String>) -> (Config, 
         root.section("topics", |s| (s.until_restart(|s| topics::prefixes(s, books_join)), built_in::groups(s)));
     let channels = channel::channels(root, auth.anonymous, gateways, built_in);
     let presence = root.field(|it| &it.presence, |root| root.fixed_section("presence", presence));
-    let (instruments, (attract_max, market, delivery)) = root.section("market", |s| {
+    let (instruments, (attract_max, delays, market, delivery)) = root.section("market", |s| {
         let fixed = s.until_restart(|s| {
             (
                 market::attract_max(s),
+                delay::delays(s),
                 s.field(|it| &it.market, market::market),
                 s.field(|it| &it.delivery, market::delivery),
             )
@@ -102,7 +104,7 @@ pub(super) fn config(root: &Section<'_>, mut warnings: Vec<String>) -> (Config, 
     let store = root.field(|it| &it.store, |root| root.fixed_section("store", store::store));
     let tick_log = root.fixed_section("tick_log", tick_log::tick_log);
     let sinks = sink::sinks(root, tick_log.is_some());
-    let (bars, bar_prices) = root.fixed_section("bars", |s| bars::bars(s, instruments.as_ref()));
+    let (bars, bar_prices) = root.fixed_section("bars", |s| bars::bars(s, instruments.as_ref(), &delays, is_edge));
     let logic = root.fixed_section("logic", |s| logic::logic(s, limits.outbox_bytes));
     let (runtime, app_threads, app_request_timeout) = root.fixed_section("runtime", runtime);
     let feeds = feed::feeds(root, source::Surroundings::new(tick_log.as_ref(), &sinks));
@@ -159,6 +161,7 @@ pub(super) fn config(root: &Section<'_>, mut warnings: Vec<String>) -> (Config, 
         venue_settings: feeds.venues,
         venues: BTreeMap::new(),
         attract_max,
+        delays,
         instrument_columns: instruments.as_ref().map(|it| it.columns.clone()).unwrap_or_default(),
         instruments_file: instruments.map(|instruments| instruments.path),
         instruments: Arc::default(),
@@ -197,6 +200,7 @@ fn check_sections(root: &Section<'_>, config: &Config, settings: &Settings) {
             "grants nothing, because the groups come from market.instruments, which is not set",
         );
     }
+    delay::check(root, config, settings);
     if settings.edge.is_some() {
         edge::check_others(root, config, settings);
     }

@@ -395,13 +395,15 @@ impl<'r> Section<'r> {
 
     /// Reads a table with arbitrary keys and string values, in the order of the file.
     pub(super) fn string_map(&self, key: &str) -> Vec<(String, String)> {
+        self.string_map_like(key, r#"{ spot-btcusdt = "BTCUSDT" }"#)
+    }
+
+    /// The same with the example that an error shows.
+    pub(super) fn string_map_like(&self, key: &str, example: &str) -> Vec<(String, String)> {
         let Some(node) = self.lookup(key) else { return Vec::new() };
         let node = node.as_structure();
         let Item::Table(entries) = &node.item else {
-            self.problem(
-                key,
-                format!("{} is not a table of names, for example {{ spot-btcusdt = \"BTCUSDT\" }}", node.describe()),
-            );
+            self.problem(key, format!("{} is not a table of names, for example {example}", node.describe()));
             return Vec::new();
         };
         let mut pairs = Vec::new();

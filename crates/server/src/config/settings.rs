@@ -10,7 +10,7 @@ use tickwire_market::{
     TradesConfig,
     bars::BarPrices,
     feed::unstable::{BookOptions, LiveOptions, Venue},
-    unstable::{BooksConfig, InstrumentColumns, Instruments},
+    unstable::{BooksConfig, Delays, InstrumentColumns, Instruments},
 };
 use tickwire_rooms::RoomBounds;
 use tickwire_sinks::{log::TickLogConfig, unstable::SinkSettings};
@@ -73,6 +73,8 @@ pub(crate) struct Settings {
     pub(crate) venues: BTreeMap<String, Arc<Venue>>,
     /// `market.attract_max`: up to how many symbols a node takes those whose quotes arrive at it.
     pub(crate) attract_max: usize,
+    /// `market.delay`
+    pub(crate) delays: Delays,
     /// `market.instruments`
     pub(crate) instruments_file: Option<PathBuf>,
     /// The content of that file. Empty until [`with_files`](Self::with_files) has read it.

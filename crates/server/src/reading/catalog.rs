@@ -2,17 +2,18 @@
 
 use std::sync::Arc;
 
-use tickwire_market::{Market, Symbol, TICKER_PREFIX};
+use tickwire_market::{Answer, Market, Symbol, TICKER_PREFIX};
 use tickwire_pubsub::{Pattern, Topic};
 
 use super::{
     Family, Form, Interrupt, OpenRequest, Opened, Opening, ReadError, ReadParams, Subject, error::shown, wait_for,
+    with_delay,
 };
 use crate::{
     access::{
         permissions::{Action, Actor, Gate},
         settings::{ActiveSettings, FamilyPattern, Route},
-        topic_names::{ALL_TICKERS, DEVICE_PREFIX, INTERNAL_PREFIX, OWN_STATE_PREFIX},
+        topic_names::{ALL_COPIES, ALL_TICKERS, DEVICE_PREFIX, INTERNAL_PREFIX, OWN_STATE_PREFIX},
     },
     auth::Principal,
     config::ChannelKind,
@@ -235,6 +236,7 @@ fn check_subject(settings: &ActiveSettings, reader: Actor<'_>, subject: &Subject
     match subject {
         Subject::Itself => check_grant(name),
         Subject::AllSymbols => check_ticker(ALL_TICKERS),
+        Subject::AllCopies => check_ticker(ALL_COPIES),
         Subject::Symbol(symbol) => {
             check_ticker(&symbol.ticker_topic())?;
             settings.prefix_of(name).map_or(Ok(()), |prefix| check_grant(&format!("{}:{symbol}", prefix.word)))
@@ -256,7 +258,7 @@ impl ReadPermit {
     fn about(subject: Subject, family: &Arc<dyn Family>, name: &str) -> Result<Self, ReadError> {
         let symbol = match subject {
             Subject::Symbol(symbol) => Some(symbol),
-            Subject::Itself | Subject::AllSymbols => None,
+            Subject::Itself | Subject::AllSymbols | Subject::AllCopies => None,
         };
         let name = Topic::new(name).map_err(|_| ReadError::unmatched(name))?;
         Ok(Self { family: Arc::clone(family), name, alias: None, symbol })
@@ -300,7 +302,17 @@ impl ReadPermit {
         params: ReadParams,
         new_interrupt: &(dyn Fn() -> Interrupt + Sync),
     ) -> Opening {
-        self.family.open(OpenRequest { settings, permit: self, form, params, new_interrupt })
+        let request = OpenRequest { settings, permit: self, form, params, new_interrupt };
+        let delay = self.symbol.as_ref().and_then(|symbol| settings.delay_of(symbol));
+        if delay.is_none() {
+            return self.family.open(request);
+        }
+        let labelled =
+            move |opened: Opened| Opened { first: opened.first.map(|json| with_delay(json, delay)), ..opened };
+        match self.family.open(request) {
+            Answer::Ready(opened) => Answer::Ready(opened.map(labelled)),
+            Answer::Waiting(opened) => Answer::Waiting(Box::pin(async move { opened.await.map(labelled) })),
+        }
     }
 
     /// Reads the first value without a subscription.

@@ -1,10 +1,10 @@
 //! The interface of a kind of topic.
 
-use std::{fmt, time::Duration};
+use std::{fmt, num::NonZeroU32, time::Duration};
 
 use bytes::Bytes;
 use tickwire_market::{Answer, Status, Symbol};
-use tickwire_pubsub::{Broadcast, Class, Pattern, Role, Stamp, Topic};
+use tickwire_pubsub::{Broadcast, Class, Pattern, Role, Stamp, Topic, json::append_members};
 
 use super::{ReadError, ReadParams, ReadPermit, wire::GrpcMessage};
 use crate::access::settings::{ActiveSettings, Precedence};
@@ -67,6 +67,8 @@ pub(crate) enum Subject {
     Symbol(Symbol),
     /// The right to all tickers.
     AllSymbols,
+    /// The right to the tickers of all delayed copies.
+    AllCopies,
 }
 
 /// How the messages of a topic relate to each other.
@@ -124,6 +126,17 @@ pub(crate) struct Opened {
     /// `None` means that the value is live.
     pub(crate) status: Option<Status>,
     pub(crate) hold: Option<Hold>,
+}
+
+/// Adds the member `delay` to a JSON object about a delayed symbol. At an edge node, the core may have added it already.
+pub(crate) fn with_delay(json: Bytes, seconds: Option<NonZeroU32>) -> Bytes {
+    let Some(seconds) = seconds.filter(|_| json.starts_with(b"{")) else { return json };
+    if json.rsplit(|byte| *byte == b',').next().is_some_and(|last| last.starts_with(b"\"delay\":")) {
+        return json;
+    }
+    let mut longer = Vec::with_capacity(json.len() + 16);
+    append_members(&mut longer, &json, |out| out.extend(format!("\"delay\":{seconds}").bytes()));
+    longer.into()
 }
 
 impl Opened {

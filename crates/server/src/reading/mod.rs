@@ -13,7 +13,9 @@ mod wire;
 pub(crate) use self::{
     catalog::{Catalog, EntryFamilies, ReadPermit},
     error::{ReadError, TOPICS_COUNTED, TOPICS_MAX, refuse},
-    family::{Family, Form, Hold, Interrupt, OpenRequest, Opened, Opening, Subject, Updates, is_quote, wait_for},
+    family::{
+        Family, Form, Hold, Interrupt, OpenRequest, Opened, Opening, Subject, Updates, is_quote, wait_for, with_delay,
+    },
     params::ReadParams,
     wire::GrpcMessage,
 };

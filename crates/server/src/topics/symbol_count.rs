@@ -69,7 +69,7 @@ impl SymbolCountFamily {
         let settings = self.quotes.settings.get()?.load();
         let count = move || {
             let symbols = market.known_symbols();
-            symbols.iter().filter(|symbol| settings.is_for_readers_of_all_tickers(symbol)).collect::<HashSet<_>>().len()
+            symbols.iter().filter(|symbol| settings.is_for_readers_of_all(symbol, false)).collect::<HashSet<_>>().len()
         };
         tokio::task::spawn_blocking(count).await.ok()
     }

@@ -34,7 +34,7 @@ pub(crate) mod imported;
 pub mod metrics;
 mod overflow;
 mod packed;
-mod prices;
+pub(crate) mod prices;
 mod query;
 mod queue;
 mod receipt;

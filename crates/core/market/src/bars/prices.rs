@@ -1,13 +1,19 @@
 //! Decides which series of bars a symbol gets.
 
 use super::BarPrice;
-use crate::{Symbol, calendar::Pattern};
+use crate::{Symbol, calendar::Pattern, delays::Delays};
 
 /// The series that are built for each symbol. By default, every symbol gets both.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct BarPrices {
     /// Patterns with their only series, the most specific one first. `None`: both series.
     rules: Vec<(Pattern, Option<BarPrice>)>,
+    delays: Delays,
+}
+
+/// Gives delayed copies the series of their originals.
+pub fn share_prices_with_copies(prices: &mut BarPrices, delays: &Delays) {
+    prices.delays = delays.clone();
 }
 
 impl BarPrices {
@@ -16,13 +22,14 @@ impl BarPrices {
     pub fn new<'a>(rules: impl IntoIterator<Item = (&'a str, Option<BarPrice>)>) -> Self {
         let mut rules: Vec<_> = rules.into_iter().map(|(symbols, only)| (Pattern::new(symbols), only)).collect();
         rules.sort_by_key(|(pattern, _)| pattern.rank());
-        Self { rules }
+        Self { rules, delays: Delays::default() }
     }
 
     /// Whether a symbol gets this series.
     #[must_use]
     pub fn includes(&self, symbol: &Symbol, price: BarPrice) -> bool {
-        let rule = self.rules.iter().find(|(pattern, _)| pattern.matches(symbol.as_str()));
+        let name = || self.delays.original_of(symbol).unwrap_or(symbol.as_str());
+        let rule = self.rules.iter().find(|(pattern, _)| pattern.matches(name()));
         rule.and_then(|(_, only)| *only).is_none_or(|only| only == price)
     }
 }

@@ -60,6 +60,7 @@ impl Calendar {
             patterns: Vec::new(),
             markets: Vec::new(),
             listed: hashbrown::HashMap::new(),
+            has_copies: false,
             unknown_fields,
         };
         let mut distinct = HashMap::new();

@@ -29,3 +29,8 @@ pub fn list_instruments(calendar: &mut Calendar, file: &InstrumentsFile) -> Resu
 pub fn lists_same_markets(one: &Calendar, other: &Calendar) -> bool {
     one.listed == other.listed
 }
+
+/// Gives delayed copies the hours of their originals.
+pub fn share_hours_with_copies(calendar: &mut Calendar) {
+    calendar.has_copies = true;
+}

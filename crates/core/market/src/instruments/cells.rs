@@ -1,10 +1,11 @@
 //! Reads the cells of one row, and repairs the conventions of vendors and spreadsheets.
 
-use std::borrow::Cow;
+use std::{borrow::Cow, time::Duration};
 
 use csv::ByteRecord;
 use smol_str::SmolStr;
 use tickwire_quotes::{internal::excerpt, unstable::Verdict};
+use tickwire_timing::unstable::parse_duration;
 
 use super::{
     Instrument, code_page::from_windows_1252, columns::Column, foreign::Author, header::Header, positive_number,
@@ -39,6 +40,7 @@ impl<'a> Cells<'a> {
             market: self.value(Column::Market)?,
             splits: self.value(Column::Splits)?.parse()?,
             entitlement: self.value(Column::Entitlement)?,
+            feed_delay: self.feed_delay()?,
         })
     }
 
@@ -83,6 +85,14 @@ impl<'a> Cells<'a> {
         let is_empty = NO_VALUE.iter().any(|word| text.eq_ignore_ascii_case(word))
             || (text == "NA" && matches!(column, Column::Currency | Column::TickSize | Column::Splits));
         Ok(if is_empty { SmolStr::default() } else { text })
+    }
+
+    fn feed_delay(&mut self) -> Result<Duration, String> {
+        let text = self.value(Column::FeedDelay)?;
+        let wrong =
+            || format!("feed_delay is {:?}, expected up to a day with its unit, such as 15m", excerpt(text.as_bytes()));
+        let delay = if text.is_empty() { Some(Duration::ZERO) } else { parse_duration(&text.to_lowercase()) };
+        delay.filter(|delay| *delay <= Duration::from_hours(24)).ok_or_else(wrong)
     }
 
     fn tick_size(&mut self) -> Result<Option<Decimal>, String> {

@@ -15,13 +15,14 @@ pub(super) enum Column {
     Market,
     Splits,
     Entitlement,
+    FeedDelay,
 }
 
 /// The position of each [`Column`] in a row.
 pub(super) type Places = [Option<usize>; FIELDS.len()];
 
-const FIELDS: [&str; 9] =
-    ["symbol", "name", "type", "exchange", "currency", "tick_size", "market", "splits", "entitlement"];
+const FIELDS: [&str; 10] =
+    ["symbol", "name", "type", "exchange", "currency", "tick_size", "market", "splits", "entitlement", "feed_delay"];
 
 /// The usual names of each [`Column`], without case and punctuation. If a table has several of them, the earliest is read, so add names at the end.
 const NAMES: [&str; FIELDS.len()] = [
@@ -40,6 +41,7 @@ const NAMES: [&str; FIELDS.len()] = [
     "market calendar",
     "splits split stocksplits",
     "entitlement entitlements entitlementgroup",
+    "feeddelay",
 ];
 
 /// Lists in which the usual names mislead, each with a further column that identifies it: those of the BSE, of Xetra, and of the LSE, whose other

@@ -1,6 +1,6 @@
 //! Reads a table of instruments. Each row is taken, repaired or skipped, and any other row refuses the table.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, sync::Arc};
 
 use csv::ByteRecord;
 use hashbrown::HashMap;
@@ -109,7 +109,7 @@ struct Rows<'a> {
 }
 
 struct KeptRow {
-    instrument: Box<Instrument>,
+    instrument: Arc<Instrument>,
     listing: Listing,
     verdict: Verdict,
     line: usize,
@@ -150,7 +150,7 @@ impl<'a> Rows<'a> {
         }
         let symbol = Symbol::new(&symbol).map_err(|error| error.to_string())?;
         self.check_width(row)?;
-        let instrument = Box::new(cells.instrument()?);
+        let instrument = Arc::new(cells.instrument()?);
         let listing = Listing::of(row, &instrument, self.header);
         self.keep(symbol, KeptRow { instrument, listing, verdict: cells.verdict, line: self.line })
     }

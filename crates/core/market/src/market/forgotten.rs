@@ -47,6 +47,10 @@ impl Removals {
         self.0.lock().kept.contains(symbol)
     }
 
+    pub(super) fn removed_us(&self, symbol: &Symbol) -> Option<i64> {
+        self.0.lock().recent.removed_us(symbol)
+    }
+
     pub(super) fn note_saved(&self, symbol: Symbol, clock: u64) {
         self.0.lock().saved.insert(symbol, clock);
     }

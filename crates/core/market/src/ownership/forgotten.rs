@@ -47,6 +47,11 @@ impl ForgottenSymbols {
         self.0.get(symbol).is_some_and(|forgotten| epoch < forgotten.epoch)
     }
 
+    /// When a symbol was last removed.
+    pub(crate) fn removed_us(&self, symbol: &Symbol) -> Option<i64> {
+        self.0.get(symbol).map(|removal| removal.at.unix_us)
+    }
+
     /// All removals that still matter.
     pub(crate) fn recent(&mut self, now: Moment) -> Vec<Forgotten> {
         self.0.retain(|_, forgotten| now.since(forgotten.at) < REMEMBERED);

@@ -2571,7 +2571,7 @@ pub struct PresenceHeard {
 pub struct ServerRequest {
     #[prost(
         oneof = "server_request::Body",
-        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 32, 22, 23, 24, 25, 26, 33, 34, 27, 28, 29, 30"
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 32, 40, 22, 23, 24, 25, 26, 33, 34, 27, 28, 29, 30"
     )]
     pub body: ::core::option::Option<server_request::Body>,
 }
@@ -2623,6 +2623,8 @@ pub mod server_request {
         LogSync(super::ServerLogSyncRequest),
         #[prost(message, tag = "32")]
         Rewind(super::ServerRewind),
+        #[prost(message, tag = "40")]
+        Delay(super::ServerDelayRequest),
         #[prost(message, tag = "22")]
         Script(super::ServerScriptRequest),
         #[prost(message, tag = "23")]
@@ -2656,7 +2658,7 @@ pub mod server_request {
 pub struct ServerResponse {
     #[prost(
         oneof = "server_response::Body",
-        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 32, 21, 22, 23, 24, 25, 33, 26, 27"
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 32, 40, 21, 22, 23, 24, 25, 33, 26, 27"
     )]
     pub body: ::core::option::Option<server_response::Body>,
 }
@@ -2707,6 +2709,8 @@ pub mod server_response {
         LogSynced(super::ServerLogSynced),
         #[prost(message, tag = "32")]
         Rewound(super::ServerRewound),
+        #[prost(message, tag = "40")]
+        Delay(super::ServerDelayAnswer),
         #[prost(message, tag = "21")]
         Script(super::ServerScriptChecked),
         #[prost(message, tag = "22")]
@@ -2746,6 +2750,45 @@ pub mod server_notice {
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ServerDone {}
+/// Coordinates the tick logs that feed the same delayed symbols.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ServerDelayRequest {
+    #[prost(uint64, tag = "1")]
+    pub delay_s: u64,
+    #[prost(message, repeated, tag = "2")]
+    pub arrivals: ::prost::alloc::vec::Vec<server_delay_request::Arrival>,
+    /// delayed symbols whose bars lack ticks
+    #[prost(string, repeated, tag = "3")]
+    pub gaps: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+/// Nested message and enum types in `ServerDelayRequest`.
+pub mod server_delay_request {
+    /// A due tick whose symbol may have earlier ticks in the log of the receiver.
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+    pub struct Arrival {
+        #[prost(string, tag = "1")]
+        pub symbol: ::prost::alloc::string::String,
+        #[prost(bool, tag = "2")]
+        pub is_trade: bool,
+        #[prost(uint64, tag = "3")]
+        pub epoch_us: u64,
+        #[prost(uint64, tag = "4")]
+        pub seq: u64,
+        #[prost(int64, tag = "5")]
+        pub accepted_us: i64,
+    }
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ServerDelayAnswer {
+    /// the index of the first arrival that must wait
+    #[prost(uint64, optional, tag = "1")]
+    pub held_back: ::core::option::Option<u64>,
+    #[prost(bool, tag = "2")]
+    pub is_draining: bool,
+    /// the node has retired, and has published all its ticks
+    #[prost(bool, tag = "3")]
+    pub is_finished: bool,
+}
 /// To the copy of a topic that several clients change.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ServerSharedRequest {
@@ -3193,6 +3236,9 @@ pub mod server_derived_request {
         /// with `movers`: asks for `day_leaders`. Nodes up to 0.4.0 answer with their movers
         #[prost(bool, tag = "5")]
         pub by_day: bool,
+        /// ranks the delayed symbols. Nodes up to 0.5.0 rank all symbols, so the sender must filter the answer
+        #[prost(bool, tag = "6")]
+        pub of_copies: bool,
         #[prost(oneof = "query::Query", tags = "1, 2, 3, 4")]
         pub query: ::core::option::Option<query::Query>,
     }

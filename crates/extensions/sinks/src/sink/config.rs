@@ -3,7 +3,7 @@
 use std::{path::PathBuf, time::Duration};
 
 use tickwire_connectors::{ConnectionSettings, TlsSettings};
-use tickwire_market::{Symbol, bars::Interval};
+use tickwire_market::{Symbol, bars::Interval, unstable::names_copies};
 use tickwire_pubsub::Pattern;
 
 /// A `[[sink]]`.
@@ -30,11 +30,11 @@ pub struct SinkConfig {
 }
 
 impl SinkConfig {
-    pub(super) fn includes(&self, symbol: &Symbol) -> bool {
+    pub(super) fn includes(&self, symbol: &Symbol, is_copy: bool) -> bool {
         if self.symbols.is_empty() {
-            return symbol.as_str() != crate::CHECK_SYMBOL;
+            return symbol.as_str() != crate::CHECK_SYMBOL && !is_copy;
         }
-        self.symbols.iter().any(|pattern| pattern.matches(symbol.as_str()))
+        self.symbols.iter().any(|pattern| pattern.matches(symbol.as_str()) && (!is_copy || names_copies(pattern)))
     }
 }
 

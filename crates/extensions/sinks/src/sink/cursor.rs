@@ -15,29 +15,29 @@ const PREFIX: &str = "tickwire-cursor 1";
 
 /// The progress of a sink.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Cursor {
-    pub(super) log: LogId,
+pub(crate) struct Cursor {
+    pub(crate) log: LogId,
     /// All ticks before this position are done.
-    pub(super) next: Position,
+    pub(crate) next: Position,
     /// The end of the batch on its way. Without one, it is `next`.
-    pub(super) batch_end: Position,
+    pub(crate) batch_end: Position,
 }
 
 /// The content of a cursor's file.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum SavedCursor {
+pub(crate) enum SavedCursor {
     Missing,
     Damaged,
     Valid(Cursor),
 }
 
 impl Cursor {
-    pub(super) fn at(log: LogId, next: Position) -> Self {
+    pub(crate) fn at(log: LogId, next: Position) -> Self {
         Self { log, next, batch_end: next }
     }
 
     /// An error says nothing about the content, and may pass.
-    pub(super) fn load(path: &Path) -> io::Result<SavedCursor> {
+    pub(crate) fn load(path: &Path) -> io::Result<SavedCursor> {
         let mut bytes = Vec::new();
         match File::open(path).and_then(|file| file.take(256).read_to_end(&mut bytes)) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(SavedCursor::Missing),
@@ -47,7 +47,7 @@ impl Cursor {
     }
 
     /// Writes the file. It is synced if a batch is on its way: losing a confirmation only repeats that batch.
-    pub(super) fn save(&self, path: &Path) -> io::Result<()> {
+    pub(crate) fn save(&self, path: &Path) -> io::Result<()> {
         let file = File::options().write(true).create(true).truncate(false).open(path)?;
         let line = self.line();
         file.write_all_at(line.as_bytes(), 0)?;

@@ -24,6 +24,11 @@ pub trait MarketValues: Debug + Send + Sync {
     fn latest(&self, symbol: &Symbol) -> Option<Latest>;
     /// The bars of a query, and the earlier bars that trades have changed since a time.
     fn bars(&self, symbol: &Symbol, price: BarPrice, query: BarsQuery, revised_since_us: i64) -> SeriesAnswer;
+    /// Whether a symbol is the delayed copy of another one.
+    #[doc(hidden)]
+    fn is_copy(&self, _symbol: &Symbol) -> bool {
+        false
+    }
 }
 
 /// The market of a node with its bars.
@@ -38,6 +43,10 @@ pub struct NodeValues {
 }
 
 impl MarketValues for NodeValues {
+    fn is_copy(&self, symbol: &Symbol) -> bool {
+        tickwire_market::unstable::is_copy(&self.market, symbol)
+    }
+
     fn owned_symbols(&self) -> Vec<Symbol> {
         self.market.owned_symbols()
     }
@@ -161,7 +170,7 @@ impl<S: Sampler> SampledRows<S> {
         self.has_store_failed = false;
         self.sampler.begin_round();
         self.round = self.market.owned_symbols();
-        self.round.retain(|symbol| self.config.includes(symbol));
+        self.round.retain(|symbol| self.config.includes(symbol, self.market.is_copy(symbol)));
         self.round.sort_unstable_by(|one, other| other.as_str().cmp(one.as_str()));
         // A symbol that has left starts from nothing if it returns.
         self.sent.retain(|symbol, _| self.round.binary_search_by(|it| symbol.as_str().cmp(it.as_str())).is_ok());

@@ -2,7 +2,7 @@
 
 use std::{path::PathBuf, sync::Arc};
 
-use tickwire_market::{Tick, TickKind};
+use tickwire_market::{Tick, TickKind, unstable::is_copied_tick};
 
 use super::{
     SinkConfig, SinkStart, What,
@@ -101,7 +101,9 @@ impl TickRows {
     fn append(&self, builder: &mut BatchBuilder, first: Position, ticks: &[Tick]) {
         let wants_trades = self.config.what == What::Trades;
         for (position, tick) in (first..).zip(ticks) {
-            if matches!(tick.kind, TickKind::Trade(_)) == wants_trades && self.config.includes(&tick.symbol) {
+            if matches!(tick.kind, TickKind::Trade(_)) == wants_trades
+                && self.config.includes(&tick.symbol, is_copied_tick(tick))
+            {
                 let run = self.log.run_of(position).unwrap_or(self.cursor.log);
                 let key = RowKey { symbol: tick.symbol.clone(), run, position };
                 match self.time {

@@ -2,7 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use tickwire_market::TRADES_PREFIX;
+use tickwire_market::{TRADES_PREFIX, unstable::Delays};
 use tickwire_pubsub::{
     Pattern,
     unstable::{Channel, Rules},
@@ -29,6 +29,9 @@ const RESERVED_FAMILY: &str = "reserved family";
 /// The name of the [entry](setting_entry) with `auth.jwt.entitlements_claim`.
 const ENTITLEMENTS: &str = "entitlements";
 
+/// The name of the entries with the patterns of `market.delay`. Each has its delay in `tick`.
+const DELAY: &str = "delay";
+
 /// The kind of the rooms that a site reads from the core. The core applies their real settings.
 const CORE_ROOM: ChannelKind =
     ChannelKind::Room { broadcast: Vec::new(), echo: Vec::new(), history: 0, history_keep: Duration::ZERO };
@@ -53,8 +56,16 @@ impl ActiveSettings {
         let entries = self.channels.iter();
         let entries = entries.map(|it| Channel { guard: it.guard.as_deref().map(str::to_owned), ..shown(&it.rule) });
         let claim = self.extra.licence_claims.entitlements.iter().map(|claim| setting_entry(ENTITLEMENTS, claim));
+        let delays = self.delays.rules().iter();
+        let delays =
+            delays.map(|(symbols, delay)| Channel { tick: *delay, ..setting_entry(DELAY, &symbols.to_string()) });
         Rules {
-            channels: own.chain(entries).chain(self.prefixes.iter().map(prefix_entry)).chain(claim).collect(),
+            channels: own
+                .chain(entries)
+                .chain(self.prefixes.iter().map(prefix_entry))
+                .chain(claim)
+                .chain(delays)
+                .collect(),
             anonymous_read: self.anonymous.read,
             anonymous_write: self.anonymous.write,
             rights_script: self.rights_script.as_deref().map(str::to_owned),
@@ -103,6 +114,10 @@ fn setting_entries<'a>(core: &'a Rules, name: &str) -> impl Iterator<Item = &'a 
 
 pub(super) fn entitlements_claim(core: &Rules) -> Option<String> {
     setting_entries(core, ENTITLEMENTS).next().map(|entry| entry.join.clone())
+}
+
+pub(super) fn delays(core: &Rules) -> Delays {
+    Delays::new(setting_entries(core, DELAY).filter_map(|entry| Some((entry.join.parse().ok()?, entry.tick))))
 }
 
 /// The rules of prefixes at a site. The core or the site can reserve one.

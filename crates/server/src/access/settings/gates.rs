@@ -6,9 +6,9 @@ use super::{ActiveSettings, ChannelSetting, Route};
 use crate::{
     access::{
         permissions::{Action, Actor, Content, Gate},
-        topic_names::{ALL_TICKERS, OWN_STATE_PREFIX},
+        topic_names::{ALL_COPIES, ALL_TICKERS, OWN_STATE_PREFIX},
     },
-    auth::AuthError,
+    auth::{AuthError, Principal},
     config::{Access, default_access},
 };
 
@@ -74,11 +74,20 @@ impl ActiveSettings {
         Gate::read_only(Content::MarketData, self.prefix_of(name).map_or(self.default_join(), |rule| rule.join))
     }
 
-    /// Whether every client that may read all tickers may also read this one. An entry for some symbols can have another rule.
-    pub(crate) fn is_for_readers_of_all_tickers(&self, symbol: &Symbol) -> bool {
+    /// Whether a symbol belongs in a list that all readers of the live tickers share, or with `of_copies` all readers of the delayed ones.
+    /// An entry for some symbols can have a stricter rule.
+    pub(crate) fn is_for_readers_of_all(&self, symbol: &Symbol, of_copies: bool) -> bool {
         let join = |topic: &str| self.channel_of(topic).map(|setting| setting.rule.join);
         let own = join(&symbol.ticker_topic());
-        own == Some(Access::Anyone) || own == join(ALL_TICKERS)
+        self.delays.is_copy(symbol) == of_copies
+            && (own == Some(Access::Anyone) || own == join(if of_copies { ALL_COPIES } else { ALL_TICKERS }))
+    }
+
+    /// Whether a symbol is a delayed copy whose original the client may read. Lists and searches show only the better of the two.
+    pub(crate) fn is_needless_copy(&self, client: &Principal, symbol: &Symbol) -> bool {
+        let may_read =
+            |name| self.authorize(Actor::Client(client), Action::Read, &[TICKER_PREFIX, name].concat()).is_ok();
+        self.delays.original_of(symbol).is_some_and(may_read)
     }
 
     fn default_join(&self) -> Access {

@@ -7,10 +7,10 @@ use std::{
 
 use parking_lot::Mutex;
 use tickwire_market::{
-    Clock, Market, MarketConfig, MarketSeams, TickRecorder, UpdateTap,
+    Clock, Market, MarketConfig, MarketSeams, Symbols, TickRecorder, UpdateTap,
     bars::{Bars, BarsWorkers},
     statistics::StatisticsReader,
-    unstable::book_budget,
+    unstable::{book_budget, set_delays},
 };
 use tickwire_presence::Presence;
 use tickwire_pubsub::{PubSub, Tracer, requests::PeerClient};
@@ -169,7 +169,7 @@ fn quotes(plan: &Plan<'_>, runtime: &Runtime, hooks: &Hooks) -> Result<(Arc<Quot
         trade_statistics: StatisticsReader::of(trade_bars.clone()),
         bars,
         trade_bars,
-        sessions: Sessions::new(config.bars.calendar.clone()),
+        sessions: Sessions::new(config.bars.calendar.clone(), settings.delays.clone()),
         settings: OnceLock::new(),
         imported: ImportedList::default(),
         kept_bars: Mutex::default(),
@@ -193,7 +193,13 @@ fn market(
         taps,
     };
     let forget_after = config.store.place.is_some().then_some(config.store.keep);
-    let market = Market::with_recorder(MarketConfig { forget_after, ..config.market.clone() }, seams, recorder);
+    let mut limits = MarketConfig { forget_after, ..config.market.clone() };
+    if let Symbols::Listed(listed) = &mut limits.symbols {
+        let copies: Vec<_> = listed.iter().filter_map(|symbol| settings.delays.copy_of(symbol.as_str())).collect();
+        listed.extend(copies);
+    }
+    let market = Market::with_recorder(limits, seams, recorder);
+    set_delays(&market, &settings.delays);
     if let Some(site) = site {
         market.set_upstream(Arc::clone(site) as _);
     }

@@ -6,13 +6,18 @@ use tickwire_market::{
     Moment,
     bars::{BarPrice, BarPrices, Interval},
     calendar::{Calendar, UnknownMarket},
-    unstable::list_instruments,
+    unstable::{Delays, list_instruments, share_hours_with_copies, share_prices_with_copies},
 };
 
 use super::{DAY, Section, market::InstrumentsSetting, secs};
 use crate::config::{calendar::read_calendar, reader::nearest, sections::BarsSettings};
 
-pub(super) fn bars(s: &Section<'_>, instruments: Option<&InstrumentsSetting>) -> (BarsSettings, BarPrices) {
+pub(super) fn bars(
+    s: &Section<'_>,
+    instruments: Option<&InstrumentsSetting>,
+    delays: &Delays,
+    is_edge: bool,
+) -> (BarsSettings, BarPrices) {
     let age = |key, default| Some(s.between(key, default, secs(3600), 36_500 * DAY));
     let ages = Interval::ALL.map(|interval| match interval {
         Interval::Second => age("keep_1s", 2 * DAY),
@@ -21,8 +26,19 @@ pub(super) fn bars(s: &Section<'_>, instruments: Option<&InstrumentsSetting>) ->
         Interval::FiveMinutes => age("keep_5m", 730 * DAY),
         Interval::QuarterHour | Interval::Hour | Interval::Day => None,
     });
-    let prices = prices(s);
-    let calendar = s.field(|it| &it.bars.calendar, |s| calendar(s, instruments).map(Arc::new));
+    let mut prices = prices(s);
+    share_prices_with_copies(&mut prices, delays);
+    let calendar = s.field(
+        |it| &it.bars.calendar,
+        |s| {
+            let mut calendar = calendar(s, instruments)?;
+            // An edge node learns the delays later, from the core cluster.
+            if is_edge || !delays.is_empty() {
+                share_hours_with_copies(&mut calendar);
+            }
+            Some(Arc::new(calendar))
+        },
+    );
     (BarsSettings { ages, calendar }, prices)
 }
 

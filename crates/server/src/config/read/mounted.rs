@@ -190,7 +190,9 @@ impl Reread {
         let tree = entries::to_tree(&needed.cloned().collect::<Vec<_>>());
         let ((instruments, bars), _) = self.checked(&tree, |root| {
             let instruments = root.section("market", market::instruments);
-            let (bars, _) = root.section("bars", |s| bars::bars(s, instruments.as_ref()));
+            let (bars, _) = root.section("bars", |s| {
+                bars::bars(s, instruments.as_ref(), &self.settings.delays, self.settings.edge.is_some())
+            });
             Some((instruments?, bars))
         })?;
         // A failed export often leaves only the header.

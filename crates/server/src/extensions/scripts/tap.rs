@@ -10,7 +10,7 @@ use std::{
 use hashbrown::HashMap;
 use parking_lot::Mutex;
 use tickwire_logic::QuoteValue;
-use tickwire_market::{Decimal, Symbol, TapTrades, TapUpdate, TradeEffect, UpdateTap};
+use tickwire_market::{Decimal, Symbol, TapTrades, TapUpdate, TradeEffect, UpdateTap, unstable::Delays};
 use tokio::sync::{Notify, oneshot};
 
 use super::runner::{QuoteBatch, Scripts};
@@ -24,6 +24,7 @@ pub(crate) struct ScriptTap {
     is_wanted: AtomicBool,
     changes: Mutex<Changes>,
     changed: Notify,
+    delays: Delays,
 }
 
 #[derive(Debug, Default)]
@@ -53,6 +54,10 @@ impl Changes {
 }
 
 impl ScriptTap {
+    pub(crate) fn new(delays: Delays) -> Self {
+        Self { delays, ..Self::default() }
+    }
+
     pub(super) fn set_wanted(&self, is_wanted: bool) {
         self.is_wanted.store(is_wanted, Relaxed);
     }
@@ -68,7 +73,7 @@ impl ScriptTap {
             };
             let quotes = taken.drain().map(|(_, quote)| quote).collect();
             let (sender, is_taken) = oneshot::channel();
-            scripts.offer_quotes(QuoteBatch { quotes, gone, _taken: sender });
+            scripts.offer_quotes(QuoteBatch { quotes, gone, delays: self.delays.clone(), _taken: sender });
             let _ = tokio::join!(is_taken, tokio::time::sleep(INTERVAL));
         }
     }

@@ -140,7 +140,7 @@ fn page(
     if history.bars.len() > count.min(limit) {
         history.bars = CompactBars::unite(vec![history.bars], range, limit);
     }
-    BarsPage { symbol, interval, history, has_more: count > limit }
+    BarsPage { delay: settings.delay_of(&symbol), symbol, interval, history, has_more: count > limit }
 }
 
 /// A site without instruments cannot know whether the core has splits.

@@ -94,7 +94,8 @@ pub(super) async fn remove(
     let is_unknown = latest == Err(LatestError::UnknownSymbol) && !state.quotes.imported.has(&symbol);
     tracing::info!(%symbol, by = ?writer.principal.identity(), "removing a symbol");
     // A store can have the symbol although no node shows it.
-    state.market.forget(vec![symbol.clone()]);
+    let copy = state.settings.load().delays.copy_of(symbol.as_str());
+    state.market.forget([symbol.clone()].into_iter().chain(copy).collect());
     let answers = state.persistence.saved_everywhere(DEADLINE).await;
     if is_unknown && answers.iter().all(|answer| answer.answer.is_ok()) {
         return Err(unknown_symbol(&symbol));

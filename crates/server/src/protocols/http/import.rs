@@ -78,6 +78,10 @@ pub(super) async fn write(
     writer.principal.may_administer()?;
     let Query(params) = params.map_err(|error| invalid(error.body_text())).inspect_err(log_refusal)?;
     let symbol = symbol(text.trim_end_matches('/'))?;
+    if let Some(original) = state.settings.load().delays.original_of(&symbol) {
+        let reason = format!("{symbol} is a delayed copy; import {original}, which gives both symbols the bars");
+        return Err(problem(ImportError::Refused(reason))).inspect_err(log_refusal);
+    }
     if !state.persistence.is_configured() {
         let reason = "imported bars need a store; set [store] on all nodes".to_owned();
         return Err(problem(ImportError::Refused(reason))).inspect_err(log_refusal);
@@ -119,8 +123,12 @@ async fn import(state: &Node, symbol: &Symbol, table: CheckedTable, only_checks:
     let name = SeriesName::new(symbol, price);
     state.bars.check_import(&name).await?;
     let marked = if only_checks { 0 } else { mark_skipped(state, &name, &mut import, &skipped).await? };
+    let for_copy = if only_checks { None } else { delayed_part(state, symbol, &import, &mut warnings) };
     let ImportCounts { added, replaced, removed, skipped, changed_closes } =
         if only_checks { ImportCounts::default() } else { state.bars.import(name, import).await? };
+    if let Some((copy, import)) = for_copy {
+        state.bars.import(SeriesName::new(&copy, price), import).await?;
+    }
     let mut answer = json!({
         "symbol": symbol.as_str(), "interval": interval.name(), "price": price.name(),
         "added": added, "replaced": replaced, "removed": removed, "skipped": skipped, "outside_sessions": outside_sessions,
@@ -135,6 +143,27 @@ async fn import(state: &Node, symbol: &Symbol, table: CheckedTable, only_checks:
         answer["warnings"] = json!(warnings);
     }
     Ok(answer)
+}
+
+/// The delayed copy of a symbol, and the part of an import that is old enough for it.
+fn delayed_part(
+    state: &Node,
+    symbol: &Symbol,
+    import: &BarImport,
+    warnings: &mut Vec<String>,
+) -> Option<(Symbol, BarImport)> {
+    let settings = state.settings.load();
+    let copy = settings.delays.copy_of(symbol.as_str())?;
+    let mut part = import.clone();
+    part.end_at(
+        settings.config.bars.hours(symbol).as_deref(),
+        state.quotes.sessions.time_of(&copy, Moment::now().unix_us),
+    );
+    if part != *import {
+        warnings
+            .push(format!("the newest bars are too recent for {copy}; repeat the import when its delay has passed"));
+    }
+    (!part.time().is_empty()).then_some((copy, part))
 }
 
 async fn mark_skipped(

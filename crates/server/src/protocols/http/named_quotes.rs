@@ -5,13 +5,16 @@ use std::collections::BTreeSet;
 use axum::response::Response;
 use futures_util::{StreamExt as _, future::join, stream};
 use serde_json::{Value, json};
-use tickwire_market::{LatestError, Symbol, unstable::Instruments};
+use tickwire_market::{LatestError, Symbol};
 
 use super::{
     listed_names, may_read,
     quotes::{json_answer, write_quote},
 };
-use crate::{auth::Principal, node::Node, protocols::problem::HttpProblem, topics::aggregates::payload};
+use crate::{
+    access::settings::ActiveSettings, auth::Principal, node::Node, protocols::problem::HttpProblem,
+    topics::aggregates::payload,
+};
 
 /// How many quotes are read from their owners at the same time.
 const READS_AT_ONCE: usize = 64;
@@ -25,7 +28,7 @@ pub(super) struct NamedQuotes<'a> {
 }
 
 impl<'a> NamedQuotes<'a> {
-    pub(super) async fn read(state: &Node, symbols: &'a [Symbol], instruments: &Instruments) -> Self {
+    pub(super) async fn read(state: &Node, symbols: &'a [Symbol], settings: &ActiveSettings) -> Self {
         let read = |symbol| async move {
             join(state.market.latest(symbol).wait(), state.derived_source.statistics_of(symbol)).await
         };
@@ -36,7 +39,7 @@ impl<'a> NamedQuotes<'a> {
         for (symbol, (latest, statistics)) in symbols.iter().zip(quotes) {
             match latest {
                 Ok(latest) => {
-                    write_quote(&mut answer.json, &latest, &statistics, instruments);
+                    write_quote(&mut answer.json, &latest, &statistics, settings);
                     answer.json.push(b',');
                 }
                 Err(LatestError::OwnerUnreachable) => unreachable.push(symbol.as_str()),
@@ -65,12 +68,15 @@ impl<'a> NamedQuotes<'a> {
 }
 
 /// The entries of symbols without a quote. Imported bars give them statistics.
-pub(super) async fn unquoted_entries(state: &Node, symbols: &[Symbol], instruments: &Instruments) -> Vec<Value> {
+pub(super) async fn unquoted_entries(state: &Node, symbols: &[Symbol], settings: &ActiveSettings) -> Vec<Value> {
     let reads: Vec<_> = symbols.iter().map(|symbol| state.derived_source.statistics_of(symbol)).collect();
     let statistics: Vec<_> = stream::iter(reads).buffered(READS_AT_ONCE).collect().await;
     let entries = symbols.iter().zip(statistics).map(|(symbol, statistics)| {
         let mut entry = json!({"symbol": symbol.as_str()});
-        if let Some(instrument) = instruments.get(symbol) {
+        if let Some(delay) = settings.delay_of(symbol) {
+            entry["delay"] = json!(delay);
+        }
+        if let Some(instrument) = settings.instruments.get(symbol) {
             entry["instrument"] = json!(instrument);
         }
         if statistics.has_prices() {
@@ -95,7 +101,7 @@ pub(super) async fn list(
     let symbols: Vec<_> = symbols.into_iter().filter(|symbol| Some(symbol.as_str()) > after).collect();
     let page = &symbols[..limit.min(symbols.len())];
     let next = page.last().filter(|_| symbols.len() > limit).map(Symbol::as_str);
-    let mut quotes = NamedQuotes::read(state, page, &settings.instruments).await;
+    let mut quotes = NamedQuotes::read(state, page, &settings).await;
     let mut unknown = std::mem::take(&mut quotes.unknown);
     unknown.extend(listed_names(names).filter(|name| after.is_none() && Symbol::new(name).is_err()));
     Ok(quotes.with("next", next).with_list("unknown", &unknown).finish())

@@ -15,18 +15,20 @@ use serde_json::{Value, json};
 use tickwire_market::{
     Batch, Latest, LatestError, Market, Rejected, Symbol,
     decode::{BodyError, decode_json, decode_ndjson},
-    unstable::{BodyNotes, FullReport, Instruments},
+    unstable::{BodyNotes, FullReport},
 };
 use tickwire_pubsub::{NodeId, json::append_members};
 
 use super::{Client, PathText, Writer, body, limit, may_read, symbol, tables};
 use crate::{
+    access::settings::ActiveSettings,
     auth::Principal,
     node::Node,
     protocols::{
         problem::HttpProblem,
         publish::{self, REJECTIONS_MAX},
     },
+    reading::with_delay,
     topics::{
         aggregates::payload,
         quotes::{LastDay, QuotesPage},
@@ -215,20 +217,22 @@ impl Listing {
         if !std::mem::replace(&mut self.has_begun, true) {
             out.extend_from_slice(b"{\"quotes\":[");
         }
+        let is_readable = |symbol: &Symbol| {
+            may_read(&settings, &self.principal, symbol).is_ok() && !settings.is_needless_copy(&self.principal, symbol)
+        };
         for quote in quotes {
-            if may_read(&settings, &self.principal, &quote.latest.symbol).is_err() {
+            if !is_readable(&quote.latest.symbol) {
                 continue;
             }
             if std::mem::replace(&mut self.has_quotes, true) {
                 out.push(b',');
             }
-            write_quote(&mut out, &quote.latest, &quote.statistics, &settings.instruments);
+            write_quote(&mut out, &quote.latest, &quote.statistics, &settings);
         }
         // The position counts all symbols, also those that the client may not read.
         let mut last = quotes.last().filter(|_| !is_last).map(|last| last.latest.symbol.clone());
         self.left = if last.is_some() { self.left - quotes.len() } else { 0 };
         // But `next` must not reveal such a symbol, so the page goes on to the next readable one.
-        let is_readable = |symbol: &Symbol| may_read(&settings, &self.principal, symbol).is_ok();
         if let Some(hidden) = last.take_if(|last| self.left == 0 && !is_readable(last)) {
             last = before_next(hidden, self.state.market.known_symbols(), is_readable);
             self.left = usize::from(last.is_some());
@@ -267,7 +271,7 @@ pub(super) async fn one(
     match future::try_join(latest, statistics).await {
         Ok((latest, statistics)) => {
             let mut out = Vec::new();
-            write_quote(&mut out, &latest, &statistics, &state.settings.load().instruments);
+            write_quote(&mut out, &latest, &statistics, &state.settings.load());
             Ok(json_answer(out))
         }
         Err(LatestError::UnknownSymbol) => Err(unknown_symbol(&symbol)),
@@ -276,9 +280,9 @@ pub(super) async fn one(
 }
 
 /// Writes a quote with its last 24 hours and its instrument, if these are known.
-pub(super) fn write_quote(out: &mut Vec<u8>, latest: &Latest, statistics: &LastDay, instruments: &Instruments) {
-    let mut quote = latest.to_json();
-    if let Some(instrument) = instruments.get(&latest.symbol) {
+pub(super) fn write_quote(out: &mut Vec<u8>, latest: &Latest, statistics: &LastDay, settings: &ActiveSettings) {
+    let mut quote = with_delay(latest.to_json(), settings.delay_of(&latest.symbol));
+    if let Some(instrument) = settings.instruments.get(&latest.symbol) {
         let mut described = Vec::new();
         append_members(&mut described, &quote, |out| {
             out.extend(format!("\"instrument\":{}", json!(instrument)).bytes())

@@ -13,7 +13,7 @@ use axum::{
     response::Response,
 };
 use serde::Deserialize;
-use tickwire_market::Symbol;
+use tickwire_market::{Symbol, unstable::COPY_PREFIX};
 
 use super::{
     Client, limit, listed_names, may_read,
@@ -45,9 +45,9 @@ pub(super) async fn symbols(
     client.principal.may_read()?;
     let Query(params) = params.map_err(|error| HttpProblem::bad_request("invalid_params", error.body_text()))?;
     let limit = limit(params.limit, RESULTS, RESULTS_MAX)?;
-    let search = Search::new(&params.query)?;
+    let mut search = Search::new(&params.query)?;
+    search.names_copies |= params.names.is_some();
     let settings = state.settings.load();
-    let instruments = &settings.instruments;
     let candidates = match &params.names {
         Some(names) => listed_names(names).filter_map(|name| Symbol::new(name).ok()).collect(),
         None => state.market.known_symbols(),
@@ -55,7 +55,7 @@ pub(super) async fn symbols(
     let mut found = search.best(&state, &client.principal, candidates, limit + 1);
     let has_more = found.len() > limit;
     found.truncate(limit);
-    let quotes = NamedQuotes::read(&state, &found, instruments).await;
+    let quotes = NamedQuotes::read(&state, &found, &settings).await;
     let unknown: HashSet<_> = quotes.unknown.iter().copied().collect();
     let quoted: HashSet<_> = found.iter().map(Symbol::as_str).filter(|name| !unknown.contains(name)).collect();
     let may_be_shown = |symbol: &Symbol| match params.names {
@@ -67,7 +67,7 @@ pub(super) async fn symbols(
     // Symbols with quotes come first, but must not hide the very symbol that was asked for.
     let room = (limit - quoted.len()).max(others.iter().filter(|symbol| search.is_exact(symbol)).take(limit).count());
     let others = search.best(&state, &client.principal, others, room + 1);
-    let unquoted = unquoted_entries(&state, &others[..room.min(others.len())], instruments).await;
+    let unquoted = unquoted_entries(&state, &others[..room.min(others.len())], &settings).await;
     Ok(quotes.with("more", has_more || others.len() > room).with_list("unquoted", &unquoted).finish())
 }
 
@@ -84,6 +84,8 @@ pub(super) struct Search {
     words: Vec<String>,
     /// The same words, grouped by the commas between them.
     phrases: Vec<Vec<String>>,
+    /// Whether the client spells out the names of delayed copies. Otherwise a copy is found by its original's name, and only in its place.
+    names_copies: bool,
 }
 
 /// How well a name matches a word, from the best match to the worst.
@@ -110,7 +112,7 @@ impl Search {
             let detail = format!("query has {} words, expected at most {WORDS_MAX}.", words.len());
             return Err(HttpProblem::bad_request("invalid_params", detail));
         }
-        Ok(Self { words, phrases })
+        Ok(Self { names_copies: upper.contains(COPY_PREFIX), words, phrases })
     }
 
     /// The best matches that a client may read. Equally good ones are sorted by name.
@@ -124,7 +126,8 @@ impl Search {
         let settings = state.settings.load();
         let mut upper = String::new();
         let ranked = candidates.into_iter().filter_map(|symbol| {
-            fold(symbol.as_str(), &mut upper);
+            let original = settings.delays.original_of(&symbol).filter(|_| !self.names_copies);
+            fold(original.unwrap_or(symbol.as_str()), &mut upper);
             let by_symbol = self.rank(&upper);
             let instrument = if self.words.is_empty() { None } else { settings.instruments.get(&symbol) };
             let by_name = instrument.and_then(|instrument| {
@@ -139,7 +142,8 @@ impl Search {
         while found.len() < limit
             && let Some(Reverse((_, symbol))) = matches.pop()
         {
-            if found.last() != Some(&symbol) && may_read(&settings, principal, &symbol).is_ok() {
+            let is_needless = !self.names_copies && settings.is_needless_copy(principal, &symbol);
+            if found.last() != Some(&symbol) && !is_needless && may_read(&settings, principal, &symbol).is_ok() {
                 found.push(symbol);
             }
         }

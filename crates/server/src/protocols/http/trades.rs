@@ -22,7 +22,8 @@ use super::{
     times::{TimeParams, TimeRange, trade_range},
 };
 use crate::{
-    node::Node, protocols::problem::HttpProblem, runtime::telemetry::truncated, topics::trades::SNAPSHOT_TRADES,
+    node::Node, protocols::problem::HttpProblem, reading::with_delay, runtime::telemetry::truncated,
+    topics::trades::SNAPSHOT_TRADES,
 };
 
 /// The most trades of a response, about 2 MB.
@@ -55,8 +56,10 @@ pub(super) async fn read(
     let is_range = is_csv || params.from.is_some() || params.to.is_some() || params.before.is_some();
     let limit = limit(params.limit, if is_range || since.is_some() { LIMIT_MAX } else { SNAPSHOT_TRADES }, LIMIT_MAX)?;
     let refused = |error| not_read(&symbol, error);
+    let delay = state.settings.load().delay_of(&symbol);
     if !is_range {
-        return Ok(json_answer(state.market.trades(symbol.clone(), since, limit).await.map_err(refused)?.to_json()));
+        let page = state.market.trades(symbol.clone(), since, limit).await.map_err(refused)?;
+        return Ok(json_answer(with_delay(page.to_json(), delay)));
     }
     let times = TimeParams { from: params.from.as_deref(), to: params.to.as_deref() };
     let TimeRange { from, to } = trade_range(times, state.settings.load().config.bars.hours(&symbol).as_deref())?;
@@ -66,7 +69,7 @@ pub(super) async fn read(
     let next = range.next_before().map(|seq| seq.to_string());
     let mut response = match is_csv {
         true => csv_answer(&format!("{symbol}_trades"), range.to_csv()),
-        false => json_answer(range_json(&range, next.as_deref())),
+        false => json_answer(with_delay(range_json(&range, next.as_deref()).into(), delay)),
     };
     set_header(&mut response, NEXT, next.as_deref());
     set_header(&mut response, "x-tickwire-forgotten", range.is_forgotten().then_some("true"));

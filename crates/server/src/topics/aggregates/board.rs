@@ -20,7 +20,7 @@ use super::{
     movers::{MOVERS, Movers},
     payload,
     sent_bars::{BarChange, SentBars},
-    source::{DerivedAnswer, DerivedQuery},
+    source::{DerivedAnswer, DerivedQuery, Ranking},
 };
 use crate::{
     runtime::metrics::{self, Counted},
@@ -310,9 +310,11 @@ impl Subscribed {
                 DerivedQuery::Bars(ReadBars { symbol: symbol.clone(), query, price })
             }
             DerivedTopic::Statistics { symbol } => DerivedQuery::Statistics(symbol.clone()),
-            DerivedTopic::Movers => DerivedQuery::Movers { limit: MOVERS },
-            DerivedTopic::Active => DerivedQuery::Active { limit: ACTIVE },
-            DerivedTopic::DayMovers | DerivedTopic::DayActive => DerivedQuery::DayLeaders { limit: MOVERS.max(ACTIVE) },
+            &DerivedTopic::Movers { of_copies } => DerivedQuery::Movers(Ranking { limit: MOVERS, of_copies }),
+            &DerivedTopic::Active { of_copies } => DerivedQuery::Active(Ranking { limit: ACTIVE, of_copies }),
+            &(DerivedTopic::DayMovers { of_copies } | DerivedTopic::DayActive { of_copies }) => {
+                DerivedQuery::DayLeaders(Ranking { limit: MOVERS.max(ACTIVE), of_copies })
+            }
         }
     }
 
@@ -421,16 +423,16 @@ impl Content {
 /// A `top:` list in JSON. `None` if the answer is not for this list.
 fn list(source: &DerivedTopic, answer: &DerivedAnswer) -> Option<String> {
     Some(match (source, answer) {
-        (DerivedTopic::Movers, DerivedAnswer::Movers(read, stale)) => {
+        (DerivedTopic::Movers { .. }, DerivedAnswer::Movers(read, stale)) => {
             payload::movers(&Movers::of(read.clone(), MOVERS), stale)
         }
-        (DerivedTopic::Active, DerivedAnswer::Active(read, stale)) => {
+        (DerivedTopic::Active { .. }, DerivedAnswer::Active(read, stale)) => {
             payload::active(&most_active(read.clone(), ACTIVE), stale)
         }
-        (DerivedTopic::DayMovers, DerivedAnswer::DayLeaders(read, stale)) => {
+        (DerivedTopic::DayMovers { .. }, DerivedAnswer::DayLeaders(read, stale)) => {
             payload::movers(&read.movers(MOVERS), stale)
         }
-        (DerivedTopic::DayActive, DerivedAnswer::DayLeaders(read, stale)) => payload::active_of_day(read, stale),
+        (DerivedTopic::DayActive { .. }, DerivedAnswer::DayLeaders(read, stale)) => payload::active_of_day(read, stale),
         _ => return None,
     })
 }

@@ -12,7 +12,10 @@ use super::{
     wire::ReadDerived,
 };
 use crate::{
-    access::{settings::ActiveSettings, topic_names::ALL_TICKERS},
+    access::{
+        settings::ActiveSettings,
+        topic_names::{ALL_COPIES, ALL_TICKERS},
+    },
     topics::quotes::MayRead,
 };
 
@@ -23,15 +26,17 @@ const LIMIT_MAX: usize = 1_000;
 #[derive(Debug, Default)]
 pub(super) struct LastAnswers {
     statistics: HashMap<Symbol, DerivedAnswer>,
-    movers: Option<DerivedAnswer>,
-    active: Option<DerivedAnswer>,
-    day_leaders: Option<DerivedAnswer>,
+    /// Each ranking of the live symbols, and that of their delayed copies.
+    movers: [Option<DerivedAnswer>; 2],
+    active: [Option<DerivedAnswer>; 2],
+    day_leaders: [Option<DerivedAnswer>; 2],
 }
 
 impl DerivedAnswer {
-    /// Removes the symbols from a ranking for which this edge node has a stricter rule than the core.
-    pub(super) fn for_site(mut self, settings: &ActiveSettings) -> Self {
-        let is_shown = |symbol: &Symbol| settings.is_for_readers_of_all_tickers(symbol);
+    /// Removes the symbols from a ranking that its readers here may not see. An edge node can have stricter rules than the core, and an older
+    /// node does not tell delayed copies from live symbols.
+    pub(super) fn readable(mut self, settings: &ActiveSettings, of_copies: bool) -> Self {
+        let is_shown = |symbol: &Symbol| settings.is_for_readers_of_all(symbol, of_copies);
         match &mut self {
             Self::Movers(movers, _) => movers.retain(|(symbol, _)| is_shown(symbol)),
             Self::Active(active, _) => active.retain(|(symbol, _)| is_shown(symbol)),
@@ -51,9 +56,9 @@ impl DerivedSource {
             let is_allowed = |(_, query): &(usize, DerivedQuery)| match query {
                 DerivedQuery::Bars(bars) => bars.query.limit <= LIMIT_MAX && may_read(&bars.symbol.ticker_topic()),
                 DerivedQuery::Statistics(symbol) => may_read(&symbol.ticker_topic()),
-                DerivedQuery::Movers { limit }
-                | DerivedQuery::Active { limit }
-                | DerivedQuery::DayLeaders { limit } => *limit <= LIMIT_MAX && may_read(ALL_TICKERS),
+                DerivedQuery::Movers(ranking) | DerivedQuery::Active(ranking) | DerivedQuery::DayLeaders(ranking) => {
+                    ranking.limit <= LIMIT_MAX && may_read(if ranking.of_copies { ALL_COPIES } else { ALL_TICKERS })
+                }
             };
             let reads = queries.into_iter().enumerate().filter(is_allowed).collect();
             let parts = source.read_derived(reads, |(_, query): &(usize, DerivedQuery)| query);
@@ -69,15 +74,16 @@ impl DerivedSource {
     /// Keeps an answer of the core, or replaces a missing one by the last one.
     pub(super) fn or_last(&self, query: &DerivedQuery, answer: Option<DerivedAnswer>) -> Option<DerivedAnswer> {
         let mut last = self.last_answers.lock();
+        let side = usize::from(query.ranks_copies());
         let all_stale = |ranking: DerivedAnswer| ranking.with_stale(|_| true);
         match (query, &answer) {
             (DerivedQuery::Bars(bars), None) => {
                 return self.quotes.kept_bars.lock().read(bars).map(DerivedAnswer::open_bars);
             }
             (DerivedQuery::Statistics(symbol), None) => return last.statistics.get(symbol).cloned(),
-            (DerivedQuery::Movers { .. }, None) => return last.movers.clone().map(all_stale),
-            (DerivedQuery::Active { .. }, None) => return last.active.clone().map(all_stale),
-            (DerivedQuery::DayLeaders { .. }, None) => return last.day_leaders.clone().map(all_stale),
+            (DerivedQuery::Movers { .. }, None) => return last.movers[side].clone().map(all_stale),
+            (DerivedQuery::Active { .. }, None) => return last.active[side].clone().map(all_stale),
+            (DerivedQuery::DayLeaders { .. }, None) => return last.day_leaders[side].clone().map(all_stale),
             (DerivedQuery::Bars(bars), Some(DerivedAnswer::Bars { read, .. })) => {
                 self.quotes.kept_bars.lock().keep(bars, read)
             }
@@ -87,14 +93,14 @@ impl DerivedSource {
                 }
                 last.statistics.insert(symbol.clone(), DerivedAnswer::Statistics(read.clone()));
             }
-            (DerivedQuery::Movers { .. }, Some(DerivedAnswer::Movers(..))) => last.movers.clone_from(&answer),
-            (DerivedQuery::Active { .. }, Some(DerivedAnswer::Active(..))) => last.active.clone_from(&answer),
+            (DerivedQuery::Movers { .. }, Some(DerivedAnswer::Movers(..))) => last.movers[side].clone_from(&answer),
+            (DerivedQuery::Active { .. }, Some(DerivedAnswer::Active(..))) => last.active[side].clone_from(&answer),
             (DerivedQuery::DayLeaders { .. }, Some(DerivedAnswer::DayLeaders(..))) => {
-                last.day_leaders.clone_from(&answer)
+                last.day_leaders[side].clone_from(&answer)
             }
             // An empty list does not tell its kind.
             (DerivedQuery::Active { .. }, Some(DerivedAnswer::Movers(..))) => {
-                return Some(last.active.insert(DerivedAnswer::Active(Vec::new(), StaleSymbols::new())).clone());
+                return Some(last.active[side].insert(DerivedAnswer::Active(Vec::new(), StaleSymbols::new())).clone());
             }
             (_, Some(_)) => {}
         }

@@ -59,7 +59,8 @@ impl Family for DerivedFamily {
     }
 
     fn resolve(&self, name: &str) -> Result<Subject, ReadError> {
-        Ok(parse(name)?.symbol().cloned().map_or(Subject::AllSymbols, Subject::Symbol))
+        let all = if name.ends_with(super::name::OF_COPIES) { Subject::AllCopies } else { Subject::AllSymbols };
+        Ok(parse(name)?.symbol().cloned().map_or(all, Subject::Symbol))
     }
 
     fn read_params(&self, json: &[u8]) -> Result<ReadParams, String> {

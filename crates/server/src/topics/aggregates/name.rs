@@ -15,6 +15,9 @@ const ACTIVE: &str = "top:active";
 const DAY_MOVERS: &str = "top:movers:day";
 const DAY_ACTIVE: &str = "top:active:day";
 
+/// With this suffix, a ranking has the delayed copies instead of the live symbols.
+pub(super) const OF_COPIES: &str = ":delayed";
+
 /// A topic whose values are computed from quotes.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum DerivedTopic {
@@ -23,13 +26,13 @@ pub(crate) enum DerivedTopic {
     /// `stats:SYMBOL`
     Statistics { symbol: Symbol },
     /// `top:movers`
-    Movers,
+    Movers { of_copies: bool },
     /// `top:active`
-    Active,
+    Active { of_copies: bool },
     /// `top:movers:day`
-    DayMovers,
+    DayMovers { of_copies: bool },
     /// `top:active:day`
-    DayActive,
+    DayActive { of_copies: bool },
 }
 
 /// The topic has the prefix of a derived topic, but the rest is wrong.
@@ -62,7 +65,9 @@ impl DerivedTopic {
     pub(super) fn patterns() -> Vec<(Pattern, Precedence)> {
         let reserved = Self::reserved_patterns().map(|pattern| (pattern, Precedence::BeforeCatchAll));
         let others = [ACTIVE, DAY_MOVERS, DAY_ACTIVE].map(|name| (Pattern::Exact(name.into()), Precedence::WithTrades));
-        reserved.chain(others).collect()
+        let delayed =
+            [MOVERS, ACTIVE, DAY_MOVERS, DAY_ACTIVE].map(|name| Pattern::Exact([name, OF_COPIES].concat().into()));
+        reserved.chain(others).chain(delayed.map(|pattern| (pattern, Precedence::WithTrades))).collect()
     }
 
     /// Parses a topic. `None` if it is not a derived one.
@@ -73,11 +78,12 @@ impl DerivedTopic {
         if let Some(symbol) = topic.strip_prefix(STATISTICS_PREFIX) {
             return Some(Symbol::new(symbol).map(|symbol| Self::Statistics { symbol }).map_err(Into::into));
         }
-        match topic {
-            MOVERS => Some(Ok(Self::Movers)),
-            ACTIVE => Some(Ok(Self::Active)),
-            DAY_MOVERS => Some(Ok(Self::DayMovers)),
-            DAY_ACTIVE => Some(Ok(Self::DayActive)),
+        let of_copies = topic.ends_with(OF_COPIES);
+        match topic.strip_suffix(OF_COPIES).unwrap_or(topic) {
+            MOVERS => Some(Ok(Self::Movers { of_copies })),
+            ACTIVE => Some(Ok(Self::Active { of_copies })),
+            DAY_MOVERS => Some(Ok(Self::DayMovers { of_copies })),
+            DAY_ACTIVE => Some(Ok(Self::DayActive { of_copies })),
             _ => None,
         }
     }
@@ -95,8 +101,8 @@ impl DerivedTopic {
         match self {
             Self::Bars { .. } => "bars",
             Self::Statistics { .. } => "stats",
-            Self::Movers | Self::DayMovers => "movers",
-            Self::Active | Self::DayActive => "active",
+            Self::Movers { .. } | Self::DayMovers { .. } => "movers",
+            Self::Active { .. } | Self::DayActive { .. } => "active",
         }
     }
 
@@ -104,7 +110,7 @@ impl DerivedTopic {
     pub(crate) fn symbol(&self) -> Option<&Symbol> {
         match self {
             Self::Bars { symbol, .. } | Self::Statistics { symbol } => Some(symbol),
-            Self::Movers | Self::Active | Self::DayMovers | Self::DayActive => None,
+            Self::Movers { .. } | Self::Active { .. } | Self::DayMovers { .. } | Self::DayActive { .. } => None,
         }
     }
 }

@@ -20,8 +20,12 @@ fn message(topic: &DerivedTopic, event: Option<&str>, json: &[u8]) -> Option<Mes
         (DerivedTopic::Bars { .. }, Some("history")) => return None,
         (DerivedTopic::Bars { .. }, Some(_)) => Message::Bar(read::<Bar>(json)?.into()),
         (DerivedTopic::Statistics { .. }, _) => Message::Statistics(read::<Statistics>(json)?.into()),
-        (DerivedTopic::Movers | DerivedTopic::DayMovers, _) => Message::Movers(read::<Movers>(json)?.into()),
-        (DerivedTopic::Active | DerivedTopic::DayActive, _) => Message::Active(read::<Active>(json)?.into()),
+        (DerivedTopic::Movers { .. } | DerivedTopic::DayMovers { .. }, _) => {
+            Message::Movers(read::<Movers>(json)?.into())
+        }
+        (DerivedTopic::Active { .. } | DerivedTopic::DayActive { .. }, _) => {
+            Message::Active(read::<Active>(json)?.into())
+        }
     })
 }
 

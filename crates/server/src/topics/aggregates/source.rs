@@ -51,17 +51,24 @@ pub(crate) enum DerivedQuery {
     Bars(ReadBars),
     Statistics(Symbol),
     /// The symbols with the largest rise and fall, this many of each.
-    Movers {
-        limit: usize,
-    },
+    Movers(Ranking),
     /// The symbols with the most trades.
-    Active {
-        limit: usize,
-    },
+    Active(Ranking),
     /// Both lists by the trading day.
-    DayLeaders {
-        limit: usize,
-    },
+    DayLeaders(Ranking),
+}
+
+/// The length of a ranking, and whether it has the delayed copies instead of the live symbols.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Ranking {
+    pub(super) limit: usize,
+    pub(super) of_copies: bool,
+}
+
+impl DerivedQuery {
+    pub(super) fn ranks_copies(&self) -> bool {
+        matches!(self, Self::Movers(ranking) | Self::Active(ranking) | Self::DayLeaders(ranking) if ranking.of_copies)
+    }
 }
 
 /// The answer to a [`DerivedQuery`].
@@ -113,10 +120,10 @@ pub(crate) struct DerivedSource {
     pub(super) last_answers: Mutex<LastAnswers>,
     pub(super) absent_nodes: AbsentNodes,
     /// The movers of this node. Every node with subscribers asks for them once per second.
-    movers: Mutex<Option<KnownList<Movers>>>,
+    movers: KnownLists<Movers>,
     /// The same for the symbols with the most trades.
-    active: Mutex<Option<KnownList<Active>>>,
-    day_leaders: Mutex<Option<KnownList<DayLeaders>>>,
+    active: KnownLists<Active>,
+    day_leaders: KnownLists<DayLeaders>,
     /// When the symbols of these lists were last found stale.
     stale_at: Mutex<BTreeMap<Symbol, Instant>>,
 }
@@ -129,6 +136,9 @@ impl std::fmt::Debug for AbsentNodes {
         f.write_str("AbsentNodes")
     }
 }
+
+/// The list of the live symbols, and that of their delayed copies.
+type KnownLists<T> = Mutex<[Option<KnownList<T>>; 2]>;
 
 #[derive(Debug)]
 struct KnownList<T> {
@@ -262,10 +272,10 @@ impl DerivedSource {
             DerivedQuery::Statistics(symbol) if self.answers_for(&symbol) => {
                 DerivedAnswer::Statistics(self.quotes.own_statistics(&symbol, now))
             }
-            DerivedQuery::Active { limit } => DerivedAnswer::Active(self.own_active(limit, now), StaleSymbols::new()),
-            DerivedQuery::Movers { limit } => DerivedAnswer::Movers(self.own_movers(limit, now), StaleSymbols::new()),
-            DerivedQuery::DayLeaders { limit } => {
-                DerivedAnswer::DayLeaders(self.own_day_leaders(limit, now), StaleSymbols::new())
+            DerivedQuery::Active(ranking) => DerivedAnswer::Active(self.own_active(ranking, now), StaleSymbols::new()),
+            DerivedQuery::Movers(ranking) => DerivedAnswer::Movers(self.own_movers(ranking, now), StaleSymbols::new()),
+            DerivedQuery::DayLeaders(ranking) => {
+                DerivedAnswer::DayLeaders(self.own_day_leaders(ranking, now), StaleSymbols::new())
             }
             DerivedQuery::Bars(_) | DerivedQuery::Statistics(_) => DerivedAnswer::Elsewhere,
         };
@@ -311,7 +321,7 @@ impl DerivedSource {
             return request
                 .0
                 .iter()
-                .map(|query| Some(self.or_last(query, answers.next())?.for_site(&settings)))
+                .map(|query| Some(self.or_last(query, answers.next())?.readable(&settings, query.ranks_copies())))
                 .collect();
         }
         let error = match answers {
@@ -326,6 +336,7 @@ impl DerivedSource {
 
     /// The movers or the most active symbols of each node.
     async fn list_of_all_nodes(&self, list: DerivedQuery) -> Option<DerivedAnswer> {
+        let of_copies = list.ranks_copies();
         let request = ReadDerived(vec![list]);
         let others = self.quotes.peers.ask_others(&request, DEADLINE).await;
         let mut all = self.answer_derived(request.0).pop()?;
@@ -349,30 +360,38 @@ impl DerivedSource {
                 }
             }
         }
-        Some(all)
+        Some(all.readable(&self.settings.load(), of_copies))
     }
 
     /// The symbols of this node with the largest changes.
-    fn own_movers(&self, limit: usize, now_us: i64) -> Vec<(Symbol, Statistics)> {
+    fn own_movers(&self, ranking: Ranking, now_us: i64) -> Vec<(Symbol, Statistics)> {
         let read = |symbol| self.quotes.own_24_hours(&symbol, now_us).ranked().map(|prices| (symbol, prices));
-        let select = |symbols: Vec<_>| Movers::of(symbols.into_iter().filter_map(read).collect(), limit);
-        self.own_list(&self.movers, limit, select).into_symbols()
+        let select = |symbols: Vec<_>| Movers::of(symbols.into_iter().filter_map(read).collect(), ranking.limit);
+        self.own_list(&self.movers, ranking, select).into_symbols()
     }
 
     /// The symbols of this node with the most trades.
-    fn own_active(&self, limit: usize, now_us: i64) -> Active {
-        let read = |symbol| self.quotes.trade_statistics.traded(&symbol, now_us).map(|traded| (symbol, traded));
-        self.own_list(&self.active, limit, |symbols| most_active(symbols.into_iter().filter_map(read).collect(), limit))
+    fn own_active(&self, ranking: Ranking, now_us: i64) -> Active {
+        let read = |symbol| {
+            self.quotes
+                .trade_statistics
+                .traded(&symbol, self.quotes.sessions.time_of(&symbol, now_us))
+                .map(|traded| (symbol, traded))
+        };
+        self.own_list(&self.active, ranking, |symbols| {
+            most_active(symbols.into_iter().filter_map(read).collect(), ranking.limit)
+        })
     }
 
     /// The symbols of this node that lead their trading day.
-    fn own_day_leaders(&self, limit: usize, now_us: i64) -> DayLeaders {
-        self.own_list(&self.day_leaders, limit, |symbols| {
+    fn own_day_leaders(&self, ranking: Ranking, now_us: i64) -> DayLeaders {
+        self.own_list(&self.day_leaders, ranking, |symbols| {
             let mut leaders = DayLeaders::default();
             let settings = self.settings.load();
             // The market does not list a symbol that has only imported bars.
             let imported = self.quotes.imported.symbols().into_iter().filter(|symbol| {
-                self.quotes.market.owner_elsewhere(symbol).is_none() && settings.is_for_readers_of_all_tickers(symbol)
+                self.quotes.market.owner_elsewhere(symbol).is_none()
+                    && settings.is_for_readers_of_all(symbol, ranking.of_copies)
             });
             for symbol in imported.chain(symbols).collect::<BTreeSet<_>>() {
                 if let Some(day) = self.quotes.own_days(&symbol).and_then(|days| days.newest().copied()) {
@@ -380,20 +399,16 @@ impl DerivedSource {
                     leaders.add(symbol, day, current_day);
                 }
             }
-            leaders.truncate(limit);
+            leaders.truncate(ranking.limit);
             leaders
         })
     }
 
     /// Selects symbols of this node, at most once per second. Symbols that not every reader of `ticker:*` may read are left out.
-    fn own_list<T: Clone>(
-        &self,
-        known: &Mutex<Option<KnownList<T>>>,
-        limit: usize,
-        select: impl FnOnce(Vec<Symbol>) -> T,
-    ) -> T {
+    fn own_list<T: Clone>(&self, known: &KnownLists<T>, ranking: Ranking, select: impl FnOnce(Vec<Symbol>) -> T) -> T {
         const FRESH: Duration = Duration::from_millis(900);
-        let mut known = known.lock();
+        let limit = ranking.limit;
+        let known = &mut known.lock()[usize::from(ranking.of_copies)];
         if let Some(known) = known.as_ref().filter(|known| known.limit == limit && known.computed_at.elapsed() < FRESH)
         {
             return known.list.clone();
@@ -405,7 +420,7 @@ impl DerivedSource {
             .owned_symbols()
             .into_iter()
             .filter(is_discoverable)
-            .filter(|symbol| settings.is_for_readers_of_all_tickers(symbol));
+            .filter(|symbol| settings.is_for_readers_of_all(symbol, ranking.of_copies));
         let list = select(symbols.collect());
         *known = Some(KnownList { computed_at: Instant::now(), limit, list: list.clone() });
         list

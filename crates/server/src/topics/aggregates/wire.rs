@@ -19,7 +19,7 @@ use tickwire_pubsub::{
 
 use super::{
     day_leaders::DayLeaders,
-    source::{DerivedAnswer, DerivedQuery, QUERIES_MAX},
+    source::{DerivedAnswer, DerivedQuery, QUERIES_MAX, Ranking},
 };
 use crate::topics::quotes::{
     LastDay, LastImport,
@@ -61,13 +61,16 @@ fn to_request(queries: &[DerivedQuery]) -> pb::ServerDerivedRequest {
     let query = |query: &DerivedQuery| match query {
         DerivedQuery::Bars(bars) => Body::Bars(bars_request(bars)),
         DerivedQuery::Statistics(symbol) => Body::Statistics(symbol.as_str().to_owned()),
-        DerivedQuery::Movers { limit } | DerivedQuery::DayLeaders { limit } => {
+        DerivedQuery::Movers(Ranking { limit, .. }) | DerivedQuery::DayLeaders(Ranking { limit, .. }) => {
             Body::Movers(u32::try_from(*limit).unwrap_or(u32::MAX))
         }
-        DerivedQuery::Active { limit } => Body::Active(u32::try_from(*limit).unwrap_or(u32::MAX)),
+        DerivedQuery::Active(Ranking { limit, .. }) => Body::Active(u32::try_from(*limit).unwrap_or(u32::MAX)),
     };
-    let whole =
-        |it: &DerivedQuery| Query { query: Some(query(it)), by_day: matches!(it, DerivedQuery::DayLeaders { .. }) };
+    let whole = |it: &DerivedQuery| Query {
+        query: Some(query(it)),
+        of_copies: it.ranks_copies(),
+        by_day: matches!(it, DerivedQuery::DayLeaders { .. }),
+    };
     pb::ServerDerivedRequest { queries: queries.iter().map(whole).collect() }
 }
 
@@ -78,12 +81,13 @@ fn from_request(request: pb::ServerDerivedRequest) -> Option<Vec<DerivedQuery>> 
         return None;
     }
     let query = |query: pb::server_derived_request::Query| {
+        let ranking = |limit: u32| Ranking { limit: limit as usize, of_copies: query.of_copies };
         Some(match query.query? {
             Body::Bars(bars) => DerivedQuery::Bars(read_bars_request(bars)?),
             Body::Statistics(symbol) => DerivedQuery::Statistics(Symbol::new(&symbol).ok()?),
-            Body::Movers(limit) if query.by_day => DerivedQuery::DayLeaders { limit: limit as usize },
-            Body::Movers(limit) => DerivedQuery::Movers { limit: limit as usize },
-            Body::Active(limit) => DerivedQuery::Active { limit: limit as usize },
+            Body::Movers(limit) if query.by_day => DerivedQuery::DayLeaders(ranking(limit)),
+            Body::Movers(limit) => DerivedQuery::Movers(ranking(limit)),
+            Body::Active(limit) => DerivedQuery::Active(ranking(limit)),
         })
     };
     request.queries.into_iter().map(query).collect()

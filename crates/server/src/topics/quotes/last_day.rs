@@ -43,6 +43,7 @@ impl LastDay {
 impl Quotes {
     /// The last 24 hours of a symbol that this node owns.
     pub(crate) fn own_24_hours(&self, symbol: &Symbol, now_us: i64) -> LastDay {
+        let now_us = self.sessions.time_of(symbol, now_us);
         let traded = self.trade_statistics.traded(symbol, now_us).map(Box::new);
         LastDay { mid: self.statistics.read(symbol, now_us), traded, ..LastDay::default() }
     }
@@ -56,7 +57,12 @@ impl Quotes {
     /// The same with its activity, which would make lists of many symbols slow.
     pub(crate) fn own_statistics(&self, symbol: &Symbol, now_us: i64) -> LastDay {
         let last_day = self.own_last_day(symbol, now_us);
-        LastDay { activity: last_day.mid.and_then(|_| self.statistics.activity(symbol, now_us)), ..last_day }
+        LastDay {
+            activity: last_day
+                .mid
+                .and_then(|_| self.statistics.activity(symbol, self.sessions.time_of(symbol, now_us))),
+            ..last_day
+        }
     }
 
     /// The newest trading day of a symbol that this node owns, however old it is.

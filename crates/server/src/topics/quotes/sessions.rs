@@ -9,7 +9,7 @@ use tickwire_market::{
     Answer, Symbol,
     bars::Interval,
     calendar::{Calendar, MarketHours, Period},
-    unstable::{SessionState, end_of_bar},
+    unstable::{Delays, SessionState, end_of_bar},
 };
 
 use super::Quotes;
@@ -21,8 +21,9 @@ const SETTLE_US: i64 = 1_000_000;
 #[derive(Debug)]
 pub(crate) struct Sessions {
     calendar: Option<Arc<Calendar>>,
-    /// By the address of the calendar's entry.
-    known: Mutex<HashMap<usize, KnownSession>>,
+    delays: Delays,
+    /// By the address of the calendar's entry, and the delay.
+    known: Mutex<HashMap<(usize, i64), KnownSession>>,
 }
 
 #[derive(Debug, Clone)]
@@ -33,8 +34,13 @@ struct KnownSession {
 }
 
 impl Sessions {
-    pub(crate) fn new(calendar: Option<Arc<Calendar>>) -> Self {
-        Self { calendar, known: Mutex::default() }
+    pub(crate) fn new(calendar: Option<Arc<Calendar>>, delays: Delays) -> Self {
+        Self { calendar, delays, known: Mutex::default() }
+    }
+
+    /// The time that a symbol shows now. A delayed copy is behind the clock, so its market also opens and closes later.
+    pub(crate) fn time_of(&self, symbol: &Symbol, now_us: i64) -> i64 {
+        now_us - self.delays.of_copy(symbol).as_secs().cast_signed() * 1_000_000
     }
 
     /// `None` if the symbol has no trading hours.
@@ -50,7 +56,7 @@ impl Sessions {
 
     /// The newest trading day that has begun.
     pub(crate) fn current_day(&self, symbol: &Symbol, now_us: i64) -> i64 {
-        self.at(symbol, now_us).map_or(Period::utc_day(now_us).start, |known| known.newest_day)
+        self.at(symbol, now_us).map_or(Period::utc_day(self.time_of(symbol, now_us)).start, |known| known.newest_day)
     }
 
     fn hours(&self, symbol: &Symbol) -> Option<&MarketHours> {
@@ -59,14 +65,16 @@ impl Sessions {
 
     fn at(&self, symbol: &Symbol, now_us: i64) -> Option<KnownSession> {
         let hours = self.hours(symbol)?;
-        let compute = || KnownSession {
-            period: hours.period_at(now_us),
-            state: SessionState::at(hours, now_us),
-            newest_day: hours.newest_day(now_us),
+        let time = self.time_of(symbol, now_us);
+        let delay_us = now_us - time;
+        let compute = || {
+            let mut state = SessionState::at(hours, time);
+            state.next_us = state.next_us.map(|next| next + delay_us);
+            KnownSession { period: hours.period_at(time), state, newest_day: hours.newest_day(time) }
         };
         let mut all = self.known.lock();
-        let known = all.entry(std::ptr::from_ref(hours).addr()).or_insert_with(compute);
-        if !known.period.contains(now_us) {
+        let known = all.entry((std::ptr::from_ref(hours).addr(), delay_us)).or_insert_with(compute);
+        if !known.period.contains(time) {
             *known = compute();
         }
         Some(known.clone())
@@ -86,7 +94,7 @@ impl Quotes {
     /// Whether the time or the session of a bar is over, for a symbol that this node owns.
     pub(crate) fn is_bar_over(&self, symbol: &Symbol, interval: Interval, start: i64, now_us: i64) -> bool {
         let end = end_of_bar(start, interval, self.sessions.hours(symbol)).saturating_add(SETTLE_US);
-        end <= now_us && self.feed_time(symbol).is_none_or(|time| end <= time)
+        end <= self.sessions.time_of(symbol, now_us) && self.feed_time(symbol).is_none_or(|time| end <= time)
     }
 
     /// The time that the feed of a symbol has reached: the time of its latest value, plus its age. Recordings and delayed feeds are behind the clock.

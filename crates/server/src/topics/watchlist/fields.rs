@@ -27,18 +27,23 @@ const CELLS_MAX: usize = QUOTE_FIELDS.len();
 pub(super) enum Field {
     Quote(usize),
     Day(usize),
+    Delay,
     Status,
 }
 
 impl Field {
     pub(super) fn all() -> impl Iterator<Item = Self> {
-        (0..QUOTE_FIELDS.len()).map(Self::Quote).chain((0..DAY_FIELDS.len()).map(Self::Day)).chain([Self::Status])
+        (0..QUOTE_FIELDS.len())
+            .map(Self::Quote)
+            .chain((0..DAY_FIELDS.len()).map(Self::Day))
+            .chain([Self::Delay, Self::Status])
     }
 
     pub(super) fn name(self) -> &'static str {
         match self {
             Self::Quote(index) => QUOTE_FIELDS[index],
             Self::Day(index) => DAY_FIELDS[index],
+            Self::Delay => "delay",
             Self::Status => "status",
         }
     }

@@ -2,6 +2,7 @@
 
 use std::{
     collections::VecDeque,
+    num::NonZeroU32,
     pin::Pin,
     sync::Arc,
     task::{Context, Poll, Waker},
@@ -17,6 +18,7 @@ use tokio::time::{Instant, Sleep};
 
 use super::{
     Options, Watch, WatchlistError, Watchlists,
+    fields::Field,
     options::{NAME_BYTES_MAX, ROWS_MAX},
     row::RowsEvent,
     symbol::{Inbox, Values},
@@ -65,6 +67,7 @@ struct Row {
     name: Arc<str>,
     /// The symbol, or the code of its refusal.
     source: Result<Watch, &'static str>,
+    delay: Option<NonZeroU32>,
     is_checked: bool,
     is_queued: bool,
     sent: Option<Values>,
@@ -114,7 +117,14 @@ impl Watchlist {
         admit(new.len())?;
         self.unsent += new.len();
         for name in new.into_iter().map(Arc::from) {
-            let row = Row { name: Arc::clone(&name), source: Err(""), is_checked: false, is_queued: true, sent: None };
+            let row = Row {
+                name: Arc::clone(&name),
+                source: Err(""),
+                delay: None,
+                is_checked: false,
+                is_queued: true,
+                sent: None,
+            };
             let number = self.rows.insert(row);
             self.numbers.insert(name, number);
             self.ready.push_back(number);
@@ -267,11 +277,12 @@ impl Watchlist {
 
     /// Follows the symbol of a row if the client may join its ticker.
     fn check(&mut self, number: usize) {
-        let permitted = self.permit(&self.rows[number].name);
+        let permitted = self.best_permitted(&self.rows[number].name);
         let row = &mut self.rows[number];
         row.is_checked = true;
+        row.delay = permitted.as_ref().ok().and_then(|symbol| self.settings.delay_of(symbol));
         let (code, cause) = match permitted {
-            Ok(_) if row.source.is_ok() => return,
+            Ok(symbol) if row.source.as_ref().is_ok_and(|watch| watch.symbol.name == symbol) => return,
             Ok(symbol) => match self.all.watch(&symbol, &self.inbox, number, self.options.has_day()) {
                 Some(watch) => return row.source = Ok(watch),
                 None => ("too_many_symbols", "the watchlists of this node have too many different symbols".to_owned()),
@@ -282,6 +293,14 @@ impl Watchlist {
         if std::mem::replace(&mut row.source, Err(code)).err() != Some(code) {
             telemetry::refused(code, "a symbol of a watchlist is refused", &cause);
         }
+    }
+
+    /// The symbol itself or, if the client may only read that, its delayed copy.
+    fn best_permitted(&self, name: &str) -> Result<Symbol, ReadError> {
+        self.permit(name).or_else(|refusal| {
+            let copy = self.settings.delays.copy_of(name).filter(|_| self.options.fields.contains(&Field::Delay));
+            copy.and_then(|copy| self.permit(copy.as_str()).ok()).ok_or(refusal)
+        })
     }
 
     fn permit(&self, name: &str) -> Result<Symbol, ReadError> {
@@ -303,8 +322,8 @@ impl Row {
 
     fn read(&mut self, now: Instant) -> Option<Values> {
         match &mut self.source {
-            Ok(watch) => watch.read(now),
-            Err(code) => Some(Values { quote: None, day: None, status: code }),
+            Ok(watch) => watch.read(now).map(|values| Values { delay: self.delay, ..values }),
+            Err(code) => Some(Values { quote: None, day: None, status: code, delay: None }),
         }
     }
 

@@ -72,6 +72,14 @@ impl Options {
         Ok(Self { fields, interval: interval.unwrap_or_default().max(INTERVAL_MIN) })
     }
 
+    /// On a server with delayed symbols, every list also gets the delay.
+    pub(crate) fn with_delay(mut self, has_delays: bool) -> Self {
+        if has_delays && !self.fields.contains(&Field::Delay) {
+            self.fields.push(Field::Delay);
+        }
+        self
+    }
+
     /// The join reply, which names the columns of all rows.
     pub(crate) fn reply(&self) -> String {
         let names: Vec<_> = self.fields.iter().map(|field| field.name()).collect();

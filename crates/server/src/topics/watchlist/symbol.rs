@@ -3,6 +3,7 @@
 //! Publishers only wake these rows. The first list that reads takes the newest messages from the queue, so skipped updates are never parsed.
 
 use std::{
+    num::NonZeroU32,
     sync::Arc,
     task::{Wake, Waker},
 };
@@ -34,6 +35,8 @@ pub(super) struct Values {
     pub(super) day: Option<Arc<Cells>>,
     /// `ok`, `stale` or the code of a refusal.
     pub(super) status: &'static str,
+    /// In seconds. `None` for live prices.
+    pub(super) delay: Option<NonZeroU32>,
 }
 
 impl Values {
@@ -42,6 +45,7 @@ impl Values {
         match (field, &self.quote, &self.day) {
             (Field::Quote(index), Some(cells), _) | (Field::Day(index), _, Some(cells)) => cells.get(index),
             (Field::Status, ..) => Cell::Status(self.status),
+            (Field::Delay, ..) => self.delay.map_or(Cell::Null, |seconds| Cell::Number(seconds.get().into())),
             _ => Cell::Null,
         }
     }
@@ -140,7 +144,7 @@ impl WatchedSymbol {
         let day = if has_day { Some(newest.day.cells()?) } else { None };
         let is_live = newest.is_live && (!has_day || newest.day.is_current());
         let state = if is_live { State::Ok } else { State::Stale };
-        Some(Values { quote: newest.quote.clone(), day, status: state.as_str() })
+        Some(Values { quote: newest.quote.clone(), day, status: state.as_str(), delay: None })
     }
 
     pub(super) fn with_day<T>(&self, change: impl FnOnce(&mut Day) -> T) -> T {

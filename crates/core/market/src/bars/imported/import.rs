@@ -142,6 +142,12 @@ impl BarImport {
         }
     }
 
+    /// Leaves out all bars that were not finished at a time.
+    pub fn end_at(&mut self, hours: Option<&MarketHours>, time_us: i64) {
+        self.bars.retain(|any| Grid(hours).end_of(self.interval, any.bar.start) <= time_us);
+        self.keep_unfinished(hours, time_us);
+    }
+
     /// Removes the bars in which the market is closed, and returns their number. Days stay: a calendar knows less of the past than their table.
     pub fn remove_closed(&mut self, hours: Option<&MarketHours>) -> usize {
         let (interval, before) = (self.interval, self.bars.len());

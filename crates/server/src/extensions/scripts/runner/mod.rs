@@ -84,6 +84,7 @@ pub(crate) struct QuoteBatch {
     pub(crate) quotes: Vec<QuoteValue>,
     /// Symbols that the market has removed.
     pub(crate) gone: Vec<Symbol>,
+    pub(crate) delays: tickwire_market::unstable::Delays,
     /// It is dropped when the thread has taken the batch. Only one batch is on its way at a time.
     pub(crate) _taken: oneshot::Sender<()>,
 }

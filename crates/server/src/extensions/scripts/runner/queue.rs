@@ -112,7 +112,8 @@ impl ScriptQueue {
         let now = self.started_at.elapsed();
         batch.gone.iter().for_each(|symbol| self.quotes.forget(symbol));
         for quote in &batch.quotes {
-            if running.versions().any(|version| version.manifest().follows_symbol(&quote.symbol)) {
+            let prefix = if batch.delays.is_copy(&quote.symbol) { tickwire_market::unstable::COPY_PREFIX } else { "" };
+            if running.versions().any(|version| version.manifest().follows_symbol_below(prefix, &quote.symbol)) {
                 self.quotes.offer(quote.clone(), now);
             }
         }

@@ -10,7 +10,10 @@ use futures_util::future::BoxFuture;
 use hashbrown::HashSet;
 use parking_lot::{Condvar, Mutex};
 use serde_json::value::RawValue;
-use tickwire_market::{Quote, Symbol, TapUpdate, UpdateTap};
+use tickwire_market::{
+    Quote, Symbol, TapUpdate, UpdateTap,
+    unstable::{Delays, names_copies},
+};
 use tickwire_pubsub::Pattern;
 
 use super::{
@@ -26,6 +29,7 @@ use crate::extensions::user_code::Program;
 pub(crate) struct QuoteTap {
     pub(super) entry: QuotesEntry,
     symbols: Pattern,
+    delays: Delays,
     state_name: &'static str,
     /// `None` after the end of the node.
     queue: Arc<Mutex<Option<SymbolQueue>>>,
@@ -34,13 +38,14 @@ pub(crate) struct QuoteTap {
 
 impl QuoteTap {
     /// The taps of all functions of a program.
-    pub(crate) fn all(program: &Program) -> Vec<Arc<Self>> {
-        program.quotes.iter().map(Self::new).map(Arc::new).collect()
+    pub(crate) fn all(program: &Program, delays: &Delays) -> Vec<Arc<Self>> {
+        program.quotes.iter().map(|entry| Self::new(entry, delays)).map(Arc::new).collect()
     }
 
-    fn new(entry: &QuotesEntry) -> Self {
+    fn new(entry: &QuotesEntry, delays: &Delays) -> Self {
         Self {
             entry: entry.clone(),
+            delays: delays.clone(),
             symbols: entry.pattern().expect("`load` has checked the patterns"),
             // The prefix avoids the names of built-in taps. This happens once for each function and node.
             state_name: format!("app:{}", entry.name).leak(),
@@ -72,6 +77,10 @@ impl QuoteTap {
         self.changed.notify_one();
     }
 
+    fn follows(&self, symbol: &Symbol) -> bool {
+        self.symbols.matches(symbol.as_str()) && (!self.delays.is_copy(symbol) || names_copies(&self.symbols))
+    }
+
     fn change<T>(&self, act: impl FnOnce(&mut SymbolQueue, Instant) -> T) -> Option<T> {
         let result = self.queue.lock().as_mut().map(|queue| act(queue, Instant::now()));
         self.changed.notify_one();
@@ -85,7 +94,7 @@ impl UpdateTap for QuoteTap {
     }
 
     fn offer_with_quotes(&self, updates: &[TapUpdate], quotes: &mut dyn Iterator<Item = &Quote>) {
-        let mut updates = updates.iter().filter(|update| self.symbols.matches(update.symbol.as_str())).peekable();
+        let mut updates = updates.iter().filter(|update| self.follows(&update.symbol)).peekable();
         if updates.peek().is_none() {
             return;
         }
@@ -114,8 +123,7 @@ impl UpdateTap for QuoteTap {
 
     fn prepare_states(&self, symbols: &[Symbol]) -> BoxFuture<'static, ()> {
         const POLL_INTERVAL: Duration = Duration::from_millis(5);
-        let mut leaving: Vec<_> =
-            symbols.iter().filter(|symbol| self.symbols.matches(symbol.as_str())).cloned().collect();
+        let mut leaving: Vec<_> = symbols.iter().filter(|symbol| self.follows(symbol)).cloned().collect();
         self.change(|queue, now| leaving.iter().for_each(|symbol| queue.leave(symbol, now)));
         let queue = Arc::clone(&self.queue);
         Box::pin(async move {
@@ -142,7 +150,7 @@ impl UpdateTap for QuoteTap {
 
     fn merge_state(&self, symbol: &Symbol, state: Bytes) {
         // The other node may run a program with another pattern.
-        if !self.symbols.matches(symbol.as_str()) {
+        if !self.follows(symbol) {
             return;
         }
         match serde_json::from_slice(&state) {

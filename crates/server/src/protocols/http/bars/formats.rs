@@ -24,7 +24,9 @@ use super::{
     },
     invalid, known_turnover,
 };
-use crate::{protocols::problem::HttpProblem, storage::bar_history::BarHistory, topics::aggregates::payload};
+use crate::{
+    protocols::problem::HttpProblem, reading::with_delay, storage::bar_history::BarHistory, topics::aggregates::payload,
+};
 
 /// The media type of binary responses.
 const RECORDS: &str = "application/vnd.tickwire.bars";
@@ -53,6 +55,7 @@ impl BarsFormat {
 #[derive(Debug)]
 pub(super) struct BarsPage {
     pub(super) symbol: Symbol,
+    pub(super) delay: Option<std::num::NonZeroU32>,
     pub(super) interval: Interval,
     pub(super) history: BarHistory,
     /// Whether the range has earlier bars.
@@ -64,7 +67,7 @@ impl BarsPage {
         let next = self.history.bars.iter().next().filter(|_| self.has_more).map(|first| first.start.to_string());
         let missing = self.history.missing.iter().map(String::as_str).collect::<Vec<_>>().join(",");
         let mut response = match format {
-            BarsFormat::Json => json_answer(self.json(next.as_deref())),
+            BarsFormat::Json => json_answer(with_delay(self.json(next.as_deref()).into(), self.delay)),
             BarsFormat::Csv => {
                 let table = Table { text: self.csv().map_err(|_| HttpProblem::internal())?, _permit: permit };
                 csv_answer(&format!("{}_{}", self.symbol, self.interval.name()), Bytes::from_owner(table))

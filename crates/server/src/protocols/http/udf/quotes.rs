@@ -82,6 +82,7 @@ async fn read(state: &Node, principal: &Principal, name: &str) -> Result<Map<Str
     let instrument = settings.instruments.get(&symbol);
     let mut values = values(latest.as_ref().map(Prices::of).unwrap_or_default(), &statistics, price, instrument);
     values.extend(names(&symbol, instrument));
+    values.extend(settings.delay_of(&symbol).map(|delay| ("delay".to_owned(), json!(delay))));
     let status = latest.map_or(QuoteState::Stale, |latest| latest.status.state);
     if status != QuoteState::Ok {
         values.insert("status".to_owned(), json!(status.as_str()));

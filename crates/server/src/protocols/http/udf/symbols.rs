@@ -108,6 +108,10 @@ pub(in super::super) async fn symbol(
         "volume_precision": volume_places(&history),
         "data_status": "streaming",
     });
+    if let Some(delay) = settings.delay_of(&symbol) {
+        body["data_status"] = json!("delayed_streaming");
+        body["delay"] = json!(delay);
+    }
     if let Some(price) = default_price {
         body["default_price"] = json!(price.name());
     }

@@ -1,0 +1,121 @@
+//! Delayed symbols: `DELAYED.AAPL` is a *copy* that repeats the ticks of its *original*, `AAPL`, some minutes later.
+//!
+//! To the market, a copy is an ordinary symbol whose only publishers are the tick logs of the cluster.
+
+use std::{cmp::Reverse, collections::BTreeSet, sync::Arc, time::Duration};
+
+use smol_str::{SmolStr, format_smolstr};
+use tickwire_pubsub::Pattern;
+
+use crate::{PublisherMark, Symbol, Tick, clock::event_us, partitions::is_of_partition};
+
+/// The beginning of the name of a copy.
+pub const COPY_PREFIX: &str = "DELAYED.";
+
+/// With the id of a log, the name is as long as a string can be without an allocation.
+const PUBLISHER_PREFIX: &str = "\u{1}delay/";
+
+/// `market.delay`. Without any rule, the prefix has no special meaning. Clones are cheap.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Delays(Arc<[(Pattern, Duration)]>);
+
+impl Delays {
+    /// Takes patterns of originals with their delays. The longest pattern applies, and a delay of zero means that a symbol has no copy.
+    pub fn new(rules: impl IntoIterator<Item = (Pattern, Duration)>) -> Self {
+        let mut rules = Vec::from_iter(rules);
+        rules.sort_by_key(|(pattern, _)| match pattern {
+            Pattern::Exact(_) => Reverse(usize::MAX),
+            Pattern::Prefix(prefix) => Reverse(prefix.len()),
+        });
+        Self(rules.into())
+    }
+
+    /// The rules, with the most specific one first.
+    #[must_use]
+    pub fn rules(&self) -> &[(Pattern, Duration)] {
+        &self.0
+    }
+
+    /// Whether the setting is absent.
+    #[inline]
+    #[must_use]
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    /// The different delays.
+    #[must_use]
+    pub fn lengths(&self) -> BTreeSet<Duration> {
+        self.0.iter().map(|(_, delay)| *delay).filter(|delay| !delay.is_zero()).collect()
+    }
+
+    /// The delay with which a symbol is copied. `None` if it has no copy.
+    #[must_use]
+    pub fn of_original(&self, symbol: &str) -> Option<Duration> {
+        let (_, delay) = self.0.iter().find(|(pattern, _)| pattern.matches(symbol))?;
+        let is_instrument = !symbol.starts_with(COPY_PREFIX) && symbol != crate::unstable::CHECK_SYMBOL;
+        (is_instrument && !delay.is_zero()).then_some(*delay)
+    }
+
+    /// The delay of a copy. It is zero for any other symbol.
+    #[must_use]
+    pub fn of_copy(&self, symbol: &Symbol) -> Duration {
+        self.original_of(symbol).and_then(|original| self.of_original(original)).unwrap_or_default()
+    }
+
+    /// The copy of a symbol. A name of more than 56 bytes leaves no room for the prefix, so it has none.
+    #[must_use]
+    pub fn copy_of(&self, symbol: &str) -> Option<Symbol> {
+        self.of_original(symbol).and_then(|_| Symbol::new(&format_smolstr!("{COPY_PREFIX}{symbol}")).ok())
+    }
+
+    /// The name of the original, if the symbol is named like a copy.
+    #[inline]
+    #[must_use]
+    pub fn original_of<'s>(&self, symbol: &'s Symbol) -> Option<&'s str> {
+        if self.is_empty() { None } else { symbol.as_str().strip_prefix(COPY_PREFIX) }
+    }
+
+    /// Whether the symbol is named like a copy.
+    #[inline]
+    #[must_use]
+    pub fn is_copy(&self, symbol: &Symbol) -> bool {
+        self.original_of(symbol).is_some()
+    }
+}
+
+/// Whether a pattern of symbols asks for copies. A wider one, such as `*`, selects only originals, so that nothing is counted twice.
+#[must_use]
+pub fn names_copies((Pattern::Exact(text) | Pattern::Prefix(text)): &Pattern) -> bool {
+    text.starts_with(COPY_PREFIX)
+}
+
+/// The name under which the tick log with this id publishes copies.
+#[must_use]
+pub fn copy_publisher(log: u64) -> SmolStr {
+    format_smolstr!("{PUBLISHER_PREFIX}{log:016x}")
+}
+
+pub(crate) fn is_of_copy(mark: &PublisherMark) -> bool {
+    mark.publisher.starts_with(PUBLISHER_PREFIX)
+}
+
+/// Whether a tick belongs to a copy. Readers of a tick log can tell this without the settings.
+#[must_use]
+pub fn is_copied_tick(tick: &Tick) -> bool {
+    tick.mark.as_ref().is_some_and(is_of_copy)
+}
+
+/// The time that puts the copy of a tick into the same bar as the tick itself.
+#[must_use]
+pub fn bar_time_of(tick: &Tick) -> i64 {
+    tick.ts.map_or(tick.accepted_us, |ts| event_us(ts, tick.accepted_us))
+}
+
+/// How long a tick had waited in a message broker before it was accepted.
+#[must_use]
+pub fn backlog_of(tick: &Tick) -> Duration {
+    let waited_us =
+        tick.mark.as_ref().filter(|mark| is_of_partition(mark)).map(|_| tick.accepted_us - bar_time_of(tick));
+    Duration::from_micros(waited_us.and_then(|waited| waited.try_into().ok()).unwrap_or(0))
+}

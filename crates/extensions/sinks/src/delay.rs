@@ -1,0 +1,30 @@
+//! The tick log as the queue of delayed symbols.
+//!
+//! For each delay, a [`DelayReader`] reads the log a little ahead into a [`DelayQueue`], which decides when each tick is published again.
+
+mod absences;
+mod queue;
+mod reader;
+
+pub use self::{
+    absences::{AbsentLogs, LogState},
+    queue::{DelayQueue, DelayedTick, TickPlace},
+    reader::{DelayReader, Losses},
+};
+
+tickwire_faults::mutations! {
+    /// A deliberate bug in how nodes repeat their ticks for delayed symbols. The simulator must find each of them.
+    #[non_exhaustive]
+    DelayMutation:
+
+    /// A tick is due by the time of its publisher.
+    DueByPublisherTime,
+    /// The new owner of a symbol does not wait for the ticks in the log of the former one.
+    FormerLogOvertaken,
+    /// A node that has not read its log far enough says that it has no earlier ticks.
+    UnreadTicksIgnored,
+    /// The saved position is that of the reader, which is ahead of the published ticks.
+    CursorFollowsReader,
+    /// Bars get no gap although a node is away with their ticks.
+    AbsenceUnmarked,
+}

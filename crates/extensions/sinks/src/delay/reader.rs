@@ -1,0 +1,185 @@
+//! Reads the ticks that have one delay from the log, and saves how far they are published. All calls block on the file system.
+
+use std::{
+    fs,
+    path::{Path, PathBuf},
+    time::Duration,
+};
+
+use parking_lot::Mutex;
+use tickwire_market::{
+    PublisherMark, Tick,
+    unstable::{Delays, bar_time_of, copy_publisher},
+};
+
+use super::{DelayQueue, DelayedTick};
+use crate::{
+    log::{LogError, LogRead, LogReader, Position, TickLog, Unreadable},
+    playback::quote_of,
+    sink::cursor::{Cursor, SavedCursor},
+};
+
+/// Unlike the cursors of sinks, these never keep old ticks in the log. Copies are logged too, so a log that waited for them could never drain.
+const FOLDER: &str = "delays";
+
+/// The extension of a file that exists while a reader runs, or has not yet passed the place of a crash.
+const RUNNING: &str = "running";
+
+/// One call reads at most this many positions, so that a long backlog of other ticks holds nothing up.
+const POSITIONS_MAX: u64 = 65_536;
+
+/// The cursor of one delay.
+#[derive(Debug)]
+pub struct DelayReader {
+    log: TickLog,
+    delays: Delays,
+    delay: Duration,
+    reader: LogReader,
+    path: PathBuf,
+    saved: Option<Position>,
+    /// The latest acceptance among the ticks that were read.
+    read_us: i64,
+    /// The positions before which ticks are missing, because the log has dropped them or the node has crashed.
+    holes: Vec<Position>,
+}
+
+/// What a call of [`DelayReader::advance`] has found.
+#[derive(Debug, Default)]
+pub struct Losses {
+    /// The number of ticks that the log no longer has.
+    pub missing: u64,
+    /// The number of ticks whose symbol is too long for a copy.
+    pub unnamed: u64,
+    /// Whether the published ticks have just reached a place at which some are missing.
+    pub has_reached_hole: bool,
+}
+
+impl DelayReader {
+    /// Opens a reader for each delay, before the log gets new ticks. A changed delay continues at the oldest saved cursor, and the very first one
+    /// with the ticks that are not due yet.
+    ///
+    /// # Errors
+    /// If the folder of the log cannot be used.
+    pub fn open_all(log: &TickLog, delays: &Delays, now_us: i64) -> Result<Vec<Self>, LogError> {
+        let folder = log.folder().join(FOLDER);
+        let listed = fs::create_dir_all(&folder).and_then(|()| fs::read_dir(&folder)).map_err(LogError::at(&folder))?;
+        let files: Vec<_> = listed.flatten().map(|entry| entry.path()).collect();
+        let (marks, cursors): (Vec<_>, Vec<_>) = files.iter().partition(|it| it.extension() == Some(RUNNING.as_ref()));
+        let oldest = cursors.iter().filter_map(|path| saved_position(log, path)).min();
+        let has_lost_cursor = cursors.iter().any(|path| saved_position(log, path).is_none());
+        let open = |delay: Duration| {
+            let path = folder.join(format!("{}.cursor", delay.as_secs()));
+            let not_due = || log.position_at(now_us - delay.as_secs().cast_signed() * 1_000_000);
+            let start = saved_position(log, &path).or(oldest).map_or_else(not_due, Ok)?;
+            let mut reader = log.reader(start);
+            reader.set_unreadable(Unreadable::Skip);
+            let holes = Vec::from_iter((has_lost_cursor || !marks.is_empty()).then(|| log.end()));
+            // A node must start on a full disk. `advance` reports it.
+            let _ = fs::write(path.with_extension(RUNNING), []).and_then(|()| Cursor::at(log.id(), start).save(&path));
+            Ok(Self {
+                log: log.clone(),
+                delays: delays.clone(),
+                delay,
+                reader,
+                path,
+                saved: None,
+                read_us: i64::MIN,
+                holes,
+            })
+        };
+        let readers: Vec<_> = delays.lengths().into_iter().map(open).collect::<Result<_, LogError>>()?;
+        for path in files.iter().filter(|path| readers.iter().all(|it| it.path.file_stem() != path.file_stem())) {
+            fs::remove_file(path).map_err(LogError::at(path))?;
+        }
+        Ok(readers)
+    }
+
+    /// Its delay.
+    #[must_use]
+    pub fn delay(&self) -> Duration {
+        self.delay
+    }
+
+    /// The position of the next tick to read.
+    #[must_use]
+    pub fn position(&self) -> Position {
+        self.reader.position()
+    }
+
+    /// Fills the queue, and saves its cursor.
+    ///
+    /// # Errors
+    /// If the disk fails. The call can be repeated.
+    pub fn advance(&mut self, queue: &Mutex<DelayQueue>, losses: &mut Losses) -> Result<(), LogError> {
+        let until = self.position() + POSITIONS_MAX;
+        loop {
+            let room = queue.lock().room();
+            let read = if room > 0 { self.reader.read(room, until)? } else { LogRead::End };
+            let is_last = read == LogRead::End;
+            let ticks = self.delayed_ticks(read, losses);
+            queue.lock().extend(ticks, self.position(), (self.position() < self.log.end()).then_some(self.read_us));
+            if is_last {
+                break;
+            }
+        }
+        let cursor = queue.lock().cursor();
+        losses.has_reached_hole = self.holes.extract_if(.., |hole| *hole <= cursor).count() > 0;
+        self.save(cursor)
+    }
+
+    /// Saves the cursor for the last time, and notes that the node has not crashed.
+    ///
+    /// # Errors
+    /// If the disk fails.
+    pub fn close(&mut self, cursor: Position) -> Result<(), LogError> {
+        self.save(cursor)?;
+        let mark = self.path.with_extension(RUNNING);
+        if self.holes.is_empty() { fs::remove_file(&mark).map_err(LogError::at(&mark)) } else { Ok(()) }
+    }
+
+    /// The file is not synced, because the copies recognise the ticks that an older cursor repeats.
+    fn save(&mut self, cursor: Position) -> Result<(), LogError> {
+        if self.saved != Some(cursor) {
+            Cursor::at(self.log.id(), cursor).save(&self.path).map_err(LogError::at(&self.path))?;
+            self.saved = Some(cursor);
+        }
+        Ok(())
+    }
+
+    fn delayed_ticks(&mut self, read: LogRead, losses: &mut Losses) -> Vec<DelayedTick> {
+        match read {
+            LogRead::Ticks { first, ticks } => {
+                self.read_us = ticks.iter().map(|tick| tick.accepted_us).fold(self.read_us, i64::max);
+                (first..).zip(ticks).filter_map(|(position, tick)| self.delayed(position, tick, losses)).collect()
+            }
+            LogRead::Gap(gap) => {
+                losses.missing += gap.ticks();
+                self.holes.push(gap.start);
+                Vec::new()
+            }
+            LogRead::End => Vec::new(),
+        }
+    }
+
+    fn delayed(&self, position: Position, tick: Tick, losses: &mut Losses) -> Option<DelayedTick> {
+        // A tick without a stamp changed nothing when it was recorded.
+        if tick.stamp.seq == 0 || self.delays.of_original(tick.symbol.as_str()) != Some(self.delay) {
+            return None;
+        }
+        let symbol = self.delays.copy_of(tick.symbol.as_str());
+        losses.unnamed += u64::from(symbol.is_none());
+        let publisher = copy_publisher(self.log.run_of(position).unwrap_or_else(|| self.log.id()).0);
+        let mark = Some(PublisherMark { publisher, pseq: position + 1 });
+        let repeated = Tick { ts: Some(bar_time_of(&tick)), mark, ..tick.clone() };
+        let copy = quote_of(repeated, self.reader.auction_at(position), symbol?, 0);
+        losses.missing += u64::from(copy.is_err());
+        Some(DelayedTick { position, tick, copy: copy.ok()? })
+    }
+}
+
+fn saved_position(log: &TickLog, path: &Path) -> Option<Position> {
+    match Cursor::load(path) {
+        Ok(SavedCursor::Valid(cursor)) if cursor.log == log.id() => Some(cursor.next.min(log.end())),
+        _ => None,
+    }
+}
