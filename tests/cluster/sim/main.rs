@@ -39,6 +39,7 @@ mod rooms;
 mod scenarios;
 mod scripts;
 mod seeds;
+mod sessions;
 mod shared_state;
 mod singletons;
 mod sinks;

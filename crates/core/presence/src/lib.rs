@@ -33,6 +33,7 @@ mod peer_replicas;
 mod pending;
 mod replica;
 mod roster;
+mod session_limit;
 mod tracker;
 mod wire;
 
@@ -44,5 +45,11 @@ pub use tracker::{Presence, PresenceConfig, PresenceGuard};
 /// For the other crates of Tickwire. It can change in any release.
 #[doc(hidden)]
 pub mod unstable {
-    pub use crate::tracker::filter_occupancy;
+    pub use crate::{
+        session_limit::{
+            OnLimit, SESSION_OVERLAP, SessionAnswer, SessionCheck, SessionLimit, SessionMutation, SessionQuery,
+            SessionRank,
+        },
+        tracker::filter_occupancy,
+    };
 }
