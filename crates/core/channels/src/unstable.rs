@@ -6,7 +6,10 @@ use tokio::sync::oneshot;
 
 use crate::{ChannelHandle, Joined, handle::ChannelCommand};
 
-pub use crate::read_window::ReadWindow;
+pub use crate::{
+    read_window::ReadWindow,
+    worker::watcher::{SocketCloser, SocketWatcher, watch_sockets},
+};
 
 /// Keeps the broadcasts of a topic from the client, because its channel reads and pushes them itself.
 #[must_use]

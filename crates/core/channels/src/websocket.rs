@@ -119,10 +119,15 @@ pub fn frame_payload(frame: &[u8]) -> Option<(Opcode, &[u8])> {
 /// Creates a close frame. Reasons are truncated to 123 bytes.
 #[must_use]
 pub fn close_frame(code: CloseCode, reason: &str) -> Bytes {
+    close_frame_with(code.code(), reason)
+}
+
+/// The same for any code, such as one of the range for applications.
+pub(crate) fn close_frame_with(code: u16, reason: &str) -> Bytes {
     let reason = &reason[..reason.floor_char_boundary(CONTROL_PAYLOAD_MAX - 2)];
     let mut frame = BytesMut::with_capacity(Header::LEN_MAX + 2 + reason.len());
     frame.extend_from_slice(Header::new(Opcode::Close, 2 + reason.len()).as_ref());
-    frame.extend_from_slice(&code.code().to_be_bytes());
+    frame.extend_from_slice(&code.to_be_bytes());
     frame.extend_from_slice(reason.as_bytes());
     frame.freeze()
 }

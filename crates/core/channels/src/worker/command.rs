@@ -1,6 +1,6 @@
 //! Commands from other threads to channels and sockets.
 
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
 use super::{poll::PollId, poll_link::PollRequest};
 use crate::{
@@ -15,6 +15,8 @@ use crate::{
 pub(crate) enum Command {
     Channel(ChannelHandle, ChannelCommand),
     JoinDone(ChannelHandle, JoinOutcome),
+    /// Close the socket with this key, if it is still the same one.
+    Close(usize, Weak<SocketInfo>),
     CloseWhere(Arc<dyn Fn(&SocketInfo) -> bool + Send + Sync>, CloseReason),
     Route(Arc<Router>),
     InterruptWhere(Arc<dyn Fn(&str) -> bool + Send + Sync>),

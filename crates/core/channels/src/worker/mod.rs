@@ -13,6 +13,7 @@ mod poll_requests;
 mod read;
 mod renewal;
 mod shared;
+pub(crate) mod watcher;
 
 use std::{
     fmt, io,

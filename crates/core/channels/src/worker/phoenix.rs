@@ -8,7 +8,7 @@ use metrics::{Gauge, gauge};
 use tickwire_workers::{Protocol, Worker, catch_panic};
 use tokio::sync::oneshot;
 
-use super::{Command, PollId, Shared, WorkersConfig, pings::Pings, poll_link::PollLink};
+use super::{Command, PollId, Shared, WorkersConfig, pings::Pings, poll_link::PollLink, watcher::SocketCloser};
 use crate::{
     channel::Channel,
     close::CloseReason,
@@ -18,7 +18,7 @@ use crate::{
     serializer::Encoded,
     session::{Action, Session},
     socket::SocketInfo,
-    websocket::{Decoder, close_frame},
+    websocket::{Decoder, close_frame, close_frame_with},
 };
 
 /// The sockets of one worker, and what they share.
@@ -135,6 +135,11 @@ impl Turn<'_> {
         match command {
             Command::Channel(handle, command) => self.channel_command(&handle, command),
             Command::JoinDone(handle, outcome) => self.finish_pending_join(&handle, outcome),
+            Command::Close(key, info) => {
+                if self.socket(key).is_some_and(|socket| std::ptr::eq(Arc::as_ptr(&socket.info), info.as_ptr())) {
+                    self.worker.close(key, CloseReason::Disconnected);
+                }
+            }
             Command::CloseWhere(picks, reason) => {
                 for (key, socket) in self.phoenix.sockets.iter().enumerate() {
                     let Some(socket) = socket.as_deref().filter(|_| self.worker.is_open(key)) else { continue };
@@ -160,6 +165,15 @@ impl Protocol for Phoenix {
         if let Some(link) = worker.custom_link::<PollLink>(key) {
             self.polls.insert(link.id, key);
         }
+        if info.user.is_some()
+            && let Some(watcher) = self.shared.node.watcher.get()
+        {
+            let poll = worker.custom_link::<PollLink>(key).map(|link| link.id);
+            watcher.opened(
+                &info,
+                SocketCloser { poll, worker: Arc::clone(&self.shared), key, socket: Arc::downgrade(&info) },
+            );
+        }
         let decoder = if info.deflate.is_some() { Decoder::with_deflate() } else { Decoder::default() };
         if self.sockets.len() <= key {
             self.sockets.resize_with(key + 1, || None);
@@ -180,6 +194,12 @@ impl Protocol for Phoenix {
             self.polls.remove(&link.id);
         }
         Turn { worker, phoenix: self }.end_channels(key, reason);
+        if let Some(Some(socket)) = self.sockets.get(key)
+            && socket.info.user.is_some()
+            && let Some((code, text)) = self.shared.node.watcher.get().and_then(|it| it.closing(&socket.info, reason))
+        {
+            return Some(close_frame_with(code, text));
+        }
         reason.code().map(|code| match reason {
             // The response to a client's close frame has only the code, as clients expect.
             CloseReason::ClientClose => close_frame(code, ""),

@@ -4,7 +4,7 @@ use std::{
     future::Future,
     num::NonZeroU32,
     sync::{
-        Arc,
+        Arc, OnceLock,
         atomic::{AtomicU64, AtomicUsize},
     },
     time::Instant,
@@ -16,7 +16,7 @@ use tickwire_timing::RateLimit;
 use tickwire_workers::{CommandQueue, WorkerHandle};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-use super::Command;
+use super::{Command, watcher::SocketWatcher};
 
 /// The maximum number of long-polling requests in a worker's queue. Further requests wait before they are queued.
 pub(super) const POLL_REQUESTS_MAX: usize = 1_024;
@@ -75,6 +75,7 @@ impl Shared {
 /// State that the channels of all workers share.
 pub(crate) struct NodeState {
     pub(super) next_channel: AtomicU64,
+    pub(super) watcher: OnceLock<Box<dyn SocketWatcher>>,
     /// `None`: any number of joins.
     join_limit: Option<RateLimit>,
     /// The time until which joins have used their rate.
@@ -85,6 +86,7 @@ impl NodeState {
     pub(super) fn new(joins_per_second: Option<NonZeroU32>) -> Self {
         Self {
             next_channel: AtomicU64::new(1),
+            watcher: OnceLock::new(),
             join_limit: joins_per_second.map(RateLimit::per_second),
             joins_used_until: Mutex::new(Instant::now()),
         }
