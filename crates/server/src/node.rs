@@ -10,8 +10,8 @@ use tokio_util::sync::CancellationToken;
 
 use crate::{
     access::{
-        admission::ConnectionLimiter, disconnect::Disconnects, identity::ConnectHook, settings::SettingsHandle,
-        singletons::Singletons,
+        admission::ConnectionLimiter, disconnect::Disconnects, identity::ConnectHook, sessions::UserSessions,
+        settings::SettingsHandle, singletons::Singletons,
     },
     reading::{Catalog, streams::StreamRegistry},
     runtime::{
@@ -56,6 +56,7 @@ pub(crate) struct Core {
     pub(crate) settings: SettingsHandle,
     pub(crate) catalog: Arc<Catalog>,
     pub(crate) limiter: Arc<ConnectionLimiter>,
+    pub(crate) user_sessions: Arc<UserSessions>,
     pub(crate) streams: Arc<StreamRegistry>,
 }
 

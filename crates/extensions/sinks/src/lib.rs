@@ -6,6 +6,7 @@ mod delay;
 pub mod export;
 pub mod log;
 pub mod playback;
+mod session_log;
 pub mod sink;
 #[doc(hidden)]
 pub mod unstable;

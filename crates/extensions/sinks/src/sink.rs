@@ -3,6 +3,7 @@
 //! [`Sinks`] runs one task for each [`SinkConfig`]. A task reads a batch of rows, delivers it, and confirms it to its source:
 //!
 //! - `ticks` reads quotes and trades from the tick log, from a `cursor` on the disk. `latest` and `bars` look at the market at intervals.
+//! - `sessions` reads the session log, also from a cursor.
 //! - `bar_backlog` reads the bars that have left the memory before they were sent.
 //! - `rows` names the columns, and `format` writes them.
 //! - `delivery` (pure) finds the rows that a receiver refuses, and `refused` keeps them in a file.
@@ -26,6 +27,7 @@ mod refused;
 mod rows;
 mod running;
 mod sampled;
+mod sessions;
 mod status;
 mod task;
 #[cfg(test)]

@@ -9,6 +9,7 @@ use tickwire_market::{
 };
 
 pub use crate::delay::{AbsentLogs, DelayMutation, DelayQueue, DelayReader, DelayedTick, LogState, Losses, TickPlace};
+pub use crate::session_log::{SessionClient, SessionLog, SessionLogConfig};
 pub use crate::sink::delivery::{Delivery, NoRowAccepted, RefusedRow};
 use crate::sink::{SinkConfig, Sinks};
 
@@ -34,11 +35,13 @@ pub struct SinkSettings {
     pub connection: ConnectionOptions,
     /// For the line protocol.
     pub time: PointTime,
+    /// Whether the rows are session records, which the released `config.what` cannot say. It is `Latest` then.
+    pub sends_sessions: bool,
 }
 
 impl From<SinkConfig> for SinkSettings {
     fn from(config: SinkConfig) -> Self {
-        Self { config, connection: ConnectionOptions::default(), time: PointTime::Accepted }
+        Self { config, connection: ConnectionOptions::default(), time: PointTime::Accepted, sends_sessions: false }
     }
 }
 
@@ -75,6 +78,11 @@ impl BarOrigin {
     pub fn give_to(self, sinks: &Sinks) {
         sinks.bar_origin.get_or_init(|| self);
     }
+}
+
+/// Gives the session records to the sinks that start afterwards.
+pub fn read_sessions_from(sinks: &Sinks, log: Arc<SessionLog>) {
+    sinks.session_log.get_or_init(|| log);
 }
 
 /// [`Sinks::replace`] with all settings.

@@ -1,7 +1,7 @@
 //! The user that a socket belongs to, and the reasons for which a client is not let in.
 
 use std::{
-    sync::Arc,
+    sync::{Arc, OnceLock},
     time::{Duration, Instant},
 };
 
@@ -13,7 +13,7 @@ use tickwire_timing::RateLimit;
 use tokio::sync::watch;
 
 use crate::{
-    access::{admission::SocketPermit, authorizer::GuardRefusal},
+    access::{admission::SocketPermit, authorizer::GuardRefusal, sessions::UserSession},
     auth::{AuthError, Principal, unix_now},
     runtime::telemetry,
 };
@@ -82,6 +82,8 @@ pub(crate) struct SocketOwner {
     connect_token: Option<AuthToken>,
     /// Whether the client polls. It cannot receive binary messages then.
     is_polling: bool,
+    /// Set when a worker takes the socket, if its user is limited or recorded.
+    pub(super) session: OnceLock<Box<UserSession>>,
     /// Counts the socket as long as it lives.
     _permit: SocketPermit,
 }
@@ -122,7 +124,13 @@ impl SocketOwner {
             tokens_used_until: None,
             watchlists: None,
         };
-        Self { credential: Mutex::new(credential), connect_token: None, is_polling: false, _permit: permit }
+        Self {
+            credential: Mutex::new(credential),
+            connect_token: None,
+            is_polling: false,
+            session: OnceLock::new(),
+            _permit: permit,
+        }
     }
 
     /// The user of the socket, with the rights of the newest token.
@@ -134,6 +142,9 @@ impl SocketOwner {
     pub(crate) fn renew(&self, principal: Principal, token: &str) -> Arc<Principal> {
         let principal = Arc::new(principal);
         let mut credential = self.credential.lock();
+        if let Some(session) = self.session.get() {
+            session.renew(&credential.principal, &principal);
+        }
         credential.principal = Arc::clone(&principal);
         credential.renewed_with = Some(digest_of(token.as_bytes()));
         credential.watchlists.iter().for_each(|lists| lists.renewals.send_replace(()));

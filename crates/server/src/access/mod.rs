@@ -9,6 +9,7 @@ pub(crate) mod identity;
 pub(crate) mod mount;
 pub(crate) mod permissions;
 pub(crate) mod revocations;
+pub(crate) mod sessions;
 pub(crate) mod settings;
 pub(crate) mod singletons;
 pub(crate) mod topic_names;

@@ -101,6 +101,7 @@ impl Server {
         const LAST_REQUESTS: Duration = Duration::from_secs(10);
         if self.mode.is_in_cluster() {
             self.presence.say_goodbye();
+            self.user_sessions.drain();
         }
         let departure = &self.lifecycle.departure;
         // Requests and sockets end at the same time, because they do not depend on each other.

@@ -4,7 +4,7 @@ use std::sync::{Arc, Once};
 
 use tickwire_logic::NO_ENGINES;
 use tickwire_market::UpdateTap;
-use tickwire_sinks::log::TickLog;
+use tickwire_sinks::{log::TickLog, unstable::SessionLog};
 
 use super::{
     BuildError, Server,
@@ -57,6 +57,9 @@ pub(super) fn build(
     // The parts that the market, the catalog and the permissions call.
     let tick_log = settings.tick_log.clone().map(|config| TickLog::open(config, pubsub.pressure())).transpose();
     let tick_log = tick_log.map_err(std::io::Error::other).map_err(BuildError::of("the tick log"))?;
+    let session_log = settings.sessions.log.as_ref().map(SessionLog::open).transpose();
+    let session_log =
+        session_log.map_err(std::io::Error::other).map_err(BuildError::of("the records in sessions.path"))?;
     let open_site = |edge| Site::open(edge, &config.market, peers.local().clone(), pubsub.clone());
     let site = settings.edge.clone().map(open_site).transpose().map_err(BuildError::of("the queue in edge.path"))?;
     let shared = shared_topics(&runtime, config.store.place.is_some() && site.is_none())?;
@@ -96,7 +99,7 @@ pub(super) fn build(
     scripts::extension::register(Arc::clone(&logic), &mut registry);
     edge::extension::register(site, EdgeParts { node: Arc::clone(&node), devices, states, logic }, &mut registry);
     delayed::register(tick_log.as_ref(), &node, &mut registry).map_err(BuildError::of("market.delay"))?;
-    pipelines::extension::register(tick_log, plan.root, &node, &mut registry);
+    pipelines::extension::register(tick_log, session_log, plan.root, &node, &mut registry);
     additions.into_iter().for_each(|register| register(&node, &mut registry));
     Ok((Server::new(plan, &hooks, node, &mut registry, bars_workers, code), registry))
 }

@@ -14,7 +14,7 @@ use tickwire_workers::unstable::deliver_on_runtime;
 use tokio_util::sync::CancellationToken;
 
 use crate::{
-    access::disconnect::Disconnects,
+    access::{disconnect::Disconnects, sessions::UserSessions},
     app::Server,
     auth::update_token_keys,
     runtime::{
@@ -33,6 +33,7 @@ impl Server {
         self.supervise("presence", &self.presence, Presence::run);
         self.supervise("market sweep", &self.market, Market::run);
         self.supervise("disconnects", &self.disconnects, Disconnects::run);
+        self.supervise("session limit", &self.user_sessions, UserSessions::run);
         let source = Arc::clone(&self.derived_source);
         self.supervise("derived topics", &self.derived, move |derived, cancel| {
             derived.run(Arc::clone(&source), cancel)

@@ -36,6 +36,7 @@ impl PeerMessageHandler {
         node.bars.register(&mut handlers);
         node.idempotency.register(&mut handlers);
         node.disconnects.register(&mut handlers);
+        node.user_sessions.register(&mut handlers);
         node.remote_polls.register(&node.workers, &mut handlers);
         node.observer.register(&mut handlers);
         node.singletons.register(&mut handlers);

@@ -18,6 +18,7 @@ mod logic;
 mod market;
 pub(super) mod mounted;
 mod mqtt;
+mod sessions;
 mod sink;
 mod socket;
 mod source;
@@ -35,10 +36,10 @@ pub(super) use self::edition::KEY as EDITION;
 use super::{Config, Settings, layers::TreeNode, reader::Section, sections::*, values::Setting};
 
 /// The sections of the file. An environment variable can set one of them as a whole, for example `TICKWIRE_FEED`.
-pub(super) const SECTIONS: [&str; 30] = [
-    EDITION, "node", "listen", "cluster", "edge", "auth", "limits", "drain", "balance", "demo", "examples", "socket",
-    "channel", "presence", "feed", "market", "trades", "books", "topics", "mqtt", "coap", "store", "tick_log", "sink",
-    "bars", "logic", "runtime", "log", "otel", "app",
+pub(super) const SECTIONS: [&str; 31] = [
+    EDITION, "node", "listen", "cluster", "edge", "auth", "limits", "sessions", "drain", "balance", "demo", "examples",
+    "socket", "channel", "presence", "feed", "market", "trades", "books", "topics", "mqtt", "coap", "store",
+    "tick_log", "sink", "bars", "logic", "runtime", "log", "otel", "app",
 ];
 
 const HOUR: Duration = Duration::from_secs(3600);
@@ -103,7 +104,8 @@ pub(super) fn config(root: &Section<'_>, mut warnings: Vec<String>) -> (Config, 
         root.fixed_section("trades", |s| (market::reserves_trade_topics(s, gateways, &channels), market::trades(s)));
     let store = root.field(|it| &it.store, |root| root.fixed_section("store", store::store));
     let tick_log = root.fixed_section("tick_log", tick_log::tick_log);
-    let sinks = sink::sinks(root, tick_log.is_some());
+    let sessions = root.section("sessions", |s| sessions::sessions(s, tick_log.as_ref()));
+    let sinks = sink::sinks(root, tick_log.is_some(), &sessions);
     let (bars, bar_prices) = root.fixed_section("bars", |s| bars::bars(s, instruments.as_ref(), &delays, is_edge));
     let logic = root.fixed_section("logic", |s| logic::logic(s, limits.outbox_bytes));
     let (runtime, app_threads, app_request_timeout) = root.fixed_section("runtime", runtime);
@@ -171,6 +173,7 @@ pub(super) fn config(root: &Section<'_>, mut warnings: Vec<String>) -> (Config, 
         prefixes,
         overruns_slow_clients,
         tick_log,
+        sessions,
         sinks,
         bar_prices,
         logic,

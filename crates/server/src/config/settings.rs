@@ -2,7 +2,7 @@
 //!
 //! Programs can construct a [`Config`], so it cannot get another field. It carries these settings as text in [`Config::entries`].
 
-use std::{collections::BTreeMap, path::PathBuf, sync::Arc, time::Duration};
+use std::{collections::BTreeMap, num::NonZeroU32, path::PathBuf, sync::Arc, time::Duration};
 
 use tickwire_auth::unstable::LicenceClaims;
 use tickwire_cluster::balance::BalanceRule;
@@ -12,8 +12,12 @@ use tickwire_market::{
     feed::unstable::{BookOptions, LiveOptions, Venue},
     unstable::{BooksConfig, Delays, InstrumentColumns, Instruments},
 };
+use tickwire_presence::unstable::OnLimit;
 use tickwire_rooms::RoomBounds;
-use tickwire_sinks::{log::TickLogConfig, unstable::SinkSettings};
+use tickwire_sinks::{
+    log::TickLogConfig,
+    unstable::{SessionLogConfig, SinkSettings},
+};
 use tickwire_sources::SourceConfig;
 
 use super::{
@@ -91,6 +95,7 @@ pub(crate) struct Settings {
     pub(crate) overruns_slow_clients: bool,
     /// `None` without a path.
     pub(crate) tick_log: Option<TickLogConfig>,
+    pub(crate) sessions: SessionsConfig,
     /// In the order of the file.
     pub(crate) sinks: Vec<SinkSettings>,
     /// `bars.price`: the series of bars that each symbol gets.
@@ -100,6 +105,16 @@ pub(crate) struct Settings {
     pub(crate) app_threads: usize,
     /// `runtime.app_request_timeout`
     pub(crate) app_request_timeout: Duration,
+}
+
+/// `[sessions]`.
+#[derive(Debug, Clone)]
+pub(crate) struct SessionsConfig {
+    /// Applies to tokens that state no limit themselves.
+    pub(crate) limit: Option<NonZeroU32>,
+    pub(crate) on_limit: OnLimit,
+    /// `None` without a path.
+    pub(crate) log: Option<SessionLogConfig>,
 }
 
 /// `[balance]`.

@@ -21,6 +21,7 @@ use tickwire_faults::{Unit, point};
 use tickwire_market::Since;
 use tickwire_pubsub::{Class, Delivery, PubSub, ReaderEnd, ReaderHub, ReaderQueue, Stamp, Topic};
 use tokio::time::Sleep;
+use tokio_util::sync::WaitForCancellationFutureOwned;
 
 use super::{Catalog, Form, Hold, Opened, ReadError, ReadParams, ReadPermit, TOPICS_COUNTED, TOPICS_MAX, Updates};
 use crate::{
@@ -30,6 +31,7 @@ use crate::{
         gate,
         permissions::Actor,
         revocations::{RightsEnd, RightsWatch},
+        sessions::{SESSION_LIMIT, UserSession},
         settings::{ActiveSettings, SettingsHandle},
     },
     auth::Principal,
@@ -46,6 +48,8 @@ pub(crate) enum StreamEnd {
     SlowConsumer,
     TokenExpired,
     Revoked(RightsEnd),
+    /// The user has too many sessions.
+    SessionLimit,
     /// The stream has reached `limits.max_connection_age`. The client may reconnect to another node.
     MaxConnectionAge,
     /// Messages of a room may be missing, because of a fault in the cluster. Or a topic has a new guard.
@@ -63,6 +67,7 @@ impl StreamEnd {
             Self::SlowConsumer => "slow_consumer",
             Self::TokenExpired => "token_expired",
             Self::Revoked(end) => end.code(),
+            Self::SessionLimit => SESSION_LIMIT,
             Self::MaxConnectionAge => "max_connection_age",
             Self::MessagesMissed => "messages_missed",
             Self::Shutdown => "shutdown",
@@ -166,6 +171,8 @@ pub(crate) struct StreamSubscription {
     min_interval: Option<Duration>,
     expires_at: Option<Instant>,
     rights: Option<RightsWatch>,
+    /// The session of the user, and its end by the limit.
+    session: Option<(Arc<UserSession>, Pin<Box<WaitForCancellationFutureOwned>>)>,
     retires_at: Option<Instant>,
     /// After how much silence the stream sends a keep-alive.
     keep_alive: Option<Duration>,
@@ -236,6 +243,7 @@ impl StreamSubscription {
             expires_at: principal.and_then(gate::expiry),
             rights: principal.and_then(|principal| registry.settings.watch_rights(principal)),
             retires_at: registry.limiter.retires_at(),
+            session: None,
             keep_alive: None,
             active_at: Instant::now(),
             timer: None,
@@ -262,6 +270,15 @@ impl StreamSubscription {
             client.address = address;
         }
         self
+    }
+
+    /// Ends the stream with this session, which several streams can share.
+    pub(crate) fn in_session(self, session: Option<impl Into<Arc<UserSession>>>) -> Self {
+        let session = session.map(Into::into).map(|session: Arc<UserSession>| {
+            let limited = Box::pin(session.limited.clone().cancelled_owned());
+            (session, limited)
+        });
+        Self { session, ..self }
     }
 
     /// Reports [`ReaderEvent::KeepAlive`] after this much silence.
@@ -314,7 +331,14 @@ impl StreamSubscription {
         into: &mut Vec<Delivery>,
     ) -> Poll<Result<ReaderEvent, StreamEnd>> {
         let polled = std::panic::catch_unwind(AssertUnwindSafe(|| self.poll(context, into)));
-        polled.unwrap_or(Poll::Ready(Err(StreamEnd::Crashed)))
+        let polled = polled.unwrap_or(Poll::Ready(Err(StreamEnd::Crashed)));
+        if let Poll::Ready(Err(end)) = polled
+            && let Some((session, _)) = &self.session
+            && Arc::strong_count(session) == 1
+        {
+            session.end(end.as_str());
+        }
+        polled
     }
 
     fn poll(&mut self, context: &mut Context<'_>, into: &mut Vec<Delivery>) -> Poll<Result<ReaderEvent, StreamEnd>> {
@@ -324,6 +348,9 @@ impl StreamSubscription {
         }
         if let Some(Poll::Ready(end)) = self.rights.as_ref().map(|rights| rights.poll_end(context)) {
             return Poll::Ready(Err(StreamEnd::Revoked(end)));
+        }
+        if self.session.as_mut().is_some_and(|(_, limited)| limited.as_mut().poll(context).is_ready()) {
+            return Poll::Ready(Err(StreamEnd::SessionLimit));
         }
         if self.retires_at.is_some_and(|time| time <= now) {
             return Poll::Ready(Err(StreamEnd::MaxConnectionAge));

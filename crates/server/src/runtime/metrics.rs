@@ -72,6 +72,14 @@ pub(crate) const MEMBERS: &str = "tickwire_cluster_members";
 pub(crate) const ALONE: &str = "tickwire_cluster_alone";
 /// Sockets that were closed because the node had more than its share.
 pub(crate) const BALANCE_CLOSED: &str = "tickwire_balance_closed_total";
+/// Sessions of users that are limited or recorded, by `protocol`.
+pub(crate) const USER_SESSIONS: &str = "tickwire_user_sessions";
+/// Users whose sessions wait to be compared with their limit.
+pub(crate) const SESSION_CHECKS: &str = "tickwire_session_checks_waiting";
+/// Failed attempts to write session records.
+pub(crate) const SESSION_LOG_ERRORS: &str = "tickwire_session_log_errors_total";
+/// Sessions without a record, because too many records were waiting for the disk.
+pub(crate) const SESSIONS_UNRECORDED: &str = "tickwire_sessions_unrecorded_total";
 /// Whether the node is ready, 0 or 1.
 pub(crate) const READY: &str = "tickwire_ready";
 /// Whether the node is being drained, 0 or 1.
@@ -192,6 +200,10 @@ pub(crate) fn describe() {
     describe_histogram!(HEARTBEAT_DELAY, Unit::Seconds, "How late the node's own heartbeat came");
     describe_gauge!(MEMBERS, Unit::Count, "Members of the cluster, by state");
     describe_gauge!(ALONE, Unit::Count, "Whether the node sees no other although there should be some");
+    describe_gauge!(USER_SESSIONS, Unit::Count, "Sessions of users that are limited or recorded, by protocol");
+    describe_gauge!(SESSION_CHECKS, Unit::Count, "Users whose sessions wait to be compared with their limit");
+    describe_counter!(SESSION_LOG_ERRORS, Unit::Count, "Failed attempts to write session records");
+    describe_counter!(SESSIONS_UNRECORDED, Unit::Count, "Sessions that were not recorded because the disk was behind");
     describe_counter!(BALANCE_CLOSED, Unit::Count, "Sockets closed because the node had more than its share");
     describe_gauge!(READY, Unit::Count, "Whether the node is ready");
     describe_gauge!(DRAINING, Unit::Count, "Whether the node is being drained");
@@ -211,6 +223,8 @@ pub(crate) fn describe() {
     gauge!(BUILD_INFO, "version" => env!("CARGO_PKG_VERSION")).set(1.0);
     counter!(PANICS).absolute(0);
     counter!(BALANCE_CLOSED).increment(0);
+    counter!(SESSION_LOG_ERRORS).increment(0);
+    counter!(SESSIONS_UNRECORDED).increment(0);
     counter!(DERIVED_UNREAD).increment(0);
     counter!(TLS_RELOADS, "outcome" => "failed").increment(0);
     gauge!(RELOAD_OK).set(1.0);

@@ -22,7 +22,7 @@ use super::{
 };
 use crate::{
     log::TickLog,
-    unstable::{BarOrigin, SinkSettings},
+    unstable::{BarOrigin, SessionLog, SinkSettings},
 };
 
 /// How long a reload waits for a request on its way. The next sink of that name repeats an aborted one.
@@ -65,6 +65,7 @@ pub struct SinkParts {
 pub struct Sinks {
     parts: SinkParts,
     pub(crate) bar_origin: OnceLock<BarOrigin>,
+    pub(crate) session_log: OnceLock<Arc<SessionLog>>,
     /// When the node started.
     started_us: i64,
     pub(crate) tracker: TaskTracker,
@@ -88,6 +89,7 @@ impl Sinks {
     pub fn new(parts: SinkParts, tracker: TaskTracker, cancel: CancellationToken) -> Self {
         Self {
             bar_origin: OnceLock::new(),
+            session_log: OnceLock::new(),
             started_us: parts.clock.now().unix_us,
             parts,
             tracker,
@@ -134,6 +136,9 @@ impl Sinks {
         }
         let found = self.running.lock().iter().cloned().enumerate().find(|(_, sink)| sink.settings.config.name == name);
         let (index, sink) = found.ok_or("the node has no sink with this name")?;
+        if sink.settings.sends_sessions {
+            return Err("a sink of sessions cannot be rewound; rename it to send all records again".to_owned());
+        }
         sink.end(Phase::Stopping, STOP_TIMEOUT).await;
         let name = name.to_owned();
         let moved = match (sink.settings.config.what, self.parts.log.clone()) {
@@ -155,14 +160,24 @@ impl Sinks {
 
     fn start(&self, settings: &SinkSettings, rewound_to: Option<i64>) -> Arc<Running> {
         let config = &settings.config;
-        tracing::info!(sink = config.name, kind = config.destination.kind(), what = config.what.name(), "sink starts");
-        let progress = Arc::new(Progress::new(config, self.parts.log.clone(), self.parts.clock.clone()));
+        let session_log = self.session_log.get().filter(|_| settings.sends_sessions).cloned();
+        let progress = Progress::new(config, self.parts.log.clone(), self.parts.clock.clone());
+        let progress =
+            Arc::new(if settings.sends_sessions { progress.of_sessions(session_log.clone()) } else { progress });
+        tracing::info!(
+            sink = config.name,
+            kind = config.destination.kind(),
+            what = progress.status().what,
+            "sink starts"
+        );
         let (phase, watched) = watch::channel(Phase::Running);
         let abort = self.cancel.child_token();
         let task = SinkTask {
             config: Arc::new(config.clone()),
             connection: settings.connection.clone(),
             time: settings.time,
+            sends_sessions: settings.sends_sessions,
+            session_log,
             past: BarPast {
                 sink: config.name.clone(),
                 origin: self.bar_origin.get().cloned().unwrap_or_default(),

@@ -1,6 +1,6 @@
 //! Tells operators how a sink is doing: in its status, its metrics and the log.
 
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
 use metrics::{counter, gauge};
 use parking_lot::Mutex;
@@ -13,7 +13,10 @@ use super::{
     failure::{Failure, FailureCode},
     metrics as names,
 };
-use crate::log::{Position, TickLog};
+use crate::{
+    log::{Position, TickLog},
+    session_log::SessionLog,
+};
 
 /// How often a failure that continues is logged.
 const LOG_INTERVAL: Duration = Duration::from_mins(1);
@@ -92,6 +95,8 @@ pub struct SinkError {
 pub(super) struct Progress {
     name: String,
     log: Option<TickLog>,
+    /// If set, the cursor is a position of this log.
+    session_log: Option<Arc<SessionLog>>,
     clock: Clock,
     known: Mutex<Known>,
 }
@@ -131,14 +136,21 @@ impl Progress {
         Self {
             name,
             log,
+            session_log: None,
             clock,
             known: Mutex::new(Known { status, oldest_us: None, logged: ThrottleByCode::new(LOG_INTERVAL) }),
         }
     }
 
+    pub(super) fn of_sessions(mut self, session_log: Option<Arc<SessionLog>>) -> Self {
+        "sessions".clone_into(&mut self.known.get_mut().status.what);
+        Self { session_log, ..self }
+    }
+
     pub(super) fn status(&self) -> SinkStatus {
         let known = self.known.lock();
-        let lag_ticks = known.status.cursor.zip(self.log.as_ref()).map(|(next, log)| log.end().saturating_sub(next));
+        let end = self.session_log.as_deref().map(SessionLog::end).or_else(|| self.log.as_ref().map(TickLog::end));
+        let lag_ticks = known.status.cursor.zip(end).map(|(next, end)| end.saturating_sub(next));
         let lag_us = known.oldest_us.map_or(0, |oldest| self.clock.now().unix_us.saturating_sub(oldest).max(0));
         SinkStatus { lag_ticks, lag_seconds: lag_us as f64 / 1e6, ..known.status.clone() }
     }

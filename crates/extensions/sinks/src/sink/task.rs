@@ -21,10 +21,11 @@ use super::{
     latest::LatestSampler,
     refused::{self, RefusedFile},
     sampled::SampledRows,
+    sessions::SessionRows,
     status::Progress,
     ticks::TickRows,
 };
-use crate::{log::Position, unstable::PointTime};
+use crate::{log::Position, session_log::SessionLog, unstable::PointTime};
 
 const PAUSES: Backoff = Backoff { first: Duration::from_millis(100), cap: Duration::from_secs(10) };
 
@@ -49,6 +50,9 @@ pub(super) struct SinkTask {
     pub(super) config: Arc<SinkConfig>,
     pub(super) connection: ConnectionOptions,
     pub(super) time: PointTime,
+    pub(super) sends_sessions: bool,
+    /// Only for a sink of sessions.
+    pub(super) session_log: Option<Arc<SessionLog>>,
     pub(super) past: BarPast,
     pub(super) parts: SinkParts,
     pub(super) progress: Arc<Progress>,
@@ -175,6 +179,11 @@ impl SinkTask {
         let SinkParts { log, market, clock, .. } = self.parts.clone();
         let newest = self.newest;
         Ok(match config.what {
+            _ if self.sends_sessions => {
+                let message = "the node was started without sessions.path; restart it";
+                let log = self.session_log.clone().ok_or_else(|| Failure::new(FailureCode::Misconfigured, message))?;
+                Arc::new(Mutex::new(blocking(move || SessionRows::open(config, progress, log)).await?))
+            }
             What::Quotes | What::Trades => {
                 let message = "the node was started without a tick log; restart it";
                 let log = log.ok_or_else(|| Failure::new(FailureCode::Misconfigured, message))?;
@@ -211,7 +220,8 @@ impl SinkTask {
         let is_split = is_broker && self.config.what.reads_log() && sender.has_progress && !delivery.is_ahead();
         // If all rows are refused, the next batch begins with them and has newer ones too. Latest values are always read again.
         let is_held = |failure: &Failure| failure.code != FailureCode::AllRowsRefused && !is_split;
-        if batch.rows() > 0 && self.config.what != What::Latest && delivered.as_ref().is_err_and(is_held) {
+        let is_latest = self.config.what == What::Latest && !self.sends_sessions;
+        if batch.rows() > 0 && !is_latest && delivered.as_ref().is_err_and(is_held) {
             sender.held = Some((batch, delivery));
             return delivered.map(|()| true);
         }
@@ -312,7 +322,9 @@ impl SinkTask {
         let Some(first) = rows.first() else { return };
         let now_us = self.parts.clock.now().unix_us;
         let lines: String = rows.iter().map(|row| refused::line(batch, &self.config.format, row, now_us)).collect();
-        let place = match self.parts.log.as_ref().map(|log| RefusedFile::new(log.folder(), &self.config.name)) {
+        let folder = self.session_log.as_ref().map(|log| log.folder.as_path());
+        let folder = folder.or_else(|| self.parts.log.as_ref().map(|log| log.folder()));
+        let place = match folder.map(|folder| RefusedFile::new(folder, &self.config.name)) {
             None => "is dropped, because the node has no tick log".to_owned(),
             Some(file) => {
                 let path = file.path.display().to_string();

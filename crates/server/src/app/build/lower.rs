@@ -22,6 +22,7 @@ use crate::{
     access::{
         admission::ConnectionLimiter,
         authorizer::Authorizer,
+        sessions::UserSessions,
         settings,
         settings::{ActiveSettings, FixedParts, SettingsHandle},
         singletons::Singletons,
@@ -129,6 +130,7 @@ impl Runtime {
             idempotency: Arc::new(IdempotencyKeys::new(peers.clone())),
             market: quotes.market.clone(),
             streams: Arc::new(streams),
+            user_sessions: Arc::new(UserSessions::new(peers.clone(), settings.clone())),
             lifecycle,
             layout,
             peers,

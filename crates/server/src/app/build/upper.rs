@@ -55,6 +55,7 @@ pub(crate) fn build_node(
     let tasks = core.lifecycle.backend.tracker();
     let workers = Workers::start_with(config, Router::new(), &core.pubsub, &Handle::current(), tasks, protocols)
         .map_err(BuildError::of("the socket workers"))?;
+    core.user_sessions.watch(&workers);
     let disconnects = Arc::new(Disconnects::new(core.peers.clone(), workers.clone(), core.settings.clone(), sessions));
     Ok(Arc::new(Node { core, workers, connect_hook, disconnects, persistence, bars, derived_source, watchlists }))
 }

@@ -1,4 +1,4 @@
-//! `[[sink]]`: receivers of quotes, trades, latest values and bars.
+//! `[[sink]]`: receivers of quotes, trades, latest values, bars and sessions.
 
 use std::{collections::HashSet, path::PathBuf};
 
@@ -21,6 +21,7 @@ use super::{
 use crate::config::{
     layers::{BYTE_ORDER_MARK, TreeNode, read_secret},
     reader::Section,
+    settings::SessionsConfig,
     values::Setting,
 };
 
@@ -30,10 +31,13 @@ const KINDS: &str = "\"http\", \"kafka\", \"nats\" or \"rabbitmq\"";
 const HTTP_ROWS_MAX: usize = 50_000;
 const BROKER_ROWS_MAX: usize = 10_000;
 
-pub(super) fn sinks(root: &Section<'_>, has_tick_log: bool) -> Vec<SinkSettings> {
+pub(super) fn sinks(root: &Section<'_>, has_tick_log: bool, sessions: &SessionsConfig) -> Vec<SinkSettings> {
     let mut names = HashSet::new();
     let entries = root.sections("sink", |s| {
         let sink = sink(s, has_tick_log)?;
+        if sink.sends_sessions && sessions.log.is_none() {
+            s.on_load(|| s.problem("what", "\"sessions\" are read from the session records; set sessions.path"));
+        }
         let name = &sink.config.name;
         // On some systems, file names that differ only in case are the same.
         if !names.insert(name.to_ascii_lowercase()) {
@@ -55,9 +59,13 @@ fn sink(s: &Section<'_>, has_tick_log: bool) -> Option<SinkSettings> {
         }
         return s.without_kind();
     }
-    let choices = [What::Quotes, What::Trades, What::Latest, What::Bars(Interval::Minute)].map(|it| (word_of(it), it));
-    let mut what = s.choice("what", What::Quotes, &choices);
-    let name = s.value_by("name", word_of(what).to_owned(), read_name, String::to_toml);
+    let choices =
+        [What::Quotes, What::Trades, What::Latest, What::Bars(Interval::Minute)].map(|it| (word_of(it), Some(it)));
+    // `What` is released, so it has no variant for sessions.
+    let chosen = s.choice("what", Some(What::Quotes), &[&choices[..], &[("sessions", None)]].concat());
+    let sends_sessions = chosen.is_none();
+    let mut what = chosen.unwrap_or(What::Latest);
+    let name = s.value_by("name", chosen.map_or("sessions", word_of).to_owned(), read_name, String::to_toml);
     let symbols = s.value_by("symbols", Vec::new(), read_symbols, Vec::to_toml);
     match &mut what {
         What::Bars(interval) => {
@@ -67,6 +75,12 @@ fn sink(s: &Section<'_>, has_tick_log: bool) -> Option<SinkSettings> {
     }
     let start = start(s, what, has_tick_log);
     let (format, time) = format(s, what);
+    if sends_sessions && format != Format::Json {
+        s.problem("format", "is not possible for sessions; use \"json\"");
+    }
+    if sends_sessions && !symbols.is_empty() {
+        s.problem("symbols", "does not apply to sessions; remove it");
+    }
     let every = if broker.is_some() && what.reads_log() { millis(100) } else { secs(1) };
     let every = s.between("every", every, millis(10), HOUR);
     let rows_max = if broker.is_some() { BROKER_ROWS_MAX } else { HTTP_ROWS_MAX };
@@ -78,7 +92,7 @@ fn sink(s: &Section<'_>, has_tick_log: bool) -> Option<SinkSettings> {
     connection.sends_in_rounds =
         matches!(broker, Some(BrokerKind::Nats | BrokerKind::RabbitMq)) && s.value("ordered", true);
     let config = SinkConfig { name, what, symbols, format, every, batch_rows, start, all_refused, destination };
-    Some(SinkSettings { config, connection, time })
+    Some(SinkSettings { config, connection, time, sends_sessions })
 }
 
 fn word_of(what: What) -> &'static str {

@@ -8,11 +8,12 @@ use tickwire_pubsub::requests::Handlers;
 use tickwire_sinks::{
     log::TickLog,
     sink::{Connect, NodeValues, SinkParts, Sinks},
+    unstable::{SessionLog, read_sessions_from},
 };
 use tickwire_sources::{SourceSeams, Sources, unstable::with_bookmarks};
 use tokio::task::spawn_blocking;
 
-use super::{admin, rewind::Rewind, sink_bars};
+use super::{admin, rewind::Rewind, session_records::SessionRecords, sink_bars};
 use crate::{
     extension::{Extension, Phase, Registry},
     node::Node,
@@ -25,10 +26,18 @@ pub(super) struct Pipelines {
     /// `None` without `tick_log.path`.
     pub(super) tick_log: Option<TickLog>,
     pub(super) sinks: Arc<Sinks>,
+    /// `None` without `sessions.path`.
+    sessions: Option<SessionRecords>,
 }
 
 /// The sinks run among the `root` tasks, because a drain waits for them while the other tasks end.
-pub(crate) fn register(tick_log: Option<TickLog>, root: &Tasks, node: &Node, registry: &mut Registry) {
+pub(crate) fn register(
+    tick_log: Option<TickLog>,
+    session_log: Option<SessionLog>,
+    root: &Tasks,
+    node: &Node,
+    registry: &mut Registry,
+) {
     let values = NodeValues {
         market: node.market.clone(),
         bars: node.quotes.bars.clone(),
@@ -42,6 +51,13 @@ pub(crate) fn register(tick_log: Option<TickLog>, root: &Tasks, node: &Node, reg
     };
     let sinks = Arc::new(Sinks::new(parts, root.tracker().clone(), root.cancelled().clone()));
     sink_bars::connect(&sinks, &node.bars);
+    let sessions =
+        session_log.map(|log| SessionRecords { log: Arc::new(log), node: Arc::clone(&node.peers.local().name) });
+    if let Some(sessions) = &sessions {
+        read_sessions_from(&sinks, Arc::clone(&sessions.log));
+        node.user_sessions.recorder.get_or_init(|| Box::new(sessions.clone()));
+        node.supervise("session records", sessions, SessionRecords::run);
+    }
     let sources = Sources::new(SourceSeams {
         market: node.market.clone(),
         peers: node.peers.clone(),
@@ -51,7 +67,7 @@ pub(crate) fn register(tick_log: Option<TickLog>, root: &Tasks, node: &Node, reg
     });
     let folder = tick_log.as_ref().map(TickLog::folder).or_else(|| node.persistence.folder());
     let sources = Arc::new(with_bookmarks(sources, folder.map(|folder| folder.join("bookmarks.json"))));
-    let pipelines = Arc::new(Pipelines { sources, tick_log, sinks });
+    let pipelines = Arc::new(Pipelines { sources, tick_log, sinks, sessions });
     registry.admin.push(admin::routes(Arc::clone(&pipelines)));
     registry.extensions.push(pipelines);
 }
@@ -62,6 +78,12 @@ impl Extension for Pipelines {
         let settings = node.settings.load();
         let departure = &node.lifecycle.departure;
         let replace_sources = || tickwire_sources::unstable::replace(&self.sources, &settings.extra.sources);
+        if let Some(sessions) = &self.sessions
+            && matches!(phase, Phase::Retiring | Phase::Left(_) | Phase::Ended)
+        {
+            // The clients are gone, and the sinks must still find their last records.
+            sessions.on_disk(SessionLog::close).await;
+        }
         match phase {
             // A new sink must not skip the first quote.
             Phase::Loaded | Phase::Reloading => {
@@ -96,8 +118,9 @@ impl Pipelines {
     /// The sinks run as usual meanwhile, so an operator can repair or remove one.
     async fn ticks_sent(&self, node: &Node) {
         const POLL_INTERVAL: Duration = Duration::from_millis(100);
-        let Some(log) = &self.tick_log else { return };
-        log.flush().await;
+        if let Some(log) = &self.tick_log {
+            log.flush().await;
+        }
         while self.has_unsent_ticks(node) {
             tokio::time::sleep(POLL_INTERVAL).await;
         }
@@ -106,6 +129,14 @@ impl Pipelines {
     fn has_unsent_ticks(&self, node: &Node) -> bool {
         let status = self.sinks.status();
         let is_done = |name: &str| status.iter().any(|sink| sink.name == name && sink.lag_ticks == Some(0));
-        node.settings.load().extra.sinks.iter().any(|sink| sink.config.what.reads_log() && !is_done(&sink.config.name))
+        let settings = node.settings.load();
+        let has_records = self.sessions.is_some();
+        let has_ticks = self.tick_log.is_some();
+        let mut with_cursor = settings
+            .extra
+            .sinks
+            .iter()
+            .filter(|sink| (has_ticks && sink.config.what.reads_log()) || (has_records && sink.sends_sessions));
+        with_cursor.any(|sink| !is_done(&sink.config.name))
     }
 }

@@ -13,5 +13,6 @@
 mod admin;
 pub(crate) mod extension;
 pub(crate) mod rewind;
+mod session_records;
 mod sink_bars;
 mod views;

@@ -45,6 +45,7 @@ impl Shared {
             documents: Arc::clone(&self.documents),
             settings: node.settings.clone(),
             readers: ReaderHub::new(&node.pubsub, 1),
+            user_sessions: Arc::clone(&node.user_sessions),
         }));
         registry.extensions.push(Arc::new(self));
     }

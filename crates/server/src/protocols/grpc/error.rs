@@ -234,6 +234,11 @@ impl From<StreamEnd> for GrpcError {
                 ended.as_str(),
                 "key_withdrawn: the API key was removed or has fewer rights",
             ),
+            StreamEnd::SessionLimit => Self::new(
+                Code::ResourceExhausted,
+                ended.as_str(),
+                "session_limit: the user has too many simultaneous connections; close another one first",
+            ),
             StreamEnd::MaxConnectionAge => Self::new(
                 Code::Unavailable,
                 ended.as_str(),

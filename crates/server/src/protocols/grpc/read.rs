@@ -27,6 +27,7 @@ use crate::{
     access::{
         admission::Connection,
         permissions::{Action, Actor},
+        sessions::SessionOrigin,
     },
     node::Node,
     reading::{
@@ -49,7 +50,8 @@ pub(super) async fn subscribe(
     let topics = state.streams.readable_topics(&principal, request.topics.iter().map(String::as_str))?;
     let interval = min_interval(request.max_rate_ms)?;
     let subscription = StreamSubscription::new(&state.streams, Some(&principal), "grpc", interval)?;
-    let subscription = subscription.with_keep_alive(keep_alive::INTERVAL).with_address(address);
+    let session = state.user_sessions.start(&principal, SessionOrigin::connection("grpc", address));
+    let subscription = subscription.with_keep_alive(keep_alive::INTERVAL).with_address(address).in_session(session);
     let opened = async { Ok(SubscribeStream::open(subscription, &topics, call.timer()).await?) };
     Ok(Box::pin(call.with_deadline(opened).await?))
 }

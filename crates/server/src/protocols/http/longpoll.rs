@@ -33,7 +33,7 @@ use super::{
     gateway::{self, ConnectRequest},
     host,
 };
-use crate::access::{admission::Connection, mount::Mount};
+use crate::access::{admission::Connection, mount::Mount, sessions::SESSION_LIMIT};
 
 const SESSION_TOKEN: HeaderName = HeaderName::from_static("x-phoenix-longpoll-token");
 const AUTH_TOKEN: HeaderName = HeaderName::from_static("x-phoenix-authtoken");
@@ -150,6 +150,7 @@ async fn poll(gateway: &SocketGateway, mount: &Mount, session: Session, params: 
     match answer {
         Ok(PollAnswer::Messages(messages)) => json(&Polled { status: 200, token: &token, messages: &messages }),
         Ok(PollAnswer::Nothing) => json(&Polled { status: 204, token: &token, messages: &[] }),
+        Ok(PollAnswer::Gone) if gateway.node.user_sessions.is_poll_limited(id, remote_node.as_ref()).await => limited(),
         Ok(PollAnswer::Gone) => open(gateway, mount, params, request).await,
         Err(error) => session_unreachable(&error),
     }
@@ -195,13 +196,16 @@ async fn publish(gateway: &SocketGateway, mount: &Mount, session: Option<Session
             return fail(status, status.as_u16(), code);
         }
     };
-    let published = match remote_node {
+    let published = match &remote_node {
         None => Ok(gateway.node.workers.publish(id, messages).await),
-        Some(node) => remote::publish(&gateway.node.peers, &node, id, messages).await,
+        Some(node) => remote::publish(&gateway.node.peers, node, id, messages).await,
     };
     match published {
         Ok(PublishAnswer::Taken) => json(&Status { status: 200 }),
         Ok(PublishAnswer::Malformed) => json(&Status { status: 408 }),
+        Ok(PublishAnswer::Gone) if gateway.node.user_sessions.is_poll_limited(id, remote_node.as_ref()).await => {
+            limited()
+        }
         Ok(PublishAnswer::Gone) => json(&Status { status: 410 }),
         Err(error) => session_unreachable(&error),
     }
@@ -210,6 +214,11 @@ async fn publish(gateway: &SocketGateway, mount: &Mount, session: Option<Session
 /// Unpacks a body. Phoenix ignores `Content-Encoding`, so an unknown one does not refuse the body.
 fn unpacked(headers: &HeaderMap, body: Bytes, configured_max: usize) -> Result<Bytes, UnpackError> {
     Encoding::of(headers).unwrap_or(Encoding::Plain).unpack(body, configured_max.min(body::LEN_MAX))
+}
+
+/// The response if the session limit has ended the session. The body has the code too, because pages of other origins cannot read the header.
+fn limited() -> Response {
+    super::ws::with_reason(json(&serde_json::json!({"status": 403, "reason": SESSION_LIMIT})), SESSION_LIMIT)
 }
 
 /// The response if the node of the session does not answer.

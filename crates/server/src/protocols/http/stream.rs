@@ -29,7 +29,7 @@ use tickwire_pubsub::{
 use self::positions::{Positions, needs_position, read_position};
 use super::{Client, topics::refusal};
 use crate::{
-    access::event_source,
+    access::{event_source, sessions::SessionOrigin},
     node::Node,
     protocols::{listener::EndlessBody, problem::HttpProblem},
     reading::{
@@ -93,6 +93,8 @@ pub(crate) async fn follow(
             None => events.append(&mut event),
         }
     }
+    let origin = SessionOrigin::connection("sse", client.address);
+    let subscription = subscription.in_session(state.user_sessions.start(&client.principal, origin));
     events.shrink_to_fit();
     let mut response = event_source::stream(Body::new(EventStream::new(subscription, positions, events.into())));
     response.extensions_mut().insert(EndlessBody);

@@ -17,7 +17,7 @@ use serde::Deserialize;
 
 use super::{Client, stream::KEEP_ALIVE, topics::refusal};
 use crate::{
-    access::event_source,
+    access::{event_source, sessions::SessionOrigin},
     node::Node,
     protocols::{listener::EndlessBody, problem::HttpProblem},
     reading::streams::StreamSubscription,
@@ -44,6 +44,7 @@ pub(crate) async fn follow(
     let options = Options::read(items(&params.fields), params.max_rate.as_deref()).map_err(refused)?;
     let options = options.with_delay(node.settings.load().has_delays);
     let first = Bytes::from(format!("retry: 1000\n\nevent: fields\ndata: {}\n\n", options.reply()));
+    let origin = SessionOrigin::connection("sse", client.address);
     let client = Arc::new(client.principal);
     let mut list = Watchlist::new(&node.watchlists, options, Arc::clone(&client));
     let has_symbols = |count| match count {
@@ -53,7 +54,7 @@ pub(crate) async fn follow(
     list.add(items(&params.symbols), has_symbols).map_err(refused)?;
     // It has no topics, and only says when the stream must end or show a sign of life.
     let lifetime = StreamSubscription::new(&node.streams, Some(&client), "sse", None).map_err(refusal)?;
-    let mut lifetime = Some(lifetime.with_keep_alive(KEEP_ALIVE));
+    let mut lifetime = Some(lifetime.with_keep_alive(KEEP_ALIVE).in_session(node.user_sessions.start(&client, origin)));
     let next = move |context: &mut Context<'_>| {
         let Some(open) = &mut lifetime else { return Poll::Ready(None) };
         let event = match open.poll_next(context, &mut Vec::new()) {

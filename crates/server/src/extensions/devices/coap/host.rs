@@ -4,13 +4,15 @@ use std::{
     future::ready,
     net::{IpAddr, SocketAddr},
     num::NonZeroU32,
-    sync::Arc,
+    sync::{Arc, Weak},
     task::{Context, Poll},
     time::{Duration, Instant},
 };
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
+use hashbrown::HashMap;
+use parking_lot::Mutex;
 use ring::rand::{SecureRandom as _, SystemRandom};
 use tickwire_broker::{Credential, Filter, Message, Published, Route, SessionId, UserDelivery};
 use tickwire_coap::{Followed, Host, LiveTopic, Peer, Permit, Refusal, RefusalKind};
@@ -23,6 +25,7 @@ use crate::{
         admission::LimitExceeded,
         gate::Denied,
         revocations::{RightsEnd, RightsWatch},
+        sessions::{SessionOrigin, UserSession},
         settings::RoomRule,
     },
     auth::{Auth, Identity, Principal, unix_now},
@@ -42,6 +45,8 @@ use crate::{
 pub(super) struct CoapHost {
     devices: Arc<Devices>,
     node: u64,
+    /// The sessions of users, by their saved logins.
+    user_sessions: Mutex<HashMap<Vec<u8>, Weak<UserSession>>>,
 }
 
 type Answer<T> = BoxFuture<'static, Result<T, Refusal>>;
@@ -95,7 +100,7 @@ fn when_published(published: Published) -> Answer<()> {
 
 impl CoapHost {
     pub(super) fn new(devices: Arc<Devices>) -> Self {
-        Self { node: number_of(devices.core.peers.local()), devices }
+        Self { node: number_of(devices.core.peers.local()), devices, user_sessions: Mutex::default() }
     }
 
     /// The secret and the owner of the API key with this name.
@@ -155,7 +160,27 @@ impl CoapHost {
         let streams = &self.devices.core.streams;
         streams.catalog.check_symbol(&permit).map_err(not_followed)?;
         let stream = StreamSubscription::new(streams, Some(principal_of(credential)), "coap", None);
-        Ok((stream.map_err(not_followed)?.without_max_age(), permit))
+        Ok((
+            stream.map_err(not_followed)?.without_max_age().in_session(self.user_session(principal_of(credential))),
+            permit,
+        ))
+    }
+
+    /// CoAP has no connection to count, so all observations with the same token share a session.
+    fn user_session(&self, principal: &Principal) -> Option<Arc<UserSession>> {
+        principal.user()?;
+        let login = Auth::save_login(principal);
+        let mut sessions = self.user_sessions.lock();
+        if let Some(session) = sessions.get(&login).and_then(Weak::upgrade).filter(|it| !it.limited.is_cancelled()) {
+            return Some(session);
+        }
+        if sessions.len() == sessions.capacity() {
+            sessions.retain(|_, session| session.strong_count() > 0);
+        }
+        let origin = SessionOrigin { protocol: "coap", address: None, can_be_abandoned: true };
+        let session = Arc::new(self.devices.core.user_sessions.start(principal, origin)?);
+        sessions.insert(login, Arc::downgrade(&session));
+        Some(session)
     }
 
     fn send(
@@ -341,6 +366,7 @@ impl LiveTopic for FollowedTopic {
         Self::poll_next(self, context).map_err(|end| match end {
             StreamEnd::TokenExpired => RefusalKind::Unauthorized.because("the token has expired; log in again"),
             StreamEnd::Revoked(end) => revoked(end),
+            StreamEnd::SessionLimit => RefusalKind::Forbidden.because("session_limit: the user has too many sessions"),
             end => RefusalKind::Busy.because(format!("{}; observe again", end.as_str())),
         })
     }

@@ -18,7 +18,10 @@ use super::{
     websocket,
 };
 use crate::{
-    access::revocations::RightsEnd,
+    access::{
+        revocations::RightsEnd,
+        sessions::{SessionOrigin, UserSession},
+    },
     extensions::devices::messages::{Devices, ShownTopic, metrics},
 };
 
@@ -51,6 +54,7 @@ pub(super) struct Socket {
     pub(super) followed: FollowedTopics,
     /// Why the server closes the connection, if the general reason is not enough.
     end: Option<Reason>,
+    user_session: Option<Box<UserSession>>,
 }
 
 /// The memory of the protocol's state of one connection.
@@ -270,6 +274,10 @@ impl Protocol for MqttWorker {
         }
         let (messages, first) =
             client.framed.lock().take().map(|framed| (Box::new(framed.decoder), framed.packets)).unzip();
+        let queue = Arc::clone(&self.queue);
+        let address = client.address(key);
+        let close = move || queue.send(address, Command::Close(Reason::QuotaExceeded));
+        let origin = SessionOrigin::connection("mqtt", Some(client.peer.ip()));
         self.sockets[key] = Some(Box::new(Socket {
             client: Arc::clone(&client),
             messages,
@@ -280,6 +288,7 @@ impl Protocol for MqttWorker {
             own_aliases: Vec::new(),
             followed: FollowedTopics::default(),
             end: None,
+            user_session: self.devices.core.user_sessions.start_with(&client.principal, origin, close).map(Box::new),
         }));
         self.connections.increment(1.0);
         worker.push(key, client.frame(client.accepted.clone()));
@@ -310,6 +319,9 @@ impl Protocol for MqttWorker {
     fn closing(&mut self, _worker: &mut Worker, key: usize, reason: CloseReason) -> Option<Bytes> {
         let socket = self.sockets.get_mut(key)?.take()?;
         let client = &socket.client;
+        if let Some(session) = &socket.user_session {
+            session.end(reason.as_str());
+        }
         if socket.end == Some(Reason::AdministrativeAction)
             && self.devices.settings().end_of(&client.principal) == Some(RightsEnd::KeyWithdrawn)
         {

@@ -40,7 +40,7 @@ const LINGER: Duration = Duration::from_secs(2);
 #[derive(Debug)]
 pub(crate) struct End {
     code: u16,
-    reason: String,
+    pub(super) reason: String,
     /// Whether the next socket of the client may end in the same way at once.
     is_refusal: bool,
     /// The cause for people. `y-websocket` writes it to the console.

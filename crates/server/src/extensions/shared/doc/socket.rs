@@ -39,6 +39,7 @@ use crate::{
         mount::Library,
         permissions::{Action, Actor},
         revocations::{RightsEnd, RightsWatch},
+        sessions::{SESSION_LIMIT, SESSION_LIMIT_CLOSE, SessionOrigin, UserSession, UserSessions},
         settings::SettingsHandle,
     },
     auth::Principal,
@@ -76,6 +77,7 @@ pub(crate) struct DocSockets {
     pub(crate) documents: Arc<Documents>,
     pub(crate) settings: SettingsHandle,
     pub(crate) readers: ReaderHub,
+    pub(crate) user_sessions: Arc<UserSessions>,
 }
 
 /// An edit that a client has sent.
@@ -97,6 +99,8 @@ enum Rare {
     Question(String),
     /// The client has lost its rights. `None` if they are no longer watched.
     Rights(Option<RightsEnd>),
+    /// The user has too many sessions.
+    SessionLimit,
     /// The node stops.
     Shutdown,
 }
@@ -133,6 +137,8 @@ struct DocSocket<'a, S> {
     socket: &'a mut WebSocketStream<S>,
     library: Library,
     client: SocketInfo,
+    /// Begins with the first document that a user opens, because Hocuspocus sends its token only then.
+    user_session: Option<UserSession>,
     queue: ReaderQueue,
     /// They cost time only when they happen. Without this set, each message would register all of them again.
     rare: FuturesUnordered<BoxFuture<'static, Rare>>,
@@ -184,6 +190,7 @@ impl DocSockets {
             queue,
             rare,
             timer_at: None,
+            user_session: None,
             sessions,
             refused: HashSet::new(),
             questions: HashSet::new(),
@@ -193,7 +200,11 @@ impl DocSockets {
             rate_used_until: now.into_std(),
         };
         let _rights = rights.map(|rights| socket.watch(rights));
-        socket.run().await
+        let end = socket.run().await;
+        if let Some((session, end)) = socket.user_session.as_ref().zip(end.as_ref()) {
+            session.end(&end.reason);
+        }
+        end
     }
 }
 
@@ -250,6 +261,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> DocSocket<'_, S> {
                 self.send_about(&name, question.into_iter().collect()).await
             }
             Rare::Rights(end) => end.map_or(Ok(()), |_| Err(End::new(1001, "disconnected"))),
+            Rare::SessionLimit => Err(End::refusal(SESSION_LIMIT_CLOSE, SESSION_LIMIT)),
             Rare::Shutdown => Err(End::new(1012, "shutdown")),
         }
     }
@@ -359,6 +371,12 @@ impl<S: AsyncRead + AsyncWrite + Unpin> DocSocket<'_, S> {
         }
         if let Some(subscription) = self.queue.subscribe(&topic) {
             subscription.start(None);
+        }
+        if self.user_session.is_none() {
+            let origin = SessionOrigin::connection("yjs", Some(self.client.peer.ip()));
+            self.user_session = self.parts.user_sessions.start(&principal, origin);
+            let limited = self.user_session.as_ref().map(|session| session.limited.clone().cancelled_owned());
+            self.rare.extend(limited.map(|limited| limited.map(|()| Rare::SessionLimit).boxed()));
         }
         // Channels count from zero.
         let number = fastrand::u64(..) | 1 << 63;

@@ -76,7 +76,7 @@ fn close_reason(end: StreamEnd) -> CloseReason {
         StreamEnd::SlowConsumer => CloseReason::SlowConsumer,
         StreamEnd::TokenExpired => CloseReason::TokenExpired,
         StreamEnd::MaxConnectionAge => CloseReason::MaxConnectionAge,
-        StreamEnd::Revoked(_) => CloseReason::Disconnected,
+        StreamEnd::Revoked(_) | StreamEnd::SessionLimit => CloseReason::Disconnected,
         StreamEnd::Shutdown => CloseReason::Shutdown,
         StreamEnd::MessagesMissed | StreamEnd::Crashed => CloseReason::InternalError,
     }

@@ -30,7 +30,13 @@ use super::{
     message, not_sent, over_limit, within,
 };
 use crate::{
-    access::{admission, admission::SocketPermit, gate, gate::Denied},
+    access::{
+        admission,
+        admission::SocketPermit,
+        gate,
+        gate::Denied,
+        sessions::{SessionOrigin, UserSession},
+    },
     auth::Principal,
     extensions::{
         devices::messages::{
@@ -45,7 +51,7 @@ use crate::{
 /// `ticker/EURUSD`, `sensors/+/temperature`.
 ///
 /// Dropping it ends the session, and nothing is kept for the next login. The node ends it too. Then each function returns the reason as its code:
-/// `token_expired`, `disconnected` by an operator, `message_rate`, `slow_consumer`, `idle_timeout`, `max_connection_age`, `shutdown` or
+/// `token_expired`, `disconnected` by an operator or the session limit, `message_rate`, `slow_consumer`, `idle_timeout`, `max_connection_age`, `shutdown` or
 /// `internal_error`.
 pub struct Session {
     client: Arc<LoggedIn>,
@@ -77,6 +83,7 @@ struct LoggedIn {
     principal: Arc<Principal>,
     connection: Connection,
     inbox: Arc<Inbox>,
+    user_session: Option<UserSession>,
     _permit: SocketPermit,
 }
 
@@ -120,6 +127,9 @@ impl Inbox {
     pub(super) fn close_session(&self) {
         if let Some(client) = self.client.get().and_then(|(client, _)| client.upgrade()) {
             client.connection.close();
+            if let Some((session, reason)) = client.user_session.as_ref().zip(self.ended()) {
+                session.end(reason.as_str());
+            }
         }
     }
 }
@@ -164,7 +174,11 @@ impl Session {
         if !connection.open(Arc::clone(&inbox) as _, 0) || gateway.devices.settings().end_of(&principal).is_some() {
             return Err(closed(CloseReason::Disconnected));
         }
-        let client = Arc::new(LoggedIn { gateway, principal, connection, inbox, _permit: permit });
+        let origin = SessionOrigin::connection("app", Some(peer.ip()));
+        let ending = Arc::clone(&inbox);
+        let close = move || ending.end(CloseReason::Disconnected);
+        let user_session = gateway.devices.core.user_sessions.start_with(&principal, origin, close);
+        let client = Arc::new(LoggedIn { gateway, principal, connection, inbox, user_session, _permit: permit });
         let expires_at = gate::expiry(&client.principal);
         client.inbox.client.get_or_init(|| (Arc::downgrade(&client), expires_at));
         client.inbox.changed.notify_one();

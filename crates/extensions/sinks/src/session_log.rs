@@ -1,0 +1,330 @@
+//! Records the start and the end of each session on disk, and repeats the records in the server log.
+//!
+//! The records are blocks of JSON in a log of segments. A checkpoint beside it lists the sessions that were open at one position, and its
+//! modification time says when the node was last alive. A starting node ends the sessions that are still open with that time.
+
+use std::{
+    collections::BTreeMap,
+    fs::{self, File},
+    io::{self, Write as _},
+    net::IpAddr,
+    path::{Path, PathBuf},
+    sync::atomic::{AtomicU64, Ordering},
+    time::{Duration, Instant, SystemTime},
+};
+
+use parking_lot::Mutex;
+use serde::{Deserialize, Serialize};
+use tickwire_store::segments::{Block, BlockRead, BlockReader, LogError, Retention, SegmentWriter};
+
+use crate::atomic_file::write_atomically;
+
+const CHECKPOINT_NAME: &str = "open-sessions.json";
+const CHECKPOINT_EVERY: Duration = Duration::from_mins(1);
+
+/// While this many records wait for the disk, new sessions are not recorded. The end of a recorded session is always accepted.
+const WAITING_MAX: usize = 100_000;
+
+/// Where the records are kept, and for how long.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct SessionLogConfig {
+    /// A directory that only this node uses.
+    pub path: PathBuf,
+    /// Older records are deleted, even if a sink has not sent them.
+    pub retention: Retention,
+}
+
+/// Who is connected, and how.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SessionClient {
+    /// The `sub` of the token.
+    pub user: String,
+    /// The groups that the token grants.
+    pub entitlements: Vec<Box<str>>,
+    /// Such as `websocket`.
+    pub protocol: String,
+    /// The address of the client, if its protocol provides it.
+    pub address: Option<IpAddr>,
+    /// The name of the node.
+    pub node: String,
+}
+
+/// The start of a session, or its end with the same details.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct SessionRecord {
+    pub(crate) id: u64,
+    pub(crate) client: SessionClient,
+    pub(crate) start_us: i64,
+    pub(crate) end_us: Option<i64>,
+    pub(crate) reason: Option<String>,
+}
+
+/// The session records of one node.
+#[derive(Debug)]
+pub struct SessionLog {
+    pub(crate) folder: PathBuf,
+    pub(crate) id: u64,
+    /// The position after the last synced record.
+    end: AtomicU64,
+    memory: Mutex<Memory>,
+    /// `None` after [`close`](Self::close). It is locked before `memory`.
+    disk: Mutex<Option<Disk>>,
+}
+
+#[derive(Debug, Default)]
+struct Memory {
+    open: BTreeMap<u64, SessionRecord>,
+    waiting: Vec<SessionRecord>,
+}
+
+#[derive(Debug)]
+struct Disk {
+    writer: SegmentWriter,
+    /// The records of a failed write, which are in the server log already.
+    unwritten: Vec<Block>,
+    checkpoint: Checkpoint,
+    checkpoint_due: Instant,
+}
+
+/// The sessions that the records before a position leave open.
+#[derive(Debug, Default, Serialize, Deserialize)]
+struct Checkpoint {
+    position: u64,
+    open: BTreeMap<u64, SessionRecord>,
+}
+
+impl SessionLog {
+    /// Opens and locks the directory, and ends the sessions that a crash has left open.
+    ///
+    /// # Errors
+    /// If the directory is in use, or cannot be read.
+    pub fn open(config: &SessionLogConfig) -> Result<Self, LogError> {
+        let (writer, _) = SegmentWriter::open(&config.path, config.retention)?;
+        let checkpoint = Checkpoint::recover(&config.path, &writer)?;
+        let alive_at = fs::metadata(config.path.join(CHECKPOINT_NAME)).and_then(|file| file.modified());
+        let alive_us = unix_us(alive_at.unwrap_or_else(|_| SystemTime::now()));
+        let waiting = checkpoint.open.values().map(|record| record.clone().ended(alive_us, "node_crashed")).collect();
+        Ok(Self {
+            folder: config.path.clone(),
+            id: writer.id(),
+            end: AtomicU64::new(writer.end()),
+            memory: Mutex::new(Memory { open: BTreeMap::new(), waiting }),
+            disk: Mutex::new(Some(Disk { writer, unwritten: Vec::new(), checkpoint, checkpoint_due: Instant::now() })),
+        })
+    }
+
+    /// Records a start, and returns the id of the session. `None` if too many records wait for the disk.
+    pub fn start_session(&self, client: SessionClient) -> Option<u64> {
+        let id = fastrand::u64(..);
+        let record = SessionRecord { id, client, start_us: unix_us(SystemTime::now()), end_us: None, reason: None };
+        let mut memory = self.memory.lock();
+        if memory.waiting.len() >= WAITING_MAX {
+            return None;
+        }
+        memory.open.insert(id, record.clone());
+        memory.waiting.push(record);
+        Some(id)
+    }
+
+    /// Records an end, unless the session has one.
+    pub fn end_session(&self, id: u64, reason: &str) {
+        let mut memory = self.memory.lock();
+        let ended = memory.open.remove(&id).map(|record| record.ended(unix_us(SystemTime::now()), reason));
+        memory.waiting.extend(ended);
+    }
+
+    pub(crate) fn end(&self) -> u64 {
+        self.end.load(Ordering::Acquire)
+    }
+
+    /// Writes and syncs the waiting records, and notes that the node is alive. This blocks.
+    ///
+    /// # Errors
+    /// If the disk fails. The next call writes the same records.
+    pub fn write(&self) -> Result<(), LogError> {
+        let mut disk = self.disk.lock();
+        let Some(disk) = disk.as_mut() else { return Ok(()) };
+        self.append(disk)?;
+        let records = std::mem::take(&mut self.memory.lock().waiting);
+        disk.unwritten = records.iter().map(|record| Block { records: 1, payload: to_json(record) }).collect();
+        let appended = self.append(disk);
+        for record in records {
+            record.log();
+            disk.checkpoint.apply(record);
+        }
+        appended?;
+        let path = self.folder.join(CHECKPOINT_NAME);
+        if disk.checkpoint_due <= Instant::now() {
+            disk.checkpoint_due = Instant::now() + CHECKPOINT_EVERY;
+            write_atomically(&path, |mut file| file.write_all(&to_json(&disk.checkpoint)))?;
+            disk.writer.remove_old(SystemTime::now())?;
+        }
+        File::open(&path).and_then(|file| file.set_modified(SystemTime::now())).map_err(LogError::at(&path))
+    }
+
+    fn append(&self, disk: &mut Disk) -> Result<(), LogError> {
+        if !disk.unwritten.is_empty() {
+            disk.writer.append(&disk.unwritten, SystemTime::now())?;
+            disk.unwritten.clear();
+            disk.checkpoint.position = disk.writer.end();
+            self.end.store(disk.writer.end(), Ordering::Release);
+        }
+        Ok(())
+    }
+
+    /// Ends the remaining sessions, writes their records and unlocks the directory. Sinks can still read it. This blocks.
+    ///
+    /// # Errors
+    /// If the disk fails. The next start then ends these sessions.
+    pub fn close(&self) -> Result<(), LogError> {
+        let open: Vec<_> = self.memory.lock().open.keys().copied().collect();
+        open.into_iter().for_each(|id| self.end_session(id, "shutdown"));
+        let written = self.write();
+        self.disk.lock().take();
+        written
+    }
+}
+
+impl Checkpoint {
+    /// Reads the saved checkpoint, and applies the later records. Without a usable file, it applies all records.
+    fn recover(folder: &Path, writer: &SegmentWriter) -> Result<Self, LogError> {
+        let path = folder.join(CHECKPOINT_NAME);
+        let mut checkpoint = match fs::read(&path) {
+            Ok(json) => serde_json::from_slice(&json).unwrap_or_else(|error| {
+                tracing::warn!(path = %path.display(), %error, "the list of open sessions is damaged, and is rebuilt");
+                Self::default()
+            }),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Self::default(),
+            Err(error) => return Err(LogError::at(&path)(error)),
+        };
+        let mut reader = BlockReader::new(folder, writer.id());
+        while checkpoint.position < writer.end() {
+            match read_record(&mut reader, &mut checkpoint.position, writer.end())? {
+                Ok(record) => checkpoint.apply(record),
+                Err(cause) => tracing::warn!(cause, "session records are missing, so some sessions may get no end"),
+            }
+        }
+        Ok(Self { position: writer.end(), ..checkpoint })
+    }
+
+    fn apply(&mut self, record: SessionRecord) {
+        match record.end_us {
+            None => self.open.insert(record.id, record),
+            Some(_) => self.open.remove(&record.id),
+        };
+    }
+}
+
+impl SessionRecord {
+    pub(crate) fn id_text(&self) -> String {
+        format!("{:016x}", self.id)
+    }
+
+    fn ended(self, end_us: i64, reason: &str) -> Self {
+        Self { end_us: Some(end_us.max(self.start_us)), reason: Some(reason.to_owned()), ..self }
+    }
+
+    fn log(&self) {
+        let SessionClient { user, entitlements, protocol, address, node } = &self.client;
+        tracing::info!(
+            id = self.id_text(),
+            user,
+            entitlements = entitlements.join(","),
+            protocol,
+            address = address.map(tracing::field::display),
+            node,
+            start_us = self.start_us,
+            end_us = self.end_us,
+            reason = self.reason,
+            "session {}",
+            if self.end_us.is_some() { "ended" } else { "started" }
+        );
+    }
+}
+
+/// Reads at a position and advances it. The inner error is the cause of a gap.
+pub(crate) fn read_record(
+    reader: &mut BlockReader,
+    position: &mut u64,
+    until: u64,
+) -> Result<Result<SessionRecord, &'static str>, LogError> {
+    Ok(match reader.read(*position..until)? {
+        BlockRead::Block { first, block } => {
+            *position = first + u64::from(block.records);
+            serde_json::from_slice(&block.payload).map_err(|_| "damaged")
+        }
+        BlockRead::Gap { end, cause } => {
+            *position = end;
+            Err(cause.as_str())
+        }
+    })
+}
+
+fn to_json(value: &impl Serialize) -> Vec<u8> {
+    serde_json::to_vec(value).expect("records have only texts and numbers")
+}
+
+fn unix_us(time: SystemTime) -> i64 {
+    jiff::Timestamp::try_from(time).map_or(0, jiff::Timestamp::as_microsecond)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn open(folder: &Path) -> SessionLog {
+        let retention = Retention { age: Duration::from_hours(1), bytes: 1 << 30 };
+        SessionLog::open(&SessionLogConfig { path: folder.to_owned(), retention }).unwrap()
+    }
+
+    fn start(log: &SessionLog, user: &str) -> Option<u64> {
+        log.start_session(SessionClient {
+            user: user.into(),
+            entitlements: Vec::new(),
+            protocol: "sse".into(),
+            address: None,
+            node: "a".into(),
+        })
+    }
+
+    fn ends(log: &SessionLog) -> Vec<String> {
+        let mut reader = BlockReader::new(&log.folder, log.id);
+        let records = (0..log.end()).map(|mut at| read_record(&mut reader, &mut at, log.end()).unwrap().unwrap());
+        let mut ends: Vec<_> = records.filter_map(|it| Some(format!("{} {}", it.client.user, it.reason?))).collect();
+        ends.sort();
+        ends
+    }
+
+    #[test]
+    fn each_session_gets_one_end_after_repeated_crashes() {
+        for is_checkpoint_damaged in [false, true] {
+            let folder = tempfile::tempdir().unwrap();
+            let log = open(folder.path());
+            let ann = start(&log, "ann").unwrap();
+            start(&log, "bob");
+            log.write().unwrap();
+            log.end_session(ann, "client_close");
+            start(&log, "eve");
+            log.write().unwrap();
+            drop(log);
+            if is_checkpoint_damaged {
+                fs::write(folder.path().join(CHECKPOINT_NAME), "{").unwrap();
+            }
+            drop(open(folder.path()));
+            open(folder.path()).write().unwrap();
+            let log = open(folder.path());
+            log.close().unwrap();
+            assert_eq!(ends(&log), ["ann client_close", "bob node_crashed", "eve node_crashed"]);
+        }
+    }
+
+    #[test]
+    fn full_queue_refuses_starts_and_accepts_ends() {
+        let folder = tempfile::tempdir().unwrap();
+        let log = open(folder.path());
+        let ids: Vec<_> = (0..=WAITING_MAX).filter_map(|_| start(&log, "ann")).collect();
+        assert_eq!(ids.len(), WAITING_MAX);
+        log.end_session(ids[0], "client_close");
+        assert_eq!(log.memory.lock().waiting.len(), WAITING_MAX + 1);
+    }
+}

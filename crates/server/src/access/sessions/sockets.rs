@@ -1,0 +1,83 @@
+//! The sessions of WebSockets and of long polling.
+
+use std::sync::Arc;
+
+use futures_util::future::ready;
+use hashbrown::HashSet;
+use tickwire_channels::{
+    CloseReason, PollId, SocketInfo, Workers,
+    unstable::{SocketCloser, SocketWatcher, watch_sockets},
+};
+use tickwire_pubsub::{NodeId, requests::Handlers};
+
+use super::{DEADLINE, SESSION_LIMIT, SESSION_LIMIT_CLOSE, SessionOrigin, UserSessions, wire::IsPollLimited};
+use crate::access::gate;
+
+/// At least this many are remembered. A client needs its entry only until its next poll.
+const LIMITED_POLLS_MIN: usize = 50_000;
+
+/// The long-polling sessions that the limit has ended. Without them, the next poll would open a new session and displace another one.
+/// When the first set is full, it replaces the second one.
+pub(super) type LimitedPolls = [HashSet<PollId>; 2];
+
+struct Watcher(Arc<UserSessions>);
+
+impl SocketWatcher for Watcher {
+    fn opened(&self, socket: &SocketInfo, closer: SocketCloser) {
+        let Some(owner) = gate::owner(socket) else { return };
+        let origin = SessionOrigin {
+            protocol: if owner.is_polling() { "longpoll" } else { "websocket" },
+            address: Some(socket.peer.ip()),
+            can_be_abandoned: owner.is_polling(),
+        };
+        let sessions = Arc::clone(&self.0);
+        let close = move || {
+            if let Some(id) = closer.poll {
+                sessions.remember_poll(id);
+            }
+            closer.close();
+        };
+        if let Some(session) = self.0.start_with(&owner.principal(), origin, close) {
+            owner.session.get_or_init(|| Box::new(session));
+        }
+    }
+
+    fn closing(&self, socket: &SocketInfo, reason: CloseReason) -> Option<(u16, &'static str)> {
+        let session = gate::owner(socket)?.session.get()?;
+        session.end(reason.as_str());
+        let is_limited = reason == CloseReason::Disconnected && session.limited.is_cancelled();
+        is_limited.then_some((SESSION_LIMIT_CLOSE, SESSION_LIMIT))
+    }
+}
+
+impl UserSessions {
+    /// Gives each later socket of these workers a session.
+    pub(crate) fn watch(self: &Arc<Self>, workers: &Workers) {
+        watch_sockets(workers, Box::new(Watcher(Arc::clone(self))));
+    }
+
+    /// Whether the limit has ended a long-polling session of this node or of `remote_node`. A node that does not answer counts as no.
+    pub(crate) async fn is_poll_limited(&self, id: PollId, remote_node: Option<&NodeId>) -> bool {
+        match remote_node {
+            Some(node) => self.peers.ask(node, &IsPollLimited(id), DEADLINE).await == Ok(true),
+            None => self.remembers_poll(id),
+        }
+    }
+
+    pub(super) fn serve_limited_polls(self: &Arc<Self>, handlers: &mut Handlers) {
+        let sessions = Arc::clone(self);
+        handlers.serve(move |_, IsPollLimited(id)| ready(sessions.remembers_poll(id)));
+    }
+
+    fn remember_poll(&self, id: PollId) {
+        let [newer, older] = &mut *self.limited_polls.lock();
+        if newer.len() >= LIMITED_POLLS_MIN {
+            *older = std::mem::take(newer);
+        }
+        newer.insert(id);
+    }
+
+    fn remembers_poll(&self, id: PollId) -> bool {
+        self.limited_polls.lock().iter().any(|polls| polls.contains(&id))
+    }
+}

@@ -1,0 +1,122 @@
+//! The requests about the sessions of users, in protobuf.
+
+use bytes::{Bytes, BytesMut};
+use prost::Message as _;
+use tickwire_channels::PollId;
+use tickwire_presence::unstable::{SessionAnswer, SessionQuery, SessionRank};
+use tickwire_pubsub::{
+    Lane,
+    requests::{Request, write_message},
+};
+
+/// Asks a node for its sessions of some users.
+#[derive(Debug)]
+pub(crate) struct ListSessions(pub(super) Vec<SessionQuery>);
+
+/// Asks the node of a long-polling session whether the limit has ended it.
+#[derive(Debug)]
+pub(crate) struct IsPollLimited(pub(super) PollId);
+
+impl Request for ListSessions {
+    type Answer = SessionAnswer;
+    const NUMBER: u32 = 40;
+    const ANSWER_NUMBER: u32 = 40;
+
+    fn lane(&self) -> Lane {
+        Lane::Bulk
+    }
+
+    fn encode(&self, body: &mut BytesMut) {
+        let query = |it: &SessionQuery| pb::UserSessionQuery { user: it.user.to_string(), announces: it.announces };
+        write_message(&pb::ServerUserSessionsRequest { queries: self.0.iter().map(query).collect() }, body);
+    }
+
+    fn decode(body: Bytes) -> Option<Self> {
+        let query = |pb::UserSessionQuery { user, announces }| SessionQuery { user: user.into(), announces };
+        Some(Self(pb::ServerUserSessionsRequest::decode(body).ok()?.queries.into_iter().map(query).collect()))
+    }
+
+    fn encode_answer(answer: &Self::Answer, body: &mut BytesMut) {
+        let user = |ranks: &Vec<SessionRank>| {
+            let (orders, ids) = ranks.iter().map(|rank| (rank.order, rank.id)).unzip();
+            pb::UserSessionRanks { orders, ids }
+        };
+        write_message(&pb::ServerUserSessions { users: answer.iter().map(user).collect() }, body);
+    }
+
+    fn decode_answer(body: Bytes) -> Option<Self::Answer> {
+        let user = |pb::UserSessionRanks { orders, ids }| {
+            orders.into_iter().zip(ids).map(|(order, id)| SessionRank { order, id }).collect()
+        };
+        Some(pb::ServerUserSessions::decode(body).ok()?.users.into_iter().map(user).collect())
+    }
+}
+
+impl Request for IsPollLimited {
+    type Answer = bool;
+    const NUMBER: u32 = 41;
+    const ANSWER_NUMBER: u32 = 41;
+
+    fn lane(&self) -> Lane {
+        Lane::Bulk
+    }
+
+    fn encode(&self, body: &mut BytesMut) {
+        write_message(&pb::ServerPollLimitedRequest { session: Bytes::copy_from_slice(&self.0.to_bytes()) }, body);
+    }
+
+    fn decode(body: Bytes) -> Option<Self> {
+        let session = pb::ServerPollLimitedRequest::decode(body).ok()?.session;
+        Some(Self(PollId::from_bytes(session[..].try_into().ok()?)))
+    }
+
+    fn encode_answer(limited: &bool, body: &mut BytesMut) {
+        write_message(&pb::ServerPollLimited { limited: *limited }, body);
+    }
+
+    fn decode_answer(body: Bytes) -> Option<bool> {
+        Some(pb::ServerPollLimited::decode(body).ok()?.limited)
+    }
+}
+
+mod pb {
+    #[derive(prost::Message)]
+    pub(super) struct ServerUserSessionsRequest {
+        #[prost(message, repeated, tag = "1")]
+        pub(super) queries: Vec<UserSessionQuery>,
+    }
+
+    #[derive(prost::Message)]
+    pub(super) struct UserSessionQuery {
+        #[prost(string, tag = "1")]
+        pub(super) user: String,
+        #[prost(bool, tag = "2")]
+        pub(super) announces: bool,
+    }
+
+    #[derive(prost::Message)]
+    pub(super) struct ServerUserSessions {
+        #[prost(message, repeated, tag = "1")]
+        pub(super) users: Vec<UserSessionRanks>,
+    }
+
+    #[derive(prost::Message)]
+    pub(super) struct UserSessionRanks {
+        #[prost(sfixed64, repeated, tag = "1")]
+        pub(super) orders: Vec<i64>,
+        #[prost(fixed64, repeated, tag = "2")]
+        pub(super) ids: Vec<u64>,
+    }
+
+    #[derive(prost::Message)]
+    pub(super) struct ServerPollLimitedRequest {
+        #[prost(bytes = "bytes", tag = "1")]
+        pub(super) session: bytes::Bytes,
+    }
+
+    #[derive(prost::Message)]
+    pub(super) struct ServerPollLimited {
+        #[prost(bool, tag = "1")]
+        pub(super) limited: bool,
+    }
+}

@@ -1,0 +1,64 @@
+//! Passes the sessions of users to the session log, and writes that log in the background.
+
+use std::{sync::Arc, time::Duration};
+
+use tickwire_auth::unstable::entitlements_of;
+use tickwire_sinks::{
+    log::LogError,
+    unstable::{SessionClient, SessionLog},
+};
+use tokio::task::spawn_blocking;
+use tokio_util::sync::CancellationToken;
+
+use crate::{
+    access::sessions::{SessionOrigin, SessionRecorder},
+    auth::Principal,
+    runtime::{metrics, telemetry},
+};
+
+/// A crash loses the records of at most this time.
+const WRITE_EVERY: Duration = Duration::from_millis(100);
+
+#[derive(Debug, Clone)]
+pub(super) struct SessionRecords {
+    pub(super) log: Arc<SessionLog>,
+    pub(super) node: Arc<str>,
+}
+
+impl SessionRecords {
+    pub(super) async fn run(self, cancel: CancellationToken) {
+        while cancel.run_until_cancelled(tokio::time::sleep(WRITE_EVERY)).await.is_some() {
+            self.on_disk(SessionLog::write).await;
+        }
+    }
+
+    /// Runs a blocking step, and reports its failure.
+    pub(super) async fn on_disk(&self, step: fn(&SessionLog) -> Result<(), LogError>) {
+        let log = Arc::clone(&self.log);
+        if let Ok(Err(error)) = spawn_blocking(move || step(&log)).await {
+            ::metrics::counter!(metrics::SESSION_LOG_ERRORS).increment(1);
+            telemetry::warn("session_log_failed", "session records cannot be written", &error);
+        }
+    }
+}
+
+impl SessionRecorder for SessionRecords {
+    fn start(&self, principal: &Principal, origin: SessionOrigin) -> Option<u64> {
+        let id = self.log.start_session(SessionClient {
+            user: principal.user()?.to_string(),
+            entitlements: entitlements_of(principal).to_vec(),
+            protocol: origin.protocol.to_owned(),
+            address: origin.address.map(|address| address.to_canonical()),
+            node: self.node.to_string(),
+        });
+        if id.is_none() {
+            ::metrics::counter!(metrics::SESSIONS_UNRECORDED).increment(1);
+            telemetry::warn("session_unrecorded", "a session is not recorded", &"too many records wait for the disk");
+        }
+        id
+    }
+
+    fn end(&self, id: u64, reason: &str) {
+        self.log.end_session(id, reason);
+    }
+}
