@@ -43,6 +43,7 @@ const RETRY_TIMEOUT: Duration = Duration::from_secs(60);
 
 Fields of a quote: symbol, bid, ask, bid_size, ask_size, last, last_size, ts, id, publisher, pseq.
 A trade also has: trade, side, effect, action, auction.
+A trading halt has: symbol, status (halted or trading), reason.
 A book record in JSON has: symbol, book, bids, asks, book_seq, book_prev, partial, window, ts, publisher.
 The exit code is 1 if a quote was rejected, or if there was none.")]
 pub(crate) struct Args {

@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 use tickwire_proto::unstable::v1::{self, PublishRequest, PublishResponse};
 use tickwire_quotes::{
     Auction, Decimal, Quote, Sides, TradeEffect, TradeSide,
-    unstable::{BookFields, BookKind, BookRecord, Level, book_of},
+    unstable::{BookFields, BookKind, BookRecord, Level, TradingStatus, book_of, status_of},
 };
 
 use crate::remote::{Notices, PublishResult, RejectedQuote};
@@ -30,7 +30,8 @@ pub(crate) fn quote_json(quote: &Quote) -> Value {
     if let Some(ts) = quote.ts() {
         object["ts"] = json!(ts);
     }
-    for (name, text) in ["trade", "side", "effect", "action", "auction"].into_iter().zip(trade_texts(quote)) {
+    let texts = trade_texts(quote).into_iter().chain(status_of(quote).into_iter().flat_map(TradingStatus::texts));
+    for (name, text) in ["trade", "side", "effect", "action", "auction", "status", "reason"].into_iter().zip(texts) {
         if !text.is_empty() {
             object[name] = json!(text);
         }
@@ -114,6 +115,7 @@ fn quote(quote: &Quote) -> v1::Quote {
     let text = |value: Option<Decimal>| value.map(|value| value.to_string()).unwrap_or_default();
     let sides = written_sides(quote).unwrap_or_default();
     let [trade, side, effect, action, auction] = trade_texts(quote).map(str::to_owned);
+    let [status, reason] = status_of(quote).map_or([""; 2], TradingStatus::texts).map(str::to_owned);
     v1::Quote {
         symbol: quote.symbol().as_str().to_owned(),
         bid: text(sides.bid),
@@ -128,6 +130,8 @@ fn quote(quote: &Quote) -> v1::Quote {
         effect,
         action,
         auction,
+        status,
+        reason,
         ..book_of(quote).map(book_message).unwrap_or_default()
     }
 }

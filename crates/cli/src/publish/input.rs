@@ -79,6 +79,8 @@ pub(super) enum Form {
     TradeRow,
     /// The row of a trade with a further cell for its auction.
     AuctionRow,
+    /// A row with all of these cells, and with a trading status and its reason.
+    StatusRow,
 }
 
 /// What a reader finds.
@@ -123,8 +125,9 @@ impl Batch {
     pub(super) fn body(&self) -> Bytes {
         let has = |form| self.items.iter().any(|item| item.form == form);
         let auction = if has(Form::AuctionRow) { ",auction" } else { "" };
-        let trade = if has(Form::TradeRow) || has(Form::AuctionRow) { CSV_TRADE_COLUMNS } else { "" };
-        let header = self.has_rows().then(|| [CSV_HEADER, trade, auction].concat());
+        let further = if has(Form::StatusRow) { ",auction,status,reason" } else { auction };
+        let trade = if has(Form::TradeRow) || !further.is_empty() { CSV_TRADE_COLUMNS } else { "" };
+        let header = self.has_rows().then(|| [CSV_HEADER, trade, further].concat());
         let lines: Vec<&str> =
             header.as_deref().into_iter().chain(self.items.iter().map(|item| item.text.as_str())).collect();
         Bytes::from(lines.join("\n"))

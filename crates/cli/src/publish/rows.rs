@@ -7,7 +7,7 @@ use tickwire_quotes::{
     Field, Rejection,
     table::{FIRST_LINES, Table, TableRecord},
     text::{LINE_MAX, Lines, ReadError, Text},
-    unstable::{FileOptions, Records, TableReader},
+    unstable::{FileOptions, Records, TableReader, status_of_row, write_status_row},
 };
 
 use super::input::{Form, Found, InputQuote, ReadOptions, Receiver, shown};
@@ -156,6 +156,10 @@ fn quote(location: String, record: &TableRecord, symbol: &str) -> InputQuote {
     let mut text = Vec::new();
     record.write_csv(row.symbol.as_deref().unwrap_or(symbol), &mut text);
     let form = match record.trade.as_ref().map(|trade| trade.terms.auction) {
+        _ if status_of_row(record).is_some() => {
+            write_status_row(record, &mut text);
+            Form::StatusRow
+        }
         None => Form::Row,
         Some(None) => Form::TradeRow,
         Some(Some(auction)) => {

@@ -18,7 +18,7 @@ use tickwire_pubsub::{
     Epoch, EpochTag, NodeId, Role, Stamp, Topic,
     unstable::{DenseMap, Recipients, places_of, preload},
 };
-use tickwire_quotes::unstable::{BookBudget, book_of, notice_of};
+use tickwire_quotes::unstable::{BookBudget, book_of, notice_of, status_of};
 
 use crate::{
     JoinSnapshot, Latest, MarketConfig, Moment, OutOfOrder, PublisherMark, Quote, Rejection, Resume, Sides, Since,
@@ -27,6 +27,7 @@ use crate::{
     computed::ComputedTerms,
     dedupe::{PublisherMarks, RecentIds},
     delays::is_of_copy,
+    halt::{FullSnapshot, WithHalt, status_json},
     history_share::HistoryShare,
     ownership::{Arrivals, Directory, Owner, SymbolReplica, Withheld},
     partitions::is_of_partition,
@@ -41,6 +42,7 @@ mod attraction;
 pub(crate) mod books;
 mod computed;
 mod forgotten;
+mod halts;
 mod ownership;
 mod partitions;
 mod recency;
@@ -61,7 +63,7 @@ pub(crate) enum Applied {
     Traded(Slot),
     /// A book record was accepted. It does not change the ticker.
     Booked(Slot),
-    /// A notice was handled. It changes at most the status.
+    /// A notice, a halt or a resumption was handled. It changes at most the status.
     Noted,
     /// The quote was accepted before and changed nothing.
     Duplicate,
@@ -146,6 +148,9 @@ struct SymbolState {
     is_interleaved: bool,
     /// Counts down after a handover, until the status is published again.
     sweeps_until_repeat: u8,
+    /// Whether the last status ended a halt and repeated the value. A plain status must replace it with the next update, because conflation could
+    /// otherwise deliver the repeated value after the newer one.
+    has_just_resumed: bool,
     /// When the value was accepted, or confirmed by its source.
     accepted: Moment,
     /// When bid and ask were accepted, if later updates have changed only the last price.
@@ -178,14 +183,32 @@ impl SymbolState {
         sides_us.or_else(|| self.stale_inputs_us(now, stale_after))
     }
 
+    /// The status that follows from the age of the value.
+    fn status_at(&self, now: Moment, stale_after: Duration) -> Status {
+        let old_part_us = self.old_part_us(now, stale_after);
+        let is_recent = self.value.is_known && now.since(self.accepted) < stale_after;
+        if is_recent && old_part_us.is_none() && !self.is_backlog(now, stale_after) {
+            Status { state: State::Ok, since_us: now.unix_us }
+        } else {
+            Status { state: State::Stale, since_us: old_part_us.unwrap_or(self.accepted.unix_us) }
+        }
+    }
+
     fn set_state(&mut self, state: State, since_us: i64, out: &mut Publications<'_>) {
         self.status = Status { state, since_us };
         self.publish_status(out);
     }
 
     fn publish_status(&self, out: &mut Publications<'_>) {
+        self.publish_status_with(self.marks.halt().is_some(), out);
+    }
+
+    fn publish_status_with(&self, repeats_value: bool, out: &mut Publications<'_>) {
         if self.withheld.is_none() {
-            out.push(&self.topic, Role::Status, self.stamp, || self.status.to_json());
+            out.push(&self.topic, Role::Status, self.stamp, || {
+                let quote = repeats_value.then(|| self.payload()).flatten();
+                status_json(self.status, quote.as_deref(), self.marks.halt().map(Arc::as_ref))
+            });
         }
     }
 
@@ -238,8 +261,8 @@ impl SymbolState {
         known.then(|| self.payload.get_or_init(|| self.update_json(self.stamp.seq, &self.value)).clone())
     }
 
-    fn snapshot(&self, now: Moment) -> JoinSnapshot {
-        JoinSnapshot {
+    fn snapshot(&self, now: Moment) -> FullSnapshot {
+        let inner = JoinSnapshot {
             quote: self.payload(),
             epoch: self.tag,
             seq: self.stamp.seq,
@@ -248,7 +271,8 @@ impl SymbolState {
             missed: Vec::new(),
             status: self.status,
             age: self.value.is_known.then(|| self.age(now)),
-        }
+        };
+        WithHalt { inner, halt: self.marks.halt().cloned() }
     }
 
     /// The updates after `since`, if all of them are still in the ring.
@@ -310,6 +334,8 @@ pub(crate) struct Aggregator {
     interleaved: Vec<Symbol>,
     /// `false` if no symbol is here because its quotes arrive here.
     may_have_attracted: bool,
+    /// Whether the last record with a trading status has set it, so that the status belongs in the tick log.
+    has_applied_status: bool,
     /// A quote of this symbol crashes the shard when the symbol is half updated.
     #[cfg(test)]
     pub(crate) crash_on: Option<Symbol>,
@@ -351,6 +377,7 @@ impl Aggregator {
             withheld: BTreeSet::new(),
             interleaved: Vec::new(),
             may_have_attracted: false,
+            has_applied_status: false,
             #[cfg(test)]
             crash_on: None,
         };
@@ -436,6 +463,9 @@ impl Aggregator {
                 None => self.open(quote.symbol(), now, out)?,
             },
         };
+        if let Some(status) = status_of(quote) {
+            return self.apply_with_status(slot, quote, status, now, out);
+        }
         if let Some(terms) = quote.trade() {
             if quote.mark().is_some_and(is_of_partition) {
                 self.admit_partition_trade(slot)?;
@@ -579,6 +609,9 @@ impl Aggregator {
                 Some(since_us) => state.set_state(State::Stale, since_us, out),
                 None => state.set_state(State::Ok, now.unix_us, out),
             }
+        } else if state.has_just_resumed {
+            state.has_just_resumed = false;
+            state.publish_status(out);
         }
     }
 
@@ -637,6 +670,7 @@ impl Aggregator {
             has_partition_trades: false,
             is_interleaved: false,
             sweeps_until_repeat: 0,
+            has_just_resumed: false,
             accepted: now,
             sides_us: Some(0),
             quote_ts: None,
@@ -731,8 +765,8 @@ impl Aggregator {
     }
 
     /// The snapshot for a joining client: the newest value and, if possible, all updates that the client missed.
-    pub(crate) fn snapshot(&self, symbol: &Symbol, resumption: Option<&Resumption>, now: Moment) -> JoinSnapshot {
-        let Some(state) = self.state(symbol) else { return self.empty_snapshot(resumption.map(|it| &it.since)) };
+    pub(crate) fn snapshot(&self, symbol: &Symbol, resumption: Option<&Resumption>, now: Moment) -> FullSnapshot {
+        let Some(state) = self.state(symbol) else { return self.empty_snapshot(resumption.map(|it| &it.since)).into() };
         let mut snapshot = state.snapshot(now);
         if let Some(resumption) = resumption {
             match state.missed(resumption, self.config.resume_max) {

@@ -71,6 +71,16 @@ pub enum Answer<T> {
 }
 
 impl<T> Answer<T> {
+    pub(crate) fn map<U>(self, convert: impl FnOnce(T) -> U + Send + 'static) -> Answer<U>
+    where
+        T: 'static,
+    {
+        match self {
+            Self::Ready(answer) => Answer::Ready(convert(answer)),
+            Self::Waiting(answer) => Answer::Waiting(Box::pin(async move { convert(answer.await) })),
+        }
+    }
+
     /// Waits for the result.
     pub async fn wait(self) -> T {
         match self {

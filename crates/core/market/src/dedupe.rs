@@ -2,6 +2,7 @@
 
 use std::{
     collections::VecDeque,
+    sync::Arc,
     time::{Duration, Instant},
 };
 
@@ -13,6 +14,7 @@ use tickwire_faults::mutated;
 use crate::{
     PartitionMutation, PublisherMark,
     computed::InputAge,
+    halt::{Halt, TradingState},
     partitions::is_of_partition,
     recency::{ValueRecency, revision_of},
 };
@@ -69,20 +71,38 @@ impl RecentIds {
 
 /// The highest `pseq` of each publisher of a symbol, for the [`PUBLISHERS_MAX`] most recent publishers.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct PublisherMarks(SmallVec<[PublisherMark; 1]>);
+pub(crate) struct PublisherMarks {
+    marks: SmallVec<[PublisherMark; 1]>,
+    /// What the publishers have said about trading halts. It accompanies the marks into replicas, handovers and stores.
+    pub(crate) trading: Option<Arc<TradingState>>,
+}
 
 /// Few publishers share a symbol. If there are more, the least recent one is forgotten.
 const PUBLISHERS_MAX: usize = 16;
 
 impl PublisherMarks {
+    #[inline]
+    pub(crate) fn halt(&self) -> Option<&Arc<Halt>> {
+        self.trading.as_ref()?.halt.as_ref()
+    }
+
+    /// The trading state, if it is later than that of another replica.
+    #[inline]
+    pub(crate) fn trading_after(&self, other: &Self) -> Option<Arc<TradingState>> {
+        self.trading
+            .as_ref()
+            .filter(|own| other.trading.as_ref().is_none_or(|other| own.version > other.version))
+            .cloned()
+    }
+
     /// Whether this publisher already sent this `pseq` or a higher one.
     pub(crate) fn covers(&self, mark: &PublisherMark) -> bool {
-        self.0.iter().any(|known| known.publisher == mark.publisher && known.pseq >= mark.pseq)
+        self.marks.iter().any(|known| known.publisher == mark.publisher && known.pseq >= mark.pseq)
     }
 
     /// The marks, least recent publisher first.
     pub(crate) fn iter(&self) -> impl DoubleEndedIterator<Item = &PublisherMark> {
-        self.0.iter()
+        self.marks.iter()
     }
 
     /// Adds the marks of another replica, without its partitions and the age of its inputs.
@@ -96,10 +116,10 @@ impl PublisherMarks {
     /// Takes the marks of partitions and the age of inputs together with the value of another replica. With the mark of an older value, the quotes
     /// between the two values would count as new.
     pub(crate) fn replace_partitions(&mut self, other: &Self) {
-        self.0.retain(|known| !is_of_partition(known) || mutated(PartitionMutation::MarksOutliveValue));
+        self.marks.retain(|known| !is_of_partition(known) || mutated(PartitionMutation::MarksOutliveValue));
         other.iter().filter(|mark| is_of_partition(mark)).for_each(|mark| self.note(mark));
         // A value that clients have seen comes without any marks.
-        if !other.0.is_empty() {
+        if !other.marks.is_empty() {
             self.copy_age(other);
         }
     }
@@ -107,7 +127,7 @@ impl PublisherMarks {
     /// Gives a value without any marks the recency of the one before it.
     #[inline]
     pub(crate) fn inherit_recency(&mut self, earlier: &Self) {
-        if self.0.is_empty() && earlier.recency().is_some() {
+        if self.marks.is_empty() && earlier.recency().is_some() {
             self.copy_age(earlier);
         }
     }
@@ -139,27 +159,27 @@ impl PublisherMarks {
     /// The age of the inputs, if the value is computed or has a recency. Such a value also has the mark of its publisher or of the causes.
     #[inline]
     pub(crate) fn input_age(&self) -> Option<InputAge> {
-        if self.0.len() < 2 { None } else { self.0.iter().find_map(InputAge::of_mark) }
+        if self.marks.len() < 2 { None } else { self.marks.iter().find_map(InputAge::of_mark) }
     }
 
     #[inline(never)]
     pub(crate) fn set_input_age(&mut self, age: Option<InputAge>) {
-        self.0.retain(|known| !is_about_age(known));
+        self.marks.retain(|known| !is_about_age(known));
         age.into_iter().for_each(|age| self.note(&age.to_mark()));
     }
 
     /// Stores a mark that is not covered.
     pub(crate) fn note(&mut self, mark: &PublisherMark) {
-        if let Some(latest) = self.0.last_mut().filter(|latest| latest.publisher == mark.publisher) {
+        if let Some(latest) = self.marks.last_mut().filter(|latest| latest.publisher == mark.publisher) {
             latest.pseq = mark.pseq;
             return;
         }
         // The publishers are in the order of their last quotes, so the first one is the least recent.
-        self.0.retain(|known| known.publisher != mark.publisher);
-        if self.0.len() == PUBLISHERS_MAX {
-            self.0.remove(0);
+        self.marks.retain(|known| known.publisher != mark.publisher);
+        if self.marks.len() == PUBLISHERS_MAX {
+            self.marks.remove(0);
         }
-        self.0.push(mark.clone());
+        self.marks.push(mark.clone());
     }
 }
 

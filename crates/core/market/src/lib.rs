@@ -18,6 +18,7 @@ mod dedupe;
 mod delays;
 #[cfg(test)]
 mod fixtures;
+mod halt;
 mod history_share;
 mod instruments;
 mod market;

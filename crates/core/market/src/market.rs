@@ -8,6 +8,7 @@ mod derived;
 mod first_claims;
 mod forgotten;
 mod forward;
+pub(crate) mod halts;
 pub(crate) mod listing;
 mod maintenance;
 mod partitions;
@@ -58,6 +59,7 @@ use crate::{
     aggregator::{Aggregator, SymbolBudget},
     batch::FullReport,
     delays::Delays,
+    halt::{FullSnapshot, WithHalt},
     metrics,
     ownership::{Directory, Origin, Owner},
     shard::{Outcome, Shard, ShardPublisher, open_epoch},
@@ -279,12 +281,16 @@ impl Market {
     ///
     /// If the owner does not answer in time, the result is the last value known to this node, marked stale.
     pub fn join(&self, request: JoinRequest) -> Answer<Result<JoinSnapshot, JoinRefusal>> {
+        self.full_snapshot(request).map(|joined| joined.map(|snapshot| snapshot.inner))
+    }
+
+    fn full_snapshot(&self, request: JoinRequest) -> Answer<Result<FullSnapshot, JoinRefusal>> {
         let JoinRequest { symbol, since, merge_missed } = request;
         if !self.0.config.symbols.take(&symbol) {
             return Answer::Ready(Err(JoinRefusal::UnknownSymbol));
         }
         if let Some(upstream) = self.upstream() {
-            return upstream.join(JoinRequest { symbol, since, merge_missed });
+            return Self::join_upstream(upstream, JoinRequest { symbol, since, merge_missed });
         }
         let resumption = since.map(|since| Resumption { since, merge_missed });
         if let Ok(snapshot) = self.local_snapshot(&symbol, resumption.as_ref()) {
@@ -315,13 +321,18 @@ impl Market {
 
     /// The newest value of a symbol.
     pub fn latest(&self, symbol: &Symbol) -> Answer<Result<Latest, LatestError>> {
+        self.full_latest(symbol).map(|read| read.map(|latest| latest.inner))
+    }
+
+    fn full_latest(&self, symbol: &Symbol) -> Answer<Result<WithHalt<Latest>, LatestError>> {
         if let Some(upstream) = self.upstream() {
-            return Self::latest_of(&**upstream, symbol);
+            return Self::latest_of(upstream, symbol);
         }
         {
             let shard = self.shard(symbol).lock();
             if shard.owner(symbol) == Owner::This && !shard.is_withheld(symbol) {
                 let latest = shard.latest(symbol.as_str(), self.0.publisher.clock.now());
+                let latest = latest.map(|inner| WithHalt { inner, halt: shard.halt_of(symbol) });
                 return Answer::Ready(latest.ok_or(LatestError::UnknownSymbol));
             }
         }

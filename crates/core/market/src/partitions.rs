@@ -6,7 +6,7 @@
 use smol_str::{SmolStr, format_smolstr};
 use tickwire_faults::mutated;
 use tickwire_pubsub::Stamp;
-use tickwire_quotes::unstable::book_of;
+use tickwire_quotes::unstable::{book_of, is_only_status};
 
 use crate::{Decimal, Moment, PublisherMark, Quote, Rejection, Tick, TickKind, TradeTick, computed::ComputedTerms};
 
@@ -63,10 +63,11 @@ pub(crate) fn log_late_sides(trade: &Quote, now: Moment, ticks: &mut Vec<Tick>) 
     }
 }
 
-/// The ticks of a record that gets no stamp here. A trade with bid and ask has two, and a book record none.
+/// The ticks of a record that gets no stamp here. A trade with bid and ask has two, and a book record or a halt none.
 pub(crate) fn unstamped_ticks(quote: &Quote, accepted_us: i64) -> impl Iterator<Item = Tick> {
     let tick = || quote_tick(quote, Stamp::default(), accepted_us);
-    let Some(terms) = quote.trade() else { return [book_of(quote).is_none().then(tick), None].into_iter().flatten() };
+    let has_prices = book_of(quote).is_none() && !is_only_status(quote);
+    let Some(terms) = quote.trade() else { return [has_prices.then(tick), None].into_iter().flatten() };
     let kind = TickKind::Trade(TradeTick {
         price: quote.last().map_or(Decimal::ZERO, |last| last.price),
         size: quote.last().and_then(|last| last.size),

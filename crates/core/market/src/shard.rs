@@ -18,7 +18,7 @@ use tickwire_pubsub::{
 };
 use tickwire_quotes::{
     internal::Indexed,
-    unstable::{book_of, notice_of},
+    unstable::{book_of, is_only_status, notice_of},
 };
 use tokio::sync::Notify;
 
@@ -142,7 +142,8 @@ fn offer_with_causes(tap: &dyn UpdateTap, updates: &[TapUpdate], quotes: &[Index
     let records = positions.iter().map(|&position| &quotes[position as usize].quote);
     tap.offer_with_quotes(
         updates,
-        &mut records.filter(|record| book_of(record).is_none() && notice_of(record).is_none()),
+        &mut records
+            .filter(|record| book_of(record).is_none() && notice_of(record).is_none() && !is_only_status(record)),
     );
 }
 

@@ -7,7 +7,9 @@ use smol_str::SmolStr;
 use tickwire_pubsub::Stamp;
 use tickwire_quotes::Auction;
 
-use crate::{Decimal, LastTrade, PublisherMark, Sides, Source, Symbol, TradeAction, TradeEffect, TradeSide};
+use crate::{
+    Decimal, LastTrade, PublisherMark, Sides, Source, Symbol, TradeAction, TradeEffect, TradeSide, halt::logged_status,
+};
 
 /// An accepted quote, trade, correction or cancellation. Unlike a [`TapUpdate`](crate::TapUpdate), it has nothing from earlier quotes.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -75,9 +77,10 @@ pub trait TickRecorder: Send + Sync + Debug {
     /// The caller holds the lock of a shard, so this must neither block nor panic.
     fn record(&self, ticks: Vec<Tick>);
 
-    /// The same if some ticks are from auctions. `auctions` has their indexes, in order.
+    /// The same if some ticks are from auctions. `auctions` has their indexes, in order. Only a recorder that overrides this gets trading halts.
     #[doc(hidden)]
-    fn record_with_auctions(&self, ticks: Vec<Tick>, _auctions: &[(usize, Auction)]) {
+    fn record_with_auctions(&self, mut ticks: Vec<Tick>, _auctions: &[(usize, Auction)]) {
+        ticks.retain(|tick| logged_status(tick).is_none());
         self.record(ticks);
     }
 

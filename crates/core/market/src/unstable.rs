@@ -3,8 +3,8 @@
 pub use tickwire_feeds::unstable::describe_file;
 pub use tickwire_quotes::unstable::{
     BarBody, BarCalendar, BarRow, BarTimes, BodyNotes, Book, BookBudget, BookFields, BookKind, BookRecord, BooksConfig,
-    FileOptions, Level, Notice, PriceStep, Recency, TableBar, ViewShape, add_delay, book_of, book_quote, decode_body,
-    decode_file, notice_quote, read_bar_body, rename_reserved_publishers, set_recency,
+    FileOptions, Level, Notice, PriceStep, Recency, TableBar, TradingStatus, ViewShape, add_delay, book_of, book_quote,
+    decode_body, decode_file, notice_quote, read_bar_body, rename_reserved_publishers, set_recency, status_quote,
 };
 pub use tickwire_quotes::{Auction, internal::write_integer};
 
@@ -24,10 +24,12 @@ pub use crate::{
     },
     computed::{ComputedKind, ComputedTerms, InputAge},
     delays::{COPY_PREFIX, Delays, backlog_of, bar_time_of, copy_publisher, is_copied_tick, names_copies},
+    halt::{Halt, HaltMutation, WithHalt, add_halt, logged_status, status_json, wire::halt_from_wire},
     history_share::HistoryShare,
     instruments::{Instrument, InstrumentColumns, Instruments, InstrumentsError, InstrumentsFile, SplitRatio, Splits},
     market::books::{book_budget, read_book, read_books},
     market::copies::{is_copy, offer_copies, set_delays, was_removed_after},
+    market::halts::{halted_symbols, join_with_halt, latest_with_halt, own_halt},
     market::listing::{CHECK_SYMBOL, is_discoverable},
     market::unstable::{
         await_folders, give_up_unloaded, has_derived_state, has_live_bars, is_kept, is_known, limit_memory,

@@ -21,6 +21,7 @@ use crate::{
         wire::{decode_record, encode_record, query_from_wire},
     },
     clock::event_us,
+    halt::{FullSnapshot, WithHalt, wire::halt_from_wire},
     ownership::{
         ForwardOrder, HandoverState, forward_wire,
         wire::{handover_from_wire, handover_to_wire},
@@ -235,8 +236,8 @@ pub(crate) fn decode_report(bytes: Bytes, quotes: usize) -> Result<FullReport, W
 }
 
 /// `None` means that the symbol is not in the configured list.
-pub(crate) fn encode_snapshot(snapshot: Option<JoinSnapshot>) -> Bytes {
-    let Some(snapshot) = snapshot else {
+pub(crate) fn encode_snapshot(snapshot: Option<FullSnapshot>) -> Bytes {
+    let Some(WithHalt { inner: snapshot, halt }) = snapshot else {
         return encode_response(pb::response::Body::Snapshot(pb::SnapshotResponse::default()));
     };
     let age_us = snapshot.age.map_or(0, |age| u64::try_from(age.as_micros()).unwrap_or(u64::MAX));
@@ -250,6 +251,7 @@ pub(crate) fn encode_snapshot(snapshot: Option<JoinSnapshot>) -> Bytes {
         since_us: snapshot.status.since_us,
         age_us,
         moved: false,
+        halt: halt.as_deref().map(Into::into),
     }))
 }
 
@@ -262,7 +264,7 @@ pub(crate) fn encode_not_owner() -> Bytes {
 #[derive(Debug)]
 pub(crate) enum SnapshotResponse {
     /// The snapshot.
-    Snapshot(JoinSnapshot),
+    Snapshot(FullSnapshot),
     /// The symbol is not in the configured list.
     UnknownSymbol,
     /// The node does not own the symbol.
@@ -282,7 +284,7 @@ pub(crate) fn decode_snapshot(bytes: Bytes) -> Result<SnapshotResponse, WireErro
     }
     let floor = stamp_from_wire(&response.stamp.ok_or(WireError::Field("stamp"))?)?;
     let quote = Some(response.quote).filter(|quote| !quote.is_empty());
-    Ok(SnapshotResponse::Snapshot(JoinSnapshot {
+    let inner = JoinSnapshot {
         epoch: floor.epoch.tag(),
         seq: floor.seq,
         floor: Some(floor),
@@ -295,7 +297,8 @@ pub(crate) fn decode_snapshot(bytes: Bytes) -> Result<SnapshotResponse, WireErro
         },
         age: quote.as_ref().map(|_| Duration::from_micros(response.age_us)),
         quote,
-    }))
+    };
+    Ok(SnapshotResponse::Snapshot(WithHalt { inner, halt: response.halt.map(halt_from_wire) }))
 }
 
 pub(crate) fn encode_response(body: pb::response::Body) -> Bytes {

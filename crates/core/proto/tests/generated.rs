@@ -31,6 +31,13 @@ const ADDED_FIELDS: &[(&str, &str)] = &[
     ("Quote", "book_prev"),
     ("Quote", "partial"),
     ("Quote", "window"),
+    ("Quote", "status"),
+    ("Quote", "reason"),
+    ("Snapshot", "halt"),
+    ("Snapshot", "delay"),
+    ("Status", "halt"),
+    ("GetQuoteResponse", "halt"),
+    ("GetQuoteResponse", "delay"),
     ("Trade", "auction"),
     ("PublishResponse", "without_bar"),
     ("Statistics", "day"),
@@ -43,7 +50,7 @@ const ADDED_FIELDS: &[(&str, &str)] = &[
 ];
 
 /// The types of these fields. They must be the last messages of their file, because comments are found by position.
-const ADDED_MESSAGES: [&str; 4] = ["TradingDay", "MarketSession", "Level", "Book"];
+const ADDED_MESSAGES: [&str; 5] = ["TradingDay", "MarketSession", "Level", "Book", "Halt"];
 
 #[test]
 fn bindings_match_the_proto_files() {

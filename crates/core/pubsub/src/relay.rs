@@ -241,9 +241,9 @@ pub fn fill_status(pubsub: &PubSub, status: Arc<Broadcast>) {
 }
 
 /// Calls `act` with the newest status of a topic from another node. No further one is delivered until it returns.
-pub fn with_last_status<T>(pubsub: &PubSub, topic: &Topic, act: impl FnOnce(LastStatus) -> T) -> T {
-    let streams = pubsub.relay().streams_of(topic);
-    act(streams.last_status(topic).unwrap_or_default())
+pub fn with_last_status<T>(pubsub: &PubSub, topic: &Topic, act: impl FnOnce(&mut LastStatus) -> T) -> T {
+    let mut streams = pubsub.relay().streams_of(topic);
+    act(streams.last_status(topic).unwrap_or(&mut LastStatus::default()))
 }
 
 #[cfg(test)]

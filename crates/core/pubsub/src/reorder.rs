@@ -234,8 +234,8 @@ impl Streams {
     }
 
     /// The newest delivered status.
-    pub(crate) fn last_status(&self, topic: &Topic) -> Option<LastStatus> {
-        self.by_topic.get(topic.as_bytes()).map(|stream| stream.last_status)
+    pub(crate) fn last_status(&mut self, topic: &Topic) -> Option<&mut LastStatus> {
+        self.by_topic.get_mut(topic.as_bytes()).map(|stream| &mut stream.last_status)
     }
 
     /// The last delivered value that was stamped before `epoch`.
@@ -361,6 +361,9 @@ impl Stream {
         if role == Role::Status {
             self.last_status.replace(stamp, &message);
         } else {
+            if role == Role::Snapshot {
+                self.last_status.note_halt(message.payload.bytes());
+            }
             self.last = Some(stamp);
             self.keep_newest(role, stamp, &message);
         }

@@ -11,6 +11,7 @@ mod batch;
 mod book;
 mod decimal;
 pub mod decode;
+mod halt;
 mod mapping;
 mod quote;
 mod recency;

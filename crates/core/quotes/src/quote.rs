@@ -6,7 +6,9 @@ use smol_str::{SmolStr, format_smolstr};
 use tickwire_pubsub::TraceContext;
 
 use crate::recency::{Notice, Recency};
-use crate::{Decimal, Field, Rejection, Symbol, TradeAction, TradeTerms, book::record::BookRecord};
+use crate::{
+    Decimal, Field, Rejection, Symbol, TradeAction, TradeTerms, book::record::BookRecord, halt::TradingStatus,
+};
 
 /// Bid and ask. A quote replaces both together, and a missing side becomes empty. So a quote with only a `bid` makes a one-sided market. Both
 /// sides are empty if the publisher has written that there are no orders.
@@ -141,7 +143,7 @@ impl QuoteFields {
 /// A valid quote. It replaces bid and ask, the last trade or both. Its prices are positive, and each size has a price.
 ///
 /// A [trade](Self::new_trade) is such a record too, so that the quotes and the trades of a batch keep their order. So is a record of an order
-/// book, which has neither sides nor a last trade.
+/// book or of a trading halt, which has neither sides nor a last trade.
 #[derive(Debug, Clone)]
 pub struct Quote {
     symbol: Symbol,
@@ -163,6 +165,7 @@ struct Extras {
     book: Option<BookRecord>,
     notice: Option<Notice>,
     recency: Recency,
+    status: Option<TradingStatus>,
 }
 
 impl Quote {
@@ -352,6 +355,44 @@ pub fn identified_notice(fields: QuoteFields, notice: Notice, book: Option<BookR
 #[must_use]
 pub fn notice_of(quote: &Quote) -> Option<&Notice> {
     quote.extras.as_ref()?.notice.as_ref()
+}
+
+/// A record that only halts or resumes trading. Of the fields, only symbol, time, id and mark apply.
+///
+/// # Errors
+/// If the time, the id or the mark is out of range.
+pub fn status_quote(fields: QuoteFields, status: TradingStatus) -> Result<Quote, Rejection> {
+    let QuoteFields { symbol, ts, id, mark, .. } = fields;
+    // The rules for these fields are those of a quote, which needs a side.
+    let checked = Quote::new(QuoteFields { bid: Some(Decimal::ZERO), ts, id, mark, ..QuoteFields::new(symbol) })?;
+    Ok(with_status(Quote { sides: None, ..checked }, Some(status)))
+}
+
+/// Replaces the trading status of a quote, a trade or a book record.
+#[must_use]
+pub fn with_status(mut quote: Quote, status: Option<TradingStatus>) -> Quote {
+    if status.as_ref() != status_of(&quote) {
+        Arc::make_mut(quote.extras.get_or_insert_default()).status = status;
+    }
+    quote
+}
+
+/// The trading status, if the record halts or resumes its symbol.
+#[inline]
+#[must_use]
+pub fn status_of(quote: &Quote) -> Option<&TradingStatus> {
+    quote.extras.as_ref()?.status.as_ref()
+}
+
+/// Whether a record has a trading status and no market data.
+#[inline]
+#[must_use]
+pub fn is_only_status(quote: &Quote) -> bool {
+    status_of(quote).is_some()
+        && quote.sides.is_none()
+        && quote.last.is_none()
+        && quote.trade.is_none()
+        && book_of(quote).is_none()
 }
 
 /// How far a record is behind its market.

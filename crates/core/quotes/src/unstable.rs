@@ -19,17 +19,22 @@ pub use crate::{
         notes::BodyNotes,
         refused::refusal_notice,
     },
+    halt::TradingStatus,
     mapping::{
         fields::{FieldError, Fields, check_paths},
         filter::{Filter, match_pattern},
         message::{JsonMessage, json_elements, json_text},
     },
-    quote::{book_of, book_quote, identified_notice, mark_gap, notice_of, notice_quote, recency_of, set_recency},
+    quote::{
+        book_of, book_quote, identified_notice, is_only_status, mark_gap, notice_of, notice_quote, recency_of,
+        set_recency, status_of, status_quote, with_status,
+    },
     recency::{DELAY_MIN, Notice, Recency, add_delay},
     reserved_publishers::rename_reserved_publishers,
     table::{
         reader::{FileFacts, FileOptions, TableReader},
         records::Records,
+        status::{status_of_row, write_status_row},
         verdicts::{Verdict, Verdicts},
     },
     text::json::{JsonScanner, Quoting, ScanStep},

@@ -9,7 +9,7 @@ use std::{
 
 use hashbrown::HashMap;
 use tickwire_faults::mutated;
-use tickwire_market::{JoinSnapshot, Latest, MarketConfig, Moment, Since, Symbol};
+use tickwire_market::{JoinSnapshot, Latest, MarketConfig, Moment, Since, Symbol, unstable::Halt};
 use tickwire_pubsub::{Broadcast, Payload, Topic};
 
 use self::ticker::{Events, Ticker};
@@ -226,4 +226,10 @@ pub fn set_late(mirror: &mut Mirror, is_late: bool, now: Moment, out: &mut Vec<A
             ticker.set_late(is_late, topic, &mirror.events, now, out);
         }
     }
+}
+
+/// The trading halt of a followed ticker.
+#[must_use]
+pub fn mirrored_halt(mirror: &Mirror, topic: &Topic) -> Option<Arc<Halt>> {
+    mirror.topics.get(mirror.ids.get(topic)?)?.ticker.halt.clone()
 }

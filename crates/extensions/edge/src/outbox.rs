@@ -8,7 +8,7 @@ use std::{
 
 use hashbrown::HashMap;
 use tickwire_faults::mutated;
-use tickwire_market::JoinSnapshot;
+use tickwire_market::{JoinSnapshot, unstable::WithHalt};
 use tickwire_pubsub::{Broadcast, Class, Payload, Role, Topic, unstable::is_stale_status};
 
 use crate::{EdgeMutation, Frame};
@@ -80,6 +80,12 @@ impl Outbox {
 
     /// Adds the snapshot that the edge node has asked for. It does not wait for the interval.
     pub fn answer(&mut self, id: u64, topic: &Topic, snapshot: &JoinSnapshot, now: Instant) {
+        self.answer_with_halt(id, topic, &snapshot.clone().into(), now);
+    }
+
+    /// The same for a symbol that may be halted.
+    #[doc(hidden)]
+    pub fn answer_with_halt(&mut self, id: u64, topic: &Topic, snapshot: &WithHalt<JoinSnapshot>, now: Instant) {
         let Some(followed) = self.topics.get_mut(topic).filter(|followed| followed.id == id) else { return };
         let (payload, stamp) = (Payload::Json(snapshot.to_json()), snapshot.floor.unwrap_or_default());
         let message = (Arc::new(Broadcast::latest(topic.clone(), "".into(), payload, Role::Snapshot, stamp, now)), 1);

@@ -2,7 +2,7 @@
 
 pub use crate::{
     lag::{Lag, PeerClock},
-    mirror::set_late,
+    mirror::{mirrored_halt, set_late},
     notice::{CoreNotice, Mark, SendLimits, SiteNotice},
     receipt::{last_sent_us, queue_of, with_last_sent},
     sender::{FrameSender, Next, ReceivedBytes},

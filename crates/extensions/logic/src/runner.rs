@@ -150,8 +150,8 @@ impl Runner {
     ///
     /// Computed symbols wait for all quotes of one time, so their lines come with the next later quote or with [`finish`](Self::finish).
     pub fn quote(&mut self, quote: &Quote, lines: &mut Vec<String>) {
-        // As on a node, scripts get no book records.
-        if tickwire_quotes::unstable::book_of(quote).is_some() {
+        // As on a node, scripts get no book records and no halts.
+        if tickwire_quotes::unstable::book_of(quote).is_some() || tickwire_quotes::unstable::is_only_status(quote) {
             return;
         }
         let is_first = self.tickers.is_empty();

@@ -26,7 +26,7 @@ pub(crate) const REFUSED: &str = "tickwire_refused_total";
 pub(crate) const STREAMS: &str = "tickwire_streams";
 /// Time from the acceptance of a message until an event stream or a gRPC subscription took it.
 pub(crate) const STREAM_LAG: &str = "tickwire_stream_lag_seconds";
-/// Owned symbols whose market is closed by the calendar.
+/// Owned symbols whose market is closed or whose trading is halted by the calendar.
 pub(crate) const SYMBOLS_CLOSED: &str = "tickwire_symbols_closed";
 /// Topics of bars, statistics and movers that clients of this node have joined, by `kind` (bars, stats, movers, active).
 pub(crate) const DERIVED_TOPICS: &str = "tickwire_derived_topics";

@@ -1,14 +1,15 @@
 //! The family of tickers: the newest value of a symbol, and every update.
 
-mod protobuf;
+pub(crate) mod protobuf;
 
 use bytes::Bytes;
 use tickwire_market::{
     Answer, JoinRefusal, JoinRequest, JoinSnapshot, LatestError, Market, Moment, State, Status, Symbol, TICKER_PREFIX,
+    unstable::{WithHalt, add_halt, join_with_halt, latest_with_halt},
 };
 use tickwire_pubsub::{Topic, json::append_members};
 
-use crate::reading::{Family, Form, GrpcMessage, OpenRequest, Opened, Opening, ReadError, Subject, Updates};
+use crate::reading::{Family, Form, OpenRequest, Opened, Opening, ReadError, Subject, Updates};
 
 #[derive(Debug)]
 pub(crate) struct TickerFamily(pub(crate) Market);
@@ -23,7 +24,10 @@ impl Family for TickerFamily {
         if form == Form::Value {
             return self.newest(&symbol, permit.name().clone());
         }
-        match self.0.join(JoinRequest { symbol, since: params.since, merge_missed: params.min_interval.is_some() }) {
+        match join_with_halt(
+            &self.0,
+            JoinRequest { symbol, since: params.since, merge_missed: params.min_interval.is_some() },
+        ) {
             Answer::Ready(joined) => Answer::Ready(to_opened(joined, form, permit.name())),
             Answer::Waiting(joined) => {
                 let name = permit.name().clone();
@@ -36,18 +40,21 @@ impl Family for TickerFamily {
         Updates::Quotes
     }
 
-    fn to_protobuf(&self, _: &str, _: Option<&str>, json: &Bytes) -> Option<GrpcMessage> {
-        protobuf::snapshot(json)
+    fn to_grpc_response(&self, name: &str, _: Option<&str>, json: &Bytes) -> Option<Bytes> {
+        protobuf::snapshot(name, json)
     }
 }
 
 impl TickerFamily {
     /// Unlike a join, this fails if the owner does not answer.
     fn newest(&self, symbol: &Symbol, name: Topic) -> Opening {
-        let latest = self.0.latest(symbol);
+        let latest = latest_with_halt(&self.0, symbol);
         Answer::Waiting(Box::pin(async move {
             match latest.wait().await {
-                Ok(latest) => Ok(Opened { first: Some(marked(latest.quote, latest.status)), ..Opened::default() }),
+                Ok(WithHalt { inner, halt }) => Ok(Opened {
+                    first: Some(add_halt(marked(inner.quote, inner.status), halt.as_deref())),
+                    ..Opened::default()
+                }),
                 Err(LatestError::UnknownSymbol) => Ok(Opened::default()),
                 Err(error) => Err(not_read(&name, error)),
             }
@@ -55,7 +62,11 @@ impl TickerFamily {
     }
 }
 
-fn to_opened(joined: Result<JoinSnapshot, JoinRefusal>, form: Form, name: &Topic) -> Result<Opened, ReadError> {
+fn to_opened(
+    joined: Result<WithHalt<JoinSnapshot>, JoinRefusal>,
+    form: Form,
+    name: &Topic,
+) -> Result<Opened, ReadError> {
     let snapshot = match joined {
         Ok(snapshot) => snapshot,
         Err(JoinRefusal::UnknownSymbol) if form == Form::Reply => {
@@ -69,7 +80,9 @@ fn to_opened(joined: Result<JoinSnapshot, JoinRefusal>, form: Form, name: &Topic
     };
     let first = match form {
         Form::Reply | Form::Stream => Some(snapshot.to_json()),
-        Form::Observation | Form::Retained | Form::Value => snapshot.quote.map(|quote| marked(quote, snapshot.status)),
+        Form::Observation | Form::Retained | Form::Value => {
+            snapshot.quote.clone().map(|quote| add_halt(marked(quote, snapshot.status), snapshot.halt.as_deref()))
+        }
     };
     Ok(Opened { first, floor: snapshot.floor, status: Some(snapshot.status), hold: None })
 }

@@ -156,7 +156,7 @@ impl Rule {
             return Err(r#"a book needs fields.book, or defaults = { book = "snapshot" } or "delta""#.to_owned());
         }
         Fields::new(self.field_names().map(|name| (name.clone(), String::new()))).map_err(|error| error.to_string())?;
-        let problem = if !self.has_any(&["bid", "ask", "last", "action"]) {
+        let problem = if !self.has_any(&["bid", "ask", "last", "action", "status"]) {
             "the price is missing; add bid, ask or last to fields"
         } else if !self.has("trade") && self.has_any(&["side", "effect", "action", "auction"]) {
             "a trade needs its id in fields.trade, or defaults = { trade = true }"

@@ -6,7 +6,7 @@ use tickwire_quotes::{
     decode::decode_json,
     internal::BatchParts,
     text::without_padding,
-    unstable::{book_of, book_quote},
+    unstable::{book_of, book_quote, status_of},
 };
 
 /// Parses one record. `None` for a blank line.
@@ -34,6 +34,15 @@ pub(super) fn is_book_record(text: &[u8]) -> bool {
 
 /// The record as it is played. It has no `id` and no `pseq`, which would make its second pass a duplicate.
 pub(super) fn played(record: &Quote, symbol: Symbol, trade_id: Option<SmolStr>) -> Result<Quote, Rejection> {
+    match status_of(record).cloned() {
+        Some(status) => {
+            status.record(QuoteFields::new(symbol), |fields| played_prices(record, fields.symbol, trade_id))
+        }
+        None => played_prices(record, symbol, trade_id),
+    }
+}
+
+fn played_prices(record: &Quote, symbol: Symbol, trade_id: Option<SmolStr>) -> Result<Quote, Rejection> {
     if let Some(book) = book_of(record) {
         return book_quote(QuoteFields::new(symbol), book.clone());
     }

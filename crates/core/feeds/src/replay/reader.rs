@@ -8,7 +8,7 @@ use tickwire_quotes::{
     Field, Quote, QuoteFields, Rejection, Symbol, TradeAction,
     table::{RowTime, Table, TableRecord, TableRow},
     text::{LINE_MAX, Line, Lines, ReadError, Text, Usage},
-    unstable::{BookRecord, Records, TableReader, book_quote},
+    unstable::{BookRecord, Records, TableReader, book_quote, status_of_row},
 };
 
 use crate::venue_message::VenueMessage;
@@ -79,12 +79,18 @@ impl Row<'_> {
     pub(super) fn quote(self, symbol: Symbol, pass: u64) -> Result<Quote, Rejection> {
         let in_pass = |id: SmolStr| if pass == 0 { id } else { format_smolstr!("{id}#{}", pass + 1) };
         match self.values {
-            Values::Table(TableRecord { row, trade, .. }) => {
+            Values::Table(record) => {
+                let status = status_of_row(&record).cloned();
+                let TableRecord { row, trade, .. } = record;
                 // The recorded id of a quote would make its second pass a duplicate.
                 let fields = QuoteFields { id: None, mark: None, ..row.quote_fields(symbol)? };
-                match trade {
+                let build = |fields| match trade {
                     Some(trade) => Quote::new_trade(fields, trade.id.map(in_pass), trade.terms),
                     None => Quote::new(fields),
+                };
+                match status {
+                    Some(status) => status.record(fields, build),
+                    None => build(fields),
                 }
             }
             Values::Api(record) => api_records::played(&record, symbol, record.id().cloned().map(in_pass)),

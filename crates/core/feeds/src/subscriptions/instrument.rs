@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use tickwire_quotes::unstable::{Book, Notice, Recency, notice_quote, recency_of, set_recency};
+use tickwire_quotes::unstable::{Book, Notice, Recency, is_only_status, notice_quote, recency_of, set_recency};
 use tickwire_quotes::{Decimal, Quote, Sides, Symbol, TradeAction, TradeEffect, TradeSide, TradeTerms};
 use tokio::time::Instant;
 
@@ -165,6 +165,9 @@ impl Instrument {
         is_overtaken: bool,
         context: Context,
     ) {
+        if is_only_status(quote) {
+            return;
+        }
         let mut delay = Duration::ZERO;
         // A trade that is older than the last one shows neither a delay nor that new ones arrive.
         let is_outdated = self.trades.last.is_some_and(|last| arrival.delay >= last.age(arrival.at) + DELAY_MIN);

@@ -15,8 +15,11 @@ use crate::{
 const AGE_ERROR_MAX: Duration = Duration::from_secs(1);
 
 impl SymbolState {
-    /// When the oldest input of a computed value was accepted, if the inputs make the value stale.
+    /// When the oldest input of a computed value was accepted, if the inputs make the value stale. A trading halt has the same effect.
     pub(super) fn stale_inputs_us(&self, now: Moment, stale_after: Duration) -> Option<i64> {
+        if self.marks.halt().is_some() {
+            return Some(self.accepted.unix_us);
+        }
         let InputAge { age, is_stale } = self.marks.input_age()?;
         (is_stale || now.since(self.accepted) + age >= stale_after).then(|| self.accepted.before(age).unix_us)
     }

@@ -13,8 +13,8 @@ use crate::{
 impl SymbolState {
     fn is_covered_by(&self, forgotten: &Forgotten) -> bool {
         // Without an update in the current epoch, the value is from the one before.
-        let has_only_book = self.book.is_some() && !self.value.is_known;
-        let stamp = if self.stamp.seq == 0 && !has_only_book { self.inherited } else { self.stamp };
+        let was_never_quoted = (self.book.is_some() || self.marks.trading.is_some()) && !self.value.is_known;
+        let stamp = if self.stamp.seq == 0 && !was_never_quoted { self.inherited } else { self.stamp };
         forgotten.covers(stamp, self.accepted)
     }
 }

@@ -14,7 +14,7 @@ use tickwire_pubsub::{Epoch, MemberState, NodeId, Stamp, View, unstable::Recipie
 
 use super::{Aggregator, SymbolState, attraction::Destination, recency::SWEEPS_AFTER_HANDOVER};
 use crate::{
-    Moment, State, Status, Symbol, TakeoverMutation, TradeMutation,
+    Moment, State, Symbol, TakeoverMutation, TradeMutation,
     books::BookMutation,
     ownership::{
         Arrivals, Claim, ClaimMessage, ClaimOutcome, Directory, Freshness, HandoverState, Owner, SymbolReplica,
@@ -57,14 +57,7 @@ impl SymbolState {
         (self.value, self.accepted, self.marks, self.inherited) =
             (replica.value, replica.accepted, replica.marks, replica.stamp);
         self.sides_us = self.value.sides_us(self.accepted.unix_us);
-        let old_part_us = self.old_part_us(now, stale_after);
-        let is_live =
-            now.since(replica.accepted) < stale_after && old_part_us.is_none() && !self.is_backlog(now, stale_after);
-        self.status = if is_live {
-            Status { state: State::Ok, since_us: now.unix_us }
-        } else {
-            Status { state: State::Stale, since_us: old_part_us.unwrap_or(replica.accepted.unix_us) }
-        };
+        self.status = self.status_at(now, stale_after);
         self.stamp.seq = 0;
     }
 
@@ -316,7 +309,9 @@ impl Aggregator {
             // Only the folder of this node may have these trades, or this bid and ask.
             let is_saved = directory.is_to_offer(&replica.symbol) && !mutated(RecoveryMutation::TradesOfOlderValueKept);
             replica.stamp.epoch != message.claim.epoch
-                && (is_saved || message.fresh.is_none_or(|fresh| replica.freshness().is_newer_than(&fresh)))
+                && (is_saved
+                    || replica.marks.trading.is_some()
+                    || message.fresh.is_none_or(|fresh| replica.freshness().is_newer_than(&fresh)))
         };
         let newer = directory
             .replica_of(&message.symbol)
@@ -385,6 +380,7 @@ impl Aggregator {
     ) -> Option<(NodeId, SymbolReplica)> {
         self.merge_trades(&replica.symbol, replica.trades.clone(), now);
         if let Some(&slot) = self.index.get(&replica.symbol) {
+            self.merge_trading(slot, &replica.marks, now, out);
             let state = &mut self.symbols[slot as usize];
             let (is_news, is_of_later_run) = (state.is_missing(&replica), replica.stamp.epoch > state.stamp.epoch);
             state.marks.merge(&replica.marks);
@@ -642,6 +638,7 @@ impl Aggregator {
             has_partition_trades: false,
             is_interleaved: false,
             sweeps_until_repeat: SWEEPS_AFTER_HANDOVER,
+            has_just_resumed: false,
             quote_ts: None,
             accepted: newest.accepted,
             sides_us: (status.state == State::Stale).then_some(status.since_us),

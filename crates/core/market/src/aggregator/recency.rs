@@ -67,7 +67,8 @@ impl SymbolState {
     pub(super) fn repeat_status_after_handover(&mut self, out: &mut Publications<'_>) {
         let Some(left) = self.sweeps_until_repeat.checked_sub(1) else { return };
         self.sweeps_until_repeat = left;
-        if left == 0 && self.marks.recency_revision() > 0 && !mutated(RecencyMutation::StatusNotRepeated) {
+        let had_notices = self.marks.recency_revision() > 0 || self.marks.trading.is_some();
+        if left == 0 && had_notices && !mutated(RecencyMutation::StatusNotRepeated) {
             self.publish_status(out);
         }
     }

@@ -91,6 +91,7 @@ impl Aggregator {
                 continue;
             };
             // The symbol was quoted before its saved value was loaded.
+            self.merge_trading(slot, &value.marks, now, out);
             let state = &mut self.symbols[slot as usize];
             let (is_news, is_later) = (state.is_missing(&value), value.stamp.epoch > state.stamp.epoch);
             state.marks.merge(&value.marks);

@@ -1,10 +1,11 @@
 //! The ticks of a quote or trade.
 
-use tickwire_quotes::Auction;
+use tickwire_quotes::{Auction, unstable::status_of};
 
 use super::{Aggregator, Applied};
 use crate::{
     Moment, Quote, Rejection, Tick,
+    halt::status_tick,
     partitions::{is_overtaken, log_dropped, log_late_sides, quote_tick},
 };
 
@@ -26,6 +27,12 @@ impl Aggregator {
             Ok(Applied::Duplicate) => self.add_repeated(quote, now, ticks),
             Err(rejection) if is_overtaken(rejection) => log_dropped(quote, now, ticks),
             Ok(Applied::Remote(_) | Applied::Booked(_) | Applied::Noted) | Err(_) => {}
+        }
+        if let Some(status) = status_of(quote)
+            && self.has_applied_status
+            && !matches!(result, Ok(Applied::Remote(_)) | Err(_))
+        {
+            ticks.push(status_tick(quote, status, now.unix_us));
         }
     }
 

@@ -25,11 +25,12 @@ use tokio::sync::Notify;
 
 use super::{Market, derived::DerivedTransfer, listing::MovedSymbols};
 use crate::{
-    Batch, JoinSnapshot, Rejection, State, Status, Symbol,
+    Batch, Rejection, State, Status, Symbol,
     aggregator::Aggregator,
     bars::Receipt,
     batch::FullReport,
     books::wire::encode_answers,
+    halt::{FullSnapshot, status_json},
     metrics,
     ownership::{
         ClaimMessage, ClaimOutcome, Entrance, ForwardOrder, HandoverState, Origin, Owner, Refusals, SymbolReplica,
@@ -188,7 +189,8 @@ impl Market {
                     continue;
                 }
                 let status = Status { state: State::Stale, since_us: now.unix_us };
-                let message = self.0.publisher.message(topic, Role::Status, status.to_json(), at, now);
+                let status = status_json(status, None, self.shown_halt(&topic).as_deref());
+                let message = self.0.publisher.message(topic, Role::Status, status, at, now);
                 pubsub.dispatch(&[message]);
                 self.0.peer_state.marked_stale.lock().insert(symbol);
             }
@@ -440,8 +442,8 @@ impl Market {
                     continue;
                 }
                 let now = publisher.clock.now();
-                let status = shard.snapshot(&symbol, None, now).status;
-                let message = publisher.message(topic, Role::Status, status.to_json(), stamp, now);
+                let status = shard.snapshot(&symbol, None, now).status_json();
+                let message = publisher.message(topic, Role::Status, status, stamp, now);
                 publisher.pubsub.send_to(&follower, &message);
             }
             self.send_claims(&follower, &claims);
@@ -735,7 +737,7 @@ impl Market {
             None => vec![message(Role::Snapshot, snapshot.to_json(), stamp)],
         };
         if !mutated(OwnerMutation::StatusInFlightLost) {
-            missing.push(message(Role::Status, snapshot.status.to_json(), stamp));
+            missing.push(message(Role::Status, snapshot.status_json(), stamp));
         }
         pubsub.fill(&topic, missing, true);
     }
@@ -753,9 +755,9 @@ impl Market {
     }
 
     /// Sends both to the clients of this node. Clients that already got updates of this epoch ignore its snapshot, and need the status.
-    pub(super) fn send_snapshot_and_status(&self, symbol: &Symbol, snapshot: &JoinSnapshot, now: crate::Moment) {
+    pub(super) fn send_snapshot_and_status(&self, symbol: &Symbol, snapshot: &FullSnapshot, now: crate::Moment) {
         let (topic, at) = (symbol.ticker_topic(), snapshot.floor.unwrap_or_default());
-        let contents = [(Role::Snapshot, snapshot.to_json()), (Role::Status, snapshot.status.to_json())];
+        let contents = [(Role::Snapshot, snapshot.to_json()), (Role::Status, snapshot.status_json())];
         let message = |(role, payload)| self.0.publisher.message(topic.clone(), role, payload, at, now);
         self.0.publisher.pubsub.dispatch(&contents.map(message));
     }

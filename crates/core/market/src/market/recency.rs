@@ -42,12 +42,16 @@ pub(super) fn without_notices(mut report: FullReport, count: usize) -> FullRepor
 }
 
 impl Market {
-    /// Removes the notices if their owner cannot read them, and returns their rejections.
+    /// Removes the notices and trading halts if their owner cannot read them, and returns their rejections.
     pub(super) fn reject_unsupported_notices(&self, owner: &NodeId, quotes: &mut Vec<Indexed>) -> Vec<Rejected> {
         if self.0.publisher.peers.reads_notices(owner) || mutated(RecencyMutation::NoticeSentToOlderNode) {
             return Vec::new();
         }
+        let halts = self.reject_unsupported_halts(owner, quotes);
         let notices = quotes.extract_if(.., |record| is_notice(record));
-        notices.map(|notice| Rejected { index: notice.index, rejection: Rejection::OwnerUnreachable }).collect()
+        notices
+            .map(|notice| Rejected { index: notice.index, rejection: Rejection::OwnerUnreachable })
+            .chain(halts)
+            .collect()
     }
 }

@@ -11,7 +11,9 @@ use tokio::time::{Instant, timeout_at};
 
 use super::Market;
 use crate::{
-    JoinSnapshot, Resume, Since, State, Status, Symbol, metrics,
+    JoinSnapshot, Resume, Since, State, Status, Symbol,
+    halt::{FullSnapshot, Halt, WithHalt},
+    metrics,
     ownership::{Owner, SymbolReplica, wire::encode_replicas},
     snapshot::Resumption,
     unstable::{OwnerMutation, RecencyMutation},
@@ -37,7 +39,7 @@ pub(super) enum Asker {
 #[derive(Debug)]
 pub(super) enum SnapshotOutcome {
     /// The snapshot of the owner.
-    Snapshot(JoinSnapshot),
+    Snapshot(FullSnapshot),
     /// The symbol is not in the configured list.
     UnknownSymbol,
     /// No owner answered in time.
@@ -50,7 +52,7 @@ impl Market {
         &self,
         symbol: &Symbol,
         resumption: Option<&Resumption>,
-    ) -> Result<JoinSnapshot, Option<NodeId>> {
+    ) -> Result<FullSnapshot, Option<NodeId>> {
         let shard = self.shard(symbol).lock();
         match shard.owner(symbol) {
             Owner::This if shard.is_withheld(symbol) => Err(None),
@@ -152,14 +154,14 @@ impl Market {
 
     /// Whether the sender of a snapshot has handed the symbol over since. The updates of the next owner may have overtaken its last ones, and
     /// only a snapshot of that owner contains them.
-    fn has_moved_on(&self, symbol: &Symbol, snapshot: &JoinSnapshot, sender: &NodeId) -> bool {
+    fn has_moved_on(&self, symbol: &Symbol, snapshot: &FullSnapshot, sender: &NodeId) -> bool {
         let shard = self.shard(symbol).lock();
         let last = shard.last_claim(symbol).filter(|last| last.claim.owner != *sender && shard.is_claimed(symbol));
         last.zip(snapshot.floor).is_some_and(|(last, floor)| last.claim.epoch == floor.epoch)
     }
 
     /// A client has joined with a snapshot from another node. The updates of that node continue from there.
-    pub(super) fn begin_stream(&self, symbol: &Symbol, snapshot: &JoinSnapshot) {
+    pub(super) fn begin_stream(&self, symbol: &Symbol, snapshot: &FullSnapshot) {
         let (topic, publisher) = (symbol.ticker_topic(), &self.0.publisher);
         let Some(floor) = snapshot.floor else { return };
         if snapshot.has_no_owner() {
@@ -171,12 +173,16 @@ impl Market {
         }
         if publisher.pubsub.position(&topic).is_some_and(|at| at.epoch < floor.epoch) {
             // The answer to this join has overtaken the start of a new epoch. The other clients of this node need the snapshot too.
-            let for_others = JoinSnapshot { resume: Resume::NotAsked, missed: Vec::new(), ..snapshot.clone() };
+            let inner = JoinSnapshot { resume: Resume::NotAsked, missed: Vec::new(), ..snapshot.inner.clone() };
+            let for_others = WithHalt { inner, halt: snapshot.halt.clone() };
             let now = publisher.clock.now();
             let message = publisher.message(topic.clone(), Role::Snapshot, for_others.to_json(), floor, now);
             publisher.pubsub.fill(&topic, vec![message], false);
         }
         publisher.pubsub.begin_stream(&topic, floor);
+        if let Some(halt) = &snapshot.halt {
+            self.note_shown_halt(&topic, Some(floor), Some(halt));
+        }
         if let Some((quote, age)) = snapshot.quote.clone().zip(snapshot.age) {
             let accepted = publisher.clock.now().before(age);
             publisher.pubsub.keep_shown(publisher.message(topic, Role::Update, quote, floor, accepted));
@@ -192,17 +198,18 @@ impl Market {
             publisher.pubsub.keep_shown(publisher.message(topic.clone(), Role::Update, update, *stamp, *accepted));
         }
         publisher.pubsub.pass_stream(&topic, *stamp);
+        self.note_shown_halt(&topic, None, newest.marks.halt().map(Arc::as_ref));
         publisher.pubsub.publisher_changed(&topic);
     }
 
     /// The last value that this node sent to its own clients. It is used if the owner does not answer.
-    pub(super) fn stale_snapshot(&self, symbol: &Symbol) -> JoinSnapshot {
+    pub(super) fn stale_snapshot(&self, symbol: &Symbol) -> FullSnapshot {
         let now = self.0.publisher.clock.now();
         let last = self.0.publisher.pubsub.last_before(&symbol.ticker_topic(), Epoch::LAST);
         let last = last.filter(|message| message.class == tickwire_pubsub::Class::Latest(Role::Update));
         let stamp = last.as_ref().and_then(|message| message.stamp);
         metrics::snapshot(Resume::OwnerUnreachable);
-        JoinSnapshot {
+        let inner = JoinSnapshot {
             epoch: stamp.unwrap_or_default().epoch.tag(),
             seq: stamp.unwrap_or_default().seq,
             // Without a floor, every update from the owner is new.
@@ -212,7 +219,8 @@ impl Market {
             status: Status { state: State::Stale, since_us: now.unix_us },
             age: last.as_ref().map(|message| now.since(now.at(message.accepted_at))),
             quote: last.map(|message| message.payload.bytes().clone()),
-        }
+        };
+        WithHalt { inner, halt: self.shown_halt(&symbol.ticker_topic()) }
     }
 
     /// Requests the updates of a symbol that the clients of this node miss. `with_status` sends the current status even if they miss none.
@@ -248,9 +256,9 @@ impl Market {
                 return true;
             }
         }
-        let known_status = with_status.then(|| with_last_status(pubsub, &topic, |last| last));
+        let known_status = with_status.then(|| with_last_status(pubsub, &topic, |last| last.clone()));
         let (mut at, mut asked) = self.request_missing(symbol).await;
-        if let SnapshotOutcome::Snapshot(JoinSnapshot { floor: Some(floor), .. }) = asked
+        if let SnapshotOutcome::Snapshot(WithHalt { inner: JoinSnapshot { floor: Some(floor), .. }, .. }) = asked
             && at.is_none_or(|at| at.epoch != floor.epoch)
             && pubsub.position(&topic).is_some_and(|now| now.epoch == floor.epoch && now < floor)
         {
@@ -276,7 +284,7 @@ impl Market {
         &self,
         symbol: &Symbol,
         at: Option<Stamp>,
-        mut snapshot: JoinSnapshot,
+        mut snapshot: FullSnapshot,
         known_status: Option<LastStatus>,
     ) {
         let (topic, pubsub) = (symbol.ticker_topic(), &self.0.publisher.pubsub);
@@ -294,29 +302,34 @@ impl Market {
             (snapshot.resume, snapshot.missed) = (Resume::NotAsked, Vec::new());
             with_last_status(pubsub, &topic, |last| {
                 // A status that has arrived during the request is newer than the snapshot, or a newer one follows it.
-                let has_arrived = last != known && Some(last.stamp) >= snapshot.floor;
+                let has_arrived = *last != known && Some(last.stamp) >= snapshot.floor;
                 let state = if last.is_stale && !assumes_live { State::Stale } else { State::Ok };
                 if has_arrived && state != snapshot.status.state {
                     snapshot.status = Status { state, since_us: now.unix_us };
+                }
+                if has_arrived {
+                    snapshot.halt = last.halted.as_ref().and_then(|payload| Halt::in_payload(payload));
+                } else {
+                    last.note_halt(&snapshot.status_json());
                 }
                 self.send_snapshot_and_status(symbol, &snapshot, now);
             });
         } else if let Some(floor) = snapshot.floor.filter(|_| !mutated(OwnerMutation::StatusOfGapLost))
             && at.is_some_and(|at| at.epoch == floor.epoch && at < floor)
         {
-            self.deliver_status_of_gap(symbol, snapshot.status, floor);
+            self.deliver_status_of_gap(symbol, &snapshot, floor);
         }
     }
 
     /// Delivers the status that the owner had at `stamp`, because one may have been lost with the updates before it.
-    fn deliver_status_of_gap(&self, symbol: &Symbol, status: Status, stamp: Stamp) {
+    fn deliver_status_of_gap(&self, symbol: &Symbol, snapshot: &FullSnapshot, stamp: Stamp) {
         let (topic, publisher) = (symbol.ticker_topic(), &self.0.publisher);
         // The link may have broken since the answer. Its symbols are marked under this lock.
         let _shard = self.shard(symbol).lock();
         let is_outdated = self.0.peer_state.marked_stale.lock().contains(symbol)
-            || (status.state == State::Stale && publisher.pubsub.position(&topic) > Some(stamp));
+            || (snapshot.status.state == State::Stale && publisher.pubsub.position(&topic) > Some(stamp));
         if !is_outdated {
-            let message = publisher.message(topic, Role::Status, status.to_json(), stamp, publisher.clock.now());
+            let message = publisher.message(topic, Role::Status, snapshot.status_json(), stamp, publisher.clock.now());
             fill_status(&publisher.pubsub, message);
         }
     }
@@ -331,7 +344,7 @@ impl Market {
 
     /// Whether this node knows a later epoch than the owner had when it sent a snapshot. Clients that followed the later one would ignore the updates of
     /// this owner. So it gets the later claim, and starts a new epoch.
-    fn report_later_epoch(&self, symbol: &Symbol, snapshot: &JoinSnapshot, owner: &NodeId) -> bool {
+    fn report_later_epoch(&self, symbol: &Symbol, snapshot: &FullSnapshot, owner: &NodeId) -> bool {
         let Some(floor) = snapshot.floor.filter(|_| !snapshot.has_no_owner()) else { return false };
         let last = self.shard(symbol).lock().last_claim(symbol);
         let is_later = last.is_some_and(|last| last.claim.epoch > floor.epoch);
@@ -346,7 +359,7 @@ impl Market {
         &self,
         symbol: &Symbol,
         at: Option<Stamp>,
-        snapshot: &JoinSnapshot,
+        snapshot: &FullSnapshot,
     ) -> (Vec<Arc<Broadcast>>, bool) {
         let Some(floor) = snapshot.floor else { return (Vec::new(), false) };
         let now = self.0.publisher.clock.now();

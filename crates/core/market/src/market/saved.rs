@@ -55,8 +55,11 @@ impl UnsavedValues {
         let removed =
             |Forgotten { symbol, epoch, .. }| SavedSymbol { symbol, stamp: Stamp { epoch, seq: 0 }, value: None };
         // A symbol without a value must not replace a saved one.
-        let values =
-            self.replicas.into_iter().filter(|replica| replica.value.is_known || replica.trades.is_some()).map(saved);
+        let values = self
+            .replicas
+            .into_iter()
+            .filter(|replica| replica.value.is_known || replica.trades.is_some() || replica.marks.trading.is_some())
+            .map(saved);
         // A symbol that was removed can have a new value.
         self.removed.into_iter().map(removed).chain(values).collect()
     }

@@ -92,7 +92,7 @@ pub fn has_live_bars<B: SeriesBar>(bars: &Bars<B>, symbol: &Symbol) -> bool {
 #[must_use]
 pub fn is_known(market: &Market, symbol: &Symbol) -> bool {
     if let Some(upstream) = market.upstream() {
-        return matches!(Market::latest_of(&**upstream, symbol), Answer::Ready(Ok(_)));
+        return matches!(Market::latest_of(upstream, symbol), Answer::Ready(Ok(_)));
     }
     let shard = market.shard(symbol).lock();
     shard.stamp_of(symbol).is_some() || shard.last_claim(symbol).is_some()

@@ -5,7 +5,11 @@ use std::{fmt::Debug, sync::Arc, time::Duration};
 use tickwire_pubsub::{Broadcast, Class, NodeId, Role, Topic};
 
 use super::{JoinRefusal, JoinRequest, LatestError, Market};
-use crate::{Answer, JoinSnapshot, Latest, Resume, Sides, Symbol, TapUpdate, value::Value};
+use crate::{
+    Answer, JoinSnapshot, Latest, Resume, Sides, State, Symbol, TapUpdate,
+    halt::{FullSnapshot, Halt, WithHalt},
+    value::Value,
+};
 
 /// The core, as the market of an edge node sees it. It publishes the messages of followed topics to the subscribers of this node.
 pub trait Upstream: Send + Sync + Debug {
@@ -29,6 +33,12 @@ pub trait Upstream: Send + Sync + Debug {
 
     /// Like [`Market::list`], for the followed symbols.
     fn list(&self, after: Option<&str>, limit: usize) -> Vec<Latest>;
+
+    /// The trading halt of a followed symbol.
+    #[doc(hidden)]
+    fn halt(&self, _symbol: &Symbol) -> Option<Arc<Halt>> {
+        None
+    }
 }
 
 impl Market {
@@ -49,17 +59,29 @@ impl Market {
         self.0.config.owner_timeout + self.upstream().map_or(Duration::ZERO, |upstream| 2 * upstream.round_trip())
     }
 
-    pub(super) fn latest_of(upstream: &dyn Upstream, symbol: &Symbol) -> Answer<Result<Latest, LatestError>> {
-        let joined = upstream.join(JoinRequest { symbol: symbol.clone(), since: None, merge_missed: false });
+    pub(super) fn join_upstream(
+        upstream: &Arc<dyn Upstream>,
+        request: JoinRequest,
+    ) -> Answer<Result<FullSnapshot, JoinRefusal>> {
+        let symbol = request.symbol.clone();
+        let upstream = Arc::clone(upstream);
+        upstream.join(request).map(move |joined| {
+            let inner = joined?;
+            let halt = if inner.status.state == State::Stale { upstream.halt(&symbol) } else { None };
+            Ok(WithHalt { inner, halt })
+        })
+    }
+
+    pub(super) fn latest_of(
+        upstream: &Arc<dyn Upstream>,
+        symbol: &Symbol,
+    ) -> Answer<Result<WithHalt<Latest>, LatestError>> {
+        let request = JoinRequest { symbol: symbol.clone(), since: None, merge_missed: false };
         let symbol = symbol.clone();
-        let latest = move |joined: Result<JoinSnapshot, JoinRefusal>| match joined {
-            Ok(JoinSnapshot { resume: Resume::OwnerUnreachable, .. }) => Err(LatestError::OwnerUnreachable),
+        Self::join_upstream(upstream, request).map(move |joined| match joined {
+            Ok(snapshot) if snapshot.resume == Resume::OwnerUnreachable => Err(LatestError::OwnerUnreachable),
             joined => joined.ok().and_then(|snapshot| snapshot.into_latest(symbol)).ok_or(LatestError::UnknownSymbol),
-        };
-        match joined {
-            Answer::Ready(joined) => Answer::Ready(latest(joined)),
-            Answer::Waiting(joined) => Answer::Waiting(Box::pin(async move { latest(joined.await) })),
-        }
+        })
     }
 
     /// Gives the taps of an edge node the updates among the messages from the core.

@@ -170,10 +170,12 @@ impl Directory {
         }
     }
 
-    /// Stores a replica unless a newer one is stored. Returns whether it was stored.
+    /// Stores a replica unless a newer one is stored. Returns whether its value or its trading state was stored.
     pub(crate) fn keep_replica(&mut self, mut replica: SymbolReplica) -> bool {
+        let mut kept = self.replicas.get_mut(&replica.symbol);
+        let has_later_halt = kept.as_mut().is_some_and(|kept| replica.share_trading(kept));
         let is_newer = |kept: &SymbolReplica| replica.replaces(kept) && !mutated(Mutation::FirstCopyStays);
-        match self.replicas.get_mut(&replica.symbol) {
+        match kept {
             // The first replica of an owner can overtake its claim, which this node answers with the saved trades.
             Some(kept)
                 if kept.has_final_trades()
@@ -181,7 +183,7 @@ impl Directory {
                     && !self.claims.contains_key(&kept.symbol)
                     && !replica.has_final_trades() =>
             {
-                return false;
+                return has_later_halt;
             }
             Some(kept) if is_newer(kept) => {
                 if !mutated(RecencyMutation::RecencyOfReplicaLost) {
@@ -189,7 +191,7 @@ impl Directory {
                 }
                 *kept = replica;
             }
-            Some(_) => return false,
+            Some(_) => return has_later_halt,
             None => drop(self.replicas.insert(replica.symbol.clone(), replica)),
         }
         true

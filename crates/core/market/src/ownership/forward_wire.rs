@@ -1,7 +1,7 @@
 //! Forwarded quotes in a fixed layout: the field `packed` of `ForwardRequest` in `mesh.proto`. Behind a load balancer, most quotes are forwarded.
 
 use tickwire_proto::mesh::v1 as pb;
-use tickwire_quotes::unstable::{Recency, book_of, notice_of, recency_of};
+use tickwire_quotes::unstable::{Recency, book_of, notice_of, recency_of, status_of};
 
 use super::packed_wire::{Reader, write_decimal, write_text};
 use crate::{
@@ -36,6 +36,7 @@ fn write(out: &mut Vec<u8>, quote: &Quote) -> Option<()> {
         && quote.trace().is_none()
         && book_of(quote).is_none()
         && notice_of(quote).is_none()
+        && status_of(quote).is_none()
         && recency_of(quote) == Recency::default();
     let sides = quote.sides().filter(|sides| is_plain && sides.bid.or(sides.ask).is_some())?;
     let last = quote.last();

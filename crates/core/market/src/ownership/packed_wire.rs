@@ -26,6 +26,9 @@ pub(crate) fn encode(replicas: &[SymbolReplica], now: Moment) -> Option<Bytes> {
 
 fn write(out: &mut Vec<u8>, replica: &SymbolReplica, now: Moment) -> Option<()> {
     let SymbolReplica { symbol, stamp, value, accepted, marks, trades: None } = replica else { return None };
+    if marks.trading.is_some() {
+        return None;
+    }
     let Stamp { epoch: Epoch { clock, incarnation, node }, seq } = *stamp;
     let Value { sides: Sides { bid, ask, bid_size, ask_size }, last, last_ts, ts, source, is_known } = *value;
     write_text(out, symbol.as_str())?;

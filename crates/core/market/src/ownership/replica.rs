@@ -3,11 +3,12 @@
 use std::time::Duration;
 
 use smol_str::SmolStr;
+use tickwire_faults::mutated;
 use tickwire_pubsub::{Broadcast, Stamp};
 
 use crate::{
     Latest, Moment, Status, Symbol, books::owned::HandedBook, clock::event_us, dedupe::PublisherMarks,
-    trades::TradeRun, value::Value,
+    halt::HaltMutation, trades::TradeRun, value::Value,
 };
 
 /// The age of a value. The event time decides, and the acceptance time if there is no event time or it is equal.
@@ -74,6 +75,20 @@ impl SymbolReplica {
             marks: PublisherMarks::default(),
             trades: None,
         })
+    }
+
+    /// Gives both replicas the later of their trading states. Returns whether this one had it.
+    #[inline]
+    pub(crate) fn share_trading(&mut self, other: &mut Self) -> bool {
+        if mutated(HaltMutation::HaltFollowsValue) {
+            return false;
+        }
+        if let Some(later) = self.marks.trading_after(&other.marks) {
+            other.marks.trading = Some(later);
+            return true;
+        }
+        self.marks.trading.clone_from(&other.marks.trading);
+        false
     }
 
     /// The freshness of the value.

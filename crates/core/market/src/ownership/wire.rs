@@ -17,6 +17,7 @@ use crate::{
     LastTrade, Moment, PublisherMark, Sides, Source, State, Status, Symbol,
     books::wire::{handed_from_wire, handed_to_wire},
     dedupe::PublisherMarks,
+    halt::wire::{decode_trading, encode_trading},
     trades::wire::{run_from_wire, run_to_wire},
     value::Value,
     wire::{decimal_from_wire, decimal_to_wire, symbol_from_wire, ts_from_wire, ts_to_wire},
@@ -160,20 +161,27 @@ fn named_replica_to_wire(symbol: Bytes, replica: &SymbolReplica, now: Moment) ->
         symbol,
         stamp: Some(stamp_to_wire(replica.stamp)),
         value: Some(value_to_wire(&replica.value, replica.accepted, now)),
-        marks: replica
-            .marks
-            .iter()
-            .map(|mark| pb::Mark { publisher: mark.publisher.to_string(), pseq: mark.pseq })
-            .collect(),
+        marks: marks_to_wire(&replica.marks),
+        trading: replica.marks.trading.as_deref().map(encode_trading),
         trades: replica.trades.as_deref().map(run_to_wire),
     }
 }
 
-fn replica_from_wire(replica: pb::Copy, now: Moment) -> Result<SymbolReplica, WireError> {
+pub(crate) fn marks_to_wire(marks: &PublisherMarks) -> Vec<pb::Mark> {
+    marks.iter().map(|mark| pb::Mark { publisher: mark.publisher.to_string(), pseq: mark.pseq }).collect()
+}
+
+pub(crate) fn marks_from_wire(encoded: Vec<pb::Mark>) -> PublisherMarks {
     let mut marks = PublisherMarks::default();
-    for mark in replica.marks {
+    for mark in encoded {
         marks.note(&PublisherMark { publisher: mark.publisher.into(), pseq: mark.pseq });
     }
+    marks
+}
+
+fn replica_from_wire(replica: pb::Copy, now: Moment) -> Result<SymbolReplica, WireError> {
+    let mut marks = marks_from_wire(replica.marks);
+    marks.trading = replica.trading.map(decode_trading).transpose()?;
     let (accepted, value) = value_from_wire(replica.value.as_ref().ok_or(WireError::Field("copy.value"))?, now)?;
     Ok(SymbolReplica {
         symbol: symbol_from_wire(&replica.symbol).map_err(|_| WireError::Field("copy.symbol"))?,

@@ -1,4 +1,4 @@
-//! Late records and notices between nodes.
+//! Late records, notices and trading statuses between nodes.
 
 use std::time::Duration;
 
@@ -9,7 +9,9 @@ use tickwire_proto::mesh::v1::{
     self as pb,
     recency::{Confirmed, Notice as WireNotice, Refused},
 };
-use tickwire_quotes::unstable::{Notice, Recency, book_of, identified_notice, notice_of, recency_of, set_recency};
+use tickwire_quotes::unstable::{
+    Notice, Recency, TradingStatus, book_of, identified_notice, notice_of, recency_of, set_recency, status_of,
+};
 
 use super::RecencyMutation;
 use crate::{
@@ -19,10 +21,11 @@ use crate::{
     wire::{decimal_from_wire, decimal_to_wire, fields_from_wire, record_from_wire},
 };
 
-/// `None` for a punctual record.
+/// `None` for a punctual record that has only market data.
 #[inline]
 pub(crate) fn encode_recency(quote: &Quote) -> Option<Bytes> {
-    (notice_of(quote).is_some() || recency_of(quote) != Recency::default()).then(|| encode(quote))
+    (notice_of(quote).is_some() || status_of(quote).is_some() || recency_of(quote) != Recency::default())
+        .then(|| encode(quote))
 }
 
 #[cold]
@@ -37,15 +40,20 @@ fn encode(quote: &Quote) -> Bytes {
         Notice::BookRefused => WireNotice::BookRefused(true),
     });
     let delay_us = if mutated(RecencyMutation::DelayNotForwarded) { 0 } else { micros(delay) };
-    pb::Recency { delay_us, is_stale, notice }.encode_to_vec().into()
+    let halts =
+        if let Some(TradingStatus::Halted(reason)) = status_of(quote) { Some(reason.to_string()) } else { None };
+    let resumes = status_of(quote) == Some(&TradingStatus::Trading);
+    pb::Recency { delay_us, is_stale, notice, halts, resumes }.encode_to_vec().into()
 }
 
 /// Decodes a record that has the field `recency`.
 #[cold]
 pub(crate) fn decode_with_recency(record: &pb::Quote, recency: &[u8]) -> Result<Quote, Rejection> {
-    let pb::Recency { delay_us, is_stale, notice } =
+    let pb::Recency { delay_us, is_stale, notice, halts, resumes } =
         pb::Recency::decode(recency).map_err(|_| Rejection::malformed("the record of another node cannot be read"))?;
+    let status = halts.map(|reason| TradingStatus::Halted(reason.into())).or(resumes.then_some(TradingStatus::Trading));
     let mut quote = match notice {
+        None if let Some(status) = status => status.record(fields_from_wire(record)?, |_| record_from_wire(record))?,
         None => record_from_wire(record)?,
         Some(notice) => {
             let fields = fields_from_wire(record)?;

@@ -147,12 +147,17 @@ pub struct Quote {
     pub recency: ::core::option::Option<::prost::bytes::Bytes>,
 }
 /// How far a record is behind its market.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Recency {
     #[prost(uint64, tag = "1")]
     pub delay_us: u64,
     #[prost(bool, tag = "2")]
     pub is_stale: bool,
+    /// The record halts trading for this reason, or resumes it. Only nodes with the capability "notices" obey these fields.
+    #[prost(string, optional, tag = "7")]
+    pub halts: ::core::option::Option<::prost::alloc::string::String>,
+    #[prost(bool, tag = "8")]
+    pub resumes: bool,
     /// Set if the record changes only the status. Only for nodes with the capability "notices".
     #[prost(oneof = "recency::Notice", tags = "3, 4, 5, 6")]
     pub notice: ::core::option::Option<recency::Notice>,
@@ -389,6 +394,8 @@ pub struct SnapshotResponse {
     /// this node does not own the symbol; all other fields are empty
     #[prost(bool, tag = "9")]
     pub moved: bool,
+    #[prost(message, optional, tag = "10")]
+    pub halt: ::core::option::Option<Halt>,
 }
 /// One start of a node.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -489,6 +496,33 @@ pub struct Copy {
     /// the newest trades; for a replica node, those since the last copy
     #[prost(message, optional, tag = "5")]
     pub trades: ::core::option::Option<Trades>,
+    /// an encoded TradingState. Nodes up to 0.5.0 ignore it
+    #[prost(bytes = "bytes", optional, tag = "6")]
+    pub trading: ::core::option::Option<::prost::bytes::Bytes>,
+}
+/// A trading halt that is in force.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Halt {
+    #[prost(string, tag = "1")]
+    pub reason: ::prost::alloc::string::String,
+    #[prost(int64, tag = "2")]
+    pub since_us: i64,
+}
+/// The result of the last halt or resumption of a symbol.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct TradingState {
+    /// absent after a resumption
+    #[prost(message, optional, tag = "1")]
+    pub halt: ::core::option::Option<Halt>,
+    /// of two states, the one with the higher version applies
+    #[prost(int64, tag = "2")]
+    pub version: i64,
+    /// the publisher's time of that record
+    #[prost(int64, optional, tag = "3")]
+    pub ts: ::core::option::Option<i64>,
+    /// the numbers of the publishers' last halts and resumptions
+    #[prost(message, repeated, tag = "4")]
+    pub marks: ::prost::alloc::vec::Vec<Mark>,
 }
 /// The newest value of a symbol in a store. Its ages count until `saved`.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -3358,6 +3392,8 @@ pub struct ServerDays {
     pub traded: ::core::option::Option<server_days::Day>,
     #[prost(message, optional, tag = "3")]
     pub session: ::core::option::Option<server_days::Session>,
+    #[prost(message, optional, tag = "4")]
+    pub halt: ::core::option::Option<Halt>,
 }
 /// Nested message and enum types in `ServerDays`.
 pub mod server_days {

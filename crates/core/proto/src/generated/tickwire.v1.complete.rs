@@ -265,6 +265,12 @@ pub struct Quote {
     /// of a snapshot: the levels of a side that stay after each record; 0 means all
     #[prost(uint32, tag = "23")]
     pub window: u32,
+    /// "halted" halts trading in the symbol, and "trading" resumes it. Such a record needs no price. Other values are ignored.
+    #[prost(string, tag = "24")]
+    pub status: ::prost::alloc::string::String,
+    /// the reason for a halt, such as "LUDP"
+    #[prost(string, tag = "25")]
+    pub reason: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct PublishRequest {
@@ -481,6 +487,12 @@ pub struct Snapshot {
     /// "ok", or "stale" if quotes are missing or the node that owns the symbol cannot be reached
     #[prost(string, tag = "4")]
     pub state: ::prost::alloc::string::String,
+    /// absent unless trading is halted
+    #[prost(message, optional, tag = "5")]
+    pub halt: ::core::option::Option<Halt>,
+    /// The seconds by which the prices of this symbol are delayed, or 0 if they are live
+    #[prost(uint32, tag = "6")]
+    pub delay: u32,
 }
 /// A change of a symbol's state.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -491,6 +503,9 @@ pub struct Status {
     /// when the state began, in microseconds since the Unix epoch
     #[prost(int64, tag = "2")]
     pub since_us: i64,
+    /// absent unless trading is halted
+    #[prost(message, optional, tag = "3")]
+    pub halt: ::core::option::Option<Halt>,
 }
 /// Open, high, low and close of the mid price in one interval.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -677,6 +692,12 @@ pub struct GetQuoteResponse {
     /// microseconds since the quote was accepted
     #[prost(uint64, tag = "3")]
     pub age_us: u64,
+    /// absent unless trading is halted
+    #[prost(message, optional, tag = "4")]
+    pub halt: ::core::option::Option<Halt>,
+    /// The seconds by which the prices of this symbol are delayed, or 0 if they are live
+    #[prost(uint32, tag = "5")]
+    pub delay: u32,
 }
 /// A row of a sink with `what = "quotes"` or `"latest"`. It can also be read as an `Update`. An empty string means that the field is absent.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -830,6 +851,9 @@ pub struct MarketSession {
     /// such as "America/New_York"
     #[prost(string, tag = "3")]
     pub zone: ::prost::alloc::string::String,
+    /// absent unless trading in the symbol is halted
+    #[prost(message, optional, tag = "4")]
+    pub halt: ::core::option::Option<Halt>,
 }
 /// All orders at one price.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -870,6 +894,16 @@ pub struct Book {
     /// "simulated", or empty
     #[prost(string, tag = "10")]
     pub source: ::prost::alloc::string::String,
+}
+/// A trading halt. While it lasts, the state of the symbol is "stale".
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Halt {
+    /// empty if the publisher gave none
+    #[prost(string, tag = "1")]
+    pub reason: ::prost::alloc::string::String,
+    /// when the halt began, in microseconds since the Unix epoch
+    #[prost(int64, tag = "2")]
+    pub since_us: i64,
 }
 /// Generated client implementations.
 pub mod market_service_client {

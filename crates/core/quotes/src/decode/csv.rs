@@ -6,7 +6,7 @@ use tickwire_timing::unstable::Throttle;
 
 use super::{BodyError, notes::BodyNotes, push, refused::refused_field};
 use crate::{
-    Batch, Decimal, Quote, Rejected, Rejection, Symbol,
+    Batch, Decimal, Quote, QuoteFields, Rejected, Rejection, Symbol,
     batch::Indexed,
     table::{
         FIRST_LINES, Table, TableRecord,
@@ -143,6 +143,14 @@ const ROW_BYTES_USUAL: usize = 64;
 fn quote(record: &mut TableRecord) -> Result<Quote, Rejection> {
     let symbol = record.row.symbol.take().ok_or(Rejection::MissingField("a quote needs symbol"))?;
     let fields = record.row.take_fields(Symbol::new(&symbol)?)?;
+    match record.status.take() {
+        None => quote_or_trade(record, fields),
+        Some(status) => status.record(fields, |fields| quote_or_trade(record, fields)),
+    }
+}
+
+#[inline(always)]
+fn quote_or_trade(record: &mut TableRecord, fields: QuoteFields) -> Result<Quote, Rejection> {
     match &mut record.trade {
         None => Quote::new(fields),
         Some(trade) => Quote::new_trade(fields, trade.id.take(), trade.terms),

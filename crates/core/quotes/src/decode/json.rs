@@ -16,7 +16,10 @@ use serde_json::value::RawValue;
 pub use self::numbers::quote_numbers;
 use super::{BodyError, is_nan, mark, notes::UnreadKeys, number, push, trade::TradeTexts};
 use crate::{
-    Batch, Decimal, Field, Quote, QuoteFields, Rejection, Symbol, parse_whole,
+    Batch, Decimal, Field, Quote, QuoteFields, Rejection, Symbol,
+    halt::TradingStatus,
+    parse_whole,
+    quote::with_status,
     rejection::excerpt,
     text::{to_utf8, without_padding},
     timestamp::parse_quote_ts,
@@ -59,6 +62,10 @@ struct Record<'a> {
     action: Option<&'a str>,
     #[serde(borrow, deserialize_with = "raw")]
     auction: Option<&'a str>,
+    #[serde(borrow, deserialize_with = "raw")]
+    status: Option<&'a str>,
+    #[serde(borrow, deserialize_with = "raw")]
+    reason: Option<&'a str>,
     // These keys are not read, and get a warning.
     size: Option<IgnoredAny>,
     qty: Option<IgnoredAny>,
@@ -209,7 +216,10 @@ fn plain_record(mut text: &str, unread: &mut UnreadKeys) -> Option<Result<Quote,
 
 fn decode_any_record(text: &str, unread: &mut UnreadKeys) -> Result<Quote, Rejection> {
     let record = any_record(text)?;
-    book::decode(text, &record).unwrap_or_else(|| quote(&record, unread))
+    match book::decode(text, &record) {
+        Some(book) => Ok(with_status(book?, status(&record))),
+        None => quote(&record, unread),
+    }
 }
 
 fn any_record(text: &str) -> Result<Record<'_>, Rejection> {
@@ -265,10 +275,36 @@ fn identified(record: &Record<'_>, mut fields: QuoteFields, unread: &mut UnreadK
     fields.id = record.id.map(|id| string("id", id)).transpose()?.map(|id| id.as_ref().into());
     let publisher = record.publisher.map(|publisher| string("publisher", publisher)).transpose()?;
     fields.mark = mark(publisher.as_deref().map(Into::into), record.pseq.map(pseq).transpose()?)?;
+    if record.status.is_some() {
+        return record_with_status(record, fields);
+    }
+    quote_or_trade(record, fields)
+}
+
+#[inline(always)]
+fn quote_or_trade(record: &Record<'_>, fields: QuoteFields) -> Result<Quote, Rejection> {
     match record.trade {
         None => Quote::new(fields),
         Some(id) => trade(record, id, fields),
     }
+}
+
+#[cold]
+fn record_with_status(record: &Record<'_>, fields: QuoteFields) -> Result<Quote, Rejection> {
+    match status(record) {
+        Some(status) => status.record(fields, |fields| quote_or_trade(record, fields)),
+        None if !is_trade(record) && Field::ALL.iter().all(|field| fields.number(*field).is_none()) => {
+            Err(Rejection::MissingField("a quote needs bid, ask or last, unless its status is halted or trading"))
+        }
+        None => quote_or_trade(record, fields),
+    }
+}
+
+/// A reason that is not a string, such as a numeric code, counts as its JSON text.
+fn status(record: &Record<'_>) -> Option<TradingStatus> {
+    let status = unquoted(record.status?);
+    let reason = record.reason.map(|text| string("reason", text).unwrap_or(Cow::Borrowed(text)));
+    TradingStatus::parse(status.as_bytes(), &reason.unwrap_or_default())
 }
 
 fn is_trade(record: &Record<'_>) -> bool {
@@ -276,7 +312,7 @@ fn is_trade(record: &Record<'_>) -> bool {
 }
 
 /// Validates a record that has the key `trade`.
-#[inline]
+#[inline(always)]
 fn trade(record: &Record<'_>, id: &str, fields: QuoteFields) -> Result<Quote, Rejection> {
     let texts = TradeTexts {
         trade: &[],
@@ -335,7 +371,7 @@ mod tests {
 
     /// Objects that are mostly plain.
     fn object() -> impl Strategy<Value = String> {
-        let key = prop_oneof![8 => "(symbol|bid|ask|bid_size|ask_size|last|last_size|ts|id|publisher|pseq|trade|side|effect|action|auction)", 1 => "[a-z\u{e9}]{0,3}"];
+        let key = prop_oneof![8 => "(symbol|bid|ask|bid_size|ask_size|last|last_size|ts|id|publisher|pseq|trade|side|effect|action|auction|status|reason)", 1 => "[a-z\u{e9}]{0,3}"];
         let value = prop_oneof![
             6 => "\"[A-C0-9.]{0,4}\"",
             6 => "(0|[1-9][0-9]{0,20})(\\.[0-9]{1,3})?",

@@ -18,7 +18,9 @@ use super::{
     refused::{RefusedBook, price_notice, refused_field},
     trade::TradeTexts,
 };
-use crate::{Batch, Field, PublisherMark, Quote, QuoteFields, Rejection, Symbol, timestamp::quote_ts};
+use crate::{
+    Batch, Field, PublisherMark, Quote, QuoteFields, Rejection, Symbol, halt::TradingStatus, timestamp::quote_ts,
+};
 
 /// Decodes a `PublishRequest` with at most `quotes_max` quotes. Four megabytes can hold two million empty quotes, so decoding stops at the
 /// first excess one.
@@ -33,7 +35,7 @@ pub fn decode_publish(message: &[u8], quotes_max: usize) -> Result<Batch, BodyEr
             (1, Value::Bytes(quote)) => {
                 let fields = Fields::read(quote)?;
                 push(&mut batch, quotes_max, || {
-                    if fields.is_book() { book::decode(quote, &fields) } else { fields.quote() }
+                    if fields.status.is_some() { fields.record_with_status(quote) } else { fields.record(quote) }
                 })?;
                 fields.check_texts(&batch)?;
                 batch.note_refusal(|rejection| fields.notice(quote, rejection));
@@ -65,6 +67,8 @@ struct Fields<'a> {
     /// `None` for most quotes, which have none of these fields.
     trade: Option<TradeTexts<'a>>,
     has_book: bool,
+    /// The texts of `status` and `reason`.
+    status: Option<[&'a [u8]; 2]>,
 }
 
 /// The value of a field.
@@ -91,6 +95,10 @@ impl<'a> Fields<'a> {
                 (15, Value::Bytes(text)) => replace(&mut fields.trade.get_or_insert_default().action, text)?,
                 (16, Value::Bytes(text)) => replace(&mut fields.trade.get_or_insert_default().auction, text)?,
                 (17, Value::Bytes(kind)) => fields.has_book = !kind.is_empty(),
+                (number @ (24 | 25), Value::Bytes(text)) => {
+                    check_text(text)?;
+                    fields.status.get_or_insert_default()[number as usize - 24] = text;
+                }
                 (number @ 1..=16, _) => {
                     return Err(malformed(&format!("field {number} of a quote has the wrong type")));
                 }
@@ -107,8 +115,29 @@ impl<'a> Fields<'a> {
             && self.trade.as_ref().is_none_or(|texts| texts.trade.is_empty())
     }
 
-    /// Builds the quote. A `ts` of 0 means that it is absent.
-    fn quote(&self) -> Result<Quote, Rejection> {
+    #[inline(always)]
+    fn record(&self, message: &[u8]) -> Result<Quote, Rejection> {
+        if self.is_book() {
+            return book::decode(message, self);
+        }
+        self.build(|fields| match &self.trade {
+            None => Quote::new(fields),
+            Some(trade) => trade.record(fields),
+        })
+    }
+
+    #[cold]
+    fn record_with_status(&self, message: &[u8]) -> Result<Quote, Rejection> {
+        let [status, reason] = self.status.unwrap_or_default();
+        match TradingStatus::parse(status, &String::from_utf8_lossy(reason)) {
+            Some(status) => self.build(|fields| status.record(fields, |_| self.record(message))),
+            None => self.record(message),
+        }
+    }
+
+    /// Parses the fields that all records have, and passes them to `finish`. A `ts` of 0 means that it is absent.
+    #[inline(always)]
+    fn build(&self, finish: impl FnOnce(QuoteFields) -> Result<Quote, Rejection>) -> Result<Quote, Rejection> {
         let text = |place: usize| std::str::from_utf8(self.texts[place]).unwrap_or_default();
         let mut fields = QuoteFields::new(Symbol::new(text(SYMBOL))?);
         for (field, text) in Field::ALL.into_iter().zip(&self.texts[FIRST_NUMBER..TS]) {
@@ -124,10 +153,7 @@ impl<'a> Fields<'a> {
             ("", _) => return Err(Rejection::MissingField("pseq needs publisher")),
             (publisher, pseq) => Some(PublisherMark { publisher: publisher.into(), pseq }),
         };
-        match &self.trade {
-            None => Quote::new(fields),
-            Some(trade) => trade.record(fields),
-        }
+        finish(fields)
     }
 
     /// The notice about this record, which was refused.

@@ -8,7 +8,7 @@ use super::message::JsonMessage;
 use crate::decode::json::quote_numbers;
 
 /// The fields of a quote or a trade. `publisher` and `pseq` come from the partition.
-const NAMES: [&str; 14] = [
+const NAMES: [&str; 16] = [
     "symbol",
     "bid",
     "ask",
@@ -23,6 +23,8 @@ const NAMES: [&str; 14] = [
     "effect",
     "action",
     "auction",
+    "status",
+    "reason",
 ];
 
 /// The fields of a book record. The others count only in a record that has the first.

@@ -13,11 +13,12 @@ use super::{
     scale::FixedPoint,
     shape,
     small_times::SmallTime,
+    status::StatusColumns,
     times::{self, Calendar, DateOrder, OrderHint},
     warnings::{Doubt, Doubts},
     zone::WallClock,
 };
-use crate::{Decimal, Field, parse_whole, rejection::excerpt};
+use crate::{Decimal, Field, halt::TradingStatus, parse_whole, rejection::excerpt};
 
 /// A comma comes late, because it can also be a decimal comma. Blanks come last, because they can be part of a time.
 const DELIMITERS: [Delimiter; 5] =
@@ -76,7 +77,7 @@ impl<'a> Preview<'a> {
         };
         let Header {
             columns,
-            ignored,
+            mut ignored,
             spare_times,
             zone,
             may_be_fixed,
@@ -91,6 +92,10 @@ impl<'a> Preview<'a> {
             return Err(header::order_book(names[side]));
         }
         let sole = |at: usize| SoleInstrument::find(at, names[at], rows().filter_map(|row| row.cells.get(at).copied()));
+        let status = StatusColumns::find(&names);
+        if status.is_some() {
+            ignored.retain(|name| !StatusColumns::NAMES.iter().any(|read| name.eq_ignore_ascii_case(read)));
+        }
         let mut doubts = Doubts::default();
         doubts.add_if(has_lost_trades, Doubt::BodyWithoutTrades);
         Ok(Some(Table {
@@ -103,6 +108,7 @@ impl<'a> Preview<'a> {
             spare_times,
             ignored,
             trades,
+            status,
             kept: keeps_sides.then(KeptSides::default),
             ..Table::new(delimiter, columns, preamble)
         }))
@@ -114,7 +120,10 @@ impl<'a> Preview<'a> {
             let has_symbol = || names.iter().zip(&row.cells).any(|(name, cell)| is_symbol_cell(name, cell));
             let has_value =
                 row.cells.iter().any(|cell| cell.first().is_some_and(u8::is_ascii_digit) || numbers::is_number(cell));
-            (2..=names.len()).contains(&row.cells.len()) && !has_value && !has_symbol()
+            (2..=names.len()).contains(&row.cells.len())
+                && !has_value
+                && !has_symbol()
+                && !row.cells.iter().any(|cell| TradingStatus::parse(cell, "").is_some())
         };
         let units = self.rows(at + 1, delimiter).take(UNIT_ROWS_MAX).take_while(is_units);
         units.last().map_or(at + 1, |row| row.number)

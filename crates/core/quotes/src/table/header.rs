@@ -7,7 +7,9 @@ use super::{
     columns::Column,
     ctp::CtpTimes,
     detect::Source,
-    instruments, numbers, times,
+    instruments, numbers,
+    status::StatusColumns,
+    times,
     trades::{self, TradeLayout, TradeRows},
 };
 use crate::{Field, rejection::excerpt};
@@ -237,7 +239,7 @@ pub(super) fn is_known(name: &[u8]) -> bool {
     Meaning::of(name) != Meaning::Unknown || instruments::rank(name).is_some()
 }
 
-/// The number of known names, or `None` if these cells are not a header with a price.
+/// The number of known names, or `None` if these cells are not a header with a price or a trading status.
 pub(super) fn known_names(cells: &[&[u8]]) -> Option<usize> {
     let starts_with_digit = |cell: &&[u8]| cell.first().is_some_and(u8::is_ascii_digit);
     if cells.len() < 2 || cells.iter().any(starts_with_digit) {
@@ -245,7 +247,9 @@ pub(super) fn known_names(cells: &[&[u8]]) -> Option<usize> {
     }
     let mut meanings = cells.iter().filter(|cell| !cell.is_empty()).map(|cell| Meaning::of(cell));
     let known = cells.iter().filter(|cell| !cell.is_empty() && is_known(cell)).count();
-    (known > 1 && (meanings.any(Meaning::is_price) || trades::has_actions(cells))).then_some(known)
+    let has_prices = known > 1 && (meanings.any(Meaning::is_price) || trades::has_actions(cells));
+    let is_symbol = |cell: &&[u8]| Meaning::of(cell) == Meaning::Column(Column::Symbol);
+    (has_prices || (StatusColumns::find(cells).is_some() && cells.iter().any(is_symbol))).then_some(known)
 }
 
 /// A further column with times.
@@ -288,7 +292,11 @@ fn has_own_names(names: &[&[u8]]) -> bool {
     const OTHERS: [&str; 5] = ["symbol", "ts", "id", "publisher", "pseq"];
     let of_trades: &[&str] =
         if trades::is_marked(names) { &["trade", "side", "effect", "action", "auction"] } else { &[] };
-    let own = || Field::ALL.iter().map(|field| field.name()).chain(OTHERS).chain(of_trades.iter().copied());
+    // Many foreign tables have a column `status`, so it counts only together with `reason`.
+    let has_reason = StatusColumns::find(names).is_some_and(|columns| columns.reason.is_some());
+    let of_halts: &[&str] = if has_reason { &StatusColumns::NAMES } else { &[] };
+    let own =
+        || Field::ALL.iter().map(|field| field.name()).chain(OTHERS).chain(of_trades.iter().chain(of_halts).copied());
     names.iter().all(|name| name.is_empty() || own().any(|own| name.eq_ignore_ascii_case(own.as_bytes())))
 }
 
@@ -340,7 +348,11 @@ impl Header {
                 Meaning::Column(Column::Date) if time.is_none() => Column::Time,
                 Meaning::Column(Column::Date) if !clock => Column::Skipped,
                 // The `id` of a trade numbers the exchange's trades, and not the publisher's quotes.
-                Meaning::Column(Column::Id) if is_trade => Column::Skipped,
+                Meaning::Column(Column::Id)
+                    if is_trade && (StatusColumns::find(names).is_none() || meanings.contains(&Meaning::Price)) =>
+                {
+                    Column::Skipped
+                }
                 // Other tables number their rows. The second file would have the same numbers, and all its quotes would be duplicates.
                 Meaning::Column(Column::Id) if !has_own_names(names) => {
                     header.ignored.push(excerpt(name));

@@ -31,6 +31,7 @@ pub(crate) mod row_ids;
 mod scale;
 mod shape;
 mod small_times;
+pub(crate) mod status;
 mod times;
 mod trades;
 pub(crate) mod verdicts;
@@ -51,6 +52,7 @@ use self::{
     numbers::Notation,
     row_ids::RowIds,
     scale::FixedPoint,
+    status::StatusColumns,
     times::Calendar,
     trades::{TradeCells, TradeColumn, TradeRows},
     volume::{VolumeKind, VolumeTrend, Volumes},
@@ -101,6 +103,7 @@ pub struct Table {
     /// `None` if an empty price means that there is none.
     kept: Option<KeptSides>,
     trades: Option<TradeRows>,
+    status: Option<StatusColumns>,
     /// `None` if trades without an id get none.
     row_ids: Option<RowIds>,
     sole_instrument: Option<SoleInstrument>,
@@ -203,6 +206,7 @@ impl Table {
             ignored: Vec::new(),
             kept: None,
             trades: None,
+            status: None,
             row_ids: None,
             sole_instrument: None,
             ctp: None,
@@ -343,9 +347,13 @@ impl Table {
             self.preamble -= 1;
             return Ok(false);
         }
-        let TableRecord { row, trade } = record;
+        let TableRecord { row, trade, status } = record;
         *row = TableRow::default();
+        if let Some(columns) = self.status {
+            *status = columns.read(Cells::new(line, self.delimiter));
+        }
         match self.read(line, row, trade) {
+            Ok(()) if status.is_some() && row.numbers.iter().all(Option::is_none) => Ok(true),
             Ok(())
                 if (row.is_blank() && !is_change(trade.as_ref()))
                     || (row.numbers.iter().all(Option::is_none) && is_ruler(line)) =>
@@ -377,7 +385,7 @@ impl Table {
             totals.pass_time(record.row.time.filter(|_| self.ctp.is_none()));
             totals.take_step(record)?;
         }
-        let TableRecord { row, trade } = record;
+        let TableRecord { row, trade, .. } = record;
         if let Some(trend) = &mut self.trend {
             trend.watch(row);
             self.doubts.add_if(trend.is_total(), Doubt::RunningVolume);

@@ -3,7 +3,10 @@
 use smol_str::SmolStr;
 
 use super::TradeFields;
-use crate::{Decimal, Field, QuoteFields, Rejection, Symbol, TradeEffect, TradeSide, decimal::write_integer, decode};
+use crate::{
+    Decimal, Field, QuoteFields, Rejection, Symbol, TradeEffect, TradeSide, decimal::write_integer, decode,
+    halt::TradingStatus,
+};
 
 /// The time of a row in nanoseconds.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -40,6 +43,7 @@ pub struct TableRecord {
     pub row: TableRow,
     /// `None` for a quote.
     pub trade: Option<TradeFields>,
+    pub(crate) status: Option<TradingStatus>,
 }
 
 impl TableRecord {
@@ -168,7 +172,7 @@ impl TableRow {
 }
 
 /// Appends a cell, in quotes if it needs them.
-fn write_text(text: &str, out: &mut Vec<u8>) {
+pub(super) fn write_text(text: &str, out: &mut Vec<u8>) {
     if !text.contains([',', '"', '\n', '\r']) && text.trim() == text {
         out.extend_from_slice(text.as_bytes());
         return;

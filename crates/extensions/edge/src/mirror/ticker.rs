@@ -10,7 +10,10 @@ use bytes::Bytes;
 use serde::Deserialize;
 use serde_json::value::RawValue;
 use tickwire_faults::mutated;
-use tickwire_market::{JoinSnapshot, Moment, Resume, Since, State, Status};
+use tickwire_market::{
+    JoinSnapshot, Moment, Resume, Since, State, Status,
+    unstable::{Halt, add_halt, status_json},
+};
 use tickwire_pubsub::{Broadcast, Payload, Role, Stamp, Topic, json::append_members};
 
 use crate::{EdgeMutation, Frame};
@@ -60,7 +63,12 @@ pub(super) struct Ticker {
     ring: VecDeque<Kept>,
     /// Whether the core takes the value for live.
     is_live_at_core: bool,
-    /// The stamp of the status or snapshot that said so.
+    pub(super) halt: Option<Arc<Halt>>,
+    /// Whether clients need the status with the value, because the halt has changed or an update has arrived during it.
+    is_halt_due: bool,
+    /// Whether a status has ended a halt. A plain one replaces it with the next update, so that conflation cannot deliver its older value last.
+    has_just_resumed: bool,
+    /// The stamp of the status or snapshot that reported the state.
     status_stamp: Stamp,
     /// Whether the present link has sent this position.
     is_confirmed: bool,
@@ -99,6 +107,7 @@ struct Shown<'a> {
     #[serde(alias = "state")]
     status: &'a str,
     age_us: Option<u64>,
+    halt: Option<Arc<Halt>>,
 }
 
 impl Ticker {
@@ -151,7 +160,11 @@ impl Ticker {
             self.is_confirmed |= !is_older;
             // Some clients take each update for live, so the status follows it again.
             self.is_line_shown &= !self.is_late;
+            let stamp = frame.stamp;
             self.update(topic, frame, events, now, out);
+            if std::mem::take(&mut self.has_just_resumed) && self.halt.is_none() {
+                out.push(events.own(topic, Role::Status, stamp, self.status(now).to_json(), now));
+            }
             return self.show_status(topic, events, now, out);
         }
         let Ok(shown) = serde_json::from_slice::<Shown<'_>>(frame.payload.bytes()) else { return };
@@ -163,6 +176,11 @@ impl Ticker {
         }
         self.status_stamp = frame.stamp;
         self.is_live_at_core = shown.status == State::Ok.as_str();
+        if self.halt != shown.halt {
+            self.halt.clone_from(&shown.halt);
+            self.is_halt_due = true;
+            self.has_just_resumed = self.is_live_at_core;
+        }
         if frame.role == Role::Snapshot {
             let is_lost = !is_older && shown.quote.is_none() && self.may_be_lost(frame.stamp, is_first);
             self.empty_at = is_lost.then_some(frame.stamp);
@@ -198,6 +216,7 @@ impl Ticker {
         let (json, received_at) = (frame.payload.bytes(), now.instant);
         self.ring.push_back(Kept { seq: frame.stamp.seq, covers: covers.into(), json: json.clone(), received_at });
         self.value = Some(Value { json: json.clone(), age: frame.age, received_at });
+        self.is_halt_due |= self.halt.is_some();
         out.push(events.message(topic, Frame { covers, ..frame }, now));
     }
 
@@ -243,7 +262,7 @@ impl Ticker {
         // Without a status, no client has joined yet.
         if self.shown.is_some() {
             let snapshot = self.newest(stamp, self.status(now), now);
-            out.push(events.own(topic, Role::Snapshot, stamp, snapshot.to_json(), now));
+            out.push(events.own(topic, Role::Snapshot, stamp, add_halt(snapshot.to_json(), self.halt.as_deref()), now));
         }
     }
 
@@ -260,10 +279,11 @@ impl Ticker {
         let status = self.status(now);
         let is_line = !self.is_confirmed || self.is_late;
         let has_line_changed = std::mem::replace(&mut self.is_line_shown, is_line) != is_line;
+        let is_halt_due = std::mem::take(&mut self.is_halt_due);
         // Devices get only values, so they need the value again with its mark.
-        let value = self.value.as_ref().filter(|_| has_line_changed);
-        if self.shown.replace(status).is_some_and(|shown| shown != status || value.is_some()) {
-            let json = value.map_or_else(|| status.to_json(), |value| with_quote(status, &value.json));
+        let value = self.value.as_ref().filter(|_| has_line_changed || is_halt_due);
+        if self.shown.replace(status).is_some_and(|shown| shown != status || value.is_some() || is_halt_due) {
+            let json = status_json(status, value.map(|value| &*value.json), self.halt.as_deref());
             out.push(events.own(topic, Role::Status, stamp, json, now));
         }
     }
@@ -346,12 +366,6 @@ impl Ticker {
         let missed = self.ring.range(if is_merged { self.ring.len() - 1 } else { first }..);
         Ok(missed.map(|kept| with_n(&kept.json, kept.seq - std::mem::replace(&mut last, kept.seq))).collect())
     }
-}
-
-fn with_quote(status: Status, quote: &[u8]) -> Bytes {
-    let mut out = Vec::new();
-    append_members(&mut out, &status.to_json(), |out| out.extend(b"\"quote\":".iter().chain(quote)));
-    out.into()
 }
 
 fn with_n(update: &Bytes, n: u64) -> Bytes {

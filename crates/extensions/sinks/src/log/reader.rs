@@ -6,7 +6,10 @@ use std::{
     path::Path,
 };
 
-use tickwire_market::{Tick, unstable::Auction};
+use tickwire_market::{
+    Tick,
+    unstable::{Auction, logged_status},
+};
 use tickwire_store::segments::{BlockRead, BlockReader};
 use tokio::sync::watch;
 
@@ -63,12 +66,18 @@ pub struct LogReader {
     decoded: VecDeque<Tick>,
     /// The ticks of that block that are from auctions.
     auctions: BTreeMap<Position, Auction>,
+    reads_halts: bool,
 }
 
 impl LogReader {
     pub(super) fn new(folder: &Path, status: watch::Receiver<LogStatus>, position: Position) -> Self {
         let blocks = BlockReader::new(folder, status.borrow().id.0);
-        Self { blocks, status, position, decoded: VecDeque::new(), auctions: BTreeMap::new() }
+        Self { blocks, status, position, decoded: VecDeque::new(), auctions: BTreeMap::new(), reads_halts: false }
+    }
+
+    /// Also returns the ticks of halts and resumptions, which [`logged_status`] recognises. Other readers skip their positions.
+    pub(crate) fn with_halts(self) -> Self {
+        Self { reads_halts: true, ..self }
     }
 
     /// Sets the reaction to a read error of the disk.
@@ -82,23 +91,32 @@ impl LogReader {
         self.position
     }
 
-    /// Reads up to `ticks_max` ticks before the position `until`, and stops at the end of a block. This blocks on the file system.
+    /// Reads up to `ticks_max` ticks before the position `until`, and stops at the end of a block or before a trading halt. This blocks on the file system.
     ///
     /// # Errors
     /// If a segment cannot be read. The call can be repeated.
     pub fn read(&mut self, ticks_max: usize, until: Position) -> Result<LogRead, LogError> {
-        let start = self.position;
         let until = until.min(self.status.borrow().end);
-        if start >= until {
-            return Ok(LogRead::End);
+        let reads_halts = self.reads_halts;
+        let is_skipped = |tick: &Tick| !reads_halts && logged_status(tick).is_some();
+        loop {
+            if self.position >= until {
+                return Ok(LogRead::End);
+            }
+            if self.decoded.is_empty()
+                && let Some(gap) = self.decode_next(until)?
+            {
+                self.position = gap.end;
+                return Ok(LogRead::Gap(gap));
+            }
+            if self.decoded.pop_front_if(|tick| is_skipped(tick)).is_none() {
+                break;
+            }
+            self.position += 1;
         }
-        if self.decoded.is_empty()
-            && let Some(gap) = self.decode_next(until)?
-        {
-            self.position = gap.end;
-            return Ok(LogRead::Gap(gap));
-        }
+        let start = self.position;
         let count = self.decoded.len().min(ticks_max.max(1)).min(usize::try_from(until - start).unwrap_or(usize::MAX));
+        let count = self.decoded.iter().take(count).position(is_skipped).unwrap_or(count);
         let ticks = if count == self.decoded.len() {
             std::mem::take(&mut self.decoded).into()
         } else {

@@ -3,7 +3,9 @@
 use std::fs;
 
 use futures_util::FutureExt as _;
-use tickwire_market::{Clock, Market, MarketConfig, MarketSeams, TickKind, decode::decode_json};
+use tickwire_market::{
+    Clock, Market, MarketConfig, MarketSeams, TickKind, decode::decode_json, unstable::logged_status,
+};
 use tickwire_pubsub::{LoneNode, NodeId, PubSub};
 
 use super::{fixtures::quote_tick, *};
@@ -132,4 +134,27 @@ async fn failing_disk_gives_a_gap_or_refuses_quotes() {
         }
         assert_eq!(log.status().error, None);
     }
+}
+
+#[tokio::test]
+async fn halts_keep_their_order_and_reach_only_readers_that_ask() {
+    let folder = tempfile::tempdir().unwrap();
+    let (market, log) = logged_market(folder.path(), WhenFull::Drop);
+    let body = br#"[
+        {"symbol":"A","status":"halted","reason":"T1: news","publisher":"p","pseq":1},
+        {"symbol":"A","bid":1,"status":"trading"},
+        {"symbol":"A","status":"halted","reason":"T1: news","publisher":"p","pseq":1},
+        {"symbol":"A","bid":2,"status":"trading"},
+        {"symbol":"A","status":"halted"}
+    ]"#;
+    assert_eq!(market.ingest(decode_json(body, 9).unwrap()).await.accepted, 5);
+    log.flush().await;
+    let describe = |tick: &Tick| logged_status(tick).map_or(tick.stamp.seq.to_string(), |it| it.texts().join("/"));
+    let read = |reader| Vec::from_iter(read_all(reader).0.iter().map(describe));
+    assert_eq!(read(log.reader(0).with_halts()), ["halted/T1: news", "1", "trading/", "2", "halted/"]);
+    assert_eq!(read(log.reader(0)), ["1", "2"]);
+    let mut reader = log.reader(2);
+    assert!(matches!(reader.read(9, Position::MAX).unwrap(), LogRead::Ticks { first: 3, .. }));
+    assert_eq!(reader.read(9, Position::MAX).unwrap(), LogRead::End);
+    assert_eq!(reader.position(), log.end());
 }

@@ -1,14 +1,17 @@
 //! Encodes messages for clients.
 
-use std::marker::PhantomData;
+use std::{marker::PhantomData, sync::Arc};
 
 use bytes::{BufMut as _, Bytes};
 use prost::{
     Message,
     encoding::{WireType, encode_key, encode_varint, encoded_len_varint},
 };
-use tickwire_market::decode::update_from_json;
-use tickwire_proto::v1::{self as pb, subscribe_response};
+use tickwire_market::{decode::update_from_json, unstable::Halt};
+use tickwire_proto::{
+    unstable::v1 as complete,
+    v1::{self as pb, subscribe_response},
+};
 use tickwire_pubsub::{Broadcast, Class, Delivery, FrameSlot, Payload, Role, Topic};
 use tonic::{
     Status,
@@ -87,7 +90,7 @@ impl EncodedResponse {
         }
         let build = |payload: &Payload| {
             if let Some(status) = status_in(message) {
-                return encode(&message.topic, Ok(status));
+                return status.encode(&message.topic);
             }
             if let Some(response) = family().to_grpc_response(&message.topic, Some(&message.event), payload.bytes()) {
                 return response;
@@ -108,12 +111,6 @@ impl EncodedResponse {
         }
         let typed = permit.family().to_protobuf(permit.name(), None, &json);
         Self::Complete(encode(permit.name(), typed.ok_or_else(|| event("snapshot", &Payload::Json(json), 1))))
-    }
-}
-
-impl From<pb::SubscribeResponse> for EncodedResponse {
-    fn from(message: pb::SubscribeResponse) -> Self {
-        Self::Complete(message.encode_to_vec().into())
     }
 }
 
@@ -160,12 +157,11 @@ fn event(name: &str, payload: &Payload, n: u64) -> pb::Event {
 }
 
 /// A status has the same form in all families.
-fn status_in(message: &Broadcast) -> Option<subscribe_response::Message> {
+fn status_in(message: &Broadcast) -> Option<StatusJson> {
     if message.class != Class::Latest(Role::Status) || &*message.event != "status" {
         return None;
     }
-    let StatusJson { state, since_us } = serde_json::from_slice(message.payload.bytes()).ok()?;
-    Some(subscribe_response::Message::Status(pb::Status { state, since_us }))
+    serde_json::from_slice(message.payload.bytes()).ok()
 }
 
 /// The payload of a status.
@@ -173,6 +169,17 @@ fn status_in(message: &Broadcast) -> Option<subscribe_response::Message> {
 pub(super) struct StatusJson {
     pub(super) state: String,
     pub(super) since_us: i64,
+    pub(super) halt: Option<Arc<Halt>>,
+}
+
+impl StatusJson {
+    /// The status as a `SubscribeResponse`.
+    pub(super) fn encode(&self, topic: &Topic) -> Bytes {
+        let halt = self.halt.as_deref().map(Into::into);
+        let status = complete::Status { state: self.state.clone(), since_us: self.since_us, halt };
+        let message = Some(complete::subscribe_response::Message::Status(status));
+        complete::SubscribeResponse { topic: topic.to_string(), message }.encode_to_vec().into()
+    }
 }
 
 /// The payload of a snapshot.

@@ -3,8 +3,7 @@
 
 use std::time::Duration;
 
-use tickwire_market::{Moment, State, Status};
-use tickwire_proto::v1::{self as pb, subscribe_response::Message};
+use tickwire_market::{Moment, State, Status, unstable::Halt};
 use tickwire_pubsub::{Class, Delivery, Role, Topic};
 
 use super::encode::{EncodedResponse, SnapshotJson, StatusJson};
@@ -15,13 +14,19 @@ pub(super) const INTERVAL: Duration = Duration::from_secs(30);
 /// The status of one topic, as the client knows it. Repeating it changes nothing for the client, and clients of all versions can read it.
 pub(super) struct RepeatedStatus {
     topic: Topic,
-    status: pb::Status,
+    status: StatusJson,
 }
 
 impl RepeatedStatus {
     /// Begins with the status in the snapshot of the topic.
     pub(super) fn new(topic: Topic, Status { state, since_us }: Status) -> Self {
-        Self { topic, status: pb::Status { state: state.as_str().to_owned(), since_us } }
+        Self { topic, status: StatusJson { state: state.as_str().to_owned(), since_us, halt: None } }
+    }
+
+    /// Adds the trading halt in the snapshot of a ticker.
+    pub(super) fn with_halt_of(mut self, snapshot: Option<&[u8]>) -> Self {
+        self.status.halt = snapshot.and_then(Halt::in_payload);
+        self
     }
 
     /// Takes over the status from a message for the client.
@@ -33,16 +38,18 @@ impl RepeatedStatus {
         }
         let payload = message.payload.bytes();
         match role {
+            Role::Update if self.status.halt.is_some() => {}
             // An update makes a stale value live. Its status may have been sent before this call began.
             Role::Update => self.set_state(State::Ok.as_str().to_owned()),
             Role::Snapshot => {
                 if let Ok(SnapshotJson { status }) = serde_json::from_slice(payload) {
                     self.set_state(status);
+                    self.status.halt = Halt::in_payload(payload);
                 }
             }
             Role::Status => {
-                if let Ok(StatusJson { state, since_us }) = serde_json::from_slice(payload) {
-                    self.status = pb::Status { state, since_us };
+                if let Ok(status) = serde_json::from_slice(payload) {
+                    self.status = status;
                 }
             }
         }
@@ -51,14 +58,13 @@ impl RepeatedStatus {
     /// Sets the state from a message that does not say since when it applies.
     fn set_state(&mut self, state: String) {
         if state != self.status.state {
-            self.status = pb::Status { state, since_us: Moment::now().unix_us };
+            self.status = StatusJson { state, since_us: Moment::now().unix_us, halt: None };
         }
     }
 
     /// The status as a message.
     pub(super) fn message(&self) -> EncodedResponse {
-        let message = Some(Message::Status(self.status.clone()));
-        pb::SubscribeResponse { topic: self.topic.to_string(), message }.into()
+        EncodedResponse::Complete(self.status.encode(&self.topic))
     }
 }
 
@@ -67,6 +73,7 @@ mod tests {
     use std::time::Instant;
 
     use prost::Message as _;
+    use tickwire_proto::v1::{self as pb, subscribe_response::Message};
     use tickwire_pubsub::{Broadcast, Epoch, Payload, Stamp};
 
     use super::*;

@@ -9,8 +9,8 @@ use std::{
 
 use futures_util::{Stream, stream};
 use hashbrown::HashMap;
-use tickwire_market::{Moment, State, Symbol, decode::update_from_json};
-use tickwire_proto::v1 as pb;
+use tickwire_market::{Moment, State, Symbol, unstable::latest_with_halt};
+use tickwire_proto::{unstable::v1::GetQuoteResponse, v1 as pb};
 use tickwire_pubsub::{Delivery, Topic};
 use tokio::time::Sleep;
 use tonic::{Code, Request, Status};
@@ -35,6 +35,7 @@ use crate::{
         params::MAX_RATE_LONGEST,
         streams::{ReaderEvent, StreamSubscription},
     },
+    topics::ticker::protobuf,
 };
 
 /// `Subscribe`: a snapshot for each topic, then its updates. The stream ends when the client disconnects, its deadline or token expires, or the
@@ -146,8 +147,9 @@ impl SubscribeStream {
             let view = first.as_deref().filter(|_| updates == Updates::Views);
             let state = view.map_or(State::Ok, state_of_view);
             let status = status.unwrap_or_else(|| tickwire_market::Status { state, since_us: Moment::now().unix_us });
-            let to_repeat = || RepeatedStatus::new(permit.name().clone(), status);
-            snapshots.extend(first.map(|first| EncodedResponse::first(permit, first)));
+            let ticker = first.as_deref().filter(|_| updates == Updates::Quotes);
+            let to_repeat = || RepeatedStatus::new(permit.name().clone(), status).with_halt_of(ticker);
+            snapshots.extend(first.clone().map(|first| EncodedResponse::first(permit, first)));
             // Only tickers and views have a field for their state.
             if status.state != State::Ok && !matches!(updates, Updates::Quotes | Updates::Views) {
                 snapshots.push(to_repeat().message());
@@ -189,18 +191,19 @@ pub(super) async fn get_quote(
     state: Arc<Node>,
     request: Request<Incoming<pb::GetQuoteRequest>>,
     call: Call,
-) -> Result<Answers<pb::GetQuoteResponse>, GrpcError> {
+) -> Result<Answers<GetQuoteResponse>, GrpcError> {
     let settings = state.settings.load();
     let principal =
         settings.identify_request(request.metadata().as_ref(), Connection::address_in(request.extensions())).await?;
     let request = call.with_deadline(only(request.into_inner())).await?;
     let symbol = Symbol::new(&request.symbol)?;
     settings.authorize(Actor::Client(&principal), Action::Read, &symbol.ticker_topic())?;
-    let latest = call.with_deadline(async { Ok(state.market.latest(&symbol).wait().await?) }).await?;
-    let quote = update_from_json(&latest.quote).map_err(|_| GrpcError::internal())?;
+    let latest = call.with_deadline(async { Ok(latest_with_halt(&state.market, &symbol).wait().await?) }).await?;
+    let quote = protobuf::update(&latest.quote).ok_or_else(GrpcError::internal)?;
+    let halt = latest.halt.as_deref().map(Into::into);
     let age_us = u64::try_from(latest.age.as_micros()).unwrap_or(u64::MAX);
     let state = latest.status.state.as_str().to_owned();
-    Ok(Box::pin(stream::iter([Ok(pb::GetQuoteResponse { quote: Some(quote), state, age_us })])))
+    Ok(Box::pin(stream::iter([Ok(GetQuoteResponse { quote: Some(quote), state, age_us, halt, delay: 0 })])))
 }
 
 /// Reads the message of a call that has exactly one.

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use axum::response::Response;
 use futures_util::{StreamExt as _, future::join, stream};
 use serde_json::{Value, json};
-use tickwire_market::{LatestError, Symbol};
+use tickwire_market::{LatestError, Symbol, unstable::latest_with_halt};
 
 use super::{
     listed_names, may_read,
@@ -30,15 +30,16 @@ pub(super) struct NamedQuotes<'a> {
 impl<'a> NamedQuotes<'a> {
     pub(super) async fn read(state: &Node, symbols: &'a [Symbol], settings: &ActiveSettings) -> Self {
         let read = |symbol| async move {
-            join(state.market.latest(symbol).wait(), state.derived_source.statistics_of(symbol)).await
+            join(latest_with_halt(&state.market, symbol).wait(), state.derived_source.statistics_of(symbol)).await
         };
         let reads: Vec<_> = symbols.iter().map(read).collect();
         let quotes: Vec<_> = stream::iter(reads).buffered(READS_AT_ONCE).collect().await;
         let mut unreachable = Vec::new();
         let mut answer = Self { json: Vec::from(b"{\"quotes\":["), unknown: Vec::new() };
-        for (symbol, (latest, statistics)) in symbols.iter().zip(quotes) {
+        for (symbol, (latest, mut statistics)) in symbols.iter().zip(quotes) {
             match latest {
                 Ok(latest) => {
+                    statistics.halt.clone_from(&latest.halt);
                     write_quote(&mut answer.json, &latest, &statistics, settings);
                     answer.json.push(b',');
                 }
@@ -78,6 +79,9 @@ pub(super) async fn unquoted_entries(state: &Node, symbols: &[Symbol], settings:
         }
         if let Some(instrument) = settings.instruments.get(symbol) {
             entry["instrument"] = json!(instrument);
+        }
+        if let Some(halt) = &statistics.halt {
+            entry["halt"] = json!(halt);
         }
         if statistics.has_prices() {
             entry["stats"] = payload::statistics_value(&statistics);

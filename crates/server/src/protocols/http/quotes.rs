@@ -15,7 +15,7 @@ use serde_json::{Value, json};
 use tickwire_market::{
     Batch, Latest, LatestError, Market, Rejected, Symbol,
     decode::{BodyError, decode_json, decode_ndjson},
-    unstable::{BodyNotes, FullReport},
+    unstable::{BodyNotes, FullReport, add_halt, latest_with_halt},
 };
 use tickwire_pubsub::{NodeId, json::append_members};
 
@@ -266,10 +266,11 @@ pub(super) async fn one(
 ) -> Result<Response, HttpProblem> {
     let symbol = symbol(&text)?;
     may_read(&state.settings.load(), &client.principal, &symbol)?;
-    let latest = state.market.latest(&symbol).wait();
+    let latest = latest_with_halt(&state.market, &symbol).wait();
     let statistics = state.derived_source.statistics_of(&symbol).map(Ok);
     match future::try_join(latest, statistics).await {
         Ok((latest, statistics)) => {
+            let statistics = LastDay { halt: latest.halt.clone(), ..statistics };
             let mut out = Vec::new();
             write_quote(&mut out, &latest, &statistics, &state.settings.load());
             Ok(json_answer(out))
@@ -281,7 +282,8 @@ pub(super) async fn one(
 
 /// Writes a quote with its last 24 hours and its instrument, if these are known.
 pub(super) fn write_quote(out: &mut Vec<u8>, latest: &Latest, statistics: &LastDay, settings: &ActiveSettings) {
-    let mut quote = with_delay(latest.to_json(), settings.delay_of(&latest.symbol));
+    let mut quote =
+        with_delay(add_halt(latest.to_json(), statistics.halt.as_deref()), settings.delay_of(&latest.symbol));
     if let Some(instrument) = settings.instruments.get(&latest.symbol) {
         let mut described = Vec::new();
         append_members(&mut described, &quote, |out| {

@@ -64,7 +64,7 @@ pub(crate) fn statistics(statistics: &LastDay) -> String {
     statistics_value(statistics).to_string()
 }
 
-pub(crate) fn statistics_value(LastDay { mid, traded, activity, days, session }: &LastDay) -> Value {
+pub(crate) fn statistics_value(LastDay { mid, traded, activity, days, session, halt }: &LastDay) -> Value {
     let mut json = mid.as_ref().map_or_else(|| json!({}), prices);
     json["updates"] = json!(mid.map_or(0, |mid| mid.updates));
     if let Some(activity) = activity {
@@ -85,6 +85,9 @@ pub(crate) fn statistics_value(LastDay { mid, traded, activity, days, session }:
     }
     if let Some(SessionState { is_open, next_us, zone }) = session {
         json["session"] = json!({"open": is_open, "zone": &**zone});
+        if let Some(halt) = halt {
+            json["session"]["halt"] = json!(halt);
+        }
         if let Some(next) = next_us {
             json["session"]["next"] = json!(next);
         }

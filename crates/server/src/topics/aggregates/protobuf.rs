@@ -3,6 +3,7 @@
 use bytes::Bytes;
 use prost::Message as _;
 use serde::{Deserialize, de::DeserializeOwned};
+use tickwire_market::unstable::Halt;
 use tickwire_proto::unstable::v1::{self as pb, subscribe_response::Message};
 
 use super::DerivedTopic;
@@ -113,8 +114,12 @@ impl From<Statistics> for pb::Statistics {
         } = statistics;
         let traded = traded.map(Into::into);
         let day = statistics.day.map(Into::into);
-        let session =
-            statistics.session.map(|MarketSession { open, next, zone }| pb::MarketSession { open, next, zone });
+        let session = statistics.session.map(|MarketSession { open, next, zone, halt }| pb::MarketSession {
+            open,
+            next,
+            zone,
+            halt: halt.as_ref().map(Into::into),
+        });
         Self {
             open,
             high,
@@ -163,6 +168,7 @@ struct MarketSession {
     open: bool,
     next: i64,
     zone: String,
+    halt: Option<Halt>,
 }
 
 #[derive(Deserialize, Default)]

@@ -1,10 +1,12 @@
 //! The last 24 hours and the trading day of a symbol in both series of bars.
 
+use std::sync::Arc;
+
 use tickwire_market::{
     Symbol,
     bars::{AnyBar, Bars, BarsQuery, Interval, SeriesBar, TradeBar},
     statistics::{Activity, Statistics},
-    unstable::{SessionState, TradingDays},
+    unstable::{Halt, SessionState, TradingDays, own_halt},
 };
 
 use super::Quotes;
@@ -22,6 +24,7 @@ pub(crate) struct LastDay {
     pub(crate) days: Option<Box<TradingDays>>,
     /// `None` without a calendar.
     pub(crate) session: Option<SessionState>,
+    pub(crate) halt: Option<Arc<Halt>>,
 }
 
 impl LastDay {
@@ -51,7 +54,8 @@ impl Quotes {
     /// The same with its trading day and its session.
     pub(crate) fn own_last_day(&self, symbol: &Symbol, now_us: i64) -> LastDay {
         let days = self.own_days(symbol).map(Box::new);
-        LastDay { days, session: self.sessions.state(symbol, now_us), ..self.own_24_hours(symbol, now_us) }
+        let halt = own_halt(&self.market, symbol);
+        LastDay { days, halt, session: self.sessions.state(symbol, now_us), ..self.own_24_hours(symbol, now_us) }
     }
 
     /// The same with its activity, which would make lists of many symbols slow.

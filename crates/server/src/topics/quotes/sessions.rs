@@ -9,7 +9,7 @@ use tickwire_market::{
     Answer, Symbol,
     bars::Interval,
     calendar::{Calendar, MarketHours, Period},
-    unstable::{Delays, SessionState, end_of_bar},
+    unstable::{Delays, SessionState, end_of_bar, halted_symbols},
 };
 
 use super::Quotes;
@@ -82,13 +82,15 @@ impl Sessions {
 }
 
 impl Quotes {
-    /// The number of owned symbols whose market is closed.
+    /// The number of owned symbols that expect no prices, because their market is closed or they are halted.
     pub(crate) fn closed_symbols(&self, now_us: i64) -> usize {
+        let halted = halted_symbols(&self.market);
         if self.sessions.calendar.is_none() {
-            return 0;
+            return halted.len();
         }
         let is_closed = |symbol: &&Symbol| self.sessions.state(symbol, now_us).is_some_and(|state| !state.is_open);
         self.market.owned_symbols().iter().filter(is_closed).count()
+            + halted.iter().filter(|symbol| !is_closed(symbol)).count()
     }
 
     /// Whether the time or the session of a bar is over, for a symbol that this node owns.

@@ -10,7 +10,7 @@ use tickwire_market::{
         BarPrice, BarsQuery, SeriesAnswer, decode_series_answer as decode_bars, encode_series_answer as encode_bars,
     },
     statistics::{decode_statistics, decode_traded, encode_statistics, encode_traded},
-    unstable::{SessionState, TradingDay, TradingDays},
+    unstable::{SessionState, TradingDay, TradingDays, halt_from_wire},
 };
 use tickwire_proto::mesh::v1 as pb;
 use tickwire_pubsub::{
@@ -188,8 +188,8 @@ fn latest_from_wire(latest: pb::server_quotes::Latest) -> Option<LatestWithStati
     Some(LatestWithStatistics { latest, statistics })
 }
 
-/// The trading days and the session, if there are any.
-pub(crate) fn days_to_wire(LastDay { days, session, .. }: &LastDay) -> Option<pb::ServerDays> {
+/// The trading days, the session and the halt, if there are any.
+pub(crate) fn days_to_wire(LastDay { days, session, halt, .. }: &LastDay) -> Option<pb::ServerDays> {
     let session = session.as_ref().map(|SessionState { is_open, next_us, zone }| pb::server_days::Session {
         is_open: *is_open,
         next_us: *next_us,
@@ -197,17 +197,23 @@ pub(crate) fn days_to_wire(LastDay { days, session, .. }: &LastDay) -> Option<pb
     });
     let mid = days.as_ref().and_then(|days| days.mid.as_ref()).map(day_to_wire);
     let traded = days.as_ref().and_then(|days| days.traded.as_ref()).map(day_to_wire);
-    (days.is_some() || session.is_some()).then_some(pb::ServerDays { mid, traded, session })
+    let halt = halt.as_deref().map(Into::into);
+    (days.is_some() || session.is_some() || halt.is_some()).then_some(pb::ServerDays { mid, traded, session, halt })
 }
 
-/// Statistics with only the trading days and the session. `None` if the message is malformed.
+/// Statistics with only the trading days, the session and the halt. `None` if the message is malformed.
 pub(crate) fn days_from_wire(days: Option<pb::ServerDays>) -> Option<LastDay> {
-    let pb::ServerDays { mid, traded, session } = days.unwrap_or_default();
+    let pb::ServerDays { mid, traded, session, halt } = days.unwrap_or_default();
     let read = |day: Option<_>| day.map_or(Some(None), |day| day_from_wire(day).map(Some));
     let days = TradingDays { mid: read(mid)?, traded: read(traded)? };
     let state =
         |pb::server_days::Session { is_open, next_us, zone }| SessionState { is_open, next_us, zone: zone.into() };
-    Some(LastDay { days: days.newest().map(|_| Box::new(days)), session: session.map(state), ..LastDay::default() })
+    Some(LastDay {
+        days: days.newest().map(|_| Box::new(days)),
+        session: session.map(state),
+        halt: halt.map(halt_from_wire),
+        ..LastDay::default()
+    })
 }
 
 pub(crate) fn day_to_wire(day: &TradingDay) -> pb::server_days::Day {

@@ -29,14 +29,16 @@ pub(super) enum Field {
     Day(usize),
     Delay,
     Status,
+    Halt,
 }
 
 impl Field {
     pub(super) fn all() -> impl Iterator<Item = Self> {
-        (0..QUOTE_FIELDS.len())
-            .map(Self::Quote)
-            .chain((0..DAY_FIELDS.len()).map(Self::Day))
-            .chain([Self::Delay, Self::Status])
+        (0..QUOTE_FIELDS.len()).map(Self::Quote).chain((0..DAY_FIELDS.len()).map(Self::Day)).chain([
+            Self::Status,
+            Self::Halt,
+            Self::Delay,
+        ])
     }
 
     pub(super) fn name(self) -> &'static str {
@@ -45,6 +47,7 @@ impl Field {
             Self::Day(index) => DAY_FIELDS[index],
             Self::Delay => "delay",
             Self::Status => "status",
+            Self::Halt => "halt",
         }
     }
 }
@@ -55,6 +58,7 @@ pub(super) enum Cell<'a> {
     Null,
     /// A string with its quotation marks, or a boolean.
     Json(&'a [u8]),
+    /// A status or the reason for a halt, which still has to be quoted.
     Status(&'a str),
     Number(i64),
 }

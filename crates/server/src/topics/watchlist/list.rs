@@ -323,11 +323,13 @@ impl Row {
     fn read(&mut self, now: Instant) -> Option<Values> {
         match &mut self.source {
             Ok(watch) => watch.read(now).map(|values| Values { delay: self.delay, ..values }),
-            Err(code) => Some(Values { quote: None, day: None, status: code, delay: None }),
+            Err(code) => Some(Values { quote: None, day: None, status: code, delay: None, halt: None }),
         }
     }
 
     fn has_new_status(&mut self, now: Instant) -> bool {
-        self.read(now).zip(self.sent.as_ref()).is_some_and(|(newest, sent)| newest.status != sent.status)
+        self.read(now)
+            .zip(self.sent.as_ref())
+            .is_some_and(|(newest, sent)| newest.status != sent.status || newest.halt != sent.halt)
     }
 }

@@ -13,7 +13,10 @@ use serde::Deserialize;
 use serde_json::value::RawValue;
 use slab::Slab;
 use smallvec::SmallVec;
-use tickwire_market::{JoinRequest, Market, State, Symbol};
+use tickwire_market::{
+    JoinRequest, Market, State, Symbol,
+    unstable::{Halt, join_with_halt},
+};
 use tickwire_pubsub::{
     Broadcast, Class, ReaderEnd, ReaderHub, ReaderQueue, Role,
     unstable::{is_stale_status, resume_reader},
@@ -37,6 +40,7 @@ pub(super) struct Values {
     pub(super) status: &'static str,
     /// In seconds. `None` for live prices.
     pub(super) delay: Option<NonZeroU32>,
+    pub(super) halt: Option<Arc<Halt>>,
 }
 
 impl Values {
@@ -46,6 +50,7 @@ impl Values {
             (Field::Quote(index), Some(cells), _) | (Field::Day(index), _, Some(cells)) => cells.get(index),
             (Field::Status, ..) => Cell::Status(self.status),
             (Field::Delay, ..) => self.delay.map_or(Cell::Null, |seconds| Cell::Number(seconds.get().into())),
+            (Field::Halt, ..) => self.halt.as_ref().map_or(Cell::Null, |halt| Cell::Status(&halt.reason)),
             _ => Cell::Null,
         }
     }
@@ -65,6 +70,7 @@ struct Newest {
     queue: Option<ReaderQueue>,
     quote: Option<Arc<Cells>>,
     is_live: bool,
+    halt: Option<Arc<Halt>>,
     day: Day,
 }
 
@@ -101,11 +107,12 @@ impl WatchedSymbol {
         let subscription = queue.subscribe(&self.name.ticker_topic()).expect("a new queue has no topic");
         let request = JoinRequest { symbol: self.name.clone(), since: None, merge_missed: true };
         // An edge node refuses a symbol that its core has not sent yet, but may send later.
-        let snapshot = market.join(request).wait().await.ok();
+        let snapshot = join_with_halt(&market, request).wait().await.ok();
         subscription.start(snapshot.as_ref().and_then(|snapshot| snapshot.floor));
         let mut newest = self.newest.lock();
         newest.is_live = snapshot.as_ref().is_some_and(|snapshot| snapshot.status.state == State::Ok);
-        newest.set_quote(snapshot.and_then(|snapshot| snapshot.quote).as_deref());
+        newest.halt = snapshot.as_ref().and_then(|snapshot| snapshot.halt.clone());
+        newest.set_quote(snapshot.and_then(|snapshot| snapshot.inner.quote).as_deref());
         newest.queue = Some(queue);
         self.wake_rows();
     }
@@ -144,7 +151,13 @@ impl WatchedSymbol {
         let day = if has_day { Some(newest.day.cells()?) } else { None };
         let is_live = newest.is_live && (!has_day || newest.day.is_current());
         let state = if is_live { State::Ok } else { State::Stale };
-        Some(Values { quote: newest.quote.clone(), day, status: state.as_str(), delay: None })
+        Some(Values {
+            quote: newest.quote.clone(),
+            day,
+            status: state.as_str(),
+            delay: None,
+            halt: newest.halt.clone(),
+        })
     }
 
     pub(super) fn with_day<T>(&self, change: impl FnOnce(&mut Day) -> T) -> T {
@@ -188,6 +201,9 @@ impl Newest {
                 self.is_live = status == State::Ok.as_str();
             }
             Class::Lossless => {}
+        }
+        if matches!(message.class, Class::Latest(Role::Status | Role::Snapshot)) {
+            self.halt = if self.is_live { None } else { Halt::in_payload(message.payload.bytes()) };
         }
         if self.is_live && !was_live {
             self.day.outdate(now);

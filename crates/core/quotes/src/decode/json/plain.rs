@@ -66,6 +66,8 @@ fn set_text<'a>(record: &mut Record<'a>, key: &str, value: &'a str) -> Option<()
         "effect" => &mut record.effect,
         "action" => &mut record.action,
         "auction" => &mut record.auction,
+        "status" => &mut record.status,
+        "reason" => &mut record.reason,
         _ => return set_unread(record, key),
     };
     set(place, value)

@@ -3,7 +3,10 @@
 use bytes::Bytes;
 use serde::Deserialize;
 use serde_json::value::RawValue;
-use tickwire_market::{State, TICKER_PREFIX};
+use tickwire_market::{
+    State, TICKER_PREFIX,
+    unstable::{Halt, add_halt},
+};
 use tickwire_presence::OCCUPANCY_PREFIX;
 use tickwire_pubsub::{Broadcast, Class, Payload, Role, json::append_members};
 
@@ -29,13 +32,14 @@ pub(crate) fn with_n(payload: Bytes, n: u64) -> Bytes {
 
 /// The payload of a message. `None` if devices do not get it: a status without a value, and the presence of a room, would look like its messages.
 pub(crate) fn content(message: &Broadcast) -> Option<Bytes> {
-    /// A ticker that begins again sends its value with other fields around it. So does the status of an edge node whose line fails or returns.
+    /// A ticker that begins again sends its value with other fields around it. So does the status of a trading halt, or of an edge node whose line fails or returns.
     #[derive(Deserialize)]
     struct Snapshot<'a> {
         #[serde(borrow)]
         quote: Option<&'a RawValue>,
         #[serde(alias = "state")]
         status: Option<&'a str>,
+        halt: Option<Halt>,
     }
     let payload = match &message.payload {
         Payload::Json(payload) | Payload::Binary(payload) => payload,
@@ -48,10 +52,10 @@ pub(crate) fn content(message: &Broadcast) -> Option<Bytes> {
             _ => Some(payload.clone()),
         },
         Class::Latest(role) => {
-            let Snapshot { quote, status } = serde_json::from_slice(payload).ok()?;
+            let Snapshot { quote, status, halt } = serde_json::from_slice(payload).ok()?;
             let quote = quote?.get().as_bytes();
             Some(match status.filter(|status| role == Role::Status || *status != State::Ok.as_str()) {
-                Some(status) => with_status(quote, status),
+                Some(status) => add_halt(with_status(quote, status), halt.as_ref()),
                 None => payload.slice_ref(quote),
             })
         }

@@ -9,7 +9,9 @@ use std::{
 use futures_util::{StreamExt as _, future::BoxFuture, stream::FuturesUnordered};
 use hashbrown::HashMap;
 use tickwire_edge::{Follow, FromCore};
-use tickwire_market::{JoinRefusal, JoinRequest, Symbol, TRADES_PREFIX, TradeJoin, symbol_of_internal_topic};
+use tickwire_market::{
+    JoinRefusal, JoinRequest, Symbol, TRADES_PREFIX, TradeJoin, symbol_of_internal_topic, unstable::join_with_halt,
+};
 use tickwire_pubsub::{SinkId, Stamp, Subscription, Topic};
 use tokio_util::sync::DropGuard;
 
@@ -230,11 +232,11 @@ impl Interest {
         };
         *is_asked = false;
         let request = JoinRequest { symbol: symbol.clone(), since: None, merge_missed: false };
-        let joined = self.links.node.market.join(request);
+        let joined = join_with_halt(&self.links.node.market, request);
         let (topic, updates) = (topic.clone(), Arc::clone(&self.link.updates));
         self.joins.push(Box::pin(async move {
             match joined.wait().await {
-                Ok(snapshot) => updates.sender.lock().outbox.answer(id, &topic, &snapshot, Instant::now()),
+                Ok(snapshot) => updates.sender.lock().outbox.answer_with_halt(id, &topic, &snapshot, Instant::now()),
                 Err(JoinRefusal::UnknownSymbol) => return Some(id),
             }
             updates.changed.notify_one();

@@ -2,13 +2,15 @@
 
 use std::{
     collections::BTreeSet,
-    sync::atomic::Ordering::Relaxed,
+    sync::{Arc, atomic::Ordering::Relaxed},
     time::{Duration, Instant},
 };
 
 use hashbrown::HashMap;
-use tickwire_edge::{Lookup, Mirror};
-use tickwire_market::{Answer, JoinRefusal, JoinRequest, JoinSnapshot, Latest, MarketConfig, Moment, Symbol, Upstream};
+use tickwire_edge::{Lookup, Mirror, unstable::mirrored_halt};
+use tickwire_market::{
+    Answer, JoinRefusal, JoinRequest, JoinSnapshot, Latest, MarketConfig, Moment, Symbol, Upstream, unstable::Halt,
+};
 use tickwire_pubsub::{NodeId, Topic};
 use tokio_util::sync::{CancellationToken, DropGuard};
 
@@ -116,6 +118,10 @@ impl Upstream for Site {
 
     fn follow(&self, topic: &Topic) {
         self.follow_topic(&mut self.followed.lock(), topic);
+    }
+
+    fn halt(&self, symbol: &Symbol) -> Option<Arc<Halt>> {
+        mirrored_halt(&self.followed.lock().mirror, &symbol.ticker_topic())
     }
 
     fn symbols(&self) -> Vec<Symbol> {

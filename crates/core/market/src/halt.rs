@@ -1,0 +1,150 @@
+//! Trading halts: the state that an owner keeps, and the forms in which readers and the tick log get it.
+
+pub(crate) mod wire;
+
+use std::{
+    ops::{Deref, DerefMut},
+    sync::Arc,
+};
+
+use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+use tickwire_pubsub::{Stamp, json::append_members};
+use tickwire_quotes::unstable::TradingStatus;
+
+use crate::{
+    JoinSnapshot, Latest, Quote, Status, Symbol, Tick, TickKind, dedupe::PublisherMarks, partitions::quote_tick,
+};
+
+tickwire_faults::mutations! {
+    /// A deliberate bug in how a trading halt travels between nodes. The simulator must find each of them.
+    #[non_exhaustive]
+    HaltMutation:
+
+    /// A halt or a resumption reaches the replica only with the next price.
+    HaltNotReplicated,
+    /// The replica with the newest price also decides whether trading is halted.
+    HaltFollowsValue,
+    /// An owner ignores the halts and resumptions that another owner has accepted.
+    OtherOwnerIgnored,
+    /// A new owner does not know the numbers of earlier halts and resumptions.
+    NumbersNotCopied,
+    /// A node that loses the link to an owner tells its clients a status without the halt.
+    HaltEndsWithLink,
+}
+
+/// A trading halt that is in force.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Halt {
+    /// The publisher's reason, which may be empty.
+    pub reason: String,
+    /// When the halt began, in microseconds since the Unix epoch.
+    pub since_us: i64,
+}
+
+impl Halt {
+    /// The halt in the payload of a status or a snapshot.
+    #[must_use]
+    pub fn in_payload(json: &[u8]) -> Option<Arc<Self>> {
+        #[derive(Deserialize)]
+        struct Payload {
+            halt: Option<Arc<Halt>>,
+        }
+        serde_json::from_slice::<Payload>(json).ok()?.halt
+    }
+}
+
+/// Appends the member `halt` to a JSON object, if there is a halt.
+#[inline]
+#[must_use]
+pub fn add_halt(object: Bytes, halt: Option<&Halt>) -> Bytes {
+    let Some(halt) = halt else { return object };
+    let mut out = Vec::new();
+    append_members(&mut out, &object, |out| out.extend(format!("\"halt\":{}", serde_json::json!(halt)).bytes()));
+    out.into()
+}
+
+/// The payload of `status`. Devices receive only values, so a status reaches them only if it repeats the `quote`.
+#[must_use]
+pub fn status_json(status: Status, quote: Option<&[u8]>, halt: Option<&Halt>) -> Bytes {
+    let Some(quote) = quote else { return add_halt(status.to_json(), halt) };
+    let mut out = Vec::new();
+    append_members(&mut out, &status.to_json(), |out| out.extend(b"\"quote\":".iter().chain(quote)));
+    add_halt(out.into(), halt)
+}
+
+/// A snapshot or a latest value together with the halt of its symbol, for which the released types have no field.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct WithHalt<T> {
+    /// The snapshot or the value.
+    pub inner: T,
+    /// `None` while the symbol is trading.
+    pub halt: Option<Arc<Halt>>,
+}
+
+pub(crate) type FullSnapshot = WithHalt<JoinSnapshot>;
+
+impl WithHalt<JoinSnapshot> {
+    /// The join reply, which is also the payload of `snapshot`.
+    #[must_use]
+    pub fn to_json(&self) -> Bytes {
+        add_halt(self.inner.to_json(), self.halt.as_deref())
+    }
+
+    pub(crate) fn status_json(&self) -> Bytes {
+        status_json(self.status, self.halt.as_ref().and(self.quote.as_deref()), self.halt.as_deref())
+    }
+
+    pub(crate) fn into_latest(self, symbol: Symbol) -> Option<WithHalt<Latest>> {
+        Some(WithHalt { inner: self.inner.into_latest(symbol)?, halt: self.halt })
+    }
+}
+
+impl<T> From<T> for WithHalt<T> {
+    fn from(inner: T) -> Self {
+        Self { inner, halt: None }
+    }
+}
+
+impl<T> Deref for WithHalt<T> {
+    type Target = T;
+
+    fn deref(&self) -> &T {
+        &self.inner
+    }
+}
+
+impl<T> DerefMut for WithHalt<T> {
+    fn deref_mut(&mut self) -> &mut T {
+        &mut self.inner
+    }
+}
+
+/// The result of the last halt or resumption of a symbol. It remains after a resumption, so that no older replica can bring the halt back.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct TradingState {
+    pub(crate) halt: Option<Arc<Halt>>,
+    /// Orders the states of all owners, whatever their prices are. It is the time of acceptance, raised above the previous version if necessary.
+    pub(crate) version: i64,
+    /// The publisher's time of the record, if it had one.
+    pub(crate) ts: Option<i64>,
+    /// Halts have their own marks, because a later price must not turn the retry of a halt into a duplicate.
+    pub(crate) marks: PublisherMarks,
+}
+
+/// No quote has neither sides nor a last price, so this kind marks the tick of a halt or a resumption.
+const STATUS_KIND: TickKind = TickKind::Quote { sides: None, last: None };
+
+/// The tick of a halt or a resumption. It keeps the status in its id, so the log needs no new format.
+pub(crate) fn status_tick(record: &Quote, status: &TradingStatus, accepted_us: i64) -> Tick {
+    let id = Some(status.texts().join(":").into());
+    Tick { id, kind: STATUS_KIND, ..quote_tick(record, Stamp::default(), accepted_us) }
+}
+
+/// The trading status, if a tick is a halt or a resumption.
+#[inline]
+#[must_use]
+pub fn logged_status(tick: &Tick) -> Option<TradingStatus> {
+    let (status, reason) = tick.id.as_ref().filter(|_| tick.kind == STATUS_KIND)?.split_once(':')?;
+    TradingStatus::parse(status.as_bytes(), reason)
+}
