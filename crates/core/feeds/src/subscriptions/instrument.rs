@@ -2,7 +2,9 @@
 
 use std::time::Duration;
 
-use tickwire_quotes::unstable::{Book, Notice, Recency, is_only_status, notice_quote, recency_of, set_recency};
+use tickwire_quotes::unstable::{
+    Book, Notice, Recency, TradingStatus, is_only_status, notice_quote, recency_of, set_recency, status_of,
+};
 use tickwire_quotes::{Decimal, Quote, Sides, Symbol, TradeAction, TradeEffect, TradeSide, TradeTerms};
 use tokio::time::Instant;
 
@@ -32,6 +34,8 @@ pub(super) struct Instrument {
     awaited_trade: Option<AwaitedTrade>,
     separate_trades: TradeHealth,
     seen: Seen,
+    /// Whether this feed has reported a trading halt, during which silence is no fault.
+    is_halted: bool,
 }
 
 /// Keeps a ticker stale after an outage until its last price is recent too, but only for a few seconds.
@@ -83,6 +87,7 @@ impl Instrument {
             awaited_trade: None,
             separate_trades: TradeHealth::default(),
             seen: Seen::default(),
+            is_halted: false,
         }
     }
 
@@ -165,6 +170,9 @@ impl Instrument {
         is_overtaken: bool,
         context: Context,
     ) {
+        if let Some(status) = status_of(quote) {
+            self.is_halted = *status != TradingStatus::Trading;
+        }
         if is_only_status(quote) {
             return;
         }
@@ -245,6 +253,7 @@ impl Instrument {
         out: &mut Findings,
     ) {
         let now = context.now;
+        let is_open: &dyn Fn(&Symbol) -> bool = if self.is_halted { &|_: &Symbol| false } else { is_open };
         if std::mem::take(&mut self.seen.has_moved) {
             self.book.doubt(self.quotes.last, now);
         }

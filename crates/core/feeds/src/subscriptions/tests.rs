@@ -1,6 +1,8 @@
 //! The rules of subscriptions, second by second.
 
-use tickwire_quotes::unstable::{BookFields, Level, Notice, Recency, notice_of, recency_of};
+use tickwire_quotes::unstable::{
+    BookFields, Level, Notice, Recency, TradingStatus, notice_of, recency_of, status_quote,
+};
 use tickwire_quotes::{Decimal, QuoteFields, TradeTerms};
 
 use super::*;
@@ -411,4 +413,16 @@ fn frozen_snapshot_does_not_revive_a_book_that_its_quotes_have_left() {
     venue.book(100);
     venue.run(1, |_, _| ());
     assert_eq!(venue.faults, ["book_mute"; 2]);
+}
+
+#[test]
+fn silence_is_no_fault_during_a_trading_halt() {
+    let mut venue = Venue::new();
+    venue.run(12, |venue, _| venue.book(100));
+    venue.send(status_quote(venue.fields("A"), TradingStatus::Halted("LUDP".into())).unwrap());
+    venue.run(400, |_, _| ());
+    assert_eq!(venue.faults, [""; 0]);
+    venue.send(status_quote(venue.fields("A"), TradingStatus::Trading).unwrap());
+    venue.run(10, |_, _| ());
+    assert_eq!(venue.faults, ["book_mute"]);
 }

@@ -2,7 +2,7 @@ use bytes::Bytes;
 use proptest::prelude::*;
 use prost::Message as _;
 use tickwire_proto::v1 as pb;
-use tickwire_quotes::unstable::notice_of;
+use tickwire_quotes::unstable::{notice_of, status_of};
 
 use super::*;
 use crate::FieldError;
@@ -278,4 +278,14 @@ fn book_record_keeps_its_fields_under_any_names() {
     let paths = [("book", "=delta"), ("book_prev", "pu"), ("book_seq", "u"), ("bids", "d.b"), ("asks", "d.a")];
     assert_eq!(book(json(&paths), r#"{"pu":3,"u":5,"d":{"b":[["1.10","2"]],"a":[[3,0]]},"publisher":"x"}"#), expected);
     assert_eq!(book(json(&[("bid", "bids.0.0")]), &format!("{{{rest}}}")), None, "a record with a price is a quote");
+}
+
+#[test]
+fn halt_is_read_from_mapped_fields_and_from_rows_without_a_header() {
+    for (decoder, body) in [
+        (json(&[("symbol", "S"), ("status", "state"), ("reason", "rc")]), r#"{"S":"A","state":"Halted","rc":"T1"}"#),
+        (decoder(Format::Csv { columns: Some("symbol,bid,status,reason".into()) }), "A,,halted,T1"),
+    ] {
+        assert_eq!(status_of(&quotes(&decoder, &record(body))[0]).unwrap().texts(), ["halted", "T1"], "{body}");
+    }
 }
