@@ -4,7 +4,7 @@ use tickwire_faults::{AttractionMutation, Mutation};
 use tickwire_market::{
     PartitionMutation, TakeoverMutation, TradeMutation,
     feed::unstable::FeedBookMutation,
-    unstable::{BookMutation, OwnerMutation, RecencyMutation},
+    unstable::{BookMutation, HaltMutation, OwnerMutation, RecencyMutation},
 };
 use tickwire_sources::SourceMutation;
 use tickwire_state::StateMutation;
@@ -25,6 +25,7 @@ pub(crate) fn try_all(scenario: Scenario) {
         .or_else(|| mutate_named(AttractionMutation::ALL))
         .or_else(|| mutate_named(BookMutation::ALL))
         .or_else(|| mutate_named(FeedBookMutation::ALL))
+        .or_else(|| mutate_named(HaltMutation::ALL))
         .or_else(|| mutate_named(OwnerMutation::ALL))
         .or_else(|| mutate_named(PartitionMutation::ALL))
         .or_else(|| mutate_named(RecencyMutation::ALL))

@@ -1,5 +1,7 @@
 //! A feed is late, fails, or confirms resting prices, while links break and owners change. No client may take an old value for a live one.
 
+mod halts;
+
 use std::{sync::Arc, time::Duration};
 
 use tickwire_market::{

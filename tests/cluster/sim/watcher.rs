@@ -6,7 +6,7 @@ use std::{
 };
 
 use serde_json::{Value, json};
-use tickwire_market::{JoinRequest, Resume, Since, Symbol};
+use tickwire_market::{JoinRequest, Resume, Since, Symbol, unstable::join_with_halt};
 use tickwire_presence::PresenceGuard;
 use tickwire_pubsub::{Class, Delivery, Epoch, ReaderQueue, Role, Stamp, Topic};
 
@@ -28,6 +28,8 @@ pub(crate) struct Seen {
     pub(crate) seq: u64,
     /// The status that it shows.
     pub(crate) state: String,
+    /// The reason for the trading halt that it shows.
+    pub(crate) halt: Option<String>,
     /// The number of updates that were lost: `seq` jumped by more than `n`.
     pub(crate) lost: u64,
 }
@@ -77,7 +79,7 @@ impl Watcher {
             // The order of the branches must not be random, or the seed would not decide the run.
             biased;
             () = node.disconnected.cancelled() => return,
-            joined = node.market.join(request).wait() => joined.unwrap(),
+            joined = join_with_halt(&node.market, request).wait() => joined.unwrap(),
         };
         subscription.start(joined.floor);
         let mut presence = self.track_presence(node);
@@ -154,6 +156,7 @@ impl Watcher {
         }
         (self.seen.epoch, self.seen.seq) = (reply["epoch"].as_str().unwrap().to_owned(), seq);
         self.seen.state = reply["status"].as_str().unwrap().to_owned();
+        self.seen.halt = reply["halt"]["reason"].as_str().map(str::to_owned);
         self.shared.log(&format!(
             "{} client {} joins: {} {floor:?} {}",
             self.symbol, self.name, self.seen.state, reply["quote"]["bid"]
@@ -213,10 +216,12 @@ impl Watcher {
                     self.record_quote(&payload["quote"]);
                 }
                 self.seen.state = payload["status"].as_str().unwrap().to_owned();
+                self.seen.halt = payload["halt"]["reason"].as_str().map(str::to_owned);
                 self.shared.log(&format!("{} client {} gets a snapshot: {payload}", self.symbol, self.name));
             }
             Role::Status => {
                 self.seen.state = payload["state"].as_str().unwrap().to_owned();
+                self.seen.halt = payload["halt"]["reason"].as_str().map(str::to_owned);
                 self.shared.log(&format!(
                     "{} client {} gets the status {} {stamp:?}",
                     self.symbol, self.name, self.seen.state
