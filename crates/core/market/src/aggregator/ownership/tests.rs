@@ -4,7 +4,7 @@ use tickwire_pubsub::{Epoch, EpochClock, Member, Role};
 
 use super::*;
 use crate::{
-    MarketConfig, Quote, QuoteFields, TradeTerms,
+    MarketConfig, Quote, QuoteFields, Status, TradeTerms,
     aggregator::{Applied, SymbolBudget},
     fixtures::{epoch, json_field, published, quote, quote_with, symbol},
 };
