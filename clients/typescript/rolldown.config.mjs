@@ -45,12 +45,21 @@ function minify() {
   };
 }
 
+function phoenixLicence() {
+  return {
+    name: "phoenix-licence",
+    buildStart() {
+      this.emitFile({ type: "asset", fileName: "phoenix.LICENSE.md", source: readFileSync("node_modules/phoenix/LICENSE.md") });
+    },
+  };
+}
+
 export default {
   input: ["src/index.ts", "src/react.ts", "src/tradingview.ts", "src/watchlist.ts"],
   external: ["react"],
   // Each module keeps its file, and so its "use client".
   checks: { moduleLevelDirective: false },
-  plugins: [trimPhoenix(), minify()],
+  plugins: [trimPhoenix(), phoenixLicence(), minify()],
   // npm would not pack phoenix.js under its own path.
   output: { dir: "dist", sourcemap: true, minify: false, preserveModules: true, entryFileNames: ({ name }) => `${basename(name)}.js` },
 };

@@ -1,12 +1,16 @@
 // phoenix.js is half of an application's download, and a bundler can neither drop its unused methods nor shorten their names. So the package has its
 // own build of it. All that @types/phoenix declares for a socket, a channel and a push keeps its name and its behaviour.
 import { readFileSync } from "node:fs";
-import { Visitor, parseSync } from "rolldown/utils";
+import { createRequire } from "node:module";
+import { resolve } from "node:path";
+
+// The built-in page uses this plugin too, with its own copies of Rolldown and phoenix.js.
+const { Visitor, parseSync } = createRequire(resolve("package.json"))("rolldown/utils");
 
 const VERSION = "1.8.17";
 const PHOENIX = "node_modules/phoenix/priv/static/phoenix.mjs";
 
-/** The members of three features that the client replaces. */
+/** The members of the features that the client replaces. */
 const UNUSED = new RegExp(`\\b(${[
   // It needs `fetch` anyway.
   "XDomainRequest|xdomainRequest|XMLHttpRequest|xhrRequest",
@@ -14,6 +18,10 @@ const UNUSED = new RegExp(`\\b(${[
   "longPollFallbackMs|connectWithFallback|cancelFallback|fallback(Ref|ErrorRef|HealthCheck|Timer)|primaryPassedHealthCheck|getSession|storeSession|sessionStore",
   // It sends its own heartbeats.
   "(send|reset|skip)Heartbeat|clearHeartbeats|pendingHeartbeatRef|heartbeat(IntervalMs|Timer|Timeout|TimeoutTimer)",
+  // It reconnects in a hidden tab too.
+  "pageHidden|reconnectWhenHidden",
+  // It has no use for these.
+  "opts\\.debug|getLongPollTransport",
 ].join("|")})\\b`);
 
 /** The types lack these members, but `Presence`, the client or applications use them. */
@@ -45,6 +53,16 @@ function withoutUnused() {
   return text;
 }
 
+/** The client creates the only socket, always with its own back-off and transport, an absolute address and the standard encoding. */
+function withoutDefaults(text) {
+  return text
+    .replace(/\(tries\) => \{\s+if \((opts\.\w+AfterMs)\)[^]*?\n {4}\};/g, "$1;")
+    .replace("opts.transport || global.WebSocket || LongPoll", "opts.transport")
+    .replace(/if \(uri\.charAt\(0\) !== "\/"\)/, "if (true)")
+    .replace(/if \(this\.transport !== LongPoll\)(?= \{\s+this\.encode)/, "if (false)")
+    .replace(/opts\.(timeout|binaryType|logger|longpollerTimeout|params|vsn) \|\| /g, "");
+}
+
 /** Replaces constants such as `CHANNEL_STATES.joined` with their values. */
 function withConstantsInlined(text) {
   const values = new Map();
@@ -59,8 +77,7 @@ export function trimPhoenix() {
       if (!path.endsWith("phoenix.mjs")) return null;
       const { version } = JSON.parse(readFileSync("node_modules/phoenix/package.json", "utf8"));
       if (version !== VERSION) this.error(`Check that UNUSED and IN_USE in trim-phoenix.mjs suit phoenix.js ${version}, and then change VERSION.`);
-      this.emitFile({ type: "asset", fileName: "phoenix.LICENSE.md", source: readFileSync("node_modules/phoenix/LICENSE.md") });
-      return withConstantsInlined(withoutUnused());
+      return withConstantsInlined(withoutDefaults(withoutUnused()));
     },
   };
 }

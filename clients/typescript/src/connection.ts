@@ -1,10 +1,11 @@
 /** The one socket of a client. It is open while topics are followed, renews its token, and finds out why it cannot connect. */
 
-import { LongPoll, Socket, type Channel, type SocketConnectOption } from "phoenix";
+import { Socket, type Channel, type SocketConnectOption } from "phoenix";
 import { backOff, backoffMs } from "./backoff.js";
-import { TickwireError } from "./error.js";
+import { SESSION_LIMIT, TickwireError } from "./error.js";
 import { Heartbeat } from "./heartbeat.js";
 import type { Http } from "./http.js";
+import { LIMIT_CLOSE_CODE, Polling } from "./long-poll.js";
 import type { Topic } from "./topic.js";
 
 export type Transport = new (address: string, protocols?: string[]) => unknown;
@@ -32,6 +33,8 @@ export class Connection {
   heartbeat: Heartbeat | undefined;
   /** How many topics have left. */
   departures = 0;
+  /** The server has ended the socket with `session_limit`. Only the application may clear this, or two clients would keep displacing each other. */
+  isOverLimit = false;
   readonly #path: string;
   readonly #transport: Transport | undefined;
   readonly #followers = new Set<Follower>();
@@ -141,7 +144,7 @@ export class Connection {
     // phoenix.js does not reconnect in a hidden tab, and the server would forget its missed trades.
     Object.defineProperty(socket, "pageHidden", { value: false });
     socket.onOpen(() => this.#opened());
-    socket.onClose(() => void this.#closed());
+    socket.onClose((event) => void this.#closed(event?.code));
     socket.onMessage(() => {
       this.heartbeat?.heard();
       // A new token needs a joined channel, so it may have waited for this message.
@@ -154,6 +157,7 @@ export class Connection {
     if (this.#isWanted && this.socket.isConnected()) return;
     const attempt = ++this.#attempt;
     this.#isWanted = true;
+    if (this.isOverLimit) return this.#report(SESSION_LIMIT);
     globalThis.addEventListener?.("offline", this.#networkChanged);
     globalThis.addEventListener?.("online", this.#networkChanged);
     for (let tries = 1; !(await this.#renewToken()); tries++) {
@@ -163,9 +167,11 @@ export class Connection {
     if (attempt !== this.#attempt) return;
     // The fallback of phoenix.js would also follow a mere outage, and never return to WebSockets.
     const isBlocked = this.#failures >= FAILURES_BEFORE_POLLING;
-    this.socket.transport = isBlocked ? LongPoll : transport;
+    this.socket.transport = isBlocked ? Polling : transport;
     if (isBlocked) this.#failures = 0;
     this.#hasOpened = false;
+    // The previous socket can still have been ended while this dial waited for its token.
+    this.isOverLimit = false;
     this.#sentToken = this.http.token.text;
     // A parameter would be part of the address, and so appear in the logs of proxies.
     this.socket.authToken = this.#sentToken ? () => this.#sentToken : undefined;
@@ -199,8 +205,10 @@ export class Connection {
     for (const follower of this.#followers) follower.retry();
   }
 
-  async #closed(): Promise<void> {
+  async #closed(code: number): Promise<void> {
     this.#clearTimers();
+    this.isOverLimit ||= code === LIMIT_CLOSE_CODE;
+    if (this.isOverLimit) return this.#report(SESSION_LIMIT);
     if (this.#hasOpened || !this.#isWanted) return;
     const token = this.#sentToken;
     const attempt = this.#attempt;

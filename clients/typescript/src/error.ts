@@ -12,6 +12,8 @@ export class TickwireError extends Error {
   }
 }
 
+export const SESSION_LIMIT = new TickwireError("session_limit", "The user has too many connections.");
+
 export function refusal(name: string, code: string, detail = code): TickwireError {
   return new TickwireError(code, `The server refused ${name}: ${detail}`);
 }

@@ -15,9 +15,11 @@ export function pick(cells: Cells, fields: readonly string[]): Cells {
 
 /** The quote as its ticker would have sent it. */
 export function toQuote(cells: Cells, before: Quote | undefined): Quote | undefined {
-  const quote = { symbol: cells.symbol, ...pick(cells, QUOTE_FIELDS) } as Quote;
+  const halt = typeof cells.halt === "string" && { halt: { reason: cells.halt } };
+  const quote = { symbol: cells.symbol, ...pick(cells, [...QUOTE_FIELDS, "delay"]), ...halt } as Quote;
   if (!quote.epoch) return;
-  const n = before?.epoch === quote.epoch ? quote.seq - before.seq : 1;
-  if (n === 0) return before;
+  // A delayed copy numbers its updates independently of its original.
+  const n = before?.epoch === quote.epoch && before.delay === quote.delay ? quote.seq - before.seq : 1;
+  if (n === 0 && before?.halt?.reason === quote.halt?.reason) return before;
   return n > 1 ? { ...quote, n } : quote;
 }

@@ -4,7 +4,7 @@ import { nowMs } from "./clock.js";
 import { guarded, noQuote, type TickwireError } from "./error.js";
 import type { Live, Status } from "./live.js";
 import { Topic } from "./topic.js";
-import type { Position, Quote } from "./wire.js";
+import type { Halt, Position, Quote } from "./wire.js";
 
 /** The effect of one message, or of a change in the connection. */
 export interface TickerChange {
@@ -49,6 +49,8 @@ export class TickerTopic extends Topic<Quote, [onChange: (change: TickerChange) 
   #acceptedAtMs: number | undefined;
   /** An update from a stale feed can have any age, unless the feed recovers with it. */
   #isAgeInDoubt = false;
+  #delay: number | undefined;
+  #halt: Halt | undefined;
 
   override live(rateMs: number): TickerLive {
     return {
@@ -91,7 +93,15 @@ export class TickerTopic extends Topic<Quote, [onChange: (change: TickerChange) 
       this.#acceptedAtMs = ageUs === undefined ? undefined : this.connection.heartbeat!.originMs() - ageUs / 1000;
       this.#isAgeInDoubt = isUpdate && this.#isStale;
     }
+    this.#label(event, payload);
     this.#report(details);
+  }
+
+  /** Only the join reply states the delay, and no update states a halt, so each quote gets both here. */
+  #label(event: string, payload: Quote): void {
+    if (event === "reply") this.#delay = payload.delay;
+    if (event !== "update") this.#halt = payload.halt;
+    if (this.value && (this.value.delay !== this.#delay || this.value.halt !== this.#halt)) this.value = { ...this.value, delay: this.#delay, halt: this.#halt };
   }
 
   #report(details: Partial<TickerChange>): void {

@@ -81,7 +81,7 @@ export class Tickwire {
   tickers(symbols: readonly string[], options: RateOptions = {}): Live<Readonly<Record<string, LiveState<Quote>>>> {
     const rateMs = parseRate(options);
     const names = symbols.map(String);
-    const list = this.list<Quote>(`tickers ${rateMs}`, [QUOTE_FIELDS, toQuote, (symbol) => this.ticker(symbol, options)]);
+    const list = this.list<Quote>(`tickers ${rateMs}`, [[...QUOTE_FIELDS, "halt"], toQuote, (symbol) => this.ticker(symbol, options)]);
     return this.#lives.get(JSON.stringify([names, rateMs]), () => table(list, rateMs, () => names));
   }
 
@@ -147,8 +147,14 @@ export class Tickwire {
    */
   setToken(token: TokenSource): void {
     this.#connection.http.token = new Token(token);
-    this.#connection.reconnect();
+    this.reconnect();
     for (const topic of this.#topics.values<Topic<unknown>>()) topic.withhold();
+  }
+
+  /** Opens a new socket and keeps the subscriptions. After `session_limit`, call it when the user asks, because it can end their other session. */
+  reconnect(): void {
+    this.#connection.isOverLimit = false;
+    this.#connection.reconnect();
   }
 
   /** Ends all subscriptions, closes the socket, and forgets all values and the token that a function has returned. */

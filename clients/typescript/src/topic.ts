@@ -4,7 +4,7 @@ import type { Channel } from "phoenix";
 import { backOff } from "./backoff.js";
 import { nowMs } from "./clock.js";
 import type { Connection } from "./connection.js";
-import { callEach, guarded, isRefusal, refusal, TickwireError } from "./error.js";
+import { callEach, guarded, isRefusal, refusal, SESSION_LIMIT, TickwireError } from "./error.js";
 import { CONNECTING, updated, type Live, type LiveState, type Status } from "./live.js";
 
 /** After these refusals, a later join can succeed. */
@@ -119,7 +119,7 @@ export abstract class Topic<T, L = never> {
   /** The socket cannot open. */
   interrupt(error: TickwireError): void {
     // A refused topic keeps its own reason.
-    if (this.#channel) this.#setLink([isRefusal(error) ? "refused" : "offline", error]);
+    if (this.#channel) this.#setLink([isRefusal(error) || error === SESSION_LIMIT ? "refused" : "offline", error]);
   }
 
   /** The socket has opened or has a new token, so a refused join may succeed now. */

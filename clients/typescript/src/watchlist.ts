@@ -8,7 +8,7 @@ import { table } from "./table.js";
 import { parseRate, type RateOptions, type Tickwire } from "./tickwire.js";
 import type { Stats } from "./wire.js";
 
-/** All fields that a row can have. Those from `date` on describe the trading day. */
+/** All fields that a row can have. Those from `date` to `market_open` describe the trading day. */
 export interface WatchlistRow {
   readonly bid?: string;
   readonly ask?: string;
@@ -35,6 +35,10 @@ export interface WatchlistRow {
   /** Whether the day's figures may be incomplete. */
   readonly gap?: boolean;
   readonly market_open?: boolean;
+  /** The reason while trading is halted. It can be empty. */
+  readonly halt?: string;
+  /** By how many seconds the row is delayed. A delayed row has this field even if the list does not name it. */
+  readonly delay?: number;
 }
 
 /** The state of each row by its symbol. A row stays the same object until it changes. */
@@ -46,6 +50,7 @@ export interface Watchlist<Row> extends Live<Readonly<Record<string, LiveState<R
 }
 
 const OTHER_FIELDS = ["date", "open", "high", "low", "close", "volume", "previous_close", "change", "change_percent", "gap", "market_open", "status"];
+const TICKER_FIELDS = [...QUOTE_FIELDS, "halt", "delay"];
 
 let keyCount = 0;
 
@@ -55,7 +60,7 @@ export function watchlist<Field extends keyof WatchlistRow>(
   symbols: readonly string[],
   fields: readonly Field[],
   options: RateOptions = {},
-): Watchlist<Pick<WatchlistRow, Field>> {
+): Watchlist<Pick<WatchlistRow, Field | "delay">> {
   const rate = { maxRate: options.maxRate ?? "250ms" };
   const names = toNames(fields);
   const list = tw.list<Cells>(`watchlist ${++keyCount}`, [names, (cells, before) => toRow(cells, names, before), (symbol) => fromTopics(tw, symbol, names, rate)]);
@@ -71,7 +76,7 @@ export function watchlist<Field extends keyof WatchlistRow>(
     set(wanted.filter((symbol) => !removed.has(symbol)));
   };
   const add = (symbols: readonly string[]): void => set([...wanted, ...toNames(symbols)]);
-  return { ...table(list, parseRate(rate), () => wanted), add, remove, set } as Watchlist<Pick<WatchlistRow, Field>>;
+  return { ...table(list, parseRate(rate), () => wanted), add, remove, set } as Watchlist<Pick<WatchlistRow, Field | "delay">>;
 }
 
 /** Programs without types also pass a single string, or numbers. */
@@ -79,26 +84,27 @@ function toNames(names: Iterable<unknown>): string[] {
   return typeof names === "string" ? [names] : [...new Set(Array.from(names, String))];
 }
 
-/** A symbol without a quote has no value, unless its trading day has one of the fields. */
+/** A symbol without a quote has no value, unless its trading day has one of the fields, or the list must tell whether it is halted. */
 function toRow(cells: Cells, fields: readonly string[], before: Cells | undefined): Cells | undefined {
   const row = pick(cells, fields);
-  if (!cells.epoch && Object.keys(row).length === 0) return;
-  return before && fields.every((field) => row[field] === before[field]) ? before : row;
+  if (!cells.epoch && cells.halt === undefined && Object.keys(row).length === 0) return;
+  if (cells.delay) row.delay = cells.delay;
+  return before && row.delay === before.delay && fields.every((field) => row[field] === before[field]) ? before : row;
 }
 
 /** Builds a row from the ticker and the statistics, for a server without watchlists. */
 function fromTopics(tw: Tickwire, symbol: string, fields: readonly string[], rate: RateOptions): Live<Cells> {
   const ticker = tw.ticker(symbol, rate);
-  const stats = fields.every((field) => QUOTE_FIELDS.includes(field)) ? undefined : tw.stats(symbol);
+  const stats = fields.every((field) => TICKER_FIELDS.includes(field)) ? undefined : tw.stats(symbol);
   let state: LiveState<Cells> = CONNECTING;
   // The next version of the server would refuse it too.
-  const unknown = fields.find((field) => !QUOTE_FIELDS.includes(field) && !OTHER_FIELDS.includes(field));
+  const unknown = fields.find((field) => !TICKER_FIELDS.includes(field) && !OTHER_FIELDS.includes(field));
   if (unknown) state = { value: undefined, status: "refused", error: refusal(`the field ${unknown}`, "invalid_params") };
   const get = (): typeof state => {
     if (unknown) return state;
     const quote = ticker.get();
     const day = stats?.get() ?? LIVE;
-    const value = toRow({ ...dayCells(day.value), ...quote.value }, fields, state.value);
+    const value = toRow({ ...dayCells(day.value), ...quote.value, halt: quote.value?.halt?.reason }, fields, state.value);
     return (state = updated(state, { ...worse(quote, day), value }));
   };
   return {

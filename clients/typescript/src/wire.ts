@@ -25,6 +25,17 @@ export interface Quote extends Position, Fields {
   readonly source?: string;
   /** The number of updates that this one stands for. Absent means 1. */
   readonly n?: number;
+  /** By how many seconds the prices are delayed. Real-time prices have none. */
+  readonly delay?: number | undefined;
+  /** Present while trading is halted. */
+  readonly halt?: Halt | undefined;
+}
+
+export interface Halt {
+  /** It is empty if the publisher gave none. */
+  readonly reason: string;
+  /** When the halt began. The quotes of `tickers` lack it. */
+  readonly since_us?: number;
 }
 
 export interface Trade extends Fields {

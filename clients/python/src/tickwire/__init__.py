@@ -14,7 +14,7 @@ from ._publisher import Publisher, publisher
 from ._row import Row
 from ._stream import Stream
 from ._sync import SyncClient, SyncStream, SyncWatchlist, connect_sync
-from ._values import Bar, Book, Quote, Status, Trade
+from ._values import Bar, Book, Quote, Status, Trade, delay_label
 from ._watchlist import Watchlist
 
 __all__ = [
@@ -39,6 +39,7 @@ __all__ = [
     "Watchlist",
     "connect",
     "connect_sync",
+    "delay_label",
     "publisher",
     "read_bars",
 ]

@@ -86,6 +86,10 @@ class Client:
         """
         self._connection.change_user(Token(token))
 
+    def reconnect(self) -> None:
+        """Opens a new socket and keeps the streams. After `session_limit`, call it when the user asks, because it can end their other session."""
+        self._connection.reconnect()
+
 
 @asynccontextmanager
 async def connect(url: str, *, token: TokenSource = None, socket_path: str = "/socket") -> AsyncIterator[Client]:

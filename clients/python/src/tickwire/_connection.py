@@ -15,7 +15,7 @@ from ._errors import TickwireError
 from ._heartbeat import Heartbeat
 from ._requests import authorization, backoff, parse_object, problem, unreachable
 from ._token import Token
-from ._transport import Dialer, Transport
+from ._transport import SESSION_LIMIT, Dialer, Transport
 from ._values import Fields
 
 log = logging.getLogger("tickwire")
@@ -46,6 +46,8 @@ class Connection:
         self._token_ref: str | None = None
         self._runner: asyncio.Task[None]
         self._is_closed = False
+        # Set after `session_limit`. Only the application may reconnect then, or two clients would keep displacing each other.
+        self._over_limit: TickwireError | None = None
 
     async def open(self) -> None:
         """The first dial. Only its failure is raised."""
@@ -55,17 +57,22 @@ class Connection:
 
     def change_user(self, token: Token) -> None:
         """Replaces the socket, because the server ties it to one user."""
+        self._token = token
+        self.reconnect()
+        for channel in self._channels.values():
+            for listener in channel.listeners:
+                listener.withhold()
+
+    def reconnect(self) -> None:
         if self._is_closed:
             raise TickwireError("closed", "the client is closed")
-        self._token = token
+        self._over_limit = None
         self._socket = None
         self._runner.cancel()
         self._runner = self.spawn(self._run(None))
         for channel in self._channels.values():
             channel.refusal = None
             channel.interrupt("connecting")
-            for listener in channel.listeners:
-                listener.withhold()
 
     async def close(self) -> None:
         self._is_closed = True
@@ -110,6 +117,9 @@ class Connection:
         channel.listeners[listener] = rate_ms
         # The new listener needs a reply. The others skip what they know of it.
         self._join(channel)
+        if self._over_limit:
+            # The listener is not ready for a call until this one has returned.
+            asyncio.get_running_loop().call_soon(self._report_limit)
         return channel
 
     def leave(self, topic: str, listener: Listener) -> None:
@@ -152,16 +162,23 @@ class Connection:
             else:
                 opened = time.monotonic()
                 await self._serve(socket)
+                if socket.is_over_limit:
+                    self._over_limit = TickwireError(SESSION_LIMIT, "the user has too many connections; call reconnect() to try again")
+                    return self._report_limit()
                 socket = None
                 tries = 0 if time.monotonic() - opened > 1 else tries
                 self._interrupt(None)
             tries += 1
             await asyncio.sleep(backoff(tries))
 
+    def _report_limit(self) -> None:
+        if self._over_limit and not self._is_closed:
+            self._interrupt(self._over_limit)
+
     def _interrupt(self, error: TickwireError | None) -> None:
         # During an outage, a proxy can answer with any status. A function for tokens can return a newer one later.
         temporary = ("socket_failed", "token_expired") if self._token.is_renewable else ("socket_failed",)
-        is_refused = error is not None and error.is_refusal and error.code not in temporary
+        is_refused = error is not None and (error.is_refusal or error is self._over_limit) and error.code not in temporary
         for channel in self._channels.values():
             if not channel.refusal:
                 channel.interrupt("refused" if is_refused else "offline", error)

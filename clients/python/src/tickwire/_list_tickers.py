@@ -11,7 +11,7 @@ from ._values import Fields, Status
 def ticker_sources(connection: Connection, symbols: list[str], rate_ms: int) -> list[TickerSource]:
     if len(symbols) == 1:
         return [TickerSource(connection, symbols[0], f"ticker:{symbols[0]}", rate_ms)]
-    channel = ListChannel(connection, QUOTE_FIELDS, rate_ms)
+    channel = ListChannel(connection, [*QUOTE_FIELDS, "halt"], rate_ms)
     # A list conflates updates, so a faster stream opens it only if the socket runs out of topics.
     if rate_ms >= RATE_MS_MIN:
         channel.open()
@@ -65,9 +65,10 @@ class _ListedTicker(TickerSource):
         if event != "row":
             return super()._receive(event, payload)
         quote = {"symbol": self.symbol} | {name: payload[name] for name in QUOTE_FIELDS if payload[name] is not None}
-        if not self._has_row or not self._value or payload["epoch"] != self._value["epoch"]:
+        labels = {"delay": payload.get("delay"), "halt": {"reason": payload.get("halt")}}
+        if not self._has_row or not self._value or payload["epoch"] != self._value["epoch"] or labels["delay"] != self._delay:
             self._has_row = True
-            return super()._receive("snapshot", {"quote": quote if "seq" in quote else None, "status": payload["status"]})
-        super()._receive("status", {"state": payload["status"]})
+            return super()._receive("reply", labels | {"quote": quote if "seq" in quote else None, "status": payload["status"]})
+        super()._receive("status", labels | {"state": payload["status"]})
         if (step := payload["seq"] - self._value["seq"]) > 0:
             super()._receive("update", quote | {"n": step} if step > 1 else quote)

@@ -15,7 +15,7 @@ class _Newest(Source[T]):
         super().__init__(connection, symbol, topic, rate_ms)
         self._value: Fields = {}
         self._n = 0
-        self._shown: Status = "connecting"
+        self._shown: Status | None = "connecting"
 
     @property
     def raw(self) -> Fields:
@@ -48,12 +48,23 @@ class TickerSource(_Newest[Quote]):
     _accepted_at: float | None = None
     # An update from a stale feed can have any age, unless the feed recovers with it.
     _is_age_in_doubt = False
+    _delay: int | None = None
+    _halt: str | None = None
+
+    @property
+    def raw(self) -> Fields:
+        return self._value | {"delay": self._delay, "halt": self._halt}
+
+    def withhold(self) -> None:
+        super().withhold()
+        self._halt = None
 
     def _is_fresh(self) -> bool:
         return self._is_ok and self.error is None
 
     def _receive(self, event: str, payload: Fields) -> None:
         was_stale = not self._is_ok and bool(self._value)
+        self._label(event, payload)
         if event == "update":
             self._accepted_at = self._connection.heartbeat.origin()
             self._is_age_in_doubt = not self._is_ok
@@ -74,6 +85,17 @@ class TickerSource(_Newest[Quote]):
         if was_stale and self._is_ok:
             self.recovered_at = now()
 
+    def _label(self, event: str, payload: Fields) -> None:
+        """Only the join reply states the delay, and no update states a halt."""
+        if event == "reply" and payload.get("delay") != self._delay:
+            self._delay = payload.get("delay")
+            # The last quote had another delay, and a copy numbers its updates independently of its original.
+            self._value = {}
+        if event in ("reply", "snapshot", "status") and (halt := (payload.get("halt") or {}).get("reason")) != self._halt:
+            self._halt = halt
+            # The reader must learn of it even if the ticker was already stale.
+            self._shown = None
+
     def _apply(self, quote: Fields) -> None:
         self.error = None
         step = quote["seq"] - self._value["seq"] if quote["epoch"] == self._value.get("epoch") else quote.get("n", 1)
@@ -83,7 +105,10 @@ class TickerSource(_Newest[Quote]):
 
     def _read(self, n: int, status: Status, error: TickwireError | None) -> Quote:
         age = None if self._accepted_at is None or self._is_age_in_doubt or not self._value else now() - self._accepted_at
-        return read_quote(self.symbol, self._value, n, status, error, age)
+        quote = read_quote(self.symbol, self._value, n, status, error, age)
+        quote.delay = self._delay
+        quote.halt = self._halt
+        return quote
 
 
 class BookSource(_Newest[Book]):

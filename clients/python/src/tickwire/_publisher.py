@@ -134,6 +134,14 @@ class Publisher:
         sides = {name: [[level[0], level[1]] for level in levels] for name, levels in (("bids", bids), ("asks", asks))}
         await self._add(symbol, ts, {"book": "snapshot", **sides, "partial": partial or None})
 
+    async def halt(self, symbol: str, *, reason: str | None = None, ts: Time | None = None) -> None:
+        """Marks trading in the symbol as halted, until `resume`."""
+        await self._add(symbol, ts, {"status": "halted", "reason": reason})
+
+    async def resume(self, symbol: str, *, ts: Time | None = None) -> None:
+        """Ends a halt."""
+        await self._add(symbol, ts, {"status": "trading"})
+
     async def flush(self) -> None:
         """Waits until each record has its result, and raises if one is not confirmed."""
         await self._drain()

@@ -12,6 +12,7 @@ T = TypeVar("T")
 
 QUOTE_FIELDS = ("bid", "ask", "bid_size", "ask_size", "last", "last_size", "last_ts", "ts", "crossed", "source", "epoch", "seq")
 DAY_FIELDS = ("date", "open", "high", "low", "close", "volume", "previous_close", "change", "change_percent", "gap", "market_open")
+LABEL_FIELDS = ("halt", "delay")
 
 
 class _Field(Generic[T]):
@@ -64,3 +65,9 @@ class Row:
     change_percent = _Field(Decimal)
     gap = _Field(bool)
     market_open = _Field(bool)
+    halt = _Field(str)
+
+    @property
+    def delay(self) -> int | None:
+        """By how many seconds the row is delayed. Every row has this field, even if its watchlist does not name it."""
+        return self.raw.get("delay")

@@ -64,6 +64,8 @@ class RowSource(Source[Row]):
         if status == "stale" and not error and not self._values.get("epoch"):
             error = TickwireError("unknown_symbol", f"the server has no quote for {self.symbol}; check the symbol, or wait for its first quote")
         raw = dict.fromkeys(self._fields) if status == "refused" else {name: self._values.get(name) for name in self._fields}
+        if status != "refused" and (delay := self._values.get("delay")):
+            raw["delay"] = delay
         if self._row is None or (self._row.raw, self._row.status, str(self._row.error)) != (raw, status, str(error)):
             self._row = Row(self.symbol, status, error, raw)
         return self._row

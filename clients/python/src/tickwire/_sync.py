@@ -90,6 +90,9 @@ class SyncClient:
     def set_token(self, token: TokenSource) -> None:
         self._thread.call(self._client.set_token, token)
 
+    def reconnect(self) -> None:
+        self._thread.call(self._client.reconnect)
+
 
 @contextmanager
 def connect_sync(url: str, *, token: TokenSource = None, socket_path: str = "/socket") -> Iterator[SyncClient]:

@@ -2,6 +2,7 @@
 
 import asyncio
 import base64
+import contextlib
 import logging
 from collections.abc import Callable
 from types import SimpleNamespace
@@ -10,6 +11,7 @@ import aiohttp
 
 from ._errors import TickwireError
 from ._requests import parse_object, unreachable
+from ._values import Fields
 
 log = logging.getLogger("tickwire")
 
@@ -20,23 +22,30 @@ COMPRESSION_WINDOW_BITS = 15
 POST_MESSAGES_MAX = 100
 # After these errors, something between the client and the server may have blocked the upgrade.
 BLOCKED = ("socket_failed", "unreachable", "not_an_upgrade")
+CLOSED = (aiohttp.WSMsgType.CLOSE, aiohttp.WSMsgType.CLOSING, aiohttp.WSMsgType.CLOSED)
 REASON = "x-tickwire-reason"
 SESSION_TOKEN = "x-phoenix-longpoll-token"
+SESSION_LIMIT = "session_limit"
+SESSION_LIMIT_CLOSE_CODE = 4409
 
 
 class WebSocket:
     def __init__(self, socket: aiohttp.ClientWebSocketResponse) -> None:
         self._socket = socket
+        self.is_over_limit = False
 
     async def read(self, receive: Callable[[str], None]) -> None:
         """aiohttp answers pings in this loop, which tells the server how far the client has read."""
-        async for message in self._socket:
+        while (message := await self._socket.receive()).type not in CLOSED:
             if message.type is aiohttp.WSMsgType.TEXT:
                 receive(message.data)
+        self.is_over_limit = message.data == SESSION_LIMIT_CLOSE_CODE
 
     async def write(self, outbox: asyncio.Queue[str]) -> None:
         while True:
-            await self._socket.send_str(await outbox.get())
+            # Only `read` ends a closed socket, because it may not have reached the close code yet.
+            with contextlib.suppress(ConnectionError):
+                await self._socket.send_str(await outbox.get())
 
     async def close(self) -> None:
         await self._socket.close()
@@ -49,11 +58,12 @@ class LongPoll:
         self._session = session
         self._url = url
         self._headers = {SESSION_TOKEN: session_token, "cache-control": "no-store"}
+        self.is_over_limit = False
 
     async def read(self, receive: Callable[[str], None]) -> None:
         while True:
             async with self._session.get(self._url, headers=self._headers) as response:
-                body = parse_object(await response.read())
+                body = await self._read_body(response)
             if body.get("status") not in (200, 204):
                 return
             for message in body["messages"]:
@@ -66,11 +76,16 @@ class LongPoll:
             while len(messages) < POST_MESSAGES_MAX and not outbox.empty():
                 messages.append(outbox.get_nowait())
             async with self._session.post(self._url, headers=headers, data="\n".join(messages).encode()) as response:
-                if parse_object(await response.read()).get("status") != 200:
+                if (await self._read_body(response)).get("status") != 200:
                     return
 
     async def close(self) -> None:
         """A session expires when it is no longer polled."""
+
+    async def _read_body(self, response: aiohttp.ClientResponse) -> Fields:
+        body = parse_object(await response.read())
+        self.is_over_limit |= body.get("reason") == SESSION_LIMIT
+        return body
 
 
 Transport = WebSocket | LongPoll

@@ -17,6 +17,7 @@ class Quote:
     """The newest value of a symbol. `n` is the number of updates since the previous one, and 0 if only the status has changed.
 
     `age` is in seconds. It includes the connection's delay and the time that the quote has waited for its reader, and is `None` if it is unknown.
+    Delayed prices are older by a further `delay` seconds. `halt` is the reason while trading is halted, and can be empty.
     """
 
     symbol: str
@@ -32,6 +33,8 @@ class Quote:
     error: TickwireError | None
     raw: Fields = field(repr=False)
     age: float | None = field(default=None, compare=False)
+    delay: int | None = None
+    halt: str | None = None
 
 
 @dataclass(slots=True)
@@ -77,6 +80,14 @@ class Book:
     status: Status
     error: TickwireError | None
     raw: Fields = field(repr=False)
+
+
+def delay_label(seconds: int | None) -> str:
+    """The text to show beside a price with this `delay`, such as "15 min delayed". It is empty for a real-time price."""
+    if not seconds:
+        return ""
+    minutes, rest = divmod(seconds, 60)
+    return (f"{minutes} min " if minutes else "") + (f"{rest} s " if rest else "") + "delayed"
 
 
 def unique(names: str | Iterable[str]) -> list[str]:

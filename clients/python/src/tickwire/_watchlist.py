@@ -8,7 +8,7 @@ from typing import Any
 from ._connection import Connection
 from ._errors import TickwireError
 from ._list import RATE_MS_MIN, ListChannel
-from ._row import DAY_FIELDS, QUOTE_FIELDS, Row
+from ._row import DAY_FIELDS, LABEL_FIELDS, QUOTE_FIELDS, Row
 from ._row_source import RowSource
 from ._stream import STATUSES, Source, Stream
 from ._values import Fields, Status, Symbols, unique
@@ -39,7 +39,7 @@ class Watchlist(Stream[Table]):
 
 def _checked(fields: Iterable[str]) -> list[str]:
     names = unique(fields)
-    known = (*QUOTE_FIELDS, *DAY_FIELDS, "status")
+    known = (*QUOTE_FIELDS, *DAY_FIELDS, *LABEL_FIELDS, "status")
     if not names or any(name not in known for name in names):
         raise ValueError(f"fields is {names}, expected one or more of {', '.join(known)}")
     return [name for name in names if name != "status"]

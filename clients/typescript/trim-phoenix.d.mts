@@ -1,0 +1,1 @@
+export function trimPhoenix(): { name: string; load(path: string): string | null };

@@ -1,0 +1,120 @@
+// Delays, halts and the session limit in both packages. tests/core/packages/run installs them.
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { setTimeout as sleep } from "node:timers/promises";
+import { same, startNode, tokenOf } from "../../support/js/harness.mjs";
+import { client, load, python, reaches } from "../packages/project.mjs";
+import { blockWebSockets } from "../packages/proxies.mjs";
+import { ENTITLEMENTS, brokerSettings } from "./broker.mjs";
+
+const { delayLabel } = await load("@tickwire/client");
+const { watchlist } = await load("@tickwire/client/watchlist");
+
+const PATIENT = 'stale_after = "10m"\n';
+const REFUSED = ["refused", "session_limit"];
+/** A client that reconnected by itself would have done so several times by then. */
+const QUIET_MS = 1500;
+
+const quote = (bid) => ({ symbol: "AAPL", bid, ask: "999" });
+const live = (bid, label = "") => ["live", bid, label, null];
+const everywhere = (state) => ({ ticker: state, tickers: state, row: state });
+const shows = (readers, expected) => Promise.all(readers.map(({ name, read }) => same(`the values of ${name}`, read, expected)));
+
+/** Follows one ticker, and AAPL in two lists, as clients-reader.py does. */
+function inTypeScript(t, url, token, ticker) {
+  const tw = client(t, url, { token: () => token || null });
+  const shown = {};
+  const follow = (name, source) => source.subscribe((state) => {
+    const { status, value, error } = state.value?.AAPL ?? state;
+    shown[name] = status === "refused" ? [status, error.code] : [status, value?.bid, delayLabel(value?.delay), (name === "row" ? value?.halt : value?.halt?.reason) ?? null];
+  });
+  follow("ticker", tw.ticker(ticker));
+  follow("tickers", tw.tickers(["AAPL", "IBM"]));
+  follow("row", watchlist(tw, ["AAPL"], ["bid", "halt"]));
+  const commands = { token: (renewed) => (token = renewed), subscribe: () => follow("later", tw.tickers([ticker], { maxRate: "1s" })), reconnect: () => tw.reconnect() };
+  return { name: "TypeScript", read: () => shown, run: (command, argument) => commands[command](argument) };
+}
+
+function inPython(t, url, token, ticker) {
+  const program = python(t, new URL("clients-reader.py", import.meta.url).pathname, url, token, ticker);
+  const read = () => JSON.parse(program.lines.at(-1) ?? assert.fail(program.errors));
+  return { name: "Python", read, run: (...words) => program.stdin.write(`${words.join(" ")}\n`) };
+}
+
+const inBoth = (...values) => [inTypeScript(...values), inPython(...values)];
+
+test("both packages word a delay in the same way", async (t) => {
+  const labels = ["", "10 s delayed", "15 min delayed", "15 min 1 s delayed"];
+  assert.deepEqual([undefined, 10, 900, 901].map(delayLabel), labels);
+  assert.deepEqual(await python(t, "-c", "import tickwire\nfor delay in (None, 10, 900, 901): print(tickwire.delay_label(delay))").ended(), labels);
+});
+
+test("a delayed price always has its delay, also when a renewed token changes the entitlements", async (t) => {
+  const node = await startNode(t, (data) => brokerSettings(data, "1s") + PATIENT, ENTITLEMENTS);
+  // The packages take this token for one that lasts 2 s, and so keep asking for the next.
+  const exp = Math.floor(Date.now() / 1000) + 3600;
+  const entitledTo = (...entitlements) => tokenOf("ann", { allow: ["ticker:DELAYED.*"], entitlements, exp, iat: exp - 2 });
+  const readers = inBoth(t, node.url(), entitledTo(), "DELAYED.AAPL");
+  for (const bid of ["1", "2"]) {
+    await node.publish(quote(bid));
+    await shows(readers, everywhere(live(bid, "1 s delayed")));
+  }
+  for (const reader of readers) reader.run("token", entitledTo("NASDAQ"));
+  await shows(readers, { ...everywhere(live("2")), ticker: live("2", "1 s delayed") });
+  for (const reader of readers) reader.run("token", entitledTo());
+  await shows(readers, everywhere(live("2", "1 s delayed")));
+});
+
+test("a halt from the Python publisher reaches tickers and rows, and outlasts new prices", async (t) => {
+  const node = await startNode(t, `[market]\n${PATIENT}`);
+  await node.publish(quote("1"));
+  const readers = inBoth(t, node.url(), "", "AAPL");
+  const publisher = readers[1];
+  await shows(readers, everywhere(live("1")));
+  publisher.run("halt");
+  await shows(readers, everywhere(["stale", "1", "", ""]));
+  publisher.run("halt", "LUDP");
+  await shows(readers, everywhere(["stale", "1", "", "LUDP"]));
+  await node.publish(quote("2"));
+  readers.push(...inBoth(t, node.url(), "", "AAPL"));
+  await shows(readers, everywhere(["stale", "2", "", "LUDP"]));
+  publisher.run("resume");
+  await shows(readers, everywhere(live("2")));
+});
+
+test("a row without a quote shows the start and the end of a halt", async (t) => {
+  const node = await startNode(t, "");
+  const list = watchlist(client(t, node.url()), ["NEW"], ["bid", "halt"]);
+  await node.publish({ symbol: "NEW", status: "halted", reason: "IPO1" });
+  await reaches(list, "stale", ({ value }) => value.NEW.value?.halt === "IPO1");
+  await node.publish({ symbol: "NEW", status: "trading" });
+  await reaches(list, "stale", ({ value }) => value.NEW.value.halt === undefined);
+});
+
+for (const transport of ["WebSockets", "long polling"]) {
+  test(`with a limit of one session, two clients on ${transport} change places only when asked`, async (t) => {
+    const node = await startNode(t, `[market]\n${PATIENT}[sessions]\nlimit = 1\n`);
+    const url = transport === "WebSockets" ? node.url() : (await blockWebSockets(t, node)).url;
+    await node.publish(quote("1"));
+    const first = inTypeScript(t, url, tokenOf("ann"), "AAPL");
+    await shows([first], everywhere(live("1")));
+    const second = inPython(t, url, tokenOf("ann"), "AAPL");
+    for (const [loser, winner, bid] of [[first, second, "2"], [second, first, "3"]]) {
+      await shows([loser], everywhere(REFUSED));
+      loser.run("subscribe");
+      await shows([loser], { ...everywhere(REFUSED), later: REFUSED });
+      await node.publish(quote(bid));
+      await same("the winner's price", () => winner.read().ticker, live(bid));
+      for (const end = Date.now() + QUIET_MS; Date.now() < end; await sleep(20)) assert.deepEqual(loser.read().ticker, REFUSED);
+      loser.run("reconnect");
+      await shows([loser], { ...everywhere(live(bid)), later: live(bid) });
+    }
+  });
+}
+
+test("a token that expires during long polling is not taken for the session limit", async (t) => {
+  const node = await startNode(t, `[market]\n${PATIENT}`);
+  const { url } = await blockWebSockets(t, node);
+  const tw = client(t, url, { token: tokenOf("ann", { exp: Date.now() / 1000 + 4 }) });
+  await reaches(tw.ticker("AAPL"), "refused", ({ error }) => error.code === "token_expired");
+});
