@@ -6,6 +6,8 @@ import { rmSync } from "node:fs";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { CHROMIUM, chromium } from "../tests/support/js/browser.mjs";
+import { ENTITLEMENTS, brokerSettings, customer } from "../tests/core/licensing/broker.mjs";
+import { fileWith, launchNode } from "../tests/support/js/harness.mjs";
 import { temporaryFolder } from "../tests/support/js/programs.mjs";
 import { freePorts, PUBLISH_KEY, Server } from "../tests/support/js/server.mjs";
 
@@ -39,6 +41,35 @@ async function capturePage(browser, node) {
   await sleep(10_000);
   save("page.png", await page.screenshot());
   await page.close();
+}
+
+/**
+ * Shows a customer who is entitled to NASDAQ. NYSE's feed declares all but one second of the 15 minutes, so that the script need not wait for them.
+ * @param {Browser} browser
+ */
+async function captureLicensed(browser) {
+  const nasdaq = ["AAPL,Apple", "MSFT,Microsoft", "NVDA,Nvidia"].map((share) => `${share},NASDAQ,`);
+  const nyse = ["IBM,IBM", "JPM,JPMorgan Chase", "XOM,Exxon Mobil"].map((share) => `${share},NYSE,899s`);
+  const shares = [...nasdaq, ...nyse];
+  const instruments = fileWith("instruments.csv", ["symbol,name,exchange,feed_delay", ...shares].join("\n"));
+  const node = await launchNode((/** @type {string} */ data) => brokerSettings(data, "1s", instruments), ENTITLEMENTS);
+  try {
+    const page = await browser.newPage({ viewport: { width: 1400, height: 640 }, colorScheme: "dark", locale: "en-GB" });
+    for (let step = 0; step < 160; step++) {
+      await node.publish(...shares.map((share, index) => {
+        const last = (190 + 14 * index + Math.sin(step / 17 + index) + Math.random() / 2).toFixed(2);
+        return { symbol: share.split(",")[0], trade: true, last, last_size: Math.ceil(Math.random() * 500), ts: Date.now() - (nyse.includes(share) ? 899_000 : 0) };
+      }));
+      if (step === 130) await page.goto(node.url(`/?symbol=IBM&interval=1s&token=${customer("NASDAQ")}`));
+      await sleep(250);
+    }
+    await node.publish({ symbol: "NVDA", status: "halted", reason: "LUDP" });
+    await page.getByText("Halted: LUDP").waitFor();
+    save("licensed-prices.png", await page.screenshot());
+    await page.close();
+  } finally {
+    await node.stop();
+  }
 }
 
 /** @param {Server[]} nodes */
@@ -114,6 +145,7 @@ try {
   await capturePage(browser, nodes[0]);
   await captureObserve(browser, nodes);
   await captureAdmin(browser, nodes);
+  await captureLicensed(browser);
 } finally {
   await Promise.all([browser.close(), ...nodes.map((node) => node.stop())]);
   rmSync(stores, { recursive: true, force: true });

@@ -1,7 +1,7 @@
 /** Loads the symbols that the page shows from `GET /v1/quotes` and `GET /v1/symbols`. */
 
 import { TickwireError, type Tickwire } from "@tickwire/client";
-import { parseListingPage, type Listing } from "./protocol";
+import { COPY_PREFIX, parseListingPage, type Listing } from "./protocol";
 
 export interface Catalog {
   readonly listings: readonly Listing[];
@@ -36,8 +36,15 @@ export class CatalogReader {
     return this.#read("/v1/symbols", { query, limit: String(max) });
   }
 
-  /** Those of these symbols that the server has. */
+  /** Those of these symbols that the server has, or their delayed copies if the user may read only those. */
   async named(symbols: readonly string[]): Promise<Listing[]> {
+    const listings = await this.#exactly(symbols);
+    const missing = symbols.filter((name) => !listings.some(({ symbol, copy }) => (copy ?? symbol) === name));
+    const copies = await this.#exactly(missing.map((symbol) => COPY_PREFIX + symbol));
+    return [...listings, ...copies.filter(({ copy }) => copy)];
+  }
+
+  async #exactly(symbols: readonly string[]): Promise<Listing[]> {
     const parts: Promise<Catalog>[] = [];
     for (let at = 0; at < symbols.length; at += NAMES_PER_REQUEST) {
       parts.push(this.#read("/v1/symbols", { names: symbols.slice(at, at + NAMES_PER_REQUEST).join(",") }));

@@ -26,6 +26,8 @@ export class Dock {
   #selection: Selection | null = null;
   /** What the adjusted prices of the chart depend on. */
   #adjustment: string | null = null;
+  /** The symbol that the chart reads, once that is known: the selected one, or its delayed copy. */
+  #readable: string | undefined;
 
   /** Calls `changed` when another symbol is shown, and with `null` when the chart is closed. */
   constructor(elements: DockElements, source: PanelSource, changed: (symbol: string | null) => void) {
@@ -85,8 +87,11 @@ export class Dock {
   }
 
   /** Shows the instrument of a symbol, if its chart is open. */
-  describe({ symbol, instrument, stats }: Ticker): void {
+  describe({ symbol, copy, instrument, stats }: Ticker): void {
     if (symbol !== this.symbol) return;
+    const before = this.#readable;
+    this.#readable = copy ?? symbol;
+    if (before !== undefined && before !== this.#readable) void this.#draw(this.#selection);
     const { name, exchange, currency, tickSize, splits = [] } = instrument;
     const hasSplits = splits.length > 0;
     const text = [name, exchange, currency, tickSize && `tick ${tickSize}`, hasSplits && "adjusted for splits"].filter(Boolean).join(" · ");
@@ -118,6 +123,7 @@ export class Dock {
     this.#buttons.prices.offer([]);
     this.#elements.instrument.textContent = "";
     this.#adjustment = null;
+    this.#readable = undefined;
     this.#changed(selection?.symbol ?? null);
   }
 
@@ -127,11 +133,16 @@ export class Dock {
     try {
       this.#panel ??= this.#load();
       const panel = await this.#panel;
+      // An address can name a symbol that has no row yet. If this request fails, the row corrects the chart later.
+      const [listing] = selection && !this.#readable ? await this.#source.catalog.named([selection.symbol]).catch(() => []) : [];
       // Another one may have been selected while the library was loading.
       if (selection !== this.#selection) return;
       this.#ladder?.follow(this.symbol);
-      if (selection === null) panel.close();
-      else await panel.show(selection);
+      if (selection === null) return panel.close();
+      // The labels come from the row, which has the name of the original.
+      if (listing?.copy === selection.symbol) return this.#choose({ symbol: listing.symbol });
+      this.#readable ??= listing?.copy ?? selection.symbol;
+      await panel.show({ ...selection, symbol: this.#readable });
     } catch {
       this.#panel = null;
       status.hidden = false;

@@ -15,13 +15,13 @@ import { isShortcut } from "./keys";
 import { arrange, TABS, type Tab } from "./lists";
 import type { Diagnostics, Sorting } from "./on-demand";
 import { paced } from "./paced";
-import { parseRanking, type Fields, type Listing } from "./protocol";
+import { COPY_PREFIX, parseRanking, type Fields, type Listing } from "./protocol";
 import { middle, tickerFromListing, withListing, type Ticker } from "./quotes";
 import { RadioButtons } from "./radio";
 import { FIELDS, needsListing, withRow } from "./rows";
 import { Session, type Connection } from "./session";
 import { SignIn } from "./signin";
-import { describeClosed, describeStatus, SIGNED_OUT } from "./status";
+import { describeClosed, describeStatus, SIGNED_OUT, withDelays } from "./status";
 import { bindTheme } from "./theme";
 import { browserStorage, Watchlist } from "./watchlist";
 
@@ -55,6 +55,8 @@ const page = {
   age: findElement("age"),
   simulated: findElement("simulated"),
   problem: findElement("problem"),
+  displaced: findElement("displaced"),
+  rankedLate: findElement("ranked-late"),
   filter: find("filter", HTMLInputElement),
   watched: find("watched", HTMLButtonElement),
   rate: find("rate", HTMLSelectElement),
@@ -111,7 +113,7 @@ let symbolCount: number | undefined;
 const guests = new Set<string>();
 /** The symbols of the chosen tab, and what to say if there are none. `null` for all symbols. */
 let ranking: { symbols: readonly string[]; note: string } | null = null;
-let rankingLeaves: (() => void)[] = [];
+const rankingLeaves: (() => void)[] = [];
 /** The number of the newest search. Answers to earlier ones are ignored. */
 let searches = 0;
 let isSearching = false;
@@ -123,6 +125,10 @@ function store(ticker: Ticker): void {
   dock.describe(ticker);
 }
 
+function isOverLimit({ error }: LiveState<unknown>): boolean {
+  return error?.code === "session_limit";
+}
+
 function showRows({ value = {} }: LiveState<Readonly<Record<string, LiveState<Fields>>>>): void {
   const now = performance.now();
   for (const [symbol, row] of Object.entries(value)) {
@@ -132,7 +138,7 @@ function showRows({ value = {} }: LiveState<Readonly<Record<string, LiveState<Fi
     const ticker = withRow(known, row, before, now);
     if (row.value !== undefined && needsListing(known, ticker, row.value, before === undefined)) outdated.add(symbol);
     rows.set(symbol, row);
-    grid.row(symbol)?.refuse(row.status === "refused" ? (row.error?.code ?? null) : null);
+    grid.row(symbol)?.refuse(row.status === "refused" && !isOverLimit(row) ? (row.error?.code ?? null) : null);
     if (row.value?.seq !== before?.value?.seq) grid.row(symbol)?.remember(ticker, now);
     store(ticker);
   }
@@ -144,13 +150,16 @@ function showStatus(): void {
   const visible = [...grid.inWindow].flatMap((symbol) => tickers.get(symbol) ?? []);
   const times = visible.flatMap((ticker) => ticker.acceptedAtMs ?? []);
   const ageMs = times.length === 0 ? null : performance.now() - Math.max(...times);
-  const isLate = Object.values(inView.get().value ?? {}).some(({ error }) => error?.code === "connection_late");
-  const link = isLate ? "delayed" : connection;
+  const states = Object.values(inView.get().value ?? {});
+  const isLate = states.some(({ error }) => error?.code === "connection_late");
+  const isDisplaced = [inView.get(), ...states].some(isOverLimit);
+  page.displaced.hidden = !isDisplaced;
+  const link = isDisplaced ? "disconnected" : isLate ? "delayed" : connection;
   const hasLive = visible.some(({ state }) => state === "ok");
   const closed = link === "connected" ? describeClosed(visible, zoneOf) : null;
-  const { state, label, age } = needsToken ? SIGNED_OUT : (closed ?? describeStatus(link, ageMs, hasLive));
+  const { state, label, age } = needsToken ? SIGNED_OUT : (closed ?? withDelays(describeStatus(link, ageMs, hasLive), visible));
   // Screen readers announce every write.
-  if (page.connection.dataset.state !== state) page.connection.textContent = label;
+  if (page.connection.textContent !== label) page.connection.textContent = label;
   page.connection.dataset.state = state;
   page.age.textContent = age;
   // Without a connection, all prices are marked as old. An offline browser still reaches a server on its own machine.
@@ -216,7 +225,7 @@ function watchVisible(): void {
     rows.delete(symbol);
     if (ticker !== undefined) store({ ...ticker, position: null });
   }
-  diagnostics?.follow(page.diagnostics.ariaExpanded === "true" ? symbols : [], page.rate.value);
+  diagnostics?.follow(page.diagnostics.ariaExpanded === "true" ? symbols.map((symbol) => tickers.get(symbol)?.copy ?? symbol) : [], page.rate.value);
   showStatus();
 }
 
@@ -264,7 +273,7 @@ function showListings(listings: readonly Listing[]): void {
   const isFirst = page.card.hidden && all.length > 0;
   page.card.hidden = all.length === 0;
   page.empty.hidden = all.length > 0;
-  page.example.textContent = `${quoteForShell(`ticker:${all[0]?.symbol ?? "EURUSD"}`)}${urlOption}`;
+  page.example.textContent = `${quoteForShell(`ticker:${all[0]?.copy ?? all[0]?.symbol ?? "EURUSD"}`)}${urlOption}`;
   applyFilter();
   if (isFirst) grid.revealOpen();
   watchVisible();
@@ -338,21 +347,34 @@ function showTab(tab: Tab): void {
   tabs.mark(tab);
   for (const leave of rankingLeaves.splice(0)) leave();
   ranking = null;
+  page.rankedLate.hidden = true;
   if (tab === "all") return applyFilter();
   showRanking([], "Loading…");
+  followRanking(tab, false);
+}
+
+/** A user who may not read the real-time ranking gets that of the delayed copies. */
+function followRanking(tab: Tab, isDelayed: boolean): void {
   const note = tab === "movers" ? "No symbol has moved today." : "No symbol has trades today.";
   // On a server's first day, no symbol has a previous close. Then the movers are those of 24 hours.
   const topics = tab === "movers" ? ["top:movers:day", "top:movers"] : ["top:active:day"];
   const lists: string[][] = [];
-  rankingLeaves = topics.map((topic, index) =>
-    client.follow(topic, tab).subscribe(({ value, status, error }) => {
+  let hasFallenBack = false;
+  const leaves = topics.map((topic, index) =>
+    client.follow(isDelayed ? `${topic}:delayed` : topic, tab).subscribe((state) => {
+      const { value, status, error } = state;
+      if (hasFallenBack || isOverLimit(state)) return;
+      hasFallenBack = !isDelayed && error?.code === "unauthorized";
+      if (hasFallenBack) return followRanking(tab, true);
       if (status === "refused") return showRanking([], `The server refused this list: ${error?.code}`);
       if (value === undefined) return;
-      lists[index] = parseRanking(value);
+      page.rankedLate.hidden = !isDelayed;
+      lists[index] = parseRanking(value).map((symbol) => (isDelayed ? symbol.replace(COPY_PREFIX, "") : symbol));
       const [ofDay, rolling = []] = lists;
       if (ofDay !== undefined) showRanking(ofDay.length > 0 ? ofDay : rolling, note);
     }),
   );
+  rankingLeaves.push(...leaves);
 }
 
 /** Shows why a request for symbols has failed, or removes the last reason. Returns whether it has succeeded. */
@@ -438,6 +460,7 @@ for (const header of document.querySelectorAll<HTMLElement>("[data-column]")) he
 page.diagnostics.addEventListener("click", () => void toggleDiagnostics());
 page.rate.addEventListener("change", changeRate);
 page.drop.addEventListener("click", () => session.drop());
+findElement("reconnect").addEventListener("click", () => client.reconnect());
 page.watched.addEventListener("click", () => {
   starred.only = !starred.only;
   filterChanged();

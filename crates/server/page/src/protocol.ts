@@ -6,6 +6,9 @@
 
 import { isDecimal } from "./decimal";
 
+/** The delayed copy of a symbol has this prefix on the server. The page shows it under the name of its original. */
+export const COPY_PREFIX = "DELAYED.";
+
 /** The state of the feed of a symbol. */
 export type FeedState = "ok" | "stale" | "halted" | "closed";
 
@@ -68,8 +71,18 @@ export interface Instrument {
   readonly splits?: readonly string[];
 }
 
+/** Which prices of a symbol the user gets, and whether it trades. */
+export interface Labels {
+  /** The name of the delayed copy, if the user may read only that. */
+  readonly copy?: string | undefined;
+  /** In seconds. */
+  readonly delay?: number | undefined;
+  /** The reason of a halt, which can be empty. */
+  readonly halt?: string | undefined;
+}
+
 /** An item of `GET /v1/quotes` or `GET /v1/symbols`. A symbol without a quote has no position. */
-export interface Listing {
+export interface Listing extends Labels {
   readonly symbol: string;
   readonly position: Position | null;
   readonly quote: Quote;
@@ -171,8 +184,15 @@ function parseInstrument(value: unknown): Instrument {
 function parseListing(item: unknown): Listing | null {
   const from = fields(item);
   if (!from || typeof from.symbol !== "string") return null;
+  const delay = typeof from.delay === "number" ? from.delay : undefined;
+  // On a server without delays, the prefix has no meaning.
+  const copy = delay && from.symbol.startsWith(COPY_PREFIX) ? from.symbol : undefined;
+  const halt = fields(from.halt);
   return {
-    symbol: from.symbol,
+    symbol: copy?.slice(COPY_PREFIX.length) ?? from.symbol,
+    copy,
+    delay,
+    halt: halt ? (text(halt.reason) ?? "") : undefined,
     position: parsePosition(from),
     quote: parseQuote(from),
     state: parseFeedState(from.status),

@@ -1,9 +1,9 @@
 /** The data of one row, and how lists and messages change it. Time is an argument. */
 
 import type { TickerChange } from "@tickwire/client";
-import { parseQuote, type FeedState, type Instrument, type Listing, type Position, type Quote, type Stats } from "./protocol";
+import { parseQuote, type FeedState, type Instrument, type Labels, type Listing, type Position, type Quote, type Stats } from "./protocol";
 
-export interface Ticker {
+export interface Ticker extends Labels {
   readonly symbol: string;
   readonly quote: Quote | null;
   /** The position of the last update. It is `null` while the row follows the list. */
@@ -30,8 +30,9 @@ export function middle(quote: Quote | null): number | null {
   return only === undefined ? null : Number(only);
 }
 
-/** The state to show. A closed market explains why no prices arrive. A price that the server no longer has is shown as stale. */
+/** The state to show. A halt or a closed market explains why no prices arrive. A price that the server no longer has is shown as stale. */
 export function shownState(ticker: Ticker): FeedState {
+  if (ticker.halt !== undefined) return "halted";
   if (ticker.stats.hours?.isOpen === false) return "closed";
   return ticker.orphaned ? "stale" : ticker.state;
 }
@@ -40,6 +41,9 @@ export function shownState(ticker: Ticker): FeedState {
 export function tickerFromListing(listing: Listing, nowMs: number): Ticker {
   return {
     symbol: listing.symbol,
+    copy: listing.copy,
+    delay: listing.delay,
+    halt: listing.halt,
     quote: listing.quote,
     position: null,
     state: listing.state ?? "ok",
@@ -57,10 +61,12 @@ export function withListing(ticker: Ticker, listing: Listing, nowMs: number): Ti
   if (ticker.position === null && listing.position !== null) {
     return { ...tickerFromListing(listing, nowMs), firstMid: ticker.firstMid ?? middle(listing.quote) };
   }
+  // The watchlist decides which prices a row has. A search can also find the copy of a symbol that the user gets in real time.
+  if (ticker.position !== null && ticker.delay !== listing.delay) return ticker;
   const same = ticker.position?.epoch === listing.position?.epoch && ticker.position?.seq === listing.position?.seq;
   // Only the list tells the age of the updates from a stale feed.
   const acceptedAtMs = (same || (ticker.state === "stale" && listing.state === "stale")) && listing.ageMs !== null ? nowMs - listing.ageMs : ticker.acceptedAtMs;
-  return { ...ticker, acceptedAtMs, simulated: listing.simulated, stats: listing.stats, instrument: listing.instrument };
+  return { ...ticker, copy: listing.copy, acceptedAtMs, simulated: listing.simulated, stats: listing.stats, instrument: listing.instrument };
 }
 
 export type QuoteChange = Pick<TickerChange, "quote" | "isStale" | "ageMs">;

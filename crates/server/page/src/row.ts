@@ -1,5 +1,6 @@
 /** One row of the grid. It creates its cells once, and then writes only changed values. */
 
+import { delayLabel } from "@tickwire/client";
 import type { ZoneOf } from "./clock";
 import { compare, isDecimal, shownScale, subtract, withScale } from "./decimal";
 import { changeOf, lastMid, lastTrade } from "./figures";
@@ -48,6 +49,7 @@ export class Row {
   readonly symbol: string;
   readonly #star = document.createElement("button");
   readonly #mark = document.createElement("span");
+  readonly #delay = document.createElement("span");
   readonly #fullName = document.createElement("bdi");
   readonly #zoneOf: ZoneOf;
   readonly #cells = {
@@ -99,9 +101,10 @@ export class Row {
     simulated.textContent = "sim";
     simulated.title = "This price is simulated";
     this.#mark.className = "tag mark";
+    this.#delay.className = "tag delay";
     const head = cell("symbol", "rowheader");
     this.#fullName.className = "full-name";
-    head.append(this.#star, name, simulated, this.#mark, this.#fullName);
+    head.append(this.#star, name, simulated, this.#delay, this.#mark, this.#fullName);
 
     const trend = cell("trend");
     trend.setAttribute("aria-label", "recent prices");
@@ -148,25 +151,29 @@ export class Row {
     this.element.dataset.state = state;
     this.element.dataset.simulated = String(ticker.simulated);
     this.element.dataset.followed = String(position !== null);
-    write(this.#mark, this.#refusal ?? (state === "ok" ? "" : state));
-    annotate(this.#mark, "title", state === "stale" ? "No prices arrive" : state === "closed" ? describeOpening(stats, this.#zoneOf) : "");
+    const halt = state === "halted" ? `Halted${ticker.halt ? `: ${ticker.halt}` : ""}` : undefined;
+    write(this.#delay, delayLabel(ticker.delay));
+    write(this.#mark, this.#refusal ?? halt ?? (state === "ok" ? "" : state));
+    annotate(this.#mark, "title", state === "stale" ? "No prices arrive" : state === "closed" ? describeOpening(stats, this.#zoneOf) : halt);
     this.paintAge(ticker, nowMs);
   }
 
-  /** Shows the painted price and change in another place too. */
+  /** Shows the painted price, change and labels in another place too. */
   copyFigures(target: HTMLElement): void {
-    target.replaceChildren(this.#cells.last.cloneNode(true), this.#cells.change.cloneNode(true));
+    const labels = this.element.dataset.state === "halted" ? [this.#delay, this.#mark] : [this.#delay];
+    const parts = [this.#cells.last, this.#cells.change, ...labels.filter((label) => label.textContent !== "")];
+    target.replaceChildren(...parts.map((part) => part.cloneNode(true)));
     target.dataset.state = this.element.dataset.state;
     for (const copy of target.children) copy.removeAttribute("role");
   }
 
   /** Repaints the values that change without an update: the age, and the line if it was not drawn in the last frame. */
   paintAge(ticker: Ticker, nowMs: number): void {
-    const { acceptedAtMs, quote, stats } = ticker;
+    const { acceptedAtMs, quote, stats, delay = 0 } = ticker;
     const zone = this.#zoneOf(stats);
-    const time = quote?.time ?? (acceptedAtMs === null ? undefined : (Date.now() - nowMs + acceptedAtMs) / 1000);
+    const time = quote?.time ?? (acceptedAtMs === null ? undefined : (Date.now() - nowMs + acceptedAtMs) / 1000 - delay);
     const date = time === undefined ? "" : zone.date(time);
-    const age = acceptedAtMs !== null && shownState(ticker) === "stale" ? `${formatAge(nowMs - acceptedAtMs)} ago` : "";
+    const age = acceptedAtMs !== null && shownState(ticker) === "stale" ? `${formatAge(nowMs - acceptedAtMs + 1000 * delay)} ago` : "";
     write(this.#cells.time, time === undefined ? (stats.day?.date ?? UNKNOWN) : zone.clock(time));
     annotate(this.#cells.time, "data-note", date === zone.date(Date.now() / 1000) ? age : date);
     annotate(this.#cells.time, "title", time === undefined ? "" : zone.describe(time));

@@ -7,6 +7,7 @@ import { withChange, type QuoteChange, type Ticker } from "./quotes";
 /** A message ends with the last field that has changed, so those that change most often come first. */
 export const FIELDS = [
   "seq", "ts", "bid", "ask", "close", "last", "last_ts", "volume", "high", "low", "open", "previous_close", "date", "gap", "market_open", "source", "epoch",
+  "halt",
 ] as const;
 
 /** `before` is the previous state of the row, unless it has just come into view. */
@@ -20,11 +21,14 @@ export function withRow(ticker: Ticker, { value = {}, status }: LiveState<Fields
     ...withChange(ticker, { quote, isStale, ...(isNew && { ageMs: 0 }) }, nowMs),
     stats: { ...ticker.stats, day: day ?? ticker.stats.day, gap },
     simulated: value.source === "simulated",
+    // Without a quote, the row keeps its old price, and so its old delay.
+    delay: (value.delay as number | undefined) ?? (quote ? undefined : ticker.delay),
+    halt: value.halt as string | undefined,
   };
 }
 
-/** Whether something may have changed that only a listing tells: the trading hours, a split, or the age of a quote that came out of view. */
-export function needsListing({ stats, quote }: Ticker, next: Ticker, row: Fields, isFirst: boolean): boolean {
+/** Whether something may have changed that only a listing tells: the trading hours, a split, the copy to read, or the age of a quote that was out of view. */
+export function needsListing({ stats, quote, delay }: Ticker, next: Ticker, row: Fields, isFirst: boolean): boolean {
   const hasMissedQuote = isFirst && JSON.stringify(quote) !== JSON.stringify(next.quote ?? {});
-  return hasMissedQuote || (row.market_open ?? stats.hours?.isOpen) !== stats.hours?.isOpen || next.stats.day?.date !== stats.day?.date;
+  return hasMissedQuote || next.delay !== delay || (row.market_open ?? stats.hours?.isOpen) !== stats.hours?.isOpen || next.stats.day?.date !== stats.day?.date;
 }

@@ -2,7 +2,7 @@
 
 import type { Tickwire } from "@tickwire/client";
 
-export type Connection = "connecting" | "connected" | "delayed" | "reconnecting" | "offline";
+export type Connection = "connecting" | "connected" | "delayed" | "reconnecting" | "offline" | "disconnected";
 
 /** How long "Test reconnect" stays disconnected, so that the user sees it and updates are missed. */
 const DISCONNECT_PAUSE_MS = 1500;

@@ -1,5 +1,6 @@
 /** The status in the header. An open socket alone is not "live": prices must arrive too. */
 
+import { delayLabel } from "@tickwire/client";
 import type { ZoneOf } from "./clock";
 import { formatAge } from "./format";
 import type { Stats } from "./protocol";
@@ -10,7 +11,7 @@ import type { Connection } from "./session";
 const QUIET_MS = 5000;
 
 export interface Status {
-  readonly state: Connection | "live" | "quiet" | "closed" | "signed-out";
+  readonly state: Connection | "live" | "delayed-data" | "quiet" | "closed" | "signed-out";
   /** The state in words. */
   readonly label: string;
   /** How old the prices are. It changes every second, so screen readers do not announce it. */
@@ -26,6 +27,16 @@ export function describeStatus(connection: Connection, ageMs: number | null, has
   if (connection !== "connected") return { state: connection, label: connection, age: `prices ${age} old` };
   if (ageMs >= QUIET_MS || !hasLive) return { state: "quiet", label: "no new prices", age: `for ${age}` };
   return { state: "live", label: "live", age: `prices ${age} old` };
+}
+
+/** Delayed prices are never called live, and are older than the time since their arrival. */
+export function withDelays(status: Status, tickers: readonly Ticker[]): Status {
+  const labels = new Set(tickers.map(({ delay }) => delayLabel(delay)));
+  const isPartial = labels.delete("");
+  if (labels.size === 0 || status.state === "quiet") return status;
+  if (status.state !== "live") return { ...status, age: "" };
+  const label = labels.size === 1 ? [...labels].join() : "delayed prices";
+  return { state: "delayed-data", label: isPartial ? "partly delayed" : label, age: "" };
 }
 
 /** When a closed market opens. */

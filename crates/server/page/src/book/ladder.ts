@@ -76,7 +76,7 @@ export class Ladder {
     let isFirst = true;
     this.leave = this.client.book(symbol, { depth: DEPTH, step: this.step.value, maxRate: MAX_RATE }).subscribe(({ value, status, error }) => {
       if (status === "connecting") return;
-      if (status === "offline") return this.interrupt("offline");
+      if (status === "offline" || error?.code === "session_limit") return this.interrupt("offline");
       const view = status === "refused" ? null : parseView(value);
       if (isFirst) this.scales = NO_SCALES;
       isFirst = false;

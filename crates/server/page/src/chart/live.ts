@@ -84,8 +84,9 @@ export function followBars(source: BarSource, { symbol, interval, price, adjuste
   const stopStatus = live.subscribe(({ status, error }) => {
     // The reply does not tell of an import during the interruption.
     if (wasInterrupted && (status === "live" || status === "stale")) outdated();
-    wasInterrupted = status === "offline" || (wasInterrupted && status === "connecting");
-    isPolling = error !== undefined && error.code !== "connection_late" && (status === "refused" || status === "offline");
+    const isOverLimit = error?.code === "session_limit";
+    wasInterrupted = status === "offline" || isOverLimit || (wasInterrupted && status === "connecting");
+    isPolling = error !== undefined && !isOverLimit && error.code !== "connection_late" && (status === "refused" || status === "offline");
     if (isPolling) timer ??= setTimeout(() => void poll());
   });
 

@@ -27,7 +27,7 @@ export class Warning {
     const drawn = [this.#client.trades(symbol, { maxRate: "1s" }), bars ?? ticker];
     const show = (): void => {
       const { status, error } = drawn.map((live) => live.get()).find(isBehind) ?? ticker.get();
-      const quiet = stats.get().value?.session?.open === false ? "" : "no new prices";
+      const quiet = stats.get().value?.session?.open === false || ticker.get().value?.halt ? "" : "no new prices";
       const stale = error?.code === "connection_late" ? "connection delayed" : quiet;
       const text = { live: "", stale, connecting: "connecting", offline: "connection lost", refused: "no live prices" }[status];
       // Screen readers announce every write.
