@@ -238,7 +238,7 @@ impl TimeCells {
         }
         let order = options.settings.dates.or_else(|| written.iter().find_map(known));
         let order = order.or_else(|| {
-            dates::order_of_intraday(&written).filter(|_| with_clock.is_some() && !layout.has(Role::Symbol))
+            (with_clock.is_some() && !layout.has(Role::Symbol)).then(|| dates::order_of_intraday(&written))?
         });
         let small = options.settings.small_times.filter(|small| *small == SmallTime::Days).unwrap_or_default();
         let clock = clock.filter(|_| instant.or(with_clock).is_none());
