@@ -72,6 +72,17 @@ describe("delayed copies", { concurrency: 3 }, () => {
     await same("the day", day, [["10", "12", "10", "11", "3"]], [node]);
   });
 
+  test("a copy repeats a halt and its end after the delay", async (t) => {
+    const node = await start(t, "2s");
+    const reason = async () => (await get(node, "/v1/quotes/DELAYED.IBM")).halt?.reason;
+    const sent = Date.now();
+    await node.publish(trade("IBM", "1"), { symbol: "IBM", status: "halted", reason: "LUDP" });
+    await same("the halt", reason, "LUDP", [node]);
+    assert.ok(Date.now() - sent >= 2_000);
+    await node.publish({ symbol: "IBM", status: "trading" });
+    await same("the resumption", reason, undefined, [node]);
+  });
+
   test("an import reaches the copy only up to its delay", async (t) => {
     const node = await start(t, "15m");
     const row = (minutes) => `${new Date((Math.floor(Date.now() / 60_000) - minutes) * 60_000).toISOString()},${Array(5).fill(minutes)}\n`;

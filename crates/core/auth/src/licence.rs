@@ -8,8 +8,9 @@ use serde_json::Value;
 
 use crate::TokenError;
 
-/// In a saved login, this marks the entitlements among the patterns. No topic begins with it, so older nodes grant nothing for them.
-const SAVED_MARK: &str = "\u{1}entitlement:";
+/// In a saved login, these mark the claims among the patterns. No topic begins with them, so older nodes grant nothing for them.
+const SAVED_SESSIONS: &str = "\u{1}sessions:";
+const SAVED_GROUP: &str = "\u{1}entitlement:";
 
 /// The names of the claims. A name that begins with `/` is a JSON pointer to a nested claim.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -43,14 +44,17 @@ impl LicenceClaims {
 
 impl Licence {
     pub(super) fn to_saved(&self) -> impl Iterator<Item = String> {
-        self.entitlements.iter().map(|group| format!("{SAVED_MARK}{group}"))
+        let groups = self.entitlements.iter().map(|group| format!("{SAVED_GROUP}{group}"));
+        groups.chain(self.sessions.map(|limit| format!("{SAVED_SESSIONS}{limit}")))
     }
 
-    /// Removes the entitlements from the patterns of a saved login.
+    /// Removes the licence from the patterns of a saved login.
     pub(super) fn take_saved(patterns: &mut Vec<String>) -> Option<Arc<Self>> {
-        let marked = patterns.extract_if(.., |text| text.starts_with(SAVED_MARK));
-        Self { entitlements: marked.map(|text| text[SAVED_MARK.len()..].into()).collect(), sessions: None }
-            .unless_empty()
+        let mut take = |mark: &str| -> Vec<Box<str>> {
+            patterns.extract_if(.., |text| text.starts_with(mark)).map(|text| text[mark.len()..].into()).collect()
+        };
+        let sessions = take(SAVED_SESSIONS).first().and_then(|limit| limit.parse().ok());
+        Self { entitlements: take(SAVED_GROUP), sessions }.unless_empty()
     }
 
     fn unless_empty(self) -> Option<Arc<Self>> {
@@ -109,8 +113,8 @@ mod tests {
     }
 
     #[test]
-    fn saved_login_keeps_its_entitlements() {
-        let licence = read(r#"{"app":{"groups":["CME","NYSE Arca"]}}"#).unwrap().unwrap();
+    fn saved_login_keeps_both_claims() {
+        let licence = read(r#"{"app":{"groups":["CME","NYSE Arca"]},"logins":2}"#).unwrap().unwrap();
         let mut patterns = licence.to_saved().chain(["room:*".to_owned()]).collect();
         assert_eq!(Licence::take_saved(&mut patterns), Some(licence));
         assert_eq!(patterns, ["room:*"]);

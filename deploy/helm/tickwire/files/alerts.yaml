@@ -554,6 +554,8 @@ groups:
           or
           sum by (cluster, namespace, job, instance) (increase(tickwire_feed_expired_total[15m])) > 0
           or
+          sum by (cluster, namespace, job, instance) (increase(tickwire_delayed_lost_total[15m])) > 0
+          or
           sum by (cluster, namespace, job, instance) (increase(tickwire_feed_replaced_total[15m])) > 0
         labels:
           severity: warning

@@ -9,6 +9,7 @@ use super::{Aggregator, Applied, Slot};
 use crate::{
     Moment, OutOfOrder, Quote, Rejection, State, Symbol,
     dedupe::PublisherMarks,
+    delays::is_of_copy,
     halt::{Halt, HaltMutation, TradingState},
     partitions::is_of_partition,
     publication::Publications,
@@ -59,7 +60,7 @@ impl Aggregator {
         let state = &self.symbols[slot as usize];
         let before = state.marks.trading.clone().unwrap_or_default();
         let after = before.after(record, status, now);
-        let rejects_older = self.config.out_of_order == OutOfOrder::Reject;
+        let rejects_older = self.config.out_of_order == OutOfOrder::Reject || record.mark().is_some_and(is_of_copy);
         let overtaken = record.ts().zip(before.ts).filter(|(seen, current)| rejects_older && seen < current);
         let applied = if is_only_status(record) {
             if before.has_seen(record) || record.id().is_some_and(|id| self.ids.contains(state.serial, id)) {

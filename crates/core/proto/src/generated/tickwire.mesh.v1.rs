@@ -2605,7 +2605,7 @@ pub struct PresenceHeard {
 pub struct ServerRequest {
     #[prost(
         oneof = "server_request::Body",
-        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 32, 40, 22, 23, 24, 25, 26, 33, 34, 27, 28, 29, 30"
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 32, 42, 22, 23, 24, 25, 26, 33, 34, 27, 40, 41, 28, 29, 30"
     )]
     pub body: ::core::option::Option<server_request::Body>,
 }
@@ -2657,7 +2657,7 @@ pub mod server_request {
         LogSync(super::ServerLogSyncRequest),
         #[prost(message, tag = "32")]
         Rewind(super::ServerRewind),
-        #[prost(message, tag = "40")]
+        #[prost(message, tag = "42")]
         Delay(super::ServerDelayRequest),
         #[prost(message, tag = "22")]
         Script(super::ServerScriptRequest),
@@ -2677,6 +2677,10 @@ pub mod server_request {
         ReplacePeriods(super::ServerImportRequest),
         #[prost(message, tag = "27")]
         Disconnects(super::ServerDisconnectsRequest),
+        #[prost(message, tag = "40")]
+        UserSessions(super::ServerUserSessionsRequest),
+        #[prost(message, tag = "41")]
+        PollLimited(super::ServerPollLimitedRequest),
         /// only from edge nodes
         #[prost(message, tag = "28")]
         OpenTopic(super::ServerOpenTopic),
@@ -2692,7 +2696,7 @@ pub mod server_request {
 pub struct ServerResponse {
     #[prost(
         oneof = "server_response::Body",
-        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 32, 40, 21, 22, 23, 24, 25, 33, 26, 27"
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 32, 42, 21, 22, 23, 24, 25, 33, 26, 40, 41, 27"
     )]
     pub body: ::core::option::Option<server_response::Body>,
 }
@@ -2743,7 +2747,7 @@ pub mod server_response {
         LogSynced(super::ServerLogSynced),
         #[prost(message, tag = "32")]
         Rewound(super::ServerRewound),
-        #[prost(message, tag = "40")]
+        #[prost(message, tag = "42")]
         Delay(super::ServerDelayAnswer),
         #[prost(message, tag = "21")]
         Script(super::ServerScriptChecked),
@@ -2759,6 +2763,10 @@ pub mod server_response {
         Imports(super::ServerImports),
         #[prost(message, tag = "26")]
         Disconnects(super::ServerDisconnects),
+        #[prost(message, tag = "40")]
+        UserSessions(super::ServerUserSessions),
+        #[prost(message, tag = "41")]
+        PollLimited(super::ServerPollLimited),
         #[prost(message, tag = "27")]
         TopicOpened(super::ServerTopicOpened),
     }
@@ -4457,6 +4465,45 @@ pub struct ServerFolder {
     pub register: ::core::option::Option<FolderRegister>,
     #[prost(bool, tag = "2")]
     pub refused: bool,
+}
+/// Asks a node for its sessions of some users, to enforce their limit.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ServerUserSessionsRequest {
+    #[prost(message, repeated, tag = "1")]
+    pub queries: ::prost::alloc::vec::Vec<UserSessionQuery>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct UserSessionQuery {
+    #[prost(string, tag = "1")]
+    pub user: ::prost::alloc::string::String,
+    /// the asking node has a new session, so the receiver checks its own
+    #[prost(bool, tag = "2")]
+    pub announces: bool,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ServerUserSessions {
+    /// in the order of the queries
+    #[prost(message, repeated, tag = "1")]
+    pub users: ::prost::alloc::vec::Vec<UserSessionRanks>,
+}
+/// The sessions of one user. Those with the lowest pairs of order and id stay.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct UserSessionRanks {
+    #[prost(sfixed64, repeated, tag = "1")]
+    pub orders: ::prost::alloc::vec::Vec<i64>,
+    #[prost(fixed64, repeated, tag = "2")]
+    pub ids: ::prost::alloc::vec::Vec<u64>,
+}
+/// Asks the node of a long-polling session whether the session limit has ended it.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ServerPollLimitedRequest {
+    #[prost(bytes = "bytes", tag = "1")]
+    pub session: ::prost::bytes::Bytes,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ServerPollLimited {
+    #[prost(bool, tag = "1")]
+    pub limited: bool,
 }
 /// Whether a node has the messages that another node has named.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]

@@ -72,13 +72,14 @@ pub struct DelayQueue {
 }
 
 impl DelayedTick {
-    fn place(&self) -> TickPlace {
-        TickPlace {
+    /// `None` for a halt or a resumption. These have no stamp, and the copy orders them by their times.
+    fn place(&self) -> Option<TickPlace> {
+        (self.tick.stamp.seq > 0).then(|| TickPlace {
             symbol: self.copy.symbol().clone(),
             is_trade: matches!(self.tick.kind, TickKind::Trade(_)),
             order: (self.tick.epoch_us(), self.tick.stamp.seq),
             accepted_us: self.tick.accepted_us,
-        }
+        })
     }
 }
 
@@ -116,8 +117,9 @@ impl DelayQueue {
     /// Adds the ticks before the position `next`. The log's later ticks were accepted at `next_us` or after it, which is `None` at its end.
     pub fn extend(&mut self, ticks: impl IntoIterator<Item = DelayedTick>, next: Position, next_us: Option<i64>) {
         for tick in ticks {
-            let place = tick.place();
-            if !self.newest.entry(place.symbol.clone()).or_default().advance(&place) {
+            if let Some(place) = tick.place()
+                && !self.newest.entry(place.symbol.clone()).or_default().advance(&place)
+            {
                 self.arrivals.push_back((tick.position, place));
             }
             self.ticks.push_back(tick);
@@ -149,7 +151,7 @@ impl DelayQueue {
     #[must_use]
     pub fn held_back(&self, arrivals: &[TickPlace]) -> Option<usize> {
         arrivals.first()?;
-        let places = self.ticks.iter().rev().map(DelayedTick::place);
+        let places = self.ticks.iter().rev().filter_map(DelayedTick::place);
         let first: HashMap<_, _> = places.map(|it| ((it.symbol, it.is_trade), it.order)).collect();
         arrivals.iter().position(|arrival| match first.get(&(arrival.symbol.clone(), arrival.is_trade)) {
             Some(order) => *order < arrival.order && !mutated(DelayMutation::FormerLogOvertaken),

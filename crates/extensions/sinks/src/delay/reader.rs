@@ -8,8 +8,8 @@ use std::{
 
 use parking_lot::Mutex;
 use tickwire_market::{
-    PublisherMark, Tick,
-    unstable::{Delays, bar_time_of, copy_publisher},
+    PublisherMark, QuoteFields, Tick,
+    unstable::{Delays, bar_time_of, copy_publisher, logged_status, status_quote},
 };
 
 use super::{DelayQueue, DelayedTick};
@@ -71,7 +71,7 @@ impl DelayReader {
             let path = folder.join(format!("{}.cursor", delay.as_secs()));
             let not_due = || log.position_at(now_us - delay.as_secs().cast_signed() * 1_000_000);
             let start = saved_position(log, &path).or(oldest).map_or_else(not_due, Ok)?;
-            let mut reader = log.reader(start);
+            let mut reader = log.reader(start).with_halts();
             reader.set_unreadable(Unreadable::Skip);
             let holes = Vec::from_iter((has_lost_cursor || !marks.is_empty()).then(|| log.end()));
             // A node must start on a full disk. `advance` reports it.
@@ -162,16 +162,26 @@ impl DelayReader {
     }
 
     fn delayed(&self, position: Position, tick: Tick, losses: &mut Losses) -> Option<DelayedTick> {
-        // A tick without a stamp changed nothing when it was recorded.
-        if tick.stamp.seq == 0 || self.delays.of_original(tick.symbol.as_str()) != Some(self.delay) {
+        let status = logged_status(&tick);
+        // Any other tick without a stamp changed nothing when it was recorded.
+        if (tick.stamp.seq == 0 && status.is_none())
+            || self.delays.of_original(tick.symbol.as_str()) != Some(self.delay)
+        {
             return None;
         }
         let symbol = self.delays.copy_of(tick.symbol.as_str());
         losses.unnamed += u64::from(symbol.is_none());
         let publisher = copy_publisher(self.log.run_of(position).unwrap_or_else(|| self.log.id()).0);
         let mark = Some(PublisherMark { publisher, pseq: position + 1 });
-        let repeated = Tick { ts: Some(bar_time_of(&tick)), mark, ..tick.clone() };
-        let copy = quote_of(repeated, self.reader.auction_at(position), symbol?, 0);
+        let copy = match status {
+            Some(status) => {
+                status_quote(QuoteFields { ts: Some(tick.accepted_us), mark, ..QuoteFields::new(symbol?) }, status)
+            }
+            None => {
+                let repeated = Tick { ts: Some(bar_time_of(&tick)), mark, ..tick.clone() };
+                quote_of(repeated, self.reader.auction_at(position), symbol?, 0)
+            }
+        };
         losses.missing += u64::from(copy.is_err());
         Some(DelayedTick { position, tick, copy: copy.ok()? })
     }

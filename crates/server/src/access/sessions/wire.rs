@@ -4,6 +4,7 @@ use bytes::{Bytes, BytesMut};
 use prost::Message as _;
 use tickwire_channels::PollId;
 use tickwire_presence::unstable::{SessionAnswer, SessionQuery, SessionRank};
+use tickwire_proto::mesh::v1 as pb;
 use tickwire_pubsub::{
     Lane,
     requests::{Request, write_message},
@@ -76,47 +77,5 @@ impl Request for IsPollLimited {
 
     fn decode_answer(body: Bytes) -> Option<bool> {
         Some(pb::ServerPollLimited::decode(body).ok()?.limited)
-    }
-}
-
-mod pb {
-    #[derive(prost::Message)]
-    pub(super) struct ServerUserSessionsRequest {
-        #[prost(message, repeated, tag = "1")]
-        pub(super) queries: Vec<UserSessionQuery>,
-    }
-
-    #[derive(prost::Message)]
-    pub(super) struct UserSessionQuery {
-        #[prost(string, tag = "1")]
-        pub(super) user: String,
-        #[prost(bool, tag = "2")]
-        pub(super) announces: bool,
-    }
-
-    #[derive(prost::Message)]
-    pub(super) struct ServerUserSessions {
-        #[prost(message, repeated, tag = "1")]
-        pub(super) users: Vec<UserSessionRanks>,
-    }
-
-    #[derive(prost::Message)]
-    pub(super) struct UserSessionRanks {
-        #[prost(sfixed64, repeated, tag = "1")]
-        pub(super) orders: Vec<i64>,
-        #[prost(fixed64, repeated, tag = "2")]
-        pub(super) ids: Vec<u64>,
-    }
-
-    #[derive(prost::Message)]
-    pub(super) struct ServerPollLimitedRequest {
-        #[prost(bytes = "bytes", tag = "1")]
-        pub(super) session: bytes::Bytes,
-    }
-
-    #[derive(prost::Message)]
-    pub(super) struct ServerPollLimited {
-        #[prost(bool, tag = "1")]
-        pub(super) limited: bool,
     }
 }

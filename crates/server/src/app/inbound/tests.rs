@@ -24,9 +24,11 @@ use super::*;
 use crate::{
     access::{
         disconnect::{Disconnect, wire::ReadDisconnects},
+        sessions::wire::{IsPollLimited, ListSessions},
         singletons::wire::AskForSingleton,
     },
     extensions::{
+        delayed::wire::DelayRequest,
         edge::{
             relay::wire::{LeaveTopic, OpenTopic, TopicMessages},
             wire::SiteRequest,
@@ -204,7 +206,9 @@ fn read_exchanges() -> Vec<Exchange> {
         (Asked::Quotes(request), Answered::Quotes(pb::ServerQuotes { quotes: vec![latest] }))
     };
     let queries = [Query::Bars(range()), Query::Statistics("EURUSD".into()), Query::Movers(5)];
-    let queries = queries.map(|query| pb::server_derived_request::Query { query: Some(query), by_day: false }).into();
+    let queries = queries
+        .map(|query| pb::server_derived_request::Query { query: Some(query), by_day: false, of_copies: false })
+        .into();
     let movers = vec![pb::server_derived::Mover {
         symbol: "EURUSD".into(),
         statistics: statistics.clone(),
@@ -237,6 +241,14 @@ fn read_exchanges() -> Vec<Exchange> {
         (Asked::Observe(view), Answered::Observed(pb::ServerObserved { rows: r#"[{"sockets":5}]"#.into() })),
     ];
     exchanges.into_iter().map(|(request, answer)| Exchange(Lane::Bulk, request, answer)).collect()
+}
+
+fn delay_exchanges() -> Vec<Exchange> {
+    let arrival =
+        pb::server_delay_request::Arrival { symbol: "A".into(), is_trade: true, epoch_us: 1, seq: 2, accepted_us: 3 };
+    let request = pb::ServerDelayRequest { delay_s: 900, arrivals: vec![arrival], gaps: vec!["B".into()] };
+    let answer = pb::ServerDelayAnswer { held_back: Some(0), is_draining: true, is_finished: false };
+    vec![Exchange(Lane::Bulk, Asked::Delay(request), Answered::Delay(answer))]
 }
 
 fn rewind_exchanges() -> Vec<Exchange> {
@@ -320,6 +332,17 @@ fn catch_up_exchanges() -> Vec<Exchange> {
     vec![Exchange(Lane::Bulk, request, Answered::Disconnects(pb::ServerDisconnects { past, complete_ms: 4 }))]
 }
 
+fn session_exchanges() -> Vec<Exchange> {
+    let list =
+        pb::ServerUserSessionsRequest { queries: vec![pb::UserSessionQuery { user: "ann".into(), announces: true }] };
+    let listed = pb::ServerUserSessions { users: vec![pb::UserSessionRanks { orders: vec![-1], ids: vec![2] }] };
+    let poll = pb::ServerPollLimitedRequest { session: vec![7; 18].into() };
+    vec![
+        Exchange(Lane::Bulk, Asked::UserSessions(list), Answered::UserSessions(listed)),
+        Exchange(Lane::Bulk, Asked::PollLimited(poll), Answered::PollLimited(pb::ServerPollLimited { limited: true })),
+    ]
+}
+
 fn start_exchanges() -> Vec<Exchange> {
     let progress = pb::ServerProgress { started: true, formed: false };
     let losses = vec![pb::folder_register::Loss { returned: 7, lacked: 6 }];
@@ -358,10 +381,12 @@ fn exchanges() -> impl Iterator<Item = Exchange> {
         poll_exchanges,
         read_exchanges,
         rewind_exchanges,
+        delay_exchanges,
         own_exchanges,
         site_exchanges,
         relay_exchanges,
         catch_up_exchanges,
+        session_exchanges,
         start_exchanges,
     ]
     .into_iter()
@@ -376,6 +401,8 @@ fn messages_have_the_bytes_of_the_generated_types() {
             Asked::Load(_) => exchange.check::<ReadLoad>(),
             Asked::Disconnect(_) => exchange.check::<Disconnect>(),
             Asked::Disconnects(_) => exchange.check::<ReadDisconnects>(),
+            Asked::UserSessions(_) => exchange.check::<ListSessions>(),
+            Asked::PollLimited(_) => exchange.check::<IsPollLimited>(),
             Asked::OpenTopic(_) => exchange.check::<OpenTopic>(),
             Asked::LeaveTopic(_) => exchange.check::<LeaveTopic>(),
             Asked::TopicMessages(_) => exchange.check::<TopicMessages>(),
@@ -394,6 +421,7 @@ fn messages_have_the_bytes_of_the_generated_types() {
             // The broker compares its own messages.
             Asked::Mqtt(_) => {}
             Asked::Shared(_) => exchange.check::<SharedRequest>(),
+            Asked::Delay(_) => exchange.check::<DelayRequest>(),
             Asked::Rewind(_) => exchange.check::<Rewind>(),
             Asked::Call(_) => exchange.check::<CallRequest>(),
             Asked::Singleton(_) => exchange.check::<AskForSingleton>(),

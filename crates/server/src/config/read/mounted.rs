@@ -188,11 +188,11 @@ impl Reread {
             .iter()
             .filter(|it| it.key.starts_with("market.instrument") || it.key.starts_with("bars."));
         let tree = entries::to_tree(&needed.cloned().collect::<Vec<_>>());
+        let delays = self.settings.delays.clone();
+        let is_edge = self.settings.edge.is_some();
         let ((instruments, bars), _) = self.checked(&tree, |root| {
             let instruments = root.section("market", market::instruments);
-            let (bars, _) = root.section("bars", |s| {
-                bars::bars(s, instruments.as_ref(), &self.settings.delays, self.settings.edge.is_some())
-            });
+            let (bars, _) = root.section("bars", |s| bars::bars(s, instruments.as_ref(), &delays, is_edge));
             Some((instruments?, bars))
         })?;
         // A failed export often leaves only the header.

@@ -4,12 +4,12 @@
 //! continue when the node returns. A node that retires waits until they have published everything.
 
 mod repeater;
-mod wire;
+pub(crate) mod wire;
 
 use std::{future::ready, sync::Arc, time::Duration};
 
 use async_trait::async_trait;
-use metrics::{Unit, describe_counter, describe_gauge};
+use metrics::{Unit, counter, describe_counter, describe_gauge};
 use parking_lot::Mutex;
 use tickwire_market::{Moment, Symbol, unstable::mark_bar_gap};
 use tickwire_pubsub::{
@@ -82,6 +82,8 @@ pub(crate) fn register(log: Option<&TickLog>, node: &Node, registry: &mut Regist
 pub(crate) fn describe_metrics() {
     describe_counter!(TICKS, "Ticks that this node has published again for delayed symbols");
     describe_counter!(LOST, "Ticks that did not reach their delayed symbol, by cause");
+    // An alert sees the first increase only if the series exists before it.
+    ["log", "refused", "long_symbol"].into_iter().for_each(|cause| counter!(LOST, "cause" => cause).absolute(0));
     describe_gauge!(LAG, Unit::Seconds, "How long the next tick of a delay has been due");
 }
 

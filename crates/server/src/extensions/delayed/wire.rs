@@ -14,7 +14,7 @@ use tickwire_sinks::unstable::{LogState, TickPlace};
 
 /// An empty request only asks for the state of the node.
 #[derive(Debug, Default)]
-pub(super) struct DelayRequest {
+pub(crate) struct DelayRequest {
     pub(super) delay: Duration,
     /// Ticks with this delay that may have to wait for ticks of the receiver.
     pub(super) arrivals: Vec<TickPlace>,
@@ -23,7 +23,7 @@ pub(super) struct DelayRequest {
 }
 
 #[derive(Debug)]
-pub(super) struct DelayAnswer {
+pub(crate) struct DelayAnswer {
     /// The index of the first arrival that must wait.
     pub(super) held_back: Option<usize>,
     pub(super) state: LogState,

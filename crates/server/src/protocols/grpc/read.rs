@@ -203,7 +203,8 @@ pub(super) async fn get_quote(
     let halt = latest.halt.as_deref().map(Into::into);
     let age_us = u64::try_from(latest.age.as_micros()).unwrap_or(u64::MAX);
     let state = latest.status.state.as_str().to_owned();
-    Ok(Box::pin(stream::iter([Ok(GetQuoteResponse { quote: Some(quote), state, age_us, halt, delay: 0 })])))
+    let delay = settings.delay_of(&symbol).map_or(0, u32::from);
+    Ok(Box::pin(stream::iter([Ok(GetQuoteResponse { quote: Some(quote), state, age_us, halt, delay })])))
 }
 
 /// Reads the message of a call that has exactly one.
