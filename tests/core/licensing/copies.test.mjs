@@ -1,11 +1,13 @@
 // What a delayed copy shares with its original, and what is kept apart.
 import assert from "node:assert/strict";
+import { readFileSync, rmSync, writeFileSync } from "node:fs";
 import { describe, test } from "node:test";
+import { openLine, siteKey, startEdge } from "../../support/js/edge.mjs";
 import {
   GENEROUS, PUBLISH_KEY, channel, fileWith, operate, push, same, startNode, startNodes, temporaryFolder, tickwire, until,
 } from "../../support/js/harness.mjs";
 import { startReceiver } from "../../support/js/sink-receiver.mjs";
-import { openPhoenix } from "../permissions/clients.mjs";
+import { openMqtt, openPhoenix, request } from "../permissions/clients.mjs";
 import { NEW_YORK, calendar } from "../shares/market.mjs";
 import { ENTITLEMENTS, RULES, brokerSettings, call, customer, visit } from "./broker.mjs";
 
@@ -72,7 +74,7 @@ describe("delayed copies", { concurrency: 3 }, () => {
     await same("the day", day, [["10", "12", "10", "11", "3"]], [node]);
   });
 
-  test("a copy repeats a halt and its end after the delay", async (t) => {
+  test("a copy repeats a halt after the delay, and resumes even if that tick is lost", async (t) => {
     const node = await start(t, "2s");
     const reason = async () => (await get(node, "/v1/quotes/DELAYED.IBM")).halt?.reason;
     const sent = Date.now();
@@ -80,6 +82,9 @@ describe("delayed copies", { concurrency: 3 }, () => {
     await same("the halt", reason, "LUDP", [node]);
     assert.ok(Date.now() - sent >= 2_000);
     await node.publish({ symbol: "IBM", status: "trading" });
+    await node.down();
+    rmSync(`${node.data}/ticks`, { recursive: true });
+    await node.up();
     await same("the resumption", reason, undefined, [node]);
   });
 
@@ -117,7 +122,7 @@ describe("delayed copies", { concurrency: 3 }, () => {
     const sinks = await Promise.all(["trades", "latest"].flatMap((what) => patterns.map(async (symbols) =>
       Object.assign(await startReceiver(t), { isUp: true, what, symbols }))));
     const table = ({ url, what, symbols }, index) => `[[sink]]\nname = "s${index}"\nkind = "http"\nurl = "${url}"\nwhat = "${what}"\nsymbols = ["${symbols}"]\n`;
-    const node = await start(t, "1s", GENEROUS + channel("state:*", "state") + sinks.map(table).join(""));
+    const node = await start(t, "1s", GENEROUS + channel("state:*", "state", 'write = "nobody"') + sinks.map(table).join(""));
     for (const [index, symbols] of patterns.entries()) {
       await push(node, `s${index}`, `return { symbols = { "${symbols}" }, states = { "s${index}" }, quote = function(it) state.put("s${index}", it.symbol, true) end }`);
     }
@@ -132,6 +137,24 @@ describe("delayed copies", { concurrency: 3 }, () => {
     }
   });
 
+  test("anonymous clients of an edge node lose their live prices when the core turns a delay on", async (t) => {
+    const core = await startNode(t, siteKey("paris", { allow: ["*"] }));
+    const edge = await startEdge(t, await openLine(t, [core], 1));
+    await core.publish(trade("IBM", "101.125"));
+    const readers = [1, 2, 3].map(() => visit(t, edge));
+    await (await openPhoenix(readers[0])).join("ticker:IBM");
+    await request(readers[1], "GET", "/v1/stream?topics=ticker:IBM", { isStream: true });
+    await (await openMqtt(readers[2])).subscribe("ticker/IBM");
+    await until("the live price", () => readers.every(({ received }) => received.includes("101.125")), [edge]);
+    writeFileSync(core.config, readFileSync(core.config, "utf8") + brokerSettings(core.data, "1s"));
+    await core.restart();
+    for (const last of ["102.375", "103.625"]) {
+      await core.publish(trade("IBM", last));
+      await shows(edge, "IBM", last);
+    }
+    assert.deepEqual(readers.map(({ received }) => received.includes("103.625")), [false, false, false]);
+  });
+
   test("a node that retires publishes its waiting ticks first", async (t) => {
     const [leaving, heir] = await startNodes(t, 2, (data) => brokerSettings(data, "5s"));
     await heir.publish(...SYMBOLS.map((symbol) => trade(symbol, "1")));
@@ -141,7 +164,7 @@ describe("delayed copies", { concurrency: 3 }, () => {
   });
 
   test("bars get a gap while a node is away with their ticks, and its return adds the trades without an older price", async (t) => {
-    const [away, node] = await startNodes(t, 2, (data) => `${brokerSettings(data, "8s")}out_of_order = "accept"`);
+    const [away, node] = await startNodes(t, 2, (data) => `${brokerSettings(data, "15s")}out_of_order = "accept"`);
     const publish = (last) => node.publish(...SYMBOLS.map((symbol) => trade(symbol, last, { bid: last, ask: last, ts: `2026-03-04T10:00:0${last}Z` })));
     const days = () => Promise.all(SYMBOLS.map(async (symbol) => (await get(node, `/v1/bars/DELAYED.${symbol}?interval=1d&price=trade`)).bars[0]));
     await publish("1");

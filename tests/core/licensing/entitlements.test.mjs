@@ -49,7 +49,7 @@ test("a claim that cannot be read grants nothing, and says why", async (t) => {
   assert.match(unreadable.received, /entitlements_claim\) is not a list of strings/);
 
   await assert.rejects(call(node, customer("XETRA"), "/v1/quotes/SAP"), /forbidden/);
-  assert.equal(await metric(node, "tickwire_refused_total", { code: "unknown_entitlement" }), 1);
+  assert.equal(await metric(node, "tickwire_refused_total", { reason: "unknown_entitlement" }), 1);
   await until("the warning", () => node.log.includes("XETRA"));
   assert.equal((await call(node, customer("Europe"), "/v1/quotes/SAP")).last, "1");
 });

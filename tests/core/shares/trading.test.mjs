@@ -195,8 +195,8 @@ test("a chart has all trades while its symbol moves to another node", async (t) 
       const asked = Date.now();
       const days = await bars(nodes[0], symbol, "1d");
       const { stats } = await get(nodes[0], `/v1/quotes/${symbol}`);
-      // The new owner waits only a second for the bars, which a stalled machine can exceed.
-      if (Date.now() - asked > 500) return;
+      // The new owner waits only briefly for the bars, which a stalled machine can exceed.
+      if (Date.now() - asked >= 500) return;
       assert.deepEqual(days.map(dayOf), ["04: 10 12 10 12 3"], symbol);
       assert.equal(stats?.day?.volume, "3", symbol);
     }

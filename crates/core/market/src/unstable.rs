@@ -28,7 +28,7 @@ pub use crate::{
     history_share::HistoryShare,
     instruments::{Instrument, InstrumentColumns, Instruments, InstrumentsError, InstrumentsFile, SplitRatio, Splits},
     market::books::{book_budget, read_book, read_books},
-    market::copies::{is_copy, offer_copies, set_delays, was_removed_after},
+    market::copies::{is_copy, log_trading_states, offer_copies, set_delays, was_removed_after},
     market::halts::{halted_symbols, join_with_halt, latest_with_halt, own_halt},
     market::listing::{CHECK_SYMBOL, is_discoverable},
     market::unstable::{

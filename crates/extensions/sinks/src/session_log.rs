@@ -144,6 +144,17 @@ impl SessionLog {
     pub fn write(&self) -> Result<(), LogError> {
         let mut disk = self.disk.lock();
         let Some(disk) = disk.as_mut() else { return Ok(()) };
+        let written = self.write_records(disk);
+        if written.is_err() {
+            // On a full disk, only this can make room. The checkpoint is far younger than anything that expires.
+            disk.writer.remove_old(SystemTime::now())?;
+        }
+        let path = self.folder.join(CHECKPOINT_NAME);
+        written
+            .and(File::open(&path).and_then(|file| file.set_modified(SystemTime::now())).map_err(LogError::at(&path)))
+    }
+
+    fn write_records(&self, disk: &mut Disk) -> Result<(), LogError> {
         self.append(disk)?;
         let records = std::mem::take(&mut self.memory.lock().waiting);
         disk.unwritten = records.iter().map(|record| Block { records: 1, payload: to_json(record) }).collect();
@@ -159,7 +170,7 @@ impl SessionLog {
             write_atomically(&path, |mut file| file.write_all(&to_json(&disk.checkpoint)))?;
             disk.writer.remove_old(SystemTime::now())?;
         }
-        File::open(&path).and_then(|file| file.set_modified(SystemTime::now())).map_err(LogError::at(&path))
+        Ok(())
     }
 
     fn append(&self, disk: &mut Disk) -> Result<(), LogError> {

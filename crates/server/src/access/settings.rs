@@ -395,6 +395,7 @@ impl ActiveSettings {
     }
 
     /// Whether the members of a topic must join again, because it has another guard than `before`, or may be closed to them now.
+    /// New delays reach an edge node without a restart, and must end the live prices of its anonymous clients.
     pub(crate) fn needs_new_join(&self, before: &Self, topic: &str) -> bool {
         let is_closed =
             |settings: &Self| settings.channel_of(topic).is_some_and(|setting| setting.rule.join == Access::Nobody);
@@ -402,6 +403,7 @@ impl ActiveSettings {
             || (is_closed(self) && !is_closed(before))
             || self.may_have_left_site(before, topic)
             || self.has_other_owner(before, topic)
+            || self.delays != before.delays
     }
 
     /// Whether a name has passed between a family and an entry. The clients of one must not get the messages of the other.

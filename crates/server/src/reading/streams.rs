@@ -299,8 +299,11 @@ impl StreamSubscription {
         let settings = self.registry.settings.load();
         let topic = permit.topic();
         let has_group = permit.symbol().is_some_and(|symbol| settings.group_of(symbol.as_str()).is_some());
-        if permit.family().updates() != Updates::Quotes || has_group {
-            self.guardable.get_or_insert_with(|| Box::new((Vec::new(), Arc::clone(&settings)))).0.push(topic.clone());
+        let is_guardable = permit.family().updates() != Updates::Quotes || has_group;
+        if is_guardable || settings.is_edge() {
+            let (topics, _) =
+                &mut **self.guardable.get_or_insert_with(|| Box::new((Vec::new(), Arc::clone(&settings))));
+            topics.extend(is_guardable.then(|| topic.clone()));
         }
         if let Some((script, client)) = settings.guard_of(topic).zip(self.client.as_deref()) {
             let interruption = Arc::clone(self.interruption.get_or_init(Arc::default));
@@ -407,7 +410,8 @@ impl StreamSubscription {
         let Some((topics, checked)) = self.guardable.as_deref_mut() else { return false };
         let before = std::mem::replace(checked, self.registry.settings.load());
         !Arc::ptr_eq(&before, checked)
-            && topics.iter().any(|topic| self.registry.catalog.needs_new_join(checked, &before, topic))
+            && (checked.delays != before.delays
+                || topics.iter().any(|topic| self.registry.catalog.needs_new_join(checked, &before, topic)))
     }
 
     /// Wakes the task at this time. The timer is moved only if it would fire too late: moving it for each message would cost more than the

@@ -3,14 +3,14 @@
 use std::sync::Arc;
 
 use tickwire_faults::mutated;
-use tickwire_quotes::unstable::{TradingStatus, is_only_status, with_status};
+use tickwire_quotes::unstable::{TradingStatus, is_only_status, status_quote, with_status};
 
 use super::{Aggregator, Applied, Slot};
 use crate::{
-    Moment, OutOfOrder, Quote, Rejection, State, Symbol,
+    Moment, OutOfOrder, Quote, QuoteFields, Rejection, State, Symbol, Tick,
     dedupe::PublisherMarks,
     delays::is_of_copy,
-    halt::{Halt, HaltMutation, TradingState},
+    halt::{Halt, HaltMutation, TradingState, status_tick},
     partitions::is_of_partition,
     publication::Publications,
 };
@@ -44,6 +44,16 @@ impl Aggregator {
 
     pub(crate) fn halted_symbols(&self) -> impl Iterator<Item = &Symbol> {
         self.symbols.iter().filter(|(_, state)| state.marks.halt().is_some()).map(|(_, state)| &state.symbol)
+    }
+
+    /// A tick with the current status of each symbol that has ever been halted or resumed.
+    pub(crate) fn status_ticks(&self, now: Moment) -> impl Iterator<Item = Tick> {
+        self.symbols.iter().filter_map(move |(_, state)| {
+            let halt = state.marks.trading.as_ref()?.halt.as_ref();
+            let status = halt.map_or(TradingStatus::Trading, |halt| TradingStatus::Halted(halt.reason.as_str().into()));
+            let record = status_quote(QuoteFields::new(state.symbol.clone()), status.clone()).ok()?;
+            Some(status_tick(&record, &status, now.unix_us))
+        })
     }
 
     /// Applies a record that has a trading status. If it also has prices, the status applies only if they are accepted as new.

@@ -29,6 +29,17 @@ pub fn was_removed_after(market: &Market, tick: &Tick) -> bool {
     market.0.removals.removed_us(&tick.symbol).is_some_and(|removed_us| tick.accepted_us <= removed_us)
 }
 
+/// Writes the trading status of each own symbol that has one, and has a copy, to the tick log again.
+pub fn log_trading_states(market: &Market) {
+    let Some((recorder, delays)) = market.recorder().zip(market.0.delays.get()) else { return };
+    for shard in &market.0.shards {
+        // Under the lock, no later status can reach the log first.
+        let shard = shard.lock();
+        let ticks = shard.status_ticks(market.0.publisher.clock.now());
+        recorder.record(ticks.filter(|tick| delays.copy_of(tick.symbol.as_str()).is_some()).collect());
+    }
+}
+
 /// Anyone may read a copy, so no publisher must be able to put a live price there.
 #[inline(never)]
 pub(super) fn reject_copies(delays: &Delays, batch: &mut BatchParts) {

@@ -22,7 +22,7 @@ const TICKS_MAX: usize = 8_192;
 const BATCH_MAX: usize = 2_048;
 
 /// How long an arrival waits for other nodes. All later ticks of this log wait behind it.
-const PATIENCE_US: i64 = 2_000_000;
+const PATIENCE_US: i64 = 10_000_000;
 
 /// A tick of an original, and the record that repeats it for the copy.
 #[derive(Debug, Clone)]

@@ -1,6 +1,7 @@
 //! Reads the ticks that have one delay from the log, and saves how far they are published. All calls block on the file system.
 
 use std::{
+    collections::BTreeSet,
     fs,
     path::{Path, PathBuf},
     time::Duration,
@@ -22,8 +23,11 @@ use crate::{
 /// Unlike the cursors of sinks, these never keep old ticks in the log. Copies are logged too, so a log that waited for them could never drain.
 const FOLDER: &str = "delays";
 
-/// The extension of a file that exists while a reader runs, or has not yet passed the place of a crash.
-const RUNNING: &str = "running";
+/// The extension of the file with the holes that a cursor has not reached yet.
+const HOLES: &str = "holes";
+
+/// That file has this hole while the node runs, because a crash can cut off the end of the log.
+const AT_END: Position = Position::MAX;
 
 /// One call reads at most this many positions, so that a long backlog of other ticks holds nothing up.
 const POSITIONS_MAX: u64 = 65_536;
@@ -64,18 +68,21 @@ impl DelayReader {
         let folder = log.folder().join(FOLDER);
         let listed = fs::create_dir_all(&folder).and_then(|()| fs::read_dir(&folder)).map_err(LogError::at(&folder))?;
         let files: Vec<_> = listed.flatten().map(|entry| entry.path()).collect();
-        let (marks, cursors): (Vec<_>, Vec<_>) = files.iter().partition(|it| it.extension() == Some(RUNNING.as_ref()));
+        let (marks, cursors): (Vec<_>, Vec<_>) = files.iter().partition(|it| it.extension() == Some(HOLES.as_ref()));
         let oldest = cursors.iter().filter_map(|path| saved_position(log, path)).min();
         let has_lost_cursor = cursors.iter().any(|path| saved_position(log, path).is_none());
+        let all_holes = marks.into_iter().flat_map(|path| saved_holes(path)).chain(has_lost_cursor.then_some(AT_END));
+        let all_holes: BTreeSet<_> = all_holes.map(|hole| hole.min(log.end())).collect();
         let open = |delay: Duration| {
             let path = folder.join(format!("{}.cursor", delay.as_secs()));
             let not_due = || log.position_at(now_us - delay.as_secs().cast_signed() * 1_000_000);
             let start = saved_position(log, &path).or(oldest).map_or_else(not_due, Ok)?;
             let mut reader = log.reader(start).with_halts();
             reader.set_unreadable(Unreadable::Skip);
-            let holes = Vec::from_iter((has_lost_cursor || !marks.is_empty()).then(|| log.end()));
+            let holes: Vec<_> = all_holes.iter().copied().filter(|hole| *hole >= start).collect();
             // A node must start on a full disk. `advance` reports it.
-            let _ = fs::write(path.with_extension(RUNNING), []).and_then(|()| Cursor::at(log.id(), start).save(&path));
+            let _ =
+                save_holes(&path, holes.iter().chain(&[AT_END])).and_then(|()| Cursor::at(log.id(), start).save(&path));
             Ok(Self {
                 log: log.clone(),
                 delays: delays.clone(),
@@ -133,8 +140,7 @@ impl DelayReader {
     /// If the disk fails.
     pub fn close(&mut self, cursor: Position) -> Result<(), LogError> {
         self.save(cursor)?;
-        let mark = self.path.with_extension(RUNNING);
-        if self.holes.is_empty() { fs::remove_file(&mark).map_err(LogError::at(&mark)) } else { Ok(()) }
+        save_holes(&self.path, self.holes.iter()).map_err(LogError::at(&self.path))
     }
 
     /// The file is not synced, because the copies recognise the ticks that an older cursor repeats.
@@ -192,4 +198,12 @@ fn saved_position(log: &TickLog, path: &Path) -> Option<Position> {
         Ok(SavedCursor::Valid(cursor)) if cursor.log == log.id() => Some(cursor.next.min(log.end())),
         _ => None,
     }
+}
+
+fn save_holes<'a>(cursor: &Path, holes: impl Iterator<Item = &'a Position>) -> std::io::Result<()> {
+    fs::write(cursor.with_extension(HOLES), serde_json::to_vec(&Vec::from_iter(holes))?)
+}
+
+fn saved_holes(path: &Path) -> Vec<Position> {
+    fs::read(path).ok().and_then(|json| serde_json::from_slice(&json).ok()).unwrap_or_else(|| vec![AT_END])
 }

@@ -11,8 +11,12 @@ use std::{future::ready, sync::Arc, time::Duration};
 use async_trait::async_trait;
 use metrics::{Unit, counter, describe_counter, describe_gauge};
 use parking_lot::Mutex;
-use tickwire_market::{Moment, Symbol, unstable::mark_bar_gap};
+use tickwire_market::{
+    Moment, Symbol,
+    unstable::{log_trading_states, mark_bar_gap},
+};
 use tickwire_pubsub::{
+    RequestError,
     requests::{CallError, Handlers},
     unstable::ticks_every,
 };
@@ -39,6 +43,9 @@ const LAG: &str = "tickwire_delayed_lag_seconds";
 
 /// How often a node asks which of its peers are there.
 const ROLL_CALL: Duration = Duration::from_secs(1);
+
+/// At least this often, the trading states are logged again. A copy would otherwise stay halted if the tick of its resumption were lost.
+const STATES_INTERVAL_MAX: Duration = Duration::from_mins(1);
 
 /// How long another node may take to answer.
 const DEADLINE: Duration = Duration::from_secs(2);
@@ -125,6 +132,13 @@ impl Delayed {
                 cancel.cancelled().await;
             });
         }
+        let interval = self.repeaters.iter().map(|repeater| repeater.delay).fold(STATES_INTERVAL_MAX, Duration::min);
+        node.supervise("halts for copies", &(node.market.clone(), interval), async |(market, interval), cancel| {
+            let mut ticks = ticks_every(interval);
+            while cancel.run_until_cancelled(ticks.tick()).await.is_some() {
+                log_trading_states(&market);
+            }
+        });
         node.supervise("tick logs of peers", &self.cluster, async |cluster, cancel| {
             let mut ticks = ticks_every(ROLL_CALL);
             while cancel.run_until_cancelled(ticks.tick()).await.is_some() {
@@ -173,7 +187,12 @@ impl Cluster {
             Err(_) => None,
         });
         self.absent.lock().note(states, asked_us);
-        answers.iter().filter_map(|it| it.answer.as_ref().ok()?.held_back).min()
+        let held_back = answers.iter().filter_map(|it| match &it.answer {
+            Ok(answer) => answer.held_back,
+            // A node that is only slow may still have earlier ticks.
+            Err(error) => matches!(error, CallError::Request(RequestError::Timeout)).then_some(0),
+        });
+        held_back.min()
     }
 
     /// The copies whose ticks before these arrivals may be in the log of an absent node.

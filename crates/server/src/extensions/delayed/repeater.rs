@@ -8,8 +8,8 @@ use std::{
 use metrics::{counter, gauge};
 use parking_lot::Mutex;
 use tickwire_market::{
-    Moment, Rejected,
-    unstable::{offer_copies, was_removed_after},
+    Moment, Rejected, is_overtaken,
+    unstable::{logged_status, offer_copies, was_removed_after},
 };
 use tickwire_sinks::unstable::{DelayQueue, DelayReader, Losses};
 use tokio::task::spawn_blocking;
@@ -111,9 +111,11 @@ impl Repeater {
         let report = offer_copies(market, due.iter().map(|it| it.copy.clone()).collect()).wait().await;
         counter!(TICKS).increment(report.accepted - report.duplicates);
         let tick_of = |rejected: &Rejected| &due[rejected.index as usize];
-        let (to_repeat, lost): (Vec<_>, Vec<_>) = report.rejected.iter().partition(|it| it.rejection.retryable());
+        let (to_repeat, mut lost): (Vec<_>, Vec<_>) = report.rejected.iter().partition(|it| it.rejection.retryable());
         let to_repeat: Vec<_> = to_repeat.into_iter().map(|it| tick_of(it).position).collect();
         self.queue.lock().confirm(last, &to_repeat);
+        // A later trading status replaces an overtaken one.
+        lost.retain(|it| logged_status(&tick_of(it).tick).is_none() || !is_overtaken(&it.rejection));
         if let Some(first) = lost.first() {
             self.count_lost(
                 "refused",

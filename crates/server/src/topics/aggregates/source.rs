@@ -37,7 +37,10 @@ use crate::{
 const DEADLINE: Duration = Duration::from_secs(2);
 
 /// The pause before the statistics of a moving symbol are read again.
-const MOVING_PAUSE: Duration = Duration::from_millis(25);
+const MOVING_PAUSE: Duration = Duration::from_millis(50);
+
+/// How long they are waited for. The waits of a request for many symbols can add up.
+const MOVING_WAIT: Duration = Duration::from_millis(500);
 
 /// The most queries of a request. A larger one is divided.
 pub(super) const QUERIES_MAX: usize = 500;
@@ -229,8 +232,8 @@ impl DerivedSource {
     pub(crate) async fn statistics_of(&self, symbol: &Symbol) -> LastDay {
         let began = Instant::now();
         loop {
-            // The symbol can be moving, and its bars follow it within a second. An edge node gets the same answer for a refused symbol.
-            let may_wait = began.elapsed() < DEADLINE && self.quotes.market.upstream().is_none();
+            // The symbol can be moving, and its bars follow it in a moment. An edge node gets the same answer for a refused symbol.
+            let may_wait = began.elapsed() < MOVING_WAIT && self.quotes.market.upstream().is_none();
             match self.quotes.market.owner_elsewhere(symbol) {
                 None if may_wait && !self.answers_for(symbol) => {}
                 None => return self.quotes.own_last_day(symbol, Moment::now().unix_us),

@@ -125,6 +125,7 @@ mod tests {
         let values = |json: &str, status| Values {
             quote: Some(Cells::of(json.as_bytes(), QUOTE_FIELDS).into()),
             day: None,
+            delay: None,
             halt: None,
             status,
         };

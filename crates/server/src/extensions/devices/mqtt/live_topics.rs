@@ -269,13 +269,13 @@ impl Turn<'_> {
         let settings = self.mqtt.devices.settings();
         let catalog = Arc::clone(&self.mqtt.devices.core.catalog);
         let Some(socket) = self.mqtt.socket(key) else { return };
-        let has_groups = !entitlements_of(&socket.client.principal).is_empty();
-        let is_refused = |name: &str| match name.starts_with(DEVICE_PREFIX) || has_groups {
+        let is_licensed = !entitlements_of(&socket.client.principal).is_empty() || !settings.delays.is_empty();
+        let is_refused = |name: &str| match name.starts_with(DEVICE_PREFIX) || is_licensed {
             true => Topics(&settings).may_read(&catalog, &socket.client.principal, name).is_err(),
             false => Topics(&settings).check_guard(&socket.client.principal, name).is_err(),
         };
         let has_guards = settings.channels.iter().any(|setting| setting.guard.is_some());
-        if (has_guards || has_groups || settings.is_edge())
+        if (has_guards || is_licensed || settings.is_edge())
             && socket.followed.filters().filter_map(|filter| name_of(filter.levels())).any(|name| is_refused(&name))
         {
             self.close(key, Reason::NotAuthorized);
