@@ -2,7 +2,7 @@
 import { channel, fileWith, tokenOf } from "../../support/js/harness.mjs";
 import { Attempt, request } from "../permissions/clients.mjs";
 
-export const INSTRUMENTS = "symbol,name,exchange,entitlement,feed_delay\nAAPL,Apple,NASDAQ,,\nIBM,IBM Corp.,NYSE,,\nSAP,SAP SE,XETRA,EUROPE,15 min\n";
+export const INSTRUMENTS = "symbol,name,exchange,entitlement,feed_delay\nAAPL,Apple,NASDAQ,,\nIBM,IBM Corp.,NYSE,,\nSAP,SAP SE,XETRA,EUROPE; GERMANY,15 min\n";
 export const RULES = channel("ticker:DELAYED.*", "ticker", 'join = "anyone"') + channel("ticker:*", "ticker", 'join = "token"');
 export const ENTITLEMENTS = { set: { "auth.jwt.entitlements_claim": "entitlements" } };
 

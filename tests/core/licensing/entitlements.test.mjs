@@ -53,3 +53,18 @@ test("a claim that cannot be read grants nothing, and says why", async (t) => {
   await until("the warning", () => node.log.includes("XETRA"));
   assert.equal((await call(node, customer("Europe"), "/v1/quotes/SAP")).last, "1");
 });
+
+test("a nested claim can be one string, and the symbols that a list leaves out are no refusals", async (t) => {
+  const node = await startNode(t, (data) => brokerSettings(data, "15m"), { set: { "auth.jwt.entitlements_claim": "app.groups" } });
+  await node.publish(...["AAPL", "IBM", "SAP"].map((symbol) => ({ symbol, last: "1" })));
+  for (const path of ["/v1/quotes", "/v1/symbols"]) {
+    const { quotes } = await call(node, tokenOf("ann", { allow: [], app: { groups: "NASDAQ, Germany" } }), path);
+    assert.deepEqual(quotes.map(({ symbol }) => symbol), ["AAPL", "SAP"]);
+  }
+  assert.equal(await metric(node, "tickwire_refused_total"), 0);
+});
+
+test("a delay without entitlements warns that tokens can still read everything", async (t) => {
+  const node = await startNode(t, (data) => brokerSettings(data, "15m"));
+  await until("the warning", () => node.log.includes("set auth.jwt.entitlements_claim"), [node]);
+});

@@ -183,3 +183,14 @@ test("a sink of sessions that cannot work is refused with the cause", async () =
   const output = JSON.stringify(await tickwire(["config", "check", "-c", file]));
   for (const cause of [/set sessions\.path/, /is not possible for sessions/, /does not apply to sessions/]) assert.match(output, cause);
 });
+
+test("tickwire watch ends at the session limit instead of reconnecting", async (t) => {
+  const { nodes: [node], records } = await start(t, 1, "close_oldest");
+  const watch = tickwire(["watch", "IBM", "--url", node.url(""), "--token", tokenOf("ann")]);
+  await until("the session", () => records("start").length === 1);
+  await open(t, node, "ann");
+  const { code, stderr } = await watch;
+  assert.notEqual(code, 0);
+  assert.match(stderr, /session_limit/);
+  assert.doesNotMatch(stderr, /reconnecting/);
+});

@@ -12,7 +12,7 @@ use crate::TokenError;
 const SAVED_SESSIONS: &str = "\u{1}sessions:";
 const SAVED_GROUP: &str = "\u{1}entitlement:";
 
-/// The names of the claims. A name that begins with `/` is a JSON pointer to a nested claim.
+/// The names of the claims. A nested claim is written as `app.groups`, or as the JSON pointer `/app/groups`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct LicenceClaims {
     /// `auth.jwt.entitlements_claim`
@@ -35,7 +35,9 @@ impl LicenceClaims {
             return Ok(None);
         }
         let claims: Value = serde_json::from_slice(json).map_err(|_| TokenError::Claims)?;
-        let find = |name: &str| claims.get(name).or_else(|| claims.pointer(name));
+        let find = |name: &str| {
+            claims.get(name).or_else(|| claims.pointer(name)).or_else(|| name.split('.').try_fold(&claims, Value::get))
+        };
         let entitlements = self.entitlements.as_deref().and_then(find).map(read_entitlements).transpose()?;
         let sessions = self.sessions.as_deref().and_then(find).map(read_sessions).transpose()?;
         Ok(Licence { entitlements: entitlements.unwrap_or_default(), sessions }.unless_empty())
@@ -62,12 +64,15 @@ impl Licence {
     }
 }
 
-/// Some providers write a list with a single entry as a string, and Go and Python write `null` for an empty one.
+/// Some providers can only write a string, whose entries commas then separate. Go and Python write `null` for an empty list.
 fn read_entitlements(claim: &Value) -> Result<Vec<Box<str>>, TokenError> {
     let groups = match claim {
         Value::Null => &[],
         Value::Array(groups) => groups.as_slice(),
-        single => std::slice::from_ref(single),
+        Value::String(text) => {
+            return Ok(text.split(',').map(str::trim).filter(|it| !it.is_empty()).map(Box::from).collect());
+        }
+        other => std::slice::from_ref(other),
     };
     let names: Option<_> = groups.iter().map(|group| Some(group.as_str()?.trim().into())).collect();
     let expected = "(auth.jwt.entitlements_claim) is not a list of strings, such as [\"NASDAQ\", \"CME\"]";

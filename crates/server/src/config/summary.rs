@@ -1,9 +1,10 @@
 //! Describes in a few lines who can read, publish and administer, for `tickwire config check`.
 
-use tickwire_market::TICKER_PREFIX;
+use tickwire_market::{TICKER_PREFIX, unstable::COPY_PREFIX};
 
 use super::{
     Access, ChannelKind, ChannelRule, Config, ConfigErrors, DevKey, PublishMode, Scope, Settings, default_access,
+    units::show_duration,
 };
 
 /// A fleet of devices can have thousands of keys.
@@ -61,6 +62,14 @@ fn market_data(rules: &[&ChannelRule], config: &Config, settings: &Settings) -> 
     let earlier = rules.iter().take_while(|rule| !rule.pattern.matches(&all_tickers));
     let exceptions = earlier.filter(|rule| rule.pattern.to_string().starts_with(TICKER_PREFIX));
     lines.extend(exceptions.clone().map(|rule| (format!("read {}", rule.pattern), audience(rule.join).to_owned())));
+
+    let delays = settings.delays.rules().iter().filter(|(_, delay)| !delay.is_zero());
+    lines.extend(delays.map(|(symbols, delay)| {
+        (
+            format!("delay {symbols}"),
+            format!("{COPY_PREFIX}{symbols} repeats {symbols} after {}", show_duration(*delay)),
+        )
+    }));
 
     let has_public_prices = exceptions.map(|rule| rule.join).chain([usual]).any(|join| join == Access::Anyone);
     let has_public_books = has_public_prices && settings.prefixes.iter().all(|rule| rule.join == Access::Anyone);

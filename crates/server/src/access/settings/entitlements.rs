@@ -9,7 +9,12 @@ use crate::{auth::Principal, runtime::telemetry};
 
 /// The names of all groups, in lower case.
 pub(super) fn groups_of(instruments: &Instruments) -> HashSet<String> {
-    instruments.iter().filter_map(|(_, instrument)| instrument.group()).map(str::to_lowercase).collect()
+    instruments
+        .iter()
+        .filter_map(|(_, instrument)| instrument.group())
+        .flat_map(names_in)
+        .map(str::to_lowercase)
+        .collect()
 }
 
 impl ActiveSettings {
@@ -23,7 +28,9 @@ impl ActiveSettings {
     pub(super) fn is_entitled(&self, client: &Principal, name: &str) -> bool {
         let granted = entitlements_of(client);
         let group = || self.group_of(name.strip_prefix(TICKER_PREFIX)?);
-        !granted.is_empty() && group().is_some_and(|group| granted.iter().any(|it| folded(it).eq(folded(group))))
+        !granted.is_empty()
+            && group()
+                .is_some_and(|group| names_in(group).any(|name| granted.iter().any(|it| folded(it).eq(folded(name)))))
     }
 
     /// Counts and logs the entitlements of a new token that no instrument has. They are probably misspelt.
@@ -34,6 +41,11 @@ impl ActiveSettings {
             telemetry::refused("unknown_entitlement", "an entitlement of a token grants nothing", &cause);
         }
     }
+}
+
+/// An instrument can belong to several entitlements, of which any one grants it.
+fn names_in(group: &str) -> impl Iterator<Item = &str> {
+    group.split([';', ',', '|']).map(str::trim).filter(|name| !name.is_empty())
 }
 
 fn folded(name: &str) -> impl Iterator<Item = char> {

@@ -83,11 +83,15 @@ impl ActiveSettings {
             && (own == Some(Access::Anyone) || own == join(if of_copies { ALL_COPIES } else { ALL_TICKERS }))
     }
 
-    /// Whether a symbol is a delayed copy whose original the client may read. Lists and searches show only the better of the two.
-    pub(crate) fn is_needless_copy(&self, client: &Principal, symbol: &Symbol) -> bool {
-        let may_read =
-            |name| self.authorize(Actor::Client(client), Action::Read, &[TICKER_PREFIX, name].concat()).is_ok();
-        self.delays.original_of(symbol).is_some_and(may_read)
+    /// Whether a client may read a symbol. Lists ask this, because leaving a symbol out is no refusal to count or log.
+    pub(crate) fn is_readable(&self, client: &Principal, symbol: &str) -> bool {
+        self.authorize(Actor::Client(client), Action::Read, &[TICKER_PREFIX, symbol].concat()).is_ok()
+    }
+
+    /// The same, except for a delayed copy whose original the client may read. Lists and searches show only the better of the two.
+    pub(crate) fn is_listed_for(&self, client: &Principal, symbol: &Symbol) -> bool {
+        self.is_readable(client, symbol.as_str())
+            && !self.delays.original_of(symbol).is_some_and(|original| self.is_readable(client, original))
     }
 
     fn default_join(&self) -> Access {

@@ -127,7 +127,10 @@ async fn import(state: &Node, symbol: &Symbol, table: CheckedTable, only_checks:
     let ImportCounts { added, replaced, removed, skipped, changed_closes } =
         if only_checks { ImportCounts::default() } else { state.bars.import(name, import).await? };
     if let Some((copy, import)) = for_copy {
-        state.bars.import(SeriesName::new(&copy, price), import).await?;
+        let copied = state.bars.import(SeriesName::new(&copy, price), import).await?;
+        if copied.added > added {
+            warnings.push(format!("{copy} has received {} bars, which the counts leave out", copied.added));
+        }
     }
     let mut answer = json!({
         "symbol": symbol.as_str(), "interval": interval.name(), "price": price.name(),

@@ -217,9 +217,7 @@ impl Listing {
         if !std::mem::replace(&mut self.has_begun, true) {
             out.extend_from_slice(b"{\"quotes\":[");
         }
-        let is_readable = |symbol: &Symbol| {
-            may_read(&settings, &self.principal, symbol).is_ok() && !settings.is_needless_copy(&self.principal, symbol)
-        };
+        let is_readable = |symbol: &Symbol| settings.is_listed_for(&self.principal, symbol);
         for quote in quotes {
             if !is_readable(&quote.latest.symbol) {
                 continue;

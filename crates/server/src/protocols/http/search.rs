@@ -16,7 +16,7 @@ use serde::Deserialize;
 use tickwire_market::{Symbol, unstable::COPY_PREFIX};
 
 use super::{
-    Client, limit, listed_names, may_read,
+    Client, limit, listed_names,
     named_quotes::{NamedQuotes, unquoted_entries},
 };
 use crate::{auth::Principal, node::Node, protocols::problem::HttpProblem};
@@ -142,8 +142,11 @@ impl Search {
         while found.len() < limit
             && let Some(Reverse((_, symbol))) = matches.pop()
         {
-            let is_needless = !self.names_copies && settings.is_needless_copy(principal, &symbol);
-            if found.last() != Some(&symbol) && !is_needless && may_read(&settings, principal, &symbol).is_ok() {
+            let is_shown = match self.names_copies {
+                true => settings.is_readable(principal, symbol.as_str()),
+                false => settings.is_listed_for(principal, &symbol),
+            };
+            if found.last() != Some(&symbol) && is_shown {
                 found.push(symbol);
             }
         }

@@ -74,11 +74,11 @@ pub(super) async fn adjusted(
 pub(super) async fn config(State(state): State<Arc<Node>>, client: Result<Client, HttpProblem>) -> Response {
     let settings = state.settings.load();
     let reader = client.ok().map(|client| client.principal).filter(|principal| principal.may_read().is_ok());
-    let may_read = |symbol| reader.as_ref().is_some_and(|reader| super::may_read(&settings, reader, symbol).is_ok());
+    let may_read = |symbol| reader.as_ref().is_some_and(|reader| settings.is_readable(reader, symbol));
     let choices = |of: fn(&Instrument) -> &str| {
         let mut values = BTreeSet::from([""]);
         for (symbol, instrument) in settings.instruments.iter().take_while(|_| reader.is_some()) {
-            if !values.contains(of(instrument)) && may_read(symbol) {
+            if !values.contains(of(instrument)) && may_read(symbol.as_str()) {
                 values.insert(of(instrument));
             }
         }

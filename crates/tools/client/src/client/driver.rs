@@ -118,7 +118,11 @@ impl Driver {
 
     /// Reconnects. Returns `Err` if there will be no further connection.
     async fn reconnect(&mut self, mut why: Disconnect, failures: &mut u32) -> Result<Socket, Disconnect> {
-        let Some(backoff) = self.options.reconnect.filter(|_| why != Disconnect::Local) else { return Err(why) };
+        // Two devices that reconnected after the session limit would keep displacing each other.
+        let is_limited = matches!(&why, Disconnect::Closed { reason, .. } if reason == "session_limit");
+        let Some(backoff) = self.options.reconnect.filter(|_| why != Disconnect::Local && !is_limited) else {
+            return Err(why);
+        };
         loop {
             let retry_in = backoff.delay(*failures, &mut self.random);
             self.link.send_replace(Link::Down { why: why.clone(), attempt: *failures, retry_in });

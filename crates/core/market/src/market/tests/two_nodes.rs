@@ -624,7 +624,7 @@ async fn join_asks_the_next_owner_if_a_handover_overtakes_its_snapshot() {
     let epoch = later.floor.unwrap().epoch;
     later.floor = Some(Stamp { epoch, seq: 3 });
     let c = NodeId::new("c", 1);
-    let next_owner = StubNode { answer: Some(wire::encode_snapshot(Some(later.into()))), ..StubNode::default() };
+    let next_owner = StubNode { answer: Some(wire::encode_snapshot(Some(later))), ..StubNode::default() };
     network.add_node(&c, Arc::new(next_owner), MemberState::Ready);
     let pause = || tokio::time::sleep(std::time::Duration::from_millis(1));
     pause().await;
