@@ -8,12 +8,12 @@ use std::{
 use http::StatusCode;
 use parking_lot::Mutex;
 use tickwire_auth::{digest_of, digests_equal};
-use tickwire_channels::{SocketInfo, handshake::AuthToken};
+use tickwire_channels::{CloseReason, SocketInfo, handshake::AuthToken};
 use tickwire_timing::RateLimit;
 use tokio::sync::watch;
 
 use crate::{
-    access::{admission::SocketPermit, authorizer::GuardRefusal, sessions::UserSession},
+    access::{admission::SocketPermit, authorizer::GuardRefusal},
     auth::{AuthError, Principal, unix_now},
     runtime::telemetry,
 };
@@ -83,9 +83,17 @@ pub(crate) struct SocketOwner {
     /// Whether the client polls. It cannot receive binary messages then.
     is_polling: bool,
     /// Set when a worker takes the socket, if its user is limited or recorded.
-    pub(super) session: OnceLock<Box<UserSession>>,
+    pub(super) session: OnceLock<Box<dyn SocketSession>>,
     /// Counts the socket as long as it lives.
     _permit: SocketPermit,
+}
+
+/// What a socket tells the session of its user. Sessions depend on the settings, which are above this module.
+pub(super) trait SocketSession: Send + Sync + std::fmt::Debug {
+    fn renewed(&self, before: &Principal, principal: &Principal);
+
+    /// Returns whether the session limit has closed the socket.
+    fn closed(&self, reason: CloseReason) -> bool;
 }
 
 /// The credential that a socket uses now. Its client can renew it.
@@ -143,7 +151,7 @@ impl SocketOwner {
         let principal = Arc::new(principal);
         let mut credential = self.credential.lock();
         if let Some(session) = self.session.get() {
-            session.renew(&credential.principal, &principal);
+            session.renewed(&credential.principal, &principal);
         }
         credential.principal = Arc::clone(&principal);
         credential.renewed_with = Some(digest_of(token.as_bytes()));

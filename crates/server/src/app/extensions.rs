@@ -125,7 +125,7 @@ pub(super) fn describe_metrics() {
         devices::messages::metrics::describe();
         tickwire_coap::metrics::describe();
         edge::metrics::describe();
-        delayed::describe_metrics();
+        delayed::metrics::describe();
         tickwire_sources::metrics::describe();
         tickwire_sinks::sink::metrics::describe();
     });

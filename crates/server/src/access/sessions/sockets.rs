@@ -10,8 +10,10 @@ use tickwire_channels::{
 };
 use tickwire_pubsub::{NodeId, requests::Handlers};
 
-use super::{DEADLINE, SESSION_LIMIT, SESSION_LIMIT_CLOSE, SessionOrigin, UserSessions, wire::IsPollLimited};
-use crate::access::gate;
+use super::{
+    DEADLINE, SESSION_LIMIT, SESSION_LIMIT_CLOSE, SessionOrigin, UserSession, UserSessions, wire::IsPollLimited,
+};
+use crate::{access::gate, auth::Principal};
 
 /// At least this many are remembered. A client needs its entry only until its next poll.
 const LIMITED_POLLS_MIN: usize = 50_000;
@@ -44,9 +46,18 @@ impl SocketWatcher for Watcher {
 
     fn closing(&self, socket: &SocketInfo, reason: CloseReason) -> Option<(u16, &'static str)> {
         let session = gate::owner(socket)?.session.get()?;
-        session.end(reason.as_str());
-        let is_limited = reason == CloseReason::Disconnected && session.limited.is_cancelled();
-        is_limited.then_some((SESSION_LIMIT_CLOSE, SESSION_LIMIT))
+        session.closed(reason).then_some((SESSION_LIMIT_CLOSE, SESSION_LIMIT))
+    }
+}
+
+impl gate::SocketSession for UserSession {
+    fn renewed(&self, before: &Principal, principal: &Principal) {
+        self.renew(before, principal);
+    }
+
+    fn closed(&self, reason: CloseReason) -> bool {
+        self.end(reason.as_str());
+        reason == CloseReason::Disconnected && self.limited.is_cancelled()
     }
 }
 

@@ -457,7 +457,9 @@ async fn node_answers_all_known_requests_and_no_others() {
         let kind = pb::ServerResponse::decode(answer).unwrap().body.as_ref().map(std::mem::discriminant);
         // Only the link of a site has handlers for these.
         let is_relayed = matches!(exchange.1, Asked::OpenTopic(_) | Asked::LeaveTopic(_) | Asked::TopicMessages(_));
-        assert_eq!(kind, (!is_relayed).then(|| std::mem::discriminant(&exchange.2)), "{exchange:?}");
+        // Its peers recognise a node without `market.delay` by the empty answer.
+        let is_off = matches!(exchange.1, Asked::Delay(_));
+        assert_eq!(kind, (!is_relayed && !is_off).then(|| std::mem::discriminant(&exchange.2)), "{exchange:?}");
     }
     for unknown in [&b""[..], b"\xff\xff", b"\xfa\x01\x00"].map(Bytes::from_static) {
         assert_eq!(handler.request(&peer(), Lane::Control, Part::Server, unknown.clone()).await, "");

@@ -3,13 +3,13 @@
 //! The rules are in the module `delay` of the crate `sinks`. Here, one [`Repeater`] for each delay runs them. A drain stops the repeaters, and they
 //! continue when the node returns. A node that retires waits until they have published everything.
 
+pub(crate) mod metrics;
 mod repeater;
 pub(crate) mod wire;
 
 use std::{future::ready, sync::Arc, time::Duration};
 
 use async_trait::async_trait;
-use metrics::{Unit, counter, describe_counter, describe_gauge};
 use parking_lot::Mutex;
 use tickwire_market::{
     Moment, Symbol,
@@ -36,10 +36,6 @@ use crate::{
     operate::observe::Observable,
     runtime::{lifecycle::Check, telemetry},
 };
-
-const TICKS: &str = "tickwire_delayed_ticks_total";
-const LOST: &str = "tickwire_delayed_lost_total";
-const LAG: &str = "tickwire_delayed_lag_seconds";
 
 /// How often a node asks which of its peers are there.
 const ROLL_CALL: Duration = Duration::from_secs(1);
@@ -84,14 +80,6 @@ pub(crate) fn register(log: Option<&TickLog>, node: &Node, registry: &mut Regist
         running: TaskTracker::new(),
     }));
     Ok(())
-}
-
-pub(crate) fn describe_metrics() {
-    describe_counter!(TICKS, "Ticks that this node has published again for delayed symbols");
-    describe_counter!(LOST, "Ticks that did not reach their delayed symbol, by cause");
-    // An alert sees the first increase only if the series exists before it.
-    ["log", "refused", "long_symbol"].into_iter().for_each(|cause| counter!(LOST, "cause" => cause).absolute(0));
-    describe_gauge!(LAG, Unit::Seconds, "How long the next tick of a delay has been due");
 }
 
 #[async_trait]

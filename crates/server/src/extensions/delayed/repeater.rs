@@ -15,7 +15,11 @@ use tickwire_sinks::unstable::{DelayQueue, DelayReader, Losses};
 use tokio::task::spawn_blocking;
 use tokio_util::sync::CancellationToken;
 
-use super::{Cluster, LAG, LOST, TICKS, wire::DelayRequest};
+use super::{
+    Cluster,
+    metrics::{LAG, LOST, TICKS},
+    wire::DelayRequest,
+};
 use crate::runtime::telemetry;
 
 /// The usual pause between two batches. Copies are late by up to this time.
