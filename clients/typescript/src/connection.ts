@@ -129,6 +129,8 @@ export class Connection {
       heartbeatIntervalMs: TIMER_MAX_MS,
       reconnectAfterMs: backoffMs,
       rejoinAfterMs: backoffMs,
+      // Only the unused fallback of phoenix.js needs storage, and a sandboxed iframe throws on access to the real one.
+      sessionStorage: {},
     } as unknown as Partial<SocketConnectOption>);
     const connect = socket.connect.bind(socket);
     const disconnect = socket.disconnect.bind(socket);

@@ -1,4 +1,3 @@
-// This export is first, so that its imports decide the order of a bundle.
 export { Tickwire, type BarOptions, type BookOptions, type HistoryOptions, type RateOptions, type TickwireOptions } from "./tickwire.js";
 export type { BarsLive } from "./bars.js";
 export { delayLabel } from "./delay.js";

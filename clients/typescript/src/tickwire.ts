@@ -1,7 +1,6 @@
 /** The client. Equal arguments give the same `Live`, and nothing connects before the first subscriber. */
 
 import type { Socket } from "phoenix";
-// A bundle has the order of these imports. It compresses best with phoenix.js first, and the topics next to each other.
 import { Connection, type Transport } from "./connection.js";
 import { TickwireError } from "./error.js";
 import { Http, type Query } from "./http.js";

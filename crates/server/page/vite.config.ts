@@ -1,7 +1,5 @@
 import { fileURLToPath } from "node:url";
 import { defineConfig } from "vitest/config";
-import { trimPhoenix } from "../../../clients/typescript/trim-phoenix.mjs";
-import { shortenNames } from "./shorten-names.ts";
 
 /** The address of a running node for `npm run dev`. The built page connects to the host that served it. */
 const node = process.env.TICKWIRE_URL ?? "http://127.0.0.1:4000";
@@ -19,7 +17,6 @@ const NOTICES: Readonly<Record<string, string>> = {
 export default defineConfig({
   // The package is built from its sources, with the page's copy of phoenix.js.
   resolve: { alias: { "@tickwire/client": CLIENT }, dedupe: ["phoenix"] },
-  plugins: [{ ...trimPhoenix(), apply: "build" }, shortenNames()],
   build: {
     outDir: process.env.TICKWIRE_PAGE ?? "dist",
     emptyOutDir: true,

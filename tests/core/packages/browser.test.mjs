@@ -46,7 +46,7 @@ test("in Chromium", async (t) => {
     await until("the price", async () => (await page.title()) === "1.10 1.20 live");
     const bytes = gzipSync(app.scripts.join(""), { level: 9 }).length;
     t.diagnostic(`${bytes} bytes with phoenix.js and gzip`);
-    assert.ok(bytes < 14 * 1024, `${bytes} bytes`);
+    assert.ok(bytes < 24 * 1024, `${bytes} bytes`);
   });
 
   const app = await buildReadme("react", node);

@@ -184,7 +184,7 @@ test("prices that stop are stale, and a killed node is offline", async (t) => {
   assert.equal(lives[0].get().value.last, "1");
 });
 
-test("the included phoenix.js has its public members, binary messages and presence", async (t) => {
+test("the socket has the public members of phoenix.js, binary messages and presence", async (t) => {
   const { Presence } = await load("phoenix");
   const node = await startNode(t, "[demo]\nenabled = true\n");
   const { socket } = client(t, node.url());
@@ -198,6 +198,23 @@ test("the included phoenix.js has its public members, binary messages and presen
   await eventually(() => String(presence.list((key) => key)) === "ann");
   const { buffer } = Uint8Array.of(0, 255);
   assert.deepEqual(await new Promise((resolve) => room.push("binary_echo", buffer).receive("ok", resolve)), buffer);
+});
+
+test("the socket is an instance of the application's own Socket", async (t) => {
+  const { Socket } = await load("phoenix");
+  const [closed] = await freePorts(1);
+  assert.ok(client(t, `http://127.0.0.1:${closed}`).socket instanceof Socket);
+});
+
+test("a stock Channel works on the socket", async (t) => {
+  const { Channel } = await load("phoenix");
+  const node = await startNode(t, "");
+  await node.publish(quote("A", "1"));
+  const { socket } = client(t, node.url());
+  const channel = new Channel("ticker:A", {}, socket);
+  socket.channels.push(channel);
+  const reply = await new Promise((resolve, reject) => channel.join().receive("ok", resolve).receive("error", reject));
+  assert.equal(reply.quote.bid, "1");
 });
 
 test("rendering on a server opens no socket", async (t) => {

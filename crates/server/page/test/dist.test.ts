@@ -17,7 +17,7 @@ it("has the chart, the ladder and the optional tools in files of their own, so t
   const assets = Object.entries(files(join(PAGE, "dist", "assets"))).filter(([name]) => name.endsWith(".js"));
   const [page, chart, ladder, tools] = ["index-", "panel-", "ladder-", "on-demand-"].map((prefix) => assets.find(([name]) => name.startsWith(prefix))?.[1] ?? "");
   expect(assets).toHaveLength(4);
-  expect(page?.length).toBeLessThan(80 * 1024);
+  expect(page?.length).toBeLessThan(96 * 1024);
   expect(chart?.length).toBeLessThan(192 * 1024);
   expect(`${ladder}${tools}`.length).toBeLessThan(8 * 1024);
   expect(chart).toContain("TradingView Lightweight Charts™, Copyright");

@@ -1,1 +1,0 @@
-export function trimPhoenix(): { name: string; load(path: string): string | null };
