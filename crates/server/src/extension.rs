@@ -5,8 +5,8 @@
 
 use std::sync::Arc;
 
-use async_trait::async_trait;
 use axum::Router;
+use futures_util::future::BoxFuture;
 use tickwire_channels::Kind;
 use tickwire_pubsub::{NodeId, requests::Handlers};
 
@@ -30,10 +30,9 @@ pub(crate) struct Registry {
 }
 
 /// An optional system on a running node. [`Observable`] adds its health checks, metrics and views.
-#[async_trait]
 pub(crate) trait Extension: Observable {
     /// Does the extension's work for a phase. The node waits for it before the next phase, within the deadline of a drain.
-    async fn enter(&self, phase: Phase<'_>, node: &Arc<Node>);
+    fn enter<'a>(&'a self, phase: Phase<'a>, node: &'a Arc<Node>) -> BoxFuture<'a, ()>;
 
     /// Registers the requests that the extension answers for other nodes.
     fn serve_peers(&self, _handlers: &mut Handlers) {}

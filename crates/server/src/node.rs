@@ -19,6 +19,7 @@ use crate::{
         idempotency::IdempotencyKeys,
         layout::Layout,
         lifecycle::Lifecycle,
+        opaque::Opaque,
         tls::Tls,
         traces::Traces,
     },
@@ -32,8 +33,10 @@ use crate::{
 };
 
 /// The cluster, the topics in memory, and the access to them. It exists before the socket workers, so code that runs on them can hold it.
+pub(crate) type Core = Opaque<CoreParts>;
+
 #[derive(Debug)]
-pub(crate) struct Core {
+pub(crate) struct CoreParts {
     pub(crate) lifecycle: Lifecycle,
     pub(crate) layout: Layout,
     pub(crate) mode: ClusterMode,
@@ -79,8 +82,10 @@ impl Core {
 }
 
 /// The [`Core`] with its sockets and its store. This is the state of all HTTP and gRPC handlers.
+pub(crate) type Node = Opaque<NodeParts>;
+
 #[derive(Debug)]
-pub(crate) struct Node {
+pub(crate) struct NodeParts {
     pub(crate) core: Arc<Core>,
     pub(crate) workers: Workers,
     pub(crate) connect_hook: Option<Arc<dyn ConnectHook>>,
@@ -91,7 +96,7 @@ pub(crate) struct Node {
     pub(crate) watchlists: Arc<Watchlists>,
 }
 
-impl Deref for Node {
+impl Deref for NodeParts {
     type Target = Core;
 
     fn deref(&self) -> &Core {

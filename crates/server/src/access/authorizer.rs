@@ -2,35 +2,39 @@
 
 use std::{fmt, net::IpAddr, sync::Arc};
 
-use async_trait::async_trait;
 use bytes::Bytes;
+use futures_util::future::BoxFuture;
 use http::StatusCode;
 use tickwire_pubsub::{Pattern, Payload};
 
 use crate::auth::{Identity, Principal};
 
 /// Runs the checks that settings name. A check that fails or is missing refuses the client.
-#[async_trait]
 pub(crate) trait Authorizer: Send + Sync + fmt::Debug {
     /// The topics that a client may use. The caller reports a refusal, as it does for credentials.
-    async fn rights(
-        &self,
-        script: &str,
-        principal: &Principal,
+    fn rights<'a>(
+        &'a self,
+        script: &'a str,
+        principal: &'a Principal,
         address: Option<IpAddr>,
-    ) -> Result<Vec<Pattern>, GuardRefusal>;
+    ) -> BoxFuture<'a, Result<Vec<Pattern>, GuardRefusal>>;
 
     /// Asks whether a client may read a topic once. To the guard, the client joins and leaves.
-    async fn pass(self: Arc<Self>, guard: &str, client: &GuardedClient, topic: &str) -> Result<(), GuardRefusal>;
+    fn pass<'a>(
+        self: Arc<Self>,
+        guard: &'a str,
+        client: &'a GuardedClient,
+        topic: &'a str,
+    ) -> BoxFuture<'a, Result<(), GuardRefusal>>;
 
     /// Asks whether a client may follow a topic. It stays a member until the result is dropped, or until `expel` is called.
-    async fn follow(
+    fn follow<'a>(
         self: Arc<Self>,
-        guard: &str,
-        client: &GuardedClient,
-        topic: &str,
+        guard: &'a str,
+        client: &'a GuardedClient,
+        topic: &'a str,
         expel: Box<dyn Fn() + Send>,
-    ) -> Result<Box<dyn fmt::Debug + Send + Sync>, GuardRefusal>;
+    ) -> BoxFuture<'a, Result<Box<dyn fmt::Debug + Send + Sync>, GuardRefusal>>;
 
     /// Whether a client that cannot wait for a guard may use its topics. `None` while the node does not have the guard.
     fn admits_without_join(&self, guard: &str, principal: &Principal) -> Option<bool>;

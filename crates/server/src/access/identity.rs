@@ -2,8 +2,8 @@
 
 use std::net::SocketAddr;
 
-use async_trait::async_trait;
 use axum::http::request::Parts;
+use futures_util::future::BoxFuture;
 use tickwire_channels::handshake::Params;
 
 use crate::{
@@ -12,10 +12,13 @@ use crate::{
 };
 
 /// Identifies clients in a way of its own, such as by a session cookie.
-#[async_trait]
 pub(crate) trait ConnectHook: Send + Sync + std::fmt::Debug {
     /// `None` if the node must check the credentials itself.
-    async fn ask(&self, settings: &ActiveSettings, client: &Unidentified<'_>) -> Result<Option<Principal>, Denied>;
+    fn ask<'a>(
+        &'a self,
+        settings: &'a ActiveSettings,
+        client: &'a Unidentified<'a>,
+    ) -> BoxFuture<'a, Result<Option<Principal>, Denied>>;
 }
 
 /// A request whose sender is not known yet.

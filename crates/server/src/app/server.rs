@@ -19,13 +19,14 @@ use crate::{
     node::Node,
     operate::observe::{Departures, MemoryHistory, Observer},
     protocols::{feeds::RunningFeeds, http::longpoll::RemotePolls},
+    runtime::opaque::Opaque,
 };
 
 #[derive(Debug)]
 pub(crate) struct Server {
     pub(crate) node: Arc<Node>,
     pub(super) extensions: Vec<Arc<dyn Extension>>,
-    pub(super) feeds: Arc<RunningFeeds>,
+    pub(super) feeds: Arc<Opaque<RunningFeeds>>,
     pub(crate) remote_polls: Arc<RemotePolls>,
     pub(super) observer: Arc<Observer>,
     pub(super) development_key: Option<DevKey>,
@@ -50,7 +51,7 @@ impl Server {
     ) -> Self {
         node.persistence.set_rows(saved_rows(&node).into_iter().chain(take(&mut registry.rows)).collect());
         let extensions = take(&mut registry.extensions);
-        let feeds = Arc::new(RunningFeeds::new(&node));
+        let feeds = Arc::new(RunningFeeds::new(&node).into());
         let observer = Arc::new(Observer {
             node: Arc::clone(&node),
             feeds: Arc::clone(&feeds),

@@ -8,6 +8,7 @@ pub(crate) mod lifecycle;
 pub(crate) mod memory;
 pub(crate) mod memory_budget;
 pub(crate) mod metrics;
+pub(crate) mod opaque;
 pub(crate) mod part_settings;
 pub(crate) mod saved_rows;
 pub mod telemetry;

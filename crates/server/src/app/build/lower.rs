@@ -30,7 +30,7 @@ use crate::{
     app::{extensions::Addition, families},
     config::{Config, DevKey, Settings},
     extensions::{edge::Site, user_code::Program},
-    node::Core,
+    node::{Core, CoreParts},
     reading::{Catalog, Family, streams::StreamRegistry},
     runtime::{
         cluster::{ClusterMode, Formation},
@@ -124,7 +124,7 @@ impl Runtime {
         let Self { lifecycle, layout, io_threads, peers, formation, pubsub, traces, tls } = self;
         let streams =
             StreamRegistry::new(&pubsub, io_threads, Arc::clone(&catalog), settings.clone(), Arc::clone(&limiter));
-        let core = Core {
+        let core = CoreParts {
             mode: mode.clone(),
             singletons: Arc::new(Singletons::new(settings.clone(), mode.clone(), peers.clone())),
             idempotency: Arc::new(IdempotencyKeys::new(peers.clone())),
@@ -146,7 +146,7 @@ impl Runtime {
             catalog,
             limiter,
         };
-        Ok((Arc::new(core), bars_workers))
+        Ok((Arc::new(core.into()), bars_workers))
     }
 }
 

@@ -15,7 +15,7 @@ use crate::{
         identity::ConnectHook,
     },
     config::Config,
-    node::{Core, Node},
+    node::{Core, Node, NodeParts},
     runtime::{part_settings, saved_rows::SavedRows},
     storage::{
         bar_history::{BarArchive, imports::Imports},
@@ -57,7 +57,8 @@ pub(crate) fn build_node(
         .map_err(BuildError::of("the socket workers"))?;
     core.user_sessions.watch(&workers);
     let disconnects = Arc::new(Disconnects::new(core.peers.clone(), workers.clone(), core.settings.clone(), sessions));
-    Ok(Arc::new(Node { core, workers, connect_hook, disconnects, persistence, bars, derived_source, watchlists }))
+    let parts = NodeParts { core, workers, connect_hook, disconnects, persistence, bars, derived_source, watchlists };
+    Ok(Arc::new(parts.into()))
 }
 
 fn bar_history(core: &Core, config: &Config, persistence: &Arc<Persistence>) -> Arc<BarArchive> {

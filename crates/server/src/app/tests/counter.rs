@@ -11,9 +11,9 @@ use std::{
     time::{Duration, Instant},
 };
 
-use async_trait::async_trait;
 use axum::{Router, extract::State, routing::get};
 use bytes::Bytes;
+use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use serde_json::json;
 use tickwire_market::Answer;
@@ -124,14 +124,15 @@ impl Family for Counters {
     }
 }
 
-#[async_trait]
 impl Extension for Counters {
-    async fn enter(&self, phase: Phase<'_>, node: &Arc<Node>) {
-        if let Phase::MovingTopics = phase {
-            // The step takes time, so it would miss the last save if the drain did not wait for it.
-            node.lifecycle.departure.step("counters", tokio::time::sleep(Duration::from_millis(50))).await;
-            self.drains.fetch_add(1, Relaxed);
-        }
+    fn enter<'a>(&'a self, phase: Phase<'a>, node: &'a Arc<Node>) -> BoxFuture<'a, ()> {
+        Box::pin(async move {
+            if let Phase::MovingTopics = phase {
+                // The step takes time, so it would miss the last save if the drain did not wait for it.
+                node.lifecycle.departure.step("counters", tokio::time::sleep(Duration::from_millis(50))).await;
+                self.drains.fetch_add(1, Relaxed);
+            }
+        })
     }
 }
 

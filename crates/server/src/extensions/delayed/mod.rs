@@ -9,7 +9,7 @@ pub(crate) mod wire;
 
 use std::{future::ready, sync::Arc, time::Duration};
 
-use async_trait::async_trait;
+use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use tickwire_market::{
     Moment, Symbol,
@@ -82,17 +82,18 @@ pub(crate) fn register(log: Option<&TickLog>, node: &Node, registry: &mut Regist
     Ok(())
 }
 
-#[async_trait]
 impl Extension for Delayed {
-    async fn enter(&self, phase: Phase<'_>, node: &Arc<Node>) {
-        let departure = &node.lifecycle.departure;
-        match phase {
-            Phase::Running => self.start(node),
-            Phase::Draining => *self.cluster.own_state.lock() = LogState::Draining,
-            Phase::MovingTopics if !departure.is_retirement() => departure.step("delayed ticks", self.stop()).await,
-            Phase::Retiring => departure.step("delayed ticks", self.finish()).await,
-            _ => {}
-        }
+    fn enter<'a>(&'a self, phase: Phase<'a>, node: &'a Arc<Node>) -> BoxFuture<'a, ()> {
+        Box::pin(async move {
+            let departure = &node.lifecycle.departure;
+            match phase {
+                Phase::Running => self.start(node),
+                Phase::Draining => *self.cluster.own_state.lock() = LogState::Draining,
+                Phase::MovingTopics if !departure.is_retirement() => departure.step("delayed ticks", self.stop()).await,
+                Phase::Retiring => departure.step("delayed ticks", self.finish()).await,
+                _ => {}
+            }
+        })
     }
 
     fn serve_peers(&self, handlers: &mut Handlers) {

@@ -6,7 +6,7 @@ use std::{
     sync::Arc,
 };
 
-use async_trait::async_trait;
+use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use tickwire_channels::Kind;
 use tickwire_pubsub::requests::Handlers;
@@ -103,34 +103,36 @@ impl Gateways {
     }
 }
 
-#[async_trait]
 impl Extension for Gateways {
-    async fn enter(&self, phase: Phase<'_>, node: &Arc<Node>) {
-        match phase {
-            Phase::Serving if self.devices.has_gateways => {
-                let parts = (Arc::clone(&self.devices), Arc::clone(&self.tickers));
-                node.supervise("mqtt", &parts, async |(devices, tickers), cancel| {
-                    let broker = Arc::clone(&devices.broker).run(Box::pin(cancel.clone().cancelled_owned()));
-                    tokio::join!(broker, tickers.run(&devices, &cancel));
-                });
-            }
-            Phase::Joined => {
-                // Also before a drain: connecting devices wait for it, and it takes at most one round of answers.
-                self.devices.broker.join().await;
-                // Only now the node knows the logins of the other nodes.
-                if let Some(coap) = self.coap_task.lock().take() {
-                    let tasks = &node.lifecycle.frontend;
-                    tasks.spawn("coap", coap.run(tasks.cancelled().clone()));
+    fn enter<'a>(&'a self, phase: Phase<'a>, node: &'a Arc<Node>) -> BoxFuture<'a, ()> {
+        Box::pin(async move {
+            match phase {
+                Phase::Serving if self.devices.has_gateways => {
+                    let parts = (Arc::clone(&self.devices), Arc::clone(&self.tickers));
+                    node.supervise("mqtt", &parts, async |(devices, tickers), cancel| {
+                        let broker = Arc::clone(&devices.broker).run(Box::pin(cancel.clone().cancelled_owned()));
+                        tokio::join!(broker, tickers.run(&devices, &cancel));
+                    });
                 }
-            }
-            Phase::MovingSessions => {
-                let lost = node.lifecycle.departure.step("sessions", self.devices.broker.hand_over_sessions()).await;
-                if lost > 0 {
-                    tracing::warn!(lost, "no other node could take these sessions of MQTT and CoAP clients");
+                Phase::Joined => {
+                    // Also before a drain: connecting devices wait for it, and it takes at most one round of answers.
+                    self.devices.broker.join().await;
+                    // Only now the node knows the logins of the other nodes.
+                    if let Some(coap) = self.coap_task.lock().take() {
+                        let tasks = &node.lifecycle.frontend;
+                        tasks.spawn("coap", coap.run(tasks.cancelled().clone()));
+                    }
                 }
+                Phase::MovingSessions => {
+                    let lost =
+                        node.lifecycle.departure.step("sessions", self.devices.broker.hand_over_sessions()).await;
+                    if lost > 0 {
+                        tracing::warn!(lost, "no other node could take these sessions of MQTT and CoAP clients");
+                    }
+                }
+                _ => {}
             }
-            _ => {}
-        }
+        })
     }
 
     fn serve_peers(&self, handlers: &mut Handlers) {

@@ -1,6 +1,6 @@
 //! What operators see of devices. The socket workers report the MQTT connections themselves.
 
-use async_trait::async_trait;
+use futures_util::future::BoxFuture;
 use serde_json::json;
 
 use super::{coap::CoapGateway, extension::Gateways};
@@ -12,7 +12,6 @@ use crate::{
     topics::events::CountedEvent,
 };
 
-#[async_trait]
 impl Observable for Gateways {
     fn metrics(&self, _: &mut String) {
         self.devices.sample();
@@ -31,22 +30,25 @@ impl Observable for Gateways {
         self.coap.as_ref().map_or(0, CoapGateway::client_count)
     }
 
-    async fn rows(&self, query: &ViewQuery) -> Vec<Row> {
-        match (query.view.as_str(), &self.coap) {
-            ("sockets", Some(coap)) => coap.reports(query.for_sockets()).await,
-            ("users", Some(coap)) => coap.users(query.for_users()).await.into_iter().map(user_row).collect(),
-            ("topics", coap) => {
-                let query = query.for_topics();
-                let mut topics = self.devices.topics(&query.filter.to_lowercase(), query.only.as_ref(), query.limit);
-                if let Some(coap) = coap {
-                    topics.extend(coap.live_topics(query).await);
+    fn rows<'a>(&'a self, query: &'a ViewQuery) -> BoxFuture<'a, Vec<Row>> {
+        Box::pin(async move {
+            match (query.view.as_str(), &self.coap) {
+                ("sockets", Some(coap)) => coap.reports(query.for_sockets()).await,
+                ("users", Some(coap)) => coap.users(query.for_users()).await.into_iter().map(user_row).collect(),
+                ("topics", coap) => {
+                    let query = query.for_topics();
+                    let mut topics =
+                        self.devices.topics(&query.filter.to_lowercase(), query.only.as_ref(), query.limit);
+                    if let Some(coap) = coap {
+                        topics.extend(coap.live_topics(query).await);
+                    }
+                    topics
+                        .iter()
+                        .map(|(topic, count)| row(json!({"topic": topic.as_str(), "subscribers": count})))
+                        .collect()
                 }
-                topics
-                    .iter()
-                    .map(|(topic, count)| row(json!({"topic": topic.as_str(), "subscribers": count})))
-                    .collect()
+                _ => Vec::new(),
             }
-            _ => Vec::new(),
-        }
+        })
     }
 }

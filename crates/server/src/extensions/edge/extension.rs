@@ -2,7 +2,7 @@
 
 use std::{collections::HashSet, sync::Arc};
 
-use async_trait::async_trait;
+use futures_util::future::BoxFuture;
 use serde_json::json;
 use tickwire_market::Upstream as _;
 use tickwire_pubsub::requests::Handlers;
@@ -62,20 +62,21 @@ pub(crate) fn register(site: Option<Arc<Site>>, parts: EdgeParts, registry: &mut
     registry.extensions.push(Arc::new(Edge { parts, site, links }));
 }
 
-#[async_trait]
 impl Extension for Edge {
-    async fn enter(&self, phase: Phase<'_>, node: &Arc<Node>) {
-        let Some(site) = self.site.clone() else { return };
-        match phase {
-            Phase::Loaded => {
-                let states = Arc::clone(&self.parts.states);
-                node.supervise("edge files", &site, move |site, cancel| site.save(Arc::clone(&states), cancel));
-                let parts = self.parts.clone();
-                node.supervise("uplinks", &site, move |site, cancel| site.run(parts.clone(), cancel));
+    fn enter<'a>(&'a self, phase: Phase<'a>, node: &'a Arc<Node>) -> BoxFuture<'a, ()> {
+        Box::pin(async move {
+            let Some(site) = self.site.clone() else { return };
+            match phase {
+                Phase::Loaded => {
+                    let states = Arc::clone(&self.parts.states);
+                    node.supervise("edge files", &site, move |site, cancel| site.save(Arc::clone(&states), cancel));
+                    let parts = self.parts.clone();
+                    node.supervise("uplinks", &site, move |site, cancel| site.run(parts.clone(), cancel));
+                }
+                Phase::Ended => drop(spawn_blocking(move || site.close()).await),
+                _ => {}
             }
-            Phase::Ended => drop(spawn_blocking(move || site.close()).await),
-            _ => {}
-        }
+        })
     }
 
     fn serve_peers(&self, handlers: &mut Handlers) {
@@ -83,7 +84,6 @@ impl Extension for Edge {
     }
 }
 
-#[async_trait]
 impl Observable for Edge {
     fn checks(&self) -> Vec<Check> {
         self.site.iter().flat_map(|site| site.checks()).collect()
@@ -98,11 +98,19 @@ impl Observable for Edge {
         Some(&SITES)
     }
 
-    async fn rows(&self, query: &ViewQuery) -> Vec<Row> {
-        if query.view != SITES.name {
-            return Vec::new();
-        }
-        self.links.rows(WINDOW).await.into_iter().chain(self.site.as_ref().map(|site| site.row())).map(row).collect()
+    fn rows<'a>(&'a self, query: &'a ViewQuery) -> BoxFuture<'a, Vec<Row>> {
+        Box::pin(async move {
+            if query.view != SITES.name {
+                return Vec::new();
+            }
+            self.links
+                .rows(WINDOW)
+                .await
+                .into_iter()
+                .chain(self.site.as_ref().map(|site| site.row()))
+                .map(row)
+                .collect()
+        })
     }
 
     /// Adds the keys of sites that have no link.

@@ -2,7 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use async_trait::async_trait;
+use futures_util::future::BoxFuture;
 use tickwire_market::Clock;
 use tickwire_pubsub::requests::Handlers;
 use tickwire_sinks::{
@@ -72,38 +72,41 @@ pub(crate) fn register(
     registry.extensions.push(pipelines);
 }
 
-#[async_trait]
 impl Extension for Pipelines {
-    async fn enter(&self, phase: Phase<'_>, node: &Arc<Node>) {
-        let settings = node.settings.load();
-        let departure = &node.lifecycle.departure;
-        let replace_sources = || tickwire_sources::unstable::replace(&self.sources, &settings.extra.sources);
-        if let Some(sessions) = &self.sessions
-            && matches!(phase, Phase::Retiring | Phase::Left(_) | Phase::Ended)
-        {
-            // The clients are gone, and the sinks must still find their last records.
-            sessions.on_disk(SessionLog::close).await;
-        }
-        match phase {
-            // A new sink must not skip the first quote.
-            Phase::Loaded | Phase::Reloading => {
-                tickwire_sinks::unstable::replace(&self.sinks, &settings.extra.sinks).await
+    fn enter<'a>(&'a self, phase: Phase<'a>, node: &'a Arc<Node>) -> BoxFuture<'a, ()> {
+        Box::pin(async move {
+            let settings = node.settings.load();
+            let departure = &node.lifecycle.departure;
+            let replace_sources = || tickwire_sources::unstable::replace(&self.sources, &settings.extra.sources);
+            if let Some(sessions) = &self.sessions
+                && matches!(phase, Phase::Retiring | Phase::Left(_) | Phase::Ended)
+            {
+                // The clients are gone, and the sinks must still find their last records.
+                sessions.on_disk(SessionLog::close).await;
             }
-            Phase::Joined => {
-                node.supervise("feeds from brokers", &self.sources, |sources, _| sources.run());
-                replace_sources().await;
+            match phase {
+                // A new sink must not skip the first quote.
+                Phase::Loaded | Phase::Reloading => {
+                    tickwire_sinks::unstable::replace(&self.sinks, &settings.extra.sinks).await
+                }
+                Phase::Joined => {
+                    node.supervise("feeds from brokers", &self.sources, |sources, _| sources.run());
+                    replace_sources().await;
+                }
+                Phase::Reloaded => replace_sources().await,
+                Phase::MovingTopics => departure.step("feeds", self.sources.stop()).await,
+                Phase::Retiring => departure.step("sinks", self.ticks_sent(node)).await,
+                Phase::Left(deadline) => {
+                    // A sink needs a moment to report its unsent rows.
+                    let timeout = deadline.left().saturating_sub(deadline.reserve() / 2);
+                    departure.step("sinks", self.sinks.drain(timeout)).await;
+                }
+                Phase::Ended if let Some(log) = self.tick_log.clone() => {
+                    drop(spawn_blocking(move || log.close()).await)
+                }
+                _ => {}
             }
-            Phase::Reloaded => replace_sources().await,
-            Phase::MovingTopics => departure.step("feeds", self.sources.stop()).await,
-            Phase::Retiring => departure.step("sinks", self.ticks_sent(node)).await,
-            Phase::Left(deadline) => {
-                // A sink needs a moment to report its unsent rows.
-                let timeout = deadline.left().saturating_sub(deadline.reserve() / 2);
-                departure.step("sinks", self.sinks.drain(timeout)).await;
-            }
-            Phase::Ended if let Some(log) = self.tick_log.clone() => drop(spawn_blocking(move || log.close()).await),
-            _ => {}
-        }
+        })
     }
 
     fn serve_peers(&self, handlers: &mut Handlers) {

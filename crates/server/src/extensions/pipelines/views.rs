@@ -1,6 +1,6 @@
 //! What operators see of the feeds from brokers, the tick log and the sinks.
 
-use async_trait::async_trait;
+use futures_util::future::BoxFuture;
 use serde_json::json;
 use tickwire_sinks::{
     log::LogStatus,
@@ -18,7 +18,6 @@ use crate::{
     topics::events::CountedEvent,
 };
 
-#[async_trait]
 impl Observable for Pipelines {
     fn checks(&self) -> Vec<Check> {
         // The node still serves its clients, and its sinks must go on to make room.
@@ -30,17 +29,19 @@ impl Observable for Pipelines {
         &[(metrics::ERRORS, "sink_failed"), (metrics::LOST, "sink_gap")]
     }
 
-    async fn rows(&self, query: &ViewQuery) -> Vec<Row> {
-        match query.view.as_str() {
-            "feeds" => self.sources.status().iter().map(source_row).collect(),
-            "streams" => {
-                let mut rows: Vec<_> = self.sources.status().iter().flat_map(source_rows).collect();
-                rows.extend(self.tick_log.as_ref().map(|log| log_row(&log.status())));
-                rows.extend(self.sinks.status().iter().map(sink_row));
-                rows
+    fn rows<'a>(&'a self, query: &'a ViewQuery) -> BoxFuture<'a, Vec<Row>> {
+        Box::pin(async move {
+            match query.view.as_str() {
+                "feeds" => self.sources.status().iter().map(source_row).collect(),
+                "streams" => {
+                    let mut rows: Vec<_> = self.sources.status().iter().flat_map(source_rows).collect();
+                    rows.extend(self.tick_log.as_ref().map(|log| log_row(&log.status())));
+                    rows.extend(self.sinks.status().iter().map(sink_row));
+                    rows
+                }
+                _ => Vec::new(),
             }
-            _ => Vec::new(),
-        }
+        })
     }
 
     fn describe(&self, cluster: &mut serde_json::Value) {

@@ -2,7 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use async_trait::async_trait;
+use futures_util::future::BoxFuture;
 use tickwire_channels::Kind;
 use tickwire_pubsub::requests::Handlers;
 
@@ -24,28 +24,31 @@ pub(crate) fn register(logic: Arc<Logic>, registry: &mut Registry) {
     registry.extensions.push(Arc::new(Scripting(logic)));
 }
 
-#[async_trait]
 impl Extension for Scripting {
-    async fn enter(&self, phase: Phase<'_>, node: &Arc<Node>) {
-        let logic = &self.0;
-        match phase {
-            Phase::Running => {
-                node.supervise("logic", logic, Logic::run);
-                let settings = node.settings.load();
-                let has_guards =
-                    settings.rights_script.is_some() || settings.channels.iter().any(|entry| entry.guard.is_some());
-                if has_guards && tokio::time::timeout(LOAD_TIMEOUT, logic.loaded()).await.is_err() {
-                    tracing::warn!("node starts without its scripts; their guards refuse clients until it has them");
+    fn enter<'a>(&'a self, phase: Phase<'a>, node: &'a Arc<Node>) -> BoxFuture<'a, ()> {
+        Box::pin(async move {
+            let logic = &self.0;
+            match phase {
+                Phase::Running => {
+                    node.supervise("logic", logic, Logic::run);
+                    let settings = node.settings.load();
+                    let has_guards =
+                        settings.rights_script.is_some() || settings.channels.iter().any(|entry| entry.guard.is_some());
+                    if has_guards && tokio::time::timeout(LOAD_TIMEOUT, logic.loaded()).await.is_err() {
+                        tracing::warn!(
+                            "node starts without its scripts; their guards refuse clients until it has them"
+                        );
+                    }
                 }
+                // Timers and computed symbols move to other nodes.
+                Phase::Draining => logic.draining.cancel(),
+                Phase::EndingPrograms(deadline) => {
+                    let timeout = deadline.left_for_handovers().saturating_sub(deadline.reserve());
+                    node.lifecycle.departure.step("scripts", logic.finish_calls(timeout)).await;
+                }
+                _ => {}
             }
-            // Timers and computed symbols move to other nodes.
-            Phase::Draining => logic.draining.cancel(),
-            Phase::EndingPrograms(deadline) => {
-                let timeout = deadline.left_for_handovers().saturating_sub(deadline.reserve());
-                node.lifecycle.departure.step("scripts", logic.finish_calls(timeout)).await;
-            }
-            _ => {}
-        }
+        })
     }
 
     fn serve_peers(&self, handlers: &mut Handlers) {

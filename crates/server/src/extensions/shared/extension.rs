@@ -2,7 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use async_trait::async_trait;
+use futures_util::future::BoxFuture;
 use tickwire_channels::Kind;
 use tickwire_pubsub::{ReaderHub, Topic, requests::Handlers};
 use tickwire_state::{Records, SharedDocument};
@@ -51,33 +51,35 @@ impl Shared {
     }
 }
 
-#[async_trait]
 impl Extension for Shared {
-    async fn enter(&self, phase: Phase<'_>, node: &Arc<Node>) {
-        let Self { ref states, ref documents, keep_internal } = *self;
-        match phase {
-            Phase::Loading(Some(awaits)) => {
-                states.await_folders(Arc::clone(awaits));
-                documents.await_folders(Arc::clone(awaits));
+    fn enter<'a>(&'a self, phase: Phase<'a>, node: &'a Arc<Node>) -> BoxFuture<'a, ()> {
+        Box::pin(async move {
+            let Self { ref states, ref documents, keep_internal } = *self;
+            match phase {
+                Phase::Loading(Some(awaits)) => {
+                    states.await_folders(Arc::clone(awaits));
+                    documents.await_folders(Arc::clone(awaits));
+                }
+                Phase::Serving => {
+                    let settings = node.settings.clone();
+                    let keep = move |topic: &Topic| {
+                        keep_internal(topic).or_else(|| Some(settings.load().state_rule(topic)?.keep))
+                    };
+                    node.supervise("states", states, move |states, _| states.run(keep.clone()));
+                    let settings = node.settings.clone();
+                    let keep = move |topic: &Topic| settings.load().doc_rule(topic)?.keep;
+                    node.supervise("documents", documents, move |documents, _| documents.run(keep.clone()));
+                }
+                Phase::MovingTopics => {
+                    let departure = &node.lifecycle.departure;
+                    tokio::join!(
+                        departure.step("states", states.handed_over()),
+                        departure.step("documents", documents.handed_over())
+                    );
+                }
+                _ => {}
             }
-            Phase::Serving => {
-                let settings = node.settings.clone();
-                let keep =
-                    move |topic: &Topic| keep_internal(topic).or_else(|| Some(settings.load().state_rule(topic)?.keep));
-                node.supervise("states", states, move |states, _| states.run(keep.clone()));
-                let settings = node.settings.clone();
-                let keep = move |topic: &Topic| settings.load().doc_rule(topic)?.keep;
-                node.supervise("documents", documents, move |documents, _| documents.run(keep.clone()));
-            }
-            Phase::MovingTopics => {
-                let departure = &node.lifecycle.departure;
-                tokio::join!(
-                    departure.step("states", states.handed_over()),
-                    departure.step("documents", documents.handed_over())
-                );
-            }
-            _ => {}
-        }
+        })
     }
 
     fn serve_peers(&self, handlers: &mut Handlers) {

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use async_trait::async_trait;
+use futures_util::future::BoxFuture;
 use serde_json::json;
 use tickwire_channels::Kind;
 use tickwire_pubsub::requests::Handlers;
@@ -72,20 +72,21 @@ pub(crate) fn register(
     registry.extensions.push(Arc::new(OptionalCode(code)));
 }
 
-#[async_trait]
 impl Extension for OptionalCode {
-    async fn enter(&self, phase: Phase<'_>, node: &Arc<Node>) {
-        let Some(code) = &self.0 else { return };
-        match phase {
-            Phase::Running => code.start(),
-            // The singletons move to other nodes.
-            Phase::Draining => code.draining.cancel(),
-            Phase::EndingPrograms(deadline) => {
-                node.lifecycle.departure.step("own code", code.drain(deadline.left())).await
+    fn enter<'a>(&'a self, phase: Phase<'a>, node: &'a Arc<Node>) -> BoxFuture<'a, ()> {
+        Box::pin(async move {
+            let Some(code) = &self.0 else { return };
+            match phase {
+                Phase::Running => code.start(),
+                // The singletons move to other nodes.
+                Phase::Draining => code.draining.cancel(),
+                Phase::EndingPrograms(deadline) => {
+                    node.lifecycle.departure.step("own code", code.drain(deadline.left())).await
+                }
+                Phase::Ended => code.end(),
+                _ => {}
             }
-            Phase::Ended => code.end(),
-            _ => {}
-        }
+        })
     }
 
     fn serve_peers(&self, handlers: &mut Handlers) {
@@ -99,7 +100,6 @@ impl Extension for OptionalCode {
     }
 }
 
-#[async_trait]
 impl Observable for OptionalCode {
     fn metrics(&self, out: &mut String) {
         out.extend(self.0.as_ref().map(|code| code.render_metrics()));
@@ -113,13 +113,15 @@ impl Observable for OptionalCode {
         Some(&TASKS)
     }
 
-    async fn rows(&self, query: &ViewQuery) -> Vec<Row> {
-        let Some(code) = &self.0 else { return Vec::new() };
-        match query.view.as_str() {
-            "tasks" => code.rows().into_iter().map(row).collect(),
-            "sockets" => code.connection_reports(&query.for_sockets()).into_iter().map(connection_row).collect(),
-            _ => Vec::new(),
-        }
+    fn rows<'a>(&'a self, query: &'a ViewQuery) -> BoxFuture<'a, Vec<Row>> {
+        Box::pin(async move {
+            let Some(code) = &self.0 else { return Vec::new() };
+            match query.view.as_str() {
+                "tasks" => code.rows().into_iter().map(row).collect(),
+                "sockets" => code.connection_reports(&query.for_sockets()).into_iter().map(connection_row).collect(),
+                _ => Vec::new(),
+            }
+        })
     }
 }
 

@@ -8,14 +8,13 @@ use std::{
     time::Instant,
 };
 
-use async_trait::async_trait;
 use axum::{
     body::Body,
     extract::{ConnectInfo, FromRequestParts, OptionalFromRequestParts, Request},
     http::{StatusCode, header, request::Parts},
     response::{IntoResponse, Response},
 };
-use futures_util::future::OptionFuture;
+use futures_util::future::{BoxFuture, OptionFuture};
 use tokio::sync::OnceCell;
 
 use super::{Caller, Error, MatchedRoute, RouteAccess, UserCode, web::credentials::check_trusted_page};
@@ -39,26 +38,27 @@ struct LazyCaller {
     identified: OnceCell<Result<Caller, Denied>>,
 }
 
-#[async_trait]
 impl Endpoint for UserCode {
-    async fn serve(self: Arc<Self>, _: &Arc<Node>, request: Request) -> ControlFlow<Response, Request> {
-        if !self.may_route(request.uri().path()) {
-            return ControlFlow::Continue(request);
-        }
-        let began = Instant::now();
-        let (mut head, body) = request.into_parts();
-        let peer = head.extensions.get::<Connection>().map(|connection| connection.peer);
-        let Some((route, peer)) = self.find_route(&head).await.zip(peer) else {
-            return ControlFlow::Continue(Request::from_parts(head, body));
-        };
-        let name = route.name;
-        let method = method_label(&head.method);
-        // The connection would count for the limits as long as the program keeps the request.
-        head.extensions.clear();
-        let caller = LazyCaller { user_code: Arc::clone(&self), head, peer, identified: OnceCell::new() };
-        let response = admit_and_answer(Arc::new(caller), route, body).await.into_response();
-        self.count_request(name, method, response.status(), began);
-        ControlFlow::Break(response)
+    fn serve(self: Arc<Self>, _: &Arc<Node>, request: Request) -> BoxFuture<'_, ControlFlow<Response, Request>> {
+        Box::pin(async move {
+            if !self.may_route(request.uri().path()) {
+                return ControlFlow::Continue(request);
+            }
+            let began = Instant::now();
+            let (mut head, body) = request.into_parts();
+            let peer = head.extensions.get::<Connection>().map(|connection| connection.peer);
+            let Some((route, peer)) = self.find_route(&head).await.zip(peer) else {
+                return ControlFlow::Continue(Request::from_parts(head, body));
+            };
+            let name = route.name;
+            let method = method_label(&head.method);
+            // The connection would count for the limits as long as the program keeps the request.
+            head.extensions.clear();
+            let caller = LazyCaller { user_code: Arc::clone(&self), head, peer, identified: OnceCell::new() };
+            let response = admit_and_answer(Arc::new(caller), route, body).await.into_response();
+            self.count_request(name, method, response.status(), began);
+            ControlFlow::Break(response)
+        })
     }
 }
 

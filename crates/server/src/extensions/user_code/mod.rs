@@ -75,10 +75,13 @@ use crate::{
     access::singletons::Election,
     extensions::{devices::messages::Devices, effects::Publisher, shared::state::States},
     node::Core,
+    runtime::opaque::Opaque,
 };
 
 /// The own code of one node.
-pub(crate) struct UserCode {
+pub(crate) type UserCode = Opaque<UserCodeParts>;
+
+pub(crate) struct UserCodeParts {
     program: Arc<Program>,
     core: Arc<Core>,
     states: Arc<States>,
@@ -138,7 +141,7 @@ impl UserCode {
         }
         let threads = core.settings.load().extra.app_threads;
         let task_thread = |task: &TaskEntry| Ok(((task.kind(), task.name), Threads::start("app-task", 1)?));
-        Ok(Some(Arc::new(Self {
+        let parts = UserCodeParts {
             threads: Threads::start("app", threads)?,
             port_threads: (!program.ports.is_empty()).then(|| Threads::start("app-ports", threads)).transpose()?,
             task_threads: program.tasks.iter().map(task_thread).collect::<io::Result<_>>()?,
@@ -165,7 +168,8 @@ impl UserCode {
             joined: CancellationToken::new(),
             draining: CancellationToken::new(),
             stopping: CancellationToken::new(),
-        })))
+        };
+        Ok(Some(Arc::new(parts.into())))
     }
 
     /// The program's value, for one of its functions.
@@ -174,7 +178,7 @@ impl UserCode {
     }
 }
 
-impl fmt::Debug for UserCode {
+impl fmt::Debug for UserCodeParts {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("UserCode").field("program", &self.program).finish_non_exhaustive()
     }

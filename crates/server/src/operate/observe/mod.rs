@@ -19,7 +19,7 @@ pub(crate) mod wire;
 
 use std::{fmt, net::SocketAddr, ops::Deref, sync::Arc};
 
-use async_trait::async_trait;
+use futures_util::future::BoxFuture;
 
 pub(crate) use self::{
     cluster::Observed,
@@ -28,13 +28,18 @@ pub(crate) use self::{
     table::{Row, sort},
     view::{View, ViewQuery},
 };
-use crate::{node::Node, protocols::feeds::RunningFeeds, runtime::lifecycle::Check, topics::events::CountedEvent};
+use crate::{
+    node::Node,
+    protocols::feeds::RunningFeeds,
+    runtime::{lifecycle::Check, opaque::Opaque},
+    topics::events::CountedEvent,
+};
 
 /// Reads the state of a [`Node`] and its extensions. This is the state of the handlers of the admin port.
 #[derive(Debug)]
 pub(crate) struct Observer {
     pub(crate) node: Arc<Node>,
-    pub(crate) feeds: Arc<RunningFeeds>,
+    pub(crate) feeds: Arc<Opaque<RunningFeeds>>,
     pub(crate) extensions: Vec<Arc<dyn Observable>>,
     /// The address that the admin port is bound to.
     pub(crate) admin: SocketAddr,
@@ -59,7 +64,6 @@ impl Deref for Observer {
 }
 
 /// What an extension shows to operators.
-#[async_trait]
 pub(crate) trait Observable: Send + Sync + fmt::Debug {
     /// Its lines of `/readyz`.
     fn checks(&self) -> Vec<Check> {
@@ -90,8 +94,8 @@ pub(crate) trait Observable: Send + Sync + fmt::Debug {
     }
 
     /// Its rows on this node, for its own view or any other.
-    async fn rows(&self, _query: &ViewQuery) -> Vec<Row> {
-        Vec::new()
+    fn rows<'a>(&'a self, _query: &'a ViewQuery) -> BoxFuture<'a, Vec<Row>> {
+        Box::pin(async move { Vec::new() })
     }
 
     /// Adds the rows that follow from the answers of all nodes.

@@ -42,7 +42,6 @@ use std::{
 };
 
 use ::metrics::{Counter, Histogram, counter, histogram};
-use async_trait::async_trait;
 use axum::{
     Router,
     extract::{FromRequestParts, Path, Request, State},
@@ -51,7 +50,7 @@ use axum::{
     response::{IntoResponse as _, Response},
     routing::{any, get, post},
 };
-use futures_util::FutureExt as _;
+use futures_util::{FutureExt as _, future::BoxFuture};
 use tickwire_channels::handshake;
 use tickwire_faults::{Unit, point};
 use tickwire_market::Symbol;
@@ -83,10 +82,9 @@ pub(crate) struct AddedRoutes {
 }
 
 /// Serves paths that cannot be routes, because they are not known when the node is built.
-#[async_trait]
 pub(crate) trait Endpoint: Send + Sync + std::fmt::Debug {
     /// Answers a request, or gives it back.
-    async fn serve(self: Arc<Self>, node: &Arc<Node>, request: Request) -> ControlFlow<Response, Request>;
+    fn serve(self: Arc<Self>, node: &Arc<Node>, request: Request) -> BoxFuture<'_, ControlFlow<Response, Request>>;
 }
 
 /// The router of the public port.

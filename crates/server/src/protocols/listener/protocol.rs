@@ -2,7 +2,6 @@
 
 use std::{fmt, io, sync::Arc};
 
-use async_trait::async_trait;
 use futures_util::future::BoxFuture;
 use tickwire_channels::Transport;
 use tickwire_workers::{Adopting, Pool};
@@ -17,10 +16,9 @@ use super::rewind::RewindStream;
 use crate::{access::admission::Connection, auth::common_name};
 
 /// Serves the connections of a port.
-#[async_trait]
 pub(crate) trait PortProtocol: Send + Sync + fmt::Debug {
     /// Serves a connection, which counts for the limits until `connection` is dropped. The client's first message is due at `until`.
-    async fn serve(&self, stream: AcceptedStream, connection: Connection, until: Instant);
+    fn serve(&self, stream: AcceptedStream, connection: Connection, until: Instant) -> BoxFuture<'_, ()>;
 
     /// Whether connections may begin with a header of the PROXY protocol.
     fn has_proxy_protocol(&self) -> bool;
@@ -42,8 +40,8 @@ pub(crate) trait PortProtocol: Send + Sync + fmt::Debug {
     }
 
     /// Tells a client that there are too many connections.
-    async fn refuse(&self, _stream: AcceptedStream) -> io::Result<()> {
-        Ok(())
+    fn refuse(&self, _stream: AcceptedStream) -> BoxFuture<'_, io::Result<()>> {
+        Box::pin(async move { Ok(()) })
     }
 }
 

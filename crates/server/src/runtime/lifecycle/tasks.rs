@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, future::Future, panic::AssertUnwindSafe, sync::Arc, time::Duration};
 
 use ::metrics::counter;
-use futures_util::FutureExt as _;
+use futures_util::{FutureExt as _, future::BoxFuture};
 use parking_lot::Mutex;
 use tickwire_timing::Backoff;
 use tokio::time::Instant;
@@ -43,6 +43,11 @@ impl Tasks {
     /// Runs a task. A panic in it is logged and counted and affects no other task. Use [`supervise`](Self::supervise) for tasks that the
     /// node cannot work without.
     pub(crate) fn spawn(&self, name: &'static str, task: impl Future<Output = ()> + Send + 'static) {
+        self.spawn_boxed(name, Box::pin(task));
+    }
+
+    /// Not generic, so that tokio's code for tasks is compiled once instead of once for each caller.
+    fn spawn_boxed(&self, name: &'static str, task: BoxFuture<'static, ()>) {
         let running = self.count(name);
         self.tracker.spawn(async move {
             let _running = running;
@@ -56,6 +61,10 @@ impl Tasks {
     where
         T: Future<Output = ()> + Send + 'static,
     {
+        self.supervise_boxed(name, stop, Box::new(move || Box::pin(start())));
+    }
+
+    fn supervise_boxed(&self, name: &'static str, stop: &Stop, start: Box<dyn Fn() -> BoxFuture<'static, ()> + Send>) {
         const RESTARTS_MAX: u32 = 10;
         /// 100 ms, 200 ms and so on, up to 5 s.
         const PAUSES: Backoff = Backoff { first: Duration::from_millis(50), cap: Duration::from_secs(5) };

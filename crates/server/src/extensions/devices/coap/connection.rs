@@ -2,8 +2,8 @@
 
 use std::sync::{Arc, atomic::Ordering};
 
-use async_trait::async_trait;
 use bytes::{Bytes, BytesMut};
+use futures_util::future::BoxFuture;
 use tickwire_coap::{Peer, RefusalKind, Transport, packet::Packet};
 use tokio::{
     io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _},
@@ -28,22 +28,23 @@ const READ_BYTES: usize = 512;
 /// The first bytes of a TLS connection. As a frame, they would be a request with the method PUT.
 const TLS_HANDSHAKE: [u8; 2] = [22, 3];
 
-#[async_trait]
 impl PortProtocol for CoapGateway {
-    async fn serve(&self, stream: AcceptedStream, connection: Connection, until: Instant) {
-        let transport = if matches!(stream, AcceptedStream::Tls(_)) { Transport::Tls } else { Transport::Tcp };
-        let link = self.0.last_link.fetch_add(1, Ordering::Relaxed);
-        let peer = Peer { address: connection.peer, transport, link, local: 0 };
-        let identity = stream.certificate().map(|name| Arc::new(Principal::of_certificate(name.into())) as _);
-        let mut stream = stream.into_bytes().await;
-        #[expect(clippy::disallowed_methods, reason = "the gateway counts and limits the bytes that wait")]
-        let (frames, outgoing) = mpsc::unbounded_channel();
-        if self.tell(Command::Opened { peer, identity, frames }).await.is_some() {
-            self.exchange(&mut stream, peer, outgoing, until).await;
-            self.tell(Command::Closed(peer)).await;
-        }
-        // The client may be gone, or may not read.
-        let _ = tokio::time::timeout(self.0.config.settings.ack_timeout, stream.shutdown()).await;
+    fn serve(&self, stream: AcceptedStream, connection: Connection, until: Instant) -> BoxFuture<'_, ()> {
+        Box::pin(async move {
+            let transport = if matches!(stream, AcceptedStream::Tls(_)) { Transport::Tls } else { Transport::Tcp };
+            let link = self.0.last_link.fetch_add(1, Ordering::Relaxed);
+            let peer = Peer { address: connection.peer, transport, link, local: 0 };
+            let identity = stream.certificate().map(|name| Arc::new(Principal::of_certificate(name.into())) as _);
+            let mut stream = stream.into_bytes().await;
+            #[expect(clippy::disallowed_methods, reason = "the gateway counts and limits the bytes that wait")]
+            let (frames, outgoing) = mpsc::unbounded_channel();
+            if self.tell(Command::Opened { peer, identity, frames }).await.is_some() {
+                self.exchange(&mut stream, peer, outgoing, until).await;
+                self.tell(Command::Closed(peer)).await;
+            }
+            // The client may be gone, or may not read.
+            let _ = tokio::time::timeout(self.0.config.settings.ack_timeout, stream.shutdown()).await;
+        })
     }
 
     fn has_proxy_protocol(&self) -> bool {

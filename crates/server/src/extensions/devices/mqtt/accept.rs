@@ -2,9 +2,8 @@
 
 use std::{io, net::IpAddr, num::NonZeroU32, sync::Arc, time::Duration};
 
-use async_trait::async_trait;
 use bytes::Bytes;
-use futures_util::FutureExt as _;
+use futures_util::{FutureExt as _, future::BoxFuture};
 use hyper::upgrade::Upgraded;
 use hyper_util::rt::TokioIo;
 use parking_lot::Mutex;
@@ -108,17 +107,18 @@ impl From<LimitExceeded> for Refused {
     }
 }
 
-#[async_trait]
 impl PortProtocol for Gateway {
     /// Serves a connection until a worker has it, or it is refused.
-    async fn serve(&self, mut stream: AcceptedStream, connection: Connection, until: Instant) {
-        let (mut bytes, mut unread) = stream.take_read();
-        let read = tokio::time::timeout_at(until, read_packet(&mut unread, &mut bytes)).await;
-        let Some(len) = first_packet(read) else { return };
-        let (packet, rest) = bytes.split_at(len);
-        let how = Arrival { connection, certificate: stream.certificate(), framed: None };
-        let opened = self.open(packet, how).await;
-        self.answer(stream, opened, Bytes::copy_from_slice(rest)).await;
+    fn serve(&self, mut stream: AcceptedStream, connection: Connection, until: Instant) -> BoxFuture<'_, ()> {
+        Box::pin(async move {
+            let (mut bytes, mut unread) = stream.take_read();
+            let read = tokio::time::timeout_at(until, read_packet(&mut unread, &mut bytes)).await;
+            let Some(len) = first_packet(read) else { return };
+            let (packet, rest) = bytes.split_at(len);
+            let how = Arrival { connection, certificate: stream.certificate(), framed: None };
+            let opened = self.open(packet, how).await;
+            self.answer(stream, opened, Bytes::copy_from_slice(rest)).await;
+        })
     }
 
     fn has_proxy_protocol(&self) -> bool {
@@ -163,12 +163,14 @@ impl PortProtocol for Gateway {
         }))
     }
 
-    async fn refuse(&self, stream: AcceptedStream) -> io::Result<()> {
-        let mut stream = stream.into_bytes().await;
-        let mut bytes = Vec::new();
-        // Closing a connection with unread bytes resets it, and the client loses the answer.
-        read_packet(&mut stream, &mut bytes).await?;
-        refuse(&mut stream, &write::refused(Dialect::of_connect(&bytes).version(), Reason::QuotaExceeded)).await
+    fn refuse(&self, stream: AcceptedStream) -> BoxFuture<'_, io::Result<()>> {
+        Box::pin(async move {
+            let mut stream = stream.into_bytes().await;
+            let mut bytes = Vec::new();
+            // Closing a connection with unread bytes resets it, and the client loses the answer.
+            read_packet(&mut stream, &mut bytes).await?;
+            refuse(&mut stream, &write::refused(Dialect::of_connect(&bytes).version(), Reason::QuotaExceeded)).await
+        })
     }
 }
 

@@ -2,12 +2,12 @@
 
 use std::{ops::ControlFlow, sync::Arc};
 
-use async_trait::async_trait;
 use axum::{
     extract::Request,
     http::StatusCode,
     response::{IntoResponse as _, Response},
 };
+use futures_util::future::BoxFuture;
 use hyper::upgrade::OnUpgrade;
 use tickwire_channels::handshake::{self, Policy, Protocols, UpgradeRequest};
 
@@ -25,14 +25,15 @@ use crate::{
 /// The subprotocols in the order of preference. Clients name the first (MQTT-6.0.0-3), and clients of version 3.1 the second.
 const SUBPROTOCOLS: [&str; 2] = ["mqtt", "mqttv3.1"];
 
-#[async_trait]
 impl Endpoint for Gateway {
-    async fn serve(self: Arc<Self>, node: &Arc<Node>, request: Request) -> ControlFlow<Response, Request> {
-        // Empty segments are ignored, as in all other paths.
-        match request.uri().path().trim_matches('/') {
-            "mqtt" => ControlFlow::Break(upgrade(self, node, request)),
-            _ => ControlFlow::Continue(request),
-        }
+    fn serve(self: Arc<Self>, node: &Arc<Node>, request: Request) -> BoxFuture<'_, ControlFlow<Response, Request>> {
+        Box::pin(async move {
+            // Empty segments are ignored, as in all other paths.
+            match request.uri().path().trim_matches('/') {
+                "mqtt" => ControlFlow::Break(upgrade(self, node, request)),
+                _ => ControlFlow::Continue(request),
+            }
+        })
     }
 }
 

@@ -43,7 +43,7 @@ use crate::{
         calls::{CALLS_MAX, Calls, unanswered},
         relay::Relay,
     },
-    node::Core,
+    node::CoreParts,
     runtime::telemetry,
     topics::quotes::MayRead,
 };
@@ -450,7 +450,7 @@ impl SiteLinks {
         self.node.bars.serve_site(Arc::clone(&may_read), &mut handlers);
         self.node.derived_source.serve_site(Arc::clone(&may_read), &mut handlers);
         self.node.disconnects.serve_log(&mut handlers);
-        let Core { settings, streams, lifecycle, .. } = &*self.node.core;
+        let CoreParts { settings, streams, lifecycle, .. } = &**self.node.core;
         Relay::serve(
             Arc::clone(link),
             settings.clone(),

@@ -2,7 +2,7 @@
 
 use std::{fmt, net::IpAddr, sync::Arc};
 
-use async_trait::async_trait;
+use futures_util::future::BoxFuture;
 use tickwire_logic::{Answer, Call, Client, ClientKind, Hook};
 use tickwire_pubsub::{Pattern, Payload};
 use tokio::sync::oneshot;
@@ -38,20 +38,22 @@ pub(crate) struct Admission {
     pub(crate) release: Release,
 }
 
-#[async_trait]
 impl Authorizer for Scripts {
-    async fn rights(
-        &self,
-        name: &str,
-        principal: &Principal,
+    fn rights<'a>(
+        &'a self,
+        name: &'a str,
+        principal: &'a Principal,
         address: Option<IpAddr>,
-    ) -> Result<Vec<Pattern>, GuardRefusal> {
-        let script = self.find(name).ok_or(GuardRefusal::Unavailable)?;
-        let claims = principal.claims().and_then(|claims| serde_json::from_slice(claims).ok());
-        match self.ask(&script, Call::Rights { client: Client { claims, ..client_of(principal, address) } }).await? {
-            Answer::Rights(patterns) => Ok(patterns),
-            _ => Err(GuardRefusal::Failed),
-        }
+    ) -> BoxFuture<'a, Result<Vec<Pattern>, GuardRefusal>> {
+        Box::pin(async move {
+            let script = self.find(name).ok_or(GuardRefusal::Unavailable)?;
+            let claims = principal.claims().and_then(|claims| serde_json::from_slice(claims).ok());
+            match self.ask(&script, Call::Rights { client: Client { claims, ..client_of(principal, address) } }).await?
+            {
+                Answer::Rights(patterns) => Ok(patterns),
+                _ => Err(GuardRefusal::Failed),
+            }
+        })
     }
 
     fn admits_without_join(&self, name: &str, principal: &Principal) -> Option<bool> {
@@ -73,22 +75,31 @@ impl Authorizer for Scripts {
         self.trusted.load().get(topic) == Some(&true)
     }
 
-    async fn pass(self: Arc<Self>, name: &str, client: &GuardedClient, topic: &str) -> Result<(), GuardRefusal> {
-        let client = script_client(client);
-        let admitted = self.ask_join(name, client.clone(), topic, Payload::empty(), Stay::OneRead).await;
-        admitted.map(drop).inspect_err(|refusal| self.report(name, &client, refusal))
+    fn pass<'a>(
+        self: Arc<Self>,
+        name: &'a str,
+        client: &'a GuardedClient,
+        topic: &'a str,
+    ) -> BoxFuture<'a, Result<(), GuardRefusal>> {
+        Box::pin(async move {
+            let client = script_client(client);
+            let admitted = self.ask_join(name, client.clone(), topic, Payload::empty(), Stay::OneRead).await;
+            admitted.map(drop).inspect_err(|refusal| self.report(name, &client, refusal))
+        })
     }
 
-    async fn follow(
+    fn follow<'a>(
         self: Arc<Self>,
-        name: &str,
-        client: &GuardedClient,
-        topic: &str,
+        name: &'a str,
+        client: &'a GuardedClient,
+        topic: &'a str,
         expel: Box<dyn Fn() + Send>,
-    ) -> Result<Box<dyn fmt::Debug + Send + Sync>, GuardRefusal> {
-        let admitted = self.join(name, script_client(client), topic, Payload::empty()).await?;
-        admitted.member.on_expulsion(expel);
-        Ok(Box::new(admitted.member))
+    ) -> BoxFuture<'a, Result<Box<dyn fmt::Debug + Send + Sync>, GuardRefusal>> {
+        Box::pin(async move {
+            let admitted = self.join(name, script_client(client), topic, Payload::empty()).await?;
+            admitted.member.on_expulsion(expel);
+            Ok(Box::new(admitted.member) as _)
+        })
     }
 
     fn check_message(

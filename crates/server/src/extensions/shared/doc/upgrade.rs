@@ -2,8 +2,8 @@
 
 use std::{ops::ControlFlow, sync::Arc};
 
-use async_trait::async_trait;
 use axum::{extract::Request, http::StatusCode, response::Response};
+use futures_util::future::BoxFuture;
 use hyper::upgrade::OnUpgrade;
 use hyper_util::rt::TokioIo;
 use tickwire_channels::{
@@ -34,13 +34,14 @@ use crate::{
 /// The read buffer that a connection keeps.
 const READ_BUFFER: usize = 4 << 10;
 
-#[async_trait]
 impl Endpoint for DocSockets {
-    async fn serve(self: Arc<Self>, node: &Arc<Node>, request: Request) -> ControlFlow<Response, Request> {
-        match Mount::find_documents(&node.settings.load().mounts, request.uri().path()) {
-            Some((mount, library)) => ControlFlow::Break(upgrade(self, node, mount, library, request).await),
-            None => ControlFlow::Continue(request),
-        }
+    fn serve(self: Arc<Self>, node: &Arc<Node>, request: Request) -> BoxFuture<'_, ControlFlow<Response, Request>> {
+        Box::pin(async move {
+            match Mount::find_documents(&node.settings.load().mounts, request.uri().path()) {
+                Some((mount, library)) => ControlFlow::Break(upgrade(self, node, mount, library, request).await),
+                None => ControlFlow::Continue(request),
+            }
+        })
     }
 }
 

@@ -3,7 +3,7 @@
 use std::{fmt, net::SocketAddr, sync::Arc, time::Duration};
 
 use ::metrics::counter;
-use async_trait::async_trait;
+use futures_util::future::BoxFuture;
 use tickwire_workers::{CloseReason, metrics::DISCONNECTS};
 use tokio::{
     io::{AsyncReadExt as _, AsyncWriteExt as _},
@@ -59,38 +59,40 @@ impl OwnPort {
     }
 }
 
-#[async_trait]
 impl PortProtocol for OwnPort {
     fn has_proxy_protocol(&self) -> bool {
         self.user_code.gateway.devices.limits.proxy_protocol
     }
 
     /// This runs on the runtime of the node.
-    async fn serve(&self, stream: AcceptedStream, admitted: admission::Connection, login_by: Instant) {
-        let certificate = stream.certificate();
-        let stream = stream.into_bytes().await;
-        let gateway = Arc::clone(&self.user_code.gateway);
-        let peer = admitted.peer;
-        let socket = Arc::new(SharedSocket::new(self.entry.name, stream, admitted.clone(), gateway.idle_timeout_max()));
-        let listing = self.user_code.connections.add(&socket);
-        let connection = Connection { gateway, certificate, socket: Arc::clone(&socket) };
-        let Ok(mut function) = self.start(connection).map(AbortOnDropHandle::new) else { return };
-        let inbox = &socket.inbox;
-        let (reason, has_returned) = tokio::select! {
-            returned = &mut function => (returned.unwrap_or(CloseReason::InternalError), true),
-            reason = self.watch(&socket, peer, login_by) => (reason, false),
-        };
-        drop(listing);
-        inbox.end(reason);
-        inbox.close_session();
-        counter!(DISCONNECTS, "reason" => inbox.ended().unwrap_or(reason).as_str()).increment(1);
-        if !has_returned && inbox.is_logged_in() {
-            let _ = timeout(GOODBYE, &mut function).await;
-        }
-        drop(function);
-        if let Some(stream) = socket.take() {
-            let _ = timeout(GOODBYE, Box::pin(close(stream))).await;
-        }
+    fn serve(&self, stream: AcceptedStream, admitted: admission::Connection, login_by: Instant) -> BoxFuture<'_, ()> {
+        Box::pin(async move {
+            let certificate = stream.certificate();
+            let stream = stream.into_bytes().await;
+            let gateway = Arc::clone(&self.user_code.gateway);
+            let peer = admitted.peer;
+            let socket =
+                Arc::new(SharedSocket::new(self.entry.name, stream, admitted.clone(), gateway.idle_timeout_max()));
+            let listing = self.user_code.connections.add(&socket);
+            let connection = Connection { gateway, certificate, socket: Arc::clone(&socket) };
+            let Ok(mut function) = self.start(connection).map(AbortOnDropHandle::new) else { return };
+            let inbox = &socket.inbox;
+            let (reason, has_returned) = tokio::select! {
+                returned = &mut function => (returned.unwrap_or(CloseReason::InternalError), true),
+                reason = self.watch(&socket, peer, login_by) => (reason, false),
+            };
+            drop(listing);
+            inbox.end(reason);
+            inbox.close_session();
+            counter!(DISCONNECTS, "reason" => inbox.ended().unwrap_or(reason).as_str()).increment(1);
+            if !has_returned && inbox.is_logged_in() {
+                let _ = timeout(GOODBYE, &mut function).await;
+            }
+            drop(function);
+            if let Some(stream) = socket.take() {
+                let _ = timeout(GOODBYE, Box::pin(close(stream))).await;
+            }
+        })
     }
 }
 

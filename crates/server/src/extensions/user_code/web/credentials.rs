@@ -2,7 +2,7 @@
 
 use std::{fmt, net::SocketAddr};
 
-use async_trait::async_trait;
+use futures_util::future::BoxFuture;
 use http::{HeaderMap, header, request::Parts};
 use tickwire_auth::unstable::credential_of;
 use tickwire_channels::handshake::{OriginMismatch, Origins, Params};
@@ -72,26 +72,31 @@ impl fmt::Debug for Credentials {
     }
 }
 
-#[async_trait]
 impl ConnectHook for UserCode {
-    async fn ask(&self, settings: &ActiveSettings, client: &Unidentified<'_>) -> Result<Option<Principal>, Denied> {
-        let token = client.token.or_else(|| credential_of(&client.head.headers));
-        // Servers and operators keep their access while the program's database is down.
-        if token.is_some_and(|token| settings.auth.api_key(token, unix_now()).is_ok()) {
-            return Ok(None);
-        }
-        let mut headers = client.head.headers.clone();
-        if let Err(mismatch) = check_trusted_page(settings, client.head) {
-            headers.remove(header::AUTHORIZATION);
-            if headers.remove(header::COOKIE).is_some() {
-                let cause =
-                    format_args!("{mismatch}; if this is your web page, list it in the origins of a [[socket]]");
-                telemetry::refused("cookies_ignored", "the connect hook gets no cookies", &cause);
+    fn ask<'a>(
+        &'a self,
+        settings: &'a ActiveSettings,
+        client: &'a Unidentified<'a>,
+    ) -> BoxFuture<'a, Result<Option<Principal>, Denied>> {
+        Box::pin(async move {
+            let token = client.token.or_else(|| credential_of(&client.head.headers));
+            // Servers and operators keep their access while the program's database is down.
+            if token.is_some_and(|token| settings.auth.api_key(token, unix_now()).is_ok()) {
+                return Ok(None);
             }
-        }
-        let query = || Params::parse(client.head.uri.query().unwrap_or_default()).unwrap_or_default();
-        let params = client.params.cloned().unwrap_or_else(query);
-        self.identify(Credentials { token: token.map(str::to_owned), params, headers, address: client.peer }).await
+            let mut headers = client.head.headers.clone();
+            if let Err(mismatch) = check_trusted_page(settings, client.head) {
+                headers.remove(header::AUTHORIZATION);
+                if headers.remove(header::COOKIE).is_some() {
+                    let cause =
+                        format_args!("{mismatch}; if this is your web page, list it in the origins of a [[socket]]");
+                    telemetry::refused("cookies_ignored", "the connect hook gets no cookies", &cause);
+                }
+            }
+            let query = || Params::parse(client.head.uri.query().unwrap_or_default()).unwrap_or_default();
+            let params = client.params.cloned().unwrap_or_else(query);
+            self.identify(Credentials { token: token.map(str::to_owned), params, headers, address: client.peer }).await
+        })
     }
 }
 
