@@ -2,11 +2,12 @@
 
 import { Socket, type Channel, type SocketConnectOption } from "phoenix";
 import { backOff, backoffMs } from "./backoff.js";
-import { SESSION_LIMIT, TickwireError } from "./error.js";
+import { SESSION_LIMIT, SOCKET_FULL, TickwireError } from "./error.js";
 import { Heartbeat } from "./heartbeat.js";
 import type { Http } from "./http.js";
 import { LIMIT_CLOSE_CODE, Polling } from "./long-poll.js";
-import type { Topic } from "./topic.js";
+import type { TickerGroup } from "./ticker-group.js";
+import type { Refusal, Topic } from "./topic.js";
 
 export type Transport = new (address: string, protocols?: string[]) => unknown;
 
@@ -18,6 +19,13 @@ interface Internals {
   readonly channels: readonly Channel[];
   transport: unknown;
   authToken: (() => string) | undefined;
+}
+
+interface Message {
+  readonly topic: string;
+  readonly event: string;
+  readonly ref: string;
+  readonly payload: { readonly response?: Refusal };
 }
 
 const DIAL_TIMEOUT_MS = 10_000;
@@ -33,11 +41,17 @@ export class Connection {
   heartbeat: Heartbeat | undefined;
   /** How many topics have left. */
   departures = 0;
+  /** A number of topics that is known to exceed the limit of this socket. */
+  tooManyTopics = Infinity;
+  /** The groups that have a topic for each symbol, and could use a watchlist instead. */
+  readonly groups = new Set<TickerGroup>();
   /** The server has ended the socket with `session_limit`. Only the application may clear this, or two clients would keep displacing each other. */
   isOverLimit = false;
   readonly #path: string;
   readonly #transport: Transport | undefined;
   readonly #followers = new Set<Follower>();
+  /** The references of joins that were left before their reply. The server counts their topics until it replies. */
+  readonly #abandonedJoins = new Set<string>();
   #socket: (Socket & Internals) | undefined;
   /** Counts dials and disconnects. A late result of an earlier one is ignored. */
   #attempt = 0;
@@ -82,9 +96,24 @@ export class Connection {
     if (!this.#followers.size && !this.#isPinned) this.close();
   }
 
-  /** The socket has as many topics as the server allows. */
-  makeRoom(): void {
-    for (const follower of this.#followers) follower.giveWay();
+  leave(channel: Channel): void {
+    if (channel.state === "joining") this.#abandonedJoins.add((channel as Channel & { joinRef(): string }).joinRef());
+    channel.leave();
+  }
+
+  /** Whether the server is about to free topics that the client has left. */
+  get expectsRoom(): boolean {
+    return this.#abandonedJoins.size > 0;
+  }
+
+  /** The socket was too full for a join, before which `departures` topics had left. */
+  makeRoom(departures: number): void {
+    this.#closeLingering();
+    while (departures === this.departures && !this.expectsRoom && this.groups.size) {
+      this.tooManyTopics = Math.min(this.tooManyTopics, this.socket.channels.length);
+      this.#moveLargestGroups();
+      this.#closeLingering();
+    }
   }
 
   close(): void {
@@ -110,6 +139,30 @@ export class Connection {
   readonly #networkChanged = ({ type }: Event): void => {
     if (type === "offline" || !this.socket.isConnected() || this.heartbeat?.isLate()) this.reconnect();
   };
+
+  #closeLingering(): void {
+    for (const follower of this.#followers) follower.giveWay();
+  }
+
+  /** Moves at least half of the groups' symbols, so that many small groups need only a few rounds of refused joins. */
+  #moveLargestGroups(): void {
+    const groups = [...this.groups].sort((one, other) => other.size - one.size);
+    let remaining = groups.reduce((sum, { size }) => sum + size, 0) / 2;
+    for (const group of groups) {
+      if (remaining <= 0) return;
+      remaining -= group.size;
+      group.moveToList();
+    }
+  }
+
+  #trackRoom({ topic, event, ref, payload }: Message): void {
+    if (event !== "phx_reply") return;
+    const isFull = payload.response?.reason === SOCKET_FULL;
+    if (this.#abandonedJoins.delete(ref) && !isFull) this.departures++;
+    // The application's own channels need room too. phoenix.js repeats their joins.
+    const isWaiting = (channel: Channel): boolean => channel.topic === topic && channel.state === "errored";
+    if (isFull && this.socket.channels.some(isWaiting)) this.makeRoom(this.departures);
+  }
 
   #disconnect(): void {
     const conn = this.#socket?.conn;
@@ -147,8 +200,9 @@ export class Connection {
     Object.defineProperty(socket, "pageHidden", { value: false });
     socket.onOpen(() => this.#opened());
     socket.onClose((event) => void this.#closed(event?.code));
-    socket.onMessage(() => {
+    socket.onMessage((message) => {
       this.heartbeat?.heard();
+      this.#trackRoom(message as Message);
       // A new token needs a joined channel, so it may have waited for this message.
       this.#sendToken();
     });
@@ -196,6 +250,8 @@ export class Connection {
   #opened(): void {
     this.#clearTimers();
     this.heartbeat = new Heartbeat(this);
+    this.tooManyTopics = Infinity;
+    this.#abandonedJoins.clear();
     this.#hasOpened = true;
     this.#failures = 0;
     this.#problem = undefined;

@@ -12,6 +12,7 @@ export class TickwireError extends Error {
   }
 }
 
+export const SOCKET_FULL = "too many channels joined";
 export const SESSION_LIMIT = new TickwireError("session_limit", "The user has too many connections.");
 
 export function refusal(name: string, code: string, detail = code): TickwireError {

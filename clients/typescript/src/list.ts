@@ -23,11 +23,13 @@ interface Message {
   readonly changed?: readonly [number: number, ...values: unknown[]][];
 }
 
+/** The fastest rate at which the server sends a list. */
+export const LIST_RATE_MIN_MS = 20;
 const ROWS_MAX = 5000;
 /** With its envelope, an edit fits into the smallest `max_frame` of 1 KiB. */
 const PART_BYTES_MAX = 900;
 /** No other name is a symbol, and it could make the server refuse all names of an edit. */
-const SENDABLE = /^[!-~]{1,256}$/;
+export const SENDABLE = /^[!-~]{1,256}$/;
 
 let listCount = 0;
 

@@ -51,6 +51,8 @@ export class TickerTopic extends Topic<Quote, [onChange: (change: TickerChange) 
   #isAgeInDoubt = false;
   #delay: number | undefined;
   #halt: Halt | undefined;
+  /** Creating an error is slow, and a group reads all its tickers after each update. */
+  #noQuote: TickwireError | undefined;
 
   override live(rateMs: number): TickerLive {
     return {
@@ -78,7 +80,7 @@ export class TickerTopic extends Topic<Quote, [onChange: (change: TickerChange) 
 
   protected override freshness(): [Status, TickwireError?] {
     if (this.#position) return [this.#isStale ? "stale" : "live"];
-    return ["stale", noQuote(this.name)];
+    return ["stale", (this.#noQuote ??= noQuote(this.name))];
   }
 
   protected receive(event: string, payload: Quote & Snapshot & { state: string }): void {

@@ -12,7 +12,8 @@ import { BookTopic, ViewTopic } from "./views.js";
 import { TickerTopic, type TickerLive } from "./ticker.js";
 import { BarsTopic, readBars, type BarsLive } from "./bars.js";
 import { TradesTopic, type TradesLive } from "./trades.js";
-import { ListTopic, type RowFormat } from "./list.js";
+import { LIST_RATE_MIN_MS, ListTopic, type RowFormat } from "./list.js";
+import { TickerGroup } from "./ticker-group.js";
 import { table } from "./table.js";
 import { QUOTE_FIELDS, toQuote } from "./fields.js";
 import type { Bar, Book, Interval, Listing, Price, Quote, Stats } from "./wire.js";
@@ -65,6 +66,7 @@ export function parseRate({ maxRate = "0s" }: RateOptions): number {
 export class Tickwire {
   readonly #connection: Connection;
   readonly #topics = new WeakCache();
+  readonly #groups = new WeakCache();
   readonly #lives = new WeakCache();
 
   /** `address` is that of the HTTP API, or a path such as `"/"` on the host of the page. */
@@ -76,12 +78,19 @@ export class Tickwire {
     return this.#live(`ticker:${symbol}`, options, (name) => new TickerTopic(this.#connection, name));
   }
 
-  /** The state of each symbol by its name. The status is the worst of theirs. All calls with the same rate share one watchlist. */
+  /**
+   * The state of each symbol by its name. The status is the worst of theirs. Without a rate, the symbols share their
+   * topics with `ticker`, as far as the socket's limit and the permissions allow. Calls with a rate use a watchlist.
+   */
   tickers(symbols: readonly string[], options: RateOptions = {}): Live<Readonly<Record<string, LiveState<Quote>>>> {
     const rateMs = parseRate(options);
     const names = symbols.map(String);
-    const list = this.list<Quote>(`tickers ${rateMs}`, [[...QUOTE_FIELDS, "halt"], toQuote, (symbol) => this.ticker(symbol, options)]);
-    return this.#lives.get(JSON.stringify([names, rateMs]), () => table(list, rateMs, () => names));
+    const tickerOf = (symbol: string): TickerLive => this.ticker(symbol, options);
+    const list = this.list<Quote>(`tickers ${rateMs}`, [[...QUOTE_FIELDS, "halt"], toQuote, tickerOf]);
+    const key = JSON.stringify([names, rateMs]);
+    const isList = rateMs >= LIST_RATE_MIN_MS || names.length === 0;
+    if (isList) return this.#lives.get(key, () => table(list, rateMs, () => names));
+    return this.#groups.get(key, () => new TickerGroup(this.#connection, list, names, tickerOf)).live;
   }
 
   /** @internal */
@@ -148,6 +157,7 @@ export class Tickwire {
     this.#connection.http.token = new Token(token);
     this.reconnect();
     for (const topic of this.#topics.values<Topic<unknown>>()) topic.withhold();
+    for (const group of this.#groups.values<TickerGroup>()) group.withhold();
   }
 
   /** Opens a new socket and keeps the subscriptions. After `session_limit`, call it when the user asks, because it can end their other session. */
@@ -161,6 +171,7 @@ export class Tickwire {
     this.#connection.close();
     this.setToken(this.#connection.http.token.source);
     for (const topic of this.#topics.values<Topic<unknown>>()) topic.close();
+    for (const group of this.#groups.values<TickerGroup>()) group.close();
   }
 
   /** Only the ticker says whether the prices of a symbol arrive. Its later subscribers begin with its value, so it must not be much slower. */

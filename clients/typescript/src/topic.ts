@@ -4,13 +4,11 @@ import type { Channel } from "phoenix";
 import { backOff } from "./backoff.js";
 import { nowMs } from "./clock.js";
 import type { Connection } from "./connection.js";
-import { callEach, guarded, isRefusal, refusal, SESSION_LIMIT, TickwireError } from "./error.js";
+import { callEach, guarded, isRefusal, refusal, SESSION_LIMIT, SOCKET_FULL, TickwireError } from "./error.js";
 import { CONNECTING, updated, type Live, type LiveState, type Status } from "./live.js";
 
 /** After these refusals, a later join can succeed. */
 const TEMPORARY = ["busy", "owner_unreachable", "join timeout", "join crashed", "logic_unavailable", "too_many_derived_topics", "too_many_book_views"];
-
-const SOCKET_FULL = "too many channels joined";
 
 /** A channel and its rate stay this long after a subscriber has left. React's strict mode subscribes twice. */
 const LINGER_MS = 1000;
@@ -230,7 +228,7 @@ export abstract class Topic<T, L = never> {
   #leave(): void {
     const channel = this.#channel;
     this.#channel = undefined;
-    channel?.leave();
+    if (channel) this.connection.leave(channel);
   }
 
   #join(): void {
@@ -269,9 +267,11 @@ export abstract class Topic<T, L = never> {
 
   #refuse(code: string, detail?: string): void {
     if (code === SOCKET_FULL) {
-      this.connection.makeRoom();
+      this.connection.makeRoom(this.#departures);
       if (!this.#isActive) return;
       if (this.#departures !== this.connection.departures) return this.#join();
+      // phoenix.js repeats the join after a pause.
+      if (this.connection.expectsRoom) return;
     }
     const isTemporary = TEMPORARY.includes(code);
     // phoenix.js repeats a refused join until the channel is left.

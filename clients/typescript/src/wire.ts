@@ -34,7 +34,7 @@ export interface Quote extends Position, Fields {
 export interface Halt {
   /** It is empty if the publisher gave none. */
   readonly reason: string;
-  /** When the halt began. The quotes of `tickers` lack it. */
+  /** When the halt began. A quote that `tickers` takes from a watchlist lacks it. */
   readonly since_us?: number;
 }
 
