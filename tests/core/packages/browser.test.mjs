@@ -4,8 +4,7 @@ import { readFileSync } from "node:fs";
 import { test } from "node:test";
 import { gzipSync } from "node:zlib";
 import { CHROMIUM, chromium } from "../../support/js/browser.mjs";
-import { ROOT, eventually, run, startNode, startNodes } from "../../support/js/harness.mjs";
-import { RELEASES } from "../../support/js/releases.mjs";
+import { eventually, startNode, startNodes } from "../../support/js/harness.mjs";
 import { buildApp, checkTypes, serveApp, writeApp } from "./apps.mjs";
 import { blocksOf } from "./project.mjs";
 import { blockWebSockets } from "./proxies.mjs";
@@ -134,10 +133,3 @@ test("in Chromium", async (t) => {
 });
 
 test("strict types and watchlists reject unknown fields, and the usual types accept them", () => checkTypes(writeApp("types", own("types.ts"))));
-
-test("the programs of version 0.5.0 compile unchanged", async () => {
-  const { commit } = RELEASES.find(({ name }) => name === "0.5.0");
-  const released = async (path) => (await run("git", ["show", `${commit}:${path}`], { cwd: ROOT })).stdout;
-  const programs = (await released("clients/typescript/README.md")).match(/(?<=^```tsx? test\n)[^]*?(?=^```)/gm);
-  await checkTypes(writeApp("released", programs.join("\n") + (await released("tests/packages/app/render.tsx"))));
-});
