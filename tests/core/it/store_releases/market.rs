@@ -6,7 +6,7 @@ use tickwire_tests::{PUBLISH_KEY, cluster::Node, eventually};
 use super::seen;
 
 const SYMBOLS: [&str; 2] = ["EURUSD", "BTC/USD"];
-const REMOVED: &str = "MISSPELT";
+pub(super) const REMOVED: &str = "MISSPELT";
 const INTERVALS: [&str; 7] = ["1s", "5s", "1m", "5m", "15m", "1h", "1d"];
 
 /// The ages of the quotes of each symbol in minutes. They are within the day for which bars of seconds are kept.

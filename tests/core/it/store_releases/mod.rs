@@ -6,7 +6,10 @@
 
 mod auctions;
 mod coap;
+mod delayed;
+mod halts;
 mod imports;
+mod journal;
 mod market;
 mod mqtt;
 mod nodes;
@@ -16,6 +19,7 @@ mod running;
 mod saved;
 mod scripts;
 mod seen;
+mod sessions;
 mod site;
 mod store;
 mod store_contents;

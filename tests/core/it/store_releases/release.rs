@@ -1,6 +1,9 @@
 //! The releases that store data.
 
-use std::path::{Path, PathBuf};
+use std::{
+    env,
+    path::{Path, PathBuf},
+};
 
 use tickwire_tests::versions;
 
@@ -24,6 +27,11 @@ impl Release {
 
     pub(super) fn is_at_least(&self, first: &str) -> bool {
         Self::since(first).iter().any(|release| release.name == self.name)
+    }
+
+    /// Whether this run keeps the data that the release writes.
+    pub(super) fn is_being_saved(&self) -> bool {
+        env::var("TICKWIRE_STORED_WRITE").is_ok_and(|name| name == self.name)
     }
 
     /// The folder of a part of its data in the repository.

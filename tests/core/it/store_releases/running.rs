@@ -1,7 +1,7 @@
 //! Tests in which a released binary writes the data. With `TICKWIRE_STORED_WRITE=VERSION`, they keep that of this release in `tests/compat/stored`.
 
 use std::{
-    env, fs,
+    fs,
     os::unix::fs::symlink,
     path::{Path, PathBuf},
 };
@@ -13,7 +13,9 @@ use tickwire_tests::{
 };
 
 use super::{
+    delayed, journal,
     release::Release,
+    sessions,
     store::StoreKind,
     store_contents::{self, Opened},
     tick_log,
@@ -25,19 +27,26 @@ struct Run {
     data: TempDir,
     /// The folder in the repository, if the data is kept.
     target: Option<PathBuf>,
-    _links: TempDir,
+    links: TempDir,
 }
 
 impl Run {
     fn new(release: &Release, part: &str) -> Self {
-        let is_kept = env::var("TICKWIRE_STORED_WRITE").is_ok_and(|name| name == release.name);
-        let target = is_kept.then(|| release.saved(part));
-        let links = tempfile::tempdir().unwrap();
-        let mut program = named(&release.name).program;
-        if is_kept {
-            program = with_clock_ahead(&program, links.path());
+        let mut run = Self::with_true_clock(release, part);
+        if release.is_being_saved() {
+            run.program = with_clock_ahead(&run.program, run.links.path());
         }
-        Self { program, data: tempfile::tempdir().unwrap(), target, _links: links }
+        run
+    }
+
+    /// For data whose times must be in the past. A delayed tick from the future would not become due.
+    fn with_true_clock(release: &Release, part: &str) -> Self {
+        Self {
+            program: named(&release.name).program,
+            data: tempfile::tempdir().unwrap(),
+            target: release.is_being_saved().then(|| release.saved(part)),
+            links: tempfile::tempdir().unwrap(),
+        }
     }
 
     fn keep_if_asked(self) {
@@ -73,6 +82,31 @@ async fn store_opens_whole(release: &Release, kind: StoreKind) {
     store_contents::write(release, &run.program, kind, run.data.path()).await;
     Opened::start(kind, run.data.path()).await.expect_all(release).await;
     run.keep_if_asked();
+
+    if release.is_at_least("0.6.0") {
+        delayed_copies_open_whole(release, kind).await;
+    }
+}
+
+async fn delayed_copies_open_whole(release: &Release, kind: StoreKind) {
+    let run = Run::with_true_clock(release, &delayed::folder(kind));
+    delayed::write(&run.program, kind, run.data.path()).await;
+    delayed::expect(kind, run.data.path()).await;
+    run.keep_if_asked();
+}
+
+async fn journal_opens_whole(release: &Release) {
+    let run = Run::new(release, journal::FOLDER);
+    journal::write(&run.program, run.data.path()).await;
+    journal::expect(run.data.path()).await;
+    run.keep_if_asked();
+}
+
+async fn session_records_open_whole(release: &Release) {
+    let run = Run::with_true_clock(release, sessions::FOLDER);
+    sessions::write(release, &run.program, run.data.path()).await;
+    sessions::expect(run.data.path()).await;
+    run.keep_if_asked();
 }
 
 async fn tick_log_opens_whole(release: &Release) {
@@ -87,6 +121,18 @@ async fn tick_log_opens_whole(release: &Release) {
 async fn last_release_writes_folders_that_open_whole() {
     store_opens_whole(&last_release(), StoreKind::Embedded).await;
     tick_log_opens_whole(&last_release()).await;
+}
+
+#[tokio::test]
+#[ignore = "needs the last release"]
+async fn last_release_leaves_a_journal_that_opens_whole_after_a_crash() {
+    journal_opens_whole(&last_release()).await;
+}
+
+#[tokio::test]
+#[ignore = "needs the last release"]
+async fn last_release_leaves_session_records_that_open_whole_after_a_crash() {
+    session_records_open_whole(&last_release()).await;
 }
 
 #[tokio::test]
@@ -108,6 +154,10 @@ async fn earlier_releases_write_folders_that_open_whole() {
         store_opens_whole(&release, StoreKind::Embedded).await;
         if release.is_at_least("0.4.0") {
             tick_log_opens_whole(&release).await;
+        }
+        if release.is_at_least("0.6.0") {
+            journal_opens_whole(&release).await;
+            session_records_open_whole(&release).await;
         }
     }
 }

@@ -1,18 +1,36 @@
 //! Tests on copies of the data in `tests/compat/stored`. They need no released binary.
 
-use super::{release::Release, scripts, seen, store::StoreKind, store_contents::Opened, tick_log};
+use super::{
+    delayed, journal, release::Release, scripts, seen, sessions, store::StoreKind, store_contents::Opened, tick_log,
+};
 
 async fn open(release: &Release, kind: StoreKind) -> Opened {
     println!("opening the store of {}", release.name);
     Opened::start(kind, &release.saved(kind.name())).await
 }
 
+async fn expect_delayed_copies(kind: StoreKind) {
+    for release in Release::since("0.6.0") {
+        println!("opening the delayed copies of {}", release.name);
+        delayed::expect(kind, &release.saved(&delayed::folder(kind))).await;
+    }
+}
+
 #[test]
 fn each_release_has_saved_data() {
     for release in Release::with_store() {
-        let stores = [StoreKind::Embedded, StoreKind::Postgres, StoreKind::Redis].map(StoreKind::name);
-        for part in stores.into_iter().chain(release.is_at_least("0.4.0").then_some(tick_log::FOLDER)) {
-            let file = release.saved(part).join(seen::FILE);
+        let stores = [StoreKind::Embedded, StoreKind::Postgres, StoreKind::Redis];
+        let mut folders = Vec::from(stores.map(|kind| release.saved(kind.name())));
+        if release.is_at_least("0.4.0") {
+            folders.push(release.saved(tick_log::FOLDER));
+        }
+        if release.is_at_least("0.6.0") {
+            folders.extend([journal::FOLDER, sessions::FOLDER].map(|part| release.saved(part)));
+            folders.extend(stores.map(|kind| release.saved(&delayed::folder(kind))));
+        }
+
+        for folder in folders {
+            let file = folder.join(seen::FILE);
             assert!(
                 file.is_file(),
                 "{} is missing; tests/compat/README.md has the command that writes it",
@@ -55,11 +73,31 @@ async fn tick_log_opens_whole_and_sinks_continue_at_their_cursors() {
 }
 
 #[tokio::test]
+async fn unfolded_journal_is_replayed_and_folded() {
+    for release in Release::since("0.6.0") {
+        journal::expect(&release.saved(journal::FOLDER)).await;
+    }
+}
+
+#[tokio::test]
+async fn delayed_copies_continue_at_their_cursor() {
+    expect_delayed_copies(StoreKind::Embedded).await;
+}
+
+#[tokio::test]
+async fn session_records_reach_their_sinks_and_open_sessions_end() {
+    for release in Release::since("0.6.0") {
+        sessions::expect(&release.saved(sessions::FOLDER)).await;
+    }
+}
+
+#[tokio::test]
 #[ignore = "needs PostgreSQL"]
 async fn postgres_table_opens_whole() {
     for release in Release::with_store() {
         open(&release, StoreKind::Postgres).await.expect_all(&release).await;
     }
+    expect_delayed_copies(StoreKind::Postgres).await;
 }
 
 #[tokio::test]
@@ -68,4 +106,5 @@ async fn redis_keys_open_whole() {
     for release in Release::with_store() {
         open(&release, StoreKind::Redis).await.expect_all(&release).await;
     }
+    expect_delayed_copies(StoreKind::Redis).await;
 }

@@ -9,6 +9,7 @@ use std::{
 };
 
 use flate2::{Compression, read::GzDecoder, write::GzEncoder};
+use serde_json::Value;
 use tempfile::TempDir;
 use tickwire_tests::{
     binary, command,
@@ -99,9 +100,21 @@ impl Store {
 
     /// `tickwire store check` reads every row, also those that no client asks for.
     pub(super) async fn expect_readable(&self) {
+        self.run(&["store", "check"]).await;
+    }
+
+    /// The format of a store that no node is using.
+    pub(super) async fn format(&self) -> Value {
+        let status = self.run(&["store", "status", "--offline", "--json"]).await;
+        serde_json::from_slice::<Value>(&status).unwrap()["format"].take()
+    }
+
+    /// Runs a command of this version on the store, and returns its output.
+    async fn run(&self, arguments: &[&str]) -> Vec<u8> {
         let [kind, place] = &self.settings();
-        let output = command(binary()).args(["store", "check", "--set", kind, "--set", place]).output().await.unwrap();
+        let output = command(binary()).args(arguments).args(["--set", kind, "--set", place]).output().await.unwrap();
         assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+        output.stdout
     }
 }
 

@@ -12,7 +12,7 @@ use tickwire_tests::{
 };
 
 use super::{
-    auctions, coap, imports, market, mqtt, nodes,
+    auctions, coap, halts, imports, market, mqtt, nodes,
     release::Release,
     scripts, seen,
     site::{self, Site},
@@ -109,6 +109,9 @@ pub(super) async fn write(release: &Release, program: &Path, kind: StoreKind, fo
         site::write(node, &folder.join(SITE_FOLDER)).await;
         seen["coap_token"] = coap::write(core.coap).await.into();
     }
+    if release.is_at_least("0.6.0") {
+        halts::write(node).await;
+    }
     core.cluster.nodes[0].drain().await;
     core.cluster.assert_no_errors();
     store.back_up(folder).await;
@@ -162,6 +165,9 @@ impl Opened {
             if matches!(self.store, Store::Embedded(_)) {
                 nodes::expect_departures(node, &self.seen["inherited"]).await;
             }
+        }
+        if release.is_at_least("0.6.0") {
+            halts::expect(node).await;
         }
         self.expect_no_errors().await;
     }

@@ -11,6 +11,7 @@ use tickwire_tests::{
 };
 
 use super::{
+    halts::{halt, resumption},
     market::{publish, time_us},
     receiver::Receiver,
     release::Release,
@@ -69,6 +70,10 @@ pub(super) async fn write(release: &Release, program: &Path, folder: &Path) {
     publish(node, &[first_trade, trade(2, "new"), quote(3)]).await;
     let unconfirmed = behind.next_batch().await.token;
     drop(behind);
+    if release.is_at_least("0.6.0") {
+        // These take positions in the log, but no sink may send them as quotes.
+        publish(node, &[halt("EURUSD"), resumption("EURUSD")]).await;
+    }
     publish(node, &[quote(4), trade(1, "correct"), trade(2, "cancel"), quote(5)]).await;
     sent_quotes.extend(quotes.take(3).await);
     let seen = json!({"quotes": sent_quotes, "trades": trades.take(4).await, "unconfirmed": unconfirmed});
