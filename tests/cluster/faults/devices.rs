@@ -124,6 +124,12 @@ async fn sessions_survive_an_upgrade_from_0_4_0_and_a_rollback() {
     upgrade_and_roll_back(named("0.4.0").program).await;
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "make test-faults: needs version 0.5.0"]
+async fn sessions_survive_an_upgrade_from_0_5_0_and_a_rollback() {
+    upgrade_and_roll_back(named("0.5.0").program).await;
+}
+
 /// Sessions and their messages move between both versions in both directions, with and without a connection. Publishing pauses during a restart.
 async fn upgrade_and_roll_back(old: PathBuf) {
     const DEVICES: usize = 18;

@@ -151,6 +151,12 @@ async fn rooms_span_a_node_of_0_4_0() {
     rooms_span_nodes_with(named("0.4.0")).await;
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "make test-faults: needs version 0.5.0"]
+async fn rooms_span_a_node_of_0_5_0() {
+    rooms_span_nodes_with(named("0.5.0")).await;
+}
+
 /// Members at the older node keep its faults, so only the others must catch up.
 async fn rooms_span_nodes_with(release: Version) {
     let mut cluster = Cluster::start(Plan::new(2).with(&[CHANNELS])).await;

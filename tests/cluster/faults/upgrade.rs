@@ -20,6 +20,13 @@ async fn previous_version_is_upgraded_and_rolled_back() {
     upgrade_and_roll_back(&newest_release(), &current()).await;
 }
 
+/// This version still accepts peers of 0.5.0, and sends them quotes in the format that they know.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "make test-faults: needs version 0.5.0"]
+async fn version_0_5_0_is_upgraded_and_rolled_back() {
+    upgrade_and_roll_back(&named("0.5.0"), &current()).await;
+}
+
 /// Each pair of neighbouring releases works together, so any version can be reached step by step.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "make test-faults: needs all releases"]

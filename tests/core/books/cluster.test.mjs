@@ -67,8 +67,8 @@ test("a silent book is stale at all nodes until a heartbeat comes", async (t) =>
   for (const view of views) await shows(() => heartbeat().then(view), { status: "ok", book_seq: 1 });
 });
 
-test("books cross between the last release and this version, and survive the old node's drain", async (t) => {
-  const nodes = await startMixedCluster(t, LAST_RELEASE, PATIENT);
+async function shareBooksWith(t, release) {
+  const nodes = await startMixedCluster(t, release, PATIENT);
   const [old, ...upgraded] = nodes;
   const symbols = await bookOfEach(nodes);
   const clients = nodes.map((node) => connect(t, node));
@@ -85,7 +85,12 @@ test("books cross between the last release and this version, and survive the old
   await old.down();
   await formCluster(upgraded);
   for (const node of upgraded) await shows(() => read(node, ownedByOld), { status: "ok", book_seq: 4, bids, asks });
-});
+}
+
+for (const release of ["0.5.0", LAST_RELEASE]) {
+  const name = `books cross between ${release} and this version, and survive the old node's drain`;
+  test(name, needsRelease(release), (t) => shareBooksWith(t, release));
+}
 
 test("a node of 0.4.0 takes the quotes of its symbols, and no books", needsRelease("0.4.0"), async (t) => {
   const [old, writer, reader] = await startMixedCluster(t, "0.4.0", PATIENT);

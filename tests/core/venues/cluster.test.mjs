@@ -67,7 +67,7 @@ for (const [ending, signal] of [["drained", "SIGTERM"], ["killed", "SIGKILL"]]) 
   });
 }
 
-for (const release of ["0.4.0", LAST_RELEASE]) {
+for (const release of ["0.4.0", "0.5.0", LAST_RELEASE]) {
   test(`reloads add, change and remove a feed beside a node of ${release}`, needsRelease(release), async (t) => {
     const venue = await MockVenue.start(t);
     venue.generate(SYMBOLS);
@@ -94,10 +94,10 @@ for (const release of ["0.4.0", LAST_RELEASE]) {
   });
 }
 
-test("this version takes a feed over from a node of the last release", async (t) => {
+async function takeFeedOver(t, release) {
   const venue = await MockVenue.start(t);
   venue.generate(SYMBOLS);
-  const [old, upgraded] = await startMixedCluster(t, LAST_RELEASE, "");
+  const [old, upgraded] = await startMixedCluster(t, release, "");
   const add = (text) => text + venue.feed('["A"]');
   requestReload(old, add);
   await freshPrices(venue, upgraded, ["A"]);
@@ -107,4 +107,8 @@ test("this version takes a feed over from a node of the last release", async (t)
   await old.down();
   await freshPrices(venue, upgraded, ["A"]);
   assert.deepEqual([venue.connections.length, venue.openMax], [2, 1]);
-});
+}
+
+for (const release of ["0.5.0", LAST_RELEASE]) {
+  test(`this version takes a feed over from ${release}`, needsRelease(release), (t) => takeFeedOver(t, release));
+}

@@ -1,4 +1,5 @@
 // Every configuration in the repository at the last release has the same effective settings with that release and with the current version.
+// TEST_RELEASE selects an earlier release instead.
 import assert from "node:assert/strict";
 import { execFileSync, spawnSync } from "node:child_process";
 import { createHash } from "node:crypto";
@@ -12,7 +13,9 @@ import { ROOT, TOOLS, build, podsOf, render, renderChart } from "./manifests.mjs
 import { secrets } from "./secrets.mjs";
 
 const versions = readFileSync(join(ROOT, "tests/compat/versions.toml"), "utf8");
-const [, release, commit] = [...versions.matchAll(/^name = "(.+)"\ncommit = "(.+)"/gm)].at(-1);
+const releases = [...versions.matchAll(/^name = "(.+)"\ncommit = "(.+)"/gm)];
+const release = process.env.TEST_RELEASE ?? releases.at(-1)[1];
+const [, , commit] = releases.find(([, name]) => name === release);
 const RELEASED_BINARY = join(TOOLS, "../versions", release, "tickwire");
 
 const folder = mkdtempSync(join(tmpdir(), "tickwire-released-"));
@@ -58,6 +61,7 @@ const MARKET = { dataTimeZone: "UTC", exchangeTimeZone: "UTC", monday: [{ start:
 /** The contents of the files that configurations name, by file name. All others are secrets. */
 const CONTENTS = [
   [/^cert$|\.crt$/, secrets.public["tls.crt"]],
+  [/^feed\.key$/, "an-api-key-of-thirty-two-bytes-or-more"],
   [/^key$|\.key$/, secrets.public["tls.key"]],
   [/^instruments/, "symbol\nACME\n"],
   [/^market-hours/, JSON.stringify({ entries: { "Forex-oanda-[*]": MARKET, "Future-cme-[*]": MARKET, "Equity-usa-[*]": MARKET } })],
@@ -77,7 +81,8 @@ function supplyFile(path) {
 /** Writes a configuration with the files that it reads, and returns the arguments that load it. */
 function commandFor(toml) {
   const file = join(folder, "tickwire.toml");
-  const inputs = /(?<=(?<!path) = ")((\/run\/secrets|\/etc\/tickwire|DIR)\/[^"]+|[^"]+\.secret)(?=")/g;
+  const inputs =
+    /(?<=(?<!path) = ")((\/run\/secrets|\/etc\/tickwire|DIR)\/[^"]+|[^"]+\.secret|feed\.key|instruments\.csv)(?=")/g;
   writeFileSync(file, toml.replaceAll(inputs, supplyFile));
   return { args: ["--config", file] };
 }
@@ -93,20 +98,20 @@ async function commandsOfPods(objects) {
   return commands;
 }
 
-test("the configuration files of the last release keep their settings", () => {
+test(`the configuration files of ${release} keep their settings`, () => {
   assertSameSettings("no file", { args: [] });
   for (const path of [/^config\/.*\.toml$/, /^examples\/.*\/tickwire\.toml$/, /^crates\/server\/src\/config\/.*\.toml$/].flatMap(pathsLike)) {
     assertSameSettings(path, commandFor(read(path)));
   }
 });
 
-test("the plain manifests of the last release keep their settings", async () => {
+test(`the plain manifests of ${release} keep their settings`, async () => {
   for (const path of pathsLike(/^k8s\/.*\/kustomization\.yaml$/)) {
     for (const command of await commandsOfPods(build(relative("k8s", dirname(path)), source))) assertSameSettings(path, command);
   }
 });
 
-test("the chart values of the last release keep their settings, with its chart and with the current one", async () => {
+test(`the chart values of ${release} keep their settings, with its chart and with the current one`, async () => {
   const examples = pathsLike(/^deploy\/helm\/tickwire\/ci\//).map(read);
   for (const values of [...examples, ...blocksOf("docs/kubernetes.md", "yaml test")]) {
     const file = join(folder, "values.yaml");
@@ -121,7 +126,9 @@ test("the chart values of the last release keep their settings, with its chart a
     for (const [index, settings] of expected.entries()) {
       // The one intended difference: the chart of 0.5.0 left this setting unset.
       const expect = settings.find(({ key }) => key === "cluster.expect");
-      if (current[index].env.TICKWIRE_CLUSTER__EXPECT_FILE) expect.value ??= enabled ? minReplicas : replicas;
+      if (release === "0.5.0" && current[index].env.TICKWIRE_CLUSTER__EXPECT_FILE) {
+        expect.value ??= enabled ? minReplicas : replicas;
+      }
       assertSameSettings(values, current[index], settings);
     }
   }
@@ -133,11 +140,13 @@ const CONTEXTS = [
   'tick_log.path = "ticks"\n',
   '[store]\nkind = "postgres"\nurl_file = "/run/secrets/store"\n',
   '[[feed]]\nkind = "kafka"\nservers = ["127.0.0.1:1"]\ntopics = ["quotes"]\n',
+  'tick_log.path = "ticks"\nauth.anonymous.read = false\n',
 ];
 
-test("the configurations in the manual of the last release keep their settings", () => {
+test(`the configurations in the manual of ${release} keep their settings`, () => {
   const refused = new Set();
-  for (const page of pathsLike(/\.md$/)) {
+  // The reference of the settings shows default.toml key by key, without its sections. The first test loads that file.
+  for (const page of pathsLike(/\.md$/).filter((page) => page !== "docs/settings.md")) {
     for (const block of blocksOf(page, "toml")) {
       const context = CONTEXTS.find((context) => print(RELEASED_BINARY, commandFor(context + block)).status === 0);
       if (context === undefined) refused.add(page);

@@ -444,7 +444,7 @@ async function installByManual(terminal) {
 
   const [install, { values }] = recipe("Install");
   terminal.checkOut(previousSource());
-  // Version 0.5.0 has no editions.
+  // The manual's edition can be newer than the last release.
   terminal.edit({ ...values, config: { ...values.config, edition: undefined } });
   terminal.edit({ ...readValues(join(import.meta.dirname, "manual-values.yaml")), image: { tag: former } });
   await terminal.follow([install]);

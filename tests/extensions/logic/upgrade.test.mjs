@@ -28,9 +28,11 @@ async function takeTimerOver(t, release) {
   return others;
 }
 
-test("a timer moves from a frozen node of the last release, and skips no times", async (t) => {
-  assert.ok(!(await takeTimerOver(t, LAST_RELEASE)).some(hasSkipped));
-});
+for (const release of ["0.5.0", LAST_RELEASE]) {
+  test(`a timer moves from a frozen node of ${release}, and skips no times`, needsRelease(release), async (t) => {
+    assert.ok(!(await takeTimerOver(t, release)).some(hasSkipped));
+  });
+}
 
 test("the node that takes a timer over from 0.4.0 reports the missed times", needsRelease("0.4.0"), async (t) => {
   assert.ok((await takeTimerOver(t, "0.4.0")).some(hasSkipped));
