@@ -140,26 +140,34 @@ function serveTokens(t, getAllowed) {
 
 const NO_WATCHLISTS = channel("$watchlist:*", "room") + channel("ticker:*", "ticker", 'join = "token"');
 
-for (const [language, follow] of Object.entries(READERS)) {
-  test(`${language}: only denied tickers use a watchlist, until a token permits them`, async (t) => {
-    const node = await startNode(t, (data) => brokerSettings(data, "1s") + PATIENT);
-    const symbols = ["AAPL", "IBM", "BTCUSD"];
-    const some = { allow: ["ticker:AAPL", "ticker:DELAYED.*"], listed: 1 };
-    const all = { allow: ["ticker:*"], listed: 0 };
-    let user = some;
-    const read = follow(t, node.url(), await serveTokens(t, () => user.allow), symbols);
-    for (const [next, bid, IBM, BTCUSD] of [
-      [some, "1", "live 1 delayed", "refused unauthorized"],
-      [all, "2", "live 2", "live 2"],
-      [some, "3", "live 3 delayed", "refused unauthorized"],
-    ]) {
-      user = next;
-      await publish(node, symbols, bid);
-      await same("the rows", read, { AAPL: `live ${bid}`, IBM, BTCUSD });
-      await same("the listed rows", () => listedRows(node), user.listed);
-    }
-  });
+test("TypeScript: only denied tickers use a watchlist, until a token permits them", async (t) => {
+  const node = await startNode(t, (data) => brokerSettings(data, "1s") + PATIENT);
+  const symbols = ["AAPL", "IBM", "BTCUSD"];
+  const some = { allow: ["ticker:AAPL", "ticker:DELAYED.*"], listed: 1 };
+  const all = { allow: ["ticker:*"], listed: 0 };
+  let user = some;
+  const read = READERS.TypeScript(t, node.url(), await serveTokens(t, () => user.allow), symbols);
+  for (const [next, bid, IBM, BTCUSD] of [
+    [some, "1", "live 1 delayed", "refused unauthorized"],
+    [all, "2", "live 2", "live 2"],
+    [some, "3", "live 3 delayed", "refused unauthorized"],
+  ]) {
+    user = next;
+    await publish(node, symbols, bid);
+    await same("the rows", read, { AAPL: `live ${bid}`, IBM, BTCUSD });
+    await same("the listed rows", () => listedRows(node), user.listed);
+  }
+});
 
+test("Python: a denied ticker is refused even if it has a delayed copy, as in all releases", async (t) => {
+  const node = await startNode(t, (data) => brokerSettings(data, "1s") + PATIENT);
+  const symbols = ["AAPL", "IBM"];
+  await publish(node, symbols, "1");
+  const read = READERS.Python(t, node.url(), await serveTokens(t, () => ["ticker:AAPL", "ticker:DELAYED.*"]), symbols);
+  await same("the rows", read, { AAPL: "live 1", IBM: "refused unauthorized" });
+});
+
+for (const [language, follow] of Object.entries(READERS)) {
   test(`${language}: a denied ticker is refused on a server without watchlists`, async (t) => {
     const { node } = await start(t, ["FREE", "PAID"], NO_WATCHLISTS);
     let allow = ["ticker:FREE"];

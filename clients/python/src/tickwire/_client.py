@@ -9,7 +9,7 @@ from ._bars import BarsSource
 from ._connection import Connection
 from ._errors import TickwireError, TradesMissed
 from ._list_tickers import ticker_sources
-from ._newest import BookSource, TickerSource
+from ._newest import BookSource
 from ._requests import base_address
 from ._stream import Stream
 from ._token import Token, TokenSource
@@ -45,7 +45,7 @@ class Client:
     async def quote(self, symbol: str) -> Quote:
         """The latest quote, which is `live` or `stale`. Raises `unknown_symbol` if there is none, and `unreachable` after 10 s without a response."""
         try:
-            async with asyncio.timeout(QUOTE_TIMEOUT), aclosing(self.tickers(str(symbol))) as quotes:
+            async with asyncio.timeout(QUOTE_TIMEOUT), aclosing(self.tickers([symbol])) as quotes:
                 quote = await anext(quotes)
                 while quote.status not in ("live", "stale"):
                     quote = await anext(quotes)
@@ -57,10 +57,7 @@ class Client:
 
     def tickers(self, symbols: Symbols, *, max_rate: str = "0s") -> Stream[Quote]:
         """The newest quote of each symbol, also when only its status changes."""
-        rate_ms = _rate_ms(max_rate)
-        if isinstance(symbols, str):
-            return Stream(self._connection, [TickerSource(self._connection, symbols, f"ticker:{symbols}", rate_ms)])
-        return Stream(self._connection, ticker_sources(self._connection, _names(symbols), rate_ms))
+        return Stream(self._connection, ticker_sources(self._connection, _names(symbols), _rate_ms(max_rate)))
 
     def watchlist(self, symbols: Symbols, fields: Iterable[str], *, max_rate: str = "250ms") -> Watchlist:
         """A table with these fields for up to 5,000 symbols. It may start empty."""

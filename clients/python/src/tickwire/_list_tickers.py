@@ -9,24 +9,20 @@ from ._values import Fields, Status
 
 
 def ticker_sources(connection: Connection, symbols: list[str], rate_ms: int) -> list[TickerSource]:
-    fields = [*QUOTE_FIELDS, "halt"]
-    channel = ListChannel(connection, fields, rate_ms)
+    if len(symbols) == 1:
+        return [TickerSource(connection, symbols[0], f"ticker:{symbols[0]}", rate_ms)]
+    channel = ListChannel(connection, [*QUOTE_FIELDS, "halt"], rate_ms)
     # A list conflates updates, so a faster stream opens it only if the socket runs out of topics.
-    if rate_ms >= RATE_MS_MIN and len(symbols) > 1:
+    if rate_ms >= RATE_MS_MIN:
         channel.open()
-    denied = ListChannel(connection, fields, rate_ms)
-    return [_ListedTicker(connection, symbol, rate_ms, channel, denied=denied) for symbol in symbols]
+    return [_ListedTicker(connection, symbol, rate_ms, channel) for symbol in symbols]
 
 
 class _ListedTicker(TickerSource):
-    def __init__(
-        self, connection: Connection, symbol: str, rate_ms: int, channel: ListChannel, *, denied: ListChannel
-    ) -> None:
+    def __init__(self, connection: Connection, symbol: str, rate_ms: int, channel: ListChannel) -> None:
         super().__init__(connection, symbol, f"ticker:{symbol}", rate_ms)
         self.has_topics = False
         self._list = channel
-        # The list of the symbols whose own topics are denied, while the others keep theirs.
-        self._denied = denied
         self._has_row = False
 
     def start(self) -> None:
@@ -45,7 +41,6 @@ class _ListedTicker(TickerSource):
         if self.has_topics:
             self.has_topics = False
             super().stop()
-            self._remove_stand_in()
 
     def refuse(self, error: TickwireError) -> None:
         if error.code == "unauthorized":
@@ -57,42 +52,16 @@ class _ListedTicker(TickerSource):
             self.join_topics()
 
     def interrupt(self, status: Status, error: TickwireError | None) -> None:
-        if self._list.is_open:
-            self.report(status, error)
-        elif error and error.code == TOO_MANY_TOPICS:
-            self._list.open()
-        elif stand_in := self._denied.members.get(self.symbol):
-            if stand_in.has_topics:
-                self.report(status, error)
-        elif error and error.code == "unauthorized" and error.http_status is None:
-            self._add_stand_in(error)
-        else:
-            self.report(status, error)
-
-    def report(self, status: Status, error: TickwireError | None) -> None:
-        """Passes an interruption on to the reader."""
         self._has_row = False
-        super().interrupt(status, error)
-
-    def _add_stand_in(self, refusal: TickwireError) -> None:
-        self.report("connecting", None)
-        if not self._denied.is_open:
-            self._denied.open()
-        self._denied.add(_StandIn(self, refusal))
-
-    def _remove_stand_in(self) -> None:
-        if self.symbol in self._denied.members:
-            self._has_row = False
-            self._denied.remove(self.symbol)
-        if not self._denied.members:
-            self._denied.close()
+        if error and error.code == TOO_MANY_TOPICS and not self._list.is_open:
+            self._list.open()
+        else:
+            super().interrupt(status, error)
 
     def _is_late(self) -> bool:
-        return super()._is_late() or self._list.is_behind or (self._has_row and self._denied.is_behind)
+        return super()._is_late() or self._list.is_behind
 
     def _receive(self, event: str, payload: Fields) -> None:
-        if event == "reply":
-            self._remove_stand_in()
         if event != "row":
             return super()._receive(event, payload)
         quote = {"symbol": self.symbol} | {name: payload[name] for name in QUOTE_FIELDS if payload[name] is not None}
@@ -103,35 +72,3 @@ class _ListedTicker(TickerSource):
         super()._receive("status", labels | {"state": payload["status"]})
         if (step := payload["seq"] - self._value["seq"]) > 0:
             super()._receive("update", quote | {"n": step} if step > 1 else quote)
-
-
-class _StandIn:
-    """The row of a denied ticker, which can have a delayed price. If it has none, the ticker's refusal stands."""
-
-    def __init__(self, ticker: _ListedTicker, refusal: TickwireError) -> None:
-        self.symbol = ticker.symbol
-        self.has_topics = False
-        self._ticker = ticker
-        self._refusal = refusal
-
-    def join_topics(self) -> None:
-        self.has_topics = True
-        self.refuse(self._refusal)
-
-    def leave_topics(self) -> None:
-        self.has_topics = False
-
-    def refuse(self, error: TickwireError) -> None:
-        self._ticker.report("refused", self._refusal)
-
-    def receive(self, event: str, payload: Fields) -> None:
-        self._ticker.receive(event, payload)
-
-    def interrupt(self, status: Status, error: TickwireError | None) -> None:
-        self._ticker.report(status, error)
-
-    def recheck(self) -> None:
-        self._ticker.recheck()
-
-    def withhold(self) -> None:
-        self._ticker.withhold()
