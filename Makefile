@@ -20,6 +20,8 @@ FEATURES := kafka,nats,rabbitmq,parquet,logic
 TEST_FEATURES = $$(tests/features)
 # Builds programs with those libraries. Cargo adds the features of tests only if it builds a test, and this is the smallest one.
 TEST_BUILD = $(CARGO) build --workspace $(TEST_FEATURES) --test features --quiet
+# The demos run on one machine, so they need no client for the Kubernetes API.
+QUICK_BUILD = $(CARGO) build --profile quick --config 'build.rustflags=["--cfg=without_kubernetes"]'
 CLIPPY = $(CARGO) clippy --workspace $(TEST_FEATURES) --all-targets --quiet
 RUNNER := "$(TARGET)/debug/tickwire-runner"
 NODE_MODULES := node_modules/.package-lock.json
@@ -31,6 +33,11 @@ CPLUSPLUS := $(DEBIAN) c++ g++ "30 s"
 MOSQUITTO := $(DEBIAN) "mosquitto mosquitto_pub mosquitto_sub" "mosquitto mosquitto-clients" "10 s" optional
 VALGRIND := $(DEBIAN) valgrind valgrind "20 s"
 PODMAN := $(DEBIAN) "podman runc" "podman runc iproute2" "30 s" optional
+
+# The compiler is about a tenth faster if its allocator asks for huge pages.
+ifneq ($(wildcard /sys/kernel/mm/transparent_hugepage),)
+export MALLOC_CONF ?= thp:always,metadata_thp:always
+endif
 
 # A proxy of the machine cannot reach the nodes that tests start.
 DIRECT := $(or $(no_proxy),$(NO_PROXY),::1)
@@ -53,7 +60,7 @@ help: ## List the targets
 .PHONY: run
 run: ## Start one node with quotes playing. Prints the address of its page
 	@test -e "$(TARGET)/quick/tickwire" || echo "building tickwire (usually 6 minutes the first time)"
-	$(CARGO) build --profile quick --bin tickwire
+	$(QUICK_BUILD) --bin tickwire
 	@deploy/run-local "$(TARGET)/quick/tickwire" "$(FEED)" "$(DATA)" "$(SPEED)"
 
 BALANCER ?=
@@ -62,14 +69,14 @@ BALANCER ?=
 cluster: ## Start three nodes with quotes playing, from FIRST_PORT=4000. BALANCER=haproxy puts HAProxy in front, and installs it as root on Debian or Ubuntu
 	@case "$(BALANCER)" in "") ;; haproxy) $(HAPROXY) ;; *) echo "BALANCER=$(BALANCER) is not known; use BALANCER=haproxy, or none" >&2; exit 2 ;; esac
 	@test -e "$(TARGET)/quick/tickwire" || echo "building tickwire (usually 6 minutes the first time)"
-	$(CARGO) build --profile quick --bin tickwire --bin three-nodes
+	$(QUICK_BUILD) --bin tickwire --bin three-nodes
 	@feed=$$(deploy/feed "$(FEED)" "$(DATA)" "$(SPEED)"); \
 	  TICKWIRE_BIN="$(TARGET)/quick/tickwire" exec "$(TARGET)/quick/three-nodes" "$$feed" $(BALANCER)
 
 .PHONY: edge
 edge: ## Start a core node with quotes playing, and an edge node behind a slow network link, which a key press cuts. Needs python3
 	@test -e "$(TARGET)/quick/tickwire" || echo "building tickwire (usually 6 minutes the first time)"
-	$(CARGO) build --profile quick --bin tickwire
+	$(QUICK_BUILD) --bin tickwire
 	@feed=$$(deploy/feed "$(FEED)" "$(DATA)" "$(SPEED)"); exec python3 bench/run_edge.py "$(TARGET)/quick/tickwire" "$$feed"
 
 # The crate whose tests run, without `tickwire-`.

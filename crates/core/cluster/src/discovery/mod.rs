@@ -4,7 +4,9 @@
 //! lists, and Kubernetes removes a pod from its service while the pod still drains. Links and gossip detect nodes that are gone.
 
 mod dns;
+#[cfg(not(without_kubernetes))]
 mod endpoints;
+#[cfg_attr(without_kubernetes, path = "without_kubernetes.rs")]
 mod kubernetes;
 pub mod metrics;
 mod resolv_conf;
