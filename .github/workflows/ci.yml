@@ -1,4 +1,4 @@
-# Runs .ci/run, the same script that developers can run.
+# Runs the parts of .ci/run side by side, and tests the image that ships.
 name: CI
 on:
   push:
@@ -10,7 +10,16 @@ concurrency:
   group: ci-${{ github.ref }}
   cancel-in-progress: ${{ github.event_name == 'pull_request' }}
 jobs:
-  ci:
+  part:
+    name: ${{ matrix.name }}
+    strategy:
+      fail-fast: false
+      matrix:
+        include:
+          - {name: lint, command: .ci/run lint && make advisories}
+          - {name: test, command: .ci/run test}
+          - {name: other-suites, command: .ci/run other-suites}
+          - {name: image, command: make test-image}
     runs-on: ubuntu-24.04
     timeout-minutes: 90
     # The tests create networks and containers, which needs root. Nested containers cannot be stored in an overlay file system, so they need a volume.
@@ -30,7 +39,27 @@ jobs:
         with:
           go-version: stable
           cache: false
-      - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
-      - run: .ci/run
-      - run: make advisories
-      - run: make test-image
+      - name: Prepare the container
+        run: |
+          git config --global --add safe.directory "$GITHUB_WORKSPACE"
+          echo "CARGO_TARGET_DIR=$GITHUB_WORKSPACE/target" >>"$GITHUB_ENV"
+          tests/tools/install/debian "zstd mvn" "zstd maven default-jdk-headless python3-venv" "1 minute"
+      - name: Cache the libraries, the tools and the last release
+        uses: actions/cache@0057852bfaa89a56745cba8c7296529d2fc39830 # v4.3.0
+        with:
+          path: |
+            target
+            /usr/local/cargo/registry
+          key: ${{ matrix.name }}-${{ hashFiles('rust-toolchain.toml', 'Cargo.*', 'tests/compat/versions.toml', 'tests/tools/install/*') }}
+      - run: ${{ matrix.command }}
+      # A new checkout rebuilds these anyway, and they would fill the cache.
+      - name: Remove our own crates from the cache
+        run: for profile in dev guard; do cargo clean --workspace --profile "$profile"; done
+
+  # The one check that a protected branch needs to require.
+  ci:
+    needs: part
+    if: always()
+    runs-on: ubuntu-24.04
+    steps:
+      - run: test "${{ needs.part.result }}" = success
