@@ -242,6 +242,30 @@ async fn simulated_market_fills_two_days_once_and_sends_no_old_price() {
 }
 
 #[tokio::test]
+async fn day_of_the_simulated_market_follows_its_trades_after_each_restart() {
+    let folder = tempfile::tempdir().unwrap();
+    // Currencies come first in the market's list, and have no trades.
+    let mut server = start(&folder, &[r#"feed=[{kind="simulated", count=14}]"#]).await;
+    let url = server.url("/v1/bars/BTCUSDT?interval=1d&price=trade");
+    let today = async || {
+        let answer = read(url.clone()).await?;
+        answer["bars"].as_array().filter(|days| days.len() > 10)?.last().cloned()
+    };
+
+    for run in 1..=3 {
+        if run > 1 {
+            server.restart(Signal::TERM).await;
+        }
+        server.settled().await;
+        let before = eventually("the symbol has its past", &today).await;
+        eventually(&format!("the day moves in run {run}"), async || {
+            today().await.filter(|now| now["volume"] != before["volume"] && now["close"] != before["close"])
+        })
+        .await;
+    }
+}
+
+#[tokio::test]
 async fn simulated_market_continues_from_saved_prices_and_keeps_existing_bars() {
     let folder = tempfile::tempdir().unwrap();
     let mut server = start(&folder, &[]).await;

@@ -14,7 +14,7 @@ use flate2::bufread::MultiGzDecoder;
 use serde_json::{Value, json};
 use tickwire_client::{Snapshot, Update, wire::Body};
 use tickwire_tests::{
-    PUBLISH_KEY, Process, data, eventually,
+    PUBLISH_KEY, Process, Signal, data, eventually,
     fixtures::{Pair, book_tickers, quote_csv, write},
     socket::{Socket, json as text},
     soon,
@@ -165,6 +165,28 @@ async fn replay_with_kept_times_gives_the_same_bars_at_every_speed() {
     }
     assert_eq!((&all[0][0]["start"], &all[0][3]["count"]), (&json!(1_399_552_200_000_000_i64), &json!(200)));
     assert!(all[0] == all[1] && all[0] == all[2], "{all:?}");
+}
+
+#[tokio::test]
+async fn trades_of_a_looping_feed_count_again_after_each_restart() {
+    let folder = tempfile::tempdir().unwrap();
+    // No run lasts until the second trade.
+    let rows = "symbol,time,trade_id,price,size\nA,2026-01-05T13:00:00Z,7,10,1\nA,2026-01-05T14:00:00Z,8,10,1\n";
+    let feed = format!("feed=[{{kind='replay', path={:?}}}]", write(folder.path(), "trades.csv", rows));
+    let store = format!("store={{kind='embedded', path={:?}}}", folder.path().join("store"));
+    let mut server = Process::start(&[&feed, &store]).await;
+
+    for run in 1..=3 {
+        if run > 1 {
+            server.restart(Signal::TERM).await;
+        }
+        eventually(&format!("the bars have {run} trades"), async || {
+            let (_, answer) = server.get("/v1/bars/A?interval=1d&price=trade").await;
+            let trades: u64 = answer["bars"].as_array()?.iter().filter_map(|bar| bar["count"].as_u64()).sum();
+            (trades == run).then_some(())
+        })
+        .await;
+    }
 }
 
 /// Replays folders as a feed in a loop. Clients must see the rows of the files in order.

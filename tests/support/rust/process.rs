@@ -125,6 +125,15 @@ impl Process {
         (self.http, self.grpc, self.admin) = (http, grpc, admin);
     }
 
+    /// Waits until the server has also loaded its saved bars.
+    pub async fn settled(&self) {
+        eventually("the server has settled", async || {
+            let view: Value = serde_json::from_str(&self.admin("/cluster").await.1).unwrap();
+            (view["settled"] == true).then_some(())
+        })
+        .await;
+    }
+
     /// The output since the last start.
     #[must_use]
     pub fn log(&self) -> String {

@@ -138,6 +138,12 @@ pub trait QuoteSink: Send + Sync + 'static {
         None
     }
 
+    /// Whether the sink may remember the trades of an earlier run of this feed, while no other node plays them.
+    #[doc(hidden)]
+    fn has_earlier_run(&self) -> bool {
+        false
+    }
+
     /// The further settings of a feed from Binance.
     #[doc(hidden)]
     fn live_options(&self) -> LiveOptions {

@@ -118,15 +118,22 @@ impl RunningFeeds {
         if tokio::time::timeout(STOP_TIMEOUT, ended).await.is_err() {
             tracing::warn!("feed did not stop in time and was abandoned");
         }
+
+        // In a cluster, another node may play the same files, and its trades must have the same ids.
+        let node = &self.node;
+        let has_earlier_run =
+            node.peers.is_single_node() && (!node.persistence.is_loaded() || node.market.symbols() > 0);
         let mut running = self.running.lock();
         let mut before = std::mem::take(&mut *running);
-        *running = configs.iter().map(|config| self.keep_or_start(config, options(config), &mut before)).collect();
+        for config in configs {
+            running.push(match before.iter().position(|feed| feed.config == *config) {
+                Some(at) => before.swap_remove(at),
+                None => self.start(config, options(config), has_earlier_run),
+            });
+        }
     }
 
-    fn keep_or_start(&self, config: &FeedConfig, options: FeedOptions, before: &mut Vec<Running>) -> Running {
-        if let Some(at) = before.iter().position(|feed| feed.config == *config) {
-            return before.swap_remove(at);
-        }
+    fn start(&self, config: &FeedConfig, options: FeedOptions, has_earlier_run: bool) -> Running {
         if matches!(&config.kind, FeedKind::Replay(replay) if !replay.keep_times)
             && !self.node.quotes.peers.is_single_node()
         {
@@ -140,6 +147,7 @@ impl RunningFeeds {
             quotes: self.sink.of_feed(&config.name),
             node: Arc::clone(&self.node),
             options: options.clone(),
+            has_earlier_run,
         });
         let feed = Feeds::start(vec![config.clone()], &sink, tasks.tracker(), tasks.cancelled());
         Running { config: config.clone(), options, feed, tasks }
@@ -168,6 +176,7 @@ struct NodeSink {
     quotes: FeedSink,
     options: FeedOptions,
     node: Arc<Node>,
+    has_earlier_run: bool,
 }
 
 impl QuoteSink for NodeSink {
@@ -188,6 +197,10 @@ impl QuoteSink for NodeSink {
 
     fn books(&self) -> Option<&BookOptions> {
         self.options.books.as_ref()
+    }
+
+    fn has_earlier_run(&self) -> bool {
+        self.has_earlier_run
     }
 
     fn live_options(&self) -> LiveOptions {

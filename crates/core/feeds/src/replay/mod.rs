@@ -272,6 +272,16 @@ impl Replay {
     /// If a path cannot be opened or has no recordings, if a file that is given directly has an unknown layout, or if no name is a valid
     /// symbol. A single file without a valid name is skipped and reported as a [`Problem`].
     pub fn open(config: ReplayConfig) -> Result<Self, ReplayError> {
+        Self::open_at_pass(config, 0)
+    }
+
+    /// Continues the loop of an earlier run, whose trades must not make the new ones duplicates. Its number of passes
+    /// is unknown, so the clock supplies a higher one.
+    pub(crate) fn open_again(config: ReplayConfig) -> Result<Self, ReplayError> {
+        Self::open_at_pass(config, unix_us().unsigned_abs() / 1_000)
+    }
+
+    fn open_at_pass(config: ReplayConfig, first_pass: u64) -> Result<Self, ReplayError> {
         let Found { recordings, skipped } = recording::discover(
             &config.paths,
             TableOptions {
@@ -287,6 +297,7 @@ impl Replay {
             only: config.only.into(),
             csv_start: config.csv_start,
             repeat: config.repeat,
+            first_pass,
             keep_times: config.keep_times,
             bytes_read: bytes_read.clone(),
             trade_streams: Arc::default(),

@@ -43,6 +43,8 @@ pub(super) struct TrackOptions {
     /// The UTC time of day at which quote CSV files start. `None`: at their first quote.
     pub(super) csv_start: Option<Duration>,
     pub(super) repeat: bool,
+    /// The number of the first pass in the ids of trades.
+    pub(super) first_pass: u64,
     pub(super) keep_times: bool,
     pub(super) bytes_read: Arc<AtomicU64>,
     /// For each symbol the kind of its first trade, in any track. Trades of the other kind would double its volume.
@@ -291,7 +293,7 @@ impl Track {
         let has_time = row.has_time();
         let recorded_us = (self.options.keep_times && has_time).then(|| self.recorded_us(&row)).transpose()?;
         // With its recorded time, a trade is the same in each pass.
-        let pass = if self.options.keep_times { 0 } else { self.pass };
+        let pass = if self.options.keep_times { 0 } else { self.options.first_pass + self.pass };
         let mut quote = row.quote(symbol, pass).map_err(|error| error.to_string())?;
         if let Some(ts) = recorded_us {
             quote = quote.with_ts(ts);

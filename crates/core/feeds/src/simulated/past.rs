@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use tickwire_quotes::{Amount, Bar, Decimal, Interval, Symbol, TradeBar};
+use tickwire_quotes::{AcceptedPeriod, Amount, Bar, Decimal, Interval, Symbol, TradeBar};
 
 use super::{Class, DAY_S, Instrument, normal, trades::TRADES_PER_QUOTE, whole};
 
@@ -86,7 +86,12 @@ impl SimulatedPast {
             let trades = (quotes * TRADES_PER_QUOTE + rng.f64()).floor();
             let bar = Movement { quotes: u64::try_from(whole(trades)).ok()?, ..movement }.bar(factor, listing.scale)?;
             let volume = listing.traded_size(trades, &mut rng)?;
-            Some((movement.interval, TradeBar::new(bar, volume.into(), Amount::product(bar.close, volume))))
+
+            let mut traded = TradeBar::new(bar, volume.into(), Amount::product(bar.close, volume));
+            // After a restart, new trades are added to a saved bar only if its trades are known to be earlier.
+            traded.totals.accepted =
+                AcceptedPeriod { first: bar.start, last: bar.start + movement.interval.micros() - 1 };
+            Some((movement.interval, traded))
         };
         movements.into_iter().filter_map(trade_bar).collect()
     }
