@@ -144,8 +144,8 @@ describe("folders", { concurrency: 2 }, () => {
   test("a node with an empty folder counts no earlier trade before its peers start", async (t) => {
     const args = ["--set", "cluster.expect=3", "--set", "market.stale_after=5m"];
     const node = await startNode(t, store(temporaryFolder()), { seeds: [`127.0.0.1:${(await freePorts(1))[0]}`], args });
-    await assert.rejects(node.publishOnce({ symbol: "S0", trade: 0, last: 100, last_size: 1, ts: FIRST }), /store_not_loaded/);
-    await node.publishOnce({ symbol: "S0", trade: 9, last: 100, last_size: 1 });
+    await assert.rejects(node.publish({ symbol: "S0", trade: 0, last: 100, last_size: 1, ts: FIRST }), /store_not_loaded/);
+    await node.publish({ symbol: "S0", trade: 9, last: 100, last_size: 1 });
     await same("the mark", async () => (await get(node, "/v1/bars/S0?interval=1h&price=trade")).bars[0].gap, true, [node]);
   });
 
@@ -179,7 +179,7 @@ describe("folders", { concurrency: 2 }, () => {
     const nodes = await startNodes(t, 2, () => store(temporaryFolder()), { args: [...STAY.args, "--set", "cluster.expect=1"] });
     const publishAlone = async (node, from, to) => {
       await node.up();
-      await until("the node has formed its cluster", async () => (await get(node, "/v1/quotes/NEW")).code === "unknown_symbol");
+      await formCluster([node]);
       await publish(node, from, to);
       await same("the last bar", async () => (await get(node, "/v1/bars/S7?interval=1m")).bars.at(-1).start, (FIRST + 60 * (to - 1)) * 1e6);
       await node.down();

@@ -5,7 +5,7 @@ import { readFileSync, readdirSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
-import { PUBLISH_KEY, TICKWIRE, eventually, metric, requestReload, rewind, run, startNode, startNodes, temporaryFolder } from "../../support/js/harness.mjs";
+import { PUBLISH_KEY, TICKWIRE, eventually, metric, requestReload, restartAll, rewind, run, startNode, startNodes, temporaryFolder } from "../../support/js/harness.mjs";
 import { receiver } from "./receiver.mjs";
 import { FILES } from "./secrets.mjs";
 
@@ -290,7 +290,7 @@ test("without a store, bars that leave the memory are counted, and the first bar
   await until(node, ({ state }) => state === "ok");
   await node.publish(...minutes(0, 1_439, () => ({ bid: 1, ask: 2 })));
   await until(node, ({ lost }) => lost + barsOf(db, "A") >= 1_436 && lost <= 720);
-  await node.restart("SIGKILL");
+  await restartAll([node], "SIGKILL");
   await node.publish(...minutes(0, 1, (trade) => ({ trade, last: 1, last_size: 10 })));
   const gaps = () => db.rows().filter(({ series }) => series === "trade").map(({ gap }) => gap);
   await eventually(() => gaps().length === 2);

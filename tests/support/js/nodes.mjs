@@ -1,6 +1,7 @@
 // Starts nodes and clusters.
-import { eventually } from "./eventually.mjs";
-import { members } from "./operator.mjs";
+import assert from "node:assert/strict";
+import { until } from "./eventually.mjs";
+import { describe } from "./operator.mjs";
 import { temporaryFolder } from "./programs.mjs";
 import { Server, freePorts } from "./server.mjs";
 
@@ -44,9 +45,15 @@ export function startNodes(t, count, settings, options = {}) {
   return launchCluster(count, (member, index) => startNode(t, (data) => valueOf(settings, data, index), { ...options, ...member }));
 }
 
-/** Waits until each node sees exactly these nodes. */
+/** Waits until each node sees exactly these nodes, has loaded its store, and has no symbols left to hand over. */
 export function formCluster(nodes) {
-  return eventually(async () => (await Promise.all(nodes.map(members))).every((seen) => seen === nodes.length), { what: "one cluster", within: 60_000 });
+  const assertSettled = async (node) => {
+    // Nodes before 0.7.0 do not say what is pending.
+    const { members, pending = [] } = await describe(node);
+    const states = members.map(({ state }) => state);
+    assert.deepEqual({ states, pending }, { states: nodes.map(() => "ready"), pending: [] });
+  };
+  return until("one settled cluster", () => Promise.all(nodes.map(assertSettled)), nodes);
 }
 
 /** Stops all nodes, and starts them again. */

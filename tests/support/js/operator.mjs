@@ -34,11 +34,6 @@ export async function metric(node, name, labels = {}) {
   return lines.reduce((sum, line) => sum + Number(line.split(" ").at(-1)), 0);
 }
 
-/** The number of ready nodes that this node sees, with itself. */
-export function members(node) {
-  return metric(node, "tickwire_cluster_members", { state: "ready" });
-}
-
 /** The node's description of itself, with `feeds` and `sinks`. */
 export async function describe(node) {
   return (await fetch(`http://127.0.0.1:${node.admin}/cluster`, { headers: { authorization: `Bearer ${PUBLISH_KEY}` } })).json();

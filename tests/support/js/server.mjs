@@ -4,7 +4,6 @@ import { once } from "node:events";
 import { rmSync, writeFileSync } from "node:fs";
 import { createServer } from "node:net";
 import { join } from "node:path";
-import { setTimeout as sleep } from "node:timers/promises";
 import { eventually } from "./eventually.mjs";
 import { LoggedProcess, ROOT, TICKWIRE, temporaryFolder } from "./programs.mjs";
 
@@ -131,22 +130,8 @@ ${extra.replace(edition, "")}`,
     if (!answer.ok) throw new Error(`broadcast to ${topic}: ${answer.status} ${await answer.text()}`);
   }
 
-  /** Publishes records. A cluster that has just restarted asks for old trades again until all stores are loaded, and any other refusal is an error. */
+  /** Publishes records, and fails unless all are accepted. Old trades need a settled cluster: see `formCluster`. */
   async publish(...quotes) {
-    const deadline = Date.now() + 30_000;
-    for (;;) {
-      try {
-        return await this.publishOnce(...quotes);
-      } catch (error) {
-        const { rejected = [], rejected_total } = error.cause ?? {};
-        if (rejected.filter(({ code }) => code === "store_not_loaded").length !== rejected_total || !rejected_total || Date.now() > deadline) throw error;
-        quotes = rejected.map(({ index }) => quotes[index]);
-        await sleep(50);
-      }
-    }
-  }
-
-  async publishOnce(...quotes) {
     const answer = await fetch(this.url("/v1/quotes"), {
       method: "POST",
       headers: { "content-type": "application/json", authorization: `Bearer ${PUBLISH_KEY}` },
@@ -154,7 +139,7 @@ ${extra.replace(edition, "")}`,
     });
     const body = await answer.json();
     if (answer.status !== 202 || body.accepted !== quotes.length) {
-      throw new Error(`published ${quotes.length} quotes: ${answer.status} ${JSON.stringify(body)}`, { cause: body });
+      throw new Error(`published ${quotes.length} quotes: ${answer.status} ${JSON.stringify(body)}`);
     }
   }
 }

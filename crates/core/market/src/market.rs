@@ -16,6 +16,7 @@ mod publisher_clocks;
 mod recency;
 mod remote;
 mod saved;
+mod settling;
 mod snapshot_window;
 mod takeover;
 pub(crate) mod trade_log;

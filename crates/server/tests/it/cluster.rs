@@ -33,12 +33,9 @@ pub(crate) async fn nodes_with(count: usize, setting: impl Fn(usize) -> String) 
         nodes.push(TestNode::start(&sets.each_ref().map(String::as_str)).await);
     }
     for node in &nodes {
-        eventually("all nodes are ready and connected", async || {
+        eventually("the cluster has settled", async || {
             let seen = seen(node).await;
-            let members = seen["members"].as_array().unwrap();
-            let is_there =
-                |member: &Value| member["state"] == "ready" && (member["self"] == true || !member["link"].is_null());
-            members.len() == count && members.iter().all(is_there)
+            seen["members"].as_array().unwrap().len() == count && seen["settled"] == true
         })
         .await;
     }

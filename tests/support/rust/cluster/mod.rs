@@ -225,7 +225,7 @@ impl Cluster {
         sum
     }
 
-    /// Waits until the running nodes see exactly each other as members, all links are up, and each symbol has one owner.
+    /// Waits until the running nodes see exactly each other as members, have settled, and each symbol has one owner.
     pub async fn agree(&self) {
         let names: BTreeSet<_> =
             self.running().map(|node| format!("{} at {}", node.name, node.place.advertised)).collect();
@@ -235,7 +235,9 @@ impl Cluster {
             for node in self.running() {
                 seen.push(node.admin("/cluster").await.unwrap_or_default());
             }
-            seen.iter().all(|view| members(view) == names) && self.owners_are_unique().await
+            // Nodes before 0.7.0 do not say whether they have settled.
+            let has_settled = |view: &Value| members(view) == names && view["settled"] != false;
+            seen.iter().all(has_settled) && self.owners_are_unique().await
         });
         assert!(agreed.await, "the nodes {names:?} do not agree: {}", json!(seen));
     }

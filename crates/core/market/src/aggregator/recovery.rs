@@ -98,6 +98,10 @@ fn sides_us(saved: &SymbolReplica) -> i64 {
 }
 
 impl Aggregator {
+    pub(crate) fn awaits_saved_values(&self) -> bool {
+        !self.recovery.is_complete()
+    }
+
     /// Puts a saved bid and ask beside the own last price.
     pub(super) fn take_saved_sides(
         &mut self,

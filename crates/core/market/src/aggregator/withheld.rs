@@ -31,6 +31,11 @@ impl Aggregator {
         states.filter(|state| !self.awaits_folders(state)).filter_map(|state| self.own_claim(&state.symbol)).collect()
     }
 
+    /// Whether a symbol waits to be shown after a takeover, or to leave for another node.
+    pub(crate) fn has_pending_handovers(&self) -> bool {
+        !self.misplaced.is_empty() || self.withheld.iter().any(|symbol| self.state(symbol).is_some())
+    }
+
     /// Shows a symbol after the other nodes have answered the claim to this epoch. Returns whether the epoch was still withheld.
     pub(crate) fn reveal(&mut self, symbol: &Symbol, epoch: Epoch, now: Moment, out: &mut Publications<'_>) -> bool {
         let Some(&slot) = self.index.get(symbol) else { return false };

@@ -170,6 +170,13 @@ impl Market {
         self.0.peer_state.nodes.lock().iter().find(|(known, ..)| known == node).map(|(_, state, _)| *state)
     }
 
+    /// Whether the last view that was handled has the present members and their states.
+    pub(super) fn has_applied_view(&self) -> bool {
+        let view = self.0.members.view();
+        let present = view.members().iter().map(|member| (&member.node, member.state));
+        present.eq(self.0.peer_state.nodes.lock().iter().map(|(node, state, _)| (node, *state)))
+    }
+
     /// Handles a broken link to a peer. The values of its symbols are marked stale until a claim or an update arrives.
     pub fn unlinked(&self, peer: &NodeId) {
         self.claims_complete(peer);

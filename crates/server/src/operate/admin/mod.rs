@@ -7,6 +7,7 @@ mod heap;
 mod messages;
 mod observe;
 mod retirement;
+mod settling;
 
 use std::{collections::BTreeMap, fmt::Write as _, net::IpAddr, sync::Arc, time::Duration};
 
@@ -218,6 +219,7 @@ async fn metrics(State(state): State<Arc<Observer>>) -> Response {
 async fn describe_cluster(State(state): State<Arc<Observer>>) -> Response {
     let report = state.mode.report();
     let health = state.cluster_health();
+    let pending = settling::pending(&state);
     let (loads, feeds) = tokio::join!(state.loads(LOAD_TIMEOUT), feeds::describe(&state));
     let load_of = |member: &MemberReport| {
         let answer = loads.iter().find(|answer| answer.node == member.node)?;
@@ -240,6 +242,8 @@ async fn describe_cluster(State(state): State<Arc<Observer>>) -> Response {
         "seen": health.seen,
         "linked": health.linked,
         "concern": health.warning(),
+        "settled": pending.is_empty(),
+        "pending": pending,
         "members": members,
         "discovery": discovery,
         "feeds": feeds,

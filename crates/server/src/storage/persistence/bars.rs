@@ -235,6 +235,11 @@ impl<B: SeriesBar> BarRows<B> {
         self.is_shared
     }
 
+    /// Whether the saved bars of all symbols of this node are loaded.
+    pub(crate) fn is_loaded(&self) -> bool {
+        self.bars.not_restored(self.market.owned_symbols()).is_empty()
+    }
+
     /// Adds saved bars to those in memory. Returns how many rows are unreadable.
     fn add(&self, saved: Vec<Entry>) -> usize {
         let key = |key: &[u8]| String::from_utf8_lossy(&key[prefix(B::PRICE).len()..]).into_owned();
