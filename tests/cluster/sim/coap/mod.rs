@@ -100,6 +100,13 @@ fn end_of_an_observation_also_ends_its_registration() {
     scenarios::drains(43_099_523_165_447);
 }
 
+/// A node read a record that lacked its newest range of ids. The older ranges then displaced that one.
+#[test]
+fn older_record_does_not_displace_the_newest_message_ids() {
+    devices::ids_after_losses(500_144);
+    devices::ids_after_losses(900_191);
+}
+
 /// A failure can only be analysed if its seed reproduces it.
 #[test]
 fn same_seed_gives_the_same_run() {

@@ -18,6 +18,9 @@ const RANGE_IDS: u16 = 1_024;
 /// A quarter of all ranges. More would make the ids of a new address easy to guess.
 const RANGES_MAX: usize = 16;
 
+/// The most ranges that a node keeps ahead of a record. An outdated list must not displace the whole record.
+const UNSAVED_MAX: usize = 4;
+
 /// The numbers of the ranges, counted from 1, the newest first.
 #[derive(Debug, Default)]
 pub(super) struct UsedIds([u8; RANGES_MAX]);
@@ -36,6 +39,18 @@ impl UsedIds {
         }
         self.insert(endpoint.id_range);
         id
+    }
+
+    /// Adds the ranges of a record. Those that this node has begun since the record was written remain the newest.
+    fn restore(&mut self, saved: &[u8]) {
+        let unsaved = self.0.iter().take(UNSAVED_MAX).take_while(|range| !saved.contains(range));
+        let mut ranges = unsaved.chain(saved).chain(&self.0).copied();
+
+        let mut merged = [0; RANGES_MAX];
+        for place in 0..RANGES_MAX {
+            merged[place] = ranges.find(|range| !merged.contains(range)).unwrap_or(0);
+        }
+        self.0 = merged;
     }
 
     fn insert(&mut self, range: u8) {
@@ -67,8 +82,8 @@ impl Sender {
     }
 
     pub(super) fn restore_ids(&mut self, index: usize, record: &Record) {
-        for range in record.id_ranges.iter().rev() {
-            self.used_ids.entry(index).or_default().insert(*range);
+        if !record.id_ranges.is_empty() {
+            self.used_ids.entry(index).or_default().restore(&record.id_ranges);
         }
     }
 }
@@ -96,6 +111,18 @@ mod tests {
                     endpoint.trust = Trust::Verified;
                 }
             }
+        }
+    }
+
+    #[test]
+    fn newest_range_survives_whether_the_record_or_the_node_lacks_it() {
+        let older: Vec<u8> = (1..=16).rev().collect();
+        let newer: Vec<u8> = (2..=17).rev().collect();
+        for (own, saved) in [(&newer, &older), (&older, &newer)] {
+            let mut used = UsedIds::default();
+            used.restore(own);
+            used.restore(saved);
+            assert_eq!(used.0[..], newer[..]);
         }
     }
 
