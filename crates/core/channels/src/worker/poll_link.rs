@@ -116,6 +116,7 @@ impl PollLink {
     pub(super) fn wait(&mut self, reply: oneshot::Sender<PollReply>, now: Instant) {
         self.last_polled_at = now;
         if let Some(before) = self.waiting.replace(WaitingRequest::new(reply)) {
+            tracing::debug!("a later poll has replaced a waiting one");
             // An error means that the earlier request was disconnected and needs no response.
             let _ = before.answer(PollReply::Superseded);
         }

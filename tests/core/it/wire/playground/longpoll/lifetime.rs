@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use serde_json::{Value, json};
+use serde_json::json;
 
 use super::{super::super::client::eventually, BATCH, JOIN, JOINED, Playground, Poller, body};
 
@@ -93,23 +93,23 @@ fn messages_survive_an_aborted_poll() {
 
 #[test]
 fn later_of_two_polls_gets_the_messages() {
-    let playground = Playground::start();
-    let poller = Poller::open(&playground, "/socket_fast", "vsn=2.0.0");
+    let socket = r#"socket=[{path="/socket",longpoll_window="4s",origins="any"}]"#;
+    let playground = Playground::with(&[socket, "log.level=debug"]);
+    let poller = Poller::open(&playground, "/socket", "vsn=2.0.0");
     poller.send(&[JOIN]);
     poller.expect(&[JOINED]);
+
     let mut earlier = poller.begin_poll();
     eventually("the first poll waits", || playground.metric("tickwire_polls_waiting", "") == 1.0);
-    let depth = || playground.metric("http_requests_total", r#"status="200",method="POST""#);
     let mut later = poller.begin_poll();
-    // The second poll has arrived when the server can reply to it and not to the first one. The heartbeat shows this.
-    let before = depth();
-    let mut answers: Vec<Value> = Vec::new();
+    eventually("the second poll has arrived", || playground.log().contains("a later poll has replaced"));
+
+    let posts = || playground.metric("http_requests_total", r#"status="200",method="POST""#);
+    let before = posts();
     poller.send(&[r#"[null,"h","phoenix","heartbeat",{}]"#]);
-    assert!(depth() > before);
-    answers.push(body(&earlier.answer()));
-    answers.push(body(&later.answer()));
-    let statuses: Vec<_> = answers.iter().map(|answer| answer["status"].as_u64().unwrap()).collect();
-    assert!(statuses == [204, 200] || statuses == [200, 204], "exactly one poll must get the message: {statuses:?}");
+    assert!(posts() > before);
+    assert_eq!(body(&later.answer())["status"], 200);
+    assert_eq!(body(&earlier.answer())["status"], 204);
 }
 
 /// Long-polling sessions count as connections in the metrics, and a drain ends them.
