@@ -13,8 +13,8 @@ import { startPackage, startPage, startPython } from "./readers.mjs";
 const LIVE_AGE_MAX_MS = 8000;
 const LIVE_SHARE_MIN = 0.999;
 const CLOCK_OFFSET_MS = 60_000;
-const DELAY_MS = 30_000;
-const CALM_PHASE_MS = 30_000;
+// Well above the limit. `make test-faults` runs longer faults, which also outlast the timeouts of links and feeds.
+const DELAY_MS = 1000 * Number(process.env.FAULT_SECONDS ?? 12);
 const RECOVERY_MAX_MS = 90_000;
 const RECOVERED_AGE_MS = 4000;
 
@@ -90,7 +90,7 @@ function phasesOf({ exchange, mesh, clientLink, readers }) {
   const [books, tickers, trades] = ["books", "tickers", "trades"].map((channel, index) => exchange.subscription(channel, SYMBOLS[index]));
   // `deliversLate`: old prices must reach a reader during the fault. Elsewhere, the nodes may withhold them.
   return [
-    { name: "no fault", run: () => sleep(CALM_PHASE_MS), isCalm: true },
+    { name: "no fault", run: () => sleep(DELAY_MS), isCalm: true },
     { name: "exchange: delay", run: delay([exchange.link]), deliversLate: true },
     { name: "exchange: silence", run: silence(exchange.link) },
     { name: "subscription: delay", run: delay([books, tickers, trades]), deliversLate: true },
