@@ -16,7 +16,7 @@ from slow_line import DELAY_S, Line, opened_line
 
 TICKWIRE, FEED = sys.argv[1:]
 SITE = "paris"
-EDITION = "edition=2026"
+EDITION = "edition=2027"
 POLL_S = 0.2
 
 

@@ -136,7 +136,7 @@ const browser = await chromium.launch(CHROMIUM);
 const nodes = [];
 try {
   for (const [index, mesh] of seeds.entries()) {
-    const settings = ["edition=2026", `node.id=node-${index + 1}`, `listen.mesh=${mesh}`, "cluster.discovery=static", `cluster.seeds=${JSON.stringify(seeds)}`];
+    const settings = ["edition=2027", `node.id=node-${index + 1}`, `listen.mesh=${mesh}`, "cluster.discovery=static", `cluster.seeds=${JSON.stringify(seeds)}`];
     settings.push("store.kind=embedded", `store.path=${join(stores, String(index))}`);
     nodes.push(await Server.start(index === 0 ? '[[feed]]\nkind = "simulated"\nbooks = true' : "", settings.flatMap((setting) => ["--set", setting])));
   }

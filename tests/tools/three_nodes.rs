@@ -37,7 +37,7 @@ macro_rules! say {
 
 /// Uses the same ports in each run, unless they are taken. Without a load balancer, the first node has the ports of `make run`.
 fn plan(feed: &str, first_port: u16, is_balanced: bool) -> Plan {
-    let mut plan = Plan::new(0).with(&["edition=2026", "auth.publish=open", "log.level=info"]);
+    let mut plan = Plan::new(0).with(&["edition=2027", "auth.publish=open", "log.level=info"]);
     // The nodes choose one of them for such a feed.
     let nodes_with_feed = if feed.contains("kind=\"websocket\"") { 3 } else { 1 };
     plan.sets_of_each.extend(vec![vec![format!("feed=[{feed}]")]; nodes_with_feed]);

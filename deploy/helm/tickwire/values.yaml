@@ -31,7 +31,7 @@ deploymentAnnotations: {}
 
 # -- Configuration of the server: all keys that `tickwire config default` lists, in the same tables. Helm refuses unknown keys and wrong types.
 # For the settings that the values `cluster`, `edge`, `auth`, `tls`, `store`, `tickLog` and `drain` cover, use those values.
-# In a new release, set `edition: 2026` for the recommended defaults.
+# In a new release, set `edition: 2027` for the recommended defaults.
 config: {}
 
 # -- Restart the nodes one by one when the configuration changes. If `false`, the file in the running pods is updated after about a minute,

@@ -1,4 +1,4 @@
-//! Runs the example that the variable `EXAMPLE` names: `EXAMPLE=chat cargo run --bin example -- serve --set edition=2026`.
+//! Runs the example that the variable `EXAMPLE` names: `EXAMPLE=chat cargo run --bin example -- serve --set edition=2027`.
 
 mod benchmark;
 

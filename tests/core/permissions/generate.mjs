@@ -81,7 +81,7 @@ export const SCENARIOS = {
     ({ read: true, rules: [rule(`ticker:${symbols[random.below(3)]}`, { join: "token" }), rule("ticker:*")] }),
   "open publishing and a key without scopes": () => ({ isPublishOpen: true, write: false, rules: [], identities: [METER] }),
   "an edition without rules": (random) => ({ edition: 2026, rules: [], tradeTopics: undefined, reservesBooks: undefined, coap: random.flip() }),
-  "an edition with generated rules": (random) => ({ edition: 2026, mqtt: random.flip() }),
+  "an edition with generated rules": (random) => ({ edition: 2027, mqtt: random.flip() }),
   "an edge node": (random, names) => withEdge(random, names, []),
   "an operator at an edge node that may read only one ticker": (_, { symbols }) => ({
     rules: EVERY_KIND.map((it) => rule(it)),

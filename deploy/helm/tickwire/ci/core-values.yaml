@@ -14,4 +14,4 @@ auth:
       existingSecret: site-keys
       secretKey: paris
 config:
-  edition: 2026
+  edition: 2027

@@ -37,7 +37,7 @@ canary:
   config:
     log: {level: debug}
 config:
-  edition: 2026
+  edition: 2027
   node: {zone: somewhere}
   auth:
     anonymous: {read: false}

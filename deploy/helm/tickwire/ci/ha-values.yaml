@@ -12,7 +12,7 @@ auth:
   tokens:
     existingSecret: tickwire-tokens
 config:
-  edition: 2026
+  edition: 2027
   auth:
     anonymous: {read: false}                # clients need a token or a key
   limits:

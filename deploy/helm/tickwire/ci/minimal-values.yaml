@@ -3,6 +3,6 @@ replicas: 1
 cluster:
   enabled: false
 config:
-  edition: 2026
+  edition: 2027
   feed:
     - kind: simulated

@@ -8,7 +8,7 @@ edge:
 service:
   mqttPort: 1883
 config:
-  edition: 2026
+  edition: 2027
   edge:
     follow: ["ticker:*"]
 networkPolicy:

@@ -8,5 +8,5 @@ store:
   kind: embedded
   volume: {size: 20Gi}
 config:
-  edition: 2026
+  edition: 2027
   store: {bytes: 1000GiB}                   # so that only the volume limits the store

@@ -13,7 +13,7 @@ auth:
 service:
   mqttsPort: 8883
 config:
-  edition: 2026
+  edition: 2027
   listen: {tls: {client_ca: /run/secrets/devices/ca.crt}}
 extraVolumes:
   - {name: devices, secret: {secretName: devices-authority, items: [{key: ca.crt, path: ca.crt}]}}

@@ -10,25 +10,33 @@ pub(in crate::config) const KEY: &str = "edition";
 /// The keys of an edition with their values as TOML. `[]` stands for each entry of a list.
 type Defaults = &'static [(&'static str, &'static str)];
 
-const EDITIONS: [(&str, Defaults); 1] = [(
-    "2026",
-    &[
-        ("topics.built_in", r#"["market", "devices"]"#),
-        ("topics.reserved", r#"["book"]"#),
-        ("trades.topics", "true"),
-        ("balance.replaces_max_age", "true"),
-        ("sink[].time", r#""ts""#),
-    ],
-)];
+/// Each edition adds its defaults to those of the editions before it. A released edition never changes.
+const EDITIONS: [(&str, Defaults); 2] = [
+    (
+        "2026",
+        &[
+            ("topics.built_in", r#"["market", "devices"]"#),
+            ("topics.reserved", r#"["book"]"#),
+            ("trades.topics", "true"),
+            ("balance.replaces_max_age", "true"),
+            ("sink[].time", r#""ts""#),
+        ],
+    ),
+    ("2027", &[]),
+];
 
 /// Reads the key, and gives its defaults to all settings that are read afterwards.
 pub(super) fn apply(root: &Section<'_>) {
     let read = |node: &TreeNode| {
-        let found = EDITIONS.iter().find(|(name, _)| node.is_word(name) || node.describe() == *name);
+        let found = EDITIONS.iter().position(|(name, _)| node.is_word(name) || node.describe() == *name);
         let known = EDITIONS.map(|(name, _)| name).join(" or ");
         found.ok_or_else(|| format!("is not an edition that this version knows; expected {known}"))
     };
-    if let Some((_, defaults)) = root.if_present(KEY, || root.option_by(KEY, read, |(name, _)| (*name).to_owned())) {
-        root.use_defaults(defaults);
+    let show = |&index: &usize| EDITIONS[index].0.to_owned();
+
+    if let Some(index) = root.if_present(KEY, || root.option_by(KEY, read, show)) {
+        // The first value of a key applies.
+        let newest_first: Vec<_> = EDITIONS[..=index].iter().rev().map(|(_, defaults)| *defaults).collect();
+        root.use_defaults(&newest_first.concat());
     }
 }

@@ -104,8 +104,17 @@ fn edition_is_only_a_layer_of_defaults() {
 }
 
 #[test]
+fn edition_2027_includes_the_defaults_of_2026() {
+    let earlier = load("edition = 2026", &[], &[]).unwrap();
+    let mut expected = values(&earlier);
+    expected.insert("edition", Some("2027"));
+    assert_eq!(values(&load("edition = 2027", &[], &[]).unwrap()), expected);
+}
+
+#[test]
 fn unknown_or_misplaced_edition_is_refused() {
-    check_problems("edition = 2099", &[], &[], &["2099 is not an edition that this version knows; expected 2026"]);
+    let unknown = "2099 is not an edition that this version knows; expected 2026 or 2027";
+    check_problems("edition = 2099", &[], &[], &[unknown]);
     check_problems("[log]\nedition = 2026", &[], &[], &["move it to the top of the file"]);
     check_problems("topics.built_in = ['rooms']", &[], &[], &["contains \"rooms\""]);
 }
