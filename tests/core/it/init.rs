@@ -275,7 +275,7 @@ async fn configurations_for_hosts_and_containers_are_valid() {
         let setup = Installation::new();
         setup.run(&format!("set -o pipefail; tickwire init {flags} | bash -n")).await;
         let config = setup.read("tickwire.toml");
-        assert!(config.starts_with("edition = 2026\n") && config.contains(expected), "{config}");
+        assert!(config.starts_with("edition = 2027\n") && config.contains(expected), "{config}");
         setup.run("tickwire config check -c tickwire.toml --set cluster.advertise=127.0.0.2").await;
     }
 }
@@ -292,4 +292,47 @@ async fn containers_run_as_the_owner_of_everything_that_they_mount() {
         let owner = fs::metadata(setup.path(mount)).unwrap();
         assert!(compose.contains(&format!("user: \"{}:{}\"", owner.uid(), owner.gid())), "{mount}");
     }
+}
+
+const UNUSED_FILE: &str = "./tickwire.toml is not used";
+
+#[tokio::test]
+async fn config_check_names_its_sources_and_warns_about_an_unused_file() {
+    let setup = Installation::new();
+    let report = setup.run("tickwire config check 2>&1").await;
+    assert!(!report.contains(UNUSED_FILE), "{report}");
+
+    setup.run("tickwire init").await;
+    for (command, sources, warns) in [
+        ("tickwire config check", "the built-in defaults (no file) and environment variables", true),
+        (
+            "tickwire config check -c tickwire.toml --set node.id=a",
+            "tickwire.toml and environment variables and --set",
+            false,
+        ),
+        ("TICKWIRE_CONFIG=tickwire.toml tickwire config check", "tickwire.toml and environment variables", false),
+    ] {
+        let report = setup.run(&format!("{command} 2>&1")).await;
+        assert!(report.starts_with(&format!("configuration: {sources}\n")), "{command}: {report}");
+        assert_eq!(report.contains(UNUSED_FILE), warns, "{command}: {report}");
+    }
+
+    for command in ["config check --json", "config print", "store status --offline"] {
+        let report = setup.run(&format!("tickwire {command} 2>&1 || true")).await;
+        assert!(report.contains(UNUSED_FILE), "{command}: {report}");
+    }
+}
+
+#[tokio::test]
+async fn node_warns_that_it_runs_without_the_file_of_init() {
+    let setup = Installation::new();
+    setup.run("tickwire init; touch log").await;
+
+    let mut shell = setup.shell("exec tickwire serve --set=listen.{http,grpc,admin}=127.0.0.1:0 >>log 2>&1");
+    let node = Jobs(shell.process_group(0).spawn().unwrap());
+    eventually("the node runs", async || setup.read("log").contains(" is at http").then_some(())).await;
+    node.stop().await;
+
+    let log = setup.read("log");
+    assert!(log.contains("configuration: the built-in defaults (no file)") && log.contains(UNUSED_FILE), "{log}");
 }

@@ -14,6 +14,9 @@ use crate::{
     output,
 };
 
+/// The file that `tickwire init` writes.
+const USUAL_FILE: &str = "tickwire.toml";
+
 /// Print the default configuration, or check or print yours
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:
@@ -70,6 +73,13 @@ impl ConfigArgs {
         Ok(self.load_for(&Program::default())?.0)
     }
 
+    /// For commands that do not show the warnings of the configuration.
+    pub(crate) fn warn_about_unused_file(&self) {
+        if self.file.is_none() {
+            warning_if_unused().iter().for_each(output::print_warning);
+        }
+    }
+
     /// Loads the configuration of a program, and returns its sources for a later reload.
     pub(crate) fn load_for(self, program: &Program) -> Result<(Config, Sources), ConfigErrors> {
         // All variables of Tickwire have names in Unicode.
@@ -89,7 +99,7 @@ impl ConfigArgs {
         }
         let sources = Sources { file: self.file.as_deref().map(crate::plain::path), env, sets: self.sets };
         let loaded = program.load(sources.clone()).map(|mut config| {
-            config.warnings.extend(sources.file.as_deref().and_then(warning_if_empty));
+            config.warnings.extend(sources.file.as_deref().map_or_else(warning_if_unused, warning_if_empty));
             (config, sources)
         });
         if unreadable.is_empty() {
@@ -105,6 +115,29 @@ impl ConfigArgs {
 fn warning_if_empty(file: &Path) -> Option<String> {
     let is_empty = file.metadata().is_ok_and(|metadata| metadata.is_file() && metadata.len() == 0);
     is_empty.then(|| format!("{} is empty, so it changes no setting", file.display()))
+}
+
+/// A user who forgets `-c` after `tickwire init` would run an open node without a store. The file is still not read,
+/// because that would change existing installations.
+fn warning_if_unused() -> Option<String> {
+    let warning =
+        format!("./{USUAL_FILE} is not used, so its settings have no effect; add `-c {USUAL_FILE}` to use it");
+    Path::new(USUAL_FILE).is_file().then_some(warning)
+}
+
+/// Names the sources of the settings, such as "tickwire.toml and --set".
+pub(crate) fn describe_sources(config: &Config, sources: &Sources) -> String {
+    let mut names = vec![match &sources.file {
+        Some(file) => file.display().to_string(),
+        None => "the built-in defaults (no file)".to_owned(),
+    }];
+    if config.entries.iter().any(|entry| matches!(entry.origin, Origin::Env(_))) {
+        names.push("environment variables".to_owned());
+    }
+    if !sources.sets.is_empty() {
+        names.push("--set".to_owned());
+    }
+    names.join(" and ")
 }
 
 impl From<ConfigErrors> for Failure {
@@ -126,6 +159,7 @@ pub fn run(args: Args, program: &Program) -> Outcome {
         Command::Default => output::print(default_text()),
         Command::Check(args) => check(args, program),
         Command::Print(args) => {
+            args.layers.warn_about_unused_file();
             let (config, _) = args.layers.load_for(program)?;
             if args.json { output::print_json(&config.to_json()) } else { output::print(config.to_toml()) }
         }
@@ -133,13 +167,14 @@ pub fn run(args: Args, program: &Program) -> Outcome {
 }
 
 fn check(args: ConfigAndFormatArgs, program: &Program) -> Outcome {
-    let loaded = args.layers.load_for(program).and_then(|(config, _)| match config.defects.is_empty() {
-        true => Ok((access_summary(&config)?, config.warnings)),
+    let loaded = args.layers.load_for(program).and_then(|(config, sources)| match config.defects.is_empty() {
+        true => Ok((describe_sources(&config, &sources), access_summary(&config)?, config.warnings)),
         false => Err(ConfigErrors(config.defects)),
     });
     if !args.json {
-        let (access, warnings) = loaded?;
+        let (sources, access, warnings) = loaded?;
         // Scripts compare the standard output with "ok", so the summary goes where the warnings go.
+        output::print_info(format_args!("configuration: {sources}"));
         let width = access.iter().map(|(what, _)| what.chars().count()).max().unwrap_or(0);
         for (what, who) in access {
             output::print_info(format_args!("{what:width$}  {who}"));
@@ -148,7 +183,7 @@ fn check(args: ConfigAndFormatArgs, program: &Program) -> Outcome {
         return output::print("ok\n");
     }
     match loaded {
-        Ok((access, warnings)) => {
+        Ok((_, access, warnings)) => {
             let access: Vec<_> = access.iter().map(|(what, who)| json!({"what": what, "who": who})).collect();
             output::print_json(&json!({"ok": true, "problems": [], "warnings": warnings, "access": access}))
         }

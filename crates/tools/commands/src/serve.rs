@@ -14,7 +14,7 @@ use tickwire_server::{
 use tokio::runtime::Builder;
 
 use crate::{
-    config::ConfigArgs,
+    config::{ConfigArgs, describe_sources},
     failure::{Failure, Outcome},
     output,
 };
@@ -51,6 +51,7 @@ pub fn run(args: Args, program: Program) -> Outcome {
         allocator::check();
     }
     tickwire_server::raise_open_files();
+    tracing::info!("configuration: {}", describe_sources(&config, &sources));
     for warning in &config.warnings {
         tracing::warn!("{warning}");
     }

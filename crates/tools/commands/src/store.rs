@@ -125,10 +125,12 @@ fn opened(opened: Result<StoredData, StoredDataError>) -> Result<StoredData, Fai
 }
 
 async fn open(config: ConfigArgs) -> Result<StoredData, Failure> {
+    config.warn_about_unused_file();
     opened(StoredData::open(config.load()?.store).await)
 }
 
 async fn open_for_reading(config: ConfigArgs) -> Result<StoredData, Failure> {
+    config.warn_about_unused_file();
     opened(StoredData::open_for_reading(config.load()?.store).await)
 }
 
