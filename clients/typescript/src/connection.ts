@@ -52,6 +52,8 @@ export class Connection {
   readonly #followers = new Set<Follower>();
   /** The references of joins that were left before their reply. The server counts their topics until it replies. */
   readonly #abandonedJoins = new Set<string>();
+  /** The joins with a lower reference were sent before groups last made room. */
+  #roomRef = 0;
   #socket: (Socket & Internals) | undefined;
   /** Counts dials and disconnects. A late result of an earlier one is ignored. */
   #attempt = 0;
@@ -113,6 +115,7 @@ export class Connection {
       this.tooManyTopics = Math.min(this.tooManyTopics, this.socket.channels.length);
       this.#moveLargestGroups();
       this.#closeLingering();
+      this.#roomRef = Number(this.socket.makeRef());
     }
   }
 
@@ -161,7 +164,7 @@ export class Connection {
     if (this.#abandonedJoins.delete(ref) && !isFull) this.departures++;
     // The application's own channels need room too. phoenix.js repeats their joins.
     const isWaiting = (channel: Channel): boolean => channel.topic === topic && channel.state === "errored";
-    if (isFull && this.socket.channels.some(isWaiting)) this.makeRoom(this.departures);
+    if (isFull && Number(ref) > this.#roomRef && this.socket.channels.some(isWaiting)) this.makeRoom(this.departures);
   }
 
   #disconnect(): void {
@@ -199,7 +202,14 @@ export class Connection {
     // phoenix.js does not reconnect in a hidden tab, and the server would forget its missed trades.
     Object.defineProperty(socket, "pageHidden", { value: false });
     socket.onOpen(() => this.#opened());
-    socket.onClose((event) => void this.#closed(event?.code));
+    socket.onClose((event) => {
+      // The joins of the groups would exceed the server's rate again on the next socket.
+      if (event?.reason === "message_rate") {
+        this.#moveLargestGroups();
+        this.#closeLingering();
+      }
+      void this.#closed(event?.code);
+    });
     socket.onMessage((message) => {
       this.heartbeat?.heard();
       this.#trackRoom(message as Message);

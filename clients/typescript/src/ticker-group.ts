@@ -38,6 +38,7 @@ export class TickerGroup {
   #listState: LiveState<unknown> | undefined;
   #state: State = CONNECTING;
   #isDue = false;
+  #userCount: number;
 
   constructor(
     connection: Connection,
@@ -47,6 +48,7 @@ export class TickerGroup {
   ) {
     this.#connection = connection;
     this.#list = list;
+    this.#userCount = list.userCount;
     this.#listChannel = list.live(0);
     this.#tickers = new Map(symbols.map((name) => [name, SENDABLE.test(name) ? tickerOf(name) : invalid(name)]));
     this.#isListed = this.size >= connection.tooManyTopics;
@@ -63,11 +65,9 @@ export class TickerGroup {
     this.#leaveTickers();
   }
 
-  /** Forgets the values of the previous user. The topics must have done so already. */
+  /** Tells the subscribers that the values of the previous user are gone. The topics must have forgotten them. */
   withhold(): void {
-    this.#rows.forEach((row, symbol) => this.#rows.set(symbol, { ...row, value: undefined }));
-    this.#state = { ...this.#state, value: this.#state.value && Object.fromEntries(this.#rows) };
-    this.#listState = undefined;
+    this.#forgetValues();
     this.#publish();
   }
 
@@ -78,7 +78,16 @@ export class TickerGroup {
     this.#stop();
   }
 
+  #forgetValues(): void {
+    this.#userCount = this.#list.userCount;
+    this.#rows.forEach((row, symbol) => this.#rows.set(symbol, { ...row, value: undefined }));
+    this.#state = { ...this.#state, value: this.#state.value && Object.fromEntries(this.#rows) };
+    this.#listState = undefined;
+  }
+
   #get(): State {
+    // Another listener can read this group before it is told of the new user.
+    if (this.#userCount !== this.#list.userCount) this.#forgetValues();
     const listState = this.#listChannel.get();
     if (this.#isListed && listState === this.#listState && !this.#list.fallbacks) return this.#state;
     this.#listState = this.#isListed ? listState : undefined;
@@ -88,7 +97,7 @@ export class TickerGroup {
     for (const [symbol, ticker] of this.#tickers) {
       const before = this.#rows.get(symbol) ?? CONNECTING;
       const row = this.#rowOf(symbol, ticker);
-      const next = updated(before, row.value || !before.value ? row : { ...row, value: before.value });
+      const next = updated(before, isBehind(row, before) ? { ...row, value: before.value } : row);
       this.#rows.set(symbol, next);
       worst = worse(worst, next);
       hasChanged ||= next !== before;
@@ -189,6 +198,12 @@ export class TickerGroup {
   #publish(): void {
     callEach(this.#subscribers, (tell) => tell());
   }
+}
+
+/** Whether a row lacks the value shown before. A ticker that is not joined yet can be older than the list was. */
+function isBehind({ status, value }: LiveState<Quote>, { value: shown }: LiveState<Quote>): boolean {
+  if (!value || !shown) return shown !== undefined;
+  return status !== "live" && status !== "stale" && (value.epoch !== shown.epoch || value.seq < shown.seq);
 }
 
 /** Whether the server has refused this topic to this user, rather than the symbol's name or the whole socket. */

@@ -75,6 +75,45 @@ test("the largest call of tickers makes room for other topics, and keeps its val
   }
 });
 
+test("several refused channels make room only once", async (t) => {
+  const { tw } = await start(t, ["A", "B", "C", ...names(9)], limit(10));
+  await Promise.all([reaches(tw.tickers(["A"]), "live"), reaches(tw.tickers(names(9)), "live")]);
+  for (const topic of ["ticker:B", "ticker:C"]) tw.socket.channel(topic).join();
+  await until("the joins", () => tw.socket.channels.every(({ state }) => state === "joined"));
+  assert.deepEqual(topicsOf(tw), ["list", "ticker:A", "ticker:B", "ticker:C"]);
+});
+
+test("tickers keeps the watchlist's newer price while it joins its topics again", async (t) => {
+  const { node, tw } = await start(t, ["A", ...names(4)], limit(4));
+  const group = tw.tickers(names(4));
+  const bid = () => group.get().value.S0.value.bid;
+  const stop = group.subscribe(() => {});
+  await same("the ticker's price", bid, "1");
+  await reaches(tw.ticker("A"), "live");
+  await publish(node, ["S0"], "2");
+  await same("the watchlist's price", bid, "2");
+
+  stop();
+  group.subscribe(() => {});
+  assert.equal(bid(), "2");
+});
+
+test("tickers uses a watchlist if its joins exceed the rate of messages", async (t) => {
+  const { tw } = await start(t, names(500), "[limits]\nmessages_per_second = 50\n");
+  await reaches(tw.tickers(names(500)), "live");
+  assert.deepEqual(topicsOf(tw), ["list"]);
+});
+
+test("no listener can read the previous user's price from another call of tickers", async (t) => {
+  const { tw } = await start(t, ["A", "B"]);
+  const [first, second] = [tw.tickers(["A"]), tw.tickers(["B"])];
+  await Promise.all([reaches(first, "live"), reaches(second, "live")]);
+  let bid;
+  first.subscribe(() => (bid = second.get().value.B.value?.bid));
+  tw.setToken(tokenOf("bob"));
+  assert.equal(bid, undefined);
+});
+
 test("no call of tickers is refused for the socket's limit, even while joins wait for another node", async (t) => {
   const [writer, node] = await startNodes(t, 2, MARKET + limit(10));
   await publish(writer, names(200), "1");
