@@ -134,7 +134,9 @@ async fn bars_in_folders_survive_the_loss_of_all_nodes() {
     for index in 0..2 {
         scene.cluster.ready(index).await;
     }
-    scene.cluster.agree().await;
+    scene.cluster.agree_despite(&["formation"]).await;
+    let view = scene.cluster.nodes[0].admin("/cluster").await.unwrap();
+    assert_eq!((&view["settled"], &view["pending"][0]), (&json!(false), &json!("formation")));
     let answer = scene.cluster.nodes[0].get(&format!("/v1/bars/{}", symbol(0))).await.unwrap();
     assert_eq!(answer["missing"], json!([scene.cluster.nodes[2].name]), "{answer}");
     scene.publish(MINUTES + 1..MINUTES + 2).await;

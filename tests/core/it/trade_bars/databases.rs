@@ -24,13 +24,16 @@ async fn volumes_survive_a_start_without_the_database(kind: Kind) {
         node.drain().await;
     }
     database.stop();
-    cluster.start_all_again().await;
+    cluster.start_all_again_despite(&["formation", "store"]).await;
+    let view = cluster.nodes[0].admin("/cluster").await.unwrap();
+    assert!(view["pending"].as_array().unwrap().contains(&json!("store")), "{view}");
 
     first["symbol"] = json!("S0");
     let request = reqwest::Client::new().post(cluster.nodes[0].url("/v1/quotes")).bearer_auth(PUBLISH_KEY);
     let refusal = request.json(&first).send().await.unwrap().text().await.unwrap();
     assert!(refusal.contains("store_not_loaded"), "{refusal}");
     database.start_again(&[]).await;
+    cluster.agree().await;
     assert_eq!(publish(&cluster.nodes[0], &first.to_string()).await["duplicates"], 1);
     trade(&cluster.nodes[1], json!({"trade": 3, "last": "4", "last_size": "300", "ts": minute + MINUTE_US + 1})).await;
     expect_bars(&cluster.nodes[0], "1m", &["2 0.1 0.2", "4 320 1260"]).await;
@@ -60,7 +63,7 @@ async fn repetitions_wait_for_one_absent_database_of_two() {
     trade(&cluster.nodes[0], first.clone()).await;
     cluster.nodes[0].drain().await;
     databases[1].stop();
-    cluster.start_all_again().await;
+    cluster.start_all_again_despite(&["formation", "store"]).await;
     for index in 0..SYMBOLS {
         first["symbol"] = json!(format!("S{index}"));
         let request = reqwest::Client::new().post(cluster.nodes[0].url("/v1/quotes")).bearer_auth(PUBLISH_KEY);

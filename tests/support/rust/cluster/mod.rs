@@ -187,11 +187,16 @@ impl Cluster {
 
     /// Starts all stopped nodes again at the same time, and waits until all nodes agree.
     pub async fn start_all_again(&mut self) {
+        self.start_all_again_despite(&[]).await;
+    }
+
+    /// The same for a cluster that [cannot settle](Self::agree_despite).
+    pub async fn start_all_again_despite(&mut self, pending: &[&str]) {
         self.nodes.iter_mut().filter(|node| !node.runs()).for_each(Node::spawn);
         for index in 0..self.nodes.len() {
             self.ready(index).await;
         }
-        self.agree().await;
+        self.agree_despite(pending).await;
     }
 
     /// The URL of a path at the load balancer.
@@ -227,6 +232,17 @@ impl Cluster {
 
     /// Waits until the running nodes see exactly each other as members, have settled, and each symbol has one owner.
     pub async fn agree(&self) {
+        self.agree_despite(&[]).await;
+    }
+
+    /// The same if a test keeps a node or a database away, so that these values stay in `pending` of `/cluster`.
+    pub async fn agree_despite(&self, pending: &[&str]) {
+        let has_settled = |view: &Value| {
+            // Nodes before 0.7.0 do not say what is pending.
+            let mut reported = view["pending"].as_array().into_iter().flatten();
+            reported.all(|value| pending.iter().any(|expected| value == expected))
+        };
+
         let names: BTreeSet<_> =
             self.running().map(|node| format!("{} at {}", node.name, node.place.advertised)).collect();
         let mut seen = Vec::new();
@@ -235,9 +251,7 @@ impl Cluster {
             for node in self.running() {
                 seen.push(node.admin("/cluster").await.unwrap_or_default());
             }
-            // Nodes before 0.7.0 do not say whether they have settled.
-            let has_settled = |view: &Value| members(view) == names && view["settled"] != false;
-            seen.iter().all(has_settled) && self.owners_are_unique().await
+            seen.iter().all(|view| members(view) == names && has_settled(view)) && self.owners_are_unique().await
         });
         assert!(agreed.await, "the nodes {names:?} do not agree: {}", json!(seen));
     }

@@ -12,7 +12,7 @@ use crate::node::Node;
 #[derive(Debug, Clone, Copy, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub(super) enum Pending {
-    /// Not all expected nodes have started with their stores.
+    /// Not all expected nodes have started with their stores. Spare addresses of discovery do not count.
     Formation,
     /// A member is joining, is draining, or has no link.
     Members,
@@ -25,7 +25,7 @@ pub(super) enum Pending {
 /// All that the node waits for. It has settled if the list is empty.
 pub(super) fn pending(node: &Node) -> Vec<Pending> {
     let checks = [
-        (Pending::Formation, !node.formation.is_formed()),
+        (Pending::Formation, !node.formation.has_known_nodes()),
         (Pending::Members, !are_members_ready(node)),
         (Pending::Store, !is_store_loaded(node)),
         (Pending::Handovers, node.market.has_pending_handovers()),

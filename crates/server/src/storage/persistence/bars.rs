@@ -6,7 +6,10 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    sync::Arc,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
     time::{Duration, Instant},
 };
 
@@ -99,6 +102,8 @@ pub(crate) struct BarRows<B: SeriesBar = Bar> {
     pub(super) store: watch::Sender<Option<Arc<dyn Store>>>,
     /// Whether the node has loaded all other data of the store.
     pub(super) is_store_loaded: watch::Sender<bool>,
+    /// Whether the bars in the embedded store are loaded, including those of symbols that other nodes own.
+    has_loaded_all: AtomicBool,
     /// Copies that are not encoded yet. There are new ones only when these are taken.
     unsaved: Mutex<Option<UnsavedBars>>,
     /// Symbols with loaded bars that may belong to other nodes.
@@ -223,6 +228,7 @@ impl<B: SeriesBar> BarRows<B> {
             ages,
             store: watch::Sender::default(),
             is_store_loaded: watch::Sender::new(false),
+            has_loaded_all: AtomicBool::new(false),
             unsaved: Mutex::default(),
             loaded: Mutex::default(),
             unneeded: Mutex::default(),
@@ -235,9 +241,13 @@ impl<B: SeriesBar> BarRows<B> {
         self.is_shared
     }
 
-    /// Whether the saved bars of all symbols of this node are loaded.
+    /// Whether this node has read all saved bars that it is responsible for.
     pub(crate) fn is_loaded(&self) -> bool {
-        self.bars.not_restored(self.market.owned_symbols()).is_empty()
+        if self.is_shared {
+            self.bars.not_restored(self.market.owned_symbols()).is_empty()
+        } else {
+            self.has_loaded_all.load(Ordering::Acquire)
+        }
     }
 
     /// Adds saved bars to those in memory. Returns how many rows are unreadable.
@@ -314,6 +324,7 @@ impl<B: SeriesBar> BarRows<B> {
             }
         }
         self.bars.set_restored();
+        self.has_loaded_all.store(true, Ordering::Release);
         tracing::info!(symbols, took = ?began.elapsed(), "loaded the saved bars");
         Ok(())
     }
