@@ -53,7 +53,7 @@ fn moving_publisher(seed: u64) -> u64 {
         for (name, restarts) in [("a", false), ("b", true), ("c", world.random.bool())] {
             world.publish_at(name);
             let node = world.node(name).unwrap();
-            keeps_all_symbols(world, &node).await;
+            keeps_all_symbols(world, &node, Duration::from_secs(15)).await;
             if restarts {
                 node.announce(MemberState::Draining);
                 let handed_over = tokio::time::timeout(Duration::from_secs(2), node.market.hand_over()).await;
@@ -68,9 +68,9 @@ fn moving_publisher(seed: u64) -> u64 {
 }
 
 /// Waits until a node has owned all symbols for a second.
-pub(crate) async fn keeps_all_symbols(world: &mut World, node: &Node) {
+pub(crate) async fn keeps_all_symbols(world: &mut World, node: &Node, within: Duration) {
     let mut in_a_row = 0;
-    for _ in 0..1_500 {
+    for _ in 0..within.as_millis() / 10 {
         world.advance(10..11).await;
         in_a_row = if node.market.symbols() == SYMBOLS { in_a_row + 1 } else { 0 };
         if in_a_row == 100 {

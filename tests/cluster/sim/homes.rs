@@ -2,7 +2,7 @@
 
 use std::{ops::Range, sync::Arc, time::Duration};
 
-use tickwire_market::{Batch, Symbol, unstable::HomeMutation};
+use tickwire_market::{AttractionConfig, Batch, Symbol, unstable::HomeMutation};
 use tickwire_pubsub::Members as _;
 
 use crate::{
@@ -12,7 +12,7 @@ use crate::{
     node::Node,
     publisher::quote,
     scenarios::{NAMES, any_faults, start_cluster},
-    world::{SYMBOLS, World},
+    world::{SYMBOLS, World, has_full_lanes},
 };
 
 const FOUND: &[Found<HomeMutation>] = &[
@@ -32,6 +32,16 @@ async fn home_first(world: &mut World) -> Vec<Arc<Node>> {
     nodes
 }
 
+/// Gathering can take several attempts. A search skips a symbol whose last requests used one node by chance. If a full
+/// lane refuses a handover, the owner pauses, confirms the pattern again, and only then searches.
+fn gathering_time_max(config: AttractionConfig, seed: u64) -> Duration {
+    const SEARCHES_MAX: u32 = 15;
+    const REFUSALS_MAX: u32 = 8;
+
+    let refusals = if has_full_lanes(seed) { REFUSALS_MAX } else { 0 };
+    SEARCHES_MAX * config.steady_time + refusals * (config.stay_time + 2 * config.steady_time)
+}
+
 /// The symbols gather at the home, at another node while the home is down, and at the home again. No update is lost.
 pub(crate) fn spread_quotes(seed: u64) -> u64 {
     World::run(seed, async |world| {
@@ -39,16 +49,17 @@ pub(crate) fn spread_quotes(seed: u64) -> u64 {
         // A simulated publisher sends up to twelve requests in a row to one node.
         config.steady_time = Duration::from_secs(2);
         config.rate_min = 1;
+        let within = gathering_time_max(config, seed);
         start(world, &NAMES[..3], config).await;
         world.start_publishers_and_clients();
         let home = home_first(world).await.remove(0);
-        keeps_all_symbols(world, &home).await;
+        keeps_all_symbols(world, &home, within).await;
         world.drain(&home.id.name).await;
         world.advance(6_000..6_001).await;
         world.start(&home.id.name);
         world.wait_until_ready().await;
         let home = world.node(&home.id.name).unwrap();
-        keeps_all_symbols(world, &home).await;
+        keeps_all_symbols(world, &home, within).await;
         finish(world).await;
         world.check_nothing_lost();
     })

@@ -3,6 +3,7 @@
 
 use crate::{
     attraction::{faults_while_symbols_move, small_node},
+    homes::spread_quotes,
     scenarios::{
         Scenario, failure, faults_before_the_close, faults_with_saved_values, lost_handover, random_faults,
         removed_symbols, rolling_restart, successive_losses,
@@ -239,4 +240,10 @@ fn join_is_not_followed_by_the_status_of_an_earlier_epoch() {
 #[test]
 fn peer_that_misses_the_goodbye_finds_the_port_closed() {
     pass(rolling_restart, &[188_562_110_244_915]);
+}
+
+/// A full lane refused the same handover twice. The check left no time for the owner's pause after each refusal.
+#[test]
+fn symbols_gather_after_refused_handovers() {
+    pass(spread_quotes, &[731_019]);
 }

@@ -155,6 +155,11 @@ pub(crate) fn is_older(node: &NodeId) -> bool {
     node.incarnation % 8 == 3
 }
 
+/// Whether the lanes of this seed are so short that they often refuse a message.
+pub(crate) fn has_full_lanes(seed: u64) -> bool {
+    conditions(seed).lane_capacity < SYMBOLS
+}
+
 /// A network inside a data centre has short delays. Some seeds get slower networks, on which messages on one link overtake messages on another one.
 /// Some get lanes that are always full.
 fn conditions(seed: u64) -> Conditions {
