@@ -15,6 +15,8 @@ const LIVE_SHARE_MIN = 0.999;
 const CLOCK_OFFSET_MS = 60_000;
 // Well above the limit. `make test-faults` runs longer faults, which also outlast the timeouts of links and feeds.
 const DELAY_MS = 1000 * Number(process.env.FAULT_SECONDS ?? 12);
+// A slow consumer falls behind only gradually, and must still exceed the limit.
+const SLOW_CONSUMER_MS = 30_000;
 const RECOVERY_MAX_MS = 90_000;
 const RECOVERED_AGE_MS = 4000;
 
@@ -83,9 +85,9 @@ function phasesOf({ exchange, mesh, clientLink, readers }) {
   // It ends soon after the first data with the whole delay has arrived.
   const delay = (hops, slowdown = 4) => () => disturb(hops, (hop) => hop.fallBehind(DELAY_MS, slowdown), (DELAY_MS * slowdown) / (slowdown - 1) + 2000);
   const silence = (...hops) => () => disturb(hops, (hop) => hop.silence(), DELAY_MS);
-  const block = (ms) => async () => {
-    await Promise.all(Object.values(readers).map((reader) => reader.block({ ms, until: Date.now() + DELAY_MS - ms / 2 })));
-    await sleep(DELAY_MS);
+  const block = (ms, durationMs = ms) => async () => {
+    await Promise.all(Object.values(readers).map((reader) => reader.block({ ms, until: Date.now() + durationMs - ms / 2 })));
+    await sleep(durationMs);
   };
   const [books, tickers, trades] = ["books", "tickers", "trades"].map((channel, index) => exchange.subscription(channel, SYMBOLS[index]));
   // `deliversLate`: old prices must reach a reader during the fault. Elsewhere, the nodes may withhold them.
@@ -100,7 +102,7 @@ function phasesOf({ exchange, mesh, clientLink, readers }) {
     { name: "link between nodes: silence", run: silence(mesh) },
     { name: "client's link: delay", run: delay([clientLink]), deliversLate: true },
     { name: "client's link: silence", run: silence(clientLink) },
-    { name: "consumer: delay", run: block(400), deliversLate: true },
+    { name: "consumer: delay", run: block(400, SLOW_CONSUMER_MS), deliversLate: true },
     { name: "consumer: silence", run: block(DELAY_MS) },
   ];
 }
