@@ -68,6 +68,7 @@ impl Source for DnsSource {
 }
 
 /// Resolves hosts, each as `host:port`.
+#[cfg_attr(without_kubernetes, allow(dead_code, reason = "only the Kubernetes source calls it"))]
 pub(super) async fn resolve(dns: &mut Dns, hosts: Vec<String>) -> Answer {
     match dns.resolver() {
         // Every host has a port of its own.
