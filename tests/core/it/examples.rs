@@ -50,15 +50,23 @@ async fn server() -> Process {
 
 /// Replaces the addresses and paths in an example with those of this server.
 fn adapted(example: &str, server: &Process) -> String {
-    let binary = binary();
-    [
-        ("127.0.0.1:4000", server.http.to_string()),
-        ("127.0.0.1:4001", server.grpc.to_string()),
-        ("127.0.0.1:4040", server.admin.to_string()),
-        ("target/quick/tickwire", binary.to_str().unwrap().to_owned()),
-    ]
-    .iter()
-    .fold(example.to_owned(), |text, (from, to)| text.replace(from, to))
+    let ports = [("4000", server.http.port()), ("4001", server.grpc.port()), ("4040", server.admin.port())];
+    with_ports(example, &ports).replace("target/quick/tickwire", binary().to_str().unwrap())
+}
+
+/// Replaces the ports of loopback addresses in one pass, because a new port may begin with the digits of an old one.
+fn with_ports(text: &str, ports: &[(&str, u16)]) -> String {
+    let replace_port = |piece: &str| {
+        let replaced = ports.iter().find_map(|(old, new)| Some(format!("{new}{}", piece.strip_prefix(old)?)));
+        replaced.unwrap_or_else(|| piece.to_owned())
+    };
+    text.split_inclusive("127.0.0.1:").map(replace_port).collect()
+}
+
+#[test]
+fn replaced_port_is_not_replaced_again() {
+    let adapted = with_ports("curl 127.0.0.1:4000/a 127.0.0.1:4001", &[("4000", 40_015), ("4001", 33_439)]);
+    assert_eq!(adapted, "curl 127.0.0.1:40015/a 127.0.0.1:33439");
 }
 
 /// The first output of a command that may never exit. If it exits, it must succeed, and the whole output is returned.
