@@ -14,7 +14,7 @@ const JOINED: &str = r#"["1","1","room:crash","phx_reply",{"status":"ok","respon
 async fn panic_in_connection_closes_only_that_connection() {
     let mut watched = Watched::start(&[]).await;
     let node = &watched.node;
-    many(CRASHES, async |index| {
+    many(*CRASHES, async |index| {
         let mut wire = Wire::socket(node).await;
         wire.send_text(JOIN).await;
         wire.expect_text(JOINED).await;
@@ -36,10 +36,10 @@ async fn panic_in_channel_ends_only_that_channel() {
         "channel=[{pattern=\"room:*\", kind=\"room\", echo=[\"say\"]}, {pattern=\"ticker:*\", kind=\"ticker\"}]",
     ])
     .await;
-    let armed = arm(Unit::Channel, "room:crash", CRASHES);
+    let armed = arm(Unit::Channel, "room:crash", *CRASHES);
     let node = &watched.node;
     let sockets = clients(|| Wire::socket(node)).await;
-    many(CRASHES, async |index| {
+    many(*CRASHES, async |index| {
         let mut socket = sockets[(index % CLIENTS) as usize].lock().await;
         socket.send_text(JOIN).await;
         socket.expect_text(JOINED).await;
@@ -47,7 +47,7 @@ async fn panic_in_channel_ends_only_that_channel() {
         socket.expect_text(r#"["1","1","room:crash","phx_error",{"reason":"channel_crash"}]"#).await;
     })
     .await;
-    assert_eq!(armed.fired(), CRASHES);
+    assert_eq!(armed.fired(), *CRASHES);
     drop(sockets);
     watched.end().await;
 }
@@ -55,10 +55,10 @@ async fn panic_in_channel_ends_only_that_channel() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn panic_in_join_refuses_only_that_join() {
     let watched = Watched::start(&[]).await;
-    let armed = arm(Unit::Join, "room:crash", CRASHES);
+    let armed = arm(Unit::Join, "room:crash", *CRASHES);
     let node = &watched.node;
     let sockets = clients(|| Wire::socket(node)).await;
-    many(CRASHES, async |index| {
+    many(*CRASHES, async |index| {
         let mut socket = sockets[(index % CLIENTS) as usize].lock().await;
         socket.send_text(JOIN).await;
         socket
@@ -68,7 +68,7 @@ async fn panic_in_join_refuses_only_that_join() {
             .await;
     })
     .await;
-    assert_eq!(armed.fired(), CRASHES);
+    assert_eq!(armed.fired(), *CRASHES);
     drop(sockets);
     watched.end().await;
 }
@@ -79,7 +79,7 @@ async fn panic_in_join_refuses_only_that_join() {
 async fn panic_in_worker_turn_loses_no_message() {
     let mut watched = Watched::start(&[]).await;
     let mut wire = Wire::socket(&watched.node).await;
-    for crash in 0..CRASHES {
+    for crash in 0..*CRASHES {
         let armed = arm(Unit::Turn, if crash % 2 == 0 { "start" } else { "end" }, 1);
         wire.send_text(HEARTBEAT).await;
         wire.expect_text(BEATEN).await;
@@ -105,7 +105,7 @@ async fn panic_in_delivery_closes_sockets_of_topic() {
     let node = &watched.node;
     let armed = arm(Unit::Delivery, "room:crash", u64::MAX);
     let mut sender = Wire::socket(node).await;
-    for _ in 0..CRASHES / 500 {
+    for _ in 0..*CRASHES / 500 {
         let mut sockets = futures_util::future::join_all((0..500).map(|_| Wire::socket(node))).await;
         for socket in &mut sockets {
             socket.send_text(JOIN).await;
@@ -127,7 +127,7 @@ async fn panic_in_long_polling_session_ends_only_that_session() {
     let mut watched = Watched::start(&[]).await;
     let node = &watched.node;
     let wires = clients(|| Wire::open(node)).await;
-    many(CRASHES, async |index| {
+    many(*CRASHES, async |index| {
         let mut wire = wires[(index % CLIENTS) as usize].lock().await;
         let (status, answer) = wire.request("GET /socket/longpoll?vsn=2.0.0", "").await;
         let answer: serde_json::Value = serde_json::from_str(&answer).unwrap();

@@ -18,15 +18,15 @@ const STREAMS: u64 = 100;
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn panic_in_request_is_answered_and_connection_stays() {
     let watched = Watched::start(&[]).await;
-    let armed = arm(Unit::Request, "/v1/quotes/CRASH", CRASHES);
+    let armed = arm(Unit::Request, "/v1/quotes/CRASH", *CRASHES);
     let wires = clients(|| Wire::open(&watched.node)).await;
-    many(CRASHES, async |index| {
+    many(*CRASHES, async |index| {
         let mut wire = wires[(index % CLIENTS) as usize].lock().await;
         let (status, problem) = wire.request("GET /v1/quotes/CRASH", "").await;
         assert!(status == 500 && problem.contains(r#""code":"internal""#), "{status} {problem}");
     })
     .await;
-    assert_eq!(armed.fired(), CRASHES);
+    assert_eq!(armed.fired(), *CRASHES);
     assert_eq!(wires[0].lock().await.request("GET /v1/quotes/WITNESS", "").await.0, 200);
     drop(wires);
     watched.end().await;
@@ -37,15 +37,15 @@ async fn panic_in_request_is_answered_and_connection_stays() {
 async fn panic_in_shard_starts_new_epoch() {
     const BATCH: u64 = 1_000;
     let mut watched = Watched::start(&["market.shards=1"]).await;
-    let armed = arm(Unit::Shard, "CRASH", CRASHES);
+    let armed = arm(Unit::Shard, "CRASH", *CRASHES);
     let batch: Vec<_> = (0..BATCH).map(|_| json!({"symbol": "CRASH", "bid": 1})).collect();
-    for _ in 0..CRASHES / BATCH {
+    for _ in 0..*CRASHES / BATCH {
         let answer = watched.node.publish(json!(batch)).await;
         assert_eq!((&answer["accepted"], answer["rejected"].as_array().map(Vec::len)), (&json!(0), Some(batch.len())));
         assert_eq!(answer["rejected"][0]["code"], "internal", "{answer}");
         watched.gets_new_epoch().await;
     }
-    assert_eq!(armed.fired(), CRASHES);
+    assert_eq!(armed.fired(), *CRASHES);
     let problems = watched.problems().await;
     assert!(problems.len() == 1 && problems[0].contains("market"), "{problems:?}");
     assert_eq!(watched.node.publish(json!({"symbol": "CRASH", "bid": 1})).await["accepted"], 1);
@@ -56,7 +56,7 @@ async fn panic_in_shard_starts_new_epoch() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn panic_in_event_stream_ends_only_that_stream() {
     let mut watched = Watched::start(&[]).await;
-    for bid in 1..=CRASHES / STREAMS {
+    for bid in 1..=*CRASHES / STREAMS {
         let armed = arm(Unit::Stream, "sse", STREAMS);
         let streams = (0..STREAMS).map(|_| event_stream(&watched.node));
         let mut streams = futures_util::future::join_all(streams).await;
@@ -90,23 +90,23 @@ async fn panic_in_grpc_call_keeps_connection() {
     let watched = Watched::start(&[]).await;
     let channel = tonic::transport::Endpoint::new(format!("http://{}", watched.node.addresses.grpc)).unwrap();
     let client = MarketServiceClient::new(channel.connect().await.unwrap());
-    let armed = arm(Unit::Call, "GetQuote", CRASHES);
+    let armed = arm(Unit::Call, "GetQuote", *CRASHES);
     let get = async |symbol: &str| {
         let request = GetQuoteRequest { symbol: symbol.to_owned() };
         client.clone().get_quote(request).await
     };
-    many(CRASHES, async |_| {
+    many(*CRASHES, async |_| {
         let status = get("WITNESS").await.unwrap_err();
         assert_eq!(status.code(), tonic::Code::Internal, "{} {status:?}", armed.fired());
     })
     .await;
-    assert_eq!(armed.fired(), CRASHES);
+    assert_eq!(armed.fired(), *CRASHES);
     assert!(get("WITNESS").await.is_ok());
 
-    let streams = arm(Unit::Stream, "grpc", CRASHES);
+    let streams = arm(Unit::Stream, "grpc", *CRASHES);
     let request = Arc::new(SubscribeRequest { topics: vec!["ticker:CRASH".to_owned()], ..SubscribeRequest::default() });
     // The maximum number of open calls per connection.
-    for bid in 1..=CRASHES / STREAMS {
+    for bid in 1..=*CRASHES / STREAMS {
         let opening = (0..STREAMS).map(async |_| {
             let mut stream = client.clone().subscribe((*request).clone()).await.unwrap().into_inner();
             stream.message().await.unwrap().expect("no snapshot");
@@ -118,7 +118,7 @@ async fn panic_in_grpc_call_keeps_connection() {
             assert_eq!(stream.message().await.unwrap_err().code(), tonic::Code::Internal);
         }
     }
-    wait_for_panics(&streams, CRASHES).await;
+    wait_for_panics(&streams, *CRASHES).await;
     assert!(get("WITNESS").await.is_ok());
     drop(client);
     watched.end().await;

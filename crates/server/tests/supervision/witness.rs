@@ -1,6 +1,10 @@
 //! A node with a client that must not notice any panic, and a check for leaked resources.
 
-use std::time::{Duration, Instant};
+use std::{
+    env,
+    sync::LazyLock,
+    time::{Duration, Instant},
+};
 
 use serde_json::{Value, json};
 use tokio::{
@@ -11,8 +15,9 @@ use tokio::{
 
 use crate::node::{PATIENCE, PUBLISHER, Socket, TestNode, eventually};
 
-/// Number of panics for each kind of unit.
-pub(crate) const CRASHES: u64 = 10_000;
+/// Number of panics for each kind of unit. The suite `more-panics` sets it to 10,000, to find small leaks of memory too.
+pub(crate) static CRASHES: LazyLock<u64> =
+    LazyLock::new(|| env::var("TEST_PANICS").map_or(1_000, |count| count.parse().unwrap()));
 /// Number of clients that cause panics at the same time.
 pub(crate) const CLIENTS: u64 = 8;
 
@@ -128,7 +133,7 @@ impl Held {
     async fn wait_until_released(&self, node: &TestNode) {
         /// Connections that the HTTP client of the tests keeps open, each with a task on both sides.
         const KEPT: usize = 8;
-        /// An allocator keeps some memory. A leak in each of the 10,000 panics would need more. In kB.
+        /// An allocator keeps some memory. A leak in each of 10,000 panics would need more. In kB.
         const RESIDENT: u64 = 48 * 1024;
         let mut seen = self.clone();
         let looked = async {
