@@ -1,7 +1,7 @@
 // Corrections and cancellations of trades that a single node has accepted before it crashed.
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { operate, same, startNode } from "../../support/js/harness.mjs";
+import { operate, restartAll, same, startNode } from "../../support/js/harness.mjs";
 import { at, read, trade } from "./imports.mjs";
 import { get } from "./market.mjs";
 
@@ -10,7 +10,7 @@ test("bad trades from before a crash leave the day's high and low, also after a 
   const crash = async () => {
     // A crash can lose the bars of the last seconds. An export waits until they are saved.
     assert.equal((await operate(node, "store", "export")).code, 0);
-    await node.restart("SIGKILL");
+    await restartAll([node], "SIGKILL");
   };
   const shows = async (...bar) => {
     for (const interval of ["1m", "1d"]) await same(interval, () => read(node, "A", interval), [bar], [node]);

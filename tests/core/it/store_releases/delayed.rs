@@ -12,7 +12,7 @@ use tickwire_tests::{
 use super::{
     halts::{self, expect_ticker, halt, resumption},
     market::{publish, quote, read_symbol, time_us},
-    nodes, seen,
+    seen,
     store::{Store, StoreKind},
 };
 
@@ -38,7 +38,7 @@ pub(super) fn folder(kind: StoreKind) -> String {
 async fn start(program: &Path, store: &Store, log: &Path, delay: &str) -> Cluster {
     let mut plan = Plan { program: program.to_owned(), ..Plan::new(1) }.with(&SETTINGS);
     plan.sets.extend(store.settings());
-    nodes::start_single(plan.with(&[delay, &format!("tick_log.path={}", log.display())])).await
+    Cluster::start(plan.with(&[delay, &format!("tick_log.path={}", log.display())])).await
 }
 
 async fn stop(mut cluster: Cluster) {

@@ -13,7 +13,7 @@ use tickwire_tests::{
 use super::{
     halts,
     market::{self, publish, quote, read_symbol},
-    nodes, seen,
+    seen,
     store::{Store, StoreKind},
     topics,
 };
@@ -37,7 +37,7 @@ const CHANNELS: &str = r#"channel=[{pattern="ticker:*",kind="ticker"},{pattern="
 async fn start(program: &Path, store: &Store) -> Cluster {
     let mut plan = Plan { program: program.to_owned(), ..Plan::new(1) };
     plan.sets.extend(store.settings());
-    nodes::start_single(plan.with(&[CHANNELS, "drain.delay=0s", "store.load_timeout=60s", "store.keep=3660d"])).await
+    Cluster::start(plan.with(&[CHANNELS, "drain.delay=0s", "store.load_timeout=60s", "store.keep=3660d"])).await
 }
 
 pub(super) async fn write(program: &Path, folder: &Path) {

@@ -4,7 +4,7 @@ use reqwest::Method;
 use serde_json::{Value, json};
 use tickwire_tests::{
     PUBLISH_KEY,
-    cluster::{Cluster, Node, Place, Plan},
+    cluster::{Cluster, Node, Place},
     eventually,
 };
 
@@ -20,17 +20,6 @@ const LOST_NODE: &str = "lost";
 
 /// Only the retired node had the bars of this symbol.
 const INHERITED: &str = "SILVER";
-
-/// Starts a node whose list of quotes lacks some of its symbols, such as delayed copies or halted ones without a quote.
-/// `Cluster::start` would wait for those to be listed.
-pub(super) async fn start_single(plan: Plan) -> Cluster {
-    let mut cluster = Cluster::stopped(plan).await;
-    cluster.start_again(0).await;
-
-    let has_settled = async || (cluster.nodes[0].admin("/cluster").await?["settled"] != false).then_some(());
-    eventually("the node has settled", has_settled).await;
-    cluster
-}
 
 /// Lets a second node join and leave.
 pub(super) async fn write(cluster: &Cluster) {

@@ -251,7 +251,9 @@ impl Cluster {
             for node in self.running() {
                 seen.push(node.admin("/cluster").await.unwrap_or_default());
             }
-            seen.iter().all(|view| members(view) == names && has_settled(view)) && self.owners_are_unique().await
+            let have_settled = seen.iter().all(|view| members(view) == names && has_settled(view));
+            // A node that never had a peer owns all symbols, also those that its list of quotes leaves out.
+            have_settled && (self.nodes.len() == 1 || self.owners_are_unique().await)
         });
         assert!(agreed.await, "the nodes {names:?} do not agree: {}", json!(seen));
     }
