@@ -43,7 +43,8 @@ fn plain() -> Vec<Kind> {
 impl Suite {
     /// Whether its command can pick tests by name.
     pub(crate) fn takes_only(&self) -> bool {
-        self.command.as_ref().is_some_and(|command| command.contains("$ONLY") || command.contains("tests/run-node"))
+        let readers = ["$ONLY", "tests/run-node", "tests/core/packages/"];
+        self.command.as_ref().is_some_and(|command| readers.iter().any(|reader| command.contains(reader)))
     }
 }
 
