@@ -5,7 +5,7 @@ import { backOff, backoffMs } from "./backoff.js";
 import { SESSION_LIMIT, SOCKET_FULL, TickwireError } from "./error.js";
 import { Heartbeat } from "./heartbeat.js";
 import type { Http } from "./http.js";
-import { LIMIT_CLOSE_CODE, Polling } from "./long-poll.js";
+import { LIMIT_CLOSE_CODE, MESSAGE_RATE, Polling } from "./long-poll.js";
 import type { TickerGroup } from "./ticker-group.js";
 import type { Refusal, Topic } from "./topic.js";
 
@@ -204,7 +204,7 @@ export class Connection {
     socket.onOpen(() => this.#opened());
     socket.onClose((event) => {
       // The joins of the groups would exceed the server's rate again on the next socket.
-      if (event?.reason === "message_rate") {
+      if (event?.reason === MESSAGE_RATE) {
         this.#moveLargestGroups();
         this.#closeLingering();
       }

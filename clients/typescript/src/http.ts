@@ -56,7 +56,10 @@ export class Http {
       text = await answer.text();
     } catch (error) {
       if (signal?.aborted) throw error;
-      throw new TickwireError("unreachable", `Cannot reach ${this.#address || "the server"}. Check the address and the server's setting origins.`);
+      // Node.js names the cause, but a browser hides it.
+      const cause = (error as { cause?: Error }).cause?.message;
+      const hint = cause ? `: ${cause}.` : ". Check the address and the server's setting origins.";
+      throw new TickwireError("unreachable", `Cannot reach ${this.#address || "the server"}${hint}`);
     }
     let body: { code?: string; detail?: string } | undefined;
     try {

@@ -4,7 +4,7 @@ import { test } from "node:test";
 import { channel, same, startNode, startNodes, tokenOf, until } from "../../support/js/harness.mjs";
 import { brokerSettings } from "../licensing/broker.mjs";
 import { client, load, python, reaches, script } from "./project.mjs";
-import { serve } from "./proxies.mjs";
+import { blockWebSockets, serve } from "./proxies.mjs";
 
 const [{ Presence }, { watchlist }] = await Promise.all([load("phoenix"), load("@tickwire/client/watchlist")]);
 const PATIENT = 'stale_after = "10m"\n';
@@ -102,6 +102,20 @@ test("tickers uses a watchlist if its joins exceed the rate of messages", async 
   const { tw } = await start(t, names(500), "[limits]\nmessages_per_second = 50\n");
   await reaches(tw.tickers(names(500)), "live");
   assert.deepEqual(topicsOf(tw), ["list"]);
+});
+
+test("tickers uses a watchlist if its joins exceed the rate of messages over long polling", async (t) => {
+  const { node } = await start(t, names(500), "[limits]\nmessages_per_second = 50\n");
+  const tw = client(t, (await blockWebSockets(t, node)).url);
+  await reaches(tw.tickers(names(500)), "live");
+  assert.deepEqual(topicsOf(tw), ["list"]);
+});
+
+test("the error of an unreachable server names the cause", async (t) => {
+  const { node, tw } = await start(t, ["A"]);
+  await node.down();
+  const { error } = await reaches(tw.ticker("A"), "offline", (state) => state.error);
+  assert.match(error.message, /ECONNREFUSED/);
 });
 
 test("no listener can read the previous user's price from another call of tickers", async (t) => {
