@@ -187,7 +187,7 @@ async fn cluster_runs_with_the_certificates_of_the_manual() {
     let (port, _reservation) = reserve_ports();
     let steps = setup.run(&format!("tickwire init --cluster --tls --port {port}")).await;
     setup.create_certificates().await;
-    let urls = [0, 10, 20].map(|offset| format!("https://localhost:{}", port + offset));
+    let urls = [0, 10, 20].map(|offset| format!("https://127.0.0.1:{}", port + offset));
     follow_steps(&setup, &steps, &setup.recording(), &urls).await;
 }
 
@@ -208,6 +208,12 @@ async fn mistakes_with_tls_get_a_hint() {
             "write https://",
         ),
         (format!("tickwire watch A --ca secrets/mesh.crt --url https://localhost:{port}"), "with --ca FILE"),
+        (
+            format!(
+                "tickwire publish ticks.csv --key-file secrets/admin.key --ca secrets/mesh.crt --url https://localhost:{port}"
+            ),
+            "with --ca FILE",
+        ),
     ] {
         let output = setup.output(&line).await;
         assert!(String::from_utf8_lossy(&output.stderr).contains(hint), "{output:?}");
@@ -317,10 +323,17 @@ async fn config_check_names_its_sources_and_warns_about_an_unused_file() {
         assert_eq!(report.contains(UNUSED_FILE), warns, "{command}: {report}");
     }
 
-    for command in ["config check --json", "config print", "store status --offline"] {
+    for command in ["config check --json", "config print", "store status --offline", "token --sub ann"] {
         let report = setup.run(&format!("tickwire {command} 2>&1 || true")).await;
         assert!(report.contains(UNUSED_FILE), "{command}: {report}");
     }
+}
+
+#[tokio::test]
+async fn empty_path_of_the_configuration_names_its_variable() {
+    let output = Installation::new().output("TICKWIRE_CONFIG= tickwire config check").await;
+    assert_eq!(output.status.code(), Some(2));
+    assert!(String::from_utf8_lossy(&output.stderr).contains("unset TICKWIRE_CONFIG"), "{output:?}");
 }
 
 #[tokio::test]

@@ -2,6 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
+use clap::builder::{OsStringValueParser, TypedValueParser as _};
 use serde_json::json;
 use tickwire_server::{
     config::{Config, ConfigErrors, Origin, Problem, Sources, default_text},
@@ -52,6 +53,7 @@ enum Command {
 pub struct ConfigArgs {
     /// The configuration file. `tickwire config default` explains every setting
     #[arg(short = 'c', long = "config", value_name = "FILE", env = "TICKWIRE_CONFIG")]
+    #[arg(value_parser = OsStringValueParser::new().try_map(config_path))]
     file: Option<PathBuf>,
     /// Change one setting. Takes precedence over the file and the environment; may be repeated
     #[arg(long = "set", value_name = "KEY=VALUE")]
@@ -152,6 +154,13 @@ impl From<ConfigErrors> for Failure {
         };
         Self::Usage(format!("{headline}\n{errors}"))
     }
+}
+
+fn config_path(path: std::ffi::OsString) -> Result<PathBuf, &'static str> {
+    if path.is_empty() {
+        return Err("the path is empty; name a file, or leave out this flag and unset TICKWIRE_CONFIG");
+    }
+    Ok(path.into())
 }
 
 pub fn run(args: Args, program: &Program) -> Outcome {

@@ -399,6 +399,11 @@ pub fn request_error(method: &str, endpoint: &str, error: &reqwest::Error) -> Fa
             "cannot connect to {endpoint}: the server does not use TLS at this port; write http:// instead, or use a port that has TLS"
         ));
     }
+    if error.is_connect() && text.contains("invalid peer certificate") {
+        return Failure::Unreachable(format!(
+            "cannot connect to {endpoint}: {cause}; use a name in the server's certificate, and pass a private CA with --ca FILE"
+        ));
+    }
     if error.is_connect() || error.is_timeout() {
         return Failure::Unreachable(format!("cannot connect to {endpoint}: {cause}; is the server running?"));
     }

@@ -71,6 +71,10 @@ pub struct Args {
 }
 
 pub fn run(args: &Args) -> Outcome {
+    if args.secret_file.is_none() {
+        args.layers.warn_about_unused_file();
+    }
+
     let key = args.key.as_deref().map(|path| private_key(path, args.alg)).transpose()?;
     let (jwt, signer) = match &key {
         Some(key) => (args.layers.clone().load()?.auth.jwt, Signer::Key { key, kid: args.kid.as_deref() }),
