@@ -107,6 +107,11 @@ fn older_record_does_not_displace_the_newest_message_ids() {
     devices::ids_after_losses(900_191);
 }
 
+#[test]
+fn client_that_returns_just_as_its_observation_times_out_loses_nothing() {
+    scenarios::drains(135_344_934_073_888);
+}
+
 /// A failure can only be analysed if its seed reproduces it.
 #[test]
 fn same_seed_gives_the_same_run() {

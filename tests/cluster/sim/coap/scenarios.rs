@@ -1,8 +1,10 @@
 //! Runs in which the seed decides the store, the faults, and the actions of the clients.
 
-use std::{collections::BTreeSet, pin::pin, sync::Arc};
+use std::{collections::BTreeSet, pin::pin, sync::Arc, time::Duration};
 
 use futures_util::future::{join3, select};
+use tickwire_coap::packet::Code;
+use tokio::time::sleep;
 
 use super::{client::Client, cluster::Cluster, paths::LATE_MS};
 use crate::broker::{ledger::Run, world::NODES};
@@ -64,7 +66,14 @@ async fn exchange_messages(cluster: &mut Cluster<'_>, ending: Ending) {
 
 async fn observe_all(reader: &Client) {
     for filter in FILTERS {
-        reader.observe(filter).await;
+        let code = reader.register(filter).await.map(|response| response.code);
+        // If the last observation times out during this request, the node asks the client to try again in a second.
+        if code == Some(Code::UNAVAILABLE) {
+            sleep(Duration::from_secs(1)).await;
+            reader.observe(filter).await;
+        } else {
+            assert_eq!(code, Some(Code::CONTENT), "reader cannot observe {filter}");
+        }
     }
 }
 
