@@ -25,6 +25,7 @@ const FOUND: &[Found<RecoveryMutation>] = &[
     (RecoveryMutation::FirstFolderShown, staggered_start, 0, "before the other folders"),
     (RecoveryMutation::TradesOfOlderValueKept, staggered_start, 2, "the last price"),
     (RecoveryMutation::SavedSidesDropped, last_prices_before_the_other_folders, 0, "the saved bid"),
+    (RecoveryMutation::LastPriceErased, staggered_start, 43, "the last price"),
 ];
 
 const NAMES: [&str; 3] = ["a", "b", "c"];
@@ -222,6 +223,13 @@ fn any_seed_survivor_of_two_failures_continues_from_the_database() {
 #[test]
 fn any_seed_first_node_waits_for_the_other_folders() {
     try_all(staggered_start);
+}
+
+#[test]
+fn replica_without_trades_does_not_erase_the_saved_last_price() {
+    for seed in [43, 531, 208_630_606_588_939] {
+        staggered_start(seed);
+    }
 }
 
 #[test]

@@ -65,6 +65,8 @@ tickwire_faults::mutations! {
     TradesOfOlderValueKept,
     /// A last price at the first node hides the bid and ask of the other folders.
     SavedSidesDropped,
+    /// A value from an owner that knew no trades erases the last price.
+    LastPriceErased,
 }
 
 tickwire_faults::mutations! {

@@ -403,11 +403,12 @@ impl Aggregator {
             if self.recovery.lacks_sides_of(state, &replica) {
                 self.take_saved_sides(slot, &replica, now, out);
             } else if is_news {
+                let value = self.with_own_trade(slot, replica.value);
+                let state = &mut self.symbols[slot as usize];
                 state.inherited = replica.stamp;
                 // Acceptance times never decrease within an epoch.
                 let accepted =
                     if replica.accepted.since(state.accepted).is_zero() { state.accepted } else { replica.accepted };
-                let value = replica.value.with_later_trade(&state.value);
                 state.sides_us = value.sides_us(accepted.unix_us);
                 state.accepted = accepted;
                 state.announce_late_update(now, self.config.stale_after, out);

@@ -12,6 +12,7 @@ use crate::{
     publication::Publications,
     tap::{ChangedAuction, TapAuctions},
     trades::{SymbolTrades, Tenure, TradeQuery, TradeRun},
+    unstable::RecoveryMutation,
     value::Value,
 };
 
@@ -242,6 +243,17 @@ impl Aggregator {
         let Some(key) = self.trades.key_of(symbol) else { return };
         self.trades.at(key).ledger.restore_logged(logged);
         self.trades.trim(key, now.unix_us);
+    }
+
+    /// A newer value from another epoch, with the own last trade if that epoch did not know it.
+    pub(super) fn with_own_trade(&self, slot: u32, newer: Value) -> Value {
+        let SymbolState { symbol, value: own, .. } = &self.symbols[slot as usize];
+        // A value also lacks a last price if its only trade was cancelled.
+        let is_valid = own.last_ts().zip(self.trades.get(symbol)).is_some_and(|(ts, ledger)| !ledger.has_changed(ts));
+        if newer.last.is_none() && is_valid && !mutated(RecoveryMutation::LastPriceErased) {
+            return Value { last: own.last, last_ts: own.last_ts, ..newer };
+        }
+        newer.with_later_trade(own)
     }
 
     /// Takes the last price from an older value, if only quotes have made the own value newer.
