@@ -59,7 +59,7 @@ help: ## List the targets
 
 .PHONY: run
 run: ## Start one node with quotes playing. Prints the address of its page
-	@test -e "$(TARGET)/quick/tickwire" || echo "building tickwire (usually 6 minutes the first time)"
+	@test -e "$(TARGET)/quick/tickwire" || echo "building tickwire (6 to 10 minutes the first time)"
 	$(QUICK_BUILD) --bin tickwire
 	@deploy/run-local "$(TARGET)/quick/tickwire" "$(FEED)" "$(DATA)" "$(SPEED)"
 
@@ -68,14 +68,14 @@ BALANCER ?=
 .PHONY: cluster
 cluster: ## Start three nodes with quotes playing, from FIRST_PORT=4000. BALANCER=haproxy puts HAProxy in front, and installs it as root on Debian or Ubuntu
 	@case "$(BALANCER)" in "") ;; haproxy) $(HAPROXY) ;; *) echo "BALANCER=$(BALANCER) is not known; use BALANCER=haproxy, or none" >&2; exit 2 ;; esac
-	@test -e "$(TARGET)/quick/tickwire" || echo "building tickwire (usually 6 minutes the first time)"
+	@test -e "$(TARGET)/quick/tickwire" || echo "building tickwire (6 to 10 minutes the first time)"
 	$(QUICK_BUILD) --bin tickwire --bin three-nodes
 	@feed=$$(deploy/feed "$(FEED)" "$(DATA)" "$(SPEED)"); \
 	  TICKWIRE_BIN="$(TARGET)/quick/tickwire" exec "$(TARGET)/quick/three-nodes" "$$feed" $(BALANCER)
 
 .PHONY: edge
 edge: ## Start a core node with quotes playing, and an edge node behind a slow network link, which a key press cuts. Needs python3
-	@test -e "$(TARGET)/quick/tickwire" || echo "building tickwire (usually 6 minutes the first time)"
+	@test -e "$(TARGET)/quick/tickwire" || echo "building tickwire (6 to 10 minutes the first time)"
 	$(QUICK_BUILD) --bin tickwire
 	@feed=$$(deploy/feed "$(FEED)" "$(DATA)" "$(SPEED)"); exec python3 bench/run_edge.py "$(TARGET)/quick/tickwire" "$$feed"
 
@@ -185,7 +185,7 @@ test-all: runner ## Run all suites, also browser, clients, databases, proxies, t
 
 .PHONY: runner
 runner:
-	@test -e $(RUNNER) || echo "building the tests (usually 12 minutes for all of them the first time)"
+	@test -e $(RUNNER) || echo "building the tests (12 to 25 minutes for all of them the first time)"
 	@[[ $(TEST_FEATURES) == *' --all-features' ]] || echo "there is no C++ compiler, so the tests leave out the engines of scripts"
 	@$(TEST_BUILD) --bin tickwire-runner
 
