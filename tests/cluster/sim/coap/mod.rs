@@ -108,6 +108,12 @@ fn older_record_does_not_displace_the_newest_message_ids() {
 }
 
 #[test]
+fn ids_of_an_earlier_visit_do_not_displace_the_saved_ones() {
+    devices::ids_after_losses(102_668_726_320_786);
+    devices::ids_after_losses(102_668_726_320_941);
+}
+
+#[test]
 fn client_that_returns_just_as_its_observation_times_out_loses_nothing() {
     scenarios::drains(135_344_934_073_888);
 }

@@ -43,14 +43,21 @@ impl UsedIds {
 
     /// Adds the ranges of a record. Those that this node has begun since the record was written remain the newest.
     fn restore(&mut self, saved: &[u8]) {
-        let unsaved = self.0.iter().take(UNSAVED_MAX).take_while(|range| !saved.contains(range));
-        let mut ranges = unsaved.chain(saved).chain(&self.0).copied();
+        let mut ranges = self.begun_after(saved).iter().chain(saved).chain(&self.0).copied();
 
         let mut merged = [0; RANGES_MAX];
         for place in 0..RANGES_MAX {
             merged[place] = ranges.find(|range| !merged.contains(range)).unwrap_or(0);
         }
         self.0 = merged;
+    }
+
+    /// The own ranges that follow the past which this list shares with a record. A list without such a past is from an
+    /// earlier visit of the client. Single ranges can be equal by chance, so this compares pairs.
+    fn begun_after(&self, saved: &[u8]) -> &[u8] {
+        let is_shared = |own: &[u8]| saved.windows(2).any(|pair| pair == own);
+        let count = self.0.windows(2).take(UNSAVED_MAX + 1).position(is_shared);
+        &self.0[..count.unwrap_or(0)]
     }
 
     fn insert(&mut self, range: u8) {
@@ -124,6 +131,15 @@ mod tests {
             used.restore(saved);
             assert_eq!(used.0[..], newer[..]);
         }
+    }
+
+    #[test]
+    fn list_of_an_earlier_visit_displaces_no_saved_range() {
+        let saved: Vec<u8> = (21..=36).collect();
+        let mut used = UsedIds::default();
+        used.restore(&[1, 2, 30, 3, 4]);
+        used.restore(&saved);
+        assert_eq!(used.0[..], saved[..]);
     }
 
     #[test]
