@@ -233,6 +233,13 @@ fn replica_without_trades_does_not_erase_the_saved_last_price() {
 }
 
 #[test]
+fn saved_bid_of_a_node_whose_clock_was_ahead_returns() {
+    for seed in [262_912_775_612_487, 262_912_775_612_675, 262_912_775_612_995, 262_912_775_613_263] {
+        last_prices_before_the_other_folders(seed);
+    }
+}
+
+#[test]
 fn simulator_finds_each_mutation_of_recovery() {
     check_found(FOUND, RecoveryMutation::ALL);
 }

@@ -396,6 +396,9 @@ impl Aggregator {
                     state.inherit(SymbolReplica { marks, ..replica }, now, self.config.stale_after);
                     let symbol = state.symbol.clone();
                     self.mark_replica_due(&symbol);
+                } else if self.recovery.lacks_sides_of(state, &replica) {
+                    // A saved epoch is later than a new one if the clock of its owner was ahead.
+                    self.take_saved_sides(slot, &replica, now, out);
                 }
                 self.start_new_epoch(slot, now, out);
                 return None;
