@@ -210,7 +210,7 @@ async fn mistakes_with_tls_get_a_hint() {
         (format!("tickwire watch A --ca secrets/mesh.crt --url https://localhost:{port}"), "with --ca FILE"),
         (
             format!(
-                "tickwire publish ticks.csv --key-file secrets/admin.key --ca secrets/mesh.crt --url https://localhost:{port}"
+                "tickwire publish A --bid 1 --key-file secrets/admin.key --ca secrets/mesh.crt --url https://localhost:{port}"
             ),
             "with --ca FILE",
         ),

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, fs};
 
-use tickwire_tests::Process;
+use tickwire_tests::{Process, eventually};
 
 /// The CPU affinity of each thread, as the kernel prints it, by thread name.
 fn threads(server: &Process) -> BTreeMap<String, Vec<String>> {
@@ -16,6 +16,12 @@ fn threads(server: &Process) -> BTreeMap<String, Vec<String>> {
     threads
 }
 
+/// Waits until all threads have run. Before that, a thread has the name of the main one.
+async fn named_threads(server: &Process) -> BTreeMap<String, Vec<String>> {
+    let named = async || Some(threads(server)).filter(|threads| threads["tickwire"].len() == 1);
+    eventually("each thread has its name", named).await
+}
+
 fn starting_with<'a>(threads: &'a BTreeMap<String, Vec<String>>, prefix: &str) -> Vec<&'a String> {
     threads.iter().filter(|(name, _)| name.starts_with(prefix)).flat_map(|(_, places)| places).collect()
 }
@@ -27,7 +33,7 @@ fn cores() -> usize {
 #[tokio::test]
 async fn configured_thread_counts_are_used_and_reported() {
     let server = Process::start(&["runtime.workers=3", "runtime.compute_threads=2"]).await;
-    let threads = threads(&server);
+    let threads = named_threads(&server).await;
     assert_eq!(starting_with(&threads, "worker-").len(), 3, "{threads:?}");
     assert_eq!(starting_with(&threads, "bars-").len(), 2, "{threads:?}");
     for (kind, expected) in [("worker", 3), ("compute", 2), ("io", cores())] {
@@ -44,7 +50,7 @@ async fn configured_thread_counts_are_used_and_reported() {
 #[tokio::test]
 async fn default_is_one_unpinned_worker_per_core() {
     let server = Process::start(&[]).await;
-    let threads = threads(&server);
+    let threads = named_threads(&server).await;
     let workers = starting_with(&threads, "worker-");
     assert_eq!(workers.len(), cores(), "{threads:?}");
     assert!(workers.iter().all(|place| *place == &threads["tickwire"][0]), "{threads:?}");
@@ -55,7 +61,12 @@ async fn default_is_one_unpinned_worker_per_core() {
 async fn pinned_workers_take_the_allowed_cores_in_turn() {
     let count = cores() + 1;
     let server = Process::start(&["runtime.pin=true", &format!("runtime.workers={count}")]).await;
-    let threads = threads(&server);
+    let threads = eventually("each worker has pinned itself", async || {
+        let threads = named_threads(&server).await;
+        let are_pinned = starting_with(&threads, "worker-").iter().all(|place| place.parse::<usize>().is_ok());
+        are_pinned.then_some(threads)
+    })
+    .await;
     let mut places: Vec<usize> =
         starting_with(&threads, "worker-").iter().map(|place| place.parse().expect("expected a single core")).collect();
     assert_eq!(places.len(), count, "{threads:?}");
