@@ -7,7 +7,7 @@ import { connect as connectHttp2 } from "node:http2";
 import { connect } from "node:net";
 import { join } from "node:path";
 import { after, before, describe, test } from "node:test";
-import { PUBLISH_KEY, Server, eventually, freePorts, mint, startNodes } from "../../support/js/harness.mjs";
+import { Server, eventually, freePorts, mint, observeRows, startNodes } from "../../support/js/harness.mjs";
 import { MqttJs } from "../../support/js/mqtt.mjs";
 import { PhoenixClient, libraries } from "../../support/js/phoenix.mjs";
 import { mqttClients } from "./adapters/mqtt.mjs";
@@ -330,7 +330,7 @@ for (const [option, trusted, seen] of [["send-proxy", "127.0.0.3", "127.0.0.1"],
       device.connection.end(true);
     });
     await phoenix.join("ticker:EURUSD");
-    const sockets = await fetch(`http://127.0.0.1:${node.admin}/observe/sockets`, { headers: { authorization: `Bearer ${PUBLISH_KEY}` } });
-    assert.deepEqual((await sockets.json()).rows.map(({ address }) => address.split(":")[0]), [seen, seen]);
+    const sockets = await observeRows(node, "sockets");
+    assert.deepEqual(sockets.map(({ address }) => address.split(":")[0]), [seen, seen]);
   });
 }

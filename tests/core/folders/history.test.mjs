@@ -4,7 +4,7 @@ import { randomBytes } from "node:crypto";
 import { appendFileSync, rmSync, statfsSync } from "node:fs";
 import { describe, test } from "node:test";
 import {
-  PUBLISH_KEY, fileWith, formCluster, get, metric, operate, readiness, same, startNode, startNodes, temporaryFolder, tickwire, until,
+  PUBLISH_KEY, fileWith, formCluster, get, metric, observeText, operate, readiness, same, startNode, startNodes, temporaryFolder, tickwire, until,
 } from "../../support/js/harness.mjs";
 import { fill, smallDisk } from "../../support/js/small-disk.mjs";
 import { SYMBOLS, allShow, flat, post } from "../shares/imports.mjs";
@@ -51,9 +51,10 @@ async function reports(node, reason, pattern) {
   await says(node, new RegExp(`\\[-\\] history: .*${pattern.source}`));
   assert.ok((await readiness(node)).isReady);
   await hasFaults(node, 1, { reason });
-  const [checked, ...shown] = await Promise.all([check(node), operate(node, "store", "status"), operate(node, "observe", "nodes", "--json")]);
+  assert.match(await observeText(node, "nodes", "--json"), pattern);
+  const [checked, status] = await Promise.all([check(node), operate(node, "store", "status")]);
   assert.equal(checked.code, 1);
-  for (const { stdout, stderr } of [checked, ...shown]) assert.match(stdout + stderr, pattern);
+  for (const { stdout, stderr } of [checked, status]) assert.match(stdout + stderr, pattern);
 }
 
 async function recovers(node) {

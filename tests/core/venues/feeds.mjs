@@ -1,5 +1,5 @@
 // Reads what nodes know of their feeds.
-import { feedsOf, operate, until } from "../../support/js/harness.mjs";
+import { feedsOf, observeRows, until } from "../../support/js/harness.mjs";
 
 export async function get(node, path) {
   return (await fetch(node.url(path), { signal: AbortSignal.timeout(1_000) })).json();
@@ -25,6 +25,4 @@ export function runnerFirst(nodes) {
   }, nodes);
 }
 
-export async function streamRows(node) {
-  return JSON.parse((await operate(node, "observe", "streams", "--once", "--json")).stdout).rows;
-}
+export const streamRows = (node) => observeRows(node, "streams");

@@ -7,7 +7,7 @@ import { command } from "../../support/js/devices.mjs";
 import { eventually, formCluster, metric, temporaryFolder } from "../../support/js/harness.mjs";
 import { PhoenixClient, libraries } from "../../support/js/phoenix.mjs";
 import { launchValkey } from "../../support/js/valkey.mjs";
-import { coapSockets, follow, logged, nodeFor, openMqtt, publishQuote, reaches, startCluster, tickwire, tokenOf } from "./gateways.mjs";
+import { coapSockets, follow, logged, nodeFor, openMqtt, publishQuote, reaches, startCluster, tickwire, tokenOf, viewRows } from "./gateways.mjs";
 
 const stopAll = (nodes = []) => Promise.all(nodes.map((node) => node.stop()));
 
@@ -175,7 +175,7 @@ describe("three nodes", () => {
     await publishQuote(nodes[1], "USDCHF", "1");
     const device = await openDevice(t, nodes[0], "sign");
     await device.observe(`/ps/ticker/USDCHF?${device.token}`);
-    const rows = async (view) => JSON.parse(await tickwire(nodes[2], "observe", view, "--json")).rows;
+    const rows = (view) => viewRows(nodes[2], view);
     const { sockets, joins } = (await rows("users")).find(({ user }) => user === "sign");
     assert.deepEqual({ sockets, joins }, { sockets: 1, joins: 1 });
     assert.equal((await rows("topics")).find(({ topic }) => topic === "ticker:USDCHF").subscribers, 1);

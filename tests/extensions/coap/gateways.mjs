@@ -1,7 +1,7 @@
 // Starts nodes with the ports of CoAP, and uses them as an operator does.
 import assert from "node:assert/strict";
 import { OPERATOR, OPERATOR_KEY, post } from "../../support/js/devices.mjs";
-import { TICKWIRE, eventually, launchCluster, launchNode, metric, mint, run } from "../../support/js/harness.mjs";
+import { TICKWIRE, eventually, launchCluster, launchNode, metric, mint, observeRows, run } from "../../support/js/harness.mjs";
 import { MqttJs } from "../../support/js/mqtt.mjs";
 import { followAfter } from "../../support/js/protocols.mjs";
 
@@ -82,9 +82,11 @@ export async function tickwire(node, ...args) {
   return (await run(TICKWIRE, args, { env })).stdout;
 }
 
+export const viewRows = (node, view) => observeRows(node, view, "--key", OPERATOR_KEY);
+
 /** The rows of the CoAP clients in `tickwire observe sockets`. */
 export async function coapSockets(node) {
-  const { rows } = JSON.parse(await tickwire(node, "observe", "sockets", "--json"));
+  const rows = await viewRows(node, "sockets");
   return rows.filter((row) => row.client.includes("coap"));
 }
 

@@ -1,7 +1,7 @@
 // A bad script is refused or stopped, and harms only itself.
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { fileWith, logged, logic, metric, operate, push, startNode, until } from "../../support/js/harness.mjs";
+import { fileWith, logged, logic, metric, observeRows, push, startNode, until } from "../../support/js/harness.mjs";
 import { ask, connect, enter } from "../../support/js/phoenix.mjs";
 
 /** Each of these scripts guards the room with its name. */
@@ -40,7 +40,7 @@ async function member(t, node, script, user) {
 }
 
 async function lastError(node, label) {
-  const { rows } = JSON.parse((await operate(node, "observe", "logic", "--json")).stdout);
+  const rows = await observeRows(node, "logic");
   return rows.find(({ script }) => script === label).last_error;
 }
 

@@ -4,7 +4,7 @@ import { createHash } from "node:crypto";
 import { test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import {
-  GENEROUS, PUBLISH_KEY, fileWith, formCluster, logged, logic, metric, operate, push, startNode, startNodes, temporaryFolder, until,
+  GENEROUS, PUBLISH_KEY, fileWith, formCluster, logged, logic, metric, observeRows, observeText, push, startNode, startNodes, temporaryFolder, until,
 } from "../../support/js/harness.mjs";
 import { ask, attempt, connect, enter } from "../../support/js/phoenix.mjs";
 
@@ -53,7 +53,6 @@ async function change(node, ...args) {
 }
 
 const listed = async (node) => JSON.parse(await change(node, "list", "--json")).versions;
-const observed = async (node, view) => JSON.parse((await operate(node, "observe", view, "--json")).stdout).rows;
 
 /** Calls the admin port, because the command does not print the code of a refusal. */
 async function request(node, method, path, body) {
@@ -185,7 +184,7 @@ test("under load, versions change and a broken one is withdrawn, without a lost 
   assert.deepEqual(withdrawals.sort(), [0, 0, 1]);
   for (const [event, detail] of [["logic_changed", `stamp@${second} 5%`], ["logic_withdrawn", `stamp@${broken}, now stamp@${second} 100%`]]) {
     const isIt = (row) => row.event === event && row.detail.includes(detail);
-    await until(`the event ${event}`, async () => (await observed(nodes[0], "events")).some(isIt));
+    await until(`the event ${event}`, async () => (await observeRows(nodes[0], "events")).some(isIt));
   }
 });
 
@@ -232,12 +231,12 @@ test("an operator manages the versions through any node", async (t) => {
     assert.deepEqual(metrics.split("\n").filter((line) => line.startsWith("tickwire_logic_") && !/version="[0-9a-f]{8}"/.test(line)), []);
 
     const rows = await until("a row of each node", async () => {
-      const running = (await observed(n3, "logic")).filter(({ script }) => script === label);
+      const running = (await observeRows(n3, "logic")).filter(({ script }) => script === label);
       return running.length === 3 && running.sort((a, b) => a.node.localeCompare(b.node));
     });
     assert.deepEqual(rows.map((row) => [row.state, row.share_percent, row.failures]), [["running", 100, 0], ["running", 100, 1], ["running", 100, 0]]);
     assert.match(rows[1].last_error, new RegExp(`^${label}:2: `));
-    assert.match((await operate(n3, "observe", "logic", "--once")).stdout, new RegExp(`${label} +n\\d +running`));
+    assert.match(await observeText(n3, "logic"), new RegExp(`${label} +n\\d +running`));
   });
 
   await t.test("the last 20 versions stay, and each of them can be used", async () => {

@@ -5,7 +5,7 @@ import { readFileSync, readdirSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
-import { PUBLISH_KEY, TICKWIRE, eventually, metric, requestReload, restartAll, rewind, run, startNode, startNodes, temporaryFolder } from "../../support/js/harness.mjs";
+import { PUBLISH_KEY, TICKWIRE, eventually, metric, observeRows, requestReload, restartAll, rewind, run, startNode, startNodes, temporaryFolder } from "../../support/js/harness.mjs";
 import { receiver } from "./receiver.mjs";
 import { FILES } from "./secrets.mjs";
 
@@ -23,8 +23,7 @@ function until(node, fits) {
 
 /** The present size of the tick log. Its metric shows only the size after the last retention. */
 async function logBytes(node) {
-  const { stdout } = await run(TICKWIRE, ["observe", "streams", "--once", "--json", "--admin", `http://127.0.0.1:${node.admin}`]);
-  return JSON.parse(stdout).rows.find((row) => row.stream === "log").bytes;
+  return (await observeRows(node, "streams")).find((row) => row.stream === "log").bytes;
 }
 
 async function reload(node, change) {

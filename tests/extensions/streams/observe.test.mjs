@@ -1,7 +1,7 @@
 // What an operator sees of a cluster whose broker and receiver are down.
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { TICKWIRE, eventually, freePorts, run, startNodes } from "../../support/js/harness.mjs";
+import { eventually, freePorts, observeText, startNodes } from "../../support/js/harness.mjs";
 
 test("observe shows the feeds, tick logs and sinks of all nodes", async (t) => {
   const [closed] = await freePorts(1);
@@ -17,7 +17,7 @@ kind = "http"
 url = "http://127.0.0.1:${closed}/"
 `);
   for (let index = 0; index < 20; index++) await nodes[0].publish({ symbol: `S${index}`, bid: "1", ask: "2" });
-  const observe = async (...flags) => (await run(TICKWIRE, ["observe", "streams", "--once", "--admin", `http://127.0.0.1:${nodes[1].admin}`, ...flags])).stdout;
+  const observe = (...flags) => observeText(nodes[1], "streams", ...flags);
   let rows;
   const of = (name) => rows.filter(({ stream }) => stream === name);
   const sum = (name, column) => of(name).reduce((total, row) => total + row[column], 0);
@@ -29,7 +29,6 @@ url = "http://127.0.0.1:${closed}/"
     assert.deepEqual(of(name).map((row) => `${row.node} ${row.state}`).sort(), ["n1", "n2", "n3"].map((node) => `${node} ${state}`));
   }
   assert.deepEqual([sum("log", "cursor"), sum("sink quotes", "cursor")], [20, 0]);
-  const { stdout: feeds } = await run(TICKWIRE, ["observe", "feeds", "--once", "--admin", `http://127.0.0.1:${nodes[1].admin}`]);
-  assert.match(feeds, /nats +nats +connecting/);
+  assert.match(await observeText(nodes[1], "feeds"), /nats +nats +connecting/);
   assert.match(await observe(), /STREAM +NODE +STATE +LAG +WAITING +CURSOR +LAST ERROR.*sink quotes +n3 +retrying .*sink_unavailable/s);
 });

@@ -5,7 +5,7 @@ import { join } from "node:path";
 import { eventually, until } from "./eventually.mjs";
 import { Line } from "./line.mjs";
 import { startNode, startNodes } from "./nodes.mjs";
-import { metric, operate, readiness } from "./operator.mjs";
+import { metric, observeRows, readiness } from "./operator.mjs";
 import { fileWith, temporaryFolder } from "./programs.mjs";
 import { PUBLISH_KEY, Server, freePorts } from "./server.mjs";
 
@@ -91,11 +91,7 @@ export async function startAgain(node) {
 }
 
 /** The rows of `tickwire observe sites`. An edge node needs `OPERATOR_KEY`. */
-export async function observeSites(node) {
-  const { code, stdout, stderr } = await operate(node, "observe", "sites", "--once", "--json");
-  if (code !== 0) throw new Error(stderr);
-  return JSON.parse(stdout).rows;
-}
+export const observeSites = (node) => observeRows(node, "sites");
 
 /** The codes of an attempt that can succeed later. A slow line on a busy machine can cause them. */
 export const RETRYABLE = new Set(["busy", "owner_unreachable", "home_timeout", "join timeout"]);

@@ -1,6 +1,6 @@
 // Uses a node as its operator does: commands, metrics, the log and reloads.
 import { readFileSync, writeFileSync } from "node:fs";
-import { eventually } from "./eventually.mjs";
+import { eventually, until } from "./eventually.mjs";
 import { TICKWIRE, run } from "./programs.mjs";
 import { PUBLISH_KEY } from "./server.mjs";
 
@@ -19,6 +19,19 @@ export function tickwire(args, options = {}) {
 export function operate(node, ...args) {
   return tickwire([...args, "--admin", `http://127.0.0.1:${node.admin}`], { env: { ...process.env, TICKWIRE_KEY: PUBLISH_KEY } });
 }
+
+/** The output of `tickwire observe`, once no node is too busy to answer within the deadline of that command. */
+export async function observeText(node, view, ...flags) {
+  const { code, stdout, stderr } = await until(`all nodes in the view ${view}`, async () => {
+    const answer = await operate(node, "observe", view, "--once", ...flags);
+    const isPartial = /"missing":\[[^\]]*"timeout"/.test(answer.stdout) || answer.stderr.includes("is missing: it does not answer");
+    return !isPartial && answer;
+  }, [node]);
+  if (code !== 0) throw new Error(stderr);
+  return stdout;
+}
+
+export const observeRows = async (node, view, ...flags) => JSON.parse(await observeText(node, view, "--json", ...flags)).rows;
 
 /** The entries of a node's log that have this message. */
 export function logged(node, message) {
