@@ -252,8 +252,7 @@ impl Cluster {
                 seen.push(node.admin("/cluster").await.unwrap_or_default());
             }
             let have_settled = seen.iter().all(|view| members(view) == names && has_settled(view));
-            // A node that never had a peer owns all symbols, also those that its list of quotes leaves out.
-            have_settled && (self.nodes.len() == 1 || self.owners_are_unique().await)
+            have_settled && self.owners_are_unique().await
         });
         assert!(agreed.await, "the nodes {names:?} do not agree: {}", json!(seen));
     }
@@ -269,7 +268,10 @@ impl Cluster {
             owned += own;
             symbols.extend(list["quotes"].as_array().into_iter().flatten().map(|quote| quote["symbol"].to_string()));
         }
-        owned == symbols.len() as u64
+
+        // The list leaves out delayed copies and halted symbols. Only with peers can a surplus mean a second owner.
+        let listed = symbols.len() as u64;
+        owned == listed || (self.nodes.len() == 1 && owned > listed)
     }
 
     /// Waits until all running nodes return the same quote for each of these symbols. Returns the bids.
