@@ -4,6 +4,7 @@
 use crate::{
     attraction::{faults_while_symbols_move, small_node},
     homes::spread_quotes,
+    recovery::{last_prices_before_the_other_folders, staggered_start},
     scenarios::{
         Scenario, failure, faults_before_the_close, faults_with_saved_values, lost_handover, random_faults,
         removed_symbols, rolling_restart, successive_losses,
@@ -246,4 +247,21 @@ fn peer_that_misses_the_goodbye_finds_the_port_closed() {
 #[test]
 fn symbols_gather_after_refused_handovers() {
     pass(spread_quotes, &[731_019]);
+}
+
+#[test]
+fn replica_without_trades_does_not_erase_the_saved_last_price() {
+    pass(staggered_start, &[43, 531, 208_630_606_588_939]);
+}
+
+#[test]
+fn saved_bid_of_a_node_whose_clock_was_ahead_returns() {
+    let seeds = [262_912_775_612_487, 262_912_775_612_675, 262_912_775_612_995, 262_912_775_613_263];
+    pass(last_prices_before_the_other_folders, &seeds);
+}
+
+/// The saved value seems to be from between the start of the first node and its first last price.
+#[test]
+fn saved_bid_of_a_node_whose_clock_went_back_returns() {
+    pass(last_prices_before_the_other_folders, &[88_001_122_334_260]);
 }

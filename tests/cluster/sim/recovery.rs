@@ -116,7 +116,7 @@ fn start(world: &mut World, name: &str) {
 }
 
 /// All nodes stop, and the one with the oldest folder starts first. Half of the symbols get quotes before the others start.
-fn staggered_start(seed: u64) -> u64 {
+pub(crate) fn staggered_start(seed: u64) -> u64 {
     World::run(seed, async |world| {
         start_all(world, Storage::Folders).await;
         publish(world, "c", 1).await;
@@ -147,7 +147,7 @@ fn staggered_start(seed: u64) -> u64 {
 }
 
 /// The node with the oldest folder starts first, and gets only last prices.
-fn last_prices_before_the_other_folders(seed: u64) -> u64 {
+pub(crate) fn last_prices_before_the_other_folders(seed: u64) -> u64 {
     World::run(seed, async |world| {
         start_all(world, Storage::Folders).await;
         for bid in [1, 2] {
@@ -223,20 +223,6 @@ fn any_seed_survivor_of_two_failures_continues_from_the_database() {
 #[test]
 fn any_seed_first_node_waits_for_the_other_folders() {
     try_all(staggered_start);
-}
-
-#[test]
-fn replica_without_trades_does_not_erase_the_saved_last_price() {
-    for seed in [43, 531, 208_630_606_588_939] {
-        staggered_start(seed);
-    }
-}
-
-#[test]
-fn saved_bid_of_a_node_whose_clock_was_ahead_returns() {
-    for seed in [262_912_775_612_487, 262_912_775_612_675, 262_912_775_612_995, 262_912_775_613_263] {
-        last_prices_before_the_other_folders(seed);
-    }
 }
 
 #[test]

@@ -62,9 +62,16 @@ impl Recovery {
         let Some((start_us, own_us)) = self.started_alone.zip(state.sides_us) else { return false };
         // The clocks of two folders can differ, so the stamps decide. A handover does not bring the inherited one.
         let is_inherited = own_us < if state.handovers == 0 { start_us } else { sides_us(saved) };
+
+        // A saved value seems later than the start if the clock of its node has gone back. But so does the old bid of
+        // another node that has only got last prices.
+        let is_other_quote = saved.stamp.epoch != state.stamp.epoch && ends_with_quote(&saved.value, start_us);
+        let saved_until_us = if is_other_quote && state.handovers == 0 { state.accepted.unix_us } else { start_us };
+
         is_inherited
             && saved.stamp > state.inherited
-            && (saved.accepted.unix_us..=state.accepted.unix_us).contains(&start_us)
+            && saved.accepted.unix_us <= saved_until_us
+            && start_us <= state.accepted.unix_us
             && saved.value.sides != Sides::default()
             && state.value.is_known
             && !mutated(RecoveryMutation::SavedSidesDropped)
@@ -91,6 +98,11 @@ impl Recovery {
             wait.take_if(|since| now.since(*since) >= READ_WAIT);
         }
     }
+}
+
+/// Whether no last price has followed the bid and ask. If they have no time, it must be from before `start_us`.
+fn ends_with_quote(value: &Value, start_us: i64) -> bool {
+    value.last.is_none() || value.last_ts().is_some_and(|last_ts| last_ts < value.ts.unwrap_or(start_us))
 }
 
 fn sides_us(saved: &SymbolReplica) -> i64 {
