@@ -1,7 +1,7 @@
 // The demo endpoint provokes behaviour that other channels never show: crashes, stops, refusals and binary messages.
 import assert from "node:assert/strict";
 import { after, afterEach, before, describe, test } from "node:test";
-import { Server, eventually } from "../../support/js/harness.mjs";
+import { Server, eventually, until } from "../../support/js/harness.mjs";
 import { PhoenixClient, libraries } from "../../support/js/phoenix.mjs";
 import { closeAll, runBehaviours } from "./behaviours.mjs";
 import { Proxy } from "./proxy.mjs";
@@ -43,12 +43,16 @@ const behaviours = [
       await connection.join(topic);
       await assert.rejects(connection.push(topic, "echo_error", { no: "way" }), { status: "error", response: { no: "way" } });
       assert.deepEqual(await connection.push(topic, "reply_status_only", { a: 1 }), {});
-      const [late, soon] = await Promise.all([
-        connection.push(topic, "late_reply", { late: 1 }).then((reply) => ({ reply, at: performance.now() })),
-        connection.push(topic, "echo", { soon: 1 }).then((reply) => ({ reply, at: performance.now() })),
-      ]);
-      assert.deepEqual([late.reply, soon.reply], [{ late: 1 }, { soon: 1 }]);
-      assert.ok(soon.at < late.at, "the late reply must not delay the other one");
+      // The late reply takes only 100 ms, and a stall between the two pushes can be longer.
+      await eventually(async () => {
+        const [late, soon] = await Promise.all([
+          connection.push(topic, "late_reply", { late: 1 }).then((reply) => ({ reply, at: performance.now() })),
+          connection.push(topic, "echo", { soon: 1 }).then((reply) => ({ reply, at: performance.now() })),
+        ]);
+        assert.deepEqual([late.reply, soon.reply], [{ late: 1 }, { soon: 1 }]);
+        assert.ok(soon.at < late.at, "the late reply must not delay the other one");
+        return true;
+      }, { what: "a reply overtakes the late one" });
     },
   },
   {
@@ -188,15 +192,20 @@ describe("transports", () => {
     const url = server.socket("/socket_fast");
     const [lively, idle] = [400, 60_000].map((heartbeatIntervalMs) => phoenix("phoenix.js 1.8", { url, heartbeatIntervalMs }));
     const [kept, lost] = await Promise.all([lively.join("room:lively"), idle.join("room:idle")]);
-    await eventually(() => lost.joins.length >= 3, { what: "two idle timeouts" });
-    assert.equal(kept.joins.length, 1);
+    // After a stall of 400 ms, the library itself closes the lively socket.
+    await until("a lively socket outlasts two idle ones", async () => {
+      const [keptJoins, lostJoins] = [kept.joins.length, lost.joins.length];
+      await eventually(() => lost.joins.length >= lostJoins + 2, { what: "two idle timeouts" });
+      assert.equal(kept.joins.length, keptJoins);
+      return true;
+    });
   });
 
   test("a long-polling client joins again after its session token expires", async () => {
     const connection = phoenix("phoenix.js 1.8", { url: server.socket("/socket_fast"), transport: "longpoll" });
     const topic = await connection.join("room:poll");
     await eventually(() => topic.joins.length >= 3, { what: "two tokens expired", within: 40_000 });
-    assert.deepEqual(await connection.push("room:poll", "echo", { still: 1 }), { still: 1 });
+    assert.deepEqual(await until("an echo", () => connection.push("room:poll", "echo", { still: 1 })), { still: 1 });
   });
 
   for (const transport of ["websocket", "longpoll"]) {

@@ -75,7 +75,7 @@ const libraries = {
 async function open(library, name, token = TOKEN) {
   const document = new Y.Doc();
   const client = { document, text: document.getText("text"), ...libraries[library](name, document, token) };
-  await eventually(() => client.provider.synced, { what: `${library} is synchronised`, within: 4000 });
+  await eventually(() => client.provider.synced, { what: `${library} is synchronised` });
   return client;
 }
 
@@ -107,7 +107,7 @@ for (const library of names) {
       await eventually(() => other.text.toString() === "before ", { what: "the edit arrives" });
       await server.restart("SIGKILL");
       one.text.insert(one.text.length, "after");
-      await eventually(() => other.text.toString() === "before after", { what: "the clients synchronise again", timeout: 20_000 });
+      await eventually(() => other.text.toString() === "before after", { what: "the clients synchronise again", within: 20_000 });
       one.close();
       other.close();
     });
@@ -153,7 +153,10 @@ test("edits that a full document has refused arrive when there is room", async (
   const [writer, other] = [await open("y-phoenix-channel", "small-2"), await open("y-websocket", "small-2")];
   writer.text.insert(0, "x".repeat(900));
   await eventually(() => other.text.length === 900, { what: "the first edit arrives" });
+  const replies = [];
+  writer.provider.socket.onMessage(({ payload }) => replies.push(payload.response?.reason));
   writer.text.insert(900, "y".repeat(500));
+  await eventually(() => replies.includes("document_full"), { what: "the refusal" });
   other.text.delete(0, 800);
   await eventually(() => writer.text.length === 600, { what: "the deletion arrives" });
   assert.equal(other.text.length, 100);

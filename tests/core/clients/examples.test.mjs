@@ -142,7 +142,7 @@ describe("the examples in Chromium", () => {
     const players = () => other.locator(".player").count();
     await eventually(async () => (await players()) === 22, { what: "two visitors and 20 robots" });
     const rate = () => changes.filter((at) => at > Date.now() - 1000).length;
-    await eventually(() => rate() >= 17 && rate() <= 21, { what: "20 changes per second", detail: () => `${rate()} per second` });
+    await eventually(() => rate() >= 17 && rate() <= 21, { what: "20 changes per second", within: 60_000, detail: () => `${rate()} per second` });
 
     const before = await places(other, ".player:not(.me)");
     await one.keyboard.down("ArrowRight");

@@ -92,7 +92,7 @@ seed = 7
     await eventually(async () => (await loaded()) === 600, { what: "the older candles" });
     // Another interval shows the same time, not the newest.
     await old.getByTestId("interval-5m").click();
-    await eventually(async () => (await loaded()) < 200, { what: "candles of 5 minutes" });
+    await eventually(() => loaded().then((count) => count > 0 && count < 200), { what: "candles of 5 minutes" });
     await plot.focus();
     const [time] = (await plot.getAttribute("aria-valuetext")).split(" UTC");
     assert.ok(Date.parse(`${time}Z`) < Date.now() - 5 * 3_600_000, time);

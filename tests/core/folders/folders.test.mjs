@@ -106,7 +106,7 @@ describe("folders", { concurrency: 2 }, () => {
     for (const name of SYMBOLS) {
       await client.join(`room:${name}`);
       assert.deepEqual(client.topics.get(`room:${name}`).joins[0].history.map(({ payload }) => payload), [{ name }]);
-      assert.deepEqual((await get(heir, `/v1/state/${name}`)).state, { name });
+      assert.deepEqual(await until(`the state ${name}`, async () => (await get(heir, `/v1/state/${name}`)).state, [heir]), { name });
     }
   });
 
@@ -205,6 +205,7 @@ describe("folders", { concurrency: 2 }, () => {
     const receiver = await startReceiver(t);
     const folder = temporaryFolder();
     const node = await startNode(t, store(folder) + tickLog(folder) + sink(receiver), { args: ["--set", "drain.deadline=5m"] });
+    await formCluster([node]);
     await publish(node, 0, 5);
     const ended = node.down();
     await same("the store has ended", async () => (await admin(node, "/debug/tasks")).tasks.store.running, 0, [node]);
@@ -250,6 +251,7 @@ describe("folders", { concurrency: 2 }, () => {
     const folder = temporaryFolder();
     receiver.isUp = true;
     const node = await startNode(t, `${store(folder)}${sink(receiver)}what = "bars"\ninterval = "1m"\n`, { args: ["--set", "drain.deadline=2m"] });
+    await formCluster([node]);
     await publish(node, 0, MINUTES);
     await hasAllBars(node, MINUTES);
     await until("the sink has its row", async () => (await operate(node, "store", "export")).stdout.includes('"sink/'));

@@ -1,12 +1,13 @@
 // Corrections and cancellations of trades that a single node has accepted before it crashed.
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { operate, restartAll, same, startNode } from "../../support/js/harness.mjs";
+import { formCluster, operate, restartAll, same, startNode } from "../../support/js/harness.mjs";
 import { at, read, trade } from "./imports.mjs";
 import { get } from "./market.mjs";
 
 test("bad trades from before a crash leave the day's high and low, also after a second crash", async (t) => {
   const node = await startNode(t, (data) => `[store]\nkind = "embedded"\npath = "${data}/state"\n`);
+  await formCluster([node]);
   const crash = async () => {
     // A crash can lose the bars of the last seconds. An export waits until they are saved.
     assert.equal((await operate(node, "store", "export")).code, 0);

@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { spawnSync } from "node:child_process";
 import { readdirSync } from "node:fs";
 import { test } from "node:test";
-import { TICKWIRE, fileWith, operate, startNode, temporaryFolder, tickwire, until } from "../../support/js/harness.mjs";
+import { TICKWIRE, fileWith, formCluster, operate, startNode, temporaryFolder, tickwire, until } from "../../support/js/harness.mjs";
 import { configOf, embedded, exportAfterBurst, restore } from "./exports.mjs";
 
 const verify = (text) => tickwire(["store", "verify", fileWith("backup.jsonl", text)]);
@@ -59,7 +59,9 @@ test("an export of an earlier release imports with a note", async () => {
 });
 
 test("the export of a running node has the bars that readers have seen", async (t) => {
-  await exportAfterBurst(t, await startNode(t, embedded));
+  const node = await startNode(t, embedded);
+  await formCluster([node]);
+  await exportAfterBurst(t, node);
 });
 
 test("a full store is exported only on request", async (t) => {

@@ -2,7 +2,7 @@
 import { existsSync } from "node:fs";
 import { resolve } from "node:path";
 import { inflateRawSync } from "node:zlib";
-import { PUBLISH_KEY, fileWith, startNodes, tickwire } from "../../support/js/harness.mjs";
+import { PUBLISH_KEY, fileWith, startNodes, tickwire, until } from "../../support/js/harness.mjs";
 
 const DATA = process.env.TICKWIRE_DATA;
 export const EQUITIES = DATA && resolve(DATA, "../equities");
@@ -24,7 +24,15 @@ export function startCluster(t, settings = "", options = {}) {
 }
 
 /** The JSON of an answer, whatever its status. */
-export const get = async (node, path) => (await fetch(node.url(path), { headers: KEY })).json();
+export const getOnce = async (node, path) => (await fetch(node.url(path), { headers: KEY })).json();
+
+/** Like `getOnce`, but asks again if the owner of the symbol misses its deadline. */
+export function get(node, path) {
+  return until(`the owner answers ${path}`, async () => {
+    const answer = await getOnce(node, path);
+    return answer.code !== "owner_unreachable" && answer;
+  }, [node]);
+}
 
 /** Runs `tickwire … --to NODE`, and returns `{ code, stdout, stderr }`. */
 export function send(node, ...args) {

@@ -5,7 +5,7 @@ import { joinPatiently, openLine, siteKey, startEdge } from "../../support/js/ed
 import { PUBLISH_KEY, formCluster, metric, restartAll, same, startNode, temporaryFolder, tickwire, until } from "../../support/js/harness.mjs";
 import { connect } from "../../support/js/phoenix.mjs";
 import { openGrpc } from "../../support/js/protocols.mjs";
-import { EQUITIES, KEY, LEAN_CALENDAR, NEW_YORK, RECORDED, calendar, get, send, startCluster } from "./market.mjs";
+import { EQUITIES, KEY, LEAN_CALENDAR, NEW_YORK, RECORDED, calendar, get, getOnce, send, startCluster } from "./market.mjs";
 
 const shanghai = (weekdays) => ({ exchangeTimeZone: "Asia/Shanghai", weekdays, holidays: ["2026-03-13"] });
 const CALENDAR = `${calendar({
@@ -193,8 +193,8 @@ test("a chart has all trades while its symbol moves to another node", async (t) 
   const watch = async (symbol) => {
     while (isMoving) {
       const asked = Date.now();
-      const days = await bars(nodes[0], symbol, "1d");
-      const { stats } = await get(nodes[0], `/v1/quotes/${symbol}`);
+      const { bars: days = [] } = await getOnce(nodes[0], `/v1/bars/${symbol}?price=trade&interval=1d&limit=1000`);
+      const { stats } = await getOnce(nodes[0], `/v1/quotes/${symbol}`);
       // The new owner waits only briefly for the bars, which a stalled machine can exceed.
       if (Date.now() - asked >= 500) return;
       assert.deepEqual(days.map(dayOf), ["04: 10 12 10 12 3"], symbol);

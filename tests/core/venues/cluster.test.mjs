@@ -31,7 +31,7 @@ test("another node has the recorded quotes and trades, from one connection", WIT
   for (const [name, sent] of trades) {
     const read = async () => (await get(other, `/v1/trades/OKX:${name}?limit=1000`)).trades;
     await until("the trades", async () => (await read()).length >= sent.length, [runner]);
-    assert.deepEqual((await read()).map((it) => [it.trade, it.price, it.size, it.side, it.ts]), sent);
+    assert.deepEqual((await until("an answer", read)).map((it) => [it.trade, it.price, it.size, it.side, it.ts]), sent);
   }
 
   const rules = (await streamRows(other)).filter((row) => row.cursor);

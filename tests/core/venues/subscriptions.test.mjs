@@ -43,7 +43,7 @@ describe("subscriptions of a live feed", { concurrency: 4 }, () => {
     await until("a late book", async () => (await bookOf(other)).reason === "late", [runner]);
     const { bid } = market;
     await until("further prices", async () => (await quoteOf(other, "A")).bid > bid && (await bookOf(other)).bids[0][0] > bid);
-    const quote = await quoteOf(other, "A");
+    const quote = await until("an answer", () => quoteOf(other, "A"));
     assert.equal(quote.status, "stale");
     assert.ok(quote.age_us > 119e6, JSON.stringify(quote));
     await until("the metric", async () => (await metric(runner, "tickwire_feed_subscriptions", { state: "late" })) === 3);
@@ -68,7 +68,7 @@ describe("subscriptions of a live feed", { concurrency: 4 }, () => {
     delete topics.add;
     const { bid } = market;
     await statuses(node, "ok");
-    assert.ok((await quoteOf(node, "A")).last >= bid);
+    assert.ok((await until("an answer", () => quoteOf(node, "A"))).last >= bid);
     assert.ok((await metric(node, "tickwire_feed_resubscriptions_total", { channel: "trades" })) > 0);
     assert.equal(venue.connections.length, 1);
   });

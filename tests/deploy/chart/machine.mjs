@@ -67,7 +67,10 @@ export class Machine {
     process.stdout.pipe(log, { end: false });
     process.stderr.pipe(log, { end: false });
     pod.process = process;
-    pod.exit = once(process, "exit").then(([code]) => code);
+    pod.exit = once(process, "close").then(async ([code]) => {
+      await once(log.end(), "finish");
+      return code;
+    });
     this.#running.push(process);
   }
 
@@ -110,7 +113,7 @@ export class Machine {
       const { startupProbe, readinessProbe, livenessProbe } = pod.spec.containers[0];
       const { periodSeconds, failureThreshold } = startupProbe;
       await eventually(() => this.probe(pod, startupProbe), { what: `${pod.name} has started: ${pod.log}`, within: periodSeconds * failureThreshold * 1000 });
-      this.probe(pod, livenessProbe);
+      this.get(pod, livenessProbe.httpGet);
       await eventually(() => this.probe(pod, readinessProbe), { what: `${pod.name} is ready: ${pod.log}`, within: 60_000 });
     }
   }
@@ -120,6 +123,11 @@ export class Machine {
     const port = pod.spec.containers[0].ports.find(({ name }) => name === httpGet.port).containerPort;
     const url = `http://${pod.address}:${port}${httpGet.path}`;
     return execFileSync("ip", ["netns", "exec", this.hub, "curl", "--silent", "--show-error", "--fail", "--max-time", `${timeoutSeconds}`, url], { encoding: "utf8", stdio: ["ignore", "pipe", "pipe"] });
+  }
+
+  /** Sends one request, without the short timeout of a probe. Throws if it fails. */
+  get(pod, httpGet) {
+    return this.probe(pod, { httpGet, timeoutSeconds: 30 });
   }
 
   /** Runs a pod until it exits. Returns its exit code and its output. */

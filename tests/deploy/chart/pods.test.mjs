@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { join } from "node:path";
 import test from "node:test";
 import { certificate } from "../../support/js/certificate.mjs";
-import { eventually } from "../../support/js/eventually.mjs";
+import { eventually, same, until } from "../../support/js/eventually.mjs";
 import { Machine } from "./machine.mjs";
 import { CHART, build, podsOf, render } from "./manifests.mjs";
 
@@ -34,7 +34,7 @@ test("three nodes of the chart form a cluster, and one shuts down in order", { s
     assert.equal(code, 0, output);
     assert.match(output, /ok {2}cluster +3 nodes are ready, 3 expected\nok {2}join .+\nok {2}publish .+\nok {2}update /);
     assert.equal(await machine.end(nodes[0]), 0);
-    machine.probe(nodes[1], nodes[1].spec.containers[0].readinessProbe);
+    machine.get(nodes[1], nodes[1].spec.containers[0].readinessProbe.httpGet);
   });
 });
 
@@ -59,12 +59,12 @@ test("nodes with volumes know the last values after a restart of all nodes", { s
   await release(render(join(CHART, "ci/store-values.yaml")), secrets, 3, async (machine, nodes, [checker]) => {
     const { code, output } = await machine.run(checker);
     assert.equal(code, 0, output);
-    const value = (node) => JSON.parse(machine.probe(node, { httpGet: { port: "http", path: "/v1/quotes/TICKWIRE.CHECK" } }));
+    const value = (node) => JSON.parse(machine.get(node, { port: "http", path: "/v1/quotes/TICKWIRE.CHECK" }));
     const { last } = value(nodes[0]);
     assert.ok(last);
     assert.deepEqual(await Promise.all(nodes.map((node) => machine.end(node))), [0, 0, 0]);
     await machine.start(nodes);
-    for (const node of nodes) assert.equal(value(node).last, last, node.name);
+    for (const node of nodes) await same(`the last value at ${node.name}`, () => value(node).last, last);
   });
 });
 
@@ -81,7 +81,7 @@ test("a site serves the values of its core, and restarts from its volume without
     "core-authority": { "ca.crt": tls["ca.crt"] },
   };
   await release([...core, ...site], secrets, 1, async (machine, [node]) => {
-    const get = (pod, port, path) => machine.probe(pod, { httpGet: { port, path }, timeoutSeconds: 10 });
+    const get = (pod, port, path) => machine.get(pod, { port, path });
     const [template, siteChecker] = podsOf(site);
     const [edge] = await machine.deploy(template, 1);
     for (const checker of [podsOf(core)[1], siteChecker]) {
@@ -101,20 +101,20 @@ test("the minimal release needs no secret and serves prices", { skip }, async ()
   await release(render(join(CHART, "ci/minimal-values.yaml")), {}, 1, async (machine, [node], [checker]) => {
     const { code, output } = await machine.run(checker);
     assert.equal(code, 0, output);
-    assert.match(machine.probe(node, { httpGet: { port: "http", path: "/v1/quotes" } }), /"source":"simulated"/);
+    await until("simulated prices", () => /"source":"simulated"/.test(machine.get(node, { port: "http", path: "/v1/quotes" })));
   });
 });
 
 test("the plain manifests for production form a cluster", { skip }, async () => {
   const secrets = { "tickwire-cluster": { secret: secret("a") }, "tickwire-keys": { publisher: secret("b") } };
   await release(build("overlays/prod"), secrets, 3, async (machine, [node]) => {
-    const { members } = JSON.parse(machine.probe(node, { httpGet: { port: "admin", path: "/cluster" } }));
-    assert.deepEqual(members.map(({ state }) => state), ["ready", "ready", "ready"]);
+    const members = () => JSON.parse(machine.get(node, { port: "admin", path: "/cluster" })).members;
+    await same("the members", () => members().map(({ state }) => state), ["ready", "ready", "ready"]);
   });
 });
 
 test("the plain manifests for development serve prices", { skip }, async () => {
   await release(build("overlays/dev"), {}, 1, async (machine, [node]) => {
-    assert.match(machine.probe(node, { httpGet: { port: "http", path: "/v1/quotes" } }), /"source":"simulated"/);
+    await until("simulated prices", () => /"source":"simulated"/.test(machine.get(node, { port: "http", path: "/v1/quotes" })));
   });
 });

@@ -7,7 +7,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { after, before, test } from "node:test";
 import { certificate } from "../../support/js/certificate.mjs";
-import { Server, eventually, freePorts } from "../../support/js/harness.mjs";
+import { Server, eventually, freePorts, same } from "../../support/js/harness.mjs";
 import { RULES, alerts, documented, queries, rules } from "./files.mjs";
 import { read } from "./promql.mjs";
 
@@ -220,7 +220,8 @@ test("a healthy cluster has no alerts, and the loss of one node and of all nodes
   assert.equal(loaded.length, rules.length);
   assert.ok(alerts.length > 10);
   for (const { name, health, lastError } of loaded) assert.equal(health, "ok", `${name}: ${lastError}`);
-  assert.deepEqual((await active()).filter((name) => !OF_THE_MACHINE.includes(name)), []);
+  // A scrape that takes more than a second makes a node look down until the next one.
+  await same("no alerts", async () => (await active()).filter((name) => !OF_THE_MACHINE.includes(name)), []);
   await nodes[1].down("SIGKILL");
   await isPending("TickwireNodeDown");
   await nodes[0].down("SIGKILL");
