@@ -4,7 +4,7 @@ import { readFileSync, rmSync, writeFileSync } from "node:fs";
 import { describe, test } from "node:test";
 import { openLine, siteKey, startEdge } from "../../support/js/edge.mjs";
 import {
-  GENEROUS, PUBLISH_KEY, channel, fileWith, operate, push, same, startNode, startNodes, temporaryFolder, tickwire, until,
+  GENEROUS, PUBLISH_KEY, channel, fileWith, formCluster, operate, push, same, startNode, startNodes, temporaryFolder, tickwire, until,
 } from "../../support/js/harness.mjs";
 import { startReceiver } from "../../support/js/sink-receiver.mjs";
 import { openMqtt, openPhoenix, request } from "../permissions/clients.mjs";
@@ -51,7 +51,7 @@ describe("delayed copies", { concurrency: 3 }, () => {
     assert.deepEqual([data_status, delay, description], ["delayed_streaming", 1, "Apple"]);
     const ranked = async (list) => (await call(node, PUBLISH_KEY, `/v1/topics/${list}`)).symbols.map(({ symbol }) => symbol).sort();
     await same("the delayed ranking", () => ranked("top:active:delayed"), ["DELAYED.AAPL", "DELAYED.IBM", "DELAYED.SAP"]);
-    assert.deepEqual(await ranked("top:active"), ["AAPL", "BTCUSD", "IBM", "SAP"]);
+    await same("the live ranking", () => ranked("top:active"), ["AAPL", "BTCUSD", "IBM", "SAP"]);
 
     const screen = visit(t, node, customer("NASDAQ"));
     const socket = await openPhoenix(screen);
@@ -64,6 +64,7 @@ describe("delayed copies", { concurrency: 3 }, () => {
 
   test("a copy has the calendar, the auctions and the corrections of its original", async (t) => {
     const node = await start(t, "1s", calendar({ IBM: NEW_YORK }));
+    await formCluster([node]);
     const at = (time) => ({ ts: `2026-03-04T${time}-05:00` });
     await node.publish(
       trade("IBM", "1", at("08:00:00")), trade("IBM", "10", at("10:00:00")), trade("IBM", "99", at("10:00:01")), trade("IBM", "2", at("10:00:02")),

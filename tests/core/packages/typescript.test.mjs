@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
-import { ROOT, eventually, freePorts, mint, startNode, startNodes } from "../../support/js/harness.mjs";
+import { ROOT, eventually, freePorts, mint, same, startNode, startNodes } from "../../support/js/harness.mjs";
 import { PROJECT, client, load, reaches } from "./project.mjs";
 import { blockWebSockets, serve, shortToken } from "./proxies.mjs";
 
@@ -70,8 +70,8 @@ test("on three nodes", { concurrency: true }, async (t) => {
       await reaches(tw.stats("A/B"), "live", ({ value }) => value.traded.volume === "4");
       await reaches(tw.book("A/B", { depth: 5, step: "0.5" }), "live", ({ value }) => Number(value.bids[0][0]) === 1);
       await reaches(tw.tickers(["A/B", "OTHER"]), "live", ({ value }) => value.OTHER.value.bid === "3");
-      assert.equal((await tw.search("a/b"))[0].symbol, "A/B");
-      assert.equal((await tw.history("A/B", "1d"))[0].close, "1.70");
+      await same("the found symbol", async () => (await tw.search("a/b"))[0].symbol, "A/B");
+      await same("the close of the day", async () => (await tw.history("A/B", "1d"))[0].close, "1.70");
       await assert.rejects(tw.history("NONE", "1d"), { code: "unknown_symbol" });
     },
 

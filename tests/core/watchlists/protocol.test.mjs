@@ -124,6 +124,9 @@ test("a client that pauses has no backlog and is told so, and one that ignores p
   await showsAll(paused, symbols, "1");
   await sleep(100);
   await paused.push("add", { symbols: [] });
+  // A busy machine can have made the list stale before.
+  await until("a live list", () => paused.states.at(-1)?.state !== "stale");
+  paused.states.length = 0;
   paused.webSocket.pause();
   const before = paused.tcp.bytesRead;
   for (let bid = 1000; bid <= 1060; bid++) {

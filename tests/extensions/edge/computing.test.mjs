@@ -8,7 +8,7 @@ import { describe, test } from "node:test";
 import { OPERATOR, OPERATOR_KEY } from "../../support/js/devices.mjs";
 import { openLine, secretOf, siteKey, startCore } from "../../support/js/edge.mjs";
 import {
-  Daemon, EXAMPLES, GENEROUS, PUBLISH_KEY, TICKWIRE, channel, fileWith, freePorts, logged, logic, metric, push, temporaryFolder, tickwire, until,
+  Daemon, EXAMPLES, GENEROUS, PUBLISH_KEY, TICKWIRE, channel, fileWith, freePorts, logged, logic, metric, push, same, temporaryFolder, tickwire, until,
 } from "../../support/js/harness.mjs";
 import { attempt, connect, enter } from "../../support/js/phoenix.mjs";
 import { CREDENTIALS, command, cut, hasSentAll, mqttAt, mqttDevice, payloadsOf, send, startPlant, tokenOf } from "../../support/js/plant.mjs";
@@ -335,7 +335,7 @@ describe("computing at sites", { concurrency: true }, () => {
     add("own code reads the core's quotes, also during a cut", async (t) => {
       const edge = await startProgram(t, core, "ticker", { edge: 'follow = ["ticker:GBPUSD"]' });
       const latest = async () => (await socketOf(t, edge, "ann").join("quote:GBPUSD")).first.bid;
-      assert.equal(await latest(), "1.3");
+      await same("the quote", latest, "1.3", [edge]);
       await cut(edge);
       assert.equal(await latest(), "1.3");
     });

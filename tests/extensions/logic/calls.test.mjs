@@ -1,7 +1,9 @@
 // The answer of a call matches the data: with conflicts, refused changes, and nodes that freeze, crash or drain.
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
-import { GENEROUS, PUBLISH_KEY, formCluster, logged, metric, observeRows, push, startNode, startNodes, tokenOf, until } from "../../support/js/harness.mjs";
+import {
+  GENEROUS, PUBLISH_KEY, formCluster, logged, metric, observeRows, push, same, startNode, startNodes, tokenOf, until,
+} from "../../support/js/harness.mjs";
 import { MqttJs } from "../../support/js/mqtt.mjs";
 import { ask, connect, enter } from "../../support/js/phoenix.mjs";
 
@@ -204,7 +206,7 @@ describe("calls of scripts on three nodes", { concurrency: 2 }, () => {
     const small = await startNode(t, `${GENEROUS}memory = "1MiB"`, { name: "small", seeds: [first.mesh] });
     await until("the metric", async () => await metric(small, "tickwire_logic_unavailable", { script: "big" }) === 1, [small]);
     assert.equal(await metric(first, "tickwire_logic_unavailable", { script: "big" }), 0);
-    assert.equal(logged(small, "a version of a script cannot run on this node")[0].script, `big@${version}`);
+    await same("the logged version", () => logged(small, "a version of a script cannot run on this node")[0].script, `big@${version}`, [small]);
     const rows = await observeRows(first, "logic");
     assert.deepEqual(rows.map((row) => [row.node, row.state]).sort(), [["n1", "running"], ["small", "unavailable"]]);
   });

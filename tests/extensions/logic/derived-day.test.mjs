@@ -109,8 +109,8 @@ async function checkDay(t, nodes, { symbol, source, inputs, ticks, formula }) {
   for (const node of nodes) {
     assert.equal(await metric(node, "tickwire_dropped_total", { reason: "logic_inputs" }), 0, node.log);
     assert.deepEqual(logged(node, "a call of a script has failed"), []);
-    await until("the last bar", async () => String((await barsOf(node, symbol, "5m")).at(-1)) === String(bars.at(-1)), nodes);
-    assertRows(await barsOf(node, symbol, "5m"), bars, `the bars at ${node.name}`);
+    const shown = await until("the last bar", () => barsOf(node, symbol, "5m").then((all) => String(all.at(-1)) === String(bars.at(-1)) && all), nodes);
+    assertRows(shown, bars, `the bars at ${node.name}`);
   }
   t.diagnostic(`${symbol}: ${ticks.length} ticks, ${values.length} values, ${bars.length} bars`);
 }

@@ -189,6 +189,7 @@ async function restart(t) {
   await shows(node, "TWICE", { status: "stale" });
   const before = await quotesInBars(node, "TWICE");
   await node.restart();
+  await formCluster([node]);
   await until("the first result", async () => (await metric(node, "tickwire_logic_effects_total", { outcome: "applied" })) > 0, [node]);
   const { status, seq } = await shows(node, "TWICE", { bid: "2" });
   assert.deepEqual([status, seq, await quotesInBars(node, "TWICE")], ["stale", 0, before]);

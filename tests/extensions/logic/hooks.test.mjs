@@ -116,6 +116,8 @@ test("scripts follow quotes, devices and the clock in a cluster", async (t) => {
     end }`);
     await runs(nodes, "tank");
     const rooms = await Promise.all(nodes.map((node) => connect(t, node).join("room:plant")));
+    // In a room without history, a member misses the messages of a node that has not yet learnt of the join.
+    await until("the joins at n2", () => n2.broadcast("room:plant", "hello", {}).then(() => rooms.every((room) => room.of("hello").length > 0)), nodes);
     const valve = await device(t, n1, "valve-1");
     const sensor = await device(t, n2, "level-1");
     const levels = [1, 2, 3, 4, 5];

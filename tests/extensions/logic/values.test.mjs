@@ -123,6 +123,8 @@ test("on three nodes with the channels of the examples", async (t) => {
     const ann = connect(t, n2, "ann");
     await enter(ann, "room:1");
     const room = await enter(connect(t, n3, "bob"), "room:1");
+    // In a room without history, a member misses the messages of a node that has not yet learnt of the join.
+    await until("the join at n2", () => n2.broadcast("room:1", "hello", {}).then(() => room.of("hello").length > 0), nodes);
     assert.deepEqual(await ask(ann, "room:1", "shout", drawing(5_000)), { reply: {} });
     await until("the drawing", () => room.of("shout").length > 0, nodes);
     assert.deepEqual(room.of("shout"), [drawing(5_000)]);

@@ -5,7 +5,9 @@ import { readFileSync, readdirSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
-import { PUBLISH_KEY, TICKWIRE, eventually, metric, observeRows, requestReload, restartAll, rewind, run, startNode, startNodes, temporaryFolder } from "../../support/js/harness.mjs";
+import {
+  PUBLISH_KEY, TICKWIRE, eventually, formCluster, metric, observeRows, requestReload, restartAll, rewind, run, startNode, startNodes, temporaryFolder,
+} from "../../support/js/harness.mjs";
 import { receiver } from "./receiver.mjs";
 import { FILES } from "./secrets.mjs";
 
@@ -13,12 +15,13 @@ const sink = (settings) => `[[sink]]\nkind = "http"\nevery = "20ms"\n${settings}
 const withLog = (sinks, more = "") => (data) => `[tick_log]\npath = "${data}/ticks"\n${more}\n${sinks}`;
 const range = (from, to) => Array.from({ length: to - from + 1 }, (_, index) => from + index);
 const publish = (node, bids) => node.publish(...bids.map((bid) => ({ symbol: "EURUSD", bid })));
+const logs = (node, pattern) => eventually(() => pattern.test(node.log), { what: `the log has ${pattern}`, detail: () => node.log });
 const cluster = async (node) => (await fetch(`http://127.0.0.1:${node.admin}/cluster`)).text();
 const check = (node) => run(TICKWIRE, ["check", "--read-only", "--url", node.url(), "--admin", `http://127.0.0.1:${node.admin}`, "--key", PUBLISH_KEY]);
 
-/** Waits until the first sink's status fits, and returns it. */
+/** Waits until the first sink's status fits, and returns it. A sink can pause for 10 s after each failure. */
 function until(node, fits) {
-  return eventually(async () => JSON.parse(await cluster(node)).sinks.slice(0, 1).find(fits), { what: String(fits), detail: () => node.log });
+  return eventually(async () => JSON.parse(await cluster(node)).sinks.slice(0, 1).find(fits), { what: String(fits), within: 60_000, detail: () => node.log });
 }
 
 /** The present size of the tick log. Its metric shows only the size after the last retention. */
@@ -128,12 +131,12 @@ test("a kill repeats the batch on its way, a drain keeps unsent rows, and a dama
   db.answer = () => [503];
   await publish(node, [5, 6]);
   assert.equal(await node.down(), 0);
-  assert.match(node.log, /has not sent everything.*unsent_ticks\W+2/);
+  await logs(node, /has not sent everything.*unsent_ticks\W+2/);
   db.answer = () => [200];
   await node.up();
   await publish(node, [7]);
   assert.equal(await node.down(), 0);
-  assert.match(node.log, /sink has sent everything/);
+  await logs(node, /sink has sent everything/);
   assert.deepEqual(db.bids(), range(1, 7));
 
   const ticks = join(node.data, "ticks");
@@ -181,7 +184,7 @@ test("a reload adds, changes and removes a sink", async (t) => {
   await until(node, (status) => status.last_error?.code === "sink_misconfigured");
   await eventually(async () => (await metric(node, "tickwire_sink_blocked")) === 1);
   await reload(node, (toml) => toml.replace(settings, ""));
-  assert.match(node.log, /sink was removed.*unsent_ticks\W+1/);
+  await logs(node, /sink was removed.*unsent_ticks\W+1/);
   assert.equal(await metric(node, "tickwire_sink_blocked"), 0);
   await reload(node, (toml) => toml + settings);
   await until(node, (status) => status.state === "blocked");
@@ -265,6 +268,7 @@ test("bars that leave the memory before they are sent come from the store, also 
   const db = await (await receiver(t)).up();
   // Only a reload starts a round.
   const node = await startNode(t, withStore(sink(`url = "${db.url}"\nwhat = "bars"`).replace("20ms", "1h")));
+  await formCluster([node]);
   await node.publish(...minutes(0, 0, () => ({ symbol: "KNOWN", bid: 1, ask: 2 })));
   const sent = (counts) => eventually(async () => {
     await reload(node, String);

@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { cpSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { test } from "node:test";
-import { eventually, feedsOf, metric, rewind, startNode, temporaryFolder } from "../../support/js/harness.mjs";
+import { eventually, feedsOf, metric, rewind, same, startNode, temporaryFolder } from "../../support/js/harness.mjs";
 import {
   expectNewest, keepsContract, keepsOrderWhenFull, openConnection, passesQuotesOn, quotes, readsReplacedTopicAndRewinds, startRelay,
   survivesOutageAndCrash, tickLog, usesTlsAndPasswords,
@@ -87,7 +87,8 @@ test("a feed and a sink log in with a creds file that was replaced, and a filter
   await eventually(async () => /authorization violation/.test((await feedsOf(node))[0].last_error), { detail: () => node.log });
   writeFileSync(file, creds(own.account));
   assert.deepEqual((await own.read("out", 3)).map((row) => JSON.parse(row).symbol).sort(), ["AAPL", "BTCUSDT", "ETHUSDT"]);
-  assert.deepEqual([await metric(node, "tickwire_feed_filtered_total"), await metric(node, "tickwire_feed_dead_letters_total")], [4, 0]);
+  await same("the filtered records", () => metric(node, "tickwire_feed_filtered_total"), 4, [node]);
+  assert.equal(await metric(node, "tickwire_feed_dead_letters_total"), 0);
 });
 
 test("a sink of bars continues after the rows that a full stream has taken", async (t) => {
