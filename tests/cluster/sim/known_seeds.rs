@@ -265,3 +265,8 @@ fn saved_bid_of_a_node_whose_clock_was_ahead_returns() {
 fn saved_bid_of_a_node_whose_clock_went_back_returns() {
     pass(last_prices_before_the_other_folders, &[88_001_122_334_260]);
 }
+
+#[test]
+fn saved_bid_of_a_later_epoch_does_not_erase_the_new_last_price() {
+    pass(last_prices_before_the_other_folders, &[44_808_353_197_299]);
+}

@@ -381,6 +381,7 @@ impl Aggregator {
         self.merge_trades(&replica.symbol, replica.trades.clone(), now);
         if let Some(&slot) = self.index.get(&replica.symbol) {
             self.merge_trading(slot, &replica.marks, now, out);
+            let value = self.with_own_trade(slot, replica.value);
             let state = &mut self.symbols[slot as usize];
             let (is_news, is_of_later_run) = (state.is_missing(&replica), replica.stamp.epoch > state.stamp.epoch);
             state.marks.merge(&replica.marks);
@@ -393,7 +394,7 @@ impl Aggregator {
                 directory.observe(replica.stamp.epoch);
                 if is_news {
                     let marks = std::mem::take(&mut state.marks);
-                    state.inherit(SymbolReplica { marks, ..replica }, now, self.config.stale_after);
+                    state.inherit(SymbolReplica { value, marks, ..replica }, now, self.config.stale_after);
                     let symbol = state.symbol.clone();
                     self.mark_replica_due(&symbol);
                 } else if self.recovery.lacks_sides_of(state, &replica) {
@@ -406,8 +407,6 @@ impl Aggregator {
             if self.recovery.lacks_sides_of(state, &replica) {
                 self.take_saved_sides(slot, &replica, now, out);
             } else if is_news {
-                let value = self.with_own_trade(slot, replica.value);
-                let state = &mut self.symbols[slot as usize];
                 state.inherited = replica.stamp;
                 // Acceptance times never decrease within an epoch.
                 let accepted =
