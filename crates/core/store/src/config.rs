@@ -8,6 +8,7 @@ use std::{
 
 use crate::{
     SecretUrl, Store, StoreError,
+    counted::CountedStore,
     embedded::EmbeddedStore,
     postgres::{self, PostgresStore},
     redis::{self, RedisStore},
@@ -136,12 +137,12 @@ pub async fn open(config: StoreConfig) -> Result<Arc<dyn Store>, StoreError> {
         StoreConfig::Postgres(config) => {
             let store = PostgresStore::new(config).await?;
             Box::pin(store.connect()).await?;
-            Ok(Arc::new(store))
+            Ok(Arc::new(CountedStore::new(store)))
         }
         StoreConfig::Redis(config) => {
             let store = RedisStore::new(config).await?;
             Box::pin(store.connect()).await?;
-            Ok(Arc::new(store))
+            Ok(Arc::new(CountedStore::new(store)))
         }
         StoreConfig::Sharded(shards) => Ok(Arc::new(ShardedStore::open(shards).await?)),
     }
@@ -156,11 +157,11 @@ pub(crate) async fn create(config: StoreConfig) -> Result<(String, Arc<dyn Store
         }
         StoreConfig::Postgres(config) => {
             let store = PostgresStore::new(config).await?;
-            Ok((store.name().to_owned(), Arc::new(store)))
+            Ok((store.name().to_owned(), Arc::new(CountedStore::new(store))))
         }
         StoreConfig::Redis(config) => {
             let store = RedisStore::new(config).await?;
-            Ok((store.name().to_owned(), Arc::new(store)))
+            Ok((store.name().to_owned(), Arc::new(CountedStore::new(store))))
         }
         StoreConfig::Sharded(_) => Err(StoreError::Config("a list of databases cannot contain a list".to_owned())),
     }

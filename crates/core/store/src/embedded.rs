@@ -11,6 +11,7 @@ mod versions;
 
 use std::{
     any::Any,
+    collections::BTreeSet,
     fs::{self, File},
     io::ErrorKind,
     panic::{AssertUnwindSafe, catch_unwind},
@@ -21,6 +22,7 @@ use std::{
     time::SystemTime,
 };
 
+use bytes::Bytes;
 use futures_util::{FutureExt, StreamExt, future::BoxFuture, stream::BoxStream};
 use parking_lot::{RwLock, RwLockReadGuard};
 
@@ -33,6 +35,7 @@ use crate::{
     batch::Batch,
     blocking::blocking,
     pages::{self, KeyRange},
+    store::{ReadKeys, with_entries},
 };
 
 /// A file up to this size is verified when the process opens it, which takes about a millisecond for each MiB. Damage in a larger file is found when
@@ -65,6 +68,16 @@ impl Store for EmbeddedStore {
             blocking(move || file.run(|engine| engine.page(&range)))
         };
         pages::scan(range, read).boxed()
+    }
+
+    fn read_keys(&self, keys: BTreeSet<Bytes>) -> BoxFuture<'_, Result<ReadKeys, StoreError>> {
+        let file = Arc::clone(&self.file);
+        let read = move || {
+            let pages: Vec<_> =
+                file.run(|engine| keys.iter().map(|key| engine.page(&KeyRange::only(key))).collect())?;
+            Ok(with_entries(keys, pages.concat()))
+        };
+        blocking(read).boxed()
     }
 
     fn commit(&self, changes: Vec<Change>) -> BoxFuture<'_, Result<Committed, StoreError>> {

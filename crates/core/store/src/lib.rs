@@ -27,6 +27,7 @@ mod batch;
 mod blocking;
 mod config;
 mod connection;
+mod counted;
 mod embedded;
 mod error;
 mod format;

@@ -35,6 +35,10 @@ impl KeyRange {
         Self { start: Bytes::copy_from_slice(prefix), end }
     }
 
+    pub(crate) fn only(key: &Bytes) -> Self {
+        Self { start: key.clone(), end: Some([key, &[0][..]].concat().into()) }
+    }
+
     fn after(self, key: &[u8]) -> Self {
         // No key lies between a key and the same key with a zero at its end.
         Self { start: [key, &[0]].concat().into(), end: self.end }

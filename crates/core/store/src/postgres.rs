@@ -3,13 +3,15 @@
 mod address;
 mod certificate;
 mod channel_binding;
+mod hosts;
 mod options;
 mod session;
 mod table;
 mod tls;
 
-use std::iter;
+use std::{collections::BTreeSet, iter};
 
+use bytes::Bytes;
 use futures_util::{FutureExt, StreamExt, future::BoxFuture, stream::BoxStream};
 use tokio_postgres::{
     error::SqlState,
@@ -27,6 +29,7 @@ use crate::{
     blocking::blocking,
     connection::Reconnecting,
     pages::{self, KeyRange},
+    store::{ReadKeys, with_entries},
 };
 
 /// How often a commit is repeated that waited for another one while that waited for it.
@@ -89,6 +92,16 @@ impl PostgresStore {
         .await
     }
 
+    async fn read(&self, keys: BTreeSet<Bytes>) -> Result<ReadKeys, StoreError> {
+        let listed: Vec<&[u8]> = keys.iter().map(|key| &**key).collect();
+        let parameters: Parameters<'_> = &[(&listed, Type::BYTEA_ARRAY)];
+        let entries = self.run(async |session| {
+            session.client.query_typed(&self.server.queries.read, parameters).await?.iter().map(read_entry).collect()
+        });
+        let entries = entries.await?;
+        Ok(with_entries(keys, entries))
+    }
+
     async fn apply(&self, batch: &Batch) -> Result<Committed, StoreError> {
         if batch.changes.is_empty() {
             return Ok(batch.committed(0));
@@ -138,6 +151,10 @@ impl PostgresStore {
 impl Store for PostgresStore {
     fn scan_range(&self, range: KeyRange) -> BoxStream<'_, Result<Vec<Entry>, StoreError>> {
         pages::scan(range, |range| self.page(range)).boxed()
+    }
+
+    fn read_keys(&self, keys: BTreeSet<Bytes>) -> BoxFuture<'_, Result<ReadKeys, StoreError>> {
+        self.read(keys).boxed()
     }
 
     fn commit(&self, changes: Vec<Change>) -> BoxFuture<'_, Result<Committed, StoreError>> {

@@ -6,7 +6,10 @@ mod packed;
 mod scripts;
 mod session;
 
-use std::fmt::{self, Debug, Formatter};
+use std::{
+    collections::BTreeSet,
+    fmt::{self, Debug, Formatter},
+};
 
 use bytes::Bytes;
 use futures_util::{FutureExt, StreamExt, future::BoxFuture, stream::BoxStream};
@@ -23,10 +26,14 @@ use crate::{
     blocking::blocking,
     connection::Reconnecting,
     pages::{self, BYTES_MAX, ENTRIES_MAX, KeyRange},
+    store::ReadKeys,
 };
 
 /// The number of entries from which the server estimates the size of all.
 const SIZE_SAMPLES: u32 = 1000;
+
+/// Serverless caches refuse commands with more than 3,999 arguments.
+const KEYS_PER_READ: usize = 1000;
 
 /// The server of a URL, for messages.
 pub(crate) fn place(url: &SecretUrl) -> String {
@@ -88,6 +95,22 @@ impl RedisStore {
         Ok(page.as_chunks().0.iter().map(|[key, stored]| read_entry(key.clone(), stored.clone())).collect())
     }
 
+    async fn read(&self, keys: Vec<Bytes>) -> Result<ReadKeys, StoreError> {
+        let mut read = ReadKeys::new();
+        for some in keys.chunks(KEYS_PER_READ) {
+            let mut command = self.script(scripts::READ);
+            for key in some {
+                command.arg(&**key);
+            }
+
+            let values: Vec<Option<Bytes>> = self.query(&command).await?;
+            for (key, stored) in some.iter().zip(values) {
+                read.insert(key.clone(), stored.map(|stored| read_entry(key.clone(), stored)));
+            }
+        }
+        Ok(read)
+    }
+
     async fn apply(&self, batch: &Batch) -> Result<Committed, StoreError> {
         if batch.changes.is_empty() {
             return Ok(batch.committed(0));
@@ -144,6 +167,10 @@ impl RedisStore {
 impl Store for RedisStore {
     fn scan_range(&self, range: KeyRange) -> BoxStream<'_, Result<Vec<Entry>, StoreError>> {
         pages::scan(range, |range| self.page(range)).boxed()
+    }
+
+    fn read_keys(&self, keys: BTreeSet<Bytes>) -> BoxFuture<'_, Result<ReadKeys, StoreError>> {
+        self.read(Vec::from_iter(keys)).boxed()
     }
 
     fn commit(&self, changes: Vec<Change>) -> BoxFuture<'_, Result<Committed, StoreError>> {

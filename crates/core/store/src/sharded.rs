@@ -11,6 +11,7 @@ mod shard;
 
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
+use bytes::Bytes;
 use futures_util::{
     FutureExt, StreamExt, TryStreamExt,
     future::{BoxFuture, join_all},
@@ -24,8 +25,10 @@ use self::{
     shard::Shard,
 };
 use crate::{
-    Change, Committed, Entry, KEY_BYTES_MAX, ShardConfig, Status, Store, StoreError, Warning, config::create,
+    Change, Committed, Entry, KEY_BYTES_MAX, ShardConfig, Status, Store, StoreError, Warning,
+    config::create,
     pages::KeyRange,
+    store::{ReadKeys, with_entries},
 };
 
 /// How long a database may take for a batch. The others wait in the meantime.
@@ -110,6 +113,28 @@ impl ShardedStore {
         let absent = self.shards.iter().filter_map(|shard| Some(Warning::AbsentDatabase(shard.problem()?.to_string())));
         total.warnings = absent.chain(statuses.into_iter().flat_map(|status| status.warnings)).collect();
         Ok(total)
+    }
+
+    /// Asks all databases, because the value of a key can still be in an earlier home.
+    async fn read(&self, mut keys: BTreeSet<Bytes>) -> Result<ReadKeys, StoreError> {
+        keys.retain(|key| self.shards[self.home(key)].problem().is_none());
+        let answers = join_all(self.shards.iter().map(|shard| self.read_from(shard, keys.clone()))).await;
+        self.check_any_works()?;
+
+        keys.retain(|key| answers[self.home(key)].is_some());
+        let entries = answers.into_iter().flatten().flat_map(ReadKeys::into_values).flatten();
+        let mut entries: Vec<_> = entries.filter(|entry| keys.contains(&entry.key)).collect();
+        // The last entry of a key prevails.
+        entries.sort_by_key(|entry| entry.stamp);
+        Ok(with_entries(keys, entries))
+    }
+
+    async fn read_from(&self, shard: &Arc<Shard>, keys: BTreeSet<Bytes>) -> Option<ReadKeys> {
+        if shard.problem().is_some() {
+            return None;
+        }
+        let answer = shard.answer(COMMIT_TIMEOUT, shard.store.read_keys(keys)).await;
+        answer.map_err(|error| self.failed(shard, error)).ok()
     }
 
     async fn apply(&self, changes: Vec<Change>) -> Result<Committed, StoreError> {
@@ -203,6 +228,10 @@ impl Store for ShardedStore {
         merge::scan(self, &range).boxed()
     }
 
+    fn read_keys(&self, keys: BTreeSet<Bytes>) -> BoxFuture<'_, Result<ReadKeys, StoreError>> {
+        self.read(keys).boxed()
+    }
+
     fn commit(&self, changes: Vec<Change>) -> BoxFuture<'_, Result<Committed, StoreError>> {
         self.apply(changes).boxed()
     }
@@ -224,5 +253,10 @@ impl Store for ShardedStore {
 
     fn compact(&self) -> BoxFuture<'_, Result<(), StoreError>> {
         self.move_and_compact().boxed()
+    }
+
+    fn count_commits(&self, writer: Option<String>) -> BoxFuture<'_, Result<(), StoreError>> {
+        let calls = self.shards.iter().map(|shard| shard.store.count_commits(writer.clone()));
+        join_all(calls).map(|results| results.into_iter().collect()).boxed()
     }
 }

@@ -1,7 +1,7 @@
 //! The interface that all back ends implement.
 
 use std::{
-    collections::BTreeSet,
+    collections::{BTreeMap, BTreeSet},
     fmt::{self, Debug, Display, Formatter},
     path::PathBuf,
 };
@@ -13,6 +13,16 @@ use crate::{StoreError, StoreStamp, pages::KeyRange};
 
 /// The maximum length of a key. PostgreSQL refuses index entries of more than 2,704 bytes.
 pub const KEY_BYTES_MAX: usize = 2048;
+
+/// The keys that were read, each with its entry if it has one.
+pub(crate) type ReadKeys = BTreeMap<Bytes, Option<Entry>>;
+
+/// The result of a read that has found these entries.
+pub(crate) fn with_entries(keys: BTreeSet<Bytes>, entries: Vec<Entry>) -> ReadKeys {
+    let mut read: ReadKeys = keys.into_iter().map(|key| (key, None)).collect();
+    read.extend(entries.into_iter().map(|entry| (entry.key.clone(), Some(entry))));
+    read
+}
 
 /// Where keyed state is kept.
 pub trait Store: Send + Sync + Debug {
@@ -27,6 +37,19 @@ pub trait Store: Send + Sync + Debug {
 
     /// The same for a range of keys.
     fn scan_range(&self, range: KeyRange) -> BoxStream<'_, Result<Vec<Entry>, StoreError>>;
+
+    /// Reads single keys. Those of a database that does not work are left out of the result.
+    #[doc(hidden)]
+    fn read_keys(&self, keys: BTreeSet<Bytes>) -> BoxFuture<'_, Result<ReadKeys, StoreError>> {
+        async {
+            let mut entries = Vec::new();
+            for key in &keys {
+                entries.extend(self.scan_range(KeyRange::only(key)).try_concat().await?);
+            }
+            Ok(with_entries(keys, entries))
+        }
+        .boxed()
+    }
 
     /// Applies all changes durably, in one transaction for each database. After an error of a single database, either all changes are stored or none.
     /// The caller can repeat the commit.
@@ -57,6 +80,13 @@ pub trait Store: Send + Sync + Debug {
     /// Turns the journal of an embedded store on or off. Turning it off folds it, so that older versions can open the file. Dropping the store does too.
     #[doc(hidden)]
     fn use_journal(&self, _is_used: bool) -> BoxFuture<'_, Result<(), StoreError>> {
+        async { Ok(()) }.boxed()
+    }
+
+    /// Lets [`Status::resets`] also count the times that a server has lost commits of this process. The name must be
+    /// unique to the process. `None` ends this, and deletes the two rows that it needs in each database.
+    #[doc(hidden)]
+    fn count_commits(&self, _writer: Option<String>) -> BoxFuture<'_, Result<(), StoreError>> {
         async { Ok(()) }.boxed()
     }
 
@@ -125,7 +155,7 @@ pub struct Status {
     pub oldest_version: String,
     /// Reasons for an alert.
     pub warnings: Vec<Warning>,
-    /// How often a server has begun empty since this process opened it. When this number rises, the caller saves everything again.
+    /// How often a server has begun empty or lost commits since this process opened it. When this number rises, the caller saves everything again.
     pub resets: u64,
     /// How often one of several databases has come back after a scan had to leave it out. When this number rises, the caller scans again.
     pub returned_databases: u64,

@@ -9,6 +9,7 @@ use tokio_postgres::{Client, Config, error::SqlState, types::Type};
 use super::{
     address::Address,
     certificate::client_config,
+    hosts::{ConnectError, HostSearch},
     table::{Queries, WRITTEN, read_versions},
     tls::Tls,
 };
@@ -20,6 +21,7 @@ pub(super) struct Server {
     url: SecretUrl,
     address: Address,
     tls: Tls,
+    hosts: HostSearch,
     pub(super) queries: Queries,
     /// The server and the table, for messages.
     pub(super) place: String,
@@ -44,14 +46,21 @@ impl Server {
         let tls = Tls(Arc::new(client_config(&address)?));
         let place = format!("{}, table {}", address.place, queries.table);
         let name = format!("{}/{}", address.name, config.table);
-        Ok(Self { url: config.url.clone(), address, tls, queries, place, name })
+        Ok(Self { url: config.url.clone(), address, tls, hosts: HostSearch::default(), queries, place, name })
     }
 
     /// Connects, and creates the table if it is missing.
     pub(super) async fn connect(&self) -> Result<Session, StoreError> {
         let config = self.current_config().await;
-        let connected = config.connect(self.tls.clone()).await;
-        let (client, connection) = connected.map_err(|error| self.explain(&error))?;
+        let connect = |host: Config| async move { host.connect(self.tls.clone()).await };
+        let (client, connection) = self.hosts.connect(config, connect).await.map_err(|error| match error {
+            ConnectError::Driver(error) => self.explain(&error),
+            ConnectError::Timeout(limit) => {
+                let reason = format!("no answer within {} s", limit.as_secs());
+                StoreError::Unavailable { place: self.place.clone(), reason }
+            }
+        })?;
+
         let mut driver = JoinSet::new();
         // The request that waits for an answer gets the error as well.
         driver.spawn(connection.map(drop));

@@ -35,6 +35,8 @@ pub(super) struct Queries {
     pub(super) create: String,
     /// Its parameters are the start and the end of the keys.
     pub(super) page: String,
+    /// Its parameter is a list of keys.
+    pub(super) read: String,
     /// Its parameters are the keys to delete with the newest stamps that may disappear, the keys, stamps and values to put, and again keys and stamps:
     /// those of puts that may replace newer values.
     pub(super) commit: String,
@@ -73,6 +75,7 @@ impl Queries {
                 ) AS rows
             ) AS page WHERE bytes_before < {BYTES_MAX} ORDER BY key"
         );
+        let read = format!("SELECT key, stamp, value FROM {table} WHERE key = ANY($1)");
         let commit = format!(
             "WITH deleted AS (
                 DELETE FROM {table} AS stored USING unnest($1, $2) AS change (key, stamp)
@@ -93,7 +96,7 @@ impl Queries {
             pg_total_relation_size('{table}') FROM size, counted"
         );
         let find = "SELECT to_regclass($1) IS NOT NULL, obj_description(to_regclass($1), 'pg_class')";
-        Ok(Self { find, create, page, commit, status, table })
+        Ok(Self { find, create, page, read, commit, status, table })
     }
 }
 

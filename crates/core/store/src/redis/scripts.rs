@@ -24,6 +24,12 @@ for _, key in ipairs(redis.call('ZRANGEBYLEX', KEYS[2], ARGV[1], ARGV[2], 'LIMIT
 end
 return page";
 
+/// Returns the value of each key in its arguments.
+pub(super) const READ: &str = "
+local values = {}
+for index, key in ipairs(ARGV) do values[index] = redis.call('HGET', KEYS[1], key) end
+return values";
+
 /// Compares two encoded stamps as numbers, because Lua compares strings by the rules of the server's language.
 macro_rules! is_newer {
     () => {

@@ -17,6 +17,8 @@ macro_rules! behaviour_tests {
             scan_returns_exactly_the_keys_with_the_prefix,
             values_of_any_size_are_stored,
             any_bytes_are_keys,
+            single_keys_are_read,
+            counting_commits_changes_no_result,
             many_entries_come_in_chunks,
             large_values_come_in_small_chunks,
             scan_continues_while_entries_change,
@@ -309,4 +311,30 @@ pub(crate) async fn state_survives_a_restart(fixture: &impl Restart) {
     assert_eq!(rows(&*store, b"").await, [row("a", 5, "five"), row("b", 1, "one")]);
     assert_eq!(store.commit(vec![put("a", 4, "four")]).await.unwrap().outdated, 1);
     assert_eq!(store.status().await.unwrap().warnings, []);
+}
+
+pub(crate) async fn single_keys_are_read(fixture: &impl Fixture) {
+    let store = fixture.open().await;
+    let key = |number: u64| Bytes::from(number.to_string());
+    store.commit((0..1500).step_by(2).map(|number| put(key(number), number, key(number))).collect()).await.unwrap();
+
+    let entry = |number| Entry { key: key(number), stamp: stamp(number), value: key(number) };
+    let expected = (1..1200).map(|number| (key(number), (number % 2 == 0).then(|| entry(number))));
+    assert_eq!(store.read_keys((1..1200).map(key).collect()).await.unwrap(), expected.collect());
+}
+
+pub(crate) async fn counting_commits_changes_no_result(fixture: &impl Fixture) {
+    let store = fixture.open().await;
+    let resets = store.status().await.unwrap().resets;
+    store.count_commits(Some("writer".to_owned())).await.unwrap();
+
+    for seq in 1..4 {
+        let committed = store.commit(vec![put("a", seq, "a")]).await.unwrap();
+        assert_eq!(committed, Committed { stored: 1, ..Committed::default() });
+        assert_eq!(store.status().await.unwrap().resets, resets);
+    }
+    assert_eq!(rows(&*store, b"").await, [row("a", 3, "a")]);
+
+    store.count_commits(None).await.unwrap();
+    assert_eq!(store.status().await.unwrap().entries, 1);
 }

@@ -387,6 +387,24 @@ async fn primary_is_found_among_several_hosts_also_after_a_failover() {
 
 #[tokio::test]
 #[ignore = "needs PostgreSQL"]
+async fn frozen_primary_does_not_block_the_failover() {
+    let postgres = Postgres::start_alone().await;
+    let standby = postgres.server.start_standby().await;
+    standby.execute("SELECT pg_promote()");
+    let hosts = format!("127.0.0.1:{},127.0.0.1:{}", postgres.server.port, standby.port);
+    let url = format!("postgres://postgres:open%20sesame@{hosts}/postgres?connect_timeout=6");
+
+    let primary = postgres.server.process.lock().await.take().unwrap();
+    primary.signal("-STOP");
+    let opened = postgres.open_url(&url).await;
+    primary.signal("-CONT");
+
+    opened.unwrap().commit(vec![put("a", 1, "a")]).await.unwrap();
+    assert_eq!(scan(&*postgres.open_url(&standby.url()).await.unwrap(), b"").await.len(), 1);
+}
+
+#[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn role_without_rights_gets_the_sql_that_it_needs() {
     let postgres = Postgres::start().await;
     let server = &postgres.server;

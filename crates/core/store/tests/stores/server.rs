@@ -48,6 +48,10 @@ impl Process {
         fs::read_to_string(&self.log).unwrap()
     }
 
+    pub(crate) fn signal(&self, signal: &str) {
+        assert!(Command::new("kill").args([signal, &self.child.id().to_string()]).status().unwrap().success());
+    }
+
     /// Ends the process at once, as a crash does.
     pub(crate) fn kill(mut self) {
         self.child.kill().unwrap();

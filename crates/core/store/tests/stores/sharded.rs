@@ -19,6 +19,8 @@ behaviour_tests!(Sharded, #[ignore = "needs Redis"]:
     scan_returns_exactly_the_keys_with_the_prefix,
     values_of_any_size_are_stored,
     any_bytes_are_keys,
+    single_keys_are_read,
+    counting_commits_changes_no_result,
     scan_continues_while_entries_change,
     two_writers_keep_the_newest_values,
     empty_batch_changes_nothing,
