@@ -11,8 +11,10 @@ pub use tickwire_quotes::{Auction, internal::write_integer};
 pub use crate::{
     bars::imported::{BarImport, ImportCounts, ImportLevel, ImportedRow, ImportedSeries, RecentImports},
     bars::prices::share_prices_with_copies,
-    bars::row_union::ArchivedRow,
-    bars::shortage::{is_overflow_full, mark_bar_gap, refused_symbols, set_archive_paused},
+    bars::row_union::{ArchivedRow, unread_rows},
+    bars::shortage::{
+        has_backlog, is_overflow_full, mark_bar_gap, mark_lost_past, refused_symbols, set_archive_paused,
+    },
     books::{
         BookMutation,
         follower::BookFollower,

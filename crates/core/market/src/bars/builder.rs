@@ -14,6 +14,7 @@ use super::{
     imported::RecentImports,
     metrics as names,
     saved::{Budget, SavedSymbolBars, UnsavedBars},
+    series::Series,
     symbol::{PerInterval, SymbolBars, SymbolHours, Waiting},
     table::SymbolTable,
     trade_input::{BarTrade, RememberedPrices},
@@ -315,7 +316,7 @@ impl<B: SeriesBar> BarBuilder<B> {
         } else {
             bars.continue_saving(saved.saving);
         }
-        bars.series().iter_mut().zip(saved.bars).for_each(|(series, saved)| series.restore(saved));
+        bars.restore(saved.bars);
         bars.mark_missing_days();
         bars.returns.note_earlier_bars();
         bars.closing.merge(&saved.closing);
@@ -349,6 +350,19 @@ impl<B: SeriesBar> BarBuilder<B> {
 
     pub(super) fn save_again(&mut self) {
         self.symbols.for_each(|bars| bars.saving.not_saved());
+    }
+
+    pub(super) fn mark_lost_past(&mut self) {
+        self.symbols.for_each(|bars| {
+            bars.series().iter_mut().for_each(Series::mark_lost_past);
+            bars.saving.not_saved();
+        });
+    }
+
+    pub(super) fn has_backlog(&mut self) -> bool {
+        let mut has_backlog = false;
+        self.symbols.for_each(|bars| has_backlog |= bars.has_backlog());
+        has_backlog
     }
 
     pub(super) fn set_archive_paused(&mut self, is_paused: bool) {

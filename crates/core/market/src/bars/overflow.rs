@@ -97,6 +97,13 @@ impl Overflow {
         self.take_oldest(&mut past, count);
     }
 
+    /// Gives the oldest bar a gap. Returns whether there is one.
+    pub(super) fn mark_oldest(&mut self) -> bool {
+        let Some(oldest) = self.bars.get_any(0) else { return false };
+        self.bars.put(AnyBar { bar: Bar { gap: true, ..oldest.bar }, ..oldest });
+        true
+    }
+
     pub(super) fn bars(&self) -> &PackedBars {
         &self.bars
     }

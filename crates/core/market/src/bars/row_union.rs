@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 
 use super::{
-    SeriesBar,
+    Bar, SeriesBar, UnsavedBars,
     archive::ARCHIVES,
     row_wire::{decode_row, encode_row},
     saved::RowBars,
@@ -35,8 +35,19 @@ impl ArchivedRow {
     /// The row with the bars of both, in which nothing counts twice. `None` if one of them is unreadable.
     #[must_use]
     pub fn unite<B: SeriesBar>(&self, other: &Self) -> Option<Self> {
+        self.unite_with::<B>(other, |_, _| {})
+    }
+
+    /// The same for a stored row with bars of quotes and the one that the present owner saves.
+    #[must_use]
+    pub fn continued_by(&self, later: &Self) -> Option<Self> {
+        self.unite_with(later, take_news)
+    }
+
+    fn unite_with<B: SeriesBar>(&self, other: &Self, prepare: fn(&mut [B], &[B])) -> Option<Self> {
         let mut bars = decode_row::<B>(self.value.clone()).ok()?;
         for (bars, more) in bars.iter_mut().zip(decode_row::<B>(other.value.clone()).ok()?) {
+            prepare(bars, &more);
             bars.extend(more);
             unite_same(bars);
         }
@@ -63,4 +74,38 @@ impl ArchivedRow {
         }
         archived
     }
+}
+
+/// Of two bars of quotes, the one with the larger count prevails. This keeps what a later one adds without a larger count.
+fn take_news(stored: &mut [Bar], later: &[Bar]) {
+    for later in later.iter().filter(|later| later.gap) {
+        let Some(stored) = stored.iter_mut().find(|stored| stored.start == later.start) else { continue };
+        // Two versions of the same part of a bar would have the same open.
+        if stored.gap && stored.open != later.open {
+            stored.close = later.close;
+        }
+        // A quote was too late for the bar.
+        stored.gap |= later.count == stored.count && later.revision > stored.revision;
+    }
+}
+
+/// The keys of those unsaved rows whose stored versions may have further bars.
+#[must_use]
+pub fn unread_rows(unsaved: &UnsavedBars) -> &[String] {
+    &unsaved.unread
+}
+
+#[test]
+fn stored_bar_takes_a_gap_only_with_a_revision() {
+    let bar = super::timed::TimedBar::<Bar>::new(0, 0, "1".parse().unwrap(), ());
+    let row = |bar: Bar| {
+        let mut bars = RowBars::default();
+        bars[0].push(bar);
+        ArchivedRow::new(&bars, 0)
+    };
+    let stored = row(bar.bar);
+    let revised = row(bar.with_lost_change().bar);
+
+    assert_eq!(stored.continued_by(&revised), Some(revised));
+    assert_eq!(stored.continued_by(&row(Bar { gap: true, ..bar.bar })), Some(stored));
 }

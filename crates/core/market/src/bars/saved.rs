@@ -61,6 +61,8 @@ pub(super) type RowBars<B = Bar> = PerInterval<Vec<B>>;
 #[derive(Debug, Default)]
 pub struct UnsavedBars {
     rows: Vec<SavedBars>,
+    /// The keys of those rows whose stored versions may have further bars.
+    pub(super) unread: Vec<String>,
     /// The work that the rows have taken, in bars.
     bars: usize,
     encoder: Box<RowEncoder>,
@@ -84,6 +86,7 @@ impl UnsavedBars {
 
     pub(super) fn append(&mut self, others: &mut Self) {
         self.rows.append(&mut others.rows);
+        self.unread.append(&mut others.unread);
     }
 
     /// Removes the bars of a symbol.
@@ -98,6 +101,8 @@ impl UnsavedBars {
 pub(super) struct Saving {
     /// Whether earlier saved bars are here, if there are any. Otherwise a row would replace one that has more bars.
     pub(super) is_restored: bool,
+    /// Whether the stored row with the newest bars has only bars that the next one will have too, or that are archived.
+    knows_newest_row: bool,
     is_changed: bool,
     /// When the newest bars may be saved again.
     next: i64,
@@ -137,6 +142,7 @@ impl Saving {
     /// The store may have none of these bars.
     pub(super) fn not_saved(&mut self) {
         (self.is_changed, self.archived, self.returned) = (true, Default::default(), None);
+        self.knows_newest_row = false;
     }
 
     /// The newest bars were removed, because a clock was wrong.
@@ -245,6 +251,18 @@ impl<B: SeriesBar> SymbolBars<B> {
         self.saving = saving;
     }
 
+    /// Whether a pause of archiving has left bars that the newest row lacks too.
+    pub(super) fn has_backlog(&mut self) -> bool {
+        if !self.saving.has_backlog {
+            return false;
+        }
+        let archived = self.saving.archived[0].unwrap_or(i64::MIN);
+        let series = self.series();
+        let minute = series[Interval::Minute.index()].newest_known().unwrap_or(i64::MIN);
+        // That row has the seconds of the newest minute, and one more.
+        series[0].known_in(archived..minute).nth(1).is_some()
+    }
+
     /// Marks the loss of the bars that have left the memory and are not archived. Returns their number.
     pub(super) fn give_up_overflow(&mut self) -> usize {
         let archived = self.saving.archived;
@@ -285,6 +303,9 @@ impl<B: SeriesBar> SymbolBars<B> {
         // Every price counts for a day. Days before the last two no longer change.
         let prices: u64 = bars[Interval::Day.index()].iter().rev().take(2).map(|day| day.changes()).sum();
         into.push(newest_key(symbol), (newest, 8 * prices + complete), &bars, self.closing.all());
+        if !std::mem::replace(&mut self.saving.knows_newest_row, true) {
+            into.unread.push(newest_key(symbol));
+        }
     }
 
     /// Adds the rows that stay, as far as they have changed.
@@ -320,7 +341,9 @@ impl<B: SeriesBar> SymbolBars<B> {
                 let position = (last.start().unsigned_abs(), changes);
                 let mut bars = RowBars::<B>::default();
                 bars[index] = complete;
-                into.push(archive.key(symbol, row), position, &bars, &[]);
+                let key = archive.key(symbol, row);
+                into.unread.push(key.clone());
+                into.push(key, position, &bars, &[]);
             }
         }
         self.saving.returned = returned.iter().any(|until| *until > i64::MIN).then_some(returned);
@@ -406,6 +429,7 @@ impl<B: SeriesBar> SavedSymbolBars<B> {
         if is_newest {
             // Its bars are not archived yet, or can have changed since.
             self.saving.archived = row.each_ref().map(|bars| bars.first().map(B::start));
+            self.saving.knows_newest_row = true;
         }
         self.bars.iter_mut().zip(row).for_each(|(bars, more)| bars.extend(more));
     }

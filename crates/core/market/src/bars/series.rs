@@ -2,12 +2,14 @@
 
 mod backlog;
 mod changes;
+mod overlap;
 
 use std::{
     collections::{BTreeMap, VecDeque, btree_map::Entry},
     ops::Range,
 };
 
+pub(super) use self::overlap::Overlap;
 use super::{
     Bar, BarPrice, SeriesBar,
     compact::reserve_one,

@@ -21,3 +21,16 @@ pub fn refused_symbols<B: SeriesBar>(bars: &Bars<B>) -> usize {
 pub fn mark_bar_gap<B: SeriesBar>(bars: &Bars<B>, symbol: &Symbol) {
     bars.with_builder(symbol, |builder| builder.mark_gap_of(symbol));
 }
+
+/// Whether complete bars wait in memory because the store had no room for them.
+#[must_use]
+pub fn has_backlog<B: SeriesBar>(bars: &Bars<B>) -> bool {
+    let mut has_backlog = false;
+    bars.for_each_builder(|builder| has_backlog |= builder.has_backlog());
+    has_backlog
+}
+
+/// Says that the store has lost changes. The bars in memory are saved again, with a gap where earlier ones are lost.
+pub fn mark_lost_past<B: SeriesBar>(bars: &Bars<B>) {
+    bars.for_each_builder(super::builder::BarBuilder::mark_lost_past);
+}

@@ -13,8 +13,8 @@ use super::{
     activity::{SecondSpreads, Spreads, SquaredReturns},
     builder::{Applied, Bounds},
     closing::ClosingTrades,
-    saved::Saving,
-    series::Series,
+    saved::{RowBars, Saving},
+    series::{Overlap, Series},
     timed::{Edges, TimedBar, merge_bars},
 };
 use crate::{
@@ -287,6 +287,17 @@ impl<B: SeriesBar> SymbolBars<B> {
         self.saving.is_restored = true;
     }
 
+    /// Adds bars from a store.
+    pub(super) fn restore(&mut self, saved: RowBars<B>) {
+        let overlaps = Overlap::of(self.series(), saved[0].iter().map(B::start).max());
+        for ((series, mut saved), overlap) in self.series.iter_mut().zip(saved).zip(overlaps) {
+            if let Some(overlap) = overlap {
+                saved = saved.into_iter().filter_map(|bar| overlap.remove_from(bar)).collect();
+            }
+            series.restore(saved);
+        }
+    }
+
     /// Puts earlier bars from another node in front.
     pub(super) fn prepend(&mut self, earlier: &mut Self) {
         let waiting = std::mem::take(&mut earlier.waiting);
@@ -294,6 +305,8 @@ impl<B: SeriesBar> SymbolBars<B> {
         self.merge_activity(earlier);
         let (later, earlier) = (self.series(), earlier.series());
         let is_history = later[0].is_empty() && !earlier[0].is_empty();
+        Overlap::remove_between(later, earlier);
+        Overlap::remove_between(earlier, later);
         later.iter_mut().zip(earlier).for_each(|(series, earlier)| series.prepend(earlier));
         if let Some(day) = later[Interval::Day.index()].newest_start() {
             self.newest_day = day;

@@ -22,14 +22,27 @@ impl<B: SeriesBar> Series<B> {
         let waiting = self.overflow.bars();
         let lost = waiting.len() - waiting.before(archived.unwrap_or(i64::MIN));
         if lost > 0 {
-            let packed = if self.restored.is_empty() { &mut self.older } else { &mut self.restored };
-            if let Some(oldest) = packed.get::<B>(0) {
-                packed.put(with_gap(oldest).any());
-            } else if let Some(oldest) = self.newest.front_mut() {
-                oldest.bar.gap = true;
-            }
+            self.mark_oldest();
         }
         lost
+    }
+
+    /// Marks that the store may have lost the bars before those in memory. If it still has the oldest of these, it has
+    /// all earlier ones too, and its version without the gap prevails.
+    pub(in crate::bars) fn mark_lost_past(&mut self) {
+        self.overflow.keep_from(i64::MIN);
+        if !self.overflow.mark_oldest() && (self.is_shortened || !self.restored.is_empty()) {
+            self.mark_oldest();
+        }
+    }
+
+    fn mark_oldest(&mut self) {
+        let packed = if self.restored.is_empty() { &mut self.older } else { &mut self.restored };
+        if let Some(oldest) = packed.get::<B>(0) {
+            packed.put(with_gap(oldest).any());
+        } else if let Some(oldest) = self.newest.front_mut() {
+            oldest.bar.gap = true;
+        }
     }
 
     /// Keeps that mark for the store of the next owner, whose own bars may have pushed it out of the memory.

@@ -173,6 +173,34 @@ fn bars_that_are_restored_again_or_late_do_not_count_twice() {
 }
 
 #[test]
+fn continued_bar_is_not_added_to_its_own_saved_copy() {
+    let hand_over =
+        |from: &Node, to: &Node| to.bars.merge_state(&symbol("X"), from.bars.remove_state(&symbol("X")).unwrap());
+    let counts = |node: &Node| [Interval::Hour, Interval::Day].map(|interval| node.bars_of(interval)[0].count);
+
+    // The first seconds leave the memory in the longest run.
+    for (before, after) in [(10, 1), (10, 10), (0, 10), (10, 400)] {
+        let mut first = Node::start(&Rows::new());
+        (0..before).for_each(|second| first.apply(second * SECOND, "1"));
+        first.save(true);
+        let mut next = Node::start(&first.rows);
+        next.resume();
+        (20..20 + after).for_each(|second| next.apply(second * SECOND, "2"));
+        next.save(true);
+        next.apply_late(500 * SECOND, "3");
+        let expected = [(before + after + 1).unsigned_abs(); 2];
+
+        next.restore(&next.rows);
+        assert_eq!(counts(&next), expected, "the owner reads the copy");
+        hand_over(&Node::start(&next.rows), &next);
+        assert_eq!(counts(&next), expected, "another node sends the copy");
+        let restarted = Node::start(&next.rows);
+        hand_over(&next, &restarted);
+        assert_eq!(counts(&restarted), expected, "the symbol moves to the copy");
+    }
+}
+
+#[test]
 fn late_first_quotes_leave_the_restored_bars_as_they_are() {
     let mut node = Node::start(&Rows::new());
     for minute in 0..70 {

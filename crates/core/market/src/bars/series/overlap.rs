@@ -1,0 +1,66 @@
+//! Keeps a bar of quotes from being added to its own saved copy.
+//!
+//! After a restart or a takeover, the first bar of each series is the sum of a saved part and the quotes since then.
+//! That sum is saved too, and can return from any store. Bars of trades know the time that they cover, and need none of
+//! this. For quotes, the newest saved second shows which of them a copy can already have.
+
+use super::Series;
+use crate::bars::{Bar, BarPrice, SeriesBar, symbol::PerInterval};
+
+/// The quotes in the first bar of a series that a saved version of it may have too.
+#[derive(Debug, Clone, Copy)]
+pub(in crate::bars) struct Overlap {
+    first: Bar,
+    quotes: u64,
+}
+
+impl Overlap {
+    /// The overlap of each series with saved bars whose newest second starts at this time.
+    pub(in crate::bars) fn of<B: SeriesBar>(
+        own: &PerInterval<Series<B>>,
+        saved_second: Option<i64>,
+    ) -> PerInterval<Option<Self>> {
+        let until = saved_second.unwrap_or(i64::MIN);
+        if B::PRICE == BarPrice::Trade || until < own[0].first {
+            return PerInterval::default();
+        }
+
+        // The shortest bars that are still in memory give the closest upper bound.
+        let shortest = own.iter().find(|series| series.first_part().is_some());
+        let covered = shortest.into_iter().flat_map(|series| series.timed_in(i64::MIN..until.saturating_add(1)));
+        let quotes = covered.map(|timed| timed.bar.count).fold(0, u64::saturating_add);
+
+        own.each_ref().map(|series| series.first_part().map(|first| Self { first, quotes: quotes.min(first.count) }))
+    }
+
+    /// A saved bar without these quotes. `None` if it has no others.
+    pub(in crate::bars) fn remove_from<B: SeriesBar>(self, saved: B) -> Option<B> {
+        let bar = *saved.bar();
+        if bar.start != self.first.start {
+            return Some(saved);
+        }
+        // Another open comes from at least one earlier quote.
+        let count = bar.count.saturating_sub(self.quotes).max((bar.open != self.first.open).into());
+        (count > 0).then(|| saved.with_bar(Bar { count, ..bar }))
+    }
+
+    /// Removes the quotes of `own` from the restored bars of `other`, before both are merged.
+    pub(in crate::bars) fn remove_between<B: SeriesBar>(
+        own: &PerInterval<Series<B>>,
+        other: &mut PerInterval<Series<B>>,
+    ) {
+        for (overlap, series) in Self::of(own, other[0].newest_restored()).into_iter().zip(other) {
+            let Some(overlap) = overlap else { continue };
+            let rest = series.restored.iter_as::<B>().filter_map(|bar| overlap.remove_from(bar));
+            series.restored = rest.map(B::any).collect();
+        }
+    }
+}
+
+impl<B: SeriesBar> Series<B> {
+    /// The first bar, if it is in memory and a saved part would be added to it.
+    fn first_part(&self) -> Option<Bar> {
+        let oldest = self.timed_bars().next()?.bar;
+        (self.missing_history && oldest.start <= self.first).then_some(oldest)
+    }
+}
