@@ -24,6 +24,7 @@ mod saved_rooms;
 mod saved_states;
 mod secrets;
 mod store_commands;
+mod store_failover;
 mod store_health;
 mod store_import;
 mod store_passwords;

@@ -183,7 +183,8 @@ async fn refuse_newer_data(store: &[String], known: u32) {
     // Without the store, the node serves its clients. None of this reaches the store.
     publish(node, "QUIET0", 9).await;
     assert_eq!(node.get("/v1/quotes/QUIET0").await.unwrap()["bid"], "9");
-    upgrade.stop_all().await;
+    node.signal(Signal::TERM);
+    assert_eq!(upgrade.cluster.nodes[0].ended().await.code(), Some(1));
     set_oldest_reader(store, 1).await;
     upgrade.start_all().await;
 }

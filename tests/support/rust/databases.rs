@@ -53,6 +53,24 @@ impl Database {
         database
     }
 
+    /// Starts a standby of this PostgreSQL server.
+    ///
+    /// # Panics
+    /// If the base backup fails.
+    pub async fn start_standby(&self) -> Self {
+        let folder = tempfile::tempdir().unwrap();
+        give_to_postgres(folder.path());
+        let data = folder.path().join("data");
+        let mut backup = postgres("pg_basebackup");
+        backup.args(["--write-recovery-conf", "--no-sync", "--checkpoint=fast", "--dbname", &self.url(), "--pgdata"]);
+        let output = backup.arg(&data).output().unwrap();
+        assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+
+        let mut standby = Self { kind: self.kind, data, port: free_port(), folder, child: None };
+        standby.start_again(&[]).await;
+        standby
+    }
+
     /// Starts the stopped server with its data, and with these options in addition to the usual ones.
     ///
     /// # Panics

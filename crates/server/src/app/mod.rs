@@ -134,7 +134,7 @@ impl App {
     /// Serves until the node is asked to stop, then drains it within `drain.deadline`.
     ///
     /// # Errors
-    /// If the node stopped because one of its essential tasks failed again and again.
+    /// If the node stopped because one of its essential tasks failed again and again, or if its last save failed.
     pub async fn run(self) -> Result<(), Failed> {
         let Self { node, addresses, own_addresses: _, ports, coap_addresses, development_key, root, sources } = self;
         let stop = node.lifecycle.stop.clone();
@@ -178,7 +178,8 @@ impl App {
         }
         node.drain(&admin_tasks, &root).await;
         development_key.clean_up();
-        stop.outcome()
+        stop.outcome()?;
+        if node.persistence.has_left_unsaved() { Err(Failed::UNSAVED) } else { Ok(()) }
     }
 }
 

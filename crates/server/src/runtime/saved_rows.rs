@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use bytes::Bytes;
 use futures_util::{FutureExt as _, TryStreamExt as _, future::BoxFuture};
 use tickwire_market::Symbol;
 use tickwire_store::{Change, Entry, Store, StoreError, StoreStamp};
@@ -25,6 +26,9 @@ pub(crate) trait SavedRows: Send + Sync + std::fmt::Debug {
     /// The store may have lost rows, so [`take_unsaved`](Self::take_unsaved) should return all of them once more.
     fn save_again(&self) {}
 
+    /// The store has certainly lost changes, perhaps also some that the node no longer has.
+    fn mark_losses(&self) {}
+
     /// Whether new rows are saved although the store has reached its limit. They replace others or are bounded in another way.
     fn is_saved_when_full(&self) -> bool {
         false
@@ -35,6 +39,11 @@ pub(crate) trait SavedRows: Send + Sync + std::fmt::Debug {
 
     /// Whether the part limits its rows itself, so that none of them may be dropped.
     fn can_hold_back(&self) -> bool {
+        false
+    }
+
+    /// Whether it has held back rows that are still not returned.
+    fn has_backlog(&self) -> bool {
         false
     }
 
@@ -62,4 +71,9 @@ pub(crate) trait SavedRows: Send + Sync + std::fmt::Debug {
 
     /// The rows that have changed since the last call. `is_last` means that the node stops, so that nothing may be left for later.
     fn take_unsaved(&self, is_last: bool) -> Vec<Change>;
+
+    /// The keys of those changes that must not cost the bars in their stored rows.
+    fn take_unread(&self) -> Vec<Bytes> {
+        Vec::new()
+    }
 }

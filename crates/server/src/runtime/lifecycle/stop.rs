@@ -18,10 +18,22 @@ pub struct Stop {
     failed: Arc<OnceLock<&'static str>>,
 }
 
-/// A node stopped because one of its tasks failed again and again.
+/// A node stopped because one of its tasks failed again and again, or it stopped without saving all its data.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("the node stopped because its task {0:?} failed again and again; see the log for the cause")]
-pub struct Failed(&'static str);
+#[error("{0}; see the log for the cause")]
+pub struct Failed(Cause);
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+enum Cause {
+    #[error("the node stopped because its task {0:?} failed again and again")]
+    Task(&'static str),
+    #[error("the node stopped without saving all its data")]
+    Unsaved,
+}
+
+impl Failed {
+    pub(crate) const UNSAVED: Self = Self(Cause::Unsaved);
+}
 
 impl Stop {
     /// Drains the node. If the node is draining already, stops it at once.
@@ -55,7 +67,7 @@ impl Stop {
 
     /// Whether a task of the node has failed for good.
     pub(crate) fn outcome(&self) -> Result<(), Failed> {
-        self.failed.get().map_or(Ok(()), |task| Err(Failed(task)))
+        self.failed.get().map_or(Ok(()), |task| Err(Failed(Cause::Task(task))))
     }
 
     /// Resolves when the node is asked to drain.

@@ -24,14 +24,14 @@ use parking_lot::Mutex;
 use tickwire_market::{
     Market, Moment, Symbol,
     bars::{Bar, BarAges, BarPrice, Bars, SavedBars, SeriesBar, TradeBar, UnsavedBars, key_prefixes, traded_until},
-    unstable::set_archive_paused,
+    unstable::{has_backlog, mark_lost_past, set_archive_paused, unread_rows},
 };
 use tickwire_store::{Change, Entry, Store, StoreError, StoreStamp};
 use tickwire_timing::Backoff;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
-use super::bar_history::key_range;
+use super::{bar_history::key_range, pending::key_of};
 use crate::runtime::{metrics, saved_rows::SavedRows};
 
 /// The beginning of the keys of a series. Bars of trades have their own, because nodes up to 0.3.0 would drop their sums when they write a row again.
@@ -110,6 +110,8 @@ pub(crate) struct BarRows<B: SeriesBar = Bar> {
     loaded: Mutex<BTreeSet<Symbol>>,
     /// Rows of symbols that have moved to other nodes.
     unneeded: Mutex<Vec<Change>>,
+    /// The keys for [`SavedRows::take_unread`].
+    unread: Mutex<Vec<Bytes>>,
     flushes: Mutex<Flushes>,
 }
 
@@ -142,6 +144,14 @@ impl<B: SeriesBar> SavedRows for Arc<BarRows<B>> {
 
     fn save_again(&self) {
         self.bars.save_again();
+    }
+
+    fn mark_losses(&self) {
+        mark_lost_past(&self.bars);
+    }
+
+    fn has_backlog(&self) -> bool {
+        has_backlog(&self.bars)
     }
 
     fn hold_back(&self, lacks_room: bool) {
@@ -186,6 +196,10 @@ impl<B: SeriesBar> SavedRows for Arc<BarRows<B>> {
         let copied = self.unsaved.lock().take();
         let last = is_last.then(|| self.bars.take_unsaved(Moment::now().unix_us, true));
         let unneeded = std::mem::take(&mut *self.unneeded.lock());
+
+        let unread = copied.iter().chain(&last).flat_map(unread_rows).map(|key| full_key::<B>(key));
+        self.unread.lock().extend(unread.chain(unneeded.iter().map(key_of).cloned()));
+
         let saved: Vec<_> = copied.into_iter().chain(last).flat_map(UnsavedBars::encode).map(change::<B>).collect();
         // A row that is deleted after a wrong clock is written again by the next call.
         if saved.iter().all(|change| matches!(change, Change::Put { .. })) {
@@ -193,6 +207,10 @@ impl<B: SeriesBar> SavedRows for Arc<BarRows<B>> {
             flushes.taken = flushes.collected;
         }
         unneeded.into_iter().chain(saved).collect()
+    }
+
+    fn take_unread(&self) -> Vec<Bytes> {
+        std::mem::take(&mut *self.unread.lock())
     }
 
     fn rows_of(&self, symbol: &Symbol) -> Vec<Vec<u8>> {
@@ -211,8 +229,12 @@ fn prefixes_of<B: SeriesBar>(symbol: &Symbol) -> [Vec<u8>; 2] {
     key_prefixes(symbol).map(|rest| [prefix(B::PRICE), rest.as_bytes()].concat())
 }
 
+fn full_key<B: SeriesBar>(key: &str) -> Bytes {
+    [prefix(B::PRICE), key.as_bytes()].concat().into()
+}
+
 fn change<B: SeriesBar>(SavedBars { key, position: (clock, seq), value }: SavedBars) -> Change {
-    let key = [prefix(B::PRICE), key.as_bytes()].concat().into();
+    let key = full_key::<B>(&key);
     match value {
         Some(value) => Change::Put { key, stamp: StoreStamp { clock, incarnation: 0, node: 0, seq }, value },
         None => Change::Delete { key, stamp: StoreStamp::MAX },
@@ -232,6 +254,7 @@ impl<B: SeriesBar> BarRows<B> {
             unsaved: Mutex::default(),
             loaded: Mutex::default(),
             unneeded: Mutex::default(),
+            unread: Mutex::default(),
             flushes: Mutex::default(),
         }
     }
@@ -293,7 +316,7 @@ impl<B: SeriesBar> BarRows<B> {
         }
     }
 
-    /// Removes the newest rows of moved symbols that another node has saved by now.
+    /// Removes the newest rows of moved symbols, so that a start does not load them. Their bars go to rows that stay.
     async fn follow_moved(&self, store: &dyn Store, moved: &mut BTreeMap<Symbol, Instant>) {
         let taken = self.bars.take_sent().into_iter().filter(|sent| sent.is_taken);
         moved.extend(taken.map(|sent| (sent.symbol, Instant::now())));

@@ -6,6 +6,7 @@ mod background;
 mod bar_history;
 mod bars;
 mod cache;
+mod closing;
 mod cluster;
 mod disk;
 mod flush;
@@ -26,7 +27,7 @@ mod union;
 pub(crate) mod wire;
 
 use std::{
-    collections::VecDeque,
+    collections::{BTreeSet, VecDeque},
     sync::{Arc, OnceLock},
     time::{Duration, Instant},
 };
@@ -42,7 +43,10 @@ use tickwire_pubsub::{MemberState, requests::PeerClient};
 use tickwire_store::{Change, Store, StoreConfig, StoreError, StoreStamp};
 use tickwire_timing::Backoff;
 use tokio::runtime::{Handle, RuntimeFlavor};
-use tokio::{sync::watch, time::MissedTickBehavior};
+use tokio::{
+    sync::{Notify, watch},
+    time::MissedTickBehavior,
+};
 use tokio_util::sync::CancellationToken;
 
 use self::{
@@ -52,6 +56,7 @@ use self::{
     disk::Disk,
     folders::Folders,
     pending::{BATCH, PendingChanges, quote_change},
+    union::save_changes,
 };
 pub(crate) use self::{
     bar_history::{StoredHistory, decode_rows as decode_bar_rows},
@@ -90,12 +95,6 @@ const ROWS_PER_SAVE: usize = 10_000;
 /// The most rows that wait for an absent database while others work. When it returns, all rows are saved again.
 const HELD_UP_ROWS_MAX: usize = 20_000;
 
-/// How long a node that stops waits for a store that accepts nothing.
-const LAST_SAVE_TIMEOUT: Duration = Duration::from_secs(5);
-
-/// The same for the cache.
-const LAST_CACHE_TIMEOUT: Duration = Duration::from_secs(1);
-
 /// No row has this key. Deleting it changes nothing, and fails if the store refuses changes.
 const PROBE_KEY: &str = "probe";
 
@@ -116,6 +115,10 @@ pub(crate) struct Persistence {
     saves: watch::Sender<u64>,
     /// Changes of the register of folders are saved one at a time.
     register_turn: tokio::sync::Mutex<()>,
+    /// It is locked between the read of stored bars and the commit that adds to them.
+    union_turn: tokio::sync::Mutex<()>,
+    /// There is a sign that the store has lost changes.
+    status_due: Notify,
     /// It is locked while rows of another node are saved.
     is_retiring: tokio::sync::Mutex<bool>,
     /// When the node has started.
@@ -137,6 +140,7 @@ struct State {
     commits: u64,
     /// Why the last attempt failed.
     problem: Option<String>,
+    has_left_unsaved: bool,
     /// What operators should know although the store works. `None` until the status was read once.
     warnings: Option<Vec<String>>,
     quotes: PendingChanges,
@@ -202,6 +206,8 @@ impl Persistence {
             state: Mutex::default(),
             saves: watch::Sender::new(0),
             register_turn: tokio::sync::Mutex::default(),
+            union_turn: tokio::sync::Mutex::default(),
+            status_due: Notify::new(),
             is_retiring: tokio::sync::Mutex::default(),
             began: Instant::now(),
             peers,
@@ -303,7 +309,10 @@ impl Persistence {
     async fn open(&self, place: &StoreConfig) -> Result<Arc<dyn Store>, StoreError> {
         let attempt = tickwire_store::open(place.clone()).boxed();
         if place.is_shared() {
-            return attempt.await;
+            let store = attempt.await?;
+            let node = self.peers.local();
+            store.count_commits(Some(format!("{}/{}", node.name, node.incarnation))).await?;
+            return Ok(store);
         }
         let attempt = self.opening.lock().get_or_insert_with(|| attempt.shared()).clone();
         let opened = attempt.await;
@@ -368,8 +377,13 @@ impl Persistence {
                     cancel.run_until_cancelled(self.tidy(store)).await;
                 }
             }
-            let pause = STATUS_INTERVAL.min(self.expiry_interval());
-            cancel.run_until_cancelled(tokio::time::timeout(pause, self.disk_changed())).await;
+
+            tokio::select! {
+                () = tokio::time::sleep(STATUS_INTERVAL.min(self.expiry_interval())) => {}
+                () = self.disk_changed() => {}
+                () = self.status_due.notified() => {}
+                () = cancel.cancelled() => {}
+            }
         }
     }
 
@@ -378,7 +392,12 @@ impl Persistence {
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let (mut failures, mut is_stuck) = (0, false);
         while cancel.run_until_cancelled(ticks.tick()).await.is_some() {
-            let mut save = Box::pin(self.save(false));
+            let mut save = Box::pin(async move {
+                if failures > 0 {
+                    self.resume().await?;
+                }
+                self.save(false).await
+            });
             let Some(saved) = cancel.run_until_cancelled(&mut save).await else {
                 // This save has values that the last one will not have.
                 is_stuck = self.unless_stuck(save).await.is_none();
@@ -399,33 +418,16 @@ impl Persistence {
             self.state.lock().problem = None;
             gauge!(metrics::STORE_UP).set(1.0);
         }
-        // A store that does not answer must not delay the end of the node.
-        let is_saved = !is_stuck && matches!(self.unless_stuck(Box::pin(self.save(true))).await, Some(Ok(())));
-        let values = self.state.lock().quotes.len();
-        if !is_saved || values > 0 {
-            tracing::error!(values, "the last values could not be saved");
-        }
-        // Without a fold, 0.5.0 refuses the file. A store that has just failed must not delay the end, though.
-        if let Some(store) = self.store().filter(|_| is_saved)
-            && let Err(error) = store.use_journal(false).await
-        {
-            tracing::warn!(%error, "the journal of the store could not be folded: run `tickwire store compact` before a rollback");
-        }
-        if let Some(cache) = &self.cache {
-            // A node that starts reads the store as well, so this may fail.
-            tokio::time::timeout(LAST_CACHE_TIMEOUT, cache.write(false)).await.ok();
-        }
+        Box::pin(self.close(is_stuck)).await;
     }
 
-    /// Waits for a save as long as the store accepts its batches. The drain has the deadline.
-    async fn unless_stuck<T>(&self, mut save: impl Future<Output = T> + Unpin) -> Option<T> {
-        loop {
-            let commits = self.state.lock().commits;
-            let saved = tokio::time::timeout(LAST_SAVE_TIMEOUT, &mut save).await.ok();
-            if saved.is_some() || self.state.lock().commits == commits {
-                return saved;
-            }
+    /// Finds out what the store has lost in an outage, before later bars hide the hole.
+    async fn resume(&self) -> Result<(), StoreError> {
+        if let Ok(store) = self.loaded_store() {
+            self.probe(&*store).await?;
+            self.read_status(&*store).await;
         }
+        Ok(())
     }
 
     /// Writes changed values to the cache until cancelled.
@@ -476,6 +478,8 @@ impl Persistence {
         let save = async move { this.save_values(&*values_store, unsaved, is_last).await };
         let saved = background.run(save).await;
         if saved.transpose()?.unwrap_or(false) {
+            // A counter of commits that has gone back is an outdated change too.
+            self.status_due.notify_one();
             self.restore(&*store).await?;
         }
         Ok(())
@@ -529,6 +533,7 @@ impl Persistence {
                         counter!(metrics::STORE_DROPPED).increment((before - changes.len()) as u64);
                     }
                     changes.into_iter().for_each(|change| pending.add(change, now));
+                    rows.take_unread().iter().for_each(|key| pending.set_unread(key));
                     let dropped = if rows.can_hold_back() { 0 } else { pending.drop_held_up(HELD_UP_ROWS_MAX) };
                     counter!(metrics::STORE_DROPPED).increment(dropped as u64);
                 }
@@ -592,7 +597,15 @@ impl Persistence {
         if batches.is_empty() {
             return Ok(());
         }
-        let committed = store.commit(batches.iter().flat_map(|(_, changes)| changes).cloned().collect()).await?;
+        let mut unread = BTreeSet::new();
+        for (part, changes) in &batches {
+            unread.extend(self.state.lock().pending(*part).unread_in(changes));
+        }
+        let changes = batches.iter().flat_map(|(_, changes)| changes).cloned().collect();
+        let turn = self.union_turn.lock().await;
+        let committed = save_changes(store, changes, unread).await?;
+        drop(turn);
+
         let is_outdated = committed.outdated > 0
             && match &batches[..] {
                 [(Part::Quotes, _)] => true,

@@ -33,18 +33,34 @@ struct Pending {
     retry_at: Instant,
     /// Whether the store works, but could not save it: one of several databases is absent.
     is_held_up: bool,
+    stored: StoredValue,
+}
+
+/// What becomes of the stored value of a key.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum StoredValue {
+    Replaced,
+    /// It may have bars that the change lacks.
+    Unread,
+    /// It belongs to a removed symbol, so it must not be added to a later change.
+    Removed,
 }
 
 impl PendingChanges {
     /// Adds a change. It replaces an earlier one of the same key, except for a newer value, which the store would keep too.
     pub(super) fn add(&mut self, change: Change, now: Instant) {
         let (Change::Put { key, stamp, .. } | Change::Delete { key, stamp }) = &change;
+        let is_removal = matches!(change, Change::Delete { stamp: StoreStamp::MAX, .. });
         match self.0.entry(key.clone()) {
             Entry::Vacant(place) => {
-                place.insert(Pending { removal: None, change, since: now, retry_at: now, is_held_up: false });
+                let stored = if is_removal { StoredValue::Removed } else { StoredValue::Replaced };
+                place.insert(Pending { removal: None, change, since: now, retry_at: now, is_held_up: false, stored });
             }
             Entry::Occupied(known) => {
                 let known = known.into_mut();
+                if is_removal {
+                    known.stored = StoredValue::Removed;
+                }
                 let stamp = *stamp;
                 if !matches!(&known.change, Change::Put { stamp: newest, .. } if *newest > stamp) {
                     let earlier = std::mem::replace(&mut known.change, change);
@@ -57,6 +73,21 @@ impl PendingChanges {
                 }
             }
         }
+    }
+
+    /// Notes that the stored value of a key must be read before its change is committed.
+    pub(super) fn set_unread(&mut self, key: &[u8]) {
+        if let Some(pending) = self.0.get_mut(key).filter(|pending| pending.stored == StoredValue::Replaced) {
+            pending.stored = StoredValue::Unread;
+        }
+    }
+
+    /// Those keys of a batch. Its changes are in the order of their keys.
+    pub(super) fn unread_in(&self, batch: &[Change]) -> Vec<Bytes> {
+        let Some((first, last)) = batch.first().zip(batch.last()) else { return Vec::new() };
+        let range = self.0.range::<Bytes, _>(key_of(first)..=key_of(last));
+        let unread = range.filter(|(_, pending)| pending.stored == StoredValue::Unread).map(|(key, _)| key);
+        unread.filter(|key| batch.binary_search_by_key(key, key_of).is_ok()).cloned().collect()
     }
 
     /// The changes that are due, in batches: all removals, and at most `values_max` values.
@@ -129,6 +160,11 @@ impl PendingChanges {
     pub(super) fn len(&self) -> usize {
         self.0.len()
     }
+}
+
+pub(super) fn key_of(change: &Change) -> &Bytes {
+    let (Change::Put { key, .. } | Change::Delete { key, .. }) = change;
+    key
 }
 
 /// Compares two changes of one key. One is usually a clone of the other, and its value need not be read.
@@ -207,6 +243,17 @@ mod tests {
         assert_eq!(pending.len(), 1);
         pending.forget(b"quote/");
         assert_eq!(pending.len(), 0);
+    }
+
+    #[test]
+    fn stored_value_is_read_unless_it_was_removed() {
+        let (mut pending, now) = (PendingChanges::default(), Instant::now());
+        pending.add(Change::Delete { key: "quote/B".into(), stamp: StoreStamp::MAX }, now);
+        ["A", "B", "C", "D"].into_iter().for_each(|symbol| pending.add(change(symbol, 1), now));
+        [b"quote/A", b"quote/B", b"quote/D"].into_iter().for_each(|key| pending.set_unread(key));
+        pending.add(change("A", 2), now);
+
+        assert_eq!(pending.unread_in(&pending.batches(now, 3)[0]), ["quote/A"]);
     }
 
     /// Otherwise a removal would be confirmed before it is complete.

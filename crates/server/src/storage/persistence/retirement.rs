@@ -175,12 +175,9 @@ impl Persistence {
             return Err("the store is full; raise store.bytes, or enlarge the disk".to_owned());
         }
         let store = self.loaded_store().map_err(|error| error.to_string())?;
-        // This node can save a newer version of a row between the read and the commit.
-        for _ in 0..2 {
-            if add_rows(&*store, rows.clone()).await.map_err(|error| error.to_string())?.outdated == 0 {
-                break;
-            }
-        }
+        let turn = self.union_turn.lock().await;
+        add_rows(&*store, rows).await.map_err(|error| error.to_string())?;
+        drop(turn);
         self.change_register(FolderRegister::adopt).await.map_err(|error| error.to_string())
     }
 }

@@ -5,64 +5,100 @@ use std::{sync::Arc, time::Instant};
 use ::metrics::gauge;
 use serde_json::{Value, json};
 use tickwire_pubsub::View;
-use tickwire_store::{Store, StoreError, Warning};
+use tickwire_store::{Status, Store, StoreError, Warning};
 
 use super::{Persistence, disk::Disk, pending::quote_change};
 use crate::runtime::{lifecycle::Check, metrics};
 
 impl Persistence {
+    /// Reads the status ahead of time, if the store is loaded.
+    pub(super) async fn refresh_status(&self) {
+        if let Ok(store) = self.loaded_store() {
+            self.read_status(&*store).await;
+        }
+    }
+
     /// Reads the size of the store and its warnings.
     pub(super) async fn read_status(&self, store: &dyn Store) {
         let disk = self.measure_disk();
-        let bytes_max = self.bytes_max(disk);
         if let Err(error) = store.use_journal(disk.is_none_or(Disk::has_spare_room)).await {
             self.failed(&error);
         }
+
         match store.status().await {
-            Ok(status) => {
-                gauge!(metrics::STORE_BYTES).set(status.bytes as f64);
-                gauge!(metrics::STORE_BYTES_MAX).set(bytes_max as f64);
-                gauge!(metrics::STORE_WARNINGS).set(status.warnings.len() as f64);
-                let warnings: Vec<_> = status.warnings.iter().map(ToString::to_string).collect();
-                let known = self.state.lock().warnings.replace(warnings.clone());
-                let has_changed = known.as_ref().is_some_and(|known| *known != warnings);
-                let (saved, has_lost_rows) = {
-                    let mut state = self.state.lock();
-                    let has_begun_empty =
-                        state.resets.replace(status.resets).is_some_and(|known| known < status.resets);
-                    let has_returned = state.returned_databases < status.returned_databases;
-                    // The values of a database that was absent must be loaded now.
-                    state.is_loaded &= status.returned_databases == state.returned_databases;
-                    state.returned_databases = status.returned_databases;
-                    state.bytes = status.bytes;
-                    state.disk = disk;
-                    state.has_damaged_file = status.warnings.iter().any(|it| matches!(it, Warning::DamagedFile(_)));
-                    let is_full = status.bytes >= bytes_max || disk.is_some_and(Disk::is_nearly_full);
-                    if is_full && !state.is_full {
-                        tracing::error!(
-                            bytes = status.bytes,
-                            "the store has reached store.bytes, or its disk is nearly full: bars and messages of rooms are not saved any more; last values, states and documents still are"
-                        );
-                    }
-                    // Rows were left out while the store was full, or while a database was absent.
-                    let has_room_again = std::mem::replace(&mut state.is_full, is_full) && !is_full;
-                    (status.entries + state.quotes.len() as u64, has_begun_empty || has_returned || has_room_again)
-                };
-                if has_changed || has_lost_rows || saved < self.market.symbols() as u64 {
-                    // The store may have begun empty: a damaged file was replaced, or a server has lost its memory.
-                    let (all, now) = (self.market.all_values().encode(), Instant::now());
-                    let mut state = self.state.lock();
-                    all.into_iter().map(quote_change).for_each(|change| state.quotes.add(change, now));
-                    drop(state);
-                    self.rows().iter().for_each(|rows| rows.save_again());
-                }
-                let known = known.unwrap_or_default();
-                for warning in warnings.iter().filter(|warning| !known.contains(warning)) {
-                    tracing::warn!("store: {warning}");
-                }
-            }
+            Ok(status) => self.apply_status(&status, disk),
             Err(error) => self.failed(&error),
         }
+    }
+
+    fn apply_status(&self, status: &Status, disk: Option<Disk>) {
+        let have_warnings_changed = self.note_warnings(&status.warnings);
+        let has_room_again = self.note_size(status.bytes, disk);
+
+        let mut state = self.state.lock();
+        let went_back = state.resets.replace(status.resets).is_some_and(|known| known < status.resets);
+        let has_returned = state.returned_databases < status.returned_databases;
+        // The values of a database that was absent must be loaded now.
+        state.is_loaded &= status.returned_databases == state.returned_databases;
+        state.returned_databases = status.returned_databases;
+        let saved = status.entries + state.quotes.len() as u64;
+        drop(state);
+
+        if went_back {
+            tracing::warn!("the store has lost changes that it had confirmed; saving again what this node still has");
+            self.rows().iter().for_each(|rows| rows.mark_losses());
+        }
+        // A damaged file may have been replaced. A full store and an absent database have left rows out.
+        if went_back || have_warnings_changed || has_returned || has_room_again || saved < self.market.symbols() as u64
+        {
+            self.save_again();
+        }
+    }
+
+    /// Returns whether they differ from those at the last look.
+    fn note_warnings(&self, warnings: &[Warning]) -> bool {
+        gauge!(metrics::STORE_WARNINGS).set(warnings.len() as f64);
+        let texts: Vec<_> = warnings.iter().map(ToString::to_string).collect();
+
+        let mut state = self.state.lock();
+        state.has_damaged_file = warnings.iter().any(|it| matches!(it, Warning::DamagedFile(_)));
+        let known = state.warnings.replace(texts.clone());
+        drop(state);
+
+        for warning in texts.iter().filter(|text| known.as_ref().is_none_or(|known| !known.contains(text))) {
+            tracing::warn!("store: {warning}");
+        }
+        known.is_some_and(|known| known != texts)
+    }
+
+    /// Returns whether a full store has room again.
+    fn note_size(&self, bytes: u64, disk: Option<Disk>) -> bool {
+        let bytes_max = self.bytes_max(disk);
+        gauge!(metrics::STORE_BYTES).set(bytes as f64);
+        gauge!(metrics::STORE_BYTES_MAX).set(bytes_max as f64);
+
+        let is_full = bytes >= bytes_max || disk.is_some_and(Disk::is_nearly_full);
+        let mut state = self.state.lock();
+        state.bytes = bytes;
+        state.disk = disk;
+        let was_full = std::mem::replace(&mut state.is_full, is_full);
+        if is_full && !was_full {
+            tracing::error!(
+                bytes,
+                "the store has reached store.bytes, or its disk is nearly full: bars and messages of rooms are not saved any more; last values, states and documents still are"
+            );
+        }
+        was_full && !is_full
+    }
+
+    fn save_again(&self) {
+        let all = self.market.all_values().encode();
+        let now = Instant::now();
+        let mut state = self.state.lock();
+        all.into_iter().map(quote_change).for_each(|change| state.quotes.add(change, now));
+        drop(state);
+
+        self.rows().iter().for_each(|rows| rows.save_again());
     }
 
     /// The state of the store for operators.

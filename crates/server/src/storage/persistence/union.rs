@@ -1,9 +1,14 @@
-//! Adds the rows of another store to this one, for an import and for a node that retires. Bars are united; of all other rows the newer one stays.
+//! The one rule for writing bars: they are added to the stored ones, and adding them again changes nothing.
+//!
+//! It holds for the saves of a node, for an import, and for the rows of a node that retires. A row that stays is united
+//! with its stored version. A row with newest bars is replaced, but bars that only it may have go to rows that stay.
 
-use std::{collections::BTreeMap, ops::RangeInclusive};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    ops::RangeInclusive,
+};
 
 use bytes::Bytes;
-use futures_util::TryStreamExt as _;
 use tickwire_market::{
     Symbol,
     bars::{Bar, BarPrice, TradeBar},
@@ -13,73 +18,138 @@ use tickwire_store::{Change, Committed, Entry, KeyRange, Store, StoreError, Stor
 
 use super::bars::{is_newest_row, prefix};
 
-/// Adds rows. Adding them once more changes nothing.
-pub(crate) async fn add_rows(store: &dyn Store, rows: Vec<Entry>) -> Result<Committed, StoreError> {
-    let mut union = RowUnion { store, vacant: vacant_keys(store, &rows).await?, rows: BTreeMap::new() };
-    let mut others = Vec::new();
-    for row in rows {
-        if series_of(&row.key).is_none() {
-            others.push(row);
-        } else if is_newest_row(&row.key) {
-            union.add_newest(row).await?;
-        } else {
-            union.add_archived(row).await?;
-        }
-    }
-    let put = |Entry { key, stamp, value }| Change::Put { key, stamp, value };
-    store.commit(others.into_iter().chain(union.rows.into_values()).map(put).collect()).await
+/// Where the rows come from that are added to stored ones.
+#[derive(Debug, Clone, Copy)]
+enum Origin {
+    Owner,
+    /// Their bars can be earlier or later than the stored ones.
+    OtherStore,
 }
 
-/// The range of these keys, if the store has no row in it. An import into an empty store then needs no read for each row.
-async fn vacant_keys(store: &dyn Store, rows: &[Entry]) -> Result<Option<RangeInclusive<Bytes>>, StoreError> {
-    let keys = || rows.iter().map(|row| &row.key);
-    let Some((first, last)) = keys().min().zip(keys().max()) else { return Ok(None) };
-    let is_vacant = store.scan_range(key_range(first..=last)).try_next().await?.is_none();
-    Ok(is_vacant.then(|| first.clone()..=last.clone()))
+/// Adds the rows of another store. Of all rows without bars, the newer one stays.
+pub(crate) async fn add_rows(store: &dyn Store, rows: Vec<Entry>) -> Result<Committed, StoreError> {
+    let (bars, others): (Vec<_>, Vec<_>) = rows.into_iter().partition(|row| series_of(&row.key).is_some());
+    let (newest, mut archived): (Vec<_>, Vec<_>) = bars.into_iter().partition(|row| is_newest_row(&row.key));
+
+    // A symbol continues from one row with newest bars.
+    let mut stored = StoredRows::read(store, keys_of(&newest)).await?;
+    for row in newest {
+        stored.add(row, |known, row| {
+            let (newer, older) = if known.stamp > row.stamp { (known, row) } else { (row, known) };
+            if older.value != newer.value {
+                archived.extend(as_archived(older));
+            }
+            newer
+        });
+    }
+
+    let changes = others.into_iter().chain(stored.take_rows()).map(put).collect();
+    let mut committed = commit_with(store, changes, archived, Origin::OtherStore).await?;
+    committed.unsaved.append(&mut stored.unread);
+    Ok(committed)
+}
+
+/// Commits the changes of this node. `unread` has the keys of the rows whose stored bars they may lack.
+pub(super) async fn save_changes(
+    store: &dyn Store,
+    changes: Vec<Change>,
+    unread: BTreeSet<Bytes>,
+) -> Result<Committed, StoreError> {
+    if unread.is_empty() {
+        return store.commit(changes).await;
+    }
+    let mut waiting = archive_newest(store, unread.iter().filter(|key| is_newest_row(key)).cloned().collect()).await?;
+
+    let mut archived = Vec::new();
+    let mut others = Vec::new();
+    for change in changes {
+        match change {
+            Change::Put { key, .. } | Change::Delete { key, .. } if waiting.contains(&key) => {}
+            Change::Put { key, stamp, value } if unread.contains(&key) && !is_newest_row(&key) => {
+                archived.push(Entry { key, stamp, value });
+            }
+            change => others.push(change),
+        }
+    }
+
+    let mut committed = commit_with(store, others, archived, Origin::Owner).await?;
+    committed.unsaved.append(&mut waiting);
+    Ok(committed)
+}
+
+/// Copies stored newest bars to the rows that stay. Returns the keys that must wait, because a database is absent.
+async fn archive_newest(store: &dyn Store, keys: BTreeSet<Bytes>) -> Result<BTreeSet<Bytes>, StoreError> {
+    let mut stored = StoredRows::read(store, keys).await?;
+    let newest = stored.take_rows();
+    let mut keys = keys_of(&newest);
+
+    let archived = newest.into_iter().flat_map(as_archived).collect();
+    if !commit_with(store, Vec::new(), archived, Origin::OtherStore).await?.unsaved.is_empty() {
+        stored.unread.append(&mut keys);
+    }
+    Ok(stored.unread)
+}
+
+/// Unites rows that stay with their stored versions, and commits them together with other changes.
+async fn commit_with(
+    store: &dyn Store,
+    mut changes: Vec<Change>,
+    archived: Vec<Entry>,
+    origin: Origin,
+) -> Result<Committed, StoreError> {
+    let mut stored = StoredRows::read(store, keys_of(&archived)).await?;
+    for row in archived {
+        stored.add(row, |known, row| if known == row { row } else { unite(&known, &row, origin).unwrap_or(row) });
+    }
+    changes.extend(stored.take_rows().into_iter().map(put));
+
+    let mut committed = if changes.is_empty() { Committed::default() } else { store.commit(changes).await? };
+    committed.unsaved.append(&mut stored.unread);
+    Ok(committed)
+}
+
+/// Stored rows, with what has been added to them.
+#[derive(Debug, Default)]
+struct StoredRows {
+    rows: BTreeMap<Bytes, Option<Entry>>,
+    /// The keys in an absent database. Nothing is added to them.
+    unread: BTreeSet<Bytes>,
+}
+
+impl StoredRows {
+    async fn read(store: &dyn Store, mut keys: BTreeSet<Bytes>) -> Result<Self, StoreError> {
+        if keys.is_empty() {
+            return Ok(Self::default());
+        }
+        let rows = store.read_keys(keys.clone()).await?;
+        keys.retain(|key| !rows.contains_key(key));
+        Ok(Self { rows, unread: keys })
+    }
+
+    fn add(&mut self, row: Entry, combine: impl FnOnce(Entry, Entry) -> Entry) {
+        let Some(place) = self.rows.get_mut(&row.key) else { return };
+        *place = Some(match place.take() {
+            Some(known) => combine(known, row),
+            None => row,
+        });
+    }
+
+    fn take_rows(&mut self) -> Vec<Entry> {
+        std::mem::take(&mut self.rows).into_values().flatten().collect()
+    }
+}
+
+fn keys_of(rows: &[Entry]) -> BTreeSet<Bytes> {
+    rows.iter().map(|row| row.key.clone()).collect()
+}
+
+fn put(Entry { key, stamp, value }: Entry) -> Change {
+    Change::Put { key, stamp, value }
 }
 
 pub(super) fn key_range(keys: RangeInclusive<&Bytes>) -> KeyRange {
     let (first, last) = keys.into_inner();
     KeyRange { start: first.clone(), end: Some([last, &[0][..]].concat().into()) }
-}
-
-/// Rows of bars that are united with the stored ones, and not committed yet.
-struct RowUnion<'a> {
-    store: &'a dyn Store,
-    vacant: Option<RangeInclusive<Bytes>>,
-    rows: BTreeMap<Bytes, Entry>,
-}
-
-impl RowUnion<'_> {
-    /// A symbol continues from one row with newest bars. The bars of the older row go to the rows that stay.
-    async fn add_newest(&mut self, row: Entry) -> Result<(), StoreError> {
-        let (newer, older) = match self.known(&row.key).await? {
-            Some(known) if known.stamp > row.stamp => (known, Some(row)),
-            known => (row, known),
-        };
-        for archived in older.filter(|older| older.value != newer.value).map(as_archived).unwrap_or_default() {
-            self.add_archived(archived).await?;
-        }
-        self.rows.insert(newer.key.clone(), newer);
-        Ok(())
-    }
-
-    async fn add_archived(&mut self, row: Entry) -> Result<(), StoreError> {
-        let known = self.known(&row.key).await?.filter(|known| *known != row);
-        let row = known.and_then(|known| unite(&known, &row)).unwrap_or(row);
-        self.rows.insert(row.key.clone(), row);
-        Ok(())
-    }
-
-    async fn known(&self, key: &Bytes) -> Result<Option<Entry>, StoreError> {
-        if let Some(row) = self.rows.get(key) {
-            return Ok(Some(row.clone()));
-        }
-        if self.vacant.as_ref().is_some_and(|vacant| vacant.contains(key)) {
-            return Ok(None);
-        }
-        Ok(self.store.scan_range(key_range(key..=key)).try_concat().await?.pop())
-    }
 }
 
 /// The series and the symbol of a row of bars.
@@ -100,13 +170,14 @@ pub(super) fn as_archived(row: Entry) -> Vec<Entry> {
     rows.into_iter().map(|(key, row)| entry([prefix(price), key.as_bytes()].concat().into(), row)).collect()
 }
 
-fn unite(one: &Entry, other: &Entry) -> Option<Entry> {
+fn unite(stored: &Entry, added: &Entry, origin: Origin) -> Option<Entry> {
     let bars = |row: &Entry| ArchivedRow { position: (row.stamp.clock, row.stamp.seq), value: row.value.clone() };
-    let united = match series_of(&one.key)?.0 {
-        BarPrice::Mid => bars(one).unite::<Bar>(&bars(other)),
-        BarPrice::Trade => bars(one).unite::<TradeBar>(&bars(other)),
+    let united = match (series_of(&stored.key)?.0, origin) {
+        (BarPrice::Mid, Origin::Owner) => bars(stored).continued_by(&bars(added)),
+        (BarPrice::Mid, Origin::OtherStore) => bars(stored).unite::<Bar>(&bars(added)),
+        (BarPrice::Trade, _) => bars(stored).unite::<TradeBar>(&bars(added)),
     };
-    Some(entry(one.key.clone(), united?))
+    Some(entry(stored.key.clone(), united?))
 }
 
 fn entry(key: Bytes, ArchivedRow { position: (clock, seq), value }: ArchivedRow) -> Entry {

@@ -1,0 +1,94 @@
+// Saved bars stay, and count once, wherever their symbols move.
+import assert from "node:assert/strict";
+import { describe, test } from "node:test";
+import {
+  formCluster, freePorts, get, metric, operate, readiness, restartAll, same, startNode, startNodes, until,
+} from "../../support/js/harness.mjs";
+import { fill, smallDisk } from "../../support/js/small-disk.mjs";
+
+const DAY = 86_400;
+const FIRST = 20_000 * DAY;
+
+const range = (from, to) => Array.from({ length: to - from }, (_, index) => from + index);
+const SYMBOLS = range(0, 8).map((index) => `M${index}`);
+const store = (folder) => `[store]\nkind = "embedded"\npath = "${folder}/state"\n`;
+const save = async (node) => assert.equal((await operate(node, "store", "export")).code, 0);
+
+/** Publishes a trade and a quote of each symbol in each of these seconds. */
+function publish(node, seconds, price = 10) {
+  const records = (symbol, ts) => [{ symbol, ts, trade: ts, last: price, last_size: 1 }, { symbol, ts, bid: price, ask: price }];
+  return node.publish(...seconds.flatMap((second) => SYMBOLS.flatMap((symbol) => records(symbol, FIRST + second))));
+}
+
+/** Waits until a field has these values in the daily bars of each symbol. */
+async function hasDays(node, price, field, expected) {
+  for (const symbol of SYMBOLS) {
+    const read = async () => (await get(node, `/v1/bars/${symbol}?interval=1d&price=${price}`)).bars.map((bar) => Number(bar[field]));
+    await same(`the ${field} of ${symbol}`, read, expected, [node]);
+  }
+}
+
+describe("saved bars", { concurrency: 2 }, () => {
+  test("a takeover keeps the closed days and the open day that the node saved before a move", async (t) => {
+    const seeds = (await freePorts(2)).map((port) => `127.0.0.1:${port}`);
+    const start = (index) => startNode(t, store, { name: `n${index + 1}`, mesh: seeds[index], seeds, set: { "cluster.expect": 1 } });
+    const survivor = await start(0);
+    await formCluster([survivor]);
+    await publish(survivor, [...range(0, 5).map((day) => day * DAY), ...range(5 * DAY, 5 * DAY + 30)]);
+    await hasDays(survivor, "trade", "volume", [1, 1, 1, 1, 1, 30]);
+    await hasDays(survivor, "mid", "count", [1, 1, 1, 1, 1, 30]);
+    await save(survivor);
+
+    const lost = await start(1);
+    await formCluster([survivor, lost]);
+    await until("a moved symbol", async () => await metric(lost, "tickwire_symbols") > 0, [lost]);
+    await lost.down("SIGKILL");
+    await formCluster([survivor]);
+
+    await publish(survivor, range(5 * DAY + 600, 5 * DAY + 603), 11);
+    await hasDays(survivor, "trade", "volume", [1, 1, 1, 1, 1, 33]);
+    await publish(survivor, [6 * DAY], 12);
+    await hasDays(survivor, "trade", "volume", [1, 1, 1, 1, 1, 33, 1]);
+    await save(survivor);
+    await publish(survivor, [7 * DAY, 8 * DAY], 12);
+    await hasDays(survivor, "trade", "volume", [1, 1, 1, 1, 1, 33, 1, 1, 1]);
+    await save(survivor);
+
+    await restartAll([survivor]);
+    await hasDays(survivor, "trade", "volume", [1, 1, 1, 1, 1, 33, 1, 1, 1]);
+    await hasDays(survivor, "mid", "open", [10, 10, 10, 10, 10, 10, 12, 12, 12]);
+    await hasDays(survivor, "mid", "close", [10, 10, 10, 10, 10, 11, 12, 12, 12]);
+  });
+
+  test("quotes count once after a restart of the cluster and a rolling restart", async (t) => {
+    const nodes = await startNodes(t, 2, store);
+    await publish(nodes[0], range(0, 10));
+    await hasDays(nodes[0], "mid", "count", [10]);
+    await Promise.all(nodes.map(save));
+    await restartAll(nodes);
+    await publish(nodes[0], range(20, 30));
+    await hasDays(nodes[0], "mid", "count", [20]);
+
+    for (const node of nodes) {
+      await save(node);
+      await node.restart();
+      await formCluster(nodes);
+    }
+    await hasDays(nodes[0], "mid", "count", [20]);
+    await hasDays(nodes[0], "trade", "volume", [20]);
+  });
+
+  test("a shutdown that loses bars on a full disk exits with 1", async (t) => {
+    const disk = await smallDisk(t, 64);
+    if (!disk) return;
+    const node = await startNode(t, store(disk));
+    await formCluster([node]);
+    fill(disk);
+    await until("a full store", async () => (await readiness(node)).checks.includes("[-] history"), [node]);
+    await publish(node, range(0, 5).map((day) => day * DAY));
+    await hasDays(node, "trade", "volume", [1, 1, 1, 1, 1]);
+
+    assert.equal(await node.down(), 1);
+    await until("the reason", () => node.log.includes("stopped without saving all its data"), [node]);
+  });
+});
