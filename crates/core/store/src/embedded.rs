@@ -2,24 +2,29 @@
 
 mod engine;
 mod folder;
+mod header;
 mod journal;
+mod page;
 mod read_only;
+mod reader;
+mod recovery;
 mod row;
+mod salvage;
 #[cfg(test)]
 mod tests;
+mod verified;
 mod versions;
 
 use std::{
     any::Any,
     collections::BTreeSet,
-    fs::{self, File},
+    fs,
     io::ErrorKind,
     panic::{AssertUnwindSafe, catch_unwind},
     sync::{
         Arc,
-        atomic::{AtomicBool, AtomicUsize, Ordering},
+        atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering},
     },
-    time::SystemTime,
 };
 
 use bytes::Bytes;
@@ -27,7 +32,7 @@ use futures_util::{FutureExt, StreamExt, future::BoxFuture, stream::BoxStream};
 use parking_lot::{RwLock, RwLockReadGuard};
 
 use self::{
-    engine::{ENGINE_FORMAT, Engine, Route, WRITTEN, newer_engine_format},
+    engine::{Engine, Route},
     folder::{Folder, io_error},
 };
 use crate::{
@@ -38,8 +43,8 @@ use crate::{
     store::{ReadKeys, with_entries},
 };
 
-/// A file up to this size is verified when the process opens it, which takes about a millisecond for each MiB. Damage in a larger file is found when
-/// the damaged part is read.
+/// A file up to this size is verified when the process opens it, which takes about a millisecond for each MiB. Damage
+/// in a larger file is found by [`Store::check`], or when the damaged page is read.
 const VERIFIED_BYTES_MAX: u64 = 256 << 20;
 
 /// A store in a folder.
@@ -123,7 +128,11 @@ struct StateFile {
     /// `None` after a failure, since the engine refuses all work after one. The next call opens the file again.
     engine: RwLock<Option<Engine>>,
     /// The file must be verified when it is opened again.
-    is_suspect: AtomicBool,
+    is_suspect: Arc<AtomicBool>,
+    /// The file is damaged and read-only, so the engine has a temporary copy of its intact entries.
+    reads_copy: AtomicBool,
+    /// How often the file was opened again after it had been damaged or deleted.
+    resets: AtomicU64,
     uses_journal: AtomicBool,
     /// As of the last call, so that metrics never wait for the engine.
     unfolded_bytes: AtomicUsize,
@@ -137,12 +146,14 @@ impl StateFile {
         let file = Self {
             config,
             engine: RwLock::default(),
-            is_suspect: AtomicBool::new(is_small),
+            is_suspect: Arc::new(AtomicBool::new(is_small)),
+            reads_copy: AtomicBool::new(false),
+            resets: AtomicU64::new(0),
             uses_journal: AtomicBool::new(true),
             unfolded_bytes: AtomicUsize::new(0),
             folder,
         };
-        drop(file.engine()?);
+        *file.engine.write() = Some(file.open_or_salvage()?);
         Ok(file)
     }
 
@@ -151,6 +162,8 @@ impl StateFile {
     }
 
     fn run<T>(&self, job: impl Fn(&Engine) -> Result<T, redb::Error>) -> Result<T, StoreError> {
+        // An export should continue with the intact entries. A writer must learn of the damage at once.
+        let mut may_skip_damage = self.config.is_read_only;
         loop {
             let guard = self.engine()?;
             let Some(engine) = &*guard else { continue };
@@ -166,20 +179,30 @@ impl StateFile {
             let was_refused = matches!(failure, redb::Error::PreviousIo);
             let error = self.explain(failure);
             self.close();
-            if !was_refused {
+            let skips_damage = matches!(error, StoreError::Damaged { .. }) && std::mem::take(&mut may_skip_damage);
+            if !was_refused && !skips_damage {
                 return Err(error);
             }
         }
     }
 
     fn status(&self) -> Result<Status, StoreError> {
+        if self.folder.has_lost_file()? {
+            // Opening it again restores it, or keeps failing.
+            self.close();
+        }
+
         let (size, versions) = self.run(|engine| {
             // What matters for a rollback is the format in which this process leaves the file.
             let versions = if self.config.is_read_only { &engine.versions_at_open } else { &engine.folded_versions };
             Ok((engine.size(), versions.clone()))
         })?;
         let files = || Ok((fs::metadata(&self.folder.file)?, self.folder.damaged_files()?));
-        let (file, damaged) = files().map_err(|error| io_error(&self.folder.file, &error))?;
+        let (file, mut damaged) = files().map_err(|error| io_error(&self.folder.file, &error))?;
+        if self.reads_copy.load(Ordering::Relaxed) {
+            damaged.push(self.folder.file.clone());
+        }
+
         Ok(Status {
             entries: size.entries,
             bytes: size.bytes,
@@ -187,7 +210,7 @@ impl StateFile {
             format: versions.format,
             oldest_version: versions.oldest_version.into_owned(),
             warnings: damaged.into_iter().map(Warning::DamagedFile).collect(),
-            resets: 0,
+            resets: self.resets.load(Ordering::Relaxed),
             returned_databases: 0,
         })
     }
@@ -201,10 +224,11 @@ impl StateFile {
     }
 
     fn check(&self) -> Result<Vec<String>, StoreError> {
-        let is_intact = self.exclusively(Engine::check);
-        let finding = match is_intact {
-            Ok(true) => None,
-            Ok(false) => Some(format!("{} was damaged and could be repaired", self.folder.file.display())),
+        let finding = match self.run(Engine::verify) {
+            Ok(()) if self.reads_copy.load(Ordering::Relaxed) => {
+                Some(Warning::DamagedFile(self.folder.file.clone()).to_string())
+            }
+            Ok(()) => None,
             Err(error @ StoreError::Damaged { .. }) => Some(error.to_string()),
             Err(error) => return Err(error),
         };
@@ -221,7 +245,7 @@ impl StateFile {
         let mut slot = self.engine.write();
         let mut engine = match slot.take() {
             Some(engine) => engine,
-            None => self.open_or_replace()?,
+            None => self.reopen()?,
         };
         // After a failure, the next call opens the file again.
         let result = caught(|| job(&mut engine)).map_err(|error| self.explain(error))?;
@@ -245,46 +269,10 @@ impl StateFile {
         if self.engine.read().is_none() {
             let mut engine = self.engine.write();
             if engine.is_none() {
-                *engine = Some(self.open_or_replace()?);
+                *engine = Some(self.reopen()?);
             }
         }
         Ok(self.engine.read())
-    }
-
-    /// Opens the file. A damaged file is renamed, and an empty one takes its place.
-    fn open_or_replace(&self) -> Result<Engine, StoreError> {
-        let mut result = self.open_engine(self.is_suspect.load(Ordering::Relaxed));
-        if self.config.is_read_only {
-            return result;
-        }
-        if is_damage(&result) {
-            // The engine can repair some damage if it verifies the whole file.
-            result = self.open_engine(true);
-        }
-        if is_damage(&result) {
-            self.folder.set_aside(SystemTime::now()).map_err(|error| io_error(&self.folder.file, &error))?;
-            result = self.open_engine(true);
-        }
-        if result.is_ok() {
-            self.is_suspect.store(false, Ordering::Relaxed);
-        }
-        result
-    }
-
-    fn open_engine(&self, is_verified: bool) -> Result<Engine, StoreError> {
-        let path = &self.folder.file;
-        let file = match self.config.is_read_only {
-            true => File::open(path).map_err(|error| io_error(path, &error))?,
-            false => caught(|| self.folder.open_file(Engine::create)).map_err(|error| self.explain(error))?,
-        };
-        if let Some(format) = newer_engine_format(&file).map_err(|error| io_error(path, &error))? {
-            let place = format!("{} (a file of redb)", path.display());
-            return Err(StoreError::NewerFormat { place, format, oldest_version: None, known: ENGINE_FORMAT });
-        }
-        let engine = caught(|| Engine::open(file, self.config.cache_bytes, is_verified, self.config.is_read_only))
-            .map_err(|error| self.explain(error))?;
-        engine.versions_at_open.check(&WRITTEN, &path.display().to_string())?;
-        Ok(engine)
     }
 
     fn explain(&self, error: redb::Error) -> StoreError {
@@ -314,10 +302,6 @@ impl Drop for StateFile {
             caught(|| engine.fold()).ok();
         }
     }
-}
-
-fn is_damage<T>(result: &Result<T, StoreError>) -> bool {
-    matches!(result, Err(StoreError::Damaged { .. }))
 }
 
 /// The engine can panic if it reads a damaged page.

@@ -42,8 +42,8 @@ pub enum StoreError {
         /// The message of the system or the server.
         reason: String,
     },
-    /// The file is damaged. If the engine cannot repair it, the next call renames it and begins an empty one. So the caller should commit its whole
-    /// state again.
+    /// The file is damaged. If a full check confirms that, the next call renames it and continues with a copy of its
+    /// intact entries. So the caller should commit its whole state again.
     #[error("{} is damaged: {reason}", .path.display())]
     Damaged {
         /// The file.

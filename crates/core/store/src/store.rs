@@ -165,7 +165,8 @@ pub struct Status {
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Warning {
-    /// A damaged file was renamed to this path, and an empty file took its place. The warning ends when the damaged file is removed.
+    /// A damaged file was renamed to this path, and the entries that could be rescued are in a new one. Others are
+    /// absent or outdated. The warning ends when the damaged file is removed. A read-only store renames nothing.
     DamagedFile(PathBuf),
     /// One of several databases does not work. The text says why.
     AbsentDatabase(String),
@@ -181,10 +182,14 @@ pub enum Warning {
 impl Display for Warning {
     fn fmt(&self, formatter: &mut Formatter<'_>) -> fmt::Result {
         match self {
+            Self::DamagedFile(path) if path.extension().is_some_and(|extension| extension == "redb") => {
+                write!(formatter, "{} is damaged, so entries may be absent or outdated", path.display())
+            }
             Self::DamagedFile(path) => {
                 write!(
                     formatter,
-                    "the file of the store was damaged: it is now {}, and the store began empty. Restore a backup, or remove the file",
+                    "the file of the store was damaged: it is now {}, and the store kept only what it could \
+                     rescue. Restore a backup, or remove the file",
                     path.display()
                 )
             }

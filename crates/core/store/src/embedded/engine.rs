@@ -3,33 +3,43 @@
 //! Changing an entry of the tree copies its whole page. So a commit usually appends one row to the journal instead, and later commits fold the journal
 //! into the tree step by step. Each commit is one transaction of redb, including its step.
 
-use std::{borrow::Cow, fs::File, io, ops::Bound, os::unix::fs::FileExt};
+use std::{
+    borrow::Cow,
+    fs::File,
+    io,
+    ops::Bound,
+    os::unix::fs::FileExt,
+    sync::{Arc, atomic::AtomicBool},
+};
 
 use bytes::{Buf as _, Bytes};
 use parking_lot::{RwLock, RwLockUpgradableReadGuard};
 use redb::{
-    Builder, CompactionMode, Database, ReadableDatabase, ReadableTable, ReadableTableMetadata, Table, TableDefinition,
-    TableError, WriteTransaction, backends::FileBackend,
+    Builder, CompactionMode, Database, ReadableDatabase, ReadableTable, ReadableTableMetadata, StorageBackend, Table,
+    TableDefinition, TableError, WriteTransaction, backends::FileBackend,
 };
 
 use super::{
+    header::mark_complete,
     journal::{Fold, Journal, Limits},
     read_only::ReadOnlyFile,
+    reader::FileReader,
     row::{Effect, Row, Size},
+    verified::VerifiedFile,
     versions::{CURRENT, FOLDED, PLAIN},
 };
 use crate::{
-    Committed, Entry, StoreStamp,
+    Committed, EmbeddedConfig, Entry, StoreStamp,
     batch::Batch,
     format::FormatVersions,
     pages::{BYTES_MAX, ENTRIES_MAX, KeyRange},
 };
 
 /// The tree: keys, and their values behind the encoded stamps.
-const ENTRIES: TableDefinition<'_, &[u8], &[u8]> = TableDefinition::new("entries");
+pub(super) const ENTRIES: TableDefinition<'_, &[u8], &[u8]> = TableDefinition::new("entries");
 
 /// The pieces of the journal, by the number of their row and their position in it.
-const JOURNAL: TableDefinition<'_, (u64, u32), &[u8]> = TableDefinition::new("journal");
+pub(super) const JOURNAL: TableDefinition<'_, (u64, u32), &[u8]> = TableDefinition::new("journal");
 
 /// A piece fills a page of 16 KiB. A whole row would waste up to half of its page, because redb rounds sizes up to powers of two.
 const PIECE_BYTES: usize = (16 << 10) - 64;
@@ -63,6 +73,8 @@ pub(super) enum Route {
 #[derive(Debug)]
 pub(super) struct Engine {
     database: Database,
+    /// The file below the database. `None` on the model disk of a test.
+    file: Option<File>,
     /// A commit holds the upgradable lock, so scans continue while it waits for the disk.
     journal: RwLock<Journal>,
     pub(super) versions_at_open: FormatVersions,
@@ -83,30 +95,35 @@ impl Engine {
         Ok(database.close()?)
     }
 
-    /// Opens a file. `is_verified` reads the whole file and compares its checksums. `is_read_only` never changes it.
+    /// Opens a file. `is_verified` compares all checksums at once. Reading a damaged page sets `is_suspect`.
     pub(super) fn open(
         file: File,
-        cache_bytes: usize,
+        config: &EmbeddedConfig,
         is_verified: bool,
-        is_read_only: bool,
+        is_suspect: Arc<AtomicBool>,
     ) -> Result<Self, redb::Error> {
         // The engine would begin a new database in an empty file.
         if file.metadata()?.len() == 0 {
             return Err(redb::Error::Corrupted("the file is empty".to_owned()));
         }
-        let mut builder = Builder::new();
-        builder.set_cache_size(cache_bytes).set_check_integrity_on_open(is_verified);
-        let database = match is_read_only {
-            true => builder.create_with_backend(ReadOnlyFile::new(file)?)?,
-            false => builder.create_with_backend(FileBackend::new(file))?,
+
+        let backend: Box<dyn StorageBackend> = match config.is_read_only {
+            true => Box::new(ReadOnlyFile::new(file.try_clone()?)?),
+            false => Box::new(FileBackend::new(file.try_clone()?)),
         };
-        Self::load(database, Limits::DEFAULT)
+        let backend = VerifiedFile::new(backend, FileReader::new(&file)?, is_suspect)?;
+
+        let mut builder = Builder::new();
+        builder.set_cache_size(config.cache_bytes).set_check_integrity_on_open(is_verified);
+        let engine = Self::load(builder.create_with_backend(backend)?, Limits::DEFAULT)?;
+        Ok(Self { file: Some(file), ..engine })
     }
 
     pub(super) fn load(database: Database, limits: Limits) -> Result<Self, redb::Error> {
         let versions = CURRENT.read(&database.begin_read()?)?;
         let journal = RwLock::new(Journal::new(limits, Size::default()));
-        let mut engine = Self { database, journal, folded_versions: versions.clone(), versions_at_open: versions };
+        let mut engine =
+            Self { database, file: None, journal, folded_versions: versions.clone(), versions_at_open: versions };
         // The caller refuses a newer format, whose tables must not be mistaken for damage.
         if engine.versions_at_open.oldest_reader <= WRITTEN.format {
             engine.replay()?;
@@ -201,6 +218,10 @@ impl Engine {
             transaction.commit()?;
             RwLockUpgradableReadGuard::upgrade(journal)
         };
+        if let Some(file) = &self.file {
+            // The commit is durable without the mark.
+            mark_complete(file).ok();
+        }
         match appended_bytes {
             Some(bytes) => {
                 let number = journal.next_row;
@@ -260,14 +281,19 @@ impl Engine {
         self.journal.read().memory_bytes
     }
 
-    /// Compares all checksums. Returns whether the file was intact.
-    pub(super) fn check(&mut self) -> Result<bool, redb::Error> {
-        let is_intact = self.database.check_integrity()?;
-        if !is_intact {
-            // A repair can undo the last commit.
-            self.replay()?;
-        }
-        Ok(is_intact)
+    /// Compares all checksums on the disk, while commits and scans continue.
+    pub(super) fn verify(&self) -> Result<(), redb::Error> {
+        let Some(file) = &self.file else { return Ok(()) };
+
+        // A read transaction keeps the pages of our tables from being reused, but not the few of redb's own tables.
+        let no_commits = self.journal.upgradable_read();
+        let _snapshot = self.database.begin_read()?;
+        let reader = FileReader::new(file)?;
+        let commit = reader.current_commit()?;
+        reader.verify(commit.system)?;
+        drop(no_commits);
+
+        reader.verify(commit.tables)
     }
 
     /// Fills half-empty pages, moves pages to the free space at the start of the file, and cuts off its end.
@@ -338,7 +364,7 @@ fn write(tree: &mut Tree<'_>, key: &[u8], stored: Option<&[u8]>) -> Result<(), r
 }
 
 /// The stamp of a stored value, and the length of both together.
-fn stamp_and_length(stored: &[u8]) -> Result<(StoreStamp, usize), redb::Error> {
+pub(super) fn stamp_and_length(stored: &[u8]) -> Result<(StoreStamp, usize), redb::Error> {
     let stamp = stored.get(..StoreStamp::LEN).and_then(StoreStamp::from_bytes);
     let stamp = stamp.ok_or_else(|| redb::Error::Corrupted("an entry is shorter than its stamp".to_owned()))?;
     Ok((stamp, stored.len()))

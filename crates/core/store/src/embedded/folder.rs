@@ -1,16 +1,24 @@
-//! The folder with the file: its lock, its permissions, and damaged files.
+//! The folder with the file: its lock, its permissions, and damaged or deleted files.
 
 use std::{
     fs::{self, DirBuilder, File, OpenOptions, TryLockError},
-    io::{self, ErrorKind},
-    os::unix::fs::{DirBuilderExt, OpenOptionsExt, PermissionsExt},
+    io::{self, ErrorKind, Seek as _},
+    os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt, PermissionsExt},
     path::{Path, PathBuf},
     time::SystemTime,
 };
 
+use parking_lot::Mutex;
+
 use crate::{StoreError, locked_file::LockedFile};
 
 const FILE_NAME: &str = "state.redb";
+
+/// A file that is being written.
+const UNFINISHED_NAME: &str = "state.redb.new";
+
+/// A complete and durable file that is about to become the store's file.
+const SUCCESSOR_NAME: &str = "state.redb.next";
 
 const LOCK_NAME: &str = "lock";
 
@@ -23,7 +31,9 @@ pub(super) struct Folder {
     path: PathBuf,
     pub(super) file: PathBuf,
     /// Locked as long as the folder is in use. The lock of the engine does not suffice, because a damaged file is renamed after the engine closed it.
-    _lock: Option<LockedFile>,
+    lock: Mutex<Option<LockedFile>>,
+    /// The file in use. It outlives the engine, so that its contents are still there if somebody deletes it.
+    held: Mutex<Option<File>>,
 }
 
 impl Folder {
@@ -42,7 +52,12 @@ impl Folder {
 
     fn locked(path: &Path, lock: Option<File>) -> Result<Self, StoreError> {
         match lock.map(LockedFile::new).transpose() {
-            Ok(lock) => Ok(Self { path: path.to_owned(), file: path.join(FILE_NAME), _lock: lock }),
+            Ok(lock) => Ok(Self {
+                path: path.to_owned(),
+                file: path.join(FILE_NAME),
+                lock: Mutex::new(lock),
+                held: Mutex::default(),
+            }),
             Err(TryLockError::WouldBlock) => Err(StoreError::InUse(path.to_owned())),
             Err(TryLockError::Error(error)) => Err(io_error(path, &error)),
         }
@@ -50,16 +65,71 @@ impl Folder {
 
     /// Opens the file. If it is missing, `create` writes a new one. It appears under its name only when it is complete and durable.
     pub(super) fn open_file<E: From<io::Error>>(&self, create: impl FnOnce(File) -> Result<(), E>) -> Result<File, E> {
+        let successor = self.path.join(SUCCESSOR_NAME);
         if !self.file.try_exists()? {
-            let unfinished = self.path.join(format!("{FILE_NAME}.new"));
-            // A crash or a full disk can have left the beginning of an earlier one.
-            let file = open_private(&unfinished)?;
-            file.set_len(0)?;
-            create(file)?;
-            fs::rename(&unfinished, &self.file)?;
+            if !successor.try_exists()? {
+                self.write_successor(create)?;
+            }
+            fs::rename(&successor, &self.file)?;
             self.sync()?;
+        } else if successor.try_exists()? {
+            // A crash came before the damaged file was set aside, so the copy may be outdated by now.
+            fs::remove_file(&successor)?;
         }
-        Ok(open_private(&self.file)?)
+
+        let file = open_private(&self.file)?;
+        *self.held.lock() = Some(File::open(&self.file)?);
+        Ok(file)
+    }
+
+    /// Writes the file that [`Self::open_file`] uses once the current one is gone, even after a crash.
+    pub(super) fn write_successor<E: From<io::Error>>(
+        &self,
+        write: impl FnOnce(File) -> Result<(), E>,
+    ) -> Result<(), E> {
+        let unfinished = self.path.join(UNFINISHED_NAME);
+        // A crash can have left the beginning of an earlier one.
+        let file = open_private(&unfinished)?;
+        file.set_len(0)?;
+
+        if let Err(error) = write(file) {
+            // It may have filled the disk.
+            fs::remove_file(&unfinished).ok();
+            return Err(error);
+        }
+
+        File::open(&unfinished)?.sync_all()?;
+        fs::rename(&unfinished, self.path.join(SUCCESSOR_NAME))?;
+        Ok(self.sync()?)
+    }
+
+    /// Whether the file in use was deleted, moved or replaced, so that the next start would not find it.
+    pub(super) fn has_lost_file(&self) -> Result<bool, StoreError> {
+        let is_in_place = self.held.lock().as_ref().map_or(Ok(true), |file| is_at(file, &self.file));
+        Ok(!is_in_place.map_err(|error| io_error(&self.file, &error))?)
+    }
+
+    /// Writes a deleted file again. The engine must be closed.
+    pub(super) fn restore_lost_file(&self) -> Result<(), StoreError> {
+        let failed = |error| io_error(&self.file, &error);
+        let mut held = self.held.lock();
+        let Some(lost) = held.as_mut() else { return Ok(()) };
+
+        // Another file may be a backup that somebody wants to keep, and a missing volume must not be papered over.
+        if self.file.try_exists().map_err(failed)? || lost.metadata().map_err(failed)?.nlink() > 0 {
+            let reason = "the file was moved or replaced while it was open. Put it back, or restart the node";
+            return Err(StoreError::Unavailable { place: self.file.display().to_string(), reason: reason.to_owned() });
+        }
+
+        let mut lock = self.lock.lock();
+        if !lock.as_ref().map_or(Ok(false), |lock| is_at(lock, &self.path.join(LOCK_NAME))).map_err(failed)? {
+            *lock = Self::open(&self.path)?.lock.into_inner();
+        }
+
+        lost.rewind().map_err(failed)?;
+        self.write_successor(|mut copy| io::copy(lost, &mut copy).map(drop)).map_err(failed)?;
+        *held = None;
+        Ok(())
     }
 
     /// Renames the damaged file.
@@ -70,6 +140,7 @@ impl Folder {
             seconds += 1;
         }
         fs::rename(&self.file, path(seconds))?;
+        *self.held.lock() = None;
         self.sync()
     }
 
@@ -89,6 +160,15 @@ impl Folder {
     /// Makes created and renamed files durable.
     fn sync(&self) -> io::Result<()> {
         File::open(&self.path)?.sync_all()
+    }
+}
+
+fn is_at(file: &File, path: &Path) -> io::Result<bool> {
+    let open = file.metadata()?;
+    match fs::metadata(path) {
+        Ok(named) => Ok(named.dev() == open.dev() && named.ino() == open.ino()),
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(false),
+        Err(error) => Err(error),
     }
 }
 

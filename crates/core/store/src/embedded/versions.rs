@@ -7,7 +7,7 @@ use redb::{ReadTransaction, ReadableTable as _, TableDefinition, WriteTransactio
 use crate::format::FormatVersions;
 
 /// The versions of the format.
-const META: TableDefinition<'_, &str, u32> = TableDefinition::new("meta");
+pub(super) const META: TableDefinition<'_, &str, u32> = TableDefinition::new("meta");
 
 /// The versions of Tickwire.
 const PROGRAMS: TableDefinition<'_, &str, &str> = TableDefinition::new("programs");
@@ -18,8 +18,8 @@ pub(super) const PLAIN: FormatVersions =
 
 /// The keys of one set of versions.
 pub(super) struct VersionKeys {
-    format: &'static str,
-    oldest_reader: &'static str,
+    pub(super) format: &'static str,
+    pub(super) oldest_reader: &'static str,
     oldest_version: &'static str,
 }
 

@@ -48,12 +48,12 @@ impl Restart for Embedded {
     }
 }
 
-async fn open(folder: &Path) -> Result<Arc<dyn Store>, StoreError> {
+pub(crate) async fn open(folder: &Path) -> Result<Arc<dyn Store>, StoreError> {
     tickwire_store::open(StoreConfig::Embedded(EmbeddedConfig::new(folder))).await
 }
 
 /// A store with one entry that was closed in an orderly way.
-async fn stored_file() -> (TempDir, PathBuf) {
+pub(crate) async fn stored_file() -> (TempDir, PathBuf) {
     let folder = tempfile::tempdir().unwrap();
     open(folder.path()).await.unwrap().commit(vec![put("a", 1, vec![b'v'; 10_000])]).await.unwrap();
     let file = folder.path().join("state.redb");
@@ -185,7 +185,7 @@ fn zero_pages(file: &Path) {
     overwrite(file, 4096, &vec![0; length - 4096]);
 }
 
-fn overwrite(file: &Path, offset: u64, bytes: &[u8]) {
+pub(crate) fn overwrite(file: &Path, offset: u64, bytes: &[u8]) {
     OpenOptions::new().write(true).open(file).unwrap().write_all_at(bytes, offset).unwrap();
 }
 

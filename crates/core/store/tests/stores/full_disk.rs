@@ -76,6 +76,20 @@ async fn process() {
     store.commit(vec![put("kept", 2, "newer"), put("large", 1, vec![1; 500_000]), delete("large/0")]).await.unwrap();
     assert_eq!(scan(&*store, b"kept").await[0].value, "newer");
     assert_eq!(store.status().await.unwrap().warnings, []);
+
+    // Without room for a copy of a damaged file, the store begins empty and keeps that file.
+    store.commit((0..6).map(|key| put(format!("more/{key}"), 1, noise.clone())).collect()).await.unwrap();
+    drop(store);
+    let file = fs::File::options().write(true).open(disk.join("state/state.redb")).unwrap();
+    file.set_len(file.metadata().unwrap().len() - 1).unwrap();
+    fs::write(disk.join("spare"), vec![0; 1 << 20]).unwrap();
+    fill(&disk.join("ballast"));
+    fs::remove_file(disk.join("spare")).unwrap();
+
+    let store = open("state").await.unwrap();
+    store.commit(vec![put("new", 1, "value")]).await.unwrap();
+    let status = store.status().await.unwrap();
+    assert_eq!((status.entries, status.warnings.len()), (1, 1));
     println!("the disk was full");
 }
 

@@ -3,6 +3,8 @@
 
 mod behaviour;
 mod embedded;
+mod embedded_damage;
+mod embedded_lost_file;
 mod full_disk;
 mod postgres;
 mod redis;
