@@ -15,6 +15,7 @@ use std::{
 
 use parking_lot::Mutex;
 use redb::{BackendError, StorageBackend};
+use xxhash_rust::xxh3::xxh3_128;
 
 use super::{
     header::{BLOCK_BYTES, Header},
@@ -43,8 +44,8 @@ struct Checksums {
 enum Expected {
     /// What the parent says about a page that has not been read yet.
     Linked { checksum: u32, shape: u16 },
-    /// The page was written or verified. A CRC of all its bytes is cheaper, and needs no shape.
-    Seen { crc: u32 },
+    /// The page was written or verified. A digest of all its bytes needs no shape.
+    Seen { digest: u32 },
 }
 
 impl VerifiedFile {
@@ -64,7 +65,7 @@ impl VerifiedFile {
         match expected {
             // The header, or a page of an interrupted commit. Both are verified by redb.
             None => Ok(true),
-            Some(Expected::Seen { crc }) => Ok(crc == crc_of(bytes)),
+            Some(Expected::Seen { digest }) => Ok(digest == digest_of(bytes)),
             Some(Expected::Linked { checksum, shape }) => {
                 let shape = self.checksums.lock().shapes[usize::from(shape)];
                 let page = Page::new(bytes, shape).filter(|page| page.checksum().map(shorten) == Some(checksum));
@@ -96,8 +97,8 @@ impl VerifiedFile {
     }
 
     fn remember(&self, offset: u64, bytes: &[u8]) {
-        let crc = crc_of(bytes);
-        *self.checksums.lock().at(offset) = Some(Expected::Seen { crc });
+        let digest = digest_of(bytes);
+        *self.checksums.lock().at(offset) = Some(Expected::Seen { digest });
     }
 }
 
@@ -182,7 +183,13 @@ fn shorten(checksum: u128) -> u32 {
     (checksum >> 96) as u32
 }
 
-fn crc_of(bytes: &[u8]) -> u32 {
+/// It is never stored, so each build can use its fastest one: debug builds optimise only the CRC, whereas releases lack
+/// its hardware support.
+fn digest_of(bytes: &[u8]) -> u32 {
+    if !cfg!(debug_assertions) {
+        return shorten(xxh3_128(bytes));
+    }
+
     let mut crc = flate2::Crc::new();
     crc.update(bytes);
     crc.sum()
