@@ -1,8 +1,9 @@
 // Saved bars stay, and count once, wherever their symbols move.
 import assert from "node:assert/strict";
+import { readFileSync, rmSync, writeFileSync } from "node:fs";
 import { describe, test } from "node:test";
 import {
-  formCluster, freePorts, get, metric, operate, readiness, restartAll, same, startNode, startNodes, until,
+  fileWith, formCluster, freePorts, get, metric, operate, readiness, restartAll, same, startNode, startNodes, tickwire, until,
 } from "../../support/js/harness.mjs";
 import { fill, smallDisk } from "../../support/js/small-disk.mjs";
 
@@ -76,6 +77,54 @@ describe("saved bars", { concurrency: 2 }, () => {
     }
     await hasDays(nodes[0], "mid", "count", [20]);
     await hasDays(nodes[0], "trade", "volume", [20]);
+  });
+
+  test("a flipped bit costs only some bars, and readers and exports learn of it", async (t) => {
+    const node = await startNode(t, store);
+    await formCluster([node]);
+    const read = (limit) => get(node, `/v1/bars/A?interval=1m&price=trade&limit=${limit}`);
+    for (const part of range(0, 6)) {
+      const trade = (minute) => ({ symbol: "A", trade: minute, last: 100 + (minute * minute) % 31, last_size: 1, ts: FIRST + 60 * minute });
+      await node.publish(...range(500 * part, 500 * (part + 1)).map(trade));
+    }
+    await same("all minutes", async () => (await read(3000)).bars.length, 3000, [node]);
+    const closes = new Map((await read(3000)).bars.map(({ start, close }) => [start, close]));
+    const rows = (await operate(node, "store", "export")).stdout.split("\n").filter((line) => line.includes('"trades/A m '));
+    await node.down();
+
+    const file = `${node.data}/state/state.redb`;
+    const content = readFileSync(file);
+    const value = Buffer.from(JSON.parse(rows[35]).value, "base64");
+    for (let at; (at = content.indexOf(value)) >= 0;) content[at + 90] ^= 16;
+    writeFileSync(file, content);
+
+    const rescue = await tickwire(["store", "export", "--offline", "-c", fileWith("store.toml", store(node.data))]);
+    assert.equal(rescue.code, 1);
+    assert.match(rescue.stderr, /not complete.*is damaged/);
+    assert.match(rescue.stdout, /"trades\/A m /);
+
+    await node.up();
+    await formCluster([node]);
+    await same("the mark on bars from memory", async () => (await read(10)).missing, ["n1"], [node]);
+    const { bars, missing } = await until("most bars", () => read(3000).then((all) => all.bars.length > 2000 && all), [node]);
+    assert.deepEqual(missing, ["n1"]);
+    assert.ok(bars.length < 3000 && bars.every(({ start, close }) => closes.get(start) === close));
+    assert.match((await readiness(node)).checks, /\[-\] history/);
+
+    assert.equal((await operate(node, "cluster", "forget", "n1")).code, 0);
+    await same("no mark", async () => (await read(3000)).missing ?? [], [], [node]);
+  });
+
+  test("a deleted data directory is written again", async (t) => {
+    const node = await startNode(t, store);
+    await formCluster([node]);
+    await publish(node, [0, DAY, 2 * DAY]);
+    await hasDays(node, "trade", "volume", [1, 1, 1]);
+    await save(node);
+
+    rmSync(`${node.data}/state`, { recursive: true, maxRetries: 3 });
+    await restartAll([node]);
+    await hasDays(node, "trade", "volume", [1, 1, 1]);
   });
 
   test("a shutdown that loses bars on a full disk exits with 1", async (t) => {

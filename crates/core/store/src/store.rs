@@ -155,7 +155,7 @@ pub struct Status {
     pub oldest_version: String,
     /// Reasons for an alert.
     pub warnings: Vec<Warning>,
-    /// How often a server has begun empty or lost commits since this process opened it. When this number rises, the caller saves everything again.
+    /// How often the store may have lost entries since this process opened it. When this number rises, the caller saves everything again.
     pub resets: u64,
     /// How often one of several databases has come back after a scan had to leave it out. When this number rises, the caller scans again.
     pub returned_databases: u64,

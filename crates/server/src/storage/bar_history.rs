@@ -151,7 +151,7 @@ impl BarArchive {
         // A part of the oldest bar can be in a store.
         let end = oldest.map_or(to, |oldest| to.min(oldest.saturating_add(1)));
         let mut missing = BTreeSet::new();
-        let mut lost = Vec::new();
+        let mut lost = self.persistence.damaged_nodes(bars.first().map_or(from, |oldest| oldest.start));
         let mut parts = Vec::new();
         let complete = bars.iter().filter(|bar| Some(bar.start) >= oldest).count();
         if complete < query.limit && from < end && self.persistence.is_configured() {
@@ -196,10 +196,11 @@ impl BarArchive {
 
     /// The bars in the store of this node. `None` if the store does not work.
     async fn own_history(&self, ReadBars { symbol, query, price }: &ReadBars) -> Option<StoredHistory> {
-        match price {
+        let history = match price {
             Some(BarPrice::Trade) => self.trade_rows.read_history(symbol, *query).await,
             Some(BarPrice::Mid) | None => self.bar_rows.read_history(symbol, *query).await,
-        }
+        };
+        if self.persistence.has_new_damage().await { None } else { history }
     }
 }
 

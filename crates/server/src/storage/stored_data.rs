@@ -169,11 +169,14 @@ pub(crate) fn export_stream(store: Arc<dyn Store>) -> impl Stream<Item = Result<
     stream::select(received, stream::once(read).filter_map(async |()| None))
 }
 
-/// Fails if one of several databases does not work, since its entries were left out.
+/// Fails if entries were left out: one of several databases does not work, or the file that was read is damaged.
 async fn check_complete(store: &dyn Store) -> Result<(), StoredDataError> {
     let warnings = store.status().await?.warnings;
-    let absent = warnings.into_iter().find(|warning| matches!(warning, Warning::AbsentDatabase(_)));
-    absent.map_or(Ok(()), |warning| Err(StoredDataError::Incomplete(warning)))
+    let cause = warnings.into_iter().find(|warning| match warning {
+        Warning::DamagedFile(path) => path.ends_with("state.redb"),
+        warning => matches!(warning, Warning::AbsentDatabase(_)),
+    });
+    cause.map_or(Ok(()), |warning| Err(StoredDataError::Incomplete(warning)))
 }
 
 impl StoredData {
@@ -220,8 +223,11 @@ impl StoredData {
                 chunk.into_iter().filter(|entry| !is_readable(entry) || is_damaged(entry)).map(|entry| entry.key);
             findings.extend(keys.map(|key| format!("{} is unreadable", String::from_utf8_lossy(&key).escape_debug())));
         }
-        check_complete(&*self.store).await?;
-        Ok((entries, findings))
+        match check_complete(&*self.store).await {
+            // The findings name the damage.
+            Ok(()) | Err(StoredDataError::Incomplete(Warning::DamagedFile(_))) => Ok((entries, findings)),
+            Err(error) => Err(error),
+        }
     }
 
     /// Writes all entries as lines of JSON. Returns their number.

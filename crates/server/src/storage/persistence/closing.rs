@@ -36,7 +36,9 @@ impl Persistence {
 
     async fn save_last(self: &Arc<Self>) -> bool {
         // The store may have lost changes or its file since the last look.
-        tokio::time::timeout(LAST_SAVE_TIMEOUT / 2, self.refresh_status()).await.ok();
+        if let Ok(store) = self.loaded_store() {
+            tokio::time::timeout(LAST_SAVE_TIMEOUT / 2, self.read_status(&*store)).await.ok();
+        }
         self.save(true).await.is_ok()
     }
 

@@ -68,7 +68,10 @@ impl Folders {
 
     fn replace(&mut self, register: FolderRegister) {
         for (peer, _) in register.losses().filter(|loss| !self.register.losses().any(|known| known == *loss)) {
-            tracing::warn!(peer, "a node has returned with an empty or older data directory; some bars are missing");
+            tracing::warn!(
+                peer,
+                "a node has returned with an empty, older or damaged data directory; some bars are missing"
+            );
         }
         if register.own_mark() != self.register.own_mark() || !register.losses().eq(self.register.losses()) {
             self.told.clear();
@@ -140,6 +143,23 @@ impl Persistence {
         });
         let lost = register.losses().chain(without).filter(|(_, until)| *until >= from);
         Vec::from_iter(BTreeSet::from_iter(lost.map(|(name, _)| name.to_owned())))
+    }
+
+    /// Those of them whose files were damaged. Unlike other losses, that leaves holes among the bars that a node loads.
+    pub(crate) fn damaged_nodes(&self, from_us: i64) -> Vec<String> {
+        let from = u64::try_from(from_us).unwrap_or_default().max(time_before(self.settings.keep));
+        // Only `note_own_damage` gives a loss the same two times.
+        let is_damaged = |record: &FolderRecord| record.losses.range(from..).any(|(found, lacked)| found == lacked);
+        let state = self.state.lock();
+        let records = state.folders.register.records().iter();
+        records.filter(|(_, record)| is_damaged(record)).map(|(name, _)| name.clone()).collect()
+    }
+
+    /// Records that this folder may lack any data from before a time.
+    pub(super) async fn note_own_damage(&self, found_us: u64) -> Result<(), StoreError> {
+        let record = FolderRecord { losses: [(found_us, found_us)].into(), ..FolderRecord::default() };
+        let records = FolderRecords::from([(self.peers.local().name.to_string(), record)]);
+        self.change_register(|register, _| register.merge(&records)).await
     }
 
     /// Gives up the missing history of a node, and tells the peers. Returns whether the node was missing.

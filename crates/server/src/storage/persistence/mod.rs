@@ -8,6 +8,7 @@ mod bars;
 mod cache;
 mod closing;
 mod cluster;
+mod damage;
 mod disk;
 mod flush;
 mod folders;
@@ -159,6 +160,8 @@ struct State {
     /// The disk of an embedded store at the last look.
     disk: Option<Disk>,
     has_damaged_file: bool,
+    /// The time of the latest damage that the register of folders has.
+    noted_damage_us: Option<u64>,
     /// [`tickwire_store::Status::returned_databases`] at the last look.
     returned_databases: u64,
     /// [`tickwire_store::Status::resets`] at the last look.
@@ -355,6 +358,7 @@ impl Persistence {
         tokio::join!(
             self.save_periodically(&cancel),
             self.watch_store(&cancel),
+            cancel.run_until_cancelled(self.verify_periodically()),
             cancel.run_until_cancelled(self.read_for_lost_owners())
         );
     }
@@ -392,12 +396,7 @@ impl Persistence {
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let (mut failures, mut is_stuck) = (0, false);
         while cancel.run_until_cancelled(ticks.tick()).await.is_some() {
-            let mut save = Box::pin(async move {
-                if failures > 0 {
-                    self.resume().await?;
-                }
-                self.save(false).await
-            });
+            let mut save = Box::pin(self.save(false));
             let Some(saved) = cancel.run_until_cancelled(&mut save).await else {
                 // This save has values that the last one will not have.
                 is_stuck = self.unless_stuck(save).await.is_none();
@@ -412,22 +411,14 @@ impl Persistence {
                 failures = failures.saturating_add(1);
                 continue;
             }
+            self.state.lock().problem = None;
             if std::mem::take(&mut failures) > 0 {
                 tracing::info!("the store works again");
+                self.status_due.notify_one();
             }
-            self.state.lock().problem = None;
             gauge!(metrics::STORE_UP).set(1.0);
         }
         Box::pin(self.close(is_stuck)).await;
-    }
-
-    /// Finds out what the store has lost in an outage, before later bars hide the hole.
-    async fn resume(&self) -> Result<(), StoreError> {
-        if let Ok(store) = self.loaded_store() {
-            self.probe(&*store).await?;
-            self.read_status(&*store).await;
-        }
-        Ok(())
     }
 
     /// Writes changed values to the cache until cancelled.
@@ -513,6 +504,14 @@ impl Persistence {
             }
             state.quotes.batches(now, usize::MAX)
         };
+
+        let was_down = self.state.lock().problem.is_some();
+        if was_down && self.is_shared() {
+            // The database may have lost changes. The hole must be marked before later bars are saved.
+            self.probe(store).await?;
+            self.read_status(store).await;
+        }
+
         let mut gathered = Vec::new();
         for changes in quotes {
             self.gather(store, &mut gathered, Part::Quotes, changes).await?;

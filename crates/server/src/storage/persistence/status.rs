@@ -11,13 +11,6 @@ use super::{Persistence, disk::Disk, pending::quote_change};
 use crate::runtime::{lifecycle::Check, metrics};
 
 impl Persistence {
-    /// Reads the status ahead of time, if the store is loaded.
-    pub(super) async fn refresh_status(&self) {
-        if let Ok(store) = self.loaded_store() {
-            self.read_status(&*store).await;
-        }
-    }
-
     /// Reads the size of the store and its warnings.
     pub(super) async fn read_status(&self, store: &dyn Store) {
         let disk = self.measure_disk();
@@ -26,7 +19,10 @@ impl Persistence {
         }
 
         match store.status().await {
-            Ok(status) => self.apply_status(&status, disk),
+            Ok(status) => {
+                self.apply_status(&status, disk);
+                self.note_damage(&status.warnings).await;
+            }
             Err(error) => self.failed(&error),
         }
     }
