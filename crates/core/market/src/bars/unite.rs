@@ -57,7 +57,7 @@ pub(super) fn has_trades_of<B: SeriesBar>(own: &B, earlier: &B) -> bool {
 
 /// The newer version of a bar of trades. Its prices stay, because a correction can have replaced the older ones.
 fn newer_version<B: SeriesBar>(older: TradeTotals, bar: B, mut newer: TradeTotals, is_same: bool) -> B {
-    // Rows have the period of their newest bar only.
+    // Rows lack the periods of most bars.
     if is_same && !newer.accepted.is_known() {
         newer.accepted = older.accepted;
     }

@@ -13,19 +13,29 @@ use crate::wire::{decimal_from_wire, decimal_to_wire};
 #[derive(Debug, Clone, Copy)]
 pub(super) enum Periods {
     All,
-    /// Enough for a row in a store: only its newest bar can be continued by another node or after a restart.
+    /// Enough for a row in a store: only its newest bar and those with a gap can have another part elsewhere.
     Newest,
 }
 
 pub(super) fn encode_volumes(bars: impl Iterator<Item = AnyBar>, periods: Periods) -> pb::Volumes {
-    let (counts, totals): (Vec<u64>, Vec<TradeTotals>) = bars.filter_map(|it| Some((it.bar.count, it.totals?))).unzip();
+    let mut counts = Vec::new();
+    let mut totals = Vec::new();
+    let mut first_part = None;
+    for (bar, sums) in bars.filter_map(|it| Some((it.bar, it.totals?))) {
+        if bar.gap && sums.accepted.is_known() {
+            first_part.get_or_insert(totals.len());
+        }
+        counts.push(bar.count);
+        totals.push(sums);
+    }
+
     let mut unpriced: Vec<_> = totals.iter().zip(counts).map(|(it, count)| it.trades.saturating_sub(count)).collect();
     if unpriced.iter().all(|trades| *trades == 0) {
         unpriced.clear();
     }
     let timed = match periods {
         Periods::All => &totals[..],
-        Periods::Newest => &totals[totals.len().saturating_sub(1)..],
+        Periods::Newest => &totals[first_part.unwrap_or(totals.len().saturating_sub(1))..],
     };
     let mut before = 0_i64;
     let times = timed.iter().flat_map(|totals| [totals.accepted.first, totals.accepted.last]);

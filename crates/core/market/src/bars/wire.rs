@@ -95,7 +95,7 @@ fn read_series_twice<B: SeriesBar>(bytes: &Bytes) -> Vec<(String, String)> {
         let once = format!("{it:?}");
         (once, format!("{:?}", decode_symbol::<B>(encode_symbol(&mut it), &bounds).ok()))
     });
-    // A row keeps the period of its newest bar only, so the first round trip can change the others.
+    // A row lacks the periods of most bars, so the first round trip can change them.
     let round_trip = |row: &_| decode_row::<B>(encode_row(row)).ok();
     let row = decode_row::<B>(bytes.clone()).ok();
     let row = row.map(|it| if B::PRICE == BarPrice::Trade { round_trip(&it).unwrap_or(it) } else { it });
