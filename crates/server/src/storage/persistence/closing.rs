@@ -18,10 +18,10 @@ impl Persistence {
 
     /// `is_stuck` means that the store has not answered the save before, so it must not delay the end any further.
     pub(super) async fn close(self: &Arc<Self>, is_stuck: bool) {
-        let is_saved = !is_stuck && self.unless_stuck(Box::pin(self.save_last())).await == Some(true);
+        let is_saved = !is_stuck && self.save_last().await;
         self.note_unsaved(is_saved);
 
-        if let Some(store) = self.store().filter(|_| is_saved) {
+        if is_saved && let Some(store) = self.store() {
             // Without a fold, 0.5.0 refuses the file.
             if let Err(error) = store.use_journal(false).await {
                 tracing::warn!(%error, "the journal of the store could not be folded: run `tickwire store compact` before a rollback");
@@ -39,7 +39,7 @@ impl Persistence {
         if let Ok(store) = self.loaded_store() {
             tokio::time::timeout(LAST_SAVE_TIMEOUT / 2, self.read_status(&*store)).await.ok();
         }
-        self.save(true).await.is_ok()
+        matches!(self.unless_stuck(Box::pin(self.save(true))).await, Some(Ok(())))
     }
 
     fn note_unsaved(&self, is_saved: bool) {
