@@ -2,6 +2,7 @@
 import assert from "node:assert/strict";
 import { readFileSync, rmSync, writeFileSync } from "node:fs";
 import { describe, test } from "node:test";
+import { setTimeout as sleep } from "node:timers/promises";
 import {
   fileWith, formCluster, freePorts, get, metric, operate, readiness, restartAll, same, startNode, startNodes, tickwire, until,
 } from "../../support/js/harness.mjs";
@@ -39,6 +40,8 @@ describe("saved bars", { concurrency: 2 }, () => {
     await hasDays(survivor, "trade", "volume", [1, 1, 1, 1, 1, 30]);
     await hasDays(survivor, "mid", "count", [1, 1, 1, 1, 1, 30]);
     await save(survivor);
+    // A second later, a day of the past is saved as complete. The later quotes must count nevertheless.
+    await sleep(1500);
 
     const lost = await start(1);
     await formCluster([survivor, lost]);
@@ -89,7 +92,11 @@ describe("saved bars", { concurrency: 2 }, () => {
     }
     await same("all minutes", async () => (await read(3000)).bars.length, 3000, [node]);
     const closes = new Map((await read(3000)).bars.map(({ start, close }) => [start, close]));
-    const rows = (await operate(node, "store", "export")).stdout.split("\n").filter((line) => line.includes('"trades/A m '));
+    const rows = await until("all hours are archived", async () => {
+      const lines = (await operate(node, "store", "export", "--saved-only")).stdout.split("\n");
+      const hours = lines.filter((line) => line.includes('"trades/A m '));
+      return hours.length === 50 && hours;
+    }, [node]);
     await node.down();
 
     const file = `${node.data}/state/state.redb`;

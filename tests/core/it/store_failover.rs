@@ -37,7 +37,7 @@ async fn bars(server: &Process, symbol: &str) -> Vec<(i64, bool)> {
 /// The changes that the database will lose. The memory keeps 300 seconds.
 async fn change(server: &Process) {
     trade(server, "SHORT", 450..650).await;
-    trade(server, "LONG", 100..1000).await;
+    trade(server, "LONG", 400..1300).await;
     assert_eq!(server.publish(json!([{"symbol": "SHORT", "status": "halted"}])).await["accepted"], 1);
     trade(server, "OTHER", 0..1).await;
     assert!(!server.log().contains(NOTICE), "{}", server.log());
@@ -47,7 +47,7 @@ async fn start(settings: [String; 2]) -> Process {
     let server = Process::start(&[&settings[0], &settings[1]]).await;
     server.settled().await;
     trade(&server, "SHORT", 0..450).await;
-    trade(&server, "LONG", 0..100).await;
+    trade(&server, "LONG", 0..400).await;
     server
 }
 
@@ -64,8 +64,9 @@ async fn expect_saved_again_or_marked(mut server: Process) {
 
     let long = bars(&server, "LONG").await;
     let after_holes = long.windows(2).filter(|pair| pair[1].0 > pair[0].0 + 1).map(|pair| pair[1]);
-    assert!(matches!(Vec::from_iter(after_holes)[..], [(..=700, true)]), "{long:?}");
-    assert_eq!((long[99].0, long[long.len() - 1].0), (99, 999));
+    assert!(matches!(Vec::from_iter(after_holes)[..], [(..=1000, true)]), "{long:?}");
+    // The first minute had left the memory, so it was archived before the loss.
+    assert_eq!((long[59].0, long[long.len() - 1].0), (59, 1299));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

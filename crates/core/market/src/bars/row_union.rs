@@ -76,13 +76,14 @@ impl ArchivedRow {
     }
 }
 
-/// Of two bars of quotes, the one with the larger count prevails. This keeps what a later one adds without a larger count.
+/// Of two bars of quotes, the one with the larger count prevails. This keeps what a later one adds nevertheless.
 fn take_news(stored: &mut [Bar], later: &[Bar]) {
     for later in later.iter().filter(|later| later.gap) {
         let Some(stored) = stored.iter_mut().find(|stored| stored.start == later.start) else { continue };
         // Two versions of the same part of a bar would have the same open.
-        if stored.gap && stored.open != later.open {
+        if stored.open != later.open && stored.close != later.close {
             stored.close = later.close;
+            stored.gap = true;
         }
         // A quote was too late for the bar.
         stored.gap |= later.count == stored.count && later.revision > stored.revision;
