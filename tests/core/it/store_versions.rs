@@ -104,7 +104,9 @@ async fn publish(node: &Node, symbol: &str, bid: usize) {
 
 /// Each version begins with one node, and then replaces the other one. At the end, all nodes stop, and know all values when they start again.
 async fn upgrade_and_go_back(nodes: usize, store: &[String], place: StoreConfig) {
-    let mut upgrade = Upgrade::start(nodes, store).await;
+    // Each version must save values, so the symbols must not gather on one node.
+    let settings = [store, &["market.attract_max=0".to_owned()]].concat();
+    let mut upgrade = Upgrade::start(nodes, &settings).await;
     upgrade.quote_once(0).await;
     let log = Arc::default();
     for program in [next_version(), binary()] {
