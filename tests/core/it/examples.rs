@@ -7,7 +7,7 @@ use std::{
     process::Stdio,
 };
 
-use tickwire_tests::{Process, binary, soon};
+use tickwire_tests::{Process, binary, eventually, soon};
 use tokio::{io::AsyncReadExt as _, process::Command};
 
 fn root() -> PathBuf {
@@ -45,7 +45,12 @@ fn examples(language: &str) -> Vec<(String, String)> {
 
 /// A server as in the README: with a simulated market and without a configured key.
 async fn server() -> Process {
-    Process::start_bare(vec!["feed=[{kind=\"simulated\"}]".to_owned()]).await
+    let server = Process::start_bare(vec!["feed=[{kind=\"simulated\"}]".to_owned()]).await;
+
+    // The feed starts only when the server is ready.
+    eventually("the first bar", async || (server.get("/v1/bars/EURUSD?interval=1d").await.0 == 200).then_some(()))
+        .await;
+    server
 }
 
 /// Replaces the addresses and paths in an example with those of this server.
