@@ -123,6 +123,14 @@ impl<S: Store> Store for CountedStore<S> {
         self.read_status().boxed()
     }
 
+    fn check(&self) -> BoxFuture<'_, Result<Vec<String>, StoreError>> {
+        self.store.check()
+    }
+
+    fn damaged_rows(&self) -> u64 {
+        self.store.damaged_rows()
+    }
+
     fn compact(&self) -> BoxFuture<'_, Result<(), StoreError>> {
         self.store.compact()
     }

@@ -28,6 +28,7 @@ mod blocking;
 mod config;
 mod connection;
 mod counted;
+mod damage;
 mod embedded;
 mod error;
 mod format;

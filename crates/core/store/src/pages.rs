@@ -2,6 +2,8 @@
 //!
 //! Each page is a short transaction of its own. So a slow reader keeps no old data alive and blocks no other request on its connection.
 
+use std::borrow::Borrow;
+
 use bytes::Bytes;
 use futures_util::{Stream, stream};
 
@@ -46,22 +48,23 @@ impl KeyRange {
 }
 
 /// The entries of a range, as `read` returns them page by page.
-pub(crate) fn scan<F, R>(range: KeyRange, read: F) -> impl Stream<Item = Result<Vec<Entry>, StoreError>> + use<F, R>
+pub(crate) fn scan<T, F, R>(range: KeyRange, read: F) -> impl Stream<Item = Result<Vec<T>, StoreError>> + use<T, F, R>
 where
+    T: Borrow<Entry>,
     F: Fn(KeyRange) -> R,
-    R: Future<Output = Result<Vec<Entry>, StoreError>>,
+    R: Future<Output = Result<Vec<T>, StoreError>>,
 {
     stream::try_unfold((Some(range), read), async |(range, read)| {
         let Some(range) = range else { return Ok(None) };
         let page = read(range.clone()).await?;
         let Some(last) = page.last() else { return Ok(None) };
-        let rest = is_full(&page).then(|| range.after(&last.key));
+        let rest = is_full(&page).then(|| range.after(&last.borrow().key));
         Ok(Some((page, (rest, read))))
     })
 }
 
-fn is_full(page: &[Entry]) -> bool {
-    page.len() >= ENTRIES_MAX || page.iter().map(|entry| entry.value.len()).sum::<usize>() >= BYTES_MAX
+fn is_full(page: &[impl Borrow<Entry>]) -> bool {
+    page.len() >= ENTRIES_MAX || page.iter().map(|entry| entry.borrow().value.len()).sum::<usize>() >= BYTES_MAX
 }
 
 #[cfg(test)]

@@ -3,13 +3,18 @@
 mod address;
 mod certificate;
 mod channel_binding;
+mod checksum;
 mod hosts;
 mod options;
 mod session;
 mod table;
 mod tls;
 
-use std::{collections::BTreeSet, iter};
+use std::{
+    collections::BTreeSet,
+    iter,
+    sync::atomic::{AtomicBool, Ordering},
+};
 
 use bytes::Bytes;
 use futures_util::{FutureExt, StreamExt, future::BoxFuture, stream::BoxStream};
@@ -21,13 +26,14 @@ use tokio_postgres::{
 use self::{
     address::Address,
     session::{Server, Session},
-    table::read_entry,
+    table::read_row,
 };
 use crate::{
     Change, Committed, Entry, PostgresConfig, SecretUrl, Status, Store, StoreError, StoreStamp,
     batch::Batch,
     blocking::blocking,
     connection::Reconnecting,
+    damage::{self, CheckedRow, DamagedRows},
     pages::{self, KeyRange},
     store::{ReadKeys, with_entries},
 };
@@ -53,12 +59,20 @@ pub(crate) fn place(url: &SecretUrl) -> String {
 pub(crate) struct PostgresStore {
     server: Server,
     session: Reconnecting<Session>,
+    damaged: DamagedRows,
+    /// An attempt to add checksums makes other nodes wait, so each process has only one.
+    has_tried_upgrade: AtomicBool,
 }
 
 impl PostgresStore {
     pub(crate) async fn new(config: PostgresConfig) -> Result<Self, StoreError> {
         let server = blocking(move || Server::new(&config)).await?;
-        Ok(Self { server, session: Reconnecting::default() })
+        Ok(Self {
+            server,
+            session: Reconnecting::default(),
+            damaged: DamagedRows::default(),
+            has_tried_upgrade: AtomicBool::new(false),
+        })
     }
 
     /// Connects, and creates the table if it is missing. Otherwise, the first request does that.
@@ -80,14 +94,14 @@ impl PostgresStore {
         self.session.run(&self.server.place, connect, request).await
     }
 
-    async fn page(&self, range: KeyRange) -> Result<Vec<Entry>, StoreError> {
+    async fn page(&self, range: KeyRange) -> Result<Vec<CheckedRow>, StoreError> {
         let (start, end) = (&*range.start, range.end.as_deref());
         let parameters: Parameters<'_> = &[(&start, Type::BYTEA), (&end, Type::BYTEA)];
         self.run(async |session| {
             session.client.batch_execute(table::BEGIN_SCAN).await?;
             let rows = session.client.query_typed(&self.server.queries.page, parameters).await?;
             session.client.batch_execute("COMMIT").await?;
-            rows.iter().map(read_entry).collect()
+            rows.iter().map(read_row).collect()
         })
         .await
     }
@@ -95,10 +109,10 @@ impl PostgresStore {
     async fn read(&self, keys: BTreeSet<Bytes>) -> Result<ReadKeys, StoreError> {
         let listed: Vec<&[u8]> = keys.iter().map(|key| &**key).collect();
         let parameters: Parameters<'_> = &[(&listed, Type::BYTEA_ARRAY)];
-        let entries = self.run(async |session| {
-            session.client.query_typed(&self.server.queries.read, parameters).await?.iter().map(read_entry).collect()
+        let rows = self.run(async |session| {
+            session.client.query_typed(&self.server.queries.read, parameters).await?.iter().map(read_row).collect()
         });
-        let entries = entries.await?;
+        let entries = self.damaged.keep_intact(rows.await?);
         Ok(with_entries(keys, entries))
     }
 
@@ -115,6 +129,8 @@ impl PostgresStore {
             [&deleted, &deleted_stamps, &keys, &stamps, &values, &replaced, &replaced_stamps];
         let parameters: Vec<_> = parameters.into_iter().zip(iter::repeat(Type::BYTEA_ARRAY)).collect();
         let stored = self.run(async |session| {
+            self.upgrade(session).await;
+
             let mut deadlocks = 0;
             loop {
                 let result = session.client.execute_typed(&self.server.queries.commit, &parameters).await;
@@ -129,6 +145,14 @@ impl PostgresStore {
         Ok(batch.committed(usize::try_from(stored.await?).unwrap_or(usize::MAX)))
     }
 
+    /// Adds checksums to the table of an earlier release. Only a commit does so, since readers must change nothing.
+    async fn upgrade(&self, session: &Session) {
+        if session.can_upgrade && !self.has_tried_upgrade.swap(true, Ordering::Relaxed) {
+            // The table works without them, and the server logs the reason.
+            session.client.batch_execute(&checksum::upgrade(&self.server.queries.table)).await.ok();
+        }
+    }
+
     async fn read_status(&self) -> Result<Status, StoreError> {
         self.run(async |session| {
             let row = session.client.query_typed_one(&self.server.queries.status, &[]).await?;
@@ -139,7 +163,7 @@ impl PostgresStore {
                 file_bytes: number(2),
                 format: session.versions.format,
                 oldest_version: session.versions.oldest_version.clone().into_owned(),
-                warnings: Vec::new(),
+                warnings: Vec::from_iter(damage::warning(self.damaged.count())),
                 resets: 0,
                 returned_databases: 0,
             })
@@ -150,7 +174,7 @@ impl PostgresStore {
 
 impl Store for PostgresStore {
     fn scan_range(&self, range: KeyRange) -> BoxStream<'_, Result<Vec<Entry>, StoreError>> {
-        pages::scan(range, |range| self.page(range)).boxed()
+        self.damaged.filter(pages::scan(range, |range| self.page(range))).boxed()
     }
 
     fn read_keys(&self, keys: BTreeSet<Bytes>) -> BoxFuture<'_, Result<ReadKeys, StoreError>> {
@@ -163,6 +187,15 @@ impl Store for PostgresStore {
 
     fn status(&self) -> BoxFuture<'_, Result<Status, StoreError>> {
         self.read_status().boxed()
+    }
+
+    fn check(&self) -> BoxFuture<'_, Result<Vec<String>, StoreError>> {
+        let pages = pages::scan(KeyRange::with_prefix(b""), |range| self.page(range));
+        self.damaged.list(&self.server.place, pages).boxed()
+    }
+
+    fn damaged_rows(&self) -> u64 {
+        self.damaged.count()
     }
 
     fn compact(&self) -> BoxFuture<'_, Result<(), StoreError>> {

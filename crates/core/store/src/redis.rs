@@ -25,8 +25,9 @@ use crate::{
     batch::Batch,
     blocking::blocking,
     connection::Reconnecting,
+    damage::{self, CheckedRow, DamagedRows},
     pages::{self, BYTES_MAX, ENTRIES_MAX, KeyRange},
-    store::ReadKeys,
+    store::{ReadKeys, with_entries},
 };
 
 /// The number of entries from which the server estimates the size of all.
@@ -45,6 +46,7 @@ pub(crate) struct RedisStore {
     server: Server,
     keys: Keys,
     session: Reconnecting<Session>,
+    damaged: DamagedRows,
 }
 
 /// The names of the keys in the server. All have the same hash tag.
@@ -59,7 +61,7 @@ impl RedisStore {
         let key = |name| format!("{{{}}}:{name}", config.prefix);
         let keys = Keys { values: key("values"), keys: key("keys") };
         let server = blocking(move || Server::new(&config)).await?;
-        Ok(Self { server, keys, session: Reconnecting::default() })
+        Ok(Self { server, keys, session: Reconnecting::default(), damaged: DamagedRows::default() })
     }
 
     /// Connects. Otherwise, the first request does that.
@@ -82,33 +84,38 @@ impl RedisStore {
 
     fn script(&self, script: &str) -> Cmd {
         let mut command = redis::cmd("EVAL");
-        command.arg(script).arg(2).arg(&self.keys.values).arg(&self.keys.keys);
+        command.arg(script).arg(3).arg(&self.keys.values).arg(&self.keys.keys).arg(&self.server.format_key);
         command
     }
 
-    async fn page(&self, range: KeyRange) -> Result<Vec<Entry>, StoreError> {
+    async fn page(&self, range: KeyRange) -> Result<Vec<CheckedRow>, StoreError> {
         let mut command = self.script(scripts::PAGE);
         command.arg([b"[", &*range.start].concat());
         command.arg(range.end.map_or(b"+".to_vec(), |end| [b"(", &*end].concat()));
         command.arg(ENTRIES_MAX).arg(BYTES_MAX);
-        let page: Vec<Bytes> = self.query(&command).await?;
-        Ok(page.as_chunks().0.iter().map(|[key, stored]| read_entry(key.clone(), stored.clone())).collect())
+        self.query_rows(&command).await
     }
 
-    async fn read(&self, keys: Vec<Bytes>) -> Result<ReadKeys, StoreError> {
-        let mut read = ReadKeys::new();
-        for some in keys.chunks(KEYS_PER_READ) {
+    async fn query_rows(&self, command: &Cmd) -> Result<Vec<CheckedRow>, StoreError> {
+        let fields: Vec<Bytes> = self.query(command).await?;
+        let read_row = |[key, stored, state]: &[Bytes; 3]| CheckedRow {
+            entry: read_entry(key.clone(), stored.clone()),
+            is_damaged: state == "damaged",
+        };
+        Ok(fields.as_chunks().0.iter().map(read_row).collect())
+    }
+
+    async fn read(&self, keys: BTreeSet<Bytes>) -> Result<ReadKeys, StoreError> {
+        let mut entries = Vec::new();
+        for some in Vec::from_iter(&keys).chunks(KEYS_PER_READ) {
             let mut command = self.script(scripts::READ);
-            for key in some {
+            for &key in some {
                 command.arg(&**key);
             }
 
-            let values: Vec<Option<Bytes>> = self.query(&command).await?;
-            for (key, stored) in some.iter().zip(values) {
-                read.insert(key.clone(), stored.map(|stored| read_entry(key.clone(), stored)));
-            }
+            entries.extend(self.damaged.keep_intact(self.query_rows(&command).await?));
         }
-        Ok(read)
+        Ok(with_entries(keys, entries))
     }
 
     async fn apply(&self, batch: &Batch) -> Result<Committed, StoreError> {
@@ -137,7 +144,10 @@ impl RedisStore {
             file_bytes: bytes,
             format: session.versions.format,
             oldest_version: session.versions.oldest_version.clone().into_owned(),
-            warnings: warnings(&memory, &persistence),
+            warnings: warnings(&memory, &persistence)
+                .into_iter()
+                .chain(damage::warning(self.damaged.count()))
+                .collect(),
             resets: self.server.resets(),
             returned_databases: 0,
         })
@@ -166,11 +176,11 @@ impl RedisStore {
 
 impl Store for RedisStore {
     fn scan_range(&self, range: KeyRange) -> BoxStream<'_, Result<Vec<Entry>, StoreError>> {
-        pages::scan(range, |range| self.page(range)).boxed()
+        self.damaged.filter(pages::scan(range, |range| self.page(range))).boxed()
     }
 
     fn read_keys(&self, keys: BTreeSet<Bytes>) -> BoxFuture<'_, Result<ReadKeys, StoreError>> {
-        self.read(Vec::from_iter(keys)).boxed()
+        self.read(keys).boxed()
     }
 
     fn commit(&self, changes: Vec<Change>) -> BoxFuture<'_, Result<Committed, StoreError>> {
@@ -179,6 +189,15 @@ impl Store for RedisStore {
 
     fn status(&self) -> BoxFuture<'_, Result<Status, StoreError>> {
         self.run(async |session| self.read_status(session).await).boxed()
+    }
+
+    fn check(&self) -> BoxFuture<'_, Result<Vec<String>, StoreError>> {
+        let pages = pages::scan(KeyRange::with_prefix(b""), |range| self.page(range));
+        self.damaged.list(&self.server.place, pages).boxed()
+    }
+
+    fn damaged_rows(&self) -> u64 {
+        self.damaged.count()
     }
 
     fn compact(&self) -> BoxFuture<'_, Result<(), StoreError>> {

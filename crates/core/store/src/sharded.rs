@@ -27,6 +27,7 @@ use self::{
 use crate::{
     Change, Committed, Entry, KEY_BYTES_MAX, ShardConfig, Status, Store, StoreError, Warning,
     config::create,
+    damage,
     pages::KeyRange,
     store::{ReadKeys, with_entries},
 };
@@ -112,6 +113,10 @@ impl ShardedStore {
         total.returned_databases = self.shards.iter().map(|shard| shard.returns()).sum();
         let absent = self.shards.iter().filter_map(|shard| Some(Warning::AbsentDatabase(shard.problem()?.to_string())));
         total.warnings = absent.chain(statuses.into_iter().flat_map(|status| status.warnings)).collect();
+
+        // The last status of a database that has failed since then may lack some of its damaged rows.
+        total.warnings.retain(|warning| !matches!(warning, Warning::DamagedRows(_)));
+        total.warnings.extend(damage::warning(self.damaged_rows()));
         Ok(total)
     }
 
@@ -249,6 +254,10 @@ impl Store for ShardedStore {
             Ok(findings)
         }
         .boxed()
+    }
+
+    fn damaged_rows(&self) -> u64 {
+        self.shards.iter().map(|shard| shard.store.damaged_rows()).sum()
     }
 
     fn compact(&self) -> BoxFuture<'_, Result<(), StoreError>> {

@@ -90,6 +90,12 @@ pub trait Store: Send + Sync + Debug {
         async { Ok(()) }.boxed()
     }
 
+    /// The number in [`Warning::DamagedRows`], without a request to the database.
+    #[doc(hidden)]
+    fn damaged_rows(&self) -> u64 {
+        0
+    }
+
     /// The memory that the changes in the journal take.
     #[doc(hidden)]
     fn unfolded_bytes(&self) -> usize {
@@ -177,6 +183,9 @@ pub enum Warning {
     },
     /// The server keeps changes only in memory until it writes its next snapshot.
     NoAppendOnlyFile,
+    /// This process has met so many damaged rows in PostgreSQL or Redis. Reads leave such a row out, and a change with
+    /// any stamp replaces it. Reading the same damage again does not raise the number, and a repair does not lower it.
+    DamagedRows(u64),
 }
 
 impl Display for Warning {
@@ -193,6 +202,11 @@ impl Display for Warning {
                     path.display()
                 )
             }
+            Self::DamagedRows(count) => write!(
+                formatter,
+                "damaged rows of the database were left out ({count} so far): `tickwire store check` lists those \
+                 that remain. Import a backup to replace them"
+            ),
             Self::AbsentDatabase(problem) => {
                 write!(formatter, "one of the databases does not work, and its values wait to be saved: {problem}")
             }

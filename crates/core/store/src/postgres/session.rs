@@ -34,6 +34,8 @@ pub(super) struct Server {
 pub(super) struct Session {
     pub(super) client: Client,
     pub(super) versions: FormatVersions,
+    /// The table lacked checksums when the connection began, and this role can add them.
+    pub(super) can_upgrade: bool,
     /// The task that reads and writes the socket. It ends with the connection.
     _driver: JoinSet<()>,
 }
@@ -64,15 +66,15 @@ impl Server {
         let mut driver = JoinSet::new();
         // The request that waits for an answer gets the error as well.
         driver.spawn(connection.map(drop));
-        let versions = match self.find_table(&client).await? {
-            Some(versions) => versions,
+        let (versions, can_upgrade) = match self.find_table(&client).await? {
+            Some(found) => found,
             None => {
                 client.batch_execute(&self.queries.create).await.map_err(|error| self.explain_creation(&error))?;
-                self.find_table(&client).await?.unwrap_or(WRITTEN)
+                self.find_table(&client).await?.unwrap_or((WRITTEN, false))
             }
         };
         versions.check(&WRITTEN, &self.place)?;
-        Ok(Session { client, versions, _driver: driver })
+        Ok(Session { client, versions, can_upgrade, _driver: driver })
     }
 
     /// The settings of the start, with the user and the password that the file of the URL has now.
@@ -93,15 +95,15 @@ impl Server {
         config
     }
 
-    /// `None` if the table is missing.
-    async fn find_table(&self, client: &Client) -> Result<Option<FormatVersions>, StoreError> {
-        let row = client.query_typed_one(self.queries.find, &[(&self.queries.table, Type::TEXT)]).await;
+    /// The versions of the table, and whether checksums can be added. `None` if the table is missing.
+    async fn find_table(&self, client: &Client) -> Result<Option<(FormatVersions, bool)>, StoreError> {
+        let row = client.query_typed_one(&self.queries.find, &[(&self.queries.table, Type::TEXT)]).await;
         let row = row.map_err(|error| self.explain(&error))?;
         if !row.get::<_, bool>(0) {
             return Ok(None);
         }
         let versions = row.get::<_, Option<&str>>(1).and_then(read_versions);
-        versions.map(Some).ok_or_else(|| {
+        versions.map(|versions| Some((versions, row.get(2)))).ok_or_else(|| {
             let reason = "the comment of the table names no format. Use another table name, or restore the comment";
             StoreError::Config(format!("{}: {reason}", self.place))
         })

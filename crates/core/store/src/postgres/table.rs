@@ -5,13 +5,16 @@ use std::borrow::Cow;
 use bytes::Bytes;
 use tokio_postgres::Row;
 
+use super::checksum;
 use crate::{
     Entry, StoreError, StoreStamp,
+    damage::CheckedRow,
     format::FormatVersions,
     pages::{BYTES_MAX, ENTRIES_MAX},
 };
 
 /// The format that this program writes. Raise it with every change of the table or of its contents.
+/// The column with the checksums is optional, and does not count.
 pub(super) const WRITTEN: FormatVersions =
     FormatVersions { format: 1, oldest_reader: 1, oldest_version: Cow::Borrowed("0.3.0") };
 
@@ -30,8 +33,8 @@ pub(super) const BEGIN_SCAN: &str =
 /// the server.
 #[derive(Debug)]
 pub(super) struct Queries {
-    /// Its parameter is the name. It returns whether the table exists, and its comment.
-    pub(super) find: &'static str,
+    /// Its parameter is the name. It returns whether the table exists, its comment, and whether checksums can be added.
+    pub(super) find: String,
     pub(super) create: String,
     /// Its parameters are the start and the end of the keys.
     pub(super) page: String,
@@ -57,6 +60,7 @@ impl Queries {
         }
         let table = format!("\"{}\"", table.replace('.', "\".\""));
         let FormatVersions { format, oldest_reader, oldest_version } = WRITTEN;
+        let add_checksums = checksum::add_column(&table);
         // Rows are often rewritten. With free space in its page, a new version of a row needs no new entry in the index.
         let create = format!(
             "DO $$ BEGIN
@@ -64,26 +68,31 @@ impl Queries {
                 IF to_regclass('{table}') IS NULL THEN
                     CREATE TABLE {table} (key bytea PRIMARY KEY, stamp bytea NOT NULL, value bytea NOT NULL) WITH (fillfactor = 70);
                     COMMENT ON TABLE {table} IS 'Tickwire state, format={format} oldest_reader={oldest_reader} oldest_version={oldest_version}';
+                    {add_checksums};
                 END IF;
             END $$"
         );
         let page = format!(
-            "SELECT key, stamp, value FROM (
+            "SELECT * FROM (
                 SELECT *, sum(octet_length(value)) OVER (ORDER BY key) - octet_length(value) AS bytes_before FROM (
-                    SELECT key, stamp, value FROM {table}
+                    SELECT * FROM {table}
                     WHERE key >= $1 AND ($2::bytea IS NULL OR key < $2) ORDER BY key LIMIT {ENTRIES_MAX}
                 ) AS rows
             ) AS page WHERE bytes_before < {BYTES_MAX} ORDER BY key"
         );
-        let read = format!("SELECT key, stamp, value FROM {table} WHERE key = ANY($1)");
+        let read = format!("SELECT * FROM {table} WHERE key = ANY($1)");
+
+        // The stamp of a damaged row cannot be trusted, so it does not protect the row.
+        let is_damaged = checksum::is_damaged();
         let commit = format!(
             "WITH deleted AS (
                 DELETE FROM {table} AS stored USING unnest($1, $2) AS change (key, stamp)
-                WHERE stored.key = change.key AND stored.stamp <= change.stamp
+                WHERE stored.key = change.key AND (stored.stamp <= change.stamp OR {is_damaged})
             )
             INSERT INTO {table} AS stored (key, stamp, value) SELECT * FROM unnest($3, $4, $5)
             ON CONFLICT (key) DO UPDATE SET stamp = excluded.stamp, value = excluded.value
-            WHERE stored.stamp <= excluded.stamp OR stored.stamp <= ($7)[array_position($6, stored.key)]"
+            WHERE stored.stamp <= excluded.stamp OR stored.stamp <= ($7)[array_position($6, stored.key)]
+            OR {is_damaged}"
         );
         // The estimate of the entries is rounded up, so that it does not look as if entries were missing.
         let status = format!(
@@ -95,7 +104,10 @@ impl Queries {
             SELECT (entries * factor * CASE factor WHEN 1 THEN 1 ELSE 1.03 END)::bigint, (bytes * factor)::bigint,
             pg_total_relation_size('{table}') FROM size, counted"
         );
-        let find = "SELECT to_regclass($1) IS NOT NULL, obj_description(to_regclass($1), 'pg_class')";
+        let find = format!(
+            "SELECT to_regclass($1) IS NOT NULL, obj_description(to_regclass($1), 'pg_class'), {}",
+            checksum::can_upgrade()
+        );
         Ok(Self { find, create, page, read, commit, status, table })
     }
 }
@@ -110,11 +122,19 @@ pub(super) fn read_versions(comment: &str) -> Option<FormatVersions> {
     })
 }
 
-pub(super) fn read_entry(row: &Row) -> Result<Entry, tokio_postgres::Error> {
-    let (key, stamp, value): (&[u8], &[u8], &[u8]) = (row.try_get(0)?, row.try_get(1)?, row.try_get(2)?);
+pub(super) fn read_row(row: &Row) -> Result<CheckedRow, tokio_postgres::Error> {
+    let key = row.try_get("key")?;
+    let stamp = row.try_get("stamp")?;
+    let value = row.try_get("value")?;
+    let is_damaged = match row.columns().iter().position(|column| column.name() == checksum::COLUMN) {
+        Some(column) => !row.try_get(column).is_ok_and(|stored| checksum::matches(stored, [key, stamp, value])),
+        None => false,
+    };
+
     // A stamp of another length was not written by this program. The oldest possible stamp lets any put replace it.
     let stamp = StoreStamp::from_bytes(stamp).unwrap_or_default();
-    Ok(Entry { key: Bytes::copy_from_slice(key), stamp, value: Bytes::copy_from_slice(value) })
+    let entry = Entry { key: Bytes::copy_from_slice(key), stamp, value: Bytes::copy_from_slice(value) };
+    Ok(CheckedRow { entry, is_damaged })
 }
 
 #[cfg(test)]

@@ -1,6 +1,9 @@
 //! The scripts that run inside the server. Each call of a script is atomic.
 //!
 //! The hash `PREFIX:values` maps each key to its encoded stamp, followed by its value. The sorted set `PREFIX:keys` has the same keys in their order.
+//!
+//! A write of release 0.6.0 looks exactly like damage, so rows get checksums only while `PREFIX:format` shuts that
+//! release out. They are fields of that same hash: removing it for a rollback leaves no checksum that could go stale.
 
 /// Stores the versions of the format if the store is new. Returns whether it is, and the stored versions.
 pub(super) const OPEN: &str = "
@@ -10,25 +13,54 @@ if is_new then
 end
 return {is_new and 1 or 0, redis.call('HMGET', KEYS[1], 'format', 'oldest_reader', 'oldest_version')}";
 
-/// Returns keys and values in turn. Its arguments are the start and the end of the keys, and the maximum numbers of entries and bytes.
-pub(super) const PAGE: &str = "
+/// Finds damage. `stored` is a stamp with its value. `add_row` appends a key, that string, and the state of the row.
+macro_rules! verification {
+    () => {
+        "
+local has_checksums = (tonumber(redis.call('HMGET', KEYS[3], 'oldest_reader')[1]) or 1) >= 2
+local function checksum(key, stored)
+    return string.sub(redis.sha1hex(#key .. ':' .. key .. stored), 1, 16)
+end
+local function is_damaged(key, stored)
+    if #stored < 32 then return true end
+    local expected = has_checksums and redis.call('HGET', KEYS[3], '#' .. key)
+    return expected and expected ~= checksum(key, stored)
+end
+local function add_row(rows, key, stored)
+    rows[#rows + 1] = key
+    rows[#rows + 1] = stored
+    rows[#rows + 1] = is_damaged(key, stored) and 'damaged' or ''
+end"
+    };
+}
+
+/// Returns rows. Its arguments are the start and the end of the keys, and the maximum numbers of entries and bytes.
+pub(super) const PAGE: &str = concat!(
+    verification!(),
+    "
 local page, bytes = {}, 0
 for _, key in ipairs(redis.call('ZRANGEBYLEX', KEYS[2], ARGV[1], ARGV[2], 'LIMIT', 0, ARGV[3])) do
-    local value = redis.call('HGET', KEYS[1], key)
-    if value then
-        page[#page + 1] = key
-        page[#page + 1] = value
-        bytes = bytes + #value - 32
-    end
+    local stored = redis.call('HGET', KEYS[1], key) or ''
+    add_row(page, key, stored)
+    bytes = bytes + math.max(#stored - 32, 0)
     if bytes >= tonumber(ARGV[4]) then break end
 end
-return page";
+return page"
+);
 
-/// Returns the value of each key in its arguments.
-pub(super) const READ: &str = "
-local values = {}
-for index, key in ipairs(ARGV) do values[index] = redis.call('HGET', KEYS[1], key) end
-return values";
+/// Returns the rows of the keys in its arguments.
+pub(super) const READ: &str = concat!(
+    verification!(),
+    "
+local rows = {}
+for _, key in ipairs(ARGV) do
+    local stored = redis.call('HGET', KEYS[1], key)
+    if stored or redis.call('ZRANGEBYLEX', KEYS[2], '[' .. key, '[' .. key)[1] then
+        add_row(rows, key, stored or '')
+    end
+end
+return rows"
+);
 
 /// Compares two encoded stamps as numbers, because Lua compares strings by the rules of the server's language.
 macro_rules! is_newer {
@@ -63,22 +95,25 @@ end"
     };
 }
 
-/// Applies a batch, and returns the number of stored puts.
+/// Applies a batch, and returns the number of stored puts. With checksums, a put also repairs the list of keys.
 pub(super) const COMMIT: &str = concat!(
+    verification!(),
     is_newer!(),
     each_change!(),
     "
 local stored = 0
 each_change(function(key, limit, new)
     local old = redis.call('HGET', KEYS[1], key)
-    if old and is_newer(old, limit) then
+    if old and #old >= 32 and is_newer(old, limit) and not is_damaged(key, old) then
         -- It stays.
     elseif new == '' then
         redis.call('HDEL', KEYS[1], key)
         redis.call('ZREM', KEYS[2], key)
+        if has_checksums then redis.call('HDEL', KEYS[3], '#' .. key) end
     else
-        if not old then redis.call('ZADD', KEYS[2], 0, key) end
+        if not old or has_checksums then redis.call('ZADD', KEYS[2], 0, key) end
         redis.call('HSET', KEYS[1], key, new)
+        if has_checksums then redis.call('HSET', KEYS[3], '#' .. key, checksum(key, new)) end
         stored = stored + 1
     end
 end)

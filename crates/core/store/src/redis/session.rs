@@ -23,6 +23,9 @@ use crate::{
 /// The format that this program writes. Raise it with every change of the keys or of their contents.
 const WRITTEN: FormatVersions = FormatVersions { format: 1, oldest_reader: 1, oldest_version: Cow::Borrowed("0.3.0") };
 
+/// The format with checksums. It shuts out releases up to 0.6.0, so only an operator switches a store to it.
+const KNOWN_FORMAT: u32 = 2;
+
 /// The driver does not say whether the server has closed a connection. So a connection that was idle for this long is checked before it is used.
 const IDLE_MAX: Duration = Duration::from_secs(1);
 
@@ -36,7 +39,7 @@ pub(super) struct Server {
     info: ConnectionInfo,
     /// The servers of its cluster at the last connection. They name the successor if the server of the URL fails.
     members: Mutex<Vec<ConnectionAddr>>,
-    format_key: String,
+    pub(super) format_key: String,
     /// How often the server was empty when a connection began.
     resets: AtomicU64,
     /// The server, for messages.
@@ -89,7 +92,7 @@ impl Server {
             address = next;
         }
         let mut session = opened.map_err(|error| explain(&self.place_of(&address), &error))?;
-        session.versions.check(&WRITTEN, &self.place)?;
+        session.versions.check(&FormatVersions { format: KNOWN_FORMAT, ..WRITTEN }, &self.place)?;
         let members = cluster::members(&mut session.connection, &address).await;
         *self.members.lock() = members;
         Ok(session)

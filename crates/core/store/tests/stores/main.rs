@@ -2,6 +2,7 @@
 #![allow(clippy::unwrap_used, clippy::panic, reason = "a test fails by panicking")]
 
 mod behaviour;
+mod damaged_rows;
 mod embedded;
 mod embedded_damage;
 mod embedded_lost_file;

@@ -1,5 +1,7 @@
 //! The store in PostgreSQL.
 
+mod checksums;
+
 use std::{
     fs,
     net::TcpStream,

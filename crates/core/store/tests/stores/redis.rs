@@ -1,5 +1,7 @@
 //! The store in Redis and Valkey.
 
+mod checksums;
+
 use std::{
     io::{self, Write},
     net::TcpStream,
