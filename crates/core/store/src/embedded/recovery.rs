@@ -77,8 +77,9 @@ impl StateFile {
         match self.explained(|| self.folder.write_successor(|copy| salvage.copy_to(copy))) {
             // Without room for the copy, the store begins empty. The old entries can still be exported from the
             // damaged file, whereas new ones would be lost for good while the store waits for space.
-            Ok(()) | Err(StoreError::Full { .. }) => {}
-            Err(error) => return Err(error),
+            // If not even an empty store fits, the file stays, so that a later attempt can still rescue it.
+            Err(StoreError::Full { .. }) => self.explained(|| self.folder.write_successor(Engine::create))?,
+            result => result?,
         }
         self.folder.set_aside(SystemTime::now()).map_err(|error| io_error(path, &error))?;
         self.open_engine(false).map(Some)

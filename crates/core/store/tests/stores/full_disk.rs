@@ -84,6 +84,10 @@ async fn process() {
     file.set_len(file.metadata().unwrap().len() - 1).unwrap();
     fs::write(disk.join("spare"), vec![0; 1 << 20]).unwrap();
     fill(&disk.join("ballast"));
+
+    // While not even an empty store fits, nothing is gained by giving up the old entries.
+    assert!(matches!(open("state").await, Err(StoreError::Full { .. })));
+    assert!(disk.join("state/state.redb").exists());
     fs::remove_file(disk.join("spare")).unwrap();
 
     let store = open("state").await.unwrap();
