@@ -8,7 +8,6 @@ use std::{
     fs::File,
     io,
     ops::Bound,
-    os::unix::fs::FileExt,
     sync::{Arc, atomic::AtomicBool},
 };
 
@@ -20,7 +19,7 @@ use redb::{
 };
 
 use super::{
-    header::mark_complete,
+    header::{Header, mark_complete},
     journal::{Fold, Journal, Limits},
     read_only::ReadOnlyFile,
     reader::FileReader,
@@ -375,11 +374,12 @@ pub(super) fn newer_engine_format(file: &File) -> io::Result<Option<u32>> {
     // The file begins with nine fixed bytes, and the two commit slots begin with the version.
     const MAGIC: &[u8; 9] = b"redb\x1a\x0a\xa9\x0d\x0a";
     const SLOTS: [usize; 2] = [64, 192];
-    let mut header = [0; 256];
-    if file.metadata()?.len() < header.len() as u64 {
-        return Ok(None);
-    }
-    file.read_exact_at(&mut header, 0)?;
+
+    // A flipped bit must not pass for a newer version.
+    let mut header = Header::read(file)?;
+    header.mend();
+    let header = header.bytes();
+
     let versions = SLOTS.map(|slot| u32::from(header[slot]));
     // A slot keeps the older version until it is written again. Random bytes rarely look like two versions.
     let are_plausible = versions.iter().all(|version| (ENGINE_FORMAT..=ENGINE_FORMAT + 8).contains(version));

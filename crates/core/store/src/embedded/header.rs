@@ -4,10 +4,16 @@ use std::{fs::File, io, ops::Range, os::unix::fs::FileExt};
 
 use xxhash_rust::xxh3::xxh3_128;
 
-use super::page::{Link, Shape, array_at};
+use super::page::{Link, Shape, array_at, undo_flipped_bit};
 
 /// The header takes one block, and each page a power of two of them.
 pub(super) const BLOCK_BYTES: u64 = 4096;
+
+const RESERVED_BLOCKS_AT: usize = 16;
+const REGION_BLOCKS_AT: usize = 20;
+
+/// The files of all releases have regions of this size, without reserved blocks.
+const REGION_BLOCKS: u32 = 1 << 20;
 
 const FLAGS_AT: u8 = 9;
 const SECOND_SLOT_IS_CURRENT: u8 = 1;
@@ -40,6 +46,19 @@ impl Header {
         Ok(header)
     }
 
+    /// Undoes damage to the layout, which has no checksum, and a single flipped bit in each slot.
+    pub(super) fn mend(&mut self) {
+        self.0[RESERVED_BLOCKS_AT..][..4].fill(0);
+        self.0[REGION_BLOCKS_AT..][..4].copy_from_slice(&REGION_BLOCKS.to_le_bytes());
+        for slot in self.0[64..].chunks_mut(128).filter(|slot| !is_valid(slot)) {
+            undo_flipped_bit(slot, slot.len(), is_valid);
+        }
+    }
+
+    pub(super) fn bytes(&self) -> &[u8] {
+        &self.0
+    }
+
     /// The current commit, unless a crash may have interrupted it.
     pub(super) fn complete_commit(&self) -> Option<Commit> {
         self.has(IS_COMPLETE).then(|| self.commit(self.has(SECOND_SLOT_IS_CURRENT)))
@@ -57,8 +76,8 @@ impl Header {
     pub(super) fn locate(&self, link: &Link) -> Range<u64> {
         const MASK: u64 = (1 << 20) - 1;
         let field = |at| u64::from(array_at(&self.0, at).map_or(0, u32::from_le_bytes));
-        let reserved_blocks = field(16);
-        let region_blocks = reserved_blocks + field(20);
+        let reserved_blocks = field(RESERVED_BLOCKS_AT);
+        let region_blocks = reserved_blocks + field(REGION_BLOCKS_AT);
 
         let order = link.number >> 59;
         let region = (link.number >> 20) & MASK;
@@ -77,10 +96,14 @@ impl Header {
         Commit {
             tables: root(slot[1] != 0, &slot[8..]),
             system: root(slot[2] != 0, &slot[40..]),
-            is_valid: xxh3_128(&slot[..112]).to_le_bytes() == slot[112..],
+            is_valid: is_valid(slot),
             id: array_at(slot, 104).map(u64::from_le_bytes),
         }
     }
+}
+
+fn is_valid(slot: &[u8]) -> bool {
+    xxh3_128(&slot[..112]).to_le_bytes() == slot[112..]
 }
 
 /// Notes that the last commit is on the disk. Call it after the commit's sync, and before the next transaction.

@@ -66,14 +66,7 @@ impl Link {
             _ => 1,
         };
 
-        for bit in 0..searched_bytes.min(bytes.len()) * 8 {
-            bytes[bit / 8] ^= 1 << (bit % 8);
-            if self.matches(bytes) {
-                return true;
-            }
-            bytes[bit / 8] ^= 1 << (bit % 8);
-        }
-        false
+        undo_flipped_bit(bytes, searched_bytes, |bytes| self.matches(bytes))
     }
 }
 
@@ -147,6 +140,18 @@ impl<'a> Page<'a> {
     fn list_bytes(&self, width: Option<usize>) -> usize {
         if width.is_some() { 0 } else { 4 * self.keys }
     }
+}
+
+/// Flips the one bit among the first bytes that makes them intact. Returns whether there is one.
+pub(super) fn undo_flipped_bit(bytes: &mut [u8], searched_bytes: usize, is_intact: impl Fn(&[u8]) -> bool) -> bool {
+    for bit in 0..searched_bytes.min(bytes.len()) * 8 {
+        bytes[bit / 8] ^= 1 << (bit % 8);
+        if is_intact(bytes) {
+            return true;
+        }
+        bytes[bit / 8] ^= 1 << (bit % 8);
+    }
+    false
 }
 
 pub(super) fn array_at<const N: usize>(bytes: &[u8], at: usize) -> Option<[u8; N]> {

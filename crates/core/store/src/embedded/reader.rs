@@ -23,6 +23,13 @@ impl<'a> FileReader<'a> {
         Ok(Self { file, length: file.metadata()?.len(), header: Header::read(file)? })
     }
 
+    /// Only for a rescue. A verification must see the same header as redb.
+    pub(super) fn with_mended_header(file: &'a File) -> io::Result<Self> {
+        let mut reader = Self::new(file)?;
+        reader.header.mend();
+        Ok(reader)
+    }
+
     /// The commit that redb opens. It reads the whole file only if a crash may have interrupted a commit.
     pub(super) fn current_commit(&self) -> Result<Commit, redb::Error> {
         let damaged = || redb::Error::Corrupted("the file has no intact commit".to_owned());

@@ -35,7 +35,7 @@ pub(super) struct Salvage<'a> {
 
 impl<'a> Salvage<'a> {
     pub(super) fn new(file: &'a File) -> Result<Self, redb::Error> {
-        let header = FileReader::new(file)?.header;
+        let header = FileReader::with_mended_header(file)?.header;
         if let Some(commit) = header.complete_commit() {
             let salvage = Self::of_commit(file, commit)?;
             if !salvage.tables.is_empty() {
@@ -51,7 +51,7 @@ impl<'a> Salvage<'a> {
     }
 
     fn of_commit(file: &'a File, commit: Commit) -> Result<Self, redb::Error> {
-        let reader = FileReader::new(file)?;
+        let reader = FileReader::with_mended_header(file)?;
         let mut tables = BTreeMap::new();
         reader.visit_intact(commit.tables, &mut |name, table| {
             tables.extend(Link::to_table(table).map(|root| (name.to_vec(), root)));

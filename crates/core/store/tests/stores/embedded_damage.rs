@@ -285,3 +285,26 @@ async fn interrupted_commit_raises_no_alarm() {
         assert_eq!(store.status().await.unwrap().warnings, []);
     }
 }
+
+#[tokio::test]
+async fn flipped_bit_in_the_header_costs_no_entry() {
+    let sample = Sample::new(&mut Rng::with_seed(4), 0).await;
+    // The layout of the file, and in each slot the version, the root with its checksum, and the slot's checksum.
+    let slots = [64, 192].into_iter().flat_map(|slot| [0, 8, 16, 112].map(|field| slot + field));
+    let mut failures = Vec::new();
+    for offset in [0, 12, 16, 20, 24, 28].into_iter().chain(slots) {
+        let folder = tempfile::tempdir().unwrap();
+        let mut content = sample.content.clone();
+        content[offset] ^= 4;
+        fs::write(folder.path().join(FILE), content).unwrap();
+
+        let lost = match tickwire_store::open(StoreConfig::Embedded(uncached(folder.path()))).await {
+            Ok(store) => Ok(sample.model.lost(&scan(&*store, b"").await)),
+            Err(error) => Err(error),
+        };
+        if lost != Ok(0) {
+            failures.push((offset, lost));
+        }
+    }
+    assert_eq!(failures, []);
+}
