@@ -20,7 +20,7 @@ use crate::{
   tickwire init
   tickwire init --cluster
   tickwire init --compose
-  tickwire init --hosts a.example,b.example,c.example --systemd --tls
+  tickwire init --hosts a.example,b.example,c.example --systemd --tls --postgres
 
 The command prints what to run next. If any of its files already exists, it writes nothing.")]
 pub(crate) struct Args {
@@ -39,6 +39,9 @@ pub(crate) struct Args {
     /// Turn on TLS for clients and between nodes. You add the certificates to secrets/
     #[arg(long)]
     tls: bool,
+    /// Keep the data in PostgreSQL, as a production cluster should. You add its URL to secrets/store.url
+    #[arg(long)]
+    postgres: bool,
     /// The HTTP port of the first node. All other ports are among the next 120
     #[arg(long, default_value_t = setup::DEFAULT_PORT, value_parser = clap::value_parser!(u16).range(1024..=65_415))]
     port: u16,
@@ -49,6 +52,7 @@ pub(crate) fn run(args: &Args) -> Outcome {
         placement: args.placement()?,
         has_unit: args.systemd,
         has_tls: args.tls,
+        has_postgres: args.postgres,
         port: args.port,
         program: program(),
     };

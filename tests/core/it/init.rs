@@ -12,7 +12,13 @@ use std::{
 use rustix::process::{Pid, kill_process_group};
 use serde_json::{Value, json};
 use tempfile::TempDir;
-use tickwire_tests::{Signal, binary, cluster::Place, command, data, eventually, fixtures, soon};
+use tickwire_tests::{
+    Signal, binary,
+    cluster::Place,
+    command, data,
+    databases::{Database, Kind},
+    eventually, fixtures, soon,
+};
 use tokio::process::{Child, Command};
 
 /// An empty directory, and a shell in it that finds `tickwire`.
@@ -178,6 +184,39 @@ async fn single_node_is_locked_and_keeps_its_quotes() {
     let (port, _reservation) = reserve_ports();
     let steps = setup.run(&format!("tickwire init --port {port}")).await;
     follow_steps(&setup, &steps, &setup.recording(), &[format!("http://127.0.0.1:{port}")]).await;
+}
+
+#[tokio::test]
+#[ignore = "needs PostgreSQL"]
+async fn cluster_keeps_its_quotes_in_postgres() {
+    let database = Database::start(Kind::Postgres).await;
+    let setup = Installation::new();
+    let (port, _reservation) = reserve_ports();
+    let steps = setup.run(&format!("tickwire init --cluster --postgres --port {port}")).await;
+    fs::write(setup.path("secrets/store.url"), database.url() + "\n").unwrap();
+
+    let urls = [0, 10, 20].map(|offset| format!("http://127.0.0.1:{}", port + offset));
+    follow_steps(&setup, &steps, &setup.recording(), &urls).await;
+    assert_eq!(setup.run("find data -name state.redb").await, "");
+}
+
+#[tokio::test]
+async fn postgres_needs_its_url_in_a_private_file() {
+    let check = "tickwire config check -c tickwire.toml --set cluster.advertise=127.0.0.2 2>&1";
+    for flags in ["", "--cluster", "--compose", "--hosts 127.0.0.2,127.0.0.3 --systemd"] {
+        let setup = Installation::new();
+        let steps = setup.run(&format!("umask 0; tickwire init --postgres {flags}")).await;
+        assert!(steps.contains("secrets/store.url"), "{steps}");
+        assert_eq!(fs::metadata(setup.path("secrets/store.url")).unwrap().mode() & 0o777, 0o600);
+        assert_eq!(setup.run("grep -rF store.path . || true").await, "");
+
+        let refused = setup.output(check).await;
+        let report = String::from_utf8_lossy(&refused.stdout);
+        assert!(!refused.status.success() && report.contains("store.url_file"), "{report}");
+
+        fs::write(setup.path("secrets/store.url"), "postgres://tickwire:password@127.0.0.1/tickwire\n").unwrap();
+        setup.run(check).await;
+    }
 }
 
 #[tokio::test]

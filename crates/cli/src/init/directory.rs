@@ -45,6 +45,7 @@ fn create<'a>(setup: &Setup, Entry { path, content }: &'a Entry, created: &mut V
             return Ok(());
         }
         Content::Secret => (0o600, secret()?),
+        Content::EmptySecret => (0o600, String::new()),
         Content::Text(text) => (0o644, text.clone()),
         Content::Script(text) => (0o755, text.clone()),
         Content::Compose => {

@@ -14,12 +14,20 @@ sudo install -m 644 tickwire.service /etc/systemd/system
 sudo systemctl enable --now tickwire
 ";
 
+const ADD_DATABASE_URL: &str = "\
+# Before you go on, put the URL of your database into secrets/store.url, for example:
+#   postgres://tickwire:PASSWORD@db.example/tickwire?sslmode=verify-full
+# See docs/install.md#postgresql.
+
+";
+
 pub(super) fn text(setup: &Setup) -> String {
     let start = match &setup.placement {
         Placement::Hosts(hosts) => on_hosts(setup, hosts),
         _ => start(setup),
     };
-    format!("\n{}{start}\n{}", certificates(setup), first_quote(setup))
+    let database = if setup.has_postgres { ADD_DATABASE_URL } else { "" };
+    format!("\n{}{database}{start}\n{}", certificates(setup), first_quote(setup))
 }
 
 fn certificates(setup: &Setup) -> String {

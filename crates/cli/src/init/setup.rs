@@ -24,6 +24,8 @@ pub(super) struct Setup {
     /// Whether systemd starts the nodes.
     pub(super) has_unit: bool,
     pub(super) has_tls: bool,
+    /// Whether the store is PostgreSQL instead of the embedded one.
+    pub(super) has_postgres: bool,
     /// The HTTP port of the first node.
     pub(super) port: u16,
     /// The shell word that runs this program.
@@ -39,6 +41,8 @@ pub(super) struct Entry {
 pub(super) enum Content {
     Directory,
     Secret,
+    /// A private file that the user fills in, which keeps a password out of the process list and the shell history.
+    EmptySecret,
     Text(String),
     Script(String),
     /// The Compose file, which depends on who owns the secrets.
@@ -74,6 +78,9 @@ impl Setup {
         add("secrets/admin.key", Content::Secret);
         if self.is_cluster() {
             add("secrets/cluster.secret", Content::Secret);
+        }
+        if self.has_postgres {
+            add("secrets/store.url", Content::EmptySecret);
         }
         if self.placement == Placement::LocalCluster {
             add("start-nodes", Content::Script(self.start_script()));
@@ -117,12 +124,8 @@ impl Setup {
 
     fn config(&self) -> String {
         let tls = if self.has_tls { "" } else { "# " };
-        let store = match self.placement {
-            Placement::LocalCluster => "data/node1",
-            Placement::LocalNode | Placement::Hosts(_) if !self.has_unit => "data/store",
-            _ => "/var/lib/tickwire",
-        };
-        let mut text = format!(include_str!("node.toml.in"), listen = self.listen(), tls = tls, store = store);
+        let mut text = format!(include_str!("node.toml.in"), listen = self.listen(), tls = tls);
+        text += &self.store();
         if self.is_cluster() {
             let seeds = self.seeds();
             text += &format!(include_str!("cluster.toml.in"), seeds = seeds, expect = seeds.len(), tls = tls);
@@ -130,11 +133,28 @@ impl Setup {
         text
     }
 
+    /// The section `[store]`.
+    fn store(&self) -> String {
+        if self.has_postgres {
+            return include_str!("postgres.toml.in").to_owned();
+        }
+
+        let path = match self.placement {
+            Placement::LocalCluster => "data/node1",
+            Placement::LocalNode | Placement::Hosts(_) if !self.has_unit => "data/store",
+            _ => "/var/lib/tickwire",
+        };
+        format!(include_str!("embedded.toml.in"), path = path)
+    }
+
     /// The body of `[listen]`.
     fn listen(&self) -> String {
         const PUBLIC: &str = "Clients and publishers connect to http and grpc. Keep the other ports private.";
         let (ip, note) = match &self.placement {
             Placement::LocalNode => ("127.0.0.1", "To serve other machines, change http and grpc to 0.0.0.0."),
+            Placement::LocalCluster if self.has_postgres => {
+                ("127.0.0.1", "start-nodes overrides these addresses for the second and third node.")
+            }
             Placement::LocalCluster => {
                 ("127.0.0.1", "start-nodes overrides these addresses and store.path for the second and third node.")
             }
@@ -150,8 +170,9 @@ impl Setup {
     fn start_script(&self) -> String {
         let overrides = |node| {
             let Ports { http, grpc, admin, mesh } = self.ports(node);
+            let store = if self.has_postgres { String::new() } else { format!("--set store.path=data/node{node} ") };
             format!(
-                "--set store.path=data/node{node} \\\n  \
+                "{store}\\\n  \
                  --set listen.http=127.0.0.1:{http} --set listen.grpc=127.0.0.1:{grpc} \\\n  \
                  --set listen.admin=127.0.0.1:{admin} --set listen.mesh=127.0.0.1:{mesh}"
             )
