@@ -212,7 +212,7 @@ async fn postgres_needs_its_url_in_a_private_file() {
 
         let refused = setup.output(check).await;
         let report = String::from_utf8_lossy(&refused.stdout);
-        assert!(!refused.status.success() && report.contains("store.url_file"), "{report}");
+        assert!(!refused.status.success() && report.contains("put the URL there"), "{report}");
 
         fs::write(setup.path("secrets/store.url"), "postgres://tickwire:password@127.0.0.1/tickwire\n").unwrap();
         setup.run(check).await;

@@ -84,7 +84,8 @@ impl Section<'_> {
         let Written { key, text, released } = written;
         let length = text.len().max(released.len());
         if length < bytes_min {
-            let cure = "create one with: openssl rand -hex 32";
+            let is_url = matches!(key, "url" | "url_file");
+            let cure = if is_url { "put the URL there" } else { "create one with: openssl rand -hex 32" };
             self.problem(key, format!("has {length} bytes, expected at least {bytes_min}; {cure}"));
             return None;
         }
