@@ -2,8 +2,9 @@
 import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { test } from "node:test";
+import { Random } from "../../support/js/random.mjs";
 import { casesOf, differences, titleOf } from "./compare.mjs";
-import { OPERATOR, Random, SCENARIOS, generateConfig, generateIdentities, generateNames } from "./generate.mjs";
+import { OPERATOR, SCENARIOS, generateConfig, generateIdentities, generateNames } from "./generate.mjs";
 import { isValid } from "./model.mjs";
 import { DISABLED, EXEMPT, PROBES, WITHOUT_DATA } from "./probes.mjs";
 import { routesIn, serverRoutes } from "./routes.mjs";

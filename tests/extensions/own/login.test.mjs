@@ -4,8 +4,8 @@ import { test } from "node:test";
 import WebSocket from "ws";
 import { formCluster, logged, metric, tokenOf, until } from "../../support/js/harness.mjs";
 import { PhoenixClient, attempt, connect, libraries } from "../../support/js/phoenix.mjs";
+import { startPostgres } from "../../support/js/postgres.mjs";
 import { startBalancer, startExample } from "./examples.mjs";
-import { startPostgres } from "./postgres.mjs";
 
 const phoenix = libraries["phoenix.js 1.8"]();
 

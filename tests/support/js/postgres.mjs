@@ -1,7 +1,7 @@
 // Starts a PostgreSQL server. tests/tools/install/databases installs it.
 import { existsSync, readdirSync } from "node:fs";
 import { join } from "node:path";
-import { Daemon, freePorts, run, temporaryFolder } from "../../support/js/harness.mjs";
+import { Daemon, freePorts, run, temporaryFolder } from "./harness.mjs";
 
 const DEBIAN = "/usr/lib/postgresql";
 
