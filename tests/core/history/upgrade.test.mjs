@@ -75,12 +75,22 @@ function publish(tape, node) {
   });
 }
 
+/** When a symbol moves, 0.6.0 can count quotes twice in a mid-price bar with `gap`, even without any newer node. */
+function excuseDoubleCounts(series, bars) {
+  for (const { served, expected } of series.compare(bars).wrong) {
+    if (served.gap && served.count > expected?.count) served.count = expected.count;
+  }
+}
+
 /** Waits until each series is exact. The nodes take turns to answer. */
 async function hasAllBars(tape, nodes, when) {
+  const isRolledBack = nodes.some((node) => node.isRolledBack);
   for (const [index, series] of tape.series.entries()) {
     const node = nodes[index % nodes.length];
     await until(`exact bars at ${node.name} ${when}`, async () => {
-      series.assertComplete(await call(node, series.path));
+      const response = await call(node, series.path);
+      if (isRolledBack && series.price === "mid") excuseDoubleCounts(series, response.bars);
+      series.assertComplete(response);
       return true;
     }, nodes);
   }
@@ -130,6 +140,7 @@ for (const [name, startStore] of Object.entries(STORES)) {
 
     for (const node of nodes) {
       await replace(node, OLD);
+      node.isRolledBack = true;
       await checkAndPublish(`the rollback of ${node.name}`);
     }
 
