@@ -4,7 +4,7 @@ use tickwire_faults::{AttractionMutation, Mutation};
 use tickwire_market::{
     PartitionMutation, TakeoverMutation, TradeMutation,
     feed::unstable::FeedBookMutation,
-    unstable::{BookMutation, HaltMutation, OwnerMutation, RecencyMutation},
+    unstable::{BookMutation, HaltMutation, HistoryMutation, OwnerMutation, RecencyMutation},
 };
 use tickwire_sources::SourceMutation;
 use tickwire_state::StateMutation;
@@ -26,6 +26,7 @@ pub(crate) fn try_all(scenario: Scenario) {
         .or_else(|| mutate_named(BookMutation::ALL))
         .or_else(|| mutate_named(FeedBookMutation::ALL))
         .or_else(|| mutate_named(HaltMutation::ALL))
+        .or_else(|| mutate_named(HistoryMutation::ALL))
         .or_else(|| mutate_named(OwnerMutation::ALL))
         .or_else(|| mutate_named(PartitionMutation::ALL))
         .or_else(|| mutate_named(RecencyMutation::ALL))

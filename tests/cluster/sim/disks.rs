@@ -40,6 +40,11 @@ impl Disks {
         assert_eq!(market.restore(values.into_values().map(|(_, value)| value), is_shared), 0, "unreadable values");
     }
 
+    /// Empties a store.
+    pub(crate) fn wipe(&self, disk: &str) {
+        self.0.lock().unwrap().remove(disk);
+    }
+
     /// Gives a node the values of lost owners from the shared store.
     fn read_unread(&self, disk: &str, market: &Market) {
         for symbol in unread_symbols(market) {

@@ -26,6 +26,7 @@ mod edge;
 mod final_checks;
 mod folders;
 mod gaps;
+mod history;
 mod homes;
 mod imports;
 mod known_seeds;

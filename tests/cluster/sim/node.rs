@@ -19,7 +19,7 @@ use tickwire_sources::Sources;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-use crate::ledger::Ledger;
+use crate::{history::NodeBars, ledger::Ledger};
 
 /// The information that nodes exchange when they are linked.
 pub(crate) type NodeInfos = Arc<Mutex<BTreeMap<NodeId, Member>>>;
@@ -33,6 +33,8 @@ pub(crate) struct Node {
     pub(crate) presence: Presence,
     /// Its feeds from a message broker, in scenarios that have one.
     pub(crate) sources: Option<Arc<Sources>>,
+    /// Its bars, in scenarios that save them.
+    pub(crate) bars: Option<Arc<NodeBars>>,
     pub(crate) handlers: Handlers,
     pub(crate) ledger: Arc<Ledger>,
     /// Whether the answers of this node wait for its earlier messages in the lane for claims.
@@ -136,6 +138,7 @@ impl Node {
             self.ledger.log(&format!("{} sees {}", self.id, seen.join(" ")));
             self.market.view_changed(&view);
             self.presence.view_changed();
+            self.bars.iter().for_each(|_| self.handlers.view_changed(&view));
         }
     }
 

@@ -26,6 +26,7 @@ const FOUND: &[Found<RecoveryMutation>] = &[
     (RecoveryMutation::TradesOfOlderValueKept, staggered_start, 2, "the last price"),
     (RecoveryMutation::SavedSidesDropped, last_prices_before_the_other_folders, 0, "the saved bid"),
     (RecoveryMutation::LastPriceErased, staggered_start, 43, "the last price"),
+    (RecoveryMutation::NextHeirUntold, crash_during_a_drain, 3, "counts twice"),
 ];
 
 const NAMES: [&str; 3] = ["a", "b", "c"];
@@ -106,6 +107,22 @@ fn two_failures(seed: u64) -> u64 {
         for symbol in symbols() {
             assert_newest_price(&survivor, &symbol).await;
         }
+    })
+}
+
+/// One of three nodes with their own folders crashes just after another one has begun to drain.
+fn crash_during_a_drain(seed: u64) -> u64 {
+    World::run(seed, async |world| {
+        start_all(world, Storage::Folders).await;
+        publish(world, "c", TRADES).await;
+
+        let draining = world.node("a").unwrap();
+        draining.announce(MemberState::Draining);
+        world.tasks.spawn(async move { draining.market.hand_over().await });
+        world.advance(40..150).await;
+        world.crash("b");
+
+        assert!(repeat(&world.node("c").unwrap(), world.detection_max).await, "trades still wait");
     })
 }
 
@@ -203,6 +220,11 @@ fn delayed_trades_after_one_crash(seed: u64) -> u64 {
             .await;
         assert!(report.rejected.is_empty(), "{:?}", report.rejected);
     })
+}
+
+#[test]
+fn any_seed_crash_during_a_drain_counts_no_trade_twice() {
+    try_all(crash_during_a_drain);
 }
 
 #[test]

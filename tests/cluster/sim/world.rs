@@ -24,6 +24,7 @@ use tokio_util::sync::CancellationToken;
 use crate::{
     detector::detect,
     disks::{Disks, Storage, save},
+    history::{BarDisks, NodeBars},
     ledger::{Ledger, Tap},
     node::{Node, NodeInfos, SimMembers},
     publisher::{publish, quote},
@@ -144,6 +145,10 @@ pub(crate) struct World {
     attraction: Option<AttractionConfig>,
     /// The topic of a message broker that the nodes read, if there is one.
     pub(crate) topic: Option<Arc<Topic>>,
+    /// Where nodes save their bars, if they build any.
+    pub(crate) bar_disks: Option<Arc<BarDisks>>,
+    /// Whether the clocks of all nodes show the same time.
+    pub(crate) has_exact_clocks: bool,
     /// The zone of each node name.
     zones: BTreeMap<String, Arc<str>>,
     /// A panic in one of them fails the run.
@@ -204,6 +209,8 @@ impl World {
                 storage: None,
                 attraction: None,
                 topic: None,
+                bar_disks: None,
+                has_exact_clocks: false,
                 zones: BTreeMap::new(),
                 node_infos: Arc::default(),
                 tasks: tokio::task::JoinSet::new(),
@@ -272,14 +279,15 @@ impl World {
         // Clocks differ by up to two seconds, and some by up to two minutes.
         let skew = self.random.i64(-2_000_000..2_000_000) * if self.random.u8(..4) == 0 { 60 } else { 1 };
         let elapsed = i64::try_from(self.shared.started.elapsed().as_micros()).unwrap();
-        let clock = Clock::of_runtime(START_US + elapsed + skew);
-        let seams = MarketSeams {
+        let clock = Clock::of_runtime(START_US + elapsed + if self.has_exact_clocks { 0 } else { skew });
+        let mut seams = MarketSeams {
             members: members.clone(),
             peers: endpoint.clone(),
             pubsub: pubsub.clone(),
             clock: clock.clone(),
             taps: vec![Arc::new(Tap { node: id.clone(), ledger: Arc::clone(&self.shared.ledger) })],
         };
+        let series = self.bar_disks.as_ref().map(|disks| (Arc::clone(disks), NodeBars::series(&mut seams)));
         let config = MarketConfig { shards: 1, ..MarketConfig::default() };
         let presence = Presence::new(members.clone(), endpoint.clone(), pubsub.clone(), PresenceConfig::default());
         let ended = CancellationToken::new();
@@ -287,6 +295,10 @@ impl World {
         let market = Market::with_recorder(config, seams, log);
         let mut handlers = Handlers::default();
         let peers = PeerClient::new(members.clone(), endpoint.clone());
+        let bars = series.map(|(disks, series)| NodeBars::new(disks, series, &market, &peers, &clock, &mut handlers));
+        if let Some(bars) = &bars {
+            self.tasks.spawn(Arc::clone(bars).run(ended.clone()));
+        }
         let sources =
             self.topic.as_ref().and_then(|topic| topic.start_feed(&market, peers, clock, &ended, &mut self.tasks));
         sources.iter().for_each(|sources| sources.register(&mut handlers));
@@ -298,6 +310,7 @@ impl World {
             market,
             presence,
             sources,
+            bars,
             handlers,
             ledger: Arc::clone(&self.shared.ledger),
             orders_answers: self.shared.expects_rising_values.load(Ordering::Relaxed),
@@ -375,6 +388,9 @@ impl World {
         // A link that is replaced can lose the goodbye. That peer connects again, and finds the port closed.
         peers.extend(node.endpoint.nodes());
         peers.retain(|peer| !node.members.is_linked_since(peer, goodbye_at));
+        if let Some(bars) = &node.bars {
+            bars.save_last().await;
+        }
         self.shared.stop_node(&node);
         self.network.crash(&node.id);
         let others = self.shared.running_nodes.lock().unwrap().clone();

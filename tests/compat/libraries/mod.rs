@@ -76,8 +76,9 @@ fn surfaces() -> BTreeMap<String, Surface> {
     let modules = Modules::read(&libraries);
     // The commands are an internal part of the program and of the crate `tickwire`. All their items are hidden.
     // The rooms are released through `tickwire-broker`, whose list has them.
-    let offered =
-        libraries.into_iter().filter(|library| !["tickwire-commands", "tickwire-rooms"].contains(&library.as_str()));
+    // The history is a part of the server.
+    let internal = ["tickwire-commands", "tickwire-rooms", "tickwire-history"];
+    let offered = libraries.into_iter().filter(|library| !internal.contains(&library.as_str()));
     offered.map(|library| (library.clone(), Collector::surface(&modules, &library))).collect()
 }
 

@@ -88,7 +88,7 @@ async fn symbol_without_quotes_is_removed_after_the_configured_time() {
     eventually("the symbol is removed", async || {
         let is_gone = server.get("/v1/quotes/OLD").await.0 == 404;
         let (_, export) = run(&server, &["store", "export"]).await;
-        (is_gone && export.is_empty()).then_some(())
+        (is_gone && !export.contains("quote/OLD")).then_some(())
     })
     .await;
 }

@@ -18,7 +18,8 @@ describe("imports", { concurrency: 3 }, () => {
     await sleep(6_000);
     await nodes[0].publish(trade("B", at("10:00"), 5));
     await sleep(55_000);
-    await same("the other symbol is gone", () => read(nodes[2], "B", "1d"), undefined);
+    await same("the other symbol is gone", async () => (await fetch(nodes[2].url("/v1/quotes/B"))).status, 404);
+    assert.equal((await fetch(nodes[2].url("/v1/quotes/A"))).status, 200);
     assert.equal((await read(nodes[2], "A", "1d")).length, 2);
   });
 

@@ -19,11 +19,14 @@ pub(crate) struct Capabilities {
     pub(crate) notices: bool,
     /// Reads packed quotes, and merges the missed updates of a join if asked to.
     pub(crate) compact: bool,
+    /// Gives the new owner of a symbol the recent bars in its store.
+    pub(crate) history: bool,
 }
 
 impl Capabilities {
     /// The capabilities of this version.
-    pub(crate) const OWN: Self = Self { baseline: true, batch: true, books: true, notices: true, compact: true };
+    pub(crate) const OWN: Self =
+        Self { baseline: true, batch: true, books: true, notices: true, compact: true, history: true };
 
     pub(crate) fn write(self) -> Vec<String> {
         let baseline = BASELINE.into_iter().filter(|_| self.baseline);
@@ -32,6 +35,7 @@ impl Capabilities {
             self.books.then_some("books"),
             self.notices.then_some("notices"),
             self.compact.then_some("compact"),
+            self.history.then_some("history"),
         ];
         baseline.chain(later.into_iter().flatten()).map(str::to_owned).collect()
     }
@@ -47,6 +51,7 @@ impl Capabilities {
             books: has("books"),
             notices: has("notices"),
             compact: has("compact"),
+            history: has("history"),
         }
     }
 }

@@ -301,10 +301,14 @@ impl Peers for Cluster {
         const LAST_BEFORE_BATCH: u32 = 24;
         /// The same for version 0.5.0 and the capability `compact`.
         const LAST_BEFORE_COMPACT: u32 = 33;
+        /// The same for version 0.6.0 and the capability `history`.
+        const LAST_BEFORE_HISTORY: u32 = 42;
         number > LAST_BEFORE_BATCH
             && self.mesh.links.load().get(node).is_some_and(|link| {
                 let capabilities = link.peer.capabilities;
-                !capabilities.batch || (number > LAST_BEFORE_COMPACT && !capabilities.compact)
+                !capabilities.batch
+                    || (number > LAST_BEFORE_COMPACT && !capabilities.compact)
+                    || (number > LAST_BEFORE_HISTORY && !capabilities.history)
             })
     }
 

@@ -23,6 +23,7 @@ use tickwire_quotes::unstable::{BookBudget, book_of, notice_of, status_of};
 use crate::{
     JoinSnapshot, Latest, MarketConfig, Moment, OutOfOrder, PublisherMark, Quote, Rejection, Resume, Sides, Since,
     State, Status, Symbol, TapUpdate, TradesConfig,
+    acquired::{AcquiredSymbols, ReadAt},
     books::owned::OwnedBook,
     computed::ComputedTerms,
     dedupe::{PublisherMarks, RecentIds},
@@ -43,6 +44,7 @@ pub(crate) mod books;
 mod computed;
 mod forgotten;
 mod halts;
+mod heirs;
 mod ownership;
 mod partitions;
 mod recency;
@@ -83,11 +85,18 @@ pub(crate) struct SymbolBudget {
     /// While it is set, the node only takes symbols that the cluster has already.
     pub(crate) is_memory_full: AtomicBool,
     pub(crate) books: Arc<BookBudget>,
+    pub(crate) acquired: AcquiredSymbols,
 }
 
 impl SymbolBudget {
     pub(crate) fn new(limit: usize) -> Self {
-        Self { limit, taken: AtomicUsize::new(0), is_memory_full: AtomicBool::new(false), books: Arc::default() }
+        Self {
+            limit,
+            taken: AtomicUsize::new(0),
+            is_memory_full: AtomicBool::new(false),
+            books: Arc::default(),
+            acquired: AcquiredSymbols::default(),
+        }
     }
 
     fn take(&self) -> Result<(), Rejection> {
@@ -648,6 +657,9 @@ impl Aggregator {
             return Err(memory_full());
         }
         self.note_lost_owner(symbol, now);
+        if had_owner {
+            self.budget.acquired.note(symbol, ReadAt::AfterNextSaves);
+        }
         let may_lack_past = is_taken_over || self.recovery.is_unloaded() || self.recovery.awaits_folders();
         let epoch = self.directory.as_ref().map_or(self.epoch, |directory| directory.open_epoch(now));
         let mut state = SymbolState {
@@ -699,6 +711,7 @@ impl Aggregator {
         self.serials = self.serials.wrapping_add(1);
         state.serial = self.serials;
         let symbol = state.symbol.clone();
+        self.budget.acquired.note(&symbol, ReadAt::Now);
         if let Some(directory) = &self.directory {
             self.new_claims.push(symbol.clone());
             self.replicas_due.push(symbol.clone());
@@ -819,6 +832,11 @@ impl Aggregator {
     pub(crate) fn quoted_after(&self, after: Option<&str>) -> impl Iterator<Item = &Symbol> {
         let names = self.names.range::<str, _>((after.map_or(Bound::Unbounded, Bound::Excluded), Bound::Unbounded));
         names.filter(|(_, slot)| self.symbols[**slot as usize].value.is_known).map(|(symbol, _)| symbol)
+    }
+
+    /// The event time of the value of a symbol that this shard owns.
+    pub(crate) fn event_us(&self, symbol: &Symbol) -> Option<i64> {
+        self.state(symbol).map(SymbolState::event_us)
     }
 
     /// The newest update of a symbol, for taps.

@@ -6,6 +6,7 @@
 //!
 //! This crate does not depend on sockets of clients, HTTP or configuration files.
 
+mod acquired;
 mod aggregator;
 pub mod bars;
 mod batch;

@@ -8,7 +8,12 @@ pub use tickwire_quotes::unstable::{
 };
 pub use tickwire_quotes::{Auction, internal::write_integer};
 
+#[cfg(feature = "testing")]
+pub use crate::bars::worker::stepped::{step_bars, stepped_bars};
 pub use crate::{
+    acquired::{AcquiredSymbols, ReadAt},
+    bars::acquiring::{RowOrigin, built_from, holds_bars, restore_rows, take_unsaved_if},
+    bars::age::{expired_in_days, without_expired},
     bars::imported::{BarImport, ImportCounts, ImportLevel, ImportedRow, ImportedSeries, RecentImports},
     bars::prices::share_prices_with_copies,
     bars::row_union::{ArchivedRow, unread_rows},
@@ -34,8 +39,9 @@ pub use crate::{
     market::halts::{halted_symbols, join_with_halt, latest_with_halt, own_halt},
     market::listing::{CHECK_SYMBOL, is_discoverable},
     market::unstable::{
-        await_folders, give_up_unloaded, has_derived_state, has_live_bars, is_kept, is_known, limit_memory,
-        read_live_bars, set_kept, set_read, set_removed, shorten_bars, unread_symbols,
+        acquired_symbols, await_folders, deleted_us, expired_symbols, give_up_unloaded, has_derived_state,
+        has_live_bars, is_kept, is_known, limit_memory, own_event_us, read_live_bars, set_kept, set_read, set_removed,
+        shorten_bars, unread_symbols,
     },
     recency::RecencyMutation,
     statistics::{
@@ -69,6 +75,25 @@ tickwire_faults::mutations! {
     SavedSidesDropped,
     /// A value from an owner that knew no trades erases the last price.
     LastPriceErased,
+    /// A node that drains or hands a symbol over leaves it to the owner to tell the next heir of the counted trades.
+    NextHeirUntold,
+}
+
+tickwire_faults::mutations! {
+    /// A deliberate bug in how bars are saved and loaded. The simulator must find each of them.
+    #[non_exhaustive]
+    HistoryMutation:
+
+    /// A new owner reads only its own store.
+    OtherStoresUnread,
+    /// A save replaces a row without reading it.
+    UnreadRowReplaced,
+    /// A bar of quotes is added to its own saved copy.
+    SavedCopyAdded,
+    /// An owner takes its restored bars for complete although a store is absent.
+    PartialPastTrusted,
+    /// A long bar that was continued from an outdated copy stays smaller than its shorter bars.
+    LongBarNotRebuilt,
 }
 
 tickwire_faults::mutations! {

@@ -17,9 +17,6 @@ pub(crate) trait SavedRows: Send + Sync + std::fmt::Debug {
         async { Ok(self.restore(store.scan(self.prefix()).try_concat().await?)) }.boxed()
     }
 
-    /// The node has loaded all that it needs before it is ready.
-    fn all_loaded(&self) {}
-
     /// Continues from the rows that were saved. Returns how many of them are unreadable.
     fn restore(&self, saved: Vec<Entry>) -> usize;
 

@@ -1,23 +1,26 @@
 //! Reads bars from the memory of their owner and from the stores of all nodes.
 
 pub(crate) mod imports;
+mod retention;
 pub(crate) mod wire;
 
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use bytes::Bytes;
+use tickwire_history::{StoredHistory, query_for_stores, read_history};
 use tickwire_market::{
-    Symbol,
-    bars::{BarPrice, BarsAnswer, BarsQuery, CompactBars, DayRange, Interval, TradeBar},
+    Moment, Symbol,
+    bars::{BarAges, BarPrice, BarsQuery, CompactBars, DayRange, Interval},
 };
 use tickwire_pubsub::{
     NodeId, RequestError,
     requests::{CallError, Handlers, NodeAnswer, PeerClient},
 };
+use tokio_util::sync::CancellationToken;
 
 use self::{imports::Imports, wire::ReadHistory};
 use crate::{
-    storage::persistence::{BarRows, Persistence, StoredHistory, decode_bar_rows, wire::ReadBarRows},
+    storage::persistence::{Persistence, wire::ReadBarRows},
     topics::quotes::{MayRead, Quotes, series_of, wire::ReadBars},
 };
 
@@ -26,6 +29,9 @@ const DEADLINE: Duration = Duration::from_secs(2);
 
 /// The same for the core of an edge node, which asks its nodes and their stores.
 const CORE_DEADLINE: Duration = Duration::from_secs(8);
+
+/// How long a client waits for a store. The store itself waits longer for its database.
+const READ_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The most bars for an edge node. Its clients cannot ask for more.
 const SITE_BARS_MAX: usize = 20_000;
@@ -48,8 +54,8 @@ pub(crate) struct BarHistory {
 pub(crate) struct BarArchive {
     pub(crate) peers: PeerClient,
     pub(crate) quotes: Arc<Quotes>,
-    pub(crate) bar_rows: Arc<BarRows>,
-    pub(crate) trade_rows: Arc<BarRows<TradeBar>>,
+    /// How long bars stay in the store.
+    pub(crate) ages: BarAges,
     pub(crate) imports: Arc<Imports>,
     pub(crate) persistence: Arc<Persistence>,
 }
@@ -58,6 +64,7 @@ impl BarArchive {
     /// Answers the requests of other nodes.
     pub(crate) fn register(self: &Arc<Self>, handlers: &mut Handlers) {
         self.register_imports(handlers);
+        self.quotes.acquisition.register(Arc::clone(&self.persistence) as _, handlers);
         let reader = Arc::clone(self);
         handlers.serve(move |_, ReadBarRows(request)| {
             let reader = Arc::clone(&reader);
@@ -66,6 +73,12 @@ impl BarArchive {
                 history.map(|history| history.rows).or((!reader.persistence.is_configured()).then(Vec::new))
             }
         });
+    }
+
+    /// Loads the saved bars of the symbols that come to this node, until cancelled.
+    pub(crate) async fn load_bars(self: Arc<Self>, cancel: CancellationToken) {
+        cancel.run_until_cancelled(self.quotes.acquisition.run(&*self.persistence)).await;
+        cancel.cancelled().await;
     }
 
     /// Answers the requests of an edge node.
@@ -144,37 +157,35 @@ impl BarArchive {
         price: Option<BarPrice>,
     ) -> Result<BarHistory, CallError> {
         let recent = self.quotes.recent_bars(ReadBars { symbol: symbol.clone(), query, price }).await?;
-        let BarsAnswer { ref bars, day, oldest } = recent.prices;
         let price = recent.price();
-        let from = query.from.unwrap_or(i64::MIN);
-        let to = query.to.unwrap_or(i64::MAX);
-        // A part of the oldest bar can be in a store.
-        let end = oldest.map_or(to, |oldest| to.min(oldest.saturating_add(1)));
+        let time = query.from.unwrap_or(i64::MIN)..query.to.unwrap_or(i64::MAX);
+
         let mut missing = BTreeSet::new();
-        let mut lost = self.persistence.damaged_nodes(bars.first().map_or(from, |oldest| oldest.start));
         let mut parts = Vec::new();
-        let complete = bars.iter().filter(|bar| Some(bar.start) >= oldest).count();
-        if complete < query.limit && from < end && self.persistence.is_configured() {
-            lost = self.persistence.nodes_with_losses(query.from);
-            let limit = query.limit - complete + 1;
-            let query = BarsQuery { to: Some(end), limit, ..query };
-            parts =
-                self.stored_bars(ReadBars { symbol: symbol.clone(), query, price: Some(price) }, &mut missing).await;
-        }
+        let lost = match query_for_stores(query, &recent.prices).filter(|_| self.persistence.is_configured()) {
+            Some(query) => {
+                let request = ReadBars { symbol: symbol.clone(), query, price: Some(price) };
+                parts = self.stored_bars(request, &mut missing).await;
+                self.persistence.nodes_with_losses(query.from)
+            }
+            None => self.persistence.damaged_nodes(recent.prices.bars.first().map_or(time.start, |bar| bar.start)),
+        };
+
         parts.push(recent.bars().collect());
-        Ok(BarHistory { price, bars: CompactBars::unite(parts, from..to, query.limit), day, missing, lost })
+        let bars = CompactBars::unite(parts, time, query.limit);
+        Ok(BarHistory { price, bars, day: recent.prices.day, missing, lost })
     }
 
     /// The bars in the store that all nodes share, or in the stores of all nodes.
     async fn stored_bars(&self, request: ReadBars, missing: &mut BTreeSet<String>) -> Vec<CompactBars> {
         let others = async {
-            if self.bar_rows.is_shared() || self.peers.is_single_node() {
+            if self.persistence.is_shared() || self.peers.is_single_node() {
                 return Vec::new();
             }
             self.peers.ask_others(&ReadBarRows(request.clone()), DEADLINE).await
         };
         let (own, others) = tokio::join!(self.own_history(&request), others);
-        if own.is_none() {
+        if own.as_ref().is_none_or(|own| own.unreadable > 0) {
             missing.insert(self.peers.local().name.to_string());
         }
         missing.extend(self.persistence.absent_nodes(&self.peers.view()).into_keys());
@@ -182,7 +193,11 @@ impl BarArchive {
         for NodeAnswer { node, answer, .. } in others {
             match answer {
                 Ok(Some(rows)) if rows.is_empty() => {}
-                Ok(Some(rows)) => parts.push(decode(request.query.interval, rows).await),
+                Ok(Some(rows)) => {
+                    let (bars, unreadable) = decode(request.query.interval, rows).await;
+                    missing.extend((unreadable > 0).then(|| node.name.to_string()));
+                    parts.push(bars);
+                }
                 // Its version has no store, or no bars of trades.
                 Err(CallError::NotUnderstood) => {}
                 answer => {
@@ -196,16 +211,21 @@ impl BarArchive {
 
     /// The bars in the store of this node. `None` if the store does not work.
     async fn own_history(&self, ReadBars { symbol, query, price }: &ReadBars) -> Option<StoredHistory> {
-        let history = match price {
-            Some(BarPrice::Trade) => self.trade_rows.read_history(symbol, *query).await,
-            Some(BarPrice::Mid) | None => self.bar_rows.read_history(symbol, *query).await,
+        let store = self.persistence.store()?;
+        let reading = read_history(&*store, price.unwrap_or(BarPrice::Mid), symbol, *query, Moment::now());
+        let Ok(history) = tokio::time::timeout(READ_TIMEOUT, reading).await else {
+            tracing::warn!(%symbol, timeout = ?READ_TIMEOUT, "the history of a symbol is not read in time");
+            return None;
         };
+
+        let history =
+            history.inspect_err(|error| tracing::warn!(%symbol, %error, "the history of a symbol cannot be read")).ok();
         if self.persistence.has_new_damage().await { None } else { history }
     }
 }
 
-/// Years of bars take longer than a request may block its thread.
-async fn decode(interval: Interval, rows: Vec<Bytes>) -> CompactBars {
+/// Years of bars take longer than a request may block its thread. Also counts the unreadable rows.
+async fn decode(interval: Interval, rows: Vec<Bytes>) -> (CompactBars, usize) {
     // A panic was logged by its hook.
-    tokio::task::spawn_blocking(move || decode_bar_rows(interval, rows)).await.unwrap_or_default()
+    tokio::task::spawn_blocking(move || CompactBars::from_rows(interval, rows)).await.unwrap_or_default()
 }

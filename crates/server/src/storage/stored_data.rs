@@ -12,6 +12,7 @@ use base64::{Engine as _, prelude::BASE64_STANDARD};
 use futures_util::{Stream, StreamExt as _, TryStreamExt as _, stream};
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
+use tickwire_history::add_rows;
 use tickwire_market::saved_to_json;
 use tickwire_store::{Entry, KEY_BYTES_MAX, Store, StoreConfig, StoreError, StoreStamp, Warning};
 use tokio::sync::mpsc;
@@ -23,7 +24,7 @@ pub use self::{
 use self::{checks::ExportWriter, lines::ExportLines};
 use crate::{
     config::StoreSettings,
-    storage::persistence::{QUOTES, add_rows, describe, is_readable},
+    storage::persistence::{QUOTES, describe, is_readable},
 };
 
 /// How many entries are imported at once.
@@ -169,12 +170,12 @@ pub(crate) fn export_stream(store: Arc<dyn Store>) -> impl Stream<Item = Result<
     stream::select(received, stream::once(read).filter_map(async |()| None))
 }
 
-/// Fails if entries were left out: one of several databases does not work, or the file that was read is damaged.
+/// Fails if entries were left out: one of several databases does not work, or what was read is damaged.
 async fn check_complete(store: &dyn Store) -> Result<(), StoredDataError> {
     let warnings = store.status().await?.warnings;
     let cause = warnings.into_iter().find(|warning| match warning {
         Warning::DamagedFile(path) => path.ends_with("state.redb"),
-        warning => matches!(warning, Warning::AbsentDatabase(_)),
+        warning => matches!(warning, Warning::AbsentDatabase(_) | Warning::DamagedRows(_)),
     });
     cause.map_or(Ok(()), |warning| Err(StoredDataError::Incomplete(warning)))
 }
@@ -225,7 +226,9 @@ impl StoredData {
         }
         match check_complete(&*self.store).await {
             // The findings name the damage.
-            Ok(()) | Err(StoredDataError::Incomplete(Warning::DamagedFile(_))) => Ok((entries, findings)),
+            Ok(()) | Err(StoredDataError::Incomplete(Warning::DamagedFile(_) | Warning::DamagedRows(_))) => {
+                Ok((entries, findings))
+            }
             Err(error) => Err(error),
         }
     }

@@ -19,11 +19,12 @@ use std::{
 
 use futures_util::future::ready;
 use parking_lot::Mutex;
+use tickwire_history::Acquisition;
 use tickwire_market::{
     Market, Symbol,
     bars::{BarPrice, Bars, BarsQuery, Interval, SeriesAnswer, TradeBar},
     statistics::StatisticsReader,
-    unstable::{has_derived_state, has_live_bars, read_live_bars},
+    unstable::has_live_bars,
 };
 use tickwire_pubsub::{
     RequestError,
@@ -56,6 +57,7 @@ pub(crate) struct Quotes {
     pub(crate) market: Market,
     pub(crate) bars: Bars,
     pub(crate) trade_bars: Bars<TradeBar>,
+    pub(crate) acquisition: Arc<Acquisition>,
     pub(crate) statistics: StatisticsReader,
     pub(crate) trade_statistics: StatisticsReader<TradeBar>,
     pub(crate) sessions: Sessions,
@@ -107,9 +109,9 @@ impl Quotes {
 
     /// The same without imported and earlier bars. `None` if the bars are on another node, or on their way to this one.
     fn own_live_bars(&self, ReadBars { symbol, query, price }: &ReadBars) -> Option<SeriesAnswer> {
-        has_derived_state(&self.market, symbol).then(|| match price.unwrap_or_else(|| self.default_price(symbol)) {
-            BarPrice::Mid => read_live_bars(&self.bars, symbol, *query),
-            BarPrice::Trade => read_live_bars(&self.trade_bars, symbol, *query),
+        self.acquisition.answers_for(symbol).then(|| match price.unwrap_or_else(|| self.default_price(symbol)) {
+            BarPrice::Mid => self.acquisition.read(&self.bars, symbol, *query),
+            BarPrice::Trade => self.acquisition.read(&self.trade_bars, symbol, *query),
         })
     }
 

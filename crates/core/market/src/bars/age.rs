@@ -4,7 +4,11 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-use super::{CompactBars, Interval, symbol::PerInterval};
+use super::{
+    CompactBars, Interval, SeriesBar,
+    row_wire::{RowEncoder, decode_closing, decode_row},
+    symbol::PerInterval,
+};
 
 const DAY_US: i64 = Interval::Day.micros();
 
@@ -22,7 +26,24 @@ pub fn expired_before(newest: Bytes, days: Vec<Bytes>, ages: &BarAges) -> PerInt
     let days = CompactBars::unite(vec![days], i64::MIN..i64::MAX, usize::MAX);
     let end =
         seconds.iter().next_back().map_or(i64::MIN, |newest| newest.start.saturating_add(Interval::Second.micros()));
-    ages.map(|age| before(&days, end, i64::try_from(age?.as_micros()).ok()?))
+    expired_in_days(&days, end, ages)
+}
+
+/// The same for the daily bars of a symbol and the end of its newest second.
+#[must_use]
+pub fn expired_in_days(days: &CompactBars, end: i64, ages: &BarAges) -> PerInterval<Option<i64>> {
+    ages.map(|age| before(days, end, i64::try_from(age?.as_micros()).ok()?))
+}
+
+/// A row with newest bars, without those that end before these times. `None` if it has no such bars.
+#[must_use]
+pub fn without_expired<B: SeriesBar>(newest: Bytes, before: &PerInterval<Option<i64>>) -> Option<Bytes> {
+    let all = decode_row::<B>(newest.clone()).ok()?;
+    let mut kept = all.clone();
+    for ((bars, before), interval) in kept.iter_mut().zip(before).zip(Interval::ALL) {
+        bars.retain(|bar| Some(bar.start().saturating_add(interval.micros())) > *before);
+    }
+    (kept != all).then(|| RowEncoder::default().encode(&kept, &decode_closing(newest)))
 }
 
 /// The time that is `age` before `end`, counted only in days that have a bar.

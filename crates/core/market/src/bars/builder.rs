@@ -10,11 +10,12 @@ use crate::{Symbol, calendar::Calendar, history_share::HistoryShare, statistics:
 
 use super::{
     Bar, BarPrices, Interval, SeriesBar, TradeBar,
+    acquiring::RowOrigin,
     activity::QuotePrices,
     imported::RecentImports,
     metrics as names,
     saved::{Budget, SavedSymbolBars, UnsavedBars},
-    series::Series,
+    series::{SavedAt, Series},
     symbol::{PerInterval, SymbolBars, SymbolHours, Waiting},
     table::SymbolTable,
     trade_input::{BarTrade, RememberedPrices},
@@ -225,15 +226,18 @@ impl<B: SeriesBar> BarBuilder<B> {
         self.symbols.remove(symbol)
     }
 
-    /// Removes the bars of a symbol, which go to another node. Bars that only wait for the store stay here until they are saved.
+    /// Removes the bars of a symbol, which go to another node. This node saves them too, in case that one crashes.
     pub(super) fn hand_over(&mut self, symbol: &Symbol, now: i64) -> Option<SymbolBars<B>> {
-        let is_restored = self.is_restored(symbol);
         self.refused.remove(symbol);
         let mut bars = self.symbols.remove(symbol)?;
         let waiting: usize = bars.series().iter().map(|series| series.overflow.bars().len()).sum();
-        if self.is_archive_paused || !is_restored || self.left_behind.rows() >= LEFT_BEHIND_MAX {
+        let is_restored = self.is_restored || bars.saving.is_restored;
+        // Mere copies leave room for the bars that the next owner does not get.
+        let keeps_copy = is_restored && self.bounds.is_saved && self.left_behind.rows() < LEFT_BEHIND_MAX / 2;
+
+        if self.is_archive_paused || self.left_behind.rows() >= LEFT_BEHIND_MAX {
             metrics::counter!(names::UNSAVED).increment(bars.give_up_overflow() as u64);
-        } else if waiting > 0 {
+        } else if waiting > 0 || (keeps_copy && bars.saving.is_changed) {
             let mut budget = Budget::UNLIMITED;
             bars.saving.changed();
             bars.take_unsaved(symbol, now, true, &mut budget, &mut self.left_behind);
@@ -255,7 +259,7 @@ impl<B: SeriesBar> BarBuilder<B> {
     pub(super) fn take_back(&mut self, symbol: &Symbol, mut sent: SymbolBars<B>) {
         let Some(bars) = self.bars_of(symbol) else { return };
         for (series, sent) in bars.series().iter_mut().zip(sent.series()) {
-            series.restore(sent.newest_first().collect());
+            series.restore(sent.newest_first().collect(), SavedAt::AnyTime);
         }
         bars.merge_activity(&sent);
         bars.closing.merge(sent.closing.all());
@@ -311,12 +315,15 @@ impl<B: SeriesBar> BarBuilder<B> {
             self.refuse(symbol);
         }
         let Some(bars) = self.bars_of(symbol) else { return };
-        if is_known {
-            bars.saving.is_behind |= saved.saving.is_behind;
-        } else {
+        let is_own = saved.origin == RowOrigin::OwnStore;
+        if is_own && !is_known {
             bars.continue_saving(saved.saving);
+            bars.restore(saved.bars);
+        } else {
+            bars.saving.is_behind |= is_own && saved.saving.is_behind;
+            bars.restore_further(saved.bars, saved.origin);
         }
-        bars.restore(saved.bars);
+
         bars.mark_missing_days();
         bars.returns.note_earlier_bars();
         bars.closing.merge(&saved.closing);
@@ -373,6 +380,18 @@ impl<B: SeriesBar> BarBuilder<B> {
 
     /// Adds the bars that should be saved now.
     pub(super) fn take_unsaved(&mut self, now: i64, is_last: bool, into: &mut UnsavedBars) {
+        let is_restored = self.is_restored;
+        self.take_unsaved_if(now, is_last, &|_| is_restored, into);
+    }
+
+    /// The same, if `is_read` says whether the saved bars of a symbol are restored.
+    pub(super) fn take_unsaved_if(
+        &mut self,
+        now: i64,
+        is_last: bool,
+        is_read: &dyn Fn(&Symbol) -> bool,
+        into: &mut UnsavedBars,
+    ) {
         into.append(&mut self.left_behind);
         let mut budget = if is_last { Budget::UNLIMITED } else { Budget::new(self.symbols.len()) };
         budget.is_archive_paused = self.is_archive_paused;
@@ -386,9 +405,9 @@ impl<B: SeriesBar> BarBuilder<B> {
                 served.insert(symbol);
             }
         }
-        let is_restored = self.is_restored;
         self.symbols.for_each_due(if is_last { i64::MAX } else { now }, |symbol, bars| {
-            if (is_restored || bars.saving.is_restored) && !served.contains(symbol) {
+            bars.saving.is_restored = bars.saving.is_restored || is_read(symbol);
+            if bars.saving.is_restored && !served.contains(symbol) {
                 let was_postponed = bars.saving.is_postponed;
                 bars.take_unsaved(symbol, now, is_last, &mut budget, into);
                 self.postponed.extend((bars.saving.is_postponed && !was_postponed).then(|| symbol.clone()));

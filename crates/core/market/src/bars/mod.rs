@@ -21,8 +21,9 @@
 //! `Bars<TradeBar>` is a second tap with the same code, which builds bars from trades. These have volumes, and differ in one rule: a late trade, a
 //! correction or a cancellation changes any bar that is still in memory.
 
+pub(crate) mod acquiring;
 mod activity;
-mod age;
+pub(crate) mod age;
 mod archive;
 mod binary;
 mod builder;
@@ -54,7 +55,7 @@ mod trade_input;
 mod unite;
 mod volume_wire;
 pub(crate) mod wire;
-mod worker;
+pub(crate) mod worker;
 
 /// The tap name under which bars are sent to the next owner of a symbol.
 pub(crate) const STATE_NAME: &str = "bars";

@@ -9,6 +9,7 @@ use bytes::Bytes;
 
 use super::{
     Bar, BarPrice, Bars, Interval, SeriesBar, TradeBar,
+    acquiring::RowOrigin,
     archive::{ARCHIVES, kept_row_keys},
     closing::ClosingTrade,
     compact::CompactBars,
@@ -99,11 +100,11 @@ impl UnsavedBars {
 /// What is already saved of the bars of a symbol.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct Saving {
-    /// Whether earlier saved bars are here, if there are any. Otherwise a row would replace one that has more bars.
+    /// Whether earlier saved bars are here, if there are any. Until then, the first bars lack their saved parts.
     pub(super) is_restored: bool,
     /// Whether the stored row with the newest bars has only bars that the next one will have too, or that are archived.
-    knows_newest_row: bool,
-    is_changed: bool,
+    pub(super) knows_newest_row: bool,
+    pub(super) is_changed: bool,
     /// When the newest bars may be saved again.
     next: i64,
     /// When a bar that was open at the last save is complete. Until it is saved again, it has a gap after a crash.
@@ -383,6 +384,14 @@ impl<B: SeriesBar> Bars<B> {
     /// Adds saved rows. Newer bars stay as they are, and bars that are already here are not counted twice. Bars that were open when they were saved have
     /// a gap.
     pub fn restore(&self, saved: impl IntoIterator<Item = (String, Bytes)>) -> RestoredBars {
+        self.restore_from(saved, RowOrigin::OwnStore)
+    }
+
+    pub(super) fn restore_from(
+        &self,
+        saved: impl IntoIterator<Item = (String, Bytes)>,
+        origin: RowOrigin,
+    ) -> RestoredBars {
         let (mut symbols, mut unreadable) = (BTreeMap::<Symbol, SavedSymbolBars<B>>::new(), 0);
         let until = Moment::now().plausible_until();
         for (key, value) in saved {
@@ -403,7 +412,7 @@ impl<B: SeriesBar> Bars<B> {
             }
         }
         let restored = symbols.into_iter().map(|(symbol, saved)| {
-            self.restore_symbol(&symbol, saved);
+            self.restore_symbol(&symbol, SavedSymbolBars { origin, ..saved });
             symbol
         });
         RestoredBars { symbols: restored.collect(), unreadable }
@@ -416,11 +425,12 @@ pub(super) struct SavedSymbolBars<B> {
     pub(super) bars: RowBars<B>,
     pub(super) saving: Saving,
     pub(super) closing: Vec<ClosingTrade>,
+    pub(super) origin: RowOrigin,
 }
 
 impl<B> Default for SavedSymbolBars<B> {
     fn default() -> Self {
-        Self { bars: RowBars::default(), saving: Saving::default(), closing: Vec::new() }
+        Self { bars: RowBars::default(), saving: Saving::default(), closing: Vec::new(), origin: RowOrigin::OwnStore }
     }
 }
 
@@ -429,7 +439,6 @@ impl<B: SeriesBar> SavedSymbolBars<B> {
         if is_newest {
             // Its bars are not archived yet, or can have changed since.
             self.saving.archived = row.each_ref().map(|bars| bars.first().map(B::start));
-            self.saving.knows_newest_row = true;
         }
         self.bars.iter_mut().zip(row).for_each(|(bars, more)| bars.extend(more));
     }

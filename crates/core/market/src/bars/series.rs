@@ -3,6 +3,7 @@
 mod backlog;
 mod changes;
 mod overlap;
+mod rebuilding;
 
 use std::{
     collections::{BTreeMap, VecDeque, btree_map::Entry},
@@ -16,7 +17,7 @@ use super::{
     overflow::Overflow,
     packed::PackedBars,
     timed::{Edges, TimedBar},
-    unite::{has_trades_of, is_earlier_part, unite, unite_same, unite_saved},
+    unite::{are_separate, has_trades_of, unite, unite_same, unite_saved},
 };
 
 /// The most bars with known times of open and close: the bars that can still change, and some more in case an earlier part arrives later.
@@ -45,6 +46,8 @@ pub(super) struct Series<B: SeriesBar = Bar> {
     pub(super) begins_whole: bool,
     /// Bars from a store. Only those before the others count, since they can be older versions of bars that other nodes send.
     restored: PackedBars,
+    /// Whether the restored part of the first bar is known to have none of its trades, whatever the clocks have shown.
+    continues_restored: bool,
     pub(super) overflow: Overflow,
 }
 
@@ -58,6 +61,14 @@ pub(super) struct SeriesParts<B> {
     pub(super) first: i64,
     pub(super) gap_before_next: bool,
     pub(super) restored: Vec<B>,
+    pub(super) continues_restored: bool,
+}
+
+/// When bars were saved, compared with those in memory.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum SavedAt {
+    BeforeFirstPrice,
+    AnyTime,
 }
 
 impl<B: SeriesBar> Series<B> {
@@ -73,6 +84,7 @@ impl<B: SeriesBar> Series<B> {
             gap_before_next: false,
             begins_whole: false,
             restored: PackedBars::default(),
+            continues_restored: false,
             overflow: Overflow::new(length, is_saved),
         }
     }
@@ -124,7 +136,7 @@ impl<B: SeriesBar> Series<B> {
     }
 
     /// The start of the oldest bar that was not restored.
-    fn oldest_start(&self) -> Option<i64> {
+    pub(super) fn oldest_start(&self) -> Option<i64> {
         self.older.oldest().or_else(|| self.newest.front().map(|timed| timed.bar.start))
     }
 
@@ -205,28 +217,55 @@ impl<B: SeriesBar> Series<B> {
 
     /// The first bar of this node, if a part of it was restored.
     fn continue_restored(&self, restored: &B, own: B) -> B {
-        // Bars of trades know whether they have anything in common.
-        if self.missing_history && own.start() <= self.first && B::PRICE == BarPrice::Mid {
+        if self.lacks_part_of(&own) && (B::PRICE == BarPrice::Mid || self.continues_restored) {
             // The restored quotes came before this node had the symbol.
             return restored.followed_by(own);
         }
         // The quotes that came from the last owner include the restored ones.
-        unite_saved(restored, &own)
+        let united = unite_saved(restored, &own);
+        united.with_bar(Bar { gap: united.bar().gap || (own.bar().gap && self.lacks_part_of(&own)), ..*united.bar() })
+    }
+
+    /// Whether this is the first bar, and its earlier prices can only come from a store.
+    fn lacks_part_of(&self, own: &B) -> bool {
+        self.missing_history && own.start() <= self.first
+    }
+
+    /// Whether saved bars whose newest second starts at this time can have prices of this series of seconds.
+    pub(super) fn saved_at(&self, newest_second: Option<i64>) -> SavedAt {
+        let is_before = self.oldest_start().is_some_and(|oldest| newest_second < Some(oldest.min(self.first)));
+        if is_before { SavedAt::BeforeFirstPrice } else { SavedAt::AnyTime }
+    }
+
+    /// Whether this series began no earlier than another one.
+    pub(super) fn follows(&self, other: &Self) -> bool {
+        self.is_empty() || self.first >= other.first
+    }
+
+    /// The restored bars and further ones. A version with trades of the first bar must not replace the part before them.
+    fn with_restored(&mut self, saved: Vec<B>, at: SavedAt) -> Vec<B> {
+        let known = self.restored.iter_as::<B>().map(|bar| (bar, self.continues_restored));
+        let mut all: Vec<_> =
+            known.chain(saved.into_iter().map(|bar| (bar, at == SavedAt::BeforeFirstPrice))).collect();
+
+        let own = self.timed_bars().next().map(TimedBar::whole).filter(|_| B::PRICE == BarPrice::Trade);
+        if let Some(own) = own {
+            let lacks_part = self.lacks_part_of(&own);
+            let is_part = |(bar, is_before): &(B, bool)| {
+                bar.start() == own.start() && ((*is_before && lacks_part) || are_separate(bar, &own))
+            };
+            self.continues_restored = all.iter().any(is_part);
+            all.retain(|it| !self.continues_restored || it.0.start() != own.start() || is_part(it));
+        }
+        all.into_iter().map(|(bar, _)| bar).collect()
     }
 
     /// Adds bars from a store, in any order. Bars that are already there are not counted twice.
-    pub(super) fn restore(&mut self, saved: Vec<B>) {
+    pub(super) fn restore(&mut self, saved: Vec<B>, at: SavedAt) {
         if saved.is_empty() {
             return;
         }
-        let mut all: Vec<B> = self.restored.iter_as().chain(saved).collect();
-        if let Some(own) = self.timed_bars().next().map(TimedBar::whole) {
-            // A version with some trades of the own bar must not replace the part before them.
-            let is_earlier = |bar: &B| bar.start() == own.start() && is_earlier_part(bar, &own);
-            if all.iter().any(is_earlier) {
-                all.retain(|bar| bar.start() != own.start() || is_earlier(bar));
-            }
-        }
+        let mut all = self.with_restored(saved, at);
         unite_same(&mut all);
         if let Some(oldest) = self.oldest_start() {
             self.add_missing(all.split_off(all.partition_point(|bar| bar.start() <= oldest)));
@@ -293,6 +332,7 @@ impl<B: SeriesBar> Series<B> {
     fn begin(&mut self, prices: &TimedBar<B>) {
         if self.newest.is_empty() {
             self.first = prices.bar.start;
+            self.continues_restored = B::PRICE == BarPrice::Trade && self.restored.newest() == Some(self.first);
         }
         let gap = std::mem::take(&mut self.gap_before_next);
         reserve_one(&mut self.newest, TIMED_BARS_MAX + 1);
@@ -359,10 +399,20 @@ impl<B: SeriesBar> Series<B> {
     }
 
     /// Puts earlier bars from another node in front. The result is the same as if all prices had arrived here.
-    pub(super) fn prepend(&mut self, earlier: &Self) {
+    ///
+    /// `follows` is `false` if this node began first, as after a partition. Then the other may have restored its prices.
+    pub(super) fn prepend(&mut self, earlier: &Self, follows: bool) {
         self.is_shortened |= earlier.oldest_start() > Some(earlier.first);
         self.prepend_bars(earlier);
-        self.restore(earlier.restored.iter_as().collect());
+
+        self.continues_restored &= earlier.is_empty();
+        let is_first_kept = self.oldest_start() == earlier.oldest_start();
+        let at = if earlier.continues_restored && is_first_kept && follows {
+            SavedAt::BeforeFirstPrice
+        } else {
+            SavedAt::AnyTime
+        };
+        self.restore(earlier.restored.iter_as().collect(), at);
         self.keep_mark_of(earlier);
     }
 
@@ -438,6 +488,7 @@ impl<B: SeriesBar> Series<B> {
             first: self.first,
             gap_before_next: self.gap_before_next,
             restored: self.restored.iter_as().collect(),
+            continues_restored: self.continues_restored,
         }
     }
 
@@ -447,7 +498,7 @@ impl<B: SeriesBar> Series<B> {
             let is_in_order = bars.windows(2).all(|pair| pair[0].start() < pair[1].start());
             is_in_order && bars.iter().all(|bar| self.start_of(bar.start()) == bar.start())
         };
-        let SeriesParts { bars, edges, missing_history, first, gap_before_next, restored } = parts;
+        let SeriesParts { bars, edges, missing_history, first, gap_before_next, restored, continues_restored } = parts;
         let has_edges = (bars.len().min(CHANGING_BARS)..=bars.len()).contains(&edges.len());
         if !has_edges || !is_valid(&bars) || !is_valid(&restored) {
             return false;
@@ -458,6 +509,7 @@ impl<B: SeriesBar> Series<B> {
         );
         self.restored = self.useful_restored(&restored).iter().map(|bar| bar.any()).collect();
         (self.missing_history, self.first, self.gap_before_next) = (missing_history, first, gap_before_next);
+        self.continues_restored = continues_restored;
         true
     }
 
@@ -481,6 +533,6 @@ fn saved_copy_of_a_shortened_series_counts_once() {
     (0..20).for_each(|minute| series.apply(&TimedBar::new(minute * length, minute * length, crate::Decimal::ZERO, ())));
     let saved: Vec<_> = series.newest_first().collect();
     series.shorten(10);
-    series.restore(saved.clone());
+    series.restore(saved.clone(), SavedAt::AnyTime);
     assert_eq!(series.newest_first().collect::<Vec<_>>(), saved);
 }

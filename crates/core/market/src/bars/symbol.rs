@@ -2,6 +2,7 @@
 
 mod activity;
 mod auctions;
+mod restoring;
 mod trades;
 
 use std::sync::Arc;
@@ -13,7 +14,7 @@ use super::{
     activity::{SecondSpreads, Spreads, SquaredReturns},
     builder::{Applied, Bounds},
     closing::ClosingTrades,
-    saved::{RowBars, Saving},
+    saved::Saving,
     series::{Overlap, Series},
     timed::{Edges, TimedBar, merge_bars},
 };
@@ -287,17 +288,6 @@ impl<B: SeriesBar> SymbolBars<B> {
         self.saving.is_restored = true;
     }
 
-    /// Adds bars from a store.
-    pub(super) fn restore(&mut self, saved: RowBars<B>) {
-        let overlaps = Overlap::of(self.series(), saved[0].iter().map(B::start).max());
-        for ((series, mut saved), overlap) in self.series.iter_mut().zip(saved).zip(overlaps) {
-            if let Some(overlap) = overlap {
-                saved = saved.into_iter().filter_map(|bar| overlap.remove_from(bar)).collect();
-            }
-            series.restore(saved);
-        }
-    }
-
     /// Puts earlier bars from another node in front.
     pub(super) fn prepend(&mut self, earlier: &mut Self) {
         let waiting = std::mem::take(&mut earlier.waiting);
@@ -307,7 +297,8 @@ impl<B: SeriesBar> SymbolBars<B> {
         let is_history = later[0].is_empty() && !earlier[0].is_empty();
         Overlap::remove_between(later, earlier);
         Overlap::remove_between(earlier, later);
-        later.iter_mut().zip(earlier).for_each(|(series, earlier)| series.prepend(earlier));
+        let follows = later[0].follows(&earlier[0]);
+        later.iter_mut().zip(earlier).for_each(|(series, earlier)| series.prepend(earlier, follows));
         if let Some(day) = later[Interval::Day.index()].newest_start() {
             self.newest_day = day;
         }

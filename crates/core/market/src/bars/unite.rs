@@ -44,8 +44,13 @@ pub(super) fn unite_saved<B: SeriesBar>(saved: &B, own: &B) -> B {
     united.with_bar(Bar { open: saved.bar().open, close: own.bar().close, ..*united.bar() })
 }
 
+/// Whether two bars have no trade in common. The clock of the later owner may be behind, so any order counts.
+pub(super) fn are_separate<B: SeriesBar>(one: &B, other: &B) -> bool {
+    is_earlier_part(one, other) || is_earlier_part(other, one)
+}
+
 /// Whether the last trade of one bar was accepted before the first trade of another.
-pub(super) fn is_earlier_part<B: SeriesBar>(one: &B, other: &B) -> bool {
+fn is_earlier_part<B: SeriesBar>(one: &B, other: &B) -> bool {
     one.totals().zip(other.totals()).is_some_and(|(one, other)| one.accepted.is_before(other.accepted))
 }
 
@@ -62,7 +67,13 @@ fn newer_version<B: SeriesBar>(older: TradeTotals, bar: B, mut newer: TradeTotal
         newer.accepted = older.accepted;
     }
     let lacks_first_trades = older.accepted.is_known() && older.accepted.first < newer.accepted.first;
-    B::join(Bar { gap: bar.bar().gap || lacks_first_trades, ..*bar.bar() }, B::make_totals(|| newer))
+    let is_other_part =
+        older.accepted.is_known() && newer.accepted.is_known() && older.accepted.first > newer.accepted.first;
+    let lacks_last_trades = is_other_part && older.accepted.last > newer.accepted.last;
+    B::join(
+        Bar { gap: bar.bar().gap || lacks_first_trades || lacks_last_trades, ..*bar.bar() },
+        B::make_totals(|| newer),
+    )
 }
 
 fn widened(larger: &Bar, smaller: &Bar) -> Bar {

@@ -183,7 +183,7 @@ fn prices_from_wire(prices: pb::symbol_bars::Prices) -> Result<RememberedPrices,
 }
 
 fn series_to_wire<B: SeriesBar>(parts: SeriesParts<B>) -> pb::symbol_bars::Series {
-    let SeriesParts { bars, edges, missing_history, first, gap_before_next, restored } = parts;
+    let SeriesParts { bars, edges, missing_history, first, gap_before_next, restored, continues_restored } = parts;
     pb::symbol_bars::Series {
         bars: bars.iter().map(B::bar).map(bar_to_wire).collect(),
         edges: edges.into_iter().map(|Edges { first, last }| pb::symbol_bars::Edges { first, last }).collect(),
@@ -193,6 +193,7 @@ fn series_to_wire<B: SeriesBar>(parts: SeriesParts<B>) -> pb::symbol_bars::Serie
         restored: restored.iter().map(B::bar).map(bar_to_wire).collect(),
         packed: None,
         packed_restored: None,
+        continues_restored,
     }
 }
 
@@ -222,6 +223,7 @@ fn read_series<B: SeriesBar>(
         first: message.first,
         gap_before_next: message.gap_before_next,
         restored: read(&message.restored, message.packed_restored)?,
+        continues_restored: message.continues_restored,
     };
     if series.set_parts(parts) { Ok(()) } else { Err(WireError::Field("bars.series")) }
 }

@@ -2,6 +2,8 @@
 
 pub(super) mod inputs;
 mod leaving;
+#[cfg(feature = "testing")]
+pub(crate) mod stepped;
 
 use std::any::Any;
 use std::collections::hash_map::{HashMap, RandomState};
@@ -306,6 +308,10 @@ impl<B: SeriesBar> Bars<B> {
     #[must_use]
     pub fn has(&self, symbol: &Symbol) -> bool {
         self.lanes[self.lane_of(symbol)].builder.lock().has(symbol)
+    }
+
+    pub(super) fn is_unconfirmed(&self, symbol: &Symbol) -> bool {
+        self.unconfirmed.lock().contains_key(symbol)
     }
 
     /// Whether a symbol gets no bars because too many other symbols have some.

@@ -535,6 +535,7 @@ impl Market {
         self.0.forwarding.count_owner_change();
         drop(buffer);
         self.send_replicas(lost);
+        self.pass_replicas_on(view);
         self.find_new_owners_of_stale();
         self.check_ready_wait();
         for peer in view.members().iter().filter(|member| member.linked && member.node != *view.local()) {
@@ -550,6 +551,17 @@ impl Market {
             self.0.publisher.pubsub.publishers_changed();
         }
         self.0.peer_state.handover_due.notify_one();
+    }
+
+    /// A node that drains is no replica node any more, so it tells its successors of the trades of other owners.
+    fn pass_replicas_on(&self, view: &View) {
+        let is_draining = view.member(view.local()).is_some_and(|own| own.state == MemberState::Draining);
+        for shard in self.0.shards.iter().filter(|_| is_draining) {
+            let shard = shard.lock();
+            let replicas = shard.trades_for_heirs(BTreeSet::from_iter(shard.claimed()).into_iter(), view);
+            drop(shard);
+            self.send_replicas(replicas);
+        }
     }
 
     /// Resolves when all linked peers have sent their claims. After that this node may own symbols.
@@ -774,6 +786,10 @@ impl Market {
         let mut round = HandoverRound::Nothing;
         for shard in &self.0.shards {
             let sent = shard.update(&self.0.publisher, |aggregator, now, _| self.start_handovers(aggregator, now));
+            let moving = sent.iter().flatten().flat_map(|(_, _, states)| states).map(|state| &state.newest.symbol);
+            let replicas = shard.lock().trades_for_heirs(moving, &self.0.members.view());
+            self.send_replicas(replicas);
+
             for (answer, to, symbols) in sent.into_iter().flatten() {
                 let refused = answer.await;
                 let is_taken = refused.as_ref().is_some_and(Vec::is_empty);

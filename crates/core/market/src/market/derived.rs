@@ -13,7 +13,9 @@ use tokio::{sync::Notify, time::Instant};
 
 use super::Market;
 use crate::{
-    Symbol, UpdateTap, metrics,
+    Symbol, UpdateTap,
+    acquired::ReadAt,
+    metrics,
     ownership::Owner,
     shard::Shard,
     wire::{DerivedState, encode_derived, is_derived_response},
@@ -160,6 +162,7 @@ impl Market {
             known.merge_state(&symbol, state);
             merged.insert(symbol);
         }
+        merged.iter().for_each(|symbol| self.0.budget.acquired.note(symbol, ReadAt::Now));
         self.0.peer_state.derived_transfer.arrived(&merged, from);
         let moved_on: Vec<_> = merged.into_iter().filter(|symbol| self.owner_elsewhere(symbol).is_some()).collect();
         self.transfer_derived(moved_on.into_iter());

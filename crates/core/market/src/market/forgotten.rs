@@ -10,7 +10,7 @@ use tickwire_pubsub::{Broadcast, Epoch, Lane, NodeId, Role, Stamp};
 use super::Market;
 use crate::{
     JoinSnapshot, Moment, Resume, State, Status, Symbol,
-    ownership::{Forgotten, ForgottenSymbols, SymbolReplica, wire::encode_forgotten},
+    ownership::{Forgotten, ForgottenSymbols, RemovalCause, SymbolReplica, wire::encode_forgotten},
 };
 
 /// The most symbols in one message, about 50 KiB.
@@ -51,6 +51,10 @@ impl Removals {
         self.0.lock().recent.removed_us(symbol)
     }
 
+    pub(super) fn deleted_us(&self, symbol: &Symbol) -> Option<i64> {
+        self.0.lock().recent.deleted_us(symbol)
+    }
+
     pub(super) fn note_saved(&self, symbol: Symbol, clock: u64) {
         self.0.lock().saved.insert(symbol, clock);
     }
@@ -69,10 +73,14 @@ impl Removals {
 impl Market {
     /// Removes symbols from this node and all linked ones. A later quote brings a symbol back. Returns how many of them this node knew.
     pub fn forget(&self, symbols: Vec<Symbol>) -> usize {
+        self.remove_everywhere(symbols, RemovalCause::Command)
+    }
+
+    fn remove_everywhere(&self, symbols: Vec<Symbol>, cause: RemovalCause) -> usize {
         let publisher = &self.0.publisher;
         let at = publisher.clock.now();
         let epoch = publisher.epochs.open(at.unix_us.unsigned_abs());
-        let forgotten: Vec<_> = symbols.into_iter().map(|symbol| Forgotten { symbol, at, epoch }).collect();
+        let forgotten: Vec<_> = symbols.into_iter().map(|symbol| Forgotten { symbol, at, epoch, cause }).collect();
         let removed = self.apply_forgotten(&forgotten);
         for peer in publisher.peers.nodes() {
             self.send_forgotten(&peer, &forgotten);
@@ -203,7 +211,7 @@ impl Market {
         silent.retain(|symbol| !self.0.removals.is_kept(symbol));
         if !silent.is_empty() {
             tracing::info!(symbols = silent.len(), ?forget_after, "removing symbols without quotes");
-            self.forget(silent);
+            self.remove_everywhere(silent, RemovalCause::Expiry);
         }
     }
 }

@@ -1,6 +1,9 @@
 //! Values that outlive the process. The caller keeps them in a store.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
 
 use bytes::Bytes;
 use tickwire_faults::{Mutation, mutated};
@@ -12,7 +15,7 @@ use crate::{
     Moment, Symbol,
     aggregator::Aggregator,
     ownership::{
-        Forgotten, SymbolReplica,
+        Forgotten, RemovalCause, SymbolReplica,
         wire::{decode_stored, encode_stored},
     },
     trades::TradeRun,
@@ -44,6 +47,13 @@ pub struct UnsavedValues {
 }
 
 impl UnsavedValues {
+    pub(super) fn expired(&self) -> BTreeSet<Symbol> {
+        let removed_by = |cause| -> BTreeSet<_> {
+            self.removed.iter().filter(|removal| removal.cause == cause).map(|it| it.symbol.clone()).collect()
+        };
+        &removed_by(RemovalCause::Expiry) - &removed_by(RemovalCause::Command)
+    }
+
     /// Encodes the values.
     #[must_use]
     pub fn encode(self) -> Vec<SavedSymbol> {

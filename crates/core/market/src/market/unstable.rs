@@ -1,10 +1,11 @@
 //! What a node tells its market about its stores and its memory.
 
-use std::sync::atomic::Ordering;
+use std::{collections::BTreeSet, sync::atomic::Ordering};
 
 use super::Market;
 use crate::{
     Answer, Batch, Symbol, UnsavedValues,
+    acquired::AcquiredSymbols,
     bars::{Bars, BarsQuery, Interval, SeriesAnswer, SeriesBar},
     batch::FullReport,
     history_share::HistoryShare,
@@ -102,4 +103,28 @@ pub fn is_known(market: &Market, symbol: &Symbol) -> bool {
 #[must_use]
 pub fn has_derived_state(market: &Market, symbol: &Symbol) -> bool {
     market.owner_elsewhere(symbol).is_none() && !market.0.peer_state.derived_transfer.is_expected(symbol)
+}
+
+/// The symbols that come to this node.
+#[must_use]
+pub fn acquired_symbols(market: &Market) -> &AcquiredSymbols {
+    &market.0.budget.acquired
+}
+
+/// The event time of a symbol's value. `None` unless this node owns the symbol.
+#[must_use]
+pub fn own_event_us(market: &Market, symbol: &Symbol) -> Option<i64> {
+    market.shard(symbol).lock().event_us(symbol)
+}
+
+/// The symbols that these values remove only because they had no quotes for too long.
+#[must_use]
+pub fn expired_symbols(values: &UnsavedValues) -> BTreeSet<Symbol> {
+    values.expired()
+}
+
+/// When a command has removed a symbol with its bars, if that was in the last hour.
+#[must_use]
+pub fn deleted_us(market: &Market, symbol: &Symbol) -> Option<i64> {
+    market.0.removals.deleted_us(symbol)
 }

@@ -17,6 +17,14 @@ pub(crate) struct Forgotten {
     pub(crate) at: Moment,
     /// Later than all epochs that the symbol had.
     pub(crate) epoch: Epoch,
+    pub(crate) cause: RemovalCause,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum RemovalCause {
+    Command,
+    /// The symbol had no quote for too long. Its saved bars stay.
+    Expiry,
 }
 
 impl Forgotten {
@@ -52,6 +60,11 @@ impl ForgottenSymbols {
         self.0.get(symbol).map(|removal| removal.at.unix_us)
     }
 
+    /// The same, unless it has only expired.
+    pub(crate) fn deleted_us(&self, symbol: &Symbol) -> Option<i64> {
+        self.0.get(symbol).filter(|removal| removal.cause == RemovalCause::Command).map(|removal| removal.at.unix_us)
+    }
+
     /// All removals that still matter.
     pub(crate) fn recent(&mut self, now: Moment) -> Vec<Forgotten> {
         self.0.retain(|_, forgotten| now.since(forgotten.at) < REMEMBERED);
@@ -68,7 +81,8 @@ mod tests {
     fn latest_removal_counts_for_an_hour() {
         let now = Moment::now();
         let mut symbols = ForgottenSymbols::default();
-        let removal = |clock, at| Forgotten { symbol: symbol("X"), at, epoch: epoch(clock) };
+        let removal =
+            |clock, at| Forgotten { symbol: symbol("X"), at, epoch: epoch(clock), cause: RemovalCause::Command };
         assert!(symbols.note(&removal(2, now)));
         assert!(!symbols.note(&removal(2, now)) && !symbols.note(&removal(1, now)));
         let later = now.after(Duration::from_secs(60));

@@ -21,7 +21,7 @@ pub use attraction::AttractionConfig;
 pub(crate) use attraction::{ArrivalNotes, Arrivals, Entrance, Hint, Origin, Pattern, QuoteRate, Steadiness};
 pub(crate) use claim::{Claim, ClaimMessage};
 pub(crate) use directory::{ClaimOutcome, Directory, Owner};
-pub(crate) use forgotten::{Forgotten, ForgottenSymbols};
+pub(crate) use forgotten::{Forgotten, ForgottenSymbols, RemovalCause};
 pub(crate) use forward_buffer::{BufferedQuote, ForwardBuffer, InFlight};
 pub use mutation::TakeoverMutation;
 pub(crate) use refusals::{ForwardOrder, Refusals};

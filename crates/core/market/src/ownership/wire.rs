@@ -12,7 +12,7 @@ use tickwire_pubsub::{
     wire::{WireError, epoch_from_wire, epoch_to_wire, stamp_from_wire, stamp_to_wire},
 };
 
-use super::{Claim, ClaimMessage, Forgotten, Freshness, HandoverState, SymbolReplica, packed_wire};
+use super::{Claim, ClaimMessage, Forgotten, Freshness, HandoverState, RemovalCause, SymbolReplica, packed_wire};
 use crate::{
     LastTrade, Moment, PublisherMark, Sides, Source, State, Status, Symbol,
     books::wire::{handed_from_wire, handed_to_wire},
@@ -62,10 +62,11 @@ pub(crate) fn encode_replicas<'a>(replicas: impl Iterator<Item = &'a SymbolRepli
 }
 
 pub(crate) fn encode_forgotten(symbols: &[Forgotten], now: Moment) -> Bytes {
-    let symbol = |Forgotten { symbol, at, epoch }: &Forgotten| pb::forgotten::Symbol {
+    let symbol = |Forgotten { symbol, at, epoch, cause }: &Forgotten| pb::forgotten::Symbol {
         symbol: Bytes::copy_from_slice(symbol.as_str().as_bytes()),
         age_us: age(*at, now),
         epoch: Some(epoch_to_wire(*epoch)),
+        expired: *cause == RemovalCause::Expiry,
     };
     encode(pb::market_message::Body::Forgotten(pb::Forgotten { symbols: symbols.iter().map(symbol).collect() }))
 }
@@ -98,11 +99,12 @@ pub(crate) fn decode_message(bytes: &Bytes, now: Moment) -> Result<Message, Wire
             replicas.into_iter().map(|replica| replica_from_wire(replica, now)).collect::<Result<_, _>>()?,
         ),
         Some(pb::market_message::Body::Forgotten(pb::Forgotten { symbols })) => {
-            let symbol = |pb::forgotten::Symbol { symbol, age_us, epoch }| {
+            let symbol = |pb::forgotten::Symbol { symbol, age_us, epoch, expired }| {
                 Ok(Forgotten {
                     symbol: symbol_from_wire(&symbol).map_err(|_| WireError::Field("forgotten.symbol"))?,
                     at: now.before(Duration::from_micros(age_us)),
                     epoch: epoch_from_wire(&epoch.ok_or(WireError::Field("forgotten.epoch"))?),
+                    cause: if expired { RemovalCause::Expiry } else { RemovalCause::Command },
                 })
             };
             Message::Forgotten(symbols.into_iter().map(symbol).collect::<Result<_, WireError>>()?)
@@ -375,8 +377,12 @@ mod tests {
     #[test]
     fn forgotten_symbols_round_trip() {
         let now = Moment::now();
-        let forgotten =
-            vec![Forgotten { symbol: symbol("X"), at: now.before(Duration::from_secs(5)), epoch: epoch(5) }];
+        let forgotten = vec![Forgotten {
+            symbol: symbol("X"),
+            at: now.before(Duration::from_secs(5)),
+            epoch: epoch(5),
+            cause: RemovalCause::Expiry,
+        }];
         let decoded = decode_message(&encode_forgotten(&forgotten, now), now).unwrap();
         assert_eq!(format!("{decoded:?}"), format!("{:?}", Message::Forgotten(forgotten)));
     }

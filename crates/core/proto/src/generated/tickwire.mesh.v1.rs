@@ -557,6 +557,9 @@ pub mod forgotten {
         /// later than all epochs that the symbol had
         #[prost(message, optional, tag = "3")]
         pub epoch: ::core::option::Option<super::Epoch>,
+        /// it had no quote for too long, so its saved bars stay
+        #[prost(bool, tag = "4")]
+        pub expired: bool,
     }
 }
 /// Symbols that the sender hands to another node in a moment. Nodes that follow them tell that node now, so that they get its first updates.
@@ -680,6 +683,9 @@ pub mod symbol_bars {
         pub packed: ::core::option::Option<super::stored_bars::Series>,
         #[prost(message, optional, tag = "8")]
         pub packed_restored: ::core::option::Option<super::stored_bars::Series>,
+        /// the restored part of the first bar has none of its trades
+        #[prost(bool, tag = "9")]
+        pub continues_restored: bool,
     }
     #[derive(Clone, PartialEq, ::prost::Message)]
     pub struct Interval {
@@ -2605,7 +2611,7 @@ pub struct PresenceHeard {
 pub struct ServerRequest {
     #[prost(
         oneof = "server_request::Body",
-        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 32, 42, 22, 23, 24, 25, 26, 33, 34, 27, 40, 41, 28, 29, 30"
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 32, 42, 43, 22, 23, 24, 25, 26, 33, 34, 27, 40, 41, 28, 29, 30"
     )]
     pub body: ::core::option::Option<server_request::Body>,
 }
@@ -2659,6 +2665,8 @@ pub mod server_request {
         Rewind(super::ServerRewind),
         #[prost(message, tag = "42")]
         Delay(super::ServerDelayRequest),
+        #[prost(message, tag = "43")]
+        RecentRows(super::ServerRecentRowsRequest),
         #[prost(message, tag = "22")]
         Script(super::ServerScriptRequest),
         #[prost(message, tag = "23")]
@@ -2696,7 +2704,7 @@ pub mod server_request {
 pub struct ServerResponse {
     #[prost(
         oneof = "server_response::Body",
-        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 32, 42, 21, 22, 23, 24, 25, 33, 26, 40, 41, 27"
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 32, 42, 43, 21, 22, 23, 24, 25, 33, 26, 40, 41, 27"
     )]
     pub body: ::core::option::Option<server_response::Body>,
 }
@@ -2749,6 +2757,8 @@ pub mod server_response {
         Rewound(super::ServerRewound),
         #[prost(message, tag = "42")]
         Delay(super::ServerDelayAnswer),
+        #[prost(message, tag = "43")]
+        RecentRows(super::ServerRecentRows),
         #[prost(message, tag = "21")]
         Script(super::ServerScriptChecked),
         #[prost(message, tag = "22")]
@@ -3432,6 +3442,36 @@ pub struct ServerBarRows {
     /// the store does not work
     #[prost(bool, tag = "2")]
     pub failed: bool,
+}
+/// Asks for the saved bars that the new owner of these symbols keeps in memory.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ServerRecentRowsRequest {
+    #[prost(string, repeated, tag = "1")]
+    pub symbols: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ServerRecentRows {
+    /// for the first symbols of the request; empty if the store does not work
+    #[prost(message, repeated, tag = "1")]
+    pub symbols: ::prost::alloc::vec::Vec<server_recent_rows::Symbol>,
+}
+/// Nested message and enum types in `ServerRecentRows`.
+pub mod server_recent_rows {
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+    pub struct Row {
+        #[prost(bytes = "bytes", tag = "1")]
+        pub key: ::prost::bytes::Bytes,
+        #[prost(bytes = "bytes", tag = "2")]
+        pub value: ::prost::bytes::Bytes,
+    }
+    #[derive(Clone, PartialEq, ::prost::Message)]
+    pub struct Symbol {
+        #[prost(message, repeated, tag = "1")]
+        pub rows: ::prost::alloc::vec::Vec<Row>,
+        /// the owner must ask again
+        #[prost(bool, tag = "2")]
+        pub later: bool,
+    }
 }
 /// Reads a list for operators. Unknown views are not answered.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

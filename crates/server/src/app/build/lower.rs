@@ -6,6 +6,7 @@ use std::{
 };
 
 use parking_lot::Mutex;
+use tickwire_history::Acquisition;
 use tickwire_market::{
     Clock, Market, MarketConfig, MarketSeams, Symbols, TickRecorder, UpdateTap,
     bars::{Bars, BarsWorkers},
@@ -163,10 +164,15 @@ fn quotes(plan: &Plan<'_>, runtime: &Runtime, hooks: &Hooks) -> Result<(Arc<Quot
         taps.extend([Arc::new(bars.clone()) as Arc<dyn UpdateTap>, Arc::new(trade_bars.clone())]);
     }
     taps.extend_from_slice(&hooks.taps);
+
+    let market = market(plan, hooks, pubsub, taps);
+    let is_saved = config.store.place.is_some() && hooks.site.is_none();
+    let acquisition = Acquisition::new(market.clone(), peers.clone(), bars.clone(), trade_bars.clone(), is_saved);
     let quotes = Arc::new(Quotes {
         // An edge node reads quotes and bars from the core. For everything else it is a single node.
         peers: hooks.site.clone().map_or_else(|| peers.clone(), |site| PeerClient::new(Arc::clone(&site) as _, site)),
-        market: market(plan, hooks, pubsub, taps),
+        market,
+        acquisition: Arc::new(acquisition),
         statistics: StatisticsReader::new(bars.clone()),
         trade_statistics: StatisticsReader::of(trade_bars.clone()),
         bars,

@@ -1,10 +1,8 @@
 //! Builds the [`Node`] on its core: the store and the socket workers.
 
-use std::sync::Arc;
+use std::{collections::BTreeSet, sync::Arc};
 
 use tickwire_channels::{Router, Workers};
-use tickwire_market::Market;
-use tickwire_store::StoreConfig;
 use tickwire_workers::{Protocol, WorkerHandle};
 use tokio::runtime::Handle;
 
@@ -39,7 +37,7 @@ pub(crate) fn build_node(
     let persistence = Persistence::new(config.store.clone(), core.market.clone(), core.peers.clone());
     let persistence = Arc::new(persistence.map_err(BuildError::of("the store"))?);
     let bars = bar_history(&core, config, &persistence);
-    let absent_nodes = absent_nodes(&core.market, Arc::clone(&persistence));
+    let absent_nodes = absent_nodes(&core, Arc::clone(&persistence));
     let derived_source = Arc::new(DerivedSource::new(Arc::clone(&core.quotes), core.settings.clone(), absent_nodes));
     let watchlists = Watchlists::new(
         &core.pubsub,
@@ -62,19 +60,15 @@ pub(crate) fn build_node(
 }
 
 fn bar_history(core: &Core, config: &Config, persistence: &Arc<Persistence>) -> Arc<BarArchive> {
-    let is_shared = config.store.place.as_ref().is_some_and(StoreConfig::is_shared);
-
-    let ages = config.bars.ages;
     let history = Arc::new(BarArchive {
         peers: core.peers.clone(),
         quotes: Arc::clone(&core.quotes),
         persistence: Arc::clone(persistence),
-        bar_rows: Arc::new(BarRows::new(core.quotes.bars.clone(), core.market.clone(), is_shared, ages)),
-        trade_rows: Arc::new(BarRows::new(core.quotes.trade_bars.clone(), core.market.clone(), is_shared, ages)),
+        ages: config.bars.ages,
         imports: Arc::new(Imports::new(Arc::clone(&core.quotes), core.lifecycle.backend.clone())),
     });
-    core.supervise("bars", &history.bar_rows, BarRows::run);
-    core.supervise("trade bars", &history.trade_rows, BarRows::run);
+    core.supervise("bars", &history, BarArchive::load_bars);
+    core.supervise("old bars", &history, BarArchive::expire_bars);
     core.supervise("imported bars", &history, BarArchive::follow_imports);
     history
 }
@@ -87,8 +81,8 @@ pub(crate) fn saved_rows(node: &Node) -> Vec<Box<dyn SavedRows>> {
     let unreplicated = node.peers.is_single_node().then(|| node.market.clone());
     let mut rows: Vec<Box<dyn SavedRows>> = vec![
         Box::new(TradeLog::new(unreplicated, node.settings.load().config.store.bytes_max)),
-        Box::new(Arc::clone(&node.bars.bar_rows)),
-        Box::new(Arc::clone(&node.bars.trade_rows)),
+        Box::new(BarRows::new(node.quotes.bars.clone(), Arc::clone(&node.quotes.acquisition))),
+        Box::new(BarRows::new(node.quotes.trade_bars.clone(), Arc::clone(&node.quotes.acquisition))),
         Box::new(Arc::clone(&node.bars.imports)),
         Box::new(RoomRows::new(Arc::clone(&node.rooms), node.settings.clone())),
     ];
@@ -98,10 +92,14 @@ pub(crate) fn saved_rows(node: &Node) -> Vec<Box<dyn SavedRows>> {
     rows
 }
 
-fn absent_nodes(market: &Market, persistence: Arc<Persistence>) -> AbsentNodes {
-    let core = market.upstream().cloned();
+fn absent_nodes(core: &Core, persistence: Arc<Persistence>) -> AbsentNodes {
+    let acquisition = Arc::clone(&core.quotes.acquisition);
+    let core = core.market.upstream().cloned();
     AbsentNodes(Box::new(move || match &core {
         Some(core) => Vec::from_iter((!core.is_linked()).then(|| core.node().name.to_string())),
-        None => persistence.lately_missing_nodes(),
+        None => {
+            let nodes = persistence.lately_missing_nodes().into_iter().chain(acquisition.unread_nodes());
+            Vec::from_iter(BTreeSet::from_iter(nodes))
+        }
     }))
 }

@@ -236,6 +236,12 @@ fn read_exchanges() -> Vec<Exchange> {
         (Asked::Bars(range()), Answered::Bars(pb::ServerBars { elsewhere: true, bars: Bytes::new() })),
         (Asked::Bars(range()), Answered::Bars(pb::ServerBars { elsewhere: false, bars })),
         (Asked::Derived(pb::ServerDerivedRequest { queries }), Answered::Derived(pb::ServerDerived { answers })),
+        (
+            Asked::RecentRows(pb::ServerRecentRowsRequest { symbols: vec!["X".into()] }),
+            Answered::RecentRows(pb::ServerRecentRows {
+                symbols: vec![pb::server_recent_rows::Symbol { rows: Vec::new(), later: true }],
+            }),
+        ),
         (Asked::BarRows(range()), Answered::BarRows(pb::ServerBarRows { rows: Vec::new(), failed: true })),
         (Asked::BarRows(range()), Answered::BarRows(pb::ServerBarRows { rows: vec!["x".into()], failed: false })),
         (Asked::Observe(view), Answered::Observed(pb::ServerObserved { rows: r#"[{"sockets":5}]"#.into() })),
@@ -417,6 +423,7 @@ fn messages_have_the_bytes_of_the_generated_types() {
             Asked::Saved(_) => exchange.check::<AwaitSaved>(),
             Asked::Derived(_) => exchange.check::<ReadDerived>(),
             Asked::BarRows(_) => exchange.check::<ReadBarRows>(),
+            Asked::RecentRows(_) => exchange.check::<tickwire_history::ReadRecentRows>(),
             Asked::Observe(_) => exchange.check::<ViewQuery>(),
             // The broker compares its own messages.
             Asked::Mqtt(_) => {}

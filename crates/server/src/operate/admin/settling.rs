@@ -44,5 +44,5 @@ fn is_store_loaded(node: &Node) -> bool {
         return true;
     }
     let has_values = node.persistence.is_loaded() && !node.market.awaits_saved_values();
-    has_values && node.bars.bar_rows.is_loaded() && node.bars.trade_rows.is_loaded()
+    has_values && node.quotes.acquisition.backlog() == 0
 }

@@ -35,6 +35,7 @@ impl Observer {
         self.workers.sample();
         self.quotes.bars.sample();
         self.quotes.trade_bars.sample();
+        self.quotes.acquisition.sample();
         gauge!(metrics::SYMBOLS_CLOSED).set(self.quotes.closed_symbols(Moment::now().unix_us) as f64);
         self.persistence.sample();
         self.history_health().sample();

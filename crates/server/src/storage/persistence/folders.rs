@@ -135,6 +135,7 @@ impl Persistence {
     pub(crate) fn nodes_with_losses(&self, from_us: Option<i64>) -> Vec<String> {
         let from = from_us.and_then(|from| u64::try_from(from).ok()).unwrap_or_default();
         let from = from.max(time_before(self.settings.keep));
+        let database = self.damaged_database(from);
         let state = self.state.lock();
         let Folders { register, peers, .. } = &state.folders;
         let without = peers.iter().filter(|(_, folder)| **folder == PeerFolder::Without).filter_map(|(node, _)| {
@@ -142,7 +143,7 @@ impl Persistence {
             Some((&*node.name, record.marks.newest))
         });
         let lost = register.losses().chain(without).filter(|(_, until)| *until >= from);
-        Vec::from_iter(BTreeSet::from_iter(lost.map(|(name, _)| name.to_owned())))
+        Vec::from_iter(BTreeSet::from_iter(lost.map(|(name, _)| name.to_owned()).chain(database)))
     }
 
     /// Those of them whose files were damaged. Unlike other losses, that leaves holes among the bars that a node loads.
@@ -150,9 +151,10 @@ impl Persistence {
         let from = u64::try_from(from_us).unwrap_or_default().max(time_before(self.settings.keep));
         // Only `note_own_damage` gives a loss the same two times.
         let is_damaged = |record: &FolderRecord| record.losses.range(from..).any(|(found, lacked)| found == lacked);
+        let database = self.damaged_database(from);
         let state = self.state.lock();
         let records = state.folders.register.records().iter();
-        records.filter(|(_, record)| is_damaged(record)).map(|(name, _)| name.clone()).collect()
+        records.filter(|(_, record)| is_damaged(record)).map(|(name, _)| name.clone()).chain(database).collect()
     }
 
     /// Records that this folder may lack any data from before a time.
@@ -167,6 +169,9 @@ impl Persistence {
         let is_absent = self.absent_nodes(&self.peers.view()).contains_key(name);
         if !is_absent && !self.nodes_with_losses(None).iter().any(|lost| lost == name) {
             return Ok(false);
+        }
+        if self.is_shared() {
+            return self.forget_damaged_rows().await.map(|()| true);
         }
         self.change_register(|register, now| register.forget(name, now)).await?;
         tracing::warn!(peer = name, "an operator has given up the missing history of a node");

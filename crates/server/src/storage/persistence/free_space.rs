@@ -14,7 +14,7 @@ const FILE_BYTES_MIN: u64 = 32 << 20;
 const DATA_BYTES_MAX: u64 = 16 << 20;
 
 /// Compacts a folder that is mostly free space. Without that, its file shrinks only if the free space is at its end.
-pub(super) async fn compact_if_mostly_free(store: &dyn Store) -> Result<(), StoreError> {
+pub(crate) async fn compact_if_mostly_free(store: &dyn Store) -> Result<(), StoreError> {
     let status = store.status().await?;
     if is_worth_compacting(FileSize { data: status.bytes, file: status.file_bytes }) {
         let began = Instant::now();

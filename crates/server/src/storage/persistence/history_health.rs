@@ -80,7 +80,11 @@ impl Persistence {
         }
         health.add(HistoryFault::StoreBehind, delay(&state, lag));
         health.add(HistoryFault::DirectoryAbsent, directories(&absent, "offline"));
-        health.add(HistoryFault::DirectoryLost, directories(&lost, "lost or outdated"));
+        let lost = match self.is_shared() {
+            true => (!lost.is_empty()).then(|| "the database has damaged rows; run `tickwire store check`".to_owned()),
+            false => directories(&lost, "lost or outdated"),
+        };
+        health.add(HistoryFault::DirectoryLost, lost);
         health
     }
 

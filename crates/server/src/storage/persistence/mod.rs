@@ -3,12 +3,12 @@
 //! The store never delays a quote: the market only notes which symbols have changed, and one task saves their newest values.
 
 mod background;
-mod bar_history;
 mod bars;
 mod cache;
 mod closing;
 mod cluster;
 mod damage;
+mod damaged_rows;
 mod disk;
 mod flush;
 mod folders;
@@ -24,7 +24,6 @@ mod retirement;
 mod rooms;
 mod second_copies;
 mod status;
-mod union;
 pub(crate) mod wire;
 
 use std::{
@@ -39,7 +38,8 @@ use futures_util::{
     future::{BoxFuture, Shared},
 };
 use parking_lot::Mutex;
-use tickwire_market::{Market, Symbol, UnsavedValues};
+use tickwire_history::save_changes;
+use tickwire_market::{Market, Symbol, UnsavedValues, unstable::expired_symbols};
 use tickwire_pubsub::{MemberState, requests::PeerClient};
 use tickwire_store::{Change, Store, StoreConfig, StoreError, StoreStamp};
 use tickwire_timing::Backoff;
@@ -54,21 +54,20 @@ use self::{
     background::Background,
     bars::NewestTradeRows,
     cache::QuoteCache,
+    damaged_rows::DamagedRows,
     disk::Disk,
     folders::Folders,
     pending::{BATCH, PendingChanges, quote_change},
-    union::save_changes,
 };
 pub(crate) use self::{
-    bar_history::{StoredHistory, decode_rows as decode_bar_rows},
     bars::BarRows,
+    free_space::compact_if_mostly_free,
     history_health::{HistoryFault, HistoryHealth},
     pending::QUOTES,
     readable::is_readable,
     removed_symbols::RemovedSymbols,
     rooms::RoomRows,
     status::describe,
-    union::add_rows,
 };
 use crate::{
     config::StoreSettings,
@@ -160,6 +159,7 @@ struct State {
     /// The disk of an embedded store at the last look.
     disk: Option<Disk>,
     has_damaged_file: bool,
+    damaged_rows: DamagedRows,
     /// The time of the latest damage that the register of folders has.
     noted_damage_us: Option<u64>,
     /// [`tickwire_store::Status::returned_databases`] at the last look.
@@ -302,7 +302,6 @@ impl Persistence {
             let mut state = self.state.lock();
             (state.is_loaded, state.problem) = (true, None);
         }
-        self.rows().iter().for_each(|rows| rows.all_loaded());
         gauge!(metrics::STORE_UP).set(1.0);
         tracing::info!(symbols, took = ?began.elapsed(), "loaded the saved values");
         Ok(())
@@ -493,11 +492,17 @@ impl Persistence {
 
     /// Returns whether this node has to continue from values that others have saved.
     async fn save_values(&self, store: &dyn Store, unsaved: UnsavedValues, is_last: bool) -> Result<bool, StoreError> {
+        let expired = expired_symbols(&unsaved);
         let changed = unsaved.encode();
         let quotes = {
             let (mut state, now) = (self.state.lock(), Instant::now());
-            let removed = changed.iter().filter(|saved| saved.value.is_none());
-            self.note_removed(&mut state, removed.map(|saved| (saved.symbol.clone(), saved.stamp.epoch.clock)));
+            for removed in changed.iter().filter(|saved| saved.value.is_none()) {
+                self.rows().iter().for_each(|rows| rows.forget(&removed.symbol, removed.stamp.epoch.clock));
+                // The bars of a quiet symbol have their own retention.
+                if !expired.contains(&removed.symbol) {
+                    self.note_removed(&mut state, &removed.symbol, removed.stamp.epoch.clock);
+                }
+            }
             for change in changed.into_iter().map(quote_change) {
                 self.cache.iter().for_each(|cache| cache.add(&change));
                 state.quotes.add(change, now);

@@ -106,7 +106,7 @@ impl PendingChanges {
     /// Removes the changes that were committed, unless newer ones have arrived. The keys in `unsaved` are tried again later.
     pub(super) fn committed(&mut self, changes: &[Change], unsaved: &BTreeSet<Bytes>, now: Instant) {
         for change in changes {
-            let (Change::Put { key, .. } | Change::Delete { key, .. }) = change;
+            let key = key_of(change);
             let Entry::Occupied(mut entry) = self.0.entry(key.clone()) else { continue };
             let pending = entry.get_mut();
             if unsaved.contains(key) {
@@ -162,7 +162,7 @@ impl PendingChanges {
     }
 }
 
-pub(super) fn key_of(change: &Change) -> &Bytes {
+fn key_of(change: &Change) -> &Bytes {
     let (Change::Put { key, .. } | Change::Delete { key, .. }) = change;
     key
 }

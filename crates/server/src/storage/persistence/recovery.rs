@@ -4,7 +4,6 @@ use std::time::Duration;
 
 use ::metrics::counter;
 use bytes::Bytes;
-use futures_util::{TryStreamExt as _, future::try_join_all};
 use tickwire_market::{
     Symbol,
     unstable::{give_up_unloaded, set_read, unread_symbols},
@@ -12,7 +11,7 @@ use tickwire_market::{
 use tickwire_pubsub::unstable::ticks_every;
 use tickwire_store::{Store, StoreConfig, StoreError, Warning};
 
-use super::{Persistence, QUOTES, union::key_range};
+use super::{Persistence, QUOTES};
 use crate::runtime::metrics;
 
 const INTERVAL: Duration = Duration::from_millis(100);
@@ -29,7 +28,7 @@ impl Persistence {
         !self.is_configured() || state.is_loaded && !state.lacks_database
     }
 
-    pub(super) fn is_shared(&self) -> bool {
+    pub(crate) fn is_shared(&self) -> bool {
         self.settings.place.as_ref().is_some_and(StoreConfig::is_shared)
     }
 
@@ -66,25 +65,18 @@ impl Persistence {
 
     /// Returns whether all rows were read.
     async fn read_symbols(&self, store: &dyn Store, symbols: &[Symbol]) -> Result<bool, StoreError> {
-        let read = |symbol: &Symbol| {
-            let key = Bytes::from([QUOTES, symbol.as_str().as_bytes()].concat());
-            store.scan_range(key_range(&key..=&key)).try_concat()
-        };
-        let mut without_row = Vec::new();
+        let key = |symbol: &Symbol| Bytes::from([QUOTES, symbol.as_str().as_bytes()].concat());
+        let mut has_all = true;
         for some in symbols.chunks(READS_MAX) {
-            let rows = try_join_all(some.iter().map(read)).await?;
+            let rows = store.read_keys(some.iter().map(key).collect()).await?;
+            has_all &= rows.len() == some.len();
+
             // No other node reads these rows, and a symbol can have moved on.
-            let unreadable = self.market.restore(rows.iter().flatten().map(|row| row.value.clone()), false);
+            let unreadable = self.market.restore(rows.values().flatten().map(|row| row.value.clone()), false);
             counter!(metrics::STORE_UNREADABLE).increment(unreadable as u64);
-            for (symbol, rows) in some.iter().zip(rows) {
-                if rows.is_empty() { without_row.push(symbol) } else { set_read(&self.market, symbol) }
-            }
+            some.iter().filter(|symbol| rows.contains_key(&key(symbol))).for_each(|it| set_read(&self.market, it));
         }
-        if !without_row.is_empty() && lacks_database(store).await? {
-            return Ok(false);
-        }
-        without_row.into_iter().for_each(|symbol| set_read(&self.market, symbol));
-        Ok(true)
+        Ok(has_all)
     }
 }
 

@@ -19,15 +19,12 @@ const SYMBOLS_PER_SAVE: usize = 50;
 const QUESTIONS_MAX: usize = 64;
 
 impl Persistence {
-    /// Notes that symbols were removed. Their rows are deleted by [`remove_rows`](Self::remove_rows), because the store may not work at the moment.
-    pub(super) fn note_removed(&self, state: &mut State, symbols: impl IntoIterator<Item = (Symbol, u64)>) {
-        for (symbol, removal) in symbols {
-            for (rows, pending) in self.rows().iter().zip(&mut state.rows) {
-                rows.forget(&symbol, removal);
-                rows.rows_of(&symbol).iter().for_each(|prefix| pending.forget(prefix));
-            }
-            state.removed.push_back((symbol, removal));
+    /// Notes that a symbol was removed. [`remove_rows`](Self::remove_rows) deletes its rows when the store works.
+    pub(super) fn note_removed(&self, state: &mut State, symbol: &Symbol, removal: u64) {
+        for (rows, pending) in self.rows().iter().zip(&mut state.rows) {
+            rows.rows_of(symbol).iter().for_each(|prefix| pending.forget(prefix));
         }
+        state.removed.push_back((symbol.clone(), removal));
     }
 
     /// Deletes the rows of removed symbols, some of them with each call.
@@ -49,7 +46,7 @@ impl Persistence {
         Ok(())
     }
 
-    /// Removes the symbols that had no quote for `store.keep`. The market has removed those that it knows. The others were saved by this node while it
+    /// Removes the values that had no quote for `store.keep`. The market has removed those that it knows. The others were saved by this node while it
     /// owned them. A database or a node that does not answer can have newer quotes, so nothing is removed until all of them do.
     pub(super) async fn remove_expired(&self, store: &dyn Store) -> Result<(), StoreError> {
         let mut expired = Vec::new();
@@ -69,14 +66,13 @@ impl Persistence {
                 Some(symbol) => !is_kept(&self.market, symbol) && self.is_unused(symbol).await,
                 None => true,
             };
-            is_unused.then_some((symbol.map(|symbol| (symbol, stamp.clock)), Change::Delete { key, stamp }))
+            is_unused.then_some(Change::Delete { key, stamp })
         });
         let unused: Vec<_> = unused.buffer_unordered(QUESTIONS_MAX).filter_map(ready).collect().await;
         let (mut state, now) = (self.state.lock(), Instant::now());
-        for (symbol, change) in unused {
+        for change in unused {
             self.cache.iter().for_each(|cache| cache.add(&change));
             state.quotes.add(change, now);
-            self.note_removed(&mut state, symbol);
         }
         Ok(())
     }
@@ -102,7 +98,7 @@ impl Persistence {
     }
 
     /// How often expired symbols are looked for.
-    pub(super) fn expiry_interval(&self) -> Duration {
+    pub(crate) fn expiry_interval(&self) -> Duration {
         (self.settings.keep / 10).min(Duration::from_secs(3600))
     }
 

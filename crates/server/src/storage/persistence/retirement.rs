@@ -10,15 +10,16 @@ use std::{
 
 use futures_util::TryStreamExt as _;
 use tickwire_cluster::unstable::{FolderRecords, FolderRegister};
+use tickwire_history::{
+    add_rows, as_archived,
+    keys::{prefix, series_of},
+};
 use tickwire_market::bars::BarPrice;
 use tickwire_pubsub::{MemberState, NodeId, Topic};
 use tickwire_store::{Entry, StoreError};
 
 use super::{
-    Persistence,
-    bars::prefix,
-    imported, rooms,
-    union::{add_rows, as_archived, series_of},
+    Persistence, imported, rooms,
     wire::{FolderAnswer, ShareFolders},
 };
 use crate::runtime::telemetry;
@@ -101,7 +102,7 @@ impl Persistence {
         self.change_register(FolderRegister::retire).await
     }
 
-    /// Sends rows until other folders have them. The first choice is the owner of their symbol, because it removes them when they are old.
+    /// Sends rows until other folders have them. The first choice is the owner of their symbol.
     async fn send_rows(&self, mut rows: Vec<Entry>) -> Result<(), StoreError> {
         let mut heirs = self.heirs();
         while !rows.is_empty() {

@@ -22,6 +22,11 @@ impl Persistence {
             Ok(status) => {
                 self.apply_status(&status, disk);
                 self.note_damage(&status.warnings).await;
+                if self.is_shared()
+                    && let Err(error) = self.share_damaged_rows(store).await
+                {
+                    self.failed(&error);
+                }
             }
             Err(error) => self.failed(&error),
         }

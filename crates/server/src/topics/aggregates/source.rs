@@ -13,7 +13,7 @@ use tickwire_market::{
     Answer, Moment, State, Symbol,
     bars::{BarPrice, SeriesAnswer},
     statistics::Statistics,
-    unstable::{has_derived_state, is_discoverable},
+    unstable::is_discoverable,
 };
 use tickwire_pubsub::{
     NodeId, RequestError,
@@ -40,7 +40,7 @@ const DEADLINE: Duration = Duration::from_secs(2);
 const MOVING_PAUSE: Duration = Duration::from_millis(50);
 
 /// How long they are waited for. The waits of a request for many symbols can add up.
-const MOVING_WAIT: Duration = Duration::from_millis(500);
+const MOVING_WAIT: Duration = Duration::from_millis(1_200);
 
 /// The most queries of a request. A larger one is divided.
 pub(super) const QUERIES_MAX: usize = 500;
@@ -253,7 +253,7 @@ impl DerivedSource {
 
     /// Until a new owner has the imported bars too, it would show the prices from before a repair.
     fn answers_for(&self, symbol: &Symbol) -> bool {
-        has_derived_state(&self.quotes.market, symbol) && self.quotes.imported.is_loaded(symbol)
+        self.quotes.acquisition.answers_for(symbol) && self.quotes.imported.is_loaded(symbol)
     }
 
     /// Answers for the symbols that this node owns.

@@ -6,10 +6,13 @@ use tickwire_market::{
     Symbol,
     bars::{AnyBar, Bars, BarsQuery, Interval, SeriesBar, TradeBar},
     statistics::{Activity, Statistics},
-    unstable::{Halt, SessionState, TradingDays, own_halt},
+    unstable::{Halt, SessionState, TradingDays, own_event_us, own_halt},
 };
 
 use super::Quotes;
+
+/// A value this long after the newest bar can belong to a later day. Trading after the close is shorter.
+const BEHIND_US: i64 = 6 * Interval::Hour.micros();
 
 /// The statistics of a symbol.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -71,10 +74,36 @@ impl Quotes {
 
     /// The newest trading day of a symbol that this node owns, however old it is.
     pub(crate) fn own_days(&self, symbol: &Symbol) -> Option<TradingDays> {
-        let mut bars = newest_days(&self.bars, symbol);
-        bars.extend(newest_days(&self.trade_bars, symbol));
+        let mut series = [newest_days(&self.bars, symbol), newest_days(&self.trade_bars, symbol)];
+        if self.acquisition.may_be_outdated(symbol) {
+            // The bars may be an outdated copy, and no change is better than one since last week.
+            if self.are_bars_behind(symbol) {
+                return None;
+            }
+            series.iter_mut().for_each(drop_doubtful_days);
+        }
+
+        let bars = series.concat();
         let days = TradingDays::of(&bars, self.settings.get()?.load().instruments.splits(symbol));
         days.newest().is_some().then_some(days)
+    }
+
+    /// Whether the bars of a symbol end well before its value.
+    fn are_bars_behind(&self, symbol: &Symbol) -> bool {
+        let query = BarsQuery { interval: Interval::Minute, from: None, to: None, limit: 1 };
+        let minutes = [self.bars.read(symbol, query), self.trade_bars.read(symbol, query)];
+        let newest = minutes.iter().flat_map(|it| &it.prices.bars).map(|bar| bar.start).max();
+        newest.zip(own_event_us(&self.market, symbol)).is_some_and(|(bar, value)| value.saturating_sub(bar) > BEHIND_US)
+    }
+}
+
+/// Drops the days before a newest one with a gap, unless they end with the whole day before it.
+fn drop_doubtful_days(days: &mut Vec<AnyBar>) {
+    if let [.., previous, newest] = days[..]
+        && newest.bar.gap
+        && (previous.bar.gap || newest.bar.start - previous.bar.start > Interval::Day.micros())
+    {
+        *days = vec![newest];
     }
 }
 

@@ -75,7 +75,11 @@ impl<B: SeriesBar> BarBuilder<B> {
     /// The time from which the memory has all bars that were not imported.
     pub(in crate::bars) fn complete_from(&mut self, symbol: &Symbol, interval: Interval) -> Option<i64> {
         let series = self.symbols.get_mut(symbol)?.series_of(interval);
-        series.oldest_known().max(series.unloaded_before())
+        series.oldest_known().max(series.restored_whole_from())
+    }
+
+    pub(in crate::bars) fn built_from(&mut self, symbol: &Symbol, interval: Interval) -> Option<i64> {
+        self.symbols.get_mut(symbol)?.series_of(interval).oldest_start()
     }
 
     fn oldest_live(&mut self, symbol: &Symbol, interval: Interval) -> Option<i64> {

@@ -4,8 +4,13 @@
 //! That sum is saved too, and can return from any store. Bars of trades know the time that they cover, and need none of
 //! this. For quotes, the newest saved second shows which of them a copy can already have.
 
+use tickwire_faults::mutated;
+
 use super::Series;
-use crate::bars::{Bar, BarPrice, SeriesBar, symbol::PerInterval};
+use crate::{
+    bars::{Bar, BarPrice, SeriesBar, symbol::PerInterval},
+    unstable::HistoryMutation,
+};
 
 /// The quotes in the first bar of a series that a saved version of it may have too.
 #[derive(Debug, Clone, Copy)]
@@ -21,7 +26,7 @@ impl Overlap {
         saved_second: Option<i64>,
     ) -> PerInterval<Option<Self>> {
         let until = saved_second.unwrap_or(i64::MIN);
-        if B::PRICE == BarPrice::Trade || until < own[0].first {
+        if B::PRICE == BarPrice::Trade || until < own[0].first || mutated(HistoryMutation::SavedCopyAdded) {
             return PerInterval::default();
         }
 

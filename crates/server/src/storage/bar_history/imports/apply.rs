@@ -142,12 +142,7 @@ impl BarArchive {
         if self.quotes.market.owner_elsewhere(&name.symbol).is_some() {
             return Err(unavailable("the symbol is moving to another node"));
         }
-        let symbols = vec![name.symbol.clone()];
-        let is_restored = with_bars!(self.quotes, name.price(), |bars| bars.not_restored(symbols).is_empty());
-        // From a shared store, a node loads only the bars of symbols with a quote.
-        let has_none = || self.bar_rows.is_shared() && !self.quotes.market.owned_symbols().contains(&name.symbol);
-        let is_loaded = self.persistence.is_loaded() && (is_restored || has_none());
-        if is_loaded { Ok(()) } else { Err(unavailable("the saved bars are not loaded yet")) }
+        if self.persistence.is_loaded() { Ok(()) } else { Err(unavailable("the saved bars are not loaded yet")) }
     }
 
     async fn read_levels(&self, name: &SeriesName, import: &BarImport) -> Result<Vec<ImportLevel>, ImportError> {

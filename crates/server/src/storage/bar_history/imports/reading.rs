@@ -66,9 +66,13 @@ impl BarArchive {
         self.imports.list_new_peers().await;
         let is_imported = |price: &BarPrice| self.quotes.imported.get(&SeriesName::new(symbol, *price)).is_some();
         let mut history = self.live_history(symbol, query, price).await?;
-        // A new owner may not know the imported series yet.
-        if price.is_none() && history.day.is_none() && !is_imported(&history.price) && is_imported(&BarPrice::Trade) {
-            history = self.live_history(symbol, query, Some(BarPrice::Trade)).await?;
+        // A new owner may not know the imported series yet, and the bars of a quiet symbol are only in the stores.
+        let is_guess = price.is_none() && history.day.is_none() && !is_imported(&history.price);
+        if is_guess && (is_imported(&BarPrice::Trade) || history.bars.is_empty() && self.persistence.is_configured()) {
+            let trades = self.live_history(symbol, query, Some(BarPrice::Trade)).await?;
+            if is_imported(&BarPrice::Trade) || !trades.bars.is_empty() {
+                history = trades;
+            }
         }
         if is_imported(&history.price) {
             Box::pin(self.add_imported(&SeriesName::new(symbol, history.price), query, &mut history)).await?;
@@ -185,7 +189,7 @@ impl BarArchive {
         let owner = self.quotes.market.owner_elsewhere(&query.name.symbol);
         let view = self.peers.view();
         let nodes = view.members().iter().map(|member| member.node.clone());
-        let skipped = nodes.filter(|node| self.bar_rows.is_shared() && Some(node) != owner.as_ref()).collect();
+        let skipped = nodes.filter(|node| self.persistence.is_shared() && Some(node) != owner.as_ref()).collect();
         let others = self.peers.ask_others_except(&skipped, &ImportRequest::Read(query.clone()), DEADLINE);
         let (own, others) = tokio::join!(self.own_imported_rows(query), others);
         silent.extend(own.is_err().then(|| self.peers.local().name.to_string()));

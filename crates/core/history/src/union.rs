@@ -3,20 +3,41 @@
 //! It holds for the saves of a node, for an import, and for the rows of a node that retires. A row that stays is united
 //! with its stored version. A row with newest bars is replaced, but bars that only it may have go to rows that stay.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    ops::RangeInclusive,
-};
+use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
+use tickwire_faults::mutated;
 use tickwire_market::{
-    Symbol,
-    bars::{Bar, BarPrice, TradeBar},
-    unstable::ArchivedRow,
+    bars::{Bar, BarPrice, SavedBars, TradeBar, UnsavedBars},
+    unstable::{ArchivedRow, HistoryMutation, unread_rows},
 };
-use tickwire_store::{Change, Committed, Entry, KeyRange, Store, StoreError, StoreStamp};
+use tickwire_store::{Change, Committed, Entry, Store, StoreError, StoreStamp};
 
-use super::bars::{is_newest_row, prefix};
+use crate::keys::{full_key, is_newest_row, series_of};
+
+/// Unsaved bars, as [`save_changes`] takes them.
+#[derive(Debug, Default)]
+pub struct BarChanges {
+    /// The new rows.
+    pub changes: Vec<Change>,
+    /// The keys of the rows whose stored bars they may lack.
+    pub unread: BTreeSet<Bytes>,
+}
+
+impl BarChanges {
+    /// Adds the rows of a series.
+    pub fn add(&mut self, price: BarPrice, unsaved: UnsavedBars) {
+        self.unread.extend(unread_rows(&unsaved).iter().map(|key| full_key(price, key)));
+
+        for SavedBars { key, position, value } in unsaved.encode() {
+            let key = full_key(price, &key);
+            self.changes.push(match value {
+                Some(value) => put(entry(key, ArchivedRow { position, value })),
+                None => Change::Delete { key, stamp: StoreStamp::MAX },
+            });
+        }
+    }
+}
 
 /// Where the rows come from that are added to stored ones.
 #[derive(Debug, Clone, Copy)]
@@ -27,7 +48,7 @@ enum Origin {
 }
 
 /// Adds the rows of another store. Of all rows without bars, the newer one stays.
-pub(crate) async fn add_rows(store: &dyn Store, rows: Vec<Entry>) -> Result<Committed, StoreError> {
+pub async fn add_rows(store: &dyn Store, rows: Vec<Entry>) -> Result<Committed, StoreError> {
     let (bars, others): (Vec<_>, Vec<_>) = rows.into_iter().partition(|row| series_of(&row.key).is_some());
     let (newest, mut archived): (Vec<_>, Vec<_>) = bars.into_iter().partition(|row| is_newest_row(&row.key));
 
@@ -50,12 +71,12 @@ pub(crate) async fn add_rows(store: &dyn Store, rows: Vec<Entry>) -> Result<Comm
 }
 
 /// Commits the changes of this node. `unread` has the keys of the rows whose stored bars they may lack.
-pub(super) async fn save_changes(
+pub async fn save_changes(
     store: &dyn Store,
     changes: Vec<Change>,
     unread: BTreeSet<Bytes>,
 ) -> Result<Committed, StoreError> {
-    if unread.is_empty() {
+    if unread.is_empty() || mutated(HistoryMutation::UnreadRowReplaced) {
         return store.commit(changes).await;
     }
     let mut waiting = archive_newest(store, unread.iter().filter(|key| is_newest_row(key)).cloned().collect()).await?;
@@ -147,27 +168,15 @@ fn put(Entry { key, stamp, value }: Entry) -> Change {
     Change::Put { key, stamp, value }
 }
 
-pub(super) fn key_range(keys: RangeInclusive<&Bytes>) -> KeyRange {
-    let (first, last) = keys.into_inner();
-    KeyRange { start: first.clone(), end: Some([last, &[0][..]].concat().into()) }
-}
-
-/// The series and the symbol of a row of bars.
-pub(super) fn series_of(key: &[u8]) -> Option<(BarPrice, Symbol)> {
-    [BarPrice::Mid, BarPrice::Trade].into_iter().find_map(|price| {
-        let rest = std::str::from_utf8(key.strip_prefix(prefix(price))?).ok()?;
-        Some((price, Symbol::new(rest.split_ascii_whitespace().next()?).ok()?))
-    })
-}
-
 /// The bars of a row, in rows that stay.
-pub(super) fn as_archived(row: Entry) -> Vec<Entry> {
+#[must_use]
+pub fn as_archived(row: Entry) -> Vec<Entry> {
     let Some((price, symbol)) = series_of(&row.key).filter(|_| is_newest_row(&row.key)) else { return vec![row] };
     let rows = match price {
         BarPrice::Mid => ArchivedRow::from_newest::<Bar>(&symbol, row.value),
         BarPrice::Trade => ArchivedRow::from_newest::<TradeBar>(&symbol, row.value),
     };
-    rows.into_iter().map(|(key, row)| entry([prefix(price), key.as_bytes()].concat().into(), row)).collect()
+    rows.into_iter().map(|(key, row)| entry(full_key(price, &key), row)).collect()
 }
 
 fn unite(stored: &Entry, added: &Entry, origin: Origin) -> Option<Entry> {

@@ -1,0 +1,20 @@
+//! The rules by which the nodes of a cluster save, load and expire bars. The server and the simulator both run them.
+//!
+//! This crate is internal, and may change in any release. The ADR *saves-add-bars* explains why the rules are safe.
+#![allow(clippy::missing_errors_doc, reason = "every error is that of a store")]
+
+mod acquisition;
+pub mod keys;
+mod reading;
+mod recent_rows;
+mod retention;
+mod union;
+mod unread;
+
+pub use self::{
+    acquisition::{Acquisition, Extent, Host, UNREADABLE_METRIC},
+    reading::{StoredHistory, query_for_stores, read_history},
+    recent_rows::ReadRecentRows,
+    retention::{Lifetime, Search, expire, saved_symbols},
+    union::{BarChanges, add_rows, as_archived, save_changes},
+};

@@ -1,0 +1,42 @@
+//! The symbols that have come to this node, so that their saved bars can be read.
+
+use parking_lot::Mutex;
+use tokio::sync::Notify;
+
+use crate::Symbol;
+
+/// When the stores should be read for a symbol.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum ReadAt {
+    /// At once.
+    Now,
+    /// Its lost owner may have got it just before, from a node whose last save is still under way.
+    AfterNextSaves,
+}
+
+/// A symbol is noted when this node begins to own it, and again when the bars of its previous owner arrive.
+#[derive(Debug, Default)]
+pub struct AcquiredSymbols {
+    /// `None` until the first call of [`take`](Self::take).
+    symbols: Mutex<Option<Vec<(Symbol, ReadAt)>>>,
+    noted: Notify,
+}
+
+impl AcquiredSymbols {
+    pub(crate) fn note(&self, symbol: &Symbol, at: ReadAt) {
+        if let Some(symbols) = &mut *self.symbols.lock() {
+            symbols.push((symbol.clone(), at));
+            self.noted.notify_one();
+        }
+    }
+
+    /// The symbols since the last call. The first call starts the list.
+    pub fn take(&self) -> Vec<(Symbol, ReadAt)> {
+        self.symbols.lock().replace(Vec::new()).unwrap_or_default()
+    }
+
+    /// Resolves when a symbol has been noted since the last call.
+    pub async fn noted(&self) {
+        self.noted.notified().await;
+    }
+}

@@ -1,0 +1,45 @@
+//! What a node needs while it reads the saved bars of its symbols.
+
+use bytes::Bytes;
+
+use super::{Bars, Interval, SeriesBar, UnsavedBars};
+use crate::Symbol;
+
+/// The store from which rows are restored.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum RowOrigin {
+    /// The one in which this node saves.
+    OwnStore,
+    /// That of another node.
+    OtherStore,
+}
+
+/// Like [`Bars::restore`], for the rows of any store. Returns how many are unreadable.
+pub fn restore_rows<B: SeriesBar>(bars: &Bars<B>, rows: Vec<(String, Bytes)>, origin: RowOrigin) -> usize {
+    bars.restore_from(rows, origin).unreadable
+}
+
+/// Like [`Bars::take_unsaved`]. Before the first save of a symbol, `is_read` must say that its rows are restored.
+#[must_use]
+pub fn take_unsaved_if<B: SeriesBar>(
+    bars: &Bars<B>,
+    now: i64,
+    is_last: bool,
+    is_read: &dyn Fn(&Symbol) -> bool,
+) -> UnsavedBars {
+    let mut unsaved = UnsavedBars::default();
+    bars.for_each_builder(|builder| builder.take_unsaved_if(now, is_last, is_read, &mut unsaved));
+    unsaved
+}
+
+/// The start of the oldest bar in memory that does not come from a store.
+#[must_use]
+pub fn built_from<B: SeriesBar>(bars: &Bars<B>, symbol: &Symbol, interval: Interval) -> Option<i64> {
+    bars.with_builder(symbol, |builder| builder.built_from(symbol, interval))
+}
+
+/// Whether this node has bars of a symbol in memory, or on their way to its next owner.
+#[must_use]
+pub fn holds_bars<B: SeriesBar>(bars: &Bars<B>, symbol: &Symbol) -> bool {
+    bars.has(symbol) || bars.is_unconfirmed(symbol)
+}

@@ -1,0 +1,60 @@
+//! Changes the restored bars of a series when further stores are read.
+
+use super::Series;
+use crate::bars::{AcceptedPeriod, Bar, SeriesBar, TradeTotals, unite::are_separate};
+
+impl<B: SeriesBar> Series<B> {
+    pub(in crate::bars) fn restored_bars(&self) -> Vec<B> {
+        self.restored.iter_as().collect()
+    }
+
+    pub(in crate::bars) fn drop_restored_before(&mut self, time: i64) {
+        self.restored.remove_oldest(self.restored.before(time));
+    }
+
+    /// The stores may have further bars among the restored ones before this time. Each gives only its newest rows.
+    pub(in crate::bars) fn restored_whole_from(&self) -> Option<i64> {
+        let loaded = self.length.saturating_mul(self.bars_max.try_into().unwrap_or(i64::MAX));
+        let from = self.newest_known()?.saturating_sub(loaded).min(self.oldest_start().unwrap_or(i64::MAX));
+        Some(self.unloaded_before()?.max(from))
+    }
+
+    pub(in crate::bars) fn has_restored_gap(&self) -> bool {
+        self.restored.iter_as::<B>().any(|bar| bar.bar().gap)
+    }
+
+    /// The restored bars that have no price in common with the others.
+    pub(in crate::bars) fn restored_before_own(&self) -> Vec<B> {
+        let mut bars = self.restored_bars();
+        if let Some(own) = self.timed_bars().next().map(|timed| timed.whole()) {
+            let first = own.start().min(self.first);
+            bars.retain(|bar| bar.start() < first || (own.start() == first && are_separate(bar, &own)));
+        }
+        bars
+    }
+
+    /// Replaces a restored bar by the sum of its shorter bars, if that is larger and one of them all has a gap.
+    pub(in crate::bars) fn rebuild_restored(&mut self, start: i64, parts: impl Iterator<Item = B> + Clone) {
+        let size = |bar: &B| bar.totals().map_or(bar.bar().count, |totals| totals.trades);
+        let has_gap = |known: &B| known.bar().gap || parts.clone().any(|part| part.bar().gap);
+        let Some(known) = self.restored_at(start).filter(has_gap) else { return };
+
+        // Each revision can be a cancellation that came too late for the shorter bars.
+        let known_size = size(&known).saturating_add(known.bar().revision.into());
+        let Some(sum) = parts.clone().reduce(B::followed_by).filter(|sum| size(sum) > known_size) else { return };
+
+        let Bar { high, low, revision, .. } = *known.bar();
+        let bar = *sum.bar();
+        let bar = Bar { start, high: high.max(bar.high), low: low.min(bar.low), revision, gap: true, ..bar };
+
+        // Rows record when trades were accepted for the first and the last bar of each owner.
+        let periods = parts.chain([known]).filter_map(B::totals).map(|totals| totals.accepted);
+        let mut totals = sum.totals().unwrap_or(TradeTotals::ZERO);
+        totals.accepted = periods
+            .filter(|period| period.is_known())
+            .reduce(|all, next| AcceptedPeriod { first: all.first.min(next.first), last: all.last.max(next.last) })
+            .unwrap_or(AcceptedPeriod::UNKNOWN);
+
+        self.restored.put(B::join(bar, B::make_totals(|| totals)).any());
+    }
+}

@@ -1,0 +1,24 @@
+//! Bars without threads, for the simulator.
+
+use std::{hash::RandomState, sync::Arc};
+
+use super::{Apply, Bars, BarsConfig, Lane, inputs};
+use crate::bars::{BarPrices, SeriesBar, TradeBar};
+
+/// Both series. Their updates wait for [`step_bars`].
+#[must_use]
+pub fn stepped_bars(config: &BarsConfig) -> (Bars, Bars<TradeBar>) {
+    (series(config, inputs::apply_updates), series(config, inputs::apply_trades))
+}
+
+fn series<B: SeriesBar>(config: &BarsConfig, apply: Apply<B>) -> Bars<B> {
+    let lane = Lane::new(config, &BarPrices::default(), apply);
+    // A closed queue still takes updates, but never lets its worker wait.
+    lane.queue.close();
+    Bars { lanes: Arc::new([lane]), hasher: RandomState::new(), unconfirmed: Arc::default(), sent: Arc::default() }
+}
+
+/// Adds the waiting updates to the bars.
+pub fn step_bars<B: SeriesBar>(bars: &Bars<B>) {
+    bars.lanes.iter().for_each(Lane::work);
+}

@@ -1,0 +1,47 @@
+//! The retention of a symbol that has no owner any more, over years.
+
+use std::{sync::Arc, time::Duration};
+
+use tickwire_history::{Lifetime, expire, read_history};
+use tickwire_market::{
+    Moment,
+    bars::{BarAges, BarPrice, BarsQuery, Interval},
+};
+
+use super::{BarDisks, FIRST_DAY_US, record, symbols};
+use crate::{disks::Storage, world::World};
+
+const DAY: Duration = Duration::from_hours(24);
+
+#[test]
+fn bars_of_a_quiet_symbol_expire_by_their_own_ages() {
+    World::run(0, async |world| {
+        let disks = Arc::new(BarDisks::new(Storage::Folders));
+        world.bar_disks = Some(Arc::clone(&disks));
+        world.start("a");
+        world.wait_until_ready().await;
+
+        let symbol = symbols().next().unwrap();
+        let days_us = |days: i64| days * Interval::Day.micros();
+        let records = (0..5).zip(1..).map(|(day, id)| record(symbol.clone(), id, FIRST_DAY_US + days_us(day)));
+        world.node("a").unwrap().market.ingest(Vec::from_iter(records).into()).await;
+        world.advance(3_000..3_001).await;
+        world.stop_all();
+
+        let disk = disks.of("a");
+        let read = async |interval| {
+            let query = BarsQuery { interval, from: Some(FIRST_DAY_US), to: None, limit: 10 };
+            read_history(&*disk, BarPrice::Trade, &symbol, query, Moment::now()).await.unwrap().bars
+        };
+        let ages: BarAges = [Some(2 * DAY), None, Some(365 * DAY), None, None, None, None];
+
+        for (quiet_days, expected) in [(0, [3, 5, 5]), (3, [0, 5, 5]), (363, [0, 3, 5]), (366, [0, 0, 5])] {
+            let unowned_at = Some(FIRST_DAY_US + days_us(1_000 + quiet_days));
+            let lifetime = Lifetime { days: read(Interval::Day).await, end: None, unowned_at };
+            expire(&*disk, BarPrice::Trade, &symbol, &lifetime, &ages).await.unwrap();
+
+            let left = [read(Interval::Second).await, read(Interval::Minute).await, read(Interval::Day).await];
+            assert_eq!(left.map(|bars| bars.len()), expected, "after {quiet_days} quiet days");
+        }
+    });
+}
