@@ -14,7 +14,7 @@ use tickwire_market::{
     bars::{Bars, BarsQuery, SeriesAnswer, SeriesBar, TradeBar, UnsavedBars, metrics::QUEUE_DEPTH},
     unstable::{
         HistoryMutation, ReadAt, RowOrigin, acquired_symbols, built_from, deleted_us, has_derived_state, holds_bars,
-        own_event_us, read_live_bars, restore_rows, take_unsaved_if,
+        own_event_us, read_live_bars, restore_rows, set_store_absent, take_unsaved_if,
     },
 };
 use tickwire_proto::mesh::v1::server_recent_rows::Row;
@@ -169,6 +169,9 @@ impl Acquisition {
 
     /// The bars that should be saved now. Those of a symbol wait for its own rows, unless the node stops.
     pub fn take_unsaved<B: SeriesBar>(&self, bars: &Bars<B>, now_us: i64, extent: Extent) -> UnsavedBars {
+        let is_store_absent = self.unread().is_some_and(|unread| unread.lacks_stores());
+        set_store_absent(&self.mid, is_store_absent);
+
         let is_read = |symbol: &Symbol| extent == Extent::Last || self.has_own_rows(symbol);
         take_unsaved_if(bars, now_us, extent != Extent::Due, &is_read)
     }

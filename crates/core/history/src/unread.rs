@@ -125,6 +125,10 @@ impl UnreadSymbols {
         self.unsaved.remove(symbol);
     }
 
+    pub(crate) fn lacks_stores(&self) -> bool {
+        self.lack != Lack::Nothing
+    }
+
     pub(crate) fn knows(&self, node: &NodeId) -> bool {
         self.sources.contains_key(node)
     }
@@ -212,7 +216,7 @@ impl UnreadSymbols {
         if *node == self.local {
             let peers = self.sources.iter_mut().filter(|(other, _)| *other != node);
             peers.for_each(|(_, source)| source.add(symbol.clone(), read.ticket, Need::Required, now));
-            self.partial.extend((self.lack != Lack::Nothing).then(|| symbol.clone()));
+            self.partial.extend(self.lacks_stores().then(|| symbol.clone()));
             self.unsaved.remove(symbol);
         }
         if !self.is_unread(symbol) {

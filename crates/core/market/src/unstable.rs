@@ -12,7 +12,7 @@ pub use tickwire_quotes::{Auction, internal::write_integer};
 pub use crate::bars::worker::stepped::{step_bars, stepped_bars};
 pub use crate::{
     acquired::{AcquiredSymbols, ReadAt},
-    bars::acquiring::{RowOrigin, built_from, holds_bars, restore_rows, take_unsaved_if},
+    bars::acquiring::{RowOrigin, built_from, holds_bars, restore_rows, set_store_absent, take_unsaved_if},
     bars::age::{expired_in_days, without_expired},
     bars::imported::{BarImport, ImportCounts, ImportLevel, ImportedRow, ImportedSeries, RecentImports},
     bars::prices::share_prices_with_copies,

@@ -149,7 +149,14 @@ impl BarArchive {
         self.history_with_imports(symbol, query, price).await
     }
 
-    /// The same without imported bars.
+    /// Whether a store has bars of a symbol, which outlast its value.
+    pub(crate) async fn has_saved_bars(&self, symbol: &Symbol) -> bool {
+        let query = BarsQuery { interval: Interval::Day, from: None, to: None, limit: 1 };
+        self.persistence.is_configured()
+            && self.series_history(symbol, query, None).await.is_ok_and(|history| !history.bars.is_empty())
+    }
+
+    /// Like [`series_history`](Self::series_history), without imported bars.
     async fn live_history(
         &self,
         symbol: &Symbol,

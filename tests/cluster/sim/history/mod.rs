@@ -224,6 +224,11 @@ fn any_seed_losses_are_marked_with_a_database() {
 }
 
 #[test]
+fn later_part_of_a_recorded_minute_keeps_its_mark() {
+    run(1_056, Storage::Folders, Hardship::AnyTime);
+}
+
+#[test]
 fn simulator_finds_each_mutation_of_history() {
     check_found(FOUND, HistoryMutation::ALL);
 }

@@ -32,6 +32,11 @@ pub fn take_unsaved_if<B: SeriesBar>(
     unsaved
 }
 
+/// Says whether the store of another node is absent, which may have earlier parts of the bars that begin here.
+pub fn set_store_absent(bars: &Bars, is_absent: bool) {
+    bars.for_each_builder(|builder| builder.is_store_absent = is_absent);
+}
+
 /// The start of the oldest bar in memory that does not come from a store.
 #[must_use]
 pub fn built_from<B: SeriesBar>(bars: &Bars<B>, symbol: &Symbol, interval: Interval) -> Option<i64> {

@@ -70,6 +70,7 @@ pub(super) struct BarBuilder<B: SeriesBar = Bar> {
     /// The symbols whose saving was postponed, in this order. Otherwise the first symbols of the table could take the whole budget for ever.
     postponed: VecDeque<Symbol>,
     is_archive_paused: bool,
+    pub(super) is_store_absent: bool,
     /// The symbols whose prices have found no room. The market's limit of symbols bounds them.
     refused: HashSet<Symbol>,
     /// The same for imported bars.
@@ -125,6 +126,7 @@ impl<B: SeriesBar> BarBuilder<B> {
             left_behind: UnsavedBars::default(),
             postponed: VecDeque::new(),
             is_archive_paused: false,
+            is_store_absent: false,
             refused: HashSet::new(),
             refused_imports: HashSet::new(),
         }
@@ -316,19 +318,22 @@ impl<B: SeriesBar> BarBuilder<B> {
         }
         let Some(bars) = self.bars_of(symbol) else { return };
         let is_own = saved.origin == RowOrigin::OwnStore;
-        if is_own && !is_known {
+        let has_news = if is_own && !is_known {
             bars.continue_saving(saved.saving);
             bars.restore(saved.bars);
+            true
         } else {
             bars.saving.is_behind |= is_own && saved.saving.is_behind;
-            bars.restore_further(saved.bars, saved.origin);
-        }
+            bars.restore_further(saved.bars, saved.origin)
+        };
 
         bars.mark_missing_days();
         bars.returns.note_earlier_bars();
         bars.closing.merge(&saved.closing);
         bars.note_revision(i64::MIN);
-        bars.apply_waiting(Waiting::default());
+        if has_news {
+            bars.apply_waiting(Waiting::default());
+        }
     }
 
     /// Records that the saved bars of all symbols are here. From now on, bars can be saved.
@@ -395,6 +400,7 @@ impl<B: SeriesBar> BarBuilder<B> {
         into.append(&mut self.left_behind);
         let mut budget = if is_last { Budget::UNLIMITED } else { Budget::new(self.symbols.len()) };
         budget.is_archive_paused = self.is_archive_paused;
+        budget.is_store_absent = self.is_store_absent;
         // The second call for a symbol would take the rows of the first one for saved.
         let mut served = HashSet::new();
         while budget.is_left()

@@ -175,15 +175,23 @@ pub(super) struct Budget {
     archives: usize,
     /// The store has no room for further rows, so complete bars wait in memory.
     pub(super) is_archive_paused: bool,
+    /// See [`set_store_absent`](super::acquiring::set_store_absent).
+    pub(super) is_store_absent: bool,
 }
 
 impl Budget {
     /// The budget for one of about five calls in a second. Most symbols need fewer than 100 bars in this time, and one new archived row in a minute.
     pub(super) fn new(symbols: usize) -> Self {
-        Self { bars: 4_096 + 24 * symbols, archives: 16 + symbols / 64, is_archive_paused: false }
+        Self {
+            bars: 4_096 + 24 * symbols,
+            archives: 16 + symbols / 64,
+            is_archive_paused: false,
+            is_store_absent: false,
+        }
     }
 
-    pub(super) const UNLIMITED: Self = Self { bars: usize::MAX, archives: usize::MAX, is_archive_paused: false };
+    pub(super) const UNLIMITED: Self =
+        Self { bars: usize::MAX, archives: usize::MAX, is_archive_paused: false, is_store_absent: false };
 
     pub(super) fn is_left(&self) -> bool {
         self.bars > 0 && self.archives > 0
@@ -219,6 +227,10 @@ impl<B: SeriesBar> SymbolBars<B> {
             return;
         }
         self.load();
+        let archived_seconds = self.saving.archived[0];
+        if budget.is_store_absent && self.series()[0].is_first_unsaved(archived_seconds) {
+            self.series().iter_mut().for_each(|series| series.revise_first_part(now - LATE_QUOTES_US));
+        }
         let starts = self.series().each_ref().map(Series::newest_known);
         let Some(minute) = starts[Interval::Minute.index()] else { return };
         // The bars before these times are complete.

@@ -17,7 +17,7 @@ use super::{
     overflow::Overflow,
     packed::PackedBars,
     timed::{Edges, TimedBar},
-    unite::{are_separate, has_trades_of, unite, unite_same, unite_saved},
+    unite::{are_separate, begin_together, has_trades_of, unite, unite_same, unite_saved},
 };
 
 /// The most bars with known times of open and close: the bars that can still change, and some more in case an earlier part arrives later.
@@ -255,7 +255,11 @@ impl<B: SeriesBar> Series<B> {
                 bar.start() == own.start() && ((*is_before && lacks_part) || are_separate(bar, &own))
             };
             self.continues_restored = all.iter().any(is_part);
-            all.retain(|it| !self.continues_restored || it.0.start() != own.start() || is_part(it));
+
+            // A mere copy would take late trades, and lose them to the larger bar in memory.
+            let is_copy = |bar: &B| bar.changes() <= own.changes() && (!lacks_part || begin_together(bar, &own));
+            let is_useful = |bar: &B| !(self.continues_restored || (own.start() <= self.first && is_copy(bar)));
+            all.retain(|it| it.0.start() != own.start() || is_part(it) || is_useful(&it.0));
         }
         all.into_iter().map(|(bar, _)| bar).collect()
     }

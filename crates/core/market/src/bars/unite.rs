@@ -54,6 +54,12 @@ fn is_earlier_part<B: SeriesBar>(one: &B, other: &B) -> bool {
     one.totals().zip(other.totals()).is_some_and(|(one, other)| one.accepted.is_before(other.accepted))
 }
 
+/// Whether two bars of trades have the same first trade.
+pub(super) fn begin_together<B: SeriesBar>(one: &B, other: &B) -> bool {
+    let first = |bar: &B| bar.totals().map(|totals| totals.accepted.first);
+    first(one) == first(other)
+}
+
 /// Whether a bar of this node has trades of the previous owner's bar, because it was read from a store before that one arrived.
 pub(super) fn has_trades_of<B: SeriesBar>(own: &B, earlier: &B) -> bool {
     let periods = own.totals().zip(earlier.totals()).map(|(own, earlier)| (own.accepted, earlier.accepted));
@@ -67,9 +73,8 @@ fn newer_version<B: SeriesBar>(older: TradeTotals, bar: B, mut newer: TradeTotal
         newer.accepted = older.accepted;
     }
     let lacks_first_trades = older.accepted.is_known() && older.accepted.first < newer.accepted.first;
-    let is_other_part =
-        older.accepted.is_known() && newer.accepted.is_known() && older.accepted.first > newer.accepted.first;
-    let lacks_last_trades = is_other_part && older.accepted.last > newer.accepted.last;
+    let lacks_last_trades =
+        older.accepted.is_known() && newer.accepted.is_known() && older.accepted.last > newer.accepted.last;
     B::join(
         Bar { gap: bar.bar().gap || lacks_first_trades || lacks_last_trades, ..*bar.bar() },
         B::make_totals(|| newer),
@@ -77,11 +82,12 @@ fn newer_version<B: SeriesBar>(older: TradeTotals, bar: B, mut newer: TradeTotal
 }
 
 fn widened(larger: &Bar, smaller: &Bar) -> Bar {
+    let is_later_part = smaller.gap && smaller.revision > larger.revision;
     Bar {
         high: larger.high.max(smaller.high),
         low: larger.low.min(smaller.low),
         revision: larger.revision.max(smaller.revision),
-        gap: larger.gap || smaller.high > larger.high || smaller.low < larger.low,
+        gap: larger.gap || is_later_part || smaller.high > larger.high || smaller.low < larger.low,
         ..*larger
     }
 }

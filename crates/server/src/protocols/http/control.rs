@@ -91,7 +91,9 @@ pub(super) async fn remove(
     writer.principal.may_administer()?;
     let symbol = symbol(text.trim_end_matches('/'))?;
     let latest = state.market.latest(&symbol).wait().await;
-    let is_unknown = latest == Err(LatestError::UnknownSymbol) && !state.quotes.imported.has(&symbol);
+    let is_unknown = latest == Err(LatestError::UnknownSymbol)
+        && !state.quotes.imported.has(&symbol)
+        && !state.bars.has_saved_bars(&symbol).await;
     tracing::info!(%symbol, by = ?writer.principal.identity(), "removing a symbol");
     // A store can have the symbol although no node shows it.
     let copy = state.settings.load().delays.copy_of(symbol.as_str());

@@ -102,14 +102,16 @@ impl<B: SeriesBar> Series<B> {
 
     /// The restored bar at `start` with or without a trade. `None` if the restored bars do not reach that far, or cannot have the trade.
     pub(in crate::bars) fn changed_restored(&self, start: i64, trade: &BarTrade) -> Option<B> {
-        let known = self.restored.get::<B>(self.restored.before(start))?;
-        let known = Some(known).filter(|bar| bar.start() == start);
+        let next = self.restored.get::<B>(self.restored.before(start))?;
+        let known = Some(next).filter(|bar| bar.start() == start);
         let mut timed = match (trade.role, known.map(TimedBar::untimed)) {
             (TradeRole::Removed, known) => known?.without(trade)?,
             (_, Some(known)) => known.with_late(trade),
             (_, None) => TimedBar::of_trade(start, trade, None),
         };
         timed.bar.revision = timed.bar.revision.saturating_add((trade.role != TradeRole::Replacement).into());
+        // A new bar just before a gap may lie in the lost time.
+        timed.bar.gap |= next.bar().gap;
         // The bar stays an earlier part than the bars of this node.
         let accepted = known.and_then(B::totals).map_or(AcceptedPeriod::UNKNOWN, |totals| totals.accepted);
         B::trade_totals(&mut timed.totals)?.accepted = accepted;

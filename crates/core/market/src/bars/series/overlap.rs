@@ -46,7 +46,8 @@ impl Overlap {
         }
         // Another open comes from at least one earlier quote.
         let count = bar.count.saturating_sub(self.quotes).max((bar.open != self.first.open).into());
-        (count > 0).then(|| saved.with_bar(Bar { count, ..bar }))
+        let revision = bar.revision.saturating_sub(self.first.revision);
+        (count > 0).then(|| saved.with_bar(Bar { count, revision, ..bar }))
     }
 
     /// Removes the quotes of `own` from the restored bars of `other`, before both are merged.
@@ -63,6 +64,25 @@ impl Overlap {
 }
 
 impl<B: SeriesBar> Series<B> {
+    /// Whether the first bar is not archived yet, if all bars before this time are.
+    pub(in crate::bars) fn is_first_unsaved(&self, archived: Option<i64>) -> bool {
+        archived <= Some(self.first)
+    }
+
+    /// Gives a first bar of recorded quotes a revision, so that its gap outlasts a union with a larger part.
+    ///
+    /// Such a part can be in an absent store without a gap, because a bar of the past counts as complete after a pause.
+    pub(in crate::bars) fn revise_first_part(&mut self, recorded_before: i64) {
+        let is_due = |bar: &Bar| bar.revision == 0 && bar.start.saturating_add(self.length) < recorded_before;
+        if let Some(first) = self.first_part().filter(is_due) {
+            let revised = Bar { revision: 1, ..first };
+            match self.newest.front_mut().filter(|timed| timed.bar.start == first.start) {
+                Some(timed) => timed.bar = revised,
+                None => self.older.put(revised.into()),
+            }
+        }
+    }
+
     /// The first bar, if it is in memory and a saved part would be added to it.
     fn first_part(&self) -> Option<Bar> {
         let oldest = self.timed_bars().next()?.bar;

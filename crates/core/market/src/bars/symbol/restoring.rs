@@ -30,11 +30,12 @@ impl<B: SeriesBar> SymbolBars<B> {
         self.rebuild_long_bars();
     }
 
-    /// The same if the result may differ from the rows of this node. Whatever has changed is saved.
-    pub(in crate::bars) fn restore_further(&mut self, saved: RowBars<B>, origin: RowOrigin) {
+    /// The same if the result may differ from the rows of this node. Returns whether restored bars have changed.
+    pub(in crate::bars) fn restore_further(&mut self, saved: RowBars<B>, origin: RowOrigin) -> bool {
         let before = self.series().each_ref().map(Series::restored_bars);
         self.restore(saved);
 
+        let mut has_news = false;
         for ((series, before), interval) in self.series.iter_mut().zip(before).zip(Interval::ALL) {
             if let Some(unloaded) = series.unloaded_before().filter(|_| origin == RowOrigin::OtherStore) {
                 // A store may have further bars between these and the later ones.
@@ -45,9 +46,11 @@ impl<B: SeriesBar> SymbolBars<B> {
                 |bar: &B| before.binary_search_by_key(&bar.start(), B::start).is_ok_and(|at| before[at] == *bar);
             if let Some(changed) = series.restored_bars().into_iter().find(|bar| !is_known(bar)) {
                 self.saving.revised(interval.index(), changed.start());
+                has_news = true;
             }
         }
         self.saving.knows_newest_row = false;
+        has_news
     }
 
     /// Completes restored bars with a gap from their shorter bars.

@@ -473,3 +473,58 @@ fn bars_of_a_split_add_up_without_the_common_trades_of_the_former_owner() {
         }
     }
 }
+
+#[test]
+fn loading_the_store_again_changes_no_bar() {
+    let run = |seed, loads_again: bool| {
+        let mut random = fastrand::Rng::with_seed(seed);
+        let mut owner = Owner::new(BOUNDS);
+        for _ in 0..80 {
+            owner.random_change(&mut random);
+            match random.u8(..20) {
+                0 => owner.restart(),
+                1 => {
+                    let state = owner.hand_over();
+                    owner.receive(state);
+                }
+                2..6 if loads_again => owner.load(),
+                6..12 => owner.save(false),
+                _ => {}
+            }
+        }
+        [Interval::Minute, Interval::Hour, Interval::Day].map(|interval| figures(&owner.history(interval)))
+    };
+
+    for seed in 0..60 {
+        assert_eq!(run(seed, true), run(seed, false), "seed {seed}");
+    }
+}
+
+#[test]
+fn late_trade_in_the_time_of_a_crash_has_a_gap() {
+    let mut owner = Owner::new(BOUNDS);
+    owner.hand_over();
+    owner.add(trade(10 * SECOND, "1", "1"));
+    owner.save(true);
+    owner.load();
+
+    owner.add(trade(9 * SECOND, "1", "1"));
+    owner.add(trade(11 * SECOND, "1", "1"));
+    assert!(owner.bars(Interval::Second)[0].bar.gap);
+    owner.assert_exact(0);
+}
+
+#[test]
+fn parts_add_up_although_the_second_clock_is_behind() {
+    let mut owner = Owner::new(BOUNDS);
+    (0..8).for_each(|second| owner.add(trade(second * SECOND, "1", "1")));
+    owner.restart();
+    owner.now -= SECOND;
+    (8..12).for_each(|second| owner.add(trade(second * SECOND, "1", "1")));
+    owner.save(true);
+
+    let state = owner.hand_over();
+    owner.receive(state);
+    owner.load();
+    owner.assert_exact(0);
+}
