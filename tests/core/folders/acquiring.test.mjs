@@ -11,9 +11,8 @@ const FIRST = 20_000 * DAY;
 const names = (count) => Array.from({ length: count }, (_, index) => `M${index}`);
 const store = (more = "") => (folder) => `[store]\nkind = "embedded"\npath = "${folder}/state"\n${more}`;
 
-function trade(node, symbols, second, last = 10) {
-  return node.publish(...symbols.map((symbol) => ({ symbol, ts: FIRST + second, trade: second, last, last_size: 1 })));
-}
+const record = (symbol, second) => ({ symbol, ts: FIRST + second, trade: second, last: 10, last_size: 1 });
+const trade = (node, symbols, second) => node.publish(...symbols.map((symbol) => record(symbol, second)));
 
 async function save(node) {
   const { code, stdout } = await operate(node, "store", "export");
@@ -27,7 +26,7 @@ async function starts(node, symbol, interval) {
   return bars.map(({ start }) => start / 1e6 - FIRST);
 }
 
-describe("bars in stores", { concurrency: 3 }, () => {
+describe("bars in stores", { concurrency: 4 }, () => {
   test("a chart has its newest day as soon as the node is ready", async (t) => {
     const node = await startNode(t, store(), { set: { "store.load_timeout": "60s" } });
     await formCluster([node]);
@@ -52,6 +51,25 @@ describe("bars in stores", { concurrency: 3 }, () => {
     const headers = { authorization: `Bearer ${PUBLISH_KEY}` };
     assert.equal((await fetch(node.url("/v1/quotes/A"), { method: "DELETE", headers })).status, 200);
     await same("no bars", () => starts(node, "A", "1m"), [], [node]);
+  });
+
+  test("trades that are sent again after store.keep count once", async (t) => {
+    const node = await startNode(t, store('keep = "5s"\n'));
+    await formCluster([node]);
+    const records = (symbol, seconds) => seconds.map((second) => record(symbol, second));
+    const saved = [0, 60, DAY, DAY + 60];
+    await node.publish(...records("A", saved), ...records("B", saved));
+    await until("both are quiet", async () => (await save(node)).split("quiet/trade ").length === 3, [node]);
+
+    await node.publish(...records("A", [0]));
+    await node.publish(...records("B", [...saved, DAY + 120, 2 * DAY]));
+    const volumes = async (symbol, interval) => {
+      const { bars } = await get(node, `/v1/bars/${symbol}?interval=${interval}`);
+      return bars.map(({ volume }) => Number(volume));
+    };
+    await same("the days with new trades", () => volumes("B", "1d"), [2, 3, 1], [node]);
+    await same("their minutes", () => volumes("B", "1m"), [1, 1, 1, 1, 1, 1], [node]);
+    await same("the other minutes", () => volumes("A", "1m"), [1, 1, 1, 1], [node]);
   });
 
   test("old bars also leave the store of a former owner", async (t) => {

@@ -29,6 +29,7 @@ use tokio::{
 };
 
 use crate::{
+    expired::protect_expired,
     keys::short_key,
     recent_rows::{ReadRecentRows, SymbolRows, read_recent},
     unread::{Lack, Ticket, UnreadSymbols},
@@ -103,6 +104,7 @@ impl Acquisition {
         for (symbol, at) in acquired_symbols(&self.market).take() {
             match at {
                 ReadAt::Now => unread.acquire(symbol, Instant::now()),
+                ReadAt::FirstQuote => unread.acquire_new(symbol, Instant::now()),
                 ReadAt::AfterNextSaves => unread.acquire_again(symbol, Instant::now() + SAVE_TIME),
             }
         }
@@ -120,9 +122,9 @@ impl Acquisition {
         self.unread().is_none_or(|unread| unread.is_complete(symbol))
     }
 
-    /// Whether the own store has. If not, it is read soon.
-    fn has_own_rows(&self, symbol: &Symbol) -> bool {
-        self.unread().is_none_or(|mut unread| !unread.delays_save(symbol))
+    /// Whether the bars of a symbol can be saved. If not, its rows are read soon.
+    fn may_save(&self, symbol: &Symbol) -> bool {
+        self.unread().is_none_or(|mut unread| !unread.delays_save(symbol, Instant::now()))
     }
 
     /// Whether the newest bars in memory may be an outdated copy, because later ones are in a store that is not read.
@@ -130,11 +132,11 @@ impl Acquisition {
         self.unread().is_some_and(|unread| unread.may_be_outdated(symbol))
     }
 
-    /// Resolves when the own store has been read for all symbols that are here now.
+    /// Resolves when the bars of all symbols that are here now can be saved.
     pub async fn own_rows_read(&self) {
-        let symbols: Vec<_> = self.unread().iter().flat_map(|unread| unread.own().cloned()).collect();
-        for symbol in symbols.iter().rev() {
-            while self.unread().is_some_and(|unread| unread.lacks_own_rows(symbol)) {
+        let symbols: Vec<_> = self.unread().iter().flat_map(|unread| unread.own_or_new().cloned()).collect();
+        for symbol in &symbols {
+            while !self.may_save(symbol) {
                 sleep(BUSY_POLL).await;
             }
         }
@@ -172,7 +174,7 @@ impl Acquisition {
         let is_store_absent = self.unread().is_some_and(|unread| unread.lacks_stores());
         set_store_absent(&self.mid, is_store_absent);
 
-        let is_read = |symbol: &Symbol| extent == Extent::Last || self.has_own_rows(symbol);
+        let is_read = |symbol: &Symbol| extent == Extent::Last || self.may_save(symbol);
         take_unsaved_if(bars, now_us, extent != Extent::Due, &is_read)
     }
 
@@ -241,6 +243,11 @@ impl Acquisition {
 
         let began = Instant::now();
         for (((symbol, ticket), removal), rows) in batch.iter().zip(removals).zip(answer) {
+            if let Some(rows) = rows.as_ref().filter(|_| self.unread().is_some_and(|unread| unread.is_new(symbol))) {
+                protect_expired(&self.market, &self.mid, symbol, rows).await;
+                protect_expired(&self.market, &self.trades, symbol, rows).await;
+            }
+
             let is_removed = || deleted_us(&self.market, symbol) > removal;
             let rows = rows.filter(|_| !is_removed());
             let has_rows = rows.as_ref().is_some_and(|rows| !rows.is_empty());

@@ -4,6 +4,7 @@
 #![allow(clippy::missing_errors_doc, reason = "every error is that of a store")]
 
 mod acquisition;
+mod expired;
 pub mod keys;
 mod reading;
 mod recent_rows;

@@ -85,6 +85,8 @@ pub(crate) struct UnreadSymbols {
     unsaved: BTreeSet<Symbol>,
     /// The symbols that are read once more, and when.
     repeats: VecDeque<(Instant, Symbol)>,
+    /// The unread symbols that have come with their first quote.
+    new: BTreeSet<Symbol>,
     last_ticket: Ticket,
 }
 
@@ -99,6 +101,7 @@ impl UnreadSymbols {
             awaited: BTreeMap::new(),
             unsaved: BTreeSet::new(),
             repeats: VecDeque::new(),
+            new: BTreeSet::new(),
             last_ticket: Ticket::default(),
         }
     }
@@ -108,6 +111,15 @@ impl UnreadSymbols {
         self.release(&symbol);
         self.last_ticket.0 += 1;
         self.sources.entry(self.local.clone()).or_default().add(symbol, self.last_ticket, Need::Required, now);
+    }
+
+    pub(crate) fn acquire_new(&mut self, symbol: Symbol, now: Instant) {
+        self.acquire(symbol.clone(), now);
+        self.new.insert(symbol);
+    }
+
+    pub(crate) fn is_new(&self, symbol: &Symbol) -> bool {
+        self.new.contains(symbol)
     }
 
     pub(crate) fn acquire_again(&mut self, symbol: Symbol, at: Instant) {
@@ -121,6 +133,7 @@ impl UnreadSymbols {
         }
         self.partial.remove(symbol);
         self.damaged.remove(symbol);
+        self.new.remove(symbol);
         self.awaited.remove(symbol);
         self.unsaved.remove(symbol);
     }
@@ -221,10 +234,11 @@ impl UnreadSymbols {
         }
         if !self.is_unread(symbol) {
             self.awaited.remove(symbol);
+            self.new.remove(symbol);
         }
     }
 
-    pub(crate) fn lacks_own_rows(&self, symbol: &Symbol) -> bool {
+    fn lacks_own_rows(&self, symbol: &Symbol) -> bool {
         self.sources[&self.local].symbols.contains_key(symbol)
     }
 
@@ -251,16 +265,18 @@ impl UnreadSymbols {
         is_coming && now < *self.awaited.entry(symbol.clone()).or_insert(now) + READER_WAIT
     }
 
-    /// The same for a save, which needs only the own store.
-    pub(crate) fn delays_save(&mut self, symbol: &Symbol) -> bool {
+    /// The same for a save, which needs the own store. A new symbol also waits briefly for the others.
+    pub(crate) fn delays_save(&mut self, symbol: &Symbol, now: Instant) -> bool {
         let is_unread = self.lacks_own_rows(symbol);
         self.unsaved.extend(is_unread.then(|| symbol.clone()));
-        is_unread
+
+        let mut reads = self.sources.values().filter_map(|source| source.symbols.get(symbol));
+        is_unread || (self.is_new(symbol) && reads.any(|read| now < read.since + READER_WAIT))
     }
 
-    /// The symbols that are not read from the own store yet.
-    pub(crate) fn own(&self) -> impl Iterator<Item = &Symbol> {
-        self.sources[&self.local].symbols.keys()
+    /// The symbols whose saves may have to wait.
+    pub(crate) fn own_or_new(&self) -> impl Iterator<Item = &Symbol> {
+        self.sources[&self.local].symbols.keys().chain(&self.new)
     }
 
     /// The number of reads that are still to come, without those from peers whose stores fail.
@@ -295,7 +311,7 @@ mod tests {
     fn readers_come_first_and_unsaved_bars_next() {
         let now = Instant::now();
         let (mut unread, local, symbols) = with_symbols(1_000, now);
-        assert!(unread.delays_save(&symbols[800]) && unread.delays_reader(&symbols[900], now));
+        assert!(unread.delays_save(&symbols[800], now) && unread.delays_reader(&symbols[900], now));
 
         for expected in [900, 800, 0] {
             assert_eq!(unread.begin_reads(now)[0].1[0].0, symbols[expected]);

@@ -10,6 +10,8 @@ use crate::Symbol;
 pub enum ReadAt {
     /// At once.
     Now,
+    /// At once. The cluster has not known the symbol, so any saved bars are from before it expired.
+    FirstQuote,
     /// Its lost owner may have got it just before, from a node whose last save is still under way.
     AfterNextSaves,
 }

@@ -711,7 +711,8 @@ impl Aggregator {
         self.serials = self.serials.wrapping_add(1);
         state.serial = self.serials;
         let symbol = state.symbol.clone();
-        self.budget.acquired.note(&symbol, ReadAt::Now);
+        let is_new = !state.may_lack_past && !state.value.is_known && state.handovers == 0;
+        self.budget.acquired.note(&symbol, if is_new { ReadAt::FirstQuote } else { ReadAt::Now });
         if let Some(directory) = &self.directory {
             self.new_claims.push(symbol.clone());
             self.replicas_due.push(symbol.clone());
@@ -836,7 +837,8 @@ impl Aggregator {
 
     /// The event time of the value of a symbol that this shard owns.
     pub(crate) fn event_us(&self, symbol: &Symbol) -> Option<i64> {
-        self.state(symbol).map(SymbolState::event_us)
+        let SymbolState { value, accepted, .. } = self.state(symbol)?;
+        Some(value.ts.max(value.last_ts()).map_or(accepted.unix_us, |ts| ts.min(accepted.unix_us)))
     }
 
     /// The newest update of a symbol, for taps.

@@ -12,7 +12,10 @@ pub use tickwire_quotes::{Auction, internal::write_integer};
 pub use crate::bars::worker::stepped::{step_bars, stepped_bars};
 pub use crate::{
     acquired::{AcquiredSymbols, ReadAt},
-    bars::acquiring::{RowOrigin, built_from, holds_bars, restore_rows, set_store_absent, take_unsaved_if},
+    bars::acquiring::{
+        RowOrigin, built_from, holds_bars, restore_rows, saved_second, set_store_absent, take_unsaved_if,
+        yield_to_saved,
+    },
     bars::age::{expired_in_days, without_expired},
     bars::imported::{BarImport, ImportCounts, ImportLevel, ImportedRow, ImportedSeries, RecentImports},
     bars::prices::share_prices_with_copies,
@@ -40,8 +43,8 @@ pub use crate::{
     market::listing::{CHECK_SYMBOL, is_discoverable},
     market::unstable::{
         acquired_symbols, await_folders, deleted_us, expired_symbols, give_up_unloaded, has_derived_state,
-        has_live_bars, is_kept, is_known, limit_memory, own_event_us, read_live_bars, set_kept, set_read, set_removed,
-        shorten_bars, unread_symbols,
+        has_live_bars, is_beyond_expiry, is_kept, is_known, limit_memory, own_event_us, read_live_bars,
+        refuse_trades_until, set_kept, set_read, set_removed, shorten_bars, unread_symbols,
     },
     recency::RecencyMutation,
     statistics::{

@@ -234,6 +234,14 @@ impl Aggregator {
         self.trades.trim(key, now.unix_us);
     }
 
+    /// Refuses the trades of an own symbol up to a time, because saved bars have them.
+    pub(crate) fn refuse_trades_until(&mut self, symbol: &Symbol, ts: i64) {
+        if self.index.contains_key(symbol) {
+            let key = self.trades.open(symbol);
+            self.trades.at(key).ledger.refuse_until(ts);
+        }
+    }
+
     pub(crate) fn take_unlogged_trades(&mut self, budget: &mut usize) -> Vec<(Symbol, TradeRun)> {
         self.trades.take_unlogged(budget)
     }

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 
-use super::{Bars, Interval, SeriesBar, UnsavedBars};
+use super::{Bars, Interval, SeriesBar, UnsavedBars, row_wire::decode_row, symbol::newest_second};
 use crate::Symbol;
 
 /// The store from which rows are restored.
@@ -17,6 +17,17 @@ pub enum RowOrigin {
 /// Like [`Bars::restore`], for the rows of any store. Returns how many are unreadable.
 pub fn restore_rows<B: SeriesBar>(bars: &Bars<B>, rows: Vec<(String, Bytes)>, origin: RowOrigin) -> usize {
     bars.restore_from(rows, origin).unreadable
+}
+
+/// The start of the last second that a row with newest bars covers.
+#[must_use]
+pub fn saved_second<B: SeriesBar>(newest_row: Bytes) -> Option<i64> {
+    newest_second(&decode_row::<B>(newest_row).ok()?)
+}
+
+/// Gives up the bars in memory up to this second, which a store has from before their symbol expired.
+pub fn yield_to_saved<B: SeriesBar>(bars: &Bars<B>, symbol: &Symbol, second: i64) {
+    bars.with_builder(symbol, |builder| builder.bars_of(symbol).into_iter().for_each(|it| it.yield_until(second)));
 }
 
 /// Like [`Bars::take_unsaved`]. Before the first save of a symbol, `is_read` must say that its rows are restored.

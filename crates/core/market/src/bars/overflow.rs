@@ -111,9 +111,13 @@ impl Overflow {
     /// The rows before this time will not be written again.
     pub(super) fn set_saved(&mut self, until: i64) {
         self.saved_until = self.saved_until.max(until);
-        let saved = self.bars.before(until);
-        WAITING.fetch_sub(saved, Ordering::Relaxed);
-        self.bars.remove_oldest(saved);
+        self.remove_before(until);
+    }
+
+    pub(super) fn remove_before(&mut self, time: i64) {
+        let removed = self.bars.before(time);
+        WAITING.fetch_sub(removed, Ordering::Relaxed);
+        self.bars.remove_oldest(removed);
     }
 
     /// The allocated memory in bytes.

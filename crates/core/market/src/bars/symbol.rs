@@ -7,6 +7,7 @@ mod trades;
 
 use std::sync::Arc;
 
+pub(super) use self::restoring::newest_second;
 pub(crate) use self::trades::Revised;
 pub(super) use self::trades::{WAITING_TRADES_MAX, Waiting};
 use super::{

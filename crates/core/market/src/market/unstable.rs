@@ -128,3 +128,15 @@ pub fn expired_symbols(values: &UnsavedValues) -> BTreeSet<Symbol> {
 pub fn deleted_us(market: &Market, symbol: &Symbol) -> Option<i64> {
     market.0.removals.deleted_us(symbol)
 }
+
+/// Says that the bars of a symbol had been saved up to a time before it expired. Earlier trades are refused.
+pub fn refuse_trades_until(market: &Market, symbol: &Symbol, ts: i64) {
+    market.shard(symbol).lock().refuse_trades_until(symbol, ts);
+}
+
+/// Whether a symbol whose last price has this time can have expired since.
+#[must_use]
+pub fn is_beyond_expiry(market: &Market, ts: i64) -> bool {
+    let now = market.0.publisher.clock.now();
+    market.0.config.forget_after.is_some_and(|after| ts <= now.before(after).unix_us)
+}

@@ -392,6 +392,10 @@ impl Ledger {
         self.forgotten.until = self.forgotten.until.or(Some(self.first_ts(start_us).saturating_sub(1)));
     }
 
+    pub(crate) fn refuse_until(&mut self, ts: i64) {
+        self.forgotten.until = self.forgotten.until.max(Some(ts));
+    }
+
     /// Whether a trade of this time was corrected or cancelled.
     pub(crate) fn has_changed(&self, ts: i64) -> bool {
         self.changes.iter().filter_map(|(_, seq)| self.get(*seq)).any(|record| record.ts == ts)

@@ -1,6 +1,6 @@
 //! Changes the restored bars of a series when further stores are read.
 
-use super::Series;
+use super::{SavedAt, Series};
 use crate::bars::{AcceptedPeriod, Bar, SeriesBar, TradeTotals, unite::are_separate};
 
 impl<B: SeriesBar> Series<B> {
@@ -17,6 +17,23 @@ impl<B: SeriesBar> Series<B> {
         let loaded = self.length.saturating_mul(self.bars_max.try_into().unwrap_or(i64::MAX));
         let from = self.newest_known()?.saturating_sub(loaded).min(self.oldest_start().unwrap_or(i64::MAX));
         Some(self.unloaded_before()?.max(from))
+    }
+
+    /// Removes the own bars up to `last`. If that one `has_later` prices than its saved version, the larger prevails.
+    pub(in crate::bars) fn yield_until(&mut self, last: i64, has_later: bool) {
+        let shared = self.timed_at(last).filter(|_| has_later).map(|mut timed| {
+            B::trade_totals(&mut timed.totals).into_iter().for_each(|it| it.accepted = AcceptedPeriod::UNKNOWN);
+            timed.bar.gap = true;
+            timed.whole()
+        });
+        let later: Vec<_> = self.timed_in(last.saturating_add(1)..i64::MAX).collect();
+
+        self.first = later.first().map_or(last, |timed| timed.bar.start);
+        self.missing_history = true;
+        self.continues_restored = false;
+        self.overflow.remove_before(last.saturating_add(1));
+        self.set_bars(later);
+        self.restore(Vec::from_iter(shared), SavedAt::AnyTime);
     }
 
     pub(in crate::bars) fn has_restored_gap(&self) -> bool {

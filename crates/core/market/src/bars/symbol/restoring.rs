@@ -9,7 +9,7 @@ use crate::{
         acquiring::RowOrigin,
         row_start,
         saved::RowBars,
-        series::{Overlap, Series},
+        series::{Overlap, SavedAt, Series},
     },
     unstable::HistoryMutation,
 };
@@ -53,6 +53,20 @@ impl<B: SeriesBar> SymbolBars<B> {
         has_news
     }
 
+    /// Gives up the bars up to a second, because their prices may repeat saved ones.
+    pub(in crate::bars) fn yield_until(&mut self, second: i64) {
+        if self.series()[0].is_empty() || self.series[0].saved_at(Some(second)) == SavedAt::BeforeFirstPrice {
+            return;
+        }
+        let has_later = self.series[0].newest_start() > Some(second);
+        let day = self.trading_day_at(second);
+
+        for (series, interval) in self.series.iter_mut().zip(Interval::ALL) {
+            let last = day.filter(|_| interval == Interval::Day).unwrap_or_else(|| series.start_of(second));
+            series.yield_until(last, has_later);
+        }
+    }
+
     /// Completes restored bars with a gap from their shorter bars.
     ///
     /// While a node is away, another one may continue an outdated copy of a long bar. Then neither version has all
@@ -84,7 +98,7 @@ impl<B: SeriesBar> SymbolBars<B> {
 }
 
 /// The start of the last second that saved bars can cover. Retention removes the shortest bars first.
-fn newest_second<B: SeriesBar>(saved: &RowBars<B>) -> Option<i64> {
+pub(in crate::bars) fn newest_second<B: SeriesBar>(saved: &RowBars<B>) -> Option<i64> {
     saved.iter().zip(Interval::ALL).find_map(|(bars, interval)| {
         let newest = bars.iter().map(B::start).max()?;
         Some(newest.saturating_add(interval.micros() - Interval::Second.micros()))

@@ -1,0 +1,25 @@
+//! Protects the bars of a symbol that comes back after `store.keep`.
+//!
+//! No node remembers its trades any more, so repeated ones are accepted until the stores are read.
+
+use tickwire_market::{
+    Market, Symbol, UpdateTap as _,
+    bars::{BarPrice, Bars, Interval, SeriesBar},
+    unstable::{is_beyond_expiry, refuse_trades_until, saved_second, yield_to_saved},
+};
+use tickwire_proto::mesh::v1::server_recent_rows::Row;
+
+use crate::keys::newest_key;
+
+/// Keeps new records out of the time that these rows cover. Call it before they are restored.
+pub(crate) async fn protect_expired<B: SeriesBar>(market: &Market, bars: &Bars<B>, symbol: &Symbol, rows: &[Row]) {
+    let newest = rows.iter().rfind(|row| row.key == newest_key(B::PRICE, symbol));
+    let second = newest.and_then(|row| saved_second::<B>(row.value.clone()));
+    let Some(second) = second.filter(|second| is_beyond_expiry(market, *second)) else { return };
+
+    if B::PRICE == BarPrice::Trade {
+        refuse_trades_until(market, symbol, second.saturating_add(Interval::Second.micros() - 1));
+    }
+    bars.caught_up().await;
+    yield_to_saved(bars, symbol, second);
+}
