@@ -17,7 +17,6 @@ use tickwire_market::{
         own_event_us, read_live_bars, restore_rows, set_store_absent, take_unsaved_if,
     },
 };
-use tickwire_proto::mesh::v1::server_recent_rows::Row;
 use tickwire_pubsub::{
     NodeId,
     requests::{CallError, Handlers, PeerClient},
@@ -31,12 +30,11 @@ use tokio::{
 use crate::{
     expired::protect_expired,
     keys::short_key,
-    recent_rows::{ReadRecentRows, SymbolRows, read_recent},
+    metrics::UNREADABLE,
+    recent_rows::{Row, SymbolRows, read_recent},
     unread::{Lack, Ticket, UnreadSymbols},
+    wire::ReadRecentRows,
 };
-
-/// Counts the saved rows that cannot be decoded.
-pub const UNREADABLE_METRIC: &str = "tickwire_store_unreadable_total";
 
 /// How long another node may take to answer.
 const DEADLINE: Duration = Duration::from_secs(5);
@@ -337,7 +335,7 @@ impl Acquisition {
 
         let Some(mut unread) = current() else { return };
         if unreadable > 0 {
-            metrics::counter!(UNREADABLE_METRIC).increment(unreadable as u64);
+            metrics::counter!(UNREADABLE).increment(unreadable as u64);
             unread.set_damaged(symbol);
         }
         unread.set_read(node, symbol, Instant::now());

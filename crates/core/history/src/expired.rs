@@ -7,9 +7,8 @@ use tickwire_market::{
     bars::{BarPrice, Bars, Interval, SeriesBar},
     unstable::{is_beyond_expiry, refuse_trades_until, saved_second, yield_to_saved},
 };
-use tickwire_proto::mesh::v1::server_recent_rows::Row;
 
-use crate::keys::newest_key;
+use crate::{keys::newest_key, recent_rows::Row};
 
 /// Keeps new records out of the time that these rows cover. Call it before they are restored.
 pub(crate) async fn protect_expired<B: SeriesBar>(market: &Market, bars: &Bars<B>, symbol: &Symbol, rows: &[Row]) {

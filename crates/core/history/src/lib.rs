@@ -6,16 +6,19 @@
 mod acquisition;
 mod expired;
 pub mod keys;
+pub mod metrics;
 mod reading;
 mod recent_rows;
 mod retention;
 mod union;
 mod unread;
+mod wire;
 
 pub use self::{
-    acquisition::{Acquisition, Extent, Host, UNREADABLE_METRIC},
+    acquisition::{Acquisition, Extent, Host},
     reading::{StoredHistory, query_for_stores, read_history},
-    recent_rows::ReadRecentRows,
+    recent_rows::Row,
     retention::{Lifetime, Search, expire, saved_symbols},
     union::{BarChanges, add_rows, as_archived, save_changes},
+    wire::ReadRecentRows,
 };

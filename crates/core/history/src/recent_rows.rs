@@ -2,17 +2,11 @@
 
 use std::collections::BTreeMap;
 
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 use futures_util::{StreamExt as _, TryStreamExt as _, future::try_join_all, stream};
-use prost::Message as _;
 use tickwire_market::{
     Symbol,
     bars::{Bars, SeriesBar, TradeBar},
-};
-use tickwire_proto::mesh::v1::{self as pb, server_recent_rows::Row};
-use tickwire_pubsub::{
-    Lane,
-    requests::{Request, write_message},
 };
 use tickwire_store::{Entry, Store, StoreError};
 
@@ -27,9 +21,12 @@ const READS_MAX: usize = 2;
 /// The rows of one symbol in one store. `None`: the owner must ask again later.
 pub(crate) type SymbolRows = Option<Vec<Row>>;
 
-/// Asks a node for the recent rows of symbols. It answers for the first of them, or for none if its store fails.
-#[derive(Debug)]
-pub struct ReadRecentRows(pub(crate) Vec<Symbol>);
+/// A row of bars, without its stamp.
+#[derive(Debug, Clone)]
+pub struct Row {
+    pub(crate) key: Bytes,
+    pub(crate) value: Bytes,
+}
 
 /// Reads the rows of as many symbols as fit into an answer.
 pub(crate) async fn read_recent(
@@ -53,7 +50,7 @@ pub(crate) async fn read_recent(
     while bytes < ANSWER_BYTES
         && let Some(rows) = reads.try_next().await?
     {
-        bytes += rows.iter().flatten().map(Row::encoded_len).sum::<usize>();
+        bytes += rows.iter().flatten().map(|row| row.key.len() + row.value.len()).sum::<usize>();
         answer.push(rows);
     }
     Ok(answer)
@@ -73,34 +70,4 @@ async fn read_series<B: SeriesBar>(
     let scans = kept.iter().map(|keys| store.scan_range(key_range(B::PRICE, keys)).try_concat());
     let rows = try_join_all(scans).await?.into_iter().flatten().chain([newest.clone()]);
     Ok(Some(rows.map(|Entry { key, value, .. }| Row { key, value }).collect()))
-}
-
-impl Request for ReadRecentRows {
-    type Answer = Vec<SymbolRows>;
-    const NUMBER: u32 = 43;
-    const ANSWER_NUMBER: u32 = 43;
-
-    fn lane(&self) -> Lane {
-        Lane::Bulk
-    }
-
-    fn encode(&self, body: &mut BytesMut) {
-        write_message(&pb::ServerRecentRowsRequest { symbols: self.0.iter().map(Symbol::to_string).collect() }, body);
-    }
-
-    fn decode(body: Bytes) -> Option<Self> {
-        let names = pb::ServerRecentRowsRequest::decode(body).ok()?.symbols;
-        names.iter().map(|name| Symbol::new(name).ok()).collect::<Option<_>>().map(Self)
-    }
-
-    fn encode_answer(answer: &Self::Answer, body: &mut BytesMut) {
-        let symbol =
-            |rows: SymbolRows| pb::server_recent_rows::Symbol { later: rows.is_none(), rows: rows.unwrap_or_default() };
-        write_message(&pb::ServerRecentRows { symbols: answer.iter().cloned().map(symbol).collect() }, body);
-    }
-
-    fn decode_answer(body: Bytes) -> Option<Self::Answer> {
-        let symbols = pb::ServerRecentRows::decode(body).ok()?.symbols;
-        Some(symbols.into_iter().map(|symbol| (!symbol.later).then_some(symbol.rows)).collect())
-    }
 }

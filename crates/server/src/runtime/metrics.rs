@@ -104,7 +104,7 @@ pub(crate) const STORE_LAG: &str = "tickwire_store_lag_seconds";
 /// Attempts that failed.
 pub(crate) const STORE_ERRORS: &str = "tickwire_store_errors_total";
 /// Saved values that could not be read.
-pub(crate) const STORE_UNREADABLE: &str = tickwire_history::UNREADABLE_METRIC;
+pub(crate) const STORE_UNREADABLE: &str = tickwire_history::metrics::UNREADABLE;
 /// Whether the cache in front of the store works, 0 or 1. Absent without one.
 pub(crate) const STORE_CACHE_UP: &str = "tickwire_store_cache_up";
 /// How long the oldest value has been waiting to be written to the cache.

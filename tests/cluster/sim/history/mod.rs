@@ -224,8 +224,15 @@ fn any_seed_losses_are_marked_with_a_database() {
 }
 
 #[test]
-fn later_part_of_a_recorded_minute_keeps_its_mark() {
+fn later_part_of_a_recorded_bar_counts_or_leaves_a_mark() {
+    run(82_000_081, Storage::Folders, Hardship::AnyTime);
     run(1_056, Storage::Folders, Hardship::AnyTime);
+}
+
+#[test]
+fn part_of_a_rebuilt_day_is_not_added_again() {
+    saved_in_folders(82_000_188);
+    saved_in_folders(82_000_190);
 }
 
 #[test]

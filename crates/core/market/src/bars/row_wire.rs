@@ -48,7 +48,7 @@ impl RowEncoder {
         bytes.clear();
         // prost would measure every list again for each message around it, so this writes the fields of `StoredBars` itself.
         for (interval, bars) in Interval::ALL.into_iter().zip(bars).filter(|(_, bars)| !bars.is_empty()) {
-            fill_series(series, bars, interval.micros(), Periods::Newest);
+            fill_series(series, bars, interval.micros(), Periods::OfParts);
             field.clear();
             series.encode_raw(field);
             let tag = match interval {
@@ -347,7 +347,7 @@ mod tests {
 
     #[test]
     fn malformed_rows_are_errors() {
-        let good = encode_series(&[bar(0, ["1", "1", "1", "1"])], 1, Periods::Newest);
+        let good = encode_series(&[bar(0, ["1", "1", "1", "1"])], 1, Periods::OfParts);
         assert!(decode_series::<Bar>(&good, 1).is_ok());
         let with = |change: fn(&mut pb::stored_bars::Series)| {
             let mut series = good.clone();

@@ -17,7 +17,11 @@ pub(super) fn unite<B: SeriesBar>(one: &B, other: &B) -> B {
     let size = |bar: &B| (bar.changes(), !bar.bar().gap);
     let (smaller, larger) = if size(other) >= size(one) { (one, other) } else { (other, one) };
     match smaller.totals().zip(larger.totals()) {
-        Some((older, newer)) => newer_version(older, *larger, newer, smaller.changes() == larger.changes()),
+        Some((older, newer)) => {
+            // Two parts of a bar can have the same number of trades.
+            let content = |bar: &B| (bar.changes(), bar.bar().open, bar.bar().close);
+            newer_version(older, *larger, newer, content(smaller) == content(larger) && older.volume == newer.volume)
+        }
         None => larger.with_bar(widened(larger.bar(), smaller.bar())),
     }
 }

@@ -13,8 +13,8 @@ use crate::wire::{decimal_from_wire, decimal_to_wire};
 #[derive(Debug, Clone, Copy)]
 pub(super) enum Periods {
     All,
-    /// Enough for a row in a store: only its newest bar and those with a gap can have another part elsewhere.
-    Newest,
+    /// Enough for a row in a store: only its newest bar and those around a gap can have another part elsewhere.
+    OfParts,
 }
 
 pub(super) fn encode_volumes(bars: impl Iterator<Item = AnyBar>, periods: Periods) -> pb::Volumes {
@@ -22,8 +22,10 @@ pub(super) fn encode_volumes(bars: impl Iterator<Item = AnyBar>, periods: Period
     let mut totals = Vec::new();
     let mut first_part = None;
     for (bar, sums) in bars.filter_map(|it| Some((it.bar, it.totals?))) {
-        if bar.gap && sums.accepted.is_known() {
-            first_part.get_or_insert(totals.len());
+        // The bar before a gap is the last one of an owner, and a third node may have continued it.
+        let is_after_known = totals.last().is_some_and(|before: &TradeTotals| before.accepted.is_known());
+        if bar.gap && (is_after_known || sums.accepted.is_known()) {
+            first_part.get_or_insert(totals.len() - usize::from(is_after_known));
         }
         counts.push(bar.count);
         totals.push(sums);
@@ -35,7 +37,7 @@ pub(super) fn encode_volumes(bars: impl Iterator<Item = AnyBar>, periods: Period
     }
     let timed = match periods {
         Periods::All => &totals[..],
-        Periods::Newest => &totals[first_part.unwrap_or(totals.len().saturating_sub(1))..],
+        Periods::OfParts => &totals[first_part.unwrap_or(totals.len().saturating_sub(1))..],
     };
     let mut before = 0_i64;
     let times = timed.iter().flat_map(|totals| [totals.accepted.first, totals.accepted.last]);

@@ -59,8 +59,8 @@ impl BarImport {
 fn bars_to_wire(bars: &[AnyBar], interval: Interval) -> pb::stored_bars::Series {
     let traded: Option<Vec<_>> = bars.iter().map(|any| Some(TradeBar { bar: any.bar, totals: any.totals? })).collect();
     match traded.filter(|traded| !traded.is_empty()) {
-        Some(traded) => encode_series(&traded, interval.micros(), Periods::Newest),
-        None => encode_series(&Vec::from_iter(bars.iter().map(|any| any.bar)), interval.micros(), Periods::Newest),
+        Some(traded) => encode_series(&traded, interval.micros(), Periods::OfParts),
+        None => encode_series(&Vec::from_iter(bars.iter().map(|any| any.bar)), interval.micros(), Periods::OfParts),
     }
 }
 

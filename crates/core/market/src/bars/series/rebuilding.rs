@@ -56,21 +56,18 @@ impl<B: SeriesBar> Series<B> {
         let has_gap = |known: &B| known.bar().gap || parts.clone().any(|part| part.bar().gap);
         let Some(known) = self.restored_at(start).filter(has_gap) else { return };
 
-        // Each revision can be a cancellation that came too late for the shorter bars.
-        let known_size = size(&known).saturating_add(known.bar().revision.into());
-        let Some(sum) = parts.clone().reduce(B::followed_by).filter(|sum| size(sum) > known_size) else { return };
+        // Each revision of trades can be a cancellation that came too late for the shorter bars.
+        let cancelled = known.totals().map_or(0, |_| known.bar().revision);
+        let known_size = size(&known).saturating_add(cancelled.into());
+        let Some(sum) = parts.reduce(B::followed_by).filter(|sum| size(sum) > known_size) else { return };
 
         let Bar { high, low, revision, .. } = *known.bar();
         let bar = *sum.bar();
         let bar = Bar { start, high: high.max(bar.high), low: low.min(bar.low), revision, gap: true, ..bar };
 
-        // Rows record when trades were accepted for the first and the last bar of each owner.
-        let periods = parts.chain([known]).filter_map(B::totals).map(|totals| totals.accepted);
+        // Rows lack the periods of most parts. With one that is too short, a part could be added again.
         let mut totals = sum.totals().unwrap_or(TradeTotals::ZERO);
-        totals.accepted = periods
-            .filter(|period| period.is_known())
-            .reduce(|all, next| AcceptedPeriod { first: all.first.min(next.first), last: all.last.max(next.last) })
-            .unwrap_or(AcceptedPeriod::UNKNOWN);
+        totals.accepted = AcceptedPeriod::UNKNOWN;
 
         self.restored.put(B::join(bar, B::make_totals(|| totals)).any());
     }
