@@ -80,7 +80,8 @@ describe("bars in stores", { concurrency: 4 }, () => {
     const start = (index) => startNode(t, store('keep = "60s"\n'), options(index));
     const former = await start(0);
     await formCluster([former]);
-    for (const second of [0, 60, 120]) await trade(former, symbols, second);
+    // With one batch, the first save archives the first minute.
+    await former.publish(...symbols.flatMap((symbol) => [0, 60, 120].map((second) => record(symbol, second))));
 
     const oldRows = async () => (await save(former)).split(` s ${FIRST / 60}"`).length - 1;
     await same("saved seconds", oldRows, symbols.length, [former]);
