@@ -14,7 +14,8 @@ test("a damaged row costs only its bars, and stays marked until an operator acce
   const database = await startPostgres(t);
   const node = await startNode(t, `[store]\nkind = "postgres"\nurl = "${database.url}"\n`);
   await formCluster([node]);
-  await node.publish(...[0, 1, 2, 3, 4].map((hour) => ({ symbol: "A", last: 10, trade: hour, ts: FIRST + 3600 * hour })));
+  const trade = (hour) => ({ symbol: "A", last: 10, trade: hour, ts: FIRST + 3600 * hour });
+  await node.publish(...[0, 1, 2, 3, 4].map(trade));
 
   const row = `key = 'trades/A m ${FIRST / 3600 + 1}'`;
   const count = (where) => database.sql(`SELECT count(*) FROM tickwire_state WHERE ${where}`);

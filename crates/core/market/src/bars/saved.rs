@@ -102,7 +102,7 @@ impl UnsavedBars {
 pub(super) struct Saving {
     /// Whether earlier saved bars are here, if there are any. Until then, the first bars lack their saved parts.
     pub(super) is_restored: bool,
-    /// Whether the stored row with the newest bars has only bars that the next one will have too, or that are archived.
+    /// Whether this node has written the stored row with the newest bars, so that the next one loses none of them.
     pub(super) knows_newest_row: bool,
     pub(super) is_changed: bool,
     /// When the newest bars may be saved again.

@@ -242,7 +242,7 @@ impl<B: SeriesBar> Series<B> {
         self.is_empty() || self.first >= other.first
     }
 
-    /// The restored bars and further ones. A version with trades of the first bar must not replace the part before them.
+    /// The restored bars and further ones. A version with trades of the first bar must not replace its earlier part.
     fn with_restored(&mut self, saved: Vec<B>, at: SavedAt) -> Vec<B> {
         let known = self.restored.iter_as::<B>().map(|bar| (bar, self.continues_restored));
         let mut all: Vec<_> =
@@ -404,7 +404,7 @@ impl<B: SeriesBar> Series<B> {
 
     /// Puts earlier bars from another node in front. The result is the same as if all prices had arrived here.
     ///
-    /// `follows` is `false` if this node began first, as after a partition. Then the other may have restored its prices.
+    /// `follows` is `false` if this node began first, as after a partition. The other may have restored its prices.
     pub(super) fn prepend(&mut self, earlier: &Self, follows: bool) {
         self.is_shortened |= earlier.oldest_start() > Some(earlier.first);
         self.prepend_bars(earlier);

@@ -46,8 +46,9 @@ impl Persistence {
         Ok(())
     }
 
-    /// Removes the values that had no quote for `store.keep`. The market has removed those that it knows. The others were saved by this node while it
-    /// owned them. A database or a node that does not answer can have newer quotes, so nothing is removed until all of them do.
+    /// Removes the values that had no quote for `store.keep`. The market has removed those that it knows.
+    /// The others were saved by this node while it owned them. A database or a node that does not answer can have newer
+    /// quotes, so nothing is removed until all of them do.
     pub(super) async fn remove_expired(&self, store: &dyn Store) -> Result<(), StoreError> {
         let mut expired = Vec::new();
         let mut entries = store.scan(QUOTES);
