@@ -225,8 +225,9 @@ fn any_seed_losses_are_marked_with_a_database() {
 
 #[test]
 fn later_part_of_a_recorded_bar_counts_or_leaves_a_mark() {
-    run(82_000_081, Storage::Folders, Hardship::AnyTime);
-    run(1_056, Storage::Folders, Hardship::AnyTime);
+    for seed in [1_056, 82_000_081, 83_000_357] {
+        run(seed, Storage::Folders, Hardship::AnyTime);
+    }
 }
 
 #[test]

@@ -18,12 +18,20 @@ pub(super) fn unite<B: SeriesBar>(one: &B, other: &B) -> B {
     let (smaller, larger) = if size(other) >= size(one) { (one, other) } else { (other, one) };
     match smaller.totals().zip(larger.totals()) {
         Some((older, newer)) => {
-            // Two parts of a bar can have the same number of trades.
-            let content = |bar: &B| (bar.changes(), bar.bar().open, bar.bar().close);
-            newer_version(older, *larger, newer, content(smaller) == content(larger) && older.volume == newer.volume)
+            let is_as_large = smaller.changes() == larger.changes();
+            let is_same = is_as_large && (older.volume, older.turnover) == (newer.volume, newer.turnover);
+            let has_other_trades = (is_as_large && !is_same) || has_other_prices(smaller.bar(), larger.bar());
+
+            let gap = larger.bar().gap || (smaller.bar().gap && has_other_trades);
+            newer_version(older, larger.with_bar(Bar { gap, ..*larger.bar() }), newer, is_same)
         }
         None => larger.with_bar(widened(larger.bar(), smaller.bar())),
     }
+}
+
+/// Whether a bar has prices beyond the range of a larger one, from which no correction can have removed them.
+fn has_other_prices(smaller: &Bar, larger: &Bar) -> bool {
+    smaller.count > 0 && larger.revision == 0 && (smaller.high > larger.high || smaller.low < larger.low)
 }
 
 /// Puts bars in order, and unites bars with the same start.
