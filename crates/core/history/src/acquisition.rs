@@ -241,7 +241,9 @@ impl Acquisition {
 
         let began = Instant::now();
         for (((symbol, ticket), removal), rows) in batch.iter().zip(removals).zip(answer) {
-            if let Some(rows) = rows.as_ref().filter(|_| self.unread().is_some_and(|unread| unread.is_new(symbol))) {
+            if let Some(rows) = &rows
+                && self.unread().is_some_and(|unread| unread.is_new(symbol))
+            {
                 protect_expired(&self.market, &self.mid, symbol, rows).await;
                 protect_expired(&self.market, &self.trades, symbol, rows).await;
             }

@@ -19,14 +19,23 @@ pub(super) fn unite<B: SeriesBar>(one: &B, other: &B) -> B {
     match smaller.totals().zip(larger.totals()) {
         Some((older, newer)) => {
             let is_as_large = smaller.changes() == larger.changes();
-            let is_same = is_as_large && (older.volume, older.turnover) == (newer.volume, newer.turnover);
-            let has_other_trades = (is_as_large && !is_same) || has_other_prices(smaller.bar(), larger.bar());
+            let is_same = is_as_large && may_be_same(older, newer);
+            if is_as_large && !is_same && smaller.bar().gap && !larger.bar().gap {
+                // Each lacks trades of the other. Unlike a mark on the other one, this outlasts further unions.
+                return *smaller;
+            }
 
-            let gap = larger.bar().gap || (smaller.bar().gap && has_other_trades);
+            let gap = larger.bar().gap || (smaller.bar().gap && has_other_prices(smaller.bar(), larger.bar()));
             newer_version(older, larger.with_bar(Bar { gap, ..*larger.bar() }), newer, is_same)
         }
         None => larger.with_bar(widened(larger.bar(), smaller.bar())),
     }
+}
+
+/// Whether two sums can be those of the same trades.
+fn may_be_same(one: TradeTotals, other: TradeTotals) -> bool {
+    let are_timed = one.accepted.is_known() && other.accepted.is_known();
+    (one.volume, one.turnover) == (other.volume, other.turnover) && (!are_timed || one.accepted == other.accepted)
 }
 
 /// Whether a bar has prices beyond the range of a larger one, from which no correction can have removed them.

@@ -555,8 +555,10 @@ impl Market {
 
     /// A node that drains is no replica node any more, so it tells its successors of the trades of other owners.
     fn pass_replicas_on(&self, view: &View) {
-        let is_draining = view.member(view.local()).is_some_and(|own| own.state == MemberState::Draining);
-        for shard in self.0.shards.iter().filter(|_| is_draining) {
+        if view.member(view.local()).is_none_or(|own| own.state != MemberState::Draining) {
+            return;
+        }
+        for shard in &self.0.shards {
             let shard = shard.lock();
             let replicas = shard.trades_for_heirs(BTreeSet::from_iter(shard.claimed()).into_iter(), view);
             drop(shard);

@@ -37,7 +37,9 @@ impl<B: SeriesBar> SymbolBars<B> {
 
         let mut has_news = false;
         for ((series, before), interval) in self.series.iter_mut().zip(before).zip(Interval::ALL) {
-            if let Some(unloaded) = series.unloaded_before().filter(|_| origin == RowOrigin::OtherStore) {
+            if origin == RowOrigin::OtherStore
+                && let Some(unloaded) = series.unloaded_before()
+            {
                 // A store may have further bars between these and the later ones.
                 series.drop_restored_before(row_start(interval, unloaded));
             }
