@@ -13,8 +13,8 @@ use tickwire_market::{
     Market, Symbol, UpdateTap as _,
     bars::{Bars, BarsQuery, SeriesAnswer, SeriesBar, TradeBar, UnsavedBars, metrics::QUEUE_DEPTH},
     unstable::{
-        HistoryMutation, ReadAt, RowOrigin, acquired_symbols, built_from, deleted_us, has_derived_state, holds_bars,
-        own_event_us, read_live_bars, restore_rows, set_store_absent, take_unsaved_if,
+        HistoryMutation, ReadAt, RowOrigin, StoresRead, acquired_symbols, built_from, deleted_us, has_derived_state,
+        holds_bars, own_event_us, read_live_bars, restore_rows, take_unsaved_if,
     },
 };
 use tickwire_pubsub::{
@@ -134,7 +134,7 @@ impl Acquisition {
     pub async fn own_rows_read(&self) {
         let symbols: Vec<_> = self.unread().iter().flat_map(|unread| unread.own_or_new().cloned()).collect();
         for symbol in &symbols {
-            while !self.may_save(symbol) {
+            while self.unread().is_some_and(|unread| unread.blocks_save(symbol, Instant::now())) {
                 sleep(BUSY_POLL).await;
             }
         }
@@ -170,10 +170,8 @@ impl Acquisition {
     /// The bars that should be saved now. Those of a symbol wait for its own rows, unless the node stops.
     pub fn take_unsaved<B: SeriesBar>(&self, bars: &Bars<B>, now_us: i64, extent: Extent) -> UnsavedBars {
         let is_store_absent = self.unread().is_some_and(|unread| unread.lacks_stores());
-        set_store_absent(&self.mid, is_store_absent);
-
         let is_read = |symbol: &Symbol| extent == Extent::Last || self.may_save(symbol);
-        take_unsaved_if(bars, now_us, extent != Extent::Due, &is_read)
+        take_unsaved_if(bars, now_us, extent != Extent::Due, StoresRead { is_read: &is_read, is_store_absent })
     }
 
     /// Answers other nodes, and follows them.
@@ -241,14 +239,15 @@ impl Acquisition {
 
         let began = Instant::now();
         for (((symbol, ticket), removal), rows) in batch.iter().zip(removals).zip(answer) {
+            let is_removed = || deleted_us(&self.market, symbol) > removal;
             if let Some(rows) = &rows
-                && self.unread().is_some_and(|unread| unread.is_new(symbol))
+                && !is_removed()
+                && self.unread().is_some_and(|it| it.is_new(symbol) && it.is_current(&node, symbol, *ticket))
             {
                 protect_expired(&self.market, &self.mid, symbol, rows).await;
                 protect_expired(&self.market, &self.trades, symbol, rows).await;
             }
 
-            let is_removed = || deleted_us(&self.market, symbol) > removal;
             let rows = rows.filter(|_| !is_removed());
             let has_rows = rows.as_ref().is_some_and(|rows| !rows.is_empty());
             self.apply(&node, symbol, *ticket, rows);

@@ -265,13 +265,16 @@ impl UnreadSymbols {
         is_coming && now < *self.awaited.entry(symbol.clone()).or_insert(now) + READER_WAIT
     }
 
-    /// The same for a save, which needs the own store. A new symbol also waits briefly for the others.
+    /// The same for a save.
     pub(crate) fn delays_save(&mut self, symbol: &Symbol, now: Instant) -> bool {
-        let is_unread = self.lacks_own_rows(symbol);
-        self.unsaved.extend(is_unread.then(|| symbol.clone()));
+        self.unsaved.extend(self.lacks_own_rows(symbol).then(|| symbol.clone()));
+        self.blocks_save(symbol, now)
+    }
 
+    /// A save needs the own store. A new symbol also waits briefly for the others.
+    pub(crate) fn blocks_save(&self, symbol: &Symbol, now: Instant) -> bool {
         let mut reads = self.sources.values().filter_map(|source| source.symbols.get(symbol));
-        is_unread || (self.is_new(symbol) && reads.any(|read| now < read.since + READER_WAIT))
+        self.lacks_own_rows(symbol) || (self.is_new(symbol) && reads.any(|read| now < read.since + READER_WAIT))
     }
 
     /// The symbols whose saves may have to wait.

@@ -13,8 +13,7 @@ pub use crate::bars::worker::stepped::{step_bars, stepped_bars};
 pub use crate::{
     acquired::{AcquiredSymbols, ReadAt},
     bars::acquiring::{
-        RowOrigin, built_from, holds_bars, restore_rows, saved_second, set_store_absent, take_unsaved_if,
-        yield_to_saved,
+        RowOrigin, StoresRead, built_from, holds_bars, restore_rows, saved_second, take_unsaved_if, yield_to_saved,
     },
     bars::age::{expired_in_days, without_expired},
     bars::imported::{BarImport, ImportCounts, ImportLevel, ImportedRow, ImportedSeries, RecentImports},

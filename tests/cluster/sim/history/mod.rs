@@ -237,6 +237,13 @@ fn part_of_a_rebuilt_day_is_not_added_again() {
 }
 
 #[test]
+fn part_that_was_saved_before_the_earlier_one_arrived_counts_once() {
+    run(85_000_431, Storage::Folders, Hardship::AnyTime);
+    run(85_000_810, Storage::Folders, Hardship::AnyTime);
+    saved_in_folders(85_000_774);
+}
+
+#[test]
 fn simulator_finds_each_mutation_of_history() {
     check_found(FOUND, HistoryMutation::ALL);
 }

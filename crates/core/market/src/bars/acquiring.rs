@@ -30,22 +30,22 @@ pub fn yield_to_saved<B: SeriesBar>(bars: &Bars<B>, symbol: &Symbol, second: i64
     bars.with_builder(symbol, |builder| builder.bars_of(symbol).into_iter().for_each(|it| it.yield_until(second)));
 }
 
-/// Like [`Bars::take_unsaved`]. Before the first save of a symbol, `is_read` must say that its rows are restored.
-#[must_use]
-pub fn take_unsaved_if<B: SeriesBar>(
-    bars: &Bars<B>,
-    now: i64,
-    is_last: bool,
-    is_read: &dyn Fn(&Symbol) -> bool,
-) -> UnsavedBars {
-    let mut unsaved = UnsavedBars::default();
-    bars.for_each_builder(|builder| builder.take_unsaved_if(now, is_last, is_read, &mut unsaved));
-    unsaved
+/// How far a node has come with reading the stores.
+#[derive(Clone, Copy)]
+#[expect(missing_debug_implementations, reason = "it holds a closure")]
+pub struct StoresRead<'a> {
+    /// Whether the rows of a symbol are restored. Its first save waits for that.
+    pub is_read: &'a dyn Fn(&Symbol) -> bool,
+    /// Whether the store of another node is absent, which may have earlier parts of the bars that begin here.
+    pub is_store_absent: bool,
 }
 
-/// Says whether the store of another node is absent, which may have earlier parts of the bars that begin here.
-pub fn set_store_absent(bars: &Bars, is_absent: bool) {
-    bars.for_each_builder(|builder| builder.is_store_absent = is_absent);
+/// Like [`Bars::take_unsaved`], for a node that reads the stores symbol by symbol.
+#[must_use]
+pub fn take_unsaved_if<B: SeriesBar>(bars: &Bars<B>, now: i64, is_last: bool, stores: StoresRead<'_>) -> UnsavedBars {
+    let mut unsaved = UnsavedBars::default();
+    bars.for_each_builder(|builder| builder.take_unsaved_if(now, is_last, stores, &mut unsaved));
+    unsaved
 }
 
 /// The start of the oldest bar in memory that does not come from a store.

@@ -9,8 +9,8 @@ use hashbrown::{HashMap, HashSet};
 use crate::{Symbol, calendar::Calendar, history_share::HistoryShare, statistics::Activity};
 
 use super::{
-    Bar, BarPrices, Interval, SeriesBar, TradeBar,
-    acquiring::RowOrigin,
+    Bar, BarPrice, BarPrices, Interval, SeriesBar, TradeBar,
+    acquiring::{RowOrigin, StoresRead},
     activity::QuotePrices,
     imported::RecentImports,
     metrics as names,
@@ -70,7 +70,6 @@ pub(super) struct BarBuilder<B: SeriesBar = Bar> {
     /// The symbols whose saving was postponed, in this order. Otherwise the first symbols of the table could take the whole budget for ever.
     postponed: VecDeque<Symbol>,
     is_archive_paused: bool,
-    pub(super) is_store_absent: bool,
     /// The symbols whose prices have found no room. The market's limit of symbols bounds them.
     refused: HashSet<Symbol>,
     /// The same for imported bars.
@@ -126,7 +125,6 @@ impl<B: SeriesBar> BarBuilder<B> {
             left_behind: UnsavedBars::default(),
             postponed: VecDeque::new(),
             is_archive_paused: false,
-            is_store_absent: false,
             refused: HashSet::new(),
             refused_imports: HashSet::new(),
         }
@@ -386,21 +384,15 @@ impl<B: SeriesBar> BarBuilder<B> {
     /// Adds the bars that should be saved now.
     pub(super) fn take_unsaved(&mut self, now: i64, is_last: bool, into: &mut UnsavedBars) {
         let is_restored = self.is_restored;
-        self.take_unsaved_if(now, is_last, &|_| is_restored, into);
+        self.take_unsaved_if(now, is_last, StoresRead { is_read: &|_| is_restored, is_store_absent: false }, into);
     }
 
-    /// The same, if `is_read` says whether the saved bars of a symbol are restored.
-    pub(super) fn take_unsaved_if(
-        &mut self,
-        now: i64,
-        is_last: bool,
-        is_read: &dyn Fn(&Symbol) -> bool,
-        into: &mut UnsavedBars,
-    ) {
+    /// The same, if `stores` says whether the saved bars of a symbol are restored.
+    pub(super) fn take_unsaved_if(&mut self, now: i64, is_last: bool, stores: StoresRead<'_>, into: &mut UnsavedBars) {
         into.append(&mut self.left_behind);
         let mut budget = if is_last { Budget::UNLIMITED } else { Budget::new(self.symbols.len()) };
         budget.is_archive_paused = self.is_archive_paused;
-        budget.is_store_absent = self.is_store_absent;
+        budget.is_store_absent = stores.is_store_absent && B::PRICE == BarPrice::Mid;
         // The second call for a symbol would take the rows of the first one for saved.
         let mut served = HashSet::new();
         while budget.is_left()
@@ -412,7 +404,7 @@ impl<B: SeriesBar> BarBuilder<B> {
             }
         }
         self.symbols.for_each_due(if is_last { i64::MAX } else { now }, |symbol, bars| {
-            bars.saving.is_restored = bars.saving.is_restored || is_read(symbol);
+            bars.saving.is_restored = bars.saving.is_restored || (stores.is_read)(symbol);
             if bars.saving.is_restored && !served.contains(symbol) {
                 let was_postponed = bars.saving.is_postponed;
                 bars.take_unsaved(symbol, now, is_last, &mut budget, into);

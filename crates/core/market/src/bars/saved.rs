@@ -175,7 +175,7 @@ pub(super) struct Budget {
     archives: usize,
     /// The store has no room for further rows, so complete bars wait in memory.
     pub(super) is_archive_paused: bool,
-    /// See [`set_store_absent`](super::acquiring::set_store_absent).
+    /// See [`StoresRead`](super::acquiring::StoresRead).
     pub(super) is_store_absent: bool,
 }
 

@@ -205,8 +205,7 @@ impl<B: SeriesBar> Series<B> {
         let follows_restored = earlier > 0 && (oldest <= self.first || same.is_none());
         move |own: B| {
             let bar = *own.bar();
-            let is_first =
-                (self.missing_history && bar.start <= self.first) || (follows_restored && bar.start == oldest);
+            let is_first = self.lacks_part_of(&own) || (follows_restored && bar.start == oldest);
             let own = own.with_bar(Bar { gap: bar.gap || (is_first && !self.begins_whole), ..bar });
             match &same {
                 Some(restored) if bar.start == oldest => self.continue_restored(restored, own),

@@ -44,8 +44,10 @@ impl Overlap {
         if bar.start != self.first.start {
             return Some(saved);
         }
-        // Another open comes from at least one earlier quote.
-        let count = bar.count.saturating_sub(self.quotes).max((bar.open != self.first.open).into());
+
+        // An open within the range can be an own quote, which was saved before the previous owner's part arrived.
+        let has_other_quote = !(self.first.low..=self.first.high).contains(&bar.open);
+        let count = bar.count.saturating_sub(self.quotes).max(has_other_quote.into());
         let revision = bar.revision.saturating_sub(self.first.revision);
         (count > 0).then(|| saved.with_bar(Bar { count, revision, ..bar }))
     }
@@ -85,7 +87,7 @@ impl<B: SeriesBar> Series<B> {
 
     /// The first bar, if it is in memory and a saved part would be added to it.
     fn first_part(&self) -> Option<Bar> {
-        let oldest = self.timed_bars().next()?.bar;
-        (self.missing_history && oldest.start <= self.first).then_some(oldest)
+        let oldest = self.timed_bars().next()?;
+        self.lacks_part_of(&oldest.whole()).then_some(oldest.bar)
     }
 }
