@@ -2,18 +2,25 @@
 // TEST_BITS sets the number of bits, and TICKWIRE_SEED chooses other bits and prices. The layout of the file also
 // depends on when the node saves, so a failure keeps its damaged data directory.
 import assert from "node:assert/strict";
+import { spawnSync } from "node:child_process";
 import { cpSync, mkdtempSync, readFileSync, readdirSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { test } from "node:test";
 import { formCluster, get, operate, startNode, temporaryFolder, until } from "../../support/js/harness.mjs";
+import { TICKWIRE } from "../../support/js/programs.mjs";
 import { Random } from "../../support/js/random.mjs";
 import { liveRanges } from "./store-file.mjs";
 import { Tape } from "./tape.mjs";
 
 const BITS = Number(process.env.TEST_BITS ?? 200);
+const LARGE_FILE_BITS = Math.ceil(BITS / 10);
 const SEED = process.env.TICKWIRE_SEED ?? "1";
 const FILE = "state.redb";
+
+/** A node does not verify a larger file when it starts, so only the checks of each read protect the bars. */
+const VERIFIED_BYTES_MAX = 256 << 20;
+const FILLER_PREFIX = "zz/";
 
 /** No bar expires, so only damage can remove one. */
 const settings = (data) => `[store]\nkind = "embedded"\npath = "${data}"\n[bars]\nkeep_1s = "30d"\nkeep_5s = "30d"`;
@@ -44,13 +51,37 @@ function assertUnmarked(results, stops) {
   }
 }
 
+/** Runs `tickwire store` on the data directory of a stopped node. */
+function runOffline(node, ...command) {
+  const store = ["--set", "store.kind=embedded", "--set", `store.path=${node.data}`];
+  return spawnSync(TICKWIRE, ["store", ...command, ...store], { encoding: "utf8" });
+}
+
+/** Finds damage in a page that no reader has needed. */
+function failsCheck(node) {
+  const { status, stdout, stderr } = runOffline(node, "check");
+  return status === 1 && (stdout + stderr).includes("is damaged");
+}
+
+/** Adds rows that stand for the bars of other symbols. */
+function addFiller(node) {
+  const value = Buffer.alloc(530_000).toString("base64");
+  const line = (_, index) => `${JSON.stringify({ key: FILLER_PREFIX + index, stamp: "1.0.0.0", value })}\n`;
+  const file = join(temporaryFolder(), "filler.jsonl");
+  writeFileSync(file, Array.from({ length: 270 }, line).join(""));
+
+  assert.equal(runOffline(node, "import", "--no-verify", file).status, 0);
+}
+
 /** The `sample` is a data directory with more bars than a node keeps in memory. The newest are in the journal. */
-async function createSample(node, tape) {
+async function createSample(node, tape, isLarge) {
   await publishAndSave(node, tape, 3601);
   assertUnmarked(await read(node, tape), []);
 
   const restart = tape.timeUs;
-  await node.restart();
+  await node.down();
+  if (isLarge) addFiller(node);
+  await node.up();
   for (let save = 0; save < 3; save++) await publishAndSave(node, tape, 301);
   await node.down("SIGKILL");
 
@@ -61,11 +92,11 @@ async function createSample(node, tape) {
 
 function copySample(sample, directory, content) {
   rmSync(directory, { recursive: true });
-  cpSync(sample, directory, { recursive: true });
+  cpSync(sample, directory, { recursive: true, filter: (path) => !path.endsWith(FILE) });
   writeFileSync(join(directory, FILE), content);
 }
 
-/** Starts the node, which verifies a small file before it loads it, and returns the response for each series. */
+/** Starts the node, and returns the response for each series. */
 async function startAndRead(node, tape) {
   try {
     await node.up();
@@ -104,13 +135,15 @@ function assertRightOrMarked({ series, response }) {
   return absent.length + outdated.length;
 }
 
-test(`flipped bits give no wrong bar and no unmarked hole (TICKWIRE_SEED=${SEED})`, async (t) => {
+async function flipBits(t, { bits, isLarge }) {
   const random = new Random(SEED);
   const tape = new Tape(["A"], random);
   const node = await startNode(t, settings);
-  const { sample, stops } = await createSample(node, tape);
+  const { sample, stops } = await createSample(node, tape, isLarge);
   const intact = readFileSync(join(sample, FILE));
-  const parts = Object.entries(liveRanges(intact));
+  assert.equal(intact.length > VERIFIED_BYTES_MAX, isLarge);
+
+  const parts = Object.entries(liveRanges(intact, FILLER_PREFIX));
   const hasFoundDamage = () => readdirSync(node.data).some((name) => name.startsWith(`${FILE}.damaged-`));
 
   await t.test("an intact file gives all bars, with marks only where the node stopped", async () => {
@@ -119,7 +152,7 @@ test(`flipped bits give no wrong bar and no unmarked hole (TICKWIRE_SEED=${SEED}
     assert.ok(!hasFoundDamage());
   });
 
-  for (let round = 0; round < BITS; round++) {
+  for (let round = 0; round < bits; round++) {
     const [part, ranges] = parts[round % parts.length];
     const offset = pickOffset(random, ranges);
     const bit = random.below(8);
@@ -130,7 +163,7 @@ test(`flipped bits give no wrong bar and no unmarked hole (TICKWIRE_SEED=${SEED}
       copySample(sample, node.data, damaged);
       try {
         const losses = (await startAndRead(node, tape)).map(assertRightOrMarked);
-        assert.ok(hasFoundDamage(), "the node did not notice the damage");
+        assert.ok(hasFoundDamage() || (isLarge && failsCheck(node)), "the node did not notice the damage");
         t.diagnostic(`${losses.reduce((sum, count) => sum + count)} bars are absent or outdated`);
       } catch (error) {
         const kept = mkdtempSync(join(tmpdir(), "tickwire-damaged-"));
@@ -140,4 +173,10 @@ test(`flipped bits give no wrong bar and no unmarked hole (TICKWIRE_SEED=${SEED}
       }
     });
   }
-});
+}
+
+test(`flipped bits give no wrong bar and no unmarked hole (TICKWIRE_SEED=${SEED})`, (t) =>
+  flipBits(t, { bits: BITS, isLarge: false }));
+
+test(`neither do those in a file above 256 MiB (TICKWIRE_SEED=${SEED})`, (t) =>
+  flipBits(t, { bits: LARGE_FILE_BITS, isLarge: true }));

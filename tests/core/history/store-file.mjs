@@ -4,8 +4,11 @@ const BLOCK_BYTES = 4096;
 const BRANCH = 2;
 const JOURNAL_KEY_BYTES = 12;
 
-/** The ranges `{ start, end }` of each part in the last commit. The file must fit into one region of redb. */
-export function liveRanges(file) {
+/**
+ * The ranges `{ start, end }` of each part in the last commit, without the entries whose keys have `skippedPrefix`.
+ * The file must fit into one region of redb.
+ */
+export function liveRanges(file, skippedPrefix) {
   const commit = file[9] & 1 ? 192 : 64;
   const catalog = readTree(file, commit + 8);
   const rootOf = (table) => {
@@ -15,9 +18,10 @@ export function liveRanges(file) {
 
   const entries = readTree(file, rootOf("entries"));
   const journal = readTree(file, rootOf("journal"), JOURNAL_KEY_BYTES);
+  const isKept = entries.keys.map(({ start, end }) => !file.toString("utf8", start, end).startsWith(skippedPrefix));
   return {
-    value: entries.values,
-    key: entries.keys,
+    value: entries.values.filter((_, index) => isKept[index]),
+    key: entries.keys.filter((_, index) => isKept[index]),
     index: [...entries.branches, ...journal.branches, ...catalog.keys, ...catalog.values],
     journal: [...journal.keys, ...journal.values],
   };
