@@ -35,6 +35,8 @@ test("a damaged row costs only its bars, and stays marked until an operator acce
 
   await until("the record of the damage", async () => await count("key = 'damage/rows'") === "1", [node]);
   await database.sql(`DELETE FROM tickwire_state WHERE ${row}`);
+  assert.equal((await operate(node, "store", "export")).code, 0);
+
   await node.restart();
   await same("the mark after a restart", chart, [4, ["database"]], [node]);
 

@@ -25,11 +25,12 @@ use tokio_postgres::{
 
 use self::{
     address::Address,
+    checksum::Checksums,
     session::{Server, Session},
     table::read_row,
 };
 use crate::{
-    Change, Committed, Entry, PostgresConfig, SecretUrl, Status, Store, StoreError, StoreStamp,
+    Change, Committed, Entry, PostgresConfig, SecretUrl, Status, Store, StoreError, StoreStamp, Warning,
     batch::Batch,
     blocking::blocking,
     connection::Reconnecting,
@@ -131,9 +132,13 @@ impl PostgresStore {
         let stored = self.run(async |session| {
             self.upgrade(session).await;
 
+            let commit = match session.checksums {
+                Checksums::Unsupported => &self.server.queries.unchecked_commit,
+                Checksums::Addable | Checksums::Supported => &self.server.queries.commit,
+            };
             let mut deadlocks = 0;
             loop {
-                let result = session.client.execute_typed(&self.server.queries.commit, &parameters).await;
+                let result = session.client.execute_typed(commit, &parameters).await;
                 let is_deadlock =
                     |error: &tokio_postgres::Error| error.code() == Some(&SqlState::T_R_DEADLOCK_DETECTED);
                 if deadlocks == DEADLOCKS_MAX || !result.as_ref().is_err_and(is_deadlock) {
@@ -147,9 +152,18 @@ impl PostgresStore {
 
     /// Adds checksums to the table of an earlier release. Only a commit does so, since readers must change nothing.
     async fn upgrade(&self, session: &Session) {
-        if session.can_upgrade && !self.has_tried_upgrade.swap(true, Ordering::Relaxed) {
+        if session.checksums == Checksums::Addable && !self.has_tried_upgrade.swap(true, Ordering::Relaxed) {
             // The table works without them, and the server logs the reason.
             session.client.batch_execute(&checksum::upgrade(&self.server.queries.table)).await.ok();
+        }
+    }
+
+    /// Whether a table without checksums waits for an operator to add them.
+    fn needs_operator(&self, session: &Session) -> bool {
+        match session.checksums {
+            Checksums::Unsupported => false,
+            Checksums::Addable => self.has_tried_upgrade.load(Ordering::Relaxed),
+            Checksums::Supported => true,
         }
     }
 
@@ -157,13 +171,18 @@ impl PostgresStore {
         self.run(async |session| {
             let row = session.client.query_typed_one(&self.server.queries.status, &[]).await?;
             let number = |column| u64::try_from(row.get::<_, i64>(column)).unwrap_or_default();
+            let mut warnings = Vec::from_iter(damage::warning(self.damaged.count()));
+            if !row.get::<_, bool>(3) && self.needs_operator(session) {
+                warnings.push(Warning::NoChecksums);
+            }
+
             Ok(Status {
                 entries: number(0),
                 bytes: number(1),
                 file_bytes: number(2),
                 format: session.versions.format,
                 oldest_version: session.versions.oldest_version.clone().into_owned(),
-                warnings: Vec::from_iter(damage::warning(self.damaged.count())),
+                warnings,
                 resets: 0,
                 returned_databases: 0,
             })

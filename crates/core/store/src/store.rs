@@ -186,6 +186,8 @@ pub enum Warning {
     /// This process has met so many damaged rows in PostgreSQL or Redis. Reads leave such a row out, and a change with
     /// any stamp replaces it. Reading the same damage again does not raise the number, and a repair does not lower it.
     DamagedRows(u64),
+    /// A table in PostgreSQL has no checksums, and the nodes cannot add them.
+    NoChecksums,
 }
 
 impl Display for Warning {
@@ -206,6 +208,10 @@ impl Display for Warning {
                 formatter,
                 "damaged rows of the database were left out ({count} so far): `tickwire store check` lists those \
                  that remain. Import a backup to replace them"
+            ),
+            Self::NoChecksums => formatter.write_str(
+                "the table has no checksums, so damage would go unnoticed: add them as shown in docs/databases.md, \
+                 \"Damaged rows\"",
             ),
             Self::AbsentDatabase(problem) => {
                 write!(formatter, "one of the databases does not work, and its values wait to be saved: {problem}")

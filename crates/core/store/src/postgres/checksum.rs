@@ -12,6 +12,20 @@ const CHECKSUM_BYTES: usize = 8;
 /// Adding the column rewrites the table while all nodes wait. For a larger table, the operator chooses the time.
 const REWRITTEN_BYTES_MAX: u64 = 32 << 20;
 
+/// The condition that the server has generated columns.
+pub(super) const IS_SUPPORTED: &str = "current_setting('server_version_num')::int >= 120000";
+
+/// What a connection can do about checksums.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Checksums {
+    /// The server is older than PostgreSQL 12.
+    Unsupported,
+    /// The table lacked them when the connection began, and this role can add them.
+    Addable,
+    /// The table has them, or an operator must add them.
+    Supported,
+}
+
 /// Computes the same as [`expression`].
 pub(super) fn matches(checksum: &[u8], [key, stamp, value]: [&[u8]; 3]) -> bool {
     let mut digest = Context::new(&SHA256);
@@ -37,11 +51,15 @@ pub(super) fn is_damaged() -> String {
 /// A statement of PL/pgSQL. Servers before PostgreSQL 12 have no generated columns, and must not even parse it.
 pub(super) fn add_column(table: &str) -> String {
     format!(
-        "IF current_setting('server_version_num')::int >= 120000 THEN
+        "IF {IS_SUPPORTED} THEN
             EXECUTE 'ALTER TABLE {table} ADD COLUMN IF NOT EXISTS {COLUMN} bytea GENERATED ALWAYS AS ({}) STORED';
         END IF",
         expression()
     )
+}
+
+pub(super) fn has_column(table: &str) -> String {
+    format!("EXISTS (SELECT FROM pg_attribute WHERE attrelid = '{table}'::regclass AND attname = '{COLUMN}')")
 }
 
 /// The condition that the table named `$1` lacks the column, and that adding it harms nobody.

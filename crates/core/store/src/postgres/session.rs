@@ -9,6 +9,7 @@ use tokio_postgres::{Client, Config, error::SqlState, types::Type};
 use super::{
     address::Address,
     certificate::client_config,
+    checksum::Checksums,
     hosts::{ConnectError, HostSearch},
     table::{Queries, WRITTEN, read_versions},
     tls::Tls,
@@ -34,8 +35,7 @@ pub(super) struct Server {
 pub(super) struct Session {
     pub(super) client: Client,
     pub(super) versions: FormatVersions,
-    /// The table lacked checksums when the connection began, and this role can add them.
-    pub(super) can_upgrade: bool,
+    pub(super) checksums: Checksums,
     /// The task that reads and writes the socket. It ends with the connection.
     _driver: JoinSet<()>,
 }
@@ -66,15 +66,15 @@ impl Server {
         let mut driver = JoinSet::new();
         // The request that waits for an answer gets the error as well.
         driver.spawn(connection.map(drop));
-        let (versions, can_upgrade) = match self.find_table(&client).await? {
+        let (versions, checksums) = match self.find_table(&client).await? {
             Some(found) => found,
             None => {
                 client.batch_execute(&self.queries.create).await.map_err(|error| self.explain_creation(&error))?;
-                self.find_table(&client).await?.unwrap_or((WRITTEN, false))
+                self.find_table(&client).await?.unwrap_or((WRITTEN, Checksums::Supported))
             }
         };
         versions.check(&WRITTEN, &self.place)?;
-        Ok(Session { client, versions, can_upgrade, _driver: driver })
+        Ok(Session { client, versions, checksums, _driver: driver })
     }
 
     /// The settings of the start, with the user and the password that the file of the URL has now.
@@ -95,15 +95,21 @@ impl Server {
         config
     }
 
-    /// The versions of the table, and whether checksums can be added. `None` if the table is missing.
-    async fn find_table(&self, client: &Client) -> Result<Option<(FormatVersions, bool)>, StoreError> {
+    /// `None` if the table is missing.
+    async fn find_table(&self, client: &Client) -> Result<Option<(FormatVersions, Checksums)>, StoreError> {
         let row = client.query_typed_one(&self.queries.find, &[(&self.queries.table, Type::TEXT)]).await;
         let row = row.map_err(|error| self.explain(&error))?;
         if !row.get::<_, bool>(0) {
             return Ok(None);
         }
+
+        let checksums = match (row.get(2), row.get(3)) {
+            (false, _) => Checksums::Unsupported,
+            (true, true) => Checksums::Addable,
+            (true, false) => Checksums::Supported,
+        };
         let versions = row.get::<_, Option<&str>>(1).and_then(read_versions);
-        versions.map(|versions| Some((versions, row.get(2)))).ok_or_else(|| {
+        versions.map(|versions| Some((versions, checksums))).ok_or_else(|| {
             let reason = "the comment of the table names no format. Use another table name, or restore the comment";
             StoreError::Config(format!("{}: {reason}", self.place))
         })

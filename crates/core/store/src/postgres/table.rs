@@ -33,7 +33,8 @@ pub(super) const BEGIN_SCAN: &str =
 /// the server.
 #[derive(Debug)]
 pub(super) struct Queries {
-    /// Its parameter is the name. It returns whether the table exists, its comment, and whether checksums can be added.
+    /// Its parameter is the name. It returns whether the table exists, its comment, whether the server supports
+    /// checksums, and whether this role can add them.
     pub(super) find: String,
     pub(super) create: String,
     /// Its parameters are the start and the end of the keys.
@@ -43,6 +44,8 @@ pub(super) struct Queries {
     /// Its parameters are the keys to delete with the newest stamps that may disappear, the keys, stamps and values to put, and again keys and stamps:
     /// those of puts that may replace newer values.
     pub(super) commit: String,
+    /// The same for a server without checksums. PostgreSQL 10 lacks their function.
+    pub(super) unchecked_commit: String,
     pub(super) status: String,
     /// The quoted name of the table.
     pub(super) table: String,
@@ -82,18 +85,10 @@ impl Queries {
         );
         let read = format!("SELECT * FROM {table} WHERE key = ANY($1)");
 
-        // The stamp of a damaged row cannot be trusted, so it does not protect the row.
-        let is_damaged = checksum::is_damaged();
-        let commit = format!(
-            "WITH deleted AS (
-                DELETE FROM {table} AS stored USING unnest($1, $2) AS change (key, stamp)
-                WHERE stored.key = change.key AND (stored.stamp <= change.stamp OR {is_damaged})
-            )
-            INSERT INTO {table} AS stored (key, stamp, value) SELECT * FROM unnest($3, $4, $5)
-            ON CONFLICT (key) DO UPDATE SET stamp = excluded.stamp, value = excluded.value
-            WHERE stored.stamp <= excluded.stamp OR stored.stamp <= ($7)[array_position($6, stored.key)]
-            OR {is_damaged}"
-        );
+        let commit = commit_query(&table, &checksum::is_damaged());
+        let unchecked_commit = commit_query(&table, "false");
+        let has_checksums = checksum::has_column(&table);
+
         // The estimate of the entries is rounded up, so that it does not look as if entries were missing.
         let status = format!(
             "WITH size AS (SELECT greatest(1, pg_relation_size('{table}') / {COUNTED_BYTES_MAX}.0) AS factor),
@@ -102,14 +97,29 @@ impl Queries {
                 FROM {table} TABLESAMPLE SYSTEM (100 / greatest(1, pg_relation_size('{table}') / {COUNTED_BYTES_MAX}.0))
             )
             SELECT (entries * factor * CASE factor WHEN 1 THEN 1 ELSE 1.03 END)::bigint, (bytes * factor)::bigint,
-            pg_total_relation_size('{table}') FROM size, counted"
+            pg_total_relation_size('{table}'), {has_checksums} FROM size, counted"
         );
         let find = format!(
-            "SELECT to_regclass($1) IS NOT NULL, obj_description(to_regclass($1), 'pg_class'), {}",
+            "SELECT to_regclass($1) IS NOT NULL, obj_description(to_regclass($1), 'pg_class'), {}, {}",
+            checksum::IS_SUPPORTED,
             checksum::can_upgrade()
         );
-        Ok(Self { find, create, page, read, commit, status, table })
+        Ok(Self { find, create, page, read, commit, unchecked_commit, status, table })
     }
+}
+
+/// The stamp of a row that `is_damaged` cannot be trusted, so it does not protect the row.
+fn commit_query(table: &str, is_damaged: &str) -> String {
+    format!(
+        "WITH deleted AS (
+            DELETE FROM {table} AS stored USING unnest($1, $2) AS change (key, stamp)
+            WHERE stored.key = change.key AND (stored.stamp <= change.stamp OR {is_damaged})
+        )
+        INSERT INTO {table} AS stored (key, stamp, value) SELECT * FROM unnest($3, $4, $5)
+        ON CONFLICT (key) DO UPDATE SET stamp = excluded.stamp, value = excluded.value
+        WHERE stored.stamp <= excluded.stamp OR stored.stamp <= ($7)[array_position($6, stored.key)]
+        OR {is_damaged}"
+    )
 }
 
 /// The versions in the comment of the table.

@@ -1,5 +1,6 @@
 //! The column with the checksums.
 
+use tickwire_store::Warning;
 use tokio::task::JoinSet;
 use tokio_postgres::{
     Client, NoTls,
@@ -134,11 +135,13 @@ async fn old_table_stays_as_it_is_if_a_rewrite_would_harm_others() {
 
     for (begin, end) in obstacles {
         other.batch_execute(&begin.replace("{table}", &postgres.table)).await.unwrap();
-        expect_saving(&postgres, &postgres.server.url()).await;
+        let store = expect_saving(&postgres, &postgres.server.url()).await;
+        assert_eq!(store.status().await.unwrap().warnings, [Warning::NoChecksums], "{begin}");
         assert!(!postgres.has_checksums().await, "{begin}");
         other.batch_execute(&end.replace("{table}", &postgres.table)).await.unwrap();
     }
 
-    expect_saving(&postgres, &postgres.server.url()).await;
+    let store = expect_saving(&postgres, &postgres.server.url()).await;
+    assert_eq!(store.status().await.unwrap().warnings, []);
     assert!(postgres.has_checksums().await);
 }
