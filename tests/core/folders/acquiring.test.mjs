@@ -34,11 +34,11 @@ describe("bars in stores", { concurrency: 4 }, () => {
     await same("both days", () => starts(node, "M999", "1d"), [0, DAY], [node]);
 
     await node.restart();
-    const first = await until("any bars", async () => {
-      const days = await starts(node, "M999", "1d");
-      return days.length > 0 && days;
+    const first = await until("a chart without a mark", async () => {
+      const { bars, missing = [] } = await (await fetch(node.url("/v1/bars/M999?interval=1d&price=trade"))).json();
+      return missing.length === 0 && bars;
     }, [node]);
-    assert.deepEqual(first, [0, DAY]);
+    assert.deepEqual(first.map(({ start }) => start / 1e6 - FIRST), [0, DAY]);
   });
 
   test("the bars of a quiet symbol outlast store.keep, and a command deletes them", async (t) => {
