@@ -244,6 +244,11 @@ fn part_that_was_saved_before_the_earlier_one_arrived_counts_once() {
 }
 
 #[test]
+fn symbol_that_seemed_new_continues_its_saved_day() {
+    saved_in_folders(86_000_259);
+}
+
+#[test]
 fn simulator_finds_each_mutation_of_history() {
     check_found(FOUND, HistoryMutation::ALL);
 }

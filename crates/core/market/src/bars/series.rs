@@ -437,6 +437,8 @@ impl<B: SeriesBar> Series<B> {
         let continues_earlier = self.is_empty() || self.missing_history && !has_first_part;
         if continues_earlier {
             (self.missing_history, self.first) = (earlier.missing_history, earlier.first);
+        } else if B::PRICE == BarPrice::Mid {
+            self.first = self.first.min(earlier.first);
         }
         self.begins_whole = false;
         // A trade is never too late.

@@ -296,6 +296,8 @@ impl<B: SeriesBar> SymbolBars<B> {
         self.merge_activity(earlier);
         let (later, earlier) = (self.series(), earlier.series());
         let is_history = later[0].is_empty() && !earlier[0].is_empty();
+        Series::note_earlier_owner(later, earlier[0].newest_restored());
+        Series::note_earlier_owner(earlier, later[0].newest_restored());
         Overlap::remove_between(later, earlier);
         Overlap::remove_between(earlier, later);
         let follows = later[0].follows(&earlier[0]);

@@ -6,9 +6,9 @@
 
 use tickwire_faults::mutated;
 
-use super::Series;
+use super::{SavedAt, Series};
 use crate::{
-    bars::{Bar, BarPrice, SeriesBar, symbol::PerInterval},
+    bars::{Bar, BarPrice, Interval, SeriesBar, symbol::PerInterval},
     unstable::HistoryMutation,
 };
 
@@ -45,8 +45,8 @@ impl Overlap {
             return Some(saved);
         }
 
-        // An open within the range can be an own quote, which was saved before the previous owner's part arrived.
-        let has_other_quote = !(self.first.low..=self.first.high).contains(&bar.open);
+        // Another open proves nothing: own quotes can have been saved before the previous owner's part arrived.
+        let has_other_quote = bar.low < self.first.low || bar.high > self.first.high;
         let count = bar.count.saturating_sub(self.quotes).max(has_other_quote.into());
         let revision = bar.revision.saturating_sub(self.first.revision);
         (count > 0).then(|| saved.with_bar(Bar { count, revision, ..bar }))
@@ -66,6 +66,23 @@ impl Overlap {
 }
 
 impl<B: SeriesBar> Series<B> {
+    /// Lets the first bars continue saved ones, if these end before the first quote of a symbol that seemed to be new.
+    pub(in crate::bars) fn note_earlier_owner(own: &mut PerInterval<Self>, saved_second: Option<i64>) {
+        let seconds = &own[0];
+        let is_earlier = saved_second.is_some() && seconds.saved_at(saved_second) == SavedAt::BeforeFirstPrice;
+        // The generated past of a demo has longer bars before its first second.
+        let minutes = &own[Interval::Minute.index()];
+        let seemed_new = !seconds.missing_history && minutes.first == minutes.start_of(seconds.first);
+
+        if B::PRICE == BarPrice::Mid && is_earlier && seemed_new {
+            for series in own {
+                // What was restored from that time on is a mere copy.
+                series.restored.truncate(series.restored.before(series.first));
+                series.missing_history = true;
+            }
+        }
+    }
+
     /// Whether the first bar is not archived yet, if all bars before this time are.
     pub(in crate::bars) fn is_first_unsaved(&self, archived: Option<i64>) -> bool {
         archived <= Some(self.first)

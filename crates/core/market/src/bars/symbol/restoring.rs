@@ -17,6 +17,8 @@ use crate::{
 impl<B: SeriesBar> SymbolBars<B> {
     /// Adds bars from a store.
     pub(in crate::bars) fn restore(&mut self, saved: RowBars<B>) {
+        Series::note_earlier_owner(self.series(), saved[0].iter().map(B::start).max());
+
         let newest = newest_second(&saved);
         let overlaps = Overlap::of(self.series(), newest);
         let at = self.series[0].saved_at(newest);

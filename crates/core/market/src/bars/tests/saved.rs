@@ -169,7 +169,7 @@ fn bars_that_are_restored_again_or_late_do_not_count_twice() {
     late.apply(70 * MINUTE, "8");
     late.restore(&node.rows);
     assert_eq!(late.minutes()[..69], once[..69]);
-    assert_eq!(late.minutes()[69..], ["4140000000 1 9 1 9 ×2 r0 gap", "4200000000 8 8 8 8 ×1 r0"]);
+    assert_eq!(late.minutes()[69..], ["4140000000 1 9 1 9 ×3 r0 gap", "4200000000 8 8 8 8 ×1 r0"]);
 }
 
 #[test]
