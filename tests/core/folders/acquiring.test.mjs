@@ -35,8 +35,9 @@ describe("bars in stores", { concurrency: 4 }, () => {
 
     await node.restart();
     const first = await until("a chart without a mark", async () => {
-      const { bars, missing = [] } = await (await fetch(node.url("/v1/bars/M999?interval=1d&price=trade"))).json();
-      return missing.length === 0 && bars;
+      const response = await fetch(node.url("/v1/bars/M999?interval=1d&price=trade"));
+      const { bars = [], missing = [] } = await response.json();
+      return response.status !== 503 && missing.length === 0 && bars;
     }, [node]);
     assert.deepEqual(first.map(({ start }) => start / 1e6 - FIRST), [0, DAY]);
   });

@@ -69,6 +69,11 @@ impl DamagedRows {
                 }
             }
         }
+
+        if findings.is_empty() {
+            // The same damage must count again if it returns, as after a failover.
+            self.0.lock().fingerprints.clear();
+        }
         Ok(findings)
     }
 

@@ -117,6 +117,9 @@ impl ShardedStore {
         // The last status of a database that has failed since then may lack some of its damaged rows.
         total.warnings.retain(|warning| !matches!(warning, Warning::DamagedRows(_)));
         total.warnings.extend(damage::warning(self.damaged_rows()));
+
+        // The checks of a node show only the first warning.
+        total.warnings.sort_by_key(|warning| *warning == Warning::NoChecksums);
         Ok(total)
     }
 

@@ -148,7 +148,7 @@ fn next_batch(lines: &mut ExportLines<impl BufRead>) -> Result<Vec<Entry>, Store
 pub(crate) fn export_stream(store: Arc<dyn Store>) -> impl Stream<Item = Result<Vec<u8>, StoredDataError>> {
     let (lines, received) = mpsc::channel(1);
     let read = async move {
-        let repaired = repaired_damage(&*store).await;
+        let past = PastFaults::of(&*store).await;
         let mut writer = ExportWriter::default();
         let mut chunks = store.scan(b"");
         while let Some(chunk) = chunks.try_next().await.transpose() {
@@ -159,7 +159,7 @@ pub(crate) fn export_stream(store: Arc<dyn Store>) -> impl Stream<Item = Result<
                 return;
             }
         }
-        let complete = check_complete(&*store, repaired).await;
+        let complete = check_complete(&*store, past).await;
         let _ = lines.send(Ok(writer.finish(complete.is_ok()))).await;
         // An error breaks the download off, so that nobody takes it for complete.
         if let Err(error) = complete {
@@ -171,18 +171,35 @@ pub(crate) fn export_stream(store: Arc<dyn Store>) -> impl Stream<Item = Result<
     stream::select(received, stream::once(read).filter_map(async |()| None))
 }
 
-/// The warning about damaged rows that this process has met, if none of them is left. New damage changes it.
-async fn repaired_damage(store: &dyn Store) -> Option<Warning> {
-    let met = store.damaged_rows();
-    let is_repaired = met > 0 && store.check().await.is_ok_and(|findings| findings.is_empty());
-    is_repaired.then_some(Warning::DamagedRows(met))
+/// The faults of a store that were over before a scan began.
+#[derive(Default)]
+struct PastFaults {
+    /// The warning about the damaged rows that this process has met, if none of them is left. New damage changes it.
+    repaired: Option<Warning>,
+    returned_databases: u64,
 }
 
-/// Fails if entries were left out: one of several databases does not work, or what was read is damaged.
-async fn check_complete(store: &dyn Store, repaired: Option<Warning>) -> Result<(), StoredDataError> {
-    let warnings = store.status().await?.warnings;
-    let cause = warnings.into_iter().find(|warning| match warning {
-        warning if repaired.as_ref() == Some(warning) => false,
+impl PastFaults {
+    async fn of(store: &dyn Store) -> Self {
+        let met = store.damaged_rows();
+        let is_repaired = met > 0 && store.check().await.is_ok_and(|findings| findings.is_empty());
+        Self {
+            repaired: is_repaired.then_some(Warning::DamagedRows(met)),
+            returned_databases: store.status().await.map_or(0, |status| status.returned_databases),
+        }
+    }
+}
+
+/// Fails if a scan has left entries out: one of several databases did not work, or what was read is damaged.
+async fn check_complete(store: &dyn Store, past: PastFaults) -> Result<(), StoredDataError> {
+    let status = store.status().await?;
+    if status.returned_databases > past.returned_databases {
+        let problem = "it has returned since, so try again".to_owned();
+        return Err(StoredDataError::Incomplete(Warning::AbsentDatabase(problem)));
+    }
+
+    let cause = status.warnings.into_iter().find(|warning| match warning {
+        warning if past.repaired.as_ref() == Some(warning) => false,
         Warning::DamagedFile(path) => path.ends_with("state.redb"),
         warning => matches!(warning, Warning::AbsentDatabase(_) | Warning::DamagedRows(_)),
     });
@@ -233,7 +250,7 @@ impl StoredData {
                 chunk.into_iter().filter(|entry| !is_readable(entry) || is_damaged(entry)).map(|entry| entry.key);
             findings.extend(keys.map(|key| format!("{} is unreadable", String::from_utf8_lossy(&key).escape_debug())));
         }
-        match check_complete(&*self.store, None).await {
+        match check_complete(&*self.store, PastFaults::default()).await {
             // The findings name the damage.
             Ok(()) | Err(StoredDataError::Incomplete(Warning::DamagedFile(_) | Warning::DamagedRows(_))) => {
                 Ok((entries, findings))
@@ -253,7 +270,7 @@ impl StoredData {
             entries += chunk.len() as u64;
             out.write_all(&writer.add(chunk.into_iter().map(Line::new)))?;
         }
-        let complete = check_complete(&*self.store, None).await;
+        let complete = check_complete(&*self.store, PastFaults::default()).await;
         out.write_all(&writer.finish(complete.is_ok()))?;
         complete.map(|()| entries)
     }
