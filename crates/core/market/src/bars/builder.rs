@@ -258,9 +258,7 @@ impl<B: SeriesBar> BarBuilder<B> {
     /// Takes back bars that were sent to another node. They may have arrived there, so they count like saved bars, which never count twice.
     pub(super) fn take_back(&mut self, symbol: &Symbol, mut sent: SymbolBars<B>) {
         let Some(bars) = self.bars_of(symbol) else { return };
-        for (series, sent) in bars.series().iter_mut().zip(sent.series()) {
-            series.restore(sent.newest_first().collect(), SavedAt::AnyTime);
-        }
+        bars.add_copy(sent.series().each_ref().map(|series| series.newest_first().collect()), SavedAt::AnyTime);
         bars.merge_activity(&sent);
         bars.closing.merge(sent.closing.all());
         // The new owner may have the waiting changes, so they are given up.

@@ -57,7 +57,9 @@ impl Overlap {
         own: &PerInterval<Series<B>>,
         other: &mut PerInterval<Series<B>>,
     ) {
-        for (overlap, series) in Self::of(own, other[0].newest_restored()).into_iter().zip(other) {
+        // Restored seconds leave the memory long before the longer bars with their quotes do.
+        let saved_second = other[0].newest_restored().or(other[0].is_shortened.then_some(other[0].first));
+        for (overlap, series) in Self::of(own, saved_second).into_iter().zip(other) {
             let Some(overlap) = overlap else { continue };
             let rest = series.restored.iter_as::<B>().filter_map(|bar| overlap.remove_from(bar));
             series.restored = rest.map(B::any).collect();

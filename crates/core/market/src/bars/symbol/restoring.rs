@@ -19,20 +19,24 @@ impl<B: SeriesBar> SymbolBars<B> {
     pub(in crate::bars) fn restore(&mut self, saved: RowBars<B>) {
         Series::note_earlier_owner(self.series(), saved[0].iter().map(B::start).max());
 
-        let newest = newest_second(&saved);
-        let overlaps = Overlap::of(self.series(), newest);
-        let at = self.series[0].saved_at(newest);
+        let at = self.series[0].saved_at(newest_second(&saved));
+        self.add_copy(saved, at);
+        self.rebuild_long_bars();
+    }
 
+    /// Adds bars that may have some of the prices in memory.
+    pub(in crate::bars) fn add_copy(&mut self, saved: RowBars<B>, at: SavedAt) {
+        let overlaps = Overlap::of(self.series(), newest_second(&saved));
         for ((series, mut saved), overlap) in self.series.iter_mut().zip(saved).zip(overlaps) {
             if let Some(overlap) = overlap {
                 saved = saved.into_iter().filter_map(|bar| overlap.remove_from(bar)).collect();
             }
             series.restore(saved, at);
         }
-        self.rebuild_long_bars();
     }
 
-    /// The same if the result may differ from the rows of this node. Returns whether restored bars have changed.
+    /// Like [`restore`](Self::restore), if the result may differ from the rows of this node. Returns whether
+    /// restored bars have changed.
     pub(in crate::bars) fn restore_further(&mut self, saved: RowBars<B>, origin: RowOrigin) -> bool {
         let before = self.series().each_ref().map(Series::restored_bars);
         self.restore(saved);

@@ -172,6 +172,36 @@ fn bars_that_are_restored_again_or_late_do_not_count_twice() {
     assert_eq!(late.minutes()[69..], ["4140000000 1 9 1 9 ×3 r0 gap", "4200000000 8 8 8 8 ×1 r0"]);
 }
 
+/// A node that has taken a symbol over, and has saved a quote in each of its first ten seconds.
+fn heir_with_ten_quotes() -> Node {
+    let mut node = Node::start(&Rows::new());
+    node.resume();
+    (0..10).for_each(|second| node.apply(second * SECOND, "1"));
+    node.save(true);
+    node
+}
+
+#[test]
+fn saved_part_counts_once_when_its_owner_returns_after_a_long_partition() {
+    let first = heir_with_ten_quotes();
+    let mut next = Node::start(&first.rows);
+    next.resume();
+    (20..420).for_each(|second| next.apply(second * SECOND, "2"));
+
+    next.bars.merge_state(&symbol("X"), first.bars.remove_state(&symbol("X")).unwrap());
+    assert_eq!(next.bars_of(Interval::Day)[0].count, 410);
+}
+
+#[test]
+fn bars_that_are_taken_back_after_their_return_count_once() {
+    let name = symbol("X");
+    let sent = heir_with_ten_quotes().bars.with_builder(&name, |builder| builder.remove(&name)).unwrap();
+    let node = heir_with_ten_quotes();
+
+    node.bars.with_builder(&name, |builder| builder.take_back(&name, sent));
+    assert_eq!(node.bars_of(Interval::Day)[0].count, 10);
+}
+
 #[test]
 fn continued_bar_is_not_added_to_its_own_saved_copy() {
     let hand_over =
