@@ -249,6 +249,11 @@ fn symbol_that_seemed_new_continues_its_saved_day() {
 }
 
 #[test]
+fn newest_version_of_a_part_is_added_to_the_earlier_part() {
+    run(88_000_111, Storage::Folders, Hardship::AnyTime);
+}
+
+#[test]
 fn simulator_finds_each_mutation_of_history() {
     check_found(FOUND, HistoryMutation::ALL);
 }

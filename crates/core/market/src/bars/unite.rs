@@ -46,8 +46,15 @@ fn has_other_prices(smaller: &Bar, larger: &Bar) -> bool {
 /// Puts bars in order, and unites bars with the same start.
 pub(super) fn unite_same<B: SeriesBar>(bars: &mut Vec<B>) {
     bars.sort_by_key(B::start);
+
+    // Once an outdated version of a part is added to another part, its newer version cannot replace it.
+    unite_neighbours(bars, begin_together);
+    unite_neighbours(bars, |_, _| true);
+}
+
+fn unite_neighbours<B: SeriesBar>(bars: &mut Vec<B>, belong_together: impl Fn(&B, &B) -> bool) {
     bars.dedup_by(|next, bar| {
-        let is_same = next.start() == bar.start();
+        let is_same = next.start() == bar.start() && belong_together(bar, next);
         if is_same {
             *bar = unite(bar, next);
         }
