@@ -17,6 +17,8 @@ pub(crate) struct Count {
     pub(crate) instructions: f64,
     /// Writing system calls: on sockets, on files, and on descriptors that wake a thread.
     pub(crate) writes: f64,
+    /// The same without the wake-ups.
+    pub(crate) data_writes: f64,
     /// Calls of the allocator that return memory.
     pub(crate) allocations: f64,
 }
@@ -26,6 +28,7 @@ impl Count {
         Self {
             instructions: self.instructions / pieces,
             writes: self.writes / pieces,
+            data_writes: self.data_writes / pieces,
             allocations: self.allocations / pieces,
         }
     }
@@ -35,6 +38,7 @@ impl Count {
         Self {
             instructions: self.instructions.min(other.instructions),
             writes: self.writes.min(other.writes),
+            data_writes: self.data_writes.min(other.data_writes),
             allocations: self.allocations.min(other.allocations),
         }
     }
@@ -47,6 +51,7 @@ impl Add for Count {
         Self {
             instructions: self.instructions + more.instructions,
             writes: self.writes + more.writes,
+            data_writes: self.data_writes + more.data_writes,
             allocations: self.allocations + more.allocations,
         }
     }
@@ -59,6 +64,7 @@ impl Sub for Count {
         Self {
             instructions: self.instructions - less.instructions,
             writes: self.writes - less.writes,
+            data_writes: self.data_writes - less.data_writes,
             allocations: self.allocations - less.allocations,
         }
     }
@@ -67,6 +73,9 @@ impl Sub for Count {
 /// The functions of the C library that make writing system calls. Calls that bypass the C library are not counted. The writes would then be below the
 /// budget, and the guard reports that.
 const WRITES: [&str; 8] = ["pwrite", "pwrite64", "send", "sendto", "sendmsg", "sendmmsg", "write", "writev"];
+
+/// Wakes a thread with one write.
+const WAKE_UP: &str = "mio::waker::Waker::wake";
 
 const ALLOCATIONS: [&str; 3] = ["mi_malloc_aligned", "mi_zalloc_aligned", "mi_realloc_aligned"];
 
@@ -99,6 +108,7 @@ pub(crate) enum Span {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Role {
     Write,
+    WakeUp,
     Allocation,
     Calibration,
     Periodic,
@@ -110,6 +120,7 @@ impl Role {
         match base_name(name) {
             name if WRITES.contains(&name) => Self::Write,
             name if ALLOCATIONS.contains(&name) => Self::Allocation,
+            WAKE_UP => Self::WakeUp,
             CALIBRATION => Self::Calibration,
             name if PERIODIC.contains(&name) => Self::Periodic,
             _ => Self::Other,
@@ -128,7 +139,7 @@ pub(crate) fn read(path: &Path, span: Span) -> Result<Count> {
 fn parse(file: impl BufRead, span: Span) -> Result<Count> {
     let mut roles = HashMap::<String, Role>::new();
     let (mut total, mut writes, mut calibration, mut periodic) = (None, 0, None, 0);
-    let (mut callee, mut allocations) = (Role::Other, 0);
+    let (mut callee, mut allocations, mut wake_ups) = (Role::Other, 0, 0);
     let mut lines = file.lines();
     let mut last_instruction = String::new();
     while let Some(line) = lines.next().transpose()? {
@@ -150,6 +161,7 @@ fn parse(file: impl BufRead, span: Span) -> Result<Count> {
             let count = || number(calls.split(' ').next().unwrap_or_default());
             match callee {
                 Role::Write => writes += count()?,
+                Role::WakeUp => wake_ups += count()?,
                 // Callgrind also counts the calls within functions that are left out, but not their instructions.
                 Role::Allocation if let Some(caller) = caller => {
                     allocations += last_instruction.strip_prefix(caller).map_or(Ok(0), number)?;
@@ -170,6 +182,7 @@ fn parse(file: impl BufRead, span: Span) -> Result<Count> {
     Ok(Count {
         instructions: (total - calibration - periodic) as f64,
         writes: writes as f64,
+        data_writes: writes as f64 - wake_ups as f64,
         allocations: allocations as f64,
     })
 }
@@ -212,6 +225,9 @@ calls=4 0
 cfn=(5) writev
 calls=1 0
 * 12
+cfn=(8) mio::waker::Waker::wake
+calls=2 0
+* 12
 cfn=(7) tickwire_server::topics::events::Watch::count
 calls=1 0
 * 66
@@ -219,7 +235,7 @@ totals: 1300
 ";
         assert_eq!(
             parse(file.as_bytes(), Span::WholeRun).unwrap(),
-            Count { instructions: 1000.0, writes: 8.0, allocations: 5.0 }
+            Count { instructions: 1000.0, writes: 8.0, data_writes: 6.0, allocations: 5.0 }
         );
         assert!(parse("fn=(1) main\n".as_bytes(), Span::WholeRun).is_err());
         assert!(parse("totals: 1000\n".as_bytes(), Span::WholeRun).is_err());
@@ -237,7 +253,7 @@ calls=5 0x90
 0x1 0
 totals: 63
 ";
-        let expected = Count { instructions: 63.0, writes: 0.0, allocations: 3.0 };
+        let expected = Count { instructions: 63.0, allocations: 3.0, ..Count::default() };
         assert_eq!(parse(file.as_bytes(), Span::Window).unwrap(), expected);
     }
 
@@ -260,7 +276,7 @@ totals: 1300
 
     #[test]
     fn cost_per_piece_is_the_difference_divided_by_pieces() {
-        let count = |instructions, writes| Count { instructions, writes, allocations: writes };
+        let count = |instructions, writes| Count { instructions, writes, data_writes: writes, allocations: writes };
         assert_eq!((count(900.0, 30.0) - count(100.0, 10.0)).per(4.0), count(200.0, 5.0));
     }
 }

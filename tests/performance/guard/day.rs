@@ -67,10 +67,13 @@ pub(crate) fn saved_quotes(binary: &Path) -> Result<Count> {
     let mut server = Server::start_uncounted(binary, &["store.kind=embedded", "store.load_timeout=1m", &path])?;
     let threads = server.threads();
     let mut publisher = HttpPublisher::connect(&server)?;
-    cheapest(&mut [&mut server], Window { steps: 1, pieces_per_step: SYMBOLS }, |step| {
+    let cost = cheapest(&mut [&mut server], Window { steps: 1, pieces_per_step: SYMBOLS }, |step| {
         publisher.publish(Body::Ndjson, &batch(step * SYMBOLS, SYMBOLS))?;
         threads.wait_until_idle_for(SAVED_AFTER)
-    })
+    })?;
+
+    // Timers wake threads about 20 times a second, and a window lasts ten times as long on a busy machine.
+    Ok(Count { writes: cost.data_writes, ..cost })
 }
 
 pub(crate) fn forwarded_requests(cluster: &mut Cluster) -> Result<Count> {

@@ -236,7 +236,7 @@ pub(crate) const ALL: &[Scenario] = &[
     },
     Scenario {
         name: "quote_saved",
-        what: "as quote_ndjson, and the embedded store saves its value and its bars",
+        what: "as quote_ndjson, and the embedded store saves its value and its bars; wake-ups do not count as writes",
         method: Method::WindowsAlone(day::saved_quotes),
     },
     Scenario {

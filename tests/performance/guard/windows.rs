@@ -105,7 +105,8 @@ pub(crate) fn cheapest(
     // The first step is slow, because valgrind translates its code.
     step(0)?;
     dump(servers)?;
-    let mut lowest = Count { instructions: f64::INFINITY, writes: f64::INFINITY, allocations: f64::INFINITY };
+    let most = f64::INFINITY;
+    let mut lowest = Count { instructions: most, writes: most, data_writes: most, allocations: most };
     for index in 0..WINDOWS {
         let first = 1 + index * window.steps;
         (first..first + window.steps).try_for_each(&mut step)?;
