@@ -23,10 +23,12 @@ impl Worker {
     /// Delivers all published messages to the joins of their topics. The messages of each topic are collected first, so that each join receives
     /// them together. If the worker is late, only the newest update of each topic is kept; otherwise, every socket would have to merge the
     /// updates itself. Omitted updates still have numbers, so `n` stays correct.
-    pub(crate) fn drain_inbox(&mut self) {
+    ///
+    /// Returns since when the messages have waited.
+    pub(crate) fn drain_inbox(&mut self) -> Option<Instant> {
         let waiting_since = self.shared.inbox.take(&mut self.arrivals);
         if self.arrivals.list.is_empty() {
-            return;
+            return None;
         }
         let mut arrivals = std::mem::take(&mut self.arrivals);
         let now = Instant::now();
@@ -63,6 +65,7 @@ impl Worker {
         self.begun.clear();
         arrivals.updates.clear();
         self.arrivals = arrivals;
+        waiting_since
     }
 
     /// Reports the messages that belong to a trace, after they were written to the sockets.

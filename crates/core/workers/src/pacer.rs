@@ -4,6 +4,9 @@
 //! should wait a little and combine messages. Otherwise, it would write each message separately, be late anyway, and leave no time for other
 //! work. A worker with free time writes immediately.
 //!
+//! A worker can also have time to spare while the machine has none. It then gets its core late, and pauses for longer,
+//! so that its writes leave the processor to the threads that take in new prices.
+//!
 //! Pure: the caller reports each pass over the dirty sockets, and asks how long to wait before the next one.
 
 use std::time::{Duration, Instant};
@@ -21,7 +24,7 @@ const DEMAND_RANGE: f64 = 0.5;
 /// The longest pause, relative to the duration of the previous pass.
 const PAUSE_PER_PASS: f64 = 1.6;
 
-/// The longest pause. A message waits at most this long, plus the duration of a pass.
+/// The longest pause with a free core. A message waits at most this long, plus the duration of a pass.
 const PAUSE_MAX: Duration = Duration::from_millis(8);
 
 /// Shorter pauses are skipped. The poll's timeout has a resolution of milliseconds, and few messages would be combined.
@@ -33,6 +36,20 @@ const MESSAGES_PER_CALL: [f64; 2] = [12.0, 24.0];
 
 /// The same for bytes per call. Large calls spend most of their time on copying.
 const BYTES_PER_CALL: [f64; 2] = [16_384.0, 32_768.0];
+
+/// A worker that wakes up later than this on average competes for its core. On an idle one, it takes about 0.1 ms.
+const WAKE_DELAY_FREE: Duration = Duration::from_micros(300);
+
+/// The average follows about this many wake-ups. Each counts at most so long, so a single stall causes no pause.
+const WAKE_DELAY_SMOOTHING: u32 = 16;
+const WAKE_DELAY_MAX: Duration = Duration::from_millis(3);
+
+/// The pause of a competing worker, relative to its delay above [`WAKE_DELAY_FREE`], and its limit.
+const PAUSE_PER_WAKE_DELAY: u32 = 32;
+const CONTENDED_PAUSE_MAX: Duration = Duration::from_millis(16);
+
+/// Below this demand, a worker has too few messages for a pause to free much of the processor.
+const CONTENDED_DEMAND_MIN: f64 = 0.5;
 
 /// One pass over the dirty sockets.
 #[derive(Debug, Clone, Copy)]
@@ -54,9 +71,26 @@ pub(crate) struct WritePacer {
     last: Option<Instant>,
     pause: Duration,
     until: Option<Instant>,
+    /// When the worker could take messages again after its last turn.
+    free_at: Option<Instant>,
+    wake_delay: Duration,
 }
 
 impl WritePacer {
+    /// Records that the worker has ended a turn. The time of its own work is no delay.
+    pub(crate) fn waits(&mut self, now: Instant) {
+        // The poll rounds its timeout up.
+        let pause_ms = self.remaining_pause(now).map_or(0, |pause| pause.subsec_micros().div_ceil(1_000));
+        self.free_at = Some(now + Duration::from_millis(pause_ms.into()));
+    }
+
+    /// Records that the worker's thread has begun a turn, in which it found messages from this time on.
+    pub(crate) fn woke(&mut self, waiting_since: Instant, now: Instant) {
+        let due = self.free_at.map_or(waiting_since, |free_at| free_at.max(waiting_since));
+        let delay = now.saturating_duration_since(due).min(WAKE_DELAY_MAX);
+        self.wake_delay = (self.wake_delay * (WAKE_DELAY_SMOOTHING - 1) + delay) / WAKE_DELAY_SMOOTHING;
+    }
+
     /// Records a pass, and computes the next pause.
     pub(crate) fn record(&mut self, pass: &WritePass) {
         if pass.calls == 0 || pass.deliveries == 0 {
@@ -74,13 +108,22 @@ impl WritePacer {
             // This pass wrote replies during a pause. The pause must continue, because wake-ups are suppressed until it ends.
             return;
         }
+
         let demand = self.wanted / self.elapsed.max(f64::MIN_POSITIVE);
         let need = ((demand - DEMAND_FREE) / DEMAND_RANGE).clamp(0.0, 1.0);
-        let benefit = remaining_share(per_call, MESSAGES_PER_CALL)
-            .min(remaining_share(ratio(pass.bytes, pass.calls), BYTES_PER_CALL));
-        let pause = took.mul_f64(PAUSE_PER_PASS * need * benefit).min(PAUSE_MAX);
+        let room = remaining_share(ratio(pass.bytes, pass.calls), BYTES_PER_CALL);
+        let benefit = remaining_share(per_call, MESSAGES_PER_CALL).min(room);
+        let mut pause = took.mul_f64(PAUSE_PER_PASS * need * benefit).min(PAUSE_MAX);
+        if demand >= CONTENDED_DEMAND_MIN {
+            pause = pause.max(self.contended_pause().mul_f64(room));
+        }
+
         self.pause = if pause < PAUSE_MIN { Duration::ZERO } else { pause };
         self.until = (!self.pause.is_zero()).then(|| pass.ended + self.pause);
+    }
+
+    fn contended_pause(&self) -> Duration {
+        (self.wake_delay.saturating_sub(WAKE_DELAY_FREE) * PAUSE_PER_WAKE_DELAY).min(CONTENDED_PAUSE_MAX)
     }
 
     /// The length of the last pause.
@@ -162,6 +205,40 @@ mod tests {
     fn large_messages_are_not_delayed() {
         let (busy, per_call) = run(400, 20_000);
         assert!(busy > 0.9, "{per_call} messages a call, {busy} busy");
+    }
+
+    /// The pause after each turn of a worker with 50 sockets, which wakes up so many microseconds late.
+    fn pauses(messages_per_second: u32, wake_delays: &[u64]) -> Vec<Duration> {
+        let mut pacer = WritePacer::default();
+        let mut ended = Instant::now();
+        let turn = |delay: &u64| {
+            let arrived = ended + Duration::from_millis(1);
+            let began = arrived.max(pacer.free_at.unwrap_or(arrived)) + Duration::from_micros(*delay);
+            assert!(!pacer.is_paused(began));
+            pacer.woke(arrived, began);
+
+            let deliveries = ((began - ended) * messages_per_second).as_secs();
+            let calls = deliveries.div_ceil(8).min(50);
+            ended = began + Duration::from_micros(10 * calls);
+            pacer.record(&WritePass { began, ended, deliveries, calls, bytes: 200 * deliveries });
+            pacer.waits(ended);
+            pacer.last_pause()
+        };
+        wake_delays.iter().map(turn).collect()
+    }
+
+    #[test]
+    fn busy_worker_pauses_only_while_it_competes_for_its_core() {
+        let pauses = pauses(70_000, &[[100; 200], [1_000; 200], [100; 200]].concat());
+        assert_eq!([pauses[199], pauses[399], pauses[599]], [Duration::ZERO, CONTENDED_PAUSE_MAX, Duration::ZERO]);
+    }
+
+    #[test]
+    fn single_stall_or_a_light_load_causes_no_pause() {
+        let mut stalled = [100; 400];
+        stalled[200] = 50_000;
+        assert!(pauses(70_000, &stalled).iter().all(Duration::is_zero));
+        assert!(pauses(3_000, &[2_000; 400]).iter().all(Duration::is_zero));
     }
 
     /// Wake-ups are suppressed during a pause. If the pause were forgotten, the collected messages would never be delivered.

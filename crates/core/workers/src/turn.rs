@@ -48,7 +48,7 @@ impl EventLoop {
         let mut events = Events::with_capacity(1024);
         let mut crashes_in_a_row = 0;
         let mut locked = shared.lock();
-        while let Some(timeout) = locked.as_ref().map(|this| this.worker.timeout(Instant::now())) {
+        while let Some(timeout) = locked.as_mut().map(|this| this.worker.begin_wait(Instant::now())) {
             if let Err(error) = MutexGuard::unlocked(&mut locked, || poll.poll(&mut events, timeout))
                 && error.kind() != io::ErrorKind::Interrupted
             {
@@ -110,7 +110,9 @@ impl EventLoop {
             protocol.take_commands();
         }
         worker.shared.commands.take(&mut worker.commands);
-        worker.drain_inbox();
+        if let Some(waiting_since) = worker.drain_inbox() {
+            worker.pacer.woke(waiting_since, worker.now);
+        }
         while let Some(command) = self.worker.commands.pop_front() {
             if matches!(command, Command::Exit) {
                 return false;
@@ -190,6 +192,11 @@ impl Worker {
             || !self.sockets.scheduled_closes.is_empty()
             || !self.commands.is_empty()
             || !self.surveys.is_empty()
+    }
+
+    fn begin_wait(&mut self, now: Instant) -> Option<Duration> {
+        self.pacer.waits(now);
+        self.timeout(now)
     }
 
     /// How long the worker may wait for events.
