@@ -55,6 +55,29 @@ fn growing_latency(seed: u64) {
     sim.assert_converges();
 }
 
+/// The latency jumps beyond what `stale_after` allows, but not for long enough to count as silence.
+fn sudden_latency(seed: u64) {
+    let mut sim = Simulation::with_three_nodes(seed);
+    sim.run_until("a and b are linked directly", |sim| sim.is_directly_linked("a", "b"));
+    sim.run_for(Duration::from_secs(1));
+    sim.run_on("b", |node| async move { *node.stale_after.lock().unwrap() = Duration::from_secs(5) });
+
+    slow_down(&mut sim, 1..=15);
+    sim.network.set_link_latency("a", "b", Duration::from_millis(3_300));
+    sim.run_for(Duration::from_secs(6));
+    let longest = sim.run_on("b", |node| async move { *node.longest_delay.lock().unwrap() });
+    assert!(longest <= Duration::from_secs(3), "an overdue message was delivered");
+
+    sim.network.set_link_latency("a", "b", Duration::from_millis(5));
+    sim.run_until("the direct link is back", |sim| sim.is_directly_linked("a", "b"));
+    sim.assert_converges();
+}
+
+#[test]
+fn link_ends_before_it_delivers_an_overdue_price() {
+    for_each_seed(sudden_latency);
+}
+
 #[test]
 fn late_link_ages_its_quotes_and_then_gives_way_to_a_third_node() {
     for_each_seed(growing_latency);
@@ -63,13 +86,14 @@ fn late_link_ages_its_quotes_and_then_gives_way_to_a_third_node() {
 #[test]
 fn each_mutation_of_late_links_is_found() {
     let found = [
-        (LinkMutation::LateLinkStays, "a late link is in use"),
-        (LinkMutation::LinkDelayUntold, "the age lacks the delay"),
+        (LinkMutation::LateLinkStays, growing_latency as fn(u64), "a late link is in use"),
+        (LinkMutation::LinkDelayUntold, growing_latency, "the age lacks the delay"),
+        (LinkMutation::OverdueLinkStays, sudden_latency, "an overdue message was delivered"),
     ];
-    assert_eq!(found.map(|(mutation, _)| mutation), LinkMutation::ALL);
-    for (mutation, reason) in found {
+    assert_eq!(found.map(|(mutation, ..)| mutation), LinkMutation::ALL);
+    for (mutation, scenario, reason) in found {
         let _active = mutate(mutation);
-        let failure = std::panic::catch_unwind(|| growing_latency(0)).unwrap_err();
+        let failure = std::panic::catch_unwind(|| scenario(0)).unwrap_err();
         assert_eq!(failure.downcast_ref::<&str>(), Some(&reason));
     }
 }

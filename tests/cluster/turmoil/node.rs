@@ -31,6 +31,10 @@ pub(crate) struct Node {
     pub(crate) pubsub: PubSub,
     pub(crate) market: Market,
     pub(crate) numbers: Mutex<NumberLog>,
+    /// What the links of this node take for `market.stale_after`.
+    pub(crate) stale_after: Mutex<Duration>,
+    /// The longest delay of a message that a link has delivered in the lane of prices.
+    pub(crate) longest_delay: Mutex<Duration>,
     /// Stops the node.
     pub(crate) end: CancellationToken,
 }
@@ -94,7 +98,8 @@ impl Node {
         };
         let market = Market::new(MarketConfig { shards: 1, ..MarketConfig::default() }, seams);
         let (id, numbers, end) = (cluster.local().clone(), Mutex::default(), CancellationToken::new());
-        Arc::new(Self { id, cluster, pubsub, market, numbers, end })
+        let stale_after = Mutex::new(market.config().stale_after);
+        Arc::new(Self { id, cluster, pubsub, market, numbers, stale_after, longest_delay: Mutex::default(), end })
     }
 
     /// Runs until the node is stopped.
@@ -162,6 +167,11 @@ impl Inbound for Node {
     }
 
     fn messages(&self, from: &NodeId, lane: Lane, part: Part, batch: &[Bytes]) -> Result<(), ProtocolViolation> {
+        if lane == Lane::Publish {
+            let mut longest = self.longest_delay.lock().unwrap();
+            *longest = self.cluster.delay_from(from).max(*longest);
+        }
+
         let received = match part {
             Part::PubSub => self.pubsub.receive(from, lane, batch),
             Part::Market => self.market.receive(from, batch),
@@ -181,6 +191,10 @@ impl Inbound for Node {
             Part::Market => self.market.handle_request(from, request),
             _ => Box::pin(ready(request)),
         }
+    }
+
+    fn stale_after(&self) -> Duration {
+        *self.stale_after.lock().unwrap()
     }
 
     fn view_changed(&self, view: &Arc<View>) {

@@ -29,6 +29,16 @@ tickwire_faults::mutations! {
     LateLinkStays,
     /// The owner of a symbol does not learn how long forwarded quotes were on their way.
     LinkDelayUntold,
+    /// Overload excuses any delay.
+    OverdueLinkStays,
+}
+
+/// Whether a packet is too late to be delivered, whatever the cause. A new link begins with the newest prices.
+///
+/// A price can cross two links, to its owner and from there to its clients, and also waits at both ends. A stall that
+/// the heartbeats tolerate ends no link.
+pub(crate) fn is_overdue(delay: Duration, stale_after: Duration) -> bool {
+    delay > Lag::MAX && delay > stale_after / 5 * 2 && !mutated(LinkMutation::OverdueLinkStays)
 }
 
 /// How far a node has lately been behind its own timers. So much of a delay is due to overload, against which a new link would not help.

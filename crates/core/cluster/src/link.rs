@@ -79,6 +79,9 @@ pub(crate) enum LinkEnd {
     /// The packets arrive so late that their prices are no longer live.
     #[error("the messages of the peer arrive more than 2 s late; check the latency and the bandwidth of the network")]
     Late,
+    /// The same, although one of the nodes may be merely overloaded.
+    #[error("the prices of the peer arrive too late for market.stale_after; check the load of both nodes")]
+    Overdue,
     /// The peer did not read in time.
     #[error("the peer does not read")]
     SendTimeout,
@@ -97,7 +100,7 @@ impl LinkEnd {
             Self::Local => "here",
             Self::Peer(_) => "peer",
             Self::HeartbeatTimeout => "silent",
-            Self::Late => "late",
+            Self::Late | Self::Overdue => "late",
             Self::SendTimeout => "stalled",
             Self::ProtocolViolation(_) => "nonsense",
             Self::Panic => "crash",

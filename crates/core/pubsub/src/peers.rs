@@ -242,4 +242,10 @@ pub trait Inbound: Send + Sync {
     fn resumed(&self, paused_for: Duration) {
         let _ = paused_for;
     }
+
+    /// The age from which a price is not live. A link ends before it delivers one that is so late.
+    #[doc(hidden)]
+    fn stale_after(&self) -> Duration {
+        Duration::MAX
+    }
 }

@@ -82,6 +82,10 @@ impl Inbound for PeerMessageHandler {
         }
     }
 
+    fn stale_after(&self) -> Duration {
+        self.market.config().stale_after
+    }
+
     fn resumed(&self, paused_for: Duration) {
         self.market.resumed(paused_for);
     }

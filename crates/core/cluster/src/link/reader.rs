@@ -20,8 +20,14 @@ use tonic::Streaming;
 
 use super::{Link, LinkEnd};
 use crate::{
-    delay::DelayDetector, forwarding, heartbeat::SilenceDetector, indirect, membership_task::Event, mesh::TaskContext,
-    outbox::Kind, wire,
+    delay::{DelayDetector, is_overdue},
+    forwarding,
+    heartbeat::SilenceDetector,
+    indirect,
+    membership_task::Event,
+    mesh::TaskContext,
+    outbox::Kind,
+    wire,
 };
 
 /// Requests of one peer that are served at the same time.
@@ -29,6 +35,10 @@ const REQUESTS_MAX: usize = 16_384;
 
 /// After so much work, a reader lets other tasks run. The one that sends its answers and heartbeats often waits for the same thread.
 const TURN: Duration = Duration::from_millis(2);
+
+/// A task that the reader wakes runs on the same thread, and only when the reader yields. A publisher's answer should
+/// not wait there for a run of this size, which takes a few tenths of a millisecond.
+const LARGE_RUN_BYTES: usize = 8 << 10;
 
 /// With fewer threads, the connection and the reader of a busy link use all of them already.
 const INGEST_TASK_THREADS_MIN: usize = 3;
@@ -39,17 +49,33 @@ const INGEST_TASK_BYTES_MIN: usize = 2 << 10;
 /// When the ingest task has this many runs, the reader waits. So a backlog stays in the sender's lane, which has the limit and the metric.
 const INGEST_TASK_RUNS_MAX: u8 = 16;
 
-/// The time that a task has worked since it last let others run.
+/// What a task has done since it last let others run.
 #[derive(Default)]
-struct Turn(Duration);
+struct Turn {
+    worked: Duration,
+    /// Whether it has answered forwarded quotes, or has received such an answer.
+    has_answer: bool,
+}
 
 impl Turn {
     async fn worked_since(&mut self, began: Instant) {
-        self.0 += began.elapsed();
-        if self.0 >= TURN {
-            self.0 = Duration::ZERO;
-            tokio::task::yield_now().await;
+        self.worked += began.elapsed();
+        if self.worked >= TURN {
+            self.end().await;
         }
+    }
+
+    /// Lets an answer go ahead of a large run.
+    async fn begin_run(&mut self, run: &Run, bytes: usize) {
+        if self.has_answer && bytes >= LARGE_RUN_BYTES {
+            self.end().await;
+        }
+        self.has_answer |= run.lane == wire::lane_number(Lane::Ingest);
+    }
+
+    async fn end(&mut self) {
+        *self = Self::default();
+        tokio::task::yield_now().await;
     }
 }
 
@@ -158,8 +184,10 @@ impl Reader {
                 Some(Ok(None)) => return LinkEnd::Peer("the peer has closed the connection".to_owned()),
                 Some(Ok(Some(packet))) => {
                     silence.heard(&packet);
-                    if !self.is_bulk && self.is_too_late(&mut delay, &packet) {
-                        return LinkEnd::Late;
+                    if !self.is_bulk
+                        && let Err(end) = self.check_delay(&mut delay, &packet)
+                    {
+                        return end;
                     }
                     if let Err(end) = self.receive(packet, &mut turn).await {
                         return end;
@@ -170,12 +198,16 @@ impl Reader {
         }
     }
 
-    /// Notes the delay of a packet, and returns whether the link must end.
-    fn is_too_late(&self, detector: &mut DelayDetector, packet: &Packet) -> bool {
+    /// Notes the delay of a packet, and fails if the link must end.
+    fn check_delay(&self, detector: &mut DelayDetector, packet: &Packet) -> Result<(), LinkEnd> {
         let now_us = self.link.elapsed_us();
         let delay = detector.heard(packet, now_us, self.context.mesh.lag.lock().at(Instant::now()));
         self.link.delay_ms.store(delay.as_millis().try_into().unwrap_or(u64::MAX), Ordering::Relaxed);
-        detector.is_too_late(now_us)
+
+        if is_overdue(delay, self.context.inbound.stale_after()) {
+            return Err(LinkEnd::Overdue);
+        }
+        if detector.is_too_late(now_us) { Err(LinkEnd::Late) } else { Ok(()) }
     }
 
     async fn receive(&self, packet: Packet, turn: &mut Turn) -> Result<(), LinkEnd> {
@@ -187,9 +219,11 @@ impl Reader {
             self.link.round_trip.store(round_trip, Ordering::Relaxed);
         }
         for mut run in packet.runs {
-            let began = Instant::now();
             let bytes: usize = run.messages.iter().map(Bytes::len).sum();
             self.link.received.fetch_add(bytes as u64, Ordering::Relaxed);
+            turn.begin_run(&run, bytes).await;
+
+            let began = Instant::now();
             match (run.route.take(), &self.ingest) {
                 (Some(route), _) => self.receive_routed(route, run).await?,
                 (None, Some(task)) if task.takes(&run, bytes) => task.push(run).await,
