@@ -28,4 +28,5 @@ mod rotation;
 mod scene;
 mod shared;
 mod start;
+mod streams;
 mod upgrade;

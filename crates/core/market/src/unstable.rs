@@ -4,7 +4,8 @@ pub use tickwire_feeds::unstable::describe_file;
 pub use tickwire_quotes::unstable::{
     BarBody, BarCalendar, BarRow, BarTimes, BodyNotes, Book, BookBudget, BookFields, BookKind, BookRecord, BooksConfig,
     FileOptions, Level, Notice, PriceStep, Recency, TableBar, TradingStatus, ViewShape, add_delay, book_of, book_quote,
-    decode_body, decode_file, notice_quote, read_bar_body, rename_reserved_publishers, set_recency, status_quote,
+    decode_body, decode_file, delayed_by, notice_quote, read_bar_body, rename_reserved_publishers, set_recency,
+    status_quote,
 };
 pub use tickwire_quotes::{Auction, internal::write_integer};
 

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use crate::{
-    Decimal, Quote,
+    Batch, Decimal, Quote,
     quote::{recency_of, set_recency},
 };
 
@@ -58,4 +58,11 @@ pub fn add_delay<'a>(records: impl IntoIterator<Item = &'a mut Quote>, waited: D
             set_recency(record, Recency { delay: recency.delay + waited, ..recency });
         }
     }
+}
+
+/// The same for the quotes of a batch.
+#[must_use]
+pub fn delayed_by(mut batch: Batch, waited: Duration) -> Batch {
+    add_delay(batch.quotes.iter_mut().map(|record| &mut record.quote), waited);
+    batch
 }

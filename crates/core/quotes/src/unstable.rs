@@ -29,7 +29,7 @@ pub use crate::{
         book_of, book_quote, identified_notice, is_only_status, mark_gap, notice_of, notice_quote, recency_of,
         set_recency, status_of, status_quote, with_status,
     },
-    recency::{DELAY_MIN, Notice, Recency, add_delay},
+    recency::{DELAY_MIN, Notice, Recency, add_delay, delayed_by},
     reserved_publishers::rename_reserved_publishers,
     table::{
         reader::{FileFacts, FileOptions, TableReader},

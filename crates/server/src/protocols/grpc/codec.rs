@@ -32,9 +32,14 @@ pub(crate) trait Read: Send + Sized + 'static {
 }
 
 /// A `PublishRequest`, which is decoded directly to quotes.
-impl Read for Batch {
+pub(super) struct SizedBatch {
+    pub(super) batch: Batch,
+    pub(super) bytes: u64,
+}
+
+impl Read for SizedBatch {
     fn read(message: &[u8], limit: usize) -> Decoded<Self> {
-        Ok(decode_publish(message, limit)?)
+        Ok(Self { batch: decode_publish(message, limit)?, bytes: message.len() as u64 })
     }
 }
 
@@ -131,7 +136,9 @@ fn check_topics(mut message: &[u8], limit: usize) -> Result<(), GrpcError> {
 /// The number of quotes in a message, or the error message.
 #[cfg(feature = "testing")]
 pub(crate) fn count_quotes(message: &[u8], limit: usize) -> Result<usize, String> {
-    Batch::read(message, limit).map(|batch| batch.len()).map_err(|error| Status::from(error).message().to_owned())
+    SizedBatch::read(message, limit)
+        .map(|read| read.batch.len())
+        .map_err(|error| Status::from(error).message().to_owned())
 }
 
 fn malformed(error: &impl std::fmt::Display) -> GrpcError {
@@ -146,7 +153,7 @@ mod tests {
     use super::*;
 
     fn read(message: &[u8]) -> Result<usize, (Code, String)> {
-        reason_of(Batch::read(message, 3).map(|batch| batch.len()))
+        reason_of(SizedBatch::read(message, 3).map(|read| read.batch.len()))
     }
 
     fn reason_of<T>(read: Decoded<T>) -> Result<T, (Code, String)> {

@@ -1,26 +1,35 @@
 //! `Publish` and `PublishAcked`: accept batches of quotes and report the rejected ones.
 
+mod buffer_age;
+mod window;
+
 use std::{
     collections::VecDeque,
-    pin::pin,
+    future::{Ready, poll_fn, ready},
+    panic::resume_unwind,
     sync::Arc,
-    task::Poll,
+    task::{Context, Poll},
     time::{Duration, Instant},
 };
 
 use futures_util::{
-    FutureExt as _,
-    future::{BoxFuture, join, join_all, poll_immediate},
+    FutureExt as _, StreamExt as _,
+    future::{BoxFuture, Either},
     stream,
 };
 use http::HeaderMap;
-use tickwire_market::{Batch, Rejected, unstable::FullReport};
+use tickwire_market::{
+    Batch, Rejected,
+    unstable::{FullReport, delayed_by},
+};
 use tickwire_proto::unstable::v1 as pb;
 use tickwire_timing::Backoff;
+use tokio::task::{JoinError, JoinHandle};
 use tokio_util::sync::CancellationToken;
 use tonic::{Code, Request};
 
-use super::{Answers, Incoming, call::Call, error::GrpcError};
+use self::{buffer_age::BufferAge, window::Window};
+use super::{Answers, Incoming, call::Call, codec::SizedBatch, error::GrpcError};
 use crate::{
     access::{gate, revocations::RightsWatch},
     auth::{Identity, Principal},
@@ -34,14 +43,14 @@ const BUSY_PAUSES: Backoff = Backoff { first: Duration::from_millis(1), cap: Dur
 /// How long to wait for an overloaded node before the quotes are rejected.
 const BUSY_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// A stream begins no further batch while this many batches or quotes wait for other nodes.
-const BATCHES_AT_ONCE: usize = 256;
-const QUOTES_AT_ONCE: u64 = 4_096;
+/// After so many bytes, about 120 quotes, a stream lets the tasks run that send its quotes and its responses. They wait
+/// for the same thread, and meanwhile the owners and the publisher would be idle.
+const TURN_BYTES: u64 = 8 << 10;
 
 /// `Publish`: one response at the end of the stream.
 pub(super) async fn once(
     state: Arc<Node>,
-    request: Request<Incoming<Batch>>,
+    request: Request<Incoming<SizedBatch>>,
     call: Call,
 ) -> Result<Answers<pb::PublishResponse>, GrpcError> {
     let mut batches = Batches::begin(state, request, call).await?;
@@ -63,7 +72,7 @@ pub(super) async fn once(
 /// `PublishAcked`: a response to each batch.
 pub(super) async fn acked(
     state: Arc<Node>,
-    request: Request<Incoming<Batch>>,
+    request: Request<Incoming<SizedBatch>>,
     call: Call,
 ) -> Result<Answers<pb::PublishResponse>, GrpcError> {
     let batches = Batches::begin(state, request, call).await?;
@@ -75,23 +84,40 @@ pub(super) async fn acked(
     })))
 }
 
-/// The batches of a publisher. They end with the stream, when the node drains, with the credential, or at the deadline of the call.
+/// The batches of a publisher. Later ones are offered while earlier ones wait for their owners.
 struct Batches {
     state: Arc<Node>,
-    incoming: Incoming<Batch>,
+    source: Source,
     /// The API key or the user that publishes.
     publisher: Principal,
     headers: HeaderMap,
-    /// Resolves when the server ends the stream. It is created once for the whole stream, because new timers for each message would cost more
-    /// than a quote.
-    ended: BoxFuture<'static, GrpcError>,
     call: Call,
-    /// The next results of [`ingest_next`](Self::ingest_next).
-    done: VecDeque<Result<Option<(FullReport, u64)>, GrpcError>>,
+    offered: VecDeque<OfferedBatch>,
+    window: Window,
+    /// How the stream has ended. The publisher learns of it after the reports on all offered batches.
+    end: Option<Result<(), GrpcError>>,
+}
+
+struct OfferedBatch {
+    report: PendingReport,
+    quotes: u64,
+}
+
+type PendingReport = Either<Ready<Result<FullReport, JoinError>>, JoinHandle<FullReport>>;
+
+/// The messages of a publisher. They end with the stream, when the node drains, with the credential, or at the deadline
+/// of the call.
+struct Source {
+    incoming: Incoming<SizedBatch>,
+    /// Resolves when the server ends the stream. New timers for each message would cost more than a quote.
+    ended: BoxFuture<'static, GrpcError>,
+    age: BufferAge,
+    /// What the stream has read since it last let other tasks run.
+    turn_bytes: u64,
 }
 
 impl Batches {
-    async fn begin(state: Arc<Node>, request: Request<Incoming<Batch>>, call: Call) -> Result<Self, GrpcError> {
+    async fn begin(state: Arc<Node>, request: Request<Incoming<SizedBatch>>, call: Call) -> Result<Self, GrpcError> {
         if state.settings.load().is_edge() {
             return Err(GrpcError::not_at_edge("an edge node accepts no quotes; publish them to the core cluster"));
         }
@@ -106,74 +132,102 @@ impl Batches {
             state.settings.watch_rights(&principal),
             call.clone(),
         ));
+
         let (metadata, _, incoming) = request.into_parts();
+        let now = Instant::now();
         Ok(Self {
             state,
-            incoming,
+            source: Source { incoming, ended, age: BufferAge::new(now), turn_bytes: 0 },
             publisher: principal,
             headers: metadata.into_headers(),
-            ended,
             call,
-            done: VecDeque::new(),
+            offered: VecDeque::new(),
+            window: Window::new(now),
+            end: None,
         })
     }
 
     /// The report on the next batch, and its number of quotes. A batch is always ingested completely.
     async fn ingest_next(&mut self) -> Result<Option<(FullReport, u64)>, GrpcError> {
-        if let Some(done) = self.done.pop_front() {
-            return done;
+        loop {
+            let next = if let Some(OfferedBatch { report, quotes }) = self.offered.front_mut() {
+                let may_read = self.end.is_none() && self.window.has_room(Instant::now());
+                tokio::select! {
+                    biased;
+                    report = report => {
+                        let report = report.unwrap_or_else(|error| resume_unwind(Box::new(error)));
+                        self.window.answered(*quotes, Instant::now());
+                        return Ok(self.offered.pop_front().map(|batch| (report, batch.quotes)));
+                    }
+                    next = self.source.next(), if may_read && self.state.pubsub.admit().is_ok() => next,
+                }
+            } else if let Some(end) = self.end.take() {
+                return end.map(|()| None);
+            } else {
+                self.source.next().await
+            };
+
+            self.end = match next {
+                Ok(Some(batch)) => self.admit(batch).await.err().map(Err),
+                Ok(None) => Some(Ok(())),
+                Err(error) => Some(Err(error)),
+            };
         }
-        let Some(batch) = self.next_batch().await? else { return Ok(None) };
-        let quotes = batch.len() as u64;
+    }
+
+    /// Offers a batch when the node has room for it. The time that it has waited counts towards the age of its prices.
+    async fn admit(&mut self, SizedBatch { batch, bytes }: SizedBatch) -> Result<(), GrpcError> {
         if self.state.pubsub.admit().is_err() {
             self.call.with_deadline(wait_for_capacity(&self.state)).await?;
         }
-        let mut first = pin!(self.offer(batch));
-        let report = match poll_immediate(&mut first).await {
-            Some(report) => report,
-            None => join(first, self.ingest_arrived()).await.0,
-        };
-        Ok(Some((report, quotes)))
+
+        self.source.turn_bytes += bytes;
+        let waited = self.source.age.read(bytes, Instant::now());
+        self.offer(delayed_by(batch, waited));
+        Ok(())
     }
 
-    /// Ingests the batches that have arrived already, while an earlier one waits for other nodes. Otherwise a stream could bring only one batch for each
-    /// round trip between nodes. All of them are answered before the stream continues, so a client that does not read its responses delays no other.
-    async fn ingest_arrived(&mut self) {
-        let mut offered = Vec::new();
-        let mut quotes = 0;
-        let mut end = None;
-        while offered.len() < BATCHES_AT_ONCE && quotes < QUOTES_AT_ONCE && self.state.pubsub.admit().is_ok() {
-            match poll_immediate(self.next_batch()).await {
-                None => break,
-                Some(Ok(Some(batch))) => {
-                    let length = batch.len() as u64;
-                    quotes += length;
-                    offered.push(self.offer(batch).map(move |report| Ok(Some((report, length)))));
-                }
-                Some(ended) => {
-                    end = Some(ended.map(|_| None));
-                    break;
-                }
-            }
-        }
-        self.done.extend(join_all(offered).await.into_iter().chain(end));
-    }
-
-    fn offer(&mut self, batch: Batch) -> impl Future<Output = FullReport> + use<> {
+    fn offer(&mut self, batch: Batch) {
+        let quotes = batch.len() as u64;
         // The header belongs to the call, which can have any number of batches.
         let headers = std::mem::take(&mut self.headers);
-        publish(&self.state.market, self.state.traces.as_deref(), &self.publisher, &headers, batch)
+        let report = publish(&self.state.market, self.state.traces.as_deref(), &self.publisher, &headers, batch);
+
+        self.window.sent(quotes);
+        self.offered.push_back(OfferedBatch { report: detach(&self.state, report.boxed()), quotes });
+    }
+}
+
+/// Lets a task take the answers of the owners, even if the client cancels its call or stops reading. The quotes of a
+/// symbol that moves wait for all earlier answers, also those to other publishers.
+fn detach(node: &Node, mut report: BoxFuture<'static, FullReport>) -> PendingReport {
+    match (&mut report).now_or_never() {
+        Some(report) => Either::Left(ready(Ok(report))),
+        None => Either::Right(node.lifecycle.frontend.tracker().spawn(report)),
+    }
+}
+
+impl Source {
+    /// Safe to cancel.
+    async fn next(&mut self) -> Result<Option<SizedBatch>, GrpcError> {
+        if self.turn_bytes >= TURN_BYTES {
+            self.turn_bytes = 0;
+            tokio::task::yield_now().await;
+        }
+        poll_fn(|context| self.poll_next(context)).await
     }
 
-    /// Safe to cancel.
-    async fn next_batch(&mut self) -> Result<Option<Batch>, GrpcError> {
+    fn poll_next(&mut self, context: &mut Context<'_>) -> Poll<Result<Option<SizedBatch>, GrpcError>> {
         // `ended` comes first, so that it also ends the stream of a publisher that always has another batch ready.
-        let next = tokio::select! {
-            biased;
-            error = &mut self.ended => return Err(error),
-            next = self.incoming.message() => next?,
-        };
-        next.transpose()
+        if let Poll::Ready(error) = self.ended.poll_unpin(context) {
+            return Poll::Ready(Err(error));
+        }
+
+        let next = self.age.poll_buffer(context, |context| self.incoming.poll_next_unpin(context));
+        if next.is_pending() {
+            self.turn_bytes = 0;
+        }
+        next.map(|next| next.transpose()?.transpose())
     }
 }
 
@@ -191,8 +245,7 @@ async fn ended(
             None => std::future::pending().await,
         }
     };
-    let revoked =
-        std::future::poll_fn(|context| rights.as_ref().map_or(Poll::Pending, |rights| rights.poll_end(context)));
+    let revoked = poll_fn(|context| rights.as_ref().map_or(Poll::Pending, |rights| rights.poll_end(context)));
     tokio::select! {
         biased;
         () = cancelled.cancelled() => GrpcError::draining(),

@@ -44,6 +44,9 @@ use crate::{
     },
 };
 
+/// The flow-control window of an HTTP/2 stream: so much of a request can wait until its handler reads it.
+pub(crate) const STREAM_WINDOW_BYTES: u32 = 1 << 20;
+
 /// Everything in which the ports differ before their protocol begins.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct PortKind {

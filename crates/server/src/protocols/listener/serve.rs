@@ -678,6 +678,7 @@ fn http2_builder(tasks: &Tasks) -> http2::Builder<Tasks> {
         .max_concurrent_streams(STREAMS_MAX)
         .max_pending_accept_reset_streams(RESETS_MAX)
         .max_local_error_reset_streams(LATE_FRAMES_MAX)
+        .initial_stream_window_size(super::STREAM_WINDOW_BYTES)
         .max_send_buf_size(SEND_BUFFER)
         // This also limits CONTINUATION frames (CVE-2024-27316).
         .max_header_list_size(HEADER_LIST_BYTES);
