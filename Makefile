@@ -444,7 +444,7 @@ hot-functions: ## Profile a release, and list the functions that the next one li
 	python3 bench/hot_functions.py "$(TARGET)/release/tickwire"
 
 .PHONY: bench-peers
-bench-peers: dist ## Compare with NATS, Centrifugo and Socket.IO under the same load, as ratios (an hour)
+bench-peers: dist ## Compare with NATS, Centrifugo and Socket.IO under the same load, as ratios (90 minutes)
 	bench/install-peers "$(PEERS)"
 	bench/bench-peers "$(TARGET)/dist/tickwire" "$(PEERS)" "$(TARGET)/bench"
 

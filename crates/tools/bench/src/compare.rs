@@ -87,6 +87,7 @@ const MS: f64 = 1000.0;
 
 /// All figures. The values of several paths are added. For a list, the median is used.
 const KINDS: &[Kind] = &[
+    kind("highest rate with a p99 below 50 ms, quotes/s", &["/capacity"], 1.0, 0, Better::Higher),
     kind("deliveries per server CPU second", &["/server/deliveries_per_cpu_second"], 1.0, 0, Better::Higher),
     kind("deliveries per second", &["/delivered/per_second"], 1.0, 0, Better::Neither),
     kind("quotes accepted per second", &["/ingest/per_second"], 1.0, 0, Better::Neither),
