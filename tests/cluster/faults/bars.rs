@@ -5,8 +5,8 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use serde_json::{Value, json};
 use tickwire_tests::{
     PUBLISH_KEY, Signal,
-    cluster::{Cluster, Plan},
-    eventually, eventually_or,
+    cluster::{Cluster, Node, Plan},
+    eventually, eventually_or, soon,
 };
 
 use crate::rooms::freeze;
@@ -85,4 +85,55 @@ async fn frozen_owner_adds_its_part_of_a_minute() {
     publish(&cluster, 0, minute + 2, CLOSE).await;
     expect_whole_minutes(&cluster, 1).await;
     cluster.assert_no_errors();
+}
+
+/// Publishes trades of each symbol without a pause. Their price is their number.
+async fn keep_trading(node: &Node) {
+    let client = reqwest::Client::new();
+    for number in 1..u32::MAX {
+        let trade = |index| json!({"symbol": format!("S{index}"), "trade": number, "last": number, "last_size": 1});
+        let trades: Vec<_> = (0..SYMBOLS).map(trade).collect();
+        client.post(node.url("/v1/quotes")).bearer_auth(PUBLISH_KEY).json(&trades).send().await.unwrap();
+    }
+}
+
+/// The number of each symbol's newest trade, if it has one.
+async fn newest_trades(node: &Node) -> Vec<Option<u32>> {
+    let mut numbers = Vec::new();
+    for index in 0..SYMBOLS {
+        let page = eventually("trades", async || node.get(&format!("/v1/trades/S{index}?limit=1")).await).await;
+        numbers.push(page["trades"][0]["price"].as_str().map(|price| price.parse().unwrap()));
+    }
+    numbers
+}
+
+/// Otherwise a resent trade would count in the bars of both owners.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "make test-faults: slow"]
+async fn next_owner_knows_each_trade_that_was_saved_before_a_crash() {
+    let folder = tempfile::tempdir().unwrap();
+    let path = |node: usize| format!("store.path={}/{node}", folder.path().display());
+    let sets_of_each = (0..2).map(|node| vec!["store.kind=embedded".to_owned(), path(node)]).collect();
+    let plan = Plan { sets_of_each, ..Plan::new(2) };
+    let mut cluster = Cluster::start(plan.with(&["market.attract_max=0", "trades.topics=true"])).await;
+
+    let crash_after_a_save = async {
+        while cluster.nodes[1].metric("tickwire_store_saved_total", "").await < 50.0 {}
+        cluster.nodes[1].signal(Signal::KILL);
+    };
+    tokio::select! {
+        () = soon("some saves", crash_after_a_save) => {}
+        () = keep_trading(&cluster.nodes[1]) => {}
+    }
+    cluster.nodes[1].ended().await;
+    let known = newest_trades(&cluster.nodes[0]).await;
+
+    // Alone, the crashed node shows what its store has.
+    cluster.nodes[0].kill().await;
+    cluster.nodes[1].spawn();
+    cluster.nodes[1].ready().await;
+    let saved = newest_trades(&cluster.nodes[1]).await;
+
+    assert!(saved.iter().any(Option::is_some), "nothing was saved");
+    assert!(saved.iter().zip(&known).all(|(saved, known)| saved <= known), "saved {saved:?}, but known {known:?}");
 }

@@ -65,6 +65,8 @@ pub(super) struct PeerState {
     refusals: Mutex<Refusals>,
     /// Symbols that clients joined here before any node owned them. These clients were told that the value is stale.
     joined_without_owner: Mutex<BTreeSet<Symbol>>,
+    /// Held while due replicas are taken and sent, so that the trades of two rounds keep their order.
+    pub(super) replica_round: Mutex<()>,
     /// Symbols that were handed over recently.
     pub(super) moved_symbols: MovedSymbols,
     /// Symbols that were handed over and whose derived state is not sent yet.
@@ -112,6 +114,7 @@ impl PeerState {
             unanswered: Mutex::default(),
             refusals: Mutex::default(),
             joined_without_owner: Mutex::default(),
+            replica_round: Mutex::default(),
             moved_symbols: MovedSymbols::default(),
             derived_transfer: DerivedTransfer::default(),
             nodes: Mutex::default(),

@@ -122,6 +122,15 @@ impl Market {
     /// Sends new values to the replica nodes. Also sends the values that waited for room in a queue, and confirms updates that may be lost.
     #[inline(never)] // `make guard` finds it by its name.
     fn replicate(&self) {
+        self.send_due_replicas();
+        self.0.publisher.pubsub.flush_backlog();
+        self.confirm_relayed();
+        self.confirm_followers();
+    }
+
+    pub(super) fn send_due_replicas(&self) {
+        let _round = self.0.peer_state.replica_round.lock();
+
         // Only a message without trades can have the cheap, packed layout.
         let mut plain = BTreeMap::<NodeId, Vec<SymbolReplica>>::new();
         let mut with_trades = BTreeMap::new();
@@ -137,9 +146,6 @@ impl Market {
         }
         self.send_replicas(with_trades);
         self.send_replicas(plain);
-        self.0.publisher.pubsub.flush_backlog();
-        self.confirm_relayed();
-        self.confirm_followers();
     }
 
     /// This node did not run for a while, and others may own its symbols by now. It stamps nothing until its peers had time to send their

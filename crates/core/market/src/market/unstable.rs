@@ -123,6 +123,11 @@ pub fn expired_symbols(values: &UnsavedValues) -> BTreeSet<Symbol> {
     values.expired()
 }
 
+/// Sends the new values and trades to the replica nodes now, ahead of the next round.
+pub fn send_due_replicas(market: &Market) {
+    market.send_due_replicas();
+}
+
 /// When a command has removed a symbol with its bars, if that was in the last hour.
 #[must_use]
 pub fn deleted_us(market: &Market, symbol: &Symbol) -> Option<i64> {
