@@ -32,6 +32,13 @@ pub(crate) trait Read: Send + Sized + 'static {
 }
 
 /// A `PublishRequest`, which is decoded directly to quotes.
+impl Read for Batch {
+    fn read(message: &[u8], limit: usize) -> Decoded<Self> {
+        Ok(decode_publish(message, limit)?)
+    }
+}
+
+/// A batch with the size of its message.
 pub(super) struct SizedBatch {
     pub(super) batch: Batch,
     pub(super) bytes: u64,
@@ -39,7 +46,7 @@ pub(super) struct SizedBatch {
 
 impl Read for SizedBatch {
     fn read(message: &[u8], limit: usize) -> Decoded<Self> {
-        Ok(Self { batch: decode_publish(message, limit)?, bytes: message.len() as u64 })
+        Ok(Self { batch: Batch::read(message, limit)?, bytes: message.len() as u64 })
     }
 }
 
@@ -136,9 +143,7 @@ fn check_topics(mut message: &[u8], limit: usize) -> Result<(), GrpcError> {
 /// The number of quotes in a message, or the error message.
 #[cfg(feature = "testing")]
 pub(crate) fn count_quotes(message: &[u8], limit: usize) -> Result<usize, String> {
-    SizedBatch::read(message, limit)
-        .map(|read| read.batch.len())
-        .map_err(|error| Status::from(error).message().to_owned())
+    Batch::read(message, limit).map(|batch| batch.len()).map_err(|error| Status::from(error).message().to_owned())
 }
 
 fn malformed(error: &impl std::fmt::Display) -> GrpcError {
@@ -153,7 +158,7 @@ mod tests {
     use super::*;
 
     fn read(message: &[u8]) -> Result<usize, (Code, String)> {
-        reason_of(SizedBatch::read(message, 3).map(|read| read.batch.len()))
+        reason_of(Batch::read(message, 3).map(|batch| batch.len()))
     }
 
     fn reason_of<T>(read: Decoded<T>) -> Result<T, (Code, String)> {
