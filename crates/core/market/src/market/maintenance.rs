@@ -122,6 +122,7 @@ impl Market {
     /// Sends new values to the replica nodes. Also sends the values that waited for room in a queue, and confirms updates that may be lost.
     #[inline(never)] // `make guard` finds it by its name.
     fn replicate(&self) {
+        self.0.shards.iter().for_each(|shard| shard.lock().begin_replica_round());
         self.send_due_replicas();
         self.0.publisher.pubsub.flush_backlog();
         self.confirm_relayed();
