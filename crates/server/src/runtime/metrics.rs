@@ -12,6 +12,7 @@ pub(crate) const HTTP_REQUESTS: &str = "http_requests_total";
 pub(crate) const HTTP_DURATION: &str = "http_request_duration_seconds";
 /// Calls of the gRPC API, by `method` and `code`.
 pub(crate) const GRPC_REQUESTS: &str = "tickwire_grpc_requests_total";
+pub(crate) const GRPC_PUBLISH_PAUSES: &str = "tickwire_grpc_publish_pauses_total";
 /// Network connections that are open, by `port`; sockets that a worker has taken over count in `tickwire_connections`.
 pub(crate) const OPEN: &str = "tickwire_open_connections";
 /// When the certificate of the public ports expires, in Unix seconds.
@@ -146,6 +147,7 @@ pub(crate) fn describe() {
     describe_counter!(HTTP_REQUESTS, Unit::Count, "HTTP requests answered, by status and method");
     describe_histogram!(HTTP_DURATION, Unit::Seconds, "Time from a request's head to its answer's head");
     describe_counter!(GRPC_REQUESTS, Unit::Count, "gRPC calls, by method and code");
+    describe_counter!(GRPC_PUBLISH_PAUSES, Unit::Count, "Times that a publisher's stream has waited for other nodes");
     describe_gauge!(OPEN, Unit::Count, "Open network connections, by port");
     describe_gauge!(TLS_EXPIRY, Unit::Seconds, "When the certificate of the public ports ends, in Unix time");
     describe_gauge!(TLS_LIFETIME, Unit::Seconds, "How long that certificate lives in all");

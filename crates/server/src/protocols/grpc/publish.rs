@@ -18,6 +18,7 @@ use futures_util::{
     stream,
 };
 use http::HeaderMap;
+use metrics::counter;
 use tickwire_market::{
     Batch, Rejected,
     unstable::{FullReport, delayed_by},
@@ -36,6 +37,7 @@ use crate::{
     node::Node,
     protocols::publish::{REJECTIONS_MAX, publish},
     reading::streams::StreamEnd,
+    runtime::metrics::GRPC_PUBLISH_PAUSES,
 };
 
 /// The pauses while the node is overloaded.
@@ -151,7 +153,12 @@ impl Batches {
     async fn ingest_next(&mut self) -> Result<Option<(FullReport, u64)>, GrpcError> {
         loop {
             let next = if let Some(OfferedBatch { report, quotes }) = self.offered.front_mut() {
-                let may_read = self.end.is_none() && self.window.has_room(Instant::now());
+                let has_room = self.window.has_room(Instant::now());
+                if !has_room && matches!(report, Either::Right(task) if !task.is_finished()) {
+                    counter!(GRPC_PUBLISH_PAUSES).increment(1);
+                }
+
+                let may_read = has_room && self.end.is_none();
                 tokio::select! {
                     biased;
                     report = report => {
