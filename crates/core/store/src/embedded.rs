@@ -30,6 +30,7 @@ use std::{
 use bytes::Bytes;
 use futures_util::{FutureExt, StreamExt, future::BoxFuture, stream::BoxStream};
 use parking_lot::{RwLock, RwLockReadGuard};
+use tokio::sync::Semaphore;
 
 use self::{
     engine::{Engine, Route},
@@ -38,7 +39,7 @@ use self::{
 use crate::{
     Change, Committed, EmbeddedConfig, Entry, Status, Store, StoreError, Warning,
     batch::Batch,
-    blocking::blocking,
+    blocking::{blocking, blocking_in_turn},
     pages::{self, KeyRange},
     store::{ReadKeys, with_entries},
 };
@@ -47,10 +48,14 @@ use crate::{
 /// in a larger file is found by [`Store::check`], or when the damaged page is read.
 const VERIFIED_BYTES_MAX: u64 = 256 << 20;
 
+/// The most scans that read at the same time. Each takes a thread, whose memory the process then keeps.
+const SCANS_MAX: usize = 4;
+
 /// A store in a folder.
 #[derive(Debug)]
 pub(crate) struct EmbeddedStore {
     file: Arc<StateFile>,
+    scans: Arc<Semaphore>,
 }
 
 impl EmbeddedStore {
@@ -62,7 +67,7 @@ impl EmbeddedStore {
             };
             StateFile::open(folder, config)
         });
-        Ok(Self { file: Arc::new(file.await?) })
+        Ok(Self { file: Arc::new(file.await?), scans: Arc::new(Semaphore::new(SCANS_MAX)) })
     }
 }
 
@@ -70,7 +75,7 @@ impl Store for EmbeddedStore {
     fn scan_range(&self, range: KeyRange) -> BoxStream<'_, Result<Vec<Entry>, StoreError>> {
         let read = |range| {
             let file = Arc::clone(&self.file);
-            blocking(move || file.run(|engine| engine.page(&range)))
+            blocking_in_turn(Arc::clone(&self.scans), move || file.run(|engine| engine.page(&range)))
         };
         pages::scan(range, read).boxed()
     }
