@@ -44,7 +44,7 @@ pub use crate::{
     market::unstable::{
         acquired_symbols, await_folders, deleted_us, expired_symbols, give_up_unloaded, has_derived_state,
         has_live_bars, is_beyond_expiry, is_kept, is_known, limit_memory, own_event_us, read_live_bars,
-        refuse_trades_until, send_due_replicas, set_kept, set_read, set_removed, shorten_bars, unread_symbols,
+        refuse_trades_until, replicate_trades, set_kept, set_read, set_removed, shorten_bars, unread_symbols,
     },
     recency::RecencyMutation,
     statistics::{

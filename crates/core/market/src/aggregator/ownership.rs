@@ -120,20 +120,31 @@ impl Aggregator {
         claimed.iter().filter_map(|symbol| Some(self.state(symbol)?.claim_message(directory.local()))).collect()
     }
 
-    /// Renews the number of earlier trades that new replica nodes may get, however often replicas are taken.
-    pub(crate) fn begin_replica_round(&mut self) {
-        self.trades.copy_pause = self.trades.copy_pause.saturating_sub(1);
-        if self.trades.copy_pause == 0 {
-            self.trades.copy_budget = COPIED_TRADES_MAX / self.config.shards.max(1);
-        }
-    }
-
     /// The values that changed since the last call, each with a replica node that must receive it. With `repeats_trades`, each has the
     /// newest trades of its symbol, even if they were sent before.
     pub(crate) fn take_due_replicas(&mut self, repeats_trades: bool) -> Vec<(NodeId, SymbolReplica)> {
-        let mut replicas = Vec::with_capacity(self.replicas_due.len());
-        let mut due = std::mem::take(&mut self.replicas_due);
-        let mut budget = std::mem::take(&mut self.trades.copy_budget);
+        self.trades.copy_pause = self.trades.copy_pause.saturating_sub(1);
+        let budget = if self.trades.copy_pause > 0 { 0 } else { COPIED_TRADES_MAX / self.config.shards.max(1) };
+
+        let due = std::mem::take(&mut self.replicas_due);
+        self.take_replicas(due, repeats_trades, budget)
+    }
+
+    /// The same between two rounds, for the symbols with new trades.
+    pub(crate) fn take_replicas_with_trades(&mut self, repeats_trades: bool) -> Vec<(NodeId, SymbolReplica)> {
+        let has_new_trades = |symbol: &mut Symbol| self.trades.get(symbol).is_some_and(Ledger::has_unreplicated);
+        let due = self.replicas_due.extract_if(.., has_new_trades).collect();
+        self.take_replicas(due, repeats_trades, 0)
+    }
+
+    /// `budget` is the number of earlier trades that new replica nodes may get.
+    fn take_replicas(
+        &mut self,
+        mut due: Vec<Symbol>,
+        repeats_trades: bool,
+        mut budget: usize,
+    ) -> Vec<(NodeId, SymbolReplica)> {
+        let mut replicas = Vec::with_capacity(due.len());
         self.preload_values(&due);
         for symbol in due.drain(..) {
             let Some(&slot) = self.index.get(&symbol) else { continue };
@@ -160,7 +171,6 @@ impl Aggregator {
         }
         due.append(&mut self.replicas_due);
         self.replicas_due = due;
-        self.trades.copy_budget = budget;
         replicas
     }
 
@@ -168,7 +178,6 @@ impl Aggregator {
     pub(crate) fn mark_replica_lost(&mut self, symbol: &Symbol, replica_node: &NodeId) {
         self.trades.copy_again(symbol, replica_node);
         self.trades.copy_pause = COPY_PAUSE_ROUNDS;
-        self.trades.copy_budget = 0;
         self.mark_replica_due(symbol);
     }
 

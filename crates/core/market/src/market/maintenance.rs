@@ -12,7 +12,7 @@ use super::{
     Market,
     cluster::{HandoverRound, SuspectedGap},
 };
-use crate::{Symbol, metrics, ownership::SymbolReplica};
+use crate::{Symbol, aggregator::Aggregator, metrics, ownership::SymbolReplica};
 
 /// How often to look for silent symbols. This is short compared with any useful `stale_after`, and rare compared with the quotes.
 const SWEEP_INTERVAL: Duration = Duration::from_millis(500);
@@ -122,14 +122,13 @@ impl Market {
     /// Sends new values to the replica nodes. Also sends the values that waited for room in a queue, and confirms updates that may be lost.
     #[inline(never)] // `make guard` finds it by its name.
     fn replicate(&self) {
-        self.0.shards.iter().for_each(|shard| shard.lock().begin_replica_round());
-        self.send_due_replicas();
+        self.send_replicas_from(Aggregator::take_due_replicas);
         self.0.publisher.pubsub.flush_backlog();
         self.confirm_relayed();
         self.confirm_followers();
     }
 
-    pub(super) fn send_due_replicas(&self) {
+    pub(super) fn send_replicas_from(&self, take: fn(&mut Aggregator, bool) -> Vec<(NodeId, SymbolReplica)>) {
         let _round = self.0.peer_state.replica_round.lock();
 
         // Only a message without trades can have the cheap, packed layout.
@@ -140,7 +139,7 @@ impl Market {
         let is_older = |node: &NodeId| node != view.local() && !self.0.publisher.peers.reads_compact_requests(node);
         let has_older_node = view.members().iter().any(|member| is_older(&member.node));
         for shard in &self.0.shards {
-            for (replica_node, replica) in shard.lock().take_due_replicas(has_older_node) {
+            for (replica_node, replica) in take(&mut shard.lock(), has_older_node) {
                 let replicas = if replica.trades.is_some() { &mut with_trades } else { &mut plain };
                 replicas.entry(replica_node).or_default().push(replica);
             }

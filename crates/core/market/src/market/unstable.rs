@@ -6,6 +6,7 @@ use super::Market;
 use crate::{
     Answer, Batch, Symbol, UnsavedValues,
     acquired::AcquiredSymbols,
+    aggregator::Aggregator,
     bars::{Bars, BarsQuery, Interval, SeriesAnswer, SeriesBar},
     batch::FullReport,
     history_share::HistoryShare,
@@ -123,9 +124,9 @@ pub fn expired_symbols(values: &UnsavedValues) -> BTreeSet<Symbol> {
     values.expired()
 }
 
-/// Sends the new values and trades to the replica nodes now, ahead of the next round.
-pub fn send_due_replicas(market: &Market) {
-    market.send_due_replicas();
+/// Sends the new trades to the replica nodes now, ahead of the next round.
+pub fn replicate_trades(market: &Market) {
+    market.send_replicas_from(Aggregator::take_replicas_with_trades);
 }
 
 /// When a command has removed a symbol with its bars, if that was in the last hour.

@@ -449,9 +449,13 @@ impl Ledger {
         self.end_after(self.last.seq)
     }
 
+    pub(crate) fn has_unreplicated(&self) -> bool {
+        self.replicated != self.last.seq
+    }
+
     /// Whether these nodes, and no others, were sent every record.
     pub(crate) fn is_replicated_to<'n>(&self, mut nodes: impl Iterator<Item = &'n NodeId>) -> bool {
-        self.replicated == self.last.seq
+        !self.has_unreplicated()
             && nodes.try_fold(0, |count, node| self.copied_to.contains(node).then_some(count + 1))
                 == Some(self.copied_to.len())
     }

@@ -50,8 +50,6 @@ pub(crate) struct Ledgers {
     pub(crate) given_up: Vec<(SymbolReplica, TradeRun)>,
     /// The rounds of replication until earlier trades are copied again.
     pub(crate) copy_pause: u32,
-    /// How many more earlier trades they may get in this round.
-    pub(crate) copy_budget: usize,
     /// The keys of the ledgers that have grown since the last save. `None` without a trade log.
     unlogged: Option<Vec<usize>>,
     index: HashMap<Symbol, usize>,

@@ -40,11 +40,14 @@ use futures_util::{
 use parking_lot::Mutex;
 use tickwire_history::save_changes;
 use tickwire_market::{Market, Symbol, UnsavedValues, unstable::expired_symbols};
-use tickwire_pubsub::{MemberState, requests::PeerClient, unstable::ticks_every};
+use tickwire_pubsub::{MemberState, requests::PeerClient};
 use tickwire_store::{Change, Store, StoreConfig, StoreError, StoreStamp};
 use tickwire_timing::Backoff;
 use tokio::runtime::{Handle, RuntimeFlavor};
-use tokio::sync::{Notify, watch};
+use tokio::{
+    sync::{Notify, watch},
+    time::MissedTickBehavior,
+};
 use tokio_util::sync::CancellationToken;
 
 use self::{
@@ -388,8 +391,9 @@ impl Persistence {
     }
 
     async fn save_periodically(self: &Arc<Self>, cancel: &CancellationToken) {
-        // The replicas are due at the same ticks, so sending them with a save costs little more.
-        let mut ticks = ticks_every(SAVE_INTERVAL);
+        // With aligned ticks, all nodes would save at the same moment, and beside their other periodic work.
+        let mut ticks = tokio::time::interval(SAVE_INTERVAL);
+        ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let (mut failures, mut is_stuck) = (0, false);
         while cancel.run_until_cancelled(ticks.tick()).await.is_some() {
             let mut save = Box::pin(self.save(false));
@@ -463,7 +467,7 @@ impl Persistence {
         }
 
         // After a crash, the next owner must know each trade of the saved bars, or it would count a resent one again.
-        tickwire_market::unstable::send_due_replicas(&self.market);
+        tickwire_market::unstable::replicate_trades(&self.market);
 
         let (this, values_store) = (Arc::clone(self), Arc::clone(&store));
         let save = async move { this.save_values(&*values_store, unsaved, is_last).await };

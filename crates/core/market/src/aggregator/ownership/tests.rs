@@ -331,3 +331,14 @@ fn replica_has_trades_only_if_its_node_may_lack_them() {
     see(&mut shard, &["a", "c"]);
     assert!(after_quote(&mut shard, false).trades.is_some(), "for another replica node");
 }
+
+#[test]
+fn only_new_trades_are_replicated_between_two_rounds() {
+    let mut shard = shard();
+    trade_resumes(&mut shard, 1);
+    assert_eq!(shard.take_replicas_with_trades(false).len(), 1);
+
+    publish(&mut shard, "A3", 1);
+    assert!(shard.take_replicas_with_trades(false).is_empty());
+    assert_eq!(shard.take_due_replicas(false).len(), 1);
+}
