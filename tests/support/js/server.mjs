@@ -1,38 +1,15 @@
 // Starts real servers with free ports and their own configuration.
-import { createHmac, randomInt } from "node:crypto";
-import { once } from "node:events";
+import { createHmac } from "node:crypto";
 import { rmSync, writeFileSync } from "node:fs";
-import { createServer } from "node:net";
 import { join } from "node:path";
 import { eventually } from "./eventually.mjs";
+import { freePorts } from "./ports.mjs";
 import { LoggedProcess, ROOT, TICKWIRE, temporaryFolder } from "./programs.mjs";
+
+export { freePorts };
 
 export const PUBLISH_KEY = "a-key-for-the-tests-that-publish-quotes";
 export const TOKEN_SECRET = "a-secret-of-thirty-two-bytes-or-more-for-tests";
-
-// Below the ports that the system gives to outgoing connections and to other listeners, and above those that browsers refuse.
-// Suites that run at the same time each get a part in TEST_PORTS.
-const [FIRST_PORT, END_PORT] = (process.env.TEST_PORTS ?? "10100..32000").split("..").map(Number);
-const PORT_COUNT = END_PORT - FIRST_PORT;
-let nextPort = randomInt(PORT_COUNT);
-
-async function isFree(port) {
-  const server = createServer().listen(port, "127.0.0.1");
-  const isListening = await once(server, "listening").then(() => true, () => false);
-  if (isListening) await new Promise((closed) => server.close(closed));
-  return isListening;
-}
-
-/** Free ports on loopback. Each call returns other ones, because they may not be used at once. */
-export async function freePorts(count) {
-  const ports = [];
-  for (let tried = 0; ports.length < count; tried++) {
-    if (tried === PORT_COUNT) throw new Error("no port is free");
-    const port = FIRST_PORT + (nextPort++ % PORT_COUNT);
-    if (await isFree(port)) ports.push(port);
-  }
-  return ports;
-}
 
 export class Server extends LoggedProcess {
   /**
