@@ -1,6 +1,7 @@
 //! The public interface of the market: on a single node, during crashes, at capacity, and on two nodes.
 
 mod model;
+mod released_formats;
 mod two_nodes;
 
 use std::{
