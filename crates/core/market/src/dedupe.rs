@@ -2,7 +2,6 @@
 
 use std::{
     collections::VecDeque,
-    sync::Arc,
     time::{Duration, Instant},
 };
 
@@ -10,17 +9,28 @@ use hashbrown::HashSet;
 use smallvec::SmallVec;
 use smol_str::SmolStr;
 use tickwire_faults::mutated;
+use tickwire_quotes::unstable::RecordOrigin;
 
-use crate::{
-    PartitionMutation, PublisherMark,
-    computed::InputAge,
-    halt::{Halt, TradingState},
-    partitions::is_of_partition,
-    recency::{ValueRecency, revision_of},
-};
+use crate::{PartitionMutation, PublisherMark};
 
-/// The serial number of a symbol, and the `id` of one of its quotes.
-type Key = (u32, SmolStr);
+/// What became of the record with an id.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+pub(crate) enum IdOutcome {
+    Accepted,
+    /// Its notice applies only once, but the id stays free for a corrected record.
+    Refused,
+}
+
+/// An id on its way to the next owner of its symbol.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct HandedId {
+    pub(crate) id: SmolStr,
+    pub(crate) outcome: IdOutcome,
+    pub(crate) age: Duration,
+}
+
+/// The serial number of a symbol, and the `id` of one of its records with its outcome.
+type Key = (u32, SmolStr, IdOutcome);
 
 /// The ids of recent quotes, limited by count and age. The oldest is removed first.
 #[derive(Debug)]
@@ -36,12 +46,12 @@ impl RecentIds {
         Self { known: HashSet::new(), oldest_first: VecDeque::new(), count_max, age_max }
     }
 
-    pub(crate) fn contains(&self, symbol: u32, id: &SmolStr) -> bool {
-        self.known.contains(&(symbol, id.clone()))
+    pub(crate) fn contains(&self, symbol: u32, id: &SmolStr, outcome: IdOutcome) -> bool {
+        self.known.contains(&(symbol, id.clone(), outcome))
     }
 
-    pub(crate) fn insert(&mut self, symbol: u32, id: &SmolStr, now: Instant) {
-        let key = (symbol, id.clone());
+    pub(crate) fn insert(&mut self, symbol: u32, id: &SmolStr, outcome: IdOutcome, now: Instant) {
+        let key = (symbol, id.clone(), outcome);
         if self.known.insert(key.clone()) {
             self.oldest_first.push_back((now, key));
         }
@@ -51,9 +61,11 @@ impl RecentIds {
     }
 
     /// The ids of these symbols and their ages, oldest first.
-    pub(crate) fn of_symbols(&self, symbols: &HashSet<u32>, now: Instant) -> Vec<(u32, SmolStr, Duration)> {
-        let of = self.oldest_first.iter().filter(|(_, (symbol, _))| symbols.contains(symbol));
-        of.map(|(at, (symbol, id))| (*symbol, id.clone(), now.saturating_duration_since(*at))).collect()
+    pub(crate) fn of_symbols(&self, symbols: &HashSet<u32>, now: Instant) -> Vec<(u32, HandedId)> {
+        let handed = |(at, (symbol, id, outcome)): &(Instant, Key)| {
+            (*symbol, HandedId { id: id.clone(), outcome: *outcome, age: now.saturating_duration_since(*at) })
+        };
+        self.oldest_first.iter().filter(|(_, (symbol, ..))| symbols.contains(symbol)).map(handed).collect()
     }
 
     pub(crate) fn expire(&mut self, now: Instant) {
@@ -69,127 +81,78 @@ impl RecentIds {
     }
 }
 
-/// The highest `pseq` of each publisher of a symbol, for the [`PUBLISHERS_MAX`] most recent publishers.
+/// The highest `pseq` of each of a symbol's [`PUBLISHERS_MAX`] most recent publishers, least recent first.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct PublisherMarks {
-    marks: SmallVec<[PublisherMark; 1]>,
-    /// What the publishers have said about trading halts. It accompanies the marks into replicas, handovers and stores.
-    pub(crate) trading: Option<Arc<TradingState>>,
+pub(crate) struct PublisherMarks(SmallVec<[KnownPublisher; 1]>);
+
+#[derive(Debug, Clone)]
+struct KnownPublisher {
+    mark: PublisherMark,
+    origin: RecordOrigin,
 }
 
 /// Few publishers share a symbol. If there are more, the least recent one is forgotten.
 const PUBLISHERS_MAX: usize = 16;
 
 impl PublisherMarks {
-    #[inline]
-    pub(crate) fn halt(&self) -> Option<&Arc<Halt>> {
-        self.trading.as_ref()?.halt.as_ref()
+    pub(crate) fn is_empty(&self) -> bool {
+        self.0.is_empty()
     }
 
-    /// The trading state, if it is later than that of another replica.
-    #[inline]
-    pub(crate) fn trading_after(&self, other: &Self) -> Option<Arc<TradingState>> {
-        self.trading
-            .as_ref()
-            .filter(|own| other.trading.as_ref().is_none_or(|other| own.version > other.version))
-            .cloned()
+    pub(crate) fn iter(&self) -> impl ExactSizeIterator<Item = &PublisherMark> {
+        self.0.iter().map(|known| &known.mark)
     }
 
     /// Whether this publisher already sent this `pseq` or a higher one.
     pub(crate) fn covers(&self, mark: &PublisherMark) -> bool {
-        self.marks.iter().any(|known| known.publisher == mark.publisher && known.pseq >= mark.pseq)
+        self.iter().any(|known| known.publisher == mark.publisher && known.pseq >= mark.pseq)
     }
 
-    /// The marks, least recent publisher first.
-    pub(crate) fn iter(&self) -> impl DoubleEndedIterator<Item = &PublisherMark> {
-        self.marks.iter()
+    pub(crate) fn knows(&self, publisher: &SmolStr) -> bool {
+        self.iter().any(|known| known.publisher == *publisher)
     }
 
-    /// Adds the marks of another replica, without its partitions and the age of its inputs.
+    /// The most recent publisher with this origin.
+    #[inline]
+    pub(crate) fn latest_of(&self, origin: RecordOrigin) -> Option<&SmolStr> {
+        self.0.iter().rfind(|known| known.origin == origin).map(|known| &known.mark.publisher)
+    }
+
+    /// Adds the marks of another replica, except for those of partitions.
     pub(crate) fn merge(&mut self, other: &Self) {
-        let is_new = |mark: &&PublisherMark| !self.covers(mark) && !is_of_partition(mark) && !is_about_age(mark);
-        for mark in other.iter().filter(is_new).cloned().collect::<Vec<_>>() {
-            self.note(&mark);
+        let is_new = |known: &&KnownPublisher| known.origin != RecordOrigin::Partition && !self.covers(&known.mark);
+        for known in Vec::from_iter(other.0.iter().filter(is_new)) {
+            self.note(&known.mark, known.origin);
         }
     }
 
-    /// Takes the marks of partitions and the age of inputs together with the value of another replica. With the mark of an older value, the quotes
-    /// between the two values would count as new.
+    /// Takes the marks of partitions together with the value of another replica. With the mark of an older value, the
+    /// quotes between the two values would count as new.
     pub(crate) fn replace_partitions(&mut self, other: &Self) {
-        self.marks.retain(|known| !is_of_partition(known) || mutated(PartitionMutation::MarksOutliveValue));
-        other.iter().filter(|mark| is_of_partition(mark)).for_each(|mark| self.note(mark));
-        // A value that clients have seen comes without any marks.
-        if !other.marks.is_empty() {
-            self.copy_age(other);
+        self.0.retain(|known| known.origin != RecordOrigin::Partition || mutated(PartitionMutation::MarksOutliveValue));
+        for known in other.0.iter().filter(|known| known.origin == RecordOrigin::Partition) {
+            self.note(&known.mark, known.origin);
         }
-    }
-
-    /// Gives a value without any marks the recency of the one before it.
-    #[inline]
-    pub(crate) fn inherit_recency(&mut self, earlier: &Self) {
-        if self.marks.is_empty() && earlier.recency().is_some() {
-            self.copy_age(earlier);
-        }
-    }
-
-    #[cold]
-    fn copy_age(&mut self, other: &Self) {
-        self.set_input_age(None);
-        other.iter().filter(|mark| is_about_age(mark)).for_each(|mark| self.note(mark));
-    }
-
-    /// The recency of the value, if a late record or a notice has set one.
-    #[inline]
-    pub(crate) fn recency(&self) -> Option<ValueRecency> {
-        Some(ValueRecency::of_marks(self.input_age()?, self.iter().find(|mark| revision_of(mark).is_some())?))
-    }
-
-    /// How often the recency was set. It orders the replicas of one update.
-    pub(crate) fn recency_revision(&self) -> u64 {
-        self.iter().find_map(revision_of).unwrap_or(0)
-    }
-
-    /// The mark of the causes stays when they have ended, so that a replica with this news differs from a value without any marks.
-    pub(crate) fn set_recency(&mut self, recency: ValueRecency) {
-        let revision = self.recency_revision() + 1;
-        self.set_input_age((recency != ValueRecency::default()).then(|| recency.input_age()));
-        self.note(&recency.causes(revision));
-    }
-
-    /// The age of the inputs, if the value is computed or has a recency. Such a value also has the mark of its publisher or of the causes.
-    #[inline]
-    pub(crate) fn input_age(&self) -> Option<InputAge> {
-        if self.marks.len() < 2 { None } else { self.marks.iter().find_map(InputAge::of_mark) }
-    }
-
-    #[inline(never)]
-    pub(crate) fn set_input_age(&mut self, age: Option<InputAge>) {
-        self.marks.retain(|known| !is_about_age(known));
-        age.into_iter().for_each(|age| self.note(&age.to_mark()));
     }
 
     /// Stores a mark that is not covered.
-    pub(crate) fn note(&mut self, mark: &PublisherMark) {
-        if let Some(latest) = self.marks.last_mut().filter(|latest| latest.publisher == mark.publisher) {
-            latest.pseq = mark.pseq;
+    pub(crate) fn note(&mut self, mark: &PublisherMark, origin: RecordOrigin) {
+        if let Some(latest) = self.0.last_mut().filter(|latest| latest.mark.publisher == mark.publisher) {
+            latest.mark.pseq = mark.pseq;
             return;
         }
-        // The publishers are in the order of their last quotes, so the first one is the least recent.
-        self.marks.retain(|known| known.publisher != mark.publisher);
-        if self.marks.len() == PUBLISHERS_MAX {
-            self.marks.remove(0);
-        }
-        self.marks.push(mark.clone());
-    }
-}
 
-fn is_about_age(mark: &PublisherMark) -> bool {
-    InputAge::of_mark(mark).is_some() || revision_of(mark).is_some()
+        self.0.retain(|known| known.mark.publisher != mark.publisher);
+        if self.0.len() == PUBLISHERS_MAX {
+            self.0.remove(0);
+        }
+        self.0.push(KnownPublisher { mark: mark.clone(), origin });
+    }
 }
 
 #[cfg(test)]
 mod tests {
-    use super::*;
+    use super::{IdOutcome::Accepted, *};
 
     #[test]
     fn remembered_ids_are_limited_by_count_and_age() {
@@ -197,11 +160,15 @@ mod tests {
         let mut ids = RecentIds::new(2, Duration::from_secs(10));
         let names: Vec<SmolStr> = ["a", "b", "c"].map(SmolStr::new).into();
         for (name, second) in names.iter().zip(0..) {
-            ids.insert(1, name, start + Duration::from_secs(second));
+            ids.insert(1, name, Accepted, start + Duration::from_secs(second));
         }
-        assert!(!ids.contains(1, &names[0]) && ids.contains(1, &names[1]) && !ids.contains(2, &names[1]));
+        assert!(
+            !ids.contains(1, &names[0], Accepted)
+                && ids.contains(1, &names[1], Accepted)
+                && !ids.contains(2, &names[1], Accepted)
+        );
         ids.expire(start + Duration::from_secs(12));
-        assert!(!ids.contains(1, &names[1]) && ids.contains(1, &names[2]));
+        assert!(!ids.contains(1, &names[1], Accepted) && ids.contains(1, &names[2], Accepted));
         assert_eq!(ids.known.len(), ids.oldest_first.len());
     }
 
@@ -210,11 +177,11 @@ mod tests {
         let mark = |publisher: usize, pseq| PublisherMark { publisher: publisher.to_string().into(), pseq };
         let mut marks = PublisherMarks::default();
         for publisher in 0..PUBLISHERS_MAX {
-            marks.note(&mark(publisher, 5));
+            marks.note(&mark(publisher, 5), RecordOrigin::Client);
         }
         assert!(marks.covers(&mark(0, 5)) && marks.covers(&mark(0, 4)) && !marks.covers(&mark(0, 6)));
-        marks.note(&mark(0, 6));
-        marks.note(&mark(99, 1));
+        marks.note(&mark(0, 6), RecordOrigin::Client);
+        marks.note(&mark(99, 1), RecordOrigin::Client);
         assert!(marks.covers(&mark(0, 6)) && !marks.covers(&mark(1, 5)) && marks.covers(&mark(99, 1)));
     }
 }

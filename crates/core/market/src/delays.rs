@@ -4,16 +4,14 @@
 
 use std::{cmp::Reverse, collections::BTreeSet, sync::Arc, time::Duration};
 
-use smol_str::{SmolStr, format_smolstr};
+use smol_str::format_smolstr;
 use tickwire_pubsub::Pattern;
+use tickwire_quotes::unstable::RecordOrigin;
 
-use crate::{PublisherMark, Symbol, Tick, clock::event_us, partitions::is_of_partition};
+use crate::{Symbol, Tick, clock::event_us};
 
 /// The beginning of the name of a copy.
 pub const COPY_PREFIX: &str = "DELAYED.";
-
-/// With the id of a log, the name is as long as a string can be without an allocation.
-const PUBLISHER_PREFIX: &str = "\u{1}delay/";
 
 /// `market.delay`. Without any rule, the prefix has no special meaning. Clones are cheap.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -90,20 +88,10 @@ pub fn names_copies((Pattern::Exact(text) | Pattern::Prefix(text)): &Pattern) ->
     text.starts_with(COPY_PREFIX)
 }
 
-/// The name under which the tick log with this id publishes copies.
-#[must_use]
-pub fn copy_publisher(log: u64) -> SmolStr {
-    format_smolstr!("{PUBLISHER_PREFIX}{log:016x}")
-}
-
-pub(crate) fn is_of_copy(mark: &PublisherMark) -> bool {
-    mark.publisher.starts_with(PUBLISHER_PREFIX)
-}
-
 /// Whether a tick belongs to a copy. Readers of a tick log can tell this without the settings.
 #[must_use]
 pub fn is_copied_tick(tick: &Tick) -> bool {
-    tick.mark.as_ref().is_some_and(is_of_copy)
+    tick.origin() == RecordOrigin::Copy
 }
 
 /// The time that puts the copy of a tick into the same bar as the tick itself.
@@ -115,7 +103,6 @@ pub fn bar_time_of(tick: &Tick) -> i64 {
 /// How long a tick had waited in a message broker before it was accepted.
 #[must_use]
 pub fn backlog_of(tick: &Tick) -> Duration {
-    let waited_us =
-        tick.mark.as_ref().filter(|mark| is_of_partition(mark)).map(|_| tick.accepted_us - bar_time_of(tick));
-    Duration::from_micros(waited_us.and_then(|waited| waited.try_into().ok()).unwrap_or(0))
+    let waited_us = if tick.origin() == RecordOrigin::Partition { tick.accepted_us - bar_time_of(tick) } else { 0 };
+    Duration::from_micros(waited_us.try_into().unwrap_or(0))
 }

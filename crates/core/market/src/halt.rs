@@ -1,4 +1,4 @@
-//! Trading halts: the state that an owner keeps, and the forms in which readers and the tick log get it.
+//! Trading halts: the state that an owner keeps, and the forms in which readers get it.
 
 pub(crate) mod wire;
 
@@ -9,12 +9,9 @@ use std::{
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
-use tickwire_pubsub::{Stamp, json::append_members};
-use tickwire_quotes::unstable::TradingStatus;
+use tickwire_pubsub::json::append_members;
 
-use crate::{
-    JoinSnapshot, Latest, Quote, Status, Symbol, Tick, TickKind, dedupe::PublisherMarks, partitions::quote_tick,
-};
+use crate::{JoinSnapshot, Latest, Status, Symbol, dedupe::PublisherMarks};
 
 tickwire_faults::mutations! {
     /// A deliberate bug in how a trading halt travels between nodes. The simulator must find each of them.
@@ -130,21 +127,4 @@ pub(crate) struct TradingState {
     pub(crate) ts: Option<i64>,
     /// Halts have their own marks, because a later price must not turn the retry of a halt into a duplicate.
     pub(crate) marks: PublisherMarks,
-}
-
-/// No quote has neither sides nor a last price, so this kind marks the tick of a halt or a resumption.
-const STATUS_KIND: TickKind = TickKind::Quote { sides: None, last: None };
-
-/// The tick of a halt or a resumption. It keeps the status in its id, so the log needs no new format.
-pub(crate) fn status_tick(record: &Quote, status: &TradingStatus, accepted_us: i64) -> Tick {
-    let id = Some(status.texts().join(":").into());
-    Tick { id, kind: STATUS_KIND, ..quote_tick(record, Stamp::default(), accepted_us) }
-}
-
-/// The trading status, if a tick is a halt or a resumption.
-#[inline]
-#[must_use]
-pub fn logged_status(tick: &Tick) -> Option<TradingStatus> {
-    let (status, reason) = tick.id.as_ref().filter(|_| tick.kind == STATUS_KIND)?.split_once(':')?;
-    TradingStatus::parse(status.as_bytes(), reason)
 }

@@ -12,8 +12,8 @@ pub mod bars;
 mod batch;
 mod books;
 pub mod calendar;
+mod caveats;
 mod clock;
-mod computed;
 mod config;
 mod dedupe;
 mod delays;
@@ -54,7 +54,7 @@ pub use market::{
 };
 pub use older_nodes::OlderNodeError;
 pub use ownership::{AttractionConfig, TakeoverMutation};
-pub use partitions::{PartitionMutation, is_overtaken, partition_publisher};
+pub use partitions::{PartitionMutation, is_overtaken};
 pub use snapshot::{JoinSnapshot, Latest, Resume, Since, SinceError, State, Status};
 pub use tap::{TapTrade, TapTrades, TapUpdate, TradeChange, UpdateTap};
 pub use tick::{Tick, TickKind, TickRecorder, TradeTick};
@@ -62,7 +62,7 @@ pub use tickwire_feeds as feed;
 pub use tickwire_quotes::{
     Batch, Decimal, DecimalError, Field, LastTrade, PublisherMark, Quote, QuoteFields, Rejected, Rejection, Sides,
     Source, Symbol, SymbolError, TICKER_PREFIX, TimeUnit, TradeAction, TradeEffect, TradeSide, TradeTerms, decode,
-    parse_ts, parse_whole, table, text, unix_us_of,
+    parse_ts, parse_whole, table, text, unix_us_of, unstable::partition_publisher,
 };
 pub use trades::{
     TRADES_EVENT, TRADES_PER_MESSAGE, TRADES_PREFIX, TradeMutation, TradePage, TradesConfig, symbol_of_internal_topic,

@@ -36,7 +36,10 @@ use std::{
 
 use futures_util::future::join_all;
 use tickwire_pubsub::{EpochClock, HeldWakeups, Members, Peers, PubSub, unstable::ShardBatches};
-use tickwire_quotes::internal::{BatchParts, Indexed};
+use tickwire_quotes::{
+    internal::{BatchParts, Indexed},
+    unstable::RecordOrigin,
+};
 
 pub use self::partitions::Receivers;
 pub use self::saved::{SavedSymbol, UnsavedValues, saved_at, saved_to_json};
@@ -113,6 +116,33 @@ pub enum LatestError {
     /// The owner did not answer in time.
     #[error("the owner of the symbol did not answer in time")]
     OwnerUnreachable,
+}
+
+/// Who hands a batch to the market. This decides the origin of its records.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Submitter {
+    /// A protocol or a feed, with records from outside.
+    Client,
+    /// A caller of [`Market::offer`]. It marks the records of a partition with that partition's
+    /// [name](crate::partition_publisher), so it must not pass on the names of others unchecked.
+    Program,
+    /// The reader of a tick log, with delayed copies.
+    TickLog,
+}
+
+impl Submitter {
+    #[inline]
+    fn set_origins(self, records: &mut [Indexed]) {
+        for Indexed { quote, .. } in records {
+            quote.set_origin(match self {
+                Self::Program if RecordOrigin::decode(quote.mark()) == RecordOrigin::Partition => {
+                    RecordOrigin::Partition
+                }
+                Self::Client | Self::Program => RecordOrigin::Client,
+                Self::TickLog => RecordOrigin::Copy,
+            });
+        }
+    }
 }
 
 /// The market of this node. Clones are cheap and share the same state.
@@ -197,18 +227,23 @@ impl Market {
     /// Like [`ingest`](Self::ingest), but does not wait. When this returns, the quotes of this node are published and the others are sent,
     /// in the order of the calls.
     pub fn offer(&self, batch: Batch) -> Answer<IngestReport> {
-        self.offer_as(batch, false)
+        self.offer_as(batch, Submitter::Program)
+    }
+
+    fn offer_as<R: From<FullReport> + 'static>(&self, batch: Batch, submitter: Submitter) -> Answer<R> {
+        let mut parts = BatchParts::from(batch);
+        submitter.set_origins(&mut parts.quotes);
+        submitter.set_origins(&mut parts.notices);
+        if let Some(delays) = self.0.delays.get()
+            && submitter != Submitter::TickLog
+        {
+            copies::reject_copies(delays, &mut parts);
+        }
+
+        self.offer_parts(parts, submitter == Submitter::Client)
     }
 
     /// With `awaits_bars`, the answer waits until the bars have tried to take very late trades.
-    fn offer_as<R: From<FullReport> + 'static>(&self, batch: Batch, awaits_bars: bool) -> Answer<R> {
-        let mut parts = batch.into();
-        if let Some(delays) = self.0.delays.get() {
-            copies::reject_copies(delays, &mut parts);
-        }
-        self.offer_parts(parts, awaits_bars)
-    }
-
     fn offer_parts<R: From<FullReport> + 'static>(&self, parts: BatchParts, awaits_bars: bool) -> Answer<R> {
         let BatchParts { mut quotes, mut rejected, publisher, notices, .. } = parts;
         if !self.0.members.is_lone() {

@@ -1,19 +1,13 @@
 //! Quotes that a feed has read from a partition of a message broker.
 //!
-//! Such a quote can arrive again after any crash, and the tick log must have it at least once. The name of its publisher identifies it on every
-//! node. The ADR *feeds from brokers* has the rules.
+//! Such a quote can arrive again after any crash, and the tick log must have it at least once.
+//! The ADR *feeds from brokers* has the rules.
 
-use smol_str::{SmolStr, format_smolstr};
 use tickwire_faults::mutated;
 use tickwire_pubsub::Stamp;
-use tickwire_quotes::unstable::{book_of, is_only_status};
+use tickwire_quotes::unstable::{RecordOrigin, book_of, is_only_status};
 
-use crate::{Decimal, Moment, PublisherMark, Quote, Rejection, Tick, TickKind, TradeTick, computed::ComputedTerms};
-
-const PREFIX: &str = "stream/";
-
-/// With the digits of a hash, the name is as long as a string can be without an allocation.
-const NAME_BYTES: usize = PREFIX.len() + 16;
+use crate::{Decimal, Moment, Quote, Rejection, Tick, TickKind, TradeTick};
 
 tickwire_faults::mutations! {
     /// A deliberate bug in how an owner treats quotes from brokers. The simulator must find each of them.
@@ -30,27 +24,16 @@ tickwire_faults::mutations! {
     EqualTimeShown,
 }
 
-/// The name of the publisher that stands for the partition with this hash.
-#[must_use]
-pub fn partition_publisher(hash: u64) -> SmolStr {
-    format_smolstr!("{PREFIX}{hash:016x}")
-}
-
 /// Whether a quote was refused only because a newer one has come first. The owner logs such a quote from a partition.
 #[must_use]
 pub fn is_overtaken(rejection: &Rejection) -> bool {
     matches!(rejection.code(), "out_of_order" | "too_late")
 }
 
-#[inline]
-pub(crate) fn is_of_partition(mark: &PublisherMark) -> bool {
-    mark.publisher.len() == NAME_BYTES && mark.publisher.starts_with(PREFIX)
-}
-
 /// Adds the ticks of a duplicate or a late quote, if it is from a partition. The node that accepted it first may have died before its log was synced.
 #[cold]
 pub(crate) fn log_dropped(quote: &Quote, now: Moment, ticks: &mut Vec<Tick>) {
-    if quote.mark().is_some_and(is_of_partition) && !mutated(PartitionMutation::DroppedQuoteUnlogged) {
+    if quote.origin() == RecordOrigin::Partition && !mutated(PartitionMutation::DroppedQuoteUnlogged) {
         ticks.extend(unstamped_ticks(quote, now.unix_us));
     }
 }
@@ -58,7 +41,7 @@ pub(crate) fn log_dropped(quote: &Quote, now: Moment, ticks: &mut Vec<Tick>) {
 /// The same for the bid and ask of a trade that was accepted without them.
 #[cold]
 pub(crate) fn log_late_sides(trade: &Quote, now: Moment, ticks: &mut Vec<Tick>) {
-    if trade.mark().is_some_and(is_of_partition) {
+    if trade.origin() == RecordOrigin::Partition {
         ticks.extend(unstamped_ticks(trade, now.unix_us).skip(1));
     }
 }
@@ -88,7 +71,7 @@ pub(crate) fn quote_tick(quote: &Quote, stamp: Stamp, accepted_us: i64) -> Tick 
         stamp,
         accepted_us,
         ts: quote.ts(),
-        id: quote.id().filter(|id| !is_trade && ComputedTerms::read(id).is_none()).cloned(),
+        id: if is_trade { None } else { quote.id().cloned() },
         mark: quote.mark().cloned(),
         source: quote.source(),
         kind: TickKind::Quote { sides: quote.sides().copied(), last: quote.last().filter(|_| !is_trade).copied() },

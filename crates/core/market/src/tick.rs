@@ -1,5 +1,7 @@
 //! Ticks: the accepted quotes and trades of a node one by one, for its tick log.
 
+pub(crate) mod wire;
+
 use std::fmt::Debug;
 
 use futures_util::future::BoxFuture;
@@ -8,7 +10,8 @@ use tickwire_pubsub::Stamp;
 use tickwire_quotes::Auction;
 
 use crate::{
-    Decimal, LastTrade, PublisherMark, Sides, Source, Symbol, TradeAction, TradeEffect, TradeSide, halt::logged_status,
+    Decimal, LastTrade, PublisherMark, Sides, Source, Symbol, TradeAction, TradeEffect, TradeSide,
+    tick::wire::logged_status,
 };
 
 /// An accepted quote, trade, correction or cancellation. Unlike a [`TapUpdate`](crate::TapUpdate), it has nothing from earlier quotes.

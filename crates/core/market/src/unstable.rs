@@ -3,9 +3,9 @@
 pub use tickwire_feeds::unstable::describe_file;
 pub use tickwire_quotes::unstable::{
     BarBody, BarCalendar, BarRow, BarTimes, BodyNotes, Book, BookBudget, BookFields, BookKind, BookRecord, BooksConfig,
-    FileOptions, Level, Notice, PriceStep, Recency, TableBar, TradingStatus, ViewShape, add_delay, book_of, book_quote,
-    decode_body, decode_file, delayed_by, notice_quote, read_bar_body, rename_reserved_publishers, set_recency,
-    status_quote,
+    ComputedKind, ComputedTerms, FileOptions, InputAge, Level, Notice, PriceStep, Recency, TableBar, TradingStatus,
+    ViewShape, add_delay, book_of, book_quote, copy_publisher, decode_body, decode_file, delayed_by, notice_quote,
+    read_bar_body, rename_reserved_publishers, set_recency, status_quote,
 };
 pub use tickwire_quotes::{Auction, internal::write_integer};
 
@@ -32,9 +32,8 @@ pub use crate::{
         dates::{first_bar_of_day, parse_day, start_of_day},
         listed::{list_instruments, lists_same_markets, share_hours_with_copies},
     },
-    computed::{ComputedKind, ComputedTerms, InputAge},
-    delays::{COPY_PREFIX, Delays, backlog_of, bar_time_of, copy_publisher, is_copied_tick, names_copies},
-    halt::{Halt, HaltMutation, WithHalt, add_halt, logged_status, status_json, wire::halt_from_wire},
+    delays::{COPY_PREFIX, Delays, backlog_of, bar_time_of, is_copied_tick, names_copies},
+    halt::{Halt, HaltMutation, WithHalt, add_halt, status_json, wire::halt_from_wire},
     history_share::HistoryShare,
     instruments::{Instrument, InstrumentColumns, Instruments, InstrumentsError, InstrumentsFile, SplitRatio, Splits},
     market::books::{book_budget, read_book, read_books},
@@ -51,6 +50,7 @@ pub use crate::{
         day::{TradingDay, TradingDays},
         session::{SessionState, end_of_bar},
     },
+    tick::wire::logged_status,
     trades::prices::{trade_batch_prices, trade_batch_topic},
     trades::range::{TradeRange, TradeRangeQuery},
 };

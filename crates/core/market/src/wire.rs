@@ -322,7 +322,7 @@ pub(crate) fn quote_to_wire(quote: &Quote, now: Moment) -> pb::Quote {
         last_size: quote.last().and_then(|last| last.size).map(decimal_to_wire),
         ts,
         has_ts: quote.ts().is_some(),
-        id: quote.id().map(ToString::to_string).unwrap_or_default(),
+        id: quote.encode_id(),
         publisher: mark.map(|mark| mark.publisher.to_string()).unwrap_or_default(),
         pseq: mark.map(|mark| mark.pseq).unwrap_or_default(),
         has_pseq: mark.is_some(),
@@ -347,10 +347,12 @@ pub(crate) fn quote_to_wire(quote: &Quote, now: Moment) -> pb::Quote {
 /// The sender has validated the quote, but its version may have weaker rules.
 #[inline(always)]
 pub(crate) fn quote_from_wire(quote: pb::Quote) -> Result<Quote, Rejection> {
-    match &quote.recency {
+    let mut record = match &quote.recency {
         None => record_from_wire(&quote),
         Some(recency) => decode_with_recency(&quote, recency),
-    }
+    };
+    record.iter_mut().for_each(Quote::decode_labels);
+    record
 }
 
 #[inline(always)]

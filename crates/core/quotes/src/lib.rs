@@ -16,7 +16,6 @@ mod mapping;
 mod quote;
 mod recency;
 mod rejection;
-mod reserved_publishers;
 mod symbol;
 pub mod table;
 pub mod text;

@@ -1,14 +1,46 @@
-//! Quotes: the input of publishers.
+//! Quotes and the other *records* that publishers send. Each has a [kind](RecordKind) and an [origin](RecordOrigin).
+
+pub(crate) mod computed;
+pub(crate) mod label_wire;
 
 use std::sync::Arc;
 
 use smol_str::{SmolStr, format_smolstr};
 use tickwire_pubsub::TraceContext;
 
+use self::computed::ComputedTerms;
 use crate::recency::{Notice, Recency};
 use crate::{
     Decimal, Field, Rejection, Symbol, TradeAction, TradeTerms, book::record::BookRecord, halt::TradingStatus,
 };
+
+/// What a record says. A quote, a trade or a book record can also halt or resume trading.
+#[derive(Debug, Clone, Copy)]
+pub enum RecordKind<'a> {
+    /// New prices: bid and ask, the last price, or both.
+    Quote,
+    /// New prices that a node has computed from other symbols.
+    Computed(&'a ComputedTerms),
+    /// A trade, or its correction or cancellation. It can bring bid and ask.
+    Trade(TradeTerms),
+    /// A snapshot or a change of the order book.
+    Book(&'a BookRecord),
+    /// A statement about whether the current value still holds.
+    Notice(&'a Notice),
+    /// A halt or a resumption without any prices.
+    Status(&'a TradingStatus),
+}
+
+/// Where a record comes from. The way by which it enters the market decides this, and never its content.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum RecordOrigin {
+    /// A publisher, the feed of a venue or of a file, a script or custom code.
+    Client,
+    /// A partition of a message broker. Its records can be old, and arrive again after a crash.
+    Partition,
+    /// A tick log that repeats a symbol as its delayed copy.
+    Copy,
+}
 
 /// Bid and ask. A quote replaces both together, and a missing side becomes empty. So a quote with only a `bid` makes a one-sided market. Both
 /// sides are empty if the publisher has written that there are no orders.
@@ -154,6 +186,7 @@ pub struct Quote {
     mark: Option<PublisherMark>,
     source: Option<Source>,
     trade: Option<TradeTerms>,
+    origin: RecordOrigin,
     extras: Option<Arc<Extras>>,
 }
 
@@ -164,6 +197,7 @@ struct Extras {
     trace: Option<TraceContext>,
     book: Option<BookRecord>,
     notice: Option<Notice>,
+    computed: Option<ComputedTerms>,
     recency: Recency,
     status: Option<TradingStatus>,
 }
@@ -195,7 +229,7 @@ impl Quote {
             return Err(Rejection::InvalidMark("id must have 1 to 128 bytes"));
         }
         check_publisher(mark.as_ref())?;
-        Ok(Self { symbol, sides, last, ts, id, mark, source, trade: None, extras: None })
+        Ok(Self { symbol, sides, last, ts, id, mark, source, trade: None, origin: RecordOrigin::Client, extras: None })
     }
 
     /// Validates a trade. `last`, `last_size` and `ts` are its price, size and time, and `trade_id` is the venue's id. Without that id, a new
@@ -221,7 +255,45 @@ impl Quote {
             trade_id => trade_id,
         };
         terms.check_id(id.as_ref())?;
-        Ok(Self { symbol, sides, last, ts, id, mark, source, trade: Some(terms), extras: None })
+        Ok(Self {
+            symbol,
+            sides,
+            last,
+            ts,
+            id,
+            mark,
+            source,
+            trade: Some(terms),
+            origin: RecordOrigin::Client,
+            extras: None,
+        })
+    }
+
+    /// What the record says.
+    #[doc(hidden)]
+    #[inline]
+    #[must_use]
+    pub fn kind(&self) -> RecordKind<'_> {
+        if let Some(terms) = self.trade {
+            return RecordKind::Trade(terms);
+        }
+
+        let has_prices = self.sides.is_some() || self.last.is_some();
+        match self.extras.as_deref() {
+            Some(Extras { notice: Some(notice), .. }) => RecordKind::Notice(notice),
+            Some(Extras { book: Some(book), .. }) => RecordKind::Book(book),
+            Some(Extras { computed: Some(terms), .. }) => RecordKind::Computed(terms),
+            Some(Extras { status: Some(status), .. }) if !has_prices => RecordKind::Status(status),
+            _ => RecordKind::Quote,
+        }
+    }
+
+    /// Where the record comes from.
+    #[doc(hidden)]
+    #[inline]
+    #[must_use]
+    pub fn origin(&self) -> RecordOrigin {
+        self.origin
     }
 
     /// The terms, if the record is a trade, or the correction or cancellation of one.
@@ -291,7 +363,7 @@ impl Quote {
     #[inline]
     pub fn set_trace(&mut self, cause: Option<TraceContext>) {
         if cause.is_some() || self.trace().is_some() {
-            Arc::make_mut(self.extras.get_or_insert_default()).trace = cause;
+            self.extras_mut().trace = cause;
         }
     }
 
@@ -301,6 +373,10 @@ impl Quote {
     pub fn with_ts(mut self, ts: i64) -> Self {
         self.ts = Some(ts.clamp(0, Self::TS_MAX));
         self
+    }
+
+    fn extras_mut(&mut self) -> &mut Extras {
+        Arc::make_mut(self.extras.get_or_insert_default())
     }
 }
 
@@ -324,7 +400,18 @@ pub fn book_quote(fields: QuoteFields, book: BookRecord) -> Result<Quote, Reject
     check_ts(ts)?;
     check_publisher(mark.as_ref())?;
     let extras = Some(Arc::new(Extras { book: Some(book), ..Extras::default() }));
-    Ok(Quote { symbol, sides: None, last: None, ts, id: None, mark, source, trade: None, extras })
+    Ok(Quote {
+        symbol,
+        sides: None,
+        last: None,
+        ts,
+        id: None,
+        mark,
+        source,
+        trade: None,
+        origin: RecordOrigin::Client,
+        extras,
+    })
 }
 
 /// The book record, if this is one.
@@ -347,7 +434,18 @@ pub fn identified_notice(fields: QuoteFields, notice: Notice, book: Option<BookR
     let id = id.filter(|id| mark_fits(id));
     let mark = mark.filter(|mark| mark_fits(&mark.publisher));
     let extras = Some(Arc::new(Extras { notice: Some(notice), book, ..Extras::default() }));
-    Quote { symbol, sides: None, last: None, ts, id, mark, source: None, trade: None, extras }
+    Quote {
+        symbol,
+        sides: None,
+        last: None,
+        ts,
+        id,
+        mark,
+        source: None,
+        trade: None,
+        origin: RecordOrigin::Client,
+        extras,
+    }
 }
 
 /// The notice, if this record is one.
@@ -372,7 +470,7 @@ pub fn status_quote(fields: QuoteFields, status: TradingStatus) -> Result<Quote,
 #[must_use]
 pub fn with_status(mut quote: Quote, status: Option<TradingStatus>) -> Quote {
     if status.as_ref() != status_of(&quote) {
-        Arc::make_mut(quote.extras.get_or_insert_default()).status = status;
+        quote.extras_mut().status = status;
     }
     quote
 }
@@ -388,11 +486,7 @@ pub fn status_of(quote: &Quote) -> Option<&TradingStatus> {
 #[inline]
 #[must_use]
 pub fn is_only_status(quote: &Quote) -> bool {
-    status_of(quote).is_some()
-        && quote.sides.is_none()
-        && quote.last.is_none()
-        && quote.trade.is_none()
-        && book_of(quote).is_none()
+    matches!(quote.kind(), RecordKind::Status(_))
 }
 
 /// How far a record is behind its market.
@@ -405,7 +499,7 @@ pub fn recency_of(quote: &Quote) -> Recency {
 /// Sets how far a record is behind its market. A punctual record needs no memory for this.
 pub fn set_recency(quote: &mut Quote, recency: Recency) {
     if recency != recency_of(quote) {
-        Arc::make_mut(quote.extras.get_or_insert_default()).recency = recency;
+        quote.extras_mut().recency = recency;
     }
 }
 

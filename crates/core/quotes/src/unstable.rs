@@ -26,11 +26,13 @@ pub use crate::{
         message::{JsonMessage, json_elements, json_text},
     },
     quote::{
-        book_of, book_quote, identified_notice, is_only_status, mark_gap, notice_of, notice_quote, recency_of,
-        set_recency, status_of, status_quote, with_status,
+        RecordKind, RecordOrigin, book_of, book_quote,
+        computed::{ComputedKind, ComputedTerms, InputAge},
+        identified_notice, is_only_status,
+        label_wire::{INPUTS_PREFIX, REFUSED_PREFIX, copy_publisher, partition_publisher, rename_reserved_publishers},
+        mark_gap, notice_of, notice_quote, recency_of, set_recency, status_of, status_quote, with_status,
     },
     recency::{DELAY_MIN, Notice, Recency, add_delay, delayed_by},
-    reserved_publishers::rename_reserved_publishers,
     table::{
         reader::{FileFacts, FileOptions, TableReader},
         records::Records,

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use parking_lot::Mutex;
 use tickwire_broker::{CommandOutcome, Message, Qos, Refusal, UserDelivery, is_device_name, is_valid_topic};
-use tickwire_market::{Answer, IngestReport, Market, decode::decode_json};
+use tickwire_market::{Answer, IngestReport, Market, decode::decode_json, unstable::rename_reserved_publishers};
 use tickwire_pubsub::{Payload, TraceContext, json::append_members};
 
 use crate::{
@@ -186,7 +186,7 @@ impl Publisher {
         if let Some(cause) = cause {
             batch = batch.traced(cause);
         }
-        Ok(market.offer(batch))
+        Ok(market.offer(rename_reserved_publishers(batch)))
     }
 }
 

@@ -3,7 +3,7 @@
 use http::HeaderMap;
 use tickwire_market::{
     Batch, Market,
-    unstable::{FullReport, offer_counted, rename_reserved_publishers},
+    unstable::{FullReport, offer_counted},
 };
 use tracing::Instrument as _;
 
@@ -21,9 +21,8 @@ pub(super) fn publish(
     traces: Option<&Traces>,
     client: &Principal,
     headers: &HeaderMap,
-    batch: Batch,
+    mut batch: Batch,
 ) -> impl Future<Output = FullReport> + use<> {
-    let mut batch = rename_reserved_publishers(batch);
     if let Some(name) = client.name() {
         batch = batch.published_by(name);
     }

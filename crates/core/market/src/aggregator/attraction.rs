@@ -22,18 +22,18 @@ pub(super) struct Destination {
 impl Aggregator {
     /// Notes where the quote came from that a symbol has just got.
     pub(crate) fn note_arrival(&mut self, slot: Slot, origin: Origin, now: Moment, stay_time: Duration) -> Hint {
-        self.symbols[slot.0 as usize].arrivals.note(origin, now.instant, stay_time)
+        self.symbols[slot.0 as usize].ownership.arrivals.note(origin, now.instant, stay_time)
     }
 
     /// Where the quotes of each symbol arrive.
     pub(crate) fn arrivals(&self) -> impl Iterator<Item = (&Symbol, &Arrivals)> {
-        self.symbols.iter().map(|(_, state)| (&state.symbol, &state.arrivals))
+        self.symbols.iter().map(|(_, state)| (&state.symbol, &state.ownership.arrivals))
     }
 
     /// Lets a symbol move to the node where its quotes arrive, with the next handovers.
     pub(crate) fn promise(&mut self, symbol: Symbol, node: &NodeId) {
         if let Some(&slot) = self.index.get(&symbol) {
-            self.symbols[slot as usize].promised_to = Some(Box::new(node.clone()));
+            self.symbols[slot as usize].ownership.promised_to = Some(Box::new(node.clone()));
             self.misplaced.push(symbol);
         }
     }
@@ -46,10 +46,10 @@ impl Aggregator {
         self.may_have_attracted = false;
         let before = self.misplaced.len();
         for (_, state) in &mut self.symbols {
-            if state.arrivals.expire(now.instant, stay_time) {
+            if state.ownership.arrivals.expire(now.instant, stay_time) {
                 self.misplaced.push(state.symbol.clone());
             }
-            self.may_have_attracted |= state.arrivals.is_attracted();
+            self.may_have_attracted |= state.ownership.arrivals.is_attracted();
         }
         self.misplaced.len() - before
     }
@@ -58,12 +58,13 @@ impl Aggregator {
     pub(super) fn take_destination(&mut self, slot: u32) -> Option<Destination> {
         let directory = self.directory.as_ref()?;
         let state = &mut self.symbols[slot as usize];
-        if let Some(node) = state.promised_to.take().filter(|node| directory.accepts_symbols(node)) {
+        if let Some(node) = state.ownership.promised_to.take().filter(|node| directory.accepts_symbols(node)) {
             return Some(Destination { node: *node, attracts: true });
         }
         let may_keep =
             directory.state() == Some(MemberState::Ready) || mutated(AttractionMutation::AttractedNotDrained);
-        let owner = directory.better_owner(&state.symbol).filter(|_| !(may_keep && state.arrivals.is_attracted()))?;
+        let owner =
+            directory.better_owner(&state.symbol).filter(|_| !(may_keep && state.ownership.arrivals.is_attracted()))?;
         Some(Destination { node: owner.clone(), attracts: false })
     }
 }

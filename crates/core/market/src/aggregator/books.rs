@@ -49,7 +49,7 @@ impl Aggregator {
         let Some(state) = self.state(&query.symbol) else {
             return if self.owner(&query.symbol) == Owner::This { BookAnswer::NoBook } else { BookAnswer::Later };
         };
-        let read = |book: &OwnedBook| book.read(query, state.stamp.epoch, now, self.config.stale_after);
+        let read = |book: &OwnedBook| book.read(query, state.stream.stamp().epoch, now, self.config.stale_after);
         state.book.as_deref().map(read).map_or(BookAnswer::NoBook, BookAnswer::Book)
     }
 

@@ -4,18 +4,20 @@ use std::time::Duration;
 
 use tickwire_pubsub::Epoch;
 
-use super::{Aggregator, SymbolState};
-use crate::{
-    Moment, State, Status, Symbol, dedupe::PublisherMarks, ownership::Forgotten, publication::Publications,
-    value::Value,
-};
+use super::{Aggregator, SymbolState, liveness::Liveness};
+use crate::{Moment, Symbol, ownership::Forgotten, publication::Publications, value::Value};
 
 impl SymbolState {
     fn is_covered_by(&self, forgotten: &Forgotten) -> bool {
         // Without an update in the current epoch, the value is from the one before.
-        let was_never_quoted = (self.book.is_some() || self.marks.trading.is_some()) && !self.value.is_known;
-        let stamp = if self.stamp.seq == 0 && !was_never_quoted { self.inherited } else { self.stamp };
-        forgotten.covers(stamp, self.accepted)
+        let was_never_quoted =
+            (self.book.is_some() || self.liveness.caveats().trading.is_some()) && !self.value.is_known;
+        let stamp = if self.stream.stamp().seq == 0 && !was_never_quoted {
+            self.ownership.inherited
+        } else {
+            self.stream.stamp()
+        };
+        forgotten.covers(stamp, self.liveness.accepted())
     }
 }
 
@@ -42,9 +44,9 @@ impl Aggregator {
         }
         let Some(&slot) = self.index.get(&forgotten.symbol).filter(|_| is_covered) else { return had_replica };
         let state = &mut self.symbols[slot as usize];
-        (state.value, state.marks) = (Value::default(), PublisherMarks::default());
-        state.status = Status { state: State::Stale, since_us: now.unix_us };
-        state.withheld = None;
+        state.value = Value::default();
+        state.liveness = Liveness::unquoted(now, now.unix_us);
+        state.ownership.withheld = None;
         self.continue_in(next, slot, now, out);
         self.remove(slot);
         true
@@ -60,7 +62,8 @@ impl Aggregator {
     /// The symbols of this shard that had no quote and no book record for this time.
     pub(crate) fn silent_for(&self, time: Duration, now: Moment) -> Vec<Symbol> {
         let silent = self.symbols.iter().filter(|(_, state)| {
-            now.since(state.accepted) >= time && state.book.as_ref().is_none_or(|book| book.silence(now) >= time)
+            now.since(state.liveness.accepted()) >= time
+                && state.book.as_ref().is_none_or(|book| book.silence(now) >= time)
         });
         silent.map(|(_, state)| state.symbol.clone()).collect()
     }

@@ -1,36 +1,23 @@
-//! How a shard gains and loses symbols: takeover, handover and lost claims. The ADR *claims* has the rules.
+//! How a shard gains and loses symbols: replicas, takeovers and lost claims. The ADR *claims* has the rules.
 
 use std::{
-    cmp::Ordering,
-    collections::{BTreeMap, BTreeSet},
+    cmp::{Ordering, max_by_key},
+    collections::BTreeSet,
     sync::Arc,
-    time::Duration,
 };
 
 use bytes::Bytes;
-use hashbrown::HashSet;
 use tickwire_faults::{Mutation, mutated};
-use tickwire_pubsub::{Epoch, MemberState, NodeId, Stamp, View, unstable::Recipients};
+use tickwire_pubsub::{Epoch, NodeId, Stamp, View};
 
-use super::{Aggregator, SymbolState, attraction::Destination, recency::SWEEPS_AFTER_HANDOVER};
+use super::{Aggregator, SymbolState, liveness::StatusContext};
 use crate::{
-    Moment, State, Symbol, TakeoverMutation, TradeMutation,
-    books::BookMutation,
-    ownership::{
-        Arrivals, Claim, ClaimMessage, ClaimOutcome, Directory, Freshness, HandoverState, Owner, SymbolReplica,
-    },
+    Moment, Symbol,
+    ownership::{Claim, ClaimMessage, ClaimOutcome, Directory, Freshness, Owner, SymbolReplica},
     publication::Publications,
     trades::{Ledger, Tenure},
     unstable::RecoveryMutation,
-    update_ring::Ring,
 };
-
-/// The most symbols, and the most updates of these symbols, in one handover. Together they have about 300 KiB.
-const HANDOVER_SYMBOLS_MAX: usize = 256;
-const HANDOVER_UPDATES_MAX: usize = 4_096;
-
-/// This many levels of a book are as large as an update.
-const LEVELS_PER_UPDATE: usize = 6;
 
 /// After this many earlier trades of all shards for new replica nodes, further symbols wait for the next round.
 const COPIED_TRADES_MAX: usize = 10_000;
@@ -52,52 +39,76 @@ pub(crate) struct ClaimEffect {
 }
 
 impl SymbolState {
-    /// Continues from the last value of another epoch. The symbol must be new, or must enter a new epoch next.
-    pub(super) fn inherit(&mut self, replica: SymbolReplica, now: Moment, stale_after: Duration) {
-        (self.value, self.accepted, self.marks, self.inherited) =
-            (replica.value, replica.accepted, replica.marks, replica.stamp);
-        self.sides_us = self.value.sides_us(self.accepted.unix_us);
-        self.status = self.status_at(now, stale_after);
-        self.stamp.seq = 0;
+    /// Gives a new symbol everything that a replica has.
+    pub(super) fn begin_with(&mut self, replica: &SymbolReplica, context: &StatusContext) {
+        self.publishers.marks = replica.marks.clone();
+        self.liveness.take_lateness_of(replica);
+        if let Some(trading) = &replica.caveats.trading {
+            self.liveness.set_trading(Arc::clone(trading));
+        }
+        self.inherit(replica, context);
+    }
+
+    /// Takes the last value of another epoch, for an epoch without updates.
+    fn inherit(&mut self, replica: &SymbolReplica, context: &StatusContext) {
+        self.value = replica.value;
+        self.ownership.inherited = replica.stamp;
+        self.liveness.accept_inherited(&replica.value, replica.accepted);
+        self.liveness.reset(self.verdict(context));
+    }
+
+    /// Adds the marks of a replica. Returns whether its value [is missing](Self::is_missing). The caller must then take
+    /// that value, because the symbol now has its lateness and its positions in partitions.
+    pub(super) fn merge_marks(&mut self, replica: &SymbolReplica) -> bool {
+        self.publishers.marks.merge(&replica.marks);
+
+        let is_news = self.is_missing(replica);
+        if is_news {
+            self.publishers.marks.replace_partitions(&replica.marks);
+            self.liveness.take_lateness_of(replica);
+        }
+        is_news
     }
 
     pub(super) fn replica(&self) -> SymbolReplica {
         SymbolReplica {
             symbol: self.symbol.clone(),
-            stamp: self.stamp,
+            stamp: self.stream.stamp(),
             value: self.value,
-            accepted: self.accepted,
-            marks: self.marks.clone(),
+            accepted: self.liveness.accepted(),
+            marks: self.publishers.marks.clone(),
+            caveats: self.liveness.caveats().clone(),
             trades: None,
         }
     }
 
-    fn claim(&self, owner: &NodeId) -> Claim {
-        Claim { epoch: self.stamp.epoch, handovers: self.handovers, owner: owner.clone() }
+    pub(super) fn claim(&self, owner: &NodeId) -> Claim {
+        Claim { epoch: self.stream.stamp().epoch, handovers: self.ownership.handovers, owner: owner.clone() }
     }
 
     fn claim_message(&self, owner: &NodeId) -> ClaimMessage {
-        let fresh = self.value.is_known.then_some(Freshness::new(self.value.ts, self.accepted));
-        ClaimMessage { symbol: self.symbol.clone(), claim: self.claim(owner), seq: self.stamp.seq, fresh }
+        let fresh = self.value.is_known.then_some(Freshness::new(self.value.ts, self.liveness.accepted()));
+        ClaimMessage { symbol: self.symbol.clone(), claim: self.claim(owner), seq: self.stream.stamp().seq, fresh }
     }
 
     /// Whether a replica from another epoch has a newer value. If this epoch continues that one and has no quotes yet, the sequence
     /// numbers decide. Otherwise the freshness decides.
     pub(super) fn is_missing(&self, replica: &SymbolReplica) -> bool {
-        let is_inherited = replica.stamp.epoch == self.inherited.epoch;
-        let is_known =
-            replica.stamp.epoch == self.stamp.epoch || (is_inherited && replica.stamp.seq <= self.inherited.seq);
+        let is_inherited = replica.stamp.epoch == self.ownership.inherited.epoch;
+        let is_known = replica.stamp.epoch == self.stream.stamp().epoch
+            || (is_inherited && replica.stamp.seq <= self.ownership.inherited.seq);
         if is_known || !replica.value.is_known {
             return false;
         }
-        let has_quote = self.stamp.seq > 0 && self.withheld.as_ref().is_none_or(|withheld| withheld.has_quote());
-        let own = Freshness::new(self.value.ts, self.accepted);
+        let has_quote =
+            self.stream.stamp().seq > 0 && self.ownership.withheld.as_ref().is_none_or(|withheld| withheld.has_quote());
+        let own = Freshness::new(self.value.ts, self.liveness.accepted());
         !self.value.is_known || (is_inherited && !has_quote) || replica.freshness().is_newer_than(&own)
     }
 
     /// Whether another node may have to get this symbol.
     pub(super) fn may_move(&self, directory: &Directory) -> bool {
-        self.promised_to.is_some() || directory.better_owner(&self.symbol).is_some()
+        self.ownership.promised_to.is_some() || directory.better_owner(&self.symbol).is_some()
     }
 }
 
@@ -126,7 +137,8 @@ impl Aggregator {
         self.trades.copy_pause = self.trades.copy_pause.saturating_sub(1);
         let budget = if self.trades.copy_pause > 0 { 0 } else { COPIED_TRADES_MAX / self.config.shards.max(1) };
 
-        let due = std::mem::take(&mut self.replicas_due);
+        let next_round = Vec::with_capacity(self.replicas_due.len());
+        let due = std::mem::replace(&mut self.replicas_due, next_round);
         self.take_replicas(due, repeats_trades, budget)
     }
 
@@ -140,17 +152,17 @@ impl Aggregator {
     /// `budget` is the number of earlier trades that new replica nodes may get.
     fn take_replicas(
         &mut self,
-        mut due: Vec<Symbol>,
+        due: Vec<Symbol>,
         repeats_trades: bool,
         mut budget: usize,
     ) -> Vec<(NodeId, SymbolReplica)> {
         let mut replicas = Vec::with_capacity(due.len());
         self.preload_values(&due);
-        for symbol in due.drain(..) {
+        for symbol in due {
             let Some(&slot) = self.index.get(&symbol) else { continue };
             let mut trades = self.take_unreplicated(slot, repeats_trades);
             let state = &mut self.symbols[slot as usize];
-            state.replica_due = false;
+            state.replica_due.leave();
             let Some(directory) = self.directory.as_ref().filter(|_| !mutated(Mutation::NoCopies)) else { continue };
             let mut nodes =
                 directory.replica_nodes(&symbol).take(if mutated(Mutation::OneHeir) { 1 } else { 2 }).peekable();
@@ -158,19 +170,18 @@ impl Aggregator {
             if let Some(ledger) = &mut ledger {
                 ledger.copied_to.retain(|node| directory.replica_nodes(&symbol).any(|other| other == node));
             }
+            let mut is_incomplete = false;
             while let Some(node) = nodes.next() {
                 let mut trades = if nodes.peek().is_some() { trades.clone() } else { trades.take() };
                 if let (Some(ledger), Some(run)) = (&mut ledger, &mut trades) {
-                    state.replica_due |= !ledger.complete_copy(node, run, &mut budget);
+                    is_incomplete |= !ledger.complete_copy(node, run, &mut budget);
                 }
                 replicas.push((node.clone(), SymbolReplica { trades, ..state.replica() }));
             }
-            if state.replica_due {
-                self.replicas_due.push(symbol.clone());
+            if is_incomplete {
+                state.mark_replica_due(&mut self.replicas_due);
             }
         }
-        due.append(&mut self.replicas_due);
-        self.replicas_due = due;
         replicas
     }
 
@@ -192,7 +203,9 @@ impl Aggregator {
         let Some(directory) = &self.directory else { return };
         for (_, state) in &mut self.symbols {
             self.trades.copy_again(&state.symbol, replica_node);
-            if !state.replica_due && directory.replica_nodes(&state.symbol).any(|other| other == replica_node) {
+            if !state.replica_due.is_queued()
+                && directory.replica_nodes(&state.symbol).any(|other| other == replica_node)
+            {
                 state.mark_replica_due(&mut self.replicas_due);
             }
         }
@@ -271,8 +284,8 @@ impl Aggregator {
         if ready_nodes_changed {
             self.replicas_due.clear();
             for (_, state) in &mut self.symbols {
-                state.replica_due = true;
-                self.replicas_due.push(state.symbol.clone());
+                state.replica_due.leave();
+                state.mark_replica_due(&mut self.replicas_due);
             }
         }
         taken
@@ -328,7 +341,7 @@ impl Aggregator {
             let is_saved = directory.is_to_offer(&replica.symbol) && !mutated(RecoveryMutation::TradesOfOlderValueKept);
             replica.stamp.epoch != message.claim.epoch
                 && (is_saved
-                    || replica.marks.trading.is_some()
+                    || replica.caveats.trading.is_some()
                     || message.fresh.is_none_or(|fresh| replica.freshness().is_newer_than(&fresh)))
         };
         let newer = directory
@@ -398,51 +411,10 @@ impl Aggregator {
     ) -> Option<(NodeId, SymbolReplica)> {
         self.merge_trades(&replica.symbol, replica.trades.clone(), now);
         if let Some(&slot) = self.index.get(&replica.symbol) {
-            self.merge_trading(slot, &replica.marks, now, out);
-            let value = self.with_own_trade(slot, replica.value);
-            let state = &mut self.symbols[slot as usize];
-            let (is_news, is_of_later_run) = (state.is_missing(&replica), replica.stamp.epoch > state.stamp.epoch);
-            state.marks.merge(&replica.marks);
-            if is_news {
-                state.marks.replace_partitions(&replica.marks);
-            }
-            if let Some(directory) = self.directory.as_ref().filter(|_| is_of_later_run) {
-                // Some clients follow a later epoch that this owner did not know. They would ignore all updates of the owner's epoch as
-                // old. They have also seen the replica's value, so they must not get the older one again.
-                directory.observe(replica.stamp.epoch);
-                if is_news {
-                    let marks = std::mem::take(&mut state.marks);
-                    state.inherit(SymbolReplica { value, marks, ..replica }, now, self.config.stale_after);
-                    let symbol = state.symbol.clone();
-                    self.mark_replica_due(&symbol);
-                } else if self.recovery.lacks_sides_of(state, &replica) {
-                    // A saved epoch is later than a new one if the clock of its owner was ahead.
-                    self.take_saved_sides(slot, &replica, now, out);
-                }
-                self.start_new_epoch(slot, now, out);
-                return None;
-            }
-            if self.recovery.lacks_sides_of(state, &replica) {
-                self.take_saved_sides(slot, &replica, now, out);
-            } else if is_news {
-                state.inherited = replica.stamp;
-                // Acceptance times never decrease within an epoch.
-                let accepted =
-                    if replica.accepted.since(state.accepted).is_zero() { state.accepted } else { replica.accepted };
-                state.sides_us = value.sides_us(accepted.unix_us);
-                state.accepted = accepted;
-                state.announce_late_update(now, self.config.stale_after, out);
-                self.stamp(slot, value, None, accepted, out);
-                // An old value does not make the symbol live.
-                if now.since(accepted) < self.config.stale_after {
-                    self.set_live(slot, accepted, out);
-                }
-            } else {
-                self.complete_withheld(slot, &replica, now, out);
-                self.take_later_trade(slot, &replica, out);
-            }
+            self.merge_into_own(slot, replica, now, out);
             return None;
         }
+
         let directory = self.directory.as_mut()?;
         let symbol = replica.symbol.clone();
         let for_owner = directory.owner_for(&replica).map(|owner| (owner.clone(), replica.clone()));
@@ -453,166 +425,66 @@ impl Aggregator {
         for_owner.filter(|(_, replica)| is_newest || replica.has_final_trades())
     }
 
-    /// Removes symbols that another node should own, grouped by that node, and stops stamping them. The number is limited, so that clients
-    /// notice no pause. A symbol with a book stays if that node keeps no books.
-    pub(crate) fn release_misplaced(
-        &mut self,
-        now: Moment,
-        knows_books: impl Fn(&NodeId) -> bool,
-    ) -> BTreeMap<NodeId, Vec<HandoverState>> {
-        let (mut leaving, mut serials, mut updates) = (Vec::new(), HashSet::new(), 0);
-        let mut unchecked = Vec::new();
-        while leaving.len() < HANDOVER_SYMBOLS_MAX && updates < HANDOVER_UPDATES_MAX {
-            let Some(symbol) = self.misplaced.pop() else { break };
-            let Some(&slot) = self.index.get(&symbol) else { continue };
-            // The next owner would show the value at once.
-            if self.is_withheld(&symbol) && !mutated(TakeoverMutation::WithheldSymbolHandedOver) {
-                continue;
-            }
-            if self.recovery.unknown_before(&symbol).is_some() {
-                // The next owner would not wait for the saved trades.
-                unchecked.push(symbol);
-                continue;
-            }
-            let Some(destination) = self.take_destination(slot) else { continue };
-            let state = &self.symbols[slot as usize];
-            let trades = self.trades.get(&symbol).map(Ledger::len);
-            let is_draining = self.directory.as_ref().and_then(Directory::state) == Some(MemberState::Draining);
-            let levels = state.book.as_ref().map(|book| book.level_count());
-            let needs_books = levels.is_some() && !is_draining && !mutated(BookMutation::BookLeftToOlderNode);
-            // A symbol that left and came back can be in the list twice.
-            if (!needs_books || knows_books(&destination.node)) && serials.insert(state.serial) {
-                updates += state.ring.kept().len() + trades.unwrap_or_default();
-                updates += levels.unwrap_or_default() / LEVELS_PER_UPDATE;
-                leaving.push((destination, slot));
-            }
-        }
-        self.misplaced.append(&mut unchecked);
-        let mut ids = self.ids.of_symbols(&serials, now.instant);
-        let mut released = BTreeMap::<NodeId, Vec<HandoverState>>::new();
-        for (Destination { node: owner, attracts }, slot) in leaving {
-            let trades = self.own_trades(slot).map(|trades| trades.ledger.all());
-            let state = self.remove(slot);
-            let handovers = state.handovers + 1;
-            if let Some(directory) = &mut self.directory {
-                directory.set_claim(&state.symbol, Claim { epoch: state.stamp.epoch, handovers, owner: owner.clone() });
-                // No other node has the value until the next owner has sent its replica. This node may be the one that receives it.
-                directory.keep_replica(state.replica());
-            }
-            let own_ids = ids.extract_if(.., |(serial, ..)| *serial == state.serial).map(|(_, id, age)| (id, age));
-            let mut handover = HandoverState {
-                newest: state.replica(),
-                handovers,
-                ring: state.ring.kept().map(|(accepted, value)| (now.at(accepted), *value)).collect(),
-                ids: own_ids.collect(),
-                status: state.status,
-                is_attracted: attracts,
-                trades: trades.filter(|_| !mutated(TradeMutation::TradesNotHandedOver)),
-                book: state.book.and_then(|book| book.hand_over(state.symbol)),
-            };
-            if mutated(Mutation::NoRing) {
-                handover.ring.clear();
-            }
-            if mutated(Mutation::NoIds) {
-                handover.ids.clear();
-            }
-            if mutated(Mutation::NoMarks) {
-                handover.newest.marks = Default::default();
-            }
-            if mutated(Mutation::SeqAgain) && handover.ring.pop().is_some() {
-                handover.newest.stamp.seq -= 1;
-            }
-            released.entry(owner).or_default().push(handover);
-        }
-        released
-    }
-
-    /// Continues a symbol where its previous owner stopped. Returns `false` if this is not possible; the previous owner then keeps the
-    /// symbol.
-    pub(crate) fn accept_handover(&mut self, handover: HandoverState, now: Moment, out: &mut Publications<'_>) -> bool {
-        let (symbol, epoch) = (handover.newest.symbol.clone(), handover.newest.stamp.epoch);
-        let Some(directory) = &self.directory else { return false };
-        let claim = Claim { epoch, handovers: handover.handovers, owner: directory.local().clone() };
-        let own = self.state(&symbol).map(|state| state.claim(directory.local()));
-        let known = own.as_ref().or_else(|| directory.claim_of(&symbol));
-        if known.is_some_and(|known| known.order(&claim) == Ordering::Greater)
-            || directory.state() == Some(MemberState::Draining)
-            || !self.config.symbols.take(&symbol)
-        {
-            return false;
-        }
-        // The new state uses the capacity of the replaced one. No other shard may take this capacity in between.
-        let replaced = self.index.get(&symbol).copied().map(|slot| self.remove_keeping_budget(slot).replica());
-        if replaced.is_none() && self.budget.take().is_err() {
-            return false;
-        }
-        if let Some(replaced) = &replaced {
-            self.give_up_trades(replaced);
-        }
-        let kept = self.directory.as_mut().and_then(|directory| directory.take_replica(&symbol));
-        let slot = self.restore(handover, now, out);
+    fn merge_into_own(&mut self, slot: u32, replica: SymbolReplica, now: Moment, out: &mut Publications<'_>) {
+        self.merge_trading(slot, &replica.caveats, now, out);
+        let value = self.with_own_trade(slot, replica.value);
         let state = &mut self.symbols[slot as usize];
-        state.resumes = true;
-        let is_newer = |replica: &SymbolReplica| state.is_missing(replica) && replica.value != state.value;
-        if replaced.iter().chain(&kept).any(is_newer) {
-            // Clients have seen a newer value than this epoch has, so they must not get its snapshot.
-            self.start_new_epoch(slot, now, out);
-        } else if replaced.is_some() {
-            // Subscribers of the replaced epoch know no other epoch, and there may never be another update.
-            state.publish_snapshot(now, out);
+        let is_news = state.merge_marks(&replica);
+        let lacks_sides = self.recovery.lacks_sides_of(state, &replica);
+
+        if let Some(directory) = &self.directory
+            && replica.stamp.epoch > state.stream.stamp().epoch
+        {
+            // Some clients follow a later epoch that this owner did not know. They would ignore all updates of the
+            // owner's epoch as old. They have also seen the replica's value, so they must not get the older one again.
+            directory.observe(replica.stamp.epoch);
+            if is_news {
+                state.mark_replica_due(&mut self.replicas_due);
+                self.replace_value(slot, &SymbolReplica { value, ..replica }, now);
+            } else if lacks_sides {
+                // A saved epoch is later than a new one if the clock of its owner was ahead.
+                self.take_saved_sides(slot, &replica, now, out);
+            }
+            return self.start_new_epoch(slot, now, out);
         }
-        for replica in replaced.into_iter().chain(kept) {
-            self.merge_replica(replica, now, out);
+
+        if lacks_sides {
+            self.take_saved_sides(slot, &replica, now, out);
+        } else if is_news {
+            // Acceptance times never decrease within an epoch.
+            let accepted = max_by_key(replica.accepted, state.liveness.accepted(), |accepted| accepted.instant);
+            state.ownership.inherited = replica.stamp;
+            state.liveness.accept_inherited(&value, accepted);
+            self.stamp(slot, &value, None, now, out);
+        } else {
+            self.complete_withheld(slot, &replica, now, out);
+            self.take_later_trade(slot, &replica, now, out);
         }
-        true
     }
 
-    /// Takes a symbol back after a failed handover. If the other node may have accepted it, the symbol needs a new epoch.
-    pub(crate) fn cancel_handover(
-        &mut self,
-        handover: HandoverState,
-        is_refused: bool,
-        now: Moment,
-        out: &mut Publications<'_>,
-    ) {
-        let symbol = handover.newest.symbol.clone();
-        let Some(directory) = &mut self.directory else { return };
-        // Another node has already continued the symbol.
-        let is_past = directory
-            .claim_of(&symbol)
-            .is_some_and(|claim| (claim.epoch, claim.handovers) > (handover.newest.stamp.epoch, handover.handovers));
-        if is_past || self.index.contains_key(&symbol) {
-            self.merge_replica(handover.newest, now, out);
-            return;
-        }
-        if is_refused && self.budget.take().is_ok() {
-            // Other nodes may know the claim of the refused handover. The new claim is higher.
-            directory.take_replica(&symbol);
-            self.restore(
-                HandoverState { handovers: handover.handovers + 1, is_attracted: false, ..handover },
-                now,
-                out,
-            );
-        } else {
-            directory.keep_replica(handover.newest);
-            let _ = self.open(&symbol, now, out);
-        }
+    /// Drops the updates of a symbol for the newer value of another epoch. The symbol must enter a new epoch next.
+    pub(super) fn replace_value(&mut self, slot: u32, newer: &SymbolReplica, now: Moment) {
+        let context = self.status_context(now);
+        let state = &mut self.symbols[slot as usize];
+        self.ring_bytes -= state.stream.ring().bytes();
+        state.stream.enter_epoch(state.stream.stamp().epoch);
+        state.inherit(newer, &context);
     }
 
     /// The updates after a stamp with their payloads, if all of them are still in the ring.
     pub(crate) fn updates_after(&self, symbol: &Symbol, after: Stamp) -> Option<Vec<(Stamp, Bytes)>> {
-        let state = self.state(symbol).filter(|state| state.stamp.epoch == after.epoch)?;
-        let kept = state.ring.after(after.seq)?;
+        let state = self.state(symbol).filter(|state| state.stream.stamp().epoch == after.epoch)?;
+        let kept = state.stream.ring().after(after.seq)?;
         Some(kept.map(|(seq, value)| (Stamp { seq, ..after }, state.update_json(seq, value))).collect())
     }
 
     /// The newest stamp of a symbol that this shard owns.
     pub(crate) fn stamp_of(&self, symbol: &Symbol) -> Option<Stamp> {
-        self.state(symbol).map(|state| state.stamp)
+        self.state(symbol).map(|state| state.stream.stamp())
     }
 
     /// Starts a new epoch of a symbol with its current value. Clients of other nodes may have seen a newer one.
-    fn start_new_epoch(&mut self, slot: u32, now: Moment, out: &mut Publications<'_>) {
+    pub(super) fn start_new_epoch(&mut self, slot: u32, now: Moment, out: &mut Publications<'_>) {
         let Some(directory) = &self.directory else { return };
         let epoch = directory.open_epoch(now);
         self.new_claims.push(self.symbols[slot as usize].symbol.clone());
@@ -623,7 +495,7 @@ impl Aggregator {
     /// Continues a symbol in another epoch.
     pub(super) fn continue_in(&mut self, epoch: Epoch, slot: u32, now: Moment, out: &mut Publications<'_>) {
         let state = &mut self.symbols[slot as usize];
-        self.ring_bytes -= state.ring.bytes();
+        self.ring_bytes -= state.stream.ring().bytes();
         state.enter_epoch(epoch);
         state.mark_unsaved(&mut self.unsaved);
         state.publish_snapshot(now, out);
@@ -634,76 +506,18 @@ impl Aggregator {
         self.directory.as_ref()?.last_claim(symbol)
     }
 
-    fn restore(&mut self, handover: HandoverState, now: Moment, out: &mut Publications<'_>) -> u32 {
-        let HandoverState { newest, handovers, ring, ids, status, is_attracted, trades, book } = handover;
-        self.may_have_attracted |= is_attracted;
-        let (symbol, stamp) = (newest.symbol, newest.stamp);
-        let ring = ring.into_iter().map(|(accepted, value)| (accepted.instant, value));
-        let state = SymbolState {
-            topic: symbol.ticker_topic(),
-            recipients: Recipients::default(),
-            symbol,
-            value: newest.value,
-            payload: std::cell::OnceCell::new(),
-            stamp,
-            tag: stamp.epoch.tag(),
-            handovers,
-            inherited: Stamp::default(),
-            serial: 0,
-            replica_due: false,
-            is_unsaved: false,
-            resumes: false,
-            may_lack_past: false,
-            ring: Ring::resumed(stamp.seq, ring, self.config.ring),
-            marks: newest.marks,
-            has_partition_trades: false,
-            is_interleaved: false,
-            sweeps_until_repeat: SWEEPS_AFTER_HANDOVER,
-            has_just_resumed: false,
-            quote_ts: None,
-            accepted: newest.accepted,
-            sides_us: (status.state == State::Stale).then_some(status.since_us),
-            status,
-            arrivals: if is_attracted { Arrivals::attracted(now.instant) } else { Arrivals::default() },
-            promised_to: None,
-            withheld: None,
-            book: book.and_then(|book| self.resume_book(&book)),
-        };
-        self.ring_bytes += state.ring.bytes();
-        let slot = self.insert(state);
-        if let Some(all) = trades {
-            self.resume_trades(slot, all, now);
-        }
-        let state = &self.symbols[slot as usize];
-        let serial = state.serial;
-        let is_past = self.directory.as_ref().is_some_and(|directory| {
-            directory.observe(stamp.epoch);
-            let (last, own) = (directory.last_claim(&state.symbol), state.claim(directory.local()));
-            last.is_some_and(|last| last.claim.order(&own) == Ordering::Greater)
-        });
-        if is_past {
-            // The owner of a later epoch is gone, but clients may have followed that epoch.
-            self.start_new_epoch(slot, now, out);
-        }
-        for (id, age) in ids {
-            self.ids.insert(serial, &id, now.instant.checked_sub(age).unwrap_or(now.instant));
-        }
-        self.enforce_ring_limit();
-        slot
-    }
-
     pub(super) fn remove(&mut self, slot: u32) -> SymbolState {
         self.budget.give_back();
         self.remove_keeping_budget(slot)
     }
 
     /// Removes a symbol but keeps its capacity, which the caller uses at once.
-    fn remove_keeping_budget(&mut self, slot: u32) -> SymbolState {
+    pub(super) fn remove_keeping_budget(&mut self, slot: u32) -> SymbolState {
         let state = self.symbols.remove(slot as usize);
         self.index.swap_remove(&state.symbol);
         self.names.remove(&state.symbol);
         self.withheld.remove(&state.symbol);
-        self.ring_bytes -= state.ring.bytes();
+        self.ring_bytes -= state.stream.ring().bytes();
         state
     }
 }

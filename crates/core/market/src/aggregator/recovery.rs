@@ -7,7 +7,7 @@ use tickwire_pubsub::View;
 
 use super::{Aggregator, SymbolState};
 use crate::{
-    Moment, Quote, Sides, State, Symbol, TradeTerms,
+    Moment, Quote, Sides, Symbol, TradeTerms,
     ownership::SymbolReplica,
     publication::Publications,
     trades::{Ledger, Tenure},
@@ -50,28 +50,26 @@ impl Recovery {
         self.unformed_before.is_some()
     }
 
-    /// When a saved bid and ask were accepted, if an absent folder may have newer ones.
-    #[inline]
-    pub(super) fn unconfirmed_sides_us(&self, state: &SymbolState) -> Option<i64> {
-        let start_us = self.unformed_before?;
-        state.sides_us.filter(|sides_us| *sides_us < start_us && state.value.sides != Sides::default())
+    pub(super) fn forming_since_us(&self) -> Option<i64> {
+        self.unformed_before
     }
 
     /// Whether a value comes from a folder that was absent at the start, and the symbol has only got last prices since then.
     pub(super) fn lacks_sides_of(&self, state: &SymbolState, saved: &SymbolReplica) -> bool {
-        let Some((start_us, own_us)) = self.started_alone.zip(state.sides_us) else { return false };
+        let Some((start_us, own_us)) = self.started_alone.zip(state.liveness.sides_us()) else { return false };
         // The clocks of two folders can differ, so the stamps decide. A handover does not bring the inherited one.
-        let is_inherited = own_us < if state.handovers == 0 { start_us } else { sides_us(saved) };
+        let is_inherited = own_us < if state.ownership.handovers == 0 { start_us } else { sides_us(saved) };
 
         // A saved value seems later than the start if the clock of its node has gone back. But so does the old bid of
         // another node that has only got last prices.
-        let is_other_quote = saved.stamp.epoch != state.stamp.epoch && ends_with_quote(&saved.value, start_us);
-        let saved_until_us = if is_other_quote && state.handovers == 0 { state.accepted.unix_us } else { start_us };
+        let is_other_quote = saved.stamp.epoch != state.stream.stamp().epoch && ends_with_quote(&saved.value, start_us);
+        let saved_until_us =
+            if is_other_quote && state.ownership.handovers == 0 { state.liveness.accepted().unix_us } else { start_us };
 
         is_inherited
-            && saved.stamp > state.inherited
+            && saved.stamp > state.ownership.inherited
             && saved.accepted.unix_us <= saved_until_us
-            && start_us <= state.accepted.unix_us
+            && start_us <= state.liveness.accepted().unix_us
             && saved.value.sides != Sides::default()
             && state.value.is_known
             && !mutated(RecoveryMutation::SavedSidesDropped)
@@ -87,7 +85,7 @@ impl Recovery {
     #[cold]
     pub(super) fn must_wait(&self, state: &SymbolState, ledger: &Ledger, quote: &Quote, terms: TradeTerms) -> bool {
         // A handover has brought the trades of a running owner.
-        let unknown = self.unknown_before(&state.symbol).filter(|_| state.handovers == 0);
+        let unknown = self.unknown_before(&state.symbol).filter(|_| state.ownership.handovers == 0);
         let is_elsewhere = unknown.is_some_and(|before_us| ledger.may_be_elsewhere(quote, terms, before_us));
         is_elsewhere && !mutated(RecoveryMutation::UncheckedTradeCounts)
             || self.unloaded_before.is_some_and(|start_us| ledger.may_be_saved(quote, terms, start_us))
@@ -125,14 +123,9 @@ impl Aggregator {
         let state = &mut self.symbols[slot as usize];
         let own = state.value.with_later_trade(&saved.value);
         let value = Value { sides: saved.value.sides, ts: own.ts.max(saved.value.ts), ..own };
-        state.inherited = saved.stamp;
-        state.sides_us = Some(sides_us(saved));
-        state.set_state(State::Stale, sides_us(saved), out);
-        let accepted = state.accepted;
-        self.stamp(slot, value, None, accepted, out);
-        if now.since(accepted) < self.config.stale_after {
-            self.set_live(slot, now, out);
-        }
+        state.ownership.inherited = saved.stamp;
+        state.liveness.accept_saved_sides(sides_us(saved));
+        self.stamp(slot, &value, None, now, out);
     }
 
     /// Refuses trades from before this time that may be among the saved ones. `None`: those are loaded.

@@ -23,7 +23,7 @@ impl Aggregator {
                 self.unsaved.get_or_insert_default().push(symbol);
                 continue;
             }
-            self.symbols[slot as usize].is_unsaved = false;
+            self.symbols[slot as usize].unsaved.leave();
             values.push(self.replica_with_trades(&self.symbols[slot as usize]));
         }
         values
@@ -91,14 +91,12 @@ impl Aggregator {
                 continue;
             };
             // The symbol was quoted before its saved value was loaded.
-            self.merge_trading(slot, &value.marks, now, out);
+            self.merge_trading(slot, &value.caveats, now, out);
             let state = &mut self.symbols[slot as usize];
-            let (is_news, is_later) = (state.is_missing(&value), value.stamp.epoch > state.stamp.epoch);
-            state.marks.merge(&value.marks);
+            let is_later = value.stamp.epoch > state.stream.stamp().epoch;
+            let is_news = state.merge_marks(&value);
             if is_news {
-                state.marks.replace_partitions(&value.marks);
-                let marks = std::mem::take(&mut state.marks);
-                state.inherit(SymbolReplica { marks, ..value }, now, self.config.stale_after);
+                self.replace_value(slot, &value, now);
             }
             if is_news || is_later {
                 self.continue_in(epoch, slot, now, out);

@@ -2,12 +2,15 @@
 
 use std::time::Duration;
 
+use bytes::Bytes;
 use proptest::prelude::*;
+use tickwire_pubsub::{Role, Stamp};
 
 use super::*;
 use crate::{
-    Decimal, Symbols,
+    Decimal, Resume, Since, State, Status, Symbols,
     fixtures::{Publication, epoch, json_field, mark, published, quote, quote_with, symbol},
+    snapshot::Resumption,
 };
 
 /// An aggregator, the time, and the published messages.

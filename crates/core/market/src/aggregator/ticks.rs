@@ -5,8 +5,8 @@ use tickwire_quotes::{Auction, unstable::status_of};
 use super::{Aggregator, Applied};
 use crate::{
     Moment, Quote, Rejection, Tick,
-    halt::status_tick,
     partitions::{is_overtaken, log_dropped, log_late_sides, quote_tick},
+    tick::wire::status_tick,
 };
 
 impl Aggregator {
@@ -66,6 +66,6 @@ impl Aggregator {
             }
             return;
         };
-        ticks.push(quote_tick(quote, self.symbols[slot.0 as usize].stamp, now.unix_us));
+        ticks.push(quote_tick(quote, self.symbols[slot.0 as usize].stream.stamp(), now.unix_us));
     }
 }

@@ -4,7 +4,7 @@ use smallvec::SmallVec;
 use tickwire_faults::mutated;
 use tickwire_pubsub::Topic;
 
-use super::{Aggregator, Applied, Slot, SymbolState, recency::Parts};
+use super::{Aggregator, Applied, Slot, SymbolState};
 use crate::{
     Moment, Quote, Rejection, Sides, Symbol, TapTrades, TapUpdate, TradeAction, TradeChange, TradeMutation, TradePage,
     TradeTerms, TradesConfig,
@@ -32,7 +32,7 @@ pub(super) struct BatchTrades {
 
 impl SymbolState {
     pub(super) fn tenure(&self) -> Tenure {
-        Tenure { epoch: self.stamp.epoch, handovers: self.handovers }
+        Tenure { epoch: self.stream.stamp().epoch, handovers: self.ownership.handovers }
     }
 }
 
@@ -82,17 +82,9 @@ impl Aggregator {
             && last
                 .is_some_and(|(_, ts)| state.value.last_ts().is_some_and(|shown| ts < shown && shown <= now.unix_us));
         if booking.is_last_changed && !is_overtaken {
-            if state.needs_recency_of(quote) {
-                state.take_recency(
-                    quote,
-                    Parts { has_sides: false, has_last: true },
-                    now,
-                    self.config.stale_after,
-                    out,
-                );
-            }
+            state.liveness.accept_trade(quote, &state.value, now);
             state.value.set_last(last, quote.source());
-            traded.changed_after = Some(state.stamp.seq);
+            traded.changed_after = Some(state.stream.stamp().seq);
         }
         if terms.follows_gap {
             self.trades.gaps.push(quote.symbol().clone());
@@ -112,7 +104,7 @@ impl Aggregator {
         }
         let sides = quote.sides().copied().unwrap_or_default();
         let value = Value { sides, ts: quote.ts(), source: quote.source(), is_known: true, ..state.value };
-        self.stamp_live(slot, value, Some(quote), now, out);
+        self.stamp_quote(slot, &value, quote, now, out);
         Applied::Stamped(Slot(slot))
     }
 
@@ -138,10 +130,10 @@ impl Aggregator {
         for place in 0..self.traded.len() {
             let BatchTrades { slot, key, changed_after, .. } = self.traded[place];
             let state = &mut self.symbols[slot as usize];
-            if let Some(withheld) = state.withheld.as_mut().filter(|_| changed_after.is_some()) {
+            if let Some(withheld) = state.ownership.withheld.as_mut().filter(|_| changed_after.is_some()) {
                 withheld.note_trade();
             }
-            if changed_after != Some(state.stamp.seq) {
+            if changed_after != Some(state.stream.stamp().seq) {
                 // Replica nodes and the store need the trades, although the value stays.
                 state.mark_unsaved(&mut self.unsaved);
                 if self.directory.is_some() {
@@ -150,11 +142,12 @@ impl Aggregator {
                 continue;
             }
             let value = state.value;
-            self.stamp_live(slot, value, None, now, out);
+            state.liveness.accept_last_price(now);
+            self.stamp(slot, &value, None, now, out);
             if let Some(tapped) = &mut tapped {
                 let mut update = self.tap_update(Slot(slot));
                 // Taps that skip this update learn it from the first quote.
-                self.symbols[slot as usize].resumes = update.resumes;
+                self.symbols[slot as usize].ownership.resumes = update.resumes;
                 update.resumes &= !std::mem::replace(&mut self.trades.at(key).has_tapped_update, true);
                 tapped.push(update);
             }
@@ -265,19 +258,25 @@ impl Aggregator {
     }
 
     /// Takes the last price from an older value, if only quotes have made the own value newer.
-    pub(super) fn take_later_trade(&mut self, slot: u32, older: &SymbolReplica, out: &mut Publications<'_>) {
-        let SymbolState { symbol, value, accepted, stamp, .. } = &self.symbols[slot as usize];
+    pub(super) fn take_later_trade(
+        &mut self,
+        slot: u32,
+        older: &SymbolReplica,
+        now: Moment,
+        out: &mut Publications<'_>,
+    ) {
+        let SymbolState { symbol, value, stream, .. } = &self.symbols[slot as usize];
         let is_later = older.value.last_ts > value.last_ts && (value.last.is_none() || value.last_ts.is_some());
         // This owner may have cancelled that trade.
         let has_changed_it =
             older.value.last_ts().zip(self.trades.get(symbol)).is_some_and(|(ts, ledger)| ledger.has_changed(ts));
         if is_later
             && !has_changed_it
-            && older.stamp.epoch != stamp.epoch
+            && older.stamp.epoch != stream.stamp().epoch
             && self.recovery.unknown_before(symbol).is_some()
         {
             let value = Value { last: older.value.last, last_ts: older.value.last_ts, ..*value };
-            self.stamp(slot, value, None, *accepted, out);
+            self.stamp(slot, &value, None, now, out);
         }
     }
 
@@ -339,7 +338,7 @@ impl Aggregator {
 fn enter<'a>(trades: &'a mut SymbolTrades, state: &SymbolState) -> &'a mut SymbolTrades {
     if trades.ledger.enter(state.tenure()) {
         // If the ledger of an earlier owner is lost, the value can still show that there were trades.
-        trades.resumes = trades.ledger.seq() > 0 || state.value.last_ts.is_some() || state.may_lack_past;
+        trades.resumes = trades.ledger.seq() > 0 || state.value.last_ts.is_some() || state.ownership.may_lack_past;
         trades.has_tapped_update = false;
     }
     trades

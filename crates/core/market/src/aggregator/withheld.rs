@@ -18,7 +18,8 @@ impl Aggregator {
 
     /// Whether the value of a symbol is a saved one, and a node that has not started yet may have a newer one.
     pub(super) fn awaits_folders(&self, state: &SymbolState) -> bool {
-        self.recovery.awaits_folders() && state.withheld.as_ref().is_some_and(|withheld| !withheld.has_quote())
+        self.recovery.awaits_folders()
+            && state.ownership.withheld.as_ref().is_some_and(|withheld| !withheld.has_quote())
     }
 
     pub(crate) fn has_withheld(&self) -> bool {
@@ -40,7 +41,7 @@ impl Aggregator {
     pub(crate) fn reveal(&mut self, symbol: &Symbol, epoch: Epoch, now: Moment, out: &mut Publications<'_>) -> bool {
         let Some(&slot) = self.index.get(symbol) else { return false };
         let state = &self.symbols[slot as usize];
-        let is_due = state.withheld.is_some() && state.stamp.epoch == epoch;
+        let is_due = state.ownership.withheld.is_some() && state.stream.stamp().epoch == epoch;
         if is_due {
             self.reveal_slot(slot, now, out);
         }
@@ -52,7 +53,7 @@ impl Aggregator {
         let has_peers = self.directory.as_ref().is_some_and(Directory::has_peers) || self.recovery.awaits_folders();
         if has_peers && !mutated(TakeoverMutation::ReplicaShownAtOnce) {
             let state = &mut self.symbols[slot as usize];
-            state.withheld.get_or_insert_with(|| Box::new(Withheld::new(now)));
+            state.ownership.withheld.get_or_insert_with(|| Box::new(Withheld::new(now)));
             self.withheld.insert(state.symbol.clone());
         }
     }
@@ -61,7 +62,7 @@ impl Aggregator {
     #[cold]
     pub(super) fn note_withheld_quote(&mut self, slot: u32, quote: &Quote, now: Moment, out: &mut Publications<'_>) {
         let state = &mut self.symbols[slot as usize];
-        let is_newest = state.withheld.as_mut().is_some_and(|withheld| withheld.note(quote, &state.value));
+        let is_newest = state.ownership.withheld.as_mut().is_some_and(|withheld| withheld.note(quote, &state.value));
         if is_newest || mutated(TakeoverMutation::RepeatedQuoteShown) {
             self.reveal_slot(slot, now, out);
         }
@@ -76,20 +77,23 @@ impl Aggregator {
         out: &mut Publications<'_>,
     ) {
         let state = &mut self.symbols[slot as usize];
-        let Some(withheld) = state.withheld.as_ref().filter(|withheld| withheld.has_quote()) else { return };
-        if !replica.value.is_known || replica.stamp <= state.inherited || replica.stamp.epoch == state.stamp.epoch {
+        let Some(withheld) = state.ownership.withheld.as_ref().filter(|withheld| withheld.has_quote()) else { return };
+        if !replica.value.is_known
+            || replica.stamp <= state.ownership.inherited
+            || replica.stamp.epoch == state.stream.stamp().epoch
+        {
             return;
         }
         let value = withheld.complete(state.value, &replica.value);
-        state.inherited = replica.stamp;
+        state.ownership.inherited = replica.stamp;
         if value != state.value {
-            self.stamp(slot, value, None, now, out);
+            self.stamp(slot, &value, None, now, out);
         }
     }
 
     fn reveal_slot(&mut self, slot: u32, now: Moment, out: &mut Publications<'_>) {
         let state = &mut self.symbols[slot as usize];
-        state.withheld = None;
+        state.ownership.withheld = None;
         self.withheld.remove(&state.symbol);
         state.publish_snapshot(now, out);
         if self.directory.as_ref().is_some_and(|directory| state.may_move(directory)) {

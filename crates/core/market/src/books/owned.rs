@@ -7,8 +7,8 @@ use smol_str::SmolStr;
 use tickwire_faults::mutated;
 use tickwire_pubsub::{Epoch, Stamp};
 use tickwire_quotes::unstable::{
-    Book, BookBudget, BookKind, BookRecord, DeltaPlace, Level, Recency, Reservation, ViewShape, book_of, book_quote,
-    recency_of, set_recency,
+    Book, BookBudget, BookKind, BookRecord, DeltaPlace, Level, Recency, RecordOrigin, Reservation, ViewShape, book_of,
+    book_quote, recency_of, set_recency,
 };
 
 use super::{
@@ -18,7 +18,7 @@ use super::{
 };
 use crate::{
     MarketConfig, Moment, OutOfOrder, PublisherMark, Quote, QuoteFields, Rejection, Source, Symbol,
-    partitions::is_of_partition, recency::RecencyMutation,
+    recency::RecencyMutation,
 };
 
 /// After this time without a record, another publisher may take the book, and that of a feed is stale.
@@ -288,7 +288,7 @@ impl OwnedBook {
 /// The time from which silence counts. A record that has waited in a broker does not make a book live.
 fn record_time(Arrival { quote, now, config, .. }: Arrival<'_>) -> Moment {
     let too_old = now.before(config.stale_after);
-    let is_backlog = quote.mark().is_some_and(is_of_partition) && quote.ts().is_some_and(|ts| ts <= too_old.unix_us);
+    let is_backlog = quote.origin() == RecordOrigin::Partition && quote.ts().is_some_and(|ts| ts <= too_old.unix_us);
     if is_backlog { too_old } else { now }
 }
 

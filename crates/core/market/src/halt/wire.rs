@@ -32,12 +32,17 @@ pub fn halt_from_wire(pb::Halt { reason, since_us }: pb::Halt) -> Arc<Halt> {
 #[cold]
 pub(crate) fn encode_trading(state: &TradingState) -> Bytes {
     let halt = state.halt.as_deref().map(Into::into);
-    let marks = if mutated(HaltMutation::NumbersNotCopied) { Vec::new() } else { marks_to_wire(&state.marks) };
+    let marks = if mutated(HaltMutation::NumbersNotCopied) { Vec::new() } else { marks_to_wire(state.marks.iter()) };
     pb::TradingState { halt, version: state.version, ts: state.ts, marks }.encode_to_vec().into()
 }
 
 #[cold]
 pub(crate) fn decode_trading(bytes: Bytes) -> Result<Arc<TradingState>, WireError> {
     let pb::TradingState { halt, version, ts, marks } = pb::TradingState::decode(bytes)?;
-    Ok(Arc::new(TradingState { halt: halt.map(halt_from_wire), version, ts, marks: marks_from_wire(marks) }))
+    Ok(Arc::new(TradingState {
+        halt: halt.map(halt_from_wire),
+        version,
+        ts,
+        marks: marks_from_wire(&marks).publishers,
+    }))
 }

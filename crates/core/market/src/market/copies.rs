@@ -2,7 +2,7 @@
 
 use tickwire_quotes::internal::BatchParts;
 
-use super::Market;
+use super::{Market, Submitter};
 use crate::{Answer, Batch, IngestReport, Rejected, Rejection, Symbol, Tick, delays::Delays};
 
 /// Reserves the names of copies. Call it before the first quote.
@@ -20,7 +20,7 @@ pub fn is_copy(market: &Market, symbol: &Symbol) -> bool {
 
 /// Like [`Market::offer`], for the records of copies.
 pub fn offer_copies(market: &Market, batch: Batch) -> Answer<IngestReport> {
-    market.offer_parts(batch.into(), false)
+    market.offer_as(batch, Submitter::TickLog)
 }
 
 /// Whether the symbol of a tick was removed after the tick was accepted.

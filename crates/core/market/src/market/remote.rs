@@ -198,7 +198,7 @@ impl Market {
             publisher.pubsub.keep_shown(publisher.message(topic.clone(), Role::Update, update, *stamp, *accepted));
         }
         publisher.pubsub.pass_stream(&topic, *stamp);
-        self.note_shown_halt(&topic, None, newest.marks.halt().map(Arc::as_ref));
+        self.note_shown_halt(&topic, None, newest.caveats.halt().map(Arc::as_ref));
         publisher.pubsub.publisher_changed(&topic);
     }
 

@@ -68,7 +68,7 @@ impl UnsavedValues {
         let values = self
             .replicas
             .into_iter()
-            .filter(|replica| replica.value.is_known || replica.trades.is_some() || replica.marks.trading.is_some())
+            .filter(|replica| replica.value.is_known || replica.trades.is_some() || replica.caveats.trading.is_some())
             .map(saved);
         // A symbol that was removed can have a new value.
         self.removed.into_iter().map(removed).chain(values).collect()

@@ -1,5 +1,6 @@
 //! The public interface of the market: on a single node, during crashes, at capacity, and on two nodes.
 
+mod labels;
 mod model;
 mod released_formats;
 mod two_nodes;

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeSet, sync::atomic::Ordering};
 
-use super::Market;
+use super::{Market, Submitter};
 use crate::{
     Answer, Batch, Symbol, UnsavedValues,
     acquired::AcquiredSymbols,
@@ -12,10 +12,10 @@ use crate::{
     history_share::HistoryShare,
 };
 
-/// Like [`Market::offer`], and counts the records that reach no bar.
+/// Like [`Market::offer`], for records from outside. Also counts those that reach no bar.
 #[inline]
 pub fn offer_counted(market: &Market, batch: Batch) -> Answer<FullReport> {
-    market.offer_as(batch, true)
+    market.offer_as(batch, Submitter::Client)
 }
 
 /// Like [`Market::take_unsaved`], for a node that stops. The values have their remembered trades.

@@ -187,7 +187,7 @@ impl Directory {
             }
             Some(kept) if is_newer(kept) => {
                 if !mutated(RecencyMutation::RecencyOfReplicaLost) {
-                    replica.marks.inherit_recency(&kept.marks);
+                    replica.inherit_recency(kept);
                 }
                 *kept = replica;
             }

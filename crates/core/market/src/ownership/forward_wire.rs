@@ -1,7 +1,7 @@
 //! Forwarded quotes in a fixed layout: the field `packed` of `ForwardRequest` in `mesh.proto`. Behind a load balancer, most quotes are forwarded.
 
 use tickwire_proto::mesh::v1 as pb;
-use tickwire_quotes::unstable::{Recency, book_of, notice_of, recency_of, status_of};
+use tickwire_quotes::unstable::{Recency, RecordKind, recency_of, status_of};
 
 use super::packed_wire::{Reader, write_decimal, write_text};
 use crate::{
@@ -31,11 +31,9 @@ pub(crate) fn encode<'a>(records: impl Iterator<Item = &'a Quote>, now: Moment) 
 
 /// `None` if the layout has no place for a part of the record.
 fn write(out: &mut Vec<u8>, quote: &Quote) -> Option<()> {
-    let is_plain = quote.trade().is_none()
+    let is_plain = matches!(quote.kind(), RecordKind::Quote)
         && quote.id().is_none()
         && quote.trace().is_none()
-        && book_of(quote).is_none()
-        && notice_of(quote).is_none()
         && status_of(quote).is_none()
         && recency_of(quote) == Recency::default();
     let sides = quote.sides().filter(|sides| is_plain && sides.bid.or(sides.ask).is_some())?;
@@ -64,7 +62,11 @@ pub(crate) fn decode(packed: &[u8], others: Vec<pb::Quote>) -> Option<Batch> {
     let mut reader = Reader(packed);
     while let Some([kind]) = reader.bytes() {
         records.push(match kind {
-            PACKED => Quote::new(read(&mut reader)?),
+            PACKED => {
+                let mut quote = Quote::new(read(&mut reader)?);
+                quote.iter_mut().for_each(Quote::decode_labels);
+                quote
+            }
             UNPACKED => others.next()?,
             _ => return None,
         });

@@ -10,6 +10,7 @@ mod directory;
 mod forgotten;
 mod forward_buffer;
 pub(crate) mod forward_wire;
+mod marks_wire;
 mod mutation;
 pub(crate) mod packed_wire;
 mod refusals;

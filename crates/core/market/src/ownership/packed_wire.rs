@@ -9,8 +9,12 @@ use tickwire_proto::mesh::v1::PackedCopies;
 use tickwire_pubsub::{Epoch, Stamp, wire::WireError};
 use tickwire_quotes::unstable::{join_decimal, split_decimal};
 
-use super::{SymbolReplica, wire::age};
-use crate::{Decimal, LastTrade, Moment, PublisherMark, Sides, Source, Symbol, dedupe::PublisherMarks, value::Value};
+use super::{
+    SymbolReplica,
+    marks_wire::{DecodedMarks, lateness_marks},
+    wire::age,
+};
+use crate::{Decimal, LastTrade, Moment, Sides, Source, Symbol, caveats::Caveats, value::Value};
 
 /// Stands in the place of the scale.
 const ABSENT: u8 = u8::MAX;
@@ -25,21 +29,24 @@ pub(crate) fn encode(replicas: &[SymbolReplica], now: Moment) -> Option<Bytes> {
 }
 
 fn write(out: &mut Vec<u8>, replica: &SymbolReplica, now: Moment) -> Option<()> {
-    let SymbolReplica { symbol, stamp, value, accepted, marks, trades: None } = replica else { return None };
-    if marks.trading.is_some() {
+    let SymbolReplica { symbol, stamp, value, accepted, marks, caveats, trades: None } = replica else { return None };
+    if caveats.trading.is_some() {
         return None;
     }
+
+    let lateness = lateness_marks(caveats);
+    let mark_count = marks.iter().len() + lateness.len();
     let Stamp { epoch: Epoch { clock, incarnation, node }, seq } = *stamp;
     let Value { sides: Sides { bid, ask, bid_size, ask_size }, last, last_ts, ts, source, is_known } = *value;
     write_text(out, symbol.as_str())?;
     write_text(out, source.map_or("", Source::as_str))?;
     out.extend_from_slice([clock, incarnation, node, seq, age(*accepted, now)].map(u64::to_le_bytes).as_flattened());
     out.extend_from_slice([ts.unwrap_or(0), last_ts.map_or(0, NonZeroI64::get)].map(i64::to_le_bytes).as_flattened());
-    out.extend_from_slice(&[ts.is_some().into(), is_known.into(), marks.iter().count().try_into().ok()?]);
+    out.extend_from_slice(&[ts.is_some().into(), is_known.into(), mark_count.try_into().ok()?]);
     for number in [bid, ask, bid_size, ask_size, last.map(|last| last.price), last.and_then(|last| last.size)] {
         write_decimal(out, number);
     }
-    for mark in marks.iter() {
+    for mark in marks.iter().chain(&lateness) {
         write_text(out, &mark.publisher)?;
         out.extend_from_slice(&mark.pseq.to_le_bytes());
     }
@@ -82,9 +89,9 @@ impl<'a> Reader<'a> {
         let [clock, incarnation, node, seq, age_us, ts, last_ts] = self.numbers()?;
         let [has_ts, is_known, mark_count] = self.bytes()?;
         let [bid, ask, bid_size, ask_size, last, size] = self.decimals()?;
-        let mut marks = PublisherMarks::default();
+        let mut marks = DecodedMarks::default();
         for _ in 0..mark_count {
-            marks.note(&PublisherMark { publisher: self.text()?.into(), pseq: u64::from_le_bytes(self.bytes()?) });
+            marks.push(self.text()?, u64::from_le_bytes(self.bytes()?));
         }
         let value = Value {
             sides: Sides { bid, ask, bid_size, ask_size },
@@ -96,7 +103,8 @@ impl<'a> Reader<'a> {
         };
         let stamp = Stamp { epoch: Epoch { clock, incarnation, node }, seq };
         let accepted = now.before(Duration::from_micros(age_us));
-        Some(SymbolReplica { symbol, stamp, value, accepted, marks, trades: None })
+        let caveats = Caveats { lateness: marks.lateness(), trading: None };
+        Some(SymbolReplica { symbol, stamp, value, accepted, marks: marks.publishers, caveats, trades: None })
     }
 
     pub(super) fn decimals<const N: usize>(&mut self) -> Option<[Option<Decimal>; N]> {
@@ -128,6 +136,7 @@ impl<'a> Reader<'a> {
 #[cfg(test)]
 mod tests {
     use proptest::prelude::*;
+    use tickwire_quotes::unstable::RecordOrigin;
 
     use super::*;
     use crate::{
@@ -146,12 +155,13 @@ mod tests {
             stamp: Stamp { epoch: Epoch { clock: 1, incarnation: 2, node: 3 }, seq: 4 },
             value: Value::default(),
             accepted: now.before(Duration::from_secs(2)),
-            marks: PublisherMarks::default(),
+            marks: Default::default(),
+            caveats: Caveats::default(),
             trades: None,
         };
         let mut full = empty.clone();
         full.value = Value { last_ts: NonZeroI64::new(5), ..Value::default().with(&quote) };
-        [mark("p", 9), mark("Zürich", 1)].iter().for_each(|mark| full.marks.note(mark));
+        [mark("p", 9), mark("Zürich", 1)].iter().for_each(|mark| full.marks.note(mark, RecordOrigin::Client));
         let mut unflagged = full.clone();
         unflagged.value.is_known = false;
         [full, empty, unflagged]

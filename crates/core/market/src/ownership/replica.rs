@@ -1,14 +1,17 @@
 //! The value and the state of a symbol outside its owner's shard.
 
-use std::time::Duration;
-
-use smol_str::SmolStr;
 use tickwire_faults::mutated;
 use tickwire_pubsub::{Broadcast, Stamp};
 
 use crate::{
-    Latest, Moment, Status, Symbol, books::owned::HandedBook, clock::event_us, dedupe::PublisherMarks,
-    halt::HaltMutation, trades::TradeRun, value::Value,
+    Latest, Moment, Status, Symbol,
+    books::owned::HandedBook,
+    caveats::Caveats,
+    clock::event_us,
+    dedupe::{HandedId, PublisherMarks},
+    halt::HaltMutation,
+    trades::TradeRun,
+    value::Value,
 };
 
 /// The age of a value. The event time decides, and the acceptance time if there is no event time or it is equal.
@@ -43,7 +46,10 @@ pub(crate) struct SymbolReplica {
     pub(crate) stamp: Stamp,
     pub(crate) value: Value,
     pub(crate) accepted: Moment,
+    /// The highest number of each publisher.
     pub(crate) marks: PublisherMarks,
+    /// A halt, a delay or a failed source.
+    pub(crate) caveats: Caveats,
     /// The newest trades, if the symbol has any.
     pub(crate) trades: Option<Box<TradeRun>>,
 }
@@ -73,8 +79,22 @@ impl SymbolReplica {
             value,
             accepted: now.at(message.accepted_at).before(age),
             marks: PublisherMarks::default(),
+            caveats: Caveats::default(),
             trades: None,
         })
+    }
+
+    /// Whether it may be [what clients have seen](Self::from_broadcast), which says nothing about lateness.
+    pub(crate) fn is_bare(&self) -> bool {
+        self.marks.is_empty() && self.caveats.lateness.is_none()
+    }
+
+    /// Gives a bare replica the recency of the one before it.
+    #[inline]
+    pub(crate) fn inherit_recency(&mut self, earlier: &Self) {
+        if earlier.caveats.recency().is_some() && self.is_bare() {
+            self.caveats.lateness = earlier.caveats.lateness;
+        }
     }
 
     /// Gives both replicas the later of their trading states. Returns whether this one had it.
@@ -83,11 +103,11 @@ impl SymbolReplica {
         if mutated(HaltMutation::HaltFollowsValue) {
             return false;
         }
-        if let Some(later) = self.marks.trading_after(&other.marks) {
-            other.marks.trading = Some(later);
+        if let Some(later) = self.caveats.trading_after(&other.caveats) {
+            other.caveats.trading = Some(later);
             return true;
         }
-        self.marks.trading.clone_from(&other.marks.trading);
+        self.caveats.trading.clone_from(&other.caveats.trading);
         false
     }
 
@@ -99,7 +119,7 @@ impl SymbolReplica {
     /// Whether this replica is newer than another one. Within an epoch the sequence number decides, whatever the publisher's clock says.
     pub(crate) fn replaces(&self, other: &Self) -> bool {
         if self.stamp.epoch == other.stamp.epoch {
-            let revisions = || self.marks.recency_revision().cmp(&other.marks.recency_revision());
+            let revisions = || self.caveats.recency_revision().cmp(&other.caveats.recency_revision());
             self.stamp.seq.cmp(&other.stamp.seq).then_with(revisions).is_gt()
         } else {
             self.freshness().is_newer_than(&other.freshness())
@@ -115,8 +135,8 @@ pub(crate) struct HandoverState {
     pub(crate) handovers: u32,
     /// The last updates with their acceptance times, oldest first, the newest included.
     pub(crate) ring: Vec<(Moment, Value)>,
-    /// The ids of the last quotes and their ages.
-    pub(crate) ids: Vec<(SmolStr, Duration)>,
+    /// The ids of the last records.
+    pub(crate) ids: Vec<HandedId>,
     pub(crate) status: Status,
     /// Whether the symbol moves because its quotes arrive at the next owner.
     pub(crate) is_attracted: bool,
@@ -128,13 +148,13 @@ pub(crate) struct HandoverState {
 impl HandoverState {
     /// The newest value, if there is one.
     pub(crate) fn latest(&self, now: Moment) -> Option<Latest> {
-        let SymbolReplica { symbol, stamp, value, accepted, marks, .. } = &self.newest;
+        let SymbolReplica { symbol, stamp, value, accepted, caveats, .. } = &self.newest;
         value.is_known.then(|| Latest {
             symbol: symbol.clone(),
             quote: value.to_json(symbol, stamp.seq, &stamp.epoch.tag()),
             stamp: *stamp,
             status: self.status,
-            age: now.since(*accepted) + marks.recency().unwrap_or_default().delay,
+            age: now.since(*accepted) + caveats.recency().unwrap_or_default().delay,
         })
     }
 }

@@ -11,12 +11,18 @@ use tickwire_pubsub::{
     NodeId,
     wire::{WireError, epoch_from_wire, epoch_to_wire, stamp_from_wire, stamp_to_wire},
 };
+use tickwire_quotes::unstable::REFUSED_PREFIX;
 
-use super::{Claim, ClaimMessage, Forgotten, Freshness, HandoverState, RemovalCause, SymbolReplica, packed_wire};
+use super::{
+    Claim, ClaimMessage, Forgotten, Freshness, HandoverState, RemovalCause, SymbolReplica,
+    marks_wire::{DecodedMarks, lateness_marks},
+    packed_wire,
+};
 use crate::{
     LastTrade, Moment, PublisherMark, Sides, Source, State, Status, Symbol,
     books::wire::{handed_from_wire, handed_to_wire},
-    dedupe::PublisherMarks,
+    caveats::Caveats,
+    dedupe::{HandedId, IdOutcome},
     halt::wire::{decode_trading, encode_trading},
     trades::wire::{run_from_wire, run_to_wire},
     value::Value,
@@ -163,34 +169,35 @@ fn named_replica_to_wire(symbol: Bytes, replica: &SymbolReplica, now: Moment) ->
         symbol,
         stamp: Some(stamp_to_wire(replica.stamp)),
         value: Some(value_to_wire(&replica.value, replica.accepted, now)),
-        marks: marks_to_wire(&replica.marks),
-        trading: replica.marks.trading.as_deref().map(encode_trading),
+        marks: marks_to_wire(replica.marks.iter().chain(&lateness_marks(&replica.caveats))),
+        trading: replica.caveats.trading.as_deref().map(encode_trading),
         trades: replica.trades.as_deref().map(run_to_wire),
     }
 }
 
-pub(crate) fn marks_to_wire(marks: &PublisherMarks) -> Vec<pb::Mark> {
-    marks.iter().map(|mark| pb::Mark { publisher: mark.publisher.to_string(), pseq: mark.pseq }).collect()
+pub(crate) fn marks_to_wire<'a>(marks: impl Iterator<Item = &'a PublisherMark>) -> Vec<pb::Mark> {
+    marks.map(|mark| pb::Mark { publisher: mark.publisher.to_string(), pseq: mark.pseq }).collect()
 }
 
-pub(crate) fn marks_from_wire(encoded: Vec<pb::Mark>) -> PublisherMarks {
-    let mut marks = PublisherMarks::default();
+pub(crate) fn marks_from_wire(encoded: &[pb::Mark]) -> DecodedMarks {
+    let mut marks = DecodedMarks::default();
     for mark in encoded {
-        marks.note(&PublisherMark { publisher: mark.publisher.into(), pseq: mark.pseq });
+        marks.push(&mark.publisher, mark.pseq);
     }
     marks
 }
 
 fn replica_from_wire(replica: pb::Copy, now: Moment) -> Result<SymbolReplica, WireError> {
-    let mut marks = marks_from_wire(replica.marks);
-    marks.trading = replica.trading.map(decode_trading).transpose()?;
+    let marks = marks_from_wire(&replica.marks);
+    let caveats = Caveats { lateness: marks.lateness(), trading: replica.trading.map(decode_trading).transpose()? };
     let (accepted, value) = value_from_wire(replica.value.as_ref().ok_or(WireError::Field("copy.value"))?, now)?;
     Ok(SymbolReplica {
         symbol: symbol_from_wire(&replica.symbol).map_err(|_| WireError::Field("copy.symbol"))?,
         stamp: stamp_from_wire(replica.stamp.as_ref().ok_or(WireError::Field("copy.stamp"))?)?,
         value,
         accepted,
-        marks,
+        marks: marks.publishers,
+        caveats,
         trades: replica.trades.map(run_from_wire).transpose()?.map(Box::new),
     })
 }
@@ -256,7 +263,7 @@ pub(crate) fn handover_to_wire(state: &HandoverState, now: Moment) -> pb::Handed
         newest: Some(replica_to_wire(&state.newest, now)),
         handovers: state.handovers,
         ring: state.ring.iter().map(|(accepted, value)| value_to_wire(value, *accepted, now)).collect(),
-        ids: state.ids.iter().map(|(id, age)| pb::handed::Id { id: id.to_string(), age_us: micros(*age) }).collect(),
+        ids: state.ids.iter().map(id_to_wire).collect(),
         state: state.status.state.as_str().to_owned(),
         state_age_us: u64::try_from(now.unix_us.saturating_sub(state.status.since_us)).unwrap_or_default(),
         attracted: state.is_attracted,
@@ -275,7 +282,7 @@ pub(crate) fn handover_from_wire(state: pb::Handed, now: Moment) -> Result<Hando
         newest,
         handovers: state.handovers,
         ring,
-        ids: state.ids.into_iter().map(|id| (id.id.into(), Duration::from_micros(id.age_us))).collect(),
+        ids: state.ids.iter().map(id_from_wire).collect(),
         status: Status {
             state: if state.state == State::Ok.as_str() { State::Ok } else { State::Stale },
             since_us: now.before(Duration::from_micros(state.state_age_us)).unix_us,
@@ -284,6 +291,22 @@ pub(crate) fn handover_from_wire(state: pb::Handed, now: Moment) -> Result<Hando
         trades: state.trades.map(run_from_wire).transpose()?,
         book: state.book.map(|book| handed_from_wire(book, now)).transpose()?,
     })
+}
+
+fn id_to_wire(HandedId { id, outcome, age }: &HandedId) -> pb::handed::Id {
+    let prefix = match outcome {
+        IdOutcome::Accepted => "",
+        IdOutcome::Refused => REFUSED_PREFIX,
+    };
+    pb::handed::Id { id: [prefix, id].concat(), age_us: micros(*age) }
+}
+
+fn id_from_wire(pb::handed::Id { id, age_us }: &pb::handed::Id) -> HandedId {
+    let age = Duration::from_micros(*age_us);
+    match id.strip_prefix(REFUSED_PREFIX) {
+        Some(id) => HandedId { id: id.into(), outcome: IdOutcome::Refused, age },
+        None => HandedId { id: id.into(), outcome: IdOutcome::Accepted, age },
+    }
 }
 
 pub(super) fn age(accepted: Moment, now: Moment) -> u64 {
@@ -297,11 +320,11 @@ pub(crate) fn micros(time: Duration) -> u64 {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::fixtures::{epoch, mark, quote_with, symbol};
+    use crate::fixtures::{epoch, quote_with, symbol};
 
     fn replica(now: Moment) -> SymbolReplica {
-        let mut marks = PublisherMarks::default();
-        marks.note(&mark("p", 9));
+        let mut marks = DecodedMarks::default();
+        marks.push("p", 9);
         let quote = quote_with("EURUSD", 3, |fields| {
             fields.last = Some("1.10".parse().unwrap());
             fields.ts = Some(0);
@@ -314,7 +337,8 @@ mod tests {
             stamp,
             value,
             accepted: now.before(Duration::from_secs(2)),
-            marks,
+            marks: marks.publishers,
+            caveats: Caveats::default(),
             trades: None,
         }
     }
@@ -328,7 +352,7 @@ mod tests {
             ring: vec![(now.before(Duration::from_secs(3)), Value::default()), (newest.accepted, newest.value)],
             newest,
             handovers: 4,
-            ids: vec![("x".into(), Duration::from_secs(1))],
+            ids: vec![HandedId { id: "x".into(), outcome: IdOutcome::Accepted, age: Duration::from_secs(1) }],
             status: Status { state: State::Ok, since_us: now.unix_us - 7 },
             is_attracted: true,
             trades: None,

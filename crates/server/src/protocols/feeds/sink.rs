@@ -59,7 +59,7 @@ impl QuoteSink for FeedSink {
     }
 
     async fn notify(&self, notices: Vec<Quote>) {
-        self.market.ingest(notices.into()).await;
+        publish::offer(&self.market, notices.into(), None).await;
     }
 
     fn book_budget(&self) -> Arc<BookBudget> {

@@ -1,12 +1,15 @@
 //! Ownership rules of a shard. There are two nodes, `a` and `b`. The first letter of a symbol names the node that should own it.
 
-use tickwire_pubsub::{Epoch, EpochClock, Member, Role};
+use std::time::Duration;
+
+use tickwire_pubsub::{Epoch, EpochClock, Member, MemberState, Role};
 
 use super::*;
 use crate::{
-    MarketConfig, Quote, QuoteFields, Status, TradeTerms,
+    MarketConfig, Quote, QuoteFields, State, Status, TradeTerms,
     aggregator::{Applied, SymbolBudget},
     fixtures::{epoch, json_field, published, quote, quote_with, symbol},
+    ownership::HandoverState,
 };
 
 fn node(name: &str) -> NodeId {
@@ -49,6 +52,7 @@ fn replica(name: &str, bid: u64, clock: u64) -> SymbolReplica {
         value,
         accepted: Moment::now(),
         marks: Default::default(),
+        caveats: Default::default(),
         trades: None,
     }
 }

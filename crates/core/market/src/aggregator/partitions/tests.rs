@@ -2,7 +2,7 @@ use std::sync::Arc;
 
 use super::*;
 use crate::{
-    MarketConfig, OutOfOrder, QuoteFields, TradeTerms,
+    MarketConfig, OutOfOrder, PublisherMark, QuoteFields, State, TradeTerms,
     aggregator::SymbolBudget,
     fixtures::{epoch, json_field, published, quote_with, symbol},
     partition_publisher,
@@ -26,10 +26,11 @@ impl Bench {
 
     /// Whether a quote gets a stamp. Its bid is its number in the partition.
     fn stamps(&mut self, partition: Option<u64>, bid: u64, seconds_ago: i64) -> bool {
-        let quote = quote_with("A", bid, |fields| {
+        let mut quote = quote_with("A", bid, |fields| {
             fields.ts = self.ago(seconds_ago);
             fields.mark = partition.map(|hash| PublisherMark { publisher: partition_publisher(hash), pseq: bid });
         });
+        quote.decode_labels();
         matches!(published(&[], |out| self.shard.apply(&quote, self.now, out)).0, Ok(Applied::Stamped(_)))
     }
 
@@ -70,7 +71,8 @@ fn symbol_is_stale_while_its_trades_are_a_backlog() {
         let mark = Some(PublisherMark { publisher: partition_publisher(1), pseq });
         let last = Some("1".parse().unwrap());
         let fields = QuoteFields { last, ts: bench.ago(seconds_ago), mark, ..QuoteFields::new(symbol("A")) };
-        let trade = Quote::new_trade(fields, None, TradeTerms::default()).unwrap();
+        let mut trade = Quote::new_trade(fields, None, TradeTerms::default()).unwrap();
+        trade.set_origin(RecordOrigin::Partition);
         published(&[], |out| {
             bench.shard.apply(&trade, bench.now, out).unwrap();
             bench.shard.stamp_traded(bench.now, out, None);

@@ -263,8 +263,15 @@ async fn replica_from_before_the_removal_does_not_bring_a_symbol_back() {
     a.market.forget(vec![symbol("A3")]);
     let value = crate::value::Value::default().with(&quote("A3", 1));
     let stamp = Stamp { epoch: Epoch { clock: 5, incarnation: 1, node: 9 }, seq: 1 };
-    let late =
-        SymbolReplica { symbol: symbol("A3"), stamp, value, accepted: old, marks: Default::default(), trades: None };
+    let late = SymbolReplica {
+        symbol: symbol("A3"),
+        stamp,
+        value,
+        accepted: old,
+        marks: Default::default(),
+        caveats: Default::default(),
+        trades: None,
+    };
     let replicas = encode_replicas([&late].into_iter(), crate::Moment::now());
     a.market.receive(&NodeId::new("b", 1), &[replicas]).unwrap();
     assert_eq!(a.market.symbols(), 0);
@@ -378,8 +385,15 @@ async fn claims_apply_before_replicas_on_a_new_link() {
     network.add_node(&b, Arc::new(StubNode::default()), MemberState::Ready);
     let (name, now, stamp) = (symbol("A3"), crate::Moment::now(), Stamp { epoch: Epoch::LAST, seq: 3 });
     let value = crate::value::Value::default().with(&quote("A3", 2));
-    let replica =
-        SymbolReplica { symbol: name.clone(), stamp, value, accepted: now, marks: Default::default(), trades: None };
+    let replica = SymbolReplica {
+        symbol: name.clone(),
+        stamp,
+        value,
+        accepted: now,
+        marks: Default::default(),
+        caveats: Default::default(),
+        trades: None,
+    };
     let owned = || a.market.shard(&name).lock().stamp_of(&name);
     let before = owned();
     a.market.receive(&b, &[encode_replicas([&replica].into_iter(), now)]).unwrap();

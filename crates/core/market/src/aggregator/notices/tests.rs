@@ -1,12 +1,12 @@
 //! Late records, confirmations, failed sources and refused records.
 
-use std::task::Waker;
+use std::{task::Waker, time::Duration};
 
 use prost::Message as _;
 use serde_json::{Value, json};
 use tickwire_proto::unstable::v1 as pb;
 use tickwire_pubsub::ReaderQueue;
-use tickwire_quotes::unstable::{ViewShape, notice_quote, set_recency};
+use tickwire_quotes::unstable::{Recency, ViewShape, notice_quote, set_recency};
 
 use super::*;
 use crate::{

@@ -1,0 +1,55 @@
+//! The limits that the shards of a node share.
+
+use std::sync::{
+    Arc,
+    atomic::{AtomicBool, AtomicUsize, Ordering},
+};
+
+use tickwire_quotes::unstable::BookBudget;
+
+use crate::{Rejection, acquired::AcquiredSymbols};
+
+/// The number of symbols that all shards together may still add, and the memory for their books.
+#[derive(Debug)]
+pub(crate) struct SymbolBudget {
+    limit: usize,
+    taken: AtomicUsize,
+    /// While it is set, the node only takes symbols that the cluster has already.
+    pub(crate) is_memory_full: AtomicBool,
+    pub(crate) books: Arc<BookBudget>,
+    pub(crate) acquired: AcquiredSymbols,
+}
+
+impl SymbolBudget {
+    pub(crate) fn new(limit: usize) -> Self {
+        Self {
+            limit,
+            taken: AtomicUsize::new(0),
+            is_memory_full: AtomicBool::new(false),
+            books: Arc::default(),
+            acquired: AcquiredSymbols::default(),
+        }
+    }
+
+    pub(super) fn take(&self) -> Result<(), Rejection> {
+        let more = |taken: usize| (taken < self.limit).then_some(taken + 1);
+        match self.taken.fetch_update(Ordering::Relaxed, Ordering::Relaxed, more) {
+            Ok(_) => Ok(()),
+            Err(_) => Err(Rejection::TooManySymbols { limit: self.limit }),
+        }
+    }
+
+    pub(super) fn give_back(&self) {
+        self.taken.fetch_sub(1, Ordering::Relaxed);
+    }
+
+    /// The number of symbols that exist.
+    pub(crate) fn taken(&self) -> usize {
+        self.taken.load(Ordering::Relaxed)
+    }
+}
+
+pub(super) fn memory_full() -> Rejection {
+    let message = "the memory of the node is nearly full, so it takes no new symbols; give it more, or add nodes";
+    Rejection::Remote { code: "memory_full".to_owned(), message: message.to_owned(), retryable: false }
+}

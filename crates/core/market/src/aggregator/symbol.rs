@@ -1,0 +1,219 @@
+//! What an owner knows about one symbol.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use tickwire_pubsub::{Epoch, NodeId, Role, Stamp};
+use tickwire_quotes::unstable::RecordOrigin;
+
+use super::{
+    liveness::{Liveness, StatusContext, Verdict},
+    stream::Stream,
+};
+use crate::{
+    Moment, Symbol,
+    books::owned::OwnedBook,
+    dedupe::PublisherMarks,
+    halt::{Halt, status_json},
+    ownership::{Arrivals, Withheld},
+    publication::Publications,
+    value::Value,
+};
+
+/// How much older than the acceptance of a value without `ts` the next quote can be.
+const UNTIMED_US: i64 = 60_000_000;
+
+/// A symbol that this shard owns.
+#[derive(Debug)]
+pub(super) struct SymbolState {
+    pub(super) symbol: Symbol,
+    pub(super) value: Value,
+    pub(super) liveness: Liveness,
+    pub(super) stream: Stream,
+    pub(super) ownership: Ownership,
+    pub(super) publishers: Publishers,
+    pub(super) book: Option<Box<OwnedBook>>,
+    /// Whether the newest value still has to be sent to the replica nodes.
+    pub(super) replica_due: Queued,
+    /// Whether the newest value still has to be saved.
+    pub(super) unsaved: Queued,
+}
+
+/// How this node came to own a symbol, and where the symbol may go next.
+#[derive(Debug, Default)]
+pub(super) struct Ownership {
+    /// How often the epoch was handed over from one owner to the next.
+    pub(super) handovers: u32,
+    /// The stamp of the newest value that was taken over from another epoch.
+    pub(super) inherited: Stamp,
+    /// Whether an earlier owner may have accepted trades that no replica and no loaded value shows.
+    pub(super) may_lack_past: bool,
+    /// Whether taps must be told that earlier updates were stamped by another node or in another epoch.
+    pub(super) resumes: bool,
+    /// Set while clients must not see this epoch yet.
+    pub(super) withheld: Option<Box<Withheld>>,
+    pub(super) arrivals: Arrivals,
+    /// The node that gets the symbol next, because its quotes arrive there.
+    pub(super) promised_to: Option<Box<NodeId>>,
+}
+
+/// Who has published a symbol, and how far. This is how the owner recognises duplicates.
+#[derive(Debug, Default)]
+pub(super) struct Publishers {
+    pub(super) marks: PublisherMarks,
+    /// Identifies the symbol among the ids that its shard remembers. Serials are never reused.
+    pub(super) serial: u32,
+    /// Whether a trade from a partition has arrived here. Trades leave no marks.
+    pub(super) has_partition_trades: bool,
+    /// Whether the symbol was found in two partitions.
+    pub(super) is_interleaved: bool,
+}
+
+impl Publishers {
+    #[inline]
+    fn has_partition(&self) -> bool {
+        self.has_partition_trades || self.marks.latest_of(RecordOrigin::Partition).is_some()
+    }
+}
+
+/// Keeps a symbol from being in a queue of its shard twice.
+#[derive(Debug, Default)]
+pub(super) struct Queued(bool);
+
+impl Queued {
+    #[inline(always)]
+    fn enter(&mut self, symbol: &Symbol, queue: &mut Vec<Symbol>) {
+        if !self.0 {
+            self.0 = true;
+            queue.push(symbol.clone());
+        }
+    }
+
+    /// Notes that the symbol was taken from the queue.
+    pub(super) fn leave(&mut self) {
+        self.0 = false;
+    }
+
+    pub(super) fn is_queued(&self) -> bool {
+        self.0
+    }
+}
+
+impl SymbolState {
+    /// A symbol without a value.
+    pub(super) fn new(symbol: Symbol, liveness: Liveness, stream: Stream, ownership: Ownership) -> Self {
+        Self {
+            symbol,
+            value: Value::default(),
+            liveness,
+            stream,
+            ownership,
+            publishers: Publishers::default(),
+            book: None,
+            replica_due: Queued::default(),
+            unsaved: Queued::default(),
+        }
+    }
+
+    /// The time of the current value, with which the `ts` of new quotes is compared.
+    pub(super) fn event_us(&self) -> i64 {
+        // A publisher whose clock is ahead must not keep out the quotes of the others. Nor must one that sends no `ts`
+        // and is a little faster.
+        let accepted = self.liveness.accepted().unix_us;
+        self.value.ts.map_or(accepted.saturating_sub(UNTIMED_US), |ts| ts.min(accepted))
+    }
+
+    pub(super) fn halt(&self) -> Option<&Arc<Halt>> {
+        self.liveness.caveats().halt()
+    }
+
+    /// Whether the current value is live.
+    #[inline(always)]
+    pub(super) fn verdict(&self, context: &StatusContext) -> Verdict {
+        self.liveness.decide(&self.value, self.publishers.has_partition(), context)
+    }
+
+    /// Publishes the value that has just been stamped. The status `stale` precedes it and the status `ok` follows it,
+    /// so clients never see an old price marked as live.
+    #[inline(always)]
+    pub(super) fn publish_update(&mut self, context: &StatusContext, out: &mut Publications<'_>) {
+        let verdict = self.verdict(context);
+        if self.liveness.before_update(verdict) {
+            let Stamp { epoch, seq } = self.stream.stamp();
+            self.publish_status_at(Stamp { epoch, seq: seq - 1 }, false, out);
+        }
+
+        if self.is_shown() {
+            self.stream.publish_update(&self.symbol, &self.value, out);
+        }
+
+        if self.liveness.after_update(verdict) {
+            self.publish_status(out);
+        }
+    }
+
+    /// Publishes the status of a value that stays, if it has changed.
+    pub(super) fn revise_status(&mut self, context: &StatusContext, out: &mut Publications<'_>) {
+        if self.liveness.revise(self.verdict(context)) {
+            self.publish_status(out);
+        }
+    }
+
+    pub(super) fn publish_status(&self, out: &mut Publications<'_>) {
+        self.publish_status_at(self.stream.stamp(), self.halt().is_some(), out);
+    }
+
+    pub(super) fn publish_status_with_value(&self, out: &mut Publications<'_>) {
+        self.publish_status_at(self.stream.stamp(), true, out);
+    }
+
+    fn publish_status_at(&self, stamp: Stamp, repeats_value: bool, out: &mut Publications<'_>) {
+        if self.is_shown() {
+            out.push(self.stream.topic(), Role::Status, stamp, || {
+                let quote = if repeats_value { self.payload() } else { None };
+                status_json(self.liveness.status(), quote.as_deref(), self.halt().map(Arc::as_ref))
+            });
+        }
+    }
+
+    /// Publishes the snapshot with which clients begin the current epoch.
+    pub(super) fn publish_snapshot(&self, now: Moment, out: &mut Publications<'_>) {
+        if self.is_shown() {
+            out.push(self.stream.topic(), Role::Snapshot, self.stream.stamp(), || self.snapshot(now).to_json());
+        }
+    }
+
+    fn is_shown(&self) -> bool {
+        self.ownership.withheld.is_none()
+    }
+
+    /// The JSON of the current value. `None` until the first quote is accepted.
+    pub(super) fn payload(&self) -> Option<Bytes> {
+        self.value.is_known.then(|| self.stream.payload(&self.symbol, &self.value))
+    }
+
+    /// Replaces the epoch and keeps the value. The book is dropped, because it may be half updated, or another node may
+    /// have got its deltas.
+    pub(super) fn enter_epoch(&mut self, epoch: Epoch) {
+        if self.stream.stamp().seq > 0 {
+            self.ownership.inherited = self.stream.stamp();
+        }
+        self.ownership.handovers = 0;
+        self.stream.enter_epoch(epoch);
+        self.book = None;
+    }
+
+    /// Queues the symbol for the next save, if the node saves values.
+    #[inline(always)]
+    pub(super) fn mark_unsaved(&mut self, unsaved: &mut Option<Vec<Symbol>>) {
+        if let Some(queue) = unsaved {
+            self.unsaved.enter(&self.symbol, queue);
+        }
+    }
+
+    /// Queues the symbol for the next round of replication.
+    #[inline(always)]
+    pub(super) fn mark_replica_due(&mut self, due: &mut Vec<Symbol>) {
+        self.replica_due.enter(&self.symbol, due);
+    }
+}

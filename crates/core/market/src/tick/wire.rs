@@ -1,0 +1,32 @@
+//! Facts for which neither the released [`Tick`] nor the format of the tick log has a field.
+
+use tickwire_pubsub::Stamp;
+use tickwire_quotes::unstable::{RecordOrigin, TradingStatus};
+
+use super::{Tick, TickKind};
+use crate::{Quote, partitions::quote_tick};
+
+/// No quote has neither sides nor a last price, so this kind marks the tick of a halt or a resumption.
+const STATUS_KIND: TickKind = TickKind::Quote { sides: None, last: None };
+
+/// The tick of a halt or a resumption. It keeps the status in its id, so the log needs no new format.
+pub(crate) fn status_tick(record: &Quote, status: &TradingStatus, accepted_us: i64) -> Tick {
+    let id = Some(status.texts().join(":").into());
+    Tick { id, kind: STATUS_KIND, ..quote_tick(record, Stamp::default(), accepted_us) }
+}
+
+/// The trading status, if a tick is a halt or a resumption.
+#[inline]
+#[must_use]
+pub fn logged_status(tick: &Tick) -> Option<TradingStatus> {
+    let (status, reason) = tick.id.as_ref().filter(|_| tick.kind == STATUS_KIND)?.split_once(':')?;
+    TradingStatus::parse(status.as_bytes(), reason)
+}
+
+impl Tick {
+    /// The origin of the record.
+    #[inline]
+    pub(crate) fn origin(&self) -> RecordOrigin {
+        RecordOrigin::decode(self.mark.as_ref())
+    }
+}
