@@ -149,6 +149,11 @@ impl SessionLog {
             // On a full disk, only this can make room. The checkpoint is far younger than anything that expires.
             disk.writer.remove_old(SystemTime::now())?;
         }
+
+        // After a crash, the time of this file is the end of the sessions that the log leaves open.
+        if written.is_ok() && disk.checkpoint.open.is_empty() {
+            return written;
+        }
         let path = self.folder.join(CHECKPOINT_NAME);
         written
             .and(File::open(&path).and_then(|file| file.set_modified(SystemTime::now())).map_err(LogError::at(&path)))

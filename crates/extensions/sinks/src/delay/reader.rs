@@ -1,7 +1,7 @@
 //! Reads the ticks that have one delay from the log, and saves how far they are published. All calls block on the file system.
 
 use std::{
-    collections::BTreeSet,
+    collections::{BTreeMap, BTreeSet},
     fs,
     path::{Path, PathBuf},
     time::Duration,
@@ -69,14 +69,18 @@ impl DelayReader {
         let listed = fs::create_dir_all(&folder).and_then(|()| fs::read_dir(&folder)).map_err(LogError::at(&folder))?;
         let files: Vec<_> = listed.flatten().map(|entry| entry.path()).collect();
         let (marks, cursors): (Vec<_>, Vec<_>) = files.iter().partition(|it| it.extension() == Some(HOLES.as_ref()));
-        let oldest = cursors.iter().filter_map(|path| saved_position(log, path)).min();
-        let has_lost_cursor = cursors.iter().any(|path| saved_position(log, path).is_none());
+
+        let saved: BTreeMap<_, _> =
+            cursors.iter().filter_map(|&path| Some((path, saved_position(log, path)?))).collect();
+        let oldest = saved.values().min();
+        let has_lost_cursor = saved.len() < cursors.len();
         let all_holes = marks.into_iter().flat_map(|path| saved_holes(path)).chain(has_lost_cursor.then_some(AT_END));
         let all_holes: BTreeSet<_> = all_holes.map(|hole| hole.min(log.end())).collect();
+
         let open = |delay: Duration| {
             let path = folder.join(format!("{}.cursor", delay.as_secs()));
             let not_due = || log.position_at(now_us - delay.as_secs().cast_signed() * 1_000_000);
-            let start = saved_position(log, &path).or(oldest).map_or_else(not_due, Ok)?;
+            let start = saved.get(&path).or(oldest).copied().map_or_else(not_due, Ok)?;
             let mut reader = log.reader(start).with_halts();
             reader.set_unreadable(Unreadable::Skip);
             let holes: Vec<_> = all_holes.iter().copied().filter(|hole| *hole >= start).collect();
@@ -94,6 +98,7 @@ impl DelayReader {
                 holes,
             })
         };
+
         let readers: Vec<_> = delays.lengths().into_iter().map(open).collect::<Result<_, LogError>>()?;
         for path in files.iter().filter(|path| readers.iter().all(|it| it.path.file_stem() != path.file_stem())) {
             fs::remove_file(path).map_err(LogError::at(path))?;
