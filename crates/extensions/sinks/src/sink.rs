@@ -22,12 +22,14 @@ mod fixtures;
 mod format;
 mod http;
 mod latest;
+mod log_position;
 pub mod metrics;
 mod refused;
 mod rows;
 mod running;
 mod sampled;
 mod sessions;
+pub(crate) mod source;
 mod status;
 mod task;
 #[cfg(test)]

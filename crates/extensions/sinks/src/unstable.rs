@@ -11,6 +11,7 @@ use tickwire_market::{
 pub use crate::delay::{AbsentLogs, DelayMutation, DelayQueue, DelayReader, DelayedTick, LogState, Losses, TickPlace};
 pub use crate::session_log::{SessionClient, SessionLog, SessionLogConfig};
 pub use crate::sink::delivery::{Delivery, NoRowAccepted, RefusedRow};
+pub use crate::sink::source::SinkSource;
 use crate::sink::{SinkConfig, Sinks};
 
 tickwire_faults::mutations! {
@@ -35,13 +36,13 @@ pub struct SinkSettings {
     pub connection: ConnectionOptions,
     /// For the line protocol.
     pub time: PointTime,
-    /// Whether the rows are session records, which the released `config.what` cannot say. It is `Latest` then.
-    pub sends_sessions: bool,
+    /// Where the rows come from. It takes the place of `config.what`.
+    pub source: SinkSource,
 }
 
 impl From<SinkConfig> for SinkSettings {
     fn from(config: SinkConfig) -> Self {
-        Self { config, connection: ConnectionOptions::default(), time: PointTime::Accepted, sends_sessions: false }
+        Self { source: config.what.into(), config, connection: ConnectionOptions::default(), time: PointTime::Accepted }
     }
 }
 

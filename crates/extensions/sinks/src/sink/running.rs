@@ -14,8 +14,9 @@ use tokio::sync::watch;
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 use super::{
-    MarketValues, SinkConfig, SinkState, SinkStatus, What,
+    MarketValues, SinkConfig, SinkState, SinkStatus,
     bar_backlog::BarPast,
+    source::{Logs, SinkSource},
     status::Progress,
     task::{Phase, SinkTask, blocking},
     ticks::move_cursor,
@@ -120,7 +121,7 @@ impl Sinks {
             sink.phase.send_replace(Phase::Running);
         }
         if let Some(log) = &self.parts.log {
-            log.unsent().set_sinks(all.iter().filter(|it| it.config.what.reads_log()).map(|it| &it.config.name));
+            log.unsent().set_sinks(all.iter().filter(|it| it.source.reads_tick_log()).map(|it| &it.config.name));
         }
         let keep_or_start = |settings: &SinkSettings| {
             kept.iter().find(|sink| sink.settings == *settings).map_or_else(|| self.start(settings, None), Arc::clone)
@@ -136,17 +137,17 @@ impl Sinks {
         }
         let found = self.running.lock().iter().cloned().enumerate().find(|(_, sink)| sink.settings.config.name == name);
         let (index, sink) = found.ok_or("the node has no sink with this name")?;
-        if sink.settings.sends_sessions {
+        if sink.settings.source == SinkSource::Sessions {
             return Err("a sink of sessions cannot be rewound; rename it to send all records again".to_owned());
         }
         sink.end(Phase::Stopping, STOP_TIMEOUT).await;
         let name = name.to_owned();
-        let moved = match (sink.settings.config.what, self.parts.log.clone()) {
-            (What::Latest, _) => Ok("sends all values again".to_owned()),
-            (What::Bars(_), _) if self.bar_origin.get().is_some_and(|it| it.store.is_some()) => {
+        let moved = match (sink.settings.source, self.parts.log.clone()) {
+            (SinkSource::Latest, _) => Ok("sends all values again".to_owned()),
+            (SinkSource::Bars(_), _) if self.bar_origin.get().is_some_and(|it| it.store.is_some()) => {
                 Ok("sends the bars of the store and the memory again".to_owned())
             }
-            (What::Bars(_), _) => Ok("sends the bars of the memory again".to_owned()),
+            (SinkSource::Bars(_), _) => Ok("sends the bars of the memory again".to_owned()),
             (_, None) => Err("the node has no tick log".to_owned()),
             (_, Some(log)) => {
                 let waiting = blocking(move || move_cursor(&log, &name, time_us)).await;
@@ -160,14 +161,12 @@ impl Sinks {
 
     fn start(&self, settings: &SinkSettings, rewound_to: Option<i64>) -> Arc<Running> {
         let config = &settings.config;
-        let session_log = self.session_log.get().filter(|_| settings.sends_sessions).cloned();
-        let progress = Progress::new(config, self.parts.log.clone(), self.parts.clock.clone());
-        let progress =
-            Arc::new(if settings.sends_sessions { progress.of_sessions(session_log.clone()) } else { progress });
+        let logs = Logs { ticks: self.parts.log.clone(), sessions: self.session_log.get().cloned() };
+        let progress = Arc::new(Progress::new(config, settings.source, logs.clone(), self.parts.clock.clone()));
         tracing::info!(
             sink = config.name,
             kind = config.destination.kind(),
-            what = progress.status().what,
+            what = settings.source.name(),
             "sink starts"
         );
         let (phase, watched) = watch::channel(Phase::Running);
@@ -176,8 +175,8 @@ impl Sinks {
             config: Arc::new(config.clone()),
             connection: settings.connection.clone(),
             time: settings.time,
-            sends_sessions: settings.sends_sessions,
-            session_log,
+            source: settings.source,
+            session_log: logs.sessions,
             past: BarPast {
                 sink: config.name.clone(),
                 origin: self.bar_origin.get().cloned().unwrap_or_default(),

@@ -1,6 +1,6 @@
 //! The rows of a sink of sessions. They come from the session log, from a cursor in its directory.
 
-use std::{path::PathBuf, sync::Arc};
+use std::sync::Arc;
 
 use tickwire_market::Symbol;
 use tickwire_store::segments::{BlockReader, LogError, LogExtent};
@@ -8,9 +8,10 @@ use tickwire_store::segments::{BlockReader, LogError, LogExtent};
 use super::{
     SinkConfig,
     batch::{BATCH_BYTES, Batch, BatchBuilder, RowKey, RowSource},
-    cursor::{Cursor, SavedCursor},
+    cursor::Cursor,
     failure::{Failure, FailureCode},
     format::{Column, Row, RowWriter},
+    log_position::{LogBounds, LogPosition, cursor_path},
     status::Progress,
 };
 use crate::{
@@ -25,8 +26,7 @@ pub(super) struct SessionRows {
     log: Arc<SessionLog>,
     /// The reader of the last batch, and its position. It cannot go back.
     reader: Option<(BlockReader, u64)>,
-    cursor: Cursor,
-    path: PathBuf,
+    position: LogPosition,
 }
 
 impl SessionRows {
@@ -36,35 +36,18 @@ impl SessionRows {
         progress: Arc<Progress>,
         log: Arc<SessionLog>,
     ) -> Result<Self, Failure> {
-        let path = log.folder.join(format!("{}.cursor", config.name));
-        let cursor = match Cursor::load(&path).map_err(LogError::at(&path)).map_err(disk_failure)? {
-            SavedCursor::Valid(cursor) if cursor.log.0 == log.id && cursor.batch_end <= log.end() => cursor,
-            saved => {
-                if saved != SavedCursor::Missing {
-                    let message = format!("{} is invalid; the sink starts with the oldest record", path.display());
-                    progress.note(&Failure::new(FailureCode::Disk, message));
-                }
-                let extent = LogExtent::of(&log.folder).map_err(disk_failure)?;
-                Cursor::at(LogId(log.id), extent.segments.first().copied().unwrap_or(extent.end))
-            }
-        };
-        Ok(Self { config, progress, log, reader: None, cursor, path })
-    }
+        let extent = LogExtent::of(&log.folder).map_err(disk_failure)?;
+        let first = extent.segments.first().copied().unwrap_or(extent.end);
+        let bounds = LogBounds { name: "session log", id: LogId(log.id), first, end: log.end(), start: first };
 
-    /// Sending continues without the file. A restart then repeats more rows.
-    fn move_to(&mut self, cursor: Cursor) {
-        self.progress.set_cursor(cursor.next);
-        if std::mem::replace(&mut self.cursor, cursor) != cursor
-            && let Err(error) = cursor.save(&self.path)
-        {
-            self.progress.note(&disk_failure(LogError::at(&self.path)(error)));
-        }
+        let position = LogPosition::open(cursor_path(&log.folder, &config.name), &bounds, Arc::clone(&progress))?;
+        Ok(Self { config, progress, log, reader: None, position })
     }
 }
 
 impl RowSource for SessionRows {
     fn read(&mut self) -> Result<Batch, Failure> {
-        let Cursor { mut next, batch_end, .. } = self.cursor;
+        let Cursor { mut next, batch_end, .. } = self.position.cursor();
         let continued = self.reader.take().filter(|(_, position)| *position == next);
         let mut reader =
             continued.map_or_else(|| BlockReader::new(&self.log.folder, self.log.id), |(reader, _)| reader);
@@ -86,13 +69,12 @@ impl RowSource for SessionRows {
             }
         }
         self.reader = Some((reader, next));
-        self.move_to(Cursor { batch_end: next, ..self.cursor });
+        self.position.begin_batch(next, builder.rows());
         Ok(builder.finish(self.config.name.as_str().into(), next < self.log.end()))
     }
 
     fn confirm(&mut self, batch: &Batch, rows: usize) {
-        let next = if rows < batch.rows() { batch.key(rows).position } else { self.cursor.batch_end };
-        self.move_to(Cursor::at(self.cursor.log, next));
+        self.position.confirm(batch, rows);
     }
 }
 

@@ -1,6 +1,6 @@
 //! Tells operators how a sink is doing: in its status, its metrics and the log.
 
-use std::{sync::Arc, time::Duration};
+use std::time::Duration;
 
 use metrics::{counter, gauge};
 use parking_lot::Mutex;
@@ -12,11 +12,9 @@ use super::{
     SinkConfig,
     failure::{Failure, FailureCode},
     metrics as names,
+    source::{Logs, SinkSource},
 };
-use crate::{
-    log::{Position, TickLog},
-    session_log::SessionLog,
-};
+use crate::log::Position;
 
 /// How often a failure that continues is logged.
 const LOG_INTERVAL: Duration = Duration::from_mins(1);
@@ -94,9 +92,8 @@ pub struct SinkError {
 #[derive(Debug)]
 pub(super) struct Progress {
     name: String,
-    log: Option<TickLog>,
-    /// If set, the cursor is a position of this log.
-    session_log: Option<Arc<SessionLog>>,
+    source: SinkSource,
+    logs: Logs,
     clock: Clock,
     known: Mutex<Known>,
 }
@@ -111,7 +108,7 @@ struct Known {
 }
 
 impl Progress {
-    pub(super) fn new(config: &SinkConfig, log: Option<TickLog>, clock: Clock) -> Self {
+    pub(super) fn new(config: &SinkConfig, source: SinkSource, logs: Logs, clock: Clock) -> Self {
         let name = config.name.clone();
         // An alert on an increase needs the zero before it.
         for metric in [names::ROWS, names::REFUSED] {
@@ -123,7 +120,7 @@ impl Progress {
         let status = SinkStatus {
             name: name.clone(),
             kind: config.destination.kind().to_owned(),
-            what: config.what.name().to_owned(),
+            what: source.name().to_owned(),
             state: SinkState::Connecting,
             cursor: None,
             lag_ticks: None,
@@ -135,21 +132,16 @@ impl Progress {
         };
         Self {
             name,
-            log,
-            session_log: None,
+            source,
+            logs,
             clock,
             known: Mutex::new(Known { status, oldest_us: None, logged: ThrottleByCode::new(LOG_INTERVAL) }),
         }
     }
 
-    pub(super) fn of_sessions(mut self, session_log: Option<Arc<SessionLog>>) -> Self {
-        "sessions".clone_into(&mut self.known.get_mut().status.what);
-        Self { session_log, ..self }
-    }
-
     pub(super) fn status(&self) -> SinkStatus {
         let known = self.known.lock();
-        let end = self.session_log.as_deref().map(SessionLog::end).or_else(|| self.log.as_ref().map(TickLog::end));
+        let end = self.logs.end_of(self.source);
         let lag_ticks = known.status.cursor.zip(end).map(|(next, end)| end.saturating_sub(next));
         let lag_us = known.oldest_us.map_or(0, |oldest| self.clock.now().unix_us.saturating_sub(oldest).max(0));
         SinkStatus { lag_ticks, lag_seconds: lag_us as f64 / 1e6, ..known.status.clone() }

@@ -10,7 +10,7 @@ use tokio::{sync::watch, time::Instant};
 use tokio_util::sync::CancellationToken;
 
 use super::{
-    Destination, SinkConfig, SinkParts, SinkState, What,
+    Destination, SinkConfig, SinkParts, SinkState,
     bar_backlog::BarPast,
     bars::BarSampler,
     batch::{Batch, RowSource},
@@ -22,6 +22,7 @@ use super::{
     refused::{self, RefusedFile},
     sampled::SampledRows,
     sessions::SessionRows,
+    source::SinkSource,
     status::Progress,
     ticks::TickRows,
 };
@@ -50,8 +51,7 @@ pub(super) struct SinkTask {
     pub(super) config: Arc<SinkConfig>,
     pub(super) connection: ConnectionOptions,
     pub(super) time: PointTime,
-    pub(super) sends_sessions: bool,
-    /// Only for a sink of sessions.
+    pub(super) source: SinkSource,
     pub(super) session_log: Option<Arc<SessionLog>>,
     pub(super) past: BarPast,
     pub(super) parts: SinkParts,
@@ -178,21 +178,23 @@ impl SinkTask {
         let progress = Arc::clone(&self.progress);
         let SinkParts { log, market, clock, .. } = self.parts.clone();
         let newest = self.newest;
-        Ok(match config.what {
-            _ if self.sends_sessions => {
+        Ok(match self.source {
+            SinkSource::Sessions => {
                 let message = "the node was started without sessions.path; restart it";
                 let log = self.session_log.clone().ok_or_else(|| Failure::new(FailureCode::Misconfigured, message))?;
                 Arc::new(Mutex::new(blocking(move || SessionRows::open(config, progress, log)).await?))
             }
-            What::Quotes | What::Trades => {
+            SinkSource::Quotes | SinkSource::Trades => {
                 let message = "the node was started without a tick log; restart it";
                 let log = log.ok_or_else(|| Failure::new(FailureCode::Misconfigured, message))?;
                 Arc::new(Mutex::new(
                     blocking(move || TickRows::open(config, progress, log, newest)).await?.with_time(self.time),
                 ))
             }
-            What::Latest => Arc::new(Mutex::new(SampledRows::new(LatestSampler, config, progress, market, clock))),
-            What::Bars(interval) => {
+            SinkSource::Latest => {
+                Arc::new(Mutex::new(SampledRows::new(LatestSampler, config, progress, market, clock)))
+            }
+            SinkSource::Bars(interval) => {
                 let sampler = BarSampler::new(interval, self.past.clone());
                 Arc::new(Mutex::new(SampledRows::new(sampler, config, progress, market, clock)))
             }
@@ -217,10 +219,10 @@ impl SinkTask {
         sender.has_progress = delivery.done() > done_before;
         // A broker knows rows and not batches, so the cursor can move past the rows that it has.
         let is_broker = matches!(self.config.destination, Destination::Broker { .. });
-        let is_split = is_broker && self.config.what.reads_log() && sender.has_progress && !delivery.is_ahead();
+        let is_split = is_broker && self.source.reads_tick_log() && sender.has_progress && !delivery.is_ahead();
         // If all rows are refused, the next batch begins with them and has newer ones too. Latest values are always read again.
         let is_held = |failure: &Failure| failure.code != FailureCode::AllRowsRefused && !is_split;
-        let is_latest = self.config.what == What::Latest && !self.sends_sessions;
+        let is_latest = self.source == SinkSource::Latest;
         if batch.rows() > 0 && !is_latest && delivered.as_ref().is_err_and(is_held) {
             sender.held = Some((batch, delivery));
             return delivered.map(|()| true);

@@ -34,7 +34,8 @@ fn quotes(seqs: Range<u64>) -> Vec<Tick> {
 }
 
 fn progress(config: &SinkConfig, log: Option<&TickLog>) -> Arc<Progress> {
-    Arc::new(Progress::new(config, log.cloned(), Clock::system()))
+    let logs = super::source::Logs { ticks: log.cloned(), sessions: None };
+    Arc::new(Progress::new(config, config.what.into(), logs, Clock::system()))
 }
 
 fn rows(batch: &Batch) -> Vec<Value> {

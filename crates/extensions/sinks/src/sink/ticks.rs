@@ -1,15 +1,16 @@
 //! Reads the rows of quotes and trades from the tick log.
 
-use std::{path::PathBuf, sync::Arc};
+use std::sync::Arc;
 
 use tickwire_market::{Tick, TickKind, unstable::is_copied_tick};
 
 use super::{
     SinkConfig, SinkStart, What,
     batch::{BATCH_BYTES, Batch, BatchBuilder, RowKey, RowSource},
-    cursor::{Cursor, SavedCursor},
+    cursor::Cursor,
     delivery::SUSPECTS_MAX,
     failure::{Failure, FailureCode},
+    log_position::{LogBounds, LogPosition, cursor_path},
     rows::{KeyedRow, TickRow},
     status::Progress,
 };
@@ -34,8 +35,7 @@ pub(super) struct TickRows {
     time: PointTime,
     log: TickLog,
     reader: LogReader,
-    cursor: Cursor,
-    path: PathBuf,
+    position: LogPosition,
     /// The few refused rows between the cursor and the reader. The next batch begins with them, however far away the next good row is.
     /// While the sink catches up, it also has the buffers of the last batch.
     unconfirmed: BatchBuilder,
@@ -53,23 +53,14 @@ impl TickRows {
         log: TickLog,
         newest: Position,
     ) -> Result<Self, Failure> {
-        let path = cursor_path(&log, &config.name);
-        let unreadable = |error| Failure::new(FailureCode::Disk, format!("cannot read {}: {error}", path.display()));
-        let cursor = match Cursor::load(&path).map_err(unreadable)? {
-            SavedCursor::Missing if config.start == SinkStart::Newest => Ok(Cursor::at(log.id(), newest)),
-            SavedCursor::Missing => Ok(Cursor::at(log.id(), log.first())),
-            SavedCursor::Damaged => Err("is damaged"),
-            SavedCursor::Valid(cursor) if cursor.log != log.id() => Err("belongs to another tick log"),
-            SavedCursor::Valid(cursor) if cursor.batch_end > log.end() => Err("is ahead of the tick log"),
-            SavedCursor::Valid(cursor) => Ok(cursor),
-        };
-        let cursor = cursor.unwrap_or_else(|problem| {
-            let cure = "the sink starts again with the oldest tick, so the receiver may get rows twice";
-            progress.note(&Failure::new(FailureCode::Disk, format!("{} {problem}; {cure}", path.display())));
-            Cursor::at(log.id(), log.first())
-        });
-        let rows = Self {
-            reader: log.reader(cursor.next),
+        let start = if config.start == SinkStart::Newest { newest } else { log.first() };
+        let bounds = LogBounds { name: "tick log", id: log.id(), first: log.first(), end: log.end(), start };
+        let path = cursor_path(&log.cursors_folder(), &config.name);
+        let position = LogPosition::open(path, &bounds, Arc::clone(&progress))?;
+        log.unsent().set_position(&config.name, position.cursor().next);
+
+        Ok(Self {
+            reader: log.reader(position.cursor().next),
             unconfirmed: BatchBuilder::default(),
             time: PointTime::Accepted,
             gaps_counted: 0,
@@ -77,25 +68,12 @@ impl TickRows {
             config,
             progress,
             log,
-            cursor,
-            path,
-        };
-        rows.save();
-        Ok(rows)
+            position,
+        })
     }
 
     pub(super) fn with_time(self, time: PointTime) -> Self {
         Self { time, ..self }
-    }
-
-    /// Sending continues without the file. A restart then repeats more rows.
-    fn save(&self) {
-        self.progress.set_cursor(self.cursor.next);
-        self.log.unsent().set_position(&self.config.name, self.cursor.next);
-        if let Err(error) = self.cursor.save(&self.path) {
-            let message = format!("cannot write {}: {error}; a restart will repeat rows", self.path.display());
-            self.progress.note(&Failure::new(FailureCode::Disk, message));
-        }
     }
 
     fn append(&self, builder: &mut BatchBuilder, first: Position, ticks: &[Tick]) {
@@ -104,7 +82,7 @@ impl TickRows {
             if matches!(tick.kind, TickKind::Trade(_)) == wants_trades
                 && self.config.includes(&tick.symbol, is_copied_tick(tick))
             {
-                let run = self.log.run_of(position).unwrap_or(self.cursor.log);
+                let run = self.log.run_of(position).unwrap_or_else(|| self.log.id());
                 let key = RowKey { symbol: tick.symbol.clone(), run, position };
                 match self.time {
                     PointTime::Accepted => builder.push(&self.config.format, key, &TickRow { tick, serial: position }),
@@ -124,7 +102,7 @@ impl TickRows {
 
 impl RowSource for TickRows {
     fn read(&mut self) -> Result<Batch, Failure> {
-        let Cursor { next, batch_end, .. } = self.cursor;
+        let Cursor { next, batch_end, .. } = self.position.cursor();
         let mut builder = std::mem::take(&mut self.unconfirmed);
         let is_continued = builder.rows() > 0;
         if !is_continued && self.reader.position() != next {
@@ -160,23 +138,17 @@ impl RowSource for TickRows {
             }
         }
         self.read_failures = 0;
-        self.cursor.batch_end = self.reader.position();
-        if builder.rows() > 0 {
-            self.save();
-        }
-        Ok(builder.finish(self.config.name.as_str().into(), self.cursor.batch_end < log_end))
+        self.position.begin_batch(self.reader.position(), builder.rows());
+        Ok(builder.finish(self.config.name.as_str().into(), self.reader.position() < log_end))
     }
 
     fn confirm(&mut self, batch: &Batch, rows: usize) {
-        let next = if rows < batch.rows() { batch.key(rows).position } else { self.cursor.batch_end };
         if (1..SUSPECTS_MAX).contains(&(batch.rows() - rows)) {
             self.unconfirmed = batch.rest(rows);
         }
-        let cursor = Cursor::at(self.cursor.log, next);
-        if cursor != self.cursor {
-            self.cursor = cursor;
-            self.save();
-        }
+
+        self.position.confirm(batch, rows);
+        self.log.unsent().set_position(&self.config.name, self.position.cursor().next);
     }
 
     fn recycle(&mut self, batch: Batch) {
@@ -189,12 +161,8 @@ impl RowSource for TickRows {
 /// Moves the cursor of a sink that is not running to a time. Returns the number of ticks after it.
 pub(super) fn move_cursor(log: &TickLog, sink: &str, time_us: i64) -> Result<u64, LogError> {
     let next = log.position_at(time_us)?;
-    let path = cursor_path(log, sink);
+    let path = cursor_path(&log.cursors_folder(), sink);
     Cursor::at(log.id(), next).save(&path).map_err(LogError::at(&path))?;
     log.unsent().set_position(sink, next);
     Ok(log.end() - next)
-}
-
-fn cursor_path(log: &TickLog, sink: &str) -> PathBuf {
-    log.cursors_folder().join(format!("{sink}.cursor"))
 }

@@ -10,7 +10,7 @@ use tickwire_sinks::{
         AllRefused, Destination, Format, HttpSettings, SinkConfig, SinkStart, UrlSetting, What, check_headers,
         check_url, has_secret,
     },
-    unstable::{PointTime, SinkSettings},
+    unstable::{PointTime, SinkSettings, SinkSource},
 };
 
 use super::{
@@ -35,7 +35,7 @@ pub(super) fn sinks(root: &Section<'_>, has_tick_log: bool, sessions: &SessionsC
     let mut names = HashSet::new();
     let entries = root.sections("sink", |s| {
         let sink = sink(s, has_tick_log)?;
-        if sink.sends_sessions && sessions.log.is_none() {
+        if sink.source == SinkSource::Sessions && sessions.log.is_none() {
             s.on_load(|| s.problem("what", "\"sessions\" are read from the session records; set sessions.path"));
         }
         let name = &sink.config.name;
@@ -59,29 +59,32 @@ fn sink(s: &Section<'_>, has_tick_log: bool) -> Option<SinkSettings> {
         }
         return s.without_kind();
     }
-    let choices =
-        [What::Quotes, What::Trades, What::Latest, What::Bars(Interval::Minute)].map(|it| (word_of(it), Some(it)));
-    // `What` is released, so it has no variant for sessions.
-    let chosen = s.choice("what", Some(What::Quotes), &[&choices[..], &[("sessions", None)]].concat());
-    let sends_sessions = chosen.is_none();
-    let mut what = chosen.unwrap_or(What::Latest);
-    let name = s.value_by("name", chosen.map_or("sessions", word_of).to_owned(), read_name, String::to_toml);
+
+    let sources = [
+        SinkSource::Quotes,
+        SinkSource::Trades,
+        SinkSource::Latest,
+        SinkSource::Bars(Interval::Minute),
+        SinkSource::Sessions,
+    ];
+    let mut source = s.choice("what", SinkSource::Quotes, &sources.map(|it| (it.name(), it)));
+    let name = s.value_by("name", source.name().to_owned(), read_name, String::to_toml);
     let symbols = s.value_by("symbols", Vec::new(), read_symbols, Vec::to_toml);
-    match &mut what {
-        What::Bars(interval) => {
+    match &mut source {
+        SinkSource::Bars(interval) => {
             *interval = s.value_by("interval", *interval, read_interval, |it| format!("{:?}", it.name()))
         }
         _ => only_with(s, "interval", "what = \"bars\""),
     }
-    let start = start(s, what, has_tick_log);
-    let (format, time) = format(s, what);
-    if sends_sessions && format != Format::Json {
+    let start = start(s, source, has_tick_log);
+    let (format, time) = format(s, source);
+    if source == SinkSource::Sessions && format != Format::Json {
         s.problem("format", "is not possible for sessions; use \"json\"");
     }
-    if sends_sessions && !symbols.is_empty() {
+    if source == SinkSource::Sessions && !symbols.is_empty() {
         s.problem("symbols", "does not apply to sessions; remove it");
     }
-    let every = if broker.is_some() && what.reads_log() { millis(100) } else { secs(1) };
+    let every = if broker.is_some() && source.reads_tick_log() { millis(100) } else { secs(1) };
     let every = s.between("every", every, millis(10), HOUR);
     let rows_max = if broker.is_some() { BROKER_ROWS_MAX } else { HTTP_ROWS_MAX };
     let batch_rows = s.between("batch_rows", rows_max, 1, rows_max);
@@ -91,35 +94,29 @@ fn sink(s: &Section<'_>, has_tick_log: bool) -> Option<SinkSettings> {
     // Kafka checks the sequence numbers of its producers, and so keeps the order itself.
     connection.sends_in_rounds =
         matches!(broker, Some(BrokerKind::Nats | BrokerKind::RabbitMq)) && s.value("ordered", true);
+
+    // The released field needs a value, although a sink of sessions never reads it.
+    let what = source.released().unwrap_or(What::Latest);
     let config = SinkConfig { name, what, symbols, format, every, batch_rows, start, all_refused, destination };
-    Some(SinkSettings { config, connection, time, sends_sessions })
+    Some(SinkSettings { config, connection, time, source })
 }
 
-fn word_of(what: What) -> &'static str {
-    match what {
-        What::Quotes => "quotes",
-        What::Trades => "trades",
-        What::Latest => "latest",
-        What::Bars(_) => "bars",
-    }
-}
-
-fn start(s: &Section<'_>, what: What, has_tick_log: bool) -> SinkStart {
-    if !what.reads_log() {
+fn start(s: &Section<'_>, source: SinkSource, has_tick_log: bool) -> SinkStart {
+    if !source.reads_tick_log() {
         return SinkStart::Oldest;
     }
     if !has_tick_log && s.is_valid("what") {
-        s.on_load(|| s.problem("what", format!("{:?} are read from the tick log; set tick_log.path", word_of(what))));
+        s.on_load(|| s.problem("what", format!("{:?} are read from the tick log; set tick_log.path", source.name())));
     }
     s.choice("start", SinkStart::Oldest, &[("oldest", SinkStart::Oldest), ("newest", SinkStart::Newest)])
 }
 
-fn format(s: &Section<'_>, what: What) -> (Format, PointTime) {
-    let line = Format::Line { table: word_of(what).to_owned() };
+fn format(s: &Section<'_>, source: SinkSource) -> (Format, PointTime) {
+    let line = Format::Line { table: source.name().to_owned() };
     let formats = [("json", Format::Json), ("line", line), ("protobuf", Format::Protobuf)];
     let mut format = s.choice("format", Format::Json, &formats);
     let mut time = PointTime::Accepted;
-    if matches!(format, Format::Line { .. }) && what.reads_log() {
+    if matches!(format, Format::Line { .. }) && source.reads_tick_log() {
         time = s.choice("time", time, &[("accepted", PointTime::Accepted), ("ts", PointTime::Published)]);
     } else {
         only_with(s, "time", "format = \"line\" for quotes or trades");

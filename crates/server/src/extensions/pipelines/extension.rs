@@ -8,7 +8,7 @@ use tickwire_pubsub::requests::Handlers;
 use tickwire_sinks::{
     log::TickLog,
     sink::{Connect, NodeValues, SinkParts, Sinks},
-    unstable::{SessionLog, read_sessions_from},
+    unstable::{SessionLog, SinkSource, read_sessions_from},
 };
 use tickwire_sources::{SourceSeams, Sources, unstable::with_bookmarks};
 use tokio::task::spawn_blocking;
@@ -133,13 +133,11 @@ impl Pipelines {
         let status = self.sinks.status();
         let is_done = |name: &str| status.iter().any(|sink| sink.name == name && sink.lag_ticks == Some(0));
         let settings = node.settings.load();
-        let has_records = self.sessions.is_some();
-        let has_ticks = self.tick_log.is_some();
-        let mut with_cursor = settings
-            .extra
-            .sinks
-            .iter()
-            .filter(|sink| (has_ticks && sink.config.what.reads_log()) || (has_records && sink.sends_sessions));
+        let mut with_cursor = settings.extra.sinks.iter().filter(|sink| match sink.source {
+            SinkSource::Quotes | SinkSource::Trades => self.tick_log.is_some(),
+            SinkSource::Sessions => self.sessions.is_some(),
+            SinkSource::Latest | SinkSource::Bars(_) => false,
+        });
         with_cursor.any(|sink| !is_done(&sink.config.name))
     }
 }
