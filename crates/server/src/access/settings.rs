@@ -15,9 +15,10 @@ use tickwire_market::{
     Symbol,
     unstable::{Delays, Instruments},
 };
-use tickwire_pubsub::{Pattern, unstable::Rules};
+use tickwire_pubsub::Pattern;
 use tokio::sync::watch;
 
+pub(crate) use self::core_rules::CoreRules;
 pub(crate) use self::routes::{FamilyPattern, Precedence, Route};
 use self::routes::{Reserved, Routes};
 use crate::{
@@ -89,7 +90,7 @@ pub(crate) struct ActiveSettings {
     /// The rights of clients without a token.
     pub(crate) anonymous: AnonymousRights,
     /// At an edge node, the rules of the core. They allow nothing until the core has sent them.
-    pub(crate) core_rules: Option<Arc<Rules>>,
+    pub(crate) core_rules: Option<Arc<CoreRules>>,
     /// `auth.logic`
     pub(crate) rights_script: Option<Arc<str>>,
     pub(crate) mounts: Vec<Arc<Mount>>,
@@ -151,7 +152,7 @@ impl ActiveSettings {
     pub(crate) fn new(
         config: Config,
         settings: Settings,
-        core_rules: Option<Arc<Rules>>,
+        core_rules: Option<Arc<CoreRules>>,
         auth: Arc<Auth>,
         fixed: FixedParts,
     ) -> Self {
@@ -182,7 +183,7 @@ impl ActiveSettings {
                 (rules.iter().zip(guards).map(|(rule, guard)| ChannelSetting::new(rule, guard)).collect(), routes)
             }
         };
-        let delays = core_rules.as_deref().map_or_else(|| settings.delays.clone(), core_rules::delays);
+        let delays = core_rules.as_deref().map_or(&settings.delays, |core| &core.delays).clone();
         let claims = licence_claims(&settings, core_rules.as_deref());
         Self {
             groups: claims.entitlements.map(|_| entitlements::groups_of(&settings.instruments)),
@@ -463,25 +464,25 @@ impl ChannelSetting {
     }
 }
 
-fn anonymous(config: &Config, settings: &Settings, core_rules: Option<&Rules>) -> AnonymousRights {
+fn anonymous(config: &Config, settings: &Settings, core_rules: Option<&CoreRules>) -> AnonymousRights {
     core_rules.map_or(config.auth.anonymous, |core| core_rules::anonymous(config, settings, core))
 }
 
-fn rights_script(settings: &Settings, core_rules: Option<&Rules>) -> Option<Arc<str>> {
-    core_rules.map_or_else(|| settings.rights_script.clone(), |core| core.rights_script.as_deref().map(Arc::from))
+fn rights_script(settings: &Settings, core_rules: Option<&CoreRules>) -> Option<Arc<str>> {
+    core_rules.map_or(&settings.rights_script, |core| &core.rights_script).clone()
 }
 
 /// An edge node reads the core's claim of entitlements, because it would otherwise take a token without `allow` for one that grants everything.
-fn licence_claims(settings: &Settings, core_rules: Option<&Rules>) -> LicenceClaims {
+fn licence_claims(settings: &Settings, core_rules: Option<&CoreRules>) -> LicenceClaims {
     let own = settings.licence_claims.clone();
-    LicenceClaims { entitlements: core_rules.map_or(own.entitlements, core_rules::entitlements_claim), ..own }
+    LicenceClaims { entitlements: core_rules.map_or(own.entitlements, |core| core.entitlements_claim.clone()), ..own }
 }
 
 /// Verifies the credentials that the node accepts. If no API key is configured, the development key is one of them.
 pub(crate) fn new_auth(
     config: &Config,
     settings: &Settings,
-    core_rules: Option<&Rules>,
+    core_rules: Option<&CoreRules>,
     development_key: Option<&DevKey>,
     before: Option<&Auth>,
 ) -> Auth {

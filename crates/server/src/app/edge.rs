@@ -7,7 +7,10 @@ use tickwire_pubsub::unstable::Rules;
 use tokio::sync::watch;
 
 use crate::{
-    access::{settings, settings::ActiveSettings},
+    access::{
+        settings,
+        settings::{ActiveSettings, CoreRules},
+    },
     app::Server,
 };
 
@@ -40,10 +43,10 @@ impl Server {
 
     async fn follow_rules(self: Arc<Self>, mut rules: watch::Receiver<Option<Arc<Rules>>>) {
         loop {
-            let core_rules = rules.borrow_and_update().clone();
+            let core_rules = rules.borrow_and_update().as_deref().map(CoreRules::decode).map(Arc::new);
             let changing = self.settings.changing.lock().await;
             let old = self.settings.load();
-            if let Some(core) = core_rules.filter(|core| !old.core_rules.iter().any(|old| Arc::ptr_eq(old, core))) {
+            if let Some(core) = core_rules.filter(|core| old.core_rules.as_ref() != Some(core)) {
                 let auth = Arc::new(settings::new_auth(
                     &old.config,
                     &old.extra,

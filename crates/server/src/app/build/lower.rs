@@ -228,7 +228,8 @@ fn rooms(pubsub: &PubSub, peers: &PeerClient, config: &Config, settings: &Settin
 
 fn first_settings(plan: &Plan<'_>, hooks: &Hooks, catalog: &Catalog) -> SettingsHandle {
     let Plan { config, settings, program, .. } = plan;
-    let core_rules = hooks.site.as_ref().map(|site| site.rules().borrow().clone().unwrap_or_default());
+    let saved_rules = hooks.site.as_ref().map(|site| site.rules().borrow().clone().unwrap_or_default());
+    let core_rules = saved_rules.as_deref().map(settings::CoreRules::decode).map(Arc::new);
     let auth = settings::new_auth(config, settings, core_rules.as_deref(), plan.development_key, None);
     let auth = Arc::new(if program.has_own_code() { auth.keeping_claims() } else { auth });
     let fixed = FixedParts {

@@ -530,7 +530,8 @@ impl SiteLinks {
             let message_bytes = self.devices.limits.packet_bytes;
             link.send(ToSite::Limits(SendLimits { devices: key.devices.to_vec(), message_bytes })).await;
         }
-        let rules = is_reloaded.then(|| settings.rules_for(key)).filter(|rules| told.rules.as_ref() != Some(rules));
+        let rules =
+            is_reloaded.then(|| settings.rules_for(key).encode()).filter(|rules| told.rules.as_ref() != Some(rules));
         let is_reset = rules.is_some();
         if let Some(rules) = rules {
             (told.rules, told.symbols) = (Some(rules.clone()), Arc::default());

@@ -1,0 +1,177 @@
+//! The rules of the core on their way to an edge node, and in its directory.
+//!
+//! The released [`Rules`] cannot get further fields. So the rules of prefixes and newer settings travel as channel
+//! entries with internal patterns, which sites of version 0.4.0 apply to no topic.
+
+use std::{sync::Arc, time::Duration};
+
+use tickwire_market::unstable::Delays;
+use tickwire_pubsub::{
+    Pattern,
+    unstable::{Channel, Rules},
+};
+
+use super::{CoreChannel, CoreKind, CorePrefix, CoreRules};
+use crate::{
+    access::topic_names::INTERNAL_PREFIX,
+    config::{Access, AnonymousRights},
+};
+
+/// The kinds of these entries.
+const FAMILY: &str = "family";
+const RESERVED_FAMILY: &str = "reserved family";
+
+/// The name of the entry that has the claim in `join`.
+const ENTITLEMENTS: &str = "entitlements";
+
+/// The name of the entries that have a pattern of symbols in `join`, and its delay in `tick`.
+const DELAY: &str = "delay";
+
+impl CoreRules {
+    pub(crate) fn encode(&self) -> Rules {
+        let setting = |name, value: &str| internal_entry(setting_pattern(name), FAMILY, value);
+        let delay = |(symbols, delay): &(Pattern, _)| Channel { tick: *delay, ..setting(DELAY, &symbols.to_string()) };
+
+        let mut channels = Vec::from_iter(self.channels.iter().map(encode_channel));
+        channels.extend(self.prefixes.iter().map(encode_prefix));
+        channels.extend(self.entitlements_claim.iter().map(|claim| setting(ENTITLEMENTS, claim)));
+        channels.extend(self.delays.rules().iter().map(delay));
+
+        Rules {
+            channels,
+            anonymous_read: self.anonymous.read,
+            anonymous_write: self.anonymous.write,
+            rights_script: self.rights_script.as_deref().map(str::to_owned),
+            trade_topics: self.trade_topics,
+            allow: self.allow.clone(),
+            publish: self.publish.clone(),
+        }
+    }
+
+    pub(crate) fn decode(rules: &Rules) -> Self {
+        let is_internal = |entry: &&Channel| matches!(&*entry.kind, FAMILY | RESERVED_FAMILY);
+        let (internal, channels): (Vec<_>, Vec<_>) = rules.channels.iter().partition(is_internal);
+        let setting = |name| internal.iter().filter(move |entry| entry.pattern == setting_pattern(name));
+
+        Self {
+            channels: channels.into_iter().map(decode_channel).collect(),
+            prefixes: internal.iter().copied().filter_map(decode_prefix).collect(),
+            anonymous: AnonymousRights { read: rules.anonymous_read, write: rules.anonymous_write },
+            trade_topics: rules.trade_topics,
+            rights_script: rules.rights_script.as_deref().map(Arc::from),
+            entitlements_claim: setting(ENTITLEMENTS).next().map(|entry| entry.join.clone()),
+            delays: Delays::new(setting(DELAY).filter_map(|entry| Some((entry.join.parse().ok()?, entry.tick)))),
+            allow: rules.allow.clone(),
+            publish: rules.publish.clone(),
+        }
+    }
+}
+
+fn encode_channel(channel: &CoreChannel) -> Channel {
+    let (kind, tick, offline_messages) = match channel.kind {
+        CoreKind::Ticker => ("ticker", Duration::ZERO, 0),
+        CoreKind::State { tick } => ("state", tick, 0),
+        CoreKind::Topic { offline_messages } => ("topic", Duration::ZERO, offline_messages),
+        CoreKind::Room => ("room", Duration::ZERO, 0),
+        CoreKind::Doc => ("doc", Duration::ZERO, 0),
+        CoreKind::Occupancy => ("occupancy", Duration::ZERO, 0),
+        CoreKind::Own => ("app", Duration::ZERO, 0),
+        CoreKind::Unknown => ("", Duration::ZERO, 0),
+    };
+
+    Channel {
+        pattern: channel.pattern.clone(),
+        kind: kind.to_owned(),
+        join: encode_access(channel.join).to_owned(),
+        write: encode_access(channel.write).to_owned(),
+        guard: channel.guard.as_deref().map(str::to_owned),
+        tick,
+        offline_messages,
+    }
+}
+
+fn decode_channel(entry: &Channel) -> CoreChannel {
+    let kind = match &*entry.kind {
+        "ticker" => CoreKind::Ticker,
+        "state" => CoreKind::State { tick: entry.tick },
+        "topic" => CoreKind::Topic { offline_messages: entry.offline_messages },
+        "room" => CoreKind::Room,
+        "doc" => CoreKind::Doc,
+        "occupancy" => CoreKind::Occupancy,
+        "app" => CoreKind::Own,
+        _ => CoreKind::Unknown,
+    };
+
+    CoreChannel {
+        pattern: entry.pattern.clone(),
+        kind,
+        join: decode_access(&entry.join),
+        write: decode_access(&entry.write),
+        guard: entry.guard.as_deref().map(Arc::from),
+    }
+}
+
+fn encode_prefix(rule: &CorePrefix) -> Channel {
+    let pattern = Pattern::Prefix(format!("{INTERNAL_PREFIX}{}:", rule.word).into());
+    internal_entry(pattern, if rule.is_reserved { RESERVED_FAMILY } else { FAMILY }, encode_access(rule.join))
+}
+
+fn decode_prefix(entry: &Channel) -> Option<CorePrefix> {
+    let Pattern::Prefix(prefix) = &entry.pattern else { return None };
+    let word = prefix.strip_prefix(INTERNAL_PREFIX)?.strip_suffix(':')?.to_owned();
+    Some(CorePrefix { word, is_reserved: entry.kind == RESERVED_FAMILY, join: decode_access(&entry.join) })
+}
+
+fn setting_pattern(name: &str) -> Pattern {
+    Pattern::Exact(format!("{INTERNAL_PREFIX}setting:{name}").into())
+}
+
+fn internal_entry(pattern: Pattern, kind: &str, join: &str) -> Channel {
+    Channel {
+        pattern,
+        kind: kind.to_owned(),
+        join: join.to_owned(),
+        write: encode_access(Access::Token).to_owned(),
+        guard: None,
+        tick: Duration::ZERO,
+        offline_messages: 0,
+    }
+}
+
+fn encode_access(access: Access) -> &'static str {
+    match access {
+        Access::Anyone => "anyone",
+        Access::Token => "token",
+        Access::Nobody => "nobody",
+    }
+}
+
+fn decode_access(name: &str) -> Access {
+    match name {
+        "anyone" => Access::Anyone,
+        "token" => Access::Token,
+        _ => Access::Nobody,
+    }
+}
+
+#[test]
+fn newer_settings_travel_as_the_entries_that_version_0_6_reads() {
+    let rules = CoreRules {
+        prefixes: vec![CorePrefix { word: "book".into(), is_reserved: true, join: Access::Anyone }],
+        entitlements_claim: Some("groups".into()),
+        delays: Delays::new([("ES*".parse().unwrap(), Duration::from_secs(600))]),
+        ..CoreRules::decode(&Rules::default())
+    };
+
+    let encoded = rules.encode();
+    let describe = |it: &Channel| format!("{}, {}, {}, {}, {:?}", it.pattern, it.kind, it.join, it.write, it.tick);
+    assert_eq!(
+        Vec::from_iter(encoded.channels.iter().map(describe)),
+        [
+            "\u{1}book:*, reserved family, anyone, token, 0ns",
+            "\u{1}setting:entitlements, family, groups, token, 0ns",
+            "\u{1}setting:delay, family, ES*, token, 600s",
+        ]
+    );
+    assert_eq!(CoreRules::decode(&encoded), rules);
+}
