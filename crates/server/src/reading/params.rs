@@ -63,11 +63,13 @@ fn read_object<T: Default + DeserializeOwned>(json: &[u8], example: &str) -> Res
     if !json.trim_ascii_start().starts_with(b"{") {
         return Ok(T::default());
     }
-    serde_json::from_slice(json).map_err(|error| {
-        // The error repeats a value of the wrong type, however long it is.
-        let error: String = error.to_string().chars().take(200).collect();
-        format!("{error}; expected for example {example}")
-    })
+    read_json(json, example)
+}
+
+/// Parses what a client has sent. The error shows the example.
+pub(crate) fn read_json<T: DeserializeOwned>(json: &[u8], example: &str) -> Result<T, String> {
+    // The error repeats a value of the wrong type, however long it is.
+    serde_json::from_slice(json).map_err(|error| format!("{:.200}; expected for example {example}", error.to_string()))
 }
 
 #[cfg(test)]

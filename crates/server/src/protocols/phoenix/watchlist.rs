@@ -21,7 +21,7 @@ use self::sender::Sender;
 use super::reading::UNHANDLED;
 use crate::{
     access::gate::{self, SocketWatchlists},
-    reading::refuse,
+    reading::{params::read_json, refuse},
     runtime::telemetry,
     topics::watchlist::{Options, Watchlist, WatchlistError, Watchlists},
 };
@@ -138,7 +138,5 @@ fn refusal(error: WatchlistError) -> Refusal {
 }
 
 fn parse<T: DeserializeOwned>(payload: &Payload, example: &str) -> Result<T, Refusal> {
-    // The error repeats a value of the wrong type, however long it is.
-    let invalid = |error: String| WatchlistError::Invalid(format!("{error:.200}; expected for example {example}"));
-    serde_json::from_slice(payload.bytes()).map_err(|error| refusal(invalid(error.to_string())))
+    read_json(payload.bytes(), example).map_err(|error| refusal(WatchlistError::Invalid(error)))
 }
