@@ -8,8 +8,8 @@ use tickwire_fuzz::{
     quotes::{QUOTES_MAX, check_batch},
 };
 use tickwire_quotes::{
+    Quote,
     decode::{decode_json, decode_ndjson, decode_publish},
-    unstable::book_of,
 };
 
 fuzz_target!(|data: &[u8]| {
@@ -20,7 +20,7 @@ fuzz_target!(|data: &[u8]| {
         check_batch(&batch, data, false);
         // All symbols share one book, so that more records meet.
         let mut book = None;
-        for record in batch.quotes().filter_map(book_of) {
+        for record in batch.quotes().filter_map(Quote::book) {
             check_record(record);
             CheckedBook::apply(&mut book, record);
         }

@@ -12,7 +12,6 @@ use tickwire_proto::v1 as pb;
 use tickwire_quotes::{
     decode::{decode_publish, update_from_json},
     unix_us_of,
-    unstable::book_of,
 };
 
 fuzz_target!(|data: &[u8]| {
@@ -27,7 +26,7 @@ fuzz_target!(|data: &[u8]| {
             for (ours, (_, theirs)) in batch.quotes().zip(taken) {
                 assert_eq!(ours.symbol().as_str(), theirs.symbol);
                 assert_eq!(ours.ts().unwrap_or_default(), unix_us_of(theirs.ts));
-                if book_of(ours).is_some() {
+                if ours.book().is_some() {
                     assert!(
                         [&theirs.bid, &theirs.ask, &theirs.last].iter().all(|it| it.is_empty()),
                         "a quote became a book record"

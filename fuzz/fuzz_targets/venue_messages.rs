@@ -8,10 +8,7 @@ use std::sync::{Arc, LazyLock};
 use libfuzzer_sys::fuzz_target;
 use tickwire_feeds::unstable::{BUILT_IN, Event, FeedBooks, Profile, Reader};
 use tickwire_fuzz::{books::CheckedBook, quotes::check_quote};
-use tickwire_quotes::{
-    Symbol,
-    unstable::{book_of, mark_gap},
-};
+use tickwire_quotes::{Quote, Symbol};
 
 const NOW_US: i64 = 1_700_000_000_000_000;
 
@@ -50,15 +47,15 @@ impl Connection {
                 assert_eq!(quote.symbol().as_str(), "OURS");
                 assert!(quote.mark().is_none());
                 // A rejected trade rightly leaves this mark on the next one.
-                mark_gap(&mut quote);
-                match book_of(&quote) {
+                quote.mark_gap();
+                match quote.book() {
                     Some(record) => assert!(CheckedBook::apply(&mut self.book, record), "{record:?} follows a gap"),
                     None => prices.push(format!("{quote:?}")),
                 }
             }
             Event::Stale { records, .. } => {
                 has_book = true;
-                for record in records.iter().filter_map(book_of) {
+                for record in records.iter().filter_map(Quote::book) {
                     CheckedBook::apply(&mut self.book, record);
                 }
                 assert!(self.book.is_none(), "the owner must learn that the book is stale");

@@ -8,7 +8,6 @@ use tickwire_quotes::{
     Batch, Decimal, Quote, TradeAction, TradeEffect, TradeSide,
     decode::{decode_csv, decode_json, decode_ndjson, decode_publish},
     unix_us_of,
-    unstable::{book_of, mark_gap},
 };
 
 /// The maximum number of quotes in a body.
@@ -81,7 +80,7 @@ pub fn check_digits(quote: &Quote, data: &[u8]) {
 pub fn check_quote(quote: &Quote, csv: bool) {
     let symbol = quote.symbol().as_str();
     assert!((1..=64).contains(&symbol.len()) && symbol.bytes().all(|byte| byte.is_ascii_graphic()));
-    if let Some(record) = book_of(quote) {
+    if let Some(record) = quote.book() {
         assert!(quote.sides().is_none() && quote.last().is_none() && quote.trade().is_none());
         return crate::books::check_record(record);
     }
@@ -118,7 +117,7 @@ fn same(quote: &Quote, batch: Batch) {
     assert_eq!(back.len(), 1);
     // Only feeds set this mark, and no format of publishers has it.
     if quote.trade().is_some_and(|terms| terms.follows_gap) {
-        mark_gap(&mut back[0]);
+        back[0].mark_gap();
     }
     assert_eq!(format!("{quote:?}"), format!("{:?}", back[0]));
 }

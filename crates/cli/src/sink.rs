@@ -15,7 +15,7 @@ use tickwire_feeds::{
     unstable::{BookOptions, Refusal},
 };
 use tickwire_proto::unstable::v1::{PublishRequest, PublishResponse, market_service_client::MarketServiceClient};
-use tickwire_quotes::{Quote, Symbol, unstable::book_of};
+use tickwire_quotes::{Quote, Symbol};
 use tokio::sync::mpsc;
 use tonic::{Code, Request, Streaming, metadata::MetadataValue, transport::Endpoint};
 
@@ -151,7 +151,7 @@ impl QuoteSink for ServerSink {
         let mut refusals = Vec::new();
         for rejected_quote in report.rejected.iter().filter(|rejected_quote| !rejected_quote.retryable) {
             self.count_rejection(&quotes, rejected_quote);
-            let record = quotes.get(rejected_quote.index).filter(|quote| book_of(quote).is_some());
+            let record = quotes.get(rejected_quote.index).filter(|quote| quote.book().is_some());
             refusals.extend(record.map(|record| (record.symbol().clone(), Refusal::of_code(&rejected_quote.code))));
         }
         Ok((split_by_retry(quotes, &report), refusals))

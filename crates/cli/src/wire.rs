@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 use tickwire_proto::unstable::v1::{self, PublishRequest, PublishResponse};
 use tickwire_quotes::{
     Auction, Decimal, Quote, Sides, TradeEffect, TradeSide,
-    unstable::{BookFields, BookKind, BookRecord, Level, TradingStatus, book_of, status_of},
+    unstable::{BookFields, BookKind, BookRecord, Level, TradingStatus},
 };
 
 use crate::remote::{Notices, PublishResult, RejectedQuote};
@@ -30,13 +30,13 @@ pub(crate) fn quote_json(quote: &Quote) -> Value {
     if let Some(ts) = quote.ts() {
         object["ts"] = json!(ts);
     }
-    let texts = trade_texts(quote).into_iter().chain(status_of(quote).into_iter().flat_map(TradingStatus::texts));
+    let texts = trade_texts(quote).into_iter().chain(quote.trading_status().into_iter().flat_map(TradingStatus::texts));
     for (name, text) in ["trade", "side", "effect", "action", "auction", "status", "reason"].into_iter().zip(texts) {
         if !text.is_empty() {
             object[name] = json!(text);
         }
     }
-    if let Some(book) = book_of(quote) {
+    if let Some(book) = quote.book() {
         add_book(&mut object, book);
     }
     object
@@ -115,7 +115,7 @@ fn quote(quote: &Quote) -> v1::Quote {
     let text = |value: Option<Decimal>| value.map(|value| value.to_string()).unwrap_or_default();
     let sides = written_sides(quote).unwrap_or_default();
     let [trade, side, effect, action, auction] = trade_texts(quote).map(str::to_owned);
-    let [status, reason] = status_of(quote).map_or([""; 2], TradingStatus::texts).map(str::to_owned);
+    let [status, reason] = quote.trading_status().map_or([""; 2], TradingStatus::texts).map(str::to_owned);
     v1::Quote {
         symbol: quote.symbol().as_str().to_owned(),
         bid: text(sides.bid),
@@ -132,7 +132,7 @@ fn quote(quote: &Quote) -> v1::Quote {
         auction,
         status,
         reason,
-        ..book_of(quote).map(book_message).unwrap_or_default()
+        ..quote.book().map(book_message).unwrap_or_default()
     }
 }
 
@@ -190,7 +190,7 @@ mod tests {
 
     #[test]
     fn snapshot_of_a_copy_is_known_as_far_as_the_copy() {
-        let record = |json: &str| book_of(&decoded(json)).unwrap().clone();
+        let record = |json: &str| decoded(json).book().unwrap().clone();
         let first = record(r#"{"symbol":"A","book":"snapshot","partial":true,"bids":[[5,1]],"asks":[[6,1],[7,1]]}"#);
         let mut copy = tickwire_quotes::unstable::Book::new(&first, 10);
         copy.apply(&record(r#"{"symbol":"A","book":"delta","book_seq":1,"bids":[[5,0],[3,1]],"asks":[[9,1]]}"#));

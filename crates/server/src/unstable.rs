@@ -3,5 +3,4 @@
 pub use tickwire_channels::json::canonical as canonical_json;
 pub use tickwire_pubsub::unstable::align_ticks;
 
-pub use crate::config::summary::access_summary;
 pub use crate::storage::stored_data::{ExportSummary, check_export_syntax, verify_export};

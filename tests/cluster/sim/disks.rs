@@ -7,10 +7,7 @@ use std::{
 };
 
 use bytes::Bytes;
-use tickwire_market::{
-    Market, SavedSymbol, Symbol,
-    unstable::{set_read, unread_symbols},
-};
+use tickwire_market::{Market, SavedSymbol, Symbol};
 use tickwire_pubsub::Stamp;
 
 use crate::{node::Node, world::Shared};
@@ -47,10 +44,10 @@ impl Disks {
 
     /// Gives a node the values of lost owners from the shared store.
     fn read_unread(&self, disk: &str, market: &Market) {
-        for symbol in unread_symbols(market) {
+        for symbol in market.unread_symbols() {
             let row = self.0.lock().unwrap().get(disk).and_then(|rows| rows.get(&symbol).cloned());
             market.restore(row.map(|(_, value)| value), false);
-            set_read(market, &symbol);
+            market.mark_restored(&symbol);
         }
     }
 

@@ -11,7 +11,7 @@ use std::{
 use bytes::Bytes;
 use tickwire_edge::{
     Action, CoreHeartbeat, EdgeMutation, FrameCodec, HEARTBEAT_INTERVAL, Lookup, Mirror, Uplinks,
-    unstable::{FrameSender, Lag, Mark, Next, ReceivedBytes, set_late},
+    unstable::{FrameSender, Lag, Mark, Next, ReceivedBytes},
 };
 use tickwire_faults::mutate;
 use tickwire_market::{JoinSnapshot, MarketConfig, Moment, Resume, Since, State, Status};
@@ -258,7 +258,7 @@ impl World {
             }
         }
         if let Some(link) = self.uplinks.active().and_then(|(number, _)| self.links.get_mut(&number)) {
-            set_late(&mut self.mirror, link.lag.is_late(HEARTBEAT_INTERVAL, now.instant), now, out);
+            self.mirror.set_late(link.lag.is_late(HEARTBEAT_INTERVAL, now.instant), now, out);
         }
         let actions = self.uplinks.tick(now.instant);
         self.apply(actions, out);

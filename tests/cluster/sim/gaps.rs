@@ -3,7 +3,7 @@
 use std::sync::{Arc, Mutex};
 
 use tickwire_market::{Batch, JoinRequest, State};
-use tickwire_pubsub::{Broadcast, Class, Lane, Role, Sink, unstable::is_stale_status};
+use tickwire_pubsub::{Broadcast, Class, Lane, Role, Sink};
 
 use crate::{any_seed::try_all, attraction::two_nodes, publisher::quote, world::World};
 
@@ -13,7 +13,7 @@ struct ShownState(Mutex<State>);
 impl Sink for ShownState {
     fn deliver(&self, messages: &[Arc<Broadcast>]) {
         if let Some(status) = messages.iter().rfind(|message| message.class == Class::Latest(Role::Status)) {
-            *self.0.lock().unwrap() = if is_stale_status(status) { State::Stale } else { State::Ok };
+            *self.0.lock().unwrap() = if status.is_stale_status() { State::Stale } else { State::Ok };
         }
     }
 }

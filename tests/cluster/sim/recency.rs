@@ -7,10 +7,7 @@ use std::{sync::Arc, time::Duration};
 use tickwire_market::{
     Quote, QuoteFields, State, Symbol,
     decode::decode_json,
-    unstable::{
-        BookFields, BookRecord, Notice, Recency, RecencyMutation, ViewShape, book_quote, notice_quote, read_book,
-        set_recency,
-    },
+    unstable::{BookFields, BookRecord, Notice, Recency, RecencyMutation, ViewShape},
 };
 use tokio::time::sleep;
 
@@ -53,16 +50,16 @@ async fn offer(world: &mut World, record: impl Fn(&Symbol) -> Quote) {
 }
 
 fn late(mut record: Quote) -> Quote {
-    set_recency(&mut record, Recency { delay: Duration::from_secs(30), is_stale: false });
+    record.set_recency(Recency { delay: Duration::from_secs(30), is_stale: false });
     record
 }
 
 fn failure(symbol: &Symbol) -> Quote {
-    notice_quote(symbol.clone(), None, Notice::Stale)
+    Quote::new_notice(symbol.clone(), None, Notice::Stale)
 }
 
 fn confirmation(symbol: &Symbol) -> Quote {
-    notice_quote(symbol.clone(), None, Notice::Confirmed { bid: "1.0".parse().ok(), ask: None })
+    Quote::new_notice(symbol.clone(), None, Notice::Confirmed { bid: "1.0".parse().ok(), ask: None })
 }
 
 /// Checks the status that all clients show, for so many milliseconds.
@@ -179,12 +176,12 @@ fn notices_around_a_handover(seed: u64) -> u64 {
 fn late_books(seed: u64) -> u64 {
     World::run(seed, async |world| {
         let empty = || BookRecord::new(BookFields::default()).unwrap();
-        start(world, |symbol| late(book_quote(QuoteFields::new(symbol.clone()), empty()).unwrap())).await;
+        start(world, |symbol| late(Quote::new_book(QuoteFields::new(symbol.clone()), empty()).unwrap())).await;
         world.drain("d").await;
         world.advance(500..600).await;
         for symbol in World::symbols() {
             let view =
-                read_book(&world.node("b").unwrap().market, symbol, ViewShape { depth: 1, step: None }).await.unwrap();
+                world.node("b").unwrap().market.read_book(symbol, ViewShape { depth: 1, step: None }).await.unwrap();
             assert!(view.ends_with(br#""reason":"late"}"#), "{view:?} is not late");
         }
     })

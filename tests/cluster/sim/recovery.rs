@@ -2,10 +2,7 @@
 
 use std::time::Duration;
 
-use tickwire_market::{
-    LatestError, Quote, QuoteFields, State, Symbol, TradeTerms,
-    unstable::{RecoveryMutation, await_folders},
-};
+use tickwire_market::{LatestError, Quote, QuoteFields, State, Symbol, TradeTerms, unstable::RecoveryMutation};
 use tickwire_pubsub::MemberState;
 use tokio::time::{Instant, sleep, timeout};
 
@@ -129,7 +126,7 @@ fn crash_during_a_drain(seed: u64) -> u64 {
 /// Starts a node that waits for the other folders.
 fn start(world: &mut World, name: &str) {
     world.start(name);
-    world.shared.running_nodes.lock().unwrap().values().for_each(|node| await_folders(&node.market, true));
+    world.shared.running_nodes.lock().unwrap().values().for_each(|node| node.market.await_folders(true));
 }
 
 /// All nodes stop, and the one with the oldest folder starts first. Half of the symbols get quotes before the others start.
@@ -155,7 +152,7 @@ pub(crate) fn staggered_start(seed: u64) -> u64 {
             world.wait_until_ready().await;
         }
         world.advance(300..400).await;
-        NAMES.iter().for_each(|name| await_folders(&world.node(name).unwrap().market, false));
+        NAMES.iter().for_each(|name| world.node(name).unwrap().market.await_folders(false));
         assert!(repeat(&first, Duration::from_secs(3)).await, "trades still wait");
         for symbol in symbols() {
             assert_newest_price(&first, &symbol).await;
@@ -197,7 +194,7 @@ pub(crate) fn last_prices_before_the_other_folders(seed: u64) -> u64 {
         NAMES[1..].iter().for_each(|name| start(world, name));
         world.wait_until_ready().await;
         world.advance(300..400).await;
-        NAMES.iter().for_each(|name| await_folders(&world.node(name).unwrap().market, false));
+        NAMES.iter().for_each(|name| world.node(name).unwrap().market.await_folders(false));
         world.advance(3_000..3_100).await;
         for symbol in symbols() {
             let (shown, _) = read(&symbol).await;

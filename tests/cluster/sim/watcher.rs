@@ -6,7 +6,7 @@ use std::{
 };
 
 use serde_json::{Value, json};
-use tickwire_market::{JoinRequest, Resume, Since, Symbol, unstable::join_with_halt};
+use tickwire_market::{JoinRequest, Resume, Since, Symbol};
 use tickwire_presence::PresenceGuard;
 use tickwire_pubsub::{Class, Delivery, Epoch, ReaderQueue, Role, Stamp, Topic};
 
@@ -79,7 +79,7 @@ impl Watcher {
             // The order of the branches must not be random, or the seed would not decide the run.
             biased;
             () = node.disconnected.cancelled() => return,
-            joined = join_with_halt(&node.market, request).wait() => joined.unwrap(),
+            joined = node.market.full_snapshot( request).wait() => joined.unwrap(),
         };
         subscription.start(joined.floor);
         let mut presence = self.track_presence(node);

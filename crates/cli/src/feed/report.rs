@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use tickwire_feeds::unstable::{Event, Profile, Reader, Secrets};
 use tickwire_quotes::{
     Quote,
-    unstable::{BookRecord, Level, book_of},
+    unstable::{BookRecord, Level},
 };
 
 use super::TryArgs;
@@ -103,7 +103,7 @@ impl Report {
             Event::Record { rule, quote } => {
                 self.rules[*rule].1 += 1;
                 self.records_left -= 1;
-                if let Some(book) = book_of(quote).map(BookRecord::fields) {
+                if let Some(book) = quote.book().map(BookRecord::fields) {
                     let best =
                         |side: &[Level]| side.iter().find(|level| !level.size.is_zero()).map(|level| level.price);
                     self.has_book = true;

@@ -15,7 +15,7 @@ use tickwire_feeds::{
     Offered, QuoteSink, SinkError, Speed,
     replay::{Observer, Problem, Replay},
 };
-use tickwire_logic::{Compiled, Limits, NO_ENGINES, Runner, STACK_BYTES, unstable::uncomputed_symbols};
+use tickwire_logic::{Compiled, Limits, NO_ENGINES, Runner, STACK_BYTES};
 use tickwire_quotes::{Quote, text::Lines};
 use tickwire_server::{
     config::{parse_duration, parse_size},
@@ -115,7 +115,7 @@ fn test(args: &Args) -> Outcome {
             config.csv_start = None;
         })?;
         is_complete = play(replay, &mut runner, &mut results)?;
-        uncomputed_symbols(&runner).iter().for_each(output::print_warning);
+        runner.uncomputed_symbols().iter().for_each(output::print_warning);
     }
     let differences = results.finish()?;
     output::print_info(format_args!("{label}: {}, {} failed", output::count(runner.calls, "call"), runner.failures));
@@ -156,7 +156,7 @@ fn play(replay: Replay, runner: &mut Runner, results: &mut Results) -> Result<bo
     let mut lines = Vec::new();
     let mut has_books = false;
     for quote in batches.iter().flatten() {
-        has_books |= tickwire_quotes::unstable::book_of(&quote).is_some();
+        has_books |= quote.book().is_some();
         runner.quote(&quote, &mut lines);
         lines.drain(..).try_for_each(|line| results.add(&line))?;
     }

@@ -7,7 +7,7 @@ use tickwire_quotes::{
     Field, Rejection,
     table::{FIRST_LINES, Table, TableRecord},
     text::{LINE_MAX, Lines, ReadError, Text},
-    unstable::{FileOptions, Records, TableReader, status_of_row, write_status_row},
+    unstable::{FileOptions, Records, TableReader},
 };
 
 use super::input::{Form, Found, InputQuote, ReadOptions, Receiver, shown};
@@ -156,8 +156,8 @@ fn quote(location: String, record: &TableRecord, symbol: &str) -> InputQuote {
     let mut text = Vec::new();
     record.write_csv(row.symbol.as_deref().unwrap_or(symbol), &mut text);
     let form = match record.trade.as_ref().map(|trade| trade.terms.auction) {
-        _ if status_of_row(record).is_some() => {
-            write_status_row(record, &mut text);
+        _ if record.trading_status().is_some() => {
+            record.write_status_row(&mut text);
             Form::StatusRow
         }
         None => Form::Row,

@@ -26,7 +26,7 @@ pub struct Principal {
     /// Whether it has an API key with scopes.
     is_server: bool,
     limit: Limit,
-    /// See [`generation_of`](crate::unstable::generation_of).
+    /// See [`generation_of`](Principal::generation).
     pub(super) generation: u64,
 }
 

@@ -11,40 +11,67 @@ use crate::{
     is_credential,
 };
 
-/// Has the claims with these names read from each token.
-pub fn with_licence_claims(mut auth: Auth, claims: LicenceClaims) -> Auth {
-    auth.claims.licence = claims;
-    auth
+impl Auth {
+    /// Has the claims with these names read from each token.
+    #[doc(hidden)]
+    pub fn with_licence_claims(mut self, claims: LicenceClaims) -> Self {
+        self.claims.licence = claims;
+        self
+    }
+
+    /// Whether the settings no longer have the API key of a client, or give it fewer rights or less time.
+    #[doc(hidden)]
+    pub fn is_key_withdrawn(&self, principal: &Principal) -> bool {
+        // The client ends at its expiry in any case, with another reason.
+        const BEFORE_ANY_EXPIRY: u64 = 0;
+        let Some((name, print)) = principal.key() else { return false };
+        self.key_of_print(name, print, BEFORE_ANY_EXPIRY).is_none_or(|present| !present.has_rights_of(principal))
+    }
+
+    /// The principal that a token with this content would have.
+    ///
+    /// # Errors
+    ///
+    /// The name is empty or too long, or a claim cannot be read.
+    #[doc(hidden)]
+    pub fn principal_of_user(&self, grant: UserGrant) -> Result<Principal, String> {
+        let UserGrant { user, allow, publish, claims, expires_at } = grant;
+        if !(1..=USER_BYTES_MAX).contains(&user.len()) {
+            return Err(format!("the name of the user has {} bytes, expected 1 to {USER_BYTES_MAX}", user.len()));
+        }
+        let licence = self.claims.licence.read(&claims).map_err(|error| format!("the login is invalid: {error}"))?;
+        let rights =
+            TokenRights { user: Some(user), allow: allow.into(), publish: publish.into(), licence, expires_at: 0 };
+        Ok(self.as_client(Principal::of_token(rights, self.scopes(&[]), Some(claims)).expiring_at(expires_at)))
+    }
 }
 
-/// The groups of instruments that a client's token grants.
-#[inline]
-pub fn entitlements_of(principal: &Principal) -> &[Box<str>] {
-    principal.licence().map_or(&[], |licence| &licence.entitlements)
-}
+impl Principal {
+    /// The groups of instruments that a client's token grants.
+    #[doc(hidden)]
+    #[inline]
+    pub fn entitlements(&self) -> &[Box<str>] {
+        self.licence().map_or(&[], |licence| &licence.entitlements)
+    }
 
-/// The number of simultaneous sessions that a client's token allows, if it sets one.
-pub fn session_limit_of(principal: &Principal) -> Option<NonZeroU32> {
-    principal.licence()?.sessions
-}
+    /// The number of simultaneous sessions that a client's token allows, if it sets one.
+    #[doc(hidden)]
+    pub fn session_limit(&self) -> Option<NonZeroU32> {
+        self.licence()?.sessions
+    }
 
-/// A number with which the server notes when it has identified a client. 0 if it has set none.
-pub fn generation_of(principal: &Principal) -> u64 {
-    principal.generation
-}
+    /// A number with which the server notes when it has identified a client. 0 if it has set none.
+    #[doc(hidden)]
+    pub fn generation(&self) -> u64 {
+        self.generation
+    }
 
-/// Sets [that number](generation_of).
-pub fn with_generation(mut principal: Principal, generation: u64) -> Principal {
-    principal.generation = generation;
-    principal
-}
-
-/// Whether the settings no longer have the API key of a client, or give it fewer rights or less time.
-pub fn is_key_withdrawn(auth: &Auth, principal: &Principal) -> bool {
-    // The client ends at its expiry in any case, with another reason.
-    const BEFORE_ANY_EXPIRY: u64 = 0;
-    let Some((name, print)) = principal.key() else { return false };
-    auth.key_of_print(name, print, BEFORE_ANY_EXPIRY).is_none_or(|present| !present.has_rights_of(principal))
+    /// Sets [that number](Principal::generation).
+    #[doc(hidden)]
+    pub fn with_generation(mut self, generation: u64) -> Self {
+        self.generation = generation;
+        self
+    }
 }
 
 /// The unchecked credential that [`Auth::request`] would use.
@@ -66,19 +93,4 @@ pub struct UserGrant {
     pub claims: Arc<[u8]>,
     /// Unix seconds.
     pub expires_at: Option<u64>,
-}
-
-/// The principal that a token with this content would have.
-///
-/// # Errors
-///
-/// The name is empty or too long, or a claim cannot be read.
-pub fn principal_of_user(auth: &Auth, grant: UserGrant) -> Result<Principal, String> {
-    let UserGrant { user, allow, publish, claims, expires_at } = grant;
-    if !(1..=USER_BYTES_MAX).contains(&user.len()) {
-        return Err(format!("the name of the user has {} bytes, expected 1 to {USER_BYTES_MAX}", user.len()));
-    }
-    let licence = auth.claims.licence.read(&claims).map_err(|error| format!("the login is invalid: {error}"))?;
-    let rights = TokenRights { user: Some(user), allow: allow.into(), publish: publish.into(), licence, expires_at: 0 };
-    Ok(auth.as_client(Principal::of_token(rights, auth.scopes(&[]), Some(claims)).expiring_at(expires_at)))
 }

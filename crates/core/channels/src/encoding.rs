@@ -3,7 +3,7 @@
 use std::{borrow::Cow, cell::RefCell, io::Write as _};
 
 use bytes::{Bytes, BytesMut};
-use tickwire_pubsub::{Broadcast, FrameSlot, Payload, RARE_FRAME_SLOTS, unstable::shared_conflated_frame};
+use tickwire_pubsub::{Broadcast, FrameSlot, Payload, RARE_FRAME_SLOTS};
 use tickwire_workers::{ENCODINGS, Encoding, unstable::BATCH_ENCODING};
 
 use crate::{
@@ -68,7 +68,8 @@ fn merged_frame(number: usize, message: &Broadcast, n: u64) -> Option<Bytes> {
     {
         return Some(frame);
     }
-    shared_conflated_frame(message, number, n, || conflated_frame(wire, topic, event, payload, n).ok())
+    message
+        .shared_conflated_frame(number, n, || conflated_frame(wire, topic, event, payload, n).ok())
         .map(Cow::into_owned)
 }
 

@@ -8,11 +8,7 @@ use std::collections::VecDeque;
 use tickwire_pubsub::Payload;
 use tokio::sync::oneshot::{self, error::TryRecvError};
 
-use crate::{
-    ChannelHandle, HandleError,
-    handle::ChannelCommand,
-    unstable::{flush, is_behind},
-};
+use crate::{ChannelHandle, HandleError, handle::ChannelCommand};
 
 const BYTES_PER_PING: usize = 4 << 10;
 const UNANSWERED_MAX: usize = 2;
@@ -48,8 +44,8 @@ impl ReadWindow {
             self.ping();
         }
         // A flush costs a wake-up, and pongs already limit a series of small events.
-        if is_large || (is_due && !self.has_answered) || is_behind(&self.channel) {
-            flush(&self.channel).await.ok();
+        if is_large || (is_due && !self.has_answered) || self.channel.is_behind() {
+            self.channel.flush().await.ok();
         }
         Ok(())
     }

@@ -21,7 +21,7 @@ use tokio::time::Instant;
 use tokio_tungstenite::tungstenite::Message;
 use tokio_util::sync::CancellationToken;
 
-use self::address::{connection_urls, snapshot_url, streams_of, with_depth};
+use self::address::{connection_urls, streams_of, with_depth};
 use self::books::{DepthApi, StreamBooks};
 use super::book_ticker::{self, MessageError};
 use super::books::{FeedBooks, Numbering};
@@ -134,7 +134,7 @@ pub(super) async fn run<S: QuoteSink>(
     let streams = connections.run(endpoints, rng, cancel);
     let Some(options) = sink.books() else { return Ok(streams.await?) };
     let refused = |problem| BinanceError::Url { url: origin(&config.url), problem: format!("books {problem}") };
-    let api = DepthApi(snapshot_url(config, options).map_err(refused)?);
+    let api = DepthApi(config.snapshot_url(options).map_err(refused)?);
     Ok(SnapshotClient::new(&api, &live.proxy, options.snapshots_per_minute, reporter).serve(queue, streams).await?)
 }
 

@@ -12,7 +12,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use smol_str::SmolStr;
-use tickwire_quotes::unstable::{Book, BookBudget, BookFields, BookRecord, Reservation, book_of};
+use tickwire_quotes::unstable::{Book, BookBudget, BookFields, BookRecord, Reservation};
 use tickwire_quotes::{Quote, QuoteFields, Rejection, Symbol};
 
 use self::copy::BookCopy;
@@ -269,5 +269,5 @@ impl FeedBooks {
 
 /// The levels of a book record. Quotes and trades have none.
 pub(crate) fn level_count(quote: &Quote) -> usize {
-    book_of(quote).map_or(0, BookRecord::level_count)
+    quote.book().map_or(0, BookRecord::level_count)
 }

@@ -15,10 +15,7 @@ use futures_util::{
     future::{join_all, try_join_all},
 };
 use parking_lot::Mutex;
-use tickwire_quotes::{
-    Quote, Symbol,
-    unstable::{add_delay, mark_gap},
-};
+use tickwire_quotes::{Quote, Symbol, unstable::add_delay};
 use tickwire_timing::{Backoff, unstable::ThrottleByCode};
 use tokio::time::Instant;
 use tokio_tungstenite::tungstenite::{self, Message, http::StatusCode};
@@ -468,7 +465,7 @@ impl<S: QuoteSink, P: Protocol> Connection<'_, S, P> {
             if delivered.accepted + delivered.rejected < offered {
                 self.protocol.note_loss();
                 self.subscriptions.note_loss(now, quotes.as_mut_slice());
-                quotes.as_mut_slice().iter_mut().for_each(mark_gap);
+                quotes.as_mut_slice().iter_mut().for_each(Quote::mark_gap);
             }
         }
         Ok(())

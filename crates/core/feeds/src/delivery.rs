@@ -3,10 +3,7 @@
 use std::time::Duration;
 
 use metrics::{Counter, Gauge};
-use tickwire_quotes::{
-    Quote, Symbol,
-    unstable::{book_of, notice_of},
-};
+use tickwire_quotes::{Quote, Symbol};
 use tokio::time::Instant;
 
 use super::books::{FeedBooks, Refusal, level_count};
@@ -104,7 +101,7 @@ impl<'a, S: QuoteSink> Delivery<'a, S> {
         mut quotes: Vec<Quote>,
         mut refused: impl FnMut(&Symbol, Refusal),
     ) -> Result<Delivered, SinkError> {
-        if quotes.first().and_then(notice_of).is_some() {
+        if quotes.first().and_then(Quote::notice).is_some() {
             let accepted = quotes.len() as u64;
             self.sink.notify(quotes).await;
             return Ok(Delivered { accepted, rejected: 0 });
@@ -128,7 +125,7 @@ impl<'a, S: QuoteSink> Delivery<'a, S> {
             self.busy.increment(1);
             if matches!(self.retry_limit, RetryLimit::For(limit) if began.elapsed() + pause > limit) {
                 self.dropped.increment(quotes.len() as u64);
-                let records = quotes.iter().filter(|quote| book_of(quote).is_some());
+                let records = quotes.iter().filter(|quote| quote.book().is_some());
                 records.for_each(|record| refused(record.symbol(), Refusal::Lost));
                 break;
             }
@@ -162,7 +159,7 @@ pub(super) fn offer_size(quotes: &[Quote]) -> usize {
     let fits = |quote: &&Quote| {
         let has_room = levels < OFFER_LEVELS_MAX;
         levels += level_count(quote);
-        has_room && notice_of(quote).is_some() == notice_of(&quotes[0]).is_some()
+        has_room && quote.notice().is_some() == quotes[0].notice().is_some()
     };
     quotes.iter().take(OFFER_RECORDS_MAX).take_while(fits).count()
 }

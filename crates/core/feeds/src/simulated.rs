@@ -425,8 +425,6 @@ const OFFER_MAX: usize = 256;
 mod tests {
     use std::collections::HashSet;
 
-    use tickwire_quotes::unstable::book_of;
-
     use super::*;
     use crate::fixtures::TestSink;
 
@@ -507,7 +505,7 @@ mod tests {
             }
             records
         };
-        let (books, others): (Vec<_>, Vec<_>) = records(true).into_iter().partition(|it| book_of(it).is_some());
+        let (books, others): (Vec<_>, Vec<_>) = records(true).into_iter().partition(|it| it.book().is_some());
         assert_eq!(books.len(), 300);
         assert_eq!(format!("{others:?}"), format!("{:?}", records(false)));
     }

@@ -14,7 +14,6 @@ use std::collections::HashMap;
 use std::time::Duration;
 
 use tickwire_quotes::unstable::DELAY_MIN;
-use tickwire_quotes::unstable::{book_of, set_recency};
 use tickwire_quotes::{Quote, Symbol};
 use tokio::time::Instant;
 
@@ -154,7 +153,7 @@ impl Subscriptions {
     /// Records of the burst that arrived at `since` were dropped, because the market was busy or their owner unreachable. The `rest` follows them.
     pub(crate) fn note_loss(&mut self, since: Instant, rest: &mut [Quote]) {
         self.instruments.iter_mut().for_each(|instrument| instrument.note_loss(since));
-        for record in rest.iter_mut().filter(|record| book_of(record).is_none()) {
+        for record in rest.iter_mut().filter(|record| record.book().is_none()) {
             if let Some(&place) = self.by_symbol.get(record.symbol()) {
                 self.instruments[place].date_after_loss(record);
             }
@@ -243,9 +242,9 @@ impl Subscriptions {
 
     /// Adds the delay of their subscriptions to the book records.
     pub(crate) fn date_books(&self, records: &mut [Quote], now: Instant) {
-        for record in records.iter_mut().filter(|record| book_of(record).is_some()) {
+        for record in records.iter_mut().filter(|record| record.book().is_some()) {
             if let Some(&place) = self.by_symbol.get(record.symbol()) {
-                set_recency(record, self.instruments[place].book_recency(self.context(now)));
+                record.set_recency(self.instruments[place].book_recency(self.context(now)));
             }
         }
     }

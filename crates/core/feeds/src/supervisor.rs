@@ -223,12 +223,6 @@ pub struct Feeds {
     reporters: Arc<[Arc<Reporter>]>,
 }
 
-/// The health of each feed, in the order of [`Feeds::status`].
-#[must_use]
-pub fn health_of(feeds: &Feeds) -> Vec<FeedHealth> {
-    feeds.reporters.iter().map(|reporter| reporter.health.lock().clone()).collect()
-}
-
 impl Feeds {
     /// Starts every feed as a task of `tracker`. `cancel` stops all of them.
     pub fn start<S: QuoteSink>(
@@ -256,6 +250,13 @@ impl Feeds {
     #[must_use]
     pub fn status(&self) -> Vec<FeedStatus> {
         self.reporters.iter().map(|reporter| reporter.status()).collect()
+    }
+
+    /// The health of each feed, in the order of [`Feeds::status`].
+    #[doc(hidden)]
+    #[must_use]
+    pub fn health(&self) -> Vec<FeedHealth> {
+        self.reporters.iter().map(|reporter| reporter.health.lock().clone()).collect()
     }
 }
 

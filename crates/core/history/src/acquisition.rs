@@ -12,10 +12,7 @@ use tickwire_faults::mutated;
 use tickwire_market::{
     Market, Symbol, UpdateTap as _,
     bars::{Bars, BarsQuery, SeriesAnswer, SeriesBar, TradeBar, UnsavedBars, metrics::QUEUE_DEPTH},
-    unstable::{
-        HistoryMutation, ReadAt, RowOrigin, StoresRead, acquired_symbols, built_from, deleted_us, has_derived_state,
-        holds_bars, own_event_us, read_live_bars, restore_rows, take_unsaved_if,
-    },
+    unstable::{HistoryMutation, ReadAt, RowOrigin, StoresRead},
 };
 use tickwire_pubsub::{
     NodeId,
@@ -90,7 +87,7 @@ impl Acquisition {
     #[must_use]
     pub fn new(market: Market, peers: PeerClient, mid: Bars, trades: Bars<TradeBar>, is_saved: bool) -> Self {
         let unread = is_saved.then(|| {
-            acquired_symbols(&market).take();
+            market.acquired_symbols().take();
             Mutex::new(UnreadSymbols::new(peers.local().clone()))
         });
         Self { market, peers, mid, trades, unread, view_changed: Notify::new() }
@@ -99,7 +96,7 @@ impl Acquisition {
     /// The list, with all symbols that have come until now.
     fn unread(&self) -> Option<MutexGuard<'_, UnreadSymbols>> {
         let mut unread = self.unread.as_ref()?.lock();
-        for (symbol, at) in acquired_symbols(&self.market).take() {
+        for (symbol, at) in self.market.acquired_symbols().take() {
             match at {
                 ReadAt::Now => unread.acquire(symbol, Instant::now()),
                 ReadAt::FirstQuote => unread.acquire_new(symbol, Instant::now()),
@@ -111,7 +108,7 @@ impl Acquisition {
 
     /// Whether this node answers for the bars of a symbol now. If its rows are still unread, they are read next.
     pub fn answers_for(&self, symbol: &Symbol) -> bool {
-        has_derived_state(&self.market, symbol)
+        self.market.has_derived_state(symbol)
             && self.unread().is_none_or(|mut unread| !unread.delays_reader(symbol, Instant::now()))
     }
 
@@ -159,10 +156,10 @@ impl Acquisition {
     /// The bars in memory. While a store is unread, the answer leaves the restored ones to the stores.
     pub fn read<B: SeriesBar>(&self, bars: &Bars<B>, symbol: &Symbol, query: BarsQuery) -> SeriesAnswer {
         let is_complete = self.is_complete(symbol) || mutated(HistoryMutation::PartialPastTrusted);
-        let mut answer = read_live_bars(bars, symbol, query);
+        let mut answer = bars.read_live(symbol, query);
 
         if !is_complete && let Some(oldest) = &mut answer.prices.oldest {
-            *oldest = built_from(bars, symbol, query.interval).unwrap_or(i64::MAX);
+            *oldest = bars.built_from(symbol, query.interval).unwrap_or(i64::MAX);
         }
         answer
     }
@@ -171,7 +168,7 @@ impl Acquisition {
     pub fn take_unsaved<B: SeriesBar>(&self, bars: &Bars<B>, now_us: i64, extent: Extent) -> UnsavedBars {
         let is_store_absent = self.unread().is_some_and(|unread| unread.lacks_stores());
         let is_read = |symbol: &Symbol| extent == Extent::Last || self.may_save(symbol);
-        take_unsaved_if(bars, now_us, extent != Extent::Due, StoresRead { is_read: &is_read, is_store_absent })
+        bars.take_unsaved_if(now_us, extent != Extent::Due, StoresRead { is_read: &is_read, is_store_absent })
     }
 
     /// Answers other nodes, and follows them.
@@ -202,7 +199,7 @@ impl Acquisition {
             tokio::select! {
                 biased;
                 Some(()) = reads.next() => {}
-                () = acquired_symbols(&self.market).noted() => {}
+                () = self.market.acquired_symbols().noted() => {}
                 () = self.view_changed.notified() => {}
                 () = sleep(if self.backlog() > 0 { BUSY_POLL } else { IDLE_POLL }) => {}
             }
@@ -230,7 +227,7 @@ impl Acquisition {
 
     /// Loads some symbols from the store of one node.
     async fn load(&self, host: &dyn Host, node: NodeId, batch: Vec<(Symbol, Ticket)>) {
-        let removals: Vec<_> = batch.iter().map(|(symbol, _)| deleted_us(&self.market, symbol)).collect();
+        let removals: Vec<_> = batch.iter().map(|(symbol, _)| self.market.deleted_us(symbol)).collect();
         let answer = self.fetch(host, &node, batch.iter().map(|(symbol, _)| symbol.clone()).collect()).await;
         // The read itself can have met damage.
         self.follow_peers(host);
@@ -239,7 +236,7 @@ impl Acquisition {
 
         let began = Instant::now();
         for (((symbol, ticket), removal), rows) in batch.iter().zip(removals).zip(answer) {
-            let is_removed = || deleted_us(&self.market, symbol) > removal;
+            let is_removed = || self.market.deleted_us(symbol) > removal;
             if let Some(rows) = &rows
                 && !is_removed()
                 && self.unread().is_some_and(|it| it.is_new(symbol) && it.is_current(&node, symbol, *ticket))
@@ -270,7 +267,7 @@ impl Acquisition {
     async fn fetch(&self, host: &dyn Host, node: &NodeId, symbols: Vec<Symbol>) -> Vec<SymbolRows> {
         if node == self.peers.local() {
             // The bars of the previous owner come first, because they tell which saved bars are mere copies.
-            return self.read_store(host, &symbols, |symbol| has_derived_state(&self.market, symbol)).await;
+            return self.read_store(host, &symbols, |symbol| self.market.has_derived_state(symbol)).await;
         }
 
         // In this time, a peer that has just returned hears of the removals.
@@ -290,7 +287,7 @@ impl Acquisition {
         }
 
         // Bars that are still in memory here go first, or the owner could add them to their own saved copies.
-        let is_held = |symbol: &&Symbol| holds_bars(&self.mid, symbol) || holds_bars(&self.trades, symbol);
+        let is_held = |symbol: &&Symbol| self.mid.holds_bars(symbol) || self.trades.holds_bars(symbol);
         let held: BTreeSet<_> = symbols.iter().filter(is_held).cloned().collect();
         drop(self.market.send_loaded_state(held.clone(), false));
 
@@ -300,7 +297,7 @@ impl Acquisition {
     /// Waits for the removals among these symbols, or a new quote would bring their old rows back. Returns the symbols
     /// whose rows may still be in the store.
     async fn await_removals(&self, host: &dyn Host, symbols: &[Symbol]) -> BTreeSet<Symbol> {
-        let is_removed = |symbol: &&Symbol| deleted_us(&self.market, symbol).is_some();
+        let is_removed = |symbol: &&Symbol| self.market.deleted_us(symbol).is_some();
         let removed: BTreeSet<_> = symbols.iter().filter(is_removed).cloned().collect();
         let is_done = removed.is_empty() || timeout(REMOVAL_WAIT, host.removals_applied()).await.is_ok();
         if is_done { BTreeSet::new() } else { removed }
@@ -323,7 +320,7 @@ impl Acquisition {
 
     fn apply(&self, node: &NodeId, symbol: &Symbol, ticket: Ticket, rows: SymbolRows) {
         let current = || self.unread().filter(|unread| unread.is_current(node, symbol, ticket));
-        let is_owned = own_event_us(&self.market, symbol).is_some();
+        let is_owned = self.market.own_event_us(symbol).is_some();
         let rows = match (current(), rows) {
             (None, _) => return,
             (Some(mut unread), _) if !is_owned => return unread.release(symbol),
@@ -357,5 +354,5 @@ pub enum Extent {
 /// Returns how many rows are unreadable.
 fn restore<B: SeriesBar>(bars: &Bars<B>, rows: &[Row], origin: RowOrigin) -> usize {
     let own = rows.iter().filter_map(|row| Some((short_key(B::PRICE, &row.key)?, row.value.clone())));
-    restore_rows(bars, own.collect(), origin)
+    bars.restore_rows(own.collect(), origin)
 }

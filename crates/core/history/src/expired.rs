@@ -5,7 +5,7 @@
 use tickwire_market::{
     Market, Symbol, UpdateTap as _,
     bars::{BarPrice, Bars, Interval, SeriesBar},
-    unstable::{is_beyond_expiry, refuse_trades_until, saved_second, yield_to_saved},
+    unstable::saved_second,
 };
 
 use crate::{keys::newest_key, recent_rows::Row};
@@ -14,11 +14,11 @@ use crate::{keys::newest_key, recent_rows::Row};
 pub(crate) async fn protect_expired<B: SeriesBar>(market: &Market, bars: &Bars<B>, symbol: &Symbol, rows: &[Row]) {
     let newest = rows.iter().rfind(|row| row.key == newest_key(B::PRICE, symbol));
     let second = newest.and_then(|row| saved_second::<B>(row.value.clone()));
-    let Some(second) = second.filter(|second| is_beyond_expiry(market, *second)) else { return };
+    let Some(second) = second.filter(|second| market.is_beyond_expiry(*second)) else { return };
 
     if B::PRICE == BarPrice::Trade {
-        refuse_trades_until(market, symbol, second.saturating_add(Interval::Second.micros() - 1));
+        market.refuse_trades_until(symbol, second.saturating_add(Interval::Second.micros() - 1));
     }
     bars.caught_up().await;
-    yield_to_saved(bars, symbol, second);
+    bars.yield_to_saved(symbol, second);
 }

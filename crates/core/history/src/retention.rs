@@ -10,7 +10,7 @@ use futures_util::TryStreamExt as _;
 use tickwire_market::{
     Symbol,
     bars::{Bar, BarAges, BarPrice, CompactBars, Interval, TradeBar, expired_row_keys},
-    unstable::{expired_in_days, without_expired},
+    unstable::without_expired,
 };
 use tickwire_store::{Change, Entry, Store, StoreError, StoreStamp};
 
@@ -61,7 +61,7 @@ pub async fn expire(
     let quiet = quiet_time(store, quiet_key(price, symbol), last_day, lifetime.unowned_at).await?;
 
     let ages = ages.map(|age| Some(age?.saturating_sub(quiet)));
-    let mut before = expired_in_days(&lifetime.days, lifetime.end.unwrap_or(last_day), &ages);
+    let mut before = lifetime.days.expired_in_days(lifetime.end.unwrap_or(last_day), &ages);
     for (before, _) in before.iter_mut().zip(ages).filter(|(_, age)| !quiet.is_zero() && *age == Some(Duration::ZERO)) {
         *before = Some(last_day.saturating_add(DAY_MAX_US));
     }

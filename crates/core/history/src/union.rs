@@ -9,7 +9,7 @@ use bytes::Bytes;
 use tickwire_faults::mutated;
 use tickwire_market::{
     bars::{Bar, BarPrice, SavedBars, TradeBar, UnsavedBars},
-    unstable::{ArchivedRow, HistoryMutation, unread_rows},
+    unstable::{ArchivedRow, HistoryMutation},
 };
 use tickwire_store::{Change, Committed, Entry, Store, StoreError, StoreStamp};
 
@@ -27,7 +27,7 @@ pub struct BarChanges {
 impl BarChanges {
     /// Adds the rows of a series.
     pub fn add(&mut self, price: BarPrice, unsaved: UnsavedBars) {
-        self.unread.extend(unread_rows(&unsaved).iter().map(|key| full_key(price, key)));
+        self.unread.extend(unsaved.unread_rows().iter().map(|key| full_key(price, key)));
 
         for SavedBars { key, position, value } in unsaved.encode() {
             let key = full_key(price, &key);

@@ -13,7 +13,7 @@ use tickwire_pubsub::{
     Epoch, EpochTag, NodeId,
     unstable::{DenseMap, places_of, preload},
 };
-use tickwire_quotes::unstable::{RecordKind, RecordOrigin, notice_of, status_of};
+use tickwire_quotes::unstable::{RecordKind, RecordOrigin};
 
 pub(crate) use self::budget::SymbolBudget;
 use self::{liveness::StatusContext, symbol::SymbolState};
@@ -233,7 +233,7 @@ impl Aggregator {
             None => match self.owner_of(record.symbol()) {
                 Ok(Some(owner)) => return Ok(Applied::Remote(owner)),
                 // A notice opens no symbol, and is never rejected.
-                _ if notice_of(record).is_some() => return Ok(Applied::Noted),
+                _ if record.notice().is_some() => return Ok(Applied::Noted),
                 Ok(None) => self.open(record.symbol(), now, out)?,
                 Err(rejection) => return Err(rejection),
             },
@@ -255,7 +255,7 @@ impl Aggregator {
             (RecordKind::Status(status), _) => return self.apply_status(slot, record, status, now, out),
         };
 
-        if let Some(status) = status_of(record) {
+        if let Some(status) = record.trading_status() {
             self.has_applied_status =
                 applied != Applied::Duplicate && self.apply_attached_status(slot, record, status, now, out);
         }
@@ -267,7 +267,7 @@ impl Aggregator {
     fn check_clock(&self, record: &Quote, now: Moment) -> Result<(), Rejection> {
         let ahead_max = || i64::try_from(self.config.ts_ahead_max.as_micros()).unwrap_or(i64::MAX);
         match record.ts() {
-            Some(ts) if ts > now.unix_us && ts - now.unix_us > ahead_max() && notice_of(record).is_none() => {
+            Some(ts) if ts > now.unix_us && ts - now.unix_us > ahead_max() && record.notice().is_none() => {
                 let problem = "is too far ahead of the node's clock (market.ts_ahead_max)";
                 Err(Rejection::ts(problem, ts.to_string().as_bytes()))
             }

@@ -88,21 +88,26 @@ pub fn names_copies((Pattern::Exact(text) | Pattern::Prefix(text)): &Pattern) ->
     text.starts_with(COPY_PREFIX)
 }
 
-/// Whether a tick belongs to a copy. Readers of a tick log can tell this without the settings.
-#[must_use]
-pub fn is_copied_tick(tick: &Tick) -> bool {
-    tick.origin() == RecordOrigin::Copy
-}
+impl Tick {
+    /// Whether a tick belongs to a copy. Readers of a tick log can tell this without the settings.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_copy(&self) -> bool {
+        self.origin() == RecordOrigin::Copy
+    }
 
-/// The time that puts the copy of a tick into the same bar as the tick itself.
-#[must_use]
-pub fn bar_time_of(tick: &Tick) -> i64 {
-    tick.ts.map_or(tick.accepted_us, |ts| event_us(ts, tick.accepted_us))
-}
+    /// The time that puts the copy of a tick into the same bar as the tick itself.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn bar_time(&self) -> i64 {
+        self.ts.map_or(self.accepted_us, |ts| event_us(ts, self.accepted_us))
+    }
 
-/// How long a tick had waited in a message broker before it was accepted.
-#[must_use]
-pub fn backlog_of(tick: &Tick) -> Duration {
-    let waited_us = if tick.origin() == RecordOrigin::Partition { tick.accepted_us - bar_time_of(tick) } else { 0 };
-    Duration::from_micros(waited_us.try_into().unwrap_or(0))
+    /// How long a tick had waited in a message broker before it was accepted.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn backlog(&self) -> Duration {
+        let waited_us = if self.origin() == RecordOrigin::Partition { self.accepted_us - self.bar_time() } else { 0 };
+        Duration::from_micros(waited_us.try_into().unwrap_or(0))
+    }
 }

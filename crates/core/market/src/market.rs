@@ -25,7 +25,6 @@ mod trade_readers;
 mod trades;
 #[cfg(feature = "testing")]
 mod unfinished;
-pub(crate) mod unstable;
 mod upstream;
 
 use std::{
@@ -230,6 +229,13 @@ impl Market {
         self.offer_as(batch, Submitter::Program)
     }
 
+    /// Like [`Market::offer`], for records from outside. Also counts those that reach no bar.
+    #[doc(hidden)]
+    #[inline]
+    pub fn offer_from_client(&self, batch: Batch) -> Answer<FullReport> {
+        self.offer_as(batch, Submitter::Client)
+    }
+
     fn offer_as<R: From<FullReport> + 'static>(&self, batch: Batch, submitter: Submitter) -> Answer<R> {
         let mut parts = BatchParts::from(batch);
         submitter.set_origins(&mut parts.quotes);
@@ -320,7 +326,9 @@ impl Market {
         self.full_snapshot(request).map(|joined| joined.map(|snapshot| snapshot.inner))
     }
 
-    fn full_snapshot(&self, request: JoinRequest) -> Answer<Result<FullSnapshot, JoinRefusal>> {
+    /// [`Market::join`] with the halt of the symbol.
+    #[doc(hidden)]
+    pub fn full_snapshot(&self, request: JoinRequest) -> Answer<Result<FullSnapshot, JoinRefusal>> {
         let JoinRequest { symbol, since, merge_missed } = request;
         if !self.0.config.symbols.take(&symbol) {
             return Answer::Ready(Err(JoinRefusal::UnknownSymbol));
@@ -360,7 +368,9 @@ impl Market {
         self.full_latest(symbol).map(|read| read.map(|latest| latest.inner))
     }
 
-    fn full_latest(&self, symbol: &Symbol) -> Answer<Result<WithHalt<Latest>, LatestError>> {
+    /// [`Market::latest`] with the halt of the symbol.
+    #[doc(hidden)]
+    pub fn full_latest(&self, symbol: &Symbol) -> Answer<Result<WithHalt<Latest>, LatestError>> {
         if let Some(upstream) = self.upstream() {
             return Self::latest_of(upstream, symbol);
         }

@@ -5,7 +5,7 @@
 
 use tickwire_faults::mutated;
 use tickwire_pubsub::Stamp;
-use tickwire_quotes::unstable::{RecordOrigin, book_of, is_only_status};
+use tickwire_quotes::unstable::RecordOrigin;
 
 use crate::{Decimal, Moment, Quote, Rejection, Tick, TickKind, TradeTick};
 
@@ -49,7 +49,7 @@ pub(crate) fn log_late_sides(trade: &Quote, now: Moment, ticks: &mut Vec<Tick>) 
 /// The ticks of a record that gets no stamp here. A trade with bid and ask has two, and a book record or a halt none.
 pub(crate) fn unstamped_ticks(quote: &Quote, accepted_us: i64) -> impl Iterator<Item = Tick> {
     let tick = || quote_tick(quote, Stamp::default(), accepted_us);
-    let has_prices = book_of(quote).is_none() && !is_only_status(quote);
+    let has_prices = quote.book().is_none() && !quote.is_only_status();
     let Some(terms) = quote.trade() else { return [has_prices.then(tick), None].into_iter().flatten() };
     let kind = TickKind::Trade(TradeTick {
         price: quote.last().map_or(Decimal::ZERO, |last| last.price),

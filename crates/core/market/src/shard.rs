@@ -16,10 +16,7 @@ use tickwire_pubsub::{
     Broadcast, CrashBudget, EpochClock, Lane, NodeId, Part, Payload, Peers, PubSub, Role, SendError, Stamp, Topic,
     unstable::Checkpoint,
 };
-use tickwire_quotes::{
-    internal::Indexed,
-    unstable::{book_of, is_only_status, notice_of},
-};
+use tickwire_quotes::internal::Indexed;
 use tokio::sync::Notify;
 
 use crate::{
@@ -142,8 +139,7 @@ fn offer_with_causes(tap: &dyn UpdateTap, updates: &[TapUpdate], quotes: &[Index
     let records = positions.iter().map(|&position| &quotes[position as usize].quote);
     tap.offer_with_quotes(
         updates,
-        &mut records
-            .filter(|record| book_of(record).is_none() && notice_of(record).is_none() && !is_only_status(record)),
+        &mut records.filter(|record| record.book().is_none() && record.notice().is_none() && !record.is_only_status()),
     );
 }
 
@@ -281,7 +277,7 @@ impl Shard {
         for (&position, &slot) in positions.iter().zip(&slots) {
             let Indexed { index, quote } = &quotes[position as usize];
             if let Some(lead) = quote.ts().and_then(|ts| clock_lead(ts, now.unix_us))
-                && notice_of(quote).is_none()
+                && quote.notice().is_none()
             {
                 outcome.ahead.push((position, lead));
             }

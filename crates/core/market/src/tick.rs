@@ -9,10 +9,7 @@ use smol_str::SmolStr;
 use tickwire_pubsub::Stamp;
 use tickwire_quotes::Auction;
 
-use crate::{
-    Decimal, LastTrade, PublisherMark, Sides, Source, Symbol, TradeAction, TradeEffect, TradeSide,
-    tick::wire::logged_status,
-};
+use crate::{Decimal, LastTrade, PublisherMark, Sides, Source, Symbol, TradeAction, TradeEffect, TradeSide};
 
 /// An accepted quote, trade, correction or cancellation. Unlike a [`TapUpdate`](crate::TapUpdate), it has nothing from earlier quotes.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -83,7 +80,7 @@ pub trait TickRecorder: Send + Sync + Debug {
     /// The same if some ticks are from auctions. `auctions` has their indexes, in order. Only a recorder that overrides this gets trading halts.
     #[doc(hidden)]
     fn record_with_auctions(&self, mut ticks: Vec<Tick>, _auctions: &[(usize, Auction)]) {
-        ticks.retain(|tick| logged_status(tick).is_none());
+        ticks.retain(|tick| tick.logged_status().is_none());
         self.record(ticks);
     }
 

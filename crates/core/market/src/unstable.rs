@@ -4,62 +4,39 @@ pub use tickwire_feeds::unstable::describe_file;
 pub use tickwire_quotes::unstable::{
     BarBody, BarCalendar, BarRow, BarTimes, BodyNotes, Book, BookBudget, BookFields, BookKind, BookRecord, BooksConfig,
     ComputedKind, ComputedTerms, FileOptions, InputAge, Level, Notice, PriceStep, Recency, TableBar, TradingStatus,
-    ViewShape, add_delay, book_of, book_quote, copy_publisher, decode_body, decode_file, delayed_by, notice_quote,
-    read_bar_body, rename_reserved_publishers, set_recency, status_quote,
+    ViewShape, add_delay, copy_publisher, decode_body, decode_file, read_bar_body, rename_reserved_publishers,
 };
 pub use tickwire_quotes::{Auction, internal::write_integer};
 
 #[cfg(feature = "testing")]
-pub use crate::bars::worker::stepped::{step_bars, stepped_bars};
+pub use crate::bars::worker::stepped::stepped_bars;
 pub use crate::{
     acquired::{AcquiredSymbols, ReadAt},
-    bars::acquiring::{
-        RowOrigin, StoresRead, built_from, holds_bars, restore_rows, saved_second, take_unsaved_if, yield_to_saved,
-    },
-    bars::age::{expired_in_days, without_expired},
+    bars::acquiring::{RowOrigin, StoresRead, saved_second},
+    bars::age::without_expired,
     bars::imported::{BarImport, ImportCounts, ImportLevel, ImportedRow, ImportedSeries, RecentImports},
-    bars::prices::share_prices_with_copies,
-    bars::row_union::{ArchivedRow, unread_rows},
-    bars::shortage::{
-        has_backlog, is_overflow_full, mark_bar_gap, mark_lost_past, refused_symbols, set_archive_paused,
-    },
+    bars::row_union::ArchivedRow,
+    bars::shortage::is_overflow_full,
     books::{
         BookMutation,
         follower::BookFollower,
         reading::{BookAnswer, BookQuery, BookReading, StaleReason},
     },
-    calendar::{
-        dates::{first_bar_of_day, parse_day, start_of_day},
-        listed::{list_instruments, lists_same_markets, share_hours_with_copies},
-    },
-    delays::{COPY_PREFIX, Delays, backlog_of, bar_time_of, is_copied_tick, names_copies},
+    calendar::dates::{first_bar_of_day, parse_day, start_of_day},
+    delays::{COPY_PREFIX, Delays, names_copies},
     halt::{Halt, HaltMutation, WithHalt, add_halt, status_json, wire::halt_from_wire},
     history_share::HistoryShare,
     instruments::{Instrument, InstrumentColumns, Instruments, InstrumentsError, InstrumentsFile, SplitRatio, Splits},
-    market::books::{book_budget, read_book, read_books},
-    market::copies::{is_copy, log_trading_states, offer_copies, set_delays, was_removed_after},
-    market::halts::{halted_symbols, join_with_halt, latest_with_halt, own_halt},
     market::listing::{CHECK_SYMBOL, is_discoverable},
-    market::unstable::{
-        acquired_symbols, await_folders, deleted_us, expired_symbols, give_up_unloaded, has_derived_state,
-        has_live_bars, is_beyond_expiry, is_kept, is_known, limit_memory, own_event_us, read_live_bars,
-        refuse_trades_until, replicate_trades, set_kept, set_read, set_removed, shorten_bars, unread_symbols,
-    },
     recency::RecencyMutation,
     statistics::{
         day::{TradingDay, TradingDays},
         session::{SessionState, end_of_bar},
     },
-    tick::wire::logged_status,
     trades::prices::{trade_batch_prices, trade_batch_topic},
     trades::range::{TradeRange, TradeRangeQuery},
 };
-pub use crate::{
-    batch::FullReport,
-    market::trade_log::{UnloggedTrades, restore_trade_log},
-    market::unstable::{offer_counted, take_final},
-    tap::BarsTap,
-};
+pub use crate::{batch::FullReport, market::trade_log::UnloggedTrades, tap::BarsTap};
 
 tickwire_faults::mutations! {
     /// A deliberate bug of a node that has only a part of what was saved. The simulator must find each of them.

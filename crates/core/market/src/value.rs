@@ -4,7 +4,7 @@ use std::{num::NonZeroI64, time::Duration};
 
 use bytes::Bytes;
 use serde::{Deserialize, de::IgnoredAny};
-use tickwire_pubsub::{EpochTag, json::append_members, unstable::tag_bytes};
+use tickwire_pubsub::{EpochTag, json::append_members};
 use tickwire_quotes::internal::write_integer;
 
 use crate::{Decimal, LastTrade, Quote, Sides, Source, Symbol};
@@ -119,7 +119,7 @@ impl Value {
             out.push(b'"');
         }
         out.extend_from_slice(b",\"epoch\":\"");
-        out.extend_from_slice(tag_bytes(tag));
+        out.extend_from_slice(tag.bytes());
         out.extend_from_slice(b"\",\"seq\":");
         write_integer(out, seq);
         out.push(b'}');

@@ -10,7 +10,7 @@ use tickwire_pubsub::{
     TraceContext,
     wire::{WireError, stamp_from_wire, stamp_to_wire},
 };
-use tickwire_quotes::{internal::Indexed, unstable::book_of};
+use tickwire_quotes::internal::Indexed;
 
 use crate::{
     Batch, Decimal, DecimalError, Field, JoinSnapshot, Moment, PublisherMark, Quote, QuoteFields, Rejected, Rejection,
@@ -335,7 +335,7 @@ pub(crate) fn quote_to_wire(quote: &Quote, now: Moment) -> pb::Quote {
         effect: 0,
         auction: 0,
         follows_gap: false,
-        book: book_of(quote).map(encode_record),
+        book: quote.book().map(encode_record),
         recency: encode_recency(quote),
     };
     if let Some(terms) = quote.trade() {

@@ -258,28 +258,29 @@ impl Broadcast {
         let frames = self.rare_frames.get_or_init(Box::default);
         frames[slot].get_or_init(build).as_ref()
     }
-}
 
-/// The frame of an update that stands for `n` updates, built by the first caller that needs it in this encoding. A
-/// [merged payload](Broadcast::merged_payload) changes with later updates, so its frame is never shared.
-pub fn shared_conflated_frame(
-    message: &Broadcast,
-    encoding: usize,
-    n: u64,
-    build: impl Fn() -> Option<Bytes>,
-) -> Option<Cow<'_, Bytes>> {
-    if message.merges.is_none() {
-        let mut list = &message.conflated_frames;
-        for _ in 0..CONFLATED_FRAMES_MAX {
-            let kept =
-                list.get_or_init(|| Box::new(ConflatedFrame { encoding, n, frame: build(), next: OnceLock::new() }));
-            if kept.encoding == encoding && kept.n == n {
-                return kept.frame.as_ref().map(Cow::Borrowed);
+    /// The frame of an update that stands for `n` updates, built by the first caller that needs it in this encoding. A
+    /// [merged payload](Broadcast::merged_payload) changes with later updates, so its frame is never shared.
+    #[doc(hidden)]
+    pub fn shared_conflated_frame(
+        &self,
+        encoding: usize,
+        n: u64,
+        build: impl Fn() -> Option<Bytes>,
+    ) -> Option<Cow<'_, Bytes>> {
+        if self.merges.is_none() {
+            let mut list = &self.conflated_frames;
+            for _ in 0..CONFLATED_FRAMES_MAX {
+                let kept = list
+                    .get_or_init(|| Box::new(ConflatedFrame { encoding, n, frame: build(), next: OnceLock::new() }));
+                if kept.encoding == encoding && kept.n == n {
+                    return kept.frame.as_ref().map(Cow::Borrowed);
+                }
+                list = &kept.next;
             }
-            list = &kept.next;
         }
+        build().map(Cow::Owned)
     }
-    build().map(Cow::Owned)
 }
 
 impl fmt::Debug for Broadcast {

@@ -7,7 +7,7 @@ use std::{
 
 use crate::{
     Broadcast, LoneNode, NodeId, PubSub, Sink, Stamp, Topic,
-    unstable::{BatchSink, KeyedUpdate, PublicationList, Recipients, UpdateBatch, attach_batch_sink},
+    unstable::{BatchSink, KeyedUpdate, PublicationList, Recipients, UpdateBatch},
 };
 
 #[derive(Debug, Default)]
@@ -27,7 +27,7 @@ impl BatchSink for FirstBatch {
 pub fn batch_of(topic: &Topic, updates: impl IntoIterator<Item = (Stamp, String)>) -> Option<Arc<UpdateBatch>> {
     let pubsub = PubSub::new(Arc::new(LoneNode::new(NodeId::new("a", 1))));
     let sink = Arc::new(FirstBatch::default());
-    let _subscription = pubsub.subscribe(topic, attach_batch_sink(&pubsub, Arc::clone(&sink) as _));
+    let _subscription = pubsub.subscribe(topic, pubsub.attach_batch_sink(Arc::clone(&sink) as _));
     let mut list = PublicationList::new(&pubsub, Instant::now(), 0);
     let mut recipients = Recipients::default();
     for (stamp, payload) in updates {

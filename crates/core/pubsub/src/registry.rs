@@ -169,7 +169,7 @@ impl PubSub {
 
     /// Adds a sink. It receives nothing until it [subscribes](Self::subscribe).
     pub fn attach(&self, sink: Arc<dyn Sink>) -> SinkId {
-        attach_batch_sink(self, Arc::new(CopyingSink(sink)))
+        self.attach_batch_sink(Arc::new(CopyingSink(sink)))
     }
 
     /// Removes a sink. Its subscriptions must be dropped before.
@@ -186,7 +186,7 @@ impl PubSub {
     /// Subscribes a sink to a topic. The sink receives every message whose publication begins after this call. It may have only one subscription to a
     /// topic at a time.
     pub fn subscribe(&self, topic: &Topic, sink: SinkId) -> Subscription {
-        subscribe_with_key(self, topic, sink, SubscriptionKey::default())
+        self.subscribe_with_key(topic, sink, SubscriptionKey::default())
     }
 
     /// Checks whether all consumers have room for more messages.
@@ -404,46 +404,52 @@ impl PubSub {
         // The map inside the shard uses another hash key, so these bits are independent of its buckets.
         &self.0.topics[usize::from(hash.to_le_bytes()[0]) % TOPIC_SHARDS]
     }
+
+    /// See [`BatchPeers::reads_batches`].
+    #[doc(hidden)]
+    #[must_use]
+    pub fn reads_packed_replicas(&self, node: &NodeId) -> bool {
+        self.0.fanout.reads_batches(node) || mutated(BatchMutation::PackedForOlderNode)
+    }
+
+    /// Like [`PubSub::attach`].
+    #[doc(hidden)]
+    pub fn attach_batch_sink(&self, sink: Arc<dyn BatchSink>) -> SinkId {
+        let mut sinks = self.0.sinks.write().unwrap_or_else(PoisonError::into_inner);
+        let id = SinkId(sinks.next);
+        sinks.next += 1;
+        sinks.by_id.insert(id, sink);
+        id
+    }
+
+    /// Like [`PubSub::subscribe`]. The sink gets the key with each update of a batch.
+    #[doc(hidden)]
+    pub fn subscribe_with_key(&self, topic: &Topic, sink: SinkId, key: SubscriptionKey) -> Subscription {
+        let first = {
+            let mut topics = self.shard(topic).write();
+            let subscribers = topics.entry(topic.clone()).or_insert_with(|| Subscribers {
+                sinks: SmallVec::new(),
+                generation: self.0.generations.fetch_add(1, Ordering::Relaxed),
+            });
+            debug_assert!(
+                subscribers.sinks.iter().all(|(id, _)| *id != sink),
+                "a sink has one subscription to a topic"
+            );
+            subscribers.sinks.push((sink, key));
+            subscribers.sinks.len() == 1
+        };
+        self.0.versions.changed(topic);
+        if first && !mutated(Mutation::InterestLost) {
+            self.followed(topic);
+        }
+        Subscription { pubsub: self.clone(), topic: topic.clone(), sink }
+    }
 }
 
 /// Like [`PubSub::new`], for a hub that sends batches. It divides the topics of other nodes among so many locks.
 #[must_use]
 pub fn pubsub_with_batches(peers: Arc<impl Peers + BatchPeers + 'static>, shards: usize) -> PubSub {
     PubSub::build(Arc::clone(&peers) as _, Some(peers), shards)
-}
-
-/// See [`BatchPeers::reads_batches`].
-#[must_use]
-pub fn reads_packed_replicas(pubsub: &PubSub, node: &NodeId) -> bool {
-    pubsub.0.fanout.reads_batches(node) || mutated(BatchMutation::PackedForOlderNode)
-}
-
-/// Like [`PubSub::attach`].
-pub fn attach_batch_sink(pubsub: &PubSub, sink: Arc<dyn BatchSink>) -> SinkId {
-    let mut sinks = pubsub.0.sinks.write().unwrap_or_else(PoisonError::into_inner);
-    let id = SinkId(sinks.next);
-    sinks.next += 1;
-    sinks.by_id.insert(id, sink);
-    id
-}
-
-/// Like [`PubSub::subscribe`]. The sink gets the key with each update of a batch.
-pub fn subscribe_with_key(pubsub: &PubSub, topic: &Topic, sink: SinkId, key: SubscriptionKey) -> Subscription {
-    let first = {
-        let mut topics = pubsub.shard(topic).write();
-        let subscribers = topics.entry(topic.clone()).or_insert_with(|| Subscribers {
-            sinks: SmallVec::new(),
-            generation: pubsub.0.generations.fetch_add(1, Ordering::Relaxed),
-        });
-        debug_assert!(subscribers.sinks.iter().all(|(id, _)| *id != sink), "a sink has one subscription to a topic");
-        subscribers.sinks.push((sink, key));
-        subscribers.sinks.len() == 1
-    };
-    pubsub.0.versions.changed(topic);
-    if first && !mutated(Mutation::InterestLost) {
-        pubsub.followed(topic);
-    }
-    Subscription { pubsub: pubsub.clone(), topic: topic.clone(), sink }
 }
 
 impl fmt::Debug for PubSub {

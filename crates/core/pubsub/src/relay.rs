@@ -227,23 +227,25 @@ impl PubSub {
             streams.lock().sweep(|topic| self.generation_of(topic).is_some());
         }
     }
-}
 
-/// Delivers a fetched status, unless the publisher has sent one for the same or a later update. That one may be newer.
-pub fn fill_status(pubsub: &PubSub, status: Arc<Broadcast>) {
-    let mut ready = Vec::new();
-    let mut streams = pubsub.relay().streams_of(&status.topic);
-    let Some(generation) = pubsub.generation_of(&status.topic) else { return };
-    if streams.last_status(&status.topic).map(|last| last.stamp) < status.stamp {
-        streams.receive(generation, status, now(), &mut ready);
-        pubsub.dispatch(&ready);
+    /// Delivers a fetched status, unless the publisher has sent one for the same or a later update. That one may be newer.
+    #[doc(hidden)]
+    pub fn fill_status(&self, status: Arc<Broadcast>) {
+        let mut ready = Vec::new();
+        let mut streams = self.relay().streams_of(&status.topic);
+        let Some(generation) = self.generation_of(&status.topic) else { return };
+        if streams.last_status(&status.topic).map(|last| last.stamp) < status.stamp {
+            streams.receive(generation, status, now(), &mut ready);
+            self.dispatch(&ready);
+        }
     }
-}
 
-/// Calls `act` with the newest status of a topic from another node. No further one is delivered until it returns.
-pub fn with_last_status<T>(pubsub: &PubSub, topic: &Topic, act: impl FnOnce(&mut LastStatus) -> T) -> T {
-    let mut streams = pubsub.relay().streams_of(topic);
-    act(streams.last_status(topic).unwrap_or(&mut LastStatus::default()))
+    /// Calls `act` with the newest status of a topic from another node. No further one is delivered until it returns.
+    #[doc(hidden)]
+    pub fn with_last_status<T>(&self, topic: &Topic, act: impl FnOnce(&mut LastStatus) -> T) -> T {
+        let mut streams = self.relay().streams_of(topic);
+        act(streams.last_status(topic).unwrap_or(&mut LastStatus::default()))
+    }
 }
 
 #[cfg(test)]

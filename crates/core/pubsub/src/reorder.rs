@@ -22,7 +22,7 @@ use crate::{
     dense_map::{DenseMap, places_of},
     kept_value::KeptValue,
     recipients::Recipients,
-    status::{LastStatus, is_stale_status},
+    status::LastStatus,
     unstable::BatchMutation,
 };
 
@@ -282,7 +282,7 @@ impl Streams {
             if arrival == Arrival::Stale {
                 continue;
             }
-            let is_premature = role == Role::Status && arrival == Arrival::Early && !is_stale_status(&message);
+            let is_premature = role == Role::Status && arrival == Arrival::Early && !message.is_stale_status();
             stream.deliver(role, stamp, message, out);
             // That status follows the next update, unless a later status replaces it.
             if let Some(status) = premature.map(|place| out.remove(place)).filter(|_| role != Role::Status) {

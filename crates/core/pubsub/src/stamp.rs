@@ -75,13 +75,14 @@ impl EpochTag {
     pub fn as_str(&self) -> &str {
         std::str::from_utf8(&self.0).expect("the alphabet is ASCII")
     }
-}
 
-/// The text of a tag, without a check for UTF-8.
-#[inline]
-#[must_use]
-pub fn tag_bytes(tag: &EpochTag) -> &[u8; 11] {
-    &tag.0
+    /// The text of a tag, without a check for UTF-8.
+    #[doc(hidden)]
+    #[inline]
+    #[must_use]
+    pub fn bytes(&self) -> &[u8; 11] {
+        &self.0
+    }
 }
 
 impl fmt::Display for EpochTag {

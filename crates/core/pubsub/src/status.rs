@@ -21,7 +21,7 @@ pub struct LastStatus {
 
 impl LastStatus {
     pub(crate) fn replace(&mut self, stamp: Stamp, status: &Broadcast) {
-        *self = Self { stamp, is_stale: is_stale_status(status), number: self.number.wrapping_add(1), halted: None };
+        *self = Self { stamp, is_stale: status.is_stale_status(), number: self.number.wrapping_add(1), halted: None };
         self.note_halt(status.payload.bytes());
     }
 
@@ -32,8 +32,11 @@ impl LastStatus {
     }
 }
 
-/// Whether a message says that the value of its topic is stale. Conflation must not move a later update in front of it.
-#[must_use]
-pub fn is_stale_status(message: &Broadcast) -> bool {
-    message.class == Class::Latest(Role::Status) && message.payload.bytes().starts_with(br#"{"state":"stale""#)
+impl Broadcast {
+    /// Whether a message says that the value of its topic is stale. Conflation must not move a later update in front of it.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_stale_status(&self) -> bool {
+        self.class == Class::Latest(Role::Status) && self.payload.bytes().starts_with(br#"{"state":"stale""#)
+    }
 }

@@ -4,20 +4,17 @@
 pub use crate::fixtures::batch_of;
 pub use crate::{
     batch::UpdateBatch,
-    broadcast::shared_conflated_frame,
     cadence::{Cadence, TickTime},
     dense_map::{DenseMap, places_of, preload},
     disconnects::{DISCONNECTS_KEPT, DisconnectLog, DisconnectMutation, PastDisconnect, RecentDisconnects},
     peers::BatchPeers,
     publications::{Checkpoint, PublicationList},
-    readers::resume_reader,
     recipients::{KeyedUpdate, Recipients, SubscriptionKey},
-    registry::{BatchSink, attach_batch_sink, pubsub_with_batches, reads_packed_replicas, subscribe_with_key},
-    relay::{fill_status, with_last_status},
+    registry::{BatchSink, pubsub_with_batches},
     shard_batches::ShardBatches,
     site_rules::{Channel, Rules},
-    stamp::{mix, tag_bytes},
-    status::{LastStatus, is_stale_status},
+    stamp::mix,
+    status::LastStatus,
     ticks::{align_ticks, ticks_every},
 };
 

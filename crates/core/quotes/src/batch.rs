@@ -3,7 +3,7 @@
 use smol_str::SmolStr;
 use tickwire_pubsub::TraceContext;
 
-use crate::{Quote, Rejection, decode::notes::UnreadKeys, quote::notice_of};
+use crate::{Quote, Rejection, decode::notes::UnreadKeys};
 
 /// A quote and its index in the publisher's batch.
 #[derive(Debug, Clone)]
@@ -89,7 +89,7 @@ impl Batch {
         self.len += 1;
         match quote {
             Ok(quote) => {
-                let list = if notice_of(&quote).is_some() { &mut self.notices } else { &mut self.quotes };
+                let list = if quote.notice().is_some() { &mut self.notices } else { &mut self.quotes };
                 list.push(Indexed { index, quote });
             }
             Err(rejection) => self.rejected.push(Rejected { index, rejection }),

@@ -242,6 +242,14 @@ impl Decimal {
     pub(crate) fn key(self) -> (u64, u64) {
         (self.whole(), self.fraction() * POWERS[usize::from(Self::DIGITS_MAX - self.scale())])
     }
+
+    /// The digits before and after the point, each as a number.
+    #[doc(hidden)]
+    #[inline]
+    #[must_use]
+    pub fn split(self) -> [u64; 2] {
+        [self.whole(), self.fraction()]
+    }
 }
 
 const POWERS: [u64; 19] = {
@@ -257,14 +265,7 @@ const POWERS: [u64; 19] = {
 /// One, in units of the last decimal place.
 const UNIT: u128 = POWERS[18] as u128;
 
-/// The digits before and after the point, each as a number.
-#[inline]
-#[must_use]
-pub fn split_decimal(number: Decimal) -> [u64; 2] {
-    [number.whole(), number.fraction()]
-}
-
-/// The reverse of [`split_decimal`]. `None` if a part has too many digits.
+/// The reverse of [`Decimal::split`]. `None` if a part has too many digits.
 #[inline]
 #[must_use]
 pub fn join_decimal([whole, fraction]: [u64; 2], scale: u8) -> Option<Decimal> {

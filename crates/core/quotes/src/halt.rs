@@ -2,10 +2,7 @@
 
 use smol_str::SmolStr;
 
-use crate::{
-    Field, Quote, QuoteFields, Rejection,
-    quote::{status_quote, with_status},
-};
+use crate::{Field, Quote, QuoteFields, Rejection};
 
 /// A longer reason is shortened, because refusing the record would leave a halted symbol looking live.
 const REASON_BYTES_MAX: usize = 128;
@@ -51,8 +48,8 @@ impl TradingStatus {
     ) -> Result<Quote, Rejection> {
         let has_no_price = Field::ALL.iter().all(|field| fields.number(*field).is_none_or(|number| number.is_zero()));
         match build(fields.clone()) {
-            Err(Rejection::MissingField(_)) if has_no_price => status_quote(fields, self),
-            built => Ok(with_status(built?, Some(self))),
+            Err(Rejection::MissingField(_)) if has_no_price => Quote::new_status(fields, self),
+            built => Ok(built?.with_trading_status(Some(self))),
         }
     }
 }
@@ -60,15 +57,14 @@ impl TradingStatus {
 #[cfg(test)]
 mod tests {
     use crate::{
-        Batch,
+        Batch, Quote,
         decode::{decode_csv, decode_json},
-        quote::{is_only_status, status_of},
     };
 
     fn described(batch: &Batch) -> Vec<String> {
-        let describe = |quote| {
-            let status = status_of(quote).map(|status| status.texts().join("/")).unwrap_or_default();
-            if is_only_status(quote) { status } else { format!("{status}+prices") }
+        let describe = |quote: &Quote| {
+            let status = quote.trading_status().map(|status| status.texts().join("/")).unwrap_or_default();
+            if quote.is_only_status() { status } else { format!("{status}+prices") }
         };
         let rejected = batch.rejected().iter().map(|rejected| rejected.rejection.code().to_owned());
         batch.quotes().map(describe).chain(rejected).collect()

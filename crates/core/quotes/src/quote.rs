@@ -271,7 +271,7 @@ impl Quote {
 
     /// What the record says.
     #[doc(hidden)]
-    #[inline]
+    #[inline(always)]
     #[must_use]
     pub fn kind(&self) -> RecordKind<'_> {
         if let Some(terms) = self.trade {
@@ -378,6 +378,137 @@ impl Quote {
     fn extras_mut(&mut self) -> &mut Extras {
         Arc::make_mut(self.extras.get_or_insert_default())
     }
+
+    /// A book record in the form in which it travels among quotes. Of the fields, only symbol, time, mark and source apply.
+    ///
+    /// # Errors
+    /// If the time or the mark is out of range.
+    #[doc(hidden)]
+    pub fn new_book(fields: QuoteFields, book: BookRecord) -> Result<Self, Rejection> {
+        let QuoteFields { symbol, ts, mark, source, .. } = fields;
+        check_ts(ts)?;
+        check_publisher(mark.as_ref())?;
+        let extras = Some(Arc::new(Extras { book: Some(book), ..Extras::default() }));
+        Ok(Self {
+            symbol,
+            sides: None,
+            last: None,
+            ts,
+            id: None,
+            mark,
+            source,
+            trade: None,
+            origin: RecordOrigin::Client,
+            extras,
+        })
+    }
+
+    /// The book record, if this is one.
+    #[doc(hidden)]
+    #[inline]
+    #[must_use]
+    pub fn book(&self) -> Option<&BookRecord> {
+        self.extras.as_ref()?.book.as_ref()
+    }
+
+    /// A notice in the form in which it travels among quotes.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn new_notice(symbol: Symbol, ts: Option<i64>, notice: Notice) -> Self {
+        Self::new_identified_notice(QuoteFields { ts, ..QuoteFields::new(symbol) }, notice, None)
+    }
+
+    /// A notice with the symbol, time, id and mark of a record, by which the owner recognises an old or repeated one.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn new_identified_notice(fields: QuoteFields, notice: Notice, book: Option<BookRecord>) -> Self {
+        let QuoteFields { symbol, ts, id, mark, .. } = fields;
+        let id = id.filter(|id| mark_fits(id));
+        let mark = mark.filter(|mark| mark_fits(&mark.publisher));
+        let extras = Some(Arc::new(Extras { notice: Some(notice), book, ..Extras::default() }));
+        Self {
+            symbol,
+            sides: None,
+            last: None,
+            ts,
+            id,
+            mark,
+            source: None,
+            trade: None,
+            origin: RecordOrigin::Client,
+            extras,
+        }
+    }
+
+    /// The notice, if this record is one.
+    #[doc(hidden)]
+    #[inline]
+    #[must_use]
+    pub fn notice(&self) -> Option<&Notice> {
+        self.extras.as_ref()?.notice.as_ref()
+    }
+
+    /// A record that only halts or resumes trading. Of the fields, only symbol, time, id and mark apply.
+    ///
+    /// # Errors
+    /// If the time, the id or the mark is out of range.
+    #[doc(hidden)]
+    pub fn new_status(fields: QuoteFields, status: TradingStatus) -> Result<Self, Rejection> {
+        let QuoteFields { symbol, ts, id, mark, .. } = fields;
+        // The rules for these fields are those of a quote, which needs a side.
+        let checked = Self::new(QuoteFields { bid: Some(Decimal::ZERO), ts, id, mark, ..QuoteFields::new(symbol) })?;
+        Ok(Self { sides: None, ..checked }.with_trading_status(Some(status)))
+    }
+
+    /// Replaces the trading status of a quote, a trade or a book record.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_trading_status(mut self, status: Option<TradingStatus>) -> Self {
+        if status.as_ref() != self.trading_status() {
+            self.extras_mut().status = status;
+        }
+        self
+    }
+
+    /// The trading status, if the record halts or resumes its symbol.
+    #[doc(hidden)]
+    #[inline]
+    #[must_use]
+    pub fn trading_status(&self) -> Option<&TradingStatus> {
+        self.extras.as_ref()?.status.as_ref()
+    }
+
+    /// Whether a record has a trading status and no market data.
+    #[doc(hidden)]
+    #[inline]
+    #[must_use]
+    pub fn is_only_status(&self) -> bool {
+        matches!(self.kind(), RecordKind::Status(_))
+    }
+
+    /// How far a record is behind its market.
+    #[doc(hidden)]
+    #[inline]
+    #[must_use]
+    pub fn recency(&self) -> Recency {
+        self.extras.as_ref().map(|extras| extras.recency).unwrap_or_default()
+    }
+
+    /// Sets how far a record is behind its market. A punctual record needs no memory for this.
+    #[doc(hidden)]
+    pub fn set_recency(&mut self, recency: Recency) {
+        if recency != self.recency() {
+            self.extras_mut().recency = recency;
+        }
+    }
+
+    /// Notes that the trades before this one may be missing.
+    #[doc(hidden)]
+    pub fn mark_gap(&mut self) {
+        if let Some(terms) = &mut self.trade {
+            terms.follows_gap = true;
+        }
+    }
 }
 
 /// Replaces the mark of a quote that a message broker has delivered. `id` applies if the quote has none and it fits. A trade without any id is
@@ -389,125 +520,6 @@ pub fn identify(quote: &mut Quote, mark: PublisherMark, id: Option<&str>) {
         quote.id = id.or_else(|| quote.trade.map(|_| format_smolstr!("{}/{}", mark.publisher, mark.pseq)));
     }
     quote.mark = Some(mark);
-}
-
-/// A book record in the form in which it travels among quotes. Of the fields, only symbol, time, mark and source apply.
-///
-/// # Errors
-/// If the time or the mark is out of range.
-pub fn book_quote(fields: QuoteFields, book: BookRecord) -> Result<Quote, Rejection> {
-    let QuoteFields { symbol, ts, mark, source, .. } = fields;
-    check_ts(ts)?;
-    check_publisher(mark.as_ref())?;
-    let extras = Some(Arc::new(Extras { book: Some(book), ..Extras::default() }));
-    Ok(Quote {
-        symbol,
-        sides: None,
-        last: None,
-        ts,
-        id: None,
-        mark,
-        source,
-        trade: None,
-        origin: RecordOrigin::Client,
-        extras,
-    })
-}
-
-/// The book record, if this is one.
-#[inline]
-#[must_use]
-pub fn book_of(quote: &Quote) -> Option<&BookRecord> {
-    quote.extras.as_ref()?.book.as_ref()
-}
-
-/// A notice in the form in which it travels among quotes.
-#[must_use]
-pub fn notice_quote(symbol: Symbol, ts: Option<i64>, notice: Notice) -> Quote {
-    identified_notice(QuoteFields { ts, ..QuoteFields::new(symbol) }, notice, None)
-}
-
-/// A notice with the symbol, time, id and mark of a record, by which the owner recognises an old or repeated one.
-#[must_use]
-pub fn identified_notice(fields: QuoteFields, notice: Notice, book: Option<BookRecord>) -> Quote {
-    let QuoteFields { symbol, ts, id, mark, .. } = fields;
-    let id = id.filter(|id| mark_fits(id));
-    let mark = mark.filter(|mark| mark_fits(&mark.publisher));
-    let extras = Some(Arc::new(Extras { notice: Some(notice), book, ..Extras::default() }));
-    Quote {
-        symbol,
-        sides: None,
-        last: None,
-        ts,
-        id,
-        mark,
-        source: None,
-        trade: None,
-        origin: RecordOrigin::Client,
-        extras,
-    }
-}
-
-/// The notice, if this record is one.
-#[inline]
-#[must_use]
-pub fn notice_of(quote: &Quote) -> Option<&Notice> {
-    quote.extras.as_ref()?.notice.as_ref()
-}
-
-/// A record that only halts or resumes trading. Of the fields, only symbol, time, id and mark apply.
-///
-/// # Errors
-/// If the time, the id or the mark is out of range.
-pub fn status_quote(fields: QuoteFields, status: TradingStatus) -> Result<Quote, Rejection> {
-    let QuoteFields { symbol, ts, id, mark, .. } = fields;
-    // The rules for these fields are those of a quote, which needs a side.
-    let checked = Quote::new(QuoteFields { bid: Some(Decimal::ZERO), ts, id, mark, ..QuoteFields::new(symbol) })?;
-    Ok(with_status(Quote { sides: None, ..checked }, Some(status)))
-}
-
-/// Replaces the trading status of a quote, a trade or a book record.
-#[must_use]
-pub fn with_status(mut quote: Quote, status: Option<TradingStatus>) -> Quote {
-    if status.as_ref() != status_of(&quote) {
-        quote.extras_mut().status = status;
-    }
-    quote
-}
-
-/// The trading status, if the record halts or resumes its symbol.
-#[inline]
-#[must_use]
-pub fn status_of(quote: &Quote) -> Option<&TradingStatus> {
-    quote.extras.as_ref()?.status.as_ref()
-}
-
-/// Whether a record has a trading status and no market data.
-#[inline]
-#[must_use]
-pub fn is_only_status(quote: &Quote) -> bool {
-    matches!(quote.kind(), RecordKind::Status(_))
-}
-
-/// How far a record is behind its market.
-#[inline]
-#[must_use]
-pub fn recency_of(quote: &Quote) -> Recency {
-    quote.extras.as_ref().map(|extras| extras.recency).unwrap_or_default()
-}
-
-/// Sets how far a record is behind its market. A punctual record needs no memory for this.
-pub fn set_recency(quote: &mut Quote, recency: Recency) {
-    if recency != recency_of(quote) {
-        quote.extras_mut().recency = recency;
-    }
-}
-
-/// Notes that the trades before this one may be missing.
-pub fn mark_gap(quote: &mut Quote) {
-    if let Some(terms) = &mut quote.trade {
-        terms.follows_gap = true;
-    }
 }
 
 #[inline]

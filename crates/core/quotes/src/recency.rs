@@ -2,10 +2,7 @@
 
 use std::time::Duration;
 
-use crate::{
-    Batch, Decimal, Quote,
-    quote::{recency_of, set_recency},
-};
+use crate::{Batch, Decimal, Quote};
 
 /// A smaller delay is normal, also because some venues give their times in whole seconds.
 pub const DELAY_MIN: Duration = Duration::from_secs(1);
@@ -54,15 +51,18 @@ pub enum Notice {
 pub fn add_delay<'a>(records: impl IntoIterator<Item = &'a mut Quote>, waited: Duration) {
     if waited >= DELAY_MIN {
         for record in records {
-            let recency = recency_of(record);
-            set_recency(record, Recency { delay: recency.delay + waited, ..recency });
+            let recency = record.recency();
+            record.set_recency(Recency { delay: recency.delay + waited, ..recency });
         }
     }
 }
 
-/// The same for the quotes of a batch.
-#[must_use]
-pub fn delayed_by(mut batch: Batch, waited: Duration) -> Batch {
-    add_delay(batch.quotes.iter_mut().map(|record| &mut record.quote), waited);
-    batch
+impl Batch {
+    /// Adds the time that the batch has waited to the delay of its quotes.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn delayed_by(mut self, waited: Duration) -> Self {
+        add_delay(self.quotes.iter_mut().map(|record| &mut record.quote), waited);
+        self
+    }
 }

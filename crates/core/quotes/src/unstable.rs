@@ -1,6 +1,6 @@
 //! Items that only the crates of Tickwire use. They may change in any release.
 
-pub use crate::decimal::{join_decimal, split_decimal};
+pub use crate::decimal::join_decimal;
 pub use crate::table::bars::{
     BarBody, BarCalendar, BarColumns, BarFile, BarOptions, BarRow, BarTable, BarTableError, BarTimes, NoCalendar,
     TableBar, is_generic_name, read_bar_body,
@@ -26,17 +26,14 @@ pub use crate::{
         message::{JsonMessage, json_elements, json_text},
     },
     quote::{
-        RecordKind, RecordOrigin, book_of, book_quote,
+        RecordKind, RecordOrigin,
         computed::{ComputedKind, ComputedTerms, InputAge},
-        identified_notice, is_only_status,
         label_wire::{INPUTS_PREFIX, REFUSED_PREFIX, copy_publisher, partition_publisher, rename_reserved_publishers},
-        mark_gap, notice_of, notice_quote, recency_of, set_recency, status_of, status_quote, with_status,
     },
-    recency::{DELAY_MIN, Notice, Recency, add_delay, delayed_by},
+    recency::{DELAY_MIN, Notice, Recency, add_delay},
     table::{
         reader::{FileFacts, FileOptions, TableReader},
         records::Records,
-        status::{status_of_row, write_status_row},
         verdicts::{Verdict, Verdicts},
     },
     text::json::{JsonScanner, Quoting, ScanStep},

@@ -6,7 +6,7 @@ use std::{
     sync::{Arc, atomic::AtomicUsize},
 };
 
-use tickwire_pubsub::{PubSub, SinkId, unstable::attach_batch_sink};
+use tickwire_pubsub::{PubSub, SinkId};
 use tokio::runtime::Handle;
 use tokio_util::task::TaskTracker;
 
@@ -43,7 +43,7 @@ impl Shared {
         tasks: TaskTracker,
         node: Arc<NodeState>,
     ) -> Self {
-        let sink = attach_batch_sink(&pubsub, Arc::clone(&inbox) as _);
+        let sink = pubsub.attach_batch_sink(Arc::clone(&inbox) as _);
         let commands = CommandQueue::new(Arc::clone(&wakeup));
         let (connections, adopting) = (AtomicUsize::new(0), AtomicUsize::new(0));
         Self { wakeup, inbox, sink, pubsub, commands, connections, adopting, runtime, tasks, node }

@@ -22,18 +22,21 @@ const DELIVERIES_MAX: usize = 2_048;
 /// A worker that its thread unlocks while it waits for events. `None` after its exit.
 pub(crate) type SharedLoop = Mutex<Option<EventLoop>>;
 
-/// Delivers the batches of the first worker until this future is dropped.
-pub async fn deliver_on_runtime(pool: Pool) {
-    let shortcut =
-        Shortcut { event_loop: Weak::clone(&pool.0.event_loops[0]), wakeup: Arc::clone(&pool.0.workers[0].wakeup) };
-    poll_fn(|context| {
-        shortcut.wakeup.shortcut.register(context.waker());
-        if shortcut.deliver().is_none() {
-            shortcut.wakeup.wake_despite_pause();
-        }
-        Poll::<()>::Pending
-    })
-    .await;
+impl Pool {
+    /// Delivers the batches of the first worker until this future is dropped.
+    #[doc(hidden)]
+    pub async fn deliver_on_runtime(self) {
+        let shortcut =
+            Shortcut { event_loop: Weak::clone(&self.0.event_loops[0]), wakeup: Arc::clone(&self.0.workers[0].wakeup) };
+        poll_fn(|context| {
+            shortcut.wakeup.shortcut.register(context.waker());
+            if shortcut.deliver().is_none() {
+                shortcut.wakeup.wake_despite_pause();
+            }
+            Poll::<()>::Pending
+        })
+        .await;
+    }
 }
 
 struct Shortcut {

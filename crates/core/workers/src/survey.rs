@@ -330,7 +330,9 @@ impl Pool {
         self.topic_loads(query).await.into_iter().map(|load| load.report).collect()
     }
 
-    pub(crate) async fn topic_loads(&self, query: TopicQuery) -> Vec<TopicLoad> {
+    /// The same topics as [`Pool::topics`] returns, with their load.
+    #[doc(hidden)]
+    pub async fn topic_loads(&self, query: TopicQuery) -> Vec<TopicLoad> {
         let TopicQuery { order, reverse, limit, .. } = query;
         let mut topics = unite(self.survey_topics(query.clone()).await);
         if query.only.is_none() && self.count() > 1 {

@@ -7,7 +7,7 @@ use slab::Slab;
 use smallvec::SmallVec;
 use tickwire_pubsub::{
     PubSub, SinkId, Subscription, Topic, Track,
-    unstable::{KeyedUpdate, SubscriptionKey, subscribe_with_key},
+    unstable::{KeyedUpdate, SubscriptionKey},
 };
 
 use crate::{inbox::Inbox, limited::LimitedJoins, outbox::BurstId, traffic::Traffic};
@@ -105,7 +105,7 @@ impl Topics {
                 burst: None,
                 traffic: Traffic::default(),
                 last_message_at: None,
-                _subscription: subscribe_with_key(&self.pubsub, topic, self.sink, key),
+                _subscription: self.pubsub.subscribe_with_key(topic, self.sink, key),
             })
         });
         let local = &mut self.topics[slot];

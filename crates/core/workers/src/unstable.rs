@@ -1,10 +1,7 @@
 //! Items that only the crates of Tickwire use. They may change in any release.
 
-use crate::{
-    Pool, Worker,
-    survey::{TopicQuery, TopicReport},
-};
-pub use crate::{encoding::BATCH_ENCODING, shortcut::deliver_on_runtime};
+pub use crate::encoding::BATCH_ENCODING;
+use crate::{Worker, survey::TopicReport};
 
 /// A topic with the load that it causes.
 #[derive(Debug, Clone)]
@@ -15,12 +12,10 @@ pub struct TopicLoad {
     pub deliveries_per_second: f64,
 }
 
-/// The same topics as [`Pool::topics`] returns, with their load.
-pub async fn topic_loads(pool: &Pool, query: TopicQuery) -> Vec<TopicLoad> {
-    pool.topic_loads(query).await
-}
-
-/// Delivers no messages of a subscription. Operators still see the socket on its topic.
-pub fn mute(worker: &mut Worker, key: usize, slot: u32) {
-    worker.sockets.close_slots(key, &[slot]);
+impl Worker {
+    /// Delivers no messages of a subscription. Operators still see the socket on its topic.
+    #[doc(hidden)]
+    pub fn mute(&mut self, key: usize, slot: u32) {
+        self.sockets.close_slots(key, &[slot]);
+    }
 }

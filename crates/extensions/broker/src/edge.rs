@@ -110,20 +110,22 @@ impl Broker {
             Origin { is_repeat, is_awaited: true, ..Origin::default() },
         )
     }
-}
 
-/// Like [`Broker::admit_of_site`], for a message that its device has sent at this time. It is not retained if its topic has changed since then.
-#[must_use]
-pub fn admit_sent_at(broker: &Broker, mut message: Message, sent_us: i64) -> Message {
-    if mutated(BrokerMutation::SiteMessageIsNew) {
-        return broker.admit_of_site(message);
+    /// Like [`Broker::admit_of_site`], for a message that its device has sent at this time. It is not retained if its topic has changed since then.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn admit_sent_at(&self, mut message: Message, sent_us: i64) -> Message {
+        if mutated(BrokerMutation::SiteMessageIsNew) {
+            return self.admit_of_site(message);
+        }
+        message.retain = message.retain && self.retained.read().changed_at(&message.topic) <= Some(sent_us);
+        message.published_at(sent_us)
     }
-    message.retain = message.retain && broker.retained.read().changed_at(&message.topic) <= Some(sent_us);
-    message.published_at(sent_us)
-}
 
-/// Whether this is an edge node that cannot queue a message of this size, however often it is repeated.
-#[must_use]
-pub fn is_too_large_for_core(broker: &Broker, bytes: usize) -> bool {
-    broker.core_queue.get().is_some_and(|queue| queue.is_too_large(bytes))
+    /// Whether this is an edge node that cannot queue a message of this size, however often it is repeated.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_too_large_for_core(&self, bytes: usize) -> bool {
+        self.core_queue.get().is_some_and(|queue| queue.is_too_large(bytes))
+    }
 }

@@ -9,7 +9,7 @@ use hashbrown::HashSet;
 use smallvec::SmallVec;
 use tickwire_faults::mutated;
 
-use crate::{BrokerMutation, Message, MessageId, Qos, routing::command_end};
+use crate::{BrokerMutation, Message, MessageId, Qos};
 
 /// How many messages with QoS 1 and 2 a client gets before it acknowledges one, if it allows more.
 const UNACKNOWLEDGED_MAX: usize = 100;
@@ -386,7 +386,7 @@ impl Session {
 /// A message that has expired at another node arrives with one millisecond left.
 #[inline]
 fn is_expired_command(message: &Message, now: u64) -> bool {
-    command_end(message).is_some_and(|end| end <= now + 1) && !mutated(BrokerMutation::ExpiredCommandRepeated)
+    message.command_end().is_some_and(|end| end <= now + 1) && !mutated(BrokerMutation::ExpiredCommandRepeated)
 }
 
 fn take_first(queue: &mut VecDeque<Queued>, takes: impl Fn(&Queued) -> bool) -> Option<Queued> {

@@ -73,7 +73,9 @@ impl MemoryBroker {
         });
     }
 
-    pub(crate) fn truncate(&self, topic: &str, partition: u32, records: usize) {
+    /// Lets a partition that exists lose all but its first records. The committed offsets stay.
+    #[doc(hidden)]
+    pub fn truncate(&self, topic: &str, partition: u32, records: usize) {
         self.change(|content| {
             let topic = content.topics.get_mut(topic).expect("the test has created the topic");
             topic.partitions[partition as usize].records.truncate(records);

@@ -5,7 +5,6 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use crate::connection::SettingsConnector;
-use crate::memory::MemoryBroker;
 use crate::{BrokerError, ConnectionSettings, Connector};
 
 /// The header with the number of times that a quorum queue has taken a message back.
@@ -70,9 +69,4 @@ pub fn connector(
 ) -> Result<Arc<dyn Connector>, BrokerError> {
     settings.kind.check_built()?;
     Ok(Arc::new(SettingsConnector(settings.clone(), options.clone())))
-}
-
-/// Lets a partition that exists lose all but its first records. The committed offsets stay.
-pub fn lose_end(broker: &MemoryBroker, topic: &str, partition: u32, kept: usize) {
-    broker.truncate(topic, partition, kept);
 }

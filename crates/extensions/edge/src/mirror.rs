@@ -217,19 +217,21 @@ impl Mirror {
         }
         swept
     }
-}
 
-/// All values are stale while the line is too far behind. Appends the statuses for the clients.
-pub fn set_late(mirror: &mut Mirror, is_late: bool, now: Moment, out: &mut Vec<Arc<Broadcast>>) {
-    if std::mem::replace(&mut mirror.is_late, is_late) != is_late {
-        for Followed { topic, ticker, .. } in mirror.topics.values_mut() {
-            ticker.set_late(is_late, topic, &mirror.events, now, out);
+    /// All values are stale while the line is too far behind. Appends the statuses for the clients.
+    #[doc(hidden)]
+    pub fn set_late(&mut self, is_late: bool, now: Moment, out: &mut Vec<Arc<Broadcast>>) {
+        if std::mem::replace(&mut self.is_late, is_late) != is_late {
+            for Followed { topic, ticker, .. } in self.topics.values_mut() {
+                ticker.set_late(is_late, topic, &self.events, now, out);
+            }
         }
     }
-}
 
-/// The trading halt of a followed ticker.
-#[must_use]
-pub fn mirrored_halt(mirror: &Mirror, topic: &Topic) -> Option<Arc<Halt>> {
-    mirror.topics.get(mirror.ids.get(topic)?)?.ticker.halt.clone()
+    /// The trading halt of a followed ticker.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn halt(&self, topic: &Topic) -> Option<Arc<Halt>> {
+        self.topics.get(self.ids.get(topic)?)?.ticker.halt.clone()
+    }
 }

@@ -9,7 +9,7 @@ use std::{
 use hashbrown::HashMap;
 use tickwire_faults::mutated;
 use tickwire_market::{JoinSnapshot, unstable::WithHalt};
-use tickwire_pubsub::{Broadcast, Class, Payload, Role, Topic, unstable::is_stale_status};
+use tickwire_pubsub::{Broadcast, Class, Payload, Role, Topic};
 
 use crate::{EdgeMutation, Frame};
 
@@ -226,9 +226,9 @@ impl Followed {
     /// The status `stale` follows each late update, and must not keep these updates from being merged.
     fn ends_with_repeated_status(&self) -> bool {
         let mut last = self.messages.iter().rev().map(|(message, _)| &**message);
-        last.next().is_some_and(is_stale_status)
+        last.next().is_some_and(Broadcast::is_stale_status)
             && last.next().is_some_and(|message| message.class == Class::Latest(Role::Update))
-            && last.next().is_some_and(is_stale_status)
+            && last.next().is_some_and(Broadcast::is_stale_status)
     }
 
     /// Returns the number of messages that were replaced.

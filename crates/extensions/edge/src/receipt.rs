@@ -56,22 +56,24 @@ impl Receipt {
     pub fn finished(self, link: u32, end: u64) -> Self {
         Self { next: self.next.max(end), claimed_by: self.claimed_by.filter(|other| *other != link), ..self }
     }
+
+    /// The time of the last message of a queue. The next one must be later, also if the next link measures the site's clock differently.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn last_sent_us(self) -> i64 {
+        self.sent_us
+    }
+
+    /// The receipt after a message with this time.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_last_sent(self, sent_us: i64) -> Self {
+        Self { sent_us: self.sent_us.max(sent_us), ..self }
+    }
 }
 
 /// The queue whose receipt counts for a message. A restored folder uses positions again, so each run of the edge node has its own.
 #[must_use]
 pub fn queue_of(run: Option<u64>, folder: u64) -> u64 {
     run.filter(|_| !mutated(EdgeMutation::RunIgnored)).unwrap_or(folder)
-}
-
-/// The time of the last message of a queue. The next one must be later, also if the next link measures the site's clock differently.
-#[must_use]
-pub fn last_sent_us(receipt: Receipt) -> i64 {
-    receipt.sent_us
-}
-
-/// The receipt after a message with this time.
-#[must_use]
-pub fn with_last_sent(receipt: Receipt, sent_us: i64) -> Receipt {
-    Receipt { sent_us: receipt.sent_us.max(sent_us), ..receipt }
 }

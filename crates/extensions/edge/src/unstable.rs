@@ -2,9 +2,8 @@
 
 pub use crate::{
     lag::{Lag, PeerClock},
-    mirror::{mirrored_halt, set_late},
     notice::{CoreNotice, Mark, SendLimits, SiteNotice},
-    receipt::{last_sent_us, queue_of, with_last_sent},
+    receipt::queue_of,
     sender::{FrameSender, Next, ReceivedBytes},
-    uplinks::{HEARTBEAT_MAX, silence_max, with_heartbeat},
+    uplinks::{HEARTBEAT_MAX, silence_max},
 };

@@ -241,12 +241,13 @@ impl Uplinks {
         self.dialed += 1;
         Some(Action::Dial { link: self.dialed, address })
     }
-}
 
-/// The links of a site with this time between its heartbeats.
-#[must_use]
-pub fn with_heartbeat(uplinks: Uplinks, heartbeat: Duration) -> Uplinks {
-    Uplinks { heartbeat, ..uplinks }
+    /// The links of a site with this time between its heartbeats.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_heartbeat(self, heartbeat: Duration) -> Self {
+        Self { heartbeat, ..self }
+    }
 }
 
 /// The silence after which such a link counts as lost.

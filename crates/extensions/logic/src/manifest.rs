@@ -206,7 +206,10 @@ impl Manifest {
         }
     }
 
-    pub(crate) fn takes_bytes(&self) -> bool {
+    /// Whether a script gets the messages of devices as bytes, also if they are valid JSON.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn takes_bytes(&self) -> bool {
         self.payloads == Payloads::Bytes
     }
 

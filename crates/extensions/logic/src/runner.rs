@@ -151,7 +151,7 @@ impl Runner {
     /// Computed symbols wait for all quotes of one time, so their lines come with the next later quote or with [`finish`](Self::finish).
     pub fn quote(&mut self, quote: &Quote, lines: &mut Vec<String>) {
         // As on a node, scripts get no book records and no halts.
-        if tickwire_quotes::unstable::book_of(quote).is_some() || tickwire_quotes::unstable::is_only_status(quote) {
+        if quote.book().is_some() || quote.is_only_status() {
             return;
         }
         let is_first = self.tickers.is_empty();
@@ -273,10 +273,11 @@ impl Runner {
         out.push(b'}');
         String::from_utf8_lossy(&out).into_owned()
     }
-}
 
-/// A message for each computed symbol that lacks an input at the end of a recording.
-#[must_use]
-pub fn uncomputed_symbols(runner: &Runner) -> Vec<String> {
-    runner.missing_sides.values().cloned().chain(runner.computation.obstacles().map(|(_, reason)| reason)).collect()
+    /// A message for each computed symbol that lacks an input at the end of a recording.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn uncomputed_symbols(&self) -> Vec<String> {
+        self.missing_sides.values().cloned().chain(self.computation.obstacles().map(|(_, reason)| reason)).collect()
+    }
 }

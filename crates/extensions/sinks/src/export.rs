@@ -130,9 +130,11 @@ impl Export {
             let before = reader.position();
             match reader.read(usize::MAX, Position::MAX)? {
                 LogRead::Ticks { first, ticks } => {
-                    for (tick, position) in ticks.into_iter().zip(first..).filter(|(tick, _)| {
-                        tick.symbol.as_str() != crate::CHECK_SYMBOL && !tickwire_market::unstable::is_copied_tick(tick)
-                    }) {
+                    for (tick, position) in ticks
+                        .into_iter()
+                        .zip(first..)
+                        .filter(|(tick, _)| tick.symbol.as_str() != crate::CHECK_SYMBOL && !tick.is_copy())
+                    {
                         if let Some(full) = part.take_if(|part| !part.takes(&tick)) {
                             exported.gaps.extend(gaps.drain(..).inspect(&mut warn));
                             self.finish(Some(full), position, &mut exported)?;

@@ -16,7 +16,7 @@ use tickwire_market::{
         self,
         replay::{BadInput, Problem, Problems, Replay, ReplayConfig, TickSource},
     },
-    unstable::{Auction, is_copied_tick},
+    unstable::Auction,
 };
 
 use crate::log::{GapCause, LogFolder, LogRead, LogReader, Position};
@@ -113,7 +113,7 @@ impl Playback {
         let symbol = renamed.map_or(&tick.symbol, |(_, symbol)| symbol);
         let is_wanted = self.config.only.is_empty() || self.config.only.contains(symbol);
         // A tick without a stamp has changed nothing when it was recorded.
-        (is_wanted && tick.stamp.seq > 0 && !is_copied_tick(tick)).then(|| symbol.clone())
+        (is_wanted && tick.stamp.seq > 0 && !tick.is_copy()).then(|| symbol.clone())
     }
 }
 

@@ -81,22 +81,21 @@ impl BarOrigin {
     }
 }
 
-/// Gives the session records to the sinks that start afterwards.
-pub fn read_sessions_from(sinks: &Sinks, log: Arc<SessionLog>) {
-    sinks.session_log.get_or_init(|| log);
-}
+impl Sinks {
+    /// Gives the session records to the sinks that start afterwards.
+    #[doc(hidden)]
+    pub fn read_sessions_from(&self, log: Arc<SessionLog>) {
+        self.session_log.get_or_init(|| log);
+    }
 
-/// [`Sinks::replace`] with all settings.
-pub async fn replace(sinks: &Sinks, settings: &[SinkSettings]) {
-    sinks.run_only(settings).await;
-}
-
-/// Lets a sink continue at a time. Returns the result in words.
-///
-/// # Errors
-/// The reason why the sink stays where it is.
-pub async fn rewind(sinks: Arc<Sinks>, name: String, time_us: i64) -> Result<String, String> {
-    // The sink must start again even if the caller leaves.
-    let task = sinks.tracker.clone().spawn(async move { sinks.rewind(&name, time_us).await });
-    task.await.map_err(|_| "internal error; see the server log")?
+    /// Lets a sink continue at a time. Returns the result in words.
+    ///
+    /// # Errors
+    /// The reason why the sink stays where it is.
+    #[doc(hidden)]
+    pub async fn rewind(self: Arc<Self>, name: String, time_us: i64) -> Result<String, String> {
+        // The sink must start again even if the caller leaves.
+        let task = self.tracker.clone().spawn(async move { self.restart_at(&name, time_us).await });
+        task.await.map_err(|_| "internal error; see the server log")?
+    }
 }

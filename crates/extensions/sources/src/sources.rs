@@ -71,7 +71,10 @@ impl Sources {
         }
     }
 
-    pub(crate) fn with_bookmarks(self, file: Option<PathBuf>) -> Self {
+    /// Keeps the bookmarks of the partitions in a file. This blocks, because it reads the file.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_bookmarks(self, file: Option<PathBuf>) -> Self {
         let Some((file, saved)) = file.map(BookmarkFile::open) else { return self };
         self.node.bookmarks.lock().merge(saved);
         Self { bookmarks: Some(Arc::new(Mutex::new(file))), ..self }

@@ -499,7 +499,7 @@ async fn records_after_a_lost_end_are_read_once_and_get_new_identities() {
         bench.until_committed(10).await;
         bench.broker.fail(Some(ErrorKind::Unavailable));
         pass(SECOND).await;
-        tickwire_connectors::unstable::lose_end(&bench.broker, TOPIC, 0, kept);
+        bench.broker.truncate(TOPIC, 0, kept);
         bench.push_bids(11..=last);
         bench.broker.fail(None);
         pass(20 * SECOND).await;

@@ -373,6 +373,26 @@ impl Records {
                 .map(|ttl| accepted.at_us.saturating_add(i64::try_from(ttl.as_micros()).unwrap_or(i64::MAX))),
         }))
     }
+
+    /// Tries a change, without applying it.
+    ///
+    /// # Errors
+    /// If these records would refuse it.
+    #[doc(hidden)]
+    pub fn check_change(&self, change: &Change, accepted: Accepted) -> Result<(), Refusal> {
+        self.prepare(change, accepted).map(drop)
+    }
+
+    /// The changes after a position, in the order in which a store must apply them.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn unsaved_records(&self, after: u64) -> RecordsPart {
+        let mut part = self.since(after).unwrap_or_else(|| self.everything());
+        let removals = part.records.iter().filter_map(|(key, _)| self.reverted.get_key_value(key));
+        let removals: Vec<_> = removals.map(|(key, removal)| (Arc::clone(key), Arc::clone(removal))).collect();
+        part.records.splice(..0, removals);
+        part
+    }
 }
 
 impl Fold for Records {
@@ -492,24 +512,6 @@ impl Record {
     fn merged_at(&self, seq: u64) -> Self {
         Self { seq, put_seq: if self.is_withdrawn() { 0 } else { seq }, ..self.clone() }
     }
-}
-
-/// Tries a change, without applying it.
-///
-/// # Errors
-/// If these records would refuse it.
-pub fn check_change(records: &Records, change: &Change, accepted: Accepted) -> Result<(), Refusal> {
-    records.prepare(change, accepted).map(drop)
-}
-
-/// The changes after a position, in the order in which a store must apply them.
-#[must_use]
-pub fn unsaved_records(records: &Records, after: u64) -> RecordsPart {
-    let mut part = records.since(after).unwrap_or_else(|| records.everything());
-    let removals = part.records.iter().filter_map(|(key, _)| records.reverted.get_key_value(key));
-    let removals: Vec<_> = removals.map(|(key, removal)| (Arc::clone(key), Arc::clone(removal))).collect();
-    part.records.splice(..0, removals);
-    part
 }
 
 fn version_of(accepted: Accepted) -> Version {

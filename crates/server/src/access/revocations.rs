@@ -15,7 +15,6 @@ use std::{
 use futures_util::task::AtomicWaker;
 use hashbrown::HashMap;
 use parking_lot::{Mutex, RwLock};
-use tickwire_auth::unstable::{generation_of, with_generation};
 use tokio::sync::Notify;
 
 use crate::{auth::Principal, runtime::telemetry};
@@ -94,7 +93,7 @@ impl Default for Revocations {
 impl Revocations {
     /// Notes that a client is identified now. Call it before a script reads the client's rights.
     pub(crate) fn identified(&self, principal: Principal) -> Principal {
-        with_generation(principal, self.generation())
+        principal.with_generation(self.generation())
     }
 
     /// The generation of a client whose login begins now.
@@ -104,7 +103,7 @@ impl Revocations {
 
     /// Whether the user was disconnected after this client was identified. A user can have the name of a server's key, so servers are exempt.
     pub(crate) fn is_disconnected(&self, principal: &Principal) -> bool {
-        let identified = generation_of(principal);
+        let identified = principal.generation();
         if identified == 0 || identified == self.generation() || principal.is_server() {
             return false;
         }

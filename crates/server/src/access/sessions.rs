@@ -18,7 +18,6 @@ use ::metrics::gauge;
 use futures_util::future::{join_all, ready};
 use hashbrown::HashMap;
 use parking_lot::Mutex;
-use tickwire_auth::unstable::{entitlements_of, session_limit_of};
 use tickwire_market::Moment;
 use tickwire_presence::unstable::{SessionLimit, SessionRank};
 use tickwire_pubsub::{
@@ -156,7 +155,7 @@ impl UserSessions {
     }
 
     fn limit_of(&self, principal: &Principal) -> Option<NonZeroU32> {
-        session_limit_of(principal).or_else(|| self.settings.load().extra.sessions.limit)
+        principal.session_limit().or_else(|| self.settings.load().extra.sessions.limit)
     }
 
     fn set_limit(&self, state: &mut State, rank: SessionRank, limit: Option<NonZeroU32>) {
@@ -246,7 +245,7 @@ impl UserSession {
     pub(crate) fn renew(&self, before: &Principal, principal: &Principal) {
         let mut state = self.sessions.state.lock();
         self.sessions.set_limit(&mut state, self.rank, self.sessions.limit_of(principal));
-        if entitlements_of(before) != entitlements_of(principal)
+        if before.entitlements() != principal.entitlements()
             && let Some((recorder, session)) = self.sessions.recorder.get().zip(state.open.get_mut(&self.rank))
         {
             if let Some(id) = session.record {

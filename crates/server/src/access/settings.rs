@@ -10,7 +10,7 @@ use std::{net::IpAddr, num::NonZeroU32, sync::Arc, time::Duration};
 use arc_swap::ArcSwap;
 use hashbrown::HashSet;
 use http::HeaderMap;
-use tickwire_auth::unstable::{LicenceClaims, is_key_withdrawn, with_licence_claims};
+use tickwire_auth::unstable::LicenceClaims;
 use tickwire_market::{
     Symbol,
     unstable::{Delays, Instruments},
@@ -384,7 +384,7 @@ impl ActiveSettings {
 
     /// Why the rights of a client have ended since its login.
     pub(crate) fn end_of(&self, principal: &Principal) -> Option<RightsEnd> {
-        if is_key_withdrawn(&self.auth, principal) {
+        if self.auth.is_key_withdrawn(principal) {
             return Some(RightsEnd::KeyWithdrawn);
         }
         self.fixed.revocations.is_disconnected(principal).then_some(RightsEnd::Disconnected)
@@ -492,6 +492,6 @@ pub(crate) fn new_auth(
     }
     let sites = settings.site_keys.iter().map(|(name, site)| (name.clone(), Arc::clone(&site.allow))).collect();
     let auth = before.map_or_else(|| Auth::new(&accepted), |before| before.with_config(&accepted));
-    let auth = with_licence_claims(auth, licence_claims(settings, core_rules));
+    let auth = auth.with_licence_claims(licence_claims(settings, core_rules));
     auth.with_limits(rights_script(settings, core_rules).is_some()).with_sites(sites)
 }

@@ -10,7 +10,6 @@ use tickwire_faults::{Unit, point};
 use tickwire_market::Market;
 use tickwire_presence::Presence;
 use tickwire_pubsub::{Topic, unstable::ticks_every};
-use tickwire_workers::unstable::deliver_on_runtime;
 use tokio_util::sync::CancellationToken;
 
 use crate::{
@@ -66,7 +65,7 @@ impl Server {
         });
         if self.layout.is_single_core() {
             self.supervise("delivery", self.workers.pool(), |pool, cancel| {
-                cancel.run_until_cancelled_owned(deliver_on_runtime(pool)).map(drop)
+                cancel.run_until_cancelled_owned(pool.deliver_on_runtime()).map(drop)
             });
         }
         self.supervise("housekeeping", self, Self::sweep_periodically);

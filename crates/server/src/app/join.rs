@@ -9,7 +9,6 @@ use std::{
 };
 
 use futures_util::FutureExt as _;
-use tickwire_market::unstable::await_folders;
 use tickwire_pubsub::{MemberState, NodeId};
 
 use super::inbound::PeerMessageHandler;
@@ -63,7 +62,7 @@ impl Server {
         // A folder that names no peers may have replaced a lost one.
         let are_awaited = has_other_folders
             || (self.mode.is_in_cluster() && self.persistence.has_folder() && !self.sees_expected_nodes());
-        await_folders(&self.market, are_awaited);
+        self.market.await_folders(are_awaited);
         are_folders_awaited.store(are_awaited, Ordering::Relaxed);
         let node = Arc::clone(self);
         let watch = async move {
@@ -85,7 +84,7 @@ impl Server {
             }
         })
         .await;
-        await_folders(&self.market, false);
+        self.market.await_folders(false);
         are_folders_awaited.store(false, Ordering::Relaxed);
     }
 

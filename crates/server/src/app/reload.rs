@@ -18,7 +18,6 @@ use std::{
 use ::metrics::{counter, gauge};
 use parking_lot::Mutex;
 use tickwire_channels::Router;
-use tickwire_market::unstable::lists_same_markets;
 use tickwire_pubsub::unstable::ticks_every;
 use tokio_util::sync::CancellationToken;
 
@@ -58,7 +57,7 @@ pub(crate) fn plan(old: &Config, mut new: Config) -> Plan {
     let is_reported = waiting.iter().any(|change| change.starts_with("bars."));
     if old.bars.calendar != new.bars.calendar && !is_reported {
         let calendars = old.bars.calendar.as_ref().zip(new.bars.calendar.as_ref());
-        let is_file = calendars.is_none_or(|(old, new)| lists_same_markets(old, new));
+        let is_file = calendars.is_none_or(|(old, new)| old.lists_same_markets(new));
         waiting.push(
             if is_file { "bars.calendar: changed file" } else { "market.instruments: changed markets" }.to_owned(),
         );

@@ -10,43 +10,46 @@ use super::{
 /// A fleet of devices can have thousands of keys.
 const NAMES_MAX: usize = 5;
 
-/// Pairs of an activity, such as `read prices`, and those who may do it.
-///
-/// # Errors
-/// If a program has written an invalid entry into the configuration.
-pub fn access_summary(config: &Config) -> Result<Vec<(String, String)>, ConfigErrors> {
-    let settings = Settings::of(config)?;
-    let effective =
-        config.channels.iter().enumerate().filter(|(index, it)| !it.is_hidden_by(&config.channels[..*index]));
-    let rules: Vec<_> = effective.map(|(_, rule)| rule).collect();
-    let mut lines = market_data(&rules, config, &settings);
-    let others = rules.into_iter().filter(|rule| rule.kind != ChannelKind::Ticker);
-    lines.extend(settings.own_channels.iter().chain(others).map(|rule| other_topics(rule, &settings)));
-    let mut add = |what: &str, who: String| lines.push((what.to_owned(), who));
-    let publishers = match config.auth.publish {
-        _ if settings.edge.is_some() => "nobody, because this is an edge node".to_owned(),
-        PublishMode::Open => audience(Access::Anyone).to_owned(),
-        PublishMode::Key => keys_with(config, Scope::Publish),
-    };
-    add("publish prices", publishers);
-    if config.auth.publish == PublishMode::Open {
-        add("write rooms and states", "anyone over HTTP and gRPC, whatever their rules say".to_owned());
+impl Config {
+    /// Pairs of an activity, such as `read prices`, and those who may do it.
+    ///
+    /// # Errors
+    /// If a program has written an invalid entry into the configuration.
+    #[doc(hidden)]
+    pub fn access_summary(&self) -> Result<Vec<(String, String)>, ConfigErrors> {
+        let settings = Settings::of(self)?;
+        let effective =
+            self.channels.iter().enumerate().filter(|(index, it)| !it.is_hidden_by(&self.channels[..*index]));
+        let rules: Vec<_> = effective.map(|(_, rule)| rule).collect();
+        let mut lines = market_data(&rules, self, &settings);
+        let others = rules.into_iter().filter(|rule| rule.kind != ChannelKind::Ticker);
+        lines.extend(settings.own_channels.iter().chain(others).map(|rule| other_topics(rule, &settings)));
+        let mut add = |what: &str, who: String| lines.push((what.to_owned(), who));
+        let publishers = match self.auth.publish {
+            _ if settings.edge.is_some() => "nobody, because this is an edge node".to_owned(),
+            PublishMode::Open => audience(Access::Anyone).to_owned(),
+            PublishMode::Key => keys_with(self, Scope::Publish),
+        };
+        add("publish prices", publishers);
+        if self.auth.publish == PublishMode::Open {
+            add("write rooms and states", "anyone over HTTP and gRPC, whatever their rules say".to_owned());
+        }
+        add("administer", keys_with(self, Scope::Admin));
+        if self.auth.keys.iter().any(|key| key.scopes.contains(&Scope::Devices)) {
+            add("command devices", keys_with(self, Scope::Devices));
+        }
+        if !settings.site_keys.is_empty() {
+            add("connect edge nodes", key_names(settings.site_keys.keys().map(String::as_str).collect()));
+        }
+        if self.demo.enabled {
+            add("broadcast on any topic", "anyone, because demo.enabled is set".to_owned());
+        }
+        add("tokens", tokens(self, &settings));
+        if settings.edge.is_some() {
+            add("core cluster", "its rules and this node's key can narrow all of the above".to_owned());
+        }
+        Ok(lines)
     }
-    add("administer", keys_with(config, Scope::Admin));
-    if config.auth.keys.iter().any(|key| key.scopes.contains(&Scope::Devices)) {
-        add("command devices", keys_with(config, Scope::Devices));
-    }
-    if !settings.site_keys.is_empty() {
-        add("connect edge nodes", key_names(settings.site_keys.keys().map(String::as_str).collect()));
-    }
-    if config.demo.enabled {
-        add("broadcast on any topic", "anyone, because demo.enabled is set".to_owned());
-    }
-    add("tokens", tokens(config, &settings));
-    if settings.edge.is_some() {
-        add("core cluster", "its rules and this node's key can narrow all of the above".to_owned());
-    }
-    Ok(lines)
 }
 
 /// A rule of any kind decides about the prices of the tickers that it matches.

@@ -6,10 +6,7 @@ mod venues;
 
 use std::{sync::Arc, time::Duration};
 
-use tickwire_market::feed::{
-    FeedState,
-    unstable::{FeedHealth, health_of},
-};
+use tickwire_market::feed::{FeedState, unstable::FeedHealth};
 use tickwire_market::{
     Decimal, Quote, Symbol,
     feed::{
@@ -156,7 +153,7 @@ impl RunningFeeds {
     /// The status of all feeds.
     pub(crate) fn status(&self) -> Vec<NodeFeedStatus> {
         let local = |(feed, health)| NodeFeedStatus { feed, health, is_standby: false };
-        let with_health = |running: &Running| running.feed.status().into_iter().zip(health_of(&running.feed));
+        let with_health = |running: &Running| running.feed.status().into_iter().zip(running.feed.health());
         let mut all: Vec<_> = self.running.lock().iter().flat_map(with_health).map(local).collect();
         all.extend(self.venues.all().iter().map(|feed| NodeFeedStatus::of_venue(feed)));
         all

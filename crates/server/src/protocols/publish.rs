@@ -1,10 +1,7 @@
 //! Where the quotes of clients and feeds enter the market.
 
 use http::HeaderMap;
-use tickwire_market::{
-    Batch, Market,
-    unstable::{FullReport, offer_counted},
-};
+use tickwire_market::{Batch, Market, unstable::FullReport};
 use tracing::Instrument as _;
 
 use crate::{
@@ -39,8 +36,8 @@ pub(super) fn offer(
 ) -> impl Future<Output = FullReport> + use<> {
     let quotes = batch.len();
     let answer = match &traced {
-        Some(traced) => traced.log().in_scope(|| offer_counted(market, batch.traced(traced.cause()))),
-        None => offer_counted(market, batch),
+        Some(traced) => traced.log().in_scope(|| market.offer_from_client(batch.traced(traced.cause()))),
+        None => market.offer_from_client(batch),
     };
     async move {
         let Some(traced) = traced else { return answer.wait().await };

@@ -6,7 +6,7 @@ use ::metrics::gauge;
 use tickwire_market::{
     Market,
     bars::{BarPrice, Bars, TradeBar},
-    unstable::{HistoryShare, limit_memory, shorten_bars},
+    unstable::HistoryShare,
 };
 use tickwire_pubsub::unstable::ticks_every;
 use tokio_util::sync::CancellationToken;
@@ -99,9 +99,9 @@ impl MemoryBudget {
 
 impl Histories {
     fn apply(&self, Allowance { history, is_full }: Allowance) {
-        limit_memory(&self.market, history, is_full);
-        shorten_bars(&self.bars, history);
-        shorten_bars(&self.trade_bars, history);
+        self.market.limit_memory(history, is_full);
+        self.bars.shorten(history);
+        self.trade_bars.shorten(history);
     }
 }
 

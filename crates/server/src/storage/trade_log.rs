@@ -9,10 +9,7 @@ use std::{
 
 use bytes::Bytes;
 use parking_lot::Mutex;
-use tickwire_market::{
-    Market,
-    unstable::{UnloggedTrades, restore_trade_log},
-};
+use tickwire_market::{Market, unstable::UnloggedTrades};
 use tickwire_store::{Change, Entry, StoreStamp};
 
 use crate::runtime::saved_rows::SavedRows;
@@ -68,7 +65,7 @@ impl SavedRows for TradeLog {
             rows.keep(Bytes::copy_from_slice(&row.key), row.value.len(), Instant::now());
         }
         *self.rows.lock() = rows;
-        self.market.as_ref().map_or(0, |market| restore_trade_log(market, saved.into_iter().map(|row| row.value)))
+        self.market.as_ref().map_or(0, |market| market.restore_trade_log(saved.into_iter().map(|row| row.value)))
     }
 
     fn collect_unsaved(&self) {

@@ -24,7 +24,6 @@ use tickwire_market::{
     Market, Symbol,
     bars::{BarPrice, Bars, BarsQuery, Interval, SeriesAnswer, TradeBar},
     statistics::StatisticsReader,
-    unstable::has_live_bars,
 };
 use tickwire_pubsub::{
     RequestError,
@@ -123,8 +122,8 @@ impl Quotes {
 
     fn is_live(&self, symbol: &Symbol, price: BarPrice) -> bool {
         match price {
-            BarPrice::Mid => has_live_bars(&self.bars, symbol),
-            BarPrice::Trade => has_live_bars(&self.trade_bars, symbol),
+            BarPrice::Mid => self.bars.has_live_bars(symbol),
+            BarPrice::Trade => self.trade_bars.has_live_bars(symbol),
         }
     }
 

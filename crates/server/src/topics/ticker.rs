@@ -5,7 +5,7 @@ pub(crate) mod protobuf;
 use bytes::Bytes;
 use tickwire_market::{
     Answer, JoinRefusal, JoinRequest, JoinSnapshot, LatestError, Market, Moment, State, Status, Symbol, TICKER_PREFIX,
-    unstable::{WithHalt, add_halt, join_with_halt, latest_with_halt},
+    unstable::{WithHalt, add_halt},
 };
 use tickwire_pubsub::{Topic, json::append_members};
 
@@ -24,10 +24,11 @@ impl Family for TickerFamily {
         if form == Form::Value {
             return self.newest(&symbol, permit.name().clone());
         }
-        match join_with_halt(
-            &self.0,
-            JoinRequest { symbol, since: params.since, merge_missed: params.min_interval.is_some() },
-        ) {
+        match self.0.full_snapshot(JoinRequest {
+            symbol,
+            since: params.since,
+            merge_missed: params.min_interval.is_some(),
+        }) {
             Answer::Ready(joined) => Answer::Ready(to_opened(joined, form, permit.name())),
             Answer::Waiting(joined) => {
                 let name = permit.name().clone();
@@ -48,7 +49,7 @@ impl Family for TickerFamily {
 impl TickerFamily {
     /// Unlike a join, this fails if the owner does not answer.
     fn newest(&self, symbol: &Symbol, name: Topic) -> Opening {
-        let latest = latest_with_halt(&self.0, symbol);
+        let latest = self.0.full_latest(symbol);
         Answer::Waiting(Box::pin(async move {
             match latest.wait().await {
                 Ok(WithHalt { inner, halt }) => Ok(Opened {

@@ -7,7 +7,6 @@ use serde_json::json;
 use tickwire_server::{
     config::{Config, ConfigErrors, Origin, Problem, Sources, default_text},
     own::Program,
-    unstable::access_summary,
 };
 
 use crate::{
@@ -177,7 +176,7 @@ pub fn run(args: Args, program: &Program) -> Outcome {
 
 fn check(args: ConfigAndFormatArgs, program: &Program) -> Outcome {
     let loaded = args.layers.load_for(program).and_then(|(config, sources)| match config.defects.is_empty() {
-        true => Ok((describe_sources(&config, &sources), access_summary(&config)?, config.warnings)),
+        true => Ok((describe_sources(&config, &sources), config.access_summary()?, config.warnings)),
         false => Err(ConfigErrors(config.defects)),
     });
     if !args.json {

@@ -7,9 +7,9 @@ mod venue;
 use std::sync::Arc;
 
 use tickwire_market::{
-    QuoteFields, Symbol,
+    Quote, QuoteFields, Symbol,
     feed::unstable::FeedBookMutation,
-    unstable::{BookFields, BookMutation, BookRecord, StaleReason, book_quote},
+    unstable::{BookFields, BookMutation, BookRecord, StaleReason},
 };
 use tickwire_pubsub::Members as _;
 
@@ -86,7 +86,7 @@ async fn start_nodes(world: &mut World, names: &[&str]) {
 
 /// Sends a record until it has a final result: `ok`, or the code of its rejection.
 async fn publish(node: &Node, symbol: &Symbol, record: BookFields) -> String {
-    let quote = book_quote(QuoteFields::new(symbol.clone()), BookRecord::new(record).unwrap()).unwrap();
+    let quote = Quote::new_book(QuoteFields::new(symbol.clone()), BookRecord::new(record).unwrap()).unwrap();
     for _ in 0..1_000 {
         match node.market.ingest(vec![quote.clone()].into()).await.rejected.pop() {
             None => return "ok".to_owned(),

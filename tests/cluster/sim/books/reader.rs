@@ -7,7 +7,7 @@ use std::{
 
 use tickwire_market::{
     Symbol,
-    unstable::{BookFollower, StaleReason, ViewShape, read_books},
+    unstable::{BookFollower, StaleReason, ViewShape},
 };
 use tokio::time::{Instant, sleep};
 
@@ -45,7 +45,7 @@ impl Reader {
             while !node.disconnected.is_cancelled() {
                 let asked = Instant::now().into_std();
                 let owner = node.market.owner_elsewhere(&symbol);
-                let answer = read_books(&node.market, owner.as_ref(), &[follower.query()]).await.remove(0);
+                let answer = node.market.read_books(owner.as_ref(), &[follower.query()]).await.remove(0);
                 if follower.apply(answer, asked) {
                     let step = venue::step_of(&serde_json::from_slice(&follower.to_json()).unwrap());
                     self.0.lock().unwrap().push((step, follower.stale_reason()));

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use tickwire_broker::{CommandOutcome, Limits, Message, Qos, StoreKind, unstable::admit_sent_at};
+use tickwire_broker::{CommandOutcome, Limits, Message, Qos, StoreKind};
 
 use super::{
     client::{Leaving, Profile},
@@ -99,7 +99,7 @@ pub(super) fn retained_at_sites(seed: u64) -> u64 {
         for (node, payload, age_s) in [(0, "first", 30), (1, "third", 10), (0, "second", 20)] {
             let broker = &world.node(node).broker;
             let message =
-                admit_sent_at(broker, retained("kept/level", payload), world.run.unix_us() - age_s * 1_000_000);
+                broker.admit_sent_at(retained("kept/level", payload), world.run.unix_us() - age_s * 1_000_000);
             broker.publish_of_site(message, None, false).result().await.unwrap();
         }
         world.until("the reader has all", || reader.state().received.len() == 3).await;

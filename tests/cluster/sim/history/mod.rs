@@ -7,11 +7,7 @@ mod retention;
 
 use std::sync::Arc;
 
-use tickwire_market::{
-    Quote, QuoteFields, Symbol, TradeTerms,
-    bars::Interval,
-    unstable::{HistoryMutation, own_event_us},
-};
+use tickwire_market::{Quote, QuoteFields, Symbol, TradeTerms, bars::Interval, unstable::HistoryMutation};
 use tickwire_pubsub::Members as _;
 
 use self::checks::Checks;
@@ -157,7 +153,7 @@ impl Run<'_> {
         self.checks.check_disks(&self.disks);
         for (node, symbol) in self.nodes().iter().flat_map(|node| symbols().map(move |symbol| (node, symbol))) {
             let bars = node.bars.as_ref().unwrap();
-            if own_event_us(&node.market, &symbol).is_some() && bars.acquisition.answers_for(&symbol) {
+            if node.market.own_event_us(&symbol).is_some() && bars.acquisition.answers_for(&symbol) {
                 self.world.shared.log(&format!("{} answers for {symbol}", node.id));
                 self.checks.check_charts(bars, &symbol).await;
             }

@@ -10,7 +10,7 @@ use tickwire_history::{Acquisition, BarChanges, Extent, Host, query_for_stores, 
 use tickwire_market::{
     Clock, Market, MarketSeams, Symbol,
     bars::{BarPrice, Bars, BarsConfig, BarsQuery, CompactBars, TradeBar},
-    unstable::{step_bars, stepped_bars},
+    unstable::stepped_bars,
 };
 use tickwire_pubsub::requests::{Handlers, PeerClient};
 use tickwire_store::Store;
@@ -72,8 +72,8 @@ impl NodeBars {
         let build = async {
             loop {
                 sleep(STEP_INTERVAL).await;
-                step_bars(&self.mid);
-                step_bars(&self.trades);
+                self.mid.step();
+                self.trades.step();
             }
         };
         let save = async {

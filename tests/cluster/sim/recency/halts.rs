@@ -2,7 +2,7 @@
 
 use tickwire_market::{
     PublisherMark, Quote, QuoteFields, State, Symbol,
-    unstable::{HaltMutation, TradingStatus, status_quote},
+    unstable::{HaltMutation, TradingStatus},
 };
 
 use super::{expect, offer, start};
@@ -27,7 +27,7 @@ fn status(reason: Option<&str>, pseq: u64) -> impl Fn(&Symbol) -> Quote {
     move |symbol| {
         let mark = Some(PublisherMark { publisher: "exchange".into(), pseq });
         let status = reason.map_or(TradingStatus::Trading, |reason| TradingStatus::Halted(reason.into()));
-        status_quote(QuoteFields { mark, ..QuoteFields::new(symbol.clone()) }, status).unwrap()
+        Quote::new_status(QuoteFields { mark, ..QuoteFields::new(symbol.clone()) }, status).unwrap()
     }
 }
 

@@ -10,7 +10,7 @@ use std::{
 };
 
 use futures_util::future::BoxFuture;
-use tickwire_connectors::{BrokerKind, ConnectionSettings, Record, Start, memory::MemoryBroker, unstable::lose_end};
+use tickwire_connectors::{BrokerKind, ConnectionSettings, Record, Start, memory::MemoryBroker};
 use tickwire_market::{Clock, Market, PublisherMark, Tick, TickKind, TickRecorder};
 use tickwire_pubsub::requests::PeerClient;
 use tickwire_sources::{Ack, SourceConfig, SourceSeams, Sources};
@@ -79,7 +79,7 @@ impl Topic {
     pub(crate) fn lose_ends(&self, records: usize) {
         for (numbers, partition) in self.pushed.lock().unwrap().iter_mut().zip(0..) {
             numbers.truncate(numbers.len() - records);
-            lose_end(&self.broker, NAME, partition, numbers.len());
+            self.broker.truncate(NAME, partition, numbers.len());
             self.lost.fetch_add(records, Ordering::Relaxed);
         }
     }

@@ -6,7 +6,7 @@ use futures_util::future::BoxFuture;
 use tickwire_faults::{Unit, point};
 use tickwire_pubsub::{OriginId, Payload, Topic};
 
-use tickwire_workers::{catch_panic, unstable::mute};
+use tickwire_workers::catch_panic;
 
 use super::{
     Command, JoinFailure, JoinOutcome,
@@ -174,7 +174,7 @@ impl Turn<'_> {
         if gets_broadcasts {
             self.worker.start(key, slot, floor, min_interval);
         } else {
-            mute(self.worker, key, slot);
+            self.worker.mute(key, slot);
         }
         for command in queued_commands {
             self.execute_channel_command(key, slot, &handle, command);

@@ -40,9 +40,12 @@ impl fmt::Debug for SocketCloser {
     }
 }
 
-/// Sets the watcher of all later sockets. The first watcher stays.
-pub fn watch_sockets(workers: &Workers, watcher: Box<dyn SocketWatcher>) {
-    if let Some(worker) = workers.workers.first() {
-        worker.node.watcher.get_or_init(|| watcher);
+impl Workers {
+    /// Sets the watcher of all later sockets. The first watcher stays.
+    #[doc(hidden)]
+    pub fn watch_sockets(&self, watcher: Box<dyn SocketWatcher>) {
+        if let Some(worker) = self.workers.first() {
+            worker.node.watcher.get_or_init(|| watcher);
+        }
     }
 }

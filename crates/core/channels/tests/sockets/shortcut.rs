@@ -11,7 +11,6 @@ use tickwire_pubsub::{
     Topic,
     unstable::{PublicationList, Recipients},
 };
-use tickwire_workers::unstable::deliver_on_runtime;
 
 use crate::{
     delivery::seq_and_n,
@@ -36,7 +35,7 @@ impl Fixture {
         };
         let server = Server::with(config, MountLimits::default());
         let mut fixture = Self {
-            shortcut: Box::pin(deliver_on_runtime(server.workers.pool().clone())),
+            shortcut: Box::pin(server.workers.pool().clone().deliver_on_runtime()),
             server,
             padding: String::new(),
         };

@@ -88,19 +88,22 @@ const SNAPSHOT_URLS: [(&str, &str); 5] = [
     ("dstream.binance.com", "https://dapi.binance.com/dapi/v1/depth"),
 ];
 
-/// Checks the settings of a feed with books, and returns the address of its snapshots.
-///
-/// # Errors
-/// What the books need.
-pub fn snapshot_url(config: &BinanceConfig, options: &BookOptions) -> Result<Url, &'static str> {
-    if names_streams(&config.url) && with_depth(&config.url, &config.symbols).is_empty() {
-        return Err("needs a stream such as btcusdt@depth@100ms, because url names its streams");
+impl BinanceConfig {
+    /// Checks the settings of a feed with books, and returns the address of its snapshots.
+    ///
+    /// # Errors
+    /// What the books need.
+    #[doc(hidden)]
+    pub fn snapshot_url(&self, options: &BookOptions) -> Result<Url, &'static str> {
+        if names_streams(&self.url) && with_depth(&self.url, &self.symbols).is_empty() {
+            return Err("needs a stream such as btcusdt@depth@100ms, because url names its streams");
+        }
+        let stream = Url::parse(&self.url).ok();
+        let known = SNAPSHOT_URLS.iter().find(|(host, _)| stream.as_ref().and_then(Url::host_str) == Some(host));
+        let url = options.snapshot_url.as_deref().or(known.map(|(_, url)| *url));
+        let url = url.and_then(|url| Url::parse(url).ok()).filter(|url| matches!(url.scheme(), "http" | "https"));
+        url.ok_or("needs an HTTP address in snapshot_url, such as \"https://api.binance.com/api/v3/depth\"")
     }
-    let stream = Url::parse(&config.url).ok();
-    let known = SNAPSHOT_URLS.iter().find(|(host, _)| stream.as_ref().and_then(Url::host_str) == Some(host));
-    let url = options.snapshot_url.as_deref().or(known.map(|(_, url)| *url));
-    let url = url.and_then(|url| Url::parse(url).ok()).filter(|url| matches!(url.scheme(), "http" | "https"));
-    url.ok_or("needs an HTTP address in snapshot_url, such as \"https://api.binance.com/api/v3/depth\"")
 }
 
 /// Whether a URL already has the streams, in its query or as the path of a raw stream.
@@ -196,14 +199,14 @@ mod tests {
         assert!(urls[0].ends_with("/public/stream?streams=btcusdt@bookTicker/btcusdt@depth@100ms"));
         assert_eq!(with_depth(&urls[0], &config.symbols), config.symbols);
         assert!(with_depth(&urls[1], &config.symbols).is_empty());
-        assert_eq!(snapshot_url(&config, &BookOptions::default()).unwrap().path(), "/fapi/v1/depth");
+        assert_eq!(config.snapshot_url(&BookOptions::default()).unwrap().path(), "/fapi/v1/depth");
     }
 
     #[test]
     fn books_need_deltas_and_the_snapshots_of_the_same_market() {
         for url in ["ws://127.0.0.1:1", "wss://stream.binance.com/ws/btcusdt@depth20"] {
             let config = BinanceConfig::of(url, ["BTCUSDT".parse().unwrap()]);
-            assert!(snapshot_url(&config, &BookOptions::default()).is_err(), "{url}");
+            assert!(config.snapshot_url(&BookOptions::default()).is_err(), "{url}");
         }
     }
 

@@ -2,7 +2,7 @@
 
 use smol_str::SmolStr;
 use tickwire_faults::mutated;
-use tickwire_quotes::unstable::{Book, BookFields, BookKind, BookRecord, DeltaPlace, book_quote};
+use tickwire_quotes::unstable::{Book, BookFields, BookKind, BookRecord, DeltaPlace};
 use tickwire_quotes::{Quote, QuoteFields, Rejection, Symbol};
 
 use super::{BookFault, FeedBookMutation, Numbering, Refusal};
@@ -246,6 +246,6 @@ impl BookCopy {
     /// Fails only if the time is out of range.
     fn record(&self, ts: Option<i64>, book: BookFields) -> Result<Quote, Rejection> {
         let record = BookRecord::new(BookFields { publisher: self.publisher.clone(), ..book })?;
-        book_quote(QuoteFields { ts, mark: None, ..self.fields.clone() }, record)
+        Quote::new_book(QuoteFields { ts, mark: None, ..self.fields.clone() }, record)
     }
 }

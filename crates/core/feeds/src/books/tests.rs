@@ -50,7 +50,7 @@ impl Feed {
     }
 
     fn sent(&mut self) -> Vec<String> {
-        let describe = |quote: Quote| match book_of(&quote).unwrap().fields() {
+        let describe = |quote: Quote| match quote.book().unwrap().fields() {
             BookFields { kind: Stale, .. } => "stale".to_owned(),
             BookFields { bids, .. } if bids.is_empty() => "heartbeat".to_owned(),
             BookFields { kind, seq, .. } => format!("{} {}", kind.as_str(), seq.unwrap()),

@@ -2,7 +2,7 @@
 
 use std::collections::HashSet;
 
-use tickwire_quotes::{Quote, Symbol, TradeAction, unstable::mark_gap};
+use tickwire_quotes::{Quote, Symbol, TradeAction};
 
 #[derive(Default)]
 pub(super) struct GapMarks {
@@ -18,7 +18,7 @@ impl GapMarks {
         for (index, quote) in quotes.iter_mut().enumerate() {
             let Some(terms) = quote.trade().filter(|terms| terms.action == TradeAction::New) else { continue };
             if self.owed.remove(quote.symbol()) || terms.follows_gap {
-                mark_gap(quote);
+                quote.mark_gap();
                 self.offered.insert(quote.symbol().clone());
             } else if self.offered.contains(quote.symbol()) {
                 return index;

@@ -2,11 +2,8 @@
 
 use smol_str::SmolStr;
 use tickwire_quotes::{
-    Decimal, Quote, QuoteFields, Rejection, Sides, Symbol,
-    decode::decode_json,
-    internal::BatchParts,
+    Decimal, Quote, QuoteFields, Rejection, Sides, Symbol, decode::decode_json, internal::BatchParts,
     text::without_padding,
-    unstable::{book_of, book_quote, status_of},
 };
 
 /// Parses one record. `None` for a blank line.
@@ -29,12 +26,12 @@ pub(super) fn names_book(text: &[u8]) -> bool {
 }
 
 pub(super) fn is_book_record(text: &[u8]) -> bool {
-    names_book(text) && parse(text).ok().flatten().is_some_and(|it| book_of(&it).is_some())
+    names_book(text) && parse(text).ok().flatten().is_some_and(|it| it.book().is_some())
 }
 
 /// The record as it is played. It has no `id` and no `pseq`, which would make its second pass a duplicate.
 pub(super) fn played(record: &Quote, symbol: Symbol, trade_id: Option<SmolStr>) -> Result<Quote, Rejection> {
-    match status_of(record).cloned() {
+    match record.trading_status().cloned() {
         Some(status) => {
             status.record(QuoteFields::new(symbol), |fields| played_prices(record, fields.symbol, trade_id))
         }
@@ -43,8 +40,8 @@ pub(super) fn played(record: &Quote, symbol: Symbol, trade_id: Option<SmolStr>) 
 }
 
 fn played_prices(record: &Quote, symbol: Symbol, trade_id: Option<SmolStr>) -> Result<Quote, Rejection> {
-    if let Some(book) = book_of(record) {
-        return book_quote(QuoteFields::new(symbol), book.clone());
+    if let Some(book) = record.book() {
+        return Quote::new_book(QuoteFields::new(symbol), book.clone());
     }
     let Sides { bid, ask, bid_size, ask_size } = record.sides().copied().unwrap_or_default();
     let fields = QuoteFields {

@@ -6,7 +6,7 @@ use std::time::Duration;
 use smol_str::SmolStr;
 use tickwire_quotes::{
     Quote, QuoteFields, Symbol,
-    unstable::{Book, BookFields, BookKind, BookRecord, DeltaPlace, book_of, book_quote},
+    unstable::{Book, BookFields, BookKind, BookRecord, DeltaPlace},
 };
 
 use crate::books::level_count;
@@ -109,7 +109,7 @@ impl BookJoin {
 
 impl Sequence {
     fn apply(&mut self, quote: &Quote, at: Duration, snapshots: Snapshots, out: &mut Vec<Quote>) -> Result<(), String> {
-        let Some(record) = book_of(quote) else { return Ok(()) };
+        let Some(record) = quote.book() else { return Ok(()) };
         let BookFields { kind, seq, publisher, .. } = record.fields();
         let symbol = quote.symbol();
         match (kind, &mut self.book) {
@@ -184,7 +184,7 @@ impl Sequence {
         self.book = None;
         if std::mem::take(&mut self.is_live) {
             let stale = BookRecord::new(BookFields { kind: BookKind::Stale, ..BookFields::default() });
-            out.extend(stale.and_then(|stale| book_quote(QuoteFields::new(symbol.clone()), stale)));
+            out.extend(stale.and_then(|stale| Quote::new_book(QuoteFields::new(symbol.clone()), stale)));
         }
     }
 }

@@ -43,7 +43,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use tickwire_quotes::{Quote, Symbol, table::Columns, text::Usage, unstable::book_of};
+use tickwire_quotes::{Quote, Symbol, table::Columns, text::Usage};
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -509,7 +509,7 @@ impl<S: QuoteSink> Playback<'_, S> {
                 self.progress.position = tick.at;
                 let quote = tick.quote;
                 let quote = if self.keep_times { quote } else { quote.with_ts(self.pacer.stamp(tick.event, now)) };
-                match book_of(&quote) {
+                match quote.book() {
                     Some(record) => {
                         let is_applied = self.books.apply(&quote, record.fields().clone(), &mut quotes);
                         self.progress.rejected += u64::from(!is_applied);

@@ -8,7 +8,7 @@ use tickwire_quotes::{
     Field, Quote, QuoteFields, Rejection, Symbol, TradeAction,
     table::{RowTime, Table, TableRecord, TableRow},
     text::{LINE_MAX, Line, Lines, ReadError, Text, Usage},
-    unstable::{BookRecord, Records, TableReader, book_quote, status_of_row},
+    unstable::{BookRecord, Records, TableReader},
 };
 
 use crate::venue_message::VenueMessage;
@@ -80,7 +80,7 @@ impl Row<'_> {
         let in_pass = |id: SmolStr| if pass == 0 { id } else { format_smolstr!("{id}#{}", pass + 1) };
         match self.values {
             Values::Table(record) => {
-                let status = status_of_row(&record).cloned();
+                let status = record.trading_status().cloned();
                 let TableRecord { row, trade, .. } = record;
                 // The recorded id of a quote would make its second pass a duplicate.
                 let fields = QuoteFields { id: None, mark: None, ..row.quote_fields(symbol)? };
@@ -94,7 +94,9 @@ impl Row<'_> {
                 }
             }
             Values::Api(record) => api_records::played(&record, symbol, record.id().cloned().map(in_pass)),
-            Values::Stream(Message::Depth(depth)) => book_quote(QuoteFields::new(symbol), BookRecord::new(depth.book)?),
+            Values::Stream(Message::Depth(depth)) => {
+                Quote::new_book(QuoteFields::new(symbol), BookRecord::new(depth.book)?)
+            }
             Values::Stream(Message::Price(VenueMessage::Quote(ticker))) => ticker.record(QuoteFields::new(symbol)),
             Values::Stream(Message::Price(VenueMessage::Trade(mut trade))) => {
                 trade.id = trade.id.map(in_pass);

@@ -13,7 +13,6 @@ use tickwire_quotes::{
     Symbol,
     table::RowTime,
     text::{ReadError, Usage},
-    unstable::book_of,
 };
 
 use crate::Tick;
@@ -298,7 +297,7 @@ impl Track {
         if let Some(ts) = recorded_us {
             quote = quote.with_ts(ts);
         }
-        if book_of(&quote).is_some() {
+        if quote.book().is_some() {
             if has_time {
                 self.clock.advance_to_book(received_ns);
             }

@@ -2,9 +2,7 @@
 
 use std::time::Duration;
 
-use tickwire_quotes::unstable::{
-    Book, Notice, Recency, TradingStatus, is_only_status, notice_quote, recency_of, set_recency, status_of,
-};
+use tickwire_quotes::unstable::{Book, Notice, Recency, TradingStatus};
 use tickwire_quotes::{Decimal, Quote, Sides, Symbol, TradeAction, TradeEffect, TradeSide, TradeTerms};
 use tokio::time::Instant;
 
@@ -125,7 +123,7 @@ impl Instrument {
         if record.trade().is_some_and(sets_last) {
             self.awaited_trade = None;
         } else if self.awaited_trade.is_some() {
-            set_recency(record, Recency { is_stale: true, ..recency_of(record) });
+            record.set_recency(Recency { is_stale: true, ..record.recency() });
         }
     }
 
@@ -155,7 +153,8 @@ impl Instrument {
     }
 
     fn stale_notice(&mut self) -> Option<Quote> {
-        std::mem::take(&mut self.seen.is_live).then(|| notice_quote(self.symbol.clone(), self.seen.ts, Notice::Stale))
+        std::mem::take(&mut self.seen.is_live)
+            .then(|| Quote::new_notice(self.symbol.clone(), self.seen.ts, Notice::Stale))
     }
 
     pub(super) fn note_error(&mut self, now: Instant) {
@@ -170,10 +169,10 @@ impl Instrument {
         is_overtaken: bool,
         context: Context,
     ) {
-        if let Some(status) = status_of(quote) {
+        if let Some(status) = quote.trading_status() {
             self.is_halted = *status != TradingStatus::Trading;
         }
-        if is_only_status(quote) {
+        if quote.is_only_status() {
             return;
         }
         let mut delay = Duration::ZERO;
@@ -224,7 +223,7 @@ impl Instrument {
         let delay = delay.max(self.trades.delay(context)).max(self.separate_trades.delay);
         let is_stale = self.is_ticker_stale(context.now);
         self.seen.is_live = !is_stale;
-        set_recency(record, Recency { delay: significant(delay), is_stale });
+        record.set_recency(Recency { delay: significant(delay), is_stale });
     }
 
     pub(super) fn book_recency(&self, context: Context) -> Recency {
@@ -339,7 +338,7 @@ impl Instrument {
             return None;
         }
         self.seen.vouched = Some(Arrival { at: now, delay: witness.age(now) });
-        let mut notice = notice_quote(self.symbol.clone(), None, Notice::Confirmed { bid, ask });
+        let mut notice = Quote::new_notice(self.symbol.clone(), None, Notice::Confirmed { bid, ask });
         self.date(&mut notice, witness.age(now), context);
         Some(notice)
     }

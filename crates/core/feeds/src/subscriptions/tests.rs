@@ -1,8 +1,6 @@
 //! The rules of subscriptions, second by second.
 
-use tickwire_quotes::unstable::{
-    BookFields, Level, Notice, Recency, TradingStatus, notice_of, recency_of, status_quote,
-};
+use tickwire_quotes::unstable::{BookFields, Level, Notice, Recency, TradingStatus};
 use tickwire_quotes::{Decimal, QuoteFields, TradeTerms};
 
 use super::*;
@@ -66,7 +64,7 @@ impl Venue {
             &Observation::Price { index: 0, ts: quote.ts(), origin: Origin::Ticker },
             std::slice::from_mut(&mut quote),
         );
-        recency_of(&quote)
+        quote.recency()
     }
 
     fn quote(&mut self, symbol: &str, bid: u32) -> Recency {
@@ -99,7 +97,7 @@ impl Venue {
             self.unix_us += i64::from(STEP.subsec_micros());
             last = Some(each(self, step));
             let findings = self.subscriptions.poll(Some(&mut self.books), false, &|_| true, self.now);
-            self.notices.extend(findings.notices.iter().filter_map(notice_of).cloned());
+            self.notices.extend(findings.notices.iter().filter_map(Quote::notice).cloned());
             self.faults.extend(findings.faults.iter().map(|(.., reason)| reason));
             if let Some((name, retry)) = self.subscriptions.next_retry(&|_| true, self.now) {
                 let name = name.to_owned();
@@ -356,7 +354,7 @@ fn rest_of_a_burst_is_stale_between_a_dropped_trade_and_the_next_one() {
     let fields = QuoteFields { last: Some(price(100)), ..venue.fields("A") };
     let mut rest = [quote.clone(), Quote::new_trade(fields, None, TradeTerms::default()).unwrap(), quote];
     venue.subscriptions.note_loss(venue.now, &mut rest);
-    assert_eq!(rest.map(|record| recency_of(&record).is_stale), [true, false, false]);
+    assert_eq!(rest.map(|record| record.recency().is_stale), [true, false, false]);
     assert!(!venue.quote("A", 100).is_stale);
 }
 
@@ -419,10 +417,10 @@ fn frozen_snapshot_does_not_revive_a_book_that_its_quotes_have_left() {
 fn silence_is_no_fault_during_a_trading_halt() {
     let mut venue = Venue::new();
     venue.run(12, |venue, _| venue.book(100));
-    venue.send(status_quote(venue.fields("A"), TradingStatus::Halted("LUDP".into())).unwrap());
+    venue.send(Quote::new_status(venue.fields("A"), TradingStatus::Halted("LUDP".into())).unwrap());
     venue.run(400, |_, _| ());
     assert_eq!(venue.faults, [""; 0]);
-    venue.send(status_quote(venue.fields("A"), TradingStatus::Trading).unwrap());
+    venue.send(Quote::new_status(venue.fields("A"), TradingStatus::Trading).unwrap());
     venue.run(10, |_, _| ());
     assert_eq!(venue.faults, ["book_mute"]);
 }

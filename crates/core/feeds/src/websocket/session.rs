@@ -1,6 +1,6 @@
 //! The dialogue on one connection: the login, the subscriptions, and then the records.
 
-use tickwire_quotes::{Symbol, unstable::book_of};
+use tickwire_quotes::Symbol;
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 use tokio_tungstenite::tungstenite::http::StatusCode;
@@ -106,7 +106,7 @@ impl Dialogue<'_> {
                     *login = Login::Done;
                 }
                 report.activity.lock().note_record(rule, Instant::now());
-                if book_of(&quote).is_none() {
+                if quote.book().is_none() {
                     burst.observations.push(Observation::Price {
                         index: burst.quotes.len(),
                         ts: quote.ts(),

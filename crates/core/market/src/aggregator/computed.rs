@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use tickwire_quotes::unstable::{ComputedKind, ComputedTerms, InputAge, recency_of};
+use tickwire_quotes::unstable::{ComputedKind, ComputedTerms, InputAge};
 
 use super::{Aggregator, Applied, Slot};
 use crate::{Moment, Quote, publication::Publications};
@@ -21,7 +21,7 @@ impl Aggregator {
         now: Moment,
         out: &mut Publications<'_>,
     ) -> Applied {
-        terms.inputs.age += recency_of(quote).delay;
+        terms.inputs.age += quote.recency().delay;
         let state = &mut self.symbols[slot as usize];
         let Some(mark) = quote.mark().filter(|mark| !state.publishers.marks.covers(mark)) else {
             return Applied::Duplicate;

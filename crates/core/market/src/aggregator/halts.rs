@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use tickwire_faults::mutated;
-use tickwire_quotes::unstable::{RecordOrigin, TradingStatus, status_quote};
+use tickwire_quotes::unstable::{RecordOrigin, TradingStatus};
 
 use super::{Aggregator, Applied};
 use crate::{
@@ -51,7 +51,7 @@ impl Aggregator {
         self.symbols.iter().filter_map(move |(_, state)| {
             let halt = state.liveness.caveats().trading.as_ref()?.halt.as_ref();
             let status = halt.map_or(TradingStatus::Trading, |halt| TradingStatus::Halted(halt.reason.as_str().into()));
-            let record = status_quote(QuoteFields::new(state.symbol.clone()), status.clone()).ok()?;
+            let record = Quote::new_status(QuoteFields::new(state.symbol.clone()), status.clone()).ok()?;
             Some(status_tick(&record, &status, now.unix_us))
         })
     }

@@ -1,7 +1,7 @@
 //! Applies notices. They change the status and the age of a value, but never the value.
 
 use tickwire_faults::mutated;
-use tickwire_quotes::unstable::{Notice, recency_of};
+use tickwire_quotes::unstable::Notice;
 
 use super::{Aggregator, Applied, SymbolState, liveness::Parts};
 use crate::{Moment, Quote, Sides, dedupe::IdOutcome, publication::Publications, recency::RecencyMutation};
@@ -39,7 +39,7 @@ impl Aggregator {
             Notice::BookRefused => state.book.iter_mut().for_each(|book| book.note_refusal(record)),
             _ if is_repeated || !state.value.is_known => {}
             Notice::Confirmed { bid, ask } if (bid, ask) == (state.value.sides.bid, state.value.sides.ask) => {
-                is_renewed = state.liveness.confirm(recency_of(record), now);
+                is_renewed = state.liveness.confirm(record.recency(), now);
             }
             Notice::Stale if record.ts().is_none() || record.ts() >= state.value.ts.max(state.value.last_ts()) => {
                 state.liveness.note_failed_source();

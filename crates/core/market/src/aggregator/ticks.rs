@@ -1,6 +1,6 @@
 //! The ticks of a quote or trade.
 
-use tickwire_quotes::{Auction, unstable::status_of};
+use tickwire_quotes::Auction;
 
 use super::{Aggregator, Applied};
 use crate::{
@@ -28,7 +28,7 @@ impl Aggregator {
             Err(rejection) if is_overtaken(rejection) => log_dropped(quote, now, ticks),
             Ok(Applied::Remote(_) | Applied::Booked(_) | Applied::Noted) | Err(_) => {}
         }
-        if let Some(status) = status_of(quote)
+        if let Some(status) = quote.trading_status()
             && self.has_applied_status
             && !matches!(result, Ok(Applied::Remote(_)) | Err(_))
         {

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 
-use super::{Bars, Interval, SeriesBar, UnsavedBars, row_wire::decode_row, symbol::newest_second};
+use super::{Bars, BarsQuery, Interval, SeriesBar, UnsavedBars, row_wire::decode_row, symbol::newest_second};
 use crate::Symbol;
 
 /// The store from which rows are restored.
@@ -14,20 +14,57 @@ pub enum RowOrigin {
     OtherStore,
 }
 
-/// Like [`Bars::restore`], for the rows of any store. Returns how many are unreadable.
-pub fn restore_rows<B: SeriesBar>(bars: &Bars<B>, rows: Vec<(String, Bytes)>, origin: RowOrigin) -> usize {
-    bars.restore_from(rows, origin).unreadable
+impl<B: SeriesBar> Bars<B> {
+    /// Like [`Bars::restore`], for the rows of any store. Returns how many are unreadable.
+    #[doc(hidden)]
+    pub fn restore_rows(&self, rows: Vec<(String, Bytes)>, origin: RowOrigin) -> usize {
+        self.restore_from(rows, origin).unreadable
+    }
+
+    /// Gives up the bars in memory up to this second, which a store has from before their symbol expired.
+    #[doc(hidden)]
+    pub fn yield_to_saved(&self, symbol: &Symbol, second: i64) {
+        self.with_builder(symbol, |builder| builder.bars_of(symbol).into_iter().for_each(|it| it.yield_until(second)));
+    }
+
+    /// Like [`Bars::take_unsaved`], for a node that reads the stores symbol by symbol.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn take_unsaved_if(&self, now: i64, is_last: bool, stores: StoresRead<'_>) -> UnsavedBars {
+        let mut unsaved = UnsavedBars::default();
+        self.for_each_builder(|builder| builder.take_unsaved_if(now, is_last, stores, &mut unsaved));
+        unsaved
+    }
+
+    /// The start of the oldest bar in memory that does not come from a store.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn built_from(&self, symbol: &Symbol, interval: Interval) -> Option<i64> {
+        self.with_builder(symbol, |builder| builder.built_from(symbol, interval))
+    }
+
+    /// Whether this node has bars of a symbol in memory, or on their way to its next owner.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn holds_bars(&self, symbol: &Symbol) -> bool {
+        self.has(symbol) || self.is_unconfirmed(symbol)
+    }
+
+    /// Whether the memory has bars of a symbol that were not imported.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn has_live_bars(&self, symbol: &Symbol) -> bool {
+        self.read_live(symbol, BarsQuery { interval: Interval::Day, from: None, to: None, limit: 0 })
+            .prices
+            .oldest
+            .is_some()
+    }
 }
 
 /// The start of the last second that a row with newest bars covers.
 #[must_use]
 pub fn saved_second<B: SeriesBar>(newest_row: Bytes) -> Option<i64> {
     newest_second(&decode_row::<B>(newest_row).ok()?)
-}
-
-/// Gives up the bars in memory up to this second, which a store has from before their symbol expired.
-pub fn yield_to_saved<B: SeriesBar>(bars: &Bars<B>, symbol: &Symbol, second: i64) {
-    bars.with_builder(symbol, |builder| builder.bars_of(symbol).into_iter().for_each(|it| it.yield_until(second)));
 }
 
 /// How far a node has come with reading the stores.
@@ -38,24 +75,4 @@ pub struct StoresRead<'a> {
     pub is_read: &'a dyn Fn(&Symbol) -> bool,
     /// Whether the store of another node is absent, which may have earlier parts of the bars that begin here.
     pub is_store_absent: bool,
-}
-
-/// Like [`Bars::take_unsaved`], for a node that reads the stores symbol by symbol.
-#[must_use]
-pub fn take_unsaved_if<B: SeriesBar>(bars: &Bars<B>, now: i64, is_last: bool, stores: StoresRead<'_>) -> UnsavedBars {
-    let mut unsaved = UnsavedBars::default();
-    bars.for_each_builder(|builder| builder.take_unsaved_if(now, is_last, stores, &mut unsaved));
-    unsaved
-}
-
-/// The start of the oldest bar in memory that does not come from a store.
-#[must_use]
-pub fn built_from<B: SeriesBar>(bars: &Bars<B>, symbol: &Symbol, interval: Interval) -> Option<i64> {
-    bars.with_builder(symbol, |builder| builder.built_from(symbol, interval))
-}
-
-/// Whether this node has bars of a symbol in memory, or on their way to its next owner.
-#[must_use]
-pub fn holds_bars<B: SeriesBar>(bars: &Bars<B>, symbol: &Symbol) -> bool {
-    bars.has(symbol) || bars.is_unconfirmed(symbol)
 }

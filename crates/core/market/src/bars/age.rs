@@ -26,13 +26,16 @@ pub fn expired_before(newest: Bytes, days: Vec<Bytes>, ages: &BarAges) -> PerInt
     let days = CompactBars::unite(vec![days], i64::MIN..i64::MAX, usize::MAX);
     let end =
         seconds.iter().next_back().map_or(i64::MIN, |newest| newest.start.saturating_add(Interval::Second.micros()));
-    expired_in_days(&days, end, ages)
+    days.expired_in_days(end, ages)
 }
 
-/// The same for the daily bars of a symbol and the end of its newest second.
-#[must_use]
-pub fn expired_in_days(days: &CompactBars, end: i64, ages: &BarAges) -> PerInterval<Option<i64>> {
-    ages.map(|age| before(days, end, i64::try_from(age?.as_micros()).ok()?))
+impl CompactBars {
+    /// The same for the daily bars of a symbol and the end of its newest second.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn expired_in_days(&self, end: i64, ages: &BarAges) -> PerInterval<Option<i64>> {
+        ages.map(|age| before(self, end, i64::try_from(age?.as_micros()).ok()?))
+    }
 }
 
 /// A row with newest bars, without those that end before these times. `None` if it has no such bars.

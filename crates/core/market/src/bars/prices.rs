@@ -11,11 +11,6 @@ pub struct BarPrices {
     delays: Delays,
 }
 
-/// Gives delayed copies the series of their originals.
-pub fn share_prices_with_copies(prices: &mut BarPrices, delays: &Delays) {
-    prices.delays = delays.clone();
-}
-
 impl BarPrices {
     /// Takes patterns of symbols, each with its only series, or with `None` for both. The most specific pattern of a symbol applies.
     #[must_use]
@@ -31,6 +26,12 @@ impl BarPrices {
         let name = || self.delays.original_of(symbol).unwrap_or(symbol.as_str());
         let rule = self.rules.iter().find(|(pattern, _)| pattern.matches(name()));
         rule.and_then(|(_, only)| *only).is_none_or(|only| only == price)
+    }
+
+    /// Gives delayed copies the series of their originals.
+    #[doc(hidden)]
+    pub fn share_prices_with_copies(&mut self, delays: &Delays) {
+        self.delays = delays.clone();
     }
 }
 

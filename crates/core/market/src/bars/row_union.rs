@@ -90,10 +90,13 @@ fn take_news(stored: &mut [Bar], later: &[Bar]) {
     }
 }
 
-/// The keys of those unsaved rows whose stored versions may have further bars.
-#[must_use]
-pub fn unread_rows(unsaved: &UnsavedBars) -> &[String] {
-    &unsaved.unread
+impl UnsavedBars {
+    /// The keys of those unsaved rows whose stored versions may have further bars.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn unread_rows(&self) -> &[String] {
+        &self.unread
+    }
 }
 
 #[test]

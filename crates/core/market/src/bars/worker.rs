@@ -232,7 +232,9 @@ impl<B: SeriesBar> Bars<B> {
     }
 
     /// Like [`read`](Self::read), but only the day has imported bars, and a store can have further bars up to `oldest`.
-    pub(crate) fn read_live(&self, symbol: &Symbol, query: BarsQuery) -> SeriesAnswer {
+    #[doc(hidden)]
+    #[must_use]
+    pub fn read_live(&self, symbol: &Symbol, query: BarsQuery) -> SeriesAnswer {
         let (from, to) = (query.from.unwrap_or(i64::MIN), query.to.unwrap_or(i64::MAX));
         self.with_builder(symbol, |builder| {
             let mut answer = SeriesAnswer::of(builder.live_bars(symbol, query.interval, from, to, query.limit));
@@ -280,7 +282,9 @@ impl<B: SeriesBar> Bars<B> {
         bytes
     }
 
-    pub(crate) fn shorten(&self, share: HistoryShare) {
+    /// Removes the oldest bars beyond a share from the memory. A store still gets them.
+    #[doc(hidden)]
+    pub fn shorten(&self, share: HistoryShare) {
         self.for_each_builder(|builder| builder.shorten(share));
     }
 

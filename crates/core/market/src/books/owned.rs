@@ -7,8 +7,7 @@ use smol_str::SmolStr;
 use tickwire_faults::mutated;
 use tickwire_pubsub::{Epoch, Stamp};
 use tickwire_quotes::unstable::{
-    Book, BookBudget, BookKind, BookRecord, DeltaPlace, Level, Recency, RecordOrigin, Reservation, ViewShape, book_of,
-    book_quote, recency_of, set_recency,
+    Book, BookBudget, BookKind, BookRecord, DeltaPlace, Level, Recency, RecordOrigin, Reservation, ViewShape,
 };
 
 use super::{
@@ -101,7 +100,7 @@ impl OwnedBook {
             source: quote.source(),
             ts: quote.ts(),
             stale: None,
-            recency: recency_of(quote),
+            recency: quote.recency(),
             lacks_record: false,
             last_record: record_time(arrival),
             version: next_version(replaced.map_or(0, |book| book.version), now),
@@ -135,13 +134,13 @@ impl OwnedBook {
 
     /// Whether another publisher may take a book whose records still arrive. It must be clearly faster, so that two late ones do not take turns.
     fn yields_to(&self, Arrival { quote, now, config, .. }: Arrival<'_>) -> bool {
-        let is_faster = !recency_of(quote).is_late(config.stale_after / 2);
+        let is_faster = !quote.recency().is_late(config.stale_after / 2);
         self.lacks_record || (self.is_late(now, config.stale_after) && is_faster)
     }
 
     /// Makes the book stale if a malformed record is from its publisher, and is not an old one.
     pub(crate) fn note_refusal(&mut self, notice: &Quote) {
-        let Some(refused) = book_of(notice).map(BookRecord::fields) else { return };
+        let Some(refused) = notice.book().map(BookRecord::fields) else { return };
         let is_old = match refused.seq.zip(self.levels.seq()) {
             Some((seen, current)) => seen <= current,
             None => self.check_order(notice).is_err(),
@@ -183,7 +182,7 @@ impl OwnedBook {
             _ => self.change(arrival)?,
         }
         self.last_record = record_time(arrival);
-        self.recency = recency_of(arrival.quote);
+        self.recency = arrival.quote.recency();
         self.mark = arrival.quote.mark().cloned();
         Ok(Effect::Applied)
     }
@@ -267,9 +266,9 @@ impl OwnedBook {
 
     pub(crate) fn hand_over(self, symbol: Symbol) -> Option<HandedBook> {
         let fields = QuoteFields { ts: self.ts, mark: self.mark, source: self.source, ..QuoteFields::new(symbol) };
-        let mut snapshot = book_quote(fields, self.levels.snapshot(self.publisher)).ok()?;
+        let mut snapshot = Quote::new_book(fields, self.levels.snapshot(self.publisher)).ok()?;
         if !mutated(RecencyMutation::DelayOfBookNotHandedOver) {
-            set_recency(&mut snapshot, self.recency);
+            snapshot.set_recency(self.recency);
         }
         let stale = self.stale.or(self.lacks_record.then_some(StaleReason::Gap));
         let stale = stale.filter(|_| !mutated(BookMutation::StalenessNotHandedOver));
@@ -280,7 +279,7 @@ impl OwnedBook {
     /// Continues the book of the previous owner. `None` if there is no memory for it.
     pub(crate) fn resume(handed: &HandedBook, config: &MarketConfig, budget: &Arc<BookBudget>) -> Option<Self> {
         let HandedBook { snapshot: ref quote, stale, last_record, version } = *handed;
-        let arrival = Arrival { quote, record: book_of(quote)?, now: last_record, config, budget };
+        let arrival = Arrival { quote, record: quote.book()?, now: last_record, config, budget };
         Some(Self { stale, last_record, version, ..Self::new(arrival, None).ok()? })
     }
 }

@@ -7,7 +7,6 @@ use crate::{
     LatestError, Market, MarketConfig,
     decode::decode_json,
     fixtures::{lone_market, symbol},
-    market::books::{book_budget, read_book},
     partition_publisher,
 };
 
@@ -21,7 +20,7 @@ async fn publish(market: &Market, name: &str, kind: &str, mut record: Value) -> 
 }
 
 async fn view(market: &Market, name: &str) -> Value {
-    serde_json::from_slice(&read_book(market, symbol(name), ViewShape { depth: 1, step: None }).await.unwrap()).unwrap()
+    serde_json::from_slice(&market.read_book(symbol(name), ViewShape { depth: 1, step: None }).await.unwrap()).unwrap()
 }
 
 fn bids(count: u64, seq: u64) -> Value {
@@ -79,7 +78,7 @@ async fn broker_neither_repeats_a_snapshot_nor_makes_an_old_one_live() {
 #[tokio::test]
 async fn full_memory_refuses_only_records_that_need_more() {
     let (market, ..) = lone_market(MarketConfig::default());
-    book_budget(&market).configure(BooksConfig { bytes_max: 4_000, ..BooksConfig::default() });
+    market.book_budget().configure(BooksConfig { bytes_max: 4_000, ..BooksConfig::default() });
     for (name, kind, record, result) in [
         ("A", "snapshot", bids(100, 1), "ok"),
         ("B", "snapshot", bids(100, 1), "books_full"),

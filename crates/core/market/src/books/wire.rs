@@ -7,8 +7,7 @@ use prost::Message as _;
 use tickwire_proto::mesh::v1 as pb;
 use tickwire_pubsub::wire::{WireError, stamp_from_wire, stamp_to_wire};
 use tickwire_quotes::unstable::{
-    BookFields, BookKind, BookRecord, Level, PriceStep, ViewShape, book_quote, invalid_book, join_decimal,
-    split_decimal,
+    BookFields, BookKind, BookRecord, Level, PriceStep, ViewShape, invalid_book, join_decimal,
 };
 
 use super::{
@@ -57,12 +56,12 @@ pub(crate) fn decode_record(fields: QuoteFields, bytes: &[u8]) -> Result<Quote, 
         window: NonZeroU32::new(record.window),
         publisher: record.publisher.map(Into::into),
     };
-    book_quote(fields, BookRecord::new(book)?)
+    Quote::new_book(fields, BookRecord::new(book)?)
 }
 
 fn levels_to_wire(levels: &[Level]) -> Vec<u64> {
     let parts = |number: Decimal| {
-        let [whole, fraction] = split_decimal(number);
+        let [whole, fraction] = number.split();
         [whole, fraction, number.scale().into()]
     };
     levels.iter().flat_map(|level| [level.price, level.size]).flat_map(parts).collect()

@@ -3,34 +3,40 @@
 use super::{Calendar, UnknownMarket, file::ALL_SYMBOLS};
 use crate::instruments::InstrumentsFile;
 
-/// Lets the markets of instruments override the patterns of [`Calendar::with_markets`].
-///
-/// # Errors
-/// A market for which the calendar has no entry, after its line.
-pub fn list_instruments(calendar: &mut Calendar, file: &InstrumentsFile) -> Result<(), (usize, UnknownMarket)> {
-    let mut entries = std::collections::HashMap::new();
-    for (market, line) in &file.markets {
-        let wanted = market.strip_suffix(ALL_SYMBOLS).unwrap_or(market);
-        let names = calendar.entries.keys().map(String::as_str).chain(calendar.markets());
-        let entry = names.filter(|name| name.eq_ignore_ascii_case(wanted)).min_by_key(|name| (*name != wanted, *name));
-        entries.insert(market, entry.ok_or_else(|| (*line, UnknownMarket(wanted.to_owned())))?);
+impl Calendar {
+    /// Lets the markets of instruments override the patterns of [`Calendar::with_markets`].
+    ///
+    /// # Errors
+    /// A market for which the calendar has no entry, after its line.
+    #[doc(hidden)]
+    pub fn list_instruments(&mut self, file: &InstrumentsFile) -> Result<(), (usize, UnknownMarket)> {
+        let mut entries = std::collections::HashMap::new();
+        for (market, line) in &file.markets {
+            let wanted = market.strip_suffix(ALL_SYMBOLS).unwrap_or(market);
+            let names = self.entries.keys().map(String::as_str).chain(self.markets());
+            let entry =
+                names.filter(|name| name.eq_ignore_ascii_case(wanted)).min_by_key(|name| (*name != wanted, *name));
+            entries.insert(market, entry.ok_or_else(|| (*line, UnknownMarket(wanted.to_owned())))?);
+        }
+        let listed = file.instruments.iter().filter_map(|(symbol, instrument)| {
+            let entry = *entries.get(&instrument.market)?;
+            // A new instrument needs no restart if a pattern gives it the same market.
+            (self.market_of(symbol.as_str()) != Some(entry)).then(|| (symbol.clone(), entry.into()))
+        });
+        self.listed = listed.collect();
+        Ok(())
     }
-    let listed = file.instruments.iter().filter_map(|(symbol, instrument)| {
-        let entry = *entries.get(&instrument.market)?;
-        // A new instrument needs no restart if a pattern gives it the same market.
-        (calendar.market_of(symbol.as_str()) != Some(entry)).then(|| (symbol.clone(), entry.into()))
-    });
-    calendar.listed = listed.collect();
-    Ok(())
-}
 
-/// Whether all instruments have the same markets in two calendars.
-#[must_use]
-pub fn lists_same_markets(one: &Calendar, other: &Calendar) -> bool {
-    one.listed == other.listed
-}
+    /// Whether all instruments have the same markets in two calendars.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn lists_same_markets(&self, other: &Self) -> bool {
+        self.listed == other.listed
+    }
 
-/// Gives delayed copies the hours of their originals.
-pub fn share_hours_with_copies(calendar: &mut Calendar) {
-    calendar.has_copies = true;
+    /// Gives delayed copies the hours of their originals.
+    #[doc(hidden)]
+    pub fn share_hours_with_copies(&mut self) {
+        self.has_copies = true;
+    }
 }

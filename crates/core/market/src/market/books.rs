@@ -6,7 +6,7 @@ use bytes::Bytes;
 use tickwire_pubsub::{Lane, NodeId, Part, RequestError};
 use tickwire_quotes::{
     internal::Indexed,
-    unstable::{BookBudget, ViewShape, book_of},
+    unstable::{BookBudget, ViewShape},
 };
 
 use super::{Market, count_rejected, trades::RETRY_PAUSE};
@@ -24,51 +24,6 @@ use crate::{
 
 /// The most rows in the answer to one request, about 1 MiB.
 const ROWS_PER_REQUEST: usize = 20_000;
-
-/// The memory for books. Configure it before the first record arrives.
-#[must_use]
-pub fn book_budget(market: &Market) -> Arc<BookBudget> {
-    Arc::clone(&market.0.budget.books)
-}
-
-/// Asks another node, or else this one. Returns one answer for each query. [`Market::owner_elsewhere`] names the node.
-pub async fn read_books(market: &Market, owner: Option<&NodeId>, queries: &[BookQuery]) -> Vec<BookAnswer> {
-    let Some(owner) = owner else { return market.read_own_books(queries) };
-    let depth = queries.iter().map(BookQuery::depth).fold(1, usize::max);
-    let mut answers = Vec::with_capacity(queries.len());
-    for some in queries.chunks(ROWS_PER_REQUEST.div_ceil(depth)) {
-        match market.request_books(owner, some).await {
-            Ok(more) => answers.extend(more),
-            Err(answer) => {
-                answers.resize(queries.len(), answer);
-                break;
-            }
-        }
-    }
-    answers
-}
-
-/// One view as JSON, from the owner. Without a book, it has no levels and the reason `no_book`.
-///
-/// # Errors
-/// If the symbol is not accepted, or its owner does not answer in time.
-pub async fn read_book(market: &Market, symbol: Symbol, shape: ViewShape) -> Result<Bytes, LatestError> {
-    market.check_accepted(&symbol)?;
-    let asked = market.0.publisher.clock.now().instant;
-    let mut follower = BookFollower::new(symbol, shape, asked);
-    let ask = async {
-        loop {
-            let owner = market.owner_elsewhere(follower.symbol());
-            match read_books(market, owner.as_ref(), &[follower.query()]).await.pop() {
-                Some(answer @ (BookAnswer::Book(_) | BookAnswer::NoBook)) => return answer,
-                _ => tokio::time::sleep(RETRY_PAUSE).await,
-            }
-        }
-    };
-    let answer = tokio::time::timeout(market.0.config.owner_timeout, ask).await;
-    follower.apply(answer.map_err(|_| LatestError::OwnerUnreachable)?, asked);
-    Ok(follower.to_json())
-}
 
 impl Market {
     /// The error is the answer to all queries.
@@ -103,7 +58,7 @@ impl Market {
             Some(false) => refusal::unsupported(&owner.name),
             None => Rejection::OwnerUnreachable,
         };
-        let books = quotes.extract_if(.., |indexed| book_of(&indexed.quote).is_some());
+        let books = quotes.extract_if(.., |indexed| indexed.quote.book().is_some());
         let rejected: Vec<_> = books.map(|book| Rejected { index: book.index, rejection: rejection.clone() }).collect();
         count_rejected(&rejected);
         rejected
@@ -127,5 +82,53 @@ impl Market {
             self.0.shards.iter().for_each(|shard| shard.lock().count_books(&mut counts, now));
         }
         metrics::books(counts.live, counts.stale, bytes);
+    }
+
+    /// The memory for books. Configure it before the first record arrives.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn book_budget(&self) -> Arc<BookBudget> {
+        Arc::clone(&self.0.budget.books)
+    }
+
+    /// Asks another node, or else this one. Returns one answer for each query. [`Market::owner_elsewhere`] names the node.
+    #[doc(hidden)]
+    pub async fn read_books(&self, owner: Option<&NodeId>, queries: &[BookQuery]) -> Vec<BookAnswer> {
+        let Some(owner) = owner else { return self.read_own_books(queries) };
+        let depth = queries.iter().map(BookQuery::depth).fold(1, usize::max);
+        let mut answers = Vec::with_capacity(queries.len());
+        for some in queries.chunks(ROWS_PER_REQUEST.div_ceil(depth)) {
+            match self.request_books(owner, some).await {
+                Ok(more) => answers.extend(more),
+                Err(answer) => {
+                    answers.resize(queries.len(), answer);
+                    break;
+                }
+            }
+        }
+        answers
+    }
+
+    /// One view as JSON, from the owner. Without a book, it has no levels and the reason `no_book`.
+    ///
+    /// # Errors
+    /// If the symbol is not accepted, or its owner does not answer in time.
+    #[doc(hidden)]
+    pub async fn read_book(&self, symbol: Symbol, shape: ViewShape) -> Result<Bytes, LatestError> {
+        self.check_accepted(&symbol)?;
+        let asked = self.0.publisher.clock.now().instant;
+        let mut follower = BookFollower::new(symbol, shape, asked);
+        let ask = async {
+            loop {
+                let owner = self.owner_elsewhere(follower.symbol());
+                match self.read_books(owner.as_ref(), &[follower.query()]).await.pop() {
+                    Some(answer @ (BookAnswer::Book(_) | BookAnswer::NoBook)) => return answer,
+                    _ => tokio::time::sleep(RETRY_PAUSE).await,
+                }
+            }
+        };
+        let answer = tokio::time::timeout(self.0.config.owner_timeout, ask).await;
+        follower.apply(answer.map_err(|_| LatestError::OwnerUnreachable)?, asked);
+        Ok(follower.to_json())
     }
 }

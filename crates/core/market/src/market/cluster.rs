@@ -15,7 +15,7 @@ use parking_lot::Mutex;
 use tickwire_faults::{Mutation, mutated};
 use tickwire_pubsub::{
     Epoch, Lane, MemberState, NodeId, Part, RequestError, Role, SendError, Stamp, Topic, View,
-    metrics::skipped_message, unstable::reads_packed_replicas, wire::WireError,
+    metrics::skipped_message, wire::WireError,
 };
 use tickwire_quotes::{
     internal::BatchParts,
@@ -494,7 +494,7 @@ impl Market {
                 let (some, later) = rest.split_at(rest.iter().take_while(has_room).count());
                 rest = later;
                 let packed =
-                    reads_packed_replicas(&self.0.publisher.pubsub, &node).then(|| packed_wire::encode(some, now));
+                    self.0.publisher.pubsub.reads_packed_replicas(&node).then(|| packed_wire::encode(some, now));
                 let message = packed.flatten().unwrap_or_else(|| encode_replicas(some.iter(), now));
                 if self.0.publisher.send(&node, Lane::Bulk, message) == Err(SendError::Full) {
                     // This node's own symbols are sent again with the next replicas.

@@ -5,38 +5,45 @@ use tickwire_quotes::internal::BatchParts;
 use super::{Market, Submitter};
 use crate::{Answer, Batch, IngestReport, Rejected, Rejection, Symbol, Tick, delays::Delays};
 
-/// Reserves the names of copies. Call it before the first quote.
-pub fn set_delays(market: &Market, delays: &Delays) {
-    if !delays.is_empty() {
-        market.0.delays.get_or_init(|| delays.clone());
+impl Market {
+    /// Reserves the names of copies. Call it before the first quote.
+    #[doc(hidden)]
+    pub fn set_delays(&self, delays: &Delays) {
+        if !delays.is_empty() {
+            self.0.delays.get_or_init(|| delays.clone());
+        }
     }
-}
 
-/// Whether a symbol of this market is a delayed copy.
-#[must_use]
-pub fn is_copy(market: &Market, symbol: &Symbol) -> bool {
-    market.0.delays.get().is_some_and(|delays| delays.is_copy(symbol))
-}
+    /// Whether a symbol of this market is a delayed copy.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_copy(&self, symbol: &Symbol) -> bool {
+        self.0.delays.get().is_some_and(|delays| delays.is_copy(symbol))
+    }
 
-/// Like [`Market::offer`], for the records of copies.
-pub fn offer_copies(market: &Market, batch: Batch) -> Answer<IngestReport> {
-    market.offer_as(batch, Submitter::TickLog)
-}
+    /// Like [`Market::offer`], for the records of copies.
+    #[doc(hidden)]
+    pub fn offer_copies(&self, batch: Batch) -> Answer<IngestReport> {
+        self.offer_as(batch, Submitter::TickLog)
+    }
 
-/// Whether the symbol of a tick was removed after the tick was accepted.
-#[must_use]
-pub fn was_removed_after(market: &Market, tick: &Tick) -> bool {
-    market.0.removals.removed_us(&tick.symbol).is_some_and(|removed_us| tick.accepted_us <= removed_us)
-}
+    /// Whether the symbol of a tick was removed after the tick was accepted.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn was_removed_after(&self, tick: &Tick) -> bool {
+        self.0.removals.removed_us(&tick.symbol).is_some_and(|removed_us| tick.accepted_us <= removed_us)
+    }
 
-/// Writes the trading status of each own symbol that has one, and has a copy, to the tick log again.
-pub fn log_trading_states(market: &Market) {
-    let Some((recorder, delays)) = market.recorder().zip(market.0.delays.get()) else { return };
-    for shard in &market.0.shards {
-        // Under the lock, no later status can reach the log first.
-        let shard = shard.lock();
-        let ticks = shard.status_ticks(market.0.publisher.clock.now());
-        recorder.record(ticks.filter(|tick| delays.copy_of(tick.symbol.as_str()).is_some()).collect());
+    /// Writes the trading status of each own symbol that has one, and has a copy, to the tick log again.
+    #[doc(hidden)]
+    pub fn log_trading_states(&self) {
+        let Some((recorder, delays)) = self.recorder().zip(self.0.delays.get()) else { return };
+        for shard in &self.0.shards {
+            // Under the lock, no later status can reach the log first.
+            let shard = shard.lock();
+            let ticks = shard.status_ticks(self.0.publisher.clock.now());
+            recorder.record(ticks.filter(|tick| delays.copy_of(tick.symbol.as_str()).is_some()).collect());
+        }
     }
 }
 

@@ -317,6 +317,13 @@ impl Market {
             tokio::time::sleep(POLL_INTERVAL).await;
         }
     }
+
+    /// Whether this node can answer for the bars and statistics of a symbol: no other node owns it, and the previous owner's bars are not on their way.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn has_derived_state(&self, symbol: &Symbol) -> bool {
+        self.owner_elsewhere(symbol).is_none() && !self.0.peer_state.derived_transfer.is_expected(symbol)
+    }
 }
 
 /// Returns the symbols that get another attempt. Only the first and the last failure are logged.

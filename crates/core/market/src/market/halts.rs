@@ -3,55 +3,25 @@
 use std::sync::Arc;
 
 use tickwire_faults::mutated;
-use tickwire_pubsub::{NodeId, Stamp, Topic, unstable::with_last_status};
-use tickwire_quotes::{
-    internal::Indexed,
-    unstable::{TradingStatus, is_only_status, status_of},
-};
+use tickwire_pubsub::{NodeId, Stamp, Topic};
+use tickwire_quotes::{internal::Indexed, unstable::TradingStatus};
 
-use super::{JoinRefusal, JoinRequest, LatestError, Market, count_rejected};
+use super::{Market, count_rejected};
 use crate::{
-    Answer, JoinSnapshot, Latest, Rejected, Rejection, Symbol,
-    halt::{Halt, HaltMutation, WithHalt, add_halt},
+    Rejected, Rejection, Symbol,
+    halt::{Halt, HaltMutation, add_halt},
 };
-
-/// [`Market::join`] with the halt of the symbol.
-pub fn join_with_halt(market: &Market, request: JoinRequest) -> Answer<Result<WithHalt<JoinSnapshot>, JoinRefusal>> {
-    market.full_snapshot(request)
-}
-
-/// [`Market::latest`] with the halt of the symbol.
-pub fn latest_with_halt(market: &Market, symbol: &Symbol) -> Answer<Result<WithHalt<Latest>, LatestError>> {
-    market.full_latest(symbol)
-}
-
-/// The halt of a symbol that this node owns, or follows as an edge node.
-#[must_use]
-pub fn own_halt(market: &Market, symbol: &Symbol) -> Option<Arc<Halt>> {
-    match market.upstream() {
-        Some(upstream) => upstream.halt(symbol),
-        None => market.shard(symbol).lock().halt_of(symbol),
-    }
-}
-
-/// The halted symbols that this node owns.
-#[must_use]
-pub fn halted_symbols(market: &Market) -> Vec<Symbol> {
-    let mut symbols = Vec::new();
-    market.0.shards.iter().for_each(|shard| symbols.extend(shard.lock().halted_symbols().cloned()));
-    symbols
-}
 
 impl Market {
     /// The halt that this node's clients last heard of from another node.
     pub(super) fn shown_halt(&self, topic: &Topic) -> Option<Arc<Halt>> {
-        let payload = with_last_status(&self.0.publisher.pubsub, topic, |last| last.halted.clone())?;
+        let payload = self.0.publisher.pubsub.with_last_status(topic, |last| last.halted.clone())?;
         Halt::in_payload(&payload).filter(|_| !mutated(HaltMutation::HaltEndsWithLink))
     }
 
     /// Remembers the halt that clients got with the value at `stamp`, unless a status has followed that value.
     pub(super) fn note_shown_halt(&self, topic: &Topic, stamp: Option<Stamp>, halt: Option<&Halt>) {
-        with_last_status(&self.0.publisher.pubsub, topic, |last| {
+        self.0.publisher.pubsub.with_last_status(topic, |last| {
             if stamp.is_none_or(|stamp| last.stamp < stamp) {
                 last.note_halt(&add_halt("{}".into(), halt));
             }
@@ -74,10 +44,29 @@ impl Market {
             false => Rejection::OwnerUnreachable,
         };
         let halts = quotes.extract_if(.., |Indexed { quote, .. }| {
-            is_only_status(quote) || matches!(status_of(quote), Some(TradingStatus::Halted(_)))
+            quote.is_only_status() || matches!(quote.trading_status(), Some(TradingStatus::Halted(_)))
         });
         let rejected: Vec<_> = halts.map(|halt| Rejected { index: halt.index, rejection: rejection() }).collect();
         count_rejected(&rejected);
         rejected
+    }
+
+    /// The halt of a symbol that this node owns, or follows as an edge node.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn own_halt(&self, symbol: &Symbol) -> Option<Arc<Halt>> {
+        match self.upstream() {
+            Some(upstream) => upstream.halt(symbol),
+            None => self.shard(symbol).lock().halt_of(symbol),
+        }
+    }
+
+    /// The halted symbols that this node owns.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn halted_symbols(&self) -> Vec<Symbol> {
+        let mut symbols = Vec::new();
+        self.0.shards.iter().for_each(|shard| symbols.extend(shard.lock().halted_symbols().cloned()));
+        symbols
     }
 }

@@ -9,7 +9,7 @@ use std::{
 use parking_lot::Mutex;
 
 use super::Market;
-use crate::{Latest, Moment, Symbol, ownership::HandoverState};
+use crate::{Answer, Latest, Moment, Symbol, ownership::HandoverState};
 
 /// How long a symbol is still listed after it moved. A caller that combines the lists of all nodes gets them at different times: the next
 /// owner's may be from before the move, and this node's from after it.
@@ -113,5 +113,16 @@ impl Market {
         names.dedup();
         names.truncate(limit);
         names
+    }
+
+    /// Whether a node of the cluster owns a symbol, or an edge node has a value of it.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_known(&self, symbol: &Symbol) -> bool {
+        if let Some(upstream) = self.upstream() {
+            return matches!(Self::latest_of(upstream, symbol), Answer::Ready(Ok(_)));
+        }
+        let shard = self.shard(symbol).lock();
+        shard.stamp_of(symbol).is_some() || shard.last_claim(symbol).is_some()
     }
 }

@@ -1,6 +1,6 @@
 //! The background tasks of a market.
 
-use std::{collections::BTreeMap, ops::Range, time::Duration};
+use std::{collections::BTreeMap, ops::Range, sync::atomic::Ordering, time::Duration};
 
 use futures_util::{StreamExt as _, future::join, stream};
 use tickwire_faults::{Unit, point};
@@ -12,7 +12,7 @@ use super::{
     Market,
     cluster::{HandoverRound, SuspectedGap},
 };
-use crate::{Symbol, aggregator::Aggregator, metrics, ownership::SymbolReplica};
+use crate::{Symbol, aggregator::Aggregator, history_share::HistoryShare, metrics, ownership::SymbolReplica};
 
 /// How often to look for silent symbols. This is short compared with any useful `stale_after`, and rare compared with the quotes.
 const SWEEP_INTERVAL: Duration = Duration::from_millis(500);
@@ -265,5 +265,19 @@ impl Market {
         suspected_gaps.entry(symbol.clone()).or_insert(SuspectedGap { since, ..gap }).marked_stale |= gap.marked_stale;
         drop(suspected_gaps);
         self.0.peer_state.unanswered.lock().insert(symbol);
+    }
+
+    /// Sets the share of its updates and trades that the market keeps, and whether it refuses new symbols and books.
+    #[doc(hidden)]
+    pub fn limit_memory(&self, share: HistoryShare, is_full: bool) {
+        self.0.budget.is_memory_full.store(is_full, Ordering::Relaxed);
+        self.0.budget.books.set_node_full(is_full);
+        self.0.shards.iter().for_each(|shard| shard.lock().keep_history(share));
+    }
+
+    /// Sends the new trades to the replica nodes now, ahead of the next round.
+    #[doc(hidden)]
+    pub fn replicate_trades(&self) {
+        self.send_replicas_from(Aggregator::take_replicas_with_trades);
     }
 }

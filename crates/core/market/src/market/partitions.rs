@@ -9,10 +9,7 @@ use parking_lot::Mutex;
 use slab::Slab;
 use smol_str::SmolStr;
 use tickwire_pubsub::NodeId;
-use tickwire_quotes::{
-    internal::Indexed,
-    unstable::{book_of, notice_of},
-};
+use tickwire_quotes::internal::Indexed;
 
 use super::Market;
 use crate::{Batch, IngestReport, Quote, Rejected, is_overtaken, partitions::unstamped_ticks};
@@ -69,9 +66,7 @@ impl OpenBatches {
     fn note_receiver(&self, node: &NodeId, quotes: &[Indexed], rejected: &[Rejected]) {
         let mut marks: Vec<_> = quotes
             .iter()
-            .map(|Indexed { quote, .. }| {
-                quote.mark().filter(|_| book_of(quote).is_none() && notice_of(quote).is_none())
-            })
+            .map(|Indexed { quote, .. }| quote.mark().filter(|_| quote.book().is_none() && quote.notice().is_none()))
             .collect();
         for refused in rejected.iter().filter(|rejected| !is_overtaken(&rejected.rejection)) {
             marks[refused.index as usize] = None;

@@ -5,10 +5,7 @@
 
 use tickwire_faults::mutated;
 use tickwire_pubsub::NodeId;
-use tickwire_quotes::{
-    internal::Indexed,
-    unstable::{insert_notices, notice_of},
-};
+use tickwire_quotes::{internal::Indexed, unstable::insert_notices};
 
 use super::Market;
 use crate::{Rejected, Rejection, batch::FullReport, recency::RecencyMutation};
@@ -17,7 +14,7 @@ use crate::{Rejected, Rejection, batch::FullReport, recency::RecencyMutation};
 const NOTICE_INDEX: u32 = u32::MAX;
 
 pub(super) fn is_notice(record: &Indexed) -> bool {
-    notice_of(&record.quote).is_some()
+    record.quote.notice().is_some()
 }
 
 /// Adds the notices of a batch to its quotes, and returns their number.

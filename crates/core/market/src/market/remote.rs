@@ -3,10 +3,7 @@
 use std::{sync::Arc, time::Duration};
 
 use tickwire_faults::{Mutation, mutated};
-use tickwire_pubsub::{
-    Broadcast, Epoch, Lane, NodeId, Part, Role, Stamp,
-    unstable::{LastStatus, fill_status, with_last_status},
-};
+use tickwire_pubsub::{Broadcast, Epoch, Lane, NodeId, Part, Role, Stamp, unstable::LastStatus};
 use tokio::time::{Instant, timeout_at};
 
 use super::Market;
@@ -256,7 +253,7 @@ impl Market {
                 return true;
             }
         }
-        let known_status = with_status.then(|| with_last_status(pubsub, &topic, |last| last.clone()));
+        let known_status = with_status.then(|| pubsub.with_last_status(&topic, |last| last.clone()));
         let (mut at, mut asked) = self.request_missing(symbol).await;
         if let SnapshotOutcome::Snapshot(WithHalt { inner: JoinSnapshot { floor: Some(floor), .. }, .. }) = asked
             && at.is_none_or(|at| at.epoch != floor.epoch)
@@ -300,7 +297,7 @@ impl Market {
                 mutated(RecencyMutation::NewerUpdateTakenForLive) && pubsub.position(&topic) > snapshot.floor;
             // Clients that joined while no owner answered may have no value yet.
             (snapshot.resume, snapshot.missed) = (Resume::NotAsked, Vec::new());
-            with_last_status(pubsub, &topic, |last| {
+            pubsub.with_last_status(&topic, |last| {
                 // A status that has arrived during the request is newer than the snapshot, or a newer one follows it.
                 let has_arrived = *last != known && Some(last.stamp) >= snapshot.floor;
                 let state = if last.is_stale && !assumes_live { State::Stale } else { State::Ok };
@@ -330,7 +327,7 @@ impl Market {
             || (snapshot.status.state == State::Stale && publisher.pubsub.position(&topic) > Some(stamp));
         if !is_outdated {
             let message = publisher.message(topic, Role::Status, snapshot.status_json(), stamp, publisher.clock.now());
-            fill_status(&publisher.pubsub, message);
+            publisher.pubsub.fill_status(message);
         }
     }
 

@@ -13,6 +13,7 @@ use tickwire_quotes::internal::write_integer;
 use super::Market;
 use crate::{
     Moment, Symbol,
+    acquired::AcquiredSymbols,
     aggregator::Aggregator,
     ownership::{
         Forgotten, RemovalCause, SymbolReplica,
@@ -47,7 +48,10 @@ pub struct UnsavedValues {
 }
 
 impl UnsavedValues {
-    pub(super) fn expired(&self) -> BTreeSet<Symbol> {
+    /// The symbols that these values remove only because they had no quotes for too long.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn expired(&self) -> BTreeSet<Symbol> {
         let removed_by = |cause| -> BTreeSet<_> {
             self.removed.iter().filter(|removal| removal.cause == cause).map(|it| it.symbol.clone()).collect()
         };
@@ -105,7 +109,9 @@ impl Market {
     }
 
     /// The same for a node that stops: symbols with trades follow once more, with their remembered trades.
-    pub(super) fn take_final(&self) -> UnsavedValues {
+    #[doc(hidden)]
+    #[must_use]
+    pub fn take_final(&self) -> UnsavedValues {
         let mut unsaved = self.take_unsaved();
         let counts: Vec<_> = self.0.shards.iter().flat_map(|shard| shard.lock().remembered_trades()).collect();
         let fits = |limit: &usize| counts.iter().map(|count| count.min(limit)).sum::<usize>() <= FINAL_TRADES_MAX;
@@ -193,5 +199,52 @@ impl Market {
         }
         self.send_replicas(for_owners);
         unreadable
+    }
+
+    /// Says whether nodes that have not started yet may have newer values in their folders. In this time, saved values are not shown, and trades from
+    /// before it are refused for a later attempt.
+    #[doc(hidden)]
+    pub fn await_folders(&self, are_awaited: bool) {
+        let start_us = are_awaited.then(|| self.0.publisher.clock.now().unix_us);
+        self.0.shards.iter().for_each(|shard| shard.lock().set_unformed_before(start_us));
+    }
+
+    /// Says that new values may have replaced saved ones before these were loaded. Trades that had to wait for them are refused for good.
+    #[doc(hidden)]
+    pub fn give_up_unloaded(&self) {
+        self.0.shards.iter().for_each(|shard| shard.lock().give_up_unloaded());
+    }
+
+    /// The symbols of lost owners, whose values must be [restored](Market::restore) from the shared store. The first call says that there is such a store.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn unread_symbols(&self) -> Vec<Symbol> {
+        self.0.shards.iter().flat_map(|shard| Vec::from_iter(shard.lock().unread_symbols().cloned())).collect()
+    }
+
+    /// Says that the value of such a symbol is restored, or that the store has none.
+    #[doc(hidden)]
+    pub fn mark_restored(&self, symbol: &Symbol) {
+        self.shard(symbol).lock().set_read(symbol);
+    }
+
+    /// The symbols that come to this node.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn acquired_symbols(&self) -> &AcquiredSymbols {
+        &self.0.budget.acquired
+    }
+
+    /// The event time of a symbol's value. `None` unless this node owns the symbol.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn own_event_us(&self, symbol: &Symbol) -> Option<i64> {
+        self.shard(symbol).lock().event_us(symbol)
+    }
+
+    /// Says that the bars of a symbol had been saved up to a time before it expired. Earlier trades are refused.
+    #[doc(hidden)]
+    pub fn refuse_trades_until(&self, symbol: &Symbol, ts: i64) {
+        self.shard(symbol).lock().refuse_trades_until(symbol, ts);
     }
 }

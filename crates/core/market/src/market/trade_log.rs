@@ -55,23 +55,26 @@ impl UnloggedTrades {
     }
 }
 
-/// Completes the ledgers of restored values from the rows of the log, oldest first. Returns how many rows are unreadable.
-pub fn restore_trade_log(market: &Market, rows: impl IntoIterator<Item = Bytes>) -> usize {
-    let mut logged = BTreeMap::<Symbol, TradeRun>::new();
-    let mut unreadable = 0;
-    for runs in rows.into_iter().map(decode_logged) {
-        unreadable += usize::from(runs.is_err());
-        for (symbol, run) in runs.into_iter().flatten() {
-            let known = logged.entry(symbol).or_default();
-            // A gap may hide the cancellation of an earlier trade.
-            if let Some(after_gap) = known.append(run) {
-                *known = after_gap;
+impl Market {
+    /// Completes the ledgers of restored values from the rows of the log, oldest first. Returns how many rows are unreadable.
+    #[doc(hidden)]
+    pub fn restore_trade_log(&self, rows: impl IntoIterator<Item = Bytes>) -> usize {
+        let mut logged = BTreeMap::<Symbol, TradeRun>::new();
+        let mut unreadable = 0;
+        for runs in rows.into_iter().map(decode_logged) {
+            unreadable += usize::from(runs.is_err());
+            for (symbol, run) in runs.into_iter().flatten() {
+                let known = logged.entry(symbol).or_default();
+                // A gap may hide the cancellation of an earlier trade.
+                if let Some(after_gap) = known.append(run) {
+                    *known = after_gap;
+                }
             }
         }
+        let now = self.0.publisher.clock.now();
+        for (symbol, run) in logged {
+            self.shard(&symbol).lock().restore_logged_trades(&symbol, run, now);
+        }
+        unreadable
     }
-    let now = market.0.publisher.clock.now();
-    for (symbol, run) in logged {
-        market.shard(&symbol).lock().restore_logged_trades(&symbol, run, now);
-    }
-    unreadable
 }

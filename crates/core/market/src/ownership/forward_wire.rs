@@ -1,7 +1,7 @@
 //! Forwarded quotes in a fixed layout: the field `packed` of `ForwardRequest` in `mesh.proto`. Behind a load balancer, most quotes are forwarded.
 
 use tickwire_proto::mesh::v1 as pb;
-use tickwire_quotes::unstable::{Recency, RecordKind, recency_of, status_of};
+use tickwire_quotes::unstable::{Recency, RecordKind};
 
 use super::packed_wire::{Reader, write_decimal, write_text};
 use crate::{
@@ -34,8 +34,8 @@ fn write(out: &mut Vec<u8>, quote: &Quote) -> Option<()> {
     let is_plain = matches!(quote.kind(), RecordKind::Quote)
         && quote.id().is_none()
         && quote.trace().is_none()
-        && status_of(quote).is_none()
-        && recency_of(quote) == Recency::default();
+        && quote.trading_status().is_none()
+        && quote.recency() == Recency::default();
     let sides = quote.sides().filter(|sides| is_plain && sides.bid.or(sides.ask).is_some())?;
     let last = quote.last();
     out.push(PACKED);

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use prost::Message as _;
 use tickwire_proto::mesh::v1::PackedCopies;
 use tickwire_pubsub::{Epoch, Stamp, wire::WireError};
-use tickwire_quotes::unstable::{join_decimal, split_decimal};
+use tickwire_quotes::unstable::join_decimal;
 
 use super::{
     SymbolReplica,
@@ -57,7 +57,7 @@ fn write(out: &mut Vec<u8>, replica: &SymbolReplica, now: Moment) -> Option<()> 
 pub(super) fn write_decimal(out: &mut Vec<u8>, number: Option<Decimal>) {
     out.push(number.map_or(ABSENT, Decimal::scale));
     if let Some(number) = number {
-        out.extend_from_slice(split_decimal(number).map(u64::to_le_bytes).as_flattened());
+        out.extend_from_slice(number.split().map(u64::to_le_bytes).as_flattened());
     }
 }
 

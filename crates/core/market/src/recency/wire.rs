@@ -9,9 +9,7 @@ use tickwire_proto::mesh::v1::{
     self as pb,
     recency::{Confirmed, Notice as WireNotice, Refused},
 };
-use tickwire_quotes::unstable::{
-    Notice, Recency, TradingStatus, book_of, identified_notice, notice_of, recency_of, set_recency, status_of,
-};
+use tickwire_quotes::unstable::{Notice, Recency, TradingStatus};
 
 use super::RecencyMutation;
 use crate::{
@@ -24,14 +22,14 @@ use crate::{
 /// `None` for a punctual record that has only market data.
 #[inline]
 pub(crate) fn encode_recency(quote: &Quote) -> Option<Bytes> {
-    (notice_of(quote).is_some() || status_of(quote).is_some() || recency_of(quote) != Recency::default())
+    (quote.notice().is_some() || quote.trading_status().is_some() || quote.recency() != Recency::default())
         .then(|| encode(quote))
 }
 
 #[cold]
 fn encode(quote: &Quote) -> Bytes {
-    let Recency { delay, is_stale } = recency_of(quote);
-    let notice = notice_of(quote).map(|notice| match *notice {
+    let Recency { delay, is_stale } = quote.recency();
+    let notice = quote.notice().map(|notice| match *notice {
         Notice::Confirmed { bid, ask } => {
             WireNotice::Confirmed(Confirmed { bid: bid.map(decimal_to_wire), ask: ask.map(decimal_to_wire) })
         }
@@ -41,8 +39,8 @@ fn encode(quote: &Quote) -> Bytes {
     });
     let delay_us = if mutated(RecencyMutation::DelayNotForwarded) { 0 } else { micros(delay) };
     let halts =
-        if let Some(TradingStatus::Halted(reason)) = status_of(quote) { Some(reason.to_string()) } else { None };
-    let resumes = status_of(quote) == Some(&TradingStatus::Trading);
+        if let Some(TradingStatus::Halted(reason)) = quote.trading_status() { Some(reason.to_string()) } else { None };
+    let resumes = quote.trading_status() == Some(&TradingStatus::Trading);
     pb::Recency { delay_us, is_stale, notice, halts, resumes }.encode_to_vec().into()
 }
 
@@ -58,10 +56,10 @@ pub(crate) fn decode_with_recency(record: &pb::Quote, recency: &[u8]) -> Result<
         Some(notice) => {
             let fields = fields_from_wire(record)?;
             let book = record.book.as_ref().map(|book| decode_record(fields.clone(), book)).transpose()?;
-            identified_notice(fields, notice_from_wire(notice), book.as_ref().and_then(book_of).cloned())
+            Quote::new_identified_notice(fields, notice_from_wire(notice), book.as_ref().and_then(Quote::book).cloned())
         }
     };
-    set_recency(&mut quote, Recency { delay: Duration::from_micros(delay_us), is_stale });
+    quote.set_recency(Recency { delay: Duration::from_micros(delay_us), is_stale });
     Ok(quote)
 }
 

@@ -15,18 +15,19 @@ pub(crate) fn status_tick(record: &Quote, status: &TradingStatus, accepted_us: i
     Tick { id, kind: STATUS_KIND, ..quote_tick(record, Stamp::default(), accepted_us) }
 }
 
-/// The trading status, if a tick is a halt or a resumption.
-#[inline]
-#[must_use]
-pub fn logged_status(tick: &Tick) -> Option<TradingStatus> {
-    let (status, reason) = tick.id.as_ref().filter(|_| tick.kind == STATUS_KIND)?.split_once(':')?;
-    TradingStatus::parse(status.as_bytes(), reason)
-}
-
 impl Tick {
     /// The origin of the record.
     #[inline]
     pub(crate) fn origin(&self) -> RecordOrigin {
         RecordOrigin::decode(self.mark.as_ref())
+    }
+
+    /// The trading status, if a tick is a halt or a resumption.
+    #[doc(hidden)]
+    #[inline]
+    #[must_use]
+    pub fn logged_status(&self) -> Option<TradingStatus> {
+        let (status, reason) = self.id.as_ref().filter(|_| self.kind == STATUS_KIND)?.split_once(':')?;
+        TradingStatus::parse(status.as_bytes(), reason)
     }
 }

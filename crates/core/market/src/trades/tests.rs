@@ -11,7 +11,7 @@ use crate::{
     Clock, Market, MarketConfig, MarketSeams, Quote, QuoteFields, Since, TapTrades, TapUpdate, TradeAction,
     TradeEffect, TradeJoin, TradeTerms, TradesConfig, UpdateTap,
     fixtures::{quote_with, symbol},
-    unstable::{UnloggedTrades, restore_trade_log},
+    unstable::UnloggedTrades,
 };
 
 /// Adds up the sizes as bars do, and counts the updates by quotes.
@@ -239,7 +239,7 @@ async fn trades_of_a_stopped_node_complete_those_of_an_older_value() {
         after.market.restore(before.saved(), false);
         before.send((1..=9).map(trade)).await;
         assert_eq!(after.send([cancel(1)]).await.1, ["unknown_trade"]);
-        let last = crate::unstable::take_final(&before.market).encode().pop().unwrap();
+        let last = before.market.take_final().encode().pop().unwrap();
         after.market.restore(last.value, false);
         assert_eq!(after.send((1..=9).map(trade).chain([cancel(1), cancel(9)])).await, (9, vec![]));
     }
@@ -259,7 +259,7 @@ async fn trade_log_restores_the_trades_after_its_last_gap() {
         assert!(UnloggedTrades::take(&before.market).encode().is_empty());
         let after = Bench::new(100, 100);
         after.market.restore(before.saved(), false);
-        assert_eq!(restore_trade_log(&after.market, kept.iter().map(|row| rows[*row].clone())), 0);
+        assert_eq!(after.market.restore_trade_log(kept.iter().map(|row| rows[*row].clone())), 0);
         after.send((1..=9).map(trade)).await;
         assert_eq!(after.volume(), 0.0, "no trade counts twice");
         for id in 1..=9 {

@@ -19,7 +19,7 @@ use std::{
     },
 };
 
-pub use queue::{Delivery, ReaderEnd, ReaderQueue, ReaderSubscription, resume_reader};
+pub use queue::{Delivery, ReaderEnd, ReaderQueue, ReaderSubscription};
 use shard::HubShard;
 use tokio::time::Duration;
 

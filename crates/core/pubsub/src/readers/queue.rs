@@ -104,11 +104,12 @@ impl ReaderQueue {
         })
         .await
     }
-}
 
-/// Lets a reader continue that was [too slow](ReaderEnd::SlowReader). Takes its waiting messages, and returns how many were dropped after them.
-pub fn resume_reader(queue: &mut ReaderQueue, into: &mut Vec<Delivery>) -> u64 {
-    queue.shard.resume(queue.reader_id, into)
+    /// Lets a reader continue that was [too slow](ReaderEnd::SlowReader). Takes its waiting messages, and returns how many were dropped after them.
+    #[doc(hidden)]
+    pub fn resume(&mut self, into: &mut Vec<Delivery>) -> u64 {
+        self.shard.resume(self.reader_id, into)
+    }
 }
 
 impl ReaderSubscription<'_> {

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use super::throttle::UpdateThrottle;
-use crate::{Broadcast, Cursor, Delivery, Epoch, Role, Stamp, Subscription, Topic, Track, status::is_stale_status};
+use crate::{Broadcast, Cursor, Delivery, Epoch, Role, Stamp, Subscription, Topic, Track};
 
 /// The newest messages of a topic, and its readers.
 ///
@@ -138,7 +138,7 @@ impl LocalTopic {
             Role::Snapshot => self.snapshot = Some(newest),
             Role::Status => {
                 let first = self.first_stale.take().filter(|first| first.stamp.epoch == stamp.epoch);
-                self.first_stale = is_stale_status(message).then(|| first.unwrap_or_else(|| Box::new(newest.clone())));
+                self.first_stale = message.is_stale_status().then(|| first.unwrap_or_else(|| Box::new(newest.clone())));
                 self.status = Some(newest);
             }
         }

@@ -9,7 +9,7 @@ use super::{
     view::{PriceStep, ViewShape},
     *,
 };
-use crate::{Decimal, Quote, Rejection, decode::decode_json, quote::book_of};
+use crate::{Decimal, Quote, Rejection, decode::decode_json};
 
 fn decode(members: &str) -> Result<Quote, Rejection> {
     let batch = decode_json(format!(r#"{{"symbol":"A",{members}}}"#).as_bytes(), 1).unwrap();
@@ -18,7 +18,7 @@ fn decode(members: &str) -> Result<Quote, Rejection> {
 }
 
 fn record(kind: &str, members: &str) -> BookRecord {
-    book_of(&decode(&format!(r#""book":"{kind}",{members}"#)).unwrap()).unwrap().clone()
+    decode(&format!(r#""book":"{kind}",{members}"#)).unwrap().book().unwrap().clone()
 }
 
 fn book(members: &str) -> Book {

@@ -8,7 +8,6 @@ use crate::{
         record::{BookFields, BookRecord, invalid_book},
         side::{Level, Side},
     },
-    quote::book_quote,
     rejection::excerpt,
 };
 
@@ -34,5 +33,5 @@ pub(super) fn record(mut fields: QuoteFields, book: BookFields, pseq: Option<u64
         let publisher = book.publisher.clone().ok_or(Rejection::MissingField("pseq needs publisher"))?;
         fields.mark = Some(PublisherMark { publisher, pseq });
     }
-    book_quote(fields, BookRecord::new(book)?)
+    Quote::new_book(fields, BookRecord::new(book)?)
 }

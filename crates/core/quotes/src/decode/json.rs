@@ -19,7 +19,6 @@ use crate::{
     Batch, Decimal, Field, Quote, QuoteFields, Rejection, Symbol,
     halt::TradingStatus,
     parse_whole,
-    quote::with_status,
     rejection::excerpt,
     text::{to_utf8, without_padding},
     timestamp::parse_quote_ts,
@@ -217,7 +216,7 @@ fn plain_record(mut text: &str, unread: &mut UnreadKeys) -> Option<Result<Quote,
 fn decode_any_record(text: &str, unread: &mut UnreadKeys) -> Result<Quote, Rejection> {
     let record = any_record(text)?;
     match book::decode(text, &record) {
-        Some(book) => Ok(with_status(book?, status(&record))),
+        Some(book) => Ok(book?.with_trading_status(status(&record))),
         None => quote(&record, unread),
     }
 }

@@ -6,7 +6,6 @@ use super::trade::{TradeFields, is_absent};
 use crate::{
     Decimal, Field, PublisherMark, Quote, QuoteFields, Rejection, Symbol, TradeAction, TradeEffect,
     book::record::{BookFields, BookKind, BookRecord},
-    quote::identified_notice,
     recency::Notice,
 };
 
@@ -47,7 +46,7 @@ pub(crate) fn price_notice<'a>(
         has_last &= terms.action == TradeAction::New && terms.effect.unwrap_or_default() == TradeEffect::All;
         fields.id = id.or(fields.id);
     }
-    (has_sides || has_last).then(|| identified_notice(fields, Notice::Refused { has_sides, has_last }, None))
+    (has_sides || has_last).then(|| Quote::new_identified_notice(fields, Notice::Refused { has_sides, has_last }, None))
 }
 
 /// What is readable of a malformed book record.
@@ -65,6 +64,10 @@ impl RefusedBook {
         let mark = publisher.clone().zip(pseq).map(|(publisher, pseq)| PublisherMark { publisher, pseq });
         let book =
             BookRecord::new(BookFields { kind: BookKind::Stale, seq, publisher, ..BookFields::default() }).ok()?;
-        Some(identified_notice(QuoteFields { ts, mark, ..QuoteFields::new(symbol) }, Notice::BookRefused, Some(book)))
+        Some(Quote::new_identified_notice(
+            QuoteFields { ts, mark, ..QuoteFields::new(symbol) },
+            Notice::BookRefused,
+            Some(book),
+        ))
     }
 }

@@ -26,20 +26,24 @@ impl StatusColumns {
     }
 }
 
-/// The trading status, if the row halts or resumes its symbol.
-#[must_use]
-pub fn status_of_row(record: &TableRecord) -> Option<&TradingStatus> {
-    record.status.as_ref()
-}
-
-/// Continues [`TableRecord::write_csv`] up to the columns `auction`, `status` and `reason`, which follow those of a trade.
-pub fn write_status_row(record: &TableRecord, out: &mut Vec<u8>) {
-    if record.trade.is_none() {
-        out.extend_from_slice(b",,,,");
+impl TableRecord {
+    /// The trading status, if the row halts or resumes its symbol.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn trading_status(&self) -> Option<&TradingStatus> {
+        self.status.as_ref()
     }
-    let auction = record.trade.as_ref().and_then(|trade| trade.terms.auction).map_or("", Auction::as_str);
-    for text in [auction].into_iter().chain(record.status.iter().flat_map(TradingStatus::texts)) {
-        out.push(b',');
-        write_text(text, out);
+
+    /// Continues [`TableRecord::write_csv`] up to the columns `auction`, `status` and `reason`, which follow those of a trade.
+    #[doc(hidden)]
+    pub fn write_status_row(&self, out: &mut Vec<u8>) {
+        if self.trade.is_none() {
+            out.extend_from_slice(b",,,,");
+        }
+        let auction = self.trade.as_ref().and_then(|trade| trade.terms.auction).map_or("", Auction::as_str);
+        for text in [auction].into_iter().chain(self.status.iter().flat_map(TradingStatus::texts)) {
+            out.push(b',');
+            write_text(text, out);
+        }
     }
 }

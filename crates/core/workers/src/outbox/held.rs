@@ -4,7 +4,7 @@
 
 use std::sync::Arc;
 
-use tickwire_pubsub::{Broadcast, Role, unstable::is_stale_status};
+use tickwire_pubsub::{Broadcast, Role};
 
 use super::{
     Outbox,
@@ -88,9 +88,9 @@ impl Join {
             }
             Role::Status => {
                 let Some(held) = held else { return false };
-                let was_stale = held.status.replace(Arc::clone(message)).is_some_and(|held| is_stale_status(&held));
+                let was_stale = held.status.replace(Arc::clone(message)).is_some_and(|held| held.is_stale_status());
                 // A late update may replace the held one, so the client also gets this status at once.
-                was_stale || !is_stale_status(message)
+                was_stale || !message.is_stale_status()
             }
             Role::Update => {
                 let status = held.take().and_then(|held| held.status);

@@ -1,9 +1,7 @@
 use std::{sync::Arc, time::Duration};
 
 use proptest::prelude::*;
-use tickwire_pubsub::{
-    Broadcast, Epoch, LoneNode, NodeId, OriginId, Payload, PubSub, Role, Stamp, Topic, unstable::attach_batch_sink,
-};
+use tickwire_pubsub::{Broadcast, Epoch, LoneNode, NodeId, OriginId, Payload, PubSub, Role, Stamp, Topic};
 
 use super::*;
 use crate::{
@@ -44,7 +42,7 @@ impl Fixture {
         let wakeup = WakeupFlag::new(mio::Waker::new(poll.registry(), mio::Token(0)).unwrap());
         let inbox = Arc::new(Inbox::new(Arc::new(wakeup), Arc::default(), 100));
         let pubsub = PubSub::new(Arc::new(LoneNode::new(NodeId::new("a", 1))));
-        let sink = attach_batch_sink(&pubsub, Arc::clone(&inbox) as _);
+        let sink = pubsub.attach_batch_sink(Arc::clone(&inbox) as _);
         let now = Instant::now();
         let outboxes = [&TRIPLES; 3].map(Outbox::new);
         Self { ticks: Ticks::new(now), topics: Topics::new(pubsub, sink, inbox), outboxes, seqs: [0; 4], now }

@@ -33,11 +33,14 @@ pub fn is_device_name(name: &str) -> bool {
     !name.is_empty() && !name.contains(['/', '+', '#'])
 }
 
-/// When a command expires. `None` for other messages, whose delivery MQTT completes once it has begun.
-#[inline]
-#[must_use]
-pub fn command_end(message: &Message) -> Option<u64> {
-    message.expires_at.filter(|_| number_in(&message.topic, "commands").is_some())
+impl Message {
+    /// When a command expires. `None` for other messages, whose delivery MQTT completes once it has begun.
+    #[doc(hidden)]
+    #[inline]
+    #[must_use]
+    pub fn command_end(&self) -> Option<u64> {
+        self.expires_at.filter(|_| number_in(&self.topic, "commands").is_some())
+    }
 }
 
 /// The rest of the deadline of a command from another node. A link or a frozen node can hold a request for any time.

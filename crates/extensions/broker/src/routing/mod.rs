@@ -15,7 +15,7 @@ pub(crate) use self::{
     route::Routed,
 };
 pub use self::{
-    commands::{CommandOutcome, command_end, is_device_name, time_left},
+    commands::{CommandOutcome, is_device_name, time_left},
     publication::{Published, Refusal},
     users::UserDelivery,
 };

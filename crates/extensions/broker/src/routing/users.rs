@@ -174,7 +174,8 @@ impl Broker {
     }
 
     /// The same for one topic. No filter names the topic of a user such as `ann+x@example.com`.
-    pub(crate) async fn take_kept_on(self: &Arc<Self>, topic: &str) -> Vec<Arc<Message>> {
+    #[doc(hidden)]
+    pub async fn take_kept_on(self: &Arc<Self>, topic: &str) -> Vec<Arc<Message>> {
         if !is_user_topic(topic) || self.host.offline_messages(topic) == 0 {
             return Vec::new();
         }

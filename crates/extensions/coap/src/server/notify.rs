@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use smallvec::SmallVec;
-use tickwire_broker::{Broker, Connection, Message, Outlet, Qos, Queued, unstable::command_end};
+use tickwire_broker::{Broker, Connection, Message, Outlet, Qos, Queued};
 use tickwire_faults::mutated;
 
 use super::{
@@ -113,7 +113,7 @@ impl Outlet for ObserverOutlet<'_> {
             content,
             packet_id,
             is_confirmable: packet_id.is_some(),
-            ends_at: command_end(&queued.message).map(|end| self.sender.now + end.saturating_sub(now)),
+            ends_at: queued.message.command_end().map(|end| self.sender.now + end.saturating_sub(now)),
             number: self.sender.next_number(self.index, &mut self.observers[position], number),
         };
         if !queued.message.retain {

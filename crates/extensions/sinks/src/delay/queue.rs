@@ -7,10 +7,7 @@ use std::{collections::VecDeque, time::Duration};
 
 use hashbrown::HashMap;
 use tickwire_faults::mutated;
-use tickwire_market::{
-    Quote, Symbol, Tick, TickKind,
-    unstable::{add_delay, backlog_of},
-};
+use tickwire_market::{Quote, Symbol, Tick, TickKind, unstable::add_delay};
 
 use super::DelayMutation;
 use crate::log::Position;
@@ -176,7 +173,7 @@ impl DelayQueue {
         let end = self.arrivals.front().map_or(Position::MAX, |(position, _)| *position);
         let with_lateness = |(tick, late): (&DelayedTick, Duration)| {
             let mut tick = tick.clone();
-            add_delay([&mut tick.copy], late + backlog_of(&tick.tick));
+            add_delay([&mut tick.copy], late + tick.tick.backlog());
             tick
         };
         self.due_ticks(now_us).take_while(|(tick, _)| tick.position < end).map(with_lateness).collect()

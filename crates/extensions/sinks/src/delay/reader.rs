@@ -9,8 +9,8 @@ use std::{
 
 use parking_lot::Mutex;
 use tickwire_market::{
-    PublisherMark, QuoteFields, Tick,
-    unstable::{Delays, bar_time_of, copy_publisher, logged_status, status_quote},
+    PublisherMark, Quote, QuoteFields, Tick,
+    unstable::{Delays, copy_publisher},
 };
 
 use super::{DelayQueue, DelayedTick};
@@ -173,7 +173,7 @@ impl DelayReader {
     }
 
     fn delayed(&self, position: Position, tick: Tick, losses: &mut Losses) -> Option<DelayedTick> {
-        let status = logged_status(&tick);
+        let status = tick.logged_status();
         // Any other tick without a stamp changed nothing when it was recorded.
         if (tick.stamp.seq == 0 && status.is_none())
             || self.delays.of_original(tick.symbol.as_str()) != Some(self.delay)
@@ -186,10 +186,10 @@ impl DelayReader {
         let mark = Some(PublisherMark { publisher, pseq: position + 1 });
         let copy = match status {
             Some(status) => {
-                status_quote(QuoteFields { ts: Some(tick.accepted_us), mark, ..QuoteFields::new(symbol?) }, status)
+                Quote::new_status(QuoteFields { ts: Some(tick.accepted_us), mark, ..QuoteFields::new(symbol?) }, status)
             }
             None => {
-                let repeated = Tick { ts: Some(bar_time_of(&tick)), mark, ..tick.clone() };
+                let repeated = Tick { ts: Some(tick.bar_time()), mark, ..tick.clone() };
                 quote_of(repeated, self.reader.auction_at(position), symbol?, 0)
             }
         };

@@ -6,10 +6,7 @@ use std::{
     path::Path,
 };
 
-use tickwire_market::{
-    Tick,
-    unstable::{Auction, logged_status},
-};
+use tickwire_market::{Tick, unstable::Auction};
 use tickwire_store::segments::{BlockRead, BlockReader};
 use tokio::sync::watch;
 
@@ -75,7 +72,7 @@ impl LogReader {
         Self { blocks, status, position, decoded: VecDeque::new(), auctions: BTreeMap::new(), reads_halts: false }
     }
 
-    /// Also returns the ticks of halts and resumptions, which [`logged_status`] recognises. Other readers skip their positions.
+    /// Also returns the ticks of halts and resumptions, which [`Tick::logged_status`] recognises. Other readers skip their positions.
     pub(crate) fn with_halts(self) -> Self {
         Self { reads_halts: true, ..self }
     }
@@ -98,7 +95,7 @@ impl LogReader {
     pub fn read(&mut self, ticks_max: usize, until: Position) -> Result<LogRead, LogError> {
         let until = until.min(self.status.borrow().end);
         let reads_halts = self.reads_halts;
-        let is_skipped = |tick: &Tick| !reads_halts && logged_status(tick).is_some();
+        let is_skipped = |tick: &Tick| !reads_halts && tick.logged_status().is_some();
         loop {
             if self.position >= until {
                 return Ok(LogRead::End);

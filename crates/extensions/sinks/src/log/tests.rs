@@ -3,9 +3,7 @@
 use std::fs;
 
 use futures_util::FutureExt as _;
-use tickwire_market::{
-    Clock, Market, MarketConfig, MarketSeams, TickKind, decode::decode_json, unstable::logged_status,
-};
+use tickwire_market::{Clock, Market, MarketConfig, MarketSeams, TickKind, decode::decode_json};
 use tickwire_pubsub::{LoneNode, NodeId, PubSub};
 
 use super::{fixtures::quote_tick, *};
@@ -149,7 +147,7 @@ async fn halts_keep_their_order_and_reach_only_readers_that_ask() {
     ]"#;
     assert_eq!(market.ingest(decode_json(body, 9).unwrap()).await.accepted, 5);
     log.flush().await;
-    let describe = |tick: &Tick| logged_status(tick).map_or(tick.stamp.seq.to_string(), |it| it.texts().join("/"));
+    let describe = |tick: &Tick| tick.logged_status().map_or(tick.stamp.seq.to_string(), |it| it.texts().join("/"));
     let read = |reader| Vec::from_iter(read_all(reader).0.iter().map(describe));
     assert_eq!(read(log.reader(0).with_halts()), ["halted/T1: news", "1", "trading/", "2", "halted/"]);
     assert_eq!(read(log.reader(0)), ["1", "2"]);

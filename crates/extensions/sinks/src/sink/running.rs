@@ -105,7 +105,9 @@ impl Sinks {
         self.run_only(&configs.iter().cloned().map(SinkSettings::from).collect::<Vec<_>>()).await;
     }
 
-    pub(crate) async fn run_only(&self, all: &[SinkSettings]) {
+    /// [`Sinks::replace`] with all settings.
+    #[doc(hidden)]
+    pub async fn run_only(&self, all: &[SinkSettings]) {
         let is_drained = self.is_drained.lock().await;
         if *is_drained {
             return;
@@ -130,7 +132,7 @@ impl Sinks {
         *self.running.lock() = running;
     }
 
-    pub(crate) async fn rewind(&self, name: &str, time_us: i64) -> Result<String, String> {
+    pub(crate) async fn restart_at(&self, name: &str, time_us: i64) -> Result<String, String> {
         let is_drained = self.is_drained.lock().await;
         if *is_drained {
             return Err("the node is stopping".to_owned());

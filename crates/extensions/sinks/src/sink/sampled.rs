@@ -44,7 +44,7 @@ pub struct NodeValues {
 
 impl MarketValues for NodeValues {
     fn is_copy(&self, symbol: &Symbol) -> bool {
-        tickwire_market::unstable::is_copy(&self.market, symbol)
+        self.market.is_copy(symbol)
     }
 
     fn owned_symbols(&self) -> Vec<Symbol> {

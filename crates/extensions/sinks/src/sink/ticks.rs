@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use tickwire_market::{Tick, TickKind, unstable::is_copied_tick};
+use tickwire_market::{Tick, TickKind};
 
 use super::{
     SinkConfig, SinkStart, What,
@@ -80,7 +80,7 @@ impl TickRows {
         let wants_trades = self.config.what == What::Trades;
         for (position, tick) in (first..).zip(ticks) {
             if matches!(tick.kind, TickKind::Trade(_)) == wants_trades
-                && self.config.includes(&tick.symbol, is_copied_tick(tick))
+                && self.config.includes(&tick.symbol, tick.is_copy())
             {
                 let run = self.log.run_of(position).unwrap_or_else(|| self.log.id());
                 let key = RowKey { symbol: tick.symbol.clone(), run, position };

@@ -2,7 +2,6 @@ use bytes::Bytes;
 use proptest::prelude::*;
 use prost::Message as _;
 use tickwire_proto::v1 as pb;
-use tickwire_quotes::unstable::{notice_of, status_of};
 
 use super::*;
 use crate::FieldError;
@@ -42,7 +41,7 @@ fn quotes(decoder: &Decoder, record: &Record) -> Vec<Quote> {
 fn summary(decoder: &Decoder, record: &Record) -> String {
     let mut quotes = VecDeque::new();
     let fault = decoder.decode(record, &mut quotes).map(|fault| format!("{} {:?}", fault.code, fault.places));
-    quotes.retain(|quote| notice_of(quote).is_none());
+    quotes.retain(|quote| quote.notice().is_none());
     let quotes = quotes.iter().map(|quote| format!("{} {}", quote.symbol(), quote.sides().unwrap().bid.unwrap()));
     quotes.chain(fault).collect::<Vec<_>>().join(", ")
 }
@@ -52,7 +51,7 @@ fn refused_price_leaves_a_notice_in_its_place() {
     let body = r#"[{"symbol":"A","bid":1},{"symbol":"A","bid":-1},{"symbol":"A","bid":2}]"#;
     let mut quotes = VecDeque::new();
     assert_eq!(json(&[]).decode(&record(body), &mut quotes).unwrap().places, [1]);
-    let places = quotes.iter().map(|quote| (pseq_of(quote) % (1 << PLACE_BITS), notice_of(quote).is_some()));
+    let places = quotes.iter().map(|quote| (pseq_of(quote) % (1 << PLACE_BITS), quote.notice().is_some()));
     assert_eq!(Vec::from_iter(places), [(0, false), (1, true), (2, false)]);
 }
 
@@ -268,7 +267,7 @@ fn key_does_not_replace_the_symbol_of_a_message_with_each() {
 fn book_record_keeps_its_fields_under_any_names() {
     let book = |decoder: Decoder, value: &str| {
         let record = Record { key: Some("A".into()), ..record(value) };
-        tickwire_quotes::unstable::book_of(&quotes(&decoder, &record)[0]).cloned()
+        quotes(&decoder, &record)[0].book().cloned()
     };
     let rest = r#""book":"delta","book_prev":3,"book_seq":5,"bids":[["1.10","2"]],"asks":[[3,0]],"publisher":"x""#;
     let expected = book(json(&[]), &format!(r#"{{"symbol":"A",{rest}}}"#));
@@ -286,6 +285,6 @@ fn halt_is_read_from_mapped_fields_and_from_rows_without_a_header() {
         (json(&[("symbol", "S"), ("status", "state"), ("reason", "rc")]), r#"{"S":"A","state":"Halted","rc":"T1"}"#),
         (decoder(Format::Csv { columns: Some("symbol,bid,status,reason".into()) }), "A,,halted,T1"),
     ] {
-        assert_eq!(status_of(&quotes(&decoder, &record(body))[0]).unwrap().texts(), ["halted", "T1"], "{body}");
+        assert_eq!(quotes(&decoder, &record(body))[0].trading_status().unwrap().texts(), ["halted", "T1"], "{body}");
     }
 }

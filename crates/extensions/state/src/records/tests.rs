@@ -306,7 +306,7 @@ fn store_gets_the_removal_of_a_later_version_before_the_older_one() {
         records
     };
     let rows = |records: &Records| -> Vec<_> {
-        unsaved_records(records, 2).records.iter().map(|(_, it)| (it.version.at_us, it.is_live())).collect()
+        records.unsaved_records(2).records.iter().map(|(_, it)| (it.version.at_us, it.is_live())).collect()
     };
     let mut replaced = written(2);
     replaced.replace(written(1).everything(), 3, Instant::now());

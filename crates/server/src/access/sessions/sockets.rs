@@ -6,7 +6,7 @@ use futures_util::future::ready;
 use hashbrown::HashSet;
 use tickwire_channels::{
     CloseReason, PollId, SocketInfo, Workers,
-    unstable::{SocketCloser, SocketWatcher, watch_sockets},
+    unstable::{SocketCloser, SocketWatcher},
 };
 use tickwire_pubsub::{NodeId, requests::Handlers};
 
@@ -64,7 +64,7 @@ impl gate::SocketSession for UserSession {
 impl UserSessions {
     /// Gives each later socket of these workers a session.
     pub(crate) fn watch(self: &Arc<Self>, workers: &Workers) {
-        watch_sockets(workers, Box::new(Watcher(Arc::clone(self))));
+        workers.watch_sockets(Box::new(Watcher(Arc::clone(self))));
     }
 
     /// Whether the limit has ended a long-polling session of this node or of `remote_node`. A node that does not answer counts as no.

@@ -1,7 +1,6 @@
 //! Entitlements: a token names groups of instruments, and may read their tickers as if its claim `allow` listed them.
 
 use hashbrown::HashSet;
-use tickwire_auth::unstable::entitlements_of;
 use tickwire_market::{TICKER_PREFIX, unstable::Instruments};
 
 use super::ActiveSettings;
@@ -26,7 +25,7 @@ impl ActiveSettings {
     /// Whether a name is the ticker of an instrument in one of the client's groups.
     #[inline]
     pub(super) fn is_entitled(&self, client: &Principal, name: &str) -> bool {
-        let granted = entitlements_of(client);
+        let granted = client.entitlements();
         let group = || self.group_of(name.strip_prefix(TICKER_PREFIX)?);
         !granted.is_empty()
             && group()
@@ -36,7 +35,7 @@ impl ActiveSettings {
     /// Counts and logs the entitlements of a new token that no instrument has. They are probably misspelt.
     pub(crate) fn report_unknown_groups(&self, client: &Principal) {
         let Some(groups) = &self.groups else { return };
-        for group in entitlements_of(client).iter().filter(|group| !groups.contains(&group.to_lowercase())) {
+        for group in client.entitlements().iter().filter(|group| !groups.contains(&group.to_lowercase())) {
             let cause = format!("no row of market.instruments has the entitlement {:?}", format!("{group:.80}"));
             telemetry::refused("unknown_entitlement", "an entitlement of a token grants nothing", &cause);
         }

@@ -11,7 +11,6 @@ use tickwire_market::{
     Clock, Market, MarketConfig, MarketSeams, Symbols, TickRecorder, UpdateTap,
     bars::{Bars, BarsWorkers},
     statistics::StatisticsReader,
-    unstable::{book_budget, set_delays},
 };
 use tickwire_presence::Presence;
 use tickwire_pubsub::{PubSub, Tracer, requests::PeerClient};
@@ -207,13 +206,13 @@ fn market(
         listed.extend(copies);
     }
     let market = Market::with_recorder(limits, seams, recorder);
-    set_delays(&market, &settings.delays);
+    market.set_delays(&settings.delays);
     if let Some(site) = site {
         market.set_upstream(Arc::clone(site) as _);
     }
     market.attract_symbols(part_settings::attraction(config, settings));
     part_settings::apply_trades(config, settings, &market);
-    book_budget(&market).configure(part_settings::books(settings));
+    market.book_budget().configure(part_settings::books(settings));
     market
 }
 

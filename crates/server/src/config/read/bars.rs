@@ -6,7 +6,7 @@ use tickwire_market::{
     Moment,
     bars::{BarPrice, BarPrices, Interval},
     calendar::{Calendar, UnknownMarket},
-    unstable::{Delays, list_instruments, share_hours_with_copies, share_prices_with_copies},
+    unstable::Delays,
 };
 
 use super::{DAY, Section, market::InstrumentsSetting, secs};
@@ -27,14 +27,14 @@ pub(super) fn bars(
         Interval::QuarterHour | Interval::Hour | Interval::Day => None,
     });
     let mut prices = prices(s);
-    share_prices_with_copies(&mut prices, delays);
+    prices.share_prices_with_copies(delays);
     let calendar = s.field(
         |it| &it.bars.calendar,
         |s| {
             let mut calendar = calendar(s, instruments)?;
             // An edge node learns the delays later, from the core cluster.
             if is_edge || !delays.is_empty() {
-                share_hours_with_copies(&mut calendar);
+                calendar.share_hours_with_copies();
             }
             Some(Arc::new(calendar))
         },
@@ -93,7 +93,7 @@ fn calendar(s: &Section<'_>, instruments: Option<&InstrumentsSetting>) -> Option
     };
     let mut calendar = calendar.with_markets(&markets).map_err(|error| s.problem("markets", with_hint(error))).ok()?;
     if let Some(InstrumentsSetting { path, file, .. }) = instruments
-        && let Err((line, error)) = list_instruments(&mut calendar, file)
+        && let Err((line, error)) = calendar.list_instruments(file)
     {
         let advice = "to ignore the column, set market.instrument_columns = { market = \"-\" }";
         s.problem("calendar", format!("{}:{line}: {} ({advice})", path.display(), with_hint(error)));

@@ -15,7 +15,7 @@ use tickwire_market::{
         binance::BinanceConfig,
         replay::{ReplayConfig, SymbolMap},
         simulated::SimulatedConfig,
-        unstable::{BookOptions, LiveOptions, Scaled, Venue, WebSocketFeed, snapshot_url},
+        unstable::{BookOptions, LiveOptions, Scaled, Venue, WebSocketFeed},
     },
     table::{Columns, TableError},
 };
@@ -76,7 +76,7 @@ pub(super) fn feeds(root: &Section<'_>, mut surroundings: Surroundings<'_>) -> F
             let feed = s.on_load(|| feed(s, kind, name.clone())).flatten()?;
             if let FeedKind::Binance(binance) = &feed.kind {
                 writers.add(s, &name, binance.symbols.values());
-                if let Some(Err(problem)) = feeds.books.get(&name).map(|options| snapshot_url(binance, options)) {
+                if let Some(Err(problem)) = feeds.books.get(&name).map(|options| binance.snapshot_url(options)) {
                     s.problem("books", problem);
                 }
             }

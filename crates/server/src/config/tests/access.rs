@@ -5,7 +5,7 @@ use super::*;
 const LOCKED: &str = "auth.anonymous.read=false";
 
 fn summary(text: &str, sets: &[&str]) -> Vec<String> {
-    let lines = crate::unstable::access_summary(&load(text, &[], sets).unwrap()).unwrap();
+    let lines = load(text, &[], sets).unwrap().access_summary().unwrap();
     lines.iter().map(|(what, who)| format!("{what}: {who}")).collect()
 }
 

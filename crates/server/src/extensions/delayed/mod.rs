@@ -11,10 +11,7 @@ use std::{future::ready, sync::Arc, time::Duration};
 
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
-use tickwire_market::{
-    Moment, Symbol,
-    unstable::{log_trading_states, mark_bar_gap},
-};
+use tickwire_market::{Moment, Symbol};
 use tickwire_pubsub::{
     RequestError,
     requests::{CallError, Handlers},
@@ -125,7 +122,7 @@ impl Delayed {
         node.supervise("halts for copies", &(node.market.clone(), interval), async |(market, interval), cancel| {
             let mut ticks = ticks_every(interval);
             while cancel.run_until_cancelled(ticks.tick()).await.is_some() {
-                log_trading_states(&market);
+                market.log_trading_states();
             }
         });
         node.supervise("tick logs of peers", &self.cluster, async |cluster, cancel| {
@@ -202,8 +199,8 @@ impl Cluster {
 
     fn mark_own_gaps(&self, copies: &[Symbol]) {
         for copy in copies {
-            mark_bar_gap(&self.core.quotes.bars, copy);
-            mark_bar_gap(&self.core.quotes.trade_bars, copy);
+            self.core.quotes.bars.mark_gap(copy);
+            self.core.quotes.trade_bars.mark_gap(copy);
         }
     }
 }

@@ -7,10 +7,7 @@ use std::{
 
 use metrics::{counter, gauge};
 use parking_lot::Mutex;
-use tickwire_market::{
-    Moment, Rejected, is_overtaken,
-    unstable::{logged_status, offer_copies, was_removed_after},
-};
+use tickwire_market::{Moment, Rejected, is_overtaken};
 use tickwire_sinks::unstable::{DelayQueue, DelayReader, Losses};
 use tokio::task::spawn_blocking;
 use tokio_util::sync::CancellationToken;
@@ -111,15 +108,15 @@ impl Repeater {
         let market = &cluster.core.market;
         let mut due = self.queue.lock().due(Moment::now().unix_us);
         let Some(last) = due.last().map(|last| last.position) else { return true };
-        due.retain(|it| !was_removed_after(market, &it.tick));
-        let report = offer_copies(market, due.iter().map(|it| it.copy.clone()).collect()).wait().await;
+        due.retain(|it| !market.was_removed_after(&it.tick));
+        let report = market.offer_copies(due.iter().map(|it| it.copy.clone()).collect()).wait().await;
         counter!(TICKS).increment(report.accepted - report.duplicates);
         let tick_of = |rejected: &Rejected| &due[rejected.index as usize];
         let (to_repeat, mut lost): (Vec<_>, Vec<_>) = report.rejected.iter().partition(|it| it.rejection.retryable());
         let to_repeat: Vec<_> = to_repeat.into_iter().map(|it| tick_of(it).position).collect();
         self.queue.lock().confirm(last, &to_repeat);
         // A later trading status replaces an overtaken one.
-        lost.retain(|it| logged_status(&tick_of(it).tick).is_none() || !is_overtaken(&it.rejection));
+        lost.retain(|it| tick_of(it).tick.logged_status().is_none() || !is_overtaken(&it.rejection));
         if let Some(first) = lost.first() {
             self.count_lost(
                 "refused",

@@ -8,9 +8,9 @@ use tickwire_pubsub::requests::Handlers;
 use tickwire_sinks::{
     log::TickLog,
     sink::{Connect, NodeValues, SinkParts, Sinks},
-    unstable::{SessionLog, SinkSource, read_sessions_from},
+    unstable::{SessionLog, SinkSource},
 };
-use tickwire_sources::{SourceSeams, Sources, unstable::with_bookmarks};
+use tickwire_sources::{SourceSeams, Sources};
 use tokio::task::spawn_blocking;
 
 use super::{admin, rewind::Rewind, session_records::SessionRecords, sink_bars};
@@ -54,7 +54,7 @@ pub(crate) fn register(
     let sessions =
         session_log.map(|log| SessionRecords { log: Arc::new(log), node: Arc::clone(&node.peers.local().name) });
     if let Some(sessions) = &sessions {
-        read_sessions_from(&sinks, Arc::clone(&sessions.log));
+        sinks.read_sessions_from(Arc::clone(&sessions.log));
         node.user_sessions.recorder.get_or_init(|| Box::new(sessions.clone()));
         node.supervise("session records", sessions, SessionRecords::run);
     }
@@ -66,7 +66,7 @@ pub(crate) fn register(
         clock: Clock::system(),
     });
     let folder = tick_log.as_ref().map(TickLog::folder).or_else(|| node.persistence.folder());
-    let sources = Arc::new(with_bookmarks(sources, folder.map(|folder| folder.join("bookmarks.json"))));
+    let sources = Arc::new(sources.with_bookmarks(folder.map(|folder| folder.join("bookmarks.json"))));
     let pipelines = Arc::new(Pipelines { sources, tick_log, sinks, sessions });
     registry.admin.push(admin::routes(Arc::clone(&pipelines)));
     registry.extensions.push(pipelines);
@@ -77,7 +77,7 @@ impl Extension for Pipelines {
         Box::pin(async move {
             let settings = node.settings.load();
             let departure = &node.lifecycle.departure;
-            let replace_sources = || tickwire_sources::unstable::replace(&self.sources, &settings.extra.sources);
+            let replace_sources = || self.sources.replace_with_options(&settings.extra.sources);
             if let Some(sessions) = &self.sessions
                 && matches!(phase, Phase::Retiring | Phase::Left(_) | Phase::Ended)
             {
@@ -86,9 +86,7 @@ impl Extension for Pipelines {
             }
             match phase {
                 // A new sink must not skip the first quote.
-                Phase::Loaded | Phase::Reloading => {
-                    tickwire_sinks::unstable::replace(&self.sinks, &settings.extra.sinks).await
-                }
+                Phase::Loaded | Phase::Reloading => self.sinks.run_only(&settings.extra.sinks).await,
                 Phase::Joined => {
                     node.supervise("feeds from brokers", &self.sources, |sources, _| sources.run());
                     replace_sources().await;

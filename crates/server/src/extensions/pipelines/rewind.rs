@@ -38,8 +38,8 @@ impl Rewind {
         };
         Box::pin(async move {
             let result = match kind {
-                StreamKind::Feed => tickwire_sources::unstable::rewind(&sources, &name, start).await,
-                StreamKind::Sink => tickwire_sinks::unstable::rewind(sinks, name.clone(), time_us).await,
+                StreamKind::Feed => sources.rewind(&name, start).await,
+                StreamKind::Sink => sinks.rewind(name.clone(), time_us).await,
             };
             tracing::info!(
                 ?kind,

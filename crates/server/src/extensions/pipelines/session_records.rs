@@ -2,7 +2,6 @@
 
 use std::{sync::Arc, time::Duration};
 
-use tickwire_auth::unstable::entitlements_of;
 use tickwire_sinks::{
     log::LogError,
     unstable::{SessionClient, SessionLog},
@@ -46,7 +45,7 @@ impl SessionRecorder for SessionRecords {
     fn start(&self, principal: &Principal, origin: SessionOrigin) -> Option<u64> {
         let id = self.log.start_session(SessionClient {
             user: principal.user()?.to_string(),
-            entitlements: entitlements_of(principal).to_vec(),
+            entitlements: principal.entitlements().to_vec(),
             protocol: origin.protocol.to_owned(),
             address: origin.address.map(|address| address.to_canonical()),
             node: self.node.to_string(),

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use tickwire_logic::{Compiled, Hook, Manifest, Share, find_cycle, unstable::may_miss_large_numbers};
+use tickwire_logic::{Compiled, Hook, Manifest, Share, find_cycle};
 
 use super::{runner::Scripts, states::topic_of};
 use crate::{
@@ -138,7 +138,7 @@ pub(super) fn check_guards(
             "send drops the messages for absent users; to keep them, set offline_messages = 100 in the [[channel]] for user:*".to_owned(),
         );
     }
-    if may_miss_large_numbers(script) {
+    if script.may_miss_large_numbers() {
         warnings.push(
             "whole numbers beyond 2^53 arrive as decimals, so type() and tonumber() do not take them for numbers; add \
              large_numbers = \"float\" to the script, or \"decimal\" to keep this"

@@ -13,7 +13,7 @@ use tickwire_logic::{
     unstable::{Position, TURNS_STATE},
 };
 use tickwire_pubsub::{Stamp, Topic};
-use tickwire_state::{Accepted, Change, ChangeId, Fold as _, Key, Limits, Record, Refusal, unstable::check_change};
+use tickwire_state::{Accepted, Change, ChangeId, Fold as _, Key, Limits, Record, Refusal};
 use tokio::sync::watch;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
@@ -228,7 +228,7 @@ impl StateCopy {
         let (checked, position) = self.content.guard.read(|state| {
             let position = state.log.position();
             let accepted = Accepted { seq: position.seq + 1, at_us: 0, node: 0, now: Instant::now() };
-            (check_change(state.log.content(), change, accepted), position)
+            (state.log.content().check_change(change, accepted), position)
         });
         match checked {
             Ok(()) => Ok(true),

@@ -5,7 +5,7 @@ use std::{fmt, sync::Arc, time::Instant};
 use futures_util::FutureExt as _;
 use tickwire_channels::{
     self as channels, Context, Flow, JoinRequest, Joining, Kind, Refusal, ReservedReply, Status, Stop,
-    channel::reason_payload, unstable::without_broadcasts,
+    channel::reason_payload,
 };
 use tickwire_rooms::{MaybeReady, RoomGuard};
 use tokio::sync::OwnedSemaphorePermit;
@@ -198,7 +198,7 @@ impl UserCodeChannel {
         }
         let response = response.map_or_else(channels::Payload::empty, |response| response.0);
         let joined = channels::Joined::new(self).reply(response);
-        Ok(if intercepts { without_broadcasts(joined) } else { joined })
+        Ok(if intercepts { joined.without_broadcasts() } else { joined })
     }
 
     fn refusal(&self, error: &Error) -> Refusal {

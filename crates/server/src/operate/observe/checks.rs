@@ -1,6 +1,6 @@
 //! The checks of `/readyz`.
 
-use tickwire_market::{feed::FeedState, unstable::refused_symbols};
+use tickwire_market::feed::FeedState;
 
 use super::Observer;
 use crate::{
@@ -50,7 +50,7 @@ impl Observer {
 
     pub(crate) fn history_health(&self) -> HistoryHealth {
         let mut health = self.persistence.history_health();
-        let refused = refused_symbols(&self.quotes.bars) + refused_symbols(&self.quotes.trade_bars);
+        let refused = self.quotes.bars.refused_symbols() + self.quotes.trade_bars.refused_symbols();
         let problem = (refused > 0).then(|| format!("the memory for bars is full, with no room for {refused} series"));
         health.add(HistoryFault::BarsFull, problem);
         health

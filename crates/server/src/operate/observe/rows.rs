@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 use tickwire_pubsub::MemberState;
 use tickwire_workers::{
     survey::{ClientReport, ClosedSocket, SocketNumber, SocketReport, UserReport},
-    unstable::{TopicLoad, topic_loads},
+    unstable::TopicLoad,
 };
 
 use super::{
@@ -28,7 +28,7 @@ impl Observer {
         let view = self.views().find(|view| view.name == query.view)?;
         let mut rows = match view.name {
             "sockets" => self.workers.pool().sockets(query.for_sockets()).await.iter().map(socket_row).collect(),
-            "topics" => topic_loads(self.workers.pool(), query.for_topics()).await.iter().map(topic_row).collect(),
+            "topics" => self.workers.pool().topic_loads(query.for_topics()).await.iter().map(topic_row).collect(),
             "users" => self.workers.users(query.for_users()).await.into_iter().map(user_row).collect(),
             "memory" => self.memory_parts().into_iter().map(memory_row).collect(),
             "nodes" => vec![self.node_row().await],

@@ -8,7 +8,7 @@ use std::{
 use tickwire_market::{
     Batch, Market, Quote, Symbol,
     feed::{Offered, QuoteSink, SinkError, unstable::Refusal},
-    unstable::{BookBudget, book_budget, book_of},
+    unstable::BookBudget,
 };
 use tickwire_timing::unstable::Throttle;
 
@@ -63,7 +63,7 @@ impl QuoteSink for FeedSink {
     }
 
     fn book_budget(&self) -> Arc<BookBudget> {
-        book_budget(&self.market)
+        self.market.book_budget()
     }
 
     async fn offer_with_books(&self, quotes: Vec<Quote>) -> Result<(Offered, Vec<(Symbol, Refusal)>), SinkError> {
@@ -79,7 +79,7 @@ impl QuoteSink for FeedSink {
                 Some(quote) if rejected.rejection.retryable() => offered.rest.push(quote),
                 Some(quote) => {
                     let code = rejected.rejection.code();
-                    let refusal = book_of(&quote).map(|_| Refusal::of_code(code));
+                    let refusal = quote.book().map(|_| Refusal::of_code(code));
                     // The feed repairs a gap by itself.
                     if refusal != Some(Refusal::Lost) {
                         self.log_rejection(&quote, code);

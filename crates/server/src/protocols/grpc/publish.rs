@@ -19,10 +19,7 @@ use futures_util::{
 };
 use http::HeaderMap;
 use metrics::counter;
-use tickwire_market::{
-    Batch, Rejected,
-    unstable::{FullReport, delayed_by},
-};
+use tickwire_market::{Batch, Rejected, unstable::FullReport};
 use tickwire_proto::unstable::v1 as pb;
 use tickwire_timing::Backoff;
 use tokio::task::{JoinError, JoinHandle};
@@ -190,7 +187,7 @@ impl Batches {
 
         self.source.turn_bytes += bytes;
         let waited = self.source.age.read(bytes, Instant::now());
-        self.offer(delayed_by(batch, waited));
+        self.offer(batch.delayed_by(waited));
         Ok(())
     }
 

@@ -9,7 +9,7 @@ use std::{
 
 use futures_util::{Stream, stream};
 use hashbrown::HashMap;
-use tickwire_market::{Moment, State, Symbol, unstable::latest_with_halt};
+use tickwire_market::{Moment, State, Symbol};
 use tickwire_proto::{unstable::v1::GetQuoteResponse, v1 as pb};
 use tickwire_pubsub::{Delivery, Topic};
 use tokio::time::Sleep;
@@ -198,7 +198,7 @@ pub(super) async fn get_quote(
     let request = call.with_deadline(only(request.into_inner())).await?;
     let symbol = Symbol::new(&request.symbol)?;
     settings.authorize(Actor::Client(&principal), Action::Read, &symbol.ticker_topic())?;
-    let latest = call.with_deadline(async { Ok(latest_with_halt(&state.market, &symbol).wait().await?) }).await?;
+    let latest = call.with_deadline(async { Ok(state.market.full_latest(&symbol).wait().await?) }).await?;
     let quote = protobuf::update(&latest.quote).ok_or_else(GrpcError::internal)?;
     let halt = latest.halt.as_deref().map(Into::into);
     let age_us = u64::try_from(latest.age.as_micros()).unwrap_or(u64::MAX);

@@ -8,7 +8,7 @@ use axum::{
 };
 use bytes::Bytes;
 use serde::Deserialize;
-use tickwire_market::unstable::{ViewShape, read_book};
+use tickwire_market::unstable::ViewShape;
 
 use super::{Client, PathText, not_at_edge, quotes::json_answer, symbol, topics::refusal, trades::not_read};
 use crate::{
@@ -48,7 +48,7 @@ pub(super) async fn read(
     let shape = shape.map_err(|detail| HttpProblem::bad_request("invalid_params", detail))?;
     let view = match settings.is_edge() {
         true => read_at_site(&state, reader, ViewName { symbol, shape }).await?,
-        false => read_book(&state.market, symbol.clone(), shape).await.map_err(|error| not_read(&symbol, error))?,
+        false => state.market.read_book(symbol.clone(), shape).await.map_err(|error| not_read(&symbol, error))?,
     };
     Ok(json_answer(view))
 }

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use axum::response::Response;
 use futures_util::{StreamExt as _, future::join, stream};
 use serde_json::{Value, json};
-use tickwire_market::{LatestError, Symbol, unstable::latest_with_halt};
+use tickwire_market::{LatestError, Symbol};
 
 use super::{
     listed_names, may_read,
@@ -30,7 +30,7 @@ pub(super) struct NamedQuotes<'a> {
 impl<'a> NamedQuotes<'a> {
     pub(super) async fn read(state: &Node, symbols: &'a [Symbol], settings: &ActiveSettings) -> Self {
         let read = |symbol| async move {
-            join(latest_with_halt(&state.market, symbol).wait(), state.derived_source.statistics_of(symbol)).await
+            join(state.market.full_latest(symbol).wait(), state.derived_source.statistics_of(symbol)).await
         };
         let reads: Vec<_> = symbols.iter().map(read).collect();
         let quotes: Vec<_> = stream::iter(reads).buffered(READS_AT_ONCE).collect().await;

@@ -15,7 +15,7 @@ use serde_json::{Value, json};
 use tickwire_market::{
     Batch, Latest, LatestError, Market, Rejected, Symbol,
     decode::{BodyError, decode_json, decode_ndjson},
-    unstable::{BodyNotes, FullReport, add_halt, latest_with_halt},
+    unstable::{BodyNotes, FullReport, add_halt},
 };
 use tickwire_pubsub::{NodeId, json::append_members};
 
@@ -264,7 +264,7 @@ pub(super) async fn one(
 ) -> Result<Response, HttpProblem> {
     let symbol = symbol(&text)?;
     may_read(&state.settings.load(), &client.principal, &symbol)?;
-    let latest = latest_with_halt(&state.market, &symbol).wait();
+    let latest = state.market.full_latest(&symbol).wait();
     let statistics = state.derived_source.statistics_of(&symbol).map(Ok);
     match future::try_join(latest, statistics).await {
         Ok((latest, statistics)) => {

@@ -11,7 +11,6 @@ use parking_lot::Mutex;
 use serde::{Deserialize, de::DeserializeOwned};
 use tickwire_channels::{
     Channel, Context, Flow, JoinRequest, Joined, Joining, Kind, Refusal, Status, channel::reason_payload,
-    unstable::without_broadcasts,
 };
 use tickwire_pubsub::Payload;
 use tickwire_timing::RateLimit;
@@ -79,7 +78,7 @@ impl WatchlistKind {
         let changes = [edited, channel.of_socket.renewals.subscribe(), self.0.settings.reloads()];
         let sender = Sender { list, socket, channel: handle };
         self.0.spawn(sender.run(changes));
-        Ok(without_broadcasts(Joined::new(channel).reply(reply)))
+        Ok(Joined::new(channel).reply(reply).without_broadcasts())
     }
 }
 

@@ -6,7 +6,6 @@ use tickwire_history::{Lifetime, Search, expire, keys::PRICES, saved_symbols};
 use tickwire_market::{
     Moment, Symbol,
     bars::{BarPrice, BarsQuery, Interval},
-    unstable::{deleted_us, is_known},
 };
 use tickwire_store::StoreError;
 use tokio::time::{Instant, sleep};
@@ -50,13 +49,13 @@ impl BarArchive {
 
         // The nodes of a shared store divide the work. A node that has just started may not know all owners.
         let is_due = |symbol: &Symbol| {
-            (!is_shared || market.owner_elsewhere(symbol).is_none()) && (round > 0 || is_known(market, symbol))
+            (!is_shared || market.owner_elsewhere(symbol).is_none()) && (round > 0 || market.is_known(symbol))
         };
         for price in PRICES {
             for symbol in saved_symbols(&*store, price, search).await?.into_iter().filter(is_due) {
                 let began = Instant::now();
                 if let Some(lifetime) = self.lifetime(&symbol, price, round).await
-                    && deleted_us(market, &symbol).is_none()
+                    && market.deleted_us(&symbol).is_none()
                 {
                     expire(&*store, price, &symbol, &lifetime, &self.ages).await?;
                 }
@@ -85,7 +84,7 @@ impl BarArchive {
         Some(Lifetime {
             days,
             end: seconds.last().map(|bar| bar.start.saturating_add(Interval::Second.micros())),
-            unowned_at: (!is_known(&self.quotes.market, symbol)).then(|| Moment::now().unix_us),
+            unowned_at: (!self.quotes.market.is_known(symbol)).then(|| Moment::now().unix_us),
         })
     }
 }

@@ -12,7 +12,6 @@ use tickwire_history::{
 use tickwire_market::{
     Moment, Symbol,
     bars::{BarPrice, Bars, BarsQuery, SeriesBar, UnsavedBars, row_keys, traded_until},
-    unstable::{has_backlog, mark_lost_past, set_archive_paused},
 };
 use tickwire_store::{Change, Entry, Store, StoreError};
 
@@ -88,15 +87,15 @@ impl<B: SeriesBar> SavedRows for BarRows<B> {
     }
 
     fn mark_losses(&self) {
-        mark_lost_past(&self.bars);
+        self.bars.mark_lost_past();
     }
 
     fn has_backlog(&self) -> bool {
-        has_backlog(&self.bars)
+        self.bars.has_backlog()
     }
 
     fn hold_back(&self, lacks_room: bool) {
-        set_archive_paused(&self.bars, lacks_room);
+        self.bars.set_archive_paused(lacks_room);
     }
 
     fn can_hold_back(&self) -> bool {

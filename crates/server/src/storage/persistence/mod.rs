@@ -39,7 +39,7 @@ use futures_util::{
 };
 use parking_lot::Mutex;
 use tickwire_history::save_changes;
-use tickwire_market::{Market, Symbol, UnsavedValues, unstable::expired_symbols};
+use tickwire_market::{Market, Symbol, UnsavedValues};
 use tickwire_pubsub::{MemberState, requests::PeerClient};
 use tickwire_store::{Change, Store, StoreConfig, StoreError, StoreStamp};
 use tickwire_timing::Backoff;
@@ -454,8 +454,7 @@ impl Persistence {
         }
         let (Some(store), Some(background)) = (self.store.lock().clone(), &self.background) else { return Ok(()) };
         // This locks the shards for a moment, so it must not happen at a low priority.
-        let unsaved =
-            if is_last { tickwire_market::unstable::take_final(&self.market) } else { self.market.take_unsaved() };
+        let unsaved = if is_last { self.market.take_final() } else { self.market.take_unsaved() };
         self.hold_back_rows(is_last);
         let collect = || self.rows().iter().for_each(|rows| rows.collect_unsaved());
         // The bars of many symbols take milliseconds, in which another thread must take over the links and requests of this one.
@@ -467,7 +466,7 @@ impl Persistence {
         }
 
         // After a crash, the next owner must know each trade of the saved bars, or it would count a resent one again.
-        tickwire_market::unstable::replicate_trades(&self.market);
+        self.market.replicate_trades();
 
         let (this, values_store) = (Arc::clone(self), Arc::clone(&store));
         let save = async move { this.save_values(&*values_store, unsaved, is_last).await };
@@ -497,7 +496,7 @@ impl Persistence {
 
     /// Returns whether this node has to continue from values that others have saved.
     async fn save_values(&self, store: &dyn Store, unsaved: UnsavedValues, is_last: bool) -> Result<bool, StoreError> {
-        let expired = expired_symbols(&unsaved);
+        let expired = unsaved.expired();
         let changed = unsaved.encode();
         let quotes = {
             let (mut state, now) = (self.state.lock(), Instant::now());

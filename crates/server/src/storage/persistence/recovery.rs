@@ -4,10 +4,7 @@ use std::time::Duration;
 
 use ::metrics::counter;
 use bytes::Bytes;
-use tickwire_market::{
-    Symbol,
-    unstable::{give_up_unloaded, set_read, unread_symbols},
-};
+use tickwire_market::Symbol;
 use tickwire_pubsub::unstable::ticks_every;
 use tickwire_store::{Store, StoreConfig, StoreError, Warning};
 
@@ -38,7 +35,7 @@ impl Persistence {
         let had_lacked = std::mem::replace(&mut self.state.lock().lacks_database, lacks_database);
         if !lacks_database {
             if had_lacked {
-                give_up_unloaded(&self.market);
+                self.market.give_up_unloaded();
             }
             self.market.saved_loaded();
         }
@@ -52,7 +49,7 @@ impl Persistence {
         }
         let mut ticks = ticks_every(INTERVAL);
         loop {
-            let symbols = unread_symbols(&self.market);
+            let symbols = self.market.unread_symbols();
             if let Some(store) = self.store().filter(|_| !symbols.is_empty())
                 && !matches!(self.read_symbols(&*store, &symbols).await, Ok(true))
             {
@@ -74,7 +71,7 @@ impl Persistence {
             // No other node reads these rows, and a symbol can have moved on.
             let unreadable = self.market.restore(rows.values().flatten().map(|row| row.value.clone()), false);
             counter!(metrics::STORE_UNREADABLE).increment(unreadable as u64);
-            some.iter().filter(|symbol| rows.contains_key(&key(symbol))).for_each(|it| set_read(&self.market, it));
+            some.iter().filter(|symbol| rows.contains_key(&key(symbol))).for_each(|it| self.market.mark_restored(it));
         }
         Ok(has_all)
     }

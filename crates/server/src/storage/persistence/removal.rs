@@ -6,7 +6,7 @@ use std::{
 };
 
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
-use tickwire_market::{LatestError, Symbol, unstable::is_kept};
+use tickwire_market::{LatestError, Symbol};
 use tickwire_pubsub::{Member, MemberState};
 use tickwire_store::{Change, Entry, Store, StoreError, Warning};
 
@@ -64,7 +64,7 @@ impl Persistence {
         let unused = stream::iter(expired).map(async |(key, stamp)| {
             let symbol = Symbol::new(&String::from_utf8_lossy(&key[QUOTES.len()..])).ok();
             let is_unused = match &symbol {
-                Some(symbol) => !is_kept(&self.market, symbol) && self.is_unused(symbol).await,
+                Some(symbol) => !self.market.is_kept(symbol) && self.is_unused(symbol).await,
                 None => true,
             };
             is_unused.then_some(Change::Delete { key, stamp })

@@ -7,7 +7,7 @@ use std::{
 
 use bytes::Bytes;
 use parking_lot::Mutex;
-use tickwire_market::{Market, Symbol, unstable::set_removed};
+use tickwire_market::{Market, Symbol};
 use tickwire_store::{Change, Entry, StoreStamp};
 
 use crate::runtime::saved_rows::SavedRows;
@@ -46,7 +46,7 @@ impl SavedRows for RemovedSymbols {
         let mut unreadable = 0;
         for Entry { key, stamp, .. } in saved {
             match Symbol::new(&String::from_utf8_lossy(&key[PREFIX.len()..])) {
-                Ok(symbol) => set_removed(&self.market, symbol, stamp.clock),
+                Ok(symbol) => self.market.set_removed(symbol, stamp.clock),
                 Err(_) => unreadable += 1,
             }
             self.delete_later(key, stamp);

@@ -9,7 +9,7 @@ use futures_util::{StreamExt as _, stream::FuturesUnordered};
 use hashbrown::HashMap;
 use parking_lot::Mutex;
 use tickwire_faults::{Unit, point};
-use tickwire_market::{Market, unstable::read_books};
+use tickwire_market::Market;
 use tickwire_pubsub::{Broadcast, NodeId, PubSub, unstable::ticks_every};
 use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
@@ -102,7 +102,7 @@ impl Poller {
 
     async fn read(&self, owner: Option<&NodeId>, questions: &[Question]) {
         let queries: Vec<_> = questions.iter().map(|question| question.query.clone()).collect();
-        let answers = read_books(&self.market, owner, &queries).await;
+        let answers = self.market.read_books(owner, &queries).await;
         let now = Instant::now();
         let answered = questions.iter().zip(answers);
         let changed = answered.filter_map(|(question, answer)| self.board.lock().answer(question, answer, now));

@@ -6,7 +6,7 @@ use tickwire_market::{
     Symbol,
     bars::{AnyBar, Bars, BarsQuery, Interval, SeriesBar, TradeBar},
     statistics::{Activity, Statistics},
-    unstable::{Halt, SessionState, TradingDays, own_event_us, own_halt},
+    unstable::{Halt, SessionState, TradingDays},
 };
 
 use super::Quotes;
@@ -57,7 +57,7 @@ impl Quotes {
     /// The same with its trading day and its session.
     pub(crate) fn own_last_day(&self, symbol: &Symbol, now_us: i64) -> LastDay {
         let days = self.own_days(symbol).map(Box::new);
-        let halt = own_halt(&self.market, symbol);
+        let halt = self.market.own_halt(symbol);
         LastDay { days, halt, session: self.sessions.state(symbol, now_us), ..self.own_24_hours(symbol, now_us) }
     }
 
@@ -93,7 +93,7 @@ impl Quotes {
         let query = BarsQuery { interval: Interval::Minute, from: None, to: None, limit: 1 };
         let minutes = [self.bars.read(symbol, query), self.trade_bars.read(symbol, query)];
         let newest = minutes.iter().flat_map(|it| &it.prices.bars).map(|bar| bar.start).max();
-        newest.zip(own_event_us(&self.market, symbol)).is_some_and(|(bar, value)| value.saturating_sub(bar) > BEHIND_US)
+        newest.zip(self.market.own_event_us(symbol)).is_some_and(|(bar, value)| value.saturating_sub(bar) > BEHIND_US)
     }
 }
 

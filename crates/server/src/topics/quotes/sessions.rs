@@ -9,7 +9,7 @@ use tickwire_market::{
     Answer, Symbol,
     bars::Interval,
     calendar::{Calendar, MarketHours, Period},
-    unstable::{Delays, SessionState, end_of_bar, halted_symbols},
+    unstable::{Delays, SessionState, end_of_bar},
 };
 
 use super::Quotes;
@@ -84,7 +84,7 @@ impl Sessions {
 impl Quotes {
     /// The number of owned symbols that expect no prices, because their market is closed or they are halted.
     pub(crate) fn closed_symbols(&self, now_us: i64) -> usize {
-        let halted = halted_symbols(&self.market);
+        let halted = self.market.halted_symbols();
         if self.sessions.calendar.is_none() {
             return halted.len();
         }

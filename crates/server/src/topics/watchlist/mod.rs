@@ -18,7 +18,7 @@ use std::sync::{
 use ::metrics::{Counter, Gauge, counter, gauge};
 use hashbrown::HashMap;
 use parking_lot::Mutex;
-use tickwire_market::{Symbol, unstable::is_known};
+use tickwire_market::Symbol;
 use tickwire_pubsub::{PubSub, ReaderHub};
 use tokio::{runtime::Handle, sync::Notify, time::Instant};
 
@@ -106,7 +106,7 @@ impl Watchlists {
         let is_new = !symbols.contains_key(name);
         let is_full = symbols.len() >= market.config().symbols_max.saturating_add(UNQUOTED_MAX);
         // Invented names must not keep out the real symbols of other clients.
-        if is_new && is_full && !is_known(market, name) {
+        if is_new && is_full && !market.is_known(name) {
             return None;
         }
         let symbol = Arc::clone(symbols.entry(name.clone()).or_insert_with(|| WatchedSymbol::new(name.clone())));

@@ -13,14 +13,8 @@ use serde::Deserialize;
 use serde_json::value::RawValue;
 use slab::Slab;
 use smallvec::SmallVec;
-use tickwire_market::{
-    JoinRequest, Market, State, Symbol,
-    unstable::{Halt, join_with_halt},
-};
-use tickwire_pubsub::{
-    Broadcast, Class, ReaderEnd, ReaderHub, ReaderQueue, Role,
-    unstable::{is_stale_status, resume_reader},
-};
+use tickwire_market::{JoinRequest, Market, State, Symbol, unstable::Halt};
+use tickwire_pubsub::{Broadcast, Class, ReaderEnd, ReaderHub, ReaderQueue, Role};
 use tokio::time::Instant;
 
 use super::{
@@ -107,7 +101,7 @@ impl WatchedSymbol {
         let subscription = queue.subscribe(&self.name.ticker_topic()).expect("a new queue has no topic");
         let request = JoinRequest { symbol: self.name.clone(), since: None, merge_missed: true };
         // An edge node refuses a symbol that its core has not sent yet, but may send later.
-        let snapshot = join_with_halt(&market, request).wait().await.ok();
+        let snapshot = market.full_snapshot(request).wait().await.ok();
         subscription.start(snapshot.as_ref().and_then(|snapshot| snapshot.floor));
         let mut newest = self.newest.lock();
         newest.is_live = snapshot.as_ref().is_some_and(|snapshot| snapshot.status.state == State::Ok);
@@ -175,7 +169,7 @@ impl Newest {
         let mut deliveries = Vec::new();
         while let Some(queue) = &mut self.queue {
             if queue.take(waker, now, &mut deliveries) == Err(ReaderEnd::SlowReader) {
-                resume_reader(queue, &mut deliveries);
+                queue.resume(&mut deliveries);
             }
             if deliveries.is_empty() {
                 return;
@@ -194,7 +188,7 @@ impl Newest {
         let was_live = self.is_live;
         match message.class {
             Class::Latest(Role::Update) => self.set_quote(Some(message.payload.bytes())),
-            Class::Latest(Role::Status) => self.is_live = !is_stale_status(message),
+            Class::Latest(Role::Status) => self.is_live = !message.is_stale_status(),
             Class::Latest(Role::Snapshot) => {
                 let Snapshot { quote, status } = serde_json::from_slice(message.payload.bytes()).unwrap_or_default();
                 self.set_quote(quote.map(|quote| quote.get().as_bytes()));

@@ -1,6 +1,6 @@
 //! What the reader remembers about one instrument, to complete its quotes and to notice lost trades.
 
-use tickwire_quotes::unstable::{Book, mark_gap};
+use tickwire_quotes::unstable::Book;
 use tickwire_quotes::{Decimal, Quote, QuoteFields, Rejection, Sides, Symbol, TradeAction, parse_whole};
 
 use crate::profile::{record::Record, rule::Rule, scale::Scale};
@@ -49,7 +49,7 @@ impl Instrument {
             self.best.quote_ts = quote.ts();
         }
         if quote.trade().is_some_and(|terms| terms.action == TradeAction::New) && std::mem::take(&mut self.has_gap) {
-            mark_gap(&mut quote);
+            quote.mark_gap();
         }
         Ok(Some(quote))
     }

@@ -18,7 +18,7 @@ fn played(lines: &[String], repeat: bool) -> (String, Vec<String>) {
     let path = folder.path().join("depth.jsonl");
     std::fs::write(&path, lines.join("\n")).unwrap();
     let mut timeline = with_depth(ReplayConfig { repeat, ..at_once(vec![path]) });
-    let describe = |tick: Tick| match book_of(&tick.quote).map(|record| record.fields()) {
+    let describe = |tick: Tick| match tick.quote.book().map(|record| record.fields()) {
         Some(book) => format!("{}{}", book.kind.as_str(), book.seq.map(|seq| format!(" {seq}")).unwrap_or_default()),
         None => "quote".to_owned(),
     };
@@ -101,8 +101,7 @@ fn recorded_depth_has_the_best_prices_that_the_venue_states() {
     let stated: HashMap<_, _> =
         tickers.map(|it| (it.update_id, [it.bid.zip(it.bid_size), it.ask.zip(it.ask_size)])).collect();
     let mut timeline = with_depth(at_once(vec![path]));
-    let mut records =
-        std::iter::from_fn(|| timeline.next_tick()).take(5_000).filter_map(|it| book_of(&it.quote).cloned());
+    let mut records = std::iter::from_fn(|| timeline.next_tick()).take(5_000).filter_map(|it| it.quote.book().cloned());
     let mut book = Book::new(&records.next().unwrap(), Book::LEVELS_MAX);
     let mut compared = 0;
     for record in records {

@@ -1,6 +1,6 @@
 //! What records, notices and replicas say about how recent a value is. None of this changes the status by itself.
 
-use tickwire_quotes::unstable::{InputAge, Recency, recency_of};
+use tickwire_quotes::unstable::{InputAge, Recency};
 
 use super::Liveness;
 use crate::{
@@ -24,7 +24,7 @@ impl Liveness {
         let has_sides = quote.sides().is_some();
         if self.needs_recency_of(quote) {
             let has_last = quote.last().is_some() && quote.trade().is_none();
-            self.take_recency(recency_of(quote), Parts { has_sides, has_last }, value, now);
+            self.take_recency(quote.recency(), Parts { has_sides, has_last }, value, now);
         }
 
         self.renew(has_sides, now);
@@ -35,7 +35,7 @@ impl Liveness {
     #[inline]
     pub(crate) fn accept_trade(&mut self, trade: &Quote, value: &Value, now: Moment) {
         if self.needs_recency_of(trade) {
-            self.take_recency(recency_of(trade), Parts { has_sides: false, has_last: true }, value, now);
+            self.take_recency(trade.recency(), Parts { has_sides: false, has_last: true }, value, now);
             self.accept_last_price(now);
         }
     }
@@ -124,7 +124,7 @@ impl Liveness {
     /// Whether a record changes the recency of the value.
     #[inline]
     fn needs_recency_of(&self, record: &Quote) -> bool {
-        self.caveats.input_age().is_some() || recency_of(record) != Recency::default()
+        self.caveats.input_age().is_some() || record.recency() != Recency::default()
     }
 
     #[cold]

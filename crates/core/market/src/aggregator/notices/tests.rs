@@ -6,14 +6,13 @@ use prost::Message as _;
 use serde_json::{Value, json};
 use tickwire_proto::unstable::v1 as pb;
 use tickwire_pubsub::ReaderQueue;
-use tickwire_quotes::unstable::{Recency, ViewShape, notice_quote, set_recency};
+use tickwire_quotes::unstable::{Recency, ViewShape};
 
 use super::*;
 use crate::{
     Answer, Batch, Clock, IngestReport, Market, MarketConfig,
     decode::{decode_csv, decode_json, decode_ndjson, decode_publish},
     fixtures::{json_field, lone_market, symbol},
-    market::books::read_book,
 };
 
 /// A market with `stale_after = "5s"`, and a stream that reads the symbol `A`.
@@ -64,7 +63,7 @@ impl Bench {
     }
 
     fn notify(&mut self, ts: Option<i64>, notice: Notice, seconds: u64) -> String {
-        assert_eq!(self.offer(delayed(notice_quote(symbol("A"), ts, notice), seconds)), IngestReport::default());
+        assert_eq!(self.offer(delayed(Quote::new_notice(symbol("A"), ts, notice), seconds)), IngestReport::default());
         self.events()
     }
 
@@ -80,7 +79,7 @@ impl Bench {
 
     /// The number of the book, and why it is stale.
     async fn book(&self) -> [String; 2] {
-        let view = read_book(&self.market, symbol("A"), ViewShape { depth: 1, step: None }).await.unwrap();
+        let view = self.market.read_book(symbol("A"), ViewShape { depth: 1, step: None }).await.unwrap();
         ["book_seq", "reason"].map(|key| json_field(&view, key))
     }
 }
@@ -92,7 +91,7 @@ fn batch(records: Value) -> Batch {
 }
 
 fn delayed(mut record: Quote, seconds: u64) -> Batch {
-    set_recency(&mut record, Recency { delay: Duration::from_secs(seconds), is_stale: false });
+    record.set_recency(Recency { delay: Duration::from_secs(seconds), is_stale: false });
     vec![record].into()
 }
 
@@ -151,7 +150,7 @@ fn failed_source_makes_a_ticker_stale_unless_it_has_a_later_value() {
     assert_eq!(bench.notify(None, confirmed("1"), 0), "ok");
     assert_eq!(bench.notify(None, Notice::Stale, 0), "stale");
     assert_eq!(bench.send(json!({"bid": 2})), "update ok");
-    bench.offer(vec![notice_quote(symbol("B"), None, Notice::Stale)].into());
+    bench.offer(vec![Quote::new_notice(symbol("B"), None, Notice::Stale)].into());
     assert_eq!(bench.market.symbols(), 1);
 }
 

@@ -5,7 +5,7 @@ use std::{hash::RandomState, sync::Arc};
 use super::{Apply, Bars, BarsConfig, Lane, inputs};
 use crate::bars::{BarPrices, SeriesBar, TradeBar};
 
-/// Both series. Their updates wait for [`step_bars`].
+/// Both series. Their updates wait for [`Bars::step`].
 #[must_use]
 pub fn stepped_bars(config: &BarsConfig) -> (Bars, Bars<TradeBar>) {
     (series(config, inputs::apply_updates), series(config, inputs::apply_trades))
@@ -18,7 +18,10 @@ fn series<B: SeriesBar>(config: &BarsConfig, apply: Apply<B>) -> Bars<B> {
     Bars { lanes: Arc::new([lane]), hasher: RandomState::new(), unconfirmed: Arc::default(), sent: Arc::default() }
 }
 
-/// Adds the waiting updates to the bars.
-pub fn step_bars<B: SeriesBar>(bars: &Bars<B>) {
-    bars.lanes.iter().for_each(Lane::work);
+impl<B: SeriesBar> Bars<B> {
+    /// Adds the waiting updates to the bars.
+    #[doc(hidden)]
+    pub fn step(&self) {
+        self.lanes.iter().for_each(Lane::work);
+    }
 }

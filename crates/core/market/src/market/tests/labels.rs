@@ -13,7 +13,7 @@ use crate::{
     decode::decode_json,
     fixtures::{json_field, symbol},
     ownership::forward_wire,
-    unstable::{offer_counted, rename_reserved_publishers},
+    unstable::rename_reserved_publishers,
 };
 
 /// What a record has besides its labels. The last two are refused, and become notices.
@@ -89,7 +89,7 @@ impl TickRecorder for Effects {
 
 impl Effects {
     fn publish(&self, market: &Market, batch: Batch) {
-        let report = offer_counted(market, batch.clone()).wait().now_or_never().unwrap();
+        let report = market.offer_from_client(batch.clone()).wait().now_or_never().unwrap();
         let codes = Vec::from_iter(report.rejected.iter().map(|it| it.rejection.code()));
         self.0.lock().push(format!("{:?}", (report.accepted, report.duplicates, codes)));
 

@@ -5,7 +5,7 @@ use std::{sync::Arc, time::Duration};
 use prost::Message as _;
 use tickwire_proto::mesh::v1 as pb;
 use tickwire_pubsub::{EpochClock, Member, MemberState, NodeId, View};
-use tickwire_quotes::unstable::{Notice, Recency, identified_notice, notice_quote, set_recency};
+use tickwire_quotes::unstable::{Notice, Recency};
 
 use crate::{
     Market, MarketConfig, Moment, Quote, QuoteFields, State,
@@ -44,7 +44,7 @@ async fn stored_marks(market: &Market, state: State) -> Vec<String> {
 
 fn late_quote() -> Quote {
     let mut late = quote_with("A", 1, |fields| fields.last = fields.bid);
-    set_recency(&mut late, Recency { delay: Duration::from_secs(2), is_stale: false });
+    late.set_recency(Recency { delay: Duration::from_secs(2), is_stale: false });
     late
 }
 
@@ -88,7 +88,7 @@ async fn causes_of_staleness_are_bits_below_their_revision() {
         (Notice::Refused { has_sides: true, has_last: false }, "tickwire-inputs/causes 517"),
         (Notice::Refused { has_sides: false, has_last: true }, "tickwire-inputs/causes 521"),
     ] {
-        let market = market_with([late_quote(), notice_quote(symbol("A"), None, notice)]);
+        let market = market_with([late_quote(), Quote::new_notice(symbol("A"), None, notice)]);
         assert_eq!(stored_marks(&market, State::Stale).await, ["tickwire-inputs/stale 2000000", causes]);
     }
 
@@ -129,7 +129,7 @@ fn handover_has_the_ids_of_refused_records_behind_a_prefix() {
     let mut shard = Aggregator::new(Arc::default(), Arc::new(SymbolBudget::new(1)), epoch(1), Some(directory), now);
 
     let refused = QuoteFields { id: Some("bad".into()), ..QuoteFields::new(symbol("B3")) };
-    let refused = identified_notice(refused, Notice::Refused { has_sides: true, has_last: false }, None);
+    let refused = Quote::new_identified_notice(refused, Notice::Refused { has_sides: true, has_last: false }, None);
     published(&[], |out| {
         shard.apply(&quote_with("B3", 1, |fields| fields.id = Some("good".into())), now, out).unwrap();
         shard.apply(&refused, now, out).unwrap();

@@ -498,7 +498,7 @@ async fn new_owner_answers_for_bars_when_they_have_arrived_or_after_a_second() {
     assert_eq!(take(&a.market, vec![quote("B3", 1), quote("B5", 1)]).accepted, 2);
     old.updates.lock().remove(&symbol("B5"));
     let b = start_with(&network, &NodeId::new("b", 1), vec![StatefulTap::new("bars")]);
-    let has_states = || ["B3", "B5"].map(|name| crate::unstable::has_derived_state(&b.market, &symbol(name)));
+    let has_states = || ["B3", "B5"].map(|name| b.market.has_derived_state(&symbol(name)));
     while b.market.owned_symbols().len() < 2 {
         a.market.hand_over_misplaced().await;
         tokio::time::sleep(Duration::from_millis(5)).await;

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use serde::Deserialize;
 use serde_json::value::RawValue;
-use tickwire_broker::{Message, Published, Qos, Refusal as MessageRefusal, UserDelivery, unstable::take_kept_on};
+use tickwire_broker::{Message, Published, Qos, Refusal as MessageRefusal, UserDelivery};
 use tickwire_channels::{
     Channel, Context, Flow, JoinRequest, Joined, Joining, Kind, Refusal, Status, channel::reason_payload,
     json::canonical,
@@ -50,7 +50,7 @@ impl Kind for MessagesKind {
         let topic = topic_of(&request.topic);
         let broker = Arc::clone(&self.devices.broker);
         Joining::later(async move {
-            let kept = take_kept_on(&broker, &topic).await;
+            let kept = broker.take_kept_on(&topic).await;
             Ok(kept.iter().fold(joined, |joined, message| joined.push(EVENT, to_payload(&message.payload))))
         })
     }

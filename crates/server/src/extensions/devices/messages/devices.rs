@@ -9,10 +9,7 @@ use std::{
 use ::metrics::gauge;
 use futures_util::future::join_all;
 use hashbrown::HashSet;
-use tickwire_broker::{
-    Broker, BrokerParts, Limits, Message, Published, SessionId, StoreKind,
-    unstable::{held_sessions, overrun_slow_clients, slow_clients},
-};
+use tickwire_broker::{Broker, BrokerParts, Limits, Message, Published, SessionId, StoreKind};
 use tickwire_mqtt::{Filter, Reason};
 use tickwire_pubsub::Topic;
 
@@ -70,7 +67,7 @@ impl Devices {
             store: store.map(|store| if store.is_shared() { StoreKind::Shared } else { StoreKind::Own }),
         });
         if settings.extra.overruns_slow_clients {
-            overrun_slow_clients(&broker);
+            broker.overrun_slow_clients();
         }
         Self { broker, core, limits, has_gateways }
     }
@@ -110,7 +107,7 @@ impl Devices {
         for (name, value) in [
             (metrics::SESSIONS, usage.sessions),
             (metrics::SUBSCRIPTIONS, usage.subscriptions),
-            (metrics::SLOW, slow_clients(&self.broker)),
+            (metrics::SLOW, self.broker.slow_clients()),
             (metrics::QUEUED, usage.queued_messages),
             (metrics::QUEUED_BYTES, usage.queued_bytes),
             (metrics::SENDING_BYTES, usage.sending_bytes),
@@ -128,7 +125,7 @@ impl Devices {
 
 impl Sessions for Devices {
     fn count(&self) -> usize {
-        held_sessions(&self.broker)
+        self.broker.held_session_count()
     }
 
     fn disconnect(&self, Selection { users, ids }: &Selection) {

@@ -5,7 +5,6 @@ use std::{sync::Arc, time::Duration};
 use bytes::Bytes;
 use hashbrown::HashMap;
 use smallvec::SmallVec;
-use tickwire_auth::unstable::entitlements_of;
 use tickwire_broker::Subscribed;
 use tickwire_market::Answer;
 use tickwire_mqtt::{Filter, Message, Qos, Reason, write};
@@ -269,7 +268,7 @@ impl Turn<'_> {
         let settings = self.mqtt.devices.settings();
         let catalog = Arc::clone(&self.mqtt.devices.core.catalog);
         let Some(socket) = self.mqtt.socket(key) else { return };
-        let is_licensed = !entitlements_of(&socket.client.principal).is_empty() || !settings.delays.is_empty();
+        let is_licensed = !socket.client.principal.entitlements().is_empty() || !settings.delays.is_empty();
         let is_refused = |name: &str| match name.starts_with(DEVICE_PREFIX) || is_licensed {
             true => Topics(&settings).may_read(&catalog, &socket.client.principal, name).is_err(),
             false => Topics(&settings).check_guard(&socket.client.principal, name).is_err(),

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use tickwire_broker::{Destination, Receiving, Refusal, unstable::is_too_large_for_core};
+use tickwire_broker::{Destination, Receiving, Refusal};
 use tickwire_mqtt::{Ack, Message, Publish, Qos, Reason, Version, write};
 use tickwire_pubsub::Topic;
 
@@ -138,7 +138,7 @@ impl Turn<'_> {
     fn at_site(&self, verdict: Verdict, topic: &str, publish: &Publish<'_>) -> Verdict {
         let bytes = topic.len() + publish.payload.len() + publish.forwarded().map_or(0, |properties| properties.len());
         match verdict.refusal {
-            Some(Refusal::NoRoom) if is_too_large_for_core(&self.mqtt.devices.broker, bytes) => verdict.reason.into(),
+            Some(Refusal::NoRoom) if self.mqtt.devices.broker.is_too_large_for_core(bytes) => verdict.reason.into(),
             _ => verdict,
         }
     }

@@ -9,9 +9,7 @@ use std::{
 use futures_util::{StreamExt as _, future::BoxFuture, stream::FuturesUnordered};
 use hashbrown::HashMap;
 use tickwire_edge::{Follow, FromCore};
-use tickwire_market::{
-    JoinRefusal, JoinRequest, Symbol, TRADES_PREFIX, TradeJoin, symbol_of_internal_topic, unstable::join_with_halt,
-};
+use tickwire_market::{JoinRefusal, JoinRequest, Symbol, TRADES_PREFIX, TradeJoin, symbol_of_internal_topic};
 use tickwire_pubsub::{SinkId, Stamp, Subscription, Topic};
 use tokio_util::sync::DropGuard;
 
@@ -232,7 +230,7 @@ impl Interest {
         };
         *is_asked = false;
         let request = JoinRequest { symbol: symbol.clone(), since: None, merge_missed: false };
-        let joined = join_with_halt(&self.links.node.market, request);
+        let joined = self.links.node.market.full_snapshot(request);
         let (topic, updates) = (topic.clone(), Arc::clone(&self.link.updates));
         self.joins.push(Box::pin(async move {
             match joined.wait().await {

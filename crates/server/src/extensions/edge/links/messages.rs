@@ -9,11 +9,8 @@ use std::{
 use bytes::Bytes;
 use futures_util::future::join_all;
 use serde_json::json;
-use tickwire_broker::{Message, Published, Qos, Refusal, has_too_many_levels, is_valid_topic, unstable::admit_sent_at};
-use tickwire_edge::{
-    Batch, Confirmation, FromCore, QueuedMessage, Receipt, Step,
-    unstable::{last_sent_us, with_last_sent},
-};
+use tickwire_broker::{Message, Published, Qos, Refusal, has_too_many_levels, is_valid_topic};
+use tickwire_edge::{Batch, Confirmation, FromCore, QueuedMessage, Receipt, Step};
 use tickwire_market::Moment;
 use tickwire_mqtt::with_user_properties;
 use tickwire_pubsub::{Pattern, Topic};
@@ -150,7 +147,7 @@ impl ReceiptRecord<'_> {
         let began = Instant::now();
         while began.elapsed() < PATIENCE / 4 {
             let read = self.read();
-            if self.write(&read, with_last_sent(read.receipt.finished(link.number, end), sent_us)).await {
+            if self.write(&read, read.receipt.finished(link.number, end).with_last_sent(sent_us)).await {
                 return;
             }
             tokio::time::sleep(RETRY).await;
@@ -246,7 +243,7 @@ impl SiteLinks {
             if portion.is_empty() {
                 continue;
             }
-            progress.sent_us = progress.sent_us.max(last_sent_us(record.read().receipt));
+            progress.sent_us = progress.sent_us.max(record.read().receipt.last_sent_us());
             let count = portion.len();
             let began = Instant::now();
             let published = self.publish_all(link, queue, portion.into_iter(), &mut confirmation, progress).await;
@@ -292,7 +289,7 @@ impl SiteLinks {
                 }
                 Ok((message, expires_in)) => {
                     let is_to_retain = message.retain;
-                    let message = admit_sent_at(broker, message, sent_us);
+                    let message = broker.admit_sent_at(message, sent_us);
                     if is_to_retain && !message.retain {
                         let cause =
                             format_args!("{:?} has changed since {} took it", truncated(&queued.topic), link.site);

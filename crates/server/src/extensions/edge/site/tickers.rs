@@ -7,7 +7,7 @@ use std::{
 };
 
 use hashbrown::HashMap;
-use tickwire_edge::{Lookup, Mirror, unstable::mirrored_halt};
+use tickwire_edge::{Lookup, Mirror};
 use tickwire_market::{
     Answer, JoinRefusal, JoinRequest, JoinSnapshot, Latest, MarketConfig, Moment, Symbol, Upstream, unstable::Halt,
 };
@@ -121,7 +121,7 @@ impl Upstream for Site {
     }
 
     fn halt(&self, symbol: &Symbol) -> Option<Arc<Halt>> {
-        mirrored_halt(&self.followed.lock().mirror, &symbol.ticker_topic())
+        self.followed.lock().mirror.halt(&symbol.ticker_topic())
     }
 
     fn symbols(&self) -> Vec<Symbol> {

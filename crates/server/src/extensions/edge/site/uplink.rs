@@ -12,7 +12,7 @@ use hashbrown::{HashMap, HashSet};
 use tickwire_edge::{
     Action, CoreHeartbeat, Follow, FrameCodec, FromCore, FromSite, HEARTBEAT_INTERVAL, Hello, SILENCE_MAX,
     SiteHeartbeat, SitePacket, Uplinks,
-    unstable::{Lag, ReceivedBytes, SiteNotice, set_late, silence_max, with_heartbeat},
+    unstable::{Lag, ReceivedBytes, SiteNotice, silence_max},
 };
 use tickwire_market::{Moment, Symbol, Upstream as _};
 use tickwire_pubsub::{Broadcast, Members as _, Pattern, Topic, requests::Handlers};
@@ -87,7 +87,7 @@ impl Site {
         let started_at = Instant::now();
         let mut task = Task {
             handlers: received::handlers(Arc::clone(&self), &parts, started_at),
-            uplinks: with_heartbeat(Uplinks::new(self.config.core.len(), Instant::now()), self.config.heartbeat),
+            uplinks: Uplinks::new(self.config.core.len(), Instant::now()).with_heartbeat(self.config.heartbeat),
             site: Arc::clone(&self),
             parts,
             links: HashMap::new(),
@@ -138,7 +138,7 @@ impl Task {
             return;
         }
         let mut messages = Vec::new();
-        set_late(&mut self.site.followed.lock().mirror, is_late, Moment::now(), &mut messages);
+        self.site.followed.lock().mirror.set_late(is_late, Moment::now(), &mut messages);
         self.publish(&messages);
         self.parts.states.mark_copies(|topic| is_late || !active.states.contains(topic));
         if is_late {

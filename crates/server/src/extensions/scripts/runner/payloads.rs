@@ -2,7 +2,7 @@
 
 use std::{borrow::Cow, sync::Arc};
 
-use tickwire_logic::{Call, Client, Manifest, unstable::takes_bytes};
+use tickwire_logic::{Call, Client, Manifest};
 use tickwire_pubsub::Payload;
 
 use super::{Scripts, canonical};
@@ -10,7 +10,7 @@ use super::{Scripts, canonical};
 /// A call as a version gets it. Calls of `device` wait with their bytes, because the version can change before they run.
 pub(super) fn decoded<'a>(call: &'a Call, manifest: &Manifest) -> Cow<'a, Call> {
     match call {
-        Call::Device { device, path, payload } if !takes_bytes(manifest) => {
+        Call::Device { device, path, payload } if !manifest.takes_bytes() => {
             let payload = canonical(Payload::Json(payload.bytes().clone()));
             Cow::Owned(Call::Device { device: Arc::clone(device), path: Arc::clone(path), payload })
         }
@@ -22,6 +22,6 @@ impl Scripts {
     /// Whether the guard of a room gets the messages of this device as bytes.
     pub(crate) fn takes_bytes(&self, name: &str, device: &Client) -> bool {
         let version = self.find(name).and_then(|script| script.version_for(&device.subject()));
-        version.is_some_and(|version| takes_bytes(version.manifest()))
+        version.is_some_and(|version| version.manifest().takes_bytes())
     }
 }

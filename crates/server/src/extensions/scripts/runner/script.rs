@@ -170,7 +170,7 @@ impl Running {
 
 impl Version {
     pub(crate) fn may_change_states(&self) -> bool {
-        tickwire_logic::unstable::may_change_states(&self.compiled)
+        self.compiled.may_change_states()
     }
 
     pub(crate) fn manifest(&self) -> &Manifest {

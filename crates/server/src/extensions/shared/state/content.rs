@@ -3,9 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use tickwire_state::{
-    Accepted, Change, Key, Record, Records, RecordsPart, Refusal, Version, unstable::unsaved_records,
-};
+use tickwire_state::{Accepted, Change, Key, Record, Records, RecordsPart, Refusal, Version};
 use tickwire_store::StoreStamp;
 
 use super::{sent::SentChanges, wire};
@@ -38,7 +36,7 @@ impl Content for Records {
     const KIND: SharedKind = SharedKind::State;
 
     fn take_unsaved(&mut self, after: u64) -> RecordsPart {
-        unsaved_records(self, after)
+        self.unsaved_records(after)
     }
 
     /// Each record has its own version, so that a former home cannot replace later ones.

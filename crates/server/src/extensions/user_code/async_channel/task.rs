@@ -3,7 +3,6 @@
 use std::{future::poll_fn, sync::Arc};
 
 use futures_util::FutureExt as _;
-use tickwire_channels::unstable::{flush, is_behind};
 use tokio::{sync::oneshot, task::JoinHandle};
 
 use super::{AsyncChannel, ClientEvent, mailbox::Input};
@@ -89,8 +88,8 @@ impl Runner {
         // A busy channel must not keep the others from its thread.
         tokio::task::consume_budget().await;
         poll_fn(|context| {
-            if self.flush.is_none() && (self.client.mailbox.needs_flush() || is_behind(&self.client.handle)) {
-                self.flush = Some(flush(&self.client.handle));
+            if self.flush.is_none() && (self.client.mailbox.needs_flush() || self.client.handle.is_behind()) {
+                self.flush = Some(self.client.handle.flush());
             }
             self.flush.take_if(|flush| flush.poll_unpin(context).is_ready());
             self.client.mailbox.poll_next(context.waker(), self.flush.is_none())

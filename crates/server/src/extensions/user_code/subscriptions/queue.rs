@@ -7,7 +7,7 @@ use std::{
     time::Duration,
 };
 
-use tickwire_pubsub::{Class, Delivery, OriginId, ReaderEnd, ReaderQueue, Stamp, Topic, unstable::resume_reader};
+use tickwire_pubsub::{Class, Delivery, OriginId, ReaderEnd, ReaderQueue, Stamp, Topic};
 use tokio::time::{Instant, Sleep};
 
 use super::Event;
@@ -95,7 +95,7 @@ impl EventQueue {
                 waker.wake_by_ref();
             }
         }
-        let dropped = (taken == Err(ReaderEnd::SlowReader)).then(|| resume_reader(queue, &mut deliveries));
+        let dropped = (taken == Err(ReaderEnd::SlowReader)).then(|| queue.resume(&mut deliveries));
         if deliveries.is_empty() {
             return false;
         }

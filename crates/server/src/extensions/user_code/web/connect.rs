@@ -6,7 +6,6 @@ use std::{
     time::Duration,
 };
 
-use tickwire_auth::unstable::with_generation;
 use tokio_util::task::AbortOnDropHandle;
 
 use super::{Credentials, Login};
@@ -58,7 +57,7 @@ impl UserCode {
         let address = credentials.address.ip();
         let generation = settings.fixed.revocations.generation();
         let Some(principal) = self.run_hook(credentials, Arc::clone(&settings.auth)).await? else { return Ok(None) };
-        let principal = with_generation(settings.apply_rights(principal, Some(address)).await?, generation);
+        let principal = settings.apply_rights(principal, Some(address)).await?.with_generation(generation);
         if settings.fixed.revocations.is_disconnected(&principal) {
             // The hook may have read the session that has just ended. The client tries again.
             return Err(HookRefusal::Busy.into());

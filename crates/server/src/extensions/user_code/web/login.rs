@@ -3,7 +3,7 @@
 use std::{sync::Arc, time::Duration};
 
 use serde_json::{Value, json};
-use tickwire_auth::unstable::{UserGrant, principal_of_user};
+use tickwire_auth::unstable::UserGrant;
 use tickwire_pubsub::Pattern;
 
 use crate::{
@@ -60,7 +60,7 @@ impl Login {
             claims: self.claims.to_string().into_bytes().into(),
             expires_at: self.lifetime.map(|lifetime| unix_now().saturating_add(lifetime.as_secs().max(1))),
         };
-        Ok(principal_of_user(auth, grant)?)
+        Ok(auth.principal_of_user(grant)?)
     }
 }
 

@@ -18,7 +18,6 @@ use std::{
 
 use futures_util::future::join_all;
 use parking_lot::Mutex;
-use tickwire_market::unstable::set_kept;
 use tickwire_pubsub::{
     NodeId, View,
     requests::{CallError, Handlers},
@@ -82,7 +81,7 @@ impl Imports {
     }
 
     fn note_series(&self, name: SeriesName, imported: Imported) {
-        set_kept(&self.quotes.market, &name.symbol, true);
+        self.quotes.market.set_kept(&name.symbol, true);
         self.quotes.imported.note(name, imported);
     }
 

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use futures_util::{FutureExt as _, TryStreamExt as _, future::BoxFuture};
-use tickwire_market::{Symbol, bars::key_prefixes, unstable::set_kept};
+use tickwire_market::{Symbol, bars::key_prefixes};
 use tickwire_store::{Change, Entry, Store, StoreError, StoreStamp};
 
 use super::{
@@ -41,7 +41,7 @@ impl SavedRows for Arc<Imports> {
     fn forget(&self, symbol: &Symbol, removal: u64) {
         for name in self.quotes.imported.remove(symbol, removal) {
             self.unload(&name);
-            set_kept(&self.quotes.market, symbol, self.quotes.imported.has(symbol));
+            self.quotes.market.set_kept(symbol, self.quotes.imported.has(symbol));
             let prefixes = self.rows_of(symbol);
             self.unsaved.lock().retain(|key, _| !prefixes.iter().any(|prefix| key.starts_with(prefix)));
         }
