@@ -19,7 +19,7 @@ import { COPY_PREFIX, parseRanking, type Fields, type Listing } from "./protocol
 import { middle, tickerFromListing, withListing, type Ticker } from "./quotes";
 import { RadioButtons } from "./radio";
 import { FIELDS, needsListing, withRow } from "./rows";
-import { Session, type Connection } from "./session";
+import { isOverLimit, Session, type Connection } from "./session";
 import { SignIn } from "./signin";
 import { describeClosed, describeStatus, SIGNED_OUT, withDelays } from "./status";
 import { bindTheme } from "./theme";
@@ -125,10 +125,6 @@ function store(ticker: Ticker): void {
   dock.describe(ticker);
 }
 
-function isOverLimit({ error }: LiveState<unknown>): boolean {
-  return error?.code === "session_limit";
-}
-
 function showRows({ value = {} }: LiveState<Readonly<Record<string, LiveState<Fields>>>>): void {
   const now = performance.now();
   for (const [symbol, row] of Object.entries(value)) {
@@ -138,7 +134,7 @@ function showRows({ value = {} }: LiveState<Readonly<Record<string, LiveState<Fi
     const ticker = withRow(known, row, before, now);
     if (row.value !== undefined && needsListing(known, ticker, row.value, before === undefined)) outdated.add(symbol);
     rows.set(symbol, row);
-    grid.row(symbol)?.refuse(row.status === "refused" && !isOverLimit(row) ? (row.error?.code ?? null) : null);
+    grid.row(symbol)?.refuse(row.status === "refused" && !isOverLimit(row.error) ? (row.error?.code ?? null) : null);
     if (row.value?.seq !== before?.value?.seq) grid.row(symbol)?.remember(ticker, now);
     store(ticker);
   }
@@ -152,7 +148,7 @@ function showStatus(): void {
   const ageMs = times.length === 0 ? null : performance.now() - Math.max(...times);
   const states = Object.values(inView.get().value ?? {});
   const isLate = states.some(({ error }) => error?.code === "connection_late");
-  const isDisplaced = [inView.get(), ...states].some(isOverLimit);
+  const isDisplaced = [inView.get(), ...states].some(({ error }) => isOverLimit(error));
   page.displaced.hidden = !isDisplaced;
   const link = isDisplaced ? "disconnected" : isLate ? "delayed" : connection;
   const hasLive = visible.some(({ state }) => state === "ok");
@@ -361,9 +357,8 @@ function followRanking(tab: Tab, isDelayed: boolean): void {
   const lists: string[][] = [];
   let hasFallenBack = false;
   const leaves = topics.map((topic, index) =>
-    client.follow(isDelayed ? `${topic}:delayed` : topic, tab).subscribe((state) => {
-      const { value, status, error } = state;
-      if (hasFallenBack || isOverLimit(state)) return;
+    client.follow(isDelayed ? `${topic}:delayed` : topic, tab).subscribe(({ value, status, error }) => {
+      if (hasFallenBack || isOverLimit(error)) return;
       hasFallenBack = !isDelayed && error?.code === "unauthorized";
       if (hasFallenBack) return followRanking(tab, true);
       if (status === "refused") return showRanking([], `The server refused this list: ${error?.code}`);

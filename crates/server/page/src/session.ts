@@ -1,11 +1,16 @@
 /** The state of the page's connection, and its button "Test reconnect". */
 
-import type { Tickwire } from "@tickwire/client";
+import type { LiveState, Tickwire } from "@tickwire/client";
 
 export type Connection = "connecting" | "connected" | "delayed" | "reconnecting" | "offline" | "disconnected";
 
 /** How long "Test reconnect" stays disconnected, so that the user sees it and updates are missed. */
 const DISCONNECT_PAUSE_MS = 1500;
+
+/** Whether another session of the same user has displaced this one. */
+export function isOverLimit(error: LiveState<unknown>["error"]): boolean {
+  return error?.code === "session_limit";
+}
 
 export interface SessionEvents {
   connection(state: Connection): void;

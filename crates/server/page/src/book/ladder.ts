@@ -1,6 +1,7 @@
 /** The order book beside the chart, with asks above bids. It is hidden until its symbol has levels. */
 
 import type { Tickwire } from "@tickwire/client";
+import { isOverLimit } from "../session";
 import { describeSpread, growScales, NO_SCALES, parseView, stepsFor, withTotals, type Cells, type View } from "./view";
 
 /** The levels on each side. */
@@ -76,7 +77,7 @@ export class Ladder {
     let isFirst = true;
     this.leave = this.client.book(symbol, { depth: DEPTH, step: this.step.value, maxRate: MAX_RATE }).subscribe(({ value, status, error }) => {
       if (status === "connecting") return;
-      if (status === "offline" || error?.code === "session_limit") return this.interrupt("offline");
+      if (status === "offline" || isOverLimit(error)) return this.interrupt("offline");
       const view = status === "refused" ? null : parseView(value);
       if (isFirst) this.scales = NO_SCALES;
       isFirst = false;

@@ -1,6 +1,7 @@
 /** Follows the newest bars of a symbol. */
 
 import type { Tickwire } from "@tickwire/client";
+import { isOverLimit } from "../session";
 import { parseBar, SECONDS, type Bar, type Interval, type Price } from "./bars";
 
 /** How often to ask for the newest bars if the server has no channel for them. */
@@ -84,9 +85,9 @@ export function followBars(source: BarSource, { symbol, interval, price, adjuste
   const stopStatus = live.subscribe(({ status, error }) => {
     // The reply does not tell of an import during the interruption.
     if (wasInterrupted && (status === "live" || status === "stale")) outdated();
-    const isOverLimit = error?.code === "session_limit";
-    wasInterrupted = status === "offline" || isOverLimit || (wasInterrupted && status === "connecting");
-    isPolling = error !== undefined && !isOverLimit && error.code !== "connection_late" && (status === "refused" || status === "offline");
+    const isDisplaced = isOverLimit(error);
+    wasInterrupted = status === "offline" || isDisplaced || (wasInterrupted && status === "connecting");
+    isPolling = error !== undefined && !isDisplaced && error.code !== "connection_late" && (status === "refused" || status === "offline");
     if (isPolling) timer ??= setTimeout(() => void poll());
   });
 
