@@ -49,6 +49,15 @@ pub(super) struct StatusContext {
     pub(super) forming_since_us: Option<i64>,
 }
 
+/// Where a value comes from.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Provenance {
+    /// Whether its symbol gets records from a message broker.
+    pub(super) is_from_partition: bool,
+    /// `false` while the value is as an earlier epoch left it. Such a value is withheld while the cluster forms.
+    pub(super) is_of_this_epoch: bool,
+}
+
 /// The result of [`Liveness::decide`].
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Verdict {
@@ -77,7 +86,10 @@ pub(super) struct Liveness {
     /// Whether the last status ended a halt and repeated the value. A plain status must replace it with the next
     /// update, because conflation could otherwise deliver the repeated value after the newer one.
     has_just_resumed: bool,
-    /// Counts down after a handover, until the status is published again.
+    /// Whether the next sweep must publish the status again.
+    owes_status: bool,
+    /// Counts down after a handover. Notices change the status without a new stamp, so other nodes cannot order the
+    /// statuses of two owners. The new one has the last word.
     sweeps_until_repeat: u8,
 }
 
@@ -91,6 +103,7 @@ impl Liveness {
             caveats: Caveats::default(),
             status: Status { state: State::Stale, since_us },
             has_just_resumed: false,
+            owes_status: false,
             sweeps_until_repeat: 0,
         }
     }
@@ -108,7 +121,7 @@ impl Liveness {
 
     /// Decides whether a value is live.
     #[inline(always)]
-    pub(super) fn decide(&self, value: &Value, is_from_partition: bool, context: &StatusContext) -> Verdict {
+    pub(super) fn decide(&self, value: &Value, provenance: Provenance, context: &StatusContext) -> Verdict {
         let StatusContext { now, stale_after, forming_since_us } = *context;
         let stale = |cause, since_us| Verdict { cause: Some(cause), since_us };
         let is_old =
@@ -121,7 +134,7 @@ impl Liveness {
         if let Some(sides_us) = self.sides_us
             && has_sides()
         {
-            if forming_since_us.is_some_and(|start_us| sides_us < start_us && start_us <= accepted_us) {
+            if provenance.is_of_this_epoch && forming_since_us.is_some_and(|start_us| sides_us < start_us) {
                 return stale(StaleCause::UnconfirmedSides, sides_us);
             }
             if is_old(sides_us) {
@@ -147,7 +160,7 @@ impl Liveness {
         }
 
         let has_untimed_sides = || value.ts.is_none() && has_sides();
-        if is_from_partition && !has_untimed_sides() && value.ts.max(value.last_ts()).is_some_and(is_old) {
+        if provenance.is_from_partition && !has_untimed_sides() && value.ts.max(value.last_ts()).is_some_and(is_old) {
             return stale(StaleCause::Backlog, accepted_us);
         }
         Verdict { cause: None, since_us: now.unix_us }
@@ -173,13 +186,15 @@ impl Liveness {
         verdict.cause.is_some() && self.revise(verdict)
     }
 
-    /// The same after the update.
+    /// The same after the update. Some readers take each update for live, so the status `stale` follows it again.
     #[inline]
     pub(super) fn after_update(&mut self, verdict: Verdict) -> bool {
         let had_just_resumed = std::mem::take(&mut self.has_just_resumed);
+        // A status for each update would slow down the reading of a backlog.
+        self.owes_status = verdict.cause == Some(StaleCause::Backlog);
+
         match verdict.cause {
-            None | Some(StaleCause::Silent | StaleCause::Backlog) => self.revise(verdict) || had_just_resumed,
-            // Some readers take each update for live, so the status follows it again.
+            None | Some(StaleCause::Backlog) => self.revise(verdict) || had_just_resumed,
             Some(_) => {
                 self.status = verdict.status();
                 true
@@ -200,14 +215,14 @@ impl Liveness {
         self.has_just_resumed = self.is_live();
     }
 
-    /// Counts a sweep, and returns whether the status must be published again. Notices change the status without a new
-    /// stamp, so other nodes cannot order the statuses of two owners. The new one has the last word.
+    /// Counts a sweep, and returns whether the status must be published again.
     pub(super) fn count_sweep(&mut self) -> bool {
-        let Some(left) = self.sweeps_until_repeat.checked_sub(1) else { return false };
-        self.sweeps_until_repeat = left;
-
-        let had_notices = self.caveats.recency_revision() > 0 || self.caveats.trading.is_some();
-        left == 0 && had_notices && !mutated(RecencyMutation::StatusNotRepeated)
+        if let Some(left) = self.sweeps_until_repeat.checked_sub(1) {
+            let had_notices = self.caveats.recency_revision() > 0 || self.caveats.trading.is_some();
+            self.owes_status |= left == 0 && had_notices && !mutated(RecencyMutation::StatusNotRepeated);
+            self.sweeps_until_repeat = left;
+        }
+        std::mem::take(&mut self.owes_status)
     }
 
     pub(super) fn status(&self) -> Status {

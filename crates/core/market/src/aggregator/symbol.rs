@@ -7,7 +7,7 @@ use tickwire_pubsub::{Epoch, NodeId, Role, Stamp};
 use tickwire_quotes::unstable::RecordOrigin;
 
 use super::{
-    liveness::{Liveness, StatusContext, Verdict},
+    liveness::{Liveness, Provenance, StatusContext, Verdict},
     stream::Stream,
 };
 use crate::{
@@ -130,7 +130,11 @@ impl SymbolState {
     /// Whether the current value is live.
     #[inline(always)]
     pub(super) fn verdict(&self, context: &StatusContext) -> Verdict {
-        self.liveness.decide(&self.value, self.publishers.has_partition(), context)
+        let provenance = Provenance {
+            is_from_partition: self.publishers.has_partition(),
+            is_of_this_epoch: self.stream.stamp().seq > 0,
+        };
+        self.liveness.decide(&self.value, provenance, context)
     }
 
     /// Publishes the value that has just been stamped. The status `stale` precedes it and the status `ok` follows it,

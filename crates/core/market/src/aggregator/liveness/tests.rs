@@ -28,6 +28,7 @@ enum Fact {
     TradingHalted,
     TradingResumed,
     FromPartition,
+    Inherited,
     FormingSince(u64),
 }
 
@@ -45,7 +46,8 @@ const CASES: &[(&[Fact], Staleness)] = &[
     (&[SidesAccepted(60), Accepted(20), TradingHalted], Some((OldSides, 60))),
     (&[SidesAccepted(5), FormingSince(3)], Some((UnconfirmedSides, 5))),
     (&[SidesAccepted(2), FormingSince(3)], None),
-    (&[SidesAccepted(5), Accepted(4), FormingSince(3)], None),
+    (&[SidesAccepted(5), Inherited, FormingSince(3)], None),
+    (&[SidesAccepted(5), Accepted(4), FormingSince(3)], Some((UnconfirmedSides, 5))),
     (&[TradingHalted, Accepted(2)], Some((Halted, 2))),
     (&[TradingResumed], None),
     (&[TradingResumed, Accepted(20)], Some((Silent, 20))),
@@ -74,7 +76,7 @@ fn staleness(facts: &[Fact]) -> Staleness {
     let mut value = Value::default().with(&quote("A", 1));
     let mut liveness = Liveness { sides_us: None, ..Liveness::unquoted(now, 0) };
     let mut context = StatusContext { now, stale_after: Duration::from_secs(15), forming_since_us: None };
-    let mut is_from_partition = false;
+    let mut provenance = Provenance { is_from_partition: false, is_of_this_epoch: true };
     for fact in facts {
         match *fact {
             NoValue => value = Value::default(),
@@ -98,12 +100,13 @@ fn staleness(facts: &[Fact]) -> Staleness {
                 liveness.set_trading(Arc::new(TradingState { halt, ..TradingState::default() }));
             }
             TradingResumed => liveness.caveats.trading = Some(Arc::default()),
-            FromPartition => is_from_partition = true,
+            FromPartition => provenance.is_from_partition = true,
+            Inherited => provenance.is_of_this_epoch = false,
             FormingSince(seconds) => context.forming_since_us = Some(ago(seconds).unix_us),
         }
     }
 
-    let verdict = liveness.decide(&value, is_from_partition, &context);
+    let verdict = liveness.decide(&value, provenance, &context);
     verdict.cause.map(|cause| (cause, (now.unix_us - verdict.since_us) / 1_000_000))
 }
 
@@ -116,20 +119,20 @@ fn status_follows_from_the_facts() {
 
 #[test]
 fn stale_precedes_its_update_and_ok_follows_it() {
-    for (was, cause, published_before_and_after) in [
-        (None, None, [false, false]),
-        (Some(Silent), None, [false, true]),
-        (None, Some(Late), [true, true]),
-        (Some(Late), Some(Late), [false, true]),
-        (None, Some(Backlog), [true, false]),
-        (Some(Backlog), Some(Backlog), [false, false]),
+    for (was, cause, before_after_and_at_sweep) in [
+        (None, None, [false, false, false]),
+        (Some(Silent), None, [false, true, false]),
+        (None, Some(Late), [true, true, false]),
+        (Some(Late), Some(Late), [false, true, false]),
+        (None, Some(Backlog), [true, false, true]),
+        (Some(Backlog), Some(Backlog), [false, false, true]),
     ] {
         let mut liveness = Liveness::unquoted(Moment::now(), 0);
         liveness.reset(Verdict { cause: was, since_us: 0 });
 
         let verdict = Verdict { cause, since_us: 1 };
-        let published = [liveness.before_update(verdict), liveness.after_update(verdict)];
-        assert_eq!(published, published_before_and_after, "{was:?} to {cause:?}");
+        let published = [liveness.before_update(verdict), liveness.after_update(verdict), liveness.count_sweep()];
+        assert_eq!(published, before_after_and_at_sweep, "{was:?} to {cause:?}");
         assert_eq!(liveness.is_live(), cause.is_none());
     }
 }
