@@ -225,7 +225,7 @@ impl Aggregator {
         now: Moment,
         out: &mut Publications<'_>,
     ) -> Result<Applied, Rejection> {
-        use RecordOrigin::{Client, Copy, Partition};
+        use RecordOrigin::{Client, Copy, CustomCode, Partition};
 
         self.check_clock(record, now)?;
         let slot = match found.map(|slot| slot.0).or_else(|| self.index.get(record.symbol()).copied()) {
@@ -241,11 +241,15 @@ impl Aggregator {
 
         let applied = match (record.kind(), record.origin()) {
             (RecordKind::Quote, _) if self.has_accepted_id(slot, record) => Applied::Duplicate,
-            (RecordKind::Quote, Client | Copy) if self.has_accepted_number(slot, record) => Applied::Duplicate,
-            (RecordKind::Quote, Client | Copy) => self.apply_new(slot, record, now, out)?,
+            (RecordKind::Quote, Client | CustomCode | Copy) if self.has_accepted_number(slot, record) => {
+                Applied::Duplicate
+            }
+            (RecordKind::Quote, Client | CustomCode | Copy) => self.apply_new(slot, record, now, out)?,
             (RecordKind::Quote, Partition) => self.apply_from_partition(slot, record, now, out)?,
             (RecordKind::Computed(terms), _) => self.apply_computed(slot, record, *terms, now, out),
-            (RecordKind::Trade(terms), Client | Copy) => self.apply_trade(slot, record, terms, now, out)?,
+            (RecordKind::Trade(terms), Client | CustomCode | Copy) => {
+                self.apply_trade(slot, record, terms, now, out)?
+            }
             (RecordKind::Trade(terms), Partition) => {
                 self.admit_partition_trade(slot)?;
                 self.apply_trade(slot, record, terms, now, out)?
@@ -337,7 +341,9 @@ impl Aggregator {
         }
 
         match quote.origin() {
-            RecordOrigin::Client | RecordOrigin::Partition => self.config.out_of_order == OutOfOrder::Reject,
+            RecordOrigin::Client | RecordOrigin::CustomCode | RecordOrigin::Partition => {
+                self.config.out_of_order == OutOfOrder::Reject
+            }
             // A tick log repeats quotes in the order in which their original accepted them. Only a log that another one
             // has overtaken is out of order.
             RecordOrigin::Copy => {

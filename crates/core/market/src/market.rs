@@ -122,8 +122,8 @@ pub enum LatestError {
 enum Submitter {
     /// A protocol or a feed, with records from outside.
     Client,
-    /// A caller of [`Market::offer`]. It marks the records of a partition with that partition's
-    /// [name](crate::partition_publisher), so it must not pass on the names of others unchecked.
+    /// A caller of [`Market::offer`]. It marks the records of a [partition](crate::partition_publisher) or of custom
+    /// code with a reserved name, so it must not pass on the names of others unchecked.
     Program,
     /// The reader of a tick log, with delayed copies.
     TickLog,
@@ -134,10 +134,11 @@ impl Submitter {
     fn set_origins(self, records: &mut [Indexed]) {
         for Indexed { quote, .. } in records {
             quote.set_origin(match self {
-                Self::Program if RecordOrigin::decode(quote.mark()) == RecordOrigin::Partition => {
-                    RecordOrigin::Partition
-                }
-                Self::Client | Self::Program => RecordOrigin::Client,
+                Self::Client => RecordOrigin::Client,
+                Self::Program => match RecordOrigin::decode(quote.mark()) {
+                    origin @ (RecordOrigin::Partition | RecordOrigin::CustomCode) => origin,
+                    RecordOrigin::Client | RecordOrigin::Copy => RecordOrigin::Client,
+                },
                 Self::TickLog => RecordOrigin::Copy,
             });
         }

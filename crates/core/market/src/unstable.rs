@@ -3,8 +3,9 @@
 pub use tickwire_feeds::unstable::describe_file;
 pub use tickwire_quotes::unstable::{
     BarBody, BarCalendar, BarRow, BarTimes, BodyNotes, Book, BookBudget, BookFields, BookKind, BookRecord, BooksConfig,
-    ComputedKind, ComputedTerms, FileOptions, InputAge, Level, Notice, PriceStep, Recency, TableBar, TradingStatus,
-    ViewShape, add_delay, copy_publisher, decode_body, decode_file, read_bar_body, rename_reserved_publishers,
+    CUSTOM_CODE_PREFIX, ComputedKind, ComputedTerms, FileOptions, InputAge, Level, Notice, PriceStep, Recency,
+    RecordOrigin, TableBar, TradingStatus, ViewShape, add_delay, copy_publisher, decode_body, decode_file,
+    read_bar_body, rename_reserved_publishers,
 };
 pub use tickwire_quotes::{Auction, internal::write_integer};
 

@@ -31,11 +31,13 @@ pub enum RecordKind<'a> {
     Status(&'a TradingStatus),
 }
 
-/// Where a record comes from. The way by which it enters the market decides this, and never its content.
+/// Where a record comes from. The market sets this, and nothing that a client sends has an influence on it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum RecordOrigin {
-    /// A publisher, the feed of a venue or of a file, a script or custom code.
+    /// A publisher, the feed of a venue or of a file, or a script.
     Client,
+    /// Custom code. Its own functions do not get the record, so no loop can start.
+    CustomCode,
     /// A partition of a message broker. Its records can be old, and arrive again after a crash.
     Partition,
     /// A tick log that repeats a symbol as its delayed copy.

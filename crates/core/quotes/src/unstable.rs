@@ -28,7 +28,10 @@ pub use crate::{
     quote::{
         RecordKind, RecordOrigin,
         computed::{ComputedKind, ComputedTerms, InputAge},
-        label_wire::{INPUTS_PREFIX, REFUSED_PREFIX, copy_publisher, partition_publisher, rename_reserved_publishers},
+        label_wire::{
+            CUSTOM_CODE_PREFIX, INPUTS_PREFIX, REFUSED_PREFIX, copy_publisher, partition_publisher,
+            rename_reserved_publishers,
+        },
     },
     recency::{DELAY_MIN, Notice, Recency, add_delay},
     table::{

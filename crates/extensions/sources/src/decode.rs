@@ -11,7 +11,7 @@ use tickwire_quotes::{
     decode::{BodyError, decode_csv, decode_json, decode_ndjson, decode_publish},
     internal::{BatchParts, Indexed, identify},
     text::{split_lines, to_utf8, without_padding},
-    unstable::{Filter, insert_notices, json_elements},
+    unstable::{Filter, RecordOrigin, insert_notices, json_elements},
 };
 
 use crate::{Fields, Format};
@@ -84,6 +84,7 @@ impl Decoder {
             let mark = PublisherMark { publisher: self.publisher.clone(), pseq: first_pseq(record) | u64::from(index) };
             let later_id = id.filter(|_| index > 0).map(|id| format!("{id}/{index}"));
             identify(&mut quote, mark, later_id.as_deref().or(id));
+            quote.set_origin(RecordOrigin::Partition);
             quotes.push_back(match record.timestamp_us {
                 Some(ts) if quote.ts().is_none() => quote.with_ts(ts),
                 _ => quote,

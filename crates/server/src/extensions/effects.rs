@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use parking_lot::Mutex;
 use tickwire_broker::{CommandOutcome, Message, Qos, Refusal, UserDelivery, is_device_name, is_valid_topic};
-use tickwire_market::{Answer, IngestReport, Market, decode::decode_json, unstable::rename_reserved_publishers};
+use tickwire_market::{Answer, IngestReport, Market, decode::decode_json};
 use tickwire_pubsub::{Payload, TraceContext, json::append_members};
 
 use crate::{
@@ -183,10 +183,16 @@ impl Publisher {
         let mut json = Vec::new();
         append_members(&mut json, fields, |json| json.extend_from_slice(mark.as_bytes()));
         let mut batch = decode_json(&json, 1).map_err(|error| EffectError::new("malformed", error.to_string()))?;
+
+        // The market trusts the names that a program gives it.
+        if batch.quotes().filter_map(|quote| quote.mark()).any(|mark| mark.publisher != self.name) {
+            return Err(EffectError::new("malformed", "a quote must not have its own publisher"));
+        }
+
         if let Some(cause) = cause {
             batch = batch.traced(cause);
         }
-        Ok(market.offer(rename_reserved_publishers(batch)))
+        Ok(market.offer(batch))
     }
 }
 

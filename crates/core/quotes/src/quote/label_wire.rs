@@ -17,6 +17,9 @@ use crate::Batch;
 const PARTITION_PREFIX: &str = "stream/";
 const COPY_PREFIX: &str = "\u{1}delay/";
 
+/// Begins the names under which custom code publishes.
+pub const CUSTOM_CODE_PREFIX: &str = "tickwire-app-";
+
 /// Begins the id of a computed quote, and the marks that carry the lateness of a replica.
 pub const INPUTS_PREFIX: &str = "tickwire-inputs/";
 
@@ -24,7 +27,8 @@ pub const INPUTS_PREFIX: &str = "tickwire-inputs/";
 pub const REFUSED_PREFIX: &str = "tickwire-refused/";
 
 /// Reserved prefixes, and what replaces them in a publisher's label. No replacement is longer, so the label still fits.
-const NAME_ESCAPES: [(&str, &str); 2] = [(INPUTS_PREFIX, "client/inputs/"), (COPY_PREFIX, "?delay/")];
+const NAME_ESCAPES: [(&str, &str); 3] =
+    [(CUSTOM_CODE_PREFIX, "client/app-"), (INPUTS_PREFIX, "client/inputs/"), (COPY_PREFIX, "?delay/")];
 const ID_ESCAPES: [(&str, &str); 2] = [(INPUTS_PREFIX, "client/inputs/"), (REFUSED_PREFIX, "client/refused/")];
 
 /// The name of the publisher that stands for the partition with this hash.
@@ -59,6 +63,7 @@ impl RecordOrigin {
         match mark.map(|mark| mark.publisher.as_str()) {
             Some(name) if is_partition_name(name) => Self::Partition,
             Some(name) if name.starts_with(COPY_PREFIX) => Self::Copy,
+            Some(name) if name.starts_with(CUSTOM_CODE_PREFIX) => Self::CustomCode,
             _ => Self::Client,
         }
     }
@@ -125,7 +130,7 @@ fn is_partition_name(name: &str) -> bool {
 }
 
 #[inline]
-fn escape(label: &mut SmolStr, escapes: [(&str, &str); 2]) {
+fn escape<const N: usize>(label: &mut SmolStr, escapes: [(&str, &str); N]) {
     for (reserved, replacement) in escapes {
         if let Some(rest) = label.strip_prefix(reserved) {
             *label = format_smolstr!("{replacement}{rest}");

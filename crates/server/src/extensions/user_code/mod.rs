@@ -159,7 +159,7 @@ impl UserCode {
             functions,
             metrics,
             events,
-            publisher: Publisher::new(quotes::PUBLISHER),
+            publisher: Publisher::new(tickwire_market::unstable::CUSTOM_CODE_PREFIX),
             compute: None.into(),
             running: TaskTracker::new(),
             call_permits: Arc::new(Semaphore::new(calls::RUNNING_MAX)),

@@ -35,6 +35,7 @@ fn label() -> impl Strategy<Value = String> {
         "\u{1}delay/(desk|[0-9a-f]{16}|x{121})",
         "tickwire-inputs/(ok|stale|causes|x{112})",
         "tickwire-inputs/[0-2]/(0|99000000)/(true|false)/(true|false)/a",
+        "tickwire(-app-|-logic-|/)[0-9a-f]{1,16}",
         "(tickwire-refused/)?a",
         "(?s).{1,20}",
     ]

@@ -17,7 +17,7 @@ use crate::{
         wire::{Message, decode_message, decode_stored, encode_stored, handover_from_wire, handover_to_wire},
     },
     partition_publisher,
-    unstable::{ComputedKind, ComputedTerms, InputAge, copy_publisher},
+    unstable::{CUSTOM_CODE_PREFIX, ComputedKind, ComputedTerms, InputAge, copy_publisher},
     wire::{quote_from_wire, quote_to_wire},
 };
 
@@ -57,6 +57,7 @@ fn computed(kind: ComputedKind, is_stale: bool) -> Quote {
 fn origin_is_in_the_name_of_the_publisher() {
     assert_eq!(partition_publisher(0xab), "stream/00000000000000ab");
     assert_eq!(copy_publisher(0xab), "\u{1}delay/00000000000000ab");
+    assert_eq!(CUSTOM_CODE_PREFIX, "tickwire-app-");
 }
 
 #[test]
@@ -94,6 +95,18 @@ async fn causes_of_staleness_are_bits_below_their_revision() {
 
     let punctual_again = market_with([late_quote(), quote("A", 2)]);
     assert_eq!(stored_marks(&punctual_again, State::Ok).await, ["tickwire-inputs/causes 512"]);
+}
+
+/// Version 0.6.0 writes the mark of the latest publisher last, and reads any order.
+#[tokio::test]
+async fn marks_of_lateness_can_precede_those_of_publishers() {
+    let mut row = stored(&market_with([late_quote()]));
+    row.newest.as_mut().unwrap().marks.push(pb::Mark { publisher: "desk".into(), pseq: 5 });
+
+    let market = market_with([]);
+    market.restore([row.encode_to_vec().into()], false);
+    let expected = ["desk 5", "tickwire-inputs/ok 2000000", "tickwire-inputs/causes 257"];
+    assert_eq!(stored_marks(&market, State::Ok).await, expected);
 }
 
 #[test]

@@ -15,7 +15,6 @@ use serde::{Serialize, de::DeserializeOwned};
 use serde_json::value::RawValue;
 use tickwire_pubsub::Pattern;
 
-pub(super) use self::publish::PUBLISHER;
 pub(crate) use self::tap::QuoteTap;
 pub use self::update::Update;
 use super::{Error, Value};

@@ -1,21 +1,13 @@
 //! Quotes that own code publishes.
 //!
-//! The taps recognise them by the name of their publisher, so that no result causes another call.
+//! The taps recognise them by their origin, so that no result causes another call.
 
-use tickwire_market::{Answer, IngestReport, Quote};
+use tickwire_market::{Answer, IngestReport};
 
 use crate::extensions::{
     effects::accepted,
     user_code::{Error, Node, Payload, spans},
 };
-
-/// The beginning of the publishers' names.
-pub(in crate::extensions::user_code) const PUBLISHER: &str = "tickwire-app-";
-
-/// Whether own code has published a quote, on any node.
-pub(super) fn is_own(quote: &Quote) -> bool {
-    quote.mark().is_some_and(|mark| mark.publisher.starts_with(PUBLISHER))
-}
 
 impl Node {
     /// Publishes a quote, such as `json!({"symbol": "EURUSD.FAIR", "last": 1.0854})`. It has the fields of `POST /v1/quotes`, without `publisher` and

@@ -12,13 +12,12 @@ use parking_lot::{Condvar, Mutex};
 use serde_json::value::RawValue;
 use tickwire_market::{
     Quote, Symbol, TapUpdate, UpdateTap,
-    unstable::{Delays, names_copies},
+    unstable::{Delays, RecordOrigin, names_copies},
 };
 use tickwire_pubsub::Pattern;
 
 use super::{
     QuotesEntry,
-    publish::is_own,
     queue::{Job, Offered, SymbolQueue},
     update::MergedUpdate,
 };
@@ -101,7 +100,9 @@ impl UpdateTap for QuoteTap {
         let mut own = HashSet::new();
         let mut traced = None;
         for quote in quotes {
-            own.extend(is_own(quote).then(|| quote.symbol()));
+            if quote.origin() == RecordOrigin::CustomCode {
+                own.insert(quote.symbol());
+            }
             traced = traced.or_else(|| Some((quote.symbol(), quote.trace()?)));
         }
         self.change(|queue, now| {
