@@ -13,10 +13,9 @@ use serde_json::Value;
 use tickwire_market::{AttractionConfig, Clock, Market, MarketConfig, MarketSeams, State, Symbol};
 use tickwire_presence::{Presence, PresenceConfig};
 use tickwire_pubsub::{
-    Member, MemberState, Members as _, NodeId, Peers as _,
+    Member, MemberState, Members as _, NodeId, Peers as _, PubSub,
     requests::{Handlers, PeerClient},
     testing::{Conditions, Network},
-    unstable::pubsub_with_batches,
 };
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -272,7 +271,7 @@ impl World {
         let zone = self.zones.get(name).cloned().unwrap_or_default();
         let info = Member { node: id.clone(), state: MemberState::Joining, zone, linked: true };
         let members = SimMembers::new(&info, &self.node_infos);
-        let pubsub = pubsub_with_batches(endpoint.clone(), 2);
+        let pubsub = PubSub::with_batches(endpoint.clone(), 2);
         if self.has_relays {
             pubsub.set_relayed_from(2);
         }

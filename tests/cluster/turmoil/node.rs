@@ -12,7 +12,6 @@ use tickwire_cluster::Cluster;
 use tickwire_market::{Clock, Market, MarketConfig, MarketSeams};
 use tickwire_pubsub::{
     Inbound, Lane, MemberState, Members as _, NodeId, Part, Peers as _, ProtocolViolation, PubSub, View,
-    unstable::pubsub_with_batches,
 };
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
@@ -87,7 +86,7 @@ impl NumberLog {
 impl Node {
     pub(crate) fn new(cluster: Cluster) -> Arc<Self> {
         let shared = Arc::new(cluster.clone());
-        let pubsub = pubsub_with_batches(shared.clone(), 2);
+        let pubsub = PubSub::with_batches(shared.clone(), 2);
         let elapsed = turmoil::sim_elapsed().unwrap_or_default();
         let seams = MarketSeams {
             members: shared.clone(),

@@ -26,7 +26,7 @@ pub struct Principal {
     /// Whether it has an API key with scopes.
     is_server: bool,
     limit: Limit,
-    /// See [`generation_of`](Principal::generation).
+    /// See [`Principal::generation`].
     pub(super) generation: u64,
 }
 

@@ -444,12 +444,13 @@ impl PubSub {
         }
         Subscription { pubsub: self.clone(), topic: topic.clone(), sink }
     }
-}
 
-/// Like [`PubSub::new`], for a hub that sends batches. It divides the topics of other nodes among so many locks.
-#[must_use]
-pub fn pubsub_with_batches(peers: Arc<impl Peers + BatchPeers + 'static>, shards: usize) -> PubSub {
-    PubSub::build(Arc::clone(&peers) as _, Some(peers), shards)
+    /// Like [`Self::new`], for a hub that sends batches. It divides the topics of other nodes among so many locks.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_batches(peers: Arc<impl Peers + BatchPeers + 'static>, shards: usize) -> Self {
+        Self::build(Arc::clone(&peers) as _, Some(peers), shards)
+    }
 }
 
 impl fmt::Debug for PubSub {

@@ -10,7 +10,7 @@ pub use crate::{
     peers::BatchPeers,
     publications::{Checkpoint, PublicationList},
     recipients::{KeyedUpdate, Recipients, SubscriptionKey},
-    registry::{BatchSink, pubsub_with_batches},
+    registry::BatchSink,
     shard_batches::ShardBatches,
     site_rules::{Channel, Rules},
     stamp::mix,

@@ -250,6 +250,14 @@ impl Decimal {
     pub fn split(self) -> [u64; 2] {
         [self.whole(), self.fraction()]
     }
+
+    /// The reverse of [`Self::split`]. `None` if a part has too many digits.
+    #[doc(hidden)]
+    #[inline]
+    #[must_use]
+    pub fn join([whole, fraction]: [u64; 2], scale: u8) -> Option<Self> {
+        (whole < POWERS[18] && fraction < *POWERS.get(usize::from(scale))?).then(|| Self::new(whole, fraction, scale))
+    }
 }
 
 const POWERS: [u64; 19] = {
@@ -264,13 +272,6 @@ const POWERS: [u64; 19] = {
 
 /// One, in units of the last decimal place.
 const UNIT: u128 = POWERS[18] as u128;
-
-/// The reverse of [`Decimal::split`]. `None` if a part has too many digits.
-#[inline]
-#[must_use]
-pub fn join_decimal([whole, fraction]: [u64; 2], scale: u8) -> Option<Decimal> {
-    (whole < POWERS[18] && fraction < *POWERS.get(usize::from(scale))?).then(|| Decimal::new(whole, fraction, scale))
-}
 
 /// Parses a whole number as programs write it: `17`, and also `17.0`, `1.7e1` or `1E7`. `None` if it is not a whole number of 64 bits.
 #[must_use]

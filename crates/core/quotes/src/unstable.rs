@@ -1,6 +1,5 @@
 //! Items that only the crates of Tickwire use. They may change in any release.
 
-pub use crate::decimal::join_decimal;
 pub use crate::table::bars::{
     BarBody, BarCalendar, BarColumns, BarFile, BarOptions, BarRow, BarTable, BarTableError, BarTimes, NoCalendar,
     TableBar, is_generic_name, read_bar_body,

@@ -6,9 +6,7 @@ use bytes::Bytes;
 use prost::Message as _;
 use tickwire_proto::mesh::v1 as pb;
 use tickwire_pubsub::wire::{WireError, stamp_from_wire, stamp_to_wire};
-use tickwire_quotes::unstable::{
-    BookFields, BookKind, BookRecord, Level, PriceStep, ViewShape, invalid_book, join_decimal,
-};
+use tickwire_quotes::unstable::{BookFields, BookKind, BookRecord, Level, PriceStep, ViewShape, invalid_book};
 
 use super::{
     owned::HandedBook,
@@ -68,7 +66,7 @@ fn levels_to_wire(levels: &[Level]) -> Vec<u64> {
 }
 
 fn levels_from_wire(parts: &[u64]) -> Option<Vec<Level>> {
-    let number = |[whole, fraction, scale]: [u64; 3]| join_decimal([whole, fraction], scale.try_into().ok()?);
+    let number = |[whole, fraction, scale]: [u64; 3]| Decimal::join([whole, fraction], scale.try_into().ok()?);
     let (numbers, []) = parts.as_chunks::<3>() else { return None };
     let (levels, []) = numbers.as_chunks::<2>() else { return None };
     levels.iter().map(|&[price, size]| Some(Level { price: number(price)?, size: number(size)? })).collect()

@@ -7,7 +7,6 @@ use bytes::Bytes;
 use prost::Message as _;
 use tickwire_proto::mesh::v1::PackedCopies;
 use tickwire_pubsub::{Epoch, Stamp, wire::WireError};
-use tickwire_quotes::unstable::join_decimal;
 
 use super::{
     SymbolReplica,
@@ -112,7 +111,7 @@ impl<'a> Reader<'a> {
         for decimal in &mut decimals {
             let [scale] = self.bytes()?;
             if scale != ABSENT {
-                *decimal = Some(join_decimal(self.numbers()?, scale)?);
+                *decimal = Some(Decimal::join(self.numbers()?, scale)?);
             }
         }
         Some(decimals)

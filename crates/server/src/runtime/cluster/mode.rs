@@ -3,7 +3,7 @@
 use std::{net::SocketAddr, sync::Arc, time::Duration};
 
 use tickwire_cluster::{Cluster, ClusterConfig, ClusterReport, LinkReport, MemberReport, Secrets, StartError};
-use tickwire_pubsub::{Inbound, LoneNode, MemberState, Members, NodeId, Peers, PubSub, unstable::pubsub_with_batches};
+use tickwire_pubsub::{Inbound, LoneNode, MemberState, Members, NodeId, Peers, PubSub};
 use tokio_util::sync::CancellationToken;
 
 use super::{ClusterHealth, SimulatedNode};
@@ -64,8 +64,8 @@ impl ClusterMode {
     pub(crate) fn pubsub(&self, shards: usize) -> PubSub {
         match self {
             Self::SingleNode(_) => PubSub::new(self.peers()),
-            Self::Cluster(cluster) => pubsub_with_batches(Arc::clone(cluster), shards),
-            Self::Simulated(node) => pubsub_with_batches(Arc::clone(&node.seat), shards),
+            Self::Cluster(cluster) => PubSub::with_batches(Arc::clone(cluster), shards),
+            Self::Simulated(node) => PubSub::with_batches(Arc::clone(&node.seat), shards),
         }
     }
 

@@ -8,10 +8,7 @@ use std::{
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
-use tickwire_pubsub::{
-    Epoch, Inbound, Lane, MemberState, Part, ProtocolViolation, Stamp, View, testing::Network,
-    unstable::pubsub_with_batches,
-};
+use tickwire_pubsub::{Epoch, Inbound, Lane, MemberState, Part, ProtocolViolation, Stamp, View, testing::Network};
 
 use super::*;
 use crate::{
@@ -90,7 +87,7 @@ fn start(network: &Arc<Network>, id: &NodeId) -> Arc<Node> {
 
 fn start_with(network: &Arc<Network>, id: &NodeId, taps: Vec<Arc<dyn UpdateTap>>) -> Arc<Node> {
     let view = network.endpoint(id);
-    let pubsub = pubsub_with_batches(view.clone(), 2);
+    let pubsub = PubSub::with_batches(view.clone(), 2);
     let seams =
         MarketSeams { members: view.clone(), peers: view, pubsub: pubsub.clone(), clock: Clock::system(), taps };
     let node = Arc::new(Node { pubsub, market: Market::new(MarketConfig::default(), seams) });
