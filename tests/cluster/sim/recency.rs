@@ -5,9 +5,11 @@ mod halts;
 use std::{sync::Arc, time::Duration};
 
 use tickwire_market::{
-    Quote, QuoteFields, State, Symbol,
+    PublisherMark, Quote, QuoteFields, State, Symbol,
     decode::decode_json,
-    unstable::{BookFields, BookRecord, Notice, Recency, RecencyMutation, ViewShape},
+    unstable::{
+        BookFields, BookRecord, ComputedKind, ComputedTerms, InputAge, Notice, Recency, RecencyMutation, ViewShape,
+    },
 };
 use tokio::time::sleep;
 
@@ -27,6 +29,8 @@ const FOUND: &[Found<RecencyMutation>] = &[
     (RecencyMutation::NewerUpdateTakenForLive, late_feed, 0, "after a broken link"),
     (RecencyMutation::StatusNotRepeated, notices_around_a_handover, 0, "differs from its owner"),
     (RecencyMutation::DelayOfBookNotHandedOver, late_books, 0, "is not late"),
+    (RecencyMutation::AgeOfSidesNotHandedOver, old_sides, 0, "beside an old bid"),
+    (RecencyMutation::RevisedInputsIgnored, stale_inputs, 0, "after a takeover"),
 ];
 
 /// Starts four nodes. The feed runs on `a`, and the clients stay at `a` and `b`.
@@ -173,6 +177,41 @@ fn notices_around_a_handover(seed: u64) -> u64 {
     })
 }
 
+/// Only last prices follow a bid, and the symbols move while that bid is still recent.
+fn old_sides(seed: u64) -> u64 {
+    let last_price = |symbol: &Symbol| {
+        Quote::new(QuoteFields { last: "1".parse().ok(), ..QuoteFields::new(symbol.clone()) }).unwrap()
+    };
+    World::run(seed, async |world| {
+        start(world, |symbol| quote(symbol, 1)).await;
+        world.advance(7_000..7_100).await;
+        offer(world, last_price).await;
+        expect(world, State::Ok, 1, "with a recent bid").await;
+
+        world.drain("d").await;
+        world.advance(7_000..7_100).await;
+        offer(world, last_price).await;
+        expect(world, State::Stale, 1, "beside an old bid").await;
+    })
+}
+
+/// An input of computed symbols becomes stale, which changes their status without an update.
+fn stale_inputs(seed: u64) -> u64 {
+    let computed = |symbol: &Symbol, kind, pseq| {
+        let inputs = InputAge { age: Duration::ZERO, is_stale: kind == ComputedKind::Status };
+        let mark = PublisherMark { publisher: "script".into(), pseq };
+        ComputedTerms { kind, inputs, has_bar: true }.attach(quote(symbol, 1), mark)
+    };
+    World::run(seed, async |world| {
+        start(world, |symbol| computed(symbol, ComputedKind::Update, 1)).await;
+        expect(world, State::Ok, 1, "with live inputs").await;
+        offer(world, |symbol| computed(symbol, ComputedKind::Status, 2)).await;
+
+        world.crash("c");
+        expect(world, State::Stale, 9_000, "after a takeover").await;
+    })
+}
+
 fn late_books(seed: u64) -> u64 {
     World::run(seed, async |world| {
         let empty = || BookRecord::new(BookFields::default()).unwrap();
@@ -217,6 +256,16 @@ fn any_seed_refused_price_is_stale_after_a_restart() {
 #[test]
 fn any_seed_status_of_the_new_owner_wins() {
     try_all(notices_around_a_handover);
+}
+
+#[test]
+fn any_seed_bid_keeps_its_age_in_a_handover() {
+    try_all(old_sides);
+}
+
+#[test]
+fn any_seed_stale_input_outlives_the_owner() {
+    try_all(stale_inputs);
 }
 
 #[test]

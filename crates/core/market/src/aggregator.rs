@@ -62,7 +62,7 @@ pub(crate) enum Applied {
     Booked(Slot),
     /// A notice, a halt or a resumption was handled. It changes at most the status.
     Noted,
-    /// The quote was accepted before and changed nothing.
+    /// The record was accepted before, or is a computed one without a new value.
     Duplicate,
     /// Another node owns the symbol.
     Remote(NodeId),

@@ -21,4 +21,8 @@ tickwire_faults::mutations! {
     StatusNotRepeated,
     /// A late book is live after a move.
     DelayOfBookNotHandedOver,
+    /// After a move, bid and ask count as being as recent as the last price.
+    AgeOfSidesNotHandedOver,
+    /// The replica of a computed value ignores a change in the status of its inputs.
+    RevisedInputsIgnored,
 }

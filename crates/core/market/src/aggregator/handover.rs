@@ -19,6 +19,7 @@ use crate::{
     dedupe::HandedId,
     ownership::{Arrivals, Claim, Directory, HandoverState, SymbolReplica},
     publication::Publications,
+    recency::RecencyMutation,
     trades::Ledger,
     update_ring::Ring,
 };
@@ -87,10 +88,15 @@ impl Aggregator {
                 ring: state.stream.ring().kept().map(|(accepted, value)| (now.at(accepted), *value)).collect(),
                 ids: own_ids.collect(),
                 status: state.liveness.status(),
+                sides_us: state.liveness.sides_us(),
                 is_attracted: attracts,
                 trades: trades.filter(|_| !mutated(TradeMutation::TradesNotHandedOver)),
                 book: state.book.and_then(|book| book.hand_over(state.symbol)),
             };
+
+            if mutated(RecencyMutation::AgeOfSidesNotHandedOver) {
+                handover.sides_us = None;
+            }
             if mutated(Mutation::NoRing) {
                 handover.ring.clear();
             }
@@ -181,13 +187,13 @@ impl Aggregator {
     }
 
     fn restore(&mut self, handover: HandoverState, now: Moment, out: &mut Publications<'_>) -> u32 {
-        let HandoverState { newest, handovers, ring, ids, status, is_attracted, trades, book } = handover;
+        let HandoverState { newest, handovers, ring, ids, status, sides_us, is_attracted, trades, book } = handover;
         self.may_have_attracted |= is_attracted;
 
         let stamp = newest.stamp;
         let updates = ring.into_iter().map(|(accepted, value)| (accepted.instant, value));
         let stream = Stream::new(&newest.symbol, stamp, Ring::resumed(stamp.seq, updates, self.config.ring));
-        let liveness = Liveness::handed_over(&newest, status);
+        let liveness = Liveness::handed_over(&newest, status, sides_us);
         let arrivals = if is_attracted { Arrivals::attracted(now.instant) } else { Arrivals::default() };
         let ownership = Ownership { handovers, arrivals, ..Ownership::default() };
         let state = SymbolState {

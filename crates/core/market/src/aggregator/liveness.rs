@@ -109,9 +109,9 @@ impl Liveness {
     }
 
     /// Continues with the status that the previous owner has published.
-    pub(super) fn handed_over(newest: &SymbolReplica, status: Status) -> Self {
+    pub(super) fn handed_over(newest: &SymbolReplica, status: Status, sides_us: Option<i64>) -> Self {
         Self {
-            sides_us: (status.state == State::Stale).then_some(status.since_us),
+            sides_us: sides_us.or((status.state == State::Stale).then_some(status.since_us)),
             caveats: newest.caveats.clone(),
             status,
             sweeps_until_repeat: SWEEPS_AFTER_HANDOVER,

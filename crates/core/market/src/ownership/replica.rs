@@ -6,10 +6,11 @@ use tickwire_pubsub::{Broadcast, Stamp};
 use crate::{
     Latest, Moment, Status, Symbol,
     books::owned::HandedBook,
-    caveats::Caveats,
+    caveats::{Caveats, Lateness},
     clock::event_us,
     dedupe::{HandedId, PublisherMarks},
     halt::HaltMutation,
+    recency::RecencyMutation,
     trades::TradeRun,
     value::Value,
 };
@@ -48,7 +49,7 @@ pub(crate) struct SymbolReplica {
     pub(crate) accepted: Moment,
     /// The highest number of each publisher.
     pub(crate) marks: PublisherMarks,
-    /// A halt, a delay or a failed source.
+    /// A halt, a late record or a failed source.
     pub(crate) caveats: Caveats,
     /// The newest trades, if the symbol has any.
     pub(crate) trades: Option<Box<TradeRun>>,
@@ -120,10 +121,18 @@ impl SymbolReplica {
     pub(crate) fn replaces(&self, other: &Self) -> bool {
         if self.stamp.epoch == other.stamp.epoch {
             let revisions = || self.caveats.recency_revision().cmp(&other.caveats.recency_revision());
-            self.stamp.seq.cmp(&other.stamp.seq).then_with(revisions).is_gt()
+            self.stamp.seq.cmp(&other.stamp.seq).then_with(revisions).is_gt() || self.revises_inputs_of(other)
         } else {
             self.freshness().is_newer_than(&other.freshness())
         }
+    }
+
+    /// Whether this is the same computed value with later news about its inputs. Only the mark of that news shows it.
+    fn revises_inputs_of(&self, other: &Self) -> bool {
+        self.stamp == other.stamp
+            && matches!(self.caveats.lateness, Some(Lateness::Computed(_)))
+            && self.marks.iter().any(|mark| !other.marks.covers(mark))
+            && !mutated(RecencyMutation::RevisedInputsIgnored)
     }
 }
 
@@ -138,6 +147,8 @@ pub(crate) struct HandoverState {
     /// The ids of the last records.
     pub(crate) ids: Vec<HandedId>,
     pub(crate) status: Status,
+    /// When bid and ask were accepted, if only last prices have followed them. Nodes up to 0.6.0 do not say.
+    pub(crate) sides_us: Option<i64>,
     /// Whether the symbol moves because its quotes arrive at the next owner.
     pub(crate) is_attracted: bool,
     /// All remembered trades, if the symbol has any.

@@ -266,6 +266,7 @@ pub(crate) fn handover_to_wire(state: &HandoverState, now: Moment) -> pb::Handed
         ids: state.ids.iter().map(id_to_wire).collect(),
         state: state.status.state.as_str().to_owned(),
         state_age_us: u64::try_from(now.unix_us.saturating_sub(state.status.since_us)).unwrap_or_default(),
+        sides_age_us: state.sides_us.map(|sides_us| now.unix_us.saturating_sub(sides_us).try_into().unwrap_or(0)),
         attracted: state.is_attracted,
         trades: state.trades.as_ref().map(run_to_wire),
         book: state.book.as_ref().map(|book| handed_to_wire(book, now)),
@@ -287,6 +288,7 @@ pub(crate) fn handover_from_wire(state: pb::Handed, now: Moment) -> Result<Hando
             state: if state.state == State::Ok.as_str() { State::Ok } else { State::Stale },
             since_us: now.before(Duration::from_micros(state.state_age_us)).unix_us,
         },
+        sides_us: state.sides_age_us.map(|age_us| now.unix_us.saturating_sub_unsigned(age_us)),
         is_attracted: state.attracted,
         trades: state.trades.map(run_from_wire).transpose()?,
         book: state.book.map(|book| handed_from_wire(book, now)).transpose()?,
@@ -354,6 +356,7 @@ mod tests {
             handovers: 4,
             ids: vec![HandedId { id: "x".into(), outcome: IdOutcome::Accepted, age: Duration::from_secs(1) }],
             status: Status { state: State::Ok, since_us: now.unix_us - 7 },
+            sides_us: Some(now.unix_us - 9),
             is_attracted: true,
             trades: None,
         };

@@ -940,6 +940,9 @@ pub struct Handed {
     pub trades: ::core::option::Option<Trades>,
     #[prost(message, optional, tag = "9")]
     pub book: ::core::option::Option<HandedBook>,
+    /// the age of bid and ask, if only last prices have followed them; since 0.7.0
+    #[prost(uint64, optional, tag = "10")]
+    pub sides_age_us: ::core::option::Option<u64>,
 }
 /// Nested message and enum types in `Handed`.
 pub mod handed {

@@ -68,6 +68,7 @@ fn state(name: &str, bid: u64, clock: u64) -> HandoverState {
         trades: None,
         handovers: 1,
         ids: vec![],
+        sides_us: None,
         status,
     }
 }
