@@ -2,7 +2,10 @@
 
 use std::sync::Arc;
 
-use tokio::{sync::Semaphore, task::JoinHandle};
+use tokio::{
+    sync::Semaphore,
+    task::{JoinError, JoinSet},
+};
 
 use crate::StoreError;
 
@@ -10,24 +13,29 @@ use crate::StoreError;
 pub(crate) async fn blocking<T: Send + 'static>(
     job: impl FnOnce() -> Result<T, StoreError> + Send + 'static,
 ) -> Result<T, StoreError> {
-    result_of(tokio::task::spawn_blocking(job)).await
+    result_of(tokio::task::spawn_blocking(job).await)
 }
 
 /// The same, once one of the turns is free. A task waits for it, so a caller that stops polling holds up no other.
-#[expect(clippy::disallowed_methods, reason = "the caller waits for the task")]
+/// A caller that gives up takes its waiting job with it, so there are never more of them than callers.
 pub(crate) async fn blocking_in_turn<T: Send + 'static>(
     turns: Arc<Semaphore>,
     job: impl FnOnce() -> Result<T, StoreError> + Send + 'static,
 ) -> Result<T, StoreError> {
-    let task = tokio::spawn(async move {
-        let _turn = turns.acquire().await;
-        blocking(job).await
+    let mut task = JoinSet::new();
+    task.spawn(async move {
+        let turn = turns.acquire_owned().await;
+        blocking(move || {
+            let _turn = turn;
+            job()
+        })
+        .await
     });
-    result_of(task).await
+    result_of(task.join_next().await.expect("the set has a task"))
 }
 
-async fn result_of<T>(task: JoinHandle<Result<T, StoreError>>) -> Result<T, StoreError> {
-    match task.await {
+fn result_of<T>(joined: Result<Result<T, StoreError>, JoinError>) -> Result<T, StoreError> {
+    match joined {
         Ok(result) => result,
         Err(error) => Err(StoreError::Unavailable { place: "the runtime".to_owned(), reason: error.to_string() }),
     }
@@ -47,5 +55,14 @@ mod tests {
 
         let free_turns = blocking_in_turn(Arc::clone(&turns), move || Ok(turns.available_permits()));
         assert_eq!(free_turns.await.unwrap(), 0);
+    }
+
+    #[tokio::test]
+    async fn job_stops_waiting_when_its_caller_gives_up() {
+        let turns = Arc::new(Semaphore::new(0));
+        assert!(blocking_in_turn(Arc::clone(&turns), || Ok(())).now_or_never().is_none());
+
+        tokio::task::yield_now().await;
+        assert_eq!(Arc::strong_count(&turns), 1);
     }
 }

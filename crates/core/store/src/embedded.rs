@@ -121,6 +121,11 @@ impl Store for EmbeddedStore {
         blocking(move || if is_used || file.config.is_read_only { Ok(()) } else { file.run(Engine::fold) }).boxed()
     }
 
+    fn waiting_scans(&self) -> usize {
+        // The store holds the semaphore, and so does each scan that waits or reads.
+        Arc::strong_count(&self.scans).saturating_sub(1 + SCANS_MAX)
+    }
+
     fn unfolded_bytes(&self) -> usize {
         self.file.unfolded_bytes.load(Ordering::Relaxed)
     }

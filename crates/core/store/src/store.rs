@@ -96,6 +96,12 @@ pub trait Store: Send + Sync + Debug {
         0
     }
 
+    /// The number of scans that wait for their turn at the disk.
+    #[doc(hidden)]
+    fn waiting_scans(&self) -> usize {
+        0
+    }
+
     /// The memory that the changes in the journal take.
     #[doc(hidden)]
     fn unfolded_bytes(&self) -> usize {

@@ -121,6 +121,7 @@ pub(crate) const STORE_DISK_FREE: &str = "tickwire_store_disk_free_bytes";
 /// Whether bars are missing or at risk for a `reason`, 0 or 1.
 pub(crate) const HISTORY_FAULT: &str = "tickwire_history_fault";
 /// The memory for changes in the journal of the embedded store.
+pub(crate) const STORE_WAITING_SCANS: &str = "tickwire_store_waiting_scans";
 pub(crate) const STORE_UNFOLDED: &str = "tickwire_store_unfolded_bytes";
 /// Bars that imports have added or replaced.
 pub(crate) const BARS_IMPORTED: &str = "tickwire_bars_imported_total";
@@ -192,6 +193,7 @@ pub(crate) fn describe() {
     describe_gauge!(STORE_DISK, Unit::Bytes, "Size of the disk of the embedded store");
     describe_gauge!(STORE_DISK_FREE, Unit::Bytes, "Free space on the disk of the embedded store");
     describe_gauge!(HISTORY_FAULT, "Whether bars are missing or at risk for this reason");
+    describe_gauge!(STORE_WAITING_SCANS, "Reads of key ranges that wait for their turn at the embedded store");
     describe_gauge!(STORE_UNFOLDED, Unit::Bytes, "Memory for changes in the journal of the embedded store");
     describe_counter!(
         STORE_DROPPED,

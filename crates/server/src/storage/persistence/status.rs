@@ -133,6 +133,7 @@ impl Persistence {
         if self.is_configured() {
             gauge!(metrics::STORE_LAG).set(self.lag());
             gauge!(metrics::STORE_UNFOLDED).set(self.store().map_or(0, |store| store.unfolded_bytes()) as f64);
+            gauge!(metrics::STORE_WAITING_SCANS).set(self.store().map_or(0, |store| store.waiting_scans()) as f64);
         }
         if let Some(cache) = &self.cache {
             gauge!(metrics::STORE_CACHE_LAG).set(cache.lag(Instant::now()));
