@@ -21,14 +21,16 @@ impl Joined {
 }
 
 impl ChannelHandle {
-    /// Whether the channel should [`ChannelHandle::flush`] before it pushes more. The other channels of its socket can be the cause.
+    /// Whether the channel should [`ChannelHandle::flush`] before it pushes more. The other channels of its socket can
+    /// be the cause.
     #[doc(hidden)]
     #[must_use]
     pub fn is_behind(&self) -> bool {
         self.behind().load(Ordering::Relaxed)
     }
 
-    /// Completes when the socket has taken most of the earlier pushes, or the channel has ended. A channel must wait for one flush at a time.
+    /// Completes when the socket has taken most of the earlier pushes, or the channel has ended. A channel must wait
+    /// for one flush at a time.
     #[doc(hidden)]
     #[must_use]
     pub fn flush(&self) -> oneshot::Receiver<()> {

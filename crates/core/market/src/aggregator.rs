@@ -77,15 +77,17 @@ pub(crate) struct Slot(u32);
 pub(crate) struct Aggregator {
     config: Arc<MarketConfig>,
     budget: Arc<SymbolBudget>,
-    /// The epoch of new symbols. A join of a symbol that was never quoted gets this epoch, so such a symbol needs no state.
+    /// The epoch of new symbols. A join of a symbol that was never quoted gets this epoch, so such a symbol needs no
+    /// state.
     epoch: Epoch,
     tag: EpochTag,
     opened: Moment,
-    /// Whether the shard had another epoch before. Clients that joined a symbol before its first quote may have been given that epoch.
+    /// Whether the shard had another epoch before. Clients that joined a symbol before its first quote may have been
+    /// given that epoch.
     reopened: bool,
     index: DenseMap<Symbol, u32>,
-    /// The same index in the order of the names. With it, a page of the list costs as much as the page holds, not as much as the shard
-    /// holds. Any client may request pages.
+    /// The same index in the order of the names. With it, a page of the list costs as much as the page holds, not as
+    /// much as the shard holds. Any client may request pages.
     names: BTreeMap<Symbol, u32>,
     symbols: Slab<SymbolState>,
     serials: u32,

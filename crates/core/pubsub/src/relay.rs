@@ -228,7 +228,8 @@ impl PubSub {
         }
     }
 
-    /// Delivers a fetched status, unless the publisher has sent one for the same or a later update. That one may be newer.
+    /// Delivers a fetched status, unless the publisher has sent one for the same or a later update. That one may be
+    /// newer.
     #[doc(hidden)]
     pub fn fill_status(&self, status: Arc<Broadcast>) {
         let mut ready = Vec::new();

@@ -33,7 +33,8 @@ impl LastStatus {
 }
 
 impl Broadcast {
-    /// Whether a message says that the value of its topic is stale. Conflation must not move a later update in front of it.
+    /// Whether a message says that the value of its topic is stale. Conflation must not move a later update in front of
+    /// it.
     #[doc(hidden)]
     #[must_use]
     pub fn is_stale_status(&self) -> bool {

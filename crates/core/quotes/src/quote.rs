@@ -44,8 +44,8 @@ pub enum RecordOrigin {
     Copy,
 }
 
-/// Bid and ask. A quote replaces both together, and a missing side becomes empty. So a quote with only a `bid` makes a one-sided market. Both
-/// sides are empty if the publisher has written that there are no orders.
+/// Bid and ask. A quote replaces both together, and a missing side becomes empty. So a quote with only a `bid` makes a
+/// one-sided market. Both sides are empty if the publisher has written that there are no orders.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Sides {
     /// The best bid.
@@ -92,8 +92,8 @@ impl Source {
     }
 }
 
-/// The position of a quote in its publisher's stream. A quote is a duplicate if the same publisher already sent the same or a higher number
-/// for the symbol.
+/// The position of a quote in its publisher's stream. A quote is a duplicate if the same publisher already sent the
+/// same or a higher number for the symbol.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PublisherMark {
     /// The publisher's name, 1 to [`Quote::MARK_BYTES_MAX`] bytes.
@@ -176,8 +176,8 @@ impl QuoteFields {
 
 /// A valid quote. It replaces bid and ask, the last trade or both. Its prices are positive, and each size has a price.
 ///
-/// A [trade](Self::new_trade) is such a record too, so that the quotes and the trades of a batch keep their order. So is a record of an order
-/// book or of a trading halt, which has neither sides nor a last trade.
+/// A [trade](Self::new_trade) is such a record too, so that the quotes and the trades of a batch keep their order. So
+/// is a record of an order book or of a trading halt, which has neither sides nor a last trade.
 #[derive(Debug, Clone)]
 pub struct Quote {
     symbol: Symbol,
@@ -207,7 +207,8 @@ struct Extras {
 impl Quote {
     /// The longest `id` and the longest publisher name in bytes. Both are stored for some time, so both are limited.
     pub const MARK_BYTES_MAX: usize = 128;
-    /// The latest allowed time, the end of the year 9999 in microseconds. It also rejects nanoseconds that were sent as microseconds.
+    /// The latest allowed time, the end of the year 9999 in microseconds. It also rejects nanoseconds that were sent as
+    /// microseconds.
     pub const TS_MAX: i64 = 253_402_300_799_999_999;
 
     /// Validates the fields. This is the only place that decides what a publisher means by a price or a size of zero:
@@ -216,7 +217,8 @@ impl Quote {
     /// - A last trade with the price 0 was not sent.
     ///
     /// # Errors
-    /// If a price is zero and its size is not, a size above zero has no price, there is no price at all, or a time or a mark is out of range.
+    /// If a price is zero and its size is not, a size above zero has no price, there is no price at all, or a time or a
+    /// mark is out of range.
     #[inline(always)]
     pub fn new(fields: QuoteFields) -> Result<Self, Rejection> {
         let QuoteFields { symbol, bid, ask, bid_size, ask_size, last, last_size, ts, id, mark, source } = fields;
@@ -234,11 +236,13 @@ impl Quote {
         Ok(Self { symbol, sides, last, ts, id, mark, source, trade: None, origin: RecordOrigin::Client, extras: None })
     }
 
-    /// Validates a trade. `last`, `last_size` and `ts` are its price, size and time, and `trade_id` is the venue's id. Without that id, a new
-    /// trade is known by the `id` of the record, or else by its publisher and number. Bid and ask are a quote that comes with the trade.
+    /// Validates a trade. `last`, `last_size` and `ts` are its price, size and time, and `trade_id` is the venue's id.
+    /// Without that id, a new trade is known by the `id` of the record, or else by its publisher and number. Bid and
+    /// ask are a quote that comes with the trade.
     ///
     /// # Errors
-    /// If a trade or correction has no price, a correction or cancellation has no id, or a field is invalid as in [`new`](Self::new).
+    /// If a trade or correction has no price, a correction or cancellation has no id, or a field is invalid as in
+    /// [`new`](Self::new).
     pub fn new_trade(fields: QuoteFields, trade_id: Option<SmolStr>, terms: TradeTerms) -> Result<Self, Rejection> {
         let QuoteFields { symbol, bid, ask, bid_size, ask_size, last, last_size, ts, id, mark, source } = fields;
         let sides = sides_of(Level::new(Field::Bid, bid, bid_size)?, Level::new(Field::Ask, ask, ask_size)?);
@@ -381,7 +385,8 @@ impl Quote {
         Arc::make_mut(self.extras.get_or_insert_default())
     }
 
-    /// A book record in the form in which it travels among quotes. Of the fields, only symbol, time, mark and source apply.
+    /// A book record in the form in which it travels among quotes. Of the fields, only symbol, time, mark and source
+    /// apply.
     ///
     /// # Errors
     /// If the time or the mark is out of range.
@@ -513,8 +518,8 @@ impl Quote {
     }
 }
 
-/// Replaces the mark of a quote that a message broker has delivered. `id` applies if the quote has none and it fits. A trade without any id is
-/// known by the mark.
+/// Replaces the mark of a quote that a message broker has delivered. `id` applies if the quote has none and it fits. A
+/// trade without any id is known by the mark.
 #[inline]
 pub fn identify(quote: &mut Quote, mark: PublisherMark, id: Option<&str>) {
     if quote.id.is_none() {

@@ -111,7 +111,8 @@ impl Broker {
         )
     }
 
-    /// Like [`Broker::admit_of_site`], for a message that its device has sent at this time. It is not retained if its topic has changed since then.
+    /// Like [`Broker::admit_of_site`], for a message that its device has sent at this time. It is not retained if its
+    /// topic has changed since then.
     #[doc(hidden)]
     #[must_use]
     pub fn admit_sent_at(&self, mut message: Message, sent_us: i64) -> Message {

@@ -57,7 +57,8 @@ impl Receipt {
         Self { next: self.next.max(end), claimed_by: self.claimed_by.filter(|other| *other != link), ..self }
     }
 
-    /// The time of the last message of a queue. The next one must be later, also if the next link measures the site's clock differently.
+    /// The time of the last message of a queue. The next one must be later, also if the next link measures the site's
+    /// clock differently.
     #[doc(hidden)]
     #[must_use]
     pub fn last_sent_us(self) -> i64 {

@@ -128,7 +128,8 @@ impl Compiled {
         STATE_EFFECTS.into_iter().any(|effect| self.mentions(effect))
     }
 
-    /// Whether a script seems to check for numbers, and has not set `large_numbers`. This is only good enough for a warning.
+    /// Whether a script seems to check for numbers, and has not set `large_numbers`. This is only good enough for a
+    /// warning.
     #[doc(hidden)]
     #[must_use]
     pub fn may_miss_large_numbers(&self) -> bool {

@@ -12,7 +12,8 @@ pub use crate::derived::{
 pub use crate::health::HookFailures;
 
 impl Compiled {
-    /// Like [`Compiled::changes_states`], but it also finds `local put = state.put`. It finds comments too, so it must not refuse a script.
+    /// Like [`Compiled::changes_states`], but it also finds `local put = state.put`. It finds comments too, so it must
+    /// not refuse a script.
     #[doc(hidden)]
     #[must_use]
     pub fn may_change_states(&self) -> bool {

@@ -32,14 +32,16 @@ const HANDOVER_UPDATES_MAX: usize = 4_096;
 const LEVELS_PER_UPDATE: usize = 6;
 
 impl Aggregator {
-    /// Removes symbols that another node should own, grouped by that node, and stops stamping them. The number is limited, so that clients
-    /// notice no pause. A symbol with a book stays if that node keeps no books.
+    /// Removes symbols that another node should own, grouped by that node, and stops stamping them. The number is
+    /// limited, so that clients notice no pause. A symbol with a book stays if that node keeps no books.
     pub(crate) fn release_misplaced(
         &mut self,
         now: Moment,
         knows_books: impl Fn(&NodeId) -> bool,
     ) -> BTreeMap<NodeId, Vec<HandoverState>> {
-        let (mut leaving, mut serials, mut updates) = (Vec::new(), HashSet::new(), 0);
+        let mut leaving = Vec::new();
+        let mut serials = HashSet::new();
+        let mut updates = 0;
         let mut unchecked = Vec::new();
         while leaving.len() < HANDOVER_SYMBOLS_MAX && updates < HANDOVER_UPDATES_MAX {
             let Some(symbol) = self.misplaced.pop() else { break };
@@ -53,6 +55,7 @@ impl Aggregator {
                 unchecked.push(symbol);
                 continue;
             }
+
             let Some(destination) = self.take_destination(slot) else { continue };
             let state = &self.symbols[slot as usize];
             let trades = self.trades.get(&symbol).map(Ledger::len);
@@ -67,6 +70,7 @@ impl Aggregator {
             }
         }
         self.misplaced.append(&mut unchecked);
+
         let mut ids = self.ids.of_symbols(&serials, now.instant);
         let mut released = BTreeMap::<NodeId, Vec<HandoverState>>::new();
         for (Destination { node: owner, attracts }, slot) in leaving {
@@ -78,9 +82,11 @@ impl Aggregator {
                     &state.symbol,
                     Claim { epoch: state.stream.stamp().epoch, handovers, owner: owner.clone() },
                 );
-                // No other node has the value until the next owner has sent its replica. This node may be the one that receives it.
+                // No other node has the value until the next owner has sent its replica. This node may be the one that
+                // receives it.
                 directory.keep_replica(state.replica());
             }
+
             let own_ids = ids.extract_if(.., |(serial, ..)| *serial == state.publishers.serial).map(|(_, id)| id);
             let mut handover = HandoverState {
                 newest: state.replica(),
@@ -90,32 +96,17 @@ impl Aggregator {
                 status: state.liveness.status(),
                 sides_us: state.liveness.sides_us(),
                 is_attracted: attracts,
-                trades: trades.filter(|_| !mutated(TradeMutation::TradesNotHandedOver)),
+                trades,
                 book: state.book.and_then(|book| book.hand_over(state.symbol)),
             };
-
-            if mutated(RecencyMutation::AgeOfSidesNotHandedOver) {
-                handover.sides_us = None;
-            }
-            if mutated(Mutation::NoRing) {
-                handover.ring.clear();
-            }
-            if mutated(Mutation::NoIds) {
-                handover.ids.clear();
-            }
-            if mutated(Mutation::NoMarks) {
-                handover.newest.marks = Default::default();
-            }
-            if mutated(Mutation::SeqAgain) && handover.ring.pop().is_some() {
-                handover.newest.stamp.seq -= 1;
-            }
+            apply_mutations(&mut handover);
             released.entry(owner).or_default().push(handover);
         }
         released
     }
 
-    /// Continues a symbol where its previous owner stopped. Returns `false` if this is not possible; the previous owner then keeps the
-    /// symbol.
+    /// Continues a symbol where its previous owner stopped. Returns `false` if this is not possible; the previous owner
+    /// then keeps the symbol.
     pub(crate) fn accept_handover(&mut self, handover: HandoverState, now: Moment, out: &mut Publications<'_>) -> bool {
         let (symbol, epoch) = (handover.newest.symbol.clone(), handover.newest.stamp.epoch);
         let Some(directory) = &self.directory else { return false };
@@ -128,6 +119,7 @@ impl Aggregator {
         {
             return false;
         }
+
         // The new state uses the capacity of the replaced one. No other shard may take this capacity in between.
         let replaced = self.index.get(&symbol).copied().map(|slot| self.remove_keeping_budget(slot).replica());
         if replaced.is_none() && self.budget.take().is_err() {
@@ -136,10 +128,12 @@ impl Aggregator {
         if let Some(replaced) = &replaced {
             self.give_up_trades(replaced);
         }
+
         let kept = self.directory.as_mut().and_then(|directory| directory.take_replica(&symbol));
         let slot = self.restore(handover, now, out);
         let state = &mut self.symbols[slot as usize];
         state.ownership.resumes = true;
+
         let is_newer = |replica: &SymbolReplica| state.is_missing(replica) && replica.value != state.value;
         if replaced.iter().chain(&kept).any(is_newer) {
             // Clients have seen a newer value than this epoch has, so they must not get its snapshot.
@@ -154,7 +148,8 @@ impl Aggregator {
         true
     }
 
-    /// Takes a symbol back after a failed handover. If the other node may have accepted it, the symbol needs a new epoch.
+    /// Takes a symbol back after a failed handover. If the other node may have accepted it, the symbol needs a new
+    /// epoch.
     pub(crate) fn cancel_handover(
         &mut self,
         handover: HandoverState,
@@ -172,6 +167,7 @@ impl Aggregator {
             self.merge_replica(handover.newest, now, out);
             return;
         }
+
         if is_refused && self.budget.take().is_ok() {
             // Other nodes may know the claim of the refused handover. The new claim is higher.
             directory.take_replica(&symbol);
@@ -208,6 +204,7 @@ impl Aggregator {
         if let Some(all) = trades {
             self.resume_trades(slot, all, now);
         }
+
         let state = &self.symbols[slot as usize];
         let serial = state.publishers.serial;
         let is_past = self.directory.as_ref().is_some_and(|directory| {
@@ -219,10 +216,33 @@ impl Aggregator {
             // The owner of a later epoch is gone, but clients may have followed that epoch.
             self.start_new_epoch(slot, now, out);
         }
+
         for HandedId { id, outcome, age } in ids {
             self.ids.insert(serial, &id, outcome, now.instant.checked_sub(age).unwrap_or(now.instant));
         }
         self.enforce_ring_limit();
         slot
+    }
+}
+
+/// Leaves out a part of a handover, if the simulator asks for that bug.
+fn apply_mutations(handover: &mut HandoverState) {
+    if mutated(TradeMutation::TradesNotHandedOver) {
+        handover.trades = None;
+    }
+    if mutated(RecencyMutation::AgeOfSidesNotHandedOver) {
+        handover.sides_us = None;
+    }
+    if mutated(Mutation::NoRing) {
+        handover.ring.clear();
+    }
+    if mutated(Mutation::NoIds) {
+        handover.ids.clear();
+    }
+    if mutated(Mutation::NoMarks) {
+        handover.newest.marks = Default::default();
+    }
+    if mutated(Mutation::SeqAgain) && handover.ring.pop().is_some() {
+        handover.newest.stamp.seq -= 1;
     }
 }

@@ -23,7 +23,8 @@ impl Aggregator {
         }
     }
 
-    /// Takes ownership of a symbol without an owner. The new epoch starts from the replica of the last one, if this node has a replica.
+    /// Takes ownership of a symbol without an owner. The new epoch starts from the replica of the last one, if this
+    /// node has a replica.
     pub(super) fn open(&mut self, symbol: &Symbol, now: Moment, out: &mut Publications<'_>) -> Result<u32, Rejection> {
         self.open_from(symbol, None, now, out)
     }
@@ -99,8 +100,8 @@ impl Aggregator {
         slot
     }
 
-    /// Starts a new epoch for all symbols, with their current values. A crash may have left a symbol half updated, so the old epoch gets no
-    /// further stamps.
+    /// Starts a new epoch for all symbols, with their current values. A crash may have left a symbol half updated, so
+    /// the old epoch gets no further stamps.
     pub(crate) fn reopen(&mut self, epoch: Epoch, now: Moment, out: &mut Publications<'_>) {
         (self.epoch, self.tag, self.opened, self.reopened) = (epoch, epoch.tag(), now, true);
         self.ring_bytes = 0;

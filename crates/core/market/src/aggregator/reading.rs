@@ -65,8 +65,8 @@ impl Aggregator {
         snapshot
     }
 
-    /// The snapshot of a symbol that was never quoted. Without a cluster, its first update will start the shard's epoch. In a cluster the
-    /// epoch is not known yet, so clients get the lowest possible one.
+    /// The snapshot of a symbol that was never quoted. Without a cluster, its first update will start the shard's
+    /// epoch. In a cluster the epoch is not known yet, so clients get the lowest possible one.
     fn empty_snapshot(&self, since: Option<&Since>) -> JoinSnapshot {
         let epoch = if self.directory.is_some() { Epoch::default() } else { self.epoch };
         let resume = match since {
@@ -139,7 +139,8 @@ impl Aggregator {
         self.ring_bytes
     }
 
-    /// One item for each symbol that is not stale: how old its quote was at the acceptance, if it has a time and is from the last second.
+    /// One item for each symbol that is not stale: how old its quote was at the acceptance, if it has a time and is
+    /// from the last second.
     pub(crate) fn live_lags(&self, now: Moment) -> impl Iterator<Item = Option<Duration>> {
         self.symbols.iter().filter(|(_, state)| state.liveness.is_live()).map(move |(_, state)| {
             let is_copy = state.publishers.marks.latest_of(RecordOrigin::Copy).is_some();

@@ -5,7 +5,8 @@ use super::{Bars, SeriesBar};
 use crate::Symbol;
 
 impl<B: SeriesBar> Bars<B> {
-    /// Pauses or resumes archiving. During a pause, only the newest bars of each symbol are saved, and the others wait in memory.
+    /// Pauses or resumes archiving. During a pause, only the newest bars of each symbol are saved, and the others wait
+    /// in memory.
     #[doc(hidden)]
     pub fn set_archive_paused(&self, is_paused: bool) {
         self.for_each_builder(|builder| builder.set_archive_paused(is_paused));
@@ -35,7 +36,8 @@ impl<B: SeriesBar> Bars<B> {
         has_backlog
     }
 
-    /// Says that the store has lost changes. The bars in memory are saved again, with a gap where earlier ones are lost.
+    /// Says that the store has lost changes. The bars in memory are saved again, with a gap where earlier ones are
+    /// lost.
     #[doc(hidden)]
     pub fn mark_lost_past(&self) {
         self.for_each_builder(super::builder::BarBuilder::mark_lost_past);

@@ -91,7 +91,8 @@ impl Market {
         Arc::clone(&self.0.budget.books)
     }
 
-    /// Asks another node, or else this one. Returns one answer for each query. [`Market::owner_elsewhere`] names the node.
+    /// Asks another node, or else this one. Returns one answer for each query. [`Market::owner_elsewhere`] names the
+    /// node.
     #[doc(hidden)]
     pub async fn read_books(&self, owner: Option<&NodeId>, queries: &[BookQuery]) -> Vec<BookAnswer> {
         let Some(owner) = owner else { return self.read_own_books(queries) };

@@ -318,7 +318,8 @@ impl Market {
         }
     }
 
-    /// Whether this node can answer for the bars and statistics of a symbol: no other node owns it, and the previous owner's bars are not on their way.
+    /// Whether this node can answer for the bars and statistics of a symbol: no other node owns it, and the previous
+    /// owner's bars are not on their way.
     #[doc(hidden)]
     #[must_use]
     pub fn has_derived_state(&self, symbol: &Symbol) -> bool {

@@ -201,21 +201,23 @@ impl Market {
         unreadable
     }
 
-    /// Says whether nodes that have not started yet may have newer values in their folders. In this time, saved values are not shown, and trades from
-    /// before it are refused for a later attempt.
+    /// Says whether nodes that have not started yet may have newer values in their folders. In this time, saved values
+    /// are not shown, and trades from before it are refused for a later attempt.
     #[doc(hidden)]
     pub fn await_folders(&self, are_awaited: bool) {
         let start_us = are_awaited.then(|| self.0.publisher.clock.now().unix_us);
         self.0.shards.iter().for_each(|shard| shard.lock().set_unformed_before(start_us));
     }
 
-    /// Says that new values may have replaced saved ones before these were loaded. Trades that had to wait for them are refused for good.
+    /// Says that new values may have replaced saved ones before these were loaded. Trades that had to wait for them are
+    /// refused for good.
     #[doc(hidden)]
     pub fn give_up_unloaded(&self) {
         self.0.shards.iter().for_each(|shard| shard.lock().give_up_unloaded());
     }
 
-    /// The symbols of lost owners, whose values must be [restored](Market::restore) from the shared store. The first call says that there is such a store.
+    /// The symbols of lost owners, whose values must be [restored](Market::restore) from the shared store. The first
+    /// call says that there is such a store.
     #[doc(hidden)]
     #[must_use]
     pub fn unread_symbols(&self) -> Vec<Symbol> {

@@ -27,7 +27,12 @@ impl Tick {
     #[inline]
     #[must_use]
     pub fn logged_status(&self) -> Option<TradingStatus> {
-        let (status, reason) = self.id.as_ref().filter(|_| self.kind == STATUS_KIND)?.split_once(':')?;
+        let id = self.id.as_ref()?;
+        if self.kind != STATUS_KIND {
+            return None;
+        }
+
+        let (status, reason) = id.split_once(':')?;
         TradingStatus::parse(status.as_bytes(), reason)
     }
 }

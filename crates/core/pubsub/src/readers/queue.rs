@@ -105,7 +105,8 @@ impl ReaderQueue {
         .await
     }
 
-    /// Lets a reader continue that was [too slow](ReaderEnd::SlowReader). Takes its waiting messages, and returns how many were dropped after them.
+    /// Lets a reader continue that was [too slow](ReaderEnd::SlowReader). Takes its waiting messages, and returns how
+    /// many were dropped after them.
     #[doc(hidden)]
     pub fn resume(&mut self, into: &mut Vec<Delivery>) -> u64 {
         self.shard.resume(self.reader_id, into)

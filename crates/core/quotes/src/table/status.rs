@@ -34,7 +34,8 @@ impl TableRecord {
         self.status.as_ref()
     }
 
-    /// Continues [`TableRecord::write_csv`] up to the columns `auction`, `status` and `reason`, which follow those of a trade.
+    /// Continues [`TableRecord::write_csv`] up to the columns `auction`, `status` and `reason`, which follow those of a
+    /// trade.
     #[doc(hidden)]
     pub fn write_status_row(&self, out: &mut Vec<u8>) {
         if self.trade.is_none() {

@@ -72,7 +72,8 @@ impl LogReader {
         Self { blocks, status, position, decoded: VecDeque::new(), auctions: BTreeMap::new(), reads_halts: false }
     }
 
-    /// Also returns the ticks of halts and resumptions, which [`Tick::logged_status`] recognises. Other readers skip their positions.
+    /// Also returns the ticks of halts and resumptions, which [`Tick::logged_status`] recognises. Other readers skip
+    /// their positions.
     pub(crate) fn with_halts(self) -> Self {
         Self { reads_halts: true, ..self }
     }
