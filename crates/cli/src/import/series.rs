@@ -12,7 +12,7 @@ use std::{
 use tickwire_quotes::{
     Interval, Symbol,
     text::Line,
-    unstable::{BarOptions, BarRow, BarTable, BarTableError, BarTimes, TableBar, Verdict, Verdicts},
+    unstable::{BarOptions, BarRow, BarTable, BarTableError, BarTimes, Likeness, TableBar, Verdict, Verdicts},
 };
 
 use super::{
@@ -207,12 +207,7 @@ impl Reader<'_> {
             return Err(file.failure("the table has bids and asks, but --price is trade"));
         }
         let limits = self.limits(table.interval())?;
-        let trusts_name = match table.file_symbol().filter(|_| table.is_file_symbol_doubtful()) {
-            Some(symbol) if self.args.symbol.is_none() && self.args.only.is_empty() => {
-                self.calendar.is_listed(symbol)?
-            }
-            _ => true,
-        };
+        let trusts_name = self.trusts_name(&table)?;
         let calendar = FileCalendar { node: self.calendar, args: self.args, file_symbol: table.file_symbol().cloned() };
         let mut rows = Vec::new();
         open.for_each_line(|Line { number: line, bytes: text, ended, .. }| {
@@ -235,6 +230,22 @@ impl Reader<'_> {
         }
         self.input.notes.extend(table.notes());
         Ok(())
+    }
+
+    /// Whether the name of a table's file stands for its symbol.
+    fn trusts_name(&self, table: &BarTable) -> Result<bool, Failure> {
+        let Some((symbol, likeness)) = table.file_symbol().zip(table.file_symbol_likeness()) else { return Ok(false) };
+        let is_renamed = self.args.symbol.is_some();
+        let is_selected = !self.args.only.is_empty() && self.args.selects(symbol.as_str());
+
+        match likeness {
+            Likeness::Symbol => Ok(true),
+            _ if is_selected => Ok(true),
+            // A name tells the files of two instruments apart, even if it is not their symbol.
+            Likeness::Name if is_renamed || !self.args.only.is_empty() => Ok(true),
+            Likeness::Description if is_renamed => Ok(false),
+            Likeness::Name | Likeness::Description => self.calendar.is_listed(symbol),
+        }
     }
 
     /// Applies the user's options to a row with this cell of the symbol.

@@ -11,6 +11,7 @@ mod batch;
 mod book;
 mod decimal;
 pub mod decode;
+mod file_name;
 mod halt;
 mod mapping;
 mod quote;

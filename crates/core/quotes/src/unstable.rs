@@ -2,7 +2,7 @@
 
 pub use crate::table::bars::{
     BarBody, BarCalendar, BarColumns, BarFile, BarOptions, BarRow, BarTable, BarTableError, BarTimes, NoCalendar,
-    TableBar, is_generic_name, read_bar_body,
+    TableBar, read_bar_body,
 };
 pub use crate::{
     batch::insert_notices,
@@ -18,6 +18,7 @@ pub use crate::{
         notes::BodyNotes,
         refused::refusal_notice,
     },
+    file_name::{FileName, Likeness, Venue, describe_file, symbol_of_source},
     halt::TradingStatus,
     mapping::{
         fields::{FieldError, Fields, check_paths},

@@ -23,7 +23,6 @@
 mod api_records;
 mod books;
 mod clock;
-pub(crate) mod file_name;
 mod json_values;
 mod message;
 mod naming;
@@ -291,7 +290,7 @@ impl Replay {
             },
         )?;
         let bytes_read = Arc::<AtomicU64>::default();
-        let sources = by_source(recordings);
+        let sources = by_source(recordings, &config.symbols);
         let options = TrackOptions {
             symbols: Arc::new(config.symbols),
             only: config.only.into(),
@@ -410,11 +409,16 @@ impl Replay {
 }
 
 /// Groups recordings by source, ordered by day. Trades and quotes have separate groups, so they play together. The groups are in the order in which their sources were found.
-fn by_source(recordings: Vec<Recording>) -> Vec<Vec<Recording>> {
+fn by_source(recordings: Vec<Recording>, symbols: &SymbolMap) -> Vec<Vec<Recording>> {
     let mut index = BTreeMap::new();
     let mut tracks: Vec<Vec<Recording>> = Vec::new();
     for recording in recordings {
-        let key = (recording.name.source.clone(), recording.has_one_instrument(), recording.has_only_trades());
+        let has_one_instrument = recording.has_one_instrument();
+        let mapped = symbols.mapping_of(&recording.name).filter(|_| has_one_instrument);
+        let is_guessed = has_one_instrument && mapped.is_none();
+        let name = if is_guessed { recording.name.instrument() } else { recording.name.source() };
+
+        let key = (name.to_owned(), mapped, has_one_instrument, recording.has_only_trades());
         let track = *index.entry(key).or_insert_with(|| {
             tracks.push(Vec::new());
             tracks.len() - 1
@@ -423,7 +427,7 @@ fn by_source(recordings: Vec<Recording>) -> Vec<Vec<Recording>> {
     }
     for track in &mut tracks {
         // The sort is stable, so two files of the same time play in the given order.
-        track.sort_by_key(|recording| (recording.name.day, recording.name.second));
+        track.sort_by_key(|recording| (recording.name.day(), recording.name.second()));
     }
     tracks
 }

@@ -2,50 +2,28 @@
 
 use std::collections::BTreeMap;
 
-use tickwire_quotes::Symbol;
-
-use super::file_name::FileName;
-
-/// A venue in the names of recordings: the part before the first `-`.
-struct Venue {
-    name: &'static str,
-    /// The suffix for symbols of this venue. It separates the same instrument on two venues.
-    suffix: &'static str,
-    /// The time zone of the local midnight in its quote CSV files, in hours from UTC.
-    utc_offset_hours: i64,
-}
-
-/// Symbols of Oanda and Binance spot have no suffix. `.P` marks perpetual futures, as in charting tools.
-const VENUES: [Venue; 5] = [
-    Venue { name: "oanda", suffix: "", utc_offset_hours: 0 },
-    Venue { name: "fxcm", suffix: ".FXCM", utc_offset_hours: -5 },
-    Venue { name: "spot", suffix: "", utc_offset_hours: 0 },
-    Venue { name: "usdm", suffix: ".P", utc_offset_hours: 0 },
-    Venue { name: "cm", suffix: ".P", utc_offset_hours: 0 },
-];
+use tickwire_quotes::{
+    Symbol,
+    unstable::{FileName, Venue, symbol_of_source},
+};
 
 /// The time zone of local midnight in the files of this source, in hours from UTC.
 pub(super) fn utc_offset_hours(source: &str) -> i64 {
-    venue_of(source).map_or(0, |(venue, _)| venue.utc_offset_hours)
+    Venue::of(source).map_or(0, |venue| venue.utc_offset_hours)
 }
 
 /// Whether the time zone of the files of this source is known.
 pub(super) fn has_zone(source: &str) -> bool {
-    venue_of(source).is_some()
+    Venue::of(source).is_some()
 }
 
 /// The source of one instrument in a file with several: the venue of the file and the instrument's name in the stream.
 pub(super) fn source_of_stream(file_source: &str, instrument: &str) -> String {
     let instrument = instrument.to_lowercase();
-    match venue_of(file_source) {
-        Some((venue, _)) => format!("{}-{instrument}", venue.name),
+    match Venue::of(file_source) {
+        Some(venue) => format!("{}-{instrument}", venue.name),
         None => instrument,
     }
-}
-
-fn venue_of(source: &str) -> Option<(&'static Venue, &str)> {
-    let (venue, instrument) = source.split_once('-')?;
-    VENUES.iter().find(|known| known.name == venue).map(|known| (known, instrument))
 }
 
 /// Maps the sources of recordings to symbols.
@@ -130,13 +108,12 @@ impl SymbolMap {
 
     /// The symbol of a file with one instrument.
     pub(super) fn symbol_of_file(&self, name: &FileName) -> Result<Symbol, UnnamedSource> {
-        let former = name.former_source.as_ref().and_then(|source| self.overrides.get(source));
-        former.cloned().map_or_else(|| self.symbol_of(&name.source), Ok)
+        self.mapping_of(name).cloned().or_else(|| name.symbol()).ok_or_else(|| self.unnamed(name.source()))
     }
 
     /// The symbol to which the user has mapped a file.
     pub(super) fn mapping_of(&self, name: &FileName) -> Option<&Symbol> {
-        name.former_source.iter().chain([&name.source]).find_map(|source| self.overrides.get(source))
+        name.mapping_keys().into_iter().find_map(|source| self.overrides.get(source))
     }
 
     /// The symbol of an instrument that is named in a table. A valid symbol stays as it is written.
@@ -156,16 +133,8 @@ impl SymbolMap {
     /// # Errors
     /// If the name of the source cannot be a symbol.
     pub fn symbol_of(&self, source: &str) -> Result<Symbol, UnnamedSource> {
-        if let Some(symbol) = self.overrides.get(source) {
-            return Ok(symbol.clone());
-        }
-        let (suffix, instrument) = venue_of(source).map_or(("", source), |(venue, rest)| (venue.suffix, rest));
-        let (suffix, instrument) = match instrument.strip_suffix("_perp") {
-            Some(pair) => (".P", pair),
-            None => (suffix, instrument),
-        };
-        let name = format!("{}{suffix}", instrument.to_uppercase());
-        name.parse().map_err(|_| self.unnamed(source))
+        let mapped = self.overrides.get(source).cloned();
+        mapped.or_else(|| symbol_of_source(source)).ok_or_else(|| self.unnamed(source))
     }
 }
 

@@ -10,11 +10,10 @@ use tickwire_quotes::{
     internal::excerpt,
     table::{Columns, FIRST_LINES},
     text::{Lines, ReadError, Text},
-    unstable::{FileOptions, Records, TableReader},
+    unstable::{FileName, FileOptions, Records, TableReader, describe_file},
 };
 
 use super::api_records;
-use super::file_name::{FileName, describe_file};
 use super::json_values::JsonValues;
 use super::message::Content;
 use super::naming::{MapOrigin, SymbolMap};

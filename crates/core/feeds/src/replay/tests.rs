@@ -234,6 +234,22 @@ async fn days_of_one_symbol_play_one_after_the_other() {
 }
 
 #[tokio::test]
+async fn parts_of_one_instrument_play_in_sequence_unless_they_are_mapped() {
+    let folder = tempfile::tempdir().unwrap();
+    let first = ("acme_min-1.csv", "ts,bid,ask\n1704153600,1.1,1.2\n1704153609,1.2,1.3\n");
+    let second = ("acme_min-2.csv", "ts,bid,ask\n1704153610,1.3,1.4\n");
+    let config = at_once(vec![written(&folder, &[first, second])]);
+
+    let played = play(config.clone()).await;
+    assert_eq!(played.bids(), ["1.1", "1.2", "1.3"]);
+    assert_eq!(played.count_by_symbol()["ACME"], 3);
+
+    let symbols = SymbolMap::new([("acme_min-2".to_owned(), "OTHER".parse().unwrap())]);
+    let mapped = play(ReplayConfig { symbols, ..config }).await.count_by_symbol();
+    assert_eq!((mapped["ACME"], mapped["OTHER"]), (2, 1));
+}
+
+#[tokio::test]
 async fn table_with_symbols_and_trades_plays_them() {
     let folder = tempfile::tempdir().unwrap();
     let table = "ts,symbol,last,last_size\n1704153600,EURUSD,1.1,5\n1704153601,GBPUSD,1.2,6\n";

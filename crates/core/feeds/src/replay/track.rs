@@ -129,12 +129,12 @@ impl Track {
     /// The source of files with one instrument. `None` for files that name their instruments in each record.
     pub(super) fn source(&self) -> Option<&str> {
         self.own_symbol.as_ref()?;
-        self.recordings.first().map(|recording| recording.name.source.as_str())
+        self.recordings.first().map(|recording| recording.name.source())
     }
 
-    /// Whether version 0.2.0 gave this name to the source of one of the files.
+    /// Whether one of the files can be mapped under this name.
     pub(super) fn was_named(&self, source: &str) -> bool {
-        self.recordings.iter().any(|recording| recording.name.former_source.as_deref() == Some(source))
+        self.recordings.iter().any(|recording| recording.name.mapping_keys().contains(&source))
     }
 
     /// The number of finished passes.
@@ -286,7 +286,7 @@ impl Track {
             self.skipped_trades.get_or_insert(symbol);
             return Ok(None);
         }
-        let day = if row.is_time_of_day { self.recordings[self.file].name.day } else { 0 };
+        let day = if row.is_time_of_day { self.recordings[self.file].name.day() } else { 0 };
         let day_ns = day.saturating_mul(DAY_NS);
         let (received_ns, venue_ns) = (row.received_ns.saturating_add(day_ns), row.venue_ns.saturating_add(day_ns));
         let has_time = row.has_time();
@@ -330,8 +330,8 @@ impl Track {
         let time_ns = match row.dated {
             RowTime::Utc(time) => time,
             RowTime::OfDay(_) => return Err("has a time without a date, and so has the name of the file".to_owned()),
-            RowTime::Local(time) if row.is_time_of_day && naming::has_zone(&name.source) => {
-                time - name.utc_offset_hours() * HOUR_NS
+            RowTime::Local(time) if row.is_time_of_day && naming::has_zone(name.source()) => {
+                time - naming::utc_offset_hours(name.source()) * HOUR_NS
             }
             RowTime::Local(time) => {
                 if !std::mem::replace(&mut self.zone_reported, true) {
@@ -353,15 +353,15 @@ impl Track {
         let is_first = self.file == 0 && row.is_time_of_day && !self.from_first_tick;
         let Some(start) = self.options.csv_start.filter(|_| is_first) else { return false };
         if let RowTime::Utc(time) = row.dated {
-            return time.saturating_sub(self.recordings[0].name.day * DAY_NS) < nanos(start);
+            return time.saturating_sub(self.recordings[0].name.day() * DAY_NS) < nanos(start);
         }
-        let local_start = nanos(start) + self.recordings[0].name.utc_offset_hours() * HOUR_NS;
+        let local_start = nanos(start) + naming::utc_offset_hours(self.recordings[0].name.source()) * HOUR_NS;
         row.received_ns < local_start
     }
 
     fn venue_symbol(&mut self, name: &str) -> Result<Option<Symbol>, String> {
         self.named_symbol(name, |options, recording, name| {
-            options.symbols.symbol_of(&recording.name.source_of_stream(name))
+            options.symbols.symbol_of(&naming::source_of_stream(recording.name.source(), name))
         })
     }
 

@@ -9,7 +9,9 @@ use super::{
     names::{PRICES, Role},
 };
 use crate::{
-    Decimal, parse_whole,
+    Decimal,
+    file_name::Convention,
+    parse_whole,
     rejection::excerpt,
     table::{
         FIRST_LINES,
@@ -71,6 +73,15 @@ impl Vendor {
         signs.into_iter().find(|(holds, _)| *holds).map_or(Self::Unknown, |(_, vendor)| vendor)
     }
 
+    pub(super) const fn convention(self) -> Convention {
+        match self {
+            Self::MetaTrader => Convention::MetaTrader,
+            Self::Stooq => Convention::Stooq,
+            Self::Lean | Self::LeanDay => Convention::Lean,
+            _ => Convention::Unknown,
+        }
+    }
+
     pub(super) const fn is_lean(self) -> bool {
         matches!(self, Self::Lean | Self::LeanDay)
     }
@@ -116,6 +127,10 @@ impl Group {
 
     pub(super) fn cell<'a>(&self, role: Role, row: &Row<'a>) -> Option<&'a [u8]> {
         self.column(role).map(|column| row.cell(column))
+    }
+
+    pub(super) fn has_symbol(&self) -> bool {
+        self.symbol.is_some() || self.column(Role::Symbol).is_some()
     }
 
     pub(super) fn symbol<'a>(&'a self, row: &'a Row<'_>) -> Option<&'a [u8]> {

@@ -2,8 +2,8 @@
 
 use super::{
     BarFile,
-    file_name::FileName,
     layout::{Vendor, begins_like},
+    spacing,
     starts::BarZone,
 };
 use crate::{Decimal, parse_whole, table::scale::FixedPoint};
@@ -14,7 +14,7 @@ pub(super) fn vendor(time: &[u8], file: BarFile<'_>) -> Option<Vendor> {
         return Some(Vendor::Lean);
     }
     let is_clock = parse_whole(time).is_some_and(|millis| millis < 86_400_000 && millis.is_multiple_of(1_000));
-    (is_clock && FileName::of(file, Vendor::LeanDay).day.is_some()).then_some(Vendor::LeanDay)
+    (is_clock && file.name(Vendor::LeanDay).certain_day().is_some()).then_some(Vendor::LeanDay)
 }
 
 /// Whether a cell has a time as Lean writes it for days and hours.
@@ -22,8 +22,14 @@ pub(super) fn has_time(cell: &[u8]) -> bool {
     cell.len() == 14 && begins_like(cell, "00000000 00:00")
 }
 
+/// The seconds of a bar according to a folder such as `minute`.
+pub(super) fn resolution(file: BarFile<'_>, vendor: Vendor) -> Option<i64> {
+    let folder = folders(file).nth(usize::from(vendor == Vendor::LeanDay))?;
+    spacing::named(folder).filter(|_| vendor.is_lean() && folder.len() > 3)
+}
+
 /// The names of the folders, from the innermost.
-pub(super) fn folders(file: BarFile<'_>) -> impl Iterator<Item = &str> {
+fn folders(file: BarFile<'_>) -> impl Iterator<Item = &str> {
     file.path.into_iter().flat_map(|path| path.iter().rev().skip(1)).filter_map(|folder| folder.to_str())
 }
 

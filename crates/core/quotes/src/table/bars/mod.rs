@@ -6,7 +6,6 @@ mod bar;
 mod body;
 mod dates;
 mod days;
-mod file_name;
 mod layout;
 mod lean;
 mod names;
@@ -18,15 +17,14 @@ mod values;
 
 use std::{fmt, path::Path};
 
+pub(crate) use self::spacing::named as named_seconds;
 pub use self::{
     bar::TableBar,
     body::{BarBody, read_bar_body},
     days::{BarCalendar, NoCalendar},
-    file_name::is_generic_name,
     options::{BarColumns, BarOptions, BarTimes},
 };
 use self::{
-    file_name::FileName,
     layout::{Layout, Line, Row, Vendor},
     names::Role,
     nse::NseSeries,
@@ -36,6 +34,7 @@ use self::{
 };
 use crate::{
     Interval, Symbol,
+    file_name::{FileName, Likeness},
     table::{times::is_clock, verdicts::Verdict},
 };
 
@@ -106,6 +105,13 @@ pub struct BarFile<'a> {
     pub member: Option<&'a str>,
 }
 
+impl BarFile<'_> {
+    fn name(self, vendor: Vendor) -> FileName {
+        let path = self.path.unwrap_or_else(|| Path::new(""));
+        FileName::with_convention(path, self.member, vendor.convention())
+    }
+}
+
 /// A table of bars whose layout is known.
 #[derive(Debug)]
 pub struct BarTable {
@@ -115,7 +121,8 @@ pub struct BarTable {
     starts: Starts,
     spacing: Spacing,
     interval: Interval,
-    name: FileName,
+    file_symbol: Option<Symbol>,
+    likeness: Likeness,
     series: NseSeries,
     /// Whether each group has had a bar. A wide table has empty cells until a stock is listed.
     has_begun: Vec<bool>,
@@ -142,32 +149,40 @@ impl BarTable {
         if sample.is_empty() {
             return all_rows().find_map(|row| Some(BarTableError::at(row.line, row.defect?))).map_or(Ok(None), Err);
         }
-        let name = FileName::of(file, layout.vendor);
-        let times = TimeCells::find(&layout, &sample, rows(), name.day, &options.columns)?;
+
+        let name = file.name(layout.vendor);
+        let file_symbol = name.symbol();
+        let folder_seconds = lean::resolution(file, layout.vendor);
+        let named_seconds = name.bar_seconds().or(folder_seconds);
+        // Lean's folders hold nothing but symbols.
+        let likeness = if folder_seconds.is_some() { Likeness::Symbol } else { name.likeness() };
+        let day = name.certain_day().map(|day| day * DAY);
+
+        let times = TimeCells::find(&layout, &sample, rows(), day, &options.columns)?;
         let values = Values::find(&layout, &sample, file, &options.columns)?;
         let known_zone = || times.zone(&layout).or_else(|| lean::zone(file).filter(|_| layout.vendor.is_lean()));
         let zone = options.columns.zone.clone().or_else(known_zone);
         let mut spacing = Spacing::of(&layout, &times, zone.as_ref(), rows())?;
-        if spacing.is_unordered() && spacing.interval(options.interval, name.seconds).is_err() {
+        if spacing.is_unordered() && spacing.interval(options.interval, named_seconds).is_err() {
             // Days that are sorted as text, such as 01.01.2012 and 01.01.2013, seem to be a year apart.
             let mut sorted: Vec<_> = rows().collect();
             sorted.sort_by_cached_key(|row| times.read(row).map(WrittenTime::seconds).ok());
             spacing = Spacing::of(&layout, &times, zone.as_ref(), sorted.into_iter())?;
         }
-        let interval = spacing.interval(options.interval, name.seconds)?;
+        let interval = spacing.interval(options.interval, named_seconds)?;
         let starts = Starts::new(interval, options.times.or(times.meaning()), zone, &spacing)
             .with_openings(rows().filter_map(|row| times.read(&row).ok()));
         let group = &layout.groups[0];
         let series = NseSeries::of(group, rows());
         let has_one_code = || rows().all(|row| group.symbol(&row) == group.symbol(&sample[0]));
         let is_named_by_file =
-            name.symbol.is_some() && !name.is_doubtful && layout.has_vendor_codes() && has_one_code();
+            file_symbol.is_some() && likeness == Likeness::Symbol && layout.has_vendor_codes() && has_one_code();
         drop(sample);
         if is_named_by_file {
             layout.ignore_symbols();
         }
         let has_begun = vec![false; layout.groups.len()];
-        Ok(Some(Self { layout, values, times, starts, spacing, interval, name, series, has_begun }))
+        Ok(Some(Self { layout, values, times, starts, spacing, interval, file_symbol, likeness, series, has_begun }))
     }
 
     /// Reads a line, and passes the result for each of its symbols to `take`, with the symbol if the table names it.
@@ -264,16 +279,16 @@ impl BarTable {
         self.interval
     }
 
-    /// The symbol in the name of the file, if the name can mean only one.
+    /// The symbol in the name of the file.
     #[must_use]
     pub fn file_symbol(&self) -> Option<&Symbol> {
-        self.name.symbol.as_ref()
+        self.file_symbol.as_ref()
     }
 
-    /// Whether the name of the file looks like no symbol, so that it counts only if an instrument has it.
+    /// How much the name of the file looks like a symbol. `None` if the table names its own symbols.
     #[must_use]
-    pub fn is_file_symbol_doubtful(&self) -> bool {
-        self.name.is_doubtful && !self.layout.has(Role::Symbol)
+    pub fn file_symbol_likeness(&self) -> Option<Likeness> {
+        (!self.layout.groups[0].has_symbol()).then_some(self.likeness)
     }
 
     /// Whether the table has a column of traded volume.

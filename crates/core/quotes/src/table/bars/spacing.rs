@@ -178,7 +178,7 @@ fn show(seconds: i64) -> String {
 }
 
 /// The seconds of an interval such as `5m`, `M5`, `1wk` or `daily`.
-pub(super) fn named(word: &str) -> Option<i64> {
+pub(crate) fn named(word: &str) -> Option<i64> {
     let word = word.to_ascii_lowercase();
     let unit = word.trim_matches(|letter: char| letter.is_ascii_digit());
     let digits = word.strip_prefix(unit).or_else(|| word.strip_suffix(unit))?;

@@ -18,7 +18,8 @@ fn read_with(path: &str, text: &str, options: &BarOptions) -> Result<Vec<String>
     let lines: Vec<&[u8]> = split_records(text.as_bytes(), ANY_DELIMITER).collect();
     let mut table = BarTable::detect(&lines, BarFile { path: Some(Path::new(path)), member: None }, options)?.unwrap();
     let interval = table.interval();
-    let named = table.file_symbol().map_or("?".to_owned(), Symbol::to_string);
+    let is_named = table.file_symbol_likeness() == Some(Likeness::Symbol);
+    let named = table.file_symbol().filter(|_| is_named).map_or("?".to_owned(), Symbol::to_string);
     let mut bars = Vec::new();
     for (number, line) in (1..).zip(lines) {
         let mut result = Ok(());
@@ -299,31 +300,13 @@ fn minutes_need_a_zone_and_can_be_named_by_their_ends() {
 }
 
 #[test]
-fn file_name_gives_a_symbol_only_if_it_has_one_candidate() {
-    let symbol = |name, vendor| FileName::of(BarFile { path: Some(Path::new(name)), member: None }, vendor).symbol;
-    for (name, expected) in
-        [("^GSPC (1).csv", "^GSPC"), ("M.csv", "M"), ("600519.csv.gz", "600519"), ("AAPL Historical Data.csv", "AAPL")]
-    {
-        assert_eq!(symbol(name, Vendor::Unknown).unwrap().as_str(), expected);
-    }
-    for name in ["data.csv", "2024.csv", "HistoricalData_1704067200000.csv", "NASDAQ_AAPL, 1D.csv", "EUR_USD.csv"] {
-        assert_eq!(symbol(name, Vendor::Unknown), None, "{name}");
-    }
-    assert_eq!(symbol("US305.csv", Vendor::MetaTrader), None);
-}
-
-#[test]
-fn name_that_looks_like_no_symbol_is_not_trusted() {
-    let symbol = |name: &str| {
-        let name = FileName::of(BarFile { path: Some(Path::new(name)), member: None }, Vendor::Unknown);
-        name.symbol.filter(|_| !name.is_doubtful).map(|symbol| symbol.to_string())
-    };
-    for name in ["FIX", "aapl", "brk-b", "btcusdt", "BAJAJ-AUTO.NS", "GC=F"] {
-        assert_eq!(symbol(name), Some(name.to_uppercase()));
-    }
-    for name in ["HistoricalQuotes", "HISTORICALPRICES", "fix", "Sheet1", "bitcoin", "Gold", "FTSE 100 Historical Data"]
-    {
-        assert_eq!(symbol(name), None, "{name}");
+fn contracts_of_lean_stay_apart() {
+    for (path, row) in [
+        ("future/cme/minute/es/20131008_es_minute_quote_201312.csv", "60000,2,4,1,3,0,2,4,1,3,0"),
+        ("future/cme/daily/es_trade_201312.csv", "20131008 00:00,2,4,1,3,70"),
+    ] {
+        let bars = read_with(path, row, &options("zone=UTC")).unwrap();
+        assert!(bars[0].starts_with("ES_201312 2013-10-08"), "{bars:?}");
     }
 }
 
