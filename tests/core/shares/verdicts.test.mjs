@@ -116,6 +116,25 @@ test("verdicts on rows", async (t) => {
     for (const name of ["FIX", "Reliance"]) assert.equal((await imported(named(name))).series[0].symbol, name.toUpperCase());
   });
 
+  await t.test("the codes in the names of files keep two shares apart", async () => {
+    const report = await imported(table("SH_600001.csv", HEADER, day(16)), table("SH_600002_min.csv", HEADER, day(16)));
+    assert.deepEqual(report.series.map(({ symbol }) => symbol), ["SH_600001", "SH_600002"]);
+  });
+
+  await t.test("files with a guessed symbol stop the import if their prices differ", async () => {
+    const march = table("NQ_202403.csv", HEADER, day(16), day(17));
+    const june = table("NQ_202406.csv", HEADER, "2024-01-17,6,8,5,7,7");
+    for (const options of [[], ["--replace"], ["--skip-invalid"]]) {
+      const error = await refused("import", march, june, ...options);
+      assert.match(error, /202406.csv: line 2: 2024-01-17 has other prices in line 3 of .*202403.csv.*--symbol NQ/s);
+    }
+    assert.deepEqual(await days("NQ"), []);
+
+    const copy = table("NQ (1).csv", HEADER, "2024-01-17,2.0,4.00,1,3,9");
+    assert.equal((await imported(march, copy, "--dry-run")).series.length, 1);
+    assert.equal((await imported(march, june, "--symbol", "NQ")).added, 2);
+  });
+
   await t.test("a file of ticks loses words about its content, unless its name has no others", async () => {
     const ticks = (name) => table(name, "time,bid,ask", "2024-01-16T10:00:00Z,1,2");
     await send(node, "replay", ticks("EURUSD_Ticks.csv"));

@@ -5,11 +5,12 @@ use std::{
     ops::Range,
 };
 
-use tickwire_quotes::{Interval, unstable::TableBar};
+use bytes::Bytes;
+use tickwire_quotes::{Decimal, Interval, unstable::TableBar};
 
 use super::{
     Args,
-    series::Input,
+    series::{Input, Target},
     spool::{Bucket, Origin, SpooledBar, WINDOW_BARS},
 };
 use crate::failure::{Failure, Outcome};
@@ -17,7 +18,7 @@ use crate::failure::{Failure, Outcome};
 pub(super) struct Merge<'a> {
     args: &'a Args,
     input: &'a Input,
-    interval: Interval,
+    target: &'a Target,
     /// With a replaced range from the user, all files count as one table.
     is_one_table: bool,
     /// The times that the files replace, in order.
@@ -50,10 +51,10 @@ struct TableRows {
 
 impl<'a> Merge<'a> {
     pub(super) fn new(args: &'a Args, input: &'a Input, series: usize) -> Result<Self, Failure> {
-        let interval = input.series[series].target.interval;
+        let target = &input.series[series].target;
         let is_one_table = args.replace && (args.from.is_some() || args.until.is_some());
-        let periods = if args.replace && !is_one_table { periods(input, series, interval)? } else { Vec::new() };
-        Ok(Self { args, input, interval, is_one_table, periods })
+        let periods = if args.replace && !is_one_table { periods(input, series, target.interval)? } else { Vec::new() };
+        Ok(Self { args, input, target, is_one_table, periods })
     }
 
     /// The times between the files, whose stored bars a replacement keeps.
@@ -64,23 +65,52 @@ impl<'a> Merge<'a> {
     pub(super) fn window(&self, bucket: &Bucket) -> Result<Window, Failure> {
         let mut window = Window::default();
         let mut table = TableRows::default();
+        let mut guessed = BTreeMap::new();
         let mut rows = 0;
+
         self.input.spool.read(bucket, |bar| {
             let origin = bar.origin;
             rows += u64::from(!bar.row.is_empty());
             if std::mem::replace(&mut table.file, origin.file) != origin.file && !self.is_one_table {
                 self.add_table(&mut table, &mut window);
             }
+            self.check_guess(&bar, &mut guessed)?;
             self.add_row(bar, &mut table, &mut window)?;
             if table.bars.len().max(window.bars.len()) > WINDOW_BARS.into() {
-                let reason = format!("the rows before it are closer together than {}", self.interval);
+                let reason = format!("the rows before it are closer together than {}", self.target.interval);
                 return Err(self.input.invalid_row(origin, &reason));
             }
             Ok(())
         })?;
+
         self.add_table(&mut table, &mut window);
         window.dropped = rows - window.bars.values().filter(|bar| !bar.row.is_empty()).count() as u64;
         Ok(window)
+    }
+
+    /// Refuses two files with different prices for one bar, if only their names say that they are of the same symbol.
+    /// `guessed` has the first such row for each start.
+    fn check_guess(&self, bar: &SpooledBar, guessed: &mut BTreeMap<i64, (Origin, Bytes)>) -> Outcome {
+        let origin = bar.origin;
+        let files = &self.input.guessed_files;
+        if files.len() < 2 || !files.contains(&origin.file) || bar.row.is_empty() {
+            return Ok(());
+        }
+
+        let (first, row) = guessed.entry(origin.start).or_insert_with(|| (origin, bar.row.clone()));
+        if first.file == origin.file || prices(row).eq(prices(&bar.row)) {
+            return Ok(());
+        }
+
+        let Target { symbol, interval, .. } = self.target;
+        let reason = format!(
+            "{} has other prices in line {} of {}, but both file names give the symbol {symbol}\n\
+             import each instrument with its own --symbol; if both files are of {symbol}, add --symbol {symbol}",
+            TableBar::show_time(origin.start, *interval),
+            first.line,
+            self.input.files[first.file],
+        );
+        Err(self.input.invalid_row(origin, &reason))
     }
 
     fn add_row(&self, bar: SpooledBar, table: &mut TableRows, window: &mut Window) -> Outcome {
@@ -92,7 +122,8 @@ impl<'a> Merge<'a> {
         };
         let Origin { start, file, line } = known.origin;
         let file = if file == origin.file { String::new() } else { format!(" of {}", self.input.files[file]) };
-        let reason = format!("{} occurs twice, also in line {line}{file}", TableBar::show_time(start, self.interval));
+        let reason =
+            format!("{} occurs twice, also in line {line}{file}", TableBar::show_time(start, self.target.interval));
         if !self.args.skip_invalid {
             let advice = if self.args.replace { "" } else { "\n--skip-invalid leaves out such rows" };
             return Err(self.input.invalid_row(origin, &format!("{reason}{advice}")));
@@ -117,6 +148,11 @@ impl<'a> Merge<'a> {
             }
         }
     }
+}
+
+/// The open, high, low and close in a row of [`TableBar::HEADER`]. They are numbers, so that 2.5 equals 2.50.
+fn prices(row: &[u8]) -> impl Iterator<Item = Option<Decimal>> {
+    row.split(|byte| *byte == b',').skip(1).take(4).map(|cell| Decimal::parse(cell).ok())
 }
 
 /// Adds a bar, unless its time already has a valid one.

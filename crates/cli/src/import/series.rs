@@ -100,6 +100,8 @@ impl Series {
 #[derive(Default)]
 pub(super) struct Input {
     pub(super) files: Vec<InputFile>,
+    /// The indexes of the files whose symbols come from their names.
+    pub(super) guessed_files: HashSet<usize>,
     pub(super) series: Vec<Series>,
     pub(super) spool: Spool,
     pub(super) verdicts: Verdicts,
@@ -208,6 +210,10 @@ impl Reader<'_> {
         }
         let limits = self.limits(table.interval())?;
         let trusts_name = self.trusts_name(&table)?;
+        if trusts_name && self.args.symbol.is_none() {
+            self.input.guessed_files.insert(index);
+        }
+
         let calendar = FileCalendar { node: self.calendar, args: self.args, file_symbol: table.file_symbol().cloned() };
         let mut rows = Vec::new();
         open.for_each_line(|Line { number: line, bytes: text, ended, .. }| {

@@ -23,6 +23,7 @@
 mod api_records;
 mod books;
 mod clock;
+mod contradiction;
 mod json_values;
 mod message;
 mod naming;
@@ -142,7 +143,7 @@ pub enum ReplayError {
     /// A path cannot be opened or is not a recording.
     #[error(transparent)]
     Recording(#[from] RecordingError),
-    /// No recording has a name that is a valid symbol.
+    /// No recording has a name that is a valid symbol, or two instruments would get the same one.
     #[error(transparent)]
     Unnamed(#[from] UnnamedSource),
     /// The recordings were played to their end, and there was no quote.
@@ -268,8 +269,9 @@ impl Replay {
     /// Finds the recordings and detects their layouts. This blocks on the file system.
     ///
     /// # Errors
-    /// If a path cannot be opened or has no recordings, if a file that is given directly has an unknown layout, or if no name is a valid
-    /// symbol. A single file without a valid name is skipped and reported as a [`Problem`].
+    /// If a path cannot be opened or has no recordings, if a file that is given directly has an unknown layout, if no
+    /// name is a valid symbol, or if two files whose names give the same symbol contradict each other. A single file
+    /// without a valid name is skipped and reported as a [`Problem`].
     pub fn open(config: ReplayConfig) -> Result<Self, ReplayError> {
         Self::open_at_pass(config, 0)
     }
@@ -289,6 +291,8 @@ impl Replay {
                 symbols: Some(&config.symbols),
             },
         )?;
+        contradiction::check(&recordings, &config.symbols, &config.only)?;
+
         let bytes_read = Arc::<AtomicU64>::default();
         let sources = by_source(recordings, &config.symbols);
         let options = TrackOptions {

@@ -47,10 +47,11 @@ pub enum MapOrigin {
     Option,
 }
 
-/// The name of a recording is not a valid symbol.
+/// The name of a recording is not a valid symbol, or does not tell it from another instrument.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("no symbol can be made of {source_name:?}; name one {}", advice(source_name, *origin))]
+#[error("{problem} {}", advice(source_name, *origin))]
 pub struct UnnamedSource {
+    problem: String,
     source_name: String,
     origin: MapOrigin,
 }
@@ -79,7 +80,8 @@ impl MapOrigin {
 }
 
 fn advice(source: &str, origin: MapOrigin) -> String {
-    let proposal = Symbol::without_blanks(&source.to_uppercase());
+    let name = source.to_uppercase();
+    let proposal = Symbol::new(&name).ok().or_else(|| Symbol::without_blanks(&name));
     let symbol = proposal.as_ref().map_or("BTCUSDT", Symbol::as_str);
     match origin {
         MapOrigin::Setting => {
@@ -125,7 +127,20 @@ impl SymbolMap {
     fn unnamed(&self, source: &str) -> UnnamedSource {
         // A cell of a wrong file can have megabytes, and no file name is longer than this.
         const CHARS_MAX: usize = 255;
-        UnnamedSource { source_name: source.chars().take(CHARS_MAX).collect(), origin: self.origin }
+        let source_name: String = source.chars().take(CHARS_MAX).collect();
+        let problem = format!("no symbol can be made of {source_name:?}; name one");
+        UnnamedSource { problem, source_name, origin: self.origin }
+    }
+
+    /// The error for two files that cannot both be of this symbol. It proposes a mapping for the `second` one.
+    pub(super) fn contradiction(&self, symbol: &Symbol, files: [&str; 2], second: &FileName) -> UnnamedSource {
+        let [one, other] = files;
+        let problem = format!(
+            "{one} and {other} have different prices at the same time, but both names give the symbol {symbol}; \
+             rename a file, or name its symbol"
+        );
+        let [source_name, ..] = second.mapping_keys();
+        UnnamedSource { problem, source_name: source_name.to_owned(), origin: self.origin }
     }
 
     /// The symbol of a source such as `oanda-eurusd`.

@@ -5,7 +5,7 @@ use std::sync::atomic::AtomicU64;
 
 use smol_str::{SmolStr, format_smolstr};
 use tickwire_quotes::{
-    Field, Quote, QuoteFields, Rejection, Symbol, TradeAction,
+    Decimal, Field, Quote, QuoteFields, Rejection, Symbol, TradeAction,
     table::{RowTime, Table, TableRecord, TableRow},
     text::{LINE_MAX, Line, Lines, ReadError, Text, Usage},
     unstable::{BookRecord, Records, TableReader},
@@ -70,6 +70,12 @@ impl Row<'_> {
 
     pub(super) fn has_time(&self) -> bool {
         self.received_ns != NO_TIME
+    }
+
+    /// The bid in a row of a table, or else its last price.
+    pub(super) fn table_price(&self) -> Option<Decimal> {
+        let Values::Table(record) = &self.values else { return None };
+        record.row.number(Field::Bid).or_else(|| record.row.number(Field::Last))
     }
 
     /// Converts the row to a record of this symbol. Its time is set when it is played.

@@ -250,6 +250,31 @@ async fn parts_of_one_instrument_play_in_sequence_unless_they_are_mapped() {
 }
 
 #[tokio::test]
+async fn contracts_with_one_guessed_symbol_are_refused_until_they_are_mapped() {
+    let folder = tempfile::tempdir().unwrap();
+    let march = ("ES_202403.csv", "ts,bid,ask\n1709560800,50,51\n1709560900,52,53\n");
+    let june = ("ES_202406.csv", "ts,bid,ask\n1709560807,60,61\n");
+    let config = at_once(vec![written(&folder, &[march, june])]);
+
+    let error = Replay::open(config.clone()).unwrap_err().to_string();
+    assert!(error.contains("ES_202406.csv have different prices") && error.contains("= \"ES_202406\""), "{error}");
+
+    let symbols = SymbolMap::new([("es_202406".to_owned(), "ESM24".parse().unwrap())]);
+    let mapped = play(ReplayConfig { symbols, ..config }).await.count_by_symbol();
+    assert_eq!((mapped["ES"], mapped["ESM24"]), (2, 1));
+}
+
+#[test]
+fn files_that_agree_or_follow_each_other_share_a_symbol() {
+    let first = ("ES_202403.csv", "ts,bid,ask\n1709560800,50,51\n1709560900,52,53\n");
+    for rows in ["1709560800,50,51", "1709560807,51,52", "1709560901,60,61"] {
+        let folder = tempfile::tempdir().unwrap();
+        let path = written(&folder, &[first, ("ES_202406.csv", &format!("ts,bid,ask\n{rows}\n"))]);
+        assert_eq!(Replay::open(at_once(vec![path])).unwrap().files(), 2, "{rows}");
+    }
+}
+
+#[tokio::test]
 async fn table_with_symbols_and_trades_plays_them() {
     let folder = tempfile::tempdir().unwrap();
     let table = "ts,symbol,last,last_size\n1704153600,EURUSD,1.1,5\n1704153601,GBPUSD,1.2,6\n";
