@@ -29,6 +29,7 @@ const VENDORS = [
     "BTCUSDT 1m trade", ["2025-01-01T00:00 2 4 1 3 0.5 1.25"]],
   ["GBPUSD60.csv", "2024.03.12,09:00,2,4,1,3,70\r\n", ["--columns", "zone=America/New_York+7"], "GBPUSD 1h mid", ["2024-03-12T06:00 2 4 1 3"]],
   ["USDJPYM15.csv", Buffer.from("\ufeff2024.01.02 09:15,2,4,1,3,70,0\r\n", "utf16le"), ["--columns", "zone=+02:00"], "USDJPY 15m mid", ["2024-01-02T07:15 2 4 1 3"]],
+  ["wti-daily.csv", "Date,Price\n2024-01-02,70.5\n", [], "WTI 1d mid", ["2024-01-02T00:00 70.5 70.5 70.5 70.5"]],
   ["equity/usa/second/us-c/20131007_trade.csv", "34200000,20100,40000,10000,30000,70\n", [], "US-C 1s trade", ["2013-10-07T13:30 2.01 4 1 3 70"]],
   ["forex/oanda/minute/nzdusd/20140501_quote.csv", "60000,2.1,4.1,1.1,3.1,0,2.3,4.3,1.3,3.3,0\n", [], "NZDUSD 1m mid", ["2014-05-01T00:01 2.2 4.2 1.2 3.2"]],
 ];

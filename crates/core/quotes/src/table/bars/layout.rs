@@ -7,6 +7,7 @@ use smallvec::SmallVec;
 use super::{
     BarColumns, BarFile, BarTableError, dates, lean,
     names::{PRICES, Role},
+    one_price::OnePrice,
 };
 use crate::{
     Decimal,
@@ -30,7 +31,7 @@ const COLUMNS_MAX: usize = 10_000;
 /// The most names of unread columns in a note.
 const UNREAD_SHOWN_MAX: usize = 10;
 
-type CellList<'a> = SmallVec<[&'a [u8]; 12]>;
+pub(super) type CellList<'a> = SmallVec<[&'a [u8]; 12]>;
 
 /// The origin of a layout, as far as it changes the meaning.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -62,13 +63,17 @@ impl Vendor {
             .skip(1)
             .map(|name| &name[..])
             .eq(["close", "high", "low", "open", "volume"].map(str::as_bytes));
+        let is_of_investing = has(&["price"]) && has(&["open"]);
         let signs = [
             (has(&["tickvol", "tickvolume"]), Self::MetaTrader),
             (has(&["tsevent"]), Self::Databento),
             (has(&["otwarcie", "openint"]) || is_stooq_name, Self::Stooq),
             // Quandl and Tiingo have all adjusted prices in further columns.
             (has(&["adjopen"]), Self::Unknown),
-            (has(&["adjclose", "stocksplits", "closelast", "price"]) || has_order_of_yfinance, Self::Adjusted),
+            (
+                has(&["adjclose", "stocksplits", "closelast"]) || is_of_investing || has_order_of_yfinance,
+                Self::Adjusted,
+            ),
         ];
         signs.into_iter().find(|(holds, _)| *holds).map_or(Self::Unknown, |(_, vendor)| vendor)
     }
@@ -159,7 +164,22 @@ impl Group {
         Ok(())
     }
 
+    /// Whether the close is the only price.
+    pub(super) fn has_one_price(&self) -> bool {
+        let prices = self.columns.iter().map(|(role, _)| *role).filter(|role| role.is_price());
+        prices.eq([Role::Price(3)])
+    }
+
+    /// Whether the prices are bids and asks.
+    pub(super) fn has_quotes(&self) -> bool {
+        self.column(Role::Price(0)).is_none() && self.column(Role::Bid(0)).is_some()
+    }
+
     fn missing_price(&self) -> Option<&'static str> {
+        if self.has_one_price() {
+            return None;
+        }
+
         let missing = |role: fn(usize) -> Role| (0..PRICES.len()).find(|price| self.column(role(*price)).is_none());
         let has_quotes = missing(Role::Price) == Some(0) && missing(Role::Bid).or(missing(Role::Ask)).is_none();
         missing(Role::Price).filter(|_| !has_quotes).map(|price| PRICES[price])
@@ -206,11 +226,20 @@ impl Layout {
             let layout = Self::with_header(lines, at, delimiter, &given, file);
             return layout.map(Some).map_err(|message| BarTableError::at(at as u64 + 1, message));
         }
+
         let is_json = matches!(text, [b'{' | b'[', ..]);
+        // A title can have a date and a number too, so rows with many numbers take precedence.
+        let is_likely = |found: &OnePrice<'_>| first_row.is_none() || (found.has_header && found.names.is_empty());
+        if !is_json && let Some(found) = OnePrice::find(lines, &given).filter(is_likely) {
+            let layout = Self::with_one_price(lines, &found, file);
+            return layout.map(Some).map_err(|message| BarTableError::at(found.at as u64 + 1, message));
+        }
+
         let Some((at, delimiter)) = first_row.filter(|_| !is_json) else {
             let format = if is_json { "JSON, not" } else { "not" };
             return Err(BarTableError::from(format!(
-                "this is {format} a table with a time, open, high, low and close: it begins with {:?}. For quotes and trades, use `tickwire replay`",
+                "this is {format} a table of bars with known columns: it begins with {:?}. Name the columns of bars in \
+                 their order, such as --columns date,close,-. For quotes and trades, use `tickwire replay`",
                 excerpt(text)
             )));
         };
@@ -234,6 +263,18 @@ impl Layout {
         };
         let head = &above[..above.iter().position(is_row).unwrap_or(at)];
         Self::new(vendor, &names, &[], delimiter, head).map(Some).map_err(invalid)
+    }
+
+    fn with_one_price(lines: &[&[u8]], found: &OnePrice<'_>, file: BarFile<'_>) -> Result<Self, String> {
+        let OnePrice { delimiter, at, has_header, ref names } = *found;
+        if has_header {
+            return Self::with_header(lines, at, delimiter, names, file);
+        }
+
+        // A first row without its price is not a title.
+        let is_row = |line: &&[u8]| split(line, delimiter).len() > 1 && is_time(split(line, delimiter)[0]);
+        let head = &lines[..lines[..at].iter().position(is_row).unwrap_or(at)];
+        Self::new(Vendor::Unknown, names, &[], delimiter, head)
     }
 
     fn with_header(
@@ -399,12 +440,12 @@ impl Layout {
 }
 
 /// There is always at least one cell.
-fn split(line: &[u8], delimiter: Delimiter) -> CellList<'_> {
+pub(super) fn split(line: &[u8], delimiter: Delimiter) -> CellList<'_> {
     Cells::new(line, delimiter).take(COLUMNS_MAX + 1).collect()
 }
 
 /// The index of the first line that fits with any delimiter. The header `0,1,2` of pandas never fits.
-fn find_line(lines: &[&[u8]], fits: impl Fn(&[&[u8]]) -> bool) -> Option<(usize, Delimiter)> {
+pub(super) fn find_line(lines: &[&[u8]], fits: impl Fn(&[&[u8]]) -> bool) -> Option<(usize, Delimiter)> {
     lines.iter().enumerate().find_map(|(at, line)| {
         let delimiter = DELIMITERS.into_iter().find(|delimiter| {
             let cells = split(line, *delimiter);

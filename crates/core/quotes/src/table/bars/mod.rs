@@ -10,6 +10,7 @@ mod layout;
 mod lean;
 mod names;
 mod nse;
+mod one_price;
 mod options;
 mod spacing;
 mod starts;
@@ -169,6 +170,9 @@ impl BarTable {
             sorted.sort_by_cached_key(|row| times.read(row).map(WrittenTime::seconds).ok());
             spacing = Spacing::of(&layout, &times, zone.as_ref(), sorted.into_iter())?;
         }
+        if layout.groups[0].has_one_price() && options.interval.is_none() && named_seconds.is_none() {
+            spacing.check_not_ticks()?;
+        }
         let interval = spacing.interval(options.interval, named_seconds)?;
         let starts = Starts::new(interval, options.times.or(times.meaning()), zone, &spacing)
             .with_openings(rows().filter_map(|row| times.read(&row).ok()));
@@ -300,7 +304,7 @@ impl BarTable {
     /// Whether the prices are the middle of bids and asks.
     #[must_use]
     pub fn has_quotes(&self) -> bool {
-        !self.layout.has(Role::Price(0))
+        self.layout.groups[0].has_quotes()
     }
 
     /// Facts about the meaning of this table that the user may not expect.
@@ -336,6 +340,7 @@ impl BarTable {
                 self.starts.begins_on_sundays(),
                 "the rows run from Sunday to Thursday, so a time in the evening opens the next trading day; --times end changes this",
             ),
+            (self.layout.groups[0].has_one_price(), "each bar has one price, which is its open, high, low and close"),
             (self.has_quotes(), "each price is the middle of bid and ask, so high and low are estimates"),
         ];
         let facts = facts.into_iter().filter(|(holds, _)| *holds).map(|(_, note)| note.to_owned());

@@ -140,6 +140,17 @@ impl Spacing {
         }
     }
 
+    /// Refuses single prices at irregular times of the day, which are trades rather than bars.
+    pub(super) fn check_not_ticks(&self) -> Result<(), String> {
+        let is_intraday = self.steps.first().is_some_and(|step| *step < DAY);
+        if is_intraday && self.stated.or_else(|| self.regular_step()).is_none() {
+            return Err("the table has single prices at irregular times; play trades with `tickwire replay`, or add \
+                        --interval if the rows are bars"
+                .to_owned());
+        }
+        Ok(())
+    }
+
     /// The step between most rows, if hardly any is shorter. Yahoo adds the current day to its weeks.
     fn regular_step(&self) -> Option<i64> {
         let count = self.steps.len();

@@ -510,3 +510,50 @@ fn session_of_a_holiday_joins_the_next_day_unless_that_has_a_row() {
         );
     }
 }
+
+#[test]
+fn only_price_of_a_bar_is_its_open_high_low_and_close() {
+    for (columns, text) in [
+        ("", "date,close\n2024-01-16,2.5"),
+        ("", "Daily close\n\nDate;Price\n16.01.2024;2,5"),
+        ("", "Date,Settle\n2024-01-16,2.5"),
+        ("", "Date,Last,Settle\n2024-01-16,,2.5"),
+        ("", "close,symbol,date\n2.5,X,20240116"),
+        ("", "Price,Close\nTicker,X\nDate,\n2024-01-16,2.5"),
+        ("", "date,a,b,c,d,close\n2024-01-16,7,7,7,7,2.5"),
+        ("", "observation_date,DEXUSEU\n2024-01-15,.\n2024-01-16,2.5"),
+        ("", "2024-01-15,\n2024-01-16,2.5"),
+        ("time=days", "Date,Price\n45307,2.5"),
+        ("date,-,close", "Date,USD,EUR\n2024-01-16,7,2.5"),
+        ("date,-,close", "2024-01-16,7,2.5"),
+        ("date,-,-,-,close", "date,open,high,low,close\n2024-01-16,2,4,1,2.5"),
+    ] {
+        let bars = read_with("X", text, &options(columns));
+        assert_eq!(bars, Ok(vec!["X 2024-01-16 2.5,2.5,2.5,2.5,,,,1d".to_owned()]), "{text}");
+    }
+}
+
+#[test]
+fn one_price_is_neither_repaired_nor_taken_for_quotes() {
+    let read = |text: &str| read_bar_body(text.as_bytes(), Interval::Day, None, None, &NoCalendar).unwrap();
+    let closes = read("Date,Price\n2024-01-16,2.5");
+    assert!(!closes.has_volume && closes.verdicts.warnings().next().is_none());
+    assert_eq!(closes.notes, ["each bar has one price, which is its open, high, low and close"]);
+    assert!(read("date,close,volume\n2024-01-16,2.5,70").has_volume);
+}
+
+#[test]
+fn ticks_and_other_series_are_not_bars_with_one_price() {
+    for (text, expected) in [
+        ("time,price,size\n1704067200,2,1", "tickwire replay"),
+        ("time,bid,ask,last\n1704067200,1,3,2", "tickwire replay"),
+        ("time,price\n1704067200,2\n1704067201,2\n1704067208,2", "tickwire replay"),
+        ("date,volume\n2024-01-16,70", "--columns date,close"),
+        ("Date,USD,EUR\n2024-01-16,7,2.5", "--columns date,close"),
+        ("date,open,close\n2024-01-16,2,3", "no column \"high\""),
+        ("Date,Price\n2020-04-20,-36.98", "line 2: close \"-36.98\" is below zero"),
+    ] {
+        let error = read_with("X", text, &options("")).expect_err(text).to_string();
+        assert!(error.contains(expected), "{text}: {error}");
+    }
+}

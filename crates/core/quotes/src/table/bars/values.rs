@@ -122,12 +122,14 @@ impl Values {
 
     /// The bar of a row, without its start. `None` if the row has no prices.
     pub(super) fn bar(&self, group: &Group, row: &Row<'_>) -> Result<Option<(TableBar, Verdict)>, String> {
-        let has_quotes = group.column(Role::Price(0)).is_none();
+        let has_quotes = group.has_quotes();
         let prices = if has_quotes {
             let sides = self.prices(Role::Bid, group, row)?.zip(self.prices(Role::Ask, group, row)?);
             sides.map(|((bids, of_bids), (asks, of_asks))| {
                 (std::array::from_fn(|price| bids[price].midpoint(asks[price])), of_bids.max(of_asks))
             })
+        } else if group.has_one_price() {
+            self.one_price(group, row)?
         } else {
             self.prices(Role::Price, group, row)?
         };
@@ -156,6 +158,19 @@ impl Values {
         };
         let trades = sum(Role::Trades, "trades")?.map(whole).transpose()?;
         Ok(Some((TableBar { line: row.line, start: 0, open, high, low, close, volume, turnover, trades }, verdict)))
+    }
+
+    fn one_price(&self, group: &Group, row: &Row<'_>) -> Result<Option<Prices>, String> {
+        let price = |role, name| match group.cell(role, row).unwrap_or_default() {
+            // FRED writes a point on holidays.
+            b"." => Ok(None),
+            cell => self.price(name, cell).map(|price| price.filter(|price| !price.is_zero())),
+        };
+
+        match price(Role::Price(3), "close")? {
+            Some(close) => Ok(Some(([close; 4], Verdict::Taken))),
+            None => Ok(price(Role::Settlement, "settlement")?.map(|settlement| ([settlement; 4], NO_CLOSE))),
+        }
     }
 
     fn prices(&self, role: fn(usize) -> Role, group: &Group, row: &Row<'_>) -> Result<Option<Prices>, String> {
