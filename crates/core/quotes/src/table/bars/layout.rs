@@ -426,10 +426,29 @@ impl Layout {
             || is_header(cells))
     }
 
-    /// A note with the names of the columns that are not read.
-    pub(super) fn unread(&self) -> Option<String> {
+    /// A note that a close has won over the settlement price, with the columns that reverse this.
+    pub(super) fn unread_settlement(&self) -> Option<String> {
+        let [group] = &self.groups[..] else { return None };
+        let settlement = group.column(Role::Settlement)?;
+        let close = group.column(Role::Price(3)).filter(|close| *close != settlement)?;
+
+        let columns = self.names.iter().map(|name| match Role::of(name) {
+            None | Some((Role::Price(3), _)) => "-".to_owned(),
+            Some(_) => String::from_utf8_lossy(&normalized(name)).into_owned(),
+        });
+        Some(format!(
+            "the column {:?} is not read, unless {:?} is missing; to import it as the close, add --columns {}",
+            excerpt(&self.names[settlement]),
+            excerpt(&self.names[close]),
+            columns.collect::<Vec<_>>().join(",")
+        ))
+    }
+
+    /// A note with the names of the columns that are not read. The column of the `time` can have any name.
+    pub(super) fn unread(&self, time: Option<usize>) -> Option<String> {
         let mut unread = Vec::new();
-        for name in self.names.iter().filter(|name| Role::of(name).is_none() && !normalized(name).is_empty()) {
+        let others = self.names.iter().enumerate().filter(|(column, _)| Some(*column) != time).map(|(_, name)| name);
+        for name in others.filter(|name| Role::of(name).is_none() && !normalized(name).is_empty()) {
             let name = format!("{:?}", excerpt(name));
             if unread.len() < UNREAD_SHOWN_MAX && !unread.contains(&name) {
                 unread.push(name);

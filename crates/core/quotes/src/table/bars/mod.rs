@@ -344,7 +344,8 @@ impl BarTable {
             (self.has_quotes(), "each price is the middle of bid and ask, so high and low are estimates"),
         ];
         let facts = facts.into_iter().filter(|(holds, _)| *holds).map(|(_, note)| note.to_owned());
-        facts.chain(self.values.notes()).chain(self.layout.unread()).collect()
+        let unread = self.layout.unread_settlement().into_iter().chain(self.layout.unread(self.times.column));
+        facts.chain(self.values.notes()).chain(unread).collect()
     }
 }
 

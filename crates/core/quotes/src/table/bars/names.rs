@@ -44,7 +44,7 @@ const NAMES: [(Role, &str); 15] = [
          tckrsymb sccode secid indexname 股票代码 证券代码",
     ),
     (Role::Series, "series sctysrs"),
-    (Role::Settlement, "settle settlement settlementprice"),
+    (Role::Settlement, "settle settleprice settlement settlementprice"),
     (Role::Interval, "interval per timeframe"),
     (
         Role::Price(0),

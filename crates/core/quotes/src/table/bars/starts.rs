@@ -174,7 +174,7 @@ pub(super) fn date_in_digits(cell: &[u8]) -> Option<i64> {
 #[derive(Debug)]
 pub(super) struct TimeCells {
     /// `None` if all rows are of `day`.
-    column: Option<usize>,
+    pub(super) column: Option<usize>,
     /// The column of the time of day, and the number of its digits, because spreadsheets drop zeros at the start.
     clock: Option<(usize, usize)>,
     /// The day of a file that has no times, or counts milliseconds since midnight.

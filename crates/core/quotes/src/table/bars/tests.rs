@@ -557,3 +557,17 @@ fn ticks_and_other_series_are_not_bars_with_one_price() {
         assert!(error.contains(expected), "{text}: {error}");
     }
 }
+
+#[test]
+fn settlement_beside_a_close_is_named_with_the_columns_that_choose_it() {
+    let text = b"Date,Open,High,Low,Last,Change,Settle\n2024-01-16,2,4,1,3,0.1,3.5";
+    let read = |columns| read_bar_body(text, Interval::Day, columns, None, &NoCalendar).unwrap();
+
+    let by_default = read(None);
+    assert_eq!(by_default.bars[0].close.to_string(), "3");
+    assert!(by_default.notes[0].starts_with("the column \"Settle\" is not read"), "{:?}", by_default.notes);
+
+    let chosen = read(by_default.notes[0].rsplit(' ').next());
+    assert_eq!(chosen.bars[0].close.to_string(), "3.5");
+    assert!(chosen.notes.is_empty(), "{:?}", chosen.notes);
+}
