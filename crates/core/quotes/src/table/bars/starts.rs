@@ -36,6 +36,10 @@ pub(super) const DAY: i64 = 24 * HOUR;
 /// The years 1700 to 2200.
 const TIMES: Range<i64> = -98_615 * DAY..84_006 * DAY;
 
+/// The years 1900 to 2100 in the Ticks of .NET, which count tenths of microseconds from the year 1.
+const DOTNET_TICKS: Range<i64> = 599_266_080_000_000_000..662_380_416_000_000_000;
+const DOTNET_TICKS_IN_1970: i64 = 621_355_968_000_000_000;
+
 pub(super) const ADD_ZONE: &str = "add its zone, such as --columns zone=America/New_York or zone=UTC";
 
 /// The clock of a table: a time zone, which can be set ahead. Many servers of MetaTrader run at `America/New_York+7`.
@@ -163,6 +167,15 @@ fn integer(cell: &[u8]) -> Option<i64> {
     std::str::from_utf8(cell).ok()?.parse().ok()
 }
 
+/// Whether the numbers are Ticks of .NET. They look like nanoseconds around 1990, but bars of that time began at full
+/// minutes.
+fn are_dotnet_ticks<'a>(cells: impl Iterator<Item = &'a [u8]>) -> bool {
+    const MINUTE_NS: i64 = 60_000_000_000;
+
+    let numbers: Vec<_> = cells.filter_map(integer).collect();
+    numbers.iter().all(|number| DOTNET_TICKS.contains(number)) && numbers.iter().any(|number| number % MINUTE_NS != 0)
+}
+
 /// Midnight of a date such as `20240102`.
 pub(super) fn date_in_digits(cell: &[u8]) -> Option<i64> {
     let digits = Some(whole(cell)).filter(|digits| digits.len() == 8)?;
@@ -182,6 +195,7 @@ pub(super) struct TimeCells {
     is_end: bool,
     /// Whether other rows show that small numbers are seconds around 1970.
     has_seconds: bool,
+    has_dotnet_ticks: bool,
     six_digits: Option<dates::SixDigits>,
     calendar: Calendar,
 }
@@ -255,6 +269,7 @@ impl TimeCells {
                     * 2
                     > sample.len()
             }),
+            has_dotnet_ticks: column.is_some_and(|column| are_dotnet_ticks(cells(column))),
             six_digits: dates::SixDigits::of(&written),
             calendar: Calendar { order, small, ..Calendar::default() },
         })
@@ -289,6 +304,11 @@ impl TimeCells {
             && let Some(seconds @ -99_999_999..=99_999_999) = integer(cell)
         {
             return Ok(WrittenTime { wall: seconds * SECOND, offset: Some(0), is_date: false });
+        }
+        if self.has_dotnet_ticks
+            && let Some(ticks) = integer(cell).filter(|ticks| DOTNET_TICKS.contains(ticks))
+        {
+            return Ok(WrittenTime { wall: (ticks - DOTNET_TICKS_IN_1970) / 10, offset: None, is_date: false });
         }
         if let Some(day) = self.day {
             let millis = parse_whole(cell).and_then(|millis| i64::try_from(millis).ok());

@@ -571,3 +571,13 @@ fn settlement_beside_a_close_is_named_with_the_columns_that_choose_it() {
     assert_eq!(chosen.bars[0].close.to_string(), "3.5");
     assert!(chosen.notes.is_empty(), "{:?}", chosen.notes);
 }
+
+#[test]
+fn ticks_of_dotnet_are_not_nanoseconds_of_1990() {
+    let hours = ["638397828000000000", "638397864000000000", "638397900000000000", "638397936000000000"];
+    assert_eq!(starts(&hours, &options("zone=Europe/Berlin"))[0], "2024-01-02T08:00:00Z");
+    assert!(read_with("X", &at(&hours), &options("")).unwrap_err().message.contains("has no time zone"));
+    assert_eq!(starts(&["638397504000000000", "638398368000000000"], &options("")), ["2024-01-02", "2024-01-03"]);
+
+    assert_eq!(starts(&["631238400000000000", "631324800000000000"], &options("")), ["1990-01-02", "1990-01-03"]);
+}
