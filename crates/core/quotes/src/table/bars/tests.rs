@@ -581,3 +581,9 @@ fn ticks_of_dotnet_are_not_nanoseconds_of_1990() {
 
     assert_eq!(starts(&["631238400000000000", "631324800000000000"], &options("")), ["1990-01-02", "1990-01-03"]);
 }
+
+#[test]
+fn open_and_settlement_are_enough_for_a_bar() {
+    let bars = read_with("X", "Date,Open,High,Low,Last,Settle\n2024-01-16,2,0.0,0.0,,3", &options(""));
+    assert_eq!(bars.unwrap(), ["X 2024-01-16 2,3,2,3,,,,1d"]);
+}

@@ -195,9 +195,12 @@ impl Values {
             [None, Some(high), Some(low), Some(close)] => ([close, high, low, close], NO_OPEN),
             [open, None, None, Some(close)] => ([open.unwrap_or(close), close, close, close], NO_RANGE),
             [open, Some(high), Some(low), None] => {
-                let settlement = self.price("settlement", group.cell(Role::Settlement, row).unwrap_or_default())?;
-                let close = settlement.filter(|price| !price.is_zero()).ok_or_else(|| missing(3))?;
+                let close = self.settlement(group, row)?.ok_or_else(|| missing(3))?;
                 ([open.unwrap_or(close), high, low, close], NO_CLOSE)
+            }
+            [Some(open), None, None, None] => {
+                let close = self.settlement(group, row)?.ok_or_else(|| missing(1))?;
+                ([open, close, close, close], NO_CLOSE)
             }
             [Some(open), Some(only), None, Some(close)] | [Some(open), None, Some(only), Some(close)]
                 if !found.contains(&None) =>
@@ -209,6 +212,11 @@ impl Values {
         };
         let wide = widened(prices)?;
         Ok(Some((wide, if verdict == Verdict::Taken && wide != prices { WIDENED } else { verdict })))
+    }
+
+    fn settlement(&self, group: &Group, row: &Row<'_>) -> Result<Option<Decimal>, String> {
+        let price = self.price("settlement", group.cell(Role::Settlement, row).unwrap_or_default())?;
+        Ok(price.filter(|price| !price.is_zero()))
     }
 
     fn price(&self, name: &str, cell: &[u8]) -> Result<Option<Decimal>, String> {
