@@ -11,7 +11,7 @@ use std::{
 };
 
 use serde_json::{Value, json};
-use tickwire_quotes::{Decimal, table::Columns};
+use tickwire_quotes::{Decimal, table::Columns, unstable::FieldNames};
 
 use crate::{
     failure::{Failure, Outcome},
@@ -43,6 +43,7 @@ const RETRY_TIMEOUT: Duration = Duration::from_secs(60);
 
 Fields of a quote: symbol, bid, ask, bid_size, ask_size, last, last_size, ts, id, publisher, pseq.
 A trade also has: trade, side, effect, action, auction.
+JSON and tables can also have the named fields that the server reads, such as previous_close or open_interest.
 A trading halt has: symbol, status (halted or trading), reason.
 A book record in JSON has: symbol, book, bids, asks, book_seq, book_prev, partial, window, ts, publisher.
 The exit code is 1 if a quote was rejected, or if there was none.")]
@@ -161,7 +162,7 @@ impl QuoteArgs {
 
 pub(crate) async fn run(args: Args) -> Outcome {
     let publisher = HttpPublisher::new(&args.url, args.key.find(&args.url)?, &args.ca)?;
-    let mut source = source(&args)?;
+    let mut source = source(&args, &publisher).await?;
     let mut tally = Tally::default();
     let outcome = publish_all(&publisher, &mut source, &mut tally).await;
     source.progress.clear();
@@ -177,7 +178,7 @@ pub(crate) async fn run(args: Args) -> Outcome {
 }
 
 /// The quotes that the arguments name.
-fn source(args: &Args) -> Result<input::Source, Failure> {
+async fn source(args: &Args, publisher: &HttpPublisher) -> Result<input::Source, Failure> {
     if let (Some(symbol), None) = (&args.symbol, &args.file) {
         let text = args.numbers.quote(symbol)?.to_string();
         let is_crossed = args.numbers.is_crossed();
@@ -190,8 +191,10 @@ fn source(args: &Args) -> Result<input::Source, Failure> {
     if path.is_none() && std::io::stdin().is_terminal() {
         output::print_info("reading quotes from the terminal, one JSON object per line; press Ctrl-D to end");
     }
-    let options = ReadOptions { format: args.format, columns: args.columns.clone(), symbol: args.symbol.clone(), path };
-    input::Source::open(options)
+    let (columns, symbol) = (args.columns.clone(), args.symbol.clone());
+    let options = ReadOptions { format: args.format, columns, symbol, path, fields: FieldNames::default() };
+    input::Source::open(options, async { FieldNames::from_all(publisher.field_names().await).unwrap_or_default() })
+        .await
 }
 
 async fn publish_all(publisher: &HttpPublisher, source: &mut input::Source, tally: &mut Tally) -> Outcome {

@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 use tickwire_proto::unstable::v1::{self, PublishRequest, PublishResponse};
 use tickwire_quotes::{
     Auction, Decimal, Quote, Sides, TradeEffect, TradeSide,
-    unstable::{BookFields, BookKind, BookRecord, Level, TradingStatus},
+    unstable::{BookFields, BookKind, BookRecord, Level, NamedFields, TradingStatus},
 };
 
 use crate::remote::{Notices, PublishResult, RejectedQuote};
@@ -36,10 +36,19 @@ pub(crate) fn quote_json(quote: &Quote) -> Value {
             object[name] = json!(text);
         }
     }
+    for (name, value) in named_fields(quote) {
+        object[name] = json!(value);
+    }
     if let Some(book) = quote.book() {
         add_book(&mut object, book);
     }
     object
+}
+
+/// A cleared field has no value.
+fn named_fields(quote: &Quote) -> impl Iterator<Item = (String, Option<String>)> {
+    let fields = quote.named_fields().into_iter().flat_map(NamedFields::iter);
+    fields.map(|(name, value)| (name.to_string(), value.map(|value| value.to_string())))
 }
 
 fn add_book(object: &mut Value, book: &BookRecord) {
@@ -132,6 +141,7 @@ fn quote(quote: &Quote) -> v1::Quote {
         auction,
         status,
         reason,
+        fields: named_fields(quote).map(|(name, value)| (name, value.unwrap_or_default())).collect(),
         ..quote.book().map(book_message).unwrap_or_default()
     }
 }

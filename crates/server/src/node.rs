@@ -28,6 +28,7 @@ use crate::{
         aggregates::{DerivedSource, DerivedTopics},
         quotes::Quotes,
         room::Rooms,
+        rows::Rows,
         watchlist::Watchlists,
     },
 };
@@ -93,6 +94,7 @@ pub(crate) struct NodeParts {
     pub(crate) persistence: Arc<Persistence>,
     pub(crate) bars: Arc<BarArchive>,
     pub(crate) derived_source: Arc<DerivedSource>,
+    pub(crate) rows: Arc<Rows>,
     pub(crate) watchlists: Arc<Watchlists>,
 }
 

@@ -4,7 +4,7 @@ use tickwire_faults::{AttractionMutation, Mutation};
 use tickwire_market::{
     PartitionMutation, TakeoverMutation, TradeMutation,
     feed::unstable::FeedBookMutation,
-    unstable::{BookMutation, HaltMutation, HistoryMutation, OwnerMutation, RecencyMutation},
+    unstable::{BookMutation, HaltMutation, HistoryMutation, OwnerMutation, RecencyMutation, SummaryMutation},
 };
 use tickwire_sources::SourceMutation;
 use tickwire_state::StateMutation;
@@ -32,6 +32,7 @@ pub(crate) fn try_all(scenario: Scenario) {
         .or_else(|| mutate_named(RecencyMutation::ALL))
         .or_else(|| mutate_named(SourceMutation::ALL))
         .or_else(|| mutate_named(StateMutation::ALL))
+        .or_else(|| mutate_named(SummaryMutation::ALL))
         .or_else(|| mutate_named(TakeoverMutation::ALL))
         .or_else(|| mutate_named(TradeMutation::ALL));
     assert!(name.is_empty() || active.is_some(), "TICKWIRE_SIM_MUTATION={name} is not a known mutation");

@@ -1,5 +1,6 @@
 //! A feed is late, fails, or confirms resting prices, while links break and owners change. No client may take an old value for a live one.
 
+mod days;
 mod halts;
 
 use std::{sync::Arc, time::Duration};

@@ -10,7 +10,10 @@ use std::{
 };
 
 use serde_json::Value;
-use tickwire_market::{AttractionConfig, Clock, Market, MarketConfig, MarketSeams, State, Symbol};
+use tickwire_market::{
+    AttractionConfig, Clock, Market, MarketConfig, MarketSeams, State, Symbol,
+    unstable::{DayRules, FieldNames},
+};
 use tickwire_presence::{Presence, PresenceConfig};
 use tickwire_pubsub::{
     Member, MemberState, Members as _, NodeId, Peers as _, PubSub,
@@ -148,6 +151,8 @@ pub(crate) struct World {
     pub(crate) bar_disks: Option<Arc<BarDisks>>,
     /// Whether the clocks of all nodes show the same time.
     pub(crate) has_exact_clocks: bool,
+    /// Whether publishers can state the figures of the day.
+    pub(crate) has_day_figures: bool,
     /// The zone of each node name.
     zones: BTreeMap<String, Arc<str>>,
     /// A panic in one of them fails the run.
@@ -210,6 +215,7 @@ impl World {
                 topic: None,
                 bar_disks: None,
                 has_exact_clocks: false,
+                has_day_figures: false,
                 zones: BTreeMap::new(),
                 node_infos: Arc::default(),
                 tasks: tokio::task::JoinSet::new(),
@@ -292,6 +298,10 @@ impl World {
         let ended = CancellationToken::new();
         let log = self.topic.as_ref().and_then(|topic| topic.open_log(name, &ended, &mut self.tasks));
         let market = Market::with_recorder(config, seams, log);
+        market.set_day_rules(DayRules {
+            fields: FieldNames::new(&[], self.has_day_figures).unwrap(),
+            ..DayRules::default()
+        });
         let mut handlers = Handlers::default();
         let peers = PeerClient::new(members.clone(), endpoint.clone());
         let bars = series.map(|(disks, series)| NodeBars::new(disks, series, &market, &peers, &clock, &mut handlers));

@@ -15,6 +15,7 @@ use bytes::Bytes;
 use tickwire_quotes::{
     table::{CSV_HEADER, CSV_TRADE_COLUMNS, Columns, FIRST_LINES, Table},
     text::{ReadError, Text},
+    unstable::FieldNames,
 };
 use tokio::sync::mpsc;
 
@@ -55,6 +56,8 @@ pub(super) struct ReadOptions {
     pub(super) symbol: Option<String>,
     /// The file. `None` for standard input.
     pub(super) path: Option<PathBuf>,
+    /// The named fields that the server reads.
+    pub(super) fields: FieldNames,
 }
 
 /// One quote, ready to be sent.
@@ -81,6 +84,8 @@ pub(super) enum Form {
     AuctionRow,
     /// A row with all of these cells, and with a trading status and its reason.
     StatusRow,
+    /// Such a row with a further cell for each named field.
+    NamedRow,
 }
 
 /// What a reader finds.
@@ -111,6 +116,7 @@ pub(super) struct Batch {
     /// Rows before or between the quotes that cannot be sent.
     pub(super) unreadable: Vec<(String, RejectedQuote)>,
     pub(super) warnings: Vec<String>,
+    fields: FieldNames,
 }
 
 impl Batch {
@@ -125,9 +131,11 @@ impl Batch {
     pub(super) fn body(&self) -> Bytes {
         let has = |form| self.items.iter().any(|item| item.form == form);
         let auction = if has(Form::AuctionRow) { ",auction" } else { "" };
-        let further = if has(Form::StatusRow) { ",auction,status,reason" } else { auction };
+        let further = if has(Form::StatusRow) || has(Form::NamedRow) { ",auction,status,reason" } else { auction };
         let trade = if has(Form::TradeRow) || !further.is_empty() { CSV_TRADE_COLUMNS } else { "" };
-        let header = self.has_rows().then(|| [CSV_HEADER, trade, further].concat());
+        let named =
+            if has(Form::NamedRow) { self.fields.all().flat_map(|name| [",", name]).collect() } else { String::new() };
+        let header = self.has_rows().then(|| [CSV_HEADER, trade, further, &named].concat());
         let lines: Vec<&str> =
             header.as_deref().into_iter().chain(self.items.iter().map(|item| item.text.as_str())).collect();
         Bytes::from(lines.join("\n"))
@@ -149,6 +157,7 @@ pub(super) struct Source {
     /// Visible only for a regular file.
     pub(super) progress: Progress,
     bytes_read: Arc<AtomicU64>,
+    fields: FieldNames,
 }
 
 impl Source {
@@ -159,15 +168,23 @@ impl Source {
         })
     }
 
-    /// The quotes of a file or of standard input.
-    pub(super) fn open(options: ReadOptions) -> Result<Self, Failure> {
+    /// The quotes of a file or of standard input. Only a table waits for `fields`.
+    pub(super) async fn open(
+        mut options: ReadOptions,
+        fields: impl Future<Output = FieldNames>,
+    ) -> Result<Self, Failure> {
         let bytes_read = Arc::default();
         let file = options.path.as_ref().and_then(|path| path.metadata().ok()).filter(std::fs::Metadata::is_file);
         let text = match &options.path {
             Some(path) => Text::open_counted(path, Arc::clone(&bytes_read)),
             None => Text::new(io::stdin()),
         };
-        let source = Self::read(text.map_err(|error| cannot_read(&options, &error))?, options)?;
+        let mut text = text.map_err(|error| cannot_read(&options, &error))?;
+        if !begins_with_json(&mut text, &options)? {
+            options.fields = fields.await;
+        }
+
+        let source = Self::read(text, options)?;
         let Some(file) = file else { return Ok(source) };
         let progress = Progress::new();
         progress.begin("publishing", file.len());
@@ -179,12 +196,13 @@ impl Source {
     }
 
     fn read(mut text: Text, options: ReadOptions) -> Result<Self, Failure> {
-        let head = text.fill_buf().map_err(|error| cannot_read(&options, &error.into()))?;
-        let is_json = is_json(head, &options, file_name(&options).as_deref())?;
-        Ok(Self::spawn(move |receiver| match is_json {
+        let is_json = begins_with_json(&mut text, &options)?;
+        let fields = options.fields.clone();
+        let source = Self::spawn(move |receiver| match is_json {
             true => json::read(text, &options, receiver),
             false => rows::read(text, &options, receiver),
-        }))
+        });
+        Ok(Self { fields, ..source })
     }
 
     /// Starts a thread that reads. A blocked read of a terminal or a pipe cannot be cancelled, but it ends with the process.
@@ -198,12 +216,12 @@ impl Source {
             sender.blocking_send(found).is_ok()
         };
         std::thread::spawn(move || read(&mut send));
-        Self { receiver, progress: Progress::hidden(), bytes_read: Arc::default() }
+        Self { receiver, progress: Progress::hidden(), bytes_read: Arc::default(), fields: FieldNames::default() }
     }
 
     /// The quotes of the next request, or `None` at the end.
     pub(super) async fn next(&mut self) -> Result<Option<Batch>, Failure> {
-        let mut batch = Batch::default();
+        let mut batch = Batch { fields: self.fields.clone(), ..Batch::default() };
         let mut bytes = 0;
         while batch.items.len().max(batch.unreadable.len()) < BATCH_ITEMS && bytes < BATCH_BYTES {
             // Wait for the first quote. After that, take only quotes that have already arrived, so that they are sent without delay.
@@ -251,6 +269,11 @@ fn cannot_read(options: &ReadOptions, error: &ReadError) -> Failure {
 
 fn file_name(options: &ReadOptions) -> Option<String> {
     options.path.as_deref().and_then(Path::file_name).map(|name| name.to_string_lossy().into_owned())
+}
+
+fn begins_with_json(text: &mut Text, options: &ReadOptions) -> Result<bool, Failure> {
+    let head = text.fill_buf().map_err(|error| cannot_read(options, &error.into()))?;
+    is_json(head, options, file_name(options).as_deref())
 }
 
 /// Whether a text is JSON and not a table. The content decides, and the name of the file only if the content has another beginning.

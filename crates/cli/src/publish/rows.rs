@@ -7,7 +7,7 @@ use tickwire_quotes::{
     Field, Rejection,
     table::{FIRST_LINES, Table, TableRecord},
     text::{LINE_MAX, Lines, ReadError, Text},
-    unstable::{FileOptions, Records, TableReader},
+    unstable::{FieldNames, FileOptions, Records, TableReader},
 };
 
 use super::input::{Form, Found, InputQuote, ReadOptions, Receiver, shown};
@@ -31,8 +31,12 @@ pub(super) fn read(text: Text, options: &ReadOptions, receiver: &mut Receiver<'_
     let mut file = options.path.as_deref().map(|path| describe_file(path, text.member())).unwrap_or_default();
     // The name of a pipe, such as /dev/fd/63, is no symbol.
     file.symbol.take_if(|_| !options.path.as_ref().is_some_and(|path| path.is_file()));
-    let file =
-        FileOptions { file, columns: options.columns.clone(), symbol: options.symbol.as_deref().map(Into::into) };
+    let file = FileOptions {
+        file,
+        columns: options.columns.clone(),
+        symbol: options.symbol.as_deref().map(Into::into),
+        fields: Some(options.fields.clone()),
+    };
     let lines = lines(text);
     if let Err(failure) = read_lines(&lines, &file, options, receiver) {
         receiver(Found::End(failure));
@@ -93,7 +97,7 @@ fn read_lines(
         }
         let found = match parse(&mut reader, &line.text) {
             Ok(None) => continue,
-            Ok(Some(record)) => Found::Quote(quote(location, &record, &symbol)),
+            Ok(Some(record)) => Found::Quote(quote(location, &record, &symbol, &options.fields)),
             Err(rejection) => {
                 Found::Unreadable { location, error: rejection.to_string(), code: rejection.code().to_owned() }
             }
@@ -151,11 +155,15 @@ fn symbol(table: &Table, file: &FileOptions, options: &ReadOptions) -> Result<St
     })
 }
 
-fn quote(location: String, record: &TableRecord, symbol: &str) -> InputQuote {
+fn quote(location: String, record: &TableRecord, symbol: &str, fields: &FieldNames) -> InputQuote {
     let row = &record.row;
     let mut text = Vec::new();
     record.write_csv(row.symbol.as_deref().unwrap_or(symbol), &mut text);
     let form = match record.trade.as_ref().map(|trade| trade.terms.auction) {
+        _ if record.has_named_fields() => {
+            record.write_named_row(fields, &mut text);
+            Form::NamedRow
+        }
         _ if record.trading_status().is_some() => {
             record.write_status_row(&mut text);
             Form::StatusRow

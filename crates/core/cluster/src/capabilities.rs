@@ -21,12 +21,14 @@ pub(crate) struct Capabilities {
     pub(crate) compact: bool,
     /// Gives the new owner of a symbol the recent bars in its store.
     pub(crate) history: bool,
+    /// Keeps summaries of days, reads named fields, and sends rows to their followers.
+    pub(crate) days: bool,
 }
 
 impl Capabilities {
     /// The capabilities of this version.
     pub(crate) const OWN: Self =
-        Self { baseline: true, batch: true, books: true, notices: true, compact: true, history: true };
+        Self { baseline: true, batch: true, books: true, notices: true, compact: true, history: true, days: true };
 
     pub(crate) fn write(self) -> Vec<String> {
         let baseline = BASELINE.into_iter().filter(|_| self.baseline);
@@ -36,6 +38,7 @@ impl Capabilities {
             self.notices.then_some("notices"),
             self.compact.then_some("compact"),
             self.history.then_some("history"),
+            self.days.then_some("days"),
         ];
         baseline.chain(later.into_iter().flatten()).map(str::to_owned).collect()
     }
@@ -52,6 +55,7 @@ impl Capabilities {
             notices: has("notices"),
             compact: has("compact"),
             history: has("history"),
+            days: has("days"),
         }
     }
 }

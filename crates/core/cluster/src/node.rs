@@ -288,6 +288,10 @@ impl Peers for Cluster {
         self.mesh.links.load().get(node).is_some_and(|link| link.peer.capabilities.notices)
     }
 
+    fn keeps_days(&self, node: &NodeId) -> Option<bool> {
+        self.mesh.links.load().get(node).map(|link| link.peer.capabilities.days)
+    }
+
     fn delay_from(&self, node: &NodeId) -> Duration {
         self.mesh.links.load().get(node).map_or(Duration::ZERO, |link| link.delay())
     }
@@ -301,14 +305,14 @@ impl Peers for Cluster {
         const LAST_BEFORE_BATCH: u32 = 24;
         /// The same for version 0.5.0 and the capability `compact`.
         const LAST_BEFORE_COMPACT: u32 = 33;
-        /// The same for version 0.6.0 and the capability `history`.
+        /// The same for version 0.6.0 and the capabilities `history` and `days`.
         const LAST_BEFORE_HISTORY: u32 = 42;
         number > LAST_BEFORE_BATCH
             && self.mesh.links.load().get(node).is_some_and(|link| {
                 let capabilities = link.peer.capabilities;
                 !capabilities.batch
                     || (number > LAST_BEFORE_COMPACT && !capabilities.compact)
-                    || (number > LAST_BEFORE_HISTORY && !capabilities.history)
+                    || (number > LAST_BEFORE_HISTORY && !(capabilities.history && capabilities.days))
             })
     }
 

@@ -15,14 +15,19 @@ use tickwire_pubsub::{
 };
 use tickwire_quotes::unstable::{RecordKind, RecordOrigin};
 
-pub(crate) use self::budget::SymbolBudget;
-use self::{liveness::StatusContext, symbol::SymbolState};
+pub use self::summaries::SymbolSummary;
+pub(crate) use self::{budget::SymbolBudget, days::RefusedPrice};
+use self::{
+    liveness::StatusContext,
+    symbol::{Changes, SymbolState},
+};
 use crate::{
-    MarketConfig, Moment, OutOfOrder, Quote, Rejection, Symbol, TradesConfig,
+    Decimal, MarketConfig, Moment, OutOfOrder, Quote, Rejection, Symbol, TradesConfig,
     dedupe::{IdOutcome, RecentIds},
     history_share::HistoryShare,
     ownership::Directory,
     publication::Publications,
+    summary::DayRules,
     trades::Ledgers,
     value::Value,
 };
@@ -31,6 +36,7 @@ mod attraction;
 pub(crate) mod books;
 mod budget;
 mod computed;
+mod days;
 mod forgotten;
 mod halts;
 mod handover;
@@ -44,6 +50,7 @@ mod reading;
 mod recovery;
 mod saved;
 mod stream;
+mod summaries;
 mod symbol;
 mod ticks;
 mod trades;
@@ -60,7 +67,7 @@ pub(crate) enum Applied {
     Traded(Slot),
     /// A book record was accepted. It does not change the ticker.
     Booked(Slot),
-    /// A notice, a halt or a resumption was handled. It changes at most the status.
+    /// A notice, a halt, a resumption or a record of named fields was handled. The value stays.
     Noted,
     /// The record was accepted before, or is a computed one without a new value.
     Duplicate,
@@ -106,8 +113,12 @@ pub(crate) struct Aggregator {
     new_claims: Vec<Symbol>,
     /// Symbols whose newest values still have to be sent to their replica nodes.
     replicas_due: Vec<Symbol>,
-    /// Symbols whose newest values still have to be saved. `None` if nothing is saved.
-    unsaved: Option<Vec<Symbol>>,
+    changes: Changes,
+    rules: Arc<DayRules>,
+    /// The price for the bars, if the last quote had no mid price.
+    single_price: Option<crate::bars::SinglePrice>,
+    /// Empty while the shard is not locked.
+    refused_prices: Vec<RefusedPrice>,
     /// Symbols that another node should own.
     misplaced: Vec<Symbol>,
     /// The symbols whose epochs are withheld.
@@ -135,6 +146,7 @@ impl Aggregator {
         let ids = RecentIds::new(config.ids_max.div_ceil(config.shards.max(1)), config.ids_age);
         let mut aggregator = Self {
             config,
+            changes: Changes::new(Arc::clone(&budget)),
             budget,
             epoch,
             tag: epoch.tag(),
@@ -154,7 +166,9 @@ impl Aggregator {
             directory,
             new_claims: Vec::new(),
             replicas_due: Vec::new(),
-            unsaved: None,
+            rules: Arc::default(),
+            single_price: None,
+            refused_prices: Vec::new(),
             misplaced: Vec::new(),
             withheld: BTreeSet::new(),
             interleaved: Vec::new(),
@@ -258,10 +272,19 @@ impl Aggregator {
             }
             (RecordKind::Book(book), _) => self.apply_book(slot, record, book, now)?,
             (RecordKind::Notice(notice), _) => self.apply_notice(slot, record, *notice, now, out),
-            (RecordKind::Status(status), _) => return self.apply_status(slot, record, status, now, out),
+            (RecordKind::Status(status), _) => self.apply_status(slot, record, status, now, out)?,
+            (RecordKind::Fields(fields), _) => return self.apply_fields(slot, record, fields, now),
         };
 
-        if let Some(status) = record.trading_status() {
+        if let Some(fields) = record.named_fields()
+            && applied != Applied::Duplicate
+        {
+            // The prices of a late trade count, although newer values have replaced its fields.
+            let _ = self.take_fields(slot, record, fields, now);
+        }
+        if let Some(status) = record.trading_status()
+            && !record.is_only_status()
+        {
             self.has_applied_status =
                 applied != Applied::Duplicate && self.apply_attached_status(slot, record, status, now, out);
         }
@@ -358,8 +381,10 @@ impl Aggregator {
     #[inline(always)]
     fn stamp_quote(&mut self, slot: u32, value: &Value, quote: &Quote, now: Moment, out: &mut Publications<'_>) {
         let state = &mut self.symbols[slot as usize];
+        let last_before = state.value.last.map(|last| last.price);
         state.liveness.accept_quote(quote, &state.value, now);
         self.stamp(slot, value, Some(quote), now, out);
+        self.add_quote_to_day(slot, quote, last_before, now);
     }
 
     /// Stores a value under the next sequence number, and publishes it with its status. The liveness of the symbol must
@@ -385,7 +410,7 @@ impl Aggregator {
         if self.directory.is_some() {
             state.mark_replica_due(&mut self.replicas_due);
         }
-        state.mark_unsaved(&mut self.unsaved);
+        state.mark_changed(&mut self.changes);
 
         state.publish_update(&context, out);
         if let Some(quote) = cause

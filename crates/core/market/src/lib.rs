@@ -34,6 +34,7 @@ mod recency;
 mod shard;
 mod snapshot;
 pub mod statistics;
+mod summary;
 mod tap;
 #[cfg(feature = "testing")]
 pub mod testing;

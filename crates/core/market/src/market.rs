@@ -18,6 +18,7 @@ mod remote;
 mod saved;
 mod settling;
 mod snapshot_window;
+pub(crate) mod summaries;
 mod takeover;
 pub(crate) mod trade_log;
 mod trade_overlaps;
@@ -67,6 +68,7 @@ use crate::{
     ownership::{Directory, Origin, Owner},
     shard::{Outcome, Shard, ShardPublisher, open_epoch},
     snapshot::Resumption,
+    summary::DayRules,
 };
 
 /// Up to this many quotes, which take less than a millisecond, workers are woken at the end of a batch. In a larger one they write in the meantime.
@@ -165,6 +167,9 @@ struct Inner {
     trade_readers: Arc<TradeReaders>,
     upstream: OnceLock<Arc<dyn Upstream>>,
     delays: OnceLock<Delays>,
+    day_rules: OnceLock<Arc<DayRules>>,
+    /// How many parts want to know which symbols change.
+    change_interests: parking_lot::Mutex<usize>,
     ingested: OnceLock<::metrics::Counter>,
     hasher: hashbrown::DefaultHashBuilder,
 }
@@ -210,6 +215,8 @@ impl Market {
             trade_readers: Arc::default(),
             upstream: OnceLock::new(),
             delays: OnceLock::new(),
+            day_rules: OnceLock::new(),
+            change_interests: parking_lot::Mutex::default(),
             ingested: OnceLock::new(),
             hasher: hashbrown::DefaultHashBuilder::default(),
         }))
@@ -241,10 +248,11 @@ impl Market {
         let mut parts = BatchParts::from(batch);
         submitter.set_origins(&mut parts.quotes);
         submitter.set_origins(&mut parts.notices);
-        if let Some(delays) = self.0.delays.get()
-            && submitter != Submitter::TickLog
-        {
-            copies::reject_copies(delays, &mut parts);
+        if submitter != Submitter::TickLog {
+            self.reject_unknown_fields(&mut parts);
+            if let Some(delays) = self.0.delays.get() {
+                copies::reject_copies(delays, &mut parts);
+            }
         }
 
         self.offer_parts(parts, submitter == Submitter::Client)

@@ -46,10 +46,10 @@ pub(crate) fn log_late_sides(trade: &Quote, now: Moment, ticks: &mut Vec<Tick>) 
     }
 }
 
-/// The ticks of a record that gets no stamp here. A trade with bid and ask has two, and a book record or a halt none.
+/// The ticks of a record that gets no stamp here. A trade with bid and ask has two, and any record without prices none.
 pub(crate) fn unstamped_ticks(quote: &Quote, accepted_us: i64) -> impl Iterator<Item = Tick> {
     let tick = || quote_tick(quote, Stamp::default(), accepted_us);
-    let has_prices = quote.book().is_none() && !quote.is_only_status();
+    let has_prices = quote.is_quote_or_trade();
     let Some(terms) = quote.trade() else { return [has_prices.then(tick), None].into_iter().flatten() };
     let kind = TickKind::Trade(TradeTick {
         price: quote.last().map_or(Decimal::ZERO, |last| last.price),

@@ -21,8 +21,8 @@ use tokio::sync::Notify;
 
 use crate::{
     Clock, Moment, Rejection, Symbol, TapUpdate, TickRecorder, UpdateTap,
-    aggregator::{Aggregator, Applied},
-    bars::Receipt,
+    aggregator::{Aggregator, Applied, RefusedPrice},
+    bars::{BarPrice, Receipt},
     batch::FullReport,
     clock::clock_lead,
     metrics,
@@ -111,6 +111,18 @@ impl ShardPublisher {
         aggregator.reopen(open_epoch(self, now), now, publications);
     }
 
+    /// Gives a gap to the bars that lack these prices.
+    #[cold]
+    fn mark_refused(&self, refused: &[RefusedPrice]) {
+        for RefusedPrice { symbol, series, ts } in refused {
+            self.with_each_tap(|tap| match (tap.as_bars(), series) {
+                (Some(BarsTap::Mid(bars)), BarPrice::Mid) => bars.queue_refusal(symbol, *ts),
+                (Some(BarsTap::Trade(bars)), BarPrice::Trade) => bars.queue_refusal(symbol, *ts),
+                _ => {}
+            });
+        }
+    }
+
     pub(crate) fn with_each_tap(&self, mut offer: impl FnMut(&dyn UpdateTap)) {
         // The updates are already published, so a tap that crashes does not stop the quotes.
         for tap in &self.taps {
@@ -137,22 +149,7 @@ fn try_publish(Publications { list, .. }: Publications<'_>) -> Result<(), String
 
 fn offer_with_causes(tap: &dyn UpdateTap, updates: &[TapUpdate], quotes: &[Indexed], positions: &[u32]) {
     let records = positions.iter().map(|&position| &quotes[position as usize].quote);
-    tap.offer_with_quotes(
-        updates,
-        &mut records.filter(|record| record.book().is_none() && record.notice().is_none() && !record.is_only_status()),
-    );
-}
-
-/// Bars skip an update without bid and ask, but still learn from it that its symbol has moved here.
-#[cold]
-fn without_mid_prices(updates: &[TapUpdate], places: &[usize]) -> Vec<TapUpdate> {
-    let mut updates = updates.to_vec();
-    for &place in places {
-        updates[place].bid = None;
-        updates[place].ask = None;
-    }
-    metrics::without_bar(places.len() as u64);
-    updates
+    tap.offer_with_quotes(updates, &mut records.filter(|record| record.is_quote_or_trade()));
 }
 
 /// The result of a batch on this node.
@@ -263,7 +260,7 @@ impl Shard {
         let report = &mut outcome.report;
         let mut tap_updates = Vec::with_capacity(if publisher.taps.is_empty() { 0 } else { positions.len() });
         let mut sides_of_trades = Vec::new();
-        let mut without_bar = Vec::new();
+        let mut bar_prices = Vec::new();
         let mut ticks = publisher.recorder.as_ref().map(|_| (Vec::with_capacity(positions.len()), Vec::new()));
         let mut aggregator = self.0.lock();
         if is_late() {
@@ -304,8 +301,12 @@ impl Shard {
                         Some(Hint::None) | None => {}
                     }
                     if !publisher.taps.is_empty() && !matches!(applied, Applied::Traded(_) | Applied::Booked(_)) {
+                        let single_price = aggregator.take_single_price();
+                        if single_price.is_some() || matches!(applied, Applied::StampedWithoutBar(_)) {
+                            bar_prices.push((tap_updates.len(), single_price));
+                        }
                         if matches!(applied, Applied::StampedWithoutBar(_)) {
-                            without_bar.push(tap_updates.len());
+                            metrics::without_bar(1);
                         }
                         if quote.trade().is_some() {
                             sides_of_trades.push(tap_updates.len());
@@ -349,12 +350,8 @@ impl Shard {
         if !tap_updates.is_empty() {
             publisher.with_each_tap(|tap| match tap.as_bars() {
                 Some(BarsTap::Mid(bars)) => {
-                    let updates = if without_bar.is_empty() {
-                        &tap_updates
-                    } else {
-                        &without_mid_prices(&tap_updates, &without_bar)
-                    };
-                    report.without_bar += bars.queue_counted(updates, &sides_of_trades, aggregator.out_of_order())
+                    report.without_bar +=
+                        bars.queue_counted(&tap_updates, &bar_prices, &sides_of_trades, aggregator.out_of_order());
                 }
                 Some(BarsTap::Trade(_)) => {}
                 None => offer_with_causes(tap, &tap_updates, quotes, positions),
@@ -367,6 +364,9 @@ impl Shard {
                     offer_with_causes(tap, &updates, quotes, positions);
                 }
             });
+        }
+        if outcome.notices > 0 {
+            publisher.mark_refused(&aggregator.take_refused_prices());
         }
         drop(aggregator);
         publisher.announce(&claimed, now);

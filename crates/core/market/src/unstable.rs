@@ -3,9 +3,9 @@
 pub use tickwire_feeds::unstable::describe_file;
 pub use tickwire_quotes::unstable::{
     BarBody, BarCalendar, BarRow, BarTimes, BodyNotes, Book, BookBudget, BookFields, BookKind, BookRecord, BooksConfig,
-    CUSTOM_CODE_PREFIX, ComputedKind, ComputedTerms, FileOptions, InputAge, Level, Notice, PriceStep, Recency,
-    RecordOrigin, TableBar, TradingStatus, ViewShape, add_delay, copy_publisher, decode_body, decode_file,
-    read_bar_body, rename_reserved_publishers,
+    CUSTOM_CODE_PREFIX, ComputedKind, ComputedTerms, DayFigure, FieldNames, FieldValue, FileOptions, InputAge, Level,
+    NamedFields, Notice, PriceStep, Recency, RecordOrigin, TableBar, TradingStatus, ViewShape, add_delay,
+    copy_publisher, decode_body, decode_file, read_bar_body, rename_reserved_publishers,
 };
 pub use tickwire_quotes::{Auction, internal::write_integer};
 
@@ -13,6 +13,7 @@ pub use tickwire_quotes::{Auction, internal::write_integer};
 pub use crate::bars::worker::stepped::stepped_bars;
 pub use crate::{
     acquired::{AcquiredSymbols, ReadAt},
+    aggregator::SymbolSummary,
     bars::acquiring::{RowOrigin, StoresRead, saved_second},
     bars::age::without_expired,
     bars::imported::{BarImport, ImportCounts, ImportLevel, ImportedRow, ImportedSeries, RecentImports},
@@ -29,11 +30,13 @@ pub use crate::{
     history_share::HistoryShare,
     instruments::{Instrument, InstrumentColumns, Instruments, InstrumentsError, InstrumentsFile, SplitRatio, Splits},
     market::listing::{CHECK_SYMBOL, is_discoverable},
+    market::summaries::ChangeInterest,
     recency::RecencyMutation,
     statistics::{
         day::{TradingDay, TradingDays},
         session::{SessionState, end_of_bar},
     },
+    summary::{DayRules, SummaryMutation, due::DueSummaries},
     trades::prices::{trade_batch_prices, trade_batch_topic},
     trades::range::{TradeRange, TradeRangeQuery},
 };

@@ -33,6 +33,7 @@ const ADDED_FIELDS: &[(&str, &str)] = &[
     ("Quote", "window"),
     ("Quote", "status"),
     ("Quote", "reason"),
+    ("Quote", "fields"),
     ("Snapshot", "halt"),
     ("Snapshot", "delay"),
     ("Status", "halt"),
@@ -42,6 +43,7 @@ const ADDED_FIELDS: &[(&str, &str)] = &[
     ("PublishResponse", "without_bar"),
     ("Statistics", "day"),
     ("Statistics", "session"),
+    ("Statistics", "fields"),
     ("Bars", "complete"),
     ("Movers", "stale"),
     ("Movers", "status"),
@@ -50,7 +52,7 @@ const ADDED_FIELDS: &[(&str, &str)] = &[
 ];
 
 /// The types of these fields. They must be the last messages of their file, because comments are found by position.
-const ADDED_MESSAGES: [&str; 5] = ["TradingDay", "MarketSession", "Level", "Book", "Halt"];
+const ADDED_MESSAGES: [&str; 6] = ["TradingDay", "MarketSession", "Level", "Book", "Halt", "FieldRow"];
 
 #[test]
 fn bindings_match_the_proto_files() {
@@ -74,6 +76,10 @@ fn bindings_match_the_proto_files() {
     for message in public.iter_mut().flat_map(|file| &mut file.message_type) {
         let name = message.name().to_owned();
         message.field.retain(|field| !ADDED_FIELDS.contains(&(&name, field.name())));
+        // The entries of an added map.
+        message
+            .nested_type
+            .retain(|nested| nested.name() != "FieldsEntry" || !ADDED_FIELDS.contains(&(&name, "fields")));
     }
     generate(public, false);
     generate(mesh, true);

@@ -176,6 +176,12 @@ pub trait Peers: Send + Sync + Debug {
         false
     }
 
+    /// Whether a node keeps summaries of days, and reads named fields. `None` without a link.
+    #[doc(hidden)]
+    fn keeps_days(&self, node: &NodeId) -> Option<bool> {
+        self.nodes().contains(node).then_some(false)
+    }
+
     /// How much longer than usual the messages of a node are on their way now.
     #[doc(hidden)]
     fn delay_from(&self, node: &NodeId) -> Duration {

@@ -539,6 +539,10 @@ impl Peers for Endpoint {
         self.knows_books(node) == Some(true)
     }
 
+    fn keeps_days(&self, node: &NodeId) -> Option<bool> {
+        self.knows_trades(node)
+    }
+
     fn knows_books(&self, node: &NodeId) -> Option<bool> {
         self.knows_trades(node)
     }

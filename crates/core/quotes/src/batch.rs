@@ -3,7 +3,7 @@
 use smol_str::SmolStr;
 use tickwire_pubsub::TraceContext;
 
-use crate::{Quote, Rejection, decode::notes::UnreadKeys};
+use crate::{Quote, Rejection, decode::notes::OtherKeys, named::FieldNames};
 
 /// A quote and its index in the publisher's batch.
 #[derive(Debug, Clone)]
@@ -52,7 +52,7 @@ pub struct Batch {
     pub(crate) rejected: Vec<Rejected>,
     pub(crate) notices: Vec<Indexed>,
     len: u32,
-    pub(crate) unread: UnreadKeys,
+    pub(crate) other_keys: OtherKeys,
     publisher: Option<SmolStr>,
 }
 
@@ -60,6 +60,11 @@ impl Batch {
     /// Creates an empty batch with capacity for this many quotes.
     pub(crate) fn with_capacity(quotes: usize) -> Self {
         Self { quotes: Vec::with_capacity(quotes), ..Self::default() }
+    }
+
+    /// The same for JSON with these named fields.
+    pub(crate) fn reading(names: &FieldNames, quotes: usize) -> Self {
+        Self { other_keys: OtherKeys::of(names), ..Self::with_capacity(quotes) }
     }
 
     /// Names the publisher in the log and the metrics, for quotes that do not name one themselves.

@@ -14,6 +14,7 @@ pub mod decode;
 mod file_name;
 mod halt;
 mod mapping;
+mod named;
 mod quote;
 mod recency;
 mod rejection;

@@ -12,9 +12,11 @@ use self::computed::ComputedTerms;
 use crate::recency::{Notice, Recency};
 use crate::{
     Decimal, Field, Rejection, Symbol, TradeAction, TradeTerms, book::record::BookRecord, halt::TradingStatus,
+    named::NamedFields,
 };
 
-/// What a record says. A quote, a trade or a book record can also halt or resume trading.
+/// What a record says. A quote, a trade or a book record can also halt or resume trading, and a quote, a trade or a
+/// halt can also have named fields.
 #[derive(Debug, Clone, Copy)]
 pub enum RecordKind<'a> {
     /// New prices: bid and ask, the last price, or both.
@@ -29,6 +31,8 @@ pub enum RecordKind<'a> {
     Notice(&'a Notice),
     /// A halt or a resumption without any prices.
     Status(&'a TradingStatus),
+    /// Named fields without any prices.
+    Fields(&'a NamedFields),
 }
 
 /// Where a record comes from. The market sets this, and nothing that a client sends has an influence on it.
@@ -202,6 +206,7 @@ struct Extras {
     computed: Option<ComputedTerms>,
     recency: Recency,
     status: Option<TradingStatus>,
+    named: Option<NamedFields>,
 }
 
 impl Quote {
@@ -290,6 +295,7 @@ impl Quote {
             Some(Extras { book: Some(book), .. }) => RecordKind::Book(book),
             Some(Extras { computed: Some(terms), .. }) => RecordKind::Computed(terms),
             Some(Extras { status: Some(status), .. }) if !has_prices => RecordKind::Status(status),
+            Some(Extras { named: Some(named), .. }) if !has_prices => RecordKind::Fields(named),
             _ => RecordKind::Quote,
         }
     }
@@ -461,10 +467,55 @@ impl Quote {
     /// If the time, the id or the mark is out of range.
     #[doc(hidden)]
     pub fn new_status(fields: QuoteFields, status: TradingStatus) -> Result<Self, Rejection> {
+        Ok(Self::without_prices(fields)?.with_trading_status(Some(status)))
+    }
+
+    fn without_prices(fields: QuoteFields) -> Result<Self, Rejection> {
         let QuoteFields { symbol, ts, id, mark, .. } = fields;
         // The rules for these fields are those of a quote, which needs a side.
         let checked = Self::new(QuoteFields { bid: Some(Decimal::ZERO), ts, id, mark, ..QuoteFields::new(symbol) })?;
-        Ok(Self { sides: None, ..checked }.with_trading_status(Some(status)))
+        Ok(Self { sides: None, ..checked })
+    }
+
+    /// A record with named fields. `build` validates its quote, trade or halt, which the record does not need to have.
+    ///
+    /// # Errors
+    /// If the record has an invalid field.
+    #[doc(hidden)]
+    #[cold]
+    pub fn with_named_fields(
+        fields: QuoteFields,
+        named: NamedFields,
+        build: impl FnOnce(QuoteFields) -> Result<Self, Rejection>,
+    ) -> Result<Self, Rejection> {
+        if named.is_empty() {
+            return build(fields);
+        }
+        named.check()?;
+
+        let has_no_price = Field::ALL.iter().all(|field| fields.number(*field).is_none_or(Decimal::is_zero));
+        let mut record = match build(fields.clone()) {
+            Err(Rejection::MissingField(_)) if has_no_price => Self::without_prices(fields)?,
+            built => built?,
+        };
+        record.extras_mut().named = Some(named);
+        Ok(record)
+    }
+
+    /// The named fields of a quote as a record without its prices.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn into_named_fields(self) -> Option<Self> {
+        self.named_fields()?;
+        Some(Self { sides: None, last: None, ..self })
+    }
+
+    /// The named fields, if the record has any.
+    #[doc(hidden)]
+    #[inline]
+    #[must_use]
+    pub fn named_fields(&self) -> Option<&NamedFields> {
+        self.extras.as_ref()?.named.as_ref()
     }
 
     /// Replaces the trading status of a quote, a trade or a book record.
@@ -491,6 +542,14 @@ impl Quote {
     #[must_use]
     pub fn is_only_status(&self) -> bool {
         matches!(self.kind(), RecordKind::Status(_))
+    }
+
+    /// Whether a record is a quote or a trade.
+    #[doc(hidden)]
+    #[inline]
+    #[must_use]
+    pub fn is_quote_or_trade(&self) -> bool {
+        matches!(self.kind(), RecordKind::Quote | RecordKind::Computed(_) | RecordKind::Trade(_))
     }
 
     /// How far a record is behind its market.

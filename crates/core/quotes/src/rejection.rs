@@ -159,6 +159,7 @@ impl Rejection {
             Self::Remote { code, .. } => match code.as_bytes() {
                 b"invalid_price" => "invalid_price",
                 b"invalid_trade" => "invalid_trade",
+                b"invalid_field" => "invalid_field",
                 b"too_late" => "too_late",
                 b"memory_full" => "memory_full",
                 b"not_at_edge" => "not_at_edge",
@@ -253,6 +254,11 @@ impl Rejection {
             "node {owner} owns the symbol and has version 0.3.0 or older, which knows neither action nor effect; upgrade all nodes"
         );
         Self::of_trade("trades_unsupported", message)
+    }
+
+    /// The rejection of a record with an invalid named field.
+    pub(crate) fn invalid_field(problem: impl Into<String>) -> Self {
+        Self::of_trade("invalid_field", problem.into())
     }
 
     pub(crate) fn free_trade() -> Self {

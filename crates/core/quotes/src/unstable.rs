@@ -25,6 +25,7 @@ pub use crate::{
         filter::{Filter, match_pattern},
         message::{JsonMessage, json_elements, json_text},
     },
+    named::{DayFigure, FieldNames, FieldValue, NamedFields},
     quote::{
         RecordKind, RecordOrigin,
         computed::{ComputedKind, ComputedTerms, InputAge},

@@ -150,8 +150,8 @@ impl Runner {
     ///
     /// Computed symbols wait for all quotes of one time, so their lines come with the next later quote or with [`finish`](Self::finish).
     pub fn quote(&mut self, quote: &Quote, lines: &mut Vec<String>) {
-        // As on a node, scripts get no book records and no halts.
-        if quote.book().is_some() || quote.is_only_status() {
+        // As on a node, scripts get only quotes and trades.
+        if !quote.is_quote_or_trade() {
             return;
         }
         let is_first = self.tickers.is_empty();

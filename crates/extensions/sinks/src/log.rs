@@ -164,7 +164,7 @@ impl TickLog {
         let mut range = self.first()..self.end();
         while !range.is_empty() {
             let middle = range.start.midpoint(range.end);
-            let mut reader = self.reader(middle).with_halts();
+            let mut reader = self.reader(middle).with_all_ticks();
             let is_earlier = loop {
                 match reader.read(1, range.end)? {
                     LogRead::Ticks { ticks, .. } => break ticks.iter().all(|tick| tick.accepted_us < time_us),

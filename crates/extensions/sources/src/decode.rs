@@ -8,10 +8,10 @@ use smol_str::SmolStr;
 use tickwire_connectors::Record;
 use tickwire_quotes::{
     Batch, PublisherMark, Quote, Rejected, Rejection,
-    decode::{BodyError, decode_csv, decode_json, decode_ndjson, decode_publish},
+    decode::{BodyError, decode_publish},
     internal::{BatchParts, Indexed, identify},
     text::{split_lines, to_utf8, without_padding},
-    unstable::{Filter, RecordOrigin, insert_notices, json_elements},
+    unstable::{FieldNames, Filter, RecordOrigin, decode_body, insert_notices, json_elements},
 };
 
 use crate::{Fields, Format};
@@ -61,6 +61,7 @@ pub(crate) struct Decoder {
     pub(crate) uses_message_ids: bool,
     /// The most quotes in one record.
     pub(crate) quotes_max: usize,
+    pub(crate) names: FieldNames,
 }
 
 impl Decoder {
@@ -127,26 +128,27 @@ impl Decoder {
             _ => self.filter.of_json(body),
         };
         let Some(body) = chosen.as_deref() else { return Ok(std::iter::empty::<Quote>().collect()) };
+        let decode_csv = |table: &[u8]| decode_body(table, limit, &self.names).map(|(batch, _)| batch);
         match &self.format {
             Format::Json(fields) => with_names(
                 fields,
                 || self.symbol_of(record),
-                || decode_json(body, limit),
+                || self.names.decode_json(body, limit),
                 |symbol| {
                     let renamed = fields.rename(&text_of(body)?, symbol);
                     let renamed =
                         renamed.map_err(|error| BodyError::Malformed(format!("the body is not JSON: {error}")))?;
-                    decode_json(renamed.as_bytes(), limit)
+                    self.names.decode_json(renamed.as_bytes(), limit)
                 },
             ),
             Format::Ndjson(fields) => with_names(
                 fields,
                 || self.symbol_of(record),
-                || decode_ndjson(body, limit),
-                |symbol| decode_ndjson(&rename_lines(fields, &to_utf8(body), symbol), limit),
+                || self.names.decode_ndjson(body, limit),
+                |symbol| self.names.decode_ndjson(&rename_lines(fields, &to_utf8(body), symbol), limit),
             ),
-            Format::Csv { columns: None } => decode_csv(body, limit),
-            Format::Csv { columns: Some(columns) } => decode_rows(columns, without_padding(&to_utf8(body)), limit),
+            Format::Csv { columns: None } => decode_csv(body),
+            Format::Csv { columns: Some(columns) } => decode_rows(columns, without_padding(&to_utf8(body)), decode_csv),
             Format::Protobuf => decode_publish(framed.and_then(without_message_indexes).unwrap_or(body), limit),
         }
     }
@@ -171,10 +173,14 @@ fn with_names<'a>(
 }
 
 /// Decodes CSV with the configured header, unless the record has its own.
-fn decode_rows(columns: &str, rows: &[u8], limit: usize) -> Result<Batch, BodyError> {
+fn decode_rows(
+    columns: &str,
+    rows: &[u8],
+    decode_csv: impl Fn(&[u8]) -> Result<Batch, BodyError>,
+) -> Result<Batch, BodyError> {
     let first = split_lines(rows).next().unwrap_or_default();
     if !first.iter().any(u8::is_ascii_digit)
-        && let Ok(batch) = decode_csv(rows, limit)
+        && let Ok(batch) = decode_csv(rows)
     {
         return Ok(batch);
     }
@@ -184,7 +190,7 @@ fn decode_rows(columns: &str, rows: &[u8], limit: usize) -> Result<Batch, BodyEr
     let mut table: Vec<u8> = columns.bytes().map(|byte| if byte == b',' { separator } else { byte }).collect();
     table.push(b'\n');
     table.extend_from_slice(rows);
-    decode_csv(&table, limit)
+    decode_csv(&table)
 }
 
 fn text_of(body: &[u8]) -> Result<String, BodyError> {

@@ -184,6 +184,7 @@ impl<'a> Reading<'a> {
             publisher: names::publisher(&reader.partition, &this_reading, bookmark.generation),
             uses_message_ids: !reader.partition.has_offsets,
             quotes_max: node.market.config().batch_max,
+            names: node.market.field_names().clone(),
         };
         reader.update(|status| (status.is_blocked, status.unacknowledged_bytes) = (false, 0));
         Self {

@@ -7,7 +7,7 @@ use std::{
 
 use futures_util::FutureExt as _;
 use tickwire_faults::{Unit, point};
-use tickwire_market::Market;
+use tickwire_market::{Market, Symbol};
 use tickwire_presence::Presence;
 use tickwire_pubsub::{Topic, unstable::ticks_every};
 use tokio_util::sync::CancellationToken;
@@ -33,14 +33,7 @@ impl Server {
         self.supervise("market sweep", &self.market, Market::run);
         self.supervise("disconnects", &self.disconnects, Disconnects::run);
         self.supervise("session limit", &self.user_sessions, UserSessions::run);
-        let source = Arc::clone(&self.derived_source);
-        self.supervise("derived topics", &self.derived, move |derived, cancel| {
-            derived.run(Arc::clone(&source), cancel)
-        });
-        let source = Arc::clone(&self.derived_source);
-        self.supervise("watchlist days", &self.watchlists, move |lists, cancel| {
-            lists.read_days(Arc::clone(&source), cancel)
-        });
+        self.start_derived_values();
         self.supervise("store", &self.persistence, Persistence::run);
         self.supervise("store cache", &self.persistence, Persistence::run_cache);
         self.supervise("folders", &self.persistence, Persistence::watch_folders);
@@ -72,6 +65,30 @@ impl Server {
         if let Some(tls) = &self.tls {
             self.supervise("certificate", tls, |tls, cancel| tls.watch(INTERVAL, cancel));
         }
+    }
+
+    /// Starts the tasks behind days, rows, statistics and rankings.
+    fn start_derived_values(self: &Arc<Self>) {
+        self.supervise("derived topics", self, |node, cancel| {
+            Arc::clone(&node.derived).run(Arc::clone(&node.derived_source), Arc::clone(&node.rows), cancel)
+        });
+        self.supervise("rows", self, |node, cancel| {
+            Arc::clone(&node.rows).run(Arc::clone(&node.derived_source), node.settings.clone(), cancel)
+        });
+        self.supervise("rankings", &self.derived_source, |source, cancel| async move {
+            cancel.run_until_cancelled(source.rankings.run()).await;
+        });
+        self.supervise("changed symbols", self, |node, cancel| async move {
+            let report = |symbols: &[Symbol]| {
+                node.rows.note_changes(symbols);
+                node.derived_source.rankings.note_changes(symbols);
+            };
+            cancel.run_until_cancelled(node.market.report_changes(report)).await;
+        });
+        self.supervise("days", &self.quotes, |quotes, cancel| async move {
+            let has_bars = |symbol: &Symbol| quotes.has_own_bars(symbol);
+            cancel.run_until_cancelled(quotes.market.check_summaries(&quotes.bars, &quotes.trade_bars, has_bars)).await;
+        });
     }
 
     async fn sweep_periodically(self: Arc<Self>, cancel: CancellationToken) {

@@ -32,6 +32,7 @@ impl PeerMessageHandler {
         node.rooms.rules.register(&mut handlers);
         node.quotes.register(&mut handlers);
         node.derived_source.register(&mut handlers);
+        node.rows.register(&mut handlers);
         node.persistence.register(&mut handlers);
         node.bars.register(&mut handlers);
         node.idempotency.register(&mut handlers);

@@ -89,11 +89,12 @@ pub(super) fn config(root: &Section<'_>, mut warnings: Vec<String>) -> (Config, 
         root.section("topics", |s| (s.until_restart(|s| topics::prefixes(s, books_join)), built_in::groups(s)));
     let channels = channel::channels(root, auth.anonymous, gateways, built_in);
     let presence = root.field(|it| &it.presence, |root| root.fixed_section("presence", presence));
-    let (instruments, (attract_max, delays, market, delivery)) = root.section("market", |s| {
+    let (instruments, (attract_max, delays, field_names, market, delivery)) = root.section("market", |s| {
         let fixed = s.until_restart(|s| {
             (
                 market::attract_max(s),
                 delay::delays(s),
+                market::field_names(s),
                 s.field(|it| &it.market, market::market),
                 s.field(|it| &it.delivery, market::delivery),
             )
@@ -109,7 +110,7 @@ pub(super) fn config(root: &Section<'_>, mut warnings: Vec<String>) -> (Config, 
     let (bars, bar_prices) = root.fixed_section("bars", |s| bars::bars(s, instruments.as_ref(), &delays, is_edge));
     let logic = root.fixed_section("logic", |s| logic::logic(s, limits.outbox_bytes));
     let (runtime, app_threads, app_request_timeout) = root.fixed_section("runtime", runtime);
-    let feeds = feed::feeds(root, source::Surroundings::new(tick_log.as_ref(), &sinks));
+    let feeds = feed::feeds(root, source::Surroundings::new(tick_log.as_ref(), &sinks, &field_names));
     let log = root.field(|it| &it.log, |root| root.section("log", log));
     let otel = root.field(|it| &it.otel, |root| root.fixed_section("otel", otel));
     warnings.extend(security_warnings(&auth, &listen, is_edge));
@@ -164,6 +165,7 @@ pub(super) fn config(root: &Section<'_>, mut warnings: Vec<String>) -> (Config, 
         venues: BTreeMap::new(),
         attract_max,
         delays,
+        field_names,
         instrument_columns: instruments.as_ref().map(|it| it.columns.clone()).unwrap_or_default(),
         instruments_file: instruments.map(|instruments| instruments.path),
         instruments: Arc::default(),

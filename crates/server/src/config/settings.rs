@@ -10,7 +10,7 @@ use tickwire_market::{
     TradesConfig,
     bars::BarPrices,
     feed::unstable::{BookOptions, LiveOptions, Venue},
-    unstable::{BooksConfig, Delays, InstrumentColumns, Instruments},
+    unstable::{BooksConfig, Delays, FieldNames, InstrumentColumns, Instruments},
 };
 use tickwire_presence::unstable::OnLimit;
 use tickwire_rooms::RoomBounds;
@@ -79,6 +79,8 @@ pub(crate) struct Settings {
     pub(crate) attract_max: usize,
     /// `market.delay`
     pub(crate) delays: Delays,
+    /// `market.fields` and `market.exchange_day`
+    pub(crate) field_names: FieldNames,
     /// `market.instruments`
     pub(crate) instruments_file: Option<PathBuf>,
     /// The content of that file. Empty until [`with_files`](Self::with_files) has read it.

@@ -5,6 +5,7 @@ use std::{collections::BTreeMap, path::PathBuf, time::Duration};
 use tickwire_market::{
     Symbol,
     feed::unstable::{LiveOptions, Profile, Proxy, Scaled, Venue, VenueError},
+    unstable::FieldNames,
 };
 
 use super::layers::{read_secret, without_line_end};
@@ -49,6 +50,7 @@ pub(crate) struct VenueSettings {
     /// The factors by patterns of the venue's names.
     pub(super) scales: [(Scaled, Vec<(String, String)>); 2],
     pub(super) live: LiveSettings,
+    pub(super) field_names: FieldNames,
 }
 
 impl VenueSettings {
@@ -58,7 +60,8 @@ impl VenueSettings {
 
     /// Reads the profile and the secrets. An error has the key to change, and the problem.
     pub(super) fn load(&self) -> Result<Venue, (&'static str, String)> {
-        let profile = Profile::load(&self.profile).map_err(|error| ("profile", error.to_string()))?;
+        let profile = Profile::load(&self.profile).and_then(|profile| profile.with_fields(&self.field_names));
+        let profile = profile.map_err(|error| ("profile", error.to_string()))?;
         let mut profile = profile.with_books(self.books).map_err(|error| ("books", error.to_string()))?;
         for (scaled, factors) in &self.scales {
             profile.add_factors(*scaled, factors).map_err(|error| (scaled.key(), error.to_string()))?;

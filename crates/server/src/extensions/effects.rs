@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use parking_lot::Mutex;
 use tickwire_broker::{CommandOutcome, Message, Qos, Refusal, UserDelivery, is_device_name, is_valid_topic};
-use tickwire_market::{Answer, IngestReport, Market, decode::decode_json};
+use tickwire_market::{Answer, IngestReport, Market};
 use tickwire_pubsub::{Payload, TraceContext, json::append_members};
 
 use crate::{
@@ -182,7 +182,10 @@ impl Publisher {
         let mark = format!(r#""publisher":"{}","pseq":{pseq}"#, self.name);
         let mut json = Vec::new();
         append_members(&mut json, fields, |json| json.extend_from_slice(mark.as_bytes()));
-        let mut batch = decode_json(&json, 1).map_err(|error| EffectError::new("malformed", error.to_string()))?;
+        let mut batch = market
+            .field_names()
+            .decode_json(&json, 1)
+            .map_err(|error| EffectError::new("malformed", error.to_string()))?;
 
         // The market trusts the names that a program gives it.
         if batch.quotes().filter_map(|quote| quote.mark()).any(|mark| mark.publisher != self.name) {

@@ -7,6 +7,7 @@ pub(crate) mod occupancy;
 pub(crate) mod presence;
 pub(crate) mod quotes;
 pub(crate) mod room;
+pub(crate) mod rows;
 pub(crate) mod symbol_count;
 pub(crate) mod ticker;
 pub(crate) mod trades;

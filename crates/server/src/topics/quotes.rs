@@ -115,9 +115,12 @@ impl Quotes {
     }
 
     /// The series with live bars, or else the one with an imported past. If both are equal in this, it is the mid price.
+    /// Live trades have priority over quotes that have never had both a bid and an ask.
     fn default_price(&self, symbol: &Symbol) -> BarPrice {
         let rank = |price| (self.is_live(symbol, price), self.imported.get(&SeriesName::new(symbol, price)).is_some());
-        if rank(BarPrice::Trade) > rank(BarPrice::Mid) { BarPrice::Trade } else { BarPrice::Mid }
+        let (of_trades, of_mid) = (rank(BarPrice::Trade), rank(BarPrice::Mid));
+        let has_better_trades = || of_trades.0 && self.market.has_only_single_prices(symbol);
+        if of_trades > of_mid || has_better_trades() { BarPrice::Trade } else { BarPrice::Mid }
     }
 
     fn is_live(&self, symbol: &Symbol, price: BarPrice) -> bool {

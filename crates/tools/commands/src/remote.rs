@@ -301,6 +301,21 @@ impl HttpPublisher {
         Ok(Self { client: http_client(url, ca)?, endpoint: format!("{}/v1/quotes", url.origin()), key })
     }
 
+    /// The named fields that the server reads. Empty if it is older or fails, which the next request then reports.
+    pub async fn field_names(&self) -> Vec<String> {
+        #[derive(Deserialize)]
+        struct Listed {
+            fields: Vec<String>,
+        }
+
+        let mut request = self.client.get(format!("{}fields", self.endpoint.trim_end_matches("quotes")));
+        if let Some(key) = &self.key {
+            request = request.bearer_auth(key);
+        }
+        let body = async { request.send().await.ok()?.bytes().await.ok() }.await;
+        body.and_then(|body| serde_json::from_slice::<Listed>(&body).ok()).map_or_else(Vec::new, |listed| listed.fields)
+    }
+
     /// Sends `count` quotes in one request.
     pub async fn send(&self, content_type: ContentType, body: Bytes, count: usize) -> Result<PublishResult, Failure> {
         let mut request =

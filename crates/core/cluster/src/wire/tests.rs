@@ -62,17 +62,13 @@ fn hello_names_all_capabilities_that_released_nodes_look_for() {
     let names = Capabilities::OWN.write();
     assert_eq!(
         names.join(" "),
-        "relay rest forward confirm state open symbols attract sessions trades logic batch books notices compact history"
+        "relay rest forward confirm state open symbols attract sessions trades logic batch books notices compact history days"
     );
     assert_eq!(Capabilities::read(&names[..5]), Capabilities::default(), "0.3.0");
-    assert_eq!(
-        Capabilities::read(&names[..11]),
-        Capabilities { baseline: true, batch: false, books: false, notices: false, compact: false, history: false },
-        "0.4.0"
-    );
+    assert_eq!(Capabilities::read(&names[..11]), Capabilities { baseline: true, ..Capabilities::default() }, "0.4.0");
     assert_eq!(
         Capabilities::read(&names[..13]),
-        Capabilities { notices: false, compact: false, history: false, ..Capabilities::OWN },
+        Capabilities { notices: false, compact: false, history: false, days: false, ..Capabilities::OWN },
         "0.5.0"
     );
 }

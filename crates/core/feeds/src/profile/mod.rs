@@ -7,6 +7,7 @@ mod checksum;
 mod event;
 mod http;
 mod levels;
+mod named;
 mod order;
 mod reader;
 mod record;
@@ -23,7 +24,7 @@ use std::{collections::BTreeMap, num::NonZeroU32, path::Path, time::Duration};
 
 use serde::Deserialize;
 use tickwire_quotes::text::{ReadError, Text, split_lines, without_padding};
-use tickwire_quotes::unstable::BookKind;
+use tickwire_quotes::unstable::{BookKind, FieldNames};
 
 pub use self::{event::Event, reader::Reader, scale::Scaled, secrets::Secrets};
 use self::{
@@ -83,6 +84,11 @@ pub struct Profile {
     ignore: List<Condition>,
     #[serde(default)]
     read: List<Rule>,
+    /// The named fields of all rules.
+    #[serde(skip)]
+    field_names: FieldNames,
+    #[serde(skip)]
+    is_built_in: bool,
 }
 
 /// The limits of a venue. A count without a limit is `usize::MAX`.
@@ -175,7 +181,7 @@ impl Profile {
     /// If the file cannot be read, or is invalid.
     pub fn load(name_or_path: &str) -> Result<Self, ProfileError> {
         if let Some((_, text)) = BUILT_IN.iter().find(|(name, _)| name.eq_ignore_ascii_case(name_or_path)) {
-            return Self::parse(text);
+            return Ok(Self { is_built_in: true, ..Self::parse(text)? });
         }
         let text = read_file(Path::new(name_or_path)).map_err(|error| {
             let names = BUILT_IN.map(|(name, _)| name).join(", ");
@@ -197,6 +203,7 @@ impl Profile {
         for rule in profile.read.iter() {
             rule.check().map_err(|problem| ProfileError(format!("[[read]] {}: {problem}", rule.name)))?;
         }
+        profile.settle_named().map_err(ProfileError)?;
         if profile.has_books() && !profile.book_rules().any(|rule| rule.can_read(BookKind::Snapshot)) {
             return Err(ProfileError("deltas need a snapshot; add a [[read]] for it".to_owned()));
         }
@@ -222,7 +229,7 @@ impl Profile {
 
     /// The kinds of data that the rules read.
     pub(crate) fn channels(&self) -> Vec<Channel> {
-        self.read.iter().map(Rule::channel).collect()
+        self.read.iter().filter(|rule| rule.has_prices()).map(Rule::channel).collect()
     }
 
     pub(crate) fn is_book_rule(&self, number: usize) -> bool {

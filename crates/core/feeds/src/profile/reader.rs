@@ -270,8 +270,9 @@ impl Reader {
         captured: Option<&str>,
         emit: &mut dyn FnMut(Event<'_>),
     ) -> Result<(), Unread> {
+        let names = self.profile.field_names.clone();
         let instrument = self.instrument(record.get("symbol").or(captured))?;
-        let quote = instrument.read(rule, &mut record).inspect_err(|rejection| {
+        let quote = instrument.read(rule, &mut record, &names).inspect_err(|rejection| {
             instrument.has_gap |= rule.has("trade");
             if let Some(notice) = record.refusal(&instrument.symbol, rejection) {
                 emit(Event::Notice(notice));

@@ -4,10 +4,9 @@ use std::{borrow::Cow, collections::BTreeMap};
 
 use tickwire_quotes::{
     Decimal, Field, Quote, Rejection, Sides, Symbol, TradeEffect,
-    decode::decode_json,
     internal::{BatchParts, excerpt},
     parse_ts,
-    unstable::{JsonMessage, json_elements, json_text, match_pattern, refusal_notice},
+    unstable::{DayFigure, FieldNames, JsonMessage, json_elements, json_text, match_pattern, refusal_notice},
 };
 
 use super::{
@@ -28,7 +27,8 @@ impl<'a> Record<'a> {
         let mut texts = BTreeMap::new();
         for (name, paths) in rule.fields.iter().filter(|(name, _)| !LEVEL_LISTS.contains(&name.as_str())) {
             if let Some(text) = joined(name, paths, rule.values.get(name), source)? {
-                texts.insert(name.as_str(), text);
+                let is_cleared = text.is_empty() && rule.named.contains_key(name);
+                texts.insert(name.as_str(), if is_cleared { "NaN".into() } else { text });
             }
         }
         for (name, text) in &rule.defaults.0 {
@@ -72,6 +72,19 @@ impl<'a> Record<'a> {
                 self.0.insert(field.name(), number.to_string().into());
             }
         }
+
+        // The decoder reports a figure that is no number.
+        for figure in DayFigure::ALL {
+            let factor = if figure.is_price() { scale.price } else { scale.size };
+            let text = self.get(figure.name()).filter(|_| factor != Factor::ONE);
+            match text.map(|text| (text, factor.apply(text))) {
+                Some((_, Ok(number))) => drop(self.0.insert(figure.name(), number.to_string().into())),
+                Some((text, Err(problem))) if Decimal::parse(text.as_bytes()).is_ok() => {
+                    return Err(Rejection::malformed(format!("{} cannot be scaled: {problem}", figure.name())));
+                }
+                _ => {}
+            }
+        }
         Ok(())
     }
 
@@ -102,11 +115,11 @@ impl<'a> Record<'a> {
         }
     }
 
-    pub(super) fn decode(&mut self, symbol: &Symbol) -> Result<Quote, Rejection> {
+    pub(super) fn decode(&mut self, symbol: &Symbol, names: &FieldNames) -> Result<Quote, Rejection> {
         self.0.insert("symbol", symbol.as_str().to_owned().into());
         self.0.retain(|_, text| !text.is_empty());
         let json = serde_json::to_vec(&self.0).expect("a map of texts is JSON");
-        let batch = decode_json(&json, 1).map_err(|error| Rejection::malformed(error.to_string()))?;
+        let batch = names.decode_json(&json, 1).map_err(|error| Rejection::malformed(error.to_string()))?;
         let BatchParts { mut quotes, mut rejected, .. } = batch.into();
         quotes
             .pop()

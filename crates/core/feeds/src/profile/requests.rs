@@ -97,8 +97,8 @@ impl Profile {
 
     /// The rules whose requests subscribe to a channel. A channel without its own request shares that of the quotes, the trades or the books.
     fn subscribers(&self, channel: Channel) -> impl Iterator<Item = &Rule> {
-        let of =
-            move |channel| self.read.iter().filter(move |rule| rule.channel() == channel && !rule.subscribe.is_empty());
+        let subscribing = || self.read.iter().filter(|rule| rule.has_prices() && !rule.subscribe.is_empty());
+        let of = move |channel| subscribing().filter(move |rule| rule.channel() == channel);
         let mut choices = [channel, Channel::Quotes, Channel::Trades, Channel::Book].into_iter();
         of(choices.find(|choice| of(*choice).next().is_some()).unwrap_or(channel))
     }
@@ -114,6 +114,7 @@ impl Profile {
         let mut messages = Vec::new();
         for (rule, template) in templates {
             let place = template.place();
+            let symbols: Vec<_> = symbols.iter().filter(|symbol| rule.subscribes_to(symbol)).cloned().collect();
             for chunk in symbols.chunks(self.symbols_in(template)) {
                 let id = first_id + messages.len();
                 messages.push(template.fill(&|name| match name {

@@ -29,6 +29,8 @@ pub(super) struct Rule {
     pub(super) subscribe: List<Template>,
     pub(super) unsubscribe: List<Template>,
     pub(super) item: Option<Template>,
+    /// The pattern of the symbols to which it subscribes. `None`: all.
+    pub(super) only: Option<String>,
     /// Chooses messages.
     pub(super) when: Condition,
     /// Excludes some of them.
@@ -42,6 +44,8 @@ pub(super) struct Rule {
     /// Chooses among the records of a message.
     pub(super) keep: Condition,
     pub(super) fields: BTreeMap<String, List<String>>,
+    /// The paths of the named fields. After the checks, `fields` has them too.
+    pub(super) named: BTreeMap<String, List<String>>,
     pub(super) values: BTreeMap<String, Texts>,
     pub(super) defaults: Texts,
     /// The paths of price and size in `bids` and `asks`.
@@ -87,6 +91,20 @@ impl Rule {
         self.has("book")
     }
 
+    /// `false` if it reads only named fields.
+    pub(super) fn has_prices(&self) -> bool {
+        self.has_any(&["bid", "ask", "last", "action", "status", "book"])
+    }
+
+    /// The start of its name, up to a dot.
+    pub(super) fn group(&self) -> &str {
+        self.name.split('.').next().unwrap_or_default()
+    }
+
+    pub(super) fn subscribes_to(&self, symbol: &str) -> bool {
+        self.only.as_ref().is_none_or(|pattern| match_pattern(pattern, symbol).is_some())
+    }
+
     pub(super) fn channel(&self) -> Channel {
         if self.is_book() {
             Channel::Book
@@ -109,7 +127,7 @@ impl Rule {
     }
 
     pub(super) fn check(&self) -> Result<(), String> {
-        for (name, paths) in &self.fields {
+        for (name, paths) in self.fields.iter().chain(&self.named) {
             if self.each.is_none() && paths.iter().any(|path| path.starts_with("^.")) {
                 return Err(format!("fields.{name} begins with ^. but the rule has no `each`; remove ^."));
             }
@@ -126,6 +144,10 @@ impl Rule {
             "item is not used; add {items} to subscribe"
         } else if !self.unsubscribe.is_empty() && self.subscribe.is_empty() {
             "unsubscribe belongs to the rule that has subscribe"
+        } else if self.only.is_some() && (self.subscribe.is_empty() || self.has_prices()) {
+            "only belongs to a rule that subscribes to nothing but named fields"
+        } else if self.is_book() && !self.named.is_empty() {
+            "a book cannot have named fields; read them in another rule"
         } else if self.order.is_some() && !(self.has("trade") && self.each.is_some()) {
             "order belongs to a rule that reads a list of trades with `each`"
         } else if self.request.is_some() && (!self.is_book() || self.can_read(BookKind::Delta)) {
@@ -156,7 +178,7 @@ impl Rule {
             return Err(r#"a book needs fields.book, or defaults = { book = "snapshot" } or "delta""#.to_owned());
         }
         Fields::new(self.field_names().map(|name| (name.clone(), String::new()))).map_err(|error| error.to_string())?;
-        let problem = if !self.has_any(&["bid", "ask", "last", "action", "status"]) {
+        let problem = if !self.has_prices() && self.named.is_empty() {
             "the price is missing; add bid, ask or last to fields"
         } else if !self.has("trade") && self.has_any(&["side", "effect", "action", "auction"]) {
             "a trade needs its id in fields.trade, or defaults = { trade = true }"

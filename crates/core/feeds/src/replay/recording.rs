@@ -281,6 +281,7 @@ fn examine(path: &Path, options: TableOptions<'_>) -> Result<Recording, Recordin
         file: describe_file(path, member.as_deref()),
         columns: options.columns.cloned(),
         symbol: mapped.map(|symbol| symbol.as_str().into()),
+        fields: None,
     };
     let lines: Vec<&[u8]> = first_lines.iter().map(Vec::as_slice).collect();
     let reader = TableReader::open(&lines, &file).map_err(|error| match has_objects {

@@ -172,7 +172,7 @@ impl Instrument {
         if let Some(status) = quote.trading_status() {
             self.is_halted = *status != TradingStatus::Trading;
         }
-        if quote.is_only_status() {
+        if !quote.is_quote_or_trade() {
             return;
         }
         let mut delay = Duration::ZERO;

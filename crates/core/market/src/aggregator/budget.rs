@@ -6,8 +6,9 @@ use std::sync::{
 };
 
 use tickwire_quotes::unstable::BookBudget;
+use tokio::sync::Notify;
 
-use crate::{Rejection, acquired::AcquiredSymbols};
+use crate::{Rejection, acquired::AcquiredSymbols, summary::due::DueSummaries};
 
 /// The number of symbols that all shards together may still add, and the memory for their books.
 #[derive(Debug)]
@@ -18,6 +19,9 @@ pub(crate) struct SymbolBudget {
     pub(crate) is_memory_full: AtomicBool,
     pub(crate) books: Arc<BookBudget>,
     pub(crate) acquired: AcquiredSymbols,
+    pub(crate) due_summaries: Arc<DueSummaries>,
+    /// Wakes the task that reports changed symbols to their followers.
+    pub(crate) changed: Notify,
 }
 
 impl SymbolBudget {
@@ -28,6 +32,8 @@ impl SymbolBudget {
             is_memory_full: AtomicBool::new(false),
             books: Arc::default(),
             acquired: AcquiredSymbols::default(),
+            due_summaries: Arc::default(),
+            changed: Notify::new(),
         }
     }
 

@@ -43,11 +43,20 @@ impl Aggregator {
 
         // The inputs have changed while no node computed the symbol, so the bars get a gap.
         let is_first_of_node = !state.publishers.marks.knows(&mark.publisher);
-        state.ownership.resumes |= is_first_of_node && state.liveness.caveats().input_age().is_some();
+        if is_first_of_node && state.liveness.caveats().input_age().is_some() {
+            state.ownership.resumes = true;
+            state.day.summary.note_interruption(now.unix_us);
+        }
 
         state.liveness.accept_computed(terms.inputs, now);
+        let last_before = state.value.last.map(|last| last.price);
         self.stamp(slot, &value, Some(quote), now, out);
-        if terms.has_bar { Applied::Stamped(Slot(slot)) } else { Applied::StampedWithoutBar(Slot(slot)) }
+        if !terms.has_bar {
+            return Applied::StampedWithoutBar(Slot(slot));
+        }
+
+        self.add_quote_to_day(slot, quote, last_before, now);
+        Applied::Stamped(Slot(slot))
     }
 
     /// Changes the freshness of a value that stays.
@@ -64,7 +73,7 @@ impl Aggregator {
             state.publish_status(out);
         }
 
-        state.mark_unsaved(&mut self.unsaved);
+        state.mark_changed(&mut self.changes);
         if self.directory.is_some() {
             state.mark_replica_due(&mut self.replicas_due);
         }

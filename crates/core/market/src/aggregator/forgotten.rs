@@ -10,8 +10,9 @@ use crate::{Moment, Symbol, ownership::Forgotten, publication::Publications, val
 impl SymbolState {
     fn is_covered_by(&self, forgotten: &Forgotten) -> bool {
         // Without an update in the current epoch, the value is from the one before.
-        let was_never_quoted =
-            (self.book.is_some() || self.liveness.caveats().trading.is_some()) && !self.value.is_known;
+        let has_other_state =
+            self.book.is_some() || self.liveness.caveats().trading.is_some() || self.day.summary.stated_us().is_some();
+        let was_never_quoted = has_other_state && !self.value.is_known;
         let stamp = if self.stream.stamp().seq == 0 && !was_never_quoted {
             self.ownership.inherited
         } else {
@@ -59,11 +60,14 @@ impl Aggregator {
             || self.state(&forgotten.symbol).is_some_and(|state| state.is_covered_by(forgotten))
     }
 
-    /// The symbols of this shard that had no quote and no book record for this time.
+    /// The symbols of this shard that had no quote, no book record and no named field for this time.
     pub(crate) fn silent_for(&self, time: Duration, now: Moment) -> Vec<Symbol> {
         let silent = self.symbols.iter().filter(|(_, state)| {
             now.since(state.liveness.accepted()) >= time
                 && state.book.as_ref().is_none_or(|book| book.silence(now) >= time)
+                && state.day.summary.stated_us().is_none_or(|stated_us| {
+                    Duration::from_micros((now.unix_us - stated_us).max(0).cast_unsigned()) >= time
+                })
         });
         silent.map(|(_, state)| state.symbol.clone()).collect()
     }

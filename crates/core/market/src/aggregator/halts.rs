@@ -125,7 +125,7 @@ impl Aggregator {
     fn set_trading(&mut self, slot: u32, trading: Arc<TradingState>, now: Moment, out: &mut Publications<'_>) {
         let context = self.status_context(now);
         let state = &mut self.symbols[slot as usize];
-        state.mark_unsaved(&mut self.unsaved);
+        state.mark_changed(&mut self.changes);
         if self.directory.is_some() && !mutated(HaltMutation::HaltNotReplicated) {
             state.mark_replica_due(&mut self.replicas_due);
         }

@@ -20,6 +20,7 @@ use crate::{
     ownership::{Arrivals, Claim, Directory, HandoverState, SymbolReplica},
     publication::Publications,
     recency::RecencyMutation,
+    summary::SummaryMutation,
     trades::Ledger,
     update_ring::Ring,
 };
@@ -194,13 +195,14 @@ impl Aggregator {
         let ownership = Ownership { handovers, arrivals, ..Ownership::default() };
         let state = SymbolState {
             value: newest.value,
-            publishers: Publishers { marks: newest.marks, ..Publishers::default() },
+            publishers: Publishers { marks: newest.marks.clone(), ..Publishers::default() },
             book: book.and_then(|book| self.resume_book(&book)),
-            ..SymbolState::new(newest.symbol, liveness, stream, ownership)
+            ..SymbolState::new(newest.symbol.clone(), liveness, stream, ownership, &self.rules)
         };
 
         self.ring_bytes += state.stream.ring().bytes();
         let slot = self.insert(state);
+        self.resume_summary(slot, &newest);
         if let Some(all) = trades {
             self.resume_trades(slot, all, now);
         }
@@ -232,6 +234,9 @@ fn apply_mutations(handover: &mut HandoverState) {
     }
     if mutated(RecencyMutation::AgeOfSidesNotHandedOver) {
         handover.sides_us = None;
+    }
+    if mutated(SummaryMutation::SummaryNotHandedOver) {
+        handover.newest.summary = None;
     }
     if mutated(Mutation::NoRing) {
         handover.ring.clear();

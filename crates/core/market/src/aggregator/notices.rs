@@ -31,6 +31,12 @@ impl Aggregator {
         let is_repeated = self.is_repeated_notice(slot, record);
         self.remember_id(slot, record, IdOutcome::Refused, now);
 
+        if let Notice::Refused { has_sides, has_last } = notice
+            && !is_repeated
+        {
+            self.note_refused_price(slot, Parts { has_sides, has_last }, record.ts(), now);
+        }
+
         let context = self.status_context(now);
         let state = &mut self.symbols[slot as usize];
         let before = state.liveness.recency();
@@ -57,7 +63,7 @@ impl Aggregator {
 
         // A confirmation is not worth a write. Without it, the saved value only looks older.
         if !is_renewed || (after.has_failed_source && !before.has_failed_source) {
-            state.mark_unsaved(&mut self.unsaved);
+            state.mark_changed(&mut self.changes);
         }
         if self.directory.is_some() && !mutated(RecencyMutation::NoticeNotReplicated) {
             state.mark_replica_due(&mut self.replicas_due);

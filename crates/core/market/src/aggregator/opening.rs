@@ -61,15 +61,19 @@ impl Aggregator {
             Liveness::unquoted(now, self.opened.unix_us),
             Stream::new(symbol, Stamp { epoch, seq: 0 }, Ring::default()),
             Ownership { resumes: may_lack_past, may_lack_past, ..Ownership::default() },
+            &self.rules,
         );
-        if let Some(replica) = replica {
-            state.begin_with(&replica, &self.status_context(now));
+        if let Some(replica) = &replica {
+            state.begin_with(replica, &self.status_context(now));
         }
 
         let slot = self.insert(state);
         if is_taken_over {
+            self.inherit_summary(slot, replica.as_ref(), had_owner, now);
             self.withhold(slot, now);
         }
+        self.note_summary_change(slot);
+
         // Clients that joined before the first quote were given another epoch.
         if self.reopened || self.directory.is_some() {
             self.symbols[slot as usize].publish_snapshot(now, out);
@@ -92,7 +96,7 @@ impl Aggregator {
                 self.misplaced.push(symbol.clone());
             }
         }
-        state.mark_unsaved(&mut self.unsaved);
+        state.mark_changed(&mut self.changes);
 
         let slot = u32::try_from(self.symbols.insert(state)).expect("the symbol budget fits into 32 bits");
         self.index.insert(symbol.clone(), slot);
@@ -107,6 +111,7 @@ impl Aggregator {
         self.ring_bytes = 0;
         for (_, state) in &mut self.symbols {
             state.enter_epoch(epoch);
+            state.mark_changed(&mut self.changes);
             if self.directory.is_some() {
                 self.new_claims.push(state.symbol.clone());
             }

@@ -15,6 +15,7 @@ use crate::{
     Moment, Symbol,
     ownership::{Claim, ClaimMessage, ClaimOutcome, Directory, Freshness, Owner, SymbolReplica},
     publication::Publications,
+    summary::wire::EncodedSummary,
     trades::{Ledger, Tenure},
     unstable::RecoveryMutation,
 };
@@ -78,6 +79,7 @@ impl SymbolState {
             accepted: self.liveness.accepted(),
             marks: self.publishers.marks.clone(),
             caveats: self.liveness.caveats().clone(),
+            summary: Some(EncodedSummary::of(&self.day.summary)),
             trades: None,
         }
     }
@@ -342,7 +344,8 @@ impl Aggregator {
             replica.stamp.epoch != message.claim.epoch
                 && (is_saved
                     || replica.caveats.trading.is_some()
-                    || message.fresh.is_none_or(|fresh| replica.freshness().is_newer_than(&fresh)))
+                    || message.fresh.is_none_or(|fresh| replica.freshness().is_newer_than(&fresh))
+                    || replica.stated_us().is_some())
         };
         let newer = directory
             .replica_of(&message.symbol)
@@ -427,6 +430,7 @@ impl Aggregator {
 
     fn merge_into_own(&mut self, slot: u32, replica: SymbolReplica, now: Moment, out: &mut Publications<'_>) {
         self.merge_trading(slot, &replica.caveats, now, out);
+        self.merge_summary(slot, &replica, now);
         let value = self.with_own_trade(slot, replica.value);
         let state = &mut self.symbols[slot as usize];
         let is_news = state.merge_marks(&replica);
@@ -497,7 +501,7 @@ impl Aggregator {
         let state = &mut self.symbols[slot as usize];
         self.ring_bytes -= state.stream.ring().bytes();
         state.enter_epoch(epoch);
-        state.mark_unsaved(&mut self.unsaved);
+        state.mark_changed(&mut self.changes);
         state.publish_snapshot(now, out);
     }
 
@@ -517,6 +521,7 @@ impl Aggregator {
         self.index.swap_remove(&state.symbol);
         self.names.remove(&state.symbol);
         self.withheld.remove(&state.symbol);
+        self.changes.note(&state.symbol);
         self.ring_bytes -= state.stream.ring().bytes();
         state
     }

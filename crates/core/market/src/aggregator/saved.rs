@@ -12,7 +12,7 @@ use crate::{
 impl Aggregator {
     /// The values that changed since the last call. The first call returns all of them.
     pub(crate) fn take_unsaved(&mut self) -> Vec<SymbolReplica> {
-        let Some(unsaved) = self.unsaved.replace(Vec::new()) else { return self.replicas() };
+        let Some(unsaved) = self.changes.unsaved.replace(Vec::new()) else { return self.replicas() };
         let mut values = Vec::with_capacity(unsaved.len());
         self.preload_values(&unsaved);
         for symbol in unsaved {
@@ -20,7 +20,7 @@ impl Aggregator {
             let Some(&slot) = self.index.get(&symbol) else { continue };
             if self.recovery.is_unread(&symbol) {
                 // The row of the lost owner must be read before it is replaced.
-                self.unsaved.get_or_insert_default().push(symbol);
+                self.changes.unsaved.get_or_insert_default().push(symbol);
                 continue;
             }
             self.symbols[slot as usize].unsaved.leave();
@@ -92,6 +92,7 @@ impl Aggregator {
             };
             // The symbol was quoted before its saved value was loaded.
             self.merge_trading(slot, &value.caveats, now, out);
+            self.merge_summary(slot, &value, now);
             let state = &mut self.symbols[slot as usize];
             let is_later = value.stamp.epoch > state.stream.stamp().epoch;
             let is_news = state.merge_marks(&value);

@@ -7,6 +7,8 @@ use tickwire_pubsub::{Epoch, NodeId, Role, Stamp};
 use tickwire_quotes::unstable::RecordOrigin;
 
 use super::{
+    SymbolBudget,
+    days::OwnDay,
     liveness::{Liveness, Provenance, StatusContext, Verdict},
     stream::Stream,
 };
@@ -17,6 +19,7 @@ use crate::{
     halt::{Halt, status_json},
     ownership::{Arrivals, Withheld},
     publication::Publications,
+    summary::DayRules,
     value::Value,
 };
 
@@ -28,6 +31,7 @@ const UNTIMED_US: i64 = 60_000_000;
 pub(super) struct SymbolState {
     pub(super) symbol: Symbol,
     pub(super) value: Value,
+    pub(super) day: OwnDay,
     pub(super) liveness: Liveness,
     pub(super) stream: Stream,
     pub(super) ownership: Ownership,
@@ -37,6 +41,8 @@ pub(super) struct SymbolState {
     pub(super) replica_due: Queued,
     /// Whether the newest value still has to be saved.
     pub(super) unsaved: Queued,
+    /// Whether its followers still have to learn of a change.
+    pub(super) unreported: Queued,
 }
 
 /// How this node came to own a symbol, and where the symbol may go next.
@@ -76,6 +82,31 @@ impl Publishers {
     }
 }
 
+/// The symbols of a shard that have changed.
+#[derive(Debug)]
+pub(super) struct Changes {
+    /// Those that still have to be saved. `None` if nothing is saved.
+    pub(super) unsaved: Option<Vec<Symbol>>,
+    /// Those whose followers do not know it yet. `None` while this node has no followers.
+    pub(super) unreported: Option<Vec<Symbol>>,
+    shared: Arc<SymbolBudget>,
+}
+
+impl Changes {
+    pub(super) fn new(shared: Arc<SymbolBudget>) -> Self {
+        Self { unsaved: None, unreported: None, shared }
+    }
+
+    /// Tells the followers of a symbol to read it again.
+    pub(super) fn note(&mut self, symbol: &Symbol) {
+        let Some(queue) = &mut self.unreported else { return };
+        if queue.is_empty() {
+            self.shared.changed.notify_one();
+        }
+        queue.push(symbol.clone());
+    }
+}
+
 /// Keeps a symbol from being in a queue of its shard twice.
 #[derive(Debug, Default)]
 pub(super) struct Queued(bool);
@@ -101,8 +132,15 @@ impl Queued {
 
 impl SymbolState {
     /// A symbol without a value.
-    pub(super) fn new(symbol: Symbol, liveness: Liveness, stream: Stream, ownership: Ownership) -> Self {
+    pub(super) fn new(
+        symbol: Symbol,
+        liveness: Liveness,
+        stream: Stream,
+        ownership: Ownership,
+        rules: &DayRules,
+    ) -> Self {
         Self {
+            day: OwnDay::new(&symbol, rules),
             symbol,
             value: Value::default(),
             liveness,
@@ -112,6 +150,7 @@ impl SymbolState {
             book: None,
             replica_due: Queued::default(),
             unsaved: Queued::default(),
+            unreported: Queued::default(),
         }
     }
 
@@ -207,11 +246,14 @@ impl SymbolState {
         self.book = None;
     }
 
-    /// Queues the symbol for the next save, if the node saves values.
+    /// Queues the symbol for the next save and for its followers, if the node has any.
     #[inline(always)]
-    pub(super) fn mark_unsaved(&mut self, unsaved: &mut Option<Vec<Symbol>>) {
-        if let Some(queue) = unsaved {
+    pub(super) fn mark_changed(&mut self, changes: &mut Changes) {
+        if let Some(queue) = &mut changes.unsaved {
             self.unsaved.enter(&self.symbol, queue);
+        }
+        if changes.unreported.is_some() && !std::mem::replace(&mut self.unreported.0, true) {
+            changes.note(&self.symbol);
         }
     }
 

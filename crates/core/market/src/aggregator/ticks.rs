@@ -6,7 +6,7 @@ use super::{Aggregator, Applied};
 use crate::{
     Moment, Quote, Rejection, Tick,
     partitions::{is_overtaken, log_dropped, log_late_sides, quote_tick},
-    tick::wire::status_tick,
+    tick::wire::{field_ticks, status_tick},
 };
 
 impl Aggregator {
@@ -27,6 +27,11 @@ impl Aggregator {
             Ok(Applied::Duplicate) => self.add_repeated(quote, now, ticks),
             Err(rejection) if is_overtaken(rejection) => log_dropped(quote, now, ticks),
             Ok(Applied::Remote(_) | Applied::Booked(_) | Applied::Noted) | Err(_) => {}
+        }
+        if let Some(fields) = quote.named_fields()
+            && !matches!(result, Ok(Applied::Remote(_) | Applied::Duplicate) | Err(_))
+        {
+            ticks.extend(field_ticks(quote, fields, now.unix_us));
         }
         if let Some(status) = quote.trading_status()
             && self.has_applied_status

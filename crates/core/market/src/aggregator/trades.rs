@@ -60,6 +60,12 @@ impl Aggregator {
         }
         let newest_ts = trades.ledger.newest_ts();
         let Some(booking) = trades.ledger.book(quote, terms, now.unix_us)? else { return Ok(Applied::Duplicate) };
+        let awaited_bars = state.day.summary.awaits_bars();
+        state.day.book(&booking, quote, &trades.ledger, now);
+        if state.day.summary.awaits_bars() && (!awaited_bars || booking.change.removed.is_some()) {
+            self.budget.due_summaries.add(&state.symbol);
+        }
+
         let place = *trades.in_batch.get_or_insert(self.traded.len());
         if place == self.traded.len() {
             self.traded.push(BatchTrades {
@@ -135,7 +141,7 @@ impl Aggregator {
             }
             if changed_after != Some(state.stream.stamp().seq) {
                 // Replica nodes and the store need the trades, although the value stays.
-                state.mark_unsaved(&mut self.unsaved);
+                state.mark_changed(&mut self.changes);
                 if self.directory.is_some() {
                     state.mark_replica_due(&mut self.replicas_due);
                 }
@@ -222,6 +228,7 @@ impl Aggregator {
         let tenure = self.state(symbol).map(SymbolState::tenure);
         let key = self.trades.open(symbol);
         if self.trades.at(key).ledger.merge(*run, tenure) {
+            self.note_trade_gap(symbol, now);
             self.trades.gaps.push(symbol.clone());
         }
         self.trades.trim(key, now.unix_us);

@@ -95,6 +95,7 @@ impl Aggregator {
         let state = &mut self.symbols[slot as usize];
         state.ownership.withheld = None;
         self.withheld.remove(&state.symbol);
+        self.changes.note(&state.symbol);
         state.publish_snapshot(now, out);
         if self.directory.as_ref().is_some_and(|directory| state.may_move(directory)) {
             self.misplaced.push(state.symbol.clone());

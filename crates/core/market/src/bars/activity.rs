@@ -19,12 +19,12 @@ pub(super) const PERIODS_MAX: usize = 290;
 /// How often the returns are added up if nobody reads them. Their minutes must still be in memory.
 const UPDATE_US: i64 = Interval::Hour.micros();
 
-/// The figures of a quote that has bid and ask.
+/// The figures of a quote.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct QuotePrices {
     pub(super) mid: Decimal,
-    /// Ask minus bid, in ten-thousandths of the mid price.
-    pub(super) spread_bp: f64,
+    /// Ask minus bid, in ten-thousandths of the mid price. `None` for a single price.
+    pub(super) spread_bp: Option<f64>,
 }
 
 impl QuotePrices {
@@ -32,7 +32,7 @@ impl QuotePrices {
     pub(super) fn new(bid: Decimal, ask: Decimal) -> Self {
         let mid = bid.midpoint(ask);
         let [bid, ask] = [bid.to_f64(), ask.to_f64()];
-        Self { mid, spread_bp: (ask - bid) / (ask + bid) * 20_000.0 }
+        Self { mid, spread_bp: Some((ask - bid) / (ask + bid) * 20_000.0) }
     }
 }
 

@@ -6,7 +6,9 @@ use std::{collections::VecDeque, sync::Arc};
 
 use hashbrown::{HashMap, HashSet};
 
-use crate::{Symbol, calendar::Calendar, history_share::HistoryShare, statistics::Activity};
+use crate::{
+    Symbol, calendar::Calendar, history_share::HistoryShare, statistics::Activity, summary::due::DueSummaries,
+};
 
 use super::{
     Bar, BarPrice, BarPrices, Interval, SeriesBar, TradeBar,
@@ -74,6 +76,8 @@ pub(super) struct BarBuilder<B: SeriesBar = Bar> {
     refused: HashSet<Symbol>,
     /// The same for imported bars.
     refused_imports: HashSet<Symbol>,
+    /// Learns of the symbols whose bars have changed by anything but a record.
+    pub(super) revisions: Arc<DueSummaries>,
 }
 
 impl BarBuilder {
@@ -127,6 +131,7 @@ impl<B: SeriesBar> BarBuilder<B> {
             is_archive_paused: false,
             refused: HashSet::new(),
             refused_imports: HashSet::new(),
+            revisions: Arc::default(),
         }
     }
 
@@ -172,6 +177,7 @@ impl<B: SeriesBar> BarBuilder<B> {
         };
         let Some(bars) = self.symbols.get_mut(symbol).filter(is_after) else { return false };
         bars.remove_after(time);
+        self.revisions.add(symbol);
         true
     }
 
@@ -205,6 +211,14 @@ impl<B: SeriesBar> BarBuilder<B> {
     pub(super) fn mark_gap_of(&mut self, symbol: &Symbol) {
         if let Some(bars) = self.symbols.get_mut(symbol) {
             bars.mark_gap();
+            self.revisions.add(symbol);
+        }
+    }
+
+    /// Records that a price of this time was refused.
+    pub(super) fn mark_refused(&mut self, symbol: &Symbol, ts: i64) {
+        if let Some(bars) = self.symbols.get_mut(symbol) {
+            bars.mark_refused(ts);
         }
     }
 
@@ -250,6 +264,7 @@ impl<B: SeriesBar> BarBuilder<B> {
         if let Some(later) = self.bars_of(symbol) {
             later.prepend(&mut earlier);
             later.note_revision(i64::MIN);
+            self.revisions.add(symbol);
         } else if earlier.newest_second().is_some() {
             self.refuse(symbol);
         }
@@ -268,6 +283,7 @@ impl<B: SeriesBar> BarBuilder<B> {
         bars.note_revision(i64::MIN);
         // The symbol may have returned already. Then rows without these bars may have replaced the earlier rows.
         bars.saving.not_saved();
+        self.revisions.add(symbol);
     }
 
     /// Empty bars with the trading hours of a symbol, and with room for this many bars of each interval.
@@ -313,6 +329,7 @@ impl<B: SeriesBar> BarBuilder<B> {
             self.refuse(symbol);
         }
         let Some(bars) = self.bars_of(symbol) else { return };
+        let has_bars = saved.bars.iter().any(|bars| !bars.is_empty());
         let is_own = saved.origin == RowOrigin::OwnStore;
         let has_news = if is_own && !is_known {
             bars.continue_saving(saved.saving);
@@ -329,6 +346,9 @@ impl<B: SeriesBar> BarBuilder<B> {
         bars.note_revision(i64::MIN);
         if has_news {
             bars.apply_waiting(Waiting::default());
+        }
+        if has_bars {
+            self.revisions.add(symbol);
         }
     }
 

@@ -13,7 +13,8 @@
 //! - A late quote can still change the bar before the open one, which raises its [`revision`](Bar::revision). Later quotes are ignored and
 //!   counted.
 //! - If several quotes have the same time, the first to arrive is the open and the last is the close.
-//! - Intervals without quotes have no bar. Quotes without both bid and ask have no mid price and are ignored.
+//! - Intervals without quotes have no bar. A quote without both bid and ask counts with the single price that the
+//!   market finds for it, and is ignored if there is none.
 //!
 //! When a symbol moves to another node, its bars follow. Both parts are merged as if one node had seen all quotes. Until the earlier part
 //! arrives, the first bars are marked with a gap. If the earlier node is gone, they keep this mark.
@@ -44,7 +45,7 @@ mod row_wire;
 mod saved;
 mod series;
 mod series_bar;
-mod sessions;
+pub(crate) mod sessions;
 pub(crate) mod shortage;
 mod symbol;
 mod table;
@@ -67,6 +68,7 @@ pub use compact::CompactBars;
 pub use day_range::DayRange;
 pub use prices::BarPrices;
 pub use query::{BarsAnswer, BarsQuery, SeriesAnswer};
+pub(crate) use queue::SinglePrice;
 pub(crate) use receipt::Receipt;
 pub use saved::{RestoredBars, SavedBars, UnsavedBars, is_bar_row, is_trade_bar_row, key_prefixes, traded_until};
 pub use series_bar::{AnyBar, BarPrice, BarPriceError, SeriesBar};

@@ -25,7 +25,7 @@ struct State<T> {
     /// The updates that were refused since the worker last took updates.
     refused: u64,
     closed: bool,
-    /// Whether a publisher waits for one of the updates.
+    /// Whether somebody waits for the worker.
     is_urgent: bool,
     /// The number of updates that the worker has taken in total, and the number that it has finished.
     taken: u64,
@@ -49,6 +49,25 @@ pub struct BarInput {
     /// Event time in microseconds since the Unix epoch.
     pub(super) event_us: i64,
     pub(super) resumes: bool,
+    pub(super) kind: InputKind,
+}
+
+/// The price of a market without a spread.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct SinglePrice {
+    pub(crate) price: Decimal,
+    /// `None` if it has no session. A closing price counts before its own time.
+    pub(crate) counts_at_us: Option<i64>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum InputKind {
+    /// It counts if it has both sides.
+    Quote,
+    /// Both sides have the price of a market without a spread.
+    SinglePrice,
+    /// A price of this time is missing.
+    Refusal,
 }
 
 impl From<&TapUpdate> for BarInput {
@@ -62,6 +81,7 @@ impl From<&TapUpdate> for BarInput {
             // A quote of a publisher whose clock is ahead would close the current bars too early.
             event_us: ts.map_or(*accepted_us, |ts| event_us(ts, *accepted_us)),
             resumes: *resumes,
+            kind: InputKind::Quote,
         }
     }
 }
@@ -145,7 +165,7 @@ impl<T> Queue<T> {
             self.wait_for_batch(&mut state);
         }
         state.wake_at = 1;
-        while state.updates.is_empty() && state.refused == 0 {
+        while state.updates.is_empty() && state.refused == 0 && !state.is_urgent {
             if state.closed {
                 return Received::Closed;
             }

@@ -389,6 +389,11 @@ impl<B: SeriesBar> Series<B> {
         self.overflow.take_oldest(&mut self.older, excess.saturating_sub(earlier));
     }
 
+    /// Marks the next bar.
+    pub(super) fn mark_next(&mut self) {
+        self.gap_before_next = true;
+    }
+
     /// Marks the open bar and the next one. Returns whether one of them had no mark yet.
     pub(super) fn mark_gap(&mut self) -> bool {
         let is_open_marked = self.newest.back_mut().is_none_or(|open| std::mem::replace(&mut open.bar.gap, true));

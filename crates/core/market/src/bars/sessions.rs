@@ -29,7 +29,7 @@ impl Sessions {
 }
 
 #[derive(Debug, Clone)]
-pub(super) struct SymbolSession {
+pub(crate) struct SymbolSession {
     /// `None`: the market is always open.
     hours: Option<Arc<MarketHours>>,
     /// The period that was needed last.
@@ -39,7 +39,7 @@ pub(super) struct SymbolSession {
 }
 
 impl SymbolSession {
-    pub(super) fn new(hours: Option<Arc<MarketHours>>) -> Self {
+    pub(crate) fn new(hours: Option<Arc<MarketHours>>) -> Self {
         Self { hours, period: Period { start: 0, end: 0, trading_day: None }, newest_day: i64::MIN }
     }
 
@@ -114,7 +114,7 @@ impl SymbolSession {
                 if let Some(TapTrade { ts, price, size, effect: TradeEffect::All }) = trade
                     && auction == Some(Auction::Close)
                     && let Some(day) = self.day_at(ts)
-                    && !self.hours.as_ref().is_some_and(|hours| hours.reopens_after(day, ts))
+                    && self.ends_day(day, ts)
                 {
                     closing
                         .push((*index, ClosingTrade { day, ts, price, size, count, accepted_us: placed.accepted_us }));
@@ -140,14 +140,51 @@ impl SymbolSession {
             .collect()
     }
 
-    fn time_of(&mut self, ts: i64, auction: Option<Auction>) -> Option<i64> {
+    #[inline]
+    pub(crate) fn hours(&self) -> Option<&MarketHours> {
+        self.hours.as_deref()
+    }
+
+    /// Whether the market was closed at the time that was looked up last.
+    #[inline]
+    pub(crate) fn is_closed(&self) -> bool {
+        self.period.trading_day.is_none() && self.hours.is_some()
+    }
+
+    /// Whether an auction at a time is the last one of its day.
+    pub(crate) fn ends_day(&self, day: i64, ts: i64) -> bool {
+        !self.hours.as_ref().is_some_and(|hours| hours.reopens_after(day, ts))
+    }
+
+    /// Whether a time is the first or the last one of a period, where the auctions outside of it count.
+    pub(crate) fn is_at_edge(&mut self, ts: i64) -> bool {
+        self.hours.is_some() && self.day_at(ts).is_some() && (ts == self.period.start || ts == self.period.end - 1)
+    }
+
+    /// The trading day to which a statement at this time refers, even if the market is closed.
+    pub(crate) fn nearest_day(&mut self, ts: i64) -> i64 {
+        self.day_at(ts).or_else(|| Some(self.hours.as_ref()?.nearest_day(ts))).unwrap_or(ts)
+    }
+
+    /// The next trading day, if this one is over at a time.
+    pub(crate) fn day_after_end_of(&self, day: i64, ts: i64) -> Option<i64> {
+        const SEARCHED_DAYS: i64 = 31;
+        let hours = self.hours.as_ref().filter(|hours| ts >= hours.end_of_day(day))?;
+        let mut later = (1..=SEARCHED_DAYS).map(|days| day.saturating_add(days * Interval::Day.micros()));
+        later.find(|day| hours.is_trading_day(*day))
+    }
+
+    /// The time at which a trade counts. `None` if it has no session.
+    #[inline]
+    pub(crate) fn time_of(&mut self, ts: i64, auction: Option<Auction>) -> Option<i64> {
         if self.day_at(ts).is_some() && auction.is_none() {
             return Some(ts);
         }
         self.hours.as_ref().map_or(Some(ts), |hours| hours.time_in_session(self.period, ts, auction))
     }
 
-    fn day_at(&mut self, ts: i64) -> Option<i64> {
+    #[inline]
+    pub(crate) fn day_at(&mut self, ts: i64) -> Option<i64> {
         if !self.period.contains(ts) {
             self.period = self.hours.as_ref().map_or_else(|| Period::utc_day(ts), |hours| hours.period_at(ts));
         }

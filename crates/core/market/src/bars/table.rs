@@ -43,8 +43,8 @@ impl SymbolTable {
     pub(super) fn apply(&mut self, symbol: &Symbol, ts: i64, prices: QuotePrices) -> Option<Applied> {
         let to_second = |second: &mut TimedBar, spreads: &mut Option<SecondSpreads>| {
             second.add(ts, prices.mid);
-            if let Some(spreads) = spreads {
-                spreads.add(ts, prices.spread_bp);
+            if let Some((spreads, spread_bp)) = spreads.as_mut().zip(prices.spread_bp) {
+                spreads.add(ts, spread_bp);
             }
         };
         self.apply_with(symbol, Some(ts), to_second, |bars| bars.apply_quote(ts, prices))

@@ -34,6 +34,8 @@ pub(super) enum TradeWork {
     Prices(Box<RememberedPrices>),
     /// Trades may be missing here, or may count twice.
     Gap,
+    /// A trade of this time was refused.
+    Refusal(i64),
 }
 
 /// A trade that is added to bars or removed from them.

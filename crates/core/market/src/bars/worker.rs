@@ -2,6 +2,7 @@
 
 pub(super) mod inputs;
 mod leaving;
+mod probes;
 #[cfg(feature = "testing")]
 pub(crate) mod stepped;
 
@@ -26,7 +27,7 @@ use crate::{
     panic_message::panic_message, statistics::Activity, tap::BarsTap,
 };
 
-use self::{inputs::Counts, leaving::Leaving};
+use self::{inputs::Counts, leaving::Leaving, probes::Probe};
 use super::builder::{BarBuilder, Bounds};
 use super::metrics as names;
 use super::query::{BarsAnswer, BarsQuery, SeriesAnswer};
@@ -118,6 +119,8 @@ struct Lane<B: SeriesBar> {
     calendar: Option<Arc<Calendar>>,
     sessions: Mutex<Sessions>,
     leaving: Mutex<Leaving>,
+    /// Each caller waits for its probe, so there are few.
+    probes: Mutex<Vec<Probe>>,
     crashes: CrashBudget,
     full_logged: Throttle,
 }
@@ -336,6 +339,7 @@ impl<B: SeriesBar> Bars<B> {
         if let Some(later) = builder.lock().bars_of(symbol) {
             later.prepend_past(&mut past);
         }
+        builder.lock().revisions.add(symbol);
     }
 
     /// Those of the given symbols whose saved bars are not restored.
@@ -509,6 +513,7 @@ impl<B: SeriesBar> Lane<B> {
             calendar: config.calendar.clone(),
             sessions: Mutex::default(),
             leaving: Mutex::default(),
+            probes: Mutex::default(),
             crashes: CrashBudget::new(CRASHES_MAX),
             full_logged: Throttle::new(FULL_LOG_INTERVAL),
         }
@@ -527,9 +532,7 @@ impl<B: SeriesBar> Lane<B> {
     fn work(&self) {
         let mut buffer = Vec::new();
         while let Received::Updates { refused } = self.queue.take(&mut buffer) {
-            for chunk in buffer.chunks(CHUNK) {
-                self.add_to_bars(chunk);
-            }
+            self.add_with_probes(&buffer);
             if refused > 0 {
                 tracing::warn!(
                     refused,

@@ -40,6 +40,14 @@ impl MarketHours {
         moved.or(own).or_else(|| ended_within(0))
     }
 
+    /// The trading day that is about to begin at a time, or else the one that has begun last.
+    pub(crate) fn nearest_day(&self, ts: i64) -> i64 {
+        let period = self.period_at(ts);
+        let [next, previous] = [Auction::Open, Auction::Close].map(|it| self.time_in_session(period, ts, Some(it)));
+        let is_nearer = |next: &i64| previous.is_none_or(|previous| next.abs_diff(ts) < previous.abs_diff(ts));
+        self.newest_day(next.filter(is_nearer).unwrap_or(ts))
+    }
+
     /// Whether a regular session of a trading day begins after a time, as after a lunch break.
     pub(crate) fn reopens_after(&self, trading_day: i64, time: i64) -> bool {
         let Ok(timestamp) = Timestamp::from_microsecond(trading_day) else { return false };

@@ -167,7 +167,7 @@ impl SplitRatio {
     }
 
     /// All four prices are rounded alike, so that they keep their order. The turnover is money, and stays.
-    fn bar(self, AnyBar { mut bar, mut totals }: AnyBar) -> AnyBar {
+    pub(crate) fn bar(self, AnyBar { mut bar, mut totals }: AnyBar) -> AnyBar {
         let prices = [&mut bar.open, &mut bar.high, &mut bar.low, &mut bar.close];
         let places = prices.iter().map(|price| price.scale()).max().unwrap_or(0);
         for price in prices {

@@ -205,6 +205,7 @@ impl Market {
     ) -> PartialReport {
         let mut unsupported = self.reject_unsupported_notices(owner, &mut quotes);
         unsupported.extend(self.reject_unsupported_books(owner, &mut quotes));
+        unsupported.extend(self.reject_unsupported_fields(owner, &mut quotes));
         let in_flight = buffer.start_request(owner);
         let now = self.0.publisher.clock.now();
         let encoded =

@@ -69,11 +69,10 @@ impl UnsavedValues {
         let removed =
             |Forgotten { symbol, epoch, .. }| SavedSymbol { symbol, stamp: Stamp { epoch, seq: 0 }, value: None };
         // A symbol without a value must not replace a saved one.
-        let values = self
-            .replicas
-            .into_iter()
-            .filter(|replica| replica.value.is_known || replica.trades.is_some() || replica.caveats.trading.is_some())
-            .map(saved);
+        let has_content = |it: &SymbolReplica| {
+            it.value.is_known || it.trades.is_some() || it.caveats.trading.is_some() || it.stated_us().is_some()
+        };
+        let values = self.replicas.into_iter().filter(has_content).map(saved);
         // A symbol that was removed can have a new value.
         self.removed.into_iter().map(removed).chain(values).collect()
     }
@@ -132,11 +131,13 @@ impl Market {
         UnsavedValues { removed: Vec::new(), replicas, read_at: self.0.publisher.clock.now() }
     }
 
-    /// The time since a saved value was accepted. `None` if it is unreadable.
+    /// The time since a saved value, or its newest named field, was accepted. `None` if it is unreadable.
     #[must_use]
     pub fn age_of_saved(&self, value: Bytes) -> Option<Duration> {
         let now = self.0.publisher.clock.now();
-        decode_stored(value, now).ok().map(|replica| now.since(replica.accepted))
+        let replica = decode_stored(value, now).ok()?;
+        let since = |stated_us: i64| Duration::from_micros((now.unix_us - stated_us).max(0).cast_unsigned());
+        Some(now.since(replica.accepted).min(replica.stated_us().map_or(Duration::MAX, since)))
     }
 
     /// Says that a store has values which are not restored yet. Until [`saved_loaded`](Self::saved_loaded), trades with earlier times than now are

@@ -170,7 +170,8 @@ impl Directory {
         }
     }
 
-    /// Stores a replica unless a newer one is stored. Returns whether its value or its trading state was stored.
+    /// Stores a replica unless a newer one is stored. Returns whether its value, its trading state or its named fields
+    /// were stored.
     pub(crate) fn keep_replica(&mut self, mut replica: SymbolReplica) -> bool {
         let mut kept = self.replicas.get_mut(&replica.symbol);
         let has_later_halt = kept.as_mut().is_some_and(|kept| replica.share_trading(kept));
@@ -183,15 +184,16 @@ impl Directory {
                     && !self.claims.contains_key(&kept.symbol)
                     && !replica.has_final_trades() =>
             {
-                return has_later_halt;
+                return kept.keep_summary_of(&mut replica) || has_later_halt;
             }
             Some(kept) if is_newer(kept) => {
                 if !mutated(RecencyMutation::RecencyOfReplicaLost) {
                     replica.inherit_recency(kept);
                 }
+                replica.keep_summary_of(kept);
                 *kept = replica;
             }
-            Some(_) => return has_later_halt,
+            Some(kept) => return kept.keep_summary_of(&mut replica) || has_later_halt,
             None => drop(self.replicas.insert(replica.symbol.clone(), replica)),
         }
         true

@@ -35,6 +35,7 @@ fn write(out: &mut Vec<u8>, quote: &Quote) -> Option<()> {
         && quote.id().is_none()
         && quote.trace().is_none()
         && quote.trading_status().is_none()
+        && quote.named_fields().is_none()
         && quote.recency() == Recency::default();
     let sides = quote.sides().filter(|sides| is_plain && sides.bid.or(sides.ask).is_some())?;
     let last = quote.last();

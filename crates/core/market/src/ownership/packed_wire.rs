@@ -13,7 +13,9 @@ use super::{
     marks_wire::{DecodedMarks, lateness_marks},
     wire::age,
 };
-use crate::{Decimal, LastTrade, Moment, Sides, Source, Symbol, caveats::Caveats, value::Value};
+use crate::{
+    Decimal, LastTrade, Moment, Sides, Source, Symbol, caveats::Caveats, summary::wire::EncodedSummary, value::Value,
+};
 
 /// Stands in the place of the scale.
 const ABSENT: u8 = u8::MAX;
@@ -24,11 +26,19 @@ const REPLICA_BYTES_USUAL: usize = 192;
 pub(crate) fn encode(replicas: &[SymbolReplica], now: Moment) -> Option<Bytes> {
     let mut out = Vec::with_capacity(replicas.len() * REPLICA_BYTES_USUAL);
     replicas.iter().try_for_each(|replica| write(&mut out, replica, now))?;
-    Some(PackedCopies { copies: out.into() }.encode_to_vec().into())
+
+    let mut summaries = Vec::with_capacity(replicas.len() * REPLICA_BYTES_USUAL);
+    for summary in replicas.iter().map(|replica| replica.summary.as_ref().map_or(&[][..], EncodedSummary::as_bytes)) {
+        summaries.extend_from_slice(&u16::try_from(summary.len()).ok()?.to_le_bytes());
+        summaries.extend_from_slice(summary);
+    }
+    Some(PackedCopies { copies: out.into(), summaries: summaries.into() }.encode_to_vec().into())
 }
 
 fn write(out: &mut Vec<u8>, replica: &SymbolReplica, now: Moment) -> Option<()> {
-    let SymbolReplica { symbol, stamp, value, accepted, marks, caveats, trades: None } = replica else { return None };
+    let SymbolReplica { symbol, stamp, value, accepted, marks, caveats, summary: _, trades: None } = replica else {
+        return None;
+    };
     if caveats.trading.is_some() {
         return None;
     }
@@ -68,11 +78,13 @@ pub(super) fn write_text(out: &mut Vec<u8>, text: &str) -> Option<()> {
 
 /// The result is empty for any other message.
 pub(super) fn decode(message: Bytes, now: Moment) -> Result<Vec<SymbolReplica>, WireError> {
-    let PackedCopies { copies } = PackedCopies::decode(message)?;
+    let PackedCopies { copies, summaries } = PackedCopies::decode(message)?;
     let mut replicas = Vec::with_capacity(copies.len() / REPLICA_BYTES_USUAL * 2);
     let mut reader = Reader(&copies);
+    let mut summaries = Reader(&summaries);
     while !reader.0.is_empty() {
-        let Some(replica) = reader.replica(now) else { return Err(WireError::Field("copies")) };
+        let Some(mut replica) = reader.replica(now) else { return Err(WireError::Field("copies")) };
+        replica.summary = summaries.part().and_then(EncodedSummary::from_bytes);
         replicas.push(replica);
     }
     Ok(replicas)
@@ -103,7 +115,16 @@ impl<'a> Reader<'a> {
         let stamp = Stamp { epoch: Epoch { clock, incarnation, node }, seq };
         let accepted = now.before(Duration::from_micros(age_us));
         let caveats = Caveats { lateness: marks.lateness(), trading: None };
-        Some(SymbolReplica { symbol, stamp, value, accepted, marks: marks.publishers, caveats, trades: None })
+        Some(SymbolReplica {
+            symbol,
+            stamp,
+            value,
+            accepted,
+            marks: marks.publishers,
+            caveats,
+            summary: None,
+            trades: None,
+        })
     }
 
     pub(super) fn decimals<const N: usize>(&mut self) -> Option<[Option<Decimal>; N]> {
@@ -123,8 +144,13 @@ impl<'a> Reader<'a> {
     }
 
     pub(super) fn text(&mut self) -> Option<&'a str> {
+        std::str::from_utf8(self.part()?).ok()
+    }
+
+    /// Bytes that follow their length.
+    fn part(&mut self) -> Option<&'a [u8]> {
         let len = u16::from_le_bytes(self.bytes()?);
-        std::str::from_utf8(self.0.split_off(..usize::from(len))?).ok()
+        self.0.split_off(..usize::from(len))
     }
 
     pub(super) fn bytes<const N: usize>(&mut self) -> Option<[u8; N]> {
@@ -156,9 +182,11 @@ mod tests {
             accepted: now.before(Duration::from_secs(2)),
             marks: Default::default(),
             caveats: Caveats::default(),
+            summary: None,
             trades: None,
         };
         let mut full = empty.clone();
+        full.summary = Some(EncodedSummary::of(&crate::summary::Summary::unseeded()));
         full.value = Value { last_ts: NonZeroI64::new(5), ..Value::default().with(&quote) };
         [mark("p", 9), mark("Zürich", 1)].iter().for_each(|mark| full.marks.note(mark, RecordOrigin::Client));
         let mut unflagged = full.clone();

@@ -11,6 +11,7 @@ use crate::{
     dedupe::{HandedId, PublisherMarks},
     halt::HaltMutation,
     recency::RecencyMutation,
+    summary::wire::EncodedSummary,
     trades::TradeRun,
     value::Value,
 };
@@ -51,6 +52,8 @@ pub(crate) struct SymbolReplica {
     pub(crate) marks: PublisherMarks,
     /// A halt, a late record or a failed source.
     pub(crate) caveats: Caveats,
+    /// The day and the named fields. `None` from nodes up to 0.6.0, and for what clients have seen.
+    pub(crate) summary: Option<EncodedSummary>,
     /// The newest trades, if the symbol has any.
     pub(crate) trades: Option<Box<TradeRun>>,
 }
@@ -81,6 +84,7 @@ impl SymbolReplica {
             accepted: now.at(message.accepted_at).before(age),
             marks: PublisherMarks::default(),
             caveats: Caveats::default(),
+            summary: None,
             trades: None,
         })
     }

@@ -24,6 +24,7 @@ use crate::{
     caveats::Caveats,
     dedupe::{HandedId, IdOutcome},
     halt::wire::{decode_trading, encode_trading},
+    summary::wire::EncodedSummary,
     trades::wire::{run_from_wire, run_to_wire},
     value::Value,
     wire::{decimal_from_wire, decimal_to_wire, symbol_from_wire, ts_from_wire, ts_to_wire},
@@ -171,6 +172,7 @@ fn named_replica_to_wire(symbol: Bytes, replica: &SymbolReplica, now: Moment) ->
         value: Some(value_to_wire(&replica.value, replica.accepted, now)),
         marks: marks_to_wire(replica.marks.iter().chain(&lateness_marks(&replica.caveats))),
         trading: replica.caveats.trading.as_deref().map(encode_trading),
+        summary: replica.summary.as_ref().map(|summary| Bytes::copy_from_slice(summary.as_bytes())),
         trades: replica.trades.as_deref().map(run_to_wire),
     }
 }
@@ -198,6 +200,7 @@ fn replica_from_wire(replica: pb::Copy, now: Moment) -> Result<SymbolReplica, Wi
         accepted,
         marks: marks.publishers,
         caveats,
+        summary: replica.summary.as_deref().and_then(EncodedSummary::from_bytes),
         trades: replica.trades.map(run_from_wire).transpose()?.map(Box::new),
     })
 }
@@ -341,6 +344,7 @@ mod tests {
             accepted: now.before(Duration::from_secs(2)),
             marks: marks.publishers,
             caveats: Caveats::default(),
+            summary: Some(EncodedSummary::of(&crate::summary::Summary::unseeded())),
             trades: None,
         }
     }

@@ -1,4 +1,4 @@
-//! Late records, notices and trading statuses between nodes.
+//! Late records, notices, trading statuses and named fields between nodes.
 
 use std::time::Duration;
 
@@ -9,7 +9,7 @@ use tickwire_proto::mesh::v1::{
     self as pb,
     recency::{Confirmed, Notice as WireNotice, Refused},
 };
-use tickwire_quotes::unstable::{Notice, Recency, TradingStatus};
+use tickwire_quotes::unstable::{NamedFields, Notice, Recency, TradingStatus};
 
 use super::RecencyMutation;
 use crate::{
@@ -22,8 +22,8 @@ use crate::{
 /// `None` for a punctual record that has only market data.
 #[inline]
 pub(crate) fn encode_recency(quote: &Quote) -> Option<Bytes> {
-    (quote.notice().is_some() || quote.trading_status().is_some() || quote.recency() != Recency::default())
-        .then(|| encode(quote))
+    let has_more = quote.notice().is_some() || quote.trading_status().is_some() || quote.named_fields().is_some();
+    (has_more || quote.recency() != Recency::default()).then(|| encode(quote))
 }
 
 #[cold]
@@ -41,18 +41,24 @@ fn encode(quote: &Quote) -> Bytes {
     let halts =
         if let Some(TradingStatus::Halted(reason)) = quote.trading_status() { Some(reason.to_string()) } else { None };
     let resumes = quote.trading_status() == Some(&TradingStatus::Trading);
-    pb::Recency { delay_us, is_stale, notice, halts, resumes }.encode_to_vec().into()
+    let fields = quote.named_fields().into_iter().flat_map(NamedFields::assignments).collect();
+    pb::Recency { delay_us, is_stale, notice, halts, resumes, fields }.encode_to_vec().into()
 }
 
 /// Decodes a record that has the field `recency`.
 #[cold]
 pub(crate) fn decode_with_recency(record: &pb::Quote, recency: &[u8]) -> Result<Quote, Rejection> {
-    let pb::Recency { delay_us, is_stale, notice, halts, resumes } =
+    let pb::Recency { delay_us, is_stale, notice, halts, resumes, fields: named } =
         pb::Recency::decode(recency).map_err(|_| Rejection::malformed("the record of another node cannot be read"))?;
     let status = halts.map(|reason| TradingStatus::Halted(reason.into())).or(resumes.then_some(TradingStatus::Trading));
     let mut quote = match notice {
-        None if let Some(status) = status => status.record(fields_from_wire(record)?, |_| record_from_wire(record))?,
-        None => record_from_wire(record)?,
+        None => {
+            let named = NamedFields::from_assignments(named.iter().map(String::as_str))?;
+            Quote::with_named_fields(fields_from_wire(record)?, named, |fields| match status {
+                Some(status) => status.record(fields, |_| record_from_wire(record)),
+                None => record_from_wire(record),
+            })?
+        }
         Some(notice) => {
             let fields = fields_from_wire(record)?;
             let book = record.book.as_ref().map(|book| decode_record(fields.clone(), book)).transpose()?;

@@ -22,6 +22,13 @@ impl Activity {
         Self { quotes, spread: spread_bp.map(rounded), volatility: volatility.map(|ratio| rounded(ratio * 100.0)) }
     }
 
+    /// Whether the last minute has had quotes.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn has_quotes(&self) -> bool {
+        self.quotes > 0
+    }
+
     /// The quotes per second in the last minute, such as `2.35`.
     #[must_use]
     pub fn rate(&self) -> String {

@@ -1,21 +1,25 @@
-//! The newest trading day of a symbol, from its daily bars. Pure.
+//! The newest trading day of a symbol, as its [summary](crate::summary) shows it. Pure.
 
-use jiff::Timestamp;
+use jiff::{Timestamp, tz::Offset};
 
 use super::Statistics;
 use crate::{
     Decimal,
-    bars::{AnyBar, Bar, BarPrice},
+    bars::{Amount, AnyBar, BarPrice},
     instruments::Splits,
 };
 
 /// A day in one series of bars.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct TradingDay {
-    /// The daily bar.
+    /// The prices, and the sums of the trades.
     pub daily: AnyBar,
+    /// The volume that the publisher has stated, or else that of the trades. `None` without either.
+    pub volume: Option<Amount>,
     /// The close of the day before, adjusted for the splits since then. `None` on the first day, and after a day that is marked as missing.
     pub previous_close: Option<Decimal>,
+    /// The day of that close. `None` if the publisher has stated it.
+    pub previous_day: Option<i64>,
 }
 
 /// The newest day of each series.
@@ -28,15 +32,15 @@ pub struct TradingDays {
 }
 
 impl TradingDays {
-    /// Finds the days in the newest daily bars of both series, which can be in any order.
-    #[must_use]
-    pub fn of(bars: &[AnyBar], splits: &Splits) -> Self {
-        let mid = bars.iter().filter(|any| any.totals.is_none() && !any.is_gap_mark());
-        let traded = bars.iter().filter(|any| any.totals.is_some_and(|totals| totals.trades > 0));
-        let day = |daily: &AnyBar| TradingDay::new(*daily, bars, splits);
-        Self {
-            mid: mid.max_by_key(|any| any.bar.start).map(day),
-            traded: traded.max_by_key(|any| any.bar.start).map(day),
+    /// Adjusts the days for the splits between them and a later one.
+    pub(crate) fn adjust_until(&mut self, later_day: i64, splits: &Splits) {
+        for day in self.mid.iter_mut().chain(&mut self.traded) {
+            let ratio = splits.between(day.start(), later_day);
+            if !ratio.is_one() {
+                day.daily = ratio.bar(day.daily);
+                day.volume = day.volume.map(|volume| ratio.volume(volume));
+                day.previous_close = day.previous_close.map(|close| ratio.price(close));
+            }
         }
     }
 
@@ -48,24 +52,6 @@ impl TradingDays {
 }
 
 impl TradingDay {
-    fn new(mut daily: AnyBar, bars: &[AnyBar], splits: &Splits) -> Self {
-        let start = daily.bar.start;
-        let earlier = bars.iter().filter(|any| any.bar.start < start && (any.bar.count > 0 || any.is_gap_mark()));
-        // Exchanges compare with the last trade, also after days that had only quotes.
-        let previous = match daily.totals {
-            Some(_) => earlier.max_by_key(|any| (any.totals.is_some(), any.bar.start)),
-            None => earlier.max_by_key(|any| (any.bar.start, !any.is_gap_mark(), any.totals.is_some())),
-        };
-        daily.bar.gap |= previous.is_some_and(AnyBar::is_gap_mark);
-        let previous = previous.filter(|any| !any.is_gap_mark());
-        let previous_close = previous.map(|any| splits.between(any.bar.start, start).price(any.bar.close));
-        // Until a trade sets prices, the bar repeats a close that can be from before a split.
-        if let Some(close) = previous_close.filter(|_| daily.bar.count == 0) {
-            daily.bar = Bar { open: close, high: close, low: close, close, ..daily.bar };
-        }
-        Self { daily, previous_close }
-    }
-
     /// Midnight UTC of the date, in microseconds.
     #[must_use]
     pub fn start(&self) -> i64 {
@@ -75,7 +61,13 @@ impl TradingDay {
     /// The date, such as `2026-12-24`.
     #[must_use]
     pub fn date(&self) -> String {
-        Timestamp::from_microsecond(self.start()).unwrap_or(Timestamp::MAX).strftime("%F").to_string()
+        date(self.start())
+    }
+
+    /// The date of the previous close.
+    #[must_use]
+    pub fn previous_date(&self) -> Option<String> {
+        self.previous_day.map(date)
     }
 
     /// The series.
@@ -91,55 +83,6 @@ impl TradingDay {
     }
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::bars::{Interval, TradeTotals};
-
-    /// A day of January 1970.
-    fn mid(date: i64, close: &str) -> AnyBar {
-        let close = close.parse().unwrap();
-        let start = (date - 1) * Interval::Day.micros();
-        Bar { start, open: close, high: close, low: close, close, count: 1, revision: 0, gap: false }.into()
-    }
-
-    fn traded(date: i64, close: &str) -> AnyBar {
-        AnyBar { totals: unpriced(date, close, 1).totals, ..mid(date, close) }
-    }
-
-    fn unpriced(date: i64, close: &str, trades: u64) -> AnyBar {
-        let mut totals = TradeTotals::ZERO;
-        totals.trades = trades;
-        AnyBar { bar: Bar { count: 0, ..mid(date, close).bar }, totals: Some(totals) }
-    }
-
-    fn shown(bars: &[AnyBar], splits: &str) -> String {
-        let days = TradingDays::of(bars, &splits.parse().unwrap());
-        let day = days.newest().unwrap();
-        let change = day.since_previous_close().map_or("none".to_owned(), |prices| prices.change());
-        format!("{} {} {change}", day.date(), day.price().name())
-    }
-
-    #[test]
-    fn previous_close_is_adjusted_only_for_splits_between_the_two_days() {
-        let bars = [traded(2, "100"), traded(5, "26")];
-        assert_eq!(shown(&bars, "1970-01-05 4:1"), "1970-01-05 trade 1");
-        assert_eq!(shown(&bars, "1970-01-02 4:1; 1970-01-06 2:1"), "1970-01-05 trade -74");
-        assert_eq!(shown(&bars[1..], ""), "1970-01-05 trade none");
-    }
-
-    #[test]
-    fn trades_have_priority_over_mid_prices() {
-        assert_eq!(shown(&[traded(1, "10"), mid(2, "20"), traded(3, "11"), mid(3, "30")], ""), "1970-01-03 trade 1");
-        assert_eq!(shown(&[traded(1, "10"), mid(1, "20"), mid(2, "12")], ""), "1970-01-02 mid 2");
-        assert_eq!(shown(&[traded(1, "10"), mid(2, "20"), mid(3, "23")], ""), "1970-01-03 mid 3");
-        assert_eq!(shown(&[mid(1, "10"), traded(2, "14")], ""), "1970-01-02 trade 4");
-    }
-
-    #[test]
-    fn days_without_prices_change_nothing() {
-        assert_eq!(shown(&[traded(1, "10"), traded(2, "11"), unpriced(3, "99", 0)], ""), "1970-01-02 trade 1");
-        assert_eq!(shown(&[traded(1, "10"), unpriced(2, "99", 0), traded(3, "12")], ""), "1970-01-03 trade 2");
-        assert_eq!(shown(&[traded(1, "100"), unpriced(2, "100", 1)], "1970-01-02 4:1"), "1970-01-02 trade 0");
-    }
+fn date(day: i64) -> String {
+    Offset::UTC.to_datetime(Timestamp::from_microsecond(day).unwrap_or(Timestamp::MAX)).date().to_string()
 }

@@ -36,9 +36,10 @@ struct Period<B> {
     sums: HashMap<Symbol, Sum<B>>,
 }
 
-/// The merged bars of a symbol that start before `until`.
+/// The merged bars of a symbol that start between two times.
 #[derive(Debug, Clone, Copy)]
 struct Sum<B> {
+    from: i64,
     until: i64,
     /// The oldest bar in memory. When older ones arrive from a store or from the last owner, the sum is outdated.
     oldest: Option<i64>,
@@ -82,14 +83,16 @@ impl<B: SeriesBar> StatisticsReader<B> {
         Self { bars, period: Arc::new(Mutex::new(Period { from: 0, sums: HashMap::new() })) }
     }
 
-    /// Merges the bars of the last 24 hours.
-    fn last_day(&self, symbol: &Symbol, now_us: i64) -> Option<B> {
+    /// Merges the bars of the last 24 hours. The result starts with the first of them.
+    #[doc(hidden)]
+    pub fn last_day(&self, symbol: &Symbol, now_us: i64) -> Option<B> {
         let from = day_from(now_us);
         let mut period = self.period.lock();
-        if period.from != from {
+        // Delayed copies are in an earlier period than live symbols, and must not clear their sums.
+        if period.from < from {
             *period = Period { from, sums: HashMap::new() };
         }
-        let mut known = period.sums.get(symbol).copied();
+        let mut known = period.sums.get(symbol).copied().filter(|sum| sum.from == from);
         let (mut bars, mut oldest, mut revised) =
             self.bars.bars_from(symbol, INTERVAL, known.map_or(from, |sum| sum.until));
         if known.is_some_and(|sum| oldest < sum.oldest || revised != sum.revised) {
@@ -99,7 +102,7 @@ impl<B: SeriesBar> StatisticsReader<B> {
         let (settled, changing) = bars.split_at(bars.len().saturating_sub(CHANGING_BARS));
         let merged = settled.iter().fold(known.and_then(|sum| sum.merged), add);
         if let Some(next) = changing.first().filter(|_| known.is_none() || !settled.is_empty()) {
-            period.sums.insert(symbol.clone(), Sum { until: next.start(), oldest, revised, merged });
+            period.sums.insert(symbol.clone(), Sum { from, until: next.start(), oldest, revised, merged });
         }
         drop(period);
         changing.iter().fold(merged, add)

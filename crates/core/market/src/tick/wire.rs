@@ -1,12 +1,12 @@
 //! Facts for which neither the released [`Tick`] nor the format of the tick log has a field.
 
 use tickwire_pubsub::Stamp;
-use tickwire_quotes::unstable::{RecordOrigin, TradingStatus};
+use tickwire_quotes::unstable::{NamedFields, RecordOrigin, TradingStatus};
 
 use super::{Tick, TickKind};
 use crate::{Quote, partitions::quote_tick};
 
-/// No quote has neither sides nor a last price, so this kind marks the tick of a halt or a resumption.
+/// No quote has neither sides nor a last price, so this kind marks the tick of a halt, a resumption or named fields.
 const STATUS_KIND: TickKind = TickKind::Quote { sides: None, last: None };
 
 /// The tick of a halt or a resumption. It keeps the status in its id, so the log needs no new format.
@@ -15,7 +15,35 @@ pub(crate) fn status_tick(record: &Quote, status: &TradingStatus, accepted_us: i
     Tick { id, kind: STATUS_KIND, ..quote_tick(record, Stamp::default(), accepted_us) }
 }
 
+/// Begins the id of a tick with a named field. Its assignment follows.
+const FIELD_PREFIX: &str = "field:";
+
+/// One tick for each named field of a record, so that each row of a sink has its own position.
+pub(crate) fn field_ticks(record: &Quote, fields: &NamedFields, accepted_us: i64) -> impl Iterator<Item = Tick> {
+    fields.assignments().map(move |assignment| Tick {
+        id: Some([FIELD_PREFIX, &assignment].concat().into()),
+        kind: STATUS_KIND,
+        ..quote_tick(record, Stamp::default(), accepted_us)
+    })
+}
+
 impl Tick {
+    /// Whether a tick is a halt or a resumption, or has a named field.
+    #[doc(hidden)]
+    #[inline]
+    #[must_use]
+    pub fn is_without_prices(&self) -> bool {
+        self.id.is_some() && self.kind == STATUS_KIND
+    }
+
+    /// The named field, if a tick has one.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn logged_fields(&self) -> Option<NamedFields> {
+        let assignment = self.id.as_ref().filter(|_| self.is_without_prices())?.strip_prefix(FIELD_PREFIX)?;
+        NamedFields::from_assignments([assignment]).ok()
+    }
+
     /// The origin of the record.
     #[inline]
     pub(crate) fn origin(&self) -> RecordOrigin {

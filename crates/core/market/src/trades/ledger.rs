@@ -315,6 +315,17 @@ impl Ledger {
         numbers.filter_map(|(_, seq)| self.get(*seq)).filter_map(|it| Some((it.for_taps()?, it.auction))).collect()
     }
 
+    /// The trades that have arrived since the last one with this event time or an earlier one, as they count now.
+    pub(crate) fn arrived_after(&self, ts: i64) -> impl Iterator<Item = (TapTrade, Option<Auction>)> {
+        let records = (self.before() + 1..=self.last.seq).rev().filter_map(|seq| Some((seq, self.get(seq)?)));
+        let trades = records.filter(|(_, record)| record.action == TradeAction::New);
+        trades.take_while(move |(_, trade)| trade.ts > ts).filter_map(|(seq, trade)| {
+            let change = self.changes.range((seq, 0)..=(seq, u64::MAX)).next_back();
+            let current = change.map_or(Some(trade), |(_, change)| self.get(*change))?;
+            Some((current.for_taps()?, current.auction))
+        })
+    }
+
     pub(crate) fn last_price(&self) -> Option<LastPrice> {
         self.last_price
     }

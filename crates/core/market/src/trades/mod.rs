@@ -24,7 +24,7 @@ pub(crate) mod wire;
 pub use config::TradesConfig;
 pub(crate) use follower::{FULL_MESSAGE_PAUSE, Follower, Outgoing};
 pub(crate) use horizon::Horizon;
-pub(crate) use ledger::{Ledger, Tenure};
+pub(crate) use ledger::{Booking, Ledger, Tenure};
 pub(crate) use ledgers::{Ledgers, SymbolTrades};
 pub use mutation::TradeMutation;
 pub(crate) use overlap::Overlap;

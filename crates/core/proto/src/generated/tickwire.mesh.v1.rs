@@ -158,6 +158,9 @@ pub struct Recency {
     pub halts: ::core::option::Option<::prost::alloc::string::String>,
     #[prost(bool, tag = "8")]
     pub resumes: bool,
+    /// The named fields of the record, each as `name=value`, or as `name=` if it is cleared. Only for nodes with the capability "days".
+    #[prost(string, repeated, tag = "9")]
+    pub fields: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     /// Set if the record changes only the status. Only for nodes with the capability "notices".
     #[prost(oneof = "recency::Notice", tags = "3, 4, 5, 6")]
     pub notice: ::core::option::Option<recency::Notice>,
@@ -499,6 +502,9 @@ pub struct Copy {
     /// an encoded TradingState. Nodes up to 0.5.0 ignore it
     #[prost(bytes = "bytes", optional, tag = "6")]
     pub trading: ::core::option::Option<::prost::bytes::Bytes>,
+    /// as in `PackedCopies`. Nodes up to 0.6.0 ignore it
+    #[prost(bytes = "bytes", optional, tag = "7")]
+    pub summary: ::core::option::Option<::prost::bytes::Bytes>,
 }
 /// A trading halt that is in force.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -601,6 +607,10 @@ pub struct PackedCopies {
     /// - the publisher and pseq of each mark.
     #[prost(bytes = "bytes", tag = "5")]
     pub copies: ::prost::bytes::Bytes,
+    /// For each copy, the length of its summary in 2 bytes, and the summary in the layout of crates/core/market/src/summary/wire.rs. The length
+    /// is 0 for a copy without one. Nodes up to 0.6.0 ignore this field.
+    #[prost(bytes = "bytes", tag = "6")]
+    pub summaries: ::prost::bytes::Bytes,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Bar {
@@ -2614,7 +2624,7 @@ pub struct PresenceHeard {
 pub struct ServerRequest {
     #[prost(
         oneof = "server_request::Body",
-        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 32, 42, 43, 22, 23, 24, 25, 26, 33, 34, 27, 40, 41, 28, 29, 30"
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 32, 42, 43, 44, 22, 23, 24, 25, 26, 33, 34, 27, 40, 41, 28, 29, 30"
     )]
     pub body: ::core::option::Option<server_request::Body>,
 }
@@ -2670,6 +2680,8 @@ pub mod server_request {
         Delay(super::ServerDelayRequest),
         #[prost(message, tag = "43")]
         RecentRows(super::ServerRecentRowsRequest),
+        #[prost(message, tag = "44")]
+        FollowRows(super::ServerFollowRows),
         #[prost(message, tag = "22")]
         Script(super::ServerScriptRequest),
         #[prost(message, tag = "23")]
@@ -2707,7 +2719,7 @@ pub mod server_request {
 pub struct ServerResponse {
     #[prost(
         oneof = "server_response::Body",
-        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 32, 42, 43, 21, 22, 23, 24, 25, 33, 26, 40, 41, 27"
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 32, 42, 43, 44, 21, 22, 23, 24, 25, 33, 26, 40, 41, 27"
     )]
     pub body: ::core::option::Option<server_response::Body>,
 }
@@ -2762,6 +2774,8 @@ pub mod server_response {
         Delay(super::ServerDelayAnswer),
         #[prost(message, tag = "43")]
         RecentRows(super::ServerRecentRows),
+        #[prost(message, tag = "44")]
+        ChangedRows(super::ServerChangedRows),
         #[prost(message, tag = "21")]
         Script(super::ServerScriptChecked),
         #[prost(message, tag = "22")]
@@ -3415,6 +3429,9 @@ pub struct ServerDays {
     pub session: ::core::option::Option<server_days::Session>,
     #[prost(message, optional, tag = "4")]
     pub halt: ::core::option::Option<Halt>,
+    /// each as `name=value`
+    #[prost(string, repeated, tag = "5")]
+    pub fields: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 /// Nested message and enum types in `ServerDays`.
 pub mod server_days {
@@ -3425,6 +3442,11 @@ pub mod server_days {
         pub bar: ::prost::bytes::Bytes,
         #[prost(string, optional, tag = "2")]
         pub previous_close: ::core::option::Option<::prost::alloc::string::String>,
+        #[prost(sint64, optional, tag = "3")]
+        pub previous_day: ::core::option::Option<i64>,
+        /// its scale in one byte, and its digits as a varint. Empty if the day has none, and absent if it is that of the bar
+        #[prost(bytes = "bytes", optional, tag = "4")]
+        pub volume: ::core::option::Option<::prost::bytes::Bytes>,
     }
     #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
     pub struct Session {
@@ -3434,6 +3456,56 @@ pub mod server_days {
         pub next_us: ::core::option::Option<i64>,
         #[prost(string, tag = "3")]
         pub zone: ::prost::alloc::string::String,
+    }
+}
+/// Changes the symbols that the sender follows, and waits for their rows. Only for nodes with the capability "days".
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ServerFollowRows {
+    /// 1 begins anew. Any other request must follow the one before it
+    #[prost(uint64, tag = "1")]
+    pub number: u64,
+    /// tells such sequences of one sender apart
+    #[prost(uint64, tag = "2")]
+    pub follower: u64,
+    #[prost(string, repeated, tag = "3")]
+    pub added: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    #[prost(string, repeated, tag = "4")]
+    pub removed: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// the sender has not waited for the answer to its last request, so those rows are sent again
+    #[prost(bool, tag = "5")]
+    pub lacks_answer: bool,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ServerChangedRows {
+    /// a row also comes again if only the statistics of its symbol have changed
+    #[prost(message, repeated, tag = "1")]
+    pub rows: ::prost::alloc::vec::Vec<server_changed_rows::Row>,
+    /// the receiver cannot answer for these at the moment
+    #[prost(string, repeated, tag = "2")]
+    pub unavailable: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// the receiver has missed a request, so the sender must begin anew
+    #[prost(bool, tag = "3")]
+    pub is_unknown: bool,
+    #[prost(bool, tag = "4")]
+    pub has_more: bool,
+}
+/// Nested message and enum types in `ServerChangedRows`.
+pub mod server_changed_rows {
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+    pub struct Row {
+        #[prost(string, tag = "1")]
+        pub symbol: ::prost::alloc::string::String,
+        /// the JSON of its update; empty without a value
+        #[prost(bytes = "bytes", tag = "2")]
+        pub quote: ::prost::bytes::Bytes,
+        /// a JSON object with the columns of the day
+        #[prost(bytes = "bytes", tag = "3")]
+        pub day: ::prost::bytes::Bytes,
+        /// a JSON object with the named fields
+        #[prost(bytes = "bytes", tag = "4")]
+        pub fields: ::prost::bytes::Bytes,
+        #[prost(message, optional, tag = "5")]
+        pub stamp: ::core::option::Option<super::Stamp>,
     }
 }
 /// The bars of a symbol that the node has in its own store.

@@ -271,6 +271,13 @@ pub struct Quote {
     /// the reason for a halt, such as "LUDP"
     #[prost(string, tag = "25")]
     pub reason: ::prost::alloc::string::String,
+    /// Numbers beside the price: those in `market.fields`, and with `market.exchange_day` also previous_close, day_open, day_high, day_low and
+    /// day_volume. An empty value clears its field. A record with such fields needs no price.
+    #[prost(map = "string, string", tag = "26")]
+    pub fields: ::std::collections::HashMap<
+        ::prost::alloc::string::String,
+        ::prost::alloc::string::String,
+    >,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct PublishRequest {
@@ -559,7 +566,7 @@ pub struct Bars {
     pub complete: bool,
 }
 /// The last 24 hours of a symbol. The strings are empty if it had no quotes in this time.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Statistics {
     #[prost(string, tag = "1")]
     pub open: ::prost::alloc::string::String,
@@ -593,12 +600,18 @@ pub struct Statistics {
     /// the realized volatility from the returns of minutes, in percent
     #[prost(string, tag = "11")]
     pub volatility: ::prost::alloc::string::String,
-    /// absent without daily bars
+    /// absent until the first price
     #[prost(message, optional, tag = "12")]
     pub day: ::core::option::Option<TradingDay>,
     /// absent without a calendar
     #[prost(message, optional, tag = "13")]
     pub session: ::core::option::Option<MarketSession>,
+    /// the values of the fields in `market.fields`
+    #[prost(map = "string, string", tag = "14")]
+    pub fields: ::std::collections::HashMap<
+        ::prost::alloc::string::String,
+        ::prost::alloc::string::String,
+    >,
 }
 /// The trades of a symbol in the last 24 hours.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -826,7 +839,7 @@ pub struct TradingDay {
     pub low: ::prost::alloc::string::String,
     #[prost(string, tag = "6")]
     pub last: ::prost::alloc::string::String,
-    /// empty for "mid"
+    /// empty without trades, unless the publisher has stated it
     #[prost(string, tag = "7")]
     pub volume: ::prost::alloc::string::String,
     /// adjusted for splits. It is empty on the first day, and so are the changes
@@ -836,9 +849,12 @@ pub struct TradingDay {
     pub change: ::prost::alloc::string::String,
     #[prost(string, tag = "10")]
     pub change_percent: ::prost::alloc::string::String,
-    /// whether prices may be missing
+    /// whether a figure is uncertain
     #[prost(bool, tag = "11")]
     pub gap: bool,
+    /// the date of `previous_close`; empty if the publisher has stated that price
+    #[prost(string, tag = "12")]
+    pub previous_date: ::prost::alloc::string::String,
 }
 /// The state of a market by its calendar.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -904,6 +920,21 @@ pub struct Halt {
     /// when the halt began, in microseconds since the Unix epoch
     #[prost(int64, tag = "2")]
     pub since_us: i64,
+}
+/// A row of a sink with `what = "fields"`: a new value of a field beside the price.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct FieldRow {
+    #[prost(string, tag = "1")]
+    pub symbol: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub field: ::prost::alloc::string::String,
+    /// empty if the field was cleared
+    #[prost(string, tag = "3")]
+    pub value: ::prost::alloc::string::String,
+    #[prost(int64, tag = "8")]
+    pub ts: i64,
+    #[prost(int64, tag = "20")]
+    pub accepted_us: i64,
 }
 /// Generated client implementations.
 pub mod market_service_client {

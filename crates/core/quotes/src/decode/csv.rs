@@ -8,6 +8,7 @@ use super::{BodyError, notes::BodyNotes, push, refused::refused_field};
 use crate::{
     Batch, Decimal, Quote, QuoteFields, Rejected, Rejection, Symbol,
     batch::Indexed,
+    named::FieldNames,
     table::{
         FIRST_LINES, Table, TableRecord,
         cells::Delimiter,
@@ -25,18 +26,19 @@ use crate::{
 /// # Errors
 /// If no header names the symbol and a price, if a column is repeated, or if there are too many rows.
 pub fn decode_csv(body: &[u8], quotes_max: usize) -> Result<Batch, BodyError> {
-    decode_body(body, quotes_max).map(|(batch, _)| batch)
+    decode_body(body, quotes_max, &FieldNames::default()).map(|(batch, _)| batch)
 }
 
-/// As [`decode_csv`], with notes for the publisher.
+/// As [`decode_csv`], with these named fields, and with notes for the publisher.
 ///
 /// # Errors
 /// As [`decode_csv`].
-pub fn decode_body(body: &[u8], quotes_max: usize) -> Result<(Batch, BodyNotes), BodyError> {
+pub fn decode_body(body: &[u8], quotes_max: usize, fields: &FieldNames) -> Result<(Batch, BodyNotes), BodyError> {
     let body = to_utf8(body);
     let body = without_padding(&body);
     let first_lines: Vec<_> = split_records(body, ANY_DELIMITER).take(FIRST_LINES).collect();
-    let mut table = Table::with_header(&first_lines).map_err(|error| BodyError::Malformed(error.to_string()))?;
+    let mut table =
+        Table::with_header(&first_lines, fields).map_err(|error| BodyError::Malformed(error.to_string()))?;
     warn_about(table.ignored());
     let delimiters = [table.delimiter()];
     let (mut batch, mut notes) =
@@ -143,6 +145,14 @@ const ROW_BYTES_USUAL: usize = 64;
 fn quote(record: &mut TableRecord) -> Result<Quote, Rejection> {
     let symbol = record.row.symbol.take().ok_or(Rejection::MissingField("a quote needs symbol"))?;
     let fields = record.row.take_fields(Symbol::new(&symbol)?)?;
+    if record.named.is_empty() {
+        return with_status(record, fields);
+    }
+    Quote::with_named_fields(fields, std::mem::take(&mut record.named), |fields| with_status(record, fields))
+}
+
+#[inline(always)]
+fn with_status(record: &mut TableRecord, fields: QuoteFields) -> Result<Quote, Rejection> {
     match record.status.take() {
         None => quote_or_trade(record, fields),
         Some(status) => status.record(fields, |fields| quote_or_trade(record, fields)),

@@ -14,10 +14,12 @@ use serde::{
 use serde_json::value::RawValue;
 
 pub use self::numbers::quote_numbers;
-use super::{BodyError, is_nan, mark, notes::UnreadKeys, number, push, trade::TradeTexts};
+use super::{BodyError, is_nan, mark, notes::OtherKeys, number, push, trade::TradeTexts};
 use crate::{
     Batch, Decimal, Field, Quote, QuoteFields, Rejection, Symbol,
     halt::TradingStatus,
+    mapping::message::JsonMessage,
+    named::{FieldNames, NamedFields},
     parse_whole,
     rejection::excerpt,
     text::{to_utf8, without_padding},
@@ -95,26 +97,38 @@ const PROBLEM_CHARS_MAX: usize = 120;
 /// # Errors
 /// If the body is not valid JSON, is neither an object nor an array, or has too many quotes.
 pub fn decode_json(body: &[u8], quotes_max: usize) -> Result<Batch, BodyError> {
-    let body = to_utf8(body);
-    let text = std::str::from_utf8(without_padding(&body))
-        .map_err(|error| BodyError::Malformed(format!("the body is not UTF-8 from byte {}", error.valid_up_to())))?;
-    decode_text(text, quotes_max).or_else(|error| {
-        let quoted = matches!(error, BodyError::Malformed(_)).then(|| quote_numbers(text)).flatten();
-        quoted.and_then(|text| decode_text(&text, quotes_max).ok()).ok_or(error)
-    })
+    FieldNames::default().decode_json(body, quotes_max)
 }
 
-fn decode_text(text: &str, quotes_max: usize) -> Result<Batch, BodyError> {
+impl FieldNames {
+    /// Like [`decode_json`], and reads these fields too.
+    ///
+    /// # Errors
+    /// The same.
+    pub fn decode_json(&self, body: &[u8], quotes_max: usize) -> Result<Batch, BodyError> {
+        let body = to_utf8(body);
+        let text = std::str::from_utf8(without_padding(&body)).map_err(|error| {
+            BodyError::Malformed(format!("the body is not UTF-8 from byte {}", error.valid_up_to()))
+        })?;
+        decode_text(text, quotes_max, self).or_else(|error| {
+            let quoted = matches!(error, BodyError::Malformed(_)).then(|| quote_numbers(text)).flatten();
+            quoted.and_then(|text| decode_text(&text, quotes_max, self).ok()).ok_or(error)
+        })
+    }
+}
+
+fn decode_text(text: &str, quotes_max: usize, names: &FieldNames) -> Result<Batch, BodyError> {
     let malformed = |error: serde_json::Error| BodyError::Malformed(format!("the body is not JSON: {error}"));
     match text.trim_ascii_start().as_bytes().first() {
-        Some(b'[') => decode_array(text, quotes_max),
+        Some(b'[') => decode_array(text, quotes_max, names),
         Some(b'{') => {
-            let mut batch = Batch::with_capacity(1);
-            let quote = match plain_record(text, &mut batch.unread) {
+            let mut batch = Batch::reading(names, 1);
+            let quote = match plain_record(text, &mut batch.other_keys) {
                 Some(quote) => quote,
-                None => {
-                    decode_record(serde_json::from_str::<&RawValue>(text).map_err(malformed)?.get(), &mut batch.unread)
-                }
+                None => decode_record(
+                    serde_json::from_str::<&RawValue>(text).map_err(malformed)?.get(),
+                    &mut batch.other_keys,
+                ),
             };
             batch.push(quote);
             batch.note_refusal(|rejection| refused::notice(text, rejection));
@@ -125,20 +139,21 @@ fn decode_text(text: &str, quotes_max: usize) -> Result<Batch, BodyError> {
     }
 }
 
-fn decode_array(text: &str, quotes_max: usize) -> Result<Batch, BodyError> {
-    match decode_plain_array(text, quotes_max) {
+fn decode_array(text: &str, quotes_max: usize, names: &FieldNames) -> Result<Batch, BodyError> {
+    match decode_plain_array(text, quotes_max, names) {
         Some(decoded) => decoded,
-        None => decode_any_array(text, quotes_max),
+        None => decode_any_array(text, quotes_max, names),
     }
 }
 
 /// Decodes an array whose records are mostly plain. `None` if it is empty or not JSON.
-fn decode_plain_array(text: &str, quotes_max: usize) -> Option<Result<Batch, BodyError>> {
-    let mut batch = Batch::with_capacity(quotes_max.min(text.len() / RECORD_BYTES_USUAL + 1));
+fn decode_plain_array(text: &str, quotes_max: usize, names: &FieldNames) -> Option<Result<Batch, BodyError>> {
+    let mut batch = Batch::reading(names, quotes_max.min(text.len() / RECORD_BYTES_USUAL + 1));
     let mut rest = trim_start(text).strip_prefix('[')?;
     loop {
         let start = rest;
-        let quote = plain::read(&mut rest, &mut batch.unread).or_else(|| read_any(&mut rest, &mut batch.unread))?;
+        let quote =
+            plain::read(&mut rest, &mut batch.other_keys).or_else(|| read_any(&mut rest, &mut batch.other_keys))?;
         if let Err(refused) = push(&mut batch, quotes_max, || quote) {
             return Some(Err(refused));
         }
@@ -153,11 +168,11 @@ fn decode_plain_array(text: &str, quotes_max: usize) -> Option<Result<Batch, Bod
 }
 
 /// Reads any value at the start of a text, and moves the text behind it.
-fn read_any(text: &mut &str, unread: &mut UnreadKeys) -> Option<Result<Quote, Rejection>> {
+fn read_any(text: &mut &str, keys: &mut OtherKeys) -> Option<Result<Quote, Rejection>> {
     let mut values = serde_json::Deserializer::from_str(text).into_iter::<&RawValue>();
     let record = values.next()?.ok()?;
     *text = &text[values.byte_offset()..];
-    Some(decode_any_record(record.get(), unread))
+    Some(decode_any_record(record.get(), keys))
 }
 
 /// Removes JSON white space at the start.
@@ -165,8 +180,8 @@ fn trim_start(text: &str) -> &str {
     text.trim_start_matches([' ', '\t', '\r', '\n'])
 }
 
-fn decode_any_array(text: &str, quotes_max: usize) -> Result<Batch, BodyError> {
-    let mut records = Records { batch: Batch::default(), quotes_max, refused: None };
+fn decode_any_array(text: &str, quotes_max: usize, names: &FieldNames) -> Result<Batch, BodyError> {
+    let mut records = Records { batch: Batch::reading(names, 0), quotes_max, refused: None };
     let mut reader = serde_json::Deserializer::from_str(text);
     let read = reader.deserialize_seq(&mut records).and_then(|()| reader.end());
     match (read, records.refused) {
@@ -191,7 +206,7 @@ impl<'de> Visitor<'de> for &mut Records {
 
     fn visit_seq<A: SeqAccess<'de>>(self, mut elements: A) -> Result<(), A::Error> {
         while let Some(record) = elements.next_element::<&RawValue>()? {
-            let quote = decode_any_record(record.get(), &mut self.batch.unread);
+            let quote = decode_any_record(record.get(), &mut self.batch.other_keys);
             if let Err(refused) = push(&mut self.batch, self.quotes_max, || quote) {
                 self.refused = Some(refused);
                 return Err(A::Error::custom("too many quotes"));
@@ -203,21 +218,24 @@ impl<'de> Visitor<'de> for &mut Records {
 }
 
 /// Decodes one quote.
-pub(super) fn decode_record(text: &str, unread: &mut UnreadKeys) -> Result<Quote, Rejection> {
-    plain_record(text, unread).unwrap_or_else(|| decode_any_record(text, unread))
+pub(super) fn decode_record(text: &str, keys: &mut OtherKeys) -> Result<Quote, Rejection> {
+    plain_record(text, keys).unwrap_or_else(|| decode_any_record(text, keys))
 }
 
 /// `None` unless the whole text is a plain record.
 #[inline]
-fn plain_record(mut text: &str, unread: &mut UnreadKeys) -> Option<Result<Quote, Rejection>> {
-    plain::read(&mut text, unread).filter(|_| trim_start(text).is_empty())
+fn plain_record(mut text: &str, keys: &mut OtherKeys) -> Option<Result<Quote, Rejection>> {
+    plain::read(&mut text, keys).filter(|_| trim_start(text).is_empty())
 }
 
-fn decode_any_record(text: &str, unread: &mut UnreadKeys) -> Result<Quote, Rejection> {
+fn decode_any_record(text: &str, keys: &mut OtherKeys) -> Result<Quote, Rejection> {
     let record = any_record(text)?;
     match book::decode(text, &record) {
+        Some(_) if keys.names.all().any(|name| text.contains(name)) && !named_fields(text, keys)?.is_empty() => {
+            Err(NamedFields::on_book())
+        }
         Some(book) => Ok(book?.with_trading_status(status(&record))),
-        None => quote(&record, unread),
+        None => quote(&record, named_fields(text, keys)?, keys),
     }
 }
 
@@ -235,7 +253,22 @@ fn any_record(text: &str) -> Result<Record<'_>, Rejection> {
     })
 }
 
-fn quote(record: &Record<'_>, unread: &mut UnreadKeys) -> Result<Quote, Rejection> {
+/// Reads the named fields of a record, and notes the well-known keys among the others.
+fn named_fields(text: &str, keys: &mut OtherKeys) -> Result<NamedFields, Rejection> {
+    let message = JsonMessage::object(text).map_err(|error| Rejection::malformed(error.to_string()))?;
+    let mut named = NamedFields::default();
+    for (key, value) in message.members() {
+        match value {
+            _ if !keys.names.contains(key) => keys.ignored.note(key),
+            "null" => named.set(key, None)?,
+            r#""""# => {}
+            _ => named.set(key, Some(unquoted(value).as_bytes()))?,
+        }
+    }
+    Ok(named)
+}
+
+fn quote(record: &Record<'_>, named: NamedFields, keys: &mut OtherKeys) -> Result<Quote, Rejection> {
     let name = record.symbol.ok_or(Rejection::MissingField("a quote needs symbol"))?;
     let mut fields = QuoteFields::new(Symbol::new(&string("symbol", name)?)?);
     for (field, value) in Field::ALL.into_iter().zip([
@@ -258,7 +291,8 @@ fn quote(record: &Record<'_>, unread: &mut UnreadKeys) -> Result<Quote, Rejectio
         (fields.bid, fields.ask) = (Some(Decimal::ZERO), Some(Decimal::ZERO));
     }
     fields.ts = ts(record.ts)?;
-    identified(record, fields, unread)
+    identify(record, &mut fields, keys)?;
+    Quote::with_named_fields(fields, named, |fields| validate(record, fields))
 }
 
 fn ts(value: Option<&str>) -> Result<Option<i64>, Rejection> {
@@ -266,14 +300,19 @@ fn ts(value: Option<&str>) -> Result<Option<i64>, Rejection> {
     text.map(|text| parse_quote_ts(text.as_bytes())).transpose()
 }
 
-/// Adds the ids of a record to its numbers, and validates the result.
+/// Adds the ids of a record to its numbers.
 #[inline]
-fn identified(record: &Record<'_>, mut fields: QuoteFields, unread: &mut UnreadKeys) -> Result<Quote, Rejection> {
-    unread.size |= fields.last_size.is_none() && record.size.or(record.qty).or(record.quantity).is_some();
-    unread.trade_id |= record.trade.is_none() && record.trade_id.or(record.camel_trade_id).is_some();
+fn identify(record: &Record<'_>, fields: &mut QuoteFields, keys: &mut OtherKeys) -> Result<(), Rejection> {
+    keys.size |= fields.last_size.is_none() && record.size.or(record.qty).or(record.quantity).is_some();
+    keys.trade_id |= record.trade.is_none() && record.trade_id.or(record.camel_trade_id).is_some();
     fields.id = record.id.map(|id| string("id", id)).transpose()?.map(|id| id.as_ref().into());
     let publisher = record.publisher.map(|publisher| string("publisher", publisher)).transpose()?;
     fields.mark = mark(publisher.as_deref().map(Into::into), record.pseq.map(pseq).transpose()?)?;
+    Ok(())
+}
+
+#[inline]
+fn validate(record: &Record<'_>, fields: QuoteFields) -> Result<Quote, Rejection> {
     if record.status.is_some() {
         return record_with_status(record, fields);
     }
@@ -391,16 +430,16 @@ mod tests {
 
         #[test]
         fn plain_reader_agrees_with_serde_json(text in object()) {
-            if let Some(quote) = plain_record(&text, &mut UnreadKeys::default()) {
-                prop_assert_eq!(format!("{quote:?}"), format!("{:?}", decode_any_record(&text, &mut UnreadKeys::default())));
+            if let Some(quote) = plain_record(&text, &mut OtherKeys::default()) {
+                prop_assert_eq!(format!("{quote:?}"), format!("{:?}", decode_any_record(&text, &mut OtherKeys::default())));
             }
         }
 
         #[test]
         fn plain_array_reader_agrees_with_serde_json(objects in proptest::collection::vec(object(), 0..4), end in "(\\]|\\] |\\]x|)") {
             let text = format!("[{}{end}", objects.join(","));
-            if let Some(Ok(batch)) = decode_plain_array(&text, 3) {
-                let any = decode_any_array(&text, 3).unwrap();
+            if let Some(Ok(batch)) = decode_plain_array(&text, 3, &FieldNames::default()) {
+                let any = decode_any_array(&text, 3, &FieldNames::default()).unwrap();
                 prop_assert_eq!(format!("{batch:?}"), format!("{any:?}"));
             }
         }
@@ -413,10 +452,13 @@ mod tests {
             r#"{"symbol":"A","last":1.5,"trade":true,"side":"buy","effect":"volume","action":"new","m":false}"#,
             "{ \"symbol\" : \"A\" ,\r\n\t\"bid\" : 0.5 }",
         ] {
-            assert!(plain_record(text, &mut UnreadKeys::default()).is_some(), "{text}");
+            assert!(plain_record(text, &mut OtherKeys::default()).is_some(), "{text}");
         }
         let array = r#" [ {"symbol":"A","bid":1} , {"symbol":"B","bid":2} ] "#;
-        assert_eq!(decode_plain_array(array, 2).unwrap().unwrap().len(), 2);
-        assert_eq!(decode_plain_array(array, 1).unwrap().unwrap_err(), BodyError::TooManyQuotes { limit: 1 });
+        assert_eq!(decode_plain_array(array, 2, &FieldNames::default()).unwrap().unwrap().len(), 2);
+        assert_eq!(
+            decode_plain_array(array, 1, &FieldNames::default()).unwrap().unwrap_err(),
+            BodyError::TooManyQuotes { limit: 1 }
+        );
     }
 }

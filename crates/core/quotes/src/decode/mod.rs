@@ -11,6 +11,7 @@ pub(crate) mod notes;
 mod protobuf;
 pub(crate) mod refused;
 pub(crate) mod trade;
+pub(crate) mod unread;
 
 pub use self::{
     csv::decode_csv,

@@ -6,11 +6,12 @@ use serde::de::IgnoredAny;
 use super::{
     BodyError,
     json::{RECORD_BYTES_USUAL, decode_record, quote_numbers, refused},
-    notes::UnreadKeys,
+    notes::OtherKeys,
     push,
 };
 use crate::{
     Batch, Rejection,
+    named::FieldNames,
     text::{to_utf8, without_padding},
 };
 
@@ -22,6 +23,20 @@ const ARRAY: &str = "the body is a JSON array, but NDJSON has one object on each
 /// # Errors
 /// If there are too many quotes.
 pub fn decode_ndjson(body: &[u8], quotes_max: usize) -> Result<Batch, BodyError> {
+    decode_lines(body, quotes_max, OtherKeys::default())
+}
+
+impl FieldNames {
+    /// Like [`decode_ndjson`], and reads these fields too.
+    ///
+    /// # Errors
+    /// The same.
+    pub fn decode_ndjson(&self, body: &[u8], quotes_max: usize) -> Result<Batch, BodyError> {
+        decode_lines(body, quotes_max, OtherKeys::of(self))
+    }
+}
+
+fn decode_lines(body: &[u8], quotes_max: usize, mut keys: OtherKeys) -> Result<Batch, BodyError> {
     let body = &*to_utf8(body);
     let mut batch = Batch::with_capacity(quotes_max.min(body.len() / RECORD_BYTES_USUAL + 1));
     if body.trim_ascii_start().starts_with(b"[") && serde_json::from_slice::<IgnoredAny>(without_padding(body)).is_ok()
@@ -30,7 +45,6 @@ pub fn decode_ndjson(body: &[u8], quotes_max: usize) -> Result<Batch, BodyError>
         batch.push(Err(Rejection::malformed(ARRAY)));
         return Ok(batch);
     }
-    let mut unread = UnreadKeys::default();
     let mut start = 0;
     // Some programs end lines with a carriage return alone.
     let line_end = if memchr(b'\n', body).is_some() { b'\n' } else { b'\r' };
@@ -38,19 +52,19 @@ pub fn decode_ndjson(body: &[u8], quotes_max: usize) -> Result<Batch, BodyError>
         let line = without_padding(&body[start..end]).trim_ascii();
         start = end + 1;
         if !line.is_empty() {
-            push(&mut batch, quotes_max, || decode_line(line, line_number, &mut unread))?;
+            push(&mut batch, quotes_max, || decode_line(line, line_number, &mut keys))?;
             batch.note_refusal(|rejection| refused::notice(std::str::from_utf8(line).ok()?, rejection));
         }
     }
-    batch.unread = unread;
+    batch.other_keys = keys;
     Ok(batch)
 }
 
-fn decode_line(line: &[u8], line_number: u64, unread: &mut UnreadKeys) -> Result<crate::Quote, Rejection> {
+fn decode_line(line: &[u8], line_number: u64, keys: &mut OtherKeys) -> Result<crate::Quote, Rejection> {
     let text = std::str::from_utf8(line).map_err(|_| Rejection::malformed(format!("line {line_number}: not UTF-8")))?;
-    let decoded = decode_record(text, unread).or_else(|rejection| {
+    let decoded = decode_record(text, keys).or_else(|rejection| {
         let quoted = matches!(rejection, Rejection::Malformed(_)).then(|| quote_numbers(text)).flatten();
-        quoted.map_or(Err(rejection), |text| decode_record(&text, unread))
+        quoted.map_or(Err(rejection), |text| decode_record(&text, keys))
     });
     decoded.map_err(|rejection| match rejection {
         Rejection::Malformed(problem) => Rejection::Malformed(format!("line {line_number}: {problem}")),

@@ -2,13 +2,23 @@
 
 use smallvec::SmallVec;
 
-use crate::Batch;
+use super::unread::IgnoredFields;
+use crate::{Batch, named::FieldNames};
 
-/// Keys of JSON that other programs have for the fields of trades, and that were not read.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub(crate) struct UnreadKeys {
+/// What to do with the keys of JSON that are not built in, and which of them were not read.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct OtherKeys {
+    pub(super) names: FieldNames,
+    pub(super) ignored: IgnoredFields,
+    /// Whether there were keys that other programs have for the size and the id of a trade.
     pub(super) size: bool,
     pub(super) trade_id: bool,
+}
+
+impl OtherKeys {
+    pub(crate) fn of(names: &FieldNames) -> Self {
+        Self { names: names.clone(), ..Self::default() }
+    }
 }
 
 /// The warnings about a body, and the lines of its records.
@@ -25,17 +35,19 @@ impl BodyNotes {
     #[inline]
     #[must_use]
     pub fn of_json(batch: &Batch) -> Option<Box<Self>> {
-        (batch.unread != UnreadKeys::default()).then(|| Box::new(Self::of_keys(batch.unread)))
+        let unread = &batch.other_keys;
+        (unread.size || unread.trade_id || !unread.ignored.is_empty()).then(|| Box::new(Self::of_keys(unread)))
     }
 
     #[cold]
-    fn of_keys(unread: UnreadKeys) -> Self {
+    fn of_keys(unread: &OtherKeys) -> Self {
         let size =
             unread.size.then_some("the keys size, qty and quantity are not read; the size of a trade is last_size");
         let id = unread.trade_id.then_some(
             "the keys trade_id and tradeId are not read, so these records add no volume; a trade has its id in the key trade",
         );
-        Self { warnings: size.into_iter().chain(id).map(str::to_owned).collect(), ..Self::default() }
+        let of_trades = size.into_iter().chain(id).map(str::to_owned);
+        Self { warnings: of_trades.chain(unread.ignored.warnings(&unread.names)).collect(), ..Self::default() }
     }
 
     /// The line of the record with this index, if the body is a table.

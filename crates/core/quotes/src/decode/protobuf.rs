@@ -19,7 +19,8 @@ use super::{
     trade::TradeTexts,
 };
 use crate::{
-    Batch, Field, PublisherMark, Quote, QuoteFields, Rejection, Symbol, halt::TradingStatus, timestamp::quote_ts,
+    Batch, Field, PublisherMark, Quote, QuoteFields, Rejection, Symbol, halt::TradingStatus, named::NamedFields,
+    timestamp::quote_ts,
 };
 
 /// Decodes a `PublishRequest` with at most `quotes_max` quotes. Four megabytes can hold two million empty quotes, so decoding stops at the
@@ -35,7 +36,11 @@ pub fn decode_publish(message: &[u8], quotes_max: usize) -> Result<Batch, BodyEr
             (1, Value::Bytes(quote)) => {
                 let fields = Fields::read(quote)?;
                 push(&mut batch, quotes_max, || {
-                    if fields.status.is_some() { fields.record_with_status(quote) } else { fields.record(quote) }
+                    if fields.status.is_some() || fields.has_named {
+                        fields.record_with_named(quote)
+                    } else {
+                        fields.record(quote)
+                    }
                 })?;
                 fields.check_texts(&batch)?;
                 batch.note_refusal(|rejection| fields.notice(quote, rejection));
@@ -58,6 +63,9 @@ const TS: usize = 7;
 const ID: usize = 8;
 const PUBLISHER: usize = 9;
 
+/// The number of the map with the named fields.
+const NAMED: u32 = 26;
+
 /// The fields of a quote as slices of the message. An empty text means that the field is absent.
 #[derive(Default)]
 struct Fields<'a> {
@@ -67,6 +75,7 @@ struct Fields<'a> {
     /// `None` for most quotes, which have none of these fields.
     trade: Option<TradeTexts<'a>>,
     has_book: bool,
+    has_named: bool,
     /// The texts of `status` and `reason`.
     status: Option<[&'a [u8]; 2]>,
 }
@@ -99,6 +108,10 @@ impl<'a> Fields<'a> {
                     check_text(text)?;
                     fields.status.get_or_insert_default()[number as usize - 24] = text;
                 }
+                (NAMED, Value::Bytes(entry)) => {
+                    map_entry(entry)?;
+                    fields.has_named = true;
+                }
                 (number @ 1..=16, _) => {
                     return Err(malformed(&format!("field {number} of a quote has the wrong type")));
                 }
@@ -127,6 +140,26 @@ impl<'a> Fields<'a> {
     }
 
     #[cold]
+    fn record_with_named(&self, message: &[u8]) -> Result<Quote, Rejection> {
+        if !self.has_named {
+            return self.record_with_status(message);
+        }
+        if self.is_book() {
+            return Err(NamedFields::on_book());
+        }
+
+        let mut named = NamedFields::default();
+        let mut rest = message;
+        while let Ok((number, value)) = field(&mut rest) {
+            if let (NAMED, Value::Bytes(entry)) = (number, value)
+                && let Ok([name, text]) = map_entry(entry)
+            {
+                named.set(name, (!text.is_empty()).then_some(text.as_bytes()))?;
+            }
+        }
+        self.build(|fields| Quote::with_named_fields(fields, named, |_| self.record_with_status(message)))
+    }
+
     fn record_with_status(&self, message: &[u8]) -> Result<Quote, Rejection> {
         let [status, reason] = self.status.unwrap_or_default();
         match TradingStatus::parse(status, &String::from_utf8_lossy(reason)) {
@@ -183,6 +216,18 @@ impl<'a> Fields<'a> {
         }
         self.texts[from..].iter().try_for_each(|text| check_text(text))
     }
+}
+
+/// The key and the value in an entry of a map of texts.
+#[cold]
+fn map_entry(mut entry: &[u8]) -> Result<[&str; 2], BodyError> {
+    let mut texts = [""; 2];
+    while !entry.is_empty() {
+        if let (number @ (1 | 2), Value::Bytes(text)) = field(&mut entry)? {
+            texts[number as usize - 1] = std::str::from_utf8(text).map_err(|_| malformed("a text is not UTF-8"))?;
+        }
+    }
+    Ok(texts)
 }
 
 /// Stores a text. If a field occurs twice, the last one counts. But both must be valid UTF-8.

@@ -5,7 +5,7 @@ use std::{borrow::Cow, collections::BTreeMap};
 use serde_json::value::RawValue;
 
 use super::message::JsonMessage;
-use crate::decode::json::quote_numbers;
+use crate::{decode::json::quote_numbers, named::FieldNames};
 
 /// The fields of a quote or a trade. `publisher` and `pseq` come from the partition.
 const NAMES: [&str; 16] = [
@@ -36,6 +36,7 @@ pub struct Fields {
     paths: BTreeMap<String, String>,
     /// The path of the records in a message.
     each: Option<String>,
+    named: FieldNames,
 }
 
 /// Keys that usually have the symbol, in any case.
@@ -58,12 +59,22 @@ impl Fields {
     /// # Errors
     /// If a name is not a field, or a path has another syntax.
     pub fn new(paths: impl IntoIterator<Item = (String, String)>) -> Result<Self, FieldError> {
+        Self::with_named(paths, &FieldNames::default())
+    }
+
+    /// The same for a node that also reads these fields.
+    #[doc(hidden)]
+    pub fn with_named(
+        paths: impl IntoIterator<Item = (String, String)>,
+        named: &FieldNames,
+    ) -> Result<Self, FieldError> {
         let paths: BTreeMap<_, _> = paths.into_iter().collect();
-        if let Some(unknown) = paths.keys().find(|name| !NAMES.iter().chain(&BOOK_NAMES).any(|known| known == name)) {
+        let is_known = |name: &str| NAMES.contains(&name) || BOOK_NAMES.contains(&name) || named.contains(name);
+        if let Some(unknown) = paths.keys().find(|name| !is_known(name)) {
             return Err(FieldError::Name(unknown.clone()));
         }
         check_paths(paths.values())?;
-        Ok(Self { paths, each: None })
+        Ok(Self { paths, each: None, named: named.clone() })
     }
 
     /// Reads the records at this path of each message.
@@ -147,7 +158,7 @@ impl Fields {
         let mut separator = "";
         out.push('{');
         let book_names = if self.is_book_record(record) { &BOOK_NAMES[..] } else { &[] };
-        for &name in NAMES.iter().chain(book_names) {
+        for name in NAMES.iter().chain(book_names).copied().chain(self.named.all()) {
             let value = match self.find(name, record) {
                 None | Some("null") if name == "symbol" => {
                     let is_ignored = self.paths.get(name).is_some_and(String::is_empty);

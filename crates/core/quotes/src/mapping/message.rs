@@ -77,7 +77,7 @@ impl<'a> JsonMessage<'a> {
     }
 
     /// The keys and values of the record.
-    pub(super) fn members(&self) -> impl Iterator<Item = (&str, &str)> {
+    pub(crate) fn members(&self) -> impl Iterator<Item = (&str, &str)> {
         let members = match &self.record.as_ref().unwrap_or(&self.whole).root {
             Node::Object(object) => object.0.as_slice(),
             Node::Other(_) => &[],

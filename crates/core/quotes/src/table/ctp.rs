@@ -1,7 +1,7 @@
-//! The times of CTP, the interface of China's futures exchanges. Its `TradingDay` begins on the evening before.
+//! The times and names of CTP, the interface of China's futures exchanges. Its `TradingDay` begins on the evening before.
 
 use super::{RowTime, TableRow, cells::Cells, header::normalized, times::Calendar};
-use crate::{Field, Rejection, parse_whole};
+use crate::{Field, Rejection, named::FieldNames, parse_whole};
 
 const MILLISECOND_NS: i64 = 1_000_000;
 const SECOND_NS: i64 = 1_000 * MILLISECOND_NS;
@@ -10,6 +10,22 @@ const DAY_NS: i64 = 24 * HOUR_NS;
 
 /// The hours and minutes at which sessions end.
 const SESSION_ENDS: [(i64, i64); 7] = [(1, 0), (2, 30), (10, 15), (11, 30), (15, 0), (15, 15), (23, 0)];
+
+/// The columns that are named fields under another name.
+const FIELDS: [(&str, &str); 6] = [
+    ("presettlementprice", "previous_close"),
+    ("openprice", "day_open"),
+    ("highestprice", "day_high"),
+    ("lowestprice", "day_low"),
+    ("upperlimitprice", "upper_limit"),
+    ("lowerlimitprice", "lower_limit"),
+];
+
+/// The name of the field that a column stands for, if the node reads it. Otherwise the column's own name.
+pub(super) fn field_name<'a>(name: &'a [u8], fields: &FieldNames) -> &'a [u8] {
+    let found = FIELDS.iter().find(|(own, field)| own.as_bytes() == normalized(name).as_slice() && fields.contains(field));
+    found.map_or(name, |(_, field)| field.as_bytes())
+}
 
 /// The indexes of the columns.
 #[derive(Debug, Clone, Copy)]

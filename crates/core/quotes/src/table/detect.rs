@@ -9,6 +9,7 @@ use super::{
     header::{self, Header},
     instruments::SoleInstrument,
     keep::KeptSides,
+    named::NamedColumns,
     numbers::{self, Decimals, Notation},
     scale::FixedPoint,
     shape,
@@ -18,7 +19,10 @@ use super::{
     warnings::{Doubt, Doubts},
     zone::WallClock,
 };
-use crate::{Decimal, Field, halt::TradingStatus, parse_whole, rejection::excerpt};
+use crate::{
+    Decimal, Field, decode::unread::IgnoredFields, halt::TradingStatus, named::FieldNames, parse_whole,
+    rejection::excerpt,
+};
 
 /// A comma comes late, because it can also be a decimal comma. Blanks come last, because they can be part of a time.
 const DELIMITERS: [Delimiter; 5] =
@@ -40,6 +44,8 @@ pub(super) struct Preview<'a> {
     lines: &'a [&'a [u8]],
     /// The delimiters that the table can have.
     delimiters: SmallVec<[Delimiter; 5]>,
+    /// `None` if the reader cannot pass named fields on.
+    fields: Option<&'a FieldNames>,
 }
 
 /// A line, its number from 1, and its cells.
@@ -57,12 +63,12 @@ pub(super) enum Source {
 }
 
 impl<'a> Preview<'a> {
-    pub(super) fn new(lines: &'a [&'a [u8]]) -> Self {
+    pub(super) fn new(lines: &'a [&'a [u8]], fields: Option<&'a FieldNames>) -> Self {
         let delimiters = match lines.iter().find_map(|line| separator(line)) {
             Some(separator) => SmallVec::from_slice(&[separator]),
             None => SmallVec::from_slice(&DELIMITERS),
         };
-        Self { lines, delimiters }
+        Self { lines, delimiters, fields }
     }
 
     /// The layout of a table with names in one of its first lines. `None` if there are none.
@@ -87,7 +93,8 @@ impl<'a> Preview<'a> {
             has_lost_trades,
             instrument,
             ctp,
-        } = Header::new(&names, &first_value, source)?;
+            named,
+        } = Header::new(&names, &first_value, source, self.fields.unwrap_or(&FieldNames::default()))?;
         if let Some(side) = side.filter(|&side| has_orders(rows().filter_map(|row| row.cells.get(side).copied()))) {
             return Err(header::order_book(names[side]));
         }
@@ -99,6 +106,8 @@ impl<'a> Preview<'a> {
         let mut doubts = Doubts::default();
         doubts.add_if(has_lost_trades, Doubt::BodyWithoutTrades);
         Ok(Some(Table {
+            hints: self.hints(&names, &columns, &named),
+            named,
             sole_instrument: instrument.and_then(sole),
             ctp,
             doubts,
@@ -112,6 +121,22 @@ impl<'a> Preview<'a> {
             kept: keeps_sides.then(KeptSides::default),
             ..Table::new(delimiter, columns, preamble)
         }))
+    }
+
+    /// The warnings about well-known columns that are not read, last one first.
+    fn hints(&self, names: &Row<'_>, columns: &[Column], named: &NamedColumns) -> Vec<String> {
+        let Some(fields) = self.fields else { return Vec::new() };
+        let mut ignored = IgnoredFields::default();
+        for (at, name) in names.iter().enumerate().filter(|(at, _)| columns[*at] == Column::Skipped) {
+            if !header::is_size(name) && named.0.iter().all(|(read, _)| *read != at) {
+                ignored.note(&String::from_utf8_lossy(name));
+            }
+        }
+        named.0.iter().for_each(|(_, field)| ignored.forget(field));
+
+        let mut hints: Vec<_> = ignored.warnings(fields).collect();
+        hints.reverse();
+        hints
     }
 
     /// The number of the header's last line. Some tables have rows of units or types below the names, which are at index `at`.
@@ -134,7 +159,7 @@ impl<'a> Preview<'a> {
         self.lines.iter().enumerate().find_map(|(at, line)| {
             let known = |delimiter: &Delimiter| {
                 let cells: Row<'_> = Cells::new(line, *delimiter).collect();
-                let known = header::known_names(&cells)?;
+                let known = header::known_names(&cells, self.fields.unwrap_or(&FieldNames::default()))?;
                 Some((*delimiter != Delimiter::Blanks, known, *delimiter))
             };
             let best =

@@ -5,14 +5,16 @@ use smallvec::SmallVec;
 use super::{
     TableError,
     columns::Column,
-    ctp::CtpTimes,
+    ctp::{self, CtpTimes},
     detect::Source,
-    instruments, numbers,
+    instruments,
+    named::{NamedColumns, field_of},
+    numbers,
     status::StatusColumns,
     times,
     trades::{self, TradeLayout, TradeRows},
 };
-use crate::{Field, rejection::excerpt};
+use crate::{Field, named::FieldNames, rejection::excerpt};
 
 /// The meaning of a name.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -29,6 +31,8 @@ enum Meaning {
     Bar,
     /// A sign that the rows are changes of an order book.
     Order,
+    /// A named field that the node reads.
+    Named,
     /// A known column that quotes do not need.
     Other,
     Unknown,
@@ -183,6 +187,14 @@ impl Meaning {
         }
     }
 
+    /// The same if the node reads these named fields. They do not replace a column that is read otherwise.
+    fn among(name: &[u8], fields: &FieldNames) -> Self {
+        match Self::of(name) {
+            Self::Other | Self::Unknown if field_of(name, fields).is_some() => Self::Named,
+            meaning => meaning,
+        }
+    }
+
     const fn is_price(self) -> bool {
         match self {
             Self::Column(Column::Number(field)) | Self::FirstLevel(field) => field.is_price(),
@@ -239,15 +251,16 @@ pub(super) fn is_known(name: &[u8]) -> bool {
     Meaning::of(name) != Meaning::Unknown || instruments::rank(name).is_some()
 }
 
-/// The number of known names, or `None` if these cells are not a header with a price or a trading status.
-pub(super) fn known_names(cells: &[&[u8]]) -> Option<usize> {
+/// The number of known names, or `None` if these cells are not a header with a price, a named field or a trading status.
+pub(super) fn known_names(cells: &[&[u8]], fields: &FieldNames) -> Option<usize> {
     let starts_with_digit = |cell: &&[u8]| cell.first().is_some_and(u8::is_ascii_digit);
     if cells.len() < 2 || cells.iter().any(starts_with_digit) {
         return None;
     }
     let mut meanings = cells.iter().filter(|cell| !cell.is_empty()).map(|cell| Meaning::of(cell));
-    let known = cells.iter().filter(|cell| !cell.is_empty() && is_known(cell)).count();
-    let has_prices = known > 1 && (meanings.any(Meaning::is_price) || trades::has_actions(cells));
+    let named = cells.iter().filter(|cell| !is_known(cell) && field_of(cell, fields).is_some()).count();
+    let known = named + cells.iter().filter(|cell| !cell.is_empty() && is_known(cell)).count();
+    let has_prices = known > 1 && (named > 0 || meanings.any(Meaning::is_price) || trades::has_actions(cells));
     let is_symbol = |cell: &&[u8]| Meaning::of(cell) == Meaning::Column(Column::Symbol);
     (has_prices || (StatusColumns::find(cells).is_some() && cells.iter().any(is_symbol))).then_some(known)
 }
@@ -285,10 +298,11 @@ pub(super) struct Header {
     /// A column of instruments that stands in for the symbols.
     pub(super) instrument: Option<usize>,
     pub(super) ctp: Option<CtpTimes>,
+    pub(super) named: NamedColumns,
 }
 
 /// Whether all names are those of the product's own layout.
-fn has_own_names(names: &[&[u8]]) -> bool {
+fn has_own_names(names: &[&[u8]], fields: &FieldNames) -> bool {
     const OTHERS: [&str; 5] = ["symbol", "ts", "id", "publisher", "pseq"];
     let of_trades: &[&str] =
         if trades::is_marked(names) { &["trade", "side", "effect", "action", "auction"] } else { &[] };
@@ -297,13 +311,24 @@ fn has_own_names(names: &[&[u8]]) -> bool {
     let of_halts: &[&str] = if has_reason { &StatusColumns::NAMES } else { &[] };
     let own =
         || Field::ALL.iter().map(|field| field.name()).chain(OTHERS).chain(of_trades.iter().chain(of_halts).copied());
-    names.iter().all(|name| name.is_empty() || own().any(|own| name.eq_ignore_ascii_case(own.as_bytes())))
+    let is_own = |name: &[u8]| own().chain(fields.all()).any(|own| name.eq_ignore_ascii_case(own.as_bytes()));
+    names.iter().all(|name| name.is_empty() || is_own(name))
 }
 
 impl Header {
     /// Finds the meaning of each name.
-    pub(super) fn new(names: &[&[u8]], first_value: FirstValue<'_>, source: Source) -> Result<Self, TableError> {
-        let mut meanings: SmallVec<[Meaning; 16]> = names.iter().map(|name| Meaning::of(name)).collect();
+    pub(super) fn new(
+        names: &[&[u8]],
+        first_value: FirstValue<'_>,
+        source: Source,
+        fields: &FieldNames,
+    ) -> Result<Self, TableError> {
+        let is_ctp = CtpTimes::find(names).is_some();
+        let names: SmallVec<[&[u8]; 16]> =
+            names.iter().map(|name| if is_ctp { ctp::field_name(name, fields) } else { name }).collect();
+        let names = names.as_slice();
+
+        let mut meanings: SmallVec<[Meaning; 16]> = names.iter().map(|name| Meaning::among(name, fields)).collect();
         settle_levels(&mut meanings);
         let instrument = settle_instrument(names, &mut meanings, first_value);
         // A body with a column of symbols is accepted without these times, which have no zone.
@@ -314,6 +339,8 @@ impl Header {
         if is_trade && !trades::has_actions(names) {
             refuse_other_tables(names, &meanings, first_value)?;
         }
+        let has_only_fields = is_trade && meanings.contains(&Meaning::Named) && !meanings.contains(&Meaning::Price);
+        let is_trade = is_trade && !has_only_fields;
         let is_metatrader = names.iter().any(|name| name.starts_with(b"<") && name.ends_with(b">"));
         let times = times_by_rank(&meanings, first_value, source);
         let time = times.first().map(|(rank, _)| *rank);
@@ -332,6 +359,7 @@ impl Header {
             has_lost_trades: false,
             instrument,
             ctp,
+            named: named_columns(names, &meanings, fields)?,
         };
         for (name, meaning) in names.iter().zip(&meanings) {
             let column = match *meaning {
@@ -354,7 +382,7 @@ impl Header {
                     Column::Skipped
                 }
                 // Other tables number their rows. The second file would have the same numbers, and all its quotes would be duplicates.
-                Meaning::Column(Column::Id) if !has_own_names(names) => {
+                Meaning::Column(Column::Id) if !has_own_names(names, fields) => {
                     header.ignored.push(excerpt(name));
                     Column::Skipped
                 }
@@ -362,7 +390,7 @@ impl Header {
                 Meaning::Price if is_trade => Column::Number(Field::Last),
                 Meaning::Size if is_trade || is_metatrader => Column::Number(Field::LastSize),
                 Meaning::Size
-                    if (has(Column::Number(Field::Last)) || meanings.contains(&Meaning::Price))
+                    if (has_only_fields || has(Column::Number(Field::Last)) || meanings.contains(&Meaning::Price))
                         && !has(Column::Number(Field::LastSize)) =>
                 {
                     header.ignored.push(excerpt(name));
@@ -409,6 +437,28 @@ impl Header {
             format!("columns {first:?} and {second:?} mean the same; remove or rename one of them")
         }))
     }
+}
+
+fn named_columns(names: &[&[u8]], meanings: &[Meaning], fields: &FieldNames) -> Result<NamedColumns, TableError> {
+    let mut columns = NamedColumns::default();
+    for (at, name) in names.iter().enumerate().filter(|(at, _)| meanings[*at] == Meaning::Named) {
+        let field = field_of(name, fields).unwrap_or_default();
+        if columns.0.iter().any(|(_, earlier)| earlier == field) {
+            return Err(TableError::new(format!("two columns mean {field}; remove or rename one of them")));
+        }
+        columns.0.push((at, field.into()));
+    }
+    Ok(columns)
+}
+
+/// Whether a column with this name can have a meaning of its own, so that it cannot be a named field.
+pub(crate) fn is_read_in_tables(name: &str) -> bool {
+    !matches!(Meaning::of(name.as_bytes()), Meaning::Other | Meaning::Unknown) || trades::is_known(name.as_bytes())
+}
+
+/// Whether a name can be the size of a trade. Such a column has its own warnings.
+pub(super) fn is_size(name: &[u8]) -> bool {
+    Meaning::of(name) == Meaning::Size
 }
 
 /// The rank and index of each column with times, best first. In a file, a column that is empty in the first rows is not the best one.

@@ -22,6 +22,7 @@ mod header;
 mod instruments;
 mod keep;
 mod lean;
+mod named;
 mod numbers;
 pub(crate) mod reader;
 pub(crate) mod records;
@@ -41,6 +42,7 @@ mod zone;
 
 use smol_str::SmolStr;
 
+pub(crate) use self::header::is_read_in_tables;
 use self::{
     cells::{Cells, Delimiter},
     columns::Column,
@@ -49,6 +51,7 @@ use self::{
     header::SpareTime,
     instruments::SoleInstrument,
     keep::KeptSides,
+    named::NamedColumns,
     numbers::Notation,
     row_ids::RowIds,
     scale::FixedPoint,
@@ -65,7 +68,7 @@ pub use self::{
     row::{CSV_HEADER, CSV_TRADE_COLUMNS, RowTime, TableRecord, TableRow},
 };
 pub use crate::decode::trade::TradeFields;
-use crate::{Field, Rejection, SymbolError, TradeAction, parse_whole, rejection::excerpt};
+use crate::{Field, Rejection, SymbolError, TradeAction, named::FieldNames, parse_whole, rejection::excerpt};
 
 /// The number of first lines that [`Table::detect`] needs. More lines are allowed.
 pub const FIRST_LINES: usize = 50;
@@ -104,6 +107,9 @@ pub struct Table {
     kept: Option<KeptSides>,
     trades: Option<TradeRows>,
     status: Option<StatusColumns>,
+    named: NamedColumns,
+    /// How to send the well-known columns that are not read.
+    hints: Vec<String>,
     /// `None` if trades without an id get none.
     row_ids: Option<RowIds>,
     sole_instrument: Option<SoleInstrument>,
@@ -129,8 +135,18 @@ impl Table {
         file_name: Option<&str>,
         columns: Option<&Columns>,
     ) -> Result<Self, TableError> {
+        Self::detect_with_fields(first_lines, file_name, columns, None)
+    }
+
+    /// The same if the columns of these named fields are read too.
+    fn detect_with_fields(
+        first_lines: &[&[u8]],
+        file_name: Option<&str>,
+        columns: Option<&Columns>,
+        fields: Option<&FieldNames>,
+    ) -> Result<Self, TableError> {
         check_width(first_lines)?;
-        let preview = Preview::new(first_lines);
+        let preview = Preview::new(first_lines, fields);
         let default = Columns::default();
         let options = columns.unwrap_or(&default);
         let mut table = if !options.columns.is_empty() {
@@ -154,11 +170,11 @@ impl Table {
     ///
     /// # Errors
     /// If there is no such header, or its names contradict each other.
-    pub(crate) fn with_header(first_lines: &[&[u8]]) -> Result<Self, TableError> {
+    pub(crate) fn with_header(first_lines: &[&[u8]], fields: &FieldNames) -> Result<Self, TableError> {
         const RULE: &str = "the first row must name the columns, including symbol and a price";
         const NAMES: &str = "symbol, bid, ask, bid_size, ask_size, last, last_size, ts, id, publisher, pseq";
         check_width(first_lines)?;
-        let preview = Preview::new(first_lines);
+        let preview = Preview::new(first_lines, Some(fields));
         let Some(table) = preview.with_header(Source::Body)? else {
             // The escapes of a binary body would be longer than the rest of the message.
             let name = preview.unknown_name().map(|name| name.replace(char::is_control, "\u{fffd}"));
@@ -207,6 +223,8 @@ impl Table {
             kept: None,
             trades: None,
             status: None,
+            named: NamedColumns::default(),
+            hints: Vec::new(),
             row_ids: None,
             sole_instrument: None,
             ctp: None,
@@ -347,13 +365,22 @@ impl Table {
             self.preamble -= 1;
             return Ok(false);
         }
-        let TableRecord { row, trade, status } = record;
+        let TableRecord { row, trade, status, named } = record;
         *row = TableRow::default();
         if let Some(columns) = self.status {
             *status = columns.read(Cells::new(line, self.delimiter));
         }
-        match self.read(line, row, trade) {
+        let mut read = self.read(line, row, trade);
+        if !self.named.0.is_empty() {
+            read = read
+                .and_then(|()| self.named.read(Cells::new(line, self.delimiter), self.notation).map(|it| *named = it));
+        }
+        match read {
             Ok(()) if status.is_some() && row.numbers.iter().all(Option::is_none) => Ok(true),
+            Ok(()) if !named.is_empty() && row.numbers.iter().all(Option::is_none) && !is_change(trade.as_ref()) => {
+                *trade = None;
+                Ok(!self.is_total(line))
+            }
             Ok(())
                 if (row.is_blank() && !is_change(trade.as_ref()))
                     || (row.numbers.iter().all(Option::is_none) && is_ruler(line)) =>

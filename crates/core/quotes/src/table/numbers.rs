@@ -1,8 +1,10 @@
 //! Numbers with decimal commas, thousands separators and fixed-point prices.
 
+use std::{borrow::Cow, fmt::Display};
+
 use smallvec::SmallVec;
 
-use crate::{Decimal, DecimalError, Field, Rejection, decode, parse_whole, rejection::excerpt};
+use crate::{Decimal, DecimalError, Field, Rejection, decode, named::DayFigure, parse_whole, rejection::excerpt};
 
 /// The decimal sign of a table.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -39,6 +41,35 @@ impl Notation {
         }
         shifted(number, self.shift).map(Some).ok_or_else(|| Rejection::number(field, DecimalError::TooManyDigits, cell))
     }
+
+    /// The cell of a named field as a plain number. `None` if it says that there is no number.
+    pub(super) fn named<'a>(self, name: &str, cell: &'a [u8]) -> Result<Option<Cow<'a, [u8]>>, Rejection> {
+        let text = self.signed(name, cell)?;
+        let is_fixed_point = self.shift > 0 && DayFigure::named(name).is_some_and(DayFigure::is_price);
+        let price = text.as_deref().filter(|_| is_fixed_point).and_then(|text| Decimal::parse(text).ok());
+        let Some(price) = price else { return Ok(text) };
+
+        let too_long = || Rejection::malformed(format!("{name} has too many digits: {}", excerpt(cell)));
+        Ok(Some(shifted(price, self.shift).ok_or_else(too_long)?.to_string().into_bytes().into()))
+    }
+
+    /// The same cell with a decimal point and without separators.
+    fn signed<'a>(self, name: &str, cell: &'a [u8]) -> Result<Option<Cow<'a, [u8]>>, Rejection> {
+        if is_no_number(cell) {
+            return Ok(None);
+        }
+
+        let unsigned = ["-", "\u{2212}"].iter().find_map(|sign| cell.strip_prefix(sign.as_bytes()));
+        let digits = unsigned.unwrap_or(cell);
+        let is_plain = (self.decimals == Decimals::Point || !cell.contains(&b'.')) && Decimal::parse(digits).is_ok();
+        let sign = if unsigned.is_some() { "-" } else { "" };
+        Ok(Some(match separated(digits, self.decimals) {
+            _ if is_plain => [sign.as_bytes(), digits].concat().into(),
+            Separated::Number(number) => format!("{sign}{number}").into_bytes().into(),
+            Separated::Ambiguous => return Err(ambiguous(name, cell)),
+            Separated::No => cell.into(),
+        }))
+    }
 }
 
 /// Whether a cell has no number.
@@ -60,7 +91,7 @@ fn is_near_i64_max(cell: &[u8]) -> bool {
     parse_whole(cell).is_some_and(|number| number / 10_u64.pow(13) == i64::MAX.unsigned_abs() / 10_u64.pow(13))
 }
 
-fn ambiguous(field: Field, cell: &[u8]) -> Rejection {
+fn ambiguous(field: impl Display, cell: &[u8]) -> Rejection {
     let seen = excerpt(cell);
     let (decimal, whole) = (seen.replace(',', "."), seen.replace([',', '.'], ""));
     Rejection::malformed(format!(

@@ -3,7 +3,7 @@
 use smol_str::SmolStr;
 
 use super::{Columns, RowTime, Table, TableError, TableRecord, columns::Column, row_ids::RowIds, warnings::Doubt};
-use crate::Rejection;
+use crate::{Rejection, named::FieldNames};
 
 const DAY_NS: i64 = 86_400_000_000_000;
 
@@ -27,6 +27,8 @@ pub struct FileOptions {
     pub columns: Option<Columns>,
     /// The instrument that the user has named.
     pub symbol: Option<SmolStr>,
+    /// The named fields that the node reads. `None` if the caller cannot pass any on.
+    pub fields: Option<FieldNames>,
 }
 
 /// A [`Table`] with the date of its file.
@@ -50,7 +52,9 @@ impl TableReader {
     /// # Errors
     /// If the layout is unknown or ambiguous.
     pub fn open(first_lines: &[&[u8]], options: &FileOptions) -> Result<Self, TableError> {
-        let mut table = Table::detect(first_lines, options.file.name.as_deref(), options.columns.as_ref())?;
+        let FileOptions { file, columns, fields, .. } = options;
+        let mut table =
+            Table::detect_with_fields(first_lines, file.name.as_deref(), columns.as_ref(), fields.as_ref())?;
         if let Some(sole) = &table.sole_instrument
             && (options.symbol.is_some() || (options.file.symbol.is_some() && !sole.is_symbol))
         {

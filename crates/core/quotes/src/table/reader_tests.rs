@@ -18,6 +18,7 @@ fn file(name: &str, columns: &str) -> FileOptions {
         },
         columns: (!columns.is_empty()).then(|| columns.parse().unwrap()),
         symbol: None,
+        fields: None,
     }
 }
 
@@ -172,4 +173,14 @@ proptest! {
         prop_assert_eq!(of_file.len(), text.lines().count());
         prop_assert_eq!(of_file, split_records(text.as_bytes(), ANY_DELIMITER).collect::<Vec<_>>());
     }
+}
+
+#[test]
+fn fixed_point_scale_applies_to_the_prices_of_the_day() {
+    let fields = crate::named::FieldNames::new(&["delta".to_owned()], true).ok();
+    let options = FileOptions { fields, ..file("x.csv", "scale=100") };
+    let show = |record: &TableRecord| Vec::from_iter(record.named.assignments()).join(" ");
+
+    let text = "symbol,last,previous_close,day_volume,delta\nA,1250,1225,300,50\n";
+    check(text, &options, show, &["previous_close=12.25 day_volume=300 delta=50"]);
 }

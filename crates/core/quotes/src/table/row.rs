@@ -5,7 +5,7 @@ use smol_str::SmolStr;
 use super::TradeFields;
 use crate::{
     Decimal, Field, QuoteFields, Rejection, Symbol, TradeEffect, TradeSide, decimal::write_integer, decode,
-    halt::TradingStatus,
+    halt::TradingStatus, named::NamedFields,
 };
 
 /// The time of a row in nanoseconds.
@@ -44,6 +44,7 @@ pub struct TableRecord {
     /// `None` for a quote.
     pub trade: Option<TradeFields>,
     pub(crate) status: Option<TradingStatus>,
+    pub(crate) named: NamedFields,
 }
 
 impl TableRecord {

@@ -40,7 +40,7 @@ impl Doubts {
 impl Table {
     /// The next warning that has not been reported.
     pub(crate) fn next_warning(&mut self) -> Option<String> {
-        let doubt = *self.doubts.all.get(self.doubts.reported)?;
+        let Some(&doubt) = self.doubts.all.get(self.doubts.reported) else { return self.hints.pop() };
         self.doubts.reported += 1;
         let text = match doubt {
             Doubt::UnreadColumns => return Some(format!("these columns are not read: {}", self.ignored.join(", "))),

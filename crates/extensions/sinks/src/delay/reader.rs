@@ -81,7 +81,7 @@ impl DelayReader {
             let path = folder.join(format!("{}.cursor", delay.as_secs()));
             let not_due = || log.position_at(now_us - delay.as_secs().cast_signed() * 1_000_000);
             let start = saved.get(&path).or(oldest).copied().map_or_else(not_due, Ok)?;
-            let mut reader = log.reader(start).with_halts();
+            let mut reader = log.reader(start).with_all_ticks();
             reader.set_unreadable(Unreadable::Skip);
             let holes: Vec<_> = all_holes.iter().copied().filter(|hole| *hole >= start).collect();
             // A node must start on a full disk. `advance` reports it.
@@ -173,9 +173,8 @@ impl DelayReader {
     }
 
     fn delayed(&self, position: Position, tick: Tick, losses: &mut Losses) -> Option<DelayedTick> {
-        let status = tick.logged_status();
         // Any other tick without a stamp changed nothing when it was recorded.
-        if (tick.stamp.seq == 0 && status.is_none())
+        if (tick.stamp.seq == 0 && !tick.is_without_prices())
             || self.delays.of_original(tick.symbol.as_str()) != Some(self.delay)
         {
             return None;
@@ -184,14 +183,14 @@ impl DelayReader {
         losses.unnamed += u64::from(symbol.is_none());
         let publisher = copy_publisher(self.log.run_of(position).unwrap_or_else(|| self.log.id()).0);
         let mark = Some(PublisherMark { publisher, pseq: position + 1 });
-        let copy = match status {
-            Some(status) => {
-                Quote::new_status(QuoteFields { ts: Some(tick.accepted_us), mark, ..QuoteFields::new(symbol?) }, status)
-            }
-            None => {
-                let repeated = Tick { ts: Some(tick.bar_time()), mark, ..tick.clone() };
-                quote_of(repeated, self.reader.auction_at(position), symbol?, 0)
-            }
+        let without_prices = |symbol, ts| QuoteFields { ts: Some(ts), mark: mark.clone(), ..QuoteFields::new(symbol) };
+        let copy = if let Some(status) = tick.logged_status() {
+            Quote::new_status(without_prices(symbol?, tick.accepted_us), status)
+        } else if let Some(fields) = tick.logged_fields() {
+            Quote::with_named_fields(without_prices(symbol?, tick.bar_time()), fields, Quote::new)
+        } else {
+            let repeated = Tick { ts: Some(tick.bar_time()), mark, ..tick.clone() };
+            quote_of(repeated, self.reader.auction_at(position), symbol?, 0)
         };
         losses.missing += u64::from(copy.is_err());
         Some(DelayedTick { position, tick, copy: copy.ok()? })

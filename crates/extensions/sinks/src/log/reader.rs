@@ -63,19 +63,18 @@ pub struct LogReader {
     decoded: VecDeque<Tick>,
     /// The ticks of that block that are from auctions.
     auctions: BTreeMap<Position, Auction>,
-    reads_halts: bool,
+    reads_all: bool,
 }
 
 impl LogReader {
     pub(super) fn new(folder: &Path, status: watch::Receiver<LogStatus>, position: Position) -> Self {
         let blocks = BlockReader::new(folder, status.borrow().id.0);
-        Self { blocks, status, position, decoded: VecDeque::new(), auctions: BTreeMap::new(), reads_halts: false }
+        Self { blocks, status, position, decoded: VecDeque::new(), auctions: BTreeMap::new(), reads_all: false }
     }
 
-    /// Also returns the ticks of halts and resumptions, which [`Tick::logged_status`] recognises. Other readers skip
-    /// their positions.
-    pub(crate) fn with_halts(self) -> Self {
-        Self { reads_halts: true, ..self }
+    /// Also returns the [ticks without prices](Tick::is_without_prices). Other readers skip their positions.
+    pub(crate) fn with_all_ticks(self) -> Self {
+        Self { reads_all: true, ..self }
     }
 
     /// Sets the reaction to a read error of the disk.
@@ -89,14 +88,14 @@ impl LogReader {
         self.position
     }
 
-    /// Reads up to `ticks_max` ticks before the position `until`, and stops at the end of a block or before a trading halt. This blocks on the file system.
+    /// Reads up to `ticks_max` ticks before the position `until`, and stops at the end of a block or before a tick without prices. This blocks on the file system.
     ///
     /// # Errors
     /// If a segment cannot be read. The call can be repeated.
     pub fn read(&mut self, ticks_max: usize, until: Position) -> Result<LogRead, LogError> {
         let until = until.min(self.status.borrow().end);
-        let reads_halts = self.reads_halts;
-        let is_skipped = |tick: &Tick| !reads_halts && tick.logged_status().is_some();
+        let reads_all = self.reads_all;
+        let is_skipped = |tick: &Tick| !reads_all && tick.is_without_prices();
         loop {
             if self.position >= until {
                 return Ok(LogRead::End);

@@ -149,7 +149,7 @@ async fn halts_keep_their_order_and_reach_only_readers_that_ask() {
     log.flush().await;
     let describe = |tick: &Tick| tick.logged_status().map_or(tick.stamp.seq.to_string(), |it| it.texts().join("/"));
     let read = |reader| Vec::from_iter(read_all(reader).0.iter().map(describe));
-    assert_eq!(read(log.reader(0).with_halts()), ["halted/T1: news", "1", "trading/", "2", "halted/"]);
+    assert_eq!(read(log.reader(0).with_all_ticks()), ["halted/T1: news", "1", "trading/", "2", "halted/"]);
     assert_eq!(read(log.reader(0)), ["1", "2"]);
     let mut reader = log.reader(2);
     assert!(matches!(reader.read(9, Position::MAX).unwrap(), LogRead::Ticks { first: 3, .. }));

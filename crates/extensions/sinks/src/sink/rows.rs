@@ -1,11 +1,13 @@
-//! The columns of quotes, trades and bars.
+//! The columns of quotes, trades, named fields and bars.
 
 use tickwire_market::{
     Decimal, LastTrade, Sides, Symbol, Tick, TickKind, TradeAction, TradeTick,
     bars::{AnyBar, BarPrice, Interval},
+    unstable::NamedFields,
 };
 
 use super::format::{Column, Row, RowWriter};
+use crate::unstable::PointTime;
 
 const SYMBOL: Column = Column("symbol", 1);
 
@@ -85,6 +87,38 @@ impl Row for KeyedRow<'_> {
         }
         let number = digits.bytes().fold(0, |number, digit| (10 * number + u64::from(digit - b'0')) % PLACES);
         point_time(self.0.ts.unwrap_or(self.0.accepted_us), (u64::from(checksum.sum()) + number) % PLACES)
+    }
+}
+
+/// A value of a named field.
+pub(super) struct FieldRow<'a> {
+    pub(super) tick: &'a Tick,
+    pub(super) field: NamedFields,
+    pub(super) time: PointTime,
+    pub(super) serial: u64,
+}
+
+impl Row for FieldRow<'_> {
+    fn write(&self, writer: &mut impl RowWriter) {
+        writer.label(SYMBOL, self.tick.symbol.as_str());
+        for (name, value) in self.field.iter() {
+            writer.label(Column("field", 2), name);
+            if let Some(value) = value {
+                writer.number(Column("value", 3), |out| out.extend_from_slice(value.to_string().as_bytes()));
+            }
+        }
+        if let Some(ts) = self.tick.ts {
+            writer.time(Column("ts", 8), ts);
+        }
+        writer.time(Column("accepted_us", 20), self.tick.accepted_us);
+    }
+
+    /// With the publisher's time, a repeated value replaces its point.
+    fn time_ns(&self) -> i64 {
+        match self.tick.ts.filter(|_| self.time == PointTime::Published) {
+            Some(ts) => ts.saturating_mul(1_000),
+            None => point_time(self.tick.accepted_us, self.serial),
+        }
     }
 }
 

@@ -23,19 +23,21 @@ pub enum SinkSource {
     Bars(Interval),
     /// The start and the end of each session.
     Sessions,
+    /// Each value of a named field in the tick log.
+    Fields,
 }
 
 impl SinkSource {
     /// The value of the setting.
     #[must_use]
     pub fn name(self) -> &'static str {
-        self.released().map_or("sessions", What::name)
+        self.released().map_or(if self == Self::Fields { "fields" } else { "sessions" }, What::name)
     }
 
     /// Whether the rows come from the tick log.
     #[must_use]
     pub fn reads_tick_log(self) -> bool {
-        self.released().is_some_and(What::reads_log)
+        self == Self::Fields || self.released().is_some_and(What::reads_log)
     }
 
     /// The same source as a `What`, if that has a variant for it.
@@ -46,7 +48,7 @@ impl SinkSource {
             Self::Trades => Some(What::Trades),
             Self::Latest => Some(What::Latest),
             Self::Bars(interval) => Some(What::Bars(interval)),
-            Self::Sessions => None,
+            Self::Sessions | Self::Fields => None,
         }
     }
 }
@@ -73,7 +75,7 @@ impl Logs {
     /// The end of the log from which a source reads.
     pub(super) fn end_of(&self, source: SinkSource) -> Option<Position> {
         match source {
-            SinkSource::Quotes | SinkSource::Trades => self.ticks.as_ref().map(TickLog::end),
+            SinkSource::Quotes | SinkSource::Trades | SinkSource::Fields => self.ticks.as_ref().map(TickLog::end),
             SinkSource::Sessions => self.sessions.as_deref().map(SessionLog::end),
             SinkSource::Latest | SinkSource::Bars(_) => None,
         }

@@ -184,12 +184,11 @@ impl SinkTask {
                 let log = self.session_log.clone().ok_or_else(|| Failure::new(FailureCode::Misconfigured, message))?;
                 Arc::new(Mutex::new(blocking(move || SessionRows::open(config, progress, log)).await?))
             }
-            SinkSource::Quotes | SinkSource::Trades => {
+            SinkSource::Quotes | SinkSource::Trades | SinkSource::Fields => {
                 let message = "the node was started without a tick log; restart it";
                 let log = log.ok_or_else(|| Failure::new(FailureCode::Misconfigured, message))?;
-                Arc::new(Mutex::new(
-                    blocking(move || TickRows::open(config, progress, log, newest)).await?.with_time(self.time),
-                ))
+                let rows = blocking(move || TickRows::open(config, progress, log, newest)).await?.with_time(self.time);
+                Arc::new(Mutex::new(if self.source == SinkSource::Fields { rows.of_fields() } else { rows }))
             }
             SinkSource::Latest => {
                 Arc::new(Mutex::new(SampledRows::new(LatestSampler, config, progress, market, clock)))

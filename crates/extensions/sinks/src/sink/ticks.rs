@@ -1,4 +1,4 @@
-//! Reads the rows of quotes and trades from the tick log.
+//! Reads the rows of quotes, trades and named fields from the tick log.
 
 use std::sync::Arc;
 
@@ -11,7 +11,7 @@ use super::{
     delivery::SUSPECTS_MAX,
     failure::{Failure, FailureCode},
     log_position::{LogBounds, LogPosition, cursor_path},
-    rows::{KeyedRow, TickRow},
+    rows::{FieldRow, KeyedRow, TickRow},
     status::Progress,
 };
 use crate::{
@@ -33,6 +33,8 @@ pub(super) struct TickRows {
     config: Arc<SinkConfig>,
     progress: Arc<Progress>,
     time: PointTime,
+    /// Whether the rows are named fields, whatever the released setting says.
+    has_fields: bool,
     log: TickLog,
     reader: LogReader,
     position: LogPosition,
@@ -60,9 +62,10 @@ impl TickRows {
         log.unsent().set_position(&config.name, position.cursor().next);
 
         Ok(Self {
-            reader: log.reader(position.cursor().next),
+            reader: log.reader(position.cursor().next).with_all_ticks(),
             unconfirmed: BatchBuilder::default(),
             time: PointTime::Accepted,
+            has_fields: false,
             gaps_counted: 0,
             read_failures: 0,
             config,
@@ -76,18 +79,29 @@ impl TickRows {
         Self { time, ..self }
     }
 
+    pub(super) fn of_fields(self) -> Self {
+        Self { has_fields: true, ..self }
+    }
+
+    fn is_wanted(&self, tick: &Tick) -> bool {
+        let has_kind = || matches!(tick.kind, TickKind::Trade(_)) == (self.config.what == What::Trades);
+        tick.is_without_prices() == self.has_fields
+            && (self.has_fields || has_kind())
+            && self.config.includes(&tick.symbol, tick.is_copy())
+    }
+
     fn append(&self, builder: &mut BatchBuilder, first: Position, ticks: &[Tick]) {
-        let wants_trades = self.config.what == What::Trades;
-        for (position, tick) in (first..).zip(ticks) {
-            if matches!(tick.kind, TickKind::Trade(_)) == wants_trades
-                && self.config.includes(&tick.symbol, tick.is_copy())
-            {
-                let run = self.log.run_of(position).unwrap_or_else(|| self.log.id());
-                let key = RowKey { symbol: tick.symbol.clone(), run, position };
-                match self.time {
-                    PointTime::Accepted => builder.push(&self.config.format, key, &TickRow { tick, serial: position }),
-                    PointTime::Published => builder.push(&self.config.format, key, &KeyedRow(tick)),
+        let format = &self.config.format;
+        for (position, tick) in (first..).zip(ticks).filter(|(_, tick)| self.is_wanted(tick)) {
+            let run = self.log.run_of(position).unwrap_or_else(|| self.log.id());
+            let key = RowKey { symbol: tick.symbol.clone(), run, position };
+            match self.time {
+                time if self.has_fields => {
+                    let row = tick.logged_fields().map(|field| FieldRow { tick, field, time, serial: position });
+                    row.into_iter().for_each(|row| builder.push(format, key.clone(), &row));
                 }
+                PointTime::Accepted => builder.push(format, key, &TickRow { tick, serial: position }),
+                PointTime::Published => builder.push(format, key, &KeyedRow(tick)),
             }
         }
     }
@@ -106,7 +120,7 @@ impl RowSource for TickRows {
         let mut builder = std::mem::take(&mut self.unconfirmed);
         let is_continued = builder.rows() > 0;
         if !is_continued && self.reader.position() != next {
-            self.reader = self.log.reader(next);
+            self.reader = self.log.reader(next).with_all_ticks();
         }
         self.reader.set_unreadable(if self.read_failures < READ_ATTEMPTS {
             Unreadable::Fail

@@ -24,6 +24,7 @@ fn decoder(format: Format) -> Decoder {
         publisher: "p".into(),
         uses_message_ids: false,
         quotes_max: 3,
+        names: FieldNames::default(),
     }
 }
 

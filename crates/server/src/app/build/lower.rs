@@ -11,6 +11,7 @@ use tickwire_market::{
     Clock, Market, MarketConfig, MarketSeams, Symbols, TickRecorder, UpdateTap,
     bars::{Bars, BarsWorkers},
     statistics::StatisticsReader,
+    unstable::DayRules,
 };
 use tickwire_presence::Presence;
 use tickwire_pubsub::{PubSub, Tracer, requests::PeerClient};
@@ -165,6 +166,13 @@ fn quotes(plan: &Plan<'_>, runtime: &Runtime, hooks: &Hooks) -> Result<(Arc<Quot
     taps.extend_from_slice(&hooks.taps);
 
     let market = market(plan, hooks, pubsub, taps);
+    let fields = settings.field_names.clone();
+    let rules = DayRules { calendar: config.bars.calendar.clone(), prices: settings.bar_prices.clone(), fields };
+    match hooks.site {
+        None => market.keep_days(rules, &bars, &trade_bars),
+        Some(_) => market.set_day_rules(rules),
+    }
+
     let is_saved = config.store.place.is_some() && hooks.site.is_none();
     let acquisition = Acquisition::new(market.clone(), peers.clone(), bars.clone(), trade_bars.clone(), is_saved);
     let quotes = Arc::new(Quotes {

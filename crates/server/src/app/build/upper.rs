@@ -22,6 +22,7 @@ use crate::{
     },
     topics::{
         aggregates::{AbsentNodes, DerivedSource},
+        rows::Rows,
         watchlist::Watchlists,
     },
 };
@@ -39,10 +40,12 @@ pub(crate) fn build_node(
     let bars = bar_history(&core, config, &persistence);
     let absent_nodes = absent_nodes(&core, Arc::clone(&persistence));
     let derived_source = Arc::new(DerivedSource::new(Arc::clone(&core.quotes), core.settings.clone(), absent_nodes));
+    let rows = Rows::new(Arc::clone(&core.quotes));
     let watchlists = Watchlists::new(
         &core.pubsub,
         core.layout.io_threads(),
         Arc::clone(&core.catalog),
+        Arc::clone(&rows),
         core.settings.clone(),
         core.lifecycle.backend.clone(),
     );
@@ -55,7 +58,8 @@ pub(crate) fn build_node(
         .map_err(BuildError::of("the socket workers"))?;
     core.user_sessions.watch(&workers);
     let disconnects = Arc::new(Disconnects::new(core.peers.clone(), workers.clone(), core.settings.clone(), sessions));
-    let parts = NodeParts { core, workers, connect_hook, disconnects, persistence, bars, derived_source, watchlists };
+    let parts =
+        NodeParts { core, workers, connect_hook, disconnects, persistence, bars, derived_source, rows, watchlists };
     Ok(Arc::new(parts.into()))
 }
 

@@ -379,6 +379,17 @@ fn start_exchanges() -> Vec<Exchange> {
     ]
 }
 
+fn row_exchanges() -> Vec<Exchange> {
+    let (added, removed) = (vec!["A".into()], vec!["B".into()]);
+    let follow = pb::ServerFollowRows { number: 1, follower: 2, added, removed, lacks_answer: true };
+    let polled = pb::server_changed_rows::Row { symbol: "A".into(), day: "{}".into(), ..Default::default() };
+    let stamp = Some(tickwire_pubsub::wire::stamp_to_wire(tickwire_pubsub::Stamp::default()));
+    let rows =
+        vec![pb::server_changed_rows::Row { quote: "q".into(), fields: "f".into(), stamp, ..polled.clone() }, polled];
+    let changed = pb::ServerChangedRows { rows, unavailable: vec!["C".into()], is_unknown: true, has_more: true };
+    vec![Exchange(Lane::Bulk, Asked::FollowRows(follow), Answered::ChangedRows(changed))]
+}
+
 fn exchanges() -> impl Iterator<Item = Exchange> {
     [
         control_exchanges,
@@ -394,6 +405,7 @@ fn exchanges() -> impl Iterator<Item = Exchange> {
         catch_up_exchanges,
         session_exchanges,
         start_exchanges,
+        row_exchanges,
     ]
     .into_iter()
     .flat_map(|exchanges| exchanges())
@@ -424,6 +436,7 @@ fn messages_have_the_bytes_of_the_generated_types() {
             Asked::Derived(_) => exchange.check::<ReadDerived>(),
             Asked::BarRows(_) => exchange.check::<ReadBarRows>(),
             Asked::RecentRows(_) => exchange.check::<tickwire_history::ReadRecentRows>(),
+            Asked::FollowRows(_) => exchange.check::<crate::topics::rows::wire::FollowRows>(),
             Asked::Observe(_) => exchange.check::<ViewQuery>(),
             // The broker compares its own messages.
             Asked::Mqtt(_) => {}

@@ -22,7 +22,7 @@ const EDITIONS: [(&str, Defaults); 2] = [
             ("sink[].time", r#""ts""#),
         ],
     ),
-    ("2027", &[]),
+    ("2027", &[("market.exchange_day", "true")]),
 ];
 
 /// Reads the key, and gives its defaults to all settings that are read afterwards.

@@ -18,6 +18,7 @@ use tickwire_market::{
         unstable::{BookOptions, LiveOptions, Scaled, Venue, WebSocketFeed},
     },
     table::{Columns, TableError},
+    unstable::FieldNames,
 };
 use tickwire_sources::SourceConfig;
 
@@ -59,7 +60,7 @@ pub(super) fn feeds(root: &Section<'_>, mut surroundings: Surroundings<'_>) -> F
         let profile = is_venue.then(|| profile(s));
         let name = s.value("name", profile.as_deref().and_then(file_stem).or(kind.clone()).unwrap_or_default());
         if let Some(profile) = profile {
-            let venue = venue(s, name.clone(), profile);
+            let venue = venue(s, name.clone(), profile, surroundings.field_names);
             s.on_load(|| check_venue(s, &venue, &feeds.venues, &mut writers));
             feeds.venues.push(venue);
         } else if let Some(broker) = kind.as_deref().and_then(BrokerKind::named) {
@@ -221,7 +222,7 @@ fn file_stem(path: &str) -> Option<String> {
     Some(Path::new(path).file_stem()?.to_str()?.to_owned())
 }
 
-fn venue(s: &Section<'_>, name: String, profile: String) -> VenueSettings {
+fn venue(s: &Section<'_>, name: String, profile: String, field_names: &FieldNames) -> VenueSettings {
     VenueSettings {
         name,
         profile,
@@ -233,6 +234,7 @@ fn venue(s: &Section<'_>, name: String, profile: String) -> VenueSettings {
         books: s.value("books", false),
         scales: Scaled::ALL.map(|scaled| (scaled, s.string_map(scaled.key()))),
         live: live(s),
+        field_names: field_names.clone(),
     }
 }
 

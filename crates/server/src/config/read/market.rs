@@ -5,7 +5,7 @@ use std::{path::PathBuf, time::Duration};
 use tickwire_channels::WorkersConfig;
 use tickwire_market::{
     AttractionConfig, MarketConfig, OutOfOrder, Symbol, Symbols, TradesConfig,
-    unstable::{InstrumentColumns, InstrumentsFile},
+    unstable::{FieldNames, InstrumentColumns, InstrumentsFile},
 };
 
 use super::{
@@ -66,6 +66,13 @@ pub(super) fn instruments(s: &Section<'_>) -> Option<InstrumentsSetting> {
         s.warn(KEY, warning);
     }
     Some(InstrumentsSetting { path, columns, file })
+}
+
+pub(super) fn field_names(s: &Section<'_>) -> FieldNames {
+    const KEY: &str = "fields";
+    let declared: Vec<String> = s.value(KEY, Vec::new());
+    let names = FieldNames::new(&declared, s.value("exchange_day", false));
+    names.map_err(|message| s.problem(KEY, message)).unwrap_or_default()
 }
 
 pub(super) fn attract_max(s: &Section<'_>) -> usize {

@@ -66,6 +66,7 @@ fn sink(s: &Section<'_>, has_tick_log: bool) -> Option<SinkSettings> {
         SinkSource::Latest,
         SinkSource::Bars(Interval::Minute),
         SinkSource::Sessions,
+        SinkSource::Fields,
     ];
     let mut source = s.choice("what", SinkSource::Quotes, &sources.map(|it| (it.name(), it)));
     let name = s.value_by("name", source.name().to_owned(), read_name, String::to_toml);
@@ -95,7 +96,7 @@ fn sink(s: &Section<'_>, has_tick_log: bool) -> Option<SinkSettings> {
     connection.sends_in_rounds =
         matches!(broker, Some(BrokerKind::Nats | BrokerKind::RabbitMq)) && s.value("ordered", true);
 
-    // The released field needs a value, although a sink of sessions never reads it.
+    // The released field needs a value, although a sink of sessions or fields never reads it.
     let what = source.released().unwrap_or(What::Latest);
     let config = SinkConfig { name, what, symbols, format, every, batch_rows, start, all_refused, destination };
     Some(SinkSettings { config, connection, time, source })

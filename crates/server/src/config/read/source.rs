@@ -3,7 +3,10 @@
 use std::{collections::HashSet, num::NonZeroU32};
 
 use tickwire_connectors::{BrokerKind, ConnectionSettings, Start};
-use tickwire_market::{decode::decode_csv, parse_ts};
+use tickwire_market::{
+    parse_ts,
+    unstable::{FieldNames, decode_body},
+};
 use tickwire_sinks::{
     log::{TickLogConfig, WhenFull},
     sink::Destination,
@@ -20,6 +23,7 @@ use crate::config::{layers::TreeNode, reader::Section, values::Setting};
 /// The parts of the configuration that a feed must fit.
 pub(super) struct Surroundings<'a> {
     tick_log: Option<&'a TickLogConfig>,
+    pub(super) field_names: &'a FieldNames,
     /// The topics of the sinks.
     written: HashSet<BrokerTopic>,
     /// The topics of the earlier feeds.
@@ -27,12 +31,16 @@ pub(super) struct Surroundings<'a> {
 }
 
 impl<'a> Surroundings<'a> {
-    pub(super) fn new(tick_log: Option<&'a TickLogConfig>, sinks: &[SinkSettings]) -> Self {
+    pub(super) fn new(
+        tick_log: Option<&'a TickLogConfig>,
+        sinks: &[SinkSettings],
+        field_names: &'a FieldNames,
+    ) -> Self {
         let written = sinks.iter().filter_map(|sink| match &sink.config.destination {
             Destination::Broker { connection, topic } => Some(BrokerTopic::new(connection, topic)),
             Destination::Http(_) => None,
         });
-        Self { tick_log, written: written.collect(), read: HashSet::new() }
+        Self { tick_log, field_names, written: written.collect(), read: HashSet::new() }
     }
 }
 
@@ -62,7 +70,7 @@ pub(super) fn source(
         s.problem("topics", "is missing; name at least one topic, stream or queue, for example [\"quotes\"]");
     }
     let group = s.value_by("group", SourceConfig::GROUP.to_owned(), read_name, String::to_toml);
-    let (format, filter) = format(s);
+    let (format, filter) = format(s, surroundings.field_names);
     let ack = ack(s, surroundings.tick_log);
     let (_, start) = s.value_by("start", ("newest".to_owned(), Start::Newest), read_start, |(text, _)| text.to_toml());
     let dead_letters = s.option_by("dead_letters", |node| read_destination(node, kind), String::to_toml);
@@ -120,7 +128,7 @@ fn check_topics(
     }
 }
 
-fn format(s: &Section<'_>) -> (Format, Filter) {
+fn format(s: &Section<'_>, names: &FieldNames) -> (Format, Filter) {
     let formats = [
         ("json", Format::Json(Fields::default())),
         ("ndjson", Format::Ndjson(Fields::default())),
@@ -129,25 +137,25 @@ fn format(s: &Section<'_>) -> (Format, Filter) {
     ];
     let mut format = s.choice("format", Format::Json(Fields::default()), &formats);
     match &mut format {
-        Format::Csv { columns } => *columns = s.option_by("columns", read_columns, String::to_toml),
+        Format::Csv { columns } => *columns = s.option_by("columns", |node| read_columns(node, names), String::to_toml),
         _ => only_with(s, "columns", "format = \"csv\""),
     }
     let (Format::Json(paths) | Format::Ndjson(paths)) = &mut format else {
         only_with(s, "filter", "format = \"json\" or \"ndjson\"");
         only_with(s, "each", "format = \"json\" or \"ndjson\"");
-        if s.has("fields") && fields(s).is_some() {
+        if s.has("fields") && fields(s, names).is_some() {
             s.problem("fields", "only applies to JSON and NDJSON; remove it");
         }
         return (format, Filter::default());
     };
     let filter = Filter::new(s.string_map("filter")).map_err(|error| s.problem("filter", error.to_string()));
-    let fields = fields(s).unwrap_or_default().with_each(s.option_by("each", read_name, String::to_toml));
+    let fields = fields(s, names).unwrap_or_default().with_each(s.option_by("each", read_name, String::to_toml));
     *paths = fields.map_err(|error| s.problem("each", error.to_string())).unwrap_or_default();
     (format, filter.unwrap_or_default())
 }
 
-fn fields(s: &Section<'_>) -> Option<Fields> {
-    Fields::new(s.string_map("fields")).map_err(|error| s.problem("fields", error.to_string())).ok()
+fn fields(s: &Section<'_>, names: &FieldNames) -> Option<Fields> {
+    Fields::with_named(s.string_map("fields"), names).map_err(|error| s.problem("fields", error.to_string())).ok()
 }
 
 fn read_name(node: &TreeNode) -> Result<String, String> {
@@ -160,9 +168,9 @@ fn read_names(node: &TreeNode) -> Result<Vec<String>, String> {
     if is_complete { Ok(names) } else { Err("is not a list of names, for example [\"quotes\"]".to_owned()) }
 }
 
-fn read_columns(node: &TreeNode) -> Result<String, String> {
+fn read_columns(node: &TreeNode, names: &FieldNames) -> Result<String, String> {
     let columns = String::read(node).map_err(|_| "is not a text such as \"symbol,bid,ask\"".to_owned())?;
-    decode_csv(columns.as_bytes(), 1)
+    decode_body(columns.as_bytes(), 1, names)
         .map_err(|error| format!("is not a header such as \"symbol,bid,ask\": {error}"))?;
     Ok(columns)
 }

@@ -201,6 +201,7 @@ impl Cluster {
         for copy in copies {
             self.core.quotes.bars.mark_gap(copy);
             self.core.quotes.trade_bars.mark_gap(copy);
+            self.core.market.mark_day(copy);
         }
     }
 }

@@ -115,8 +115,8 @@ impl Repeater {
         let (to_repeat, mut lost): (Vec<_>, Vec<_>) = report.rejected.iter().partition(|it| it.rejection.retryable());
         let to_repeat: Vec<_> = to_repeat.into_iter().map(|it| tick_of(it).position).collect();
         self.queue.lock().confirm(last, &to_repeat);
-        // A later trading status replaces an overtaken one.
-        lost.retain(|it| tick_of(it).tick.logged_status().is_none() || !is_overtaken(&it.rejection));
+        // A later trading status or value of a field replaces an overtaken one.
+        lost.retain(|it| !tick_of(it).tick.is_without_prices() || !is_overtaken(&it.rejection));
         if let Some(first) = lost.first() {
             self.count_lost(
                 "refused",

@@ -132,7 +132,7 @@ impl Pipelines {
         let is_done = |name: &str| status.iter().any(|sink| sink.name == name && sink.lag_ticks == Some(0));
         let settings = node.settings.load();
         let mut with_cursor = settings.extra.sinks.iter().filter(|sink| match sink.source {
-            SinkSource::Quotes | SinkSource::Trades => self.tick_log.is_some(),
+            SinkSource::Quotes | SinkSource::Trades | SinkSource::Fields => self.tick_log.is_some(),
             SinkSource::Sessions => self.sessions.is_some(),
             SinkSource::Latest | SinkSource::Bars(_) => false,
         });

@@ -95,8 +95,8 @@ pub(super) async fn read(
     if history.bars.is_empty() && history.day.is_none() && history.missing.is_empty() {
         let first = match price {
             Some(BarPrice::Trade) => "trade",
-            Some(BarPrice::Mid) => "quote that has bid and ask",
-            None => "quote that has bid and ask, or its first trade,",
+            Some(BarPrice::Mid) => "quote that has bid and ask, or a last price,",
+            None => "quote that has bid and ask or a last price, or its first trade,",
         };
         check_room(&state, &symbol, history.price).await?;
         let detail = format!("{symbol} has no bars yet; they begin with its first {first} while its market is open.");

@@ -10,6 +10,7 @@ pub(crate) mod compression;
 mod control;
 mod demo;
 mod direct;
+mod fields;
 pub(crate) mod gateway;
 mod import;
 mod large_body;
@@ -119,6 +120,7 @@ fn routes() -> Router<Arc<Node>> {
         .route("/v1/openapi.json", get(openapi::document))
         .route("/v1/quotes", get(quotes::list).post(quotes::publish))
         .route("/v1/quotes/{*symbol}", get(quotes::one).delete(control::remove))
+        .route("/v1/fields", get(fields::read))
         .route("/v1/symbols", get(search::symbols))
         .route("/v1/bars/{*symbol}", get(bars::read).post(import::write))
         .route("/v1/calendar/{*symbol}", get(calendar::read))

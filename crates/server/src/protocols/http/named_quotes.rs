@@ -83,7 +83,7 @@ pub(super) async fn unquoted_entries(state: &Node, symbols: &[Symbol], settings:
         if let Some(halt) = &statistics.halt {
             entry["halt"] = json!(halt);
         }
-        if statistics.has_prices() {
+        if statistics.has_figures() {
             entry["stats"] = payload::statistics_value(&statistics);
         }
         entry

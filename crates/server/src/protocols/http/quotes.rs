@@ -14,8 +14,8 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 use tickwire_market::{
     Batch, Latest, LatestError, Market, Rejected, Symbol,
-    decode::{BodyError, decode_json, decode_ndjson},
-    unstable::{BodyNotes, FullReport, add_halt},
+    decode::BodyError,
+    unstable::{BodyNotes, FieldNames, FullReport, add_halt},
 };
 use tickwire_pubsub::{NodeId, json::append_members};
 
@@ -46,7 +46,7 @@ const CHUNK: usize = 64;
 /// The same in a cluster, where each chunk needs a request to every node.
 const CLUSTER_CHUNK: usize = 250;
 
-type JsonDecoder = fn(&[u8], usize) -> Result<Batch, BodyError>;
+type JsonDecoder = fn(&FieldNames, &[u8], usize) -> Result<Batch, BodyError>;
 
 /// `POST /v1/quotes`.
 pub(super) async fn publish(
@@ -73,21 +73,26 @@ pub(super) async fn ingest(
     principal.may_publish()?;
     let media_type = body::media_type(headers);
     let decode: Option<JsonDecoder> = match media_type.as_str() {
-        "application/json" => Some(decode_json),
-        "application/x-ndjson" | "application/ndjson" | "application/jsonl" => Some(decode_ndjson),
+        "application/json" => Some(FieldNames::decode_json),
+        "application/x-ndjson" | "application/ndjson" | "application/jsonl" => Some(FieldNames::decode_ndjson),
         "text/csv" => None,
         seen => return Err(body::unsupported(seen, ACCEPTED_TYPES)),
     };
     let body = body.await?;
     let quotes_max = state.market.config().batch_max;
-    let (notes, batch) = match decode {
+    let names = state.market.field_names();
+    let (mut notes, batch) = match decode {
         Some(decode) => {
-            decode(&body, quotes_max).map(|batch| (BodyNotes::of_json(&batch), batch)).map_err(refused_body)?
+            decode(names, &body, quotes_max).map(|batch| (BodyNotes::of_json(&batch), batch)).map_err(refused_body)?
         }
-        None => tables::decode(&body, quotes_max, uri).map(|(batch, notes)| (Some(Box::new(notes)), batch))?,
+        None => tables::decode(&body, quotes_max, uri, names).map(|(batch, notes)| (Some(Box::new(notes)), batch))?,
     };
     // The owners of the symbols may take a while, so the memory of the body is freed now.
     drop(body);
+    if names.all().next().is_some() && state.market.may_drop_fields(&batch) {
+        let warning = "a node of this cluster has an older version, which takes prices without their named fields";
+        notes.get_or_insert_default().warnings.push(warning.to_owned());
+    }
     let report = publish::publish(&state.market, state.traces.as_deref(), principal, headers, batch).await;
     if report.is_busy() {
         let detail =

@@ -8,7 +8,7 @@ use tickwire_market::{
     Batch,
     decode::BodyError,
     table::Columns,
-    unstable::{BodyNotes, FileOptions, decode_body, decode_file, describe_file},
+    unstable::{BodyNotes, FieldNames, FileOptions, decode_body, decode_file, describe_file},
 };
 
 use super::quotes::refused_body;
@@ -34,10 +34,15 @@ struct TableParams {
 }
 
 /// Decodes a table. `uri` is `None` for a request that cannot have parameters.
-pub(super) fn decode(body: &[u8], quotes_max: usize, uri: Option<&Uri>) -> Result<(Batch, BodyNotes), HttpProblem> {
+pub(super) fn decode(
+    body: &[u8],
+    quotes_max: usize,
+    uri: Option<&Uri>,
+    names: &FieldNames,
+) -> Result<(Batch, BodyNotes), HttpProblem> {
     let decoded = match uri.map(file_options).transpose()?.flatten() {
-        Some(options) => decode_file(body, quotes_max, &options),
-        None => decode_body(body, quotes_max).map_err(with_hint),
+        Some(options) => decode_file(body, quotes_max, &FileOptions { fields: Some(names.clone()), ..options }),
+        None => decode_body(body, quotes_max, names).map_err(with_hint),
     };
     let (batch, mut notes) = decoded.map_err(|error| match error {
         BodyError::Malformed(problem) => refused_body(BodyError::Malformed(for_requests(&problem))),
@@ -72,6 +77,7 @@ fn file_options(uri: &Uri) -> Result<Option<FileOptions>, HttpProblem> {
         file: file_name.map(|name| describe_file(Path::new(&name), None)).unwrap_or_default(),
         columns: columns.transpose().map_err(|error| invalid(format!("{error}.")))?,
         symbol: symbol.map(|text| super::symbol(&text)).transpose()?.map(|symbol| symbol.as_str().into()),
+        fields: None,
     }))
 }
 

@@ -41,7 +41,8 @@ pub(crate) async fn follow(
 ) -> Result<Response, HttpProblem> {
     let refused = |error: WatchlistError| HttpProblem::bad_request(error.code(), error.to_string());
     let Query(params) = params.map_err(|error| refused(WatchlistError::Invalid(error.body_text())))?;
-    let options = Options::read(items(&params.fields), params.max_rate.as_deref()).map_err(refused)?;
+    let options = Options::read(items(&params.fields), params.max_rate.as_deref(), node.market.field_names());
+    let options = options.map_err(refused)?;
     let options = options.with_delay(node.settings.load().has_delays);
     let first = Bytes::from(format!("retry: 1000\n\nevent: fields\ndata: {}\n\n", options.reply()));
     let origin = SessionOrigin::connection("sse", client.address);

@@ -67,7 +67,8 @@ impl WatchlistKind {
         let owner = gate::owner(&socket).ok_or_else(|| Refusal::reason("unauthorized"))?;
         let example = r#"{"symbols": ["IBM"], "fields": ["bid", "ask"], "max_rate": "250ms"}"#;
         let JoinParams { symbols, fields, max_rate } = parse(&params, example)?;
-        let options = Options::read(fields.iter().map(String::as_str), max_rate.as_deref()).map_err(refusal)?;
+        let options = Options::read(fields.iter().map(String::as_str), max_rate.as_deref(), self.0.field_names());
+        let options = options.map_err(refusal)?;
         let options = options.with_delay(self.0.settings.load().has_delays);
         let reply = Payload::Json(options.reply().into());
         let list = Arc::new(Mutex::new(Watchlist::new(&self.0, options, owner.principal())));

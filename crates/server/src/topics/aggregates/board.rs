@@ -2,6 +2,7 @@
 
 use std::{
     sync::Arc,
+    task::Waker,
     time::{Duration, Instant},
 };
 
@@ -19,12 +20,16 @@ use super::{
     active::{ACTIVE, most_active},
     movers::{MOVERS, Movers},
     payload,
+    rest::Rest,
     sent_bars::{BarChange, SentBars},
     source::{DerivedAnswer, DerivedQuery, Ranking},
 };
 use crate::{
     runtime::metrics::{self, Counted},
-    topics::quotes::{LastDay, wire::ReadBars},
+    topics::{
+        quotes::{LastDay, wire::ReadBars},
+        rows::Follow,
+    },
 };
 
 /// How often bars are read. Statistics and movers are read with every [`SLOW`]th tick.
@@ -111,6 +116,7 @@ struct Subscribed {
     is_being_read: bool,
     /// Whether the absent nodes have changed since its last event.
     is_outdated: bool,
+    rest: Rest,
     joins: Vec<PendingJoin>,
     _counted: Counted,
 }
@@ -185,6 +191,15 @@ impl Board {
     /// Whether no topic has subscribers.
     pub(super) fn is_empty(&self) -> bool {
         self.topics.is_empty()
+    }
+
+    /// Finds the `stats:` topics that can rest. Call it before [`reads_for_tick`](Self::reads_for_tick).
+    pub(super) fn follow_changes(&mut self, now_us: i64, follow: impl Fn(&Symbol, Waker) -> Follow) {
+        for subscribed in self.topics.values_mut() {
+            if let DerivedTopic::Statistics { symbol } = &subscribed.source {
+                subscribed.rest.tick(now_us, |waker| follow(symbol, waker));
+            }
+        }
     }
 
     /// What all subscribers need. Call it once per [`TICK`].
@@ -268,6 +283,7 @@ impl Subscribed {
             content: None,
             is_being_read: false,
             is_outdated: false,
+            rest: Rest::default(),
             joins,
             _counted: counted,
         }
@@ -289,6 +305,7 @@ impl Subscribed {
     fn read_changes(&mut self, topic: &Topic, ticks: u64) -> Option<Read> {
         let from = match self.content.as_ref()? {
             Content::Bars(_, sent) => sent.changes_from(),
+            Content::Statistics(_) if self.rest.is_resting() && !self.is_outdated => return None,
             // Different topics are read in different ticks.
             _ if (ticks + self.id / 2).is_multiple_of(SLOW) => None,
             _ => return None,
@@ -296,6 +313,7 @@ impl Subscribed {
         if std::mem::replace(&mut self.is_being_read, true) {
             return None;
         }
+        self.rest.begin_read();
         Some(Read { query: self.query(from, READ_MAX), topic: topic.clone(), id: self.id, joins: None })
     }
 
@@ -368,9 +386,11 @@ impl Subscribed {
                 let changes = sent.update_with(import.as_ref(), &bars);
                 changes.into_iter().chain(sent.settle(bars.last().filter(|_| is_over))).map(Change::from).collect()
             }
-            (Some(Content::Statistics(known)), DerivedAnswer::Statistics(read)) if *known != read || is_outdated => {
+            (Some(Content::Statistics(known)), DerivedAnswer::Statistics(read)) => {
+                let has_changed = *known != read;
+                self.rest.note(&read, has_changed);
                 *known = read;
-                replaceable("stats", payload::statistics(known))
+                if has_changed || is_outdated { replaceable("stats", payload::statistics(known)) } else { Vec::new() }
             }
             (Some(Content::List(known)), answer) => {
                 let Some(read) = list(&self.source, &answer).filter(|read| read != known || is_outdated) else {

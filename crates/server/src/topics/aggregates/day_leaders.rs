@@ -27,8 +27,11 @@ impl DayLeaders {
 
     /// Adds a symbol whose market is at `current_day`.
     pub(super) fn add(&mut self, symbol: Symbol, day: TradingDay, current_day: i64) {
-        let date = if day.start() >= current_day { Self::CURRENT } else { day.start() };
-        self.extend(Some(date), [(symbol, day)]);
+        self.extend(Some(Self::date_of(&day, current_day)), [(symbol, day)]);
+    }
+
+    pub(super) fn date_of(day: &TradingDay, current_day: i64) -> i64 {
+        if day.start() >= current_day { Self::CURRENT } else { day.start() }
     }
 
     /// Adds the candidates of another node. If a symbol occurs twice, because it is moving between nodes, the entry with more prices counts.

@@ -87,7 +87,7 @@ impl DerivedSource {
             (DerivedQuery::Bars(bars), Some(DerivedAnswer::Bars { read, .. })) => {
                 self.quotes.kept_bars.lock().keep(bars, read)
             }
-            (DerivedQuery::Statistics(symbol), Some(DerivedAnswer::Statistics(read))) if read.has_prices() => {
+            (DerivedQuery::Statistics(symbol), Some(DerivedAnswer::Statistics(read))) if read.has_figures() => {
                 if last.statistics.len() >= self.quotes.market.config().symbols_max {
                     last.statistics.clear();
                 }

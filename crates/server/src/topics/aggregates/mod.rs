@@ -1,7 +1,8 @@
 //! Derived topics: bars, statistics and movers, which are computed from quotes.
 //!
 //! The owner of a symbol computes its values. Each node reads those that its own clients have joined, a few times per second and in batches for each
-//! owner. It sends its clients what has changed. So the work depends on the number of joined topics, not on the number of quotes.
+//! owner. It sends its clients what has changed. So the work depends on the number of joined topics, not on the number of quotes. The
+//! statistics of a silent symbol are not read until its [row](super::rows) changes.
 //!
 //! `Board` decides what to read and what to publish. [`DerivedTopics`] runs it, and [`DerivedSource`] reads the values.
 
@@ -14,6 +15,8 @@ mod movers;
 mod name;
 pub(crate) mod payload;
 mod protobuf;
+mod rankings;
+mod rest;
 mod sent_bars;
 mod source;
 #[cfg(test)]
@@ -36,6 +39,7 @@ pub(crate) use self::{
     name::DerivedTopic,
     source::{AbsentNodes, DerivedAnswer, DerivedQuery, DerivedSource},
 };
+use super::rows::Rows;
 
 /// The derived topics that clients of this node have joined.
 #[derive(Debug)]
@@ -53,7 +57,7 @@ impl DerivedTopics {
     }
 
     /// Reads and publishes until cancelled.
-    pub(crate) async fn run(self: Arc<Self>, source: Arc<DerivedSource>, cancel: CancellationToken) {
+    pub(crate) async fn run(self: Arc<Self>, source: Arc<DerivedSource>, rows: Arc<Rows>, cancel: CancellationToken) {
         self.board.lock().forget_reads();
         let mut ticks = ticks_every(TICK);
         let mut answers = FuturesUnordered::new();
@@ -68,7 +72,9 @@ impl DerivedTopics {
                 () = self.joined.notified() => self.current_board(&source).reads_for_joins(),
                 _ = ticks.tick(), if !is_idle => {
                     point(Unit::Upkeep, || "derived topics");
-                    self.current_board(&source).reads_for_tick()
+                    let mut board = self.current_board(&source);
+                    board.follow_changes(Moment::now().unix_us, |symbol, waker| rows.follow(symbol, waker));
+                    board.reads_for_tick()
                 }
             };
             answers.extend(source.read_derived(reads, |read: &Read| &read.query));

@@ -64,7 +64,7 @@ pub(crate) fn statistics(statistics: &LastDay) -> String {
     statistics_value(statistics).to_string()
 }
 
-pub(crate) fn statistics_value(LastDay { mid, traded, activity, days, session, halt }: &LastDay) -> Value {
+pub(crate) fn statistics_value(LastDay { mid, traded, activity, days, fields, session, halt }: &LastDay) -> Value {
     let mut json = mid.as_ref().map_or_else(|| json!({}), prices);
     json["updates"] = json!(mid.map_or(0, |mid| mid.updates));
     if let Some(activity) = activity {
@@ -83,6 +83,9 @@ pub(crate) fn statistics_value(LastDay { mid, traded, activity, days, session, h
     if let Some(day) = days.as_ref().and_then(|days| days.newest()) {
         json["day"] = trading_day(day);
     }
+    for (name, value) in fields.iter() {
+        json["fields"][name.as_str()] = json!(value.map(|value| value.to_string()));
+    }
     if let Some(SessionState { is_open, next_us, zone }) = session {
         json["session"] = json!({"open": is_open, "zone": &**zone});
         if let Some(halt) = halt {
@@ -95,8 +98,8 @@ pub(crate) fn statistics_value(LastDay { mid, traded, activity, days, session, h
     json
 }
 
-pub(crate) fn trading_day(day: &TradingDay) -> Value {
-    let AnyBar { bar, totals } = &day.daily;
+fn trading_day(day: &TradingDay) -> Value {
+    let bar = &day.daily.bar;
     let mut json = json!({
         "date": day.date(),
         "price": day.price().name(),
@@ -105,8 +108,11 @@ pub(crate) fn trading_day(day: &TradingDay) -> Value {
         "low": bar.low.to_string(),
         "last": bar.close.to_string(),
     });
-    if let Some(totals) = totals {
-        json["volume"] = json!(totals.volume.to_string());
+    if let Some(volume) = day.volume {
+        json["volume"] = json!(volume.to_string());
+    }
+    if let Some(date) = day.previous_date() {
+        json["previous_date"] = json!(date);
     }
     if let Some(prices) = day.since_previous_close() {
         json["previous_close"] = json!(prices.open.to_string());

@@ -1,5 +1,7 @@
 //! Bars, statistics and movers as messages of `Subscribe`.
 
+use std::collections::HashMap;
+
 use bytes::Bytes;
 use prost::Message as _;
 use serde::{Deserialize, de::DeserializeOwned};
@@ -93,6 +95,7 @@ struct Statistics {
     spread_bp: String,
     volatility: String,
     day: Option<TradingDay>,
+    fields: HashMap<String, String>,
     session: Option<MarketSession>,
 }
 
@@ -133,6 +136,7 @@ impl From<Statistics> for pb::Statistics {
             spread_bp,
             volatility,
             day,
+            fields: statistics.fields,
             session,
         }
     }
@@ -149,6 +153,7 @@ struct TradingDay {
     last: String,
     volume: String,
     previous_close: String,
+    previous_date: String,
     change: String,
     change_percent: String,
     gap: bool,
@@ -156,9 +161,9 @@ struct TradingDay {
 
 impl From<TradingDay> for pb::TradingDay {
     fn from(day: TradingDay) -> Self {
-        let TradingDay { date, price, open, high, low, last, volume, previous_close, change, change_percent, gap } =
-            day;
-        Self { date, price, open, high, low, last, volume, previous_close, change, change_percent, gap }
+        let TradingDay { date, price, open, high, low, last, volume, previous_close, change, change_percent, .. } = day;
+        let TradingDay { gap, previous_date, .. } = day;
+        Self { date, price, open, high, low, last, volume, previous_close, change, change_percent, gap, previous_date }
     }
 }
 

@@ -7,13 +7,12 @@ use std::{
 };
 
 use ::metrics::counter;
-use futures_util::future::{BoxFuture, ready};
+use futures_util::future::{BoxFuture, join};
 use parking_lot::Mutex;
 use tickwire_market::{
     Answer, Moment, State, Symbol,
     bars::{BarPrice, SeriesAnswer},
     statistics::Statistics,
-    unstable::is_discoverable,
 };
 use tickwire_pubsub::{
     NodeId, RequestError,
@@ -25,6 +24,7 @@ use super::{
     day_leaders::DayLeaders,
     edge::LastAnswers,
     movers::Movers,
+    rankings::Rankings,
     wire::ReadDerived,
 };
 use crate::{
@@ -122,12 +122,8 @@ pub(crate) struct DerivedSource {
     settings: SettingsHandle,
     pub(super) last_answers: Mutex<LastAnswers>,
     pub(super) absent_nodes: AbsentNodes,
-    /// The movers of this node. Every node with subscribers asks for them once per second.
-    movers: KnownLists<Movers>,
-    /// The same for the symbols with the most trades.
-    active: KnownLists<Active>,
-    day_leaders: KnownLists<DayLeaders>,
-    /// When the symbols of these lists were last found stale.
+    pub(crate) rankings: Rankings,
+    /// When the symbols of the rankings were last found stale.
     stale_at: Mutex<BTreeMap<Symbol, Instant>>,
 }
 
@@ -140,29 +136,17 @@ impl std::fmt::Debug for AbsentNodes {
     }
 }
 
-/// The list of the live symbols, and that of their delayed copies.
-type KnownLists<T> = Mutex<[Option<KnownList<T>>; 2]>;
-
-#[derive(Debug)]
-struct KnownList<T> {
-    computed_at: Instant,
-    limit: usize,
-    list: T,
-}
-
 /// The answers to some reads, in any order. `None`: the owner did not answer.
 pub(super) type Answered<R> = Vec<(R, Option<DerivedAnswer>)>;
 
 impl DerivedSource {
     pub(crate) fn new(quotes: Arc<Quotes>, settings: SettingsHandle, absent_nodes: AbsentNodes) -> Self {
         Self {
+            rankings: Rankings::new(Arc::clone(&quotes), settings.clone()),
             quotes,
             settings,
             last_answers: Mutex::default(),
             absent_nodes,
-            movers: Mutex::default(),
-            active: Mutex::default(),
-            day_leaders: Mutex::default(),
             stale_at: Mutex::default(),
         }
     }
@@ -170,12 +154,10 @@ impl DerivedSource {
     /// Answers the requests of other nodes.
     pub(crate) fn register(self: &Arc<Self>, handlers: &mut Handlers) {
         let source = Arc::clone(self);
-        handlers.serve(move |_, ReadDerived(queries)| ready(source.answer_derived(queries)));
-    }
-
-    /// Whether a node is away with bars that statistics may need.
-    pub(crate) fn lacks_nodes(&self) -> bool {
-        !(self.absent_nodes.0)().is_empty()
+        handlers.serve(move |_, ReadDerived(queries)| {
+            let source = Arc::clone(&source);
+            async move { source.answer_derived(queries).await }
+        });
     }
 
     /// Reads values from their owners, with one request for each owner. Each result has a part of the answers.
@@ -218,7 +200,7 @@ impl DerivedSource {
                         None => {
                             // Other tasks of this thread run between the parts.
                             tokio::task::yield_now().await;
-                            source.answer_derived(queries).into_iter().map(Some).collect()
+                            source.answer_derived(queries).await.into_iter().map(Some).collect()
                         }
                     };
                     part.into_iter().zip(answers).collect()
@@ -235,7 +217,7 @@ impl DerivedSource {
             // The symbol can be moving, and its bars follow it in a moment. An edge node gets the same answer for a refused symbol.
             let may_wait = began.elapsed() < MOVING_WAIT && self.quotes.market.upstream().is_none();
             match self.quotes.market.owner_elsewhere(symbol) {
-                None if may_wait && !self.answers_for(symbol) => {}
+                None if may_wait && !self.has_statistics(symbol) => {}
                 None => return self.quotes.own_last_day(symbol, Moment::now().unix_us),
                 Some(owner) => {
                     match self.ask_derived(&owner, vec![DerivedQuery::Statistics(symbol.clone())]).await.pop() {
@@ -251,38 +233,51 @@ impl DerivedSource {
         }
     }
 
-    /// Until a new owner has the imported bars too, it would show the prices from before a repair.
-    fn answers_for(&self, symbol: &Symbol) -> bool {
-        self.quotes.acquisition.answers_for(symbol) && self.quotes.imported.is_loaded(symbol)
+    /// The day of a symbol follows an import a moment after its bars.
+    fn has_statistics(&self, symbol: &Symbol) -> bool {
+        self.quotes.has_own_bars(symbol) && !self.quotes.market.due_summaries().contains(symbol)
     }
 
     /// Answers for the symbols that this node owns.
-    fn answer_derived(&self, queries: Vec<DerivedQuery>) -> Vec<DerivedAnswer> {
+    async fn answer_derived(&self, queries: Vec<DerivedQuery>) -> Vec<DerivedAnswer> {
         let now = Moment::now().unix_us;
-        let answer = |query| match query {
-            DerivedQuery::Bars(bars) if self.answers_for(&bars.symbol) => {
-                // The bars must not be older than the import that the answer names.
-                let last_import = |price| (price, self.quotes.last_import(&bars.symbol, price));
-                let imports = [BarPrice::Mid, BarPrice::Trade].map(last_import);
-                let read = self.quotes.own_bars(&bars, now - REVISED_US);
-                let last = read.prices.bars.last();
-                let is_over =
-                    last.is_some_and(|bar| self.quotes.is_bar_over(&bars.symbol, bars.query.interval, bar.start, now));
-                let import =
-                    imports.into_iter().find(|(price, _)| *price == read.price()).and_then(|(_, import)| import);
-                DerivedAnswer::Bars { read, is_over, import }
-            }
-            DerivedQuery::Statistics(symbol) if self.answers_for(&symbol) => {
-                DerivedAnswer::Statistics(self.quotes.own_statistics(&symbol, now))
-            }
-            DerivedQuery::Active(ranking) => DerivedAnswer::Active(self.own_active(ranking, now), StaleSymbols::new()),
-            DerivedQuery::Movers(ranking) => DerivedAnswer::Movers(self.own_movers(ranking, now), StaleSymbols::new()),
-            DerivedQuery::DayLeaders(ranking) => {
-                DerivedAnswer::DayLeaders(self.own_day_leaders(ranking, now), StaleSymbols::new())
-            }
-            DerivedQuery::Bars(_) | DerivedQuery::Statistics(_) => DerivedAnswer::Elsewhere,
-        };
-        queries.into_iter().map(|query| answer(query).with_stale(|symbol| self.is_stale_here(symbol))).collect()
+        let mut answers = Vec::with_capacity(queries.len());
+        for query in queries {
+            let answer = match query {
+                DerivedQuery::Bars(bars) if self.quotes.has_own_bars(&bars.symbol) => self.own_bars(&bars, now),
+                DerivedQuery::Statistics(symbol) if self.has_statistics(&symbol) => {
+                    DerivedAnswer::Statistics(self.quotes.own_statistics(&symbol, now))
+                }
+                DerivedQuery::Bars(_) | DerivedQuery::Statistics(_) => DerivedAnswer::Elsewhere,
+                DerivedQuery::Active(Ranking { limit, of_copies }) => {
+                    let active = self.rankings.leaders(of_copies).await.active.clone();
+                    DerivedAnswer::Active(most_active(active, limit), StaleSymbols::new())
+                }
+                DerivedQuery::Movers(Ranking { limit, of_copies }) => {
+                    let movers = self.rankings.leaders(of_copies).await.movers.clone();
+                    DerivedAnswer::Movers(Movers::of(movers, limit).into_symbols(), StaleSymbols::new())
+                }
+                DerivedQuery::DayLeaders(Ranking { of_copies, .. }) => DerivedAnswer::DayLeaders(
+                    self.rankings.leaders(of_copies).await.of_day.clone(),
+                    StaleSymbols::new(),
+                ),
+            };
+            answers.push(answer.with_stale(|symbol| self.is_stale_here(symbol)));
+        }
+        answers
+    }
+
+    fn own_bars(&self, bars: &ReadBars, now_us: i64) -> DerivedAnswer {
+        // The bars must not be older than the import that the answer names.
+        let last_import = |price| (price, self.quotes.last_import(&bars.symbol, price));
+        let imports = [BarPrice::Mid, BarPrice::Trade].map(last_import);
+        let read = self.quotes.own_bars(bars, now_us - REVISED_US);
+
+        let last = read.prices.bars.last();
+        let is_over =
+            last.is_some_and(|bar| self.quotes.is_bar_over(&bars.symbol, bars.query.interval, bar.start, now_us));
+        let import = imports.into_iter().find(|(price, _)| *price == read.price()).and_then(|(_, import)| import);
+        DerivedAnswer::Bars { read, is_over, import }
     }
 
     /// A symbol stays stale in a ranking until a list with its new price has been computed.
@@ -341,8 +336,9 @@ impl DerivedSource {
     async fn list_of_all_nodes(&self, list: DerivedQuery) -> Option<DerivedAnswer> {
         let of_copies = list.ranks_copies();
         let request = ReadDerived(vec![list]);
-        let others = self.quotes.peers.ask_others(&request, DEADLINE).await;
-        let mut all = self.answer_derived(request.0).pop()?;
+        let others = self.quotes.peers.ask_others(&request, DEADLINE);
+        let (others, mut own) = join(others, self.answer_derived(request.0)).await;
+        let mut all = own.pop()?;
         for other in others {
             match (&mut all, other.answer.map(|mut answers| answers.pop())) {
                 (DerivedAnswer::Movers(all, stale), Ok(Some(DerivedAnswer::Movers(more, more_stale)))) => {
@@ -364,68 +360,5 @@ impl DerivedSource {
             }
         }
         Some(all.readable(&self.settings.load(), of_copies))
-    }
-
-    /// The symbols of this node with the largest changes.
-    fn own_movers(&self, ranking: Ranking, now_us: i64) -> Vec<(Symbol, Statistics)> {
-        let read = |symbol| self.quotes.own_24_hours(&symbol, now_us).ranked().map(|prices| (symbol, prices));
-        let select = |symbols: Vec<_>| Movers::of(symbols.into_iter().filter_map(read).collect(), ranking.limit);
-        self.own_list(&self.movers, ranking, select).into_symbols()
-    }
-
-    /// The symbols of this node with the most trades.
-    fn own_active(&self, ranking: Ranking, now_us: i64) -> Active {
-        let read = |symbol| {
-            self.quotes
-                .trade_statistics
-                .traded(&symbol, self.quotes.sessions.time_of(&symbol, now_us))
-                .map(|traded| (symbol, traded))
-        };
-        self.own_list(&self.active, ranking, |symbols| {
-            most_active(symbols.into_iter().filter_map(read).collect(), ranking.limit)
-        })
-    }
-
-    /// The symbols of this node that lead their trading day.
-    fn own_day_leaders(&self, ranking: Ranking, now_us: i64) -> DayLeaders {
-        self.own_list(&self.day_leaders, ranking, |symbols| {
-            let mut leaders = DayLeaders::default();
-            let settings = self.settings.load();
-            // The market does not list a symbol that has only imported bars.
-            let imported = self.quotes.imported.symbols().into_iter().filter(|symbol| {
-                self.quotes.market.owner_elsewhere(symbol).is_none()
-                    && settings.is_for_readers_of_all(symbol, ranking.of_copies)
-            });
-            for symbol in imported.chain(symbols).collect::<BTreeSet<_>>() {
-                if let Some(day) = self.quotes.own_days(&symbol).and_then(|days| days.newest().copied()) {
-                    let current_day = self.quotes.sessions.current_day(&symbol, now_us);
-                    leaders.add(symbol, day, current_day);
-                }
-            }
-            leaders.truncate(ranking.limit);
-            leaders
-        })
-    }
-
-    /// Selects symbols of this node, at most once per second. Symbols that not every reader of `ticker:*` may read are left out.
-    fn own_list<T: Clone>(&self, known: &KnownLists<T>, ranking: Ranking, select: impl FnOnce(Vec<Symbol>) -> T) -> T {
-        const FRESH: Duration = Duration::from_millis(900);
-        let limit = ranking.limit;
-        let known = &mut known.lock()[usize::from(ranking.of_copies)];
-        if let Some(known) = known.as_ref().filter(|known| known.limit == limit && known.computed_at.elapsed() < FRESH)
-        {
-            return known.list.clone();
-        }
-        let settings = self.settings.load();
-        let symbols = self
-            .quotes
-            .market
-            .owned_symbols()
-            .into_iter()
-            .filter(is_discoverable)
-            .filter(|symbol| settings.is_for_readers_of_all(symbol, ranking.of_copies));
-        let list = select(symbols.collect());
-        *known = Some(KnownList { computed_at: Instant::now(), limit, list: list.clone() });
-        list
     }
 }

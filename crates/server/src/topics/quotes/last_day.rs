@@ -4,15 +4,12 @@ use std::sync::Arc;
 
 use tickwire_market::{
     Symbol,
-    bars::{AnyBar, Bars, BarsQuery, Interval, SeriesBar, TradeBar},
+    bars::TradeBar,
     statistics::{Activity, Statistics},
-    unstable::{Halt, SessionState, TradingDays},
+    unstable::{Halt, NamedFields, SessionState, SymbolSummary, TradingDay, TradingDays},
 };
 
 use super::Quotes;
-
-/// A value this long after the newest bar can belong to a later day. Trading after the close is shorter.
-const BEHIND_US: i64 = 6 * Interval::Hour.micros();
 
 /// The statistics of a symbol.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -23,42 +20,75 @@ pub(crate) struct LastDay {
     pub(crate) traded: Option<Box<TradeBar>>,
     /// Only the topic `stats:` has it.
     pub(crate) activity: Option<Activity>,
-    /// `None` without daily bars.
+    /// `None` until the first price in a session.
     pub(crate) days: Option<Box<TradingDays>>,
+    /// The declared fields that have a value.
+    pub(crate) fields: NamedFields,
     /// `None` without a calendar.
     pub(crate) session: Option<SessionState>,
     pub(crate) halt: Option<Arc<Halt>>,
 }
 
+/// The summary of a symbol that this node owns.
+#[derive(Debug)]
+pub(crate) struct OwnSummary {
+    pub(crate) summary: SymbolSummary,
+    /// Whether its days are marked because a store that is not read yet may have later ones.
+    pub(crate) is_doubtful: bool,
+}
+
 impl LastDay {
     pub(crate) fn is_empty(&self) -> bool {
-        !self.has_prices() && self.session.is_none()
+        !self.has_figures() && self.session.is_none()
     }
 
-    pub(crate) fn has_prices(&self) -> bool {
-        self.mid.is_some() || self.traded.is_some() || self.days.is_some()
-    }
-
-    /// The prices by which a symbol is ranked. Trades have priority over the mid price.
-    pub(crate) fn ranked(&self) -> Option<Statistics> {
-        let priced = self.traded.as_ref().filter(|traded| traded.bar.count > 0);
-        priced.map(|traded| Statistics::from(&traded.bar)).or(self.mid)
+    pub(crate) fn has_figures(&self) -> bool {
+        self.mid.is_some() || self.traded.is_some() || self.days.is_some() || !self.fields.is_empty()
     }
 }
 
 impl Quotes {
-    /// The last 24 hours of a symbol that this node owns.
-    pub(crate) fn own_24_hours(&self, symbol: &Symbol, now_us: i64) -> LastDay {
-        let now_us = self.sessions.time_of(symbol, now_us);
-        let traded = self.trade_statistics.traded(symbol, now_us).map(Box::new);
-        LastDay { mid: self.statistics.read(symbol, now_us), traded, ..LastDay::default() }
+    /// Whether the earlier bars of a symbol are here. Until a new owner has the imported ones too, it would show the
+    /// prices from before a repair.
+    pub(crate) fn has_own_bars(&self, symbol: &Symbol) -> bool {
+        self.acquisition.answers_for(symbol) && self.imported.is_loaded(symbol)
     }
 
-    /// The same with its trading day and its session.
+    /// `None` if another node owns the symbol.
+    pub(crate) fn own_summary(&self, symbol: &Symbol) -> Option<OwnSummary> {
+        let settings = self.settings.get()?.load();
+        let splits = settings.instruments.splits(symbol);
+
+        let mut summary = match self.market.summary(symbol, splits) {
+            Some(summary) => summary,
+            None if self.market.owner_elsewhere(symbol).is_some() => return None,
+            // It can have imported bars.
+            None => SymbolSummary {
+                is_pending: !self.has_own_bars(symbol),
+                days: self.market.days_from_bars(symbol, splits, &self.bars, &self.trade_bars),
+                ..SymbolSummary::default()
+            },
+        };
+
+        let is_doubtful = summary.is_recovered && self.acquisition.may_be_outdated(symbol);
+        let days = summary.days.mid.iter_mut().chain(&mut summary.days.traded);
+        days.for_each(|day| day.daily.bar.gap |= is_doubtful);
+        Some(OwnSummary { summary, is_doubtful })
+    }
+
+    /// The last 24 hours, the trading day and the session of a symbol that this node owns.
     pub(crate) fn own_last_day(&self, symbol: &Symbol, now_us: i64) -> LastDay {
-        let days = self.own_days(symbol).map(Box::new);
-        let halt = self.market.own_halt(symbol);
-        LastDay { days, halt, session: self.sessions.state(symbol, now_us), ..self.own_24_hours(symbol, now_us) }
+        let time = self.sessions.time_of(symbol, now_us);
+        let SymbolSummary { days, fields, .. } = self.own_summary(symbol).map(|own| own.summary).unwrap_or_default();
+        LastDay {
+            mid: self.statistics.read(symbol, time),
+            traded: self.trade_statistics.traded(symbol, time).map(Box::new),
+            activity: None,
+            days: days.newest().is_some().then(|| Box::new(days)),
+            fields,
+            session: self.sessions.state(symbol, now_us),
+            halt: self.market.own_halt(symbol),
+        }
     }
 
     /// The same with its activity, which would make lists of many symbols slow.
@@ -72,46 +102,26 @@ impl Quotes {
         }
     }
 
-    /// The newest trading day of a symbol that this node owns, however old it is.
-    pub(crate) fn own_days(&self, symbol: &Symbol) -> Option<TradingDays> {
-        let mut series = [newest_days(&self.bars, symbol), newest_days(&self.trade_bars, symbol)];
-        if self.acquisition.may_be_outdated(symbol) {
-            // The bars may be an outdated copy, and no change is better than one since last week.
-            if self.are_bars_behind(symbol) {
-                return None;
-            }
-            series.iter_mut().for_each(drop_doubtful_days);
+    /// The prices of the last 24 hours by which a symbol is ranked, and its trades in this time. Trades have priority
+    /// over the mid price. The first price is adjusted for the splits up to the day of the last one.
+    pub(crate) fn own_movement(
+        &self,
+        symbol: &Symbol,
+        day: Option<TradingDay>,
+        now_us: i64,
+    ) -> (Option<Statistics>, Option<TradeBar>) {
+        let time = self.sessions.time_of(symbol, now_us);
+        let traded = self.trade_statistics.traded(symbol, time);
+        let priced = traded.map(|traded| traded.bar).filter(|bar| bar.count > 0);
+        let Some(bar) = priced.or_else(|| self.statistics.last_day(symbol, time)) else { return (None, traded) };
+
+        let mut prices = Statistics::from(&bar);
+        if let Some((settings, day)) = self.settings.get().map(|settings| settings.load()).zip(day)
+            && let splits = settings.instruments.splits(symbol)
+            && !splits.is_empty()
+        {
+            prices.open = splits.between(self.sessions.day_at(symbol, bar.start), day.start()).price(prices.open);
         }
-
-        let bars = series.concat();
-        let days = TradingDays::of(&bars, self.settings.get()?.load().instruments.splits(symbol));
-        days.newest().is_some().then_some(days)
+        (Some(prices), traded)
     }
-
-    /// Whether the bars of a symbol end well before its value.
-    fn are_bars_behind(&self, symbol: &Symbol) -> bool {
-        let query = BarsQuery { interval: Interval::Minute, from: None, to: None, limit: 1 };
-        let minutes = [self.bars.read(symbol, query), self.trade_bars.read(symbol, query)];
-        let newest = minutes.iter().flat_map(|it| &it.prices.bars).map(|bar| bar.start).max();
-        newest.zip(self.market.own_event_us(symbol)).is_some_and(|(bar, value)| value.saturating_sub(bar) > BEHIND_US)
-    }
-}
-
-/// Drops the days before a newest one with a gap, unless they end with the whole day before it.
-fn drop_doubtful_days(days: &mut Vec<AnyBar>) {
-    if let [.., previous, newest] = days[..]
-        && newest.bar.gap
-        && (previous.bar.gap || newest.bar.start - previous.bar.start > Interval::Day.micros())
-    {
-        *days = vec![newest];
-    }
-}
-
-/// The newest daily bars, with at least two that have prices if the memory has them.
-fn newest_days<B: SeriesBar>(bars: &Bars<B>, symbol: &Symbol) -> Vec<AnyBar> {
-    let read = |limit| -> Vec<_> {
-        bars.read(symbol, BarsQuery { interval: Interval::Day, from: None, to: None, limit }).bars().collect()
-    };
-    let days = read(2);
-    if days.iter().all(|day| day.bar.count > 0) { days } else { read(usize::MAX) }
 }

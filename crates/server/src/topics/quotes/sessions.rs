@@ -59,6 +59,11 @@ impl Sessions {
         self.at(symbol, now_us).map_or(Period::utc_day(self.time_of(symbol, now_us)).start, |known| known.newest_day)
     }
 
+    /// The same at an event time.
+    pub(super) fn day_at(&self, symbol: &Symbol, time: i64) -> i64 {
+        self.hours(symbol).map_or(Period::utc_day(time).start, |hours| hours.newest_day(time))
+    }
+
     fn hours(&self, symbol: &Symbol) -> Option<&MarketHours> {
         self.calendar.as_ref()?.hours(symbol).map(Arc::as_ref)
     }

@@ -7,10 +7,11 @@ use prost::Message as _;
 use tickwire_market::{
     Latest, State, Status, Symbol,
     bars::{
-        BarPrice, BarsQuery, SeriesAnswer, decode_series_answer as decode_bars, encode_series_answer as encode_bars,
+        Amount, BarPrice, BarsQuery, SeriesAnswer, decode_series_answer as decode_bars,
+        encode_series_answer as encode_bars,
     },
     statistics::{decode_statistics, decode_traded, encode_statistics, encode_traded},
-    unstable::{SessionState, TradingDay, TradingDays, halt_from_wire},
+    unstable::{NamedFields, SessionState, TradingDay, TradingDays, halt_from_wire},
 };
 use tickwire_proto::mesh::v1 as pb;
 use tickwire_pubsub::{
@@ -188,8 +189,8 @@ fn latest_from_wire(latest: pb::server_quotes::Latest) -> Option<LatestWithStati
     Some(LatestWithStatistics { latest, statistics })
 }
 
-/// The trading days, the session and the halt, if there are any.
-pub(crate) fn days_to_wire(LastDay { days, session, halt, .. }: &LastDay) -> Option<pb::ServerDays> {
+/// The trading days, the named fields, the session and the halt, if there are any.
+pub(crate) fn days_to_wire(LastDay { days, fields, session, halt, .. }: &LastDay) -> Option<pb::ServerDays> {
     let session = session.as_ref().map(|SessionState { is_open, next_us, zone }| pb::server_days::Session {
         is_open: *is_open,
         next_us: *next_us,
@@ -198,18 +199,20 @@ pub(crate) fn days_to_wire(LastDay { days, session, halt, .. }: &LastDay) -> Opt
     let mid = days.as_ref().and_then(|days| days.mid.as_ref()).map(day_to_wire);
     let traded = days.as_ref().and_then(|days| days.traded.as_ref()).map(day_to_wire);
     let halt = halt.as_deref().map(Into::into);
-    (days.is_some() || session.is_some() || halt.is_some()).then_some(pb::ServerDays { mid, traded, session, halt })
+    let all = pb::ServerDays { mid, traded, session, halt, fields: fields.assignments().collect() };
+    (all != pb::ServerDays::default()).then_some(all)
 }
 
-/// Statistics with only the trading days, the session and the halt. `None` if the message is malformed.
+/// Statistics with only these parts. `None` if the message is malformed.
 pub(crate) fn days_from_wire(days: Option<pb::ServerDays>) -> Option<LastDay> {
-    let pb::ServerDays { mid, traded, session, halt } = days.unwrap_or_default();
+    let pb::ServerDays { mid, traded, session, halt, fields } = days.unwrap_or_default();
     let read = |day: Option<_>| day.map_or(Some(None), |day| day_from_wire(day).map(Some));
     let days = TradingDays { mid: read(mid)?, traded: read(traded)? };
     let state =
         |pb::server_days::Session { is_open, next_us, zone }| SessionState { is_open, next_us, zone: zone.into() };
     Some(LastDay {
         days: days.newest().map(|_| Box::new(days)),
+        fields: NamedFields::from_assignments(fields.iter().map(String::as_str)).ok()?,
         session: session.map(state),
         halt: halt.map(halt_from_wire),
         ..LastDay::default()
@@ -217,13 +220,27 @@ pub(crate) fn days_from_wire(days: Option<pb::ServerDays>) -> Option<LastDay> {
 }
 
 pub(crate) fn day_to_wire(day: &TradingDay) -> pb::server_days::Day {
+    let encode_volume = |volume: Amount| {
+        let mut bytes = vec![volume.scale()];
+        volume.write_varint(0, &mut bytes);
+        Bytes::from(bytes)
+    };
+    let has_own_volume = day.volume != day.daily.totals.map(|totals| totals.volume);
     pb::server_days::Day {
         bar: encode_bars(&series_of(day.price(), std::iter::once(day.daily))),
         previous_close: day.previous_close.map(|close| close.to_string()),
+        previous_day: day.previous_day,
+        volume: has_own_volume.then(|| day.volume.map(encode_volume).unwrap_or_default()),
     }
 }
 
 pub(crate) fn day_from_wire(day: pb::server_days::Day) -> Option<TradingDay> {
     let daily = decode_bars(day.bar).ok()?.bars().next()?;
-    Some(TradingDay { daily, previous_close: day.previous_close.map(|close| close.parse()).transpose().ok()? })
+    let volume = match day.volume.as_deref() {
+        None => daily.totals.map(|totals| totals.volume),
+        Some([]) => None,
+        Some([scale, digits @ ..]) => Some(Amount::read_varint(&mut &*digits, 0, *scale)?),
+    };
+    let previous_close = day.previous_close.map(|close| close.parse()).transpose().ok()?;
+    Some(TradingDay { daily, volume, previous_close, previous_day: day.previous_day })
 }

@@ -3,6 +3,7 @@
 use std::ops::Range;
 
 use smallvec::SmallVec;
+use tickwire_market::unstable::FieldNames;
 
 /// The members of an update, in the order in which the market writes them.
 pub(super) const QUOTE_FIELDS: &[&str] =
@@ -15,36 +16,39 @@ pub(super) const DAY_FIELDS: &[&str] = &[
     "close",
     "volume",
     "previous_close",
+    "previous_date",
     "change",
     "change_percent",
     "gap",
     "market_open",
 ];
 const CELLS_MAX: usize = QUOTE_FIELDS.len();
+pub(super) const DECLARED_MAX: usize = FieldNames::DECLARED_MAX;
 
 /// A column, with its index in the list of names.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Field {
     Quote(usize),
     Day(usize),
+    Declared(usize),
     Delay,
     Status,
     Halt,
 }
 
 impl Field {
-    pub(super) fn all() -> impl Iterator<Item = Self> {
-        (0..QUOTE_FIELDS.len()).map(Self::Quote).chain((0..DAY_FIELDS.len()).map(Self::Day)).chain([
-            Self::Status,
-            Self::Halt,
-            Self::Delay,
-        ])
+    pub(super) fn all(names: &FieldNames) -> impl Iterator<Item = Self> {
+        let quote = (0..QUOTE_FIELDS.len()).map(Self::Quote);
+        let day = (0..DAY_FIELDS.len()).map(Self::Day);
+        let declared = (0..names.declared().len()).map(Self::Declared);
+        quote.chain(day).chain(declared).chain([Self::Status, Self::Halt, Self::Delay])
     }
 
-    pub(super) fn name(self) -> &'static str {
+    pub(super) fn name(self, names: &FieldNames) -> &str {
         match self {
             Self::Quote(index) => QUOTE_FIELDS[index],
             Self::Day(index) => DAY_FIELDS[index],
+            Self::Declared(index) => &names.declared()[index],
             Self::Delay => "delay",
             Self::Status => "status",
             Self::Halt => "halt",
@@ -79,9 +83,9 @@ impl Cell<'_> {
 
 /// A quote or a trading day, divided into its fields once for all lists. Prices stay the text that the owner has written.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct Cells {
+pub(super) struct Cells<const COUNT: usize = CELLS_MAX> {
     json: SmallVec<[u8; 192]>,
-    places: [Place; CELLS_MAX],
+    places: [Place; COUNT],
 }
 
 #[derive(Debug, PartialEq, Eq, Default)]
@@ -92,15 +96,15 @@ enum Place {
     Number(i64),
 }
 
-impl Cells {
+impl<const COUNT: usize> Cells<COUNT> {
     /// Finds the named members of an object that a node has written. It has no blanks, escapes, fractions or nested values, so this takes a
     /// fraction of the time of a JSON parser.
-    pub(super) fn of(json: &[u8], names: &[&str]) -> Self {
-        let mut places: [Place; CELLS_MAX] = Default::default();
+    pub(super) fn of(json: &[u8], names: &[impl AsRef<str>]) -> Self {
+        let mut places = [const { Place::Absent }; COUNT];
         let mut end = 0;
         while let Some((name, value)) = member_after(json, end) {
             end = value.end;
-            if let Some(index) = names.iter().position(|known| known.as_bytes() == name) {
+            if let Some(index) = names.iter().position(|known| known.as_ref().as_bytes() == name) {
                 places[index] = place_of(json, value).unwrap_or_default();
             }
         }

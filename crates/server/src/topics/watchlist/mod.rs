@@ -18,9 +18,9 @@ use std::sync::{
 use ::metrics::{Counter, Gauge, counter, gauge};
 use hashbrown::HashMap;
 use parking_lot::Mutex;
-use tickwire_market::Symbol;
+use tickwire_market::{Symbol, unstable::FieldNames};
 use tickwire_pubsub::{PubSub, ReaderHub};
-use tokio::{runtime::Handle, sync::Notify, time::Instant};
+use tokio::{runtime::Handle, time::Instant};
 
 use self::symbol::{Inbox, Values, WatchedSymbol, Watcher};
 pub(crate) use self::{
@@ -31,10 +31,11 @@ use crate::{
     access::settings::SettingsHandle,
     reading::Catalog,
     runtime::{lifecycle::Tasks, metrics},
+    topics::rows::Rows,
 };
 
 /// Clients can watch symbols that do not exist yet. A node follows this many symbols more than the market can have.
-const UNQUOTED_MAX: usize = 100_000;
+pub(super) const UNQUOTED_MAX: usize = 100_000;
 
 /// What all watchlists of a node share.
 #[derive(Debug)]
@@ -45,8 +46,7 @@ pub(crate) struct Watchlists {
     catalog: Arc<Catalog>,
     readers: ReaderHub,
     symbols: Mutex<HashMap<Symbol, Arc<WatchedSymbol>>>,
-    /// A symbol needs its trading day for the first time.
-    day_wanted: Notify,
+    day_rows: Arc<Rows>,
     /// The ticks of all lists count from here, so that groups of them wake up together.
     origin: Instant,
     lists_opened: AtomicU64,
@@ -66,11 +66,11 @@ struct Watch {
 }
 
 impl Watchlists {
-    /// [`read_days`](Self::read_days) must run.
     pub(crate) fn new(
         pubsub: &PubSub,
         threads: usize,
         catalog: Arc<Catalog>,
+        day_rows: Arc<Rows>,
         settings: SettingsHandle,
         tasks: Tasks,
     ) -> Arc<Self> {
@@ -81,7 +81,7 @@ impl Watchlists {
             catalog,
             readers: ReaderHub::new(pubsub, threads),
             symbols: Mutex::default(),
-            day_wanted: Notify::new(),
+            day_rows,
             origin: Instant::now(),
             lists_opened: AtomicU64::new(0),
             rows: gauge!(metrics::WATCHLIST_ROWS),
@@ -93,6 +93,11 @@ impl Watchlists {
     pub(crate) fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
         let _runtime = self.runtime.enter();
         self.tasks.spawn("watchlist", task);
+    }
+
+    /// The named fields that lists can show.
+    pub(crate) fn field_names(&self) -> &FieldNames {
+        self.catalog.market.field_names()
     }
 
     fn next_list_number(&self) -> u64 {
@@ -115,8 +120,8 @@ impl Watchlists {
         if is_new {
             self.tasks.spawn("watched symbol", Arc::clone(&symbol).open(market.clone(), self.readers.clone()));
         }
-        if has_day && symbol.with_day(days::Day::add_reader) {
-            self.day_wanted.notify_one();
+        if has_day {
+            symbol.add_day_reader(&self.day_rows, self.field_names());
         }
         self.rows.increment(1);
         Some(Watch { all: Arc::clone(self), symbol, key, has_day, is_parked: false })
@@ -135,7 +140,7 @@ impl Drop for Watch {
     fn drop(&mut self) {
         self.all.rows.decrement(1);
         if self.has_day {
-            self.symbol.with_day(days::Day::remove_reader);
+            self.symbol.remove_day_reader();
         }
         let mut symbols = self.all.symbols.lock();
         if self.symbol.remove(self.key) == 0 {

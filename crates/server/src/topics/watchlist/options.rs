@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use tickwire_market::unstable::FieldNames;
+
 use super::fields::Field;
 use crate::reading::params::read_max_rate;
 
@@ -18,6 +20,7 @@ const INTERVAL_MIN: Duration = Duration::from_millis(20);
 pub(crate) struct Options {
     pub(super) fields: Vec<Field>,
     pub(super) interval: Duration,
+    declared: FieldNames,
 }
 
 /// A request is refused as a whole, and the list stays as it was.
@@ -49,14 +52,15 @@ impl Options {
     pub(crate) fn read<'a>(
         names: impl Iterator<Item = &'a str>,
         max_rate: Option<&str>,
+        declared: &FieldNames,
     ) -> Result<Self, WatchlistError> {
         let invalid = |problem: &str| {
-            let known: Vec<_> = Field::all().map(Field::name).collect();
+            let known: Vec<_> = Field::all(declared).map(|field| field.name(declared)).collect();
             WatchlistError::Invalid(format!("fields: {problem}; choose from {}", known.join(", ")))
         };
         let mut fields = Vec::new();
         for name in names {
-            let field = Field::all().find(|field| field.name() == name);
+            let field = Field::all(declared).find(|field| field.name(declared) == name);
             let field = field.ok_or_else(|| invalid(&format!("{:?} is unknown", format!("{name:.40}"))))?;
             if !fields.contains(&field) {
                 fields.push(field);
@@ -69,7 +73,7 @@ impl Options {
             fields.push(Field::Status);
         }
         let interval = max_rate.map_or(Ok(Some(INTERVAL)), read_max_rate).map_err(WatchlistError::Invalid)?;
-        Ok(Self { fields, interval: interval.unwrap_or_default().max(INTERVAL_MIN) })
+        Ok(Self { fields, interval: interval.unwrap_or_default().max(INTERVAL_MIN), declared: declared.clone() })
     }
 
     /// On a server with delayed symbols, every list also gets the delay.
@@ -82,11 +86,12 @@ impl Options {
 
     /// The join reply, which names the columns of all rows.
     pub(crate) fn reply(&self) -> String {
-        let names: Vec<_> = self.fields.iter().map(|field| field.name()).collect();
+        let names: Vec<_> = self.fields.iter().map(|field| field.name(&self.declared)).collect();
         serde_json::json!({ "fields": names }).to_string()
     }
 
+    /// Whether the list needs more than the tickers of its symbols.
     pub(super) fn has_day(&self) -> bool {
-        self.fields.iter().any(|field| matches!(field, Field::Day(_)))
+        self.fields.iter().any(|field| matches!(field, Field::Day(_) | Field::Declared(_)))
     }
 }

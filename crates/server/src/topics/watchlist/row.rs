@@ -115,6 +115,8 @@ fn write_cell(out: &mut Vec<u8>, cell: Cell<'_>) {
 
 #[cfg(test)]
 mod tests {
+    use tickwire_market::unstable::FieldNames;
+
     use super::*;
     use crate::topics::watchlist::{
         Options,
@@ -129,7 +131,8 @@ mod tests {
             halt: None,
             status,
         };
-        let fields = Options::read(["bid", "ask", "ts", "crossed"].into_iter(), None).unwrap().fields;
+        let fields =
+            Options::read(["bid", "ask", "ts", "crossed"].into_iter(), None, &FieldNames::default()).unwrap().fields;
         let mut event = RowsEvent::default();
         event.update(7, "A\"", &fields, Some(&values(sent, "ok")), &values(newest, status));
         String::from_utf8(event.finish().unwrap_or_default().to_vec()).unwrap()

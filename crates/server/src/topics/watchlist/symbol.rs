@@ -13,14 +13,18 @@ use serde::Deserialize;
 use serde_json::value::RawValue;
 use slab::Slab;
 use smallvec::SmallVec;
-use tickwire_market::{JoinRequest, Market, State, Symbol, unstable::Halt};
-use tickwire_pubsub::{Broadcast, Class, ReaderEnd, ReaderHub, ReaderQueue, Role};
+use tickwire_market::{
+    JoinRequest, Market, State, Symbol,
+    unstable::{FieldNames, Halt},
+};
+use tickwire_pubsub::{Broadcast, Class, ReaderEnd, ReaderHub, ReaderQueue, Role, Stamp};
 use tokio::time::Instant;
 
 use super::{
-    days::Day,
+    days::{DayCells, FollowedDay},
     fields::{Cell, Cells, Field, QUOTE_FIELDS},
 };
+use crate::topics::rows::Rows;
 
 /// The most custom events that wait on the topic of a ticker. Lists ignore them.
 const EVENTS_MAX: usize = 16;
@@ -29,7 +33,7 @@ const EVENTS_MAX: usize = 16;
 #[derive(Debug, Clone)]
 pub(super) struct Values {
     pub(super) quote: Option<Arc<Cells>>,
-    pub(super) day: Option<Arc<Cells>>,
+    pub(super) day: Option<Arc<DayCells>>,
     /// `ok`, `stale` or the code of a refusal.
     pub(super) status: &'static str,
     /// In seconds. `None` for live prices.
@@ -41,7 +45,9 @@ impl Values {
     #[inline(always)]
     pub(super) fn get(&self, field: Field) -> Cell<'_> {
         match (field, &self.quote, &self.day) {
-            (Field::Quote(index), Some(cells), _) | (Field::Day(index), _, Some(cells)) => cells.get(index),
+            (Field::Quote(index), Some(cells), _) => cells.get(index),
+            (Field::Day(index), _, Some(cells)) => cells.day.get(index),
+            (Field::Declared(index), _, Some(cells)) => cells.declared.as_ref().map_or(Cell::Null, |it| it.get(index)),
             (Field::Status, ..) => Cell::Status(self.status),
             (Field::Delay, ..) => self.delay.map_or(Cell::Null, |seconds| Cell::Number(seconds.get().into())),
             (Field::Halt, ..) => self.halt.as_ref().map_or(Cell::Null, |halt| Cell::Status(&halt.reason)),
@@ -64,8 +70,11 @@ struct Newest {
     queue: Option<ReaderQueue>,
     quote: Option<Arc<Cells>>,
     is_live: bool,
+    /// The position at which the ticker has last become live. An earlier row has the prices from before its outage.
+    live_since: Stamp,
     halt: Option<Arc<Halt>>,
-    day: Day,
+    /// `None` while no list needs it.
+    day: Option<Box<FollowedDay>>,
 }
 
 #[derive(Debug, Default)]
@@ -142,28 +151,55 @@ impl WatchedSymbol {
             newest.take_messages(&Arc::clone(&self.watchers).into(), now);
         }
         newest.queue.as_ref()?;
-        let day = if has_day { Some(newest.day.cells()?) } else { None };
-        let is_live = newest.is_live && (!has_day || newest.day.is_current());
-        let state = if is_live { State::Ok } else { State::Stale };
-        Some(Values {
-            quote: newest.quote.clone(),
-            day,
-            status: state.as_str(),
-            delay: None,
-            halt: newest.halt.clone(),
-        })
+        if has_day { newest.values_with_day() } else { Some(newest.values()) }
     }
 
-    pub(super) fn with_day<T>(&self, change: impl FnOnce(&mut Day) -> T) -> T {
-        change(&mut self.newest.lock().day)
+    pub(super) fn add_day_reader(&self, rows: &Arc<Rows>, names: &FieldNames) {
+        let follow = || rows.follow(&self.name, Arc::clone(&self.watchers).into());
+        self.newest.lock().day.get_or_insert_with(|| Box::new(FollowedDay::new(follow(), names.clone()))).readers += 1;
     }
 
-    pub(super) fn wake_rows(&self) {
+    pub(super) fn remove_day_reader(&self) {
+        self.newest.lock().day.take_if(|day| {
+            day.readers -= 1;
+            day.readers == 0
+        });
+    }
+
+    fn wake_rows(&self) {
         self.watchers.wake_by_ref();
     }
 }
 
+fn status(is_live: bool) -> &'static str {
+    if is_live { State::Ok.as_str() } else { State::Stale.as_str() }
+}
+
 impl Newest {
+    #[inline]
+    fn values(&self) -> Values {
+        Values {
+            quote: self.quote.clone(),
+            day: None,
+            status: status(self.is_live),
+            delay: None,
+            halt: self.halt.clone(),
+        }
+    }
+
+    /// The quote comes from the same row as the day, so both belong together. The ticker says whether they are live.
+    fn values_with_day(&mut self) -> Option<Values> {
+        let of_ticker = self.values();
+        let shown = self.day.as_mut()?.read()?;
+        let day = Some(Arc::clone(&shown.cells));
+
+        let Some(value) = shown.row.as_ref().and_then(|row| row.value.as_ref()).filter(|_| shown.is_current) else {
+            return Some(Values { day, status: status(self.is_live && shown.is_current), ..of_ticker });
+        };
+        let is_live = self.is_live && shown.quote.is_some() && value.stamp >= self.live_since;
+        Some(Values { quote: shown.quote.clone(), day, status: status(is_live), ..of_ticker })
+    }
+
     /// Empties the queue, because only then does it keep the waker.
     fn take_messages(&mut self, waker: &Waker, now: Instant) {
         let mut deliveries = Vec::new();
@@ -174,11 +210,11 @@ impl Newest {
             if deliveries.is_empty() {
                 return;
             }
-            deliveries.drain(..).for_each(|delivery| self.apply(&delivery.message, now));
+            deliveries.drain(..).for_each(|delivery| self.apply(&delivery.message));
         }
     }
 
-    fn apply(&mut self, message: &Broadcast, now: Instant) {
+    fn apply(&mut self, message: &Broadcast) {
         #[derive(Default, Deserialize)]
         struct Snapshot<'a> {
             #[serde(borrow)]
@@ -200,7 +236,7 @@ impl Newest {
             self.halt = if self.is_live { None } else { Halt::in_payload(message.payload.bytes()) };
         }
         if self.is_live && !was_live {
-            self.day.outdate(now);
+            self.live_since = message.stamp.unwrap_or_default();
         }
     }
 

@@ -1,6 +1,6 @@
 //! What the reader remembers about one instrument, to complete its quotes and to notice lost trades.
 
-use tickwire_quotes::unstable::Book;
+use tickwire_quotes::unstable::{Book, FieldNames};
 use tickwire_quotes::{Decimal, Quote, QuoteFields, Rejection, Sides, Symbol, TradeAction, parse_whole};
 
 use crate::profile::{record::Record, rule::Rule, scale::Scale};
@@ -31,8 +31,16 @@ impl Instrument {
         Self { symbol, scale, has_gap: false, last_trade: None, best: BestPrices::default() }
     }
 
-    /// `None` if the book has already supplied a newer bid and ask.
-    pub(super) fn read(&mut self, rule: &Rule, record: &mut Record<'_>) -> Result<Option<Quote>, Rejection> {
+    /// `None` if the record has nothing new. The book may already have supplied a newer bid and ask.
+    pub(super) fn read(
+        &mut self,
+        rule: &Rule,
+        record: &mut Record<'_>,
+        names: &FieldNames,
+    ) -> Result<Option<Quote>, Rejection> {
+        if !rule.has_prices() && rule.named.keys().all(|name| record.get(name).is_none()) {
+            return Ok(None);
+        }
         if rule.consecutive_ids {
             let id = record.get("trade").and_then(|id| parse_whole(id.as_bytes()));
             self.has_gap |= id.zip(self.last_trade).is_some_and(|(id, last)| id > last.saturating_add(1));
@@ -40,10 +48,10 @@ impl Instrument {
         }
         record.scale(self.scale)?;
         record.complete(rule, &self.best.sides);
-        let mut quote = record.decode(&self.symbol)?;
+        let mut quote = record.decode(&self.symbol, names)?;
         if let Some(sides) = quote.sides() {
             if quote.last().is_none() && lead(self.best.book_ts, quote.ts()).is_some_and(|lead| lead >= 0) {
-                return Ok(None);
+                return Ok(quote.into_named_fields());
             }
             self.best.sides = *sides;
             self.best.quote_ts = quote.ts();

@@ -54,6 +54,7 @@ fn replica(name: &str, bid: u64, clock: u64) -> SymbolReplica {
         marks: Default::default(),
         caveats: Default::default(),
         trades: None,
+        summary: None,
     }
 }
 

@@ -7,12 +7,15 @@ use crate::{
         AnyBar, DayRange, Interval, Revised, SeriesBar, TradeBar, TradeTotals, imported::RecentImports, series::Series,
         symbol::PerInterval,
     },
+    summary::from_bars::DailyBar,
 };
 
 impl<B: SeriesBar> BarBuilder<B> {
     /// Sets or removes the imported bars of a symbol. Returns `false` if there is no room.
     pub(in crate::bars) fn set_imports(&mut self, symbol: &Symbol, recent: Option<RecentImports>) -> bool {
-        self.imports.remove(symbol);
+        if self.imports.remove(symbol).is_some() || recent.is_some() {
+            self.revisions.add(symbol);
+        }
         self.refused_imports.remove(symbol);
         let Some(recent) = recent else { return true };
         let has_room = self.imports.len() < self.bounds.symbols || self.has(symbol);
@@ -90,6 +93,23 @@ impl<B: SeriesBar> BarBuilder<B> {
     pub(in crate::bars) fn revised(&mut self, symbol: &Symbol) -> Revised {
         let live = self.symbols.get_mut(symbol).map(|bars| bars.revised).unwrap_or_default();
         self.imports.get(symbol).map_or(live, |recent| live.with_imports(recent.version()))
+    }
+
+    /// The newest daily bars, oldest first. They include two with prices, if the memory has so many.
+    pub(in crate::bars) fn daily_bars(&mut self, symbol: &Symbol) -> Vec<DailyBar> {
+        let mut bars = self.bars(symbol, Interval::Day, i64::MIN, i64::MAX, 2);
+        if bars.iter().any(|day| day.bar().count == 0) {
+            bars = self.bars(symbol, Interval::Day, i64::MIN, i64::MAX, usize::MAX);
+        }
+
+        let imports = self.imports.get(symbol).map(|recent| recent.days());
+        let import = |start| imports.and_then(|days| days.version_at(start)).unwrap_or(0);
+        let removed = imports.into_iter().flat_map(|days| days.removed()).map(|start| (start, None));
+        let all = bars.into_iter().map(|bar| (bar.start(), Some(bar.any()))).chain(removed);
+
+        let mut all: Vec<_> = all.map(|(start, bar)| DailyBar { start, bar, import: import(start) }).collect();
+        all.sort_by_key(|day| day.start);
+        all
     }
 
     /// High and low of the newest day.

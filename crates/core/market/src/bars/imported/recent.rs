@@ -96,6 +96,10 @@ impl RecentImports {
         self.series[interval.index()].following(time)
     }
 
+    pub(in crate::bars) fn days(&self) -> &ImportedSeries {
+        &self.series[Interval::Day.index()]
+    }
+
     pub(in crate::bars) fn version(&self) -> u64 {
         self.series.iter().map(ImportedSeries::version).fold(0, u64::wrapping_add)
     }

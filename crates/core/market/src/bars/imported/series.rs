@@ -115,6 +115,16 @@ impl ImportedSeries {
         self.rows.keys().next_back().map(|newest| Self::start_of(self.interval, newest.saturating_add(1)))
     }
 
+    /// The version of the last import into the row of a bar, if an import has set or removed that bar.
+    pub(in crate::bars) fn version_at(&self, start: i64) -> Option<u64> {
+        self.entry(start).and(self.rows.get(&row_of(self.interval, start))).map(|row| row.version)
+    }
+
+    /// The starts whose bars an import has removed.
+    pub(in crate::bars) fn removed(&self) -> impl Iterator<Item = i64> {
+        self.rows.values().flat_map(|row| row.removed.iter().copied())
+    }
+
     /// The number of bars that start before a time.
     #[must_use]
     pub fn count_before(&self, time: i64) -> usize {

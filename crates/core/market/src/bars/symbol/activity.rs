@@ -13,8 +13,10 @@ impl SymbolBars {
             self.sum_returns();
         }
         let applied = self.apply(ts, prices.mid);
-        if applied == Applied::Added {
-            self.spreads.add(ts, prices.spread_bp);
+        if let Some(spread_bp) = prices.spread_bp
+            && applied == Applied::Added
+        {
+            self.spreads.add(ts, spread_bp);
         }
         applied
     }

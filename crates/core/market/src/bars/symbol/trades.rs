@@ -139,6 +139,18 @@ impl<B: SeriesBar> SymbolBars<B> {
         }
     }
 
+    /// The same for a price that was refused, which can be later than all bars.
+    #[cold]
+    pub(in crate::bars) fn mark_refused(&mut self, ts: i64) {
+        let Some(starts) = self.starts_at(ts) else { return };
+        self.mark_missed(ts);
+        for (series, start) in self.series.iter_mut().zip(starts) {
+            if series.newest_known() < Some(start) {
+                series.mark_next();
+            }
+        }
+    }
+
     /// Changes a trade from before a restart or a crash, whose bars are from a store. Returns whether they could take the change.
     fn change_restored(&mut self, starts: PerInterval<i64>, changing: PerInterval<bool>, trade: &BarTrade) -> bool {
         let indexes = (0..starts.len()).filter(|index| changing[*index]);

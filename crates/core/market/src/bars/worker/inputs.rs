@@ -12,7 +12,7 @@ use crate::{
         activity::QuotePrices,
         builder::{Applied, BarBuilder},
         metrics as names,
-        queue::BarInput,
+        queue::{BarInput, InputKind, SinglePrice},
         receipt::{MissedTrades, Receipt},
         trade_input::{BarTrade, TradeInput, TradeRole, TradeWork},
     },
@@ -32,28 +32,53 @@ pub(in crate::bars) struct Counts {
 }
 
 impl Bars {
-    /// Returns how many updates reach no bar. `of_trades` has the indexes of those that are counted with their trades.
+    /// Returns how many updates reach no bar. `prices` has the indexes of those that count with a single price, or not
+    /// at all, and `of_trades` the indexes of those that are counted with their trades.
     #[inline]
-    pub(crate) fn queue_counted(&self, updates: &[TapUpdate], of_trades: &[usize], out_of_order: OutOfOrder) -> u64 {
-        let refused = self.queue_updates(updates);
+    pub(crate) fn queue_counted(
+        &self,
+        updates: &[TapUpdate],
+        prices: &[(usize, Option<SinglePrice>)],
+        of_trades: &[usize],
+        out_of_order: OutOfOrder,
+    ) -> u64 {
+        let refused =
+            if prices.is_empty() { self.queue_updates(updates) } else { self.queue_inputs(inputs(updates, prices)) };
         if self.lanes[0].calendar.is_none() && out_of_order == OutOfOrder::Reject {
             return refused;
         }
-        (refused + self.count_closed_or_late(updates, of_trades)).min(updates.len() as u64)
+        (refused + self.count_closed_or_late(&inputs(updates, prices), of_trades)).min(updates.len() as u64)
     }
 
-    fn count_closed_or_late(&self, updates: &[TapUpdate], of_trades: &[usize]) -> u64 {
+    fn count_closed_or_late(&self, inputs: &(impl Iterator<Item = BarInput> + Clone), of_trades: &[usize]) -> u64 {
         let mut missed = 0;
         for (index, lane) in self.lanes.iter().enumerate() {
             let mut sessions = lane.sessions.lock();
-            for (place, update) in updates.iter().enumerate().filter(|(_, it)| self.lane_of(&it.symbol) == index) {
-                let BarInput { symbol, bid: Some(_), ask: Some(_), event_us, .. } = update.into() else { continue };
+            for (place, input) in inputs.clone().enumerate().filter(|(_, it)| self.lane_of(&it.symbol) == index) {
+                let BarInput { symbol, bid: Some(_), ask: Some(_), event_us, .. } = input else { continue };
                 let is_taken = sessions.of(&symbol, lane.calendar.as_deref()).takes_quote(event_us);
                 missed +=
                     u64::from(!is_taken && self.is_built_for(&symbol) && of_trades.binary_search(&place).is_err());
             }
         }
         missed
+    }
+
+    /// Gives a gap to the bars at the time of a refused price.
+    pub(crate) fn queue_refusal(&self, symbol: &Symbol, event_us: i64) {
+        let kind = InputKind::Refusal;
+        let refusal = || BarInput { symbol: symbol.clone(), bid: None, ask: None, event_us, resumes: false, kind };
+        self.queue_inputs(std::iter::once_with(refusal));
+    }
+
+    /// Returns how many inputs have found the queue full.
+    fn queue_inputs(&self, inputs: impl Iterator<Item = BarInput> + Clone) -> u64 {
+        let mut refused = 0;
+        for (index, lane) in self.lanes.iter().enumerate() {
+            refused += lane.queue.offer(inputs.clone().filter(|input| self.lane_of(&input.symbol) == index));
+        }
+        count_refused(refused);
+        refused
     }
 
     /// Returns how many updates have found the queue full.
@@ -67,7 +92,27 @@ impl Bars {
     }
 }
 
+/// Bars skip an update without a price, but still learn from it that its symbol has moved here.
+fn inputs(updates: &[TapUpdate], prices: &[(usize, Option<SinglePrice>)]) -> impl Iterator<Item = BarInput> + Clone {
+    updates.iter().enumerate().map(|(index, update)| match prices.binary_search_by_key(&index, |(place, _)| *place) {
+        Ok(found) => {
+            let (input, single) = (BarInput::from(update), prices[found].1);
+            let price = single.map(|single| single.price);
+            let event_us = single.and_then(|single| single.counts_at_us).unwrap_or(input.event_us);
+            BarInput { bid: price, ask: price, event_us, kind: InputKind::SinglePrice, ..input }
+        }
+        Err(_) => update.into(),
+    })
+}
+
 impl Bars<TradeBar> {
+    /// Gives a gap to the bars at the time of a refused trade.
+    pub(crate) fn queue_refusal(&self, symbol: &Symbol, ts: i64) {
+        self.queue_work(symbol, |queue| {
+            queue.push(TradeInput { symbol: symbol.clone(), work: TradeWork::Refusal(ts) })
+        });
+    }
+
     /// Returns how many trades reach no bar. For very late ones, it adds a receipt.
     pub(crate) fn queue_trades(
         &self,
@@ -145,10 +190,15 @@ pub(super) fn apply_updates(builder: &mut BarBuilder, updates: &[BarInput]) -> C
             builder.resume(&update.symbol);
         }
         if let Some((bid, ask)) = update.bid.zip(update.ask) {
-            let prices = QuotePrices::new(bid, ask);
+            let prices = match update.kind {
+                InputKind::SinglePrice => QuotePrices { mid: bid, spread_bp: None },
+                InputKind::Quote | InputKind::Refusal => QuotePrices::new(bid, ask),
+            };
             counts.apply(builder, &update.symbol, update.event_us, |builder| {
                 builder.apply_quote(&update.symbol, update.event_us, prices)
             });
+        } else if update.kind == InputKind::Refusal {
+            builder.mark_refused(&update.symbol, update.event_us);
         }
     }
     counts
@@ -169,6 +219,7 @@ pub(in crate::bars) fn apply_trades(builder: &mut BarBuilder<TradeBar>, inputs: 
             }
             TradeWork::Prices(remembered) => builder.rebuild_prices(symbol, (**remembered).clone()),
             TradeWork::Gap => builder.mark_gap_of(symbol),
+            TradeWork::Refusal(ts) => builder.mark_refused(symbol, *ts),
         }
     }
     counts

@@ -268,6 +268,7 @@ async fn replica_from_before_the_removal_does_not_bring_a_symbol_back() {
         marks: Default::default(),
         caveats: Default::default(),
         trades: None,
+        summary: None,
     };
     let replicas = encode_replicas([&late].into_iter(), crate::Moment::now());
     a.market.receive(&NodeId::new("b", 1), &[replicas]).unwrap();
@@ -390,6 +391,7 @@ async fn claims_apply_before_replicas_on_a_new_link() {
         marks: Default::default(),
         caveats: Default::default(),
         trades: None,
+        summary: None,
     };
     let owned = || a.market.shard(&name).lock().stamp_of(&name);
     let before = owned();

@@ -1,15 +1,15 @@
 //! A fast parser for plain JSON: flat objects with strings, numbers and booleans, as programs write it. It needs one pass and no allocations.
 //!
-//! It returns `None` for anything else, such as escapes, nesting, exponents, `null`, repeated keys and invalid values. The caller then uses
+//! It returns `None` for anything else, such as escapes, nesting, exponents, `null`, named fields, repeated keys and invalid values. The caller then uses
 //! serde_json for that record, which also reports errors. A property test checks that both parsers agree.
 
 use serde::de::IgnoredAny;
 
-use super::{Record, UnreadKeys, identified, ts};
+use super::{OtherKeys, Record, identify, ts, validate};
 use crate::{Decimal, Quote, QuoteFields, Rejection, Symbol, timestamp::quote_ts};
 
 /// Reads an object at the start of a text, and moves the text behind it. `None` if the object is not plain.
-pub(super) fn read(text: &mut &str, unread: &mut UnreadKeys) -> Option<Result<Quote, Rejection>> {
+pub(super) fn read(text: &mut &str, keys: &mut OtherKeys) -> Option<Result<Quote, Rejection>> {
     let mut reader = Reader(text.as_bytes());
     let mut symbol = None;
     let mut time = None;
@@ -31,7 +31,7 @@ pub(super) fn read(text: &mut &str, unread: &mut UnreadKeys) -> Option<Result<Qu
             Some(number) => set(number, reader.decimal()?),
             None if reader.skip(b"symbol\"") => set(&mut symbol, reader.string(text)?),
             None if reader.skip(b"ts\"") => set(&mut time, reader.time(text)?),
-            None => set_text(texts.get_or_insert_default(), reader.string_tail(text)?, reader.value(text)?),
+            None => set_text(texts.get_or_insert_default(), reader.string_tail(text)?, reader.value(text)?, keys),
         }?;
         if reader.expect(b',').is_none() {
             break;
@@ -43,11 +43,12 @@ pub(super) fn read(text: &mut &str, unread: &mut UnreadKeys) -> Option<Result<Qu
         return None;
     }
     let symbol = Symbol::new(symbol?).ok()?;
-    let fields = QuoteFields { bid, ask, bid_size, ask_size, last, last_size, ts: time, ..QuoteFields::new(symbol) };
+    let mut fields =
+        QuoteFields { bid, ask, bid_size, ask_size, last, last_size, ts: time, ..QuoteFields::new(symbol) };
     *text = &text[reader.position_in(text)..];
     Some(match &texts {
         None => Quote::new(fields),
-        Some(texts) => identified(texts, fields, unread),
+        Some(texts) => identify(texts, &mut fields, keys).and_then(|()| validate(texts, fields)),
     })
 }
 
@@ -56,7 +57,7 @@ fn set<T>(place: &mut Option<T>, value: T) -> Option<()> {
     place.replace(value).is_none().then_some(())
 }
 
-fn set_text<'a>(record: &mut Record<'a>, key: &str, value: &'a str) -> Option<()> {
+fn set_text<'a>(record: &mut Record<'a>, key: &str, value: &'a str, keys: &mut OtherKeys) -> Option<()> {
     let place = match key {
         "id" => &mut record.id,
         "publisher" => &mut record.publisher,
@@ -68,19 +69,23 @@ fn set_text<'a>(record: &mut Record<'a>, key: &str, value: &'a str) -> Option<()
         "auction" => &mut record.auction,
         "status" => &mut record.status,
         "reason" => &mut record.reason,
-        _ => return set_unread(record, key),
+        _ => return set_unread(record, key, keys),
     };
     set(place, value)
 }
 
-fn set_unread(record: &mut Record<'_>, key: &str) -> Option<()> {
+fn set_unread(record: &mut Record<'_>, key: &str, keys: &mut OtherKeys) -> Option<()> {
     let place = match key {
         "size" => &mut record.size,
         "qty" => &mut record.qty,
         "quantity" => &mut record.quantity,
         "trade_id" => &mut record.trade_id,
         "tradeId" => &mut record.camel_trade_id,
-        _ => return Some(()),
+        _ if keys.names.contains(key) => return None,
+        _ => {
+            keys.ignored.note(key);
+            return Some(());
+        }
     };
     set(place, IgnoredAny)
 }

@@ -449,6 +449,7 @@ impl SiteLinks {
         self.node.bars.quotes.serve_site(Arc::clone(&may_read), &mut handlers);
         self.node.bars.serve_site(Arc::clone(&may_read), &mut handlers);
         self.node.derived_source.serve_site(Arc::clone(&may_read), &mut handlers);
+        self.node.rows.serve_site(Arc::clone(&may_read), &mut handlers);
         self.node.disconnects.serve_log(&mut handlers);
         let CoreParts { settings, streams, lifecycle, .. } = &**self.node.core;
         Relay::serve(

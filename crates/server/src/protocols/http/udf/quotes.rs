@@ -13,7 +13,7 @@ use tickwire_market::{
     Decimal, LatestError, State as QuoteState, Symbol,
     bars::{Amount, BarPrice},
     statistics::Statistics,
-    unstable::{Instrument, TradingDay},
+    unstable::{Instrument, TradingDay, TradingDays},
 };
 
 use super::{
@@ -114,8 +114,9 @@ fn values(
     let is_traded = last.is_some() || days.newest().is_some_and(|day| day.price() == BarPrice::Trade);
     // Quotes of a closed market reach no bar, so they have no figures.
     let has_mid_day = days.mid.map(|day| day.start()) >= days.traded.map(|day| day.start());
-    let has_mid_price =
-        series.map_or((prices.mid().is_some() && has_mid_day) || !is_traded, |series| series == BarPrice::Mid);
+    let has_single_price = days.mid.is_some() && days.traded.is_none();
+    let prefers_mid_price = (prices.mid().is_some() && has_mid_day) || has_single_price || !is_traded;
+    let has_mid_price = series.map_or(prefers_mid_price, |series| series == BarPrice::Mid);
     let traded = statistics.traded.as_deref();
     let rolling = if has_mid_price { statistics.mid } else { traded.map(|traded| Statistics::from(&traded.bar)) };
     // A symbol that is traded around the clock has no close, so it shows 24 hours.
@@ -125,12 +126,11 @@ fn values(
             || rolling.is_none_or(|all| all.updates <= day.daily.bar.count)
     };
     let day = if has_mid_price { days.mid } else { days.traded }.filter(has_close);
-    let totals = match day {
+    let volume = match day {
         _ if series == Some(BarPrice::Mid) => None,
-        Some(day) => days.traded.map(|traded| traded.daily.totals.filter(|_| traded.start() == day.start())),
-        None => traded.map(|traded| Some(traded.totals)),
+        Some(day) => volume_of(&day, &days),
+        None => traded.map(|traded| traded.totals.volume),
     };
-    let volume = totals.map(|totals| totals.map_or(Amount::ZERO, |totals| totals.volume));
     let range = day.map(|day| Statistics::from(&day.daily.bar)).or(rolling);
     let price = range.map(|range| range.close).or(prices.mid().filter(|_| has_mid_price)).or(last).or(bid).or(ask);
     let previous_close = day.and_then(|day| day.previous_close);
@@ -140,6 +140,12 @@ fn values(
     }
     values.extend(range.into_iter().flat_map(|range| figures(range, previous_close, volume)));
     values
+}
+
+/// The stated or traded volume of a day. `None` if the symbol has only quotes.
+fn volume_of(day: &TradingDay, days: &TradingDays) -> Option<Amount> {
+    let traded = days.traded.filter(|traded| traded.start() == day.start());
+    traded.unwrap_or(*day).volume.or(days.traded.map(|_| Amount::ZERO))
 }
 
 /// Change, range and volume. A symbol without trades has the number of its quotes as its volume.

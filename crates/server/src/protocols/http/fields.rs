@@ -1,0 +1,14 @@
+//! `GET /v1/fields`: tells a publisher which named fields the node reads.
+
+use std::sync::Arc;
+
+use axum::{extract::State, response::Response};
+use serde_json::json;
+
+use super::{Writer, quotes::json_answer};
+use crate::{node::Node, protocols::problem::HttpProblem};
+
+pub(super) async fn read(State(state): State<Arc<Node>>, writer: Writer) -> Result<Response, HttpProblem> {
+    writer.principal.may_publish()?;
+    Ok(json_answer(json!({"fields": Vec::from_iter(state.market.field_names().all())}).to_string()))
+}
