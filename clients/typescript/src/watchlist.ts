@@ -8,7 +8,7 @@ import { table } from "./table.js";
 import { parseRate, type RateOptions, type Tickwire } from "./tickwire.js";
 import type { Stats } from "./wire.js";
 
-/** All fields that a row can have. Those from `date` to `market_open` describe the trading day. */
+/** All fields that a row can have. Those from `date` to `market_open` describe the trading day. Augment it with the fields that your server declares. */
 export interface WatchlistRow {
   readonly bid?: string;
   readonly ask?: string;
@@ -30,9 +30,11 @@ export interface WatchlistRow {
   readonly close?: string;
   readonly volume?: string;
   readonly previous_close?: string;
+  /** The date of `previous_close`, unless the publisher has stated that price. */
+  readonly previous_date?: string;
   readonly change?: string;
   readonly change_percent?: string;
-  /** Whether the day's figures may be incomplete. */
+  /** Whether one of the day's figures is uncertain. */
   readonly gap?: boolean;
   readonly market_open?: boolean;
   /** The reason while trading is halted. It can be empty. */

@@ -83,6 +83,8 @@ interface Range extends Fields {
 export interface Stats extends Range {
   readonly traded?: Range & { readonly last: string; readonly volume: string; readonly vwap?: string };
   readonly day?: Range & { readonly date: string; readonly last: string; readonly volume?: string; readonly previous_close?: string };
+  /** The fields that the operator has declared, as far as they have a value. */
+  readonly fields?: Readonly<Record<string, string>>;
   readonly session?: { readonly open: boolean; readonly next?: number };
 }
 

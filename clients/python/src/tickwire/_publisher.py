@@ -8,7 +8,7 @@ import logging
 import secrets
 import time
 from collections import deque
-from collections.abc import AsyncIterator, Callable, Iterable, Sequence
+from collections.abc import AsyncIterator, Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from datetime import datetime
 from decimal import Decimal
@@ -44,6 +44,8 @@ SENDER_TURN = 0.25
 REQUEST_TIMEOUT = aiohttp.ClientTimeout(total=10)
 # For a record that may have arrived before, these refusals can mean that it has.
 AMBIGUOUS = {"too_late", "unknown_trade"}
+RECORD_KEYS = {"symbol", "ts", "bid", "ask", "bid_size", "ask_size", "last", "last_size", "trade", "side", "action", "effect", "auction"}
+WARNINGS_MAX = 100
 
 
 def _plain(value: Any) -> Any:
@@ -54,6 +56,13 @@ def _plain(value: Any) -> Any:
 def _is_missing(value: Any) -> bool:
     """Whether it stands for an empty cell of a DataFrame."""
     return value is None or (type(value) not in (str, int, bool, list, Decimal) and str(value) in ("nan", "NaT", "<NA>"))
+
+
+def _named(fields: Mapping[str, Number | None] | None) -> Fields:
+    """The server clears a field whose value is `NaN`."""
+    if built_in := [name for name in fields or () if name in RECORD_KEYS]:
+        raise ValueError(f"named has {built_in[0]}, which is no named field; give it as an argument")
+    return {name: "NaN" if _is_missing(value) else value for name, value in (fields or {}).items()}
 
 
 _encode = json.JSONEncoder(separators=(",", ":"), default=_plain).encode
@@ -92,6 +101,7 @@ class Publisher:
         self._rejected: list[Rejection] = []
         self._unknown: list[Fields] = []
         self._cause: tuple[str, str] | None = None
+        self._warnings: set[str] = set()
 
     async def quote(
         self,
@@ -103,9 +113,10 @@ class Publisher:
         ask_size: Number | None = None,
         last: Number | None = None,
         ts: Time | None = None,
+        named: Mapping[str, Number | None] | None = None,
     ) -> None:
-        """Bid and ask replace the former ones together."""
-        await self._add(symbol, ts, {"bid": bid, "ask": ask, "bid_size": bid_size, "ask_size": ask_size, "last": last})
+        """Bid and ask replace the former ones together. `named` has fields such as `previous_close`, and needs no price. `None` clears one."""
+        await self._add(symbol, ts, {**_named(named), "bid": bid, "ask": ask, "bid_size": bid_size, "ask_size": ask_size, "last": last})
 
     async def trade(
         self,
@@ -119,13 +130,14 @@ class Publisher:
         action: str | None = None,
         effect: str | None = None,
         auction: str | None = None,
+        named: Mapping[str, Number | None] | None = None,
     ) -> None:
         """`id` is that of the venue. Only with it, a trade also counts once if another publisher repeats it."""
         # A column of ids with empty cells has floats.
         if isinstance(id, float) and id.is_integer():
             id = int(id)
         terms = {"side": side, "action": action, "effect": effect, "auction": auction}
-        await self._add(symbol, ts, {"trade": True if _is_missing(id) else id, "last": price, "last_size": size, **terms})
+        await self._add(symbol, ts, {**_named(named), "trade": True if _is_missing(id) else id, "last": price, "last_size": size, **terms})
 
     async def book(
         self, symbol: str, *, bids: Iterable[Sequence[Number]], asks: Iterable[Sequence[Number]], partial: bool = False, ts: Time | None = None
@@ -226,7 +238,9 @@ class Publisher:
         except TickwireError as error:
             failure = error
         else:
-            if status in (202, 429) and isinstance(rejections := parse_object(body).get("rejected"), list):
+            answer = parse_object(body)
+            if status in (202, 429) and isinstance(rejections := answer.get("rejected"), list):
+                self._warn(answer.get("warnings", []))
                 return self._take_answer(rejections), pause
             failure = problem(self._address, status, body) if status != 202 else TickwireError("unreachable", "the answer cannot be read")
         for record in self._batch:
@@ -239,6 +253,13 @@ class Publisher:
                 return answer.status, await answer.read(), retry_after(answer.headers.get("retry-after"))
         except (aiohttp.ClientError, TimeoutError) as error:
             raise unreachable(self._address, error) from None
+
+    def _warn(self, warnings: list[str]) -> None:
+        """Logs each warning of the server once, for example that it ignores a field."""
+        for warning in warnings:
+            if warning not in self._warnings and len(self._warnings) < WARNINGS_MAX:
+                self._warnings.add(warning)
+                log.warning("%s", warning)
 
     def _take_answer(self, rejections: list[Fields]) -> TickwireError | None:
         batch, self._batch = self._batch, []

@@ -11,8 +11,9 @@ from ._values import Fields, Status
 T = TypeVar("T")
 
 QUOTE_FIELDS = ("bid", "ask", "bid_size", "ask_size", "last", "last_size", "last_ts", "ts", "crossed", "source", "epoch", "seq")
-DAY_FIELDS = ("date", "open", "high", "low", "close", "volume", "previous_close", "change", "change_percent", "gap", "market_open")
+DAY_FIELDS = ("date", "open", "high", "low", "close", "volume", "previous_close", "previous_date", "change", "change_percent", "gap", "market_open")
 LABEL_FIELDS = ("halt", "delay")
+BUILT_IN_FIELDS = (*QUOTE_FIELDS, *DAY_FIELDS, *LABEL_FIELDS, "status")
 
 
 class _Field(Generic[T]):
@@ -61,6 +62,7 @@ class Row:
     close = _Field(Decimal)
     volume = _Field(Decimal)
     previous_close = _Field(Decimal)
+    previous_date = _Field(str)
     change = _Field(Decimal)
     change_percent = _Field(Decimal)
     gap = _Field(bool)
@@ -71,3 +73,8 @@ class Row:
     def delay(self) -> int | None:
         """By how many seconds the row is delayed. Every row has this field, even if its watchlist does not name it."""
         return self.raw.get("delay")
+
+    @property
+    def named(self) -> dict[str, Decimal | None]:
+        """The fields that the server's operator has declared, as far as the watchlist has them."""
+        return {name: None if value is None else Decimal(value) for name, value in self.raw.items() if name not in BUILT_IN_FIELDS}

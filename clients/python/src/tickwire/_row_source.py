@@ -9,7 +9,7 @@ from ._list import ListChannel
 from ._list_wire import is_sendable
 from ._lossless import RECOVERY
 from ._newest import TickerSource
-from ._row import DAY_FIELDS, Row
+from ._row import BUILT_IN_FIELDS, DAY_FIELDS, Row
 from ._stream import STATUSES, Source, connection_late
 from ._values import Fields
 
@@ -73,6 +73,8 @@ class RowSource(Source[Row]):
     def join_topics(self) -> None:
         if self.has_topics:
             return
+        if declared := [name for name in self._fields if name not in BUILT_IN_FIELDS]:
+            return self.refuse(TickwireError("invalid_params", f"the server has no field {declared[0]!r}"))
         if not is_sendable(self.symbol):
             return self.refuse(TickwireError("unknown_symbol", f"{self.symbol!r} is not a valid symbol"))
         self.has_topics = True

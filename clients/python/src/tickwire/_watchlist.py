@@ -8,7 +8,7 @@ from typing import Any
 from ._connection import Connection
 from ._errors import TickwireError
 from ._list import RATE_MS_MIN, ListChannel
-from ._row import DAY_FIELDS, LABEL_FIELDS, QUOTE_FIELDS, Row
+from ._row import BUILT_IN_FIELDS, Row
 from ._row_source import RowSource
 from ._stream import STATUSES, Source, Stream
 from ._values import Fields, Status, Symbols, unique
@@ -19,8 +19,8 @@ Table = dict[str, Row]
 class Watchlist(Stream[Table]):
     """Yields the newest table after each change. `async with` waits until every row has arrived or has been refused."""
 
-    def __init__(self, connection: Connection, fields: Iterable[str], rate_ms: int) -> None:
-        self._source = _TableSource(connection, _checked(fields), max(rate_ms, RATE_MS_MIN))
+    def __init__(self, connection: Connection, fields: Iterable[str], rate_ms: int, named: Iterable[str] = ()) -> None:
+        self._source = _TableSource(connection, _checked(fields, named), max(rate_ms, RATE_MS_MIN))
         super().__init__(connection, [self._source])
 
     @property
@@ -37,12 +37,12 @@ class Watchlist(Stream[Table]):
         self._source.remove(unique(symbols))
 
 
-def _checked(fields: Iterable[str]) -> list[str]:
-    names = unique(fields)
-    known = (*QUOTE_FIELDS, *DAY_FIELDS, *LABEL_FIELDS, "status")
-    if not names or any(name not in known for name in names):
-        raise ValueError(f"fields is {names}, expected one or more of {', '.join(known)}")
-    return [name for name in names if name != "status"]
+def _checked(fields: Iterable[str], named: Iterable[str]) -> list[str]:
+    """Only the server knows its declared fields."""
+    names, declared = unique(fields), unique(named)
+    if not (names or declared) or any(name not in BUILT_IN_FIELDS for name in names):
+        raise ValueError(f"fields is {names}, expected one or more of {', '.join(BUILT_IN_FIELDS)}; declared fields belong in `named`")
+    return [name for name in unique(names + declared) if name != "status"]
 
 
 class _TableSource(Source[Table]):
