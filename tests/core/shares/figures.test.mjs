@@ -31,7 +31,8 @@ const fall = (symbol) => [
   trade(symbol, 82, 2000, inNewYork(MONDAY, "10:00")),
 ];
 const FALLEN = {
-  date: MONDAY, price: "trade", open: "80", high: "82", low: "80", last: "82", volume: "5000", previous_close: "100", change: "-18", change_percent: "-18.00",
+  date: MONDAY, price: "trade", open: "80", high: "82", low: "80", last: "82", volume: "5000", previous_close: "100", previous_date: FRIDAY,
+  change: "-18", change_percent: "-18.00",
 };
 
 async function movers(node) {

@@ -13,7 +13,11 @@ export const KEY = { authorization: `Bearer ${PUBLISH_KEY}` };
 export const NEW_YORK = { exchangeTimeZone: "America/New_York", weekdays: "09:30-16:00" };
 
 /** The first file of an archive. It follows a header, its name and its extra field. */
-export const unzip = (zip) => inflateRawSync(zip.subarray(30 + zip.readUInt16LE(26) + zip.readUInt16LE(28))).toString();
+export function unzip(zip) {
+  const content = zip.subarray(30 + zip.readUInt16LE(26) + zip.readUInt16LE(28));
+  const isStored = zip.readUInt16LE(8) === 0;
+  return String(isStored ? content.subarray(0, zip.readUInt32LE(18)) : inflateRawSync(content));
+}
 
 /** The table `[bars]` with a calendar of these entries. */
 export const calendar = (entries) => `[bars]\ncalendar = "${fileWith("hours.json", JSON.stringify({ entries }))}"\n`;
