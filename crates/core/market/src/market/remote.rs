@@ -227,20 +227,27 @@ impl Market {
         {
             // The lock prevents the symbol from moving to another node during the check.
             let shard = self.shard(symbol).lock();
-            if shard.is_withheld(symbol) {
+            let has_state = shard.stamp_of(symbol).is_some();
+            if has_state && shard.is_withheld(symbol) {
                 // Its clients get a snapshot with the status in a moment.
                 pubsub.end_stream(&topic);
                 return true;
             }
-            if pubsub.is_wanted_here(&topic) && shard.owner(symbol) == Owner::This && shard.stamp_of(symbol).is_none() {
-                // No node owns the symbol, and this one has no value from which it could continue.
-                self.joined_without_owner(symbol);
-                // Updates that still wait here are from an owner that is gone.
+
+            let is_wanted = pubsub.is_wanted_here(&topic);
+            if !has_state && (!is_wanted || shard.owner(symbol) == Owner::This) {
+                if is_wanted {
+                    // No node owns the symbol, and this one has no value from which it could continue.
+                    self.joined_without_owner(symbol);
+                }
+
+                // Updates that still wait here are of no use. Later ones must arrive, because this node publishes none.
                 pubsub.end_stream(&topic);
                 pubsub.pass_stream(&topic, Stamp::default());
                 return true;
             }
-            if !pubsub.is_wanted_here(&topic) || shard.owner(symbol) == Owner::This {
+
+            if has_state {
                 // No update is missing here. But this node may have come to own a live symbol that its clients still see as stale.
                 pubsub.end_stream(&topic);
                 let now = self.0.publisher.clock.now();

@@ -107,6 +107,26 @@ fn request(name: &str) -> JoinRequest {
 }
 
 #[tokio::test]
+async fn node_that_awaits_saved_values_keeps_following_another_owner() {
+    let (_network, a, b) = pair();
+    assert_eq!(b.market.ingest(Batch::from(vec![quote("B3", 1)])).await.accepted, 1);
+    let mut queue = ReaderQueue::new(&a.pubsub, 16, None);
+    let subscription = queue.subscribe(&symbol("B3").ticker_topic()).unwrap();
+    subscription.start(a.market.join(request("B3")).wait().await.unwrap().floor);
+
+    a.market.await_folders(true);
+    a.market.refresh(&symbol("B3")).await;
+    a.market.await_folders(false);
+    assert_eq!(b.market.ingest(Batch::from(vec![quote("B3", 2)])).await.accepted, 1);
+
+    let is_second = |it: &Delivery| {
+        role_of(it) == Role::Update && json_field(it.message.payload.bytes(), "bid") == "2"
+    };
+    let arrival = async { while !queue.next().await.unwrap().iter().any(is_second) {} };
+    tokio::time::timeout(std::time::Duration::from_secs(30), arrival).await.expect("the update arrives");
+}
+
+#[tokio::test]
 async fn forwarded_quote_is_stamped_by_its_owner_and_delivered_once() {
     let (_network, a, b) = pair();
     let mut queue = ReaderQueue::new(&a.pubsub, 16, None);
