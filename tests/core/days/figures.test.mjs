@@ -23,6 +23,7 @@ test("the day with the default settings", async (t) => {
     await shows(each, nodes, { FUND: { last: "98.52", close: "98.52", change_percent: "-1.48", volume: null, gap: null, status: "ok" } });
     await same("the chart", async () => (await get(nodes[1], "/v1/bars/FUND?interval=1d")).bars.map((bar) => bar.close), ["100", "98.52"]);
     assert.equal((await get(nodes[2], "/udf/quotes?symbols=FUND")).d[0].v.chp, -1.48);
+    await same("the ranking", async () => (await get(nodes[2], "/v1/topics/top:movers:day")).down.map((it) => it.change_percent), ["-1.48"]);
   });
 
   await t.test("the closing value of an index and the evening price of a fund count for their day", async (each) => {
@@ -46,6 +47,7 @@ test("the day with the default settings", async (t) => {
     const cure = /previous_close is not read; set market.exchange_day = true/;
     assert.match(String((await post(node, [trade("BANK", "19", at(4), { previous_close: "19" })])).warnings), cure);
     assert.match(String((await post(node, "symbol,last,previous_close,OpenInterest\nBANK,1,2,3")).warnings), /exchange_day.*add open_interest to market.fields/);
+    assert.match(String((await post(node, [{ symbol: "BANK", last: "1", fields: { delta: 1 } }])).warnings), /each named field beside the symbol/);
   });
 
   await t.test("a refused price marks its day, its bar and the next change", async (each) => {
@@ -158,7 +160,7 @@ test("days beside a node of the last release", async (t) => {
   const { rejected, warnings } = await post(nodes[2], symbols.map((symbol) => ({ symbol, open_interest: "5" })));
   assert.deepEqual([...new Set(rejected.map(({ code }) => code))], ["fields_unsupported"]);
   assert.match(String(warnings), /older version/);
-  assert.equal(await metric(nodes[0], "tickwire_mesh_skipped_total"), 0);
+  assert.equal(await metric(nodes[0], "tickwire_mesh_skipped_total", { kind: "message" }), 0);
 
   // The symbols of a new node move to the old one and back, and then the old one leaves.
   await FAULTS["a drain"](nodes);

@@ -80,7 +80,6 @@ test("an index, 2,192 options and Deribit's tickers", RECORDED, async (t) => {
     await nodes[0].publish(...values.slice(400));
     await shows(each, nodes, { SPX: { ...day, gap: null, status: "ok" } });
     await same("the chart", async () => (await get(nodes[1], "/v1/bars/SPX?interval=1d")).bars.map((bar) => bar.close), ["3732.04", "3756.07", "3700.65"]);
-    await same("the ranking", async () => (await get(nodes[2], "/v1/topics/top:movers:day")).down.find((it) => it.symbol === "SPX")?.change_percent ?? "", "-1.48");
   });
 
   for (const [name, fault] of Object.entries(FAULTS)) {

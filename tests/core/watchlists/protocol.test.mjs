@@ -40,7 +40,7 @@ for (const [name, options] of Object.entries({ "a WebSocket": {}, "long polling"
 test("every field equals the quote or the trading day on each node", async (t) => {
   const nodes = await startNodes(t, 2, CALM);
   const ofQuote = ["bid", "ask", "bid_size", "ask_size", "last", "last_size", "last_ts", "ts", "crossed", "source", "epoch", "seq"];
-  const ofDay = ["date", "open", "high", "low", "close", "volume", "previous_close", "change", "change_percent", "gap", "market_open"];
+  const ofDay = ["date", "open", "high", "low", "close", "volume", "previous_close", "previous_date", "change", "change_percent", "gap", "market_open"];
   const lists = nodes.map((node) => watch(t, node, { symbols: ["IBM"], fields: ["status", ...ofQuote, ...ofDay] }));
   await nodes[0].publish({ symbol: "IBM", last: "100", last_size: "1", trade: "0", ts: Date.now() - 86_400_000 });
   const ts = Date.now();

@@ -22,7 +22,7 @@ use self::{
     symbol::{Changes, SymbolState},
 };
 use crate::{
-    Decimal, MarketConfig, Moment, OutOfOrder, Quote, Rejection, Symbol, TradesConfig,
+    MarketConfig, Moment, OutOfOrder, Quote, Rejection, Symbol, TradesConfig,
     dedupe::{IdOutcome, RecentIds},
     history_share::HistoryShare,
     ownership::Directory,

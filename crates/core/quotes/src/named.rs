@@ -168,7 +168,8 @@ impl NamedFields {
     /// Whether they state a figure that only trades can have produced.
     #[must_use]
     pub fn implies_trades(&self) -> bool {
-        let is_of_trades = |(figure, value): (_, Option<Decimal>)| figure != DayFigure::PreviousClose && value.is_some();
+        let is_of_trades =
+            |(figure, value): (_, Option<Decimal>)| figure != DayFigure::PreviousClose && value.is_some();
         !self.denies_trades() && self.figures().any(is_of_trades)
     }
 

@@ -34,7 +34,12 @@ fn add(summary: &mut Summary, new: &Addition) {
 
 fn state(summary: &mut Summary, at: Addition, assignments: &str) -> Result<(), i64> {
     let fields = NamedFields::from_assignments(assignments.split(' ')).unwrap();
-    summary.state(&fields, super::StatementDays { own: at.day, next: None }, StatedAt { ts: Some(at.ts), accepted_us: at.accepted_us }, &[])
+    summary.state(
+        &fields,
+        super::StatementDays { own: at.day, next: None },
+        StatedAt { ts: Some(at.ts), accepted_us: at.accepted_us },
+        &[],
+    )
 }
 
 /// The date, the series and the change of the newest day, with `?` if it is marked.

@@ -3,7 +3,7 @@
 use crate::named::{DayFigure, FieldNames};
 
 /// Usual spellings without underscores and capital letters, and the field that takes such a value.
-const WELL_KNOWN: [(&str, &str); 28] = [
+const WELL_KNOWN: [(&str, &str); 29] = [
     ("previousclose", "previous_close"),
     ("prevclose", "previous_close"),
     ("preclose", "previous_close"),
@@ -32,7 +32,11 @@ const WELL_KNOWN: [(&str, &str); 28] = [
     ("gamma", "gamma"),
     ("theta", "theta"),
     ("vega", "vega"),
+    (NESTED, NESTED),
 ];
+
+/// Statistics and gRPC have all named fields below this key.
+const NESTED: &str = "fields";
 
 /// Those of the keys that a body has had, each as it was first spelt.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -65,6 +69,10 @@ impl IgnoredFields {
     pub(crate) fn warnings(&self, names: &FieldNames) -> impl Iterator<Item = String> {
         self.0.iter().map(|(index, key)| {
             let field = WELL_KNOWN[*index].1;
+            if field == NESTED {
+                return format!("{key} is not read; send each named field beside the symbol");
+            }
+
             let renaming = (key != field).then(|| match DayFigure::named(field) {
                 Some(DayFigure::PreviousClose) => format!("if the day's change counts from it, send it as {field}"),
                 Some(_) => format!("if it covers the trading day, send it as {field}"),

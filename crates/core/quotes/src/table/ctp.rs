@@ -23,7 +23,8 @@ const FIELDS: [(&str, &str); 6] = [
 
 /// The name of the field that a column stands for, if the node reads it. Otherwise the column's own name.
 pub(super) fn field_name<'a>(name: &'a [u8], fields: &FieldNames) -> &'a [u8] {
-    let found = FIELDS.iter().find(|(own, field)| own.as_bytes() == normalized(name).as_slice() && fields.contains(field));
+    let found =
+        FIELDS.iter().find(|(own, field)| own.as_bytes() == normalized(name).as_slice() && fields.contains(field));
     found.map_or(name, |(_, field)| field.as_bytes())
 }
 

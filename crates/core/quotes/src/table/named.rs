@@ -98,8 +98,10 @@ mod tests {
 
     #[test]
     fn ctp_has_its_own_names_for_the_figures() {
-        let header = "InstrumentID,TradingDay,UpdateTime,LastPrice,PreSettlementPrice,SettlementPrice,HighestPrice,OpenInterest";
-        let records = decode(&format!("symbol,{header}\nA,rb2405,20240305,09:00:01,3700,3690,0,1.7976931348623157e+308,12\n"));
+        let header =
+            "InstrumentID,TradingDay,UpdateTime,LastPrice,PreSettlementPrice,SettlementPrice,HighestPrice,OpenInterest";
+        let records =
+            decode(&format!("symbol,{header}\nA,rb2405,20240305,09:00:01,3700,3690,0,1.7976931348623157e+308,12\n"));
         assert_eq!(records[0], "previous_close=3690 day_high= open_interest=12");
         assert!(!records.concat().contains("SettlementPrice is not read"), "{records:?}");
     }
