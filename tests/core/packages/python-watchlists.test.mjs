@@ -4,7 +4,7 @@ import { readFileSync } from "node:fs";
 import { connect, createServer } from "node:net";
 import { json } from "node:stream/consumers";
 import { test } from "node:test";
-import { mint, startNode } from "../../support/js/harness.mjs";
+import { PUBLISH_KEY, mint, startNode } from "../../support/js/harness.mjs";
 import { Hop } from "../../support/js/hop.mjs";
 import { binaryOf, needsRelease } from "../../support/js/releases.mjs";
 import { python, script } from "./project.mjs";
@@ -51,6 +51,7 @@ async function run(t, name) {
     listed: async () => Number(/^tickwire_watchlist_rows(?:\{.*\})? (\d+)/m.exec(await (await fetch(`http://127.0.0.1:${node.admin}/metrics`)).text())[1]),
     // Its `iat` makes the client renew it each second.
     token: (...symbols) => mint({ sub: "ann", exp, iat: exp - 2, allow: symbols.map((symbol) => `ticker:${symbol}`) }),
+    key: () => PUBLISH_KEY,
     proxy: (changes) => Object.assign(proxyState, changes),
     silence: () => hop.silence(),
     mend: () => hop.mend(),

@@ -3,6 +3,12 @@ import { Tickwire, type Quote, type StrictTickwire } from "@tickwire/client";
 import { useLive } from "@tickwire/client/react";
 import { watchlist } from "@tickwire/client/watchlist";
 
+declare module "@tickwire/client/watchlist" {
+  interface WatchlistRow {
+    readonly open_interest?: string;
+  }
+}
+
 const usual = new Tickwire("/");
 const strict = new Tickwire("/") as StrictTickwire;
 const row = watchlist(strict, ["A"], ["bid", "ts"]).get().value!.A.value!;
@@ -11,6 +17,7 @@ export const unknownField: unknown = usual.ticker("A").get().value?.bidd;
 export const quote: Quote | undefined = useLive(strict.ticker("A", { maxRate: "1s" })).value;
 export const level: readonly [string, string] = strict.book("A").get().value!.bids[0];
 export const prices: (string | undefined)[] = [row.bid, strict.tickers(["A"]).get().value?.A.value?.bid, strict.stats("A").get().value?.day?.change];
+export const declared: string | undefined = watchlist(strict, ["A"], ["open_interest"]).get().value!.A.value!.open_interest;
 export const time: number | undefined = row.ts;
 
 export const mistakes = [

@@ -245,6 +245,19 @@ async def check_paused_list_is_not_live_until_it_has_caught_up() -> None:
         await asyncio.gather(recovers_with(7), do("mend"))
 
 
+async def check_named_fields_are_published_and_read_with_their_digits() -> None:
+    url = await do("start", 'fields = ["delta"]\nexchange_day = true')
+    async with tickwire.connect(url) as tw, tickwire.publisher(url, key=await do("key")) as out:
+        await out.trade("A", price=11, id=1, named={"delta": Decimal("-0.250"), "previous_close": 10})
+        async with tw.watchlist(["A"], ["change"], named=["delta"]) as watchlist:
+            await until(watchlist, lambda: str(watchlist.table["A"].named.get("delta")) == "-0.250")
+            assert watchlist.table["A"].change == 1
+
+            await out.quote("A", named={"delta": None})
+            await until(watchlist, lambda: watchlist.table["A"].named == {"delta": None})
+        await shows(tw.watchlist(["A"], ["bid"], named=["gamma"]), A="invalid_params None")
+
+
 async def poll(version: str) -> None:
     url = await do("start", LOCKED, version)
     await do("proxy", {"blocksUpgrades": True})
