@@ -191,7 +191,8 @@ async fn source(args: &Args, publisher: &HttpPublisher) -> Result<input::Source,
     if path.is_none() && std::io::stdin().is_terminal() {
         output::print_info("reading quotes from the terminal, one JSON object per line; press Ctrl-D to end");
     }
-    let (columns, symbol) = (args.columns.clone(), args.symbol.clone());
+    let columns = args.columns.clone();
+    let symbol = args.symbol.clone();
     let options = ReadOptions { format: args.format, columns, symbol, path, fields: FieldNames::default() };
     input::Source::open(options, async { FieldNames::from_all(publisher.field_names().await).unwrap_or_default() })
         .await

@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { fileWith, launchCluster, metric, reloadAll, same, startNode } from "../../support/js/harness.mjs";
 import { LAST_RELEASE, binaryOf } from "../../support/js/releases.mjs";
-import { NEW_YORK, calendar, get } from "../shares/market.mjs";
+import { NEW_YORK, calendar, get, send } from "../shares/market.mjs";
 import { names } from "../watchlists/table.mjs";
 import { FAULTS, post, settings, shows, startCluster } from "./cluster.mjs";
 
@@ -114,6 +114,16 @@ test("the figures that a publisher states", async (t) => {
     await shows(each, nodes, { "US.SNAP": { low: "12.5", close: "12.5" } });
     await node.publish(snapshot("5", "09:31"));
     await shows(each, nodes, { "US.SNAP": { close: "10", volume: "5" } });
+  });
+
+  await t.test("an import corrects the previous close of a feed of snapshots", async (each) => {
+    const snapshot = (last, day) => ({ symbol: "QUOTED", bid: "1", ask: "99", last, ts: at(day) });
+    await node.publish(snapshot("40", 4), snapshot("44", 5));
+    await shows(each, nodes, { QUOTED: { change: "4" } });
+    const closes = fileWith("closes.csv", "date,close\n2024-03-01,39\n2024-03-04,41\n");
+    const { code, stderr } = await send(node, "import", "--symbol", "QUOTED", "--price", "mid", closes);
+    assert.equal(code, 0, stderr);
+    await shows(each, nodes, { QUOTED: { close: "44", change: "3" } });
   });
 
   await t.test("in the evening, only a new previous close is that of the next day", async (each) => {

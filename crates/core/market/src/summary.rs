@@ -248,7 +248,7 @@ impl Summary {
                 Some(figure) => {
                     let value = value.map(FieldValue::magnitude);
                     let is_next_base = figure == DayFigure::PreviousClose && self.is_next_base(days.own, value);
-                    let day = days.next.filter(|_| is_next_base).unwrap_or(days.own);
+                    let day = if is_next_base { days.next.unwrap_or(days.own) } else { days.own };
                     self.stated.set(day, figure, Figure { value, at }, later)
                 }
                 None => self.fields.set(name, value, at),

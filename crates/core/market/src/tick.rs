@@ -77,7 +77,8 @@ pub trait TickRecorder: Send + Sync + Debug {
     /// The caller holds the lock of a shard, so this must neither block nor panic.
     fn record(&self, ticks: Vec<Tick>);
 
-    /// The same if some ticks are from auctions. `auctions` has their indexes, in order. Only a recorder that overrides this gets trading halts and named fields.
+    /// The same if some ticks are from auctions. `auctions` has their indexes, in order. Only a recorder that overrides
+    /// this gets trading halts and named fields.
     #[doc(hidden)]
     fn record_with_auctions(&self, mut ticks: Vec<Tick>, _auctions: &[(usize, Auction)]) {
         ticks.retain(|tick| !tick.is_without_prices());

@@ -76,13 +76,12 @@ impl<'a> Record<'a> {
         // The decoder reports a figure that is no number.
         for figure in DayFigure::ALL {
             let factor = if figure.is_price() { scale.price } else { scale.size };
-            let text = self.get(figure.name()).filter(|_| factor != Factor::ONE);
-            match text.map(|text| (text, factor.apply(text))) {
-                Some((_, Ok(number))) => drop(self.0.insert(figure.name(), number.to_string().into())),
-                Some((text, Err(problem))) if Decimal::parse(text.as_bytes()).is_ok() => {
-                    return Err(Rejection::malformed(format!("{} cannot be scaled: {problem}", figure.name())));
-                }
-                _ => {}
+            if factor != Factor::ONE
+                && let Some(text) = self.get(figure.name()).filter(|text| Decimal::parse(text.as_bytes()).is_ok())
+            {
+                let too_long = |problem| Rejection::malformed(format!("{} cannot be scaled: {problem}", figure.name()));
+                let number = factor.apply(text).map_err(too_long)?;
+                self.0.insert(figure.name(), number.to_string().into());
             }
         }
         Ok(())

@@ -22,7 +22,8 @@ use crate::{
 /// The most summaries that are compared under one lock of a shard.
 const CHECKS_MAX: usize = 128;
 
-/// The pause between two rounds. It grows with the number of comparisons, so that a long queue is not read all the time.
+/// The pause between two rounds. It grows with the number of comparisons, so that a long queue is not read all the
+/// time.
 const ROUND_PAUSE: Duration = Duration::from_millis(5);
 const PAUSE_FOR_SYMBOL: Duration = Duration::from_micros(5);
 

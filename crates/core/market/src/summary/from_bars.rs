@@ -91,7 +91,9 @@ impl Summary {
         }
 
         // The last prices of quotes have no bars, so they follow the imports of the other series.
-        if let Some(quoted) = self.traded.as_deref_mut().filter(|_| bars.traded.is_empty()) {
+        if bars.traded.is_empty()
+            && let Some(quoted) = self.traded.as_deref_mut()
+        {
             let imported: Vec<_> = bars.mid.iter().copied().filter(|bar| bar.import > 0).collect();
             quoted.take_bars(&imported);
         }

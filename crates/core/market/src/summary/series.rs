@@ -304,7 +304,9 @@ impl Day {
             None => self.is_partial = true,
         }
 
-        if let Some(prices) = self.prices.as_mut().filter(|_| old.sets_price()) {
+        if old.sets_price()
+            && let Some(prices) = &mut self.prices
+        {
             prices.count = prices.count.saturating_sub(1);
             if prices.count == 0 && self.import == 0 {
                 self.prices = None;

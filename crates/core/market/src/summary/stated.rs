@@ -108,7 +108,8 @@ impl StatedDays {
         }
     }
 
-    /// Takes the later statement of each figure. `is_other_later` decides whose later prices count if both have the same one.
+    /// Takes the later statement of each figure. `is_other_later` decides whose later prices count if both have the
+    /// same one.
     pub(super) fn merge(&mut self, other: Self, is_other_later: bool) {
         for day in other.0 {
             let Some(own) = self.of_mut(day.start) else {

@@ -1,4 +1,5 @@
-//! The times and names of CTP, the interface of China's futures exchanges. Its `TradingDay` begins on the evening before.
+//! The times and names of CTP, the interface of China's futures exchanges. Its `TradingDay` begins on the evening
+//! before.
 
 use super::{RowTime, TableRow, cells::Cells, header::normalized, times::Calendar};
 use crate::{Field, Rejection, named::FieldNames, parse_whole};

@@ -251,7 +251,8 @@ pub(super) fn is_known(name: &[u8]) -> bool {
     Meaning::of(name) != Meaning::Unknown || instruments::rank(name).is_some()
 }
 
-/// The number of known names, or `None` if these cells are not a header with a price, a named field or a trading status.
+/// The number of known names, or `None` if these cells are not a header with a price, a named field or a trading
+/// status.
 pub(super) fn known_names(cells: &[&[u8]], fields: &FieldNames) -> Option<usize> {
     let starts_with_digit = |cell: &&[u8]| cell.first().is_some_and(u8::is_ascii_digit);
     if cells.len() < 2 || cells.iter().any(starts_with_digit) {

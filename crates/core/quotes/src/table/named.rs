@@ -28,7 +28,9 @@ impl NamedColumns {
         let mut fields = NamedFields::default();
         let mut columns = self.0.iter().peekable();
         for (at, cell) in cells.enumerate() {
-            if let Some((_, name)) = columns.next_if(|(column, _)| *column == at).filter(|_| !cell.is_empty()) {
+            if let Some((_, name)) = columns.next_if(|(column, _)| *column == at)
+                && !cell.is_empty()
+            {
                 fields.set(name, notation.named(name, cell)?.as_deref())?;
             }
         }

@@ -88,7 +88,8 @@ impl LogReader {
         self.position
     }
 
-    /// Reads up to `ticks_max` ticks before the position `until`, and stops at the end of a block or before a tick without prices. This blocks on the file system.
+    /// Reads up to `ticks_max` ticks before the position `until`, and stops at the end of a block or before a tick
+    /// without prices. This blocks on the file system.
     ///
     /// # Errors
     /// If a segment cannot be read. The call can be repeated.

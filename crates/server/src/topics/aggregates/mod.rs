@@ -1,8 +1,8 @@
 //! Derived topics: bars, statistics and movers, which are computed from quotes.
 //!
 //! The owner of a symbol computes its values. Each node reads those that its own clients have joined, a few times per second and in batches for each
-//! owner. It sends its clients what has changed. So the work depends on the number of joined topics, not on the number of quotes. The
-//! statistics of a silent symbol are not read until its [row](super::rows) changes.
+//! owner. It sends its clients what has changed. So the work depends on the number of joined topics, not on the number
+//! of quotes. The statistics of a silent symbol are not read until its [row](super::rows) changes.
 //!
 //! `Board` decides what to read and what to publish. [`DerivedTopics`] runs it, and [`DerivedSource`] reads the values.
 

@@ -1,7 +1,7 @@
 //! Keeps the leading symbols of this node while anybody asks for a ranking.
 //!
-//! Each symbol has a few [scores](Scores). Only those of changed symbols are computed again, and all of them when the 24
-//! hours move or a session ends. This happens in a task of its own, in short steps, so it holds up no quote.
+//! Each symbol has a few [scores](Scores). Only those of changed symbols are computed again, and all of them when the
+//! 24 hours move or a session ends. This happens in a task of its own, in short steps, so it holds up no quote.
 
 use std::{
     sync::Arc,

@@ -138,7 +138,9 @@ impl Session {
         self.changes.added.notify_waiters();
 
         let unconfirmed = std::mem::take(&mut state.unconfirmed);
-        unconfirmed.into_iter().filter(|_| lacks_answer).for_each(|symbol| self.changes.push(symbol));
+        if lacks_answer {
+            unconfirmed.into_iter().for_each(|symbol| self.changes.push(symbol));
+        }
         for symbol in &removed {
             state.followed.remove(symbol);
         }

@@ -96,7 +96,8 @@ impl Bars {
 fn inputs(updates: &[TapUpdate], prices: &[(usize, Option<SinglePrice>)]) -> impl Iterator<Item = BarInput> + Clone {
     updates.iter().enumerate().map(|(index, update)| match prices.binary_search_by_key(&index, |(place, _)| *place) {
         Ok(found) => {
-            let (input, single) = (BarInput::from(update), prices[found].1);
+            let input = BarInput::from(update);
+            let single = prices[found].1;
             let price = single.map(|single| single.price);
             let event_us = single.and_then(|single| single.counts_at_us).unwrap_or(input.event_us);
             BarInput { bid: price, ask: price, event_us, kind: InputKind::SinglePrice, ..input }

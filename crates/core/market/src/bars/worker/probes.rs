@@ -32,7 +32,8 @@ impl<B: SeriesBar> Bars<B> {
         self.with_builder(symbol, |builder| builder.daily_bars(symbol))
     }
 
-    /// The daily bars of several symbols, with exactly the records that were offered before this call. `None` after a panic.
+    /// The daily bars of several symbols, with exactly the records that were offered before this call. `None` after a
+    /// panic.
     pub(crate) fn daily_bars_in_turn(
         &self,
         symbols: &[Symbol],

@@ -119,9 +119,7 @@ async fn node_that_awaits_saved_values_keeps_following_another_owner() {
     a.market.await_folders(false);
     assert_eq!(b.market.ingest(Batch::from(vec![quote("B3", 2)])).await.accepted, 1);
 
-    let is_second = |it: &Delivery| {
-        role_of(it) == Role::Update && json_field(it.message.payload.bytes(), "bid") == "2"
-    };
+    let is_second = |it: &Delivery| role_of(it) == Role::Update && json_field(it.message.payload.bytes(), "bid") == "2";
     let arrival = async { while !queue.next().await.unwrap().iter().any(is_second) {} };
     tokio::time::timeout(std::time::Duration::from_secs(30), arrival).await.expect("the update arrives");
 }

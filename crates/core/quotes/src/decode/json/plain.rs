@@ -1,7 +1,8 @@
 //! A fast parser for plain JSON: flat objects with strings, numbers and booleans, as programs write it. It needs one pass and no allocations.
 //!
-//! It returns `None` for anything else, such as escapes, nesting, exponents, `null`, named fields, repeated keys and invalid values. The caller then uses
-//! serde_json for that record, which also reports errors. A property test checks that both parsers agree.
+//! It returns `None` for anything else, such as escapes, nesting, exponents, `null`, named fields, repeated keys and
+//! invalid values. The caller then uses serde_json for that record, which also reports errors. A property test checks
+//! that both parsers agree.
 
 use serde::de::IgnoredAny;
 
