@@ -121,7 +121,7 @@ test("the figures that a publisher states", async (t) => {
     await node.publish(snapshot("40", 4), snapshot("44", 5));
     await shows(each, nodes, { QUOTED: { change: "4" } });
     const closes = fileWith("closes.csv", "date,close\n2024-03-01,39\n2024-03-04,41\n");
-    const { code, stderr } = await send(node, "import", "--symbol", "QUOTED", "--price", "mid", closes);
+    const { code, stderr } = await send(node, "import", "--symbol", "QUOTED", "--price", "mid", "--replace", closes);
     assert.equal(code, 0, stderr);
     await shows(each, nodes, { QUOTED: { close: "44", change: "3" } });
   });

@@ -161,3 +161,10 @@ test("swapped sides get a warning, and deltas without any snapshot are a failure
   assert.match(stderr, /no book has had a snapshot/);
   assert.equal(status, 1);
 });
+
+test("of the named fields, only the figures of the day are scaled", () => {
+  const named = 'named = { previous_close = "p", day_volume = "v", delta = "d" }';
+  const scaled = profile(`price_scale.A = "0.01"\nsize_scale.A = "10"\n${RULE}${named}`);
+  const [record] = tryMessages(scaled, ['{"s":"A","b":125,"p":121,"v":3,"d":7}']).records;
+  assert.deepEqual([record.bid, record.previous_close, record.day_volume, record.delta], ["1.25", "1.21", "30", "7"]);
+});

@@ -73,7 +73,7 @@ impl Server {
             Arc::clone(&node.derived).run(Arc::clone(&node.derived_source), Arc::clone(&node.rows), cancel)
         });
         self.supervise("rows", self, |node, cancel| {
-            Arc::clone(&node.rows).run(Arc::clone(&node.derived_source), node.settings.clone(), cancel)
+            Arc::clone(&node.rows).run(Arc::clone(&node.derived_source) as _, node.settings.clone(), cancel)
         });
         self.supervise("rankings", &self.derived_source, |source, cancel| async move {
             cancel.run_until_cancelled(source.rankings.run()).await;

@@ -25,7 +25,8 @@ const NODES: [&str; 4] = ["a", "b", "c", "d"];
 
 fn price(number: u32) -> impl Fn(&Symbol) -> Quote {
     move |symbol| {
-        Quote::new(QuoteFields { last: number.to_string().parse().ok(), ..QuoteFields::new(symbol.clone()) }).unwrap()
+        let price = number.to_string().parse().ok();
+        Quote::new(QuoteFields { bid: price, ask: price, ..QuoteFields::new(symbol.clone()) }).unwrap()
     }
 }
 
@@ -78,7 +79,6 @@ fn changing_owners(seed: u64) -> u64 {
         assert_eq!(expect_days(world, "9 5 4", "after a handover"), [], "marked after a handover");
 
         offer(world, previous_close(3)).await;
-        world.wait_for_replicas().await;
         let lost: Vec<_> = World::symbols().into_iter().filter(|it| summary_at(world, "c", it).is_some()).collect();
         world.crash("c");
         world.advance(9_000..9_100).await;

@@ -9,6 +9,7 @@
 mod active;
 mod board;
 mod day_leaders;
+mod day_polls;
 mod edge;
 mod family;
 mod movers;

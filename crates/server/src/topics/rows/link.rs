@@ -5,7 +5,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use futures_util::future::join_all;
+use futures_util::future::BoxFuture;
 use hashbrown::HashSet;
 use parking_lot::Mutex;
 use tickwire_market::{Moment, Symbol};
@@ -16,7 +16,6 @@ use super::{
     Row, Rows,
     wire::{ChangedRows, FollowRows, SYMBOLS_MAX},
 };
-use crate::topics::aggregates::{DerivedAnswer, DerivedQuery, DerivedSource};
 
 /// How long a node may take to answer, including its wait for a change.
 const DEADLINE: Duration = Duration::from_secs(3);
@@ -31,6 +30,19 @@ const PAUSE_MAX: Duration = Duration::from_millis(250);
 /// How often an older node is asked for the days, and after how many times it is asked for rows again.
 const POLL_EVERY: Duration = Duration::from_millis(900);
 const POLLS_MAX: usize = 60;
+
+/// Reads the days of symbols whose owner sends no rows.
+pub(crate) trait DayPolls: Send + Sync {
+    fn poll(self: Arc<Self>, symbols: Vec<Symbol>) -> BoxFuture<'static, Vec<(Symbol, PolledDay)>>;
+}
+
+#[derive(Debug)]
+pub(crate) enum PolledDay {
+    Known(Box<Row>),
+    /// The node cannot answer for the symbol at the moment.
+    Unavailable,
+    Unanswered,
+}
 
 #[derive(Debug)]
 pub(super) struct Link {
@@ -96,11 +108,11 @@ impl Link {
 
 impl Rows {
     /// Runs a link until it has no symbols or fails. Its symbols are then routed again.
-    pub(super) async fn run_link(&self, link: Arc<Link>, source: &Arc<DerivedSource>) {
+    pub(super) async fn run_link(&self, link: Arc<Link>, polls: &Arc<dyn DayPolls>) {
         let mut heard_at = Instant::now();
         let result = self.fetch_rows(&link, &mut heard_at).await;
         if result == Err(CallError::NotUnderstood) {
-            heard_at = self.poll_days(&link, source).await;
+            heard_at = self.poll_days(&link, polls).await;
         }
 
         let symbols =
@@ -149,24 +161,25 @@ impl Rows {
     }
 
     /// Asks a node up to 0.6.0 for the statistics of all symbols, for a while. Returns the time of the last round.
-    async fn poll_days(&self, link: &Arc<Link>, source: &Arc<DerivedSource>) -> Instant {
+    async fn poll_days(&self, link: &Arc<Link>, polls: &Arc<dyn DayPolls>) -> Instant {
         let mut began = Instant::now();
         for _ in 0..POLLS_MAX {
             let symbols = {
                 let LinkSymbols { all, added, removed, .. } = &mut *link.symbols.lock();
                 added.clear();
                 removed.clear();
-                all.iter().map(|symbol| (symbol.clone(), DerivedQuery::Statistics(symbol.clone()))).collect::<Vec<_>>()
+                all.iter().cloned().collect::<Vec<_>>()
             };
             if symbols.is_empty() {
                 break;
             }
 
             began = Instant::now();
-            for ((symbol, _), answer) in join_all(source.read_derived(symbols, |(_, query)| query)).await.concat() {
+            for (symbol, answer) in Arc::clone(polls).poll(symbols).await {
                 let row = match answer {
-                    Some(DerivedAnswer::Statistics(statistics)) => Ok(Row::of_statistics(&statistics)),
-                    other => Err(Silence { since: began, has_failed: other.is_none() }),
+                    PolledDay::Known(row) => Ok(*row),
+                    PolledDay::Unavailable => Err(Silence { since: began, has_failed: false }),
+                    PolledDay::Unanswered => Err(Silence { since: began, has_failed: true }),
                 };
                 self.take_answer(link, &symbol, row);
             }

@@ -24,7 +24,10 @@ use tickwire_market::{Moment, Symbol, unstable::ChangeInterest};
 use tokio::sync::Notify;
 
 use self::link::Link;
-pub(crate) use self::row::{Row, RowValue};
+pub(crate) use self::{
+    link::{DayPolls, PolledDay},
+    row::{Row, RowValue},
+};
 use super::quotes::Quotes;
 
 /// How long a row counts as current while its symbol is on its way to another owner.

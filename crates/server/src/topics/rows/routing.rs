@@ -12,8 +12,8 @@ use tickwire_pubsub::{NodeId, unstable::ticks_every};
 use tokio::{sync::mpsc, task::yield_now, time::sleep};
 use tokio_util::sync::CancellationToken;
 
-use super::{Entry, EntryState, MOVE_GRACE, Route, Rows, link::Link};
-use crate::{access::settings::SettingsHandle, topics::aggregates::DerivedSource};
+use super::{DayPolls, Entry, EntryState, MOVE_GRACE, Route, Rows, link::Link};
+use crate::access::settings::SettingsHandle;
 
 /// New symbols wait this long for others, so that they share a request.
 const GATHER: Duration = Duration::from_millis(2);
@@ -43,7 +43,7 @@ impl Rows {
     /// Keeps all rows up to date until cancelled.
     pub(crate) async fn run(
         self: Arc<Self>,
-        source: Arc<DerivedSource>,
+        polls: Arc<dyn DayPolls>,
         settings: SettingsHandle,
         cancel: CancellationToken,
     ) {
@@ -60,7 +60,7 @@ impl Rows {
             let mut running = FuturesUnordered::new();
             loop {
                 tokio::select! {
-                    Some(link) = new_links.recv() => running.push(self.run_link(link, &source)),
+                    Some(link) = new_links.recv() => running.push(self.run_link(link, &polls)),
                     Some(()) = running.next() => {}
                     else => return,
                 }

@@ -33,7 +33,7 @@ pub(crate) struct RowValue {
 
 impl Row {
     /// The row of an owner that can only be asked for statistics.
-    pub(super) fn of_statistics(LastDay { days, session, .. }: &LastDay) -> Self {
+    pub(crate) fn of_statistics(LastDay { days, session, .. }: &LastDay) -> Self {
         let day = day_json(days.as_ref().and_then(|days| days.newest()), session.as_ref());
         Self { value: None, day, fields: Bytes::new() }
     }
