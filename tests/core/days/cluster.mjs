@@ -1,6 +1,7 @@
 // Three nodes with tokens and a store, their watchlists, and the faults through which a day must last.
 import { existsSync } from "node:fs";
 import { resolve } from "node:path";
+import { isDeepStrictEqual } from "node:util";
 import { formCluster, restartAll, same, startNodes, tokenOf } from "../../support/js/harness.mjs";
 import { KEY } from "../shares/market.mjs";
 import { watch } from "../watchlists/table.mjs";
@@ -34,8 +35,12 @@ export async function shows(t, nodes, expected, claims) {
   const pick = (row, like) => Object.fromEntries(Object.keys(like).map((field) => [field, row?.[field]]));
   await Promise.all(nodes.map((node) => {
     const { rows } = list(t, node, Object.keys(expected), fields, claims);
-    const read = (table) => Object.fromEntries(Object.entries(expected).map(([symbol, like]) => [symbol, pick(table[symbol], like)]));
-    return same(`the rows at ${node.name}`, () => read(rows()), expected, [node]);
+    // The difference of thousands of rows takes so long to print that the socket would not be read.
+    const firstWrong = (table) => {
+      const compared = Object.entries(expected).map(([symbol, like]) => ({ symbol, like, row: pick(table[symbol], like) }));
+      return compared.filter(({ like, row }) => !isDeepStrictEqual(row, like)).slice(0, 1);
+    };
+    return same(`the rows at ${node.name}`, () => firstWrong(rows()), [], [node]);
   }));
 }
 
