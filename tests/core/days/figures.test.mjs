@@ -35,6 +35,13 @@ test("the day with the default settings", async (t) => {
     await same("the charts", () => Promise.all(["US.INDEX", "US.FUND"].map(closes)), [["100", "101"], ["50", "51"]]);
   });
 
+  await t.test("the day is exact after thousands of cancellations", async (each) => {
+    const rising = Array.from({ length: 3_000 }, (_, index) => trade("BUSTED", String(index + 1), at(5)));
+    await node.publish(...rising);
+    await node.publish(...rising.slice(2).reverse().map(({ symbol, trade: id }) => ({ symbol, trade: id, action: "cancel" })));
+    await shows(each, nodes, { BUSTED: { last: "2", close: "2", high: "2", low: "1", volume: "20", gap: null } });
+  });
+
   await t.test("a locked share and an option without a bid follow the side that is left", async (each) => {
     await node.publish(
       { symbol: "LOCKED", bid: "10", ask: "10", ts: at(4) }, { symbol: "LOCKED", bid: "11", last: "11", ts: at(5) },

@@ -19,6 +19,9 @@ use crate::{
 /// A feed without trades cannot mark the closing price, which comes a moment after the close.
 const CLOSING_PRICE_WAIT_US: i64 = Interval::Minute.micros();
 
+/// How many trades the cancellations of one symbol may read in a second. Beyond that, the bars repair its day.
+const READ_TRADES_MAX: usize = 50_000;
+
 /// The summary of a symbol at its owner.
 #[derive(Debug)]
 pub(super) struct OwnDay {
@@ -28,6 +31,14 @@ pub(super) struct OwnDay {
     pub(super) has_mid_series: bool,
     pub(super) has_trade_series: bool,
     pub(super) check: Option<Box<BarCheck>>,
+    read: ReadTrades,
+}
+
+/// The trades that cancellations have read in one second. Each can read a whole day, so a series of them needs a limit.
+#[derive(Debug, Default)]
+struct ReadTrades {
+    second: i64,
+    count: usize,
 }
 
 /// A price that was refused, so that the bars at its time lack it.
@@ -46,6 +57,7 @@ impl OwnDay {
             has_mid_series: rules.prices.includes(symbol, BarPrice::Mid),
             has_trade_series: rules.prices.includes(symbol, BarPrice::Trade),
             check: None,
+            read: ReadTrades::default(),
         }
     }
 
@@ -155,20 +167,27 @@ fn place_trade(
 struct LedgerTrades<'a> {
     ledger: &'a Ledger,
     session: &'a mut SymbolSession,
+    read: &'a mut ReadTrades,
 }
 
 impl Remembered for LedgerTrades<'_> {
     fn count(&self) -> u64 {
-        self.ledger.len() as u64
+        if self.read.count < READ_TRADES_MAX { self.ledger.len() as u64 } else { 0 }
     }
 
     fn priced_in(&mut self, time: RangeInclusive<i64>) -> Vec<Addition> {
+        if self.count() == 0 {
+            return Vec::new();
+        }
+
         // An auction can count at another time than its own.
         let mut reach = |ts: i64| if self.session.is_at_edge(ts) { AUCTION_REACH_US } else { 0 };
         let from = time.start().saturating_sub(reach(*time.start()));
         let until = time.end().saturating_add(reach(*time.end()) + 1);
 
         let trades = self.ledger.priced_in(from..until).into_iter();
+        self.read.count += trades.len();
+
         let placed = trades.filter_map(|(trade, auction)| place_trade(self.session, trade, auction, 0));
         placed.filter(|trade| time.contains(&trade.ts)).collect()
     }
@@ -199,7 +218,11 @@ impl OwnDay {
         let removed =
             change.removed.and_then(|trade| place_trade(&mut self.session, trade, auction.removed, now.unix_us));
         if let Some(old) = removed {
-            self.summary.remove(&old, &mut LedgerTrades { ledger, session: &mut self.session });
+            let second = now.unix_us / 1_000_000;
+            if self.read.second != second {
+                self.read = ReadTrades { second, count: 0 };
+            }
+            self.summary.remove(&old, &mut LedgerTrades { ledger, session: &mut self.session, read: &mut self.read });
         }
     }
 }
