@@ -163,7 +163,7 @@ impl Summary {
     }
 
     /// Adds a price or a trade to a series.
-    #[inline]
+    #[inline(always)]
     pub(crate) fn add(&mut self, series: BarPrice, new: &Addition, hours: Option<&MarketHours>) {
         self.version += 1;
         if self.interrupted_us.is_some() || self.start == FeedStart::NotYet {
@@ -292,7 +292,7 @@ impl Summary {
         }
     }
 
-    #[inline]
+    #[inline(always)]
     fn series_mut(&mut self, series: BarPrice) -> &mut Series {
         match series {
             BarPrice::Mid => &mut self.mid,

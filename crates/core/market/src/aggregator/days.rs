@@ -142,7 +142,7 @@ fn has_both_sides(value: &Value) -> bool {
 }
 
 /// A trade as it counts in its day. `None` if it has no session, or no effect.
-#[inline]
+#[inline(always)]
 fn place_trade(
     session: &mut SymbolSession,
     trade: TapTrade,

@@ -137,7 +137,7 @@ impl Series {
     }
 
     /// Returns `false` if the daily bars must be consulted. A day that this begins `is_partial` or whole.
-    #[inline]
+    #[inline(always)]
     pub(super) fn add(&mut self, new: &Addition, is_partial: bool) -> bool {
         match &mut self.current {
             Some(day) if day.start == new.day => {
@@ -272,7 +272,7 @@ impl Day {
         })
     }
 
-    #[inline]
+    #[inline(always)]
     pub(super) fn add(&mut self, new: &Addition) {
         self.changes += 1;
         self.accepted_us = new.accepted_us;
@@ -337,7 +337,7 @@ impl Prices {
     }
 
     /// Returns whether the price is the newest one.
-    #[inline]
+    #[inline(always)]
     pub(super) fn add(&mut self, new: &Addition) -> bool {
         self.count += 1;
         self.widen(new.price);
@@ -361,7 +361,7 @@ impl Prices {
         is_newest
     }
 
-    #[inline]
+    #[inline(always)]
     pub(super) fn widen(&mut self, price: Decimal) {
         if price > self.high {
             self.high = price;

@@ -122,7 +122,14 @@ impl<'a> Reader<'a> {
     /// Skips these bytes, if they are next.
     #[inline(always)]
     fn skip<const N: usize>(&mut self, bytes: &[u8; N]) -> bool {
-        self.0.strip_prefix(bytes).map(|rest| self.0 = rest).is_some()
+        // The compiler leaves `strip_prefix` as a call, and a record has dozens of them.
+        match self.0.split_first_chunk::<N>() {
+            Some((first, rest)) if first == bytes => {
+                self.0 = rest;
+                true
+            }
+            _ => false,
+        }
     }
 
     #[inline(always)]
