@@ -15,6 +15,8 @@ use crate::{
     named::NamedFields,
 };
 
+const TRADE_WITHOUT_PRICE: &str = "a trade needs its price in last";
+
 /// What a record says. A quote, a trade or a book record can also halt or resume trading, and a quote, a trade or a
 /// halt can also have named fields.
 #[derive(Debug, Clone, Copy)]
@@ -255,7 +257,7 @@ impl Quote {
             _ if terms.action == TradeAction::Cancel => None,
             Some(price) if price.is_zero() => return Err(Rejection::free_trade()),
             Some(price) => Some(LastTrade { price, size: last_size }),
-            None => return Err(Rejection::MissingField("a trade needs its price in last")),
+            None => return Err(Rejection::MissingField(TRADE_WITHOUT_PRICE)),
         };
         check_ts(ts)?;
         check_publisher(mark.as_ref())?;
@@ -495,7 +497,9 @@ impl Quote {
 
         let has_no_price = Field::ALL.iter().all(|field| fields.number(*field).is_none_or(Decimal::is_zero));
         let mut record = match build(fields.clone()) {
-            Err(Rejection::MissingField(_)) if has_no_price => Self::without_prices(fields)?,
+            Err(Rejection::MissingField(missing)) if has_no_price && missing != TRADE_WITHOUT_PRICE => {
+                Self::without_prices(fields)?
+            }
             built => built?,
         };
         record.extras_mut().named = Some(named);

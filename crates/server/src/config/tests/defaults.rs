@@ -108,6 +108,7 @@ fn edition_2027_includes_the_defaults_of_2026() {
     let earlier = load("edition = 2026", &[], &[]).unwrap();
     let mut expected = values(&earlier);
     expected.insert("edition", Some("2027"));
+    expected.insert("market.exchange_day", Some("true"));
     assert_eq!(values(&load("edition = 2027", &[], &[]).unwrap()), expected);
 }
 
