@@ -28,7 +28,7 @@ const SESSIONS = {
     name: "okx",
     read: (m) =>
       m.data?.map((d) => [
-        d.bidPx && quote(d.instId, d.ts, [d.bidPx, d.bidSz], [d.askPx, d.askSz]),
+        d.bidPx && { ...quote(d.instId, d.ts, [d.bidPx, d.bidSz], [d.askPx, d.askSz]), day_open: d.sodUtc0 },
         d.tradeId && trade(d.instId, d.ts, d.tradeId, [d.px, d.sz], d.side),
       ]),
   },
