@@ -133,10 +133,10 @@ impl<'a> Fields<'a> {
         if self.is_book() {
             return book::decode(message, self);
         }
-        self.build(|fields| match &self.trade {
-            None => Quote::new(fields),
-            Some(trade) => trade.record(fields),
-        })
+        match &self.trade {
+            None => self.build(Quote::new),
+            Some(trade) => self.build(|fields| trade.record(fields)),
+        }
     }
 
     #[cold]
@@ -160,6 +160,7 @@ impl<'a> Fields<'a> {
         self.build(|fields| Quote::with_named_fields(fields, named, |_| self.record_with_status(message)))
     }
 
+    #[cold]
     fn record_with_status(&self, message: &[u8]) -> Result<Quote, Rejection> {
         let [status, reason] = self.status.unwrap_or_default();
         match TradingStatus::parse(status, &String::from_utf8_lossy(reason)) {
