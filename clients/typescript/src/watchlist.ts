@@ -8,7 +8,10 @@ import { table } from "./table.js";
 import { parseRate, type RateOptions, type Tickwire } from "./tickwire.js";
 import type { Stats } from "./wire.js";
 
-/** All fields that a row can have. Those from `date` to `market_open` describe the trading day. Augment it with the fields that your server declares. */
+/**
+ * All fields that a row can have. Those from `date` to `market_open` describe the trading day.
+ * Augment it with the fields that your server declares.
+ */
 export interface WatchlistRow {
   readonly bid?: string;
   readonly ask?: string;

@@ -19,25 +19,45 @@ const FIELDS = 'fields = ["open_interest", "funding_rate"]\n';
 test("declared fields on three nodes", async (t) => {
   const sunk = [];
   const receiver = createServer(async (request, response) => {
-    sunk.push(...(await text(request)).trim().split("\n").map((line) => ({ to: request.url, ...JSON.parse(line) })));
+    sunk.push(
+      ...(await text(request))
+        .trim()
+        .split("\n")
+        .map((line) => ({ to: request.url, ...JSON.parse(line) })),
+    );
     response.end();
   });
   await once(receiver.listen(0, "127.0.0.1").unref(), "listening");
-  const sink = (what) => `[[sink]]\nkind = "http"\nwhat = "${what}"\nsymbols = ["ES"]\nevery = "50ms"\nurl = "http://127.0.0.1:${receiver.address().port}/${what}"\n`;
+  const sink = (what) =>
+    `[[sink]]\nkind = "http"\nwhat = "${what}"\nsymbols = ["ES"]\nevery = "50ms"\nurl = "http://127.0.0.1:${receiver.address().port}/${what}"\n`;
   const venue = await MockVenue.start(t);
-  const nodes = await startCluster(t, `${FIELDS}delay = { "ES" = "3s" }\n[tick_log]\npath = "DATA/ticks"\n${sink("fields")}${sink("quotes")}
-${venue.feed('["BTC-USDT-SWAP", "BTC-USDT"]')}${siteKey("paris", { allow: ["ticker:ES"] })}`);
+  const nodes = await startCluster(
+    t,
+    `${FIELDS}delay = { "ES" = "3s" }\n[tick_log]\npath = "DATA/ticks"\n${sink("fields")}${sink("quotes")}
+${venue.feed('["BTC-USDT-SWAP", "BTC-USDT"]')}${siteKey("paris", { allow: ["ticker:ES"] })}`,
+  );
   const [node] = nodes;
 
   await t.test("a record sets the fields that it has, with or without a price", async (each) => {
-    await node.publish({ symbol: "ES", bid: "1", ask: "2", open_interest: "2100.50", funding_rate: "-0.00010" }, { symbol: "ES", open_interest: 7 });
+    await node.publish(
+      { symbol: "ES", bid: "1", ask: "2", open_interest: "2100.50", funding_rate: "-0.00010" },
+      { symbol: "ES", open_interest: 7 },
+    );
     await shows(each, nodes, { ES: { bid: "1", open_interest: "7", funding_rate: "-0.00010", status: "ok" } });
-    for (const each of nodes) assert.deepEqual((await get(each, "/v1/quotes/ES")).stats.fields, { open_interest: "7", funding_rate: "-0.00010" });
+    for (const each of nodes)
+      assert.deepEqual((await get(each, "/v1/quotes/ES")).stats.fields, {
+        open_interest: "7",
+        funding_rate: "-0.00010",
+      });
   });
 
   await t.test("a sink gets each value, and a sink of quotes none", async () => {
     const rows = (to) => sunk.filter((row) => row.to === to);
-    await same("the rows", () => rows("/fields").map(({ field, value }) => `${field} ${value}`), ["open_interest 2100.50", "funding_rate -0.00010", "open_interest 7"]);
+    await same("the rows", () => rows("/fields").map(({ field, value }) => `${field} ${value}`), [
+      "open_interest 2100.50",
+      "funding_rate -0.00010",
+      "open_interest 7",
+    ]);
     await same("the quotes", () => rows("/quotes").map(({ bid }) => bid), ["1"]);
   });
 
@@ -60,19 +80,43 @@ ${venue.feed('["BTC-USDT-SWAP", "BTC-USDT"]')}${siteKey("paris", { allow: ["tick
     await gets(overGrpc, '{"key":"open_interest","value":"9"}');
   });
 
+  await t.test("the rate of a silent symbol falls when its quote is a minute old", async (each) => {
+    await node.publish({ symbol: "FADING", bid: "1", ask: "2", ts: Date.now() - 50_000 });
+    const statistics = await connect(each, nodes[2], "ann").join("stats:FADING");
+    await same("the rate", () => statistics.of("stats").at(-1)?.rate, "0.00");
+  });
+
   await t.test("tables set and clear them, in a request and in a file", async (each) => {
     assert.equal((await post(node, "Symbol;Open Interest;Funding Rate\nNQ;1 200;-0,5\nYM;3;0,25")).accepted, 2);
-    const { stdout } = await send(node, "publish", "--file", fileWith("rows.csv", "symbol,last,open_interest\nNQ,5,\nYM,6,NaN\nRTY,,4\n"));
+    const { stdout } = await send(
+      node,
+      "publish",
+      "--file",
+      fileWith("rows.csv", "symbol,last,open_interest\nNQ,5,\nYM,6,NaN\nRTY,,4\n"),
+    );
     assert.equal(stdout, "accepted 3, rejected 0\n");
     const rows = { NQ: ["5", "1200"], YM: ["6", null], RTY: [null, "4"] };
-    await shows(each, nodes, Object.fromEntries(Object.entries(rows).map(([symbol, [last, open_interest]]) => [symbol, { last, open_interest }])));
+    await shows(
+      each,
+      nodes,
+      Object.fromEntries(
+        Object.entries(rows).map(([symbol, [last, open_interest]]) => [symbol, { last, open_interest }]),
+      ),
+    );
   });
 
   await t.test("an invalid or outdated value changes nothing", async (each) => {
     await node.publish({ symbol: "CL", bid: "1", open_interest: "1", ts: "2024-03-04T10:00:00Z" });
     const book = { symbol: "CL", book: "snapshot", bids: [], asks: [], open_interest: "3" };
-    const { rejected } = await post(node, [{ symbol: "CL", bid: "2", open_interest: "lots" }, book, { symbol: "CL", open_interest: "2", ts: "2024-03-04T09:00:00Z" }]);
-    assert.deepEqual(rejected.map(({ code }) => code), ["invalid_field", "invalid_field", "out_of_order"]);
+    const { rejected } = await post(node, [
+      { symbol: "CL", bid: "2", open_interest: "lots" },
+      book,
+      { symbol: "CL", open_interest: "2", ts: "2024-03-04T09:00:00Z" },
+    ]);
+    assert.deepEqual(
+      rejected.map(({ code }) => code),
+      ["invalid_field", "invalid_field", "out_of_order"],
+    );
     await shows(each, nodes, { CL: { bid: "1", open_interest: "1" } });
   });
 
@@ -86,8 +130,15 @@ ${venue.feed('["BTC-USDT-SWAP", "BTC-USDT"]')}${siteKey("paris", { allow: ["tick
   });
 
   await t.test("an edge node has those of the symbols that its site may read", async (each) => {
-    const edge = await startEdge(each, await openLine(each, nodes, 0), { settings: `${OPERATOR_KEY}${PUBLIC_KEY}[market]\n${FIELDS}` });
-    const { rows } = watch(each, edge, { symbols: ["ES", "CL"], fields: ["open_interest"] }, { params: { token: signedToken("ann") } });
+    const edge = await startEdge(each, await openLine(each, nodes, 0), {
+      settings: `${OPERATOR_KEY}${PUBLIC_KEY}[market]\n${FIELDS}`,
+    });
+    const { rows } = watch(
+      each,
+      edge,
+      { symbols: ["ES", "CL"], fields: ["open_interest"] },
+      { params: { token: signedToken("ann") } },
+    );
     await same("the rows", () => [rows().ES?.open_interest, rows().CL?.open_interest], ["8", null]);
     await node.publish({ symbol: "ES", open_interest: "10" });
     await same("the change", () => rows().ES.open_interest, "10");

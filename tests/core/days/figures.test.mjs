@@ -20,32 +20,64 @@ test("the day with the default settings", async (t) => {
 
   await t.test("a symbol with one price has a day and a chart", async (each) => {
     await node.publish({ symbol: "FUND", last: "100", ts: at(4) }, { symbol: "FUND", last: "98.52", ts: at(5) });
-    await shows(each, nodes, { FUND: { last: "98.52", close: "98.52", change_percent: "-1.48", volume: null, gap: null, status: "ok" } });
-    await same("the chart", async () => (await get(nodes[1], "/v1/bars/FUND?interval=1d")).bars.map((bar) => bar.close), ["100", "98.52"]);
+    await shows(each, nodes, {
+      FUND: { last: "98.52", close: "98.52", change_percent: "-1.48", volume: null, gap: null, status: "ok" },
+    });
+    await same(
+      "the chart",
+      async () => (await get(nodes[1], "/v1/bars/FUND?interval=1d")).bars.map((bar) => bar.close),
+      ["100", "98.52"],
+    );
     assert.equal((await get(nodes[2], "/udf/quotes?symbols=FUND")).d[0].v.chp, -1.48);
-    await same("the ranking", async () => (await get(nodes[2], "/v1/topics/top:movers:day")).down.map((it) => it.change_percent), ["-1.48"]);
+    await same(
+      "the ranking",
+      async () => (await get(nodes[2], "/v1/topics/top:movers:day")).down.map((it) => it.change_percent),
+      ["-1.48"],
+    );
   });
 
   await t.test("the closing value of an index and the evening price of a fund count for their day", async (each) => {
     const prices = (symbol, ...all) => all.map(([last, ts]) => ({ symbol, last, ts }));
-    await node.publish(...prices("US.INDEX", ["99", at(4)], ["100", "2024-03-04T16:00:02-05:00"], ["105", at(4, "17:00")], ["101", at(5)]));
+    await node.publish(
+      ...prices(
+        "US.INDEX",
+        ["99", at(4)],
+        ["100", "2024-03-04T16:00:02-05:00"],
+        ["105", at(4, "17:00")],
+        ["101", at(5)],
+      ),
+    );
     await node.publish(...prices("US.FUND", ["50", at(4, "18:00")], ["52", at(5, "18:00")], ["51", at(5, "19:00")]));
-    await shows(each, nodes, { "US.INDEX": { previous_close: "100", gap: null }, "US.FUND": { close: "51", change_percent: "2.00", gap: null } });
-    const closes = async (symbol) => (await get(nodes[1], `/v1/bars/${symbol}?interval=1d`)).bars.map((bar) => bar.close);
-    await same("the charts", () => Promise.all(["US.INDEX", "US.FUND"].map(closes)), [["100", "101"], ["50", "51"]]);
+    await shows(each, nodes, {
+      "US.INDEX": { previous_close: "100", gap: null },
+      "US.FUND": { close: "51", change_percent: "2.00", gap: null },
+    });
+    const closes = async (symbol) =>
+      (await get(nodes[1], `/v1/bars/${symbol}?interval=1d`)).bars.map((bar) => bar.close);
+    await same("the charts", () => Promise.all(["US.INDEX", "US.FUND"].map(closes)), [
+      ["100", "101"],
+      ["50", "51"],
+    ]);
   });
 
   await t.test("the day is exact after thousands of cancellations", async (each) => {
     const rising = Array.from({ length: 3_000 }, (_, index) => trade("BUSTED", String(index + 1), at(5)));
     await node.publish(...rising);
-    await node.publish(...rising.slice(2).reverse().map(({ symbol, trade: id }) => ({ symbol, trade: id, action: "cancel" })));
+    await node.publish(
+      ...rising
+        .slice(2)
+        .reverse()
+        .map(({ symbol, trade: id }) => ({ symbol, trade: id, action: "cancel" })),
+    );
     await shows(each, nodes, { BUSTED: { last: "2", close: "2", high: "2", low: "1", volume: "20", gap: null } });
   });
 
   await t.test("a locked share and an option without a bid follow the side that is left", async (each) => {
     await node.publish(
-      { symbol: "LOCKED", bid: "10", ask: "10", ts: at(4) }, { symbol: "LOCKED", bid: "11", last: "11", ts: at(5) },
-      { symbol: "CALL", bid: "1.2", ask: "1.3", ts: at(5) }, { symbol: "CALL", ask: "0.05", ts: at(5, "10:00") },
+      { symbol: "LOCKED", bid: "10", ask: "10", ts: at(4) },
+      { symbol: "LOCKED", bid: "11", last: "11", ts: at(5) },
+      { symbol: "CALL", bid: "1.2", ask: "1.3", ts: at(5) },
+      { symbol: "CALL", ask: "0.05", ts: at(5, "10:00") },
     );
     await shows(each, nodes, { LOCKED: { change_percent: "10.00" }, CALL: { close: "0.05" } });
   });
@@ -53,8 +85,14 @@ test("the day with the default settings", async (t) => {
   await t.test("a publisher learns that a well-known key or column is ignored", async () => {
     const cure = /previous_close is not read; set market.exchange_day = true/;
     assert.match(String((await post(node, [trade("BANK", "19", at(4), { previous_close: "19" })])).warnings), cure);
-    assert.match(String((await post(node, "symbol,last,previous_close,OpenInterest\nBANK,1,2,3")).warnings), /exchange_day.*add open_interest to market.fields/);
-    assert.match(String((await post(node, [{ symbol: "BANK", last: "1", fields: { delta: 1 } }])).warnings), /each named field beside the symbol/);
+    assert.match(
+      String((await post(node, "symbol,last,previous_close,OpenInterest\nBANK,1,2,3")).warnings),
+      /exchange_day.*add open_interest to market.fields/,
+    );
+    assert.match(
+      String((await post(node, [{ symbol: "BANK", last: "1", fields: { delta: 1 } }])).warnings),
+      /each named field beside the symbol/,
+    );
   });
 
   await t.test("a refused price marks its day, its bar and the next change", async (each) => {
@@ -63,12 +101,20 @@ test("the day with the default settings", async (t) => {
     await shows(each, nodes, { WTI: { close: "0.01", gap: true } });
     await node.publish(trade("WTI", "10.01", at(6)));
     await shows(each, nodes, { WTI: { close: "10.01", gap: true } });
-    await same("the marks", async () => (await get(node, "/v1/bars/WTI?interval=1d")).bars.map((bar) => Boolean(bar.gap)), [false, true, false]);
+    await same(
+      "the marks",
+      async () => (await get(node, "/v1/bars/WTI?interval=1d")).bars.map((bar) => Boolean(bar.gap)),
+      [false, true, false],
+    );
   });
 
   await t.test("missing trading days and a feed that begins at noon are marked, and a weekend is not", async (each) => {
     await node.publish(
-      trade("US.LATE", "1", at(5, "12:00")), trade("US.OLD", "1", at(1)), trade("US.OLD", "2", at(6)), trade("US.WHOLE", "1", at(1)), trade("US.WHOLE", "2", at(4)),
+      trade("US.LATE", "1", at(5, "12:00")),
+      trade("US.OLD", "1", at(1)),
+      trade("US.OLD", "2", at(6)),
+      trade("US.WHOLE", "1", at(1)),
+      trade("US.WHOLE", "2", at(4)),
     );
     const [old, whole] = [true, null].map((gap) => ({ previous_date: "2024-03-01", gap }));
     await shows(each, nodes, { "US.LATE": { close: "1", gap: true }, "US.OLD": old, "US.WHOLE": whole });
@@ -82,7 +128,11 @@ test("the day with the default settings", async (t) => {
   await t.test("a reverse split is no rise of the last 24 hours", async () => {
     const midnight = Date.parse(today(0)) * 1000;
     await node.publish(trade("JOINED", "1", midnight - 1), trade("JOINED", "10.1", midnight));
-    await same("the movers", async () => (await get(nodes[1], "/v1/topics/top:movers")).up.map((it) => `${it.symbol} ${it.change_percent}`), ["JOINED 1.00"]);
+    await same(
+      "the movers",
+      async () => (await get(nodes[1], "/v1/topics/top:movers")).up.map((it) => `${it.symbol} ${it.change_percent}`),
+      ["JOINED 1.00"],
+    );
   });
 
   await t.test("an open row follows a split that is listed later", async (each) => {
@@ -100,7 +150,11 @@ test("the figures that a publisher states", async (t) => {
   const day = { previous_close: "19", previous_date: null, open: "19.1", high: "19.6", low: "18.9", volume: "313129" };
 
   await t.test("they replace the derived ones, and later trades continue them", async (each) => {
-    await node.publish(trade("US.BANK", "20", at(4)), trade("US.BANK", "19.19", at(5, "12:00"), stated), trade("US.NOON", "19.19", at(5, "12:00"), stated));
+    await node.publish(
+      trade("US.BANK", "20", at(4)),
+      trade("US.BANK", "19.19", at(5, "12:00"), stated),
+      trade("US.NOON", "19.19", at(5, "12:00"), stated),
+    );
     const first = { change_percent: "1.00", volume: "313119", gap: null };
     await shows(each, nodes, { "US.BANK": first, "US.NOON": first });
     await node.publish(trade("US.BANK", "19.6", at(5, "12:01")));
@@ -109,14 +163,25 @@ test("the figures that a publisher states", async (t) => {
   });
 
   await t.test("a statement or a snapshot that arrives after newer trades does not undo them", async (each) => {
-    await node.publish(trade("SLOW", "100", at(5)), trade("SLOW", "105", at(5, "09:32")), trade("SLOW", "101", at(5, "09:33")));
+    await node.publish(
+      trade("SLOW", "100", at(5)),
+      trade("SLOW", "105", at(5, "09:32")),
+      trade("SLOW", "101", at(5, "09:33")),
+    );
     await node.publish({ symbol: "SLOW", day_high: "100", day_volume: "50", ts: at(5, "09:31") });
     await post(node, [{ symbol: "SLOW", bid: "99", ask: "101", last: "90", ts: at(5, "09:29") }]);
     await shows(each, nodes, { SLOW: { open: "100", high: "105", low: "100", volume: "70" } });
   });
 
   await t.test("a snapshot without volume repeats an old last price", async (each) => {
-    const snapshot = (day_volume, time) => ({ symbol: "US.SNAP", bid: "12", ask: "13", last: "10", day_volume, ts: at(5, time) });
+    const snapshot = (day_volume, time) => ({
+      symbol: "US.SNAP",
+      bid: "12",
+      ask: "13",
+      last: "10",
+      day_volume,
+      ts: at(5, time),
+    });
     await node.publish(snapshot("0"));
     await shows(each, nodes, { "US.SNAP": { low: "12.5", close: "12.5" } });
     await node.publish(snapshot("5", "09:31"));
@@ -135,7 +200,11 @@ test("the figures that a publisher states", async (t) => {
 
   await t.test("in the evening, only a new previous close is that of the next day", async (each) => {
     const evening = (previous_close, time) => ({ symbol: "US.FUTURE", previous_close, ts: at(1, time) });
-    await node.publish(trade("US.FUTURE", "71", at(1), { previous_close: "70" }), evening("70", "16:10"), evening("71.2", "17:00"));
+    await node.publish(
+      trade("US.FUTURE", "71", at(1), { previous_close: "70" }),
+      evening("70", "16:10"),
+      evening("71.2", "17:00"),
+    );
     await shows(each, nodes, { "US.FUTURE": { change: "1" } });
     await node.publish(trade("US.FUTURE", "72", at(4)));
     await shows(each, nodes, { "US.FUTURE": { previous_close: "71.2" } });
@@ -143,8 +212,14 @@ test("the figures that a publisher states", async (t) => {
 
   await t.test("an invalid figure is rejected, and changes nothing", async (each) => {
     const invalid = [{ day_high: "1", day_low: "2" }, { previous_close: "-1" }, { day_volume: "many" }];
-    const { rejected } = await post(node, invalid.map((more) => trade("US.BANK", "30", at(5, "12:02"), more)));
-    assert.deepEqual(rejected.map(({ code }) => code), invalid.map(() => "invalid_field"));
+    const { rejected } = await post(
+      node,
+      invalid.map((more) => trade("US.BANK", "30", at(5, "12:02"), more)),
+    );
+    assert.deepEqual(
+      rejected.map(({ code }) => code),
+      invalid.map(() => "invalid_field"),
+    );
     await shows(each, nodes, { "US.BANK": { ...day, last: "19.6", status: "ok" } });
   });
 
@@ -168,13 +243,18 @@ test("the figures that a publisher states", async (t) => {
 test("days beside a node of the last release", async (t) => {
   const programs = [{ path: binaryOf(LAST_RELEASE) }];
   const own = (index) => settings(index ? 'fields = ["open_interest"]' : "");
-  const nodes = await launchCluster(3, (member, index) => startNode(t, own(index), { ...member, program: programs[index] }));
+  const nodes = await launchCluster(3, (member, index) =>
+    startNode(t, own(index), { ...member, program: programs[index] }),
+  );
   const symbols = names(30);
   const all = (row) => Object.fromEntries(symbols.map((symbol) => [symbol, row]));
 
   await nodes[1].publish(...symbols.flatMap((symbol) => [trade(symbol, "100", at(4)), trade(symbol, "90", at(5))]));
   await shows(t, nodes, all({ last: "90", change: "-10", volume: "10", status: "ok" }));
-  const { rejected, warnings } = await post(nodes[2], symbols.map((symbol) => ({ symbol, open_interest: "5" })));
+  const { rejected, warnings } = await post(
+    nodes[2],
+    symbols.map((symbol) => ({ symbol, open_interest: "5" })),
+  );
   assert.deepEqual([...new Set(rejected.map(({ code }) => code))], ["fields_unsupported"]);
   assert.match(String(warnings), /older version/);
   assert.equal(await metric(nodes[0], "tickwire_mesh_skipped_total", { kind: "message" }), 0);
@@ -184,5 +264,9 @@ test("days beside a node of the last release", async (t) => {
   await nodes[0].publish(...symbols.map((symbol) => trade(symbol, "95", at(5, "10:00"))));
   await nodes[0].down();
   await nodes[1].publish(...symbols.map((symbol) => trade(symbol, "92", at(5, "11:00"), { open_interest: "6" })));
-  await shows(t, nodes.slice(1), all({ last: "92", high: "95", change: "-8", volume: "30", open_interest: "6", gap: null, status: "ok" }));
+  await shows(
+    t,
+    nodes.slice(1),
+    all({ last: "92", high: "95", change: "-8", volume: "30", open_interest: "6", gap: null, status: "ok" }),
+  );
 });

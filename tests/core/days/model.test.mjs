@@ -1,4 +1,5 @@
-// In each message, every live row without a mark is a state through which an independent model has passed. SEED chooses other records.
+// In each message, every live row without a mark is a state through which an independent model has passed.
+// SEED chooses other records.
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
@@ -7,20 +8,47 @@ import { names } from "../watchlists/table.mjs";
 import { FAULTS, list, post, startCluster } from "./cluster.mjs";
 
 const SYMBOLS = names(12);
-const FIELDS = ["bid", "ask", "last", "date", "open", "high", "low", "close", "volume", "previous_close", "previous_date", "change"];
+const FIELDS = [
+  "bid",
+  "ask",
+  "last",
+  "date",
+  "open",
+  "high",
+  "low",
+  "close",
+  "volume",
+  "previous_close",
+  "previous_date",
+  "change",
+];
 const DAY_MS = 86_400_000;
 const FIRST_DAY = Date.parse("2024-03-01") / DAY_MS;
 const dateOf = (day) => new Date((FIRST_DAY + day) * DAY_MS).toISOString().slice(0, 10);
 
 /** Each second symbol is split 2:1 on one of the first days, and joined 1:2 some days later. */
-const splitsOf = (index) => (index % 2 ? [] : [[1 + (index % 3), 2], [5 + (index % 5), 0.5]]);
-const INSTRUMENTS = ["symbol,splits", ...SYMBOLS.map((symbol, index) => {
-  return `${symbol},${splitsOf(index).map(([day, ratio]) => `${dateOf(day)} ${ratio === 2 ? "2:1" : "1:2"}`).join("; ")}`;
-})].join("\n");
+const splitsOf = (index) =>
+  index % 2
+    ? []
+    : [
+        [1 + (index % 3), 2],
+        [5 + (index % 5), 0.5],
+      ];
+const INSTRUMENTS = [
+  "symbol,splits",
+  ...SYMBOLS.map((symbol, index) => {
+    return `${symbol},${splitsOf(index)
+      .map(([day, ratio]) => `${dateOf(day)} ${ratio === 2 ? "2:1" : "1:2"}`)
+      .join("; ")}`;
+  }),
+].join("\n");
 
 let state = Number(process.env.SEED ?? 1);
 const draw = (limit) => (state = (state * 48_271) % 2_147_483_647) % limit;
-const keyOf = (row) => FIELDS.map((field) => (row[field] == null || field.endsWith("date") ? row[field] : Number(row[field])) ?? "").join(" ");
+const keyOf = (row) =>
+  FIELDS.map((field) => (row[field] == null || field.endsWith("date") ? row[field] : Number(row[field])) ?? "").join(
+    " ",
+  );
 
 /** Keeps all records of a symbol, and computes its row from nothing else. */
 class Model {
@@ -69,10 +97,18 @@ class Model {
     const base = traded && (isTraded || !quoted || traded.day >= quoted.day) ? traded : quoted;
     const previous_close = base && base.price / this.ratio(base.day, day);
     return keyOf({
-      bid: quote && quote.price - 1, ask: quote && quote.price + 1, last: trade?.price, date: dateOf(day),
-      open: prices[0], high: Math.max(...prices), low: Math.min(...prices), close: prices.at(-1),
+      bid: quote && quote.price - 1,
+      ask: quote && quote.price + 1,
+      last: trade?.price,
+      date: dateOf(day),
+      open: prices[0],
+      high: Math.max(...prices),
+      low: Math.min(...prices),
+      close: prices.at(-1),
       volume: isTraded ? today.reduce((sum, it) => sum + it.size, 0) : null,
-      previous_close, previous_date: base && dateOf(base.day), change: base && prices.at(-1) - previous_close,
+      previous_close,
+      previous_date: base && dateOf(base.day),
+      change: base && prices.at(-1) - previous_close,
     });
   }
 }
@@ -87,12 +123,14 @@ test("rows agree with a model through quotes, trades, cancellations, splits, day
 
   const lists = nodes.map((node) => {
     const watched = list(t, node, SYMBOLS, [...FIELDS, "gap"]);
-    watched.events.push = () => Object.entries(watched.rows()).forEach(([symbol, row]) => {
-      if (row.gap) marked.push(`${symbol} at ${node.name}: ${keyOf(row)}`);
-      if (row.status !== "ok" || row.gap) return;
-      checked++;
-      if (!models[SYMBOLS.indexOf(symbol)].states.has(keyOf(row))) wrong.push(`${symbol} at ${node.name}: ${keyOf(row)}`);
-    });
+    watched.events.push = () =>
+      Object.entries(watched.rows()).forEach(([symbol, row]) => {
+        if (row.gap) marked.push(`${symbol} at ${node.name}: ${keyOf(row)}`);
+        if (row.status !== "ok" || row.gap) return;
+        checked++;
+        if (!models[SYMBOLS.indexOf(symbol)].states.has(keyOf(row)))
+          wrong.push(`${symbol} at ${node.name}: ${keyOf(row)}`);
+      });
     return watched;
   });
 
@@ -107,7 +145,12 @@ test("rows agree with a model through quotes, trades, cancellations, splits, day
     }
     for (let batch = 0; batch < 30; batch++) {
       // Some symbols have days with only quotes.
-      const record = (index) => models[index].next((index + day) % 4 ? [0, 0, 1, 1, 1, 2][draw(6)] : 0, day, (ts += 1_000_000 * (1 + draw(90))));
+      const record = (index) =>
+        models[index].next(
+          (index + day) % 4 ? [0, 0, 1, 1, 1, 2][draw(6)] : 0,
+          day,
+          (ts += 1_000_000 * (1 + draw(90))),
+        );
       await publish(Array.from({ length: 1 + draw(12) }, () => record(draw(models.length))));
       await sleep(draw(20));
     }
@@ -115,8 +158,15 @@ test("rows agree with a model through quotes, trades, cancellations, splits, day
 
   /** Waits until all rows are live and unmarked, and have the model's newest state. */
   async function settle() {
-    const shown = ({ rows }) => Object.entries(rows()).sort().map(([symbol, row]) => `${symbol} ${keyOf(row)} ${row.gap} ${row.status}`);
-    const expected = models.map((model) => [model.symbol, model]).sort().map(([symbol, model]) => `${symbol} ${model.key()} null ok`).sort();
+    const shown = ({ rows }) =>
+      Object.entries(rows())
+        .sort()
+        .map(([symbol, row]) => `${symbol} ${keyOf(row)} ${row.gap} ${row.status}`);
+    const expected = models
+      .map((model) => [model.symbol, model])
+      .sort()
+      .map(([symbol, model]) => `${symbol} ${model.key()} null ok`)
+      .sort();
     for (const watched of lists) await same("the newest rows", () => shown(watched).sort(), expected, nodes);
     assert.deepEqual(wrong.slice(0, 5), []);
   }

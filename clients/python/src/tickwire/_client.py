@@ -59,8 +59,10 @@ class Client:
         """The newest quote of each symbol, also when only its status changes."""
         return Stream(self._connection, ticker_sources(self._connection, _names(symbols), _rate_ms(max_rate)))
 
-    def watchlist(self, symbols: Symbols, fields: Iterable[str], *, max_rate: str = "250ms", named: Iterable[str] = ()) -> Watchlist:
-        """A table with these fields for up to 5,000 symbols. It may start empty. `named` adds fields that the operator has declared."""
+    def watchlist(
+        self, symbols: Symbols, fields: Iterable[str], *, max_rate: str = "250ms", named: Iterable[str] = ()
+    ) -> Watchlist:
+        """A table with these fields for up to 5,000 symbols. It may start empty. `named` adds declared fields."""
         watchlist = Watchlist(self._connection, fields, _rate_ms(max_rate), named)
         watchlist.add(symbols)
         return watchlist

@@ -44,7 +44,10 @@ SENDER_TURN = 0.25
 REQUEST_TIMEOUT = aiohttp.ClientTimeout(total=10)
 # For a record that may have arrived before, these refusals can mean that it has.
 AMBIGUOUS = {"too_late", "unknown_trade"}
-RECORD_KEYS = {"symbol", "ts", "bid", "ask", "bid_size", "ask_size", "last", "last_size", "trade", "side", "action", "effect", "auction"}
+RECORD_KEYS = {
+    "symbol", "ts", "bid", "ask", "bid_size", "ask_size", "last", "last_size",
+    "trade", "side", "action", "effect", "auction",
+}
 WARNINGS_MAX = 100
 
 
@@ -115,8 +118,12 @@ class Publisher:
         ts: Time | None = None,
         named: Mapping[str, Number | None] | None = None,
     ) -> None:
-        """Bid and ask replace the former ones together. `named` has fields such as `previous_close`, and needs no price. `None` clears one."""
-        await self._add(symbol, ts, {**_named(named), "bid": bid, "ask": ask, "bid_size": bid_size, "ask_size": ask_size, "last": last})
+        """Bid and ask replace the former ones together.
+
+        `named` has fields such as `previous_close`, and needs no price. `None` clears one.
+        """
+        prices = {"bid": bid, "ask": ask, "bid_size": bid_size, "ask_size": ask_size, "last": last}
+        await self._add(symbol, ts, {**_named(named), **prices})
 
     async def trade(
         self,
@@ -137,7 +144,8 @@ class Publisher:
         if isinstance(id, float) and id.is_integer():
             id = int(id)
         terms = {"side": side, "action": action, "effect": effect, "auction": auction}
-        await self._add(symbol, ts, {**_named(named), "trade": True if _is_missing(id) else id, "last": price, "last_size": size, **terms})
+        trade = {"trade": True if _is_missing(id) else id, "last": price, "last_size": size}
+        await self._add(symbol, ts, {**_named(named), **trade, **terms})
 
     async def book(
         self, symbol: str, *, bids: Iterable[Sequence[Number]], asks: Iterable[Sequence[Number]], partial: bool = False, ts: Time | None = None

@@ -11,7 +11,10 @@ from ._values import Fields, Status
 T = TypeVar("T")
 
 QUOTE_FIELDS = ("bid", "ask", "bid_size", "ask_size", "last", "last_size", "last_ts", "ts", "crossed", "source", "epoch", "seq")
-DAY_FIELDS = ("date", "open", "high", "low", "close", "volume", "previous_close", "previous_date", "change", "change_percent", "gap", "market_open")
+DAY_FIELDS = (
+    "date", "open", "high", "low", "close", "volume", "previous_close", "previous_date",
+    "change", "change_percent", "gap", "market_open",
+)
 LABEL_FIELDS = ("halt", "delay")
 BUILT_IN_FIELDS = (*QUOTE_FIELDS, *DAY_FIELDS, *LABEL_FIELDS, "status")
 
@@ -77,4 +80,5 @@ class Row:
     @property
     def named(self) -> dict[str, Decimal | None]:
         """The fields that the server's operator has declared, as far as the watchlist has them."""
-        return {name: None if value is None else Decimal(value) for name, value in self.raw.items() if name not in BUILT_IN_FIELDS}
+        declared = ((name, value) for name, value in self.raw.items() if name not in BUILT_IN_FIELDS)
+        return {name: None if value is None else Decimal(value) for name, value in declared}

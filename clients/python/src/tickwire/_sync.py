@@ -75,8 +75,12 @@ class SyncClient:
     def tickers(self, symbols: Symbols, *, max_rate: str = "0s") -> SyncStream[Quote]:
         return SyncStream(self._thread, self._thread.call(self._client.tickers, unique(symbols), max_rate=max_rate))
 
-    def watchlist(self, symbols: Symbols, fields: Iterable[str], *, max_rate: str = "250ms", named: Iterable[str] = ()) -> SyncWatchlist:
-        watchlist = self._thread.call(self._client.watchlist, unique(symbols), unique(fields), max_rate=max_rate, named=unique(named))
+    def watchlist(
+        self, symbols: Symbols, fields: Iterable[str], *, max_rate: str = "250ms", named: Iterable[str] = ()
+    ) -> SyncWatchlist:
+        watchlist = self._thread.call(
+            self._client.watchlist, unique(symbols), unique(fields), max_rate=max_rate, named=unique(named)
+        )
         return SyncWatchlist(self._thread, watchlist)
 
     def trades(self, symbols: Symbols, *, on_gap: Callable[[TradesMissed], object] | None = None) -> SyncStream[Trade]:

@@ -41,7 +41,8 @@ def _checked(fields: Iterable[str], named: Iterable[str]) -> list[str]:
     """Only the server knows its declared fields."""
     names, declared = unique(fields), unique(named)
     if not (names or declared) or any(name not in BUILT_IN_FIELDS for name in names):
-        raise ValueError(f"fields is {names}, expected one or more of {', '.join(BUILT_IN_FIELDS)}; declared fields belong in `named`")
+        expected = ", ".join(BUILT_IN_FIELDS)
+        raise ValueError(f"fields is {names}, expected one or more of {expected}; declared fields belong in `named`")
     return [name for name in unique(names + declared) if name != "status"]
 
 

@@ -118,7 +118,9 @@ impl Quotes {
     /// Live trades have priority over quotes that have never had both a bid and an ask.
     fn default_price(&self, symbol: &Symbol) -> BarPrice {
         let rank = |price| (self.is_live(symbol, price), self.imported.get(&SeriesName::new(symbol, price)).is_some());
-        let (of_trades, of_mid) = (rank(BarPrice::Trade), rank(BarPrice::Mid));
+        let of_trades = rank(BarPrice::Trade);
+        let of_mid = rank(BarPrice::Mid);
+
         let has_better_trades = || of_trades.0 && self.market.has_only_single_prices(symbol);
         if of_trades > of_mid || has_better_trades() { BarPrice::Trade } else { BarPrice::Mid }
     }

@@ -418,7 +418,7 @@ fn by_source(recordings: Vec<Recording>, symbols: &SymbolMap) -> Vec<Vec<Recordi
     let mut tracks: Vec<Vec<Recording>> = Vec::new();
     for recording in recordings {
         let has_one_instrument = recording.has_one_instrument();
-        let mapped = symbols.mapping_of(&recording.name).filter(|_| has_one_instrument);
+        let mapped = if has_one_instrument { symbols.mapping_of(&recording.name) } else { None };
         let is_guessed = has_one_instrument && mapped.is_none();
         let name = if is_guessed { recording.name.instrument() } else { recording.name.source() };
 

@@ -74,7 +74,7 @@ impl OwnDay {
     pub(super) fn place(&mut self, price: Decimal, ts: Option<i64>, accepted_us: i64) -> Option<Addition> {
         let time = ts.map_or(accepted_us, |ts| event_us(ts, accepted_us));
         let day = self.session.day_at(time)?;
-        Some(Addition { day, ts: time, accepted_us, price, is_newest: true, is_timed: ts.is_some(), trade: None })
+        Some(quoted(price, day, time, ts.is_some(), accepted_us))
     }
 
     /// The same for a last price. It also counts just after the close. If it `is_alone`, without a bid or an ask, and
@@ -95,15 +95,8 @@ impl OwnDay {
         if is_only_price {
             self.summary.note_closed_market();
         }
-        (is_only_price || time - end <= CLOSING_PRICE_WAIT_US).then_some(Addition {
-            day,
-            ts: end,
-            accepted_us: now_us,
-            price,
-            is_newest: true,
-            is_timed: ts.is_some(),
-            trade: None,
-        })
+        let counts = is_only_price || time - end <= CLOSING_PRICE_WAIT_US;
+        counts.then(|| quoted(price, day, end, ts.is_some(), now_us))
     }
 
     /// Adds a quote without a bid or without an ask. Returns the price that its bars get.
@@ -136,6 +129,12 @@ impl OwnDay {
     }
 }
 
+/// The price of a quote, which is always the newest one of its symbol.
+#[inline(always)]
+fn quoted(price: Decimal, day: i64, ts: i64, is_timed: bool, accepted_us: i64) -> Addition {
+    Addition { day, ts, accepted_us, price, is_newest: true, is_timed, trade: None }
+}
+
 #[inline(always)]
 fn has_both_sides(value: &Value) -> bool {
     value.sides.bid.is_some() && value.sides.ask.is_some()
@@ -149,7 +148,11 @@ fn place_trade(
     auction: Option<Auction>,
     now_us: i64,
 ) -> Option<Addition> {
-    let ts = session.time_of(trade.ts, auction).filter(|_| trade.effect != TradeEffect::None)?;
+    let ts = session.time_of(trade.ts, auction)?;
+    if trade.effect == TradeEffect::None {
+        return None;
+    }
+
     let day = session.day_at(ts)?;
     let sets_price = trade.effect == TradeEffect::All;
     let is_closing = sets_price && auction == Some(Auction::Close) && session.ends_day(day, ts);
@@ -235,7 +238,7 @@ impl Aggregator {
         let day = &mut state.day;
         let value = &state.value;
         let awaited_bars = day.summary.awaits_bars();
-        let last = quote.last().filter(|_| quote.trade().is_none()).map(|last| last.price);
+        let last = if quote.trade().is_some() { None } else { quote.last().map(|last| last.price) };
 
         match (value.sides.bid, value.sides.ask) {
             _ if !day.has_mid_series => {}
@@ -342,7 +345,8 @@ impl Aggregator {
         }
 
         // Many feeds send statements on a slower channel than trades.
-        let ledger = self.trades.get(&state.symbol).zip(at.ts).filter(|_| fields.figures().next().is_some());
+        let has_figures = fields.figures().next().is_some();
+        let ledger = if has_figures { self.trades.get(&state.symbol).zip(at.ts) } else { None };
         let later = ledger.into_iter().flat_map(|(ledger, ts)| ledger.arrived_after(ts));
         let later: Vec<_> =
             later.filter_map(|(trade, auction)| place_trade(&mut day.session, trade, auction, 0)).collect();

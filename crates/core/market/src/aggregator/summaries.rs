@@ -45,16 +45,22 @@ pub struct SymbolSummary {
 impl OwnDay {
     /// Adds the prices of a value that has come without its summary.
     fn cover(&mut self, value: &Value, accepted_us: i64) {
-        let mid = value.sides.bid.zip(value.sides.ask).map(|(bid, ask)| bid.midpoint(ask));
         let last = value.last.map(|last| last.price);
-        let traded = last.zip(value.last_ts()).filter(|_| self.has_trade_series);
-        let single = || self.summary.single_price(&value.sides, last).filter(|_| value.last_ts.is_none());
-        let mid = mid.or_else(single).filter(|_| self.has_mid_series);
+        let mid = match (value.sides.bid, value.sides.ask) {
+            (Some(bid), Some(ask)) => Some(bid.midpoint(ask)),
+            _ if value.last_ts.is_none() => self.summary.single_price(&value.sides, last),
+            _ => None,
+        };
 
-        if let Some(shown) = mid.and_then(|price| self.place(price, value.ts, accepted_us)) {
+        if self.has_mid_series
+            && let Some(shown) = mid.and_then(|price| self.place(price, value.ts, accepted_us))
+        {
             self.summary.cover(BarPrice::Mid, &shown);
         }
-        if let Some(shown) = traded.and_then(|(price, ts)| self.place(price, Some(ts), accepted_us)) {
+        if self.has_trade_series
+            && let Some((price, ts)) = last.zip(value.last_ts())
+            && let Some(shown) = self.place(price, Some(ts), accepted_us)
+        {
             self.summary.cover(BarPrice::Trade, &shown);
         }
         if value.is_known {

@@ -28,14 +28,15 @@ impl Summary {
         let stated = self.stated.of(day.start);
 
         let stated_close = stated.and_then(|stated| stated.value(DayFigure::PreviousClose));
-        let base = self.base_of(series, day.start).filter(|_| stated_close.is_none());
+        let base = if stated_close.is_some() { None } else { self.base_of(series, day.start) };
         let adjusted = |(_, close): (BarPrice, Close)| Some(splits.between(close.start, day.start).price(close.price?));
         let previous_close = stated_close.or_else(|| adjusted(base?));
 
         // Until a trade sets prices, the day repeats the close before it.
         let mut prices = day.prices.clone().or_else(|| Some(Prices::of(previous_close?, i64::MIN)))?;
         let mut volume = day.totals.as_ref().map(|totals| totals.volume);
-        let stated = stated.filter(|_| series == BarPrice::Trade || !self.is_traded_on(day.start));
+        let takes_figures = series == BarPrice::Trade || !self.is_traded_on(day.start);
+        let stated = if takes_figures { stated } else { None };
         if let Some(stated) = stated {
             apply_stated(&mut prices, stated);
             volume = stated.value(DayFigure::Volume).map(|_| stated.volume).or(volume);
@@ -49,7 +50,7 @@ impl Summary {
             daily: AnyBar { bar: Bar { start: day.start, open, high, low, close, count, revision: 0, gap }, totals },
             volume,
             previous_close,
-            previous_day: base.filter(|_| previous_close.is_some()).map(|(_, close)| close.start),
+            previous_day: previous_close.and(base).map(|(_, close)| close.start),
         })
     }
 

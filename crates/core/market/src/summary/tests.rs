@@ -189,7 +189,8 @@ proptest! {
 
     #[test]
     fn earlier_replica_adds_nothing_in_either_order(additions in additions(), cut in 0..30_usize) {
-        let (whole, earlier) = (summary_of(&additions), summary_of(&additions[..cut.min(additions.len())]));
+        let whole = summary_of(&additions);
+        let earlier = summary_of(&additions[..cut.min(additions.len())]);
         for (mut one, other) in [(whole.clone(), earlier.clone()), (earlier, whole.clone())] {
             one.merge(other);
             prop_assert_eq!((figures(&one), shown(&one, "")), (figures(&whole), shown(&whole, "")));
@@ -197,8 +198,12 @@ proptest! {
     }
 
     #[test]
-    fn cancelled_trade_leaves_no_trace(prices in prop::collection::vec(1..9_u8, 2..20), cancelled: prop::sample::Index) {
-        let mut trades: Vec<_> = (0..).zip(prices).map(|(n, price)| later(traded(1, &price.to_string()), 40 * n)).collect();
+    fn cancelled_trade_leaves_no_trace(
+        prices in prop::collection::vec(1..9_u8, 2..20),
+        cancelled: prop::sample::Index,
+    ) {
+        let trades = (0..).zip(prices).map(|(n, price)| later(traded(1, &price.to_string()), 40 * n));
+        let mut trades: Vec<_> = trades.collect();
         let mut summary = summary_of(&trades);
         let old = trades.remove(cancelled.index(trades.len()));
         summary.remove(&old, &mut trades);

@@ -80,7 +80,9 @@ macro_rules! pack_fields {
 }
 
 pack_fields! {
-    Summary { version, mid, traded, stated, fields, start, interrupted_us, has_only_single_prices, awaits_bars, is_behind }
+    Summary {
+        version, mid, traded, stated, fields, start, interrupted_us, has_only_single_prices, awaits_bars, is_behind
+    }
     Series { current, previous, missing }
     Day { start, prices, totals, changes, accepted_us, import, gap_us, is_close_doubtful, is_partial, needs_repair }
     Prices { open, high, low, close, count, first_ts, last_ts, auction }

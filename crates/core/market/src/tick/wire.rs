@@ -40,7 +40,11 @@ impl Tick {
     #[doc(hidden)]
     #[must_use]
     pub fn logged_fields(&self) -> Option<NamedFields> {
-        let assignment = self.id.as_ref().filter(|_| self.is_without_prices())?.strip_prefix(FIELD_PREFIX)?;
+        if !self.is_without_prices() {
+            return None;
+        }
+
+        let assignment = self.id.as_ref()?.strip_prefix(FIELD_PREFIX)?;
         NamedFields::from_assignments([assignment]).ok()
     }
 

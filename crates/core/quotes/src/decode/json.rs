@@ -431,7 +431,8 @@ mod tests {
         #[test]
         fn plain_reader_agrees_with_serde_json(text in object()) {
             if let Some(quote) = plain_record(&text, &mut OtherKeys::default()) {
-                prop_assert_eq!(format!("{quote:?}"), format!("{:?}", decode_any_record(&text, &mut OtherKeys::default())));
+                let general = decode_any_record(&text, &mut OtherKeys::default());
+                prop_assert_eq!(format!("{quote:?}"), format!("{general:?}"));
             }
         }
 

@@ -240,6 +240,15 @@ fn replace<'a>(known: &mut &'a [u8], text: &'a [u8]) -> Result<(), BodyError> {
 /// Parses one field. Returns its number and value.
 #[inline(always)]
 fn field<'a>(message: &mut &'a [u8]) -> Result<(u32, Value<'a>), BodyError> {
+    // The usual field is a short text, whose key and length take one byte each.
+    if let [key @ 8..0x80, length @ ..0x80, rest @ ..] = *message
+        && key & 7 == WireType::LengthDelimited as u8
+        && let Some((bytes, rest)) = rest.split_at_checked(usize::from(*length))
+    {
+        *message = rest;
+        return Ok((u32::from(key >> 3), Value::Bytes(bytes)));
+    }
+
     let (number, wire_type) = decode_key(message).map_err(unreadable)?;
     let value = match wire_type {
         WireType::Varint => Value::Varint(decode_varint(message).map_err(unreadable)?),

@@ -11,7 +11,8 @@ pub(super) fn without_dates(name: &str) -> (String, Option<Stamp>) {
 
     while let Some(character) = name[at..].chars().next() {
         let is_run_start = character.is_ascii_digit() && !rest.ends_with(|before: char| before.is_ascii_digit());
-        match Stamp::at(&lower, at).filter(|_| is_run_start) {
+        let stamp = if is_run_start { Stamp::at(&lower, at) } else { None };
+        match stamp {
             Some(stamp) => {
                 // The code of a share can look like a year or a month: `tse_2002_20240102.csv`.
                 if start.is_none_or(|first: Stamp| !first.is_day() && stamp.is_day()) {
@@ -121,7 +122,8 @@ fn digits_of(text: &str) -> &str {
 fn year_first(text: &str) -> Option<(i64, usize)> {
     let separator = text[4..].chars().next().filter(|next| "-._ ".contains(*next))?;
     let mut parts = text.splitn(4, separator);
-    let (year, month) = (parts.next()?, digits_of(parts.next()?));
+    let year = parts.next()?;
+    let month = digits_of(parts.next()?);
     let day = parts.next().map(digits_of).filter(|day| day.len() == 2);
     let month = Some(month).filter(|month| month.len() == 2)?;
     match day.and_then(|day| date(year, month, day)) {
@@ -134,9 +136,12 @@ fn year_first(text: &str) -> Option<(i64, usize)> {
 fn year_last(text: &str) -> Option<i64> {
     let separator = text[2..].chars().next().filter(|next| "-._ ".contains(*next))?;
     let mut parts = text.splitn(4, separator);
-    let (first, second, year) = (parts.next()?, parts.next()?, digits_of(parts.next()?));
+    let first = parts.next()?;
+    let second = parts.next()?;
+    let year = digits_of(parts.next()?);
+
     let is_date = first.len() == 2 && second.len() == 2 && year.len() == 4;
-    date(year, second, first).or_else(|| date(year, first, second)).filter(|_| is_date)
+    if is_date { date(year, second, first).or_else(|| date(year, first, second)) } else { None }
 }
 
 fn date_of_digits(digits: &str) -> Option<i64> {
@@ -145,7 +150,10 @@ fn date_of_digits(digits: &str) -> Option<i64> {
 
 fn date(year: &str, month: &str, day: &str) -> Option<i64> {
     let number = |text: &str| text.parse::<i64>().ok();
-    let (year, month, day) = (number(year)?, number(month)?, number(day)?);
+    let year = number(year)?;
+    let month = number(month)?;
+    let day = number(day)?;
+
     let is_date = (1990..2050).contains(&year) && (1..=12).contains(&month) && (1..=31).contains(&day);
     is_date.then(|| days_from_civil(year, month, day))
 }
@@ -164,7 +172,7 @@ fn time_after(text: &str) -> (i64, usize) {
         // `-2024` is the year of another date in `2024-01-02-2024-01-03`.
         let goes_on = after.first().is_some_and(u8::is_ascii_alphanumeric)
             || digits.len() == 4 && after.get(1).is_some_and(u8::is_ascii_digit);
-        time_of_digits(digits).filter(|_| !goes_on).map(|second| (second, digits.len()))
+        if goes_on { None } else { Some((time_of_digits(digits)?, digits.len())) }
     };
     separated().or_else(together).map_or((0, 0), |(second, length)| (second, length + 1))
 }
@@ -172,7 +180,10 @@ fn time_after(text: &str) -> (i64, usize) {
 /// `13`, `1300` or `130000` as seconds.
 fn time_of_digits(digits: &str) -> Option<i64> {
     let part = |at: usize| digits.get(at..at + 2).map_or(Some(0), |part| part.parse::<i64>().ok());
-    let (hour, minute, second) = (part(0)?, part(2)?, part(4)?);
+    let hour = part(0)?;
+    let minute = part(2)?;
+    let second = part(4)?;
+
     let is_time = matches!(digits.len(), 2 | 4 | 6) && hour < 24 && minute < 60 && second < 60;
     is_time.then_some(hour * 3_600 + minute * 60 + second)
 }

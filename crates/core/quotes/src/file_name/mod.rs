@@ -67,7 +67,7 @@ impl FileName {
         let member = member.and_then(|member| member.rsplit(['/', '\\']).next());
         let outer = Parts::of(&name, convention);
         let inner = Parts::of(member.unwrap_or_default(), convention);
-        let folder = path.parent().and_then(Path::file_name).filter(|_| outer.start.is_some());
+        let folder = outer.start.and(path.parent()).and_then(Path::file_name);
         let folder = Parts::of(&folder.unwrap_or_default().to_string_lossy(), convention);
 
         let starts = || outer.start.into_iter().chain(inner.start);

@@ -112,7 +112,7 @@ impl Instrument {
             return None;
         }
 
-        let bar_seconds = minutes(period).or_else(|| interval(period).filter(|_| period.len() > 1));
+        let bar_seconds = minutes(period).or_else(|| if period.len() > 1 { interval(period) } else { None });
         let likeness = if looks_like_symbol(pair) { Likeness::Symbol } else { Likeness::Name };
         (period.is_empty() || bar_seconds.is_some()).then(|| Self { bar_seconds, ..Self::new(pair, likeness) })
     }
@@ -202,13 +202,14 @@ fn interval_at(words: &[Word<'_>], at: usize) -> Option<i64> {
         let follows_pair = at > 0 && is_pair(words[at - 1].text);
         return match unit {
             Some(unit) => interval(&format!("{text}{}", unit.text)),
-            None => minutes(text).filter(|_| follows_pair),
+            None if follows_pair => minutes(text),
+            None => None,
         };
     }
 
     // `D`, `BAC-D` and `ES_M` are symbols.
     let is_symbol = text.len() == 1 && !(is_any(text, "d") && matches!(before, "_" | " "));
-    interval(text).filter(|_| !is_symbol)
+    if is_symbol { None } else { interval(text) }
 }
 
 fn interval(word: &str) -> Option<i64> {
@@ -216,7 +217,8 @@ fn interval(word: &str) -> Option<i64> {
         return None;
     }
 
-    let singular = word.strip_suffix(['s', 'S']).filter(|_| word.len() > 3 && !is_any(word, "days hours minutes"));
+    let may_be_plural = word.len() > 3 && !is_any(word, "days hours minutes");
+    let singular = if may_be_plural { word.strip_suffix(['s', 'S']) } else { None };
     named_seconds(word).or_else(|| named_seconds(singular?))
 }
 

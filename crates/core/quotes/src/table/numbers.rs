@@ -46,8 +46,10 @@ impl Notation {
     pub(super) fn named<'a>(self, name: &str, cell: &'a [u8]) -> Result<Option<Cow<'a, [u8]>>, Rejection> {
         let text = self.signed(name, cell)?;
         let is_fixed_point = self.shift > 0 && DayFigure::named(name).is_some_and(DayFigure::is_price);
-        let price = text.as_deref().filter(|_| is_fixed_point).and_then(|text| Decimal::parse(text).ok());
-        let Some(price) = price else { return Ok(text) };
+        if !is_fixed_point {
+            return Ok(text);
+        }
+        let Some(price) = text.as_deref().and_then(|text| Decimal::parse(text).ok()) else { return Ok(text) };
 
         let too_long = || Rejection::malformed(format!("{name} has too many digits: {}", excerpt(cell)));
         Ok(Some(shifted(price, self.shift).ok_or_else(too_long)?.to_string().into_bytes().into()))

@@ -115,9 +115,9 @@ impl Row for FieldRow<'_> {
 
     /// With the publisher's time, a repeated value replaces its point.
     fn time_ns(&self) -> i64 {
-        match self.tick.ts.filter(|_| self.time == PointTime::Published) {
-            Some(ts) => ts.saturating_mul(1_000),
-            None => point_time(self.tick.accepted_us, self.serial),
+        match self.tick.ts {
+            Some(ts) if self.time == PointTime::Published => ts.saturating_mul(1_000),
+            _ => point_time(self.tick.accepted_us, self.serial),
         }
     }
 }

@@ -380,7 +380,8 @@ fn start_exchanges() -> Vec<Exchange> {
 }
 
 fn row_exchanges() -> Vec<Exchange> {
-    let (added, removed) = (vec!["A".into()], vec!["B".into()]);
+    let added = vec!["A".into()];
+    let removed = vec!["B".into()];
     let follow = pb::ServerFollowRows { number: 1, follower: 2, added, removed, lacks_answer: true };
     let polled = pb::server_changed_rows::Row { symbol: "A".into(), day: "{}".into(), ..Default::default() };
     let stamp = Some(tickwire_pubsub::wire::stamp_to_wire(tickwire_pubsub::Stamp::default()));

@@ -387,8 +387,10 @@ impl Subscribed {
                 changes.into_iter().chain(sent.settle(bars.last().filter(|_| is_over))).map(Change::from).collect()
             }
             (Some(Content::Statistics(known)), DerivedAnswer::Statistics(read)) => {
-                let has_changed = *known != read;
-                self.rest.note(&read, has_changed);
+                let activity = std::mem::replace(&mut known.activity, read.activity);
+                self.rest.note(&read, *known != read);
+
+                let has_changed = *known != read || activity != read.activity;
                 *known = read;
                 if has_changed || is_outdated { replaceable("stats", payload::statistics(known)) } else { Vec::new() }
             }

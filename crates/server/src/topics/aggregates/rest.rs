@@ -15,8 +15,11 @@ use crate::topics::{quotes::LastDay, rows::Follow};
 /// After so many changed answers in a row, a topic is read every second anyway, and needs no signals.
 const CHANGES_OF_BUSY_TOPIC: u8 = 3;
 
-/// The longest rest while the quotes of the last minute still count in the rate.
+/// The longest rest while the quotes of the last minute still count in the rate and the spread.
 const RATE_REST_US: i64 = 5_000_000;
+
+/// The first subscriber has just got the statistics. In these ticks, the first signal of the symbol arrives and passes.
+const FIRST_TICKS: u8 = 4;
 
 /// When the statistics of a symbol must be read again.
 #[derive(Debug, Default)]
@@ -28,6 +31,7 @@ pub(super) struct Rest {
     /// The same at the start of the current read.
     was_calm_at_read: bool,
     changes_in_a_row: u8,
+    ticks: u8,
     now_us: i64,
     until_us: i64,
 }
@@ -49,6 +53,7 @@ impl Rest {
     /// Call it with each tick, before the reads. `follow` asks for the signals of the symbol.
     pub(super) fn tick(&mut self, now_us: i64, follow: impl FnOnce(Waker) -> Follow) {
         self.now_us = now_us;
+        self.ticks = self.ticks.saturating_add(1);
         self.is_calm = self.follow.is_some() && !self.signal.0.swap(false, Ordering::Relaxed);
         if !self.is_calm {
             self.was_calm_at_read = false;
@@ -65,14 +70,14 @@ impl Rest {
     }
 
     pub(super) fn is_resting(&self) -> bool {
-        self.now_us < self.until_us
+        self.ticks <= FIRST_TICKS || self.now_us < self.until_us
     }
 
     pub(super) fn begin_read(&mut self) {
         self.was_calm_at_read = self.is_calm;
     }
 
-    /// Takes the answer to the read.
+    /// Takes the answer to the read. The activity does not count for `has_changed`, because time alone changes it.
     pub(super) fn note(&mut self, statistics: &LastDay, has_changed: bool) {
         self.changes_in_a_row = if has_changed { self.changes_in_a_row.saturating_add(1) } else { 0 };
         if has_changed || !self.was_calm_at_read {

@@ -30,6 +30,9 @@ pub(crate) use self::{
 };
 use super::quotes::Quotes;
 
+/// Clients can watch symbols that do not exist yet. A node follows this many symbols more than the market can have.
+pub(super) const UNQUOTED_MAX: usize = 100_000;
+
 /// How long a row counts as current while its symbol is on its way to another owner.
 const MOVE_GRACE: Duration = Duration::from_secs(2);
 

@@ -17,10 +17,10 @@ use tickwire_pubsub::{NodeId, requests::Handlers};
 use tokio::{sync::Notify, time::Instant};
 
 use super::{
-    Follow, Reading, Rows,
+    Follow, Reading, Rows, UNQUOTED_MAX,
     wire::{ChangedRows, FollowRows},
 };
-use crate::topics::{quotes::MayRead, watchlist::UNQUOTED_MAX};
+use crate::topics::quotes::MayRead;
 
 /// How long a request waits for a change. The follower learns from each answer that its rows are still current.
 const WAIT: Duration = Duration::from_secs(1);
@@ -194,11 +194,13 @@ impl Session {
             symbols.drain(..count).collect()
         };
         for symbol in symbols {
-            let followed = state.followed.get(&symbol).filter(|_| self.is_allowed(&symbol));
-            let reading = followed.map_or(Reading::Lost(None), |(follow, signal)| {
-                signal.is_queued.store(false, Ordering::Release);
-                follow.read_for_node(self.may_read.is_none())
-            });
+            let reading = match state.followed.get(&symbol) {
+                Some((follow, signal)) if self.is_allowed(&symbol) => {
+                    signal.is_queued.store(false, Ordering::Release);
+                    follow.read_for_node(self.may_read.is_none())
+                }
+                _ => Reading::Lost(None),
+            };
 
             match reading {
                 Reading::Awaited => continue,

@@ -44,7 +44,8 @@ impl Request for FollowRows {
 
     fn encode(&self, body: &mut BytesMut) {
         let Self { number, follower, lacks_answer, .. } = *self;
-        let (added, removed) = (names(&self.added), names(&self.removed));
+        let added = names(&self.added);
+        let removed = names(&self.removed);
         write_message(&pb::ServerFollowRows { number, follower, added, removed, lacks_answer }, body);
     }
 

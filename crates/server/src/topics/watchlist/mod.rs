@@ -31,11 +31,8 @@ use crate::{
     access::settings::SettingsHandle,
     reading::Catalog,
     runtime::{lifecycle::Tasks, metrics},
-    topics::rows::Rows,
+    topics::rows::{Rows, UNQUOTED_MAX},
 };
-
-/// Clients can watch symbols that do not exist yet. A node follows this many symbols more than the market can have.
-pub(super) const UNQUOTED_MAX: usize = 100_000;
 
 /// What all watchlists of a node share.
 #[derive(Debug)]

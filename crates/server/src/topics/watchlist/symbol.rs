@@ -193,7 +193,8 @@ impl Newest {
         let shown = self.day.as_mut()?.read()?;
         let day = Some(Arc::clone(&shown.cells));
 
-        let Some(value) = shown.row.as_ref().and_then(|row| row.value.as_ref()).filter(|_| shown.is_current) else {
+        let value = if shown.is_current { shown.row.as_ref().and_then(|row| row.value.as_ref()) } else { None };
+        let Some(value) = value else {
             return Some(Values { day, status: status(self.is_live && shown.is_current), ..of_ticker });
         };
         let is_live = self.is_live && shown.quote.is_some() && value.stamp >= self.live_since;

@@ -115,7 +115,8 @@ fn packed_replica_ends_with_the_same_marks() {
     let replica = decode_stored(stored(&market_with([late_quote()])).encode_to_vec().into(), now).unwrap();
     let packed = packed_wire::encode(std::slice::from_ref(&replica), now).unwrap();
     let marks = b"\x12\0tickwire-inputs/ok\x80\x84\x1e\0\0\0\0\0\x16\0tickwire-inputs/causes\x01\x01\0\0\0\0\0\0";
-    assert!(packed.ends_with(marks), "{packed:?}");
+    let copies = pb::PackedCopies::decode(packed.clone()).unwrap().copies;
+    assert!(copies.ends_with(marks), "{copies:?}");
 
     let decoded = decode_message(&packed, now).unwrap();
     let Message::Replicas(decoded) = decoded else { panic!("{decoded:?}") };

@@ -25,7 +25,7 @@ pub(super) fn has_time(cell: &[u8]) -> bool {
 /// The seconds of a bar according to a folder such as `minute`.
 pub(super) fn resolution(file: BarFile<'_>, vendor: Vendor) -> Option<i64> {
     let folder = folders(file).nth(usize::from(vendor == Vendor::LeanDay))?;
-    spacing::named(folder).filter(|_| vendor.is_lean() && folder.len() > 3)
+    if vendor.is_lean() && folder.len() > 3 { spacing::named(folder) } else { None }
 }
 
 /// The names of the folders, from the innermost.
