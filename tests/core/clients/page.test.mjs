@@ -454,7 +454,7 @@ describe("the page in Chromium, with published quotes", () => {
 
   test("an empty chart shows the first trade of its symbol", async (t) => {
     const { server, page } = await start(t);
-    await server.publish({ symbol: "ACME", last: "10" });
+    await server.publish({ symbol: "ACME", bid: "10" });
     await page.goto(server.url("/?symbol=ACME"));
     await page.getByText("No candles yet").waitFor();
     await server.publish({ symbol: "ACME", trade: 1, last: "10.5", last_size: "7" });

@@ -9,6 +9,7 @@ use super::{Writer, quotes::json_answer};
 use crate::{node::Node, protocols::problem::HttpProblem};
 
 pub(super) async fn read(State(state): State<Arc<Node>>, writer: Writer) -> Result<Response, HttpProblem> {
+    super::needs_core(&state, "take quotes")?;
     writer.principal.may_publish()?;
     Ok(json_answer(json!({"fields": Vec::from_iter(state.market.field_names().all())}).to_string()))
 }
