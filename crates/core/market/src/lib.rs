@@ -44,6 +44,7 @@ mod trades;
 pub mod unstable;
 mod update_ring;
 mod value;
+mod varint;
 mod wire;
 
 pub use batch::{Answer, IngestReport};

@@ -1,21 +1,28 @@
-//! A list of rows of numbers in little memory. Neighbours are alike, so a row has only its differences to the first row of its block.
+//! A list of rows of numbers in little memory. A block of rows has them [column by column](column).
 //!
-//! The bytes of a row are its length, a bit for each column that differs, and these differences as varints. Put the columns that differ most often first.
+//! The bytes of a block are its number of rows, a bit for each column that is not all zeros, and these columns. Any row
+//! can be read without the others. A block is never changed, but only written again.
+
+mod column;
 
 use std::{collections::VecDeque, ops::Range};
 
-/// More rows take less memory, and a read skips half of them.
-const BLOCK_ROWS: usize = 32;
+use self::column::Column;
+use crate::varint;
 
-/// The open block grows in steps of this size, which the allocator can reuse.
-const GROWTH_BYTES: usize = 128;
+/// More rows share the headers of their columns, but differ more.
+const BLOCK_ROWS: usize = 64;
+
+/// New rows join the block before them unless that is this many times as long. So a list ends with a few short blocks,
+/// and a row is written about six times until its block is full.
+const MERGE_RATIO: usize = 4;
 
 #[derive(Debug, Default)]
 pub(crate) struct PackedRows<const COLUMNS: usize> {
     blocks: VecDeque<Block>,
     /// The numbers of the rows in the list. The first block can have earlier ones.
     numbers: Range<usize>,
-    /// The capacity of all blocks.
+    /// The size of all blocks.
     block_bytes: usize,
 }
 
@@ -23,21 +30,42 @@ pub(crate) struct PackedRows<const COLUMNS: usize> {
 struct Block {
     /// The number of its first row.
     first: usize,
-    bytes: Vec<u8>,
+    bytes: Box<[u8]>,
 }
 
 impl Block {
-    fn offset_of(&self, number: usize) -> usize {
-        (self.first..number).fold(0, |offset, _| offset + usize::from(self.bytes[offset]))
+    fn new<const COLUMNS: usize>(first: usize, rows: &[[i64; COLUMNS]]) -> Self {
+        const { assert!(COLUMNS <= 64, "each column needs a bit in a varint") };
+        let is_used = |index: &usize| rows.iter().any(|row| row[*index] != 0);
+        let used = (0..COLUMNS).filter(is_used).fold(0, |bits, index| bits | 1 << index);
+
+        let mut bytes = Vec::with_capacity(8 * COLUMNS + 16 * rows.len());
+        varint::write(rows.len() as u64, &mut bytes);
+        varint::write(used, &mut bytes);
+        let mut numbers = [0; BLOCK_ROWS];
+        for index in (0..COLUMNS).filter(|index| used >> index & 1 == 1) {
+            numbers.iter_mut().zip(rows).for_each(|(number, row)| *number = row[index]);
+            Column::write(&mut numbers[..rows.len()], &mut bytes);
+        }
+
+        // An allocator keeps the whole place of a list that only shrinks.
+        Self { first, bytes: bytes.as_slice().into() }
     }
 
-    fn read<const WANTED: usize>(&self, number: usize) -> [i64; WANTED] {
-        let mut row = [0; WANTED];
-        add_differences(&self.bytes, &mut row);
-        if number > self.first {
-            add_differences(&self.bytes[self.offset_of(number)..], &mut row);
+    /// The first columns of the rows from this number on. They must be zero before the call.
+    #[inline]
+    fn read<const WANTED: usize>(&self, number: usize, rows: &mut [[i64; WANTED]]) {
+        let mut bytes = &self.bytes[..];
+        let length = usize::try_from(varint::read(&mut bytes)).unwrap_or_default();
+        let mut used = varint::read(&mut bytes);
+
+        while let index = used.trailing_zeros() as usize
+            && index < WANTED
+        {
+            let column = Column::read(&mut bytes, length);
+            (number - self.first..).zip(&mut *rows).for_each(|(place, row)| row[index] = column.get(place));
+            used &= used - 1;
         }
-        row
     }
 }
 
@@ -49,65 +77,70 @@ impl<const COLUMNS: usize> PackedRows<COLUMNS> {
     /// The first columns of a row.
     pub(crate) fn get<const WANTED: usize>(&self, position: usize) -> Option<[i64; WANTED]> {
         let number = (position < self.len()).then(|| self.numbers.start + position)?;
-        Some(self.blocks[self.block_of(number)].read(number))
+        let mut row = [[0; WANTED]];
+        self.blocks[self.block_of(number)].read(number, &mut row);
+        Some(row[0])
     }
 
     fn block_of(&self, number: usize) -> usize {
         self.blocks.partition_point(|block| block.first <= number) - 1
     }
 
-    pub(crate) fn push(&mut self, row: &[i64; COLUMNS]) {
-        if self.blocks.back().is_none_or(|open| self.numbers.end - open.first >= BLOCK_ROWS) {
-            self.begin_block();
-        }
-        let Some(open) = self.blocks.back_mut() else { return };
-        let base = if open.bytes.is_empty() { [0; COLUMNS] } else { open.read(open.first) };
-        let mut buffer = [0; 256];
-        let encoded = encode(row, &base, &mut buffer);
-        self.block_bytes -= open.bytes.capacity();
-        open.bytes.reserve_exact((open.bytes.len() + encoded.len()).next_multiple_of(GROWTH_BYTES) - open.bytes.len());
-        open.bytes.extend_from_slice(encoded);
-        self.block_bytes += open.bytes.capacity();
-        self.numbers.end += 1;
+    /// The numbers of the rows that a block still has in the list.
+    fn numbers_in(&self, index: usize) -> Range<usize> {
+        let end = self.blocks.get(index + 1).map_or(self.numbers.end, |next| next.first);
+        self.blocks[index].first.max(self.numbers.start)..end
     }
 
-    fn begin_block(&mut self) {
-        if let Some(full) = self.blocks.back_mut() {
-            self.block_bytes -= full.bytes.capacity() - full.bytes.len();
-            // An allocator keeps the whole place of a list that only shrinks.
-            full.bytes = full.bytes.as_slice().into();
+    fn rows_in(&self, index: usize) -> Vec<[i64; COLUMNS]> {
+        let numbers = self.numbers_in(index);
+        let mut rows = vec![[0; COLUMNS]; numbers.len()];
+        self.blocks[index].read(numbers.start, &mut rows);
+        rows
+    }
+
+    /// Appends rows. Several at once cost less than one after the other.
+    pub(crate) fn extend(&mut self, mut rows: Vec<[i64; COLUMNS]>) {
+        let end = self.numbers.end + rows.len();
+        while let Some(last) = self.blocks.len().checked_sub(1)
+            && let before = self.numbers_in(last).len()
+            && before < MERGE_RATIO * rows.len()
+            && before + rows.len() <= BLOCK_ROWS
+        {
+            rows.splice(..0, self.rows_in(last));
+            self.remove_blocks(last..last + 1);
+            self.numbers.end -= before;
         }
-        self.blocks.push_back(Block { first: self.numbers.end, bytes: Vec::new() });
+
+        for part in rows.chunks(BLOCK_ROWS) {
+            self.insert_block(self.blocks.len(), Block::new(self.numbers.end, part));
+            self.numbers.end += part.len();
+        }
+        debug_assert_eq!(self.numbers.end, end);
     }
 
     /// Inserts a row, or replaces the one at this position. Only its block is written again.
     pub(crate) fn put(&mut self, position: usize, row: &[i64; COLUMNS], replaces: bool) {
         if position >= self.len() {
-            return self.push(row);
+            return self.extend(vec![*row]);
         }
+
+        let index = self.block_of(self.numbers.start + position);
+        let first = self.numbers_in(index).start;
+        let place = self.numbers.start + position - first;
+        let mut rows = self.rows_in(index);
+        rows.splice(place..place + usize::from(replaces), [*row]);
+
+        self.remove_blocks(index..index + 1);
         let added = usize::from(!replaces);
-        let Range { start, end } = self.numbers;
-        let index = self.block_of(start + position);
-        let later = self.blocks.split_off(index + 1);
-        let Some(old) = self.blocks.pop_back() else { return };
-        self.block_bytes -= old.bytes.capacity();
-        let numbers = old.first.max(start)..later.front().map_or(end, |next| next.first);
-        self.numbers.end = numbers.start;
+        self.blocks.range_mut(index..).for_each(|later| later.first += added);
+        self.numbers.end += added;
+
         // A full block becomes two halves. Otherwise each further row would get a block of its own.
-        let half = (numbers.len() + added > BLOCK_ROWS).then_some(numbers.start + BLOCK_ROWS / 2);
-        for number in numbers.clone() {
-            if number == numbers.start || Some(number) == half {
-                self.begin_block();
-            }
-            if number == start + position {
-                self.push(row);
-            }
-            if number != start + position || !replaces {
-                self.push(&old.read(number));
-            }
+        let length = rows.len().div_ceil(rows.len().div_ceil(BLOCK_ROWS));
+        for (count, part) in rows.chunks(length).enumerate() {
+            self.insert_block(index + count, Block::new(first + count * length, part));
         }
-        self.blocks.extend(later.into_iter().map(|block| Block { first: block.first + added, ..block }));
-        self.numbers.end = end + added;
     }
 
     pub(crate) fn remove_oldest(&mut self, count: usize) {
@@ -119,66 +152,31 @@ impl<const COLUMNS: usize> PackedRows<COLUMNS> {
         self.remove_blocks(0..self.block_of(self.numbers.start));
     }
 
+    /// The last block keeps the bytes of its removed rows.
     pub(crate) fn truncate(&mut self, len: usize) {
         if len == 0 {
             *self = Self::default();
         } else if len < self.len() {
             self.numbers.end = self.numbers.start + len;
-            let last = self.block_of(self.numbers.end - 1);
-            self.remove_blocks(last + 1..self.blocks.len());
-            let open = &mut self.blocks[last];
-            open.bytes.truncate(open.offset_of(self.numbers.end));
+            self.remove_blocks(self.block_of(self.numbers.end - 1) + 1..self.blocks.len());
         }
     }
 
+    fn insert_block(&mut self, index: usize, block: Block) {
+        if self.blocks.len() == self.blocks.capacity() {
+            self.blocks.reserve_exact(self.blocks.len() / 4 + 1);
+        }
+        self.block_bytes += block.bytes.len();
+        self.blocks.insert(index, block);
+    }
+
     fn remove_blocks(&mut self, indexes: Range<usize>) {
-        self.block_bytes -= self.blocks.drain(indexes).map(|block| block.bytes.capacity()).sum::<usize>();
+        self.block_bytes -= self.blocks.drain(indexes).map(|block| block.bytes.len()).sum::<usize>();
     }
 
     /// The allocated memory in bytes.
     pub(crate) fn capacity_bytes(&self) -> usize {
         self.block_bytes + self.blocks.capacity() * size_of::<Block>()
-    }
-}
-
-fn encode<'a, const COLUMNS: usize>(row: &[i64; COLUMNS], base: &[i64; COLUMNS], out: &'a mut [u8; 256]) -> &'a [u8] {
-    const { assert!(COLUMNS <= 24, "the length of a row must fit into a byte") };
-    let mut length = 1_u8;
-    let mut write = |mut number: u64| loop {
-        let [low, ..] = number.to_le_bytes();
-        number >>= 7;
-        out[usize::from(length)] = if number == 0 { low } else { low | 128 };
-        length += 1;
-        if number == 0 {
-            break;
-        }
-    };
-    let differences = row.iter().zip(base).map(|(number, base)| number.wrapping_sub(*base));
-    write(differences.clone().rev().fold(0, |bits, difference| bits << 1 | u64::from(difference != 0)));
-    for difference in differences.filter(|difference| *difference != 0) {
-        write(((difference << 1) ^ (difference >> 63)).cast_unsigned());
-    }
-    out[0] = length;
-    &out[..length.into()]
-}
-
-fn add_differences(encoded: &[u8], row: &mut [i64]) {
-    let mut bytes = encoded[1..].iter();
-    let mut read = || {
-        let mut number = 0_u64;
-        for (place, byte) in bytes.by_ref().enumerate() {
-            number |= u64::from(byte & 127) << (7 * place);
-            if *byte < 128 {
-                break;
-            }
-        }
-        number
-    };
-    let mut columns = read();
-    while let Some(number) = row.get_mut(columns.trailing_zeros() as usize) {
-        let zigzag = read();
-        *number = number.wrapping_add((zigzag >> 1).cast_signed() ^ -(zigzag & 1).cast_signed());
-        columns &= columns - 1;
     }
 }
 
@@ -192,35 +190,60 @@ pub(crate) fn join_wide(lower: i64, upper: i64) -> u128 {
     u128::from(upper.cast_unsigned()) << 64 | u128::from(lower.cast_unsigned())
 }
 
-#[test]
-fn packed_rows_equal_a_plain_list() {
-    let mut random = fastrand::Rng::with_seed(1);
-    let mut packed = PackedRows::<24>::default();
-    let mut plain = Vec::new();
-    for _ in 0..3_000 {
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Constant, rising and irregular columns, some with a common factor.
+    fn random_row(random: &mut fastrand::Rng, number: i64) -> [i64; 6] {
         let shift = random.u32(..64);
-        let row = std::array::from_fn(|_| random.i64(..) >> shift);
-        let position = random.usize(..=plain.len());
-        match random.u8(..100) {
-            0 => {
-                packed.truncate(position);
-                plain.truncate(position);
+        let extreme = [i64::MIN, 0, i64::MAX][random.usize(..3)];
+        [number * 60 + random.i64(0..3), 0, -7, random.i64(-500..500) * 1_000, random.i64(..) >> shift, extreme]
+    }
+
+    #[test]
+    fn packed_rows_equal_a_plain_list() {
+        let mut random = fastrand::Rng::with_seed(1);
+        let mut packed = PackedRows::<6>::default();
+        let mut plain = Vec::new();
+
+        for number in 0..3_000 {
+            let row = random_row(&mut random, number);
+            let position = random.usize(..=plain.len());
+            match random.u8(..100) {
+                0 => {
+                    packed.truncate(position);
+                    plain.truncate(position);
+                }
+                1 => {
+                    packed.remove_oldest(position);
+                    plain.drain(..position);
+                }
+                2 => {
+                    let rows: Vec<_> = (0..random.i64(0..150)).map(|n| random_row(&mut random, number + n)).collect();
+                    plain.extend(&rows);
+                    packed.extend(rows);
+                }
+                3..40 => {
+                    let replaces = random.bool() && position < plain.len();
+                    packed.put(position, &row, replaces);
+                    plain.splice(position..position + usize::from(replaces), [row]);
+                }
+                _ => {
+                    packed.extend(vec![row]);
+                    plain.push(row);
+                }
             }
-            1 => {
-                packed.remove_oldest(position);
-                plain.drain(..position);
-            }
-            2..40 => {
-                let replaces = random.bool() && position < plain.len();
-                packed.put(position, &row, replaces);
-                plain.splice(position..position + usize::from(replaces), [row]);
-            }
-            _ => {
-                packed.push(&row);
-                plain.push(row);
-            }
+
+            assert_eq!((0..).map_while(|position| packed.get::<6>(position)).collect::<Vec<_>>(), plain);
+            assert_eq!(packed.block_bytes, packed.blocks.iter().map(|block| block.bytes.len()).sum::<usize>());
         }
-        assert_eq!((0..).map_while(|position| packed.get::<24>(position)).collect::<Vec<_>>(), plain);
-        assert_eq!(packed.block_bytes, packed.blocks.iter().map(|block| block.bytes.capacity()).sum::<usize>());
+    }
+
+    #[test]
+    fn rows_that_come_one_by_one_fill_their_blocks() {
+        let mut packed = PackedRows::<1>::default();
+        (0..5_000).for_each(|number| packed.extend(vec![[number]]));
+        assert!(packed.blocks.len() <= 105, "{} blocks", packed.blocks.len());
     }
 }

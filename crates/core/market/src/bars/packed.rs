@@ -1,4 +1,4 @@
-//! The complete bars that an owner keeps. [`CompactBars`](super::CompactBars) are quicker to read, and take four times the memory.
+//! The complete bars that an owner keeps. [`CompactBars`](super::CompactBars) are quicker to read, and take many times the memory.
 
 use std::{collections::BTreeMap, ops::Range};
 
@@ -8,7 +8,11 @@ use crate::{
     packed_rows::{PackedRows, join_wide, split_wide},
 };
 
-const COLUMNS: usize = 16;
+const COLUMNS: usize = 18;
+
+/// Prices count in units of this many decimal places unless they need more, or are too large. So they do not jump when
+/// a mid price has one more digit, and the common factor of a column removes the zeros.
+const USUAL_SCALE: u8 = 9;
 
 const SECOND_US: i64 = Interval::Second.micros();
 
@@ -31,7 +35,7 @@ impl PackedBars {
 
     pub(super) fn push(&mut self, bar: AnyBar) {
         let row = self.row_for(bar);
-        self.rows.push(&row);
+        self.rows.extend(vec![row]);
     }
 
     /// Replaces the bar with the same start, or inserts it.
@@ -124,68 +128,145 @@ impl PackedBars {
 impl FromIterator<AnyBar> for PackedBars {
     fn from_iter<I: IntoIterator<Item = AnyBar>>(bars: I) -> Self {
         let mut packed = Self::default();
-        bars.into_iter().for_each(|bar| packed.push(bar));
+        let rows = bars.into_iter().map(|bar| packed.row_for(bar)).collect();
+        packed.rows.extend(rows);
         packed
     }
 }
 
-/// `None` if a number does not fit.
+/// The four prices of a bar as multiples of one unit.
+struct Prices {
+    /// Open, high, low and close.
+    units: [i64; 4],
+    /// The decimal places of the unit.
+    scale: u8,
+    /// The fewest places of any price.
+    scale_min: u8,
+    /// For each price, five bits with the zeros at its end that it has beyond those places.
+    zeros: i64,
+}
+
+impl Prices {
+    fn of(bar: &Bar) -> Option<Self> {
+        let prices = [bar.open, bar.high, bar.low, bar.close];
+        let scale_min = prices.iter().map(|price| price.scale()).min()?;
+        let scale_max = prices.iter().map(|price| price.scale()).max()?;
+
+        let at = |scale: u8| {
+            let units = |it: Decimal| i64::try_from(it.mantissa()).ok()?.checked_mul(ten_to(scale - it.scale()));
+            Some(([units(bar.open)?, units(bar.high)?, units(bar.low)?, units(bar.close)?], scale))
+        };
+        let (units, scale) = at(scale_max.max(USUAL_SCALE)).or_else(|| at(scale_max))?;
+
+        let mut packed = Self { units, scale, scale_min, zeros: 0 };
+        if scale_min < scale_max {
+            let zeros = (0..4).rev().map(|index| prices[index].scale() - packed.shortest(index).1);
+            packed.zeros = zeros.fold(0, |all, zeros| all << 5 | i64::from(zeros));
+        }
+        Some(packed)
+    }
+
+    /// The digits and the places of a price without those zeros.
+    fn shortest(&self, index: usize) -> (i64, u8) {
+        let mut digits = self.units[index];
+        let mut scale = self.scale;
+        while scale > self.scale_min && digits % 10 == 0 {
+            digits /= 10;
+            scale -= 1;
+        }
+        (digits, scale)
+    }
+
+    fn get(&self, index: usize) -> Option<Decimal> {
+        let (digits, scale) = self.shortest(index);
+        let zeros = (self.zeros >> (5 * index)).to_le_bytes()[0] & 31;
+        Decimal::from_parts((digits * ten_to(zeros)).try_into().ok()?, scale + zeros)
+    }
+
+    /// The digits of the turnover if all of a volume was traded at the open. The real one is usually near it.
+    fn turnover_at_open(&self, volume: Amount, turnover_scale: u8) -> Option<u128> {
+        let fewer = turnover_scale.checked_sub(volume.scale()).and_then(|scale| self.scale.checked_sub(scale));
+        let open = fewer.map_or(0, |fewer| self.units[0] / ten_to(fewer));
+        Some(volume.mantissa()?.wrapping_mul(open.unsigned_abs().into()))
+    }
+}
+
+fn ten_to(power: u8) -> i64 {
+    10_i64.pow(power.into())
+}
+
+/// Like [`split_wide`], but the upper half is also zero for a small negative number.
+fn split_signed(number: u128) -> [i64; 2] {
+    let [lower, upper] = split_wide(number);
+    [lower, upper ^ lower >> 63]
+}
+
+fn join_signed(lower: i64, upper: i64) -> u128 {
+    join_wide(lower, upper ^ lower >> 63)
+}
+
+/// The columns are mostly small, or zero. `None` if a number does not fit.
 fn pack(AnyBar { bar, totals }: &AnyBar) -> Option<[i64; COLUMNS]> {
-    let prices = [bar.open, bar.high, bar.low, bar.close];
-    let scale = prices.iter().map(|price| price.scale()).max()?;
-    let scaled =
-        |price: Decimal| i64::try_from(price.mantissa()).ok()?.checked_mul(10_i64.pow((scale - price.scale()).into()));
-    let open = scaled(bar.open)?;
+    let prices = Prices::of(bar)?;
+    let [open, high, low, close] = prices.units;
+
     let sums = totals.unwrap_or(TradeTotals::ZERO);
     let [volume, volume_upper] = split_wide(sums.volume.mantissa()?);
-    let [turnover, turnover_upper] = split_wide(sums.turnover.mantissa()?);
-    let flags = [bar.gap.into(), sums.volume.scale(), sums.turnover.scale(), totals.is_some().into()];
+    let expected = prices.turnover_at_open(sums.volume, sums.turnover.scale())?;
+    let [turnover, turnover_upper] = split_signed(sums.turnover.mantissa()?.wrapping_sub(expected));
+    let sum_scales = [sums.volume.scale(), sums.turnover.scale(), totals.is_some().into(), 0];
+    let accepted = totals.map_or([0; 2], |sums| [sums.accepted.first, sums.accepted.last]);
+
     Some([
         bar.start.div_euclid(SECOND_US),
         open,
-        scaled(bar.high)? - open,
-        scaled(bar.low)? - open,
-        scaled(bar.close)? - open,
+        close - open,
+        high - open.max(close),
+        open.min(close) - low,
         bar.count.cast_signed(),
-        prices.iter().fold(0, |scales, price| scales << 5 | i64::from(price.scale())),
+        u16::from_le_bytes([prices.scale_min, prices.scale ^ USUAL_SCALE]).into(),
         volume,
         turnover,
-        sums.accepted.first,
-        sums.accepted.last.wrapping_sub(sums.accepted.first),
-        turnover_upper,
+        accepted[0],
+        accepted[1].wrapping_sub(accepted[0]),
+        u32::from_le_bytes(sum_scales).into(),
         totals.map_or(0, |sums| sums.trades.wrapping_sub(bar.count).cast_signed()),
-        u32::from_le_bytes(flags).into(),
+        bar.gap.into(),
         bar.revision.into(),
+        prices.zeros,
+        turnover_upper,
         volume_upper,
     ])
 }
 
 fn unpack(row: [i64; COLUMNS]) -> Option<AnyBar> {
-    let [second, open, high, low, close, count, scales, rest @ ..] = row;
-    let [volume, turnover, accepted, period, turnover_upper, unpriced, flags, revision, volume_upper] = rest;
-    let [gap, volume_scale, turnover_scale, has_totals, ..] = flags.to_le_bytes();
-    let scales = [15, 10, 5, 0].map(|shift: u8| (scales >> shift).to_le_bytes()[0] & 31);
-    let longest = scales.into_iter().max()?;
-    let price = |above_open: i64, scale: u8| {
-        let mantissa = (open + above_open).cast_unsigned() / 10_u64.pow((longest - scale).into());
-        Decimal::from_parts(mantissa.into(), scale)
-    };
+    let [second, open, body, above, below, count, scales, volume, turnover, rest @ ..] = row;
+    let [accepted, period, sum_scales, unpriced, gap, revision, zeros, turnover_upper, volume_upper] = rest;
+
+    let [scale_min, scale, ..] = scales.to_le_bytes();
+    let close = open + body;
+    let units = [open, open.max(close) + above, open.min(close) - below, close];
+    let prices = Prices { units, scale: scale ^ USUAL_SCALE, scale_min, zeros };
     let bar = Bar {
         start: second.saturating_mul(SECOND_US),
-        open: price(0, scales[0])?,
-        high: price(high, scales[1])?,
-        low: price(low, scales[2])?,
-        close: price(close, scales[3])?,
+        open: prices.get(0)?,
+        high: prices.get(1)?,
+        low: prices.get(2)?,
+        close: prices.get(3)?,
         count: count.cast_unsigned(),
         revision: revision.try_into().ok()?,
         gap: gap > 0,
     };
+
+    let [volume_scale, turnover_scale, has_totals, ..] = sum_scales.to_le_bytes();
     if has_totals == 0 {
         return Some(bar.into());
     }
+
     let mut totals = TradeTotals::ZERO;
     totals.volume = Amount::from_parts(join_wide(volume, volume_upper), volume_scale)?;
-    totals.turnover = Amount::from_parts(join_wide(turnover, turnover_upper), turnover_scale)?;
+    let expected = prices.turnover_at_open(totals.volume, turnover_scale)?;
+    totals.turnover = Amount::from_parts(join_signed(turnover, turnover_upper).wrapping_add(expected), turnover_scale)?;
     totals.trades = count.wrapping_add(unpriced).cast_unsigned();
     totals.accepted = AcceptedPeriod { first: accepted, last: accepted.wrapping_add(period) };
     Some(AnyBar { bar, totals: Some(totals) })
@@ -224,13 +305,29 @@ mod tests {
     }
 
     #[test]
-    fn minute_of_a_share_takes_14_bytes_and_32_with_its_sums() {
+    fn random_bars_keep_every_digit() {
+        let mut random = fastrand::Rng::with_seed(3);
+        let mut number = || {
+            let digits = random.u128(..1_000) * 10_u128.pow(random.u32(..12));
+            Decimal::from_parts(digits, random.u8(..=12)).unwrap().to_string()
+        };
+        let mut next =
+            |minute| bar(minute, [number(), number(), number(), number()].each_ref().map(|it| &**it), &number());
+        let bars: Vec<_> = (0..2_000).map(&mut next).collect();
+
+        let packed: PackedBars = bars.iter().copied().collect();
+        assert!(packed.long.len() < bars.len() / 2);
+        assert_eq!(format!("{:?}", packed.iter_any().collect::<Vec<_>>()), format!("{bars:?}"));
+    }
+
+    #[test]
+    fn minute_of_a_share_takes_6_bytes_and_14_with_its_sums() {
         let bars = (29_000_000..29_001_000).map(|minute| {
             let prices = [7, 11, 13, 17].map(|step| format!("182.{:02}", minute * step % 40));
             bar(minute, prices.each_ref().map(String::as_str), &(minute * 37 % 9_000).to_string())
         });
         let with_sums = bars.clone().collect::<PackedBars>().capacity_bytes();
         let prices = bars.map(|any| AnyBar::from(any.bar)).collect::<PackedBars>().capacity_bytes();
-        assert!(prices <= 14_000 && with_sums <= 32_000, "{prices} and {with_sums} bytes");
+        assert!(prices <= 6_000 && with_sums <= 14_000, "{prices} and {with_sums} bytes");
     }
 }

@@ -377,7 +377,7 @@ impl Ledger {
             }
         }
         self.records.shrink();
-        if self.index.len() + 4 < self.index.capacity() / 4 {
+        if self.index.len() + 4 < self.index.capacity() / 3 {
             let first = self.before() + 1;
             let Self { records, index, hasher, .. } = self;
             index.shrink_to_fit(|seq| {

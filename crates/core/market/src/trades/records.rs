@@ -86,12 +86,11 @@ impl Records {
 
     /// Packs the records that were accepted before a time, except for a number of the newest ones.
     pub(super) fn pack(&mut self, before_us: i64, recent_min: usize) {
-        while self.recent.len() > recent_min
-            && let Some(row) = self.recent.front().filter(|record| record.accepted_us < before_us).and_then(pack)
-        {
-            self.packed.push(&row);
-            self.pop_recent();
-        }
+        let old = self.recent.range(..self.recent.len().saturating_sub(recent_min));
+        let rows: Vec<_> = old.take_while(|record| record.accepted_us < before_us).map_while(pack).collect();
+
+        self.id_bytes -= self.recent.drain(..rows.len()).map(|record| heap_bytes(&record)).sum::<usize>();
+        self.packed.extend(rows);
         self.shrink();
     }
 
