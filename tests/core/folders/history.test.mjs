@@ -145,30 +145,26 @@ describe("history", { concurrency: 3 }, () => {
     await same("no bars", async () => (await read(reader)).code, "unknown_symbol", nodes);
   });
 
-  test("a symbol without memory for bars is reported, and its first bar has a gap", async (t) => {
-    const node = await startNode(t, store, { set: { "limits.memory": "256MiB", "runtime.compute_threads": 1 } });
-    for (const part of range(0, 6)) await node.publish(...range(0, 500).map((index) => trade(`S${500 * part + index}`, 0)));
-    await node.publish(trade("A", 0));
-    await reports(node, "bars_full", /the memory for bars is full/);
-    assert.equal((await read(node)).code, "bars_full");
-    assert.ok((await fetch(node.url("/v1/quotes/S0"), { method: "DELETE", headers })).ok);
-    await publish(node, 1, 2);
-    assert.deepEqual(await days(node), [{ day: 1, gap: true }]);
-  });
-
   test("imported bars without memory are reported until other symbols make room", async (t) => {
-    const node = await startNode(t, store, { set: { "limits.memory": "256MiB", "runtime.compute_threads": 1 } });
-    const load = async (symbols) => {
-      const file = fileWith("days.csv", ["ticker,date,open,high,low,close,volume", ...symbols.map((symbol) => [symbol, flat("2024-01-02", 5)])].join("\n"));
+    // The node needs all of this memory for itself, so its bars get only their reserved eighth.
+    const node = await startNode(t, store, { set: { "limits.memory": "16MiB", "runtime.compute_threads": 1 } });
+    const imported = [];
+    while (!node.log.includes("the memory for bars is full")) {
+      assert.ok(imported.length < 6_000, "all symbols have found room");
+      const symbols = range(0, 200).map((index) => `S${imported.length + index}`);
+      const rows = symbols.map((symbol) => [symbol, flat("2024-01-02", 5)]);
+      const file = fileWith("days.csv", ["ticker,date,open,high,low,close,volume", ...rows].join("\n"));
       const { code, stderr } = await send(node, "import", "--interval", "1d", file);
       assert.equal(code, 0, stderr);
-    };
-    // Half of the memory holds the bars of this many symbols.
-    await load(range(0, 2849).map((index) => `S${index}`));
-    await hasFaults(node, 0);
-    await load(["A"]);
+      imported.push(...symbols);
+    }
     await reports(node, "bars_full", /the memory for bars is full/);
-    assert.ok((await fetch(node.url("/v1/quotes/S0"), { method: "DELETE", headers })).ok);
+
+    // The log can be one import behind.
+    const remove = (symbol) => fetch(node.url(`/v1/quotes/${symbol}`), { method: "DELETE", headers });
+    for (const last = imported.slice(-420); last.length > 0; ) {
+      assert.ok((await Promise.all(last.splice(0, 30).map(remove))).every((answer) => answer.ok));
+    }
     await recovers(node);
   });
 

@@ -19,6 +19,7 @@ pub use self::summaries::SymbolSummary;
 pub(crate) use self::{budget::SymbolBudget, days::RefusedPrice};
 use self::{
     liveness::StatusContext,
+    sweep::Sweeps,
     symbol::{Changes, SymbolState},
 };
 use crate::{
@@ -51,6 +52,7 @@ mod recovery;
 mod saved;
 mod stream;
 mod summaries;
+mod sweep;
 mod symbol;
 mod ticks;
 mod trades;
@@ -114,6 +116,7 @@ pub(crate) struct Aggregator {
     /// Symbols whose newest values still have to be sent to their replica nodes.
     replicas_due: Vec<Symbol>,
     changes: Changes,
+    sweeps: Sweeps,
     rules: Arc<DayRules>,
     /// The price for the bars, if the last quote had no mid price.
     single_price: Option<crate::bars::SinglePrice>,
@@ -166,6 +169,7 @@ impl Aggregator {
             directory,
             new_claims: Vec::new(),
             replicas_due: Vec::new(),
+            sweeps: Sweeps::default(),
             rules: Arc::default(),
             single_price: None,
             refused_prices: Vec::new(),
@@ -434,32 +438,6 @@ impl Aggregator {
                 self.ring_bytes -= state.stream.evict_update();
             }
         }
-    }
-
-    /// Marks silent symbols stale and removes expired updates and ids.
-    pub(crate) fn sweep(&mut self, now: Moment, out: &mut Publications<'_>) {
-        let context = self.status_context(now);
-        let mut ring_bytes = 0;
-        for (_, state) in &mut self.symbols {
-            state.stream.expire_updates(now.instant, self.config.ring_age);
-            ring_bytes += state.stream.ring().bytes();
-
-            // Time alone makes no value live.
-            if state.liveness.is_live() {
-                state.revise_status(&context, out);
-            }
-            if state.liveness.count_sweep() {
-                state.publish_status(out);
-            }
-        }
-
-        self.ring_bytes = ring_bytes;
-        self.ids.expire(now.instant);
-        if let Some(directory) = &mut self.directory {
-            directory.remove_unneeded_replicas(now.instant);
-        }
-        self.recovery.expire(now);
-        self.sweep_trades(now);
     }
 
     fn state(&self, symbol: &Symbol) -> Option<&SymbolState> {

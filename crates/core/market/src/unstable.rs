@@ -17,8 +17,9 @@ pub use crate::{
     bars::acquiring::{RowOrigin, StoresRead, saved_second},
     bars::age::without_expired,
     bars::imported::{BarImport, ImportCounts, ImportLevel, ImportedRow, ImportedSeries, RecentImports},
+    bars::prices::BuiltSeries,
     bars::row_union::ArchivedRow,
-    bars::shortage::is_overflow_full,
+    bars::shortage::{BarsMemory, is_overflow_full},
     books::{
         BookMutation,
         follower::BookFollower,

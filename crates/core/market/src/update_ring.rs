@@ -96,6 +96,11 @@ impl Ring {
         }
     }
 
+    /// After [`expire`](Self::expire): the time until which no update expires. `None` if there is none.
+    pub(crate) fn kept_until(&self) -> Option<Instant> {
+        self.kept_until
+    }
+
     /// The size of the stored updates in bytes.
     pub(crate) fn bytes(&self) -> usize {
         self.entries.len() * ENTRY_BYTES

@@ -43,7 +43,10 @@ impl Server {
                 bars: self.quotes.bars.clone(),
                 trade_bars: self.quotes.trade_bars.clone(),
             };
-            self.supervise("memory budget", &histories, move |histories, cancel| budget.run(histories, cancel));
+            let rows = Arc::clone(&self.watchlists.budget);
+            self.supervise("memory budget", &histories, move |histories, cancel| {
+                budget.run(histories, Arc::clone(&rows), cancel)
+            });
         }
         let tasks = &self.lifecycle.backend;
         let cancel = tasks.cancelled().clone();

@@ -1,12 +1,19 @@
-//! The one budget for the memory of a node. Near its limit the node keeps less history, and at last it refuses new symbols.
+//! The one budget for the memory of a node. Near its limit the node keeps less history. It then refuses watchlists, then
+//! new symbols, and at last it lets its bars grow no further.
 
-use std::time::Duration;
+use std::{
+    sync::{
+        Arc,
+        atomic::{AtomicUsize, Ordering},
+    },
+    time::Duration,
+};
 
 use ::metrics::gauge;
 use tickwire_market::{
     Market,
-    bars::{BarPrice, Bars, TradeBar},
-    unstable::HistoryShare,
+    bars::{Bars, TradeBar},
+    unstable::{BarsMemory, HistoryShare},
 };
 use tickwire_pubsub::unstable::ticks_every;
 use tokio_util::sync::CancellationToken;
@@ -22,8 +29,21 @@ const INTERVAL: Duration = Duration::from_secs(1);
 const SHORT_FROM: u64 = 55;
 const SHORTEST_FROM: u64 = 80;
 
+/// Watchlists get no memory beyond this percentage, so that readers cannot keep publishers out.
+const ROWS_UNTIL: u64 = 70;
+
 /// The rest is for the symbols and clients of a node that stops.
 const FULL_FROM: u64 = 85;
+
+/// Bars grow for days after their symbols were accepted. From here on, they keep their size.
+const EXHAUSTED_FROM: u64 = 90;
+
+/// Each series of bars can take one such part of the memory in any case, and all watchlists this one.
+const BARS_PARTS: u64 = 8;
+const ROWS_PARTS: u64 = 32;
+
+/// The memory of a row in a watchlist, with its share of the first event.
+const ROW_BYTES: u64 = 300;
 
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct MemoryBudget {
@@ -34,6 +54,7 @@ pub(crate) struct MemoryBudget {
 struct Allowance {
     history: HistoryShare,
     is_full: bool,
+    is_exhausted: bool,
 }
 
 /// The parts that give memory back.
@@ -44,6 +65,46 @@ pub(crate) struct Histories {
     pub(crate) trade_bars: Bars<TradeBar>,
 }
 
+/// The rows of all watchlists of a node, and how many it has memory for.
+///
+/// Clients can add rows faster than the memory is measured, so each row is counted as soon as it is asked for.
+#[derive(Debug)]
+pub(crate) struct RowBudget {
+    rows: AtomicUsize,
+    /// The process keeps the memory of so many rows, even if their lists have ended.
+    peak: AtomicUsize,
+    rows_max: AtomicUsize,
+}
+
+impl Default for RowBudget {
+    fn default() -> Self {
+        Self { rows: AtomicUsize::new(0), peak: AtomicUsize::new(0), rows_max: AtomicUsize::new(usize::MAX) }
+    }
+}
+
+impl RowBudget {
+    /// Returns whether there is memory for so many further rows.
+    pub(crate) fn take(&self, count: usize) -> bool {
+        let rows_max = self.rows_max.load(Ordering::Relaxed);
+        let add = |rows: usize| Some(rows + count).filter(|rows| count == 0 || *rows <= rows_max);
+        let Ok(before) = self.rows.fetch_update(Ordering::Relaxed, Ordering::Relaxed, add) else { return false };
+        self.peak.fetch_max(before + count, Ordering::Relaxed);
+        true
+    }
+
+    pub(crate) fn give_back(&self, count: usize) {
+        self.rows.fetch_sub(count, Ordering::Relaxed);
+    }
+
+    /// Rows that are admitted but not filled yet are missing in `used`, so they never get more than half of the limit.
+    fn follow(&self, used: u64, limit: u64) {
+        let known = self.peak.load(Ordering::Relaxed) as u64 * ROW_BYTES;
+        let free = (limit / 100 * ROWS_UNTIL).saturating_sub(used);
+        let bytes = (known + free).clamp(limit / ROWS_PARTS, limit / 2);
+        self.rows_max.store((bytes / ROW_BYTES).try_into().unwrap_or(usize::MAX), Ordering::Relaxed);
+    }
+}
+
 impl MemoryBudget {
     /// `None` if neither the settings nor the system name a limit.
     pub(crate) fn of(settings: &Settings) -> Option<Self> {
@@ -51,31 +112,31 @@ impl MemoryBudget {
         limits.min().map(|limit| Self { limit })
     }
 
-    /// The most symbols with a series of bars. Bars grow for days after their symbol was accepted, so their shortest history has a reserved place.
-    pub(crate) fn symbols_with_bars(self, price: BarPrice) -> usize {
-        let symbols = match price {
-            BarPrice::Mid => self.limit / 2 / (26 << 10),
-            BarPrice::Trade => self.limit / 2 / (46 << 10),
-        };
-        symbols.try_into().unwrap_or(usize::MAX)
-    }
-
     /// It depends only on the present use. The process keeps freed memory, so a rule that waits for the use to fall would remove all history.
     fn allowance(self, used: u64) -> Allowance {
         let percent = used.saturating_mul(100) / self.limit.max(1);
         let history = SHORTEST_FROM.saturating_sub(percent) * 100 / (SHORTEST_FROM - SHORT_FROM);
-        Allowance { history: HistoryShare::of_percent(history), is_full: percent >= FULL_FROM }
+        Allowance {
+            history: HistoryShare::of_percent(history),
+            is_full: percent >= FULL_FROM,
+            is_exhausted: percent >= EXHAUSTED_FROM,
+        }
     }
 
     /// Keeps the node within the budget until cancelled.
-    pub(crate) async fn run(self, histories: Histories, cancel: CancellationToken) {
+    pub(crate) async fn run(self, histories: Histories, rows: Arc<RowBudget>, cancel: CancellationToken) {
         gauge!(metrics::MEMORY_BUDGET).set(self.limit as f64);
         let mut ticks = ticks_every(INTERVAL);
         let mut before = Allowance::default();
+        let reserved_for_bars = usize::try_from(self.limit / BARS_PARTS).unwrap_or(usize::MAX);
+        histories.limit_bars(BarsMemory { reserved: reserved_for_bars, is_exhausted: false });
+
         while cancel.run_until_cancelled(ticks.tick()).await.is_some() {
             // The use of the control group would include the pages of the store's file, which the kernel can drop.
             let allocated = memory::resident().unwrap_or_default().allocated;
             let used = allocated + memory::socket_buffers().unwrap_or_default();
+            rows.follow(used, self.limit);
+
             let allowance = self.allowance(used);
             gauge!(metrics::MEMORY_HISTORY).set(allowance.history.ratio());
             if allowance.is_full && !before.is_full {
@@ -90,7 +151,7 @@ impl MemoryBudget {
             if [before, allowance] != [Allowance::default(); 2] {
                 let histories = histories.clone();
                 // A panic is logged by its hook, and the next round tries again.
-                let _ = tokio::task::spawn_blocking(move || histories.apply(allowance)).await;
+                let _ = tokio::task::spawn_blocking(move || histories.apply(allowance, reserved_for_bars)).await;
             }
             before = allowance;
         }
@@ -98,10 +159,16 @@ impl MemoryBudget {
 }
 
 impl Histories {
-    fn apply(&self, Allowance { history, is_full }: Allowance) {
+    fn apply(&self, Allowance { history, is_full, is_exhausted }: Allowance, reserved_for_bars: usize) {
         self.market.limit_memory(history, is_full);
         self.bars.shorten(history);
         self.trade_bars.shorten(history);
+        self.limit_bars(BarsMemory { reserved: reserved_for_bars, is_exhausted });
+    }
+
+    fn limit_bars(&self, memory: BarsMemory) {
+        self.bars.limit_memory(memory);
+        self.trade_bars.limit_memory(memory);
     }
 }
 
@@ -110,4 +177,17 @@ fn history_shrinks_before_symbols_are_refused() {
     let allowances = [0, 550, 700, 800, 850, 2_000].map(|used| MemoryBudget { limit: 1_000 }.allowance(used));
     assert_eq!(allowances.map(|it| it.history), [100, 100, 40, 0, 0, 0].map(HistoryShare::of_percent));
     assert_eq!(allowances.map(|it| it.is_full), [false, false, false, false, true, true]);
+    assert_eq!(allowances.map(|it| it.is_exhausted), [false, false, false, false, false, true]);
+}
+
+#[test]
+fn watchlists_get_the_free_memory_and_keep_what_they_have_had() {
+    let limit = 100_000 * ROW_BYTES;
+    let budget = RowBudget::default();
+    budget.follow(limit / 2, limit);
+    assert!(budget.take(20_000) && !budget.take(1) && budget.take(0));
+
+    budget.give_back(20_000);
+    budget.follow(limit, limit);
+    assert!(budget.take(20_000) && !budget.take(1));
 }

@@ -4,11 +4,7 @@ use std::{num::NonZeroU32, time::Duration};
 
 use rustix::process::{Resource, Rlimit};
 use tickwire_channels::{MountLimits, Pattern, WorkersConfig, websocket};
-use tickwire_market::{
-    AttractionConfig, Market, TRADES_PREFIX,
-    bars::{BarPrice, BarsConfig},
-    unstable::BooksConfig,
-};
+use tickwire_market::{AttractionConfig, Market, TRADES_PREFIX, bars::BarsConfig, unstable::BooksConfig};
 
 use crate::{
     config::{Config, Settings, SocketMount},
@@ -84,18 +80,11 @@ pub(crate) fn books(settings: &Settings) -> BooksConfig {
     BooksConfig { bytes_max: settings.books.bytes_max.min(share.unwrap_or(usize::MAX)), ..settings.books }
 }
 
-pub(crate) fn bars(config: &Config, settings: &Settings, layout: &Layout) -> BarsConfig {
-    series(config, settings, layout, BarPrice::Mid)
-}
-
-fn series(config: &Config, settings: &Settings, layout: &Layout, price: BarPrice) -> BarsConfig {
-    let threads = layout.compute_threads().max(1);
-    let most = MemoryBudget::of(settings).map_or(usize::MAX, |budget| budget.symbols_with_bars(price));
+pub(crate) fn bars(config: &Config, layout: &Layout) -> BarsConfig {
     let default = BarsConfig::default();
-    let fitting = symbols_fitting_memory(settings).unwrap_or(0).min(config.market.symbols_max);
     BarsConfig {
-        // The threads do not have exactly the same number of symbols.
-        symbols: default.symbols.max((fitting + fitting / 16) / threads).min(most / threads),
+        // The memory budget decides. This only bounds the bars of symbols that the market does not count.
+        symbols: default.symbols.max(config.market.symbols_max.saturating_mul(2)),
         threads: layout.compute_threads(),
         is_saved: config.store.place.is_some(),
         calendar: config.bars.calendar.clone(),
@@ -104,8 +93,8 @@ fn series(config: &Config, settings: &Settings, layout: &Layout, price: BarPrice
 }
 
 /// Trades come in larger bursts than quotes, and one that does not fit into the queue is missing in a volume.
-pub(crate) fn trade_bars(config: &Config, settings: &Settings, layout: &Layout) -> BarsConfig {
-    let bars = series(config, settings, layout, BarPrice::Trade);
+pub(crate) fn trade_bars(config: &Config, layout: &Layout) -> BarsConfig {
+    let bars = bars(config, layout);
     BarsConfig { queue: 4 * bars.queue, ..bars }
 }
 

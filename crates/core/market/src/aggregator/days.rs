@@ -27,7 +27,7 @@ const READ_TRADES_MAX: usize = 50_000;
 pub(super) struct OwnDay {
     pub(super) summary: Summary,
     pub(super) session: SymbolSession,
-    /// Whether `bars.price` gives the symbol each series.
+    /// Whether `bars.price` lets each series count.
     pub(super) has_mid_series: bool,
     pub(super) has_trade_series: bool,
     pub(super) check: Option<Box<BarCheck>>,
@@ -54,8 +54,8 @@ impl OwnDay {
         Self {
             summary: Summary::unseeded(),
             session: SymbolSession::new(rules.calendar.as_ref().and_then(|calendar| calendar.hours(symbol)).cloned()),
-            has_mid_series: rules.prices.includes(symbol, BarPrice::Mid),
-            has_trade_series: rules.prices.includes(symbol, BarPrice::Trade),
+            has_mid_series: rules.prices.counts_in_day(symbol, BarPrice::Mid),
+            has_trade_series: rules.prices.counts_in_day(symbol, BarPrice::Trade),
             check: None,
             read: ReadTrades::default(),
         }

@@ -166,6 +166,25 @@ impl Liveness {
         Verdict { cause: None, since_us: now.unix_us }
     }
 
+    /// The time until the first of the ages in [`decide`](Self::decide) can make a value stale.
+    pub(super) fn time_left(&self, value: &Value, provenance: Provenance, context: &StatusContext) -> Duration {
+        let age_of = |time_us: i64| {
+            let age_us = context.now.unix_us.saturating_sub(time_us);
+            Duration::from_micros(age_us.try_into().unwrap_or(0))
+        };
+        let has_sides = value.sides != Sides::default();
+
+        let delay = self.caveats.input_age().map_or(Duration::ZERO, |inputs| inputs.age);
+        let mut age = context.now.since(self.accepted).saturating_add(delay);
+        if has_sides {
+            age = self.sides_us.map(age_of).unwrap_or_default().max(age);
+        }
+        if provenance.is_from_partition && (value.ts.is_some() || !has_sides) {
+            age = value.ts.max(value.last_ts()).map(age_of).unwrap_or_default().max(age);
+        }
+        context.stale_after.saturating_sub(age)
+    }
+
     /// Sets the status with which an epoch begins.
     pub(super) fn reset(&mut self, verdict: Verdict) {
         self.status = verdict.status();
@@ -223,6 +242,11 @@ impl Liveness {
             self.sweeps_until_repeat = left;
         }
         std::mem::take(&mut self.owes_status)
+    }
+
+    /// Whether a later sweep may have to publish the status again.
+    pub(super) fn counts_sweeps(&self) -> bool {
+        self.sweeps_until_repeat > 0
     }
 
     pub(super) fn status(&self) -> Status {

@@ -68,6 +68,7 @@ impl Aggregator {
         if self.directory.is_some() && !mutated(RecencyMutation::NoticeNotReplicated) {
             state.mark_replica_due(&mut self.replicas_due);
         }
+        state.swept.visit_next(&mut self.changes.unswept);
         state.revise_status(&context, out);
         Applied::Noted
     }

@@ -4,7 +4,9 @@ use std::sync::atomic::Ordering;
 
 use tickwire_pubsub::{Epoch, NodeId, Stamp};
 
-use super::{Aggregator, SymbolState, budget::memory_full, liveness::Liveness, stream::Stream, symbol::Ownership};
+use super::{
+    Aggregator, SymbolState, budget::memory_full, liveness::Liveness, stream::Stream, sweep::Swept, symbol::Ownership,
+};
 use crate::{
     Moment, Rejection, Symbol,
     acquired::ReadAt,
@@ -96,9 +98,11 @@ impl Aggregator {
                 self.misplaced.push(symbol.clone());
             }
         }
-        state.mark_changed(&mut self.changes);
 
-        let slot = u32::try_from(self.symbols.insert(state)).expect("the symbol budget fits into 32 bits");
+        let slot = u32::try_from(self.symbols.vacant_key()).expect("the symbol budget fits into 32 bits");
+        state.swept = Swept::in_slot(slot);
+        state.mark_changed(&mut self.changes);
+        self.symbols.insert(state);
         self.index.insert(symbol.clone(), slot);
         self.names.insert(symbol, slot);
         slot
@@ -111,6 +115,8 @@ impl Aggregator {
         self.ring_bytes = 0;
         for (_, state) in &mut self.symbols {
             state.enter_epoch(epoch);
+            // The crash may have been in the middle of a sweep.
+            self.changes.unswept.push(state.swept.slot);
             state.mark_changed(&mut self.changes);
             if self.directory.is_some() {
                 self.new_claims.push(state.symbol.clone());

@@ -433,6 +433,7 @@ impl Aggregator {
         self.merge_summary(slot, &replica, now);
         let value = self.with_own_trade(slot, replica.value);
         let state = &mut self.symbols[slot as usize];
+        state.swept.visit_next(&mut self.changes.unswept);
         let is_news = state.merge_marks(&replica);
         let lacks_sides = self.recovery.lacks_sides_of(state, &replica);
 
@@ -522,6 +523,7 @@ impl Aggregator {
         self.names.remove(&state.symbol);
         self.withheld.remove(&state.symbol);
         self.changes.note(&state.symbol);
+        self.sweeps.forget(&state.swept);
         self.ring_bytes -= state.stream.ring().bytes();
         state
     }

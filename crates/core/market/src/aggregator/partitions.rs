@@ -56,6 +56,7 @@ impl Aggregator {
             if state.value.with(quote) == state.value {
                 // This quote has made the value, so all later ones are new.
                 state.publishers.marks.note(mark, RecordOrigin::Partition);
+                state.swept.visit_next(&mut self.changes.unswept);
             }
             return Ok(Applied::Duplicate);
         }
@@ -73,6 +74,7 @@ impl Aggregator {
     pub(super) fn admit_partition_trade(&mut self, slot: u32) -> Result<(), Rejection> {
         let state = &mut self.symbols[slot as usize];
         state.publishers.has_partition_trades = true;
+        state.swept.visit_next(&mut self.changes.unswept);
         state.check_revealed()
     }
 

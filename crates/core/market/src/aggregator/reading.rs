@@ -1,10 +1,9 @@
 //! What clients, taps and metrics read from a shard.
 
-use std::{ops::Bound, time::Duration};
+use std::ops::Bound;
 
 use bytes::Bytes;
 use tickwire_pubsub::{Epoch, Stamp};
-use tickwire_quotes::unstable::RecordOrigin;
 
 use super::{Aggregator, Slot, SymbolState};
 use crate::{
@@ -137,15 +136,5 @@ impl Aggregator {
     /// The size of all rings in bytes.
     pub(crate) fn ring_bytes(&self) -> usize {
         self.ring_bytes
-    }
-
-    /// One item for each symbol that is not stale: how old its quote was at the acceptance, if it has a time and is
-    /// from the last second.
-    pub(crate) fn live_lags(&self, now: Moment) -> impl Iterator<Item = Option<Duration>> {
-        self.symbols.iter().filter(|(_, state)| state.liveness.is_live()).map(move |(_, state)| {
-            let is_copy = state.publishers.marks.latest_of(RecordOrigin::Copy).is_some();
-            let is_recent = now.since(state.liveness.accepted()) <= Duration::from_secs(1);
-            if is_recent && !is_copy { state.liveness.lag() } else { None }
-        })
     }
 }

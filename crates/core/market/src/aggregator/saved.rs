@@ -95,6 +95,7 @@ impl Aggregator {
             self.merge_summary(slot, &value, now);
             let state = &mut self.symbols[slot as usize];
             let is_later = value.stamp.epoch > state.stream.stamp().epoch;
+            state.swept.visit_next(&mut self.changes.unswept);
             let is_news = state.merge_marks(&value);
             if is_news {
                 self.replace_value(slot, &value, now);

@@ -1,6 +1,6 @@
 //! What an owner knows about one symbol.
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use tickwire_pubsub::{Epoch, NodeId, Role, Stamp};
@@ -11,6 +11,7 @@ use super::{
     days::OwnDay,
     liveness::{Liveness, Provenance, StatusContext, Verdict},
     stream::Stream,
+    sweep::Swept,
 };
 use crate::{
     Moment, Symbol,
@@ -43,6 +44,7 @@ pub(super) struct SymbolState {
     pub(super) unsaved: Queued,
     /// Whether its followers still have to learn of a change.
     pub(super) unreported: Queued,
+    pub(super) swept: Swept,
 }
 
 /// How this node came to own a symbol, and where the symbol may go next.
@@ -89,12 +91,14 @@ pub(super) struct Changes {
     pub(super) unsaved: Option<Vec<Symbol>>,
     /// Those whose followers do not know it yet. `None` while this node has no followers.
     pub(super) unreported: Option<Vec<Symbol>>,
+    /// The slots of those that the next sweep visits.
+    pub(super) unswept: Vec<u32>,
     shared: Arc<SymbolBudget>,
 }
 
 impl Changes {
     pub(super) fn new(shared: Arc<SymbolBudget>) -> Self {
-        Self { unsaved: None, unreported: None, shared }
+        Self { unsaved: None, unreported: None, unswept: Vec::new(), shared }
     }
 
     /// Tells the followers of a symbol to read it again.
@@ -151,6 +155,7 @@ impl SymbolState {
             replica_due: Queued::default(),
             unsaved: Queued::default(),
             unreported: Queued::default(),
+            swept: Swept::default(),
         }
     }
 
@@ -169,11 +174,17 @@ impl SymbolState {
     /// Whether the current value is live.
     #[inline(always)]
     pub(super) fn verdict(&self, context: &StatusContext) -> Verdict {
-        let provenance = Provenance {
-            is_from_partition: self.publishers.has_partition(),
-            is_of_this_epoch: self.stream.stamp().seq > 0,
-        };
-        self.liveness.decide(&self.value, provenance, context)
+        self.liveness.decide(&self.value, self.provenance(), context)
+    }
+
+    /// For how long a live value certainly stays so.
+    pub(super) fn live_for(&self, context: &StatusContext) -> Duration {
+        self.liveness.time_left(&self.value, self.provenance(), context)
+    }
+
+    #[inline(always)]
+    fn provenance(&self) -> Provenance {
+        Provenance { is_from_partition: self.publishers.has_partition(), is_of_this_epoch: self.stream.stamp().seq > 0 }
     }
 
     /// Publishes the value that has just been stamped. The status `stale` precedes it and the status `ok` follows it,
@@ -246,9 +257,10 @@ impl SymbolState {
         self.book = None;
     }
 
-    /// Queues the symbol for the next save and for its followers, if the node has any.
+    /// Queues the symbol for the next sweep, and for the next save and its followers if the node has any.
     #[inline(always)]
     pub(super) fn mark_changed(&mut self, changes: &mut Changes) {
+        self.swept.visit_next(&mut changes.unswept);
         if let Some(queue) = &mut changes.unsaved {
             self.unsaved.enter(&self.symbol, queue);
         }

@@ -151,15 +151,35 @@ fn quote_from_the_far_future_is_rejected() {
 }
 
 #[test]
+fn silent_symbol_is_visited_only_when_it_becomes_stale_and_when_its_updates_expire() {
+    let mut bench = Bench::new(MarketConfig::default());
+    bench.apply(&quote("A", 1));
+    bench.wait(Duration::from_secs(2));
+
+    let mut visits = Vec::new();
+    for second in 3..100 {
+        bench.now =
+            Moment { instant: bench.now.instant + Duration::from_secs(1), unix_us: bench.now.unix_us + 1_000_000 };
+        bench.aggregator.queue_planned_visits(bench.now);
+        visits.extend(bench.aggregator.changes.unswept.iter().map(|_| second));
+        bench.wait(Duration::ZERO);
+    }
+
+    // An update that is exactly as old as the limit stays.
+    assert_eq!(visits, [15, 60, 61]);
+    assert_eq!((bench.aggregator.live_symbols(), bench.aggregator.ring_bytes()), (0, 0));
+}
+
+#[test]
 fn lag_is_the_age_of_a_new_quote_at_its_acceptance() {
     let mut bench = Bench::new(MarketConfig::default());
     let now = bench.now.unix_us;
     for (name, ts) in [("A", Some(now - 3_000_000)), ("B", Some(now + 5)), ("C", Some(now - 9)), ("C", None)] {
         bench.apply(&quote_with(name, 1, |fields| fields.ts = ts));
     }
-    for lags in [[Some(Duration::from_secs(3)), Some(Duration::ZERO), None], [None; 3]] {
+    for lag in [Some(Duration::from_secs(3)), None] {
         bench.wait(Duration::from_millis(600));
-        assert_eq!(Vec::from_iter(bench.aggregator.live_lags(bench.now)), lags);
+        assert_eq!((bench.aggregator.live_symbols(), bench.aggregator.lag_max()), (3, lag));
     }
 }
 
@@ -233,7 +253,7 @@ fn silent_symbol_turns_stale_and_the_next_update_precedes_status_ok() {
     assert_eq!(bench.published(), [(Role::Status, 1, "stale".to_owned())]);
     let snapshot = bench.aggregator.snapshot(&symbol("A"), None, bench.now).inner;
     assert_eq!(snapshot.status, Status { state: State::Stale, since_us: accepted });
-    assert_eq!((snapshot.age, bench.aggregator.live_lags(bench.now).count()), (Some(Duration::from_secs(10)), 0));
+    assert_eq!((snapshot.age, bench.aggregator.live_symbols()), (Some(Duration::from_secs(10)), 0));
     bench.wait(Duration::from_secs(1));
     assert_eq!(bench.published(), [], "the status is published once");
     bench.apply(&quote("A", 2));

@@ -4,11 +4,14 @@
 
 use std::{collections::VecDeque, ops::Range};
 
-use super::{Bar, Interval, compact::reserve_one};
+use super::{Bar, Interval, compact::reserve_one, resting::Transfer};
 use crate::Decimal;
 
 /// The most seconds with spreads: a minute, the second before it, and the seconds of a publisher whose clock is ahead.
 pub(super) const SECONDS_MAX: usize = 72;
+
+/// The time that so many seconds of a busy symbol cover.
+const SPREADS_US: i64 = SECONDS_MAX.cast_signed() as i64 * Interval::Second.micros();
 
 /// The time that one sum of returns covers.
 const PERIOD_US: i64 = Interval::FiveMinutes.micros();
@@ -72,7 +75,9 @@ impl Spreads {
         match self.seconds.back_mut() {
             Some(open) if second_of(ts) <= second_of(open.last) => open.add(ts, spread_bp),
             _ => {
-                self.seconds.drain(..(self.seconds.len() + 1).saturating_sub(SECONDS_MAX));
+                // The last second before that time has the spread with which it begins.
+                let old = self.seconds.partition_point(|second| second.first < ts.saturating_sub(SPREADS_US));
+                self.seconds.drain(..(self.seconds.len() + 1).saturating_sub(SECONDS_MAX).max(old.saturating_sub(1)));
                 reserve_one(&mut self.seconds, SECONDS_MAX);
                 self.seconds.push_back(SecondSpreads { first: ts, last: ts, weighted: 0.0, newest: spread_bp });
             }
@@ -89,6 +94,16 @@ impl Spreads {
         all.sort_by_key(|second| second.first);
         all.dedup();
         self.seconds = all.split_off(all.len().saturating_sub(SECONDS_MAX)).into();
+    }
+
+    pub(super) fn transfer(&mut self, io: &mut impl Transfer) {
+        let blank = SecondSpreads { first: 0, last: 0, weighted: 0.0, newest: 0.0 };
+        io.list(&mut self.seconds, blank, |io, SecondSpreads { first, last, weighted, newest }| {
+            io.time(first);
+            io.time(last);
+            io.float(weighted);
+            io.float(newest);
+        });
     }
 
     /// The mean in a range of whole seconds. Each spread lasts until the next quote. `None` if there is no quote before the end.
@@ -186,6 +201,16 @@ impl SquaredReturns {
                 self.sums.drain(..self.sums.len().saturating_sub(PERIODS_MAX));
             }
         }
+    }
+
+    pub(super) fn transfer(&mut self, io: &mut impl Transfer) {
+        let Self { sums, settled, due } = self;
+        io.list(sums, (0, 0.0), |io, (start, sum)| {
+            io.time(start);
+            io.float(sum);
+        });
+        io.optional_time(settled);
+        io.optional_time(due);
     }
 
     /// The sum from the start of a period on. `None` if there is no return.

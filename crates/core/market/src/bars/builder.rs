@@ -1,11 +1,13 @@
 //! Builds bars from mid prices or trades in event time. Pure and exact.
 
 mod reading;
+mod room;
 
 use std::{collections::VecDeque, sync::Arc};
 
 use hashbrown::{HashMap, HashSet};
 
+use self::room::Room;
 use crate::{
     Symbol, calendar::Calendar, history_share::HistoryShare, statistics::Activity, summary::due::DueSummaries,
 };
@@ -16,6 +18,7 @@ use super::{
     activity::QuotePrices,
     imported::RecentImports,
     metrics as names,
+    resting::RestingBars,
     saved::{Budget, SavedSymbolBars, UnsavedBars},
     series::{SavedAt, Series},
     symbol::{PerInterval, SymbolBars, SymbolHours, Waiting},
@@ -49,7 +52,7 @@ pub(super) enum Applied {
     Late,
     /// The market is closed at the time of the price.
     OutsideSessions,
-    /// The limit of symbols is reached.
+    /// There is no room for the bars of a further symbol.
     TooManySymbols,
     /// The settings leave this series out for the symbol.
     NotBuilt,
@@ -72,6 +75,7 @@ pub(super) struct BarBuilder<B: SeriesBar = Bar> {
     /// The symbols whose saving was postponed, in this order. Otherwise the first symbols of the table could take the whole budget for ever.
     postponed: VecDeque<Symbol>,
     is_archive_paused: bool,
+    room: Room,
     /// The symbols whose prices have found no room. The market's limit of symbols bounds them.
     refused: HashSet<Symbol>,
     /// The same for imported bars.
@@ -123,12 +127,13 @@ impl<B: SeriesBar> BarBuilder<B> {
             prices: BarPrices::default(),
             calendar: None,
             since: i64::MIN,
-            symbols: SymbolTable::default(),
+            symbols: SymbolTable::new(bounds),
             imports: HashMap::new(),
             is_restored: false,
             left_behind: UnsavedBars::default(),
             postponed: VecDeque::new(),
             is_archive_paused: false,
+            room: Room::default(),
             refused: HashSet::new(),
             refused_imports: HashSet::new(),
             revisions: Arc::default(),
@@ -139,7 +144,11 @@ impl<B: SeriesBar> BarBuilder<B> {
     pub(super) fn set_since(&mut self, since: i64) {
         self.since = since;
         if self.calendar.is_some() {
-            self.symbols.for_each(|bars| bars.set_since(since));
+            let set_at_rest = |resting: &mut RestingBars| {
+                resting.hours.iter_mut().for_each(|hours| hours.since = since);
+                false
+            };
+            self.symbols.for_each_if(set_at_rest, |bars| bars.set_since(since));
         }
     }
 
@@ -192,19 +201,24 @@ impl<B: SeriesBar> BarBuilder<B> {
     }
 
     /// The memory of all bars in bytes.
-    pub(super) fn memory(&mut self) -> usize {
+    pub(super) fn memory(&self) -> usize {
         self.symbols.memory() + self.imports.values().map(|recent| recent.capacity_bytes()).sum::<usize>()
     }
 
     /// Removes the oldest bars beyond a share from the memory.
     pub(super) fn shorten(&mut self, share: HistoryShare) {
         let kept = std::array::from_fn(|index| share.between(BARS_MIN[index], self.bounds.bars[index]));
-        self.symbols.for_each(|bars| bars.shorten(&kept));
+        self.symbols.shorten(&kept);
+    }
+
+    /// Lets silent symbols [rest](super::resting). `now` is the time of the clock.
+    pub(super) fn rest_silent(&mut self, now: i64) {
+        self.symbols.rest_silent(now);
     }
 
     /// Records that prices were lost now. The open bars and the next ones may lack some.
     pub(super) fn mark_gap(&mut self) {
-        self.symbols.for_each(SymbolBars::mark_gap);
+        self.symbols.mark_gap();
     }
 
     /// The same for one symbol.
@@ -305,23 +319,6 @@ impl<B: SeriesBar> BarBuilder<B> {
         Some(bars)
     }
 
-    fn refuse(&mut self, symbol: &Symbol) {
-        if !self.refused.contains(symbol) && self.is_built_for(symbol) {
-            self.refused.insert(symbol.clone());
-        }
-    }
-
-    pub(super) fn refused_symbols(&self) -> usize {
-        // While there is room, a symbol gets bars with its next price.
-        let live = if self.symbols.len() < self.bounds.symbols { 0 } else { self.refused.len() };
-        live.max(self.refused_imports.len())
-    }
-
-    /// Whether a symbol gets no bars because the limit of symbols is reached.
-    pub(super) fn is_full_for(&self, symbol: &Symbol) -> bool {
-        self.symbols.len() >= self.bounds.symbols && !self.has(symbol)
-    }
-
     /// Adds saved bars of a symbol. Newer bars stay as they are.
     pub(super) fn restore(&mut self, symbol: &Symbol, saved: SavedSymbolBars<B>) {
         let is_known = self.has(symbol);
@@ -361,10 +358,10 @@ impl<B: SeriesBar> BarBuilder<B> {
         self.symbols.contains(symbol)
     }
 
-    pub(super) fn is_restored(&self, symbol: &Symbol) -> bool {
-        // A symbol beyond the limit or without this series has no bars, so there is nothing to restore.
-        let is_refused = || self.symbols.len() >= self.bounds.symbols || !self.is_built_for(symbol);
-        self.is_restored || self.symbols.saving(symbol).map_or_else(is_refused, |saving| saving.is_restored)
+    pub(super) fn is_restored(&mut self, symbol: &Symbol) -> bool {
+        // A symbol without room or without this series has no bars, so there is nothing to restore.
+        let is_refused = !self.has_room() || !self.is_built_for(symbol);
+        self.is_restored || self.symbols.get_mut(symbol).map_or(is_refused, |bars| bars.saving.is_restored)
     }
 
     /// The same for one symbol.
@@ -389,13 +386,13 @@ impl<B: SeriesBar> BarBuilder<B> {
 
     pub(super) fn has_backlog(&mut self) -> bool {
         let mut has_backlog = false;
-        self.symbols.for_each(|bars| has_backlog |= bars.has_backlog());
+        self.symbols.for_each_if(|resting| resting.has_backlog, |bars| has_backlog |= bars.has_backlog());
         has_backlog
     }
 
     pub(super) fn set_archive_paused(&mut self, is_paused: bool) {
         if std::mem::replace(&mut self.is_archive_paused, is_paused) && !is_paused {
-            self.symbols.for_each(|bars| bars.saving.changed());
+            self.symbols.for_each_if(|resting| resting.has_backlog, |bars| bars.saving.changed());
         }
     }
 
@@ -408,7 +405,9 @@ impl<B: SeriesBar> BarBuilder<B> {
     /// The same, if `stores` says whether the saved bars of a symbol are restored.
     pub(super) fn take_unsaved_if(&mut self, now: i64, is_last: bool, stores: StoresRead<'_>, into: &mut UnsavedBars) {
         into.append(&mut self.left_behind);
-        let mut budget = if is_last { Budget::UNLIMITED } else { Budget::new(self.symbols.len()) };
+        self.rest_silent(now);
+
+        let mut budget = if is_last { Budget::UNLIMITED } else { Budget::new(self.symbols.saved_len()) };
         budget.is_archive_paused = self.is_archive_paused;
         budget.is_store_absent = stores.is_store_absent && B::PRICE == BarPrice::Mid;
         // The second call for a symbol would take the rows of the first one for saved.

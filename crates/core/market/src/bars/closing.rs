@@ -2,6 +2,7 @@
 
 use std::cmp::Reverse;
 
+use super::resting::Transfer;
 use crate::Decimal;
 
 /// The minutes in memory, which corrections can change, cover about this many days of a share.
@@ -76,6 +77,20 @@ impl ClosingTrades {
     /// The largest trade of each day.
     pub(super) fn closes(&self) -> Vec<ClosingTrade> {
         self.days().filter_map(|day| day.iter().find(|trade| trade.count > 0).copied()).collect()
+    }
+
+    pub(super) fn transfer(&mut self, io: &mut impl Transfer) {
+        let blank = ClosingTrade { day: 0, ts: 0, price: Decimal::ZERO, size: Decimal::ZERO, count: 0, accepted_us: 0 };
+        let mut trades = std::mem::take(&mut self.trades).into();
+        io.list(&mut trades, blank, |io, ClosingTrade { day, ts, price, size, count, accepted_us }| {
+            [day, ts, accepted_us].into_iter().for_each(|time| io.time(time));
+            io.price(price);
+            io.price(size);
+            io.small_count(count);
+        });
+
+        self.trades = trades.into();
+        io.flags([&mut self.is_due]);
     }
 
     fn days(&self) -> impl Iterator<Item = &[ClosingTrade]> {

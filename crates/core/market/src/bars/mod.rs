@@ -40,6 +40,7 @@ pub(crate) mod prices;
 mod query;
 mod queue;
 mod receipt;
+mod resting;
 pub(crate) mod row_union;
 mod row_wire;
 mod saved;

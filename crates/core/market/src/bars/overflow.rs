@@ -2,9 +2,9 @@
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use super::{AnyBar, Bar, Interval, compact::CompactBars, metrics as names, packed::PackedBars};
+use super::{AnyBar, Bar, Interval, compact::CompactBars, metrics as names, packed::PackedBars, resting::Transfer};
 
-/// The most bars of the process that wait for the store, which are at most about 60 MB. A replay at full speed can complete as many between two saves.
+/// The most bars of the process that wait for the store, which are about 30 MB. A replay at full speed can complete as many between two saves.
 /// Further bars are dropped, and the next one gets a gap.
 const BARS_MAX: usize = 2_000_000;
 
@@ -118,6 +118,11 @@ impl Overflow {
         let removed = self.bars.before(time);
         WAITING.fetch_sub(removed, Ordering::Relaxed);
         self.bars.remove_oldest(removed);
+    }
+
+    /// There must be no waiting bars.
+    pub(super) fn transfer(&mut self, io: &mut impl Transfer) {
+        io.time(&mut self.saved_until);
     }
 
     /// The allocated memory in bytes.

@@ -6,16 +6,34 @@ use crate::{Symbol, calendar::Pattern, delays::Delays};
 /// The series that are built for each symbol. By default, every symbol gets both.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct BarPrices {
-    /// Patterns with their only series, the most specific one first. `None`: both series.
-    rules: Vec<(Pattern, Option<BarPrice>)>,
+    /// The most specific pattern comes first.
+    rules: Vec<(Pattern, BuiltSeries)>,
     delays: Delays,
+}
+
+/// The series of a symbol.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum BuiltSeries {
+    /// Those of the mid price and of trades.
+    Both,
+    /// One of them.
+    Only(BarPrice),
+    /// No bars at all. The symbol still has a trading day.
+    Neither,
 }
 
 impl BarPrices {
     /// Takes patterns of symbols, each with its only series, or with `None` for both. The most specific pattern of a symbol applies.
     #[must_use]
     pub fn new<'a>(rules: impl IntoIterator<Item = (&'a str, Option<BarPrice>)>) -> Self {
-        let mut rules: Vec<_> = rules.into_iter().map(|(symbols, only)| (Pattern::new(symbols), only)).collect();
+        Self::of(rules.into_iter().map(|(symbols, only)| (symbols, only.map_or(BuiltSeries::Both, BuiltSeries::Only))))
+    }
+
+    /// The same if some symbols may get no bars.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn of<'a>(rules: impl IntoIterator<Item = (&'a str, BuiltSeries)>) -> Self {
+        let mut rules: Vec<_> = rules.into_iter().map(|(symbols, series)| (Pattern::new(symbols), series)).collect();
         rules.sort_by_key(|(pattern, _)| pattern.rank());
         Self { rules, delays: Delays::default() }
     }
@@ -23,9 +41,17 @@ impl BarPrices {
     /// Whether a symbol gets this series.
     #[must_use]
     pub fn includes(&self, symbol: &Symbol, price: BarPrice) -> bool {
+        [BuiltSeries::Both, BuiltSeries::Only(price)].contains(&self.series_of(symbol))
+    }
+
+    /// Whether these prices count for the trading day of a symbol. Both kinds do if it has no bars.
+    pub(crate) fn counts_in_day(&self, symbol: &Symbol, price: BarPrice) -> bool {
+        !matches!(self.series_of(symbol), BuiltSeries::Only(other) if other != price)
+    }
+
+    fn series_of(&self, symbol: &Symbol) -> BuiltSeries {
         let name = || self.delays.original_of(symbol).unwrap_or(symbol.as_str());
-        let rule = self.rules.iter().find(|(pattern, _)| pattern.matches(name()));
-        rule.and_then(|(_, only)| *only).is_none_or(|only| only == price)
+        self.rules.iter().find(|(pattern, _)| pattern.matches(name())).map_or(BuiltSeries::Both, |(_, series)| *series)
     }
 
     /// Gives delayed copies the series of their originals.

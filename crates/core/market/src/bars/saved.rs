@@ -13,6 +13,7 @@ use super::{
     archive::{ARCHIVES, kept_row_keys},
     closing::ClosingTrade,
     compact::CompactBars,
+    resting::Transfer,
     row_wire::{RowEncoder, decode_closing, decode_row},
     series::Series,
     symbol::{PerInterval, SymbolBars},
@@ -120,7 +121,7 @@ pub(super) struct Saving {
     /// A call had no budget left for these bars. They come first in the next calls.
     pub(super) is_postponed: bool,
     /// Archiving has been paused, and has not caught up yet.
-    has_backlog: bool,
+    pub(super) has_backlog: bool,
 }
 
 impl Saving {
@@ -154,13 +155,33 @@ impl Saving {
 
     /// Before this time, [`SymbolBars::take_unsaved`] has nothing to do unless the node stops.
     pub(super) fn due_at(&self) -> i64 {
-        if self.returned.is_some() {
-            i64::MIN
-        } else if self.is_changed {
-            self.next
-        } else {
-            self.complete_at.map_or(i64::MAX, |at| at.max(self.next))
-        }
+        if self.returned.is_some() { i64::MIN } else { self.rows_due_at() }
+    }
+
+    /// Before this time, it has no rows. It may still free bars that have waited for the store.
+    pub(super) fn rows_due_at(&self) -> i64 {
+        if self.is_changed { self.next } else { self.complete_at.map_or(i64::MAX, |at| at.max(self.next)) }
+    }
+
+    pub(super) fn transfer(&mut self, io: &mut impl Transfer) {
+        let Self {
+            is_restored,
+            knows_newest_row,
+            is_changed,
+            next,
+            complete_at,
+            archived,
+            returned,
+            is_behind,
+            is_revised,
+            is_postponed,
+            has_backlog,
+        } = self;
+        io.flags([is_restored, knows_newest_row, is_changed, is_behind, is_revised, is_postponed, has_backlog]);
+        io.time(next);
+        io.optional_time(complete_at);
+        archived.iter_mut().for_each(|time| io.optional_time(time));
+        io.option(returned, PerInterval::default(), |io, times| times.iter_mut().for_each(|time| io.time(time)));
     }
 
     fn is_due(&self, now: i64) -> bool {

@@ -16,6 +16,7 @@ use super::{
     compact::reserve_one,
     overflow::Overflow,
     packed::PackedBars,
+    resting::Transfer,
     timed::{Edges, TimedBar},
     unite::{are_separate, begin_together, has_trades_of, unite, unite_same, unite_saved},
 };
@@ -521,6 +522,34 @@ impl<B: SeriesBar> Series<B> {
         (self.missing_history, self.first, self.gap_before_next) = (missing_history, first, gap_before_next);
         self.continues_restored = continues_restored;
         true
+    }
+
+    /// The number of bars in memory, without those that only wait for the store.
+    pub(super) fn len(&self) -> usize {
+        self.restored.before(self.oldest_start().unwrap_or(i64::MAX)) + self.older.len() + self.newest.len()
+    }
+
+    pub(super) fn transfer(&mut self, io: &mut impl Transfer) {
+        let Self {
+            length: _,
+            bars_max: _,
+            is_shortened,
+            older,
+            newest,
+            missing_history,
+            first,
+            gap_before_next,
+            begins_whole,
+            restored,
+            continues_restored,
+            overflow,
+        } = self;
+        io.flags([is_shortened, missing_history, gap_before_next, begins_whole, continues_restored]);
+        io.time(first);
+        io.list(newest, TimedBar::blank(), Transfer::timed_bar);
+        io.bars(older);
+        io.bars(restored);
+        overflow.transfer(io);
     }
 
     /// The allocated memory in bytes.

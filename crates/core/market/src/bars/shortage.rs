@@ -2,7 +2,16 @@
 
 pub use super::overflow::is_overflow_full;
 use super::{Bars, SeriesBar};
-use crate::Symbol;
+use crate::{Moment, Symbol};
+
+/// What a node grants one series of bars.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct BarsMemory {
+    /// The bytes that the bars may take whatever else needs memory.
+    pub reserved: usize,
+    /// Whether the node has no memory for more than that.
+    pub is_exhausted: bool,
+}
 
 impl<B: SeriesBar> Bars<B> {
     /// Pauses or resumes archiving. During a pause, only the newest bars of each symbol are saved, and the others wait
@@ -10,6 +19,22 @@ impl<B: SeriesBar> Bars<B> {
     #[doc(hidden)]
     pub fn set_archive_paused(&self, is_paused: bool) {
         self.for_each_builder(|builder| builder.set_archive_paused(is_paused));
+    }
+
+    /// Keeps the bars within their memory. Call it once a second while that is exhausted.
+    #[doc(hidden)]
+    pub fn limit_memory(&self, memory: BarsMemory) {
+        let of_thread = BarsMemory { reserved: memory.reserved / self.threads(), ..memory };
+        self.for_each_builder(|builder| builder.limit_memory(of_thread, Moment::now().unix_us));
+    }
+
+    /// Whether any further symbol would get bars.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn has_room(&self) -> bool {
+        let mut has_room = true;
+        self.for_each_builder(|builder| has_room &= builder.has_room());
+        has_room
     }
 
     /// The number of symbols whose live or imported bars have found no room in memory.

@@ -15,6 +15,7 @@ use super::{
     activity::{SecondSpreads, Spreads, SquaredReturns},
     builder::{Applied, Bounds},
     closing::ClosingTrades,
+    resting::Transfer,
     saved::Saving,
     series::{Overlap, Series},
     timed::{Edges, TimedBar, merge_bars},
@@ -320,6 +321,53 @@ impl<B: SeriesBar> SymbolBars<B> {
             let merged = merge_bars(source.timed_bars(), |time| target.start_of(time));
             target.set_merged(source, merged);
         }
+    }
+
+    /// Whether nothing waits for the store or for the previous owner.
+    pub(super) fn can_rest(&self) -> bool {
+        self.waiting.is_empty() && self.series.iter().all(|series| series.overflow.bars().is_empty())
+    }
+
+    /// The number of bars of each interval.
+    pub(super) fn lengths(&self) -> PerInterval<usize> {
+        self.series.each_ref().map(Series::len)
+    }
+
+    pub(super) fn take_hours(&mut self) -> Option<SymbolHours> {
+        self.hours.take()
+    }
+
+    /// All fields but the hours, and the period that is found in them again.
+    pub(super) fn transfer(&mut self, io: &mut impl Transfer) {
+        let Self {
+            series,
+            collected,
+            hours: _,
+            period: _,
+            day,
+            newest_day,
+            history_merged,
+            saving,
+            waiting,
+            revised,
+            closing,
+            spreads,
+            returns,
+        } = self;
+        for (series, collected) in series.iter_mut().zip(collected) {
+            series.transfer(io);
+            io.option(collected, TimedBar::blank(), Transfer::timed_bar);
+        }
+
+        io.time(day);
+        io.time(newest_day);
+        io.flags([history_merged]);
+        saving.transfer(io);
+        waiting.transfer(io);
+        revised.transfer(io);
+        closing.transfer(io);
+        spreads.transfer(io);
+        returns.transfer(io);
     }
 
     /// The memory of these bars in bytes.

@@ -1,29 +1,51 @@
 //! Finds the bars of a symbol, and touches little memory for a quote and none for a symbol without quotes.
 
+mod resting_symbols;
+
+use std::collections::VecDeque;
+
 use tickwire_pubsub::unstable::DenseMap;
 
+use self::resting_symbols::RestingSymbols;
 use super::{
-    Bar, BarPrice, SeriesBar, TradeBar,
+    Bar, BarPrice, Interval, SeriesBar, TradeBar,
     activity::{QuotePrices, SecondSpreads},
-    builder::Applied,
-    saved::Saving,
-    symbol::SymbolBars,
+    builder::{Applied, Bounds},
+    resting::RestingBars,
+    symbol::{PerInterval, SymbolBars},
     timed::TimedBar,
     trade_input::{BarTrade, TradeRole},
 };
 use crate::Symbol;
 
-/// The bars of many symbols.
+/// A symbol rests after a whole round without a price.
+const ROUND_US: i64 = 2 * Interval::Second.micros();
+
+/// The most symbols that are awake without being busy. A reader of all symbols, or the first prices of a whole market,
+/// wake no more than these at a time.
+const PASSING_MAX: usize = 512;
+
+/// The most symbols that stay awake because they are busy, until a node knows its memory.
+const BUSY_MAX: usize = 10_000;
+
+/// The most resting symbols that one save wakes, so that it holds up no prices.
+const SAVED_RESTING_MAX: usize = 2_000;
+
+/// The bars of many symbols. Those of silent symbols [rest](super::resting).
 ///
-/// The bars of a symbol take kilobytes, and are rarely in the cache of the processor when its next quote arrives. So the table has only the open second
-/// and the time of the next save. Everything else is behind a pointer.
+/// The bars of a symbol that is awake take kilobytes, and are rarely in the cache of the processor when its next quote
+/// arrives. So its entry has only the open second and the time of the next save. Everything else is behind a pointer.
 #[derive(Debug)]
 pub(super) struct SymbolTable<B: SeriesBar = Bar> {
-    entries: DenseMap<Symbol, SymbolEntry<B>>,
+    bounds: Bounds,
+    awake: DenseMap<Symbol, SymbolEntry<B>>,
+    resting: RestingSymbols,
+    /// The symbols that have woken up last and are not busy, oldest first. Some may rest again already.
+    passing: VecDeque<Symbol>,
+    pub(super) busy_max: usize,
+    round: i64,
     /// No entry has an earlier [`save_at`](SymbolEntry::save_at).
     save_at: i64,
-    /// The result of [`memory`](Self::memory). `None` if it may have changed.
-    memory: Option<usize>,
 }
 
 #[derive(Debug)]
@@ -34,6 +56,8 @@ struct SymbolEntry<B: SeriesBar> {
     spreads: Option<SecondSpreads>,
     /// There is nothing to save before this time.
     save_at: i64,
+    /// The last round in which a price has reached `bars`.
+    priced_round: i64,
     bars: Box<SymbolBars<B>>,
 }
 
@@ -60,23 +84,30 @@ impl SymbolTable<TradeBar> {
     }
 }
 
-impl<B: SeriesBar> Default for SymbolTable<B> {
-    fn default() -> Self {
-        Self { entries: DenseMap::default(), save_at: 0, memory: None }
-    }
-}
-
 impl<B: SeriesBar> SymbolTable<B> {
+    pub(super) fn new(bounds: Bounds) -> Self {
+        Self {
+            bounds,
+            awake: DenseMap::default(),
+            resting: RestingSymbols::default(),
+            passing: VecDeque::new(),
+            busy_max: BUSY_MAX,
+            round: 0,
+            save_at: 0,
+        }
+    }
+
     pub(super) fn len(&self) -> usize {
-        self.entries.len()
+        self.awake.len() + self.resting.len()
+    }
+
+    /// The number of symbols that a save must be ready for.
+    pub(super) fn saved_len(&self) -> usize {
+        self.awake.len() + self.resting.len().min(BUSY_MAX)
     }
 
     pub(super) fn contains(&self, symbol: &Symbol) -> bool {
-        self.entries.contains_key(symbol)
-    }
-
-    pub(super) fn saving(&self, symbol: &Symbol) -> Option<&Saving> {
-        self.entries.get(symbol).map(|entry| &entry.bars.saving)
+        self.awake.contains_key(symbol) || self.resting.contains(symbol)
     }
 
     /// Adds to the open second if `ts` lies in it, and else to the bars. `None` if the symbol is not in the table.
@@ -88,22 +119,24 @@ impl<B: SeriesBar> SymbolTable<B> {
         to_second: impl FnOnce(&mut TimedBar<B>, &mut Option<SecondSpreads>),
         to_bars: impl FnOnce(&mut SymbolBars<B>) -> Applied,
     ) -> Option<Applied> {
-        let entry = self.entries.get_mut(symbol)?;
+        let index = self.awake.get_index_of(symbol).or_else(|| self.wake(symbol, true))?;
+        let entry = &mut self.awake[index];
         if let Some(second) = &mut entry.second
             && ts.is_some_and(|ts| second.is_second_of(ts))
         {
             to_second(second, &mut entry.spreads);
             return Some(Applied::Added);
         }
+
         let applied = entry.apply_to_bars(to_bars);
+        entry.priced_round = self.round;
         self.save_at = self.save_at.min(entry.save_at);
-        self.memory = None;
         Some(applied)
     }
 
     pub(super) fn get_mut(&mut self, symbol: &Symbol) -> Option<&mut SymbolBars<B>> {
-        self.note_change();
-        self.entries.get_mut(symbol).map(SymbolEntry::bars_mut)
+        let index = self.awake.get_index_of(symbol).or_else(|| self.wake(symbol, false))?;
+        Some(self.bars_at(index))
     }
 
     pub(super) fn get_or_insert_with(
@@ -111,54 +144,172 @@ impl<B: SeriesBar> SymbolTable<B> {
         symbol: &Symbol,
         new: impl FnOnce() -> SymbolBars<B>,
     ) -> &mut SymbolBars<B> {
-        self.note_change();
-        let entry = || SymbolEntry { second: None, spreads: None, save_at: i64::MIN, bars: Box::new(new()) };
-        self.entries.entry(symbol.clone()).or_insert_with(entry).bars_mut()
+        let known = self.awake.get_index_of(symbol).or_else(|| self.wake(symbol, false));
+        let index = known.unwrap_or_else(|| self.add_passing(symbol, SymbolEntry::new(new(), i64::MIN)));
+        self.bars_at(index)
+    }
+
+    fn bars_at(&mut self, index: usize) -> &mut SymbolBars<B> {
+        self.save_at = i64::MIN;
+        self.awake[index].bars_mut()
     }
 
     pub(super) fn remove(&mut self, symbol: &Symbol) -> Option<SymbolBars<B>> {
-        self.note_change();
-        let mut entry = self.entries.swap_remove(symbol)?;
+        let mut entry = self.awake.swap_remove(symbol).or_else(|| self.take_resting(symbol))?;
         entry.return_second();
         Some(*entry.bars)
     }
 
-    pub(super) fn for_each(&mut self, visit: impl FnMut(&mut SymbolBars<B>)) {
-        self.note_change();
-        self.entries.values_mut().map(SymbolEntry::bars_mut).for_each(visit);
+    /// Returns the index of a symbol that was resting. A price that soon follows another one shows that it is busy.
+    #[cold]
+    fn wake(&mut self, symbol: &Symbol, has_price: bool) -> Option<usize> {
+        let entry = self.take_resting(symbol)?;
+        let is_busy = has_price && entry.is_busy(self.round) && self.awake.len() < self.busy_max;
+        Some(if is_busy { self.awake.insert_full(symbol.clone(), entry).0 } else { self.add_passing(symbol, entry) })
     }
 
-    /// Visits the symbols that may have something to save at this time.
-    pub(super) fn for_each_due(&mut self, now: i64, mut visit: impl FnMut(&Symbol, &mut SymbolBars<B>)) {
-        if now < self.save_at {
+    fn take_resting(&mut self, symbol: &Symbol) -> Option<SymbolEntry<B>> {
+        let (bars, priced_round) = self.resting.remove(symbol)?;
+        Some(SymbolEntry::new(bars.wake(&self.bounds), priced_round))
+    }
+
+    fn add_passing(&mut self, symbol: &Symbol, entry: SymbolEntry<B>) -> usize {
+        if self.passing.len() >= PASSING_MAX
+            && let Some((oldest, entry)) = self.passing.pop_front().and_then(|it| self.awake.swap_remove_entry(&it))
+        {
+            self.rest(oldest, entry, i64::MIN);
+        }
+
+        self.passing.push_back(symbol.clone());
+        self.awake.insert_full(symbol.clone(), entry).0
+    }
+
+    /// Lets a symbol rest if it can. It is not saved before `not_before`.
+    fn rest(&mut self, symbol: Symbol, mut entry: SymbolEntry<B>, not_before: i64) {
+        if !entry.bars.can_rest() {
+            self.save_at = self.save_at.min(entry.save_at);
+            self.awake.insert(symbol, entry);
             return;
         }
-        let mut earliest = i64::MAX;
-        for (symbol, entry) in &mut self.entries {
-            if entry.save_at <= now {
-                visit(symbol, entry.bars_mut());
-                entry.save_at = entry.bars.saving.due_at();
-            }
-            earliest = earliest.min(entry.save_at);
+
+        entry.return_second();
+        let save_at = entry.bars.saving.rows_due_at().max(not_before);
+        self.resting.insert(symbol, RestingBars::of(*entry.bars), entry.priced_round, save_at);
+    }
+
+    /// Lets the symbols rest that have become silent. Call it often while prices arrive, with the time of the clock.
+    pub(super) fn rest_silent(&mut self, now: i64) {
+        let round = now.div_euclid(ROUND_US);
+        if std::mem::replace(&mut self.round, round) == round {
+            return;
         }
-        self.save_at = earliest;
-        self.memory = None;
+
+        for index in (0..self.awake.len()).rev() {
+            let entry = &self.awake[index];
+            if !entry.is_busy(round)
+                && entry.bars.can_rest()
+                && let Some((symbol, entry)) = self.awake.swap_remove_index(index)
+            {
+                self.rest(symbol, entry, i64::MIN);
+            }
+        }
+        self.passing.retain(|symbol| self.awake.contains_key(symbol));
+    }
+
+    /// Visits all symbols. That takes microseconds for each resting one.
+    pub(super) fn for_each(&mut self, visit: impl FnMut(&mut SymbolBars<B>)) {
+        self.for_each_if(|_| true, visit);
+    }
+
+    /// Visits the symbols that are awake, and those resting ones for which `needs_visit` says so.
+    pub(super) fn for_each_if(
+        &mut self,
+        needs_visit: impl FnMut(&mut RestingBars) -> bool,
+        visit: impl FnMut(&mut SymbolBars<B>),
+    ) {
+        let resting = self.resting.select(needs_visit);
+        self.visit_awake_and(resting, visit);
+    }
+
+    fn visit_awake_and(&mut self, resting: Vec<Symbol>, mut visit: impl FnMut(&mut SymbolBars<B>)) {
+        self.save_at = i64::MIN;
+        self.awake.values_mut().map(SymbolEntry::bars_mut).for_each(&mut visit);
+        resting.into_iter().for_each(|symbol| self.visit_resting(symbol, i64::MIN, |_, bars| visit(bars)));
+    }
+
+    fn visit_resting(&mut self, symbol: Symbol, not_before: i64, visit: impl FnOnce(&Symbol, &mut SymbolBars<B>)) {
+        if let Some(mut entry) = self.take_resting(&symbol) {
+            visit(&symbol, &mut entry.bars);
+            self.rest(symbol, entry, not_before);
+        }
+    }
+
+    /// Keeps at most so many bars of each interval in memory.
+    pub(super) fn shorten(&mut self, kept: &PerInterval<usize>) {
+        let longer = self.resting.take_longer(kept);
+        self.visit_awake_and(longer, |bars| bars.shorten(kept));
+    }
+
+    /// Marks the open bars and the next ones. This happens when the worker is behind, so it wakes no symbol.
+    pub(super) fn mark_gap(&mut self) {
+        self.visit_awake_and(Vec::new(), SymbolBars::mark_gap);
+        self.resting.mark_gap();
+    }
+
+    /// Visits the symbols that may have something to save at this time. For the last save, it is `i64::MAX`.
+    pub(super) fn for_each_due(&mut self, now: i64, mut visit: impl FnMut(&Symbol, &mut SymbolBars<B>)) {
+        if self.save_at <= now {
+            self.save_at = i64::MAX;
+            for (symbol, entry) in &mut self.awake {
+                if entry.save_at <= now {
+                    visit(symbol, entry.bars_mut());
+                    entry.save_at = entry.bars.saving.due_at();
+                }
+                self.save_at = self.save_at.min(entry.save_at);
+            }
+        }
+
+        let (due, not_before) = match now {
+            i64::MAX => (self.resting.select(|resting| resting.is_changed || resting.needs_gap), i64::MIN),
+            // A symbol that is still due afterwards goes to the end of the queue.
+            _ => (self.resting.due_at(now).take(SAVED_RESTING_MAX).cloned().collect(), now),
+        };
+        due.into_iter().for_each(|symbol| self.visit_resting(symbol, not_before, &mut visit));
+    }
+
+    /// All symbols, beginning with the one that has had no price for the longest time.
+    pub(super) fn by_silence(&self) -> Vec<Symbol> {
+        let awake = self.awake.iter().map(|(symbol, entry)| (entry.priced_round, symbol));
+        let mut all: Vec<_> = self.resting.priced_rounds().chain(awake).collect();
+        all.sort_unstable();
+        all.into_iter().map(|(_, symbol)| symbol.clone()).collect()
     }
 
     /// The memory of all bars in bytes.
-    pub(super) fn memory(&mut self) -> usize {
-        let entries = &self.entries;
-        let bytes = |entry: &SymbolEntry<B>| size_of::<SymbolEntry<B>>() + entry.bars.memory();
-        *self.memory.get_or_insert_with(|| entries.values().map(bytes).sum())
+    pub(super) fn memory(&self) -> usize {
+        self.resting.memory() + self.awake.values().map(SymbolEntry::memory).sum::<usize>()
     }
 
-    fn note_change(&mut self) {
-        self.save_at = i64::MIN;
-        self.memory = None;
+    /// The part of it that one symbol takes.
+    pub(super) fn memory_of(&self, symbol: &Symbol) -> usize {
+        self.awake.get(symbol).map_or_else(|| self.resting.memory_of(symbol), SymbolEntry::memory)
     }
 }
 
 impl<B: SeriesBar> SymbolEntry<B> {
+    fn new(bars: SymbolBars<B>, priced_round: i64) -> Self {
+        Self { second: None, spreads: None, save_at: i64::MIN, priced_round, bars: Box::new(bars) }
+    }
+
+    /// Whether it has had a price in a round, or in the one before.
+    fn is_busy(&self, round: i64) -> bool {
+        (round - 1..=round).contains(&self.priced_round)
+    }
+
+    fn memory(&self) -> usize {
+        size_of::<Self>() + self.bars.memory()
+    }
+
     /// Adds a price that does not belong to `second`.
     fn apply_to_bars(&mut self, apply: impl FnOnce(&mut SymbolBars<B>) -> Applied) -> Applied {
         self.return_second();
@@ -192,7 +343,7 @@ impl<B: SeriesBar> SymbolEntry<B> {
 
 #[cfg(test)]
 mod tests {
-    use super::super::{Interval, UnsavedBars, builder::Bounds, saved::Budget};
+    use super::super::{UnsavedBars, saved::Budget};
     use super::*;
     use crate::Decimal;
 
@@ -200,7 +351,7 @@ mod tests {
     const BOUNDS: Bounds = Bounds { bars: [20; Interval::ALL.len()], symbols: 1, is_saved: true };
 
     fn table_with(symbol: &Symbol) -> SymbolTable {
-        let mut table = SymbolTable::default();
+        let mut table = SymbolTable::new(BOUNDS);
         table.get_or_insert_with(symbol, || SymbolBars::new(&BOUNDS, None));
         table
     }
@@ -229,14 +380,15 @@ mod tests {
             now += if random.u8(..) == 0 { random.i64(0..400 * SECOND) } else { random.i64(0..SECOND / 5) };
             match random.u8(..100) {
                 0 => {
-                    table.for_each(SymbolBars::mark_gap);
+                    table.mark_gap();
                     plain.mark_gap();
                 }
                 1..5 => {
                     let newest = |bars: &mut SymbolBars| bars.series_of(Interval::Second).newest_first().next();
                     assert_eq!(newest(table.get_mut(&symbol).unwrap()), newest(&mut plain));
                 }
-                5..60 => {
+                5..8 => table.rest_silent(now + 2 * ROUND_US),
+                8..60 => {
                     let ts = if random.u8(..8) == 0 { now - random.i64(0..3 * SECOND) } else { now };
                     let mid = Decimal::from_parts(random.u128(1..500), 2).unwrap();
                     assert_eq!(table.apply(&symbol, ts, QuotePrices::new(mid, mid)), Some(plain.apply(ts, mid)));
@@ -262,6 +414,116 @@ mod tests {
         assert!(visits(0..10) > 0);
         assert_eq!(visits(10..61), 0);
         assert_eq!(visits(61..62), 1, "the minute is complete");
+    }
+
+    #[test]
+    fn resting_keeps_every_field_of_trade_bars() {
+        let mut bars = SymbolBars::<TradeBar>::new(&Bounds { is_saved: false, ..BOUNDS }, None);
+        let mut random = fastrand::Rng::with_seed(7);
+        for step in 0..300 {
+            let mut number = || Decimal::from_parts(random.u128(1..5_000), random.u8(..4)).unwrap();
+            let trade = BarTrade {
+                price: number(),
+                size: number(),
+                ts: step * 20 * SECOND - random.i64(0..30 * SECOND),
+                accepted_us: step * 20 * SECOND,
+                sets_prices: random.u8(..8) > 0,
+                role: TradeRole::New,
+                is_in_restored: false,
+            };
+            bars.apply_trade(&trade);
+            bars.saving.changed();
+            let mut budget = Budget::UNLIMITED;
+            let now = trade.accepted_us + i64::from(random.bool());
+            bars.take_unsaved(&Symbol::new("X").unwrap(), now, false, &mut budget, &mut UnsavedBars::default());
+
+            // The period is found again when it is needed.
+            let fields = |bars: &SymbolBars<TradeBar>| {
+                let text = format!("{bars:?}");
+                let (before, rest) = text.split_once("period: Period {").unwrap();
+                [before, rest.split_once('}').unwrap().1].concat()
+            };
+            let awake = fields(&bars);
+            bars = RestingBars::of(bars).wake(&Bounds { is_saved: false, ..BOUNDS });
+            assert_eq!(fields(&bars), awake);
+        }
+    }
+
+    fn quote_all(table: &mut SymbolTable, symbols: &[Symbol], ts: i64) {
+        table.rest_silent(ts);
+        for symbol in symbols {
+            if !table.contains(symbol) {
+                table.get_or_insert_with(symbol, || SymbolBars::new(&BOUNDS, None));
+            }
+            table.apply(symbol, ts, QuotePrices::new(Decimal::ZERO, Decimal::ZERO));
+        }
+    }
+
+    fn market(symbols: usize) -> Vec<Symbol> {
+        (0..symbols).map(|number| Symbol::new(&format!("S{number}")).unwrap()).collect()
+    }
+
+    #[test]
+    fn only_busy_symbols_stay_awake() {
+        let symbols = market(2_000);
+        let mut table = SymbolTable::new(BOUNDS);
+        quote_all(&mut table, &symbols, 0);
+        assert_eq!(table.awake.len(), PASSING_MAX);
+
+        (1..6).for_each(|second| quote_all(&mut table, &symbols[..1_500], second * SECOND));
+        assert_eq!(table.awake.len(), 1_500);
+
+        table.rest_silent(60 * SECOND);
+        symbols.iter().for_each(|symbol| assert!(table.get_mut(symbol).is_some()));
+        assert_eq!((table.awake.len(), table.len()), (PASSING_MAX, 2_000));
+    }
+
+    #[test]
+    fn busy_symbols_beyond_their_limit_rest_between_prices() {
+        let symbols = market(2_000);
+        let mut table = SymbolTable { busy_max: 1_000, ..SymbolTable::new(BOUNDS) };
+        (0..5).for_each(|second| quote_all(&mut table, &symbols, second * SECOND));
+
+        assert!(table.awake.len() <= 1_000 + PASSING_MAX, "{}", table.awake.len());
+        for symbol in &symbols {
+            assert_eq!(table.get_mut(symbol).unwrap().series_of(Interval::Second).len(), 5);
+        }
+    }
+
+    #[test]
+    fn resting_symbol_is_shortened() {
+        let symbols = market(1);
+        let mut table = SymbolTable::new(Bounds { is_saved: false, ..BOUNDS });
+        table.get_or_insert_with(&symbols[0], || SymbolBars::new(&Bounds { is_saved: false, ..BOUNDS }, None));
+        (0..20).for_each(|second| quote_all(&mut table, &symbols, second * SECOND));
+        table.get_mut(&symbols[0]).unwrap().series();
+
+        for (round, kept) in [(100, 15), (200, 10)] {
+            table.rest_silent(round * ROUND_US);
+            table.shorten(&[kept; Interval::ALL.len()]);
+            assert!(table.awake.is_empty());
+            assert_eq!(table.get_mut(&symbols[0]).unwrap().lengths()[0], kept);
+        }
+    }
+
+    #[test]
+    fn saves_reach_each_resting_symbol_in_turn() {
+        let mut table = SymbolTable::new(BOUNDS);
+        quote_all(&mut table, &market(5_000), 0);
+        table.rest_silent(60 * SECOND);
+
+        let visits = [0, 1, 2, 3].map(|call| save(&mut table, call).1);
+        assert_eq!(visits, [SAVED_RESTING_MAX, SAVED_RESTING_MAX, 1_000, 0]);
+    }
+
+    #[test]
+    fn resting_symbol_with_one_price_takes_600_bytes() {
+        let mut table = SymbolTable::new(BOUNDS);
+        let now = 1_800_000_000 * SECOND + 123_456;
+        quote_all(&mut table, &market(1), now);
+        save(&mut table, now);
+        table.rest_silent(now + 60 * SECOND);
+        assert!(table.memory() <= 600, "{} bytes", table.memory());
     }
 
     #[test]

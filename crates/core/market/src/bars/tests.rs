@@ -117,6 +117,31 @@ fn bars_and_symbols_are_limited() {
 }
 
 #[test]
+fn bars_keep_their_size_while_the_memory_is_exhausted() {
+    let mut builder = BarBuilder::new(Bounds { symbols: 1_000, ..BOUNDS });
+    let limit = |builder: &mut BarBuilder, is_exhausted| {
+        builder.limit_memory(shortage::BarsMemory { reserved: 0, is_exhausted }, 0);
+    };
+    for number in 0..100 {
+        builder.rest_silent(number * 10 * SECOND);
+        builder.apply(&symbol(&format!("S{number}")), 0, decimal("1"));
+    }
+    builder.rest_silent(2_000 * SECOND);
+    limit(&mut builder, true);
+    let bytes = builder.memory();
+    assert_eq!(builder.apply(&symbol("X"), 0, decimal("1")), Applied::TooManySymbols);
+
+    (1..500).for_each(|second| _ = builder.apply(&symbol("S99"), second * SECOND, decimal(&second.to_string())));
+    limit(&mut builder, true);
+    assert!(builder.memory() <= bytes + bytes / 32, "{} bytes after {bytes}", builder.memory());
+    assert!(!builder.has(&symbol("S0")) && builder.has(&symbol("S98")) && builder.refused_symbols() > 1);
+
+    limit(&mut builder, false);
+    assert_eq!(builder.apply(&symbol("X"), SECOND, decimal("2")), Applied::Added);
+    assert_eq!(all(&mut builder, Interval::Day).iter().map(shown).collect::<Vec<_>>(), ["0 2 2 2 2 ×1 r0 gap"]);
+}
+
+#[test]
 fn mark_of_a_lost_backlog_outlasts_the_memory_of_the_next_owner() {
     let bounds = Bounds { bars: [10; 7], symbols: 1, is_saved: true };
     let [mut full, mut next] = [0..30, 30..33].map(|seconds| {

@@ -1,6 +1,6 @@
 //! Bars that can still change.
 
-use super::{Bar, Interval, SeriesBar, TradeBar, trade_input::BarTrade};
+use super::{Bar, Interval, SeriesBar, TradeBar, TradeTotals, trade_input::BarTrade};
 use crate::Decimal;
 
 /// A bar with the event times of its open and close.
@@ -24,6 +24,11 @@ impl<B: SeriesBar> TimedBar<B> {
     pub(super) fn new(start: i64, ts: i64, price: Decimal, totals: B::Totals) -> Self {
         let bar = Bar { start, open: price, high: price, low: price, close: price, count: 1, revision: 0, gap: false };
         Self { bar, totals, edges: Some(Edges { first: ts, last: ts }) }
+    }
+
+    /// A place for a bar that is about to be read.
+    pub(super) fn blank() -> Self {
+        Self { edges: None, ..Self::new(0, 0, Decimal::ZERO, B::make_totals(|| TradeTotals::ZERO)) }
     }
 
     /// A bar with one trade. If that sets no prices, they are `close_before`, or else its own.

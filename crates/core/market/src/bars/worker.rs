@@ -291,6 +291,10 @@ impl<B: SeriesBar> Bars<B> {
         self.for_each_builder(|builder| builder.shorten(share));
     }
 
+    pub(super) fn threads(&self) -> usize {
+        self.lanes.len()
+    }
+
     pub(super) fn for_each_builder(&self, mut visit: impl FnMut(&mut BarBuilder<B>)) {
         self.lanes.iter().for_each(|lane| visit(&mut lane.builder.lock()));
     }
@@ -321,7 +325,7 @@ impl<B: SeriesBar> Bars<B> {
         self.unconfirmed.lock().contains_key(symbol)
     }
 
-    /// Whether a symbol gets no bars because too many other symbols have some.
+    /// Whether a symbol gets no bars because there is no room for them.
     #[must_use]
     pub fn is_full_for(&self, symbol: &Symbol) -> bool {
         self.lanes[self.lane_of(symbol)].builder.lock().is_full_for(symbol)
@@ -532,6 +536,7 @@ impl<B: SeriesBar> Lane<B> {
     fn work(&self) {
         let mut buffer = Vec::new();
         while let Received::Updates { refused } = self.queue.take(&mut buffer) {
+            self.builder.lock().rest_silent(Moment::now().unix_us);
             self.add_with_probes(&buffer);
             if refused > 0 {
                 tracing::warn!(
@@ -549,7 +554,6 @@ impl<B: SeriesBar> Lane<B> {
     fn log_full(&self) {
         if self.full_logged.pass(Instant::now()).is_some() {
             tracing::warn!(
-                symbols_per_thread = self.bounds.symbols,
                 "the memory for bars is full, so further symbols get none; give the node more memory, or add nodes"
             );
         }

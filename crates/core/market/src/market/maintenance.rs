@@ -59,9 +59,8 @@ impl Market {
             let (bytes, evicted) = state.take_trade_usage();
             trade_bytes += bytes;
             metrics::trades_evicted(evicted);
-            for lag in state.live_lags(self.0.publisher.clock.now()) {
-                (live, lag_max) = (live + 1, lag.max(lag_max));
-            }
+            live += state.live_symbols();
+            lag_max = lag_max.max(state.lag_max());
             ring_bytes += state.ring_bytes();
         }
         metrics::symbols(self.symbols(), live, self.unreachable(), ring_bytes);

@@ -1,5 +1,7 @@
 //! The ledgers of a shard, and the limit of their memory.
 
+use std::collections::VecDeque;
+
 use hashbrown::HashMap;
 use slab::Slab;
 use tickwire_pubsub::{NodeId, Topic};
@@ -10,8 +12,12 @@ use crate::{Symbol, history_share::HistoryShare, metrics, ownership::SymbolRepli
 /// The most records of a symbol that one save adds to the trade log, which bounds the size of a row.
 const LOGGED_MAX: usize = 10_000;
 
-const SWEPT_MIN: usize = 512;
-const SWEEPS_PER_ROUND: usize = 8;
+/// Each ledger costs several cache misses, so a large shard takes several sweeps for those that have grown, and a
+/// minute for all of them.
+const GROWN_SWEPT_MIN: usize = 512;
+const SWEEPS_FOR_GROWN: usize = 8;
+const SWEPT_MIN: usize = 16;
+const SWEEPS_FOR_ALL: usize = 128;
 
 /// A ledger with the shard's notes about it.
 #[derive(Debug)]
@@ -29,8 +35,17 @@ pub(crate) struct SymbolTrades {
     pub(crate) replica_of: Option<Tenure>,
     /// Whether it is in [`Ledgers::unlogged`].
     is_unlogged: bool,
+    growth: Growth,
     /// Its part of [`Ledgers::bytes`].
     counted_bytes: usize,
+}
+
+/// Unless it is silent, a ledger is in [`Ledgers::growing`].
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Growth {
+    Silent,
+    SinceLastVisit,
+    BeforeLastVisit,
 }
 
 /// The ledgers of the shard's symbols, and the copies for symbols that it may have to take over. They are kept apart from the state of a symbol, so
@@ -52,6 +67,8 @@ pub(crate) struct Ledgers {
     pub(crate) copy_pause: u32,
     /// The keys of the ledgers that have grown since the last save. `None` without a trade log.
     unlogged: Option<Vec<usize>>,
+    /// The keys of the ledgers that sweeps visit until they are silent.
+    growing: VecDeque<usize>,
     index: HashMap<Symbol, usize>,
     /// The key that each slot of the shard had last, which saves a look-up in the index.
     keys_of_slots: Vec<usize>,
@@ -114,6 +131,7 @@ impl Ledgers {
             in_batch: None,
             replica_of: None,
             is_unlogged: false,
+            growth: Growth::Silent,
             counted_bytes: 0,
         });
         self.index.insert(symbol.clone(), key);
@@ -142,6 +160,9 @@ impl Ledgers {
             && !std::mem::replace(&mut self.all[key].is_unlogged, true)
         {
             unlogged.push(key);
+        }
+        if std::mem::replace(&mut self.all[key].growth, Growth::SinceLastVisit) == Growth::Silent {
+            self.growing.push_back(key);
         }
         self.all[key].ledger.trim(&self.config, now_us);
         self.count(key);
@@ -193,17 +214,30 @@ impl Ledgers {
 
     /// Removes the ledgers that are no longer needed, and the expired trades of the others.
     pub(crate) fn sweep(&mut self, now_us: i64, is_needed: impl Fn(&Symbol) -> bool) {
-        // A busy symbol forgets its trades before they are old, and so does not pay for packing them.
-        let packed_before = if self.bytes > self.bytes_max / 4 { now_us } else { self.config.old_before(now_us) };
-        // Each ledger costs several cache misses, so a large shard takes several sweeps for all of them.
         let places = self.all.capacity();
-        for _ in 0..places.min(SWEPT_MIN).max(places / SWEEPS_PER_ROUND) {
+        let growing = self.growing.len().min(GROWN_SWEPT_MIN.max(places / SWEEPS_FOR_GROWN));
+        let mut keys: Vec<_> = self.growing.drain(..growing).collect();
+        for &key in &keys {
+            let Some(trades) = self.all.get_mut(key) else { continue };
+            if std::mem::replace(&mut trades.growth, Growth::Silent) == Growth::SinceLastVisit {
+                trades.growth = Growth::BeforeLastVisit;
+                self.growing.push_back(key);
+            }
+        }
+        for _ in 0..places.min(SWEPT_MIN).max(places / SWEEPS_FOR_ALL) {
             self.sweep_cursor = (self.sweep_cursor + 1) % places;
-            let Some(trades) = self.all.get_mut(self.sweep_cursor) else { continue };
+            keys.push(self.sweep_cursor);
+        }
+
+        // A busy symbol forgets its trades before they are old, and so does not pay for packing them.
+        let is_short = self.bytes > self.bytes_max / 4;
+        for key in keys {
+            let Some(trades) = self.all.get_mut(key) else { continue };
             if is_needed(&trades.symbol) {
+                let packs_all = is_short || trades.growth == Growth::Silent;
                 trades.ledger.trim(&self.config, now_us);
-                trades.ledger.pack(packed_before);
-                self.count(self.sweep_cursor);
+                trades.ledger.pack(if packs_all { now_us } else { self.config.old_before(now_us) });
+                self.count(key);
             } else {
                 let symbol = trades.symbol.clone();
                 self.remove(&symbol);

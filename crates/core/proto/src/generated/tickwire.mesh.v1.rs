@@ -3100,6 +3100,9 @@ pub struct ServerLoad {
     pub symbols: u64,
     #[prost(uint64, tag = "4")]
     pub uptime_s: u64,
+    /// absent up to 0.6.0
+    #[prost(bool, optional, tag = "5")]
+    pub has_room_for_bars: ::core::option::Option<bool>,
 }
 /// Closes the sockets of a user, or the sockets with an id.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

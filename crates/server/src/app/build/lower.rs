@@ -155,9 +155,9 @@ impl Runtime {
 fn quotes(plan: &Plan<'_>, runtime: &Runtime, hooks: &Hooks) -> Result<(Arc<Quotes>, [BarsWorkers; 2]), BuildError> {
     let Plan { config, settings, .. } = plan;
     let Runtime { layout, peers, pubsub, .. } = runtime;
-    let started = Bars::start_for_quotes(&part_settings::bars(config, settings, layout), &settings.bar_prices);
+    let started = Bars::start_for_quotes(&part_settings::bars(config, layout), &settings.bar_prices);
     let (bars, bars_workers) = started.map_err(BuildError::of("the bars"))?;
-    let started = Bars::start_for_trades(&part_settings::trade_bars(config, settings, layout), &settings.bar_prices);
+    let started = Bars::start_for_trades(&part_settings::trade_bars(config, layout), &settings.bar_prices);
     let (trade_bars, trade_workers) = started.map_err(BuildError::of("the bars"))?;
     let mut taps: Vec<Arc<dyn UpdateTap>> = Vec::new();
     if hooks.site.is_none() {

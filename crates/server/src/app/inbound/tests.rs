@@ -117,7 +117,7 @@ fn control_exchanges() -> Vec<Exchange> {
             pb::ServerClaimKey { owner: "key:a".into(), key: "1".into(), fingerprint: vec![3; 32].into(), lasts_ms: 9 };
         (Asked::ClaimKey(request), Answered::KeyClaimed(pb::ServerKeyClaimed { claim }))
     };
-    let load = pb::ServerLoad { connections: 1, joins: 2, symbols: 3, uptime_s: 4 };
+    let load = pb::ServerLoad { connections: 1, joins: 2, symbols: 3, uptime_s: 4, has_room_for_bars: Some(true) };
     let exchanges = [
         (Asked::Load(pb::ServerLoadRequest {}), Answered::Load(load)),
         (Asked::Saved(pb::ServerSavedRequest { flush: false }), done()),

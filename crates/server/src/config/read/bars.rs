@@ -6,7 +6,7 @@ use tickwire_market::{
     Moment,
     bars::{BarPrice, BarPrices, Interval},
     calendar::{Calendar, UnknownMarket},
-    unstable::Delays,
+    unstable::{BuiltSeries, Delays},
 };
 
 use super::{DAY, Section, market::InstrumentsSetting, secs};
@@ -46,12 +46,21 @@ fn prices(s: &Section<'_>) -> BarPrices {
     let mut rules = s.string_map("price");
     // The order of the file does not decide between patterns that are equally specific.
     rules.sort();
-    BarPrices::new(rules.iter().map(|(symbols, price)| {
-        let only = price.parse::<BarPrice>().ok();
-        if only.is_none() && price != "both" {
-            s.problem("price", format!("{symbols:?} has the price {price:?}, expected mid, trade or both"));
-        }
-        (symbols.as_str(), only)
+    BarPrices::of(rules.iter().map(|(symbols, price)| {
+        let series = match price.parse::<BarPrice>() {
+            Ok(only) => BuiltSeries::Only(only),
+            Err(_) if price == "none" => BuiltSeries::Neither,
+            Err(_) => {
+                if price != "both" {
+                    s.problem(
+                        "price",
+                        format!("{symbols:?} has the price {price:?}, expected mid, trade, both or none"),
+                    );
+                }
+                BuiltSeries::Both
+            }
+        };
+        (symbols.as_str(), series)
     }))
 }
 

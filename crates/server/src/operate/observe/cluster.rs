@@ -67,6 +67,7 @@ impl Observer {
             joins: count(self.workers.joins()),
             symbols: count(self.market.symbols()),
             uptime_s: self.lifecycle.started_at.elapsed().as_secs(),
+            has_room_for_bars: Some(self.quotes.bars.has_room() && self.quotes.trade_bars.has_room()),
         }
     }
 

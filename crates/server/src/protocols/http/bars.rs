@@ -29,7 +29,7 @@ use crate::{
     access::settings::ActiveSettings,
     node::Node,
     protocols::problem::HttpProblem,
-    runtime::{cluster::wire::ReadLoad, memory_budget::MemoryBudget, telemetry},
+    runtime::{cluster::wire::ReadLoad, telemetry},
     storage::bar_history::BarHistory,
     topics::quotes::Prices,
 };
@@ -99,6 +99,10 @@ pub(super) async fn read(
             None => "quote that has bid and ask or a last price, or its first trade,",
         };
         check_room(&state, &symbol, history.price).await?;
+        let is_left_out = |series| !settings.extra.bar_prices.includes(&symbol, series);
+        if price.map_or(is_left_out(BarPrice::Mid) && is_left_out(BarPrice::Trade), is_left_out) {
+            return Err(HttpProblem::not_found("unknown_symbol", format!("bars.price gives {symbol} no such bars.")));
+        }
         let detail = format!("{symbol} has no bars yet; they begin with its first {first} while its market is open.");
         return Err(HttpProblem::not_found("unknown_symbol", detail));
     }
@@ -190,8 +194,8 @@ pub(super) async fn check_room(state: &Node, symbol: &Symbol, price: BarPrice) -
     Err(HttpProblem::not_found("bars_full", detail))
 }
 
-/// Whether the owner of a symbol without bars has no room for them. Other nodes do not report this. It follows from an open market and more symbols than
-/// a node like this one has room for.
+/// Whether the owner of a symbol without bars has no room for them. For another node, this follows from an open market
+/// and its load.
 async fn is_owner_full(state: &Node, symbol: &Symbol, price: BarPrice) -> bool {
     const DEADLINE: Duration = Duration::from_secs(2);
     let Some(owner) = state.market.owner_elsewhere(symbol) else {
@@ -205,9 +209,8 @@ async fn is_owner_full(state: &Node, symbol: &Symbol, price: BarPrice) -> bool {
         return false;
     }
     let load = state.peers.ask(&owner, &ReadLoad, DEADLINE).await;
-    let room =
-        MemoryBudget::of(&state.settings.load().extra).map_or(usize::MAX, |budget| budget.symbols_with_bars(price));
-    load.is_ok_and(|load| load.symbols > BarsConfig::default().symbols.min(room) as u64)
+    let has_usual_room = |symbols| symbols <= BarsConfig::default().symbols as u64;
+    load.is_ok_and(|load| !load.has_room_for_bars.unwrap_or_else(|| has_usual_room(load.symbols)))
 }
 
 fn query(params: &BarsParams, format: BarsFormat, hours: Option<&MarketHours>) -> Result<BarsQuery, HttpProblem> {

@@ -9,6 +9,7 @@ use std::{
 use axum::{
     body::Body,
     extract::{Query, State, rejection::QueryRejection},
+    http::StatusCode,
     response::Response,
 };
 use bytes::Bytes;
@@ -21,6 +22,7 @@ use crate::{
     node::Node,
     protocols::{listener::EndlessBody, problem::HttpProblem},
     reading::streams::StreamSubscription,
+    runtime::telemetry,
     topics::watchlist::{Options, Watchlist, WatchlistError},
 };
 
@@ -33,13 +35,20 @@ pub(crate) struct WatchlistParams {
     max_rate: Option<String>,
 }
 
+fn refused(error: WatchlistError) -> HttpProblem {
+    if error != WatchlistError::MemoryFull {
+        return HttpProblem::bad_request(error.code(), error.to_string());
+    }
+    telemetry::refused(error.code(), "a request for a watchlist is refused", &error);
+    HttpProblem::new(StatusCode::SERVICE_UNAVAILABLE, error.code(), "Memory full", error.to_string())
+}
+
 /// Returns a stream that ends for the same reasons as any other event stream.
 pub(crate) async fn follow(
     State(node): State<Arc<Node>>,
     params: Result<Query<WatchlistParams>, QueryRejection>,
     client: Client,
 ) -> Result<Response, HttpProblem> {
-    let refused = |error: WatchlistError| HttpProblem::bad_request(error.code(), error.to_string());
     let Query(params) = params.map_err(|error| refused(WatchlistError::Invalid(error.body_text())))?;
     let options = Options::read(items(&params.fields), params.max_rate.as_deref(), node.market.field_names());
     let options = options.map_err(refused)?;

@@ -54,6 +54,8 @@ pub(crate) struct NodeLoad {
     pub(crate) joins: u64,
     pub(crate) symbols: u64,
     pub(crate) uptime_s: u64,
+    /// `None` from a node up to 0.6.0.
+    pub(crate) has_room_for_bars: Option<bool>,
 }
 
 impl Request for ReadLoad {
@@ -72,12 +74,13 @@ impl Request for ReadLoad {
     }
 
     fn encode_answer(answer: &Self::Answer, body: &mut BytesMut) {
-        let NodeLoad { connections, joins, symbols, uptime_s } = *answer;
-        write_message(&pb::ServerLoad { connections, joins, symbols, uptime_s }, body);
+        let NodeLoad { connections, joins, symbols, uptime_s, has_room_for_bars } = *answer;
+        write_message(&pb::ServerLoad { connections, joins, symbols, uptime_s, has_room_for_bars }, body);
     }
 
     fn decode_answer(body: Bytes) -> Option<Self::Answer> {
-        let pb::ServerLoad { connections, joins, symbols, uptime_s } = pb::ServerLoad::decode(body).ok()?;
-        Some(NodeLoad { connections, joins, symbols, uptime_s })
+        let pb::ServerLoad { connections, joins, symbols, uptime_s, has_room_for_bars } =
+            pb::ServerLoad::decode(body).ok()?;
+        Some(NodeLoad { connections, joins, symbols, uptime_s, has_room_for_bars })
     }
 }

@@ -20,7 +20,7 @@ use super::{
     active::{ACTIVE, most_active},
     movers::{MOVERS, Movers},
     payload,
-    rest::Rest,
+    rest::{NewestBar, Rest},
     sent_bars::{BarChange, SentBars},
     source::{DerivedAnswer, DerivedQuery, Ranking},
 };
@@ -193,10 +193,10 @@ impl Board {
         self.topics.is_empty()
     }
 
-    /// Finds the `stats:` topics that can rest. Call it before [`reads_for_tick`](Self::reads_for_tick).
+    /// Finds the topics that can rest. Call it before [`reads_for_tick`](Self::reads_for_tick).
     pub(super) fn follow_changes(&mut self, now_us: i64, follow: impl Fn(&Symbol, Waker) -> Follow) {
         for subscribed in self.topics.values_mut() {
-            if let DerivedTopic::Statistics { symbol } = &subscribed.source {
+            if let DerivedTopic::Statistics { symbol } | DerivedTopic::Bars { symbol, .. } = &subscribed.source {
                 subscribed.rest.tick(now_us, |waker| follow(symbol, waker));
             }
         }
@@ -304,8 +304,9 @@ impl Subscribed {
 
     fn read_changes(&mut self, topic: &Topic, ticks: u64) -> Option<Read> {
         let from = match self.content.as_ref()? {
+            _ if self.rest.is_resting() && !self.is_outdated => return None,
             Content::Bars(_, sent) => sent.changes_from(),
-            Content::Statistics(_) if self.rest.is_resting() && !self.is_outdated => return None,
+            Content::Statistics(_) if self.rest.is_new() && !self.is_outdated => return None,
             // Different topics are read in different ticks.
             _ if (ticks + self.id / 2).is_multiple_of(SLOW) => None,
             _ => return None,
@@ -383,12 +384,22 @@ impl Subscribed {
                     *sent = SentBars::new(sent.interval(), read.price(), &[]);
                 }
                 let bars: Vec<_> = read.bars().collect();
-                let changes = sent.update_with(import.as_ref(), &bars);
-                changes.into_iter().chain(sent.settle(bars.last().filter(|_| is_over))).map(Change::from).collect()
+                let mut changes = sent.update_with(import.as_ref(), &bars);
+                changes.extend(sent.settle(if is_over { bars.last() } else { None }));
+
+                let newest = match bars.last() {
+                    Some(_) if sent.is_complete() => NewestBar::Complete,
+                    Some(open) if !is_over => {
+                        NewestBar::Open { end_us: open.bar.start.saturating_add(sent.interval().micros()) }
+                    }
+                    _ => NewestBar::Unsettled,
+                };
+                self.rest.note_bars(newest, !changes.is_empty());
+                changes.into_iter().map(Change::from).collect()
             }
             (Some(Content::Statistics(known)), DerivedAnswer::Statistics(read)) => {
                 let activity = std::mem::replace(&mut known.activity, read.activity);
-                self.rest.note(&read, *known != read);
+                self.rest.note_statistics(&read, *known != read);
 
                 let has_changed = *known != read || activity != read.activity;
                 *known = read;

@@ -2,7 +2,7 @@
 //!
 //! The owner of a symbol computes its values. Each node reads those that its own clients have joined, a few times per second and in batches for each
 //! owner. It sends its clients what has changed. So the work depends on the number of joined topics, not on the number
-//! of quotes. The statistics of a silent symbol are not read until its [row](super::rows) changes.
+//! of quotes. The statistics and bars of a silent symbol are hardly read until its [row](super::rows) changes.
 //!
 //! `Board` decides what to read and what to publish. [`DerivedTopics`] runs it, and [`DerivedSource`] reads the values.
 

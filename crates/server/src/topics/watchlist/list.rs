@@ -73,6 +73,12 @@ struct Row {
     sent: Option<Values>,
 }
 
+impl Drop for Watchlist {
+    fn drop(&mut self) {
+        self.all.budget.give_back(self.len());
+    }
+}
+
 impl Watchlist {
     pub(crate) fn new(all: &Arc<Watchlists>, options: Options, client: Arc<Principal>) -> Self {
         Self {
@@ -114,7 +120,12 @@ impl Watchlist {
             let limit = Symbol::MAX_BYTES;
             return Err(WatchlistError::Invalid(format!("symbols: {long:.40}… is far longer than {limit} bytes")));
         }
-        admit(new.len())?;
+
+        if !self.all.budget.take(new.len()) {
+            return Err(WatchlistError::MemoryFull);
+        }
+        admit(new.len()).inspect_err(|_| self.all.budget.give_back(new.len()))?;
+
         self.unsent += new.len();
         for name in new.into_iter().map(Arc::from) {
             let row = Row {
@@ -145,6 +156,7 @@ impl Watchlist {
             self.changed.retain(|number| self.rows.contains(*number));
             self.ready.retain(|number| self.rows.contains(*number));
         }
+        self.all.budget.give_back(before - self.len());
         before - self.len()
     }
 

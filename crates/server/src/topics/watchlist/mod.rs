@@ -30,7 +30,7 @@ pub(crate) use self::{
 use crate::{
     access::settings::SettingsHandle,
     reading::Catalog,
-    runtime::{lifecycle::Tasks, metrics},
+    runtime::{lifecycle::Tasks, memory_budget::RowBudget, metrics},
     topics::rows::{Rows, UNQUOTED_MAX},
 };
 
@@ -38,6 +38,7 @@ use crate::{
 #[derive(Debug)]
 pub(crate) struct Watchlists {
     pub(crate) settings: SettingsHandle,
+    pub(crate) budget: Arc<RowBudget>,
     tasks: Tasks,
     runtime: Handle,
     catalog: Arc<Catalog>,
@@ -73,6 +74,7 @@ impl Watchlists {
     ) -> Arc<Self> {
         Arc::new(Self {
             settings,
+            budget: Arc::default(),
             tasks,
             runtime: Handle::current(),
             catalog,

@@ -34,6 +34,8 @@ pub(crate) enum WatchlistError {
     SocketFull(usize),
     #[error("this socket adds symbols too quickly; try again in a second")]
     Busy,
+    #[error("this node has no memory for further rows of watchlists; try another node, or later")]
+    MemoryFull,
 }
 
 impl WatchlistError {
@@ -43,6 +45,7 @@ impl WatchlistError {
             Self::Invalid(_) => "invalid_params",
             Self::ListFull | Self::SocketFull(_) => "watchlist_full",
             Self::Busy => "busy",
+            Self::MemoryFull => "memory_full",
         }
     }
 }

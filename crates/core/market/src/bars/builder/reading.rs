@@ -13,12 +13,13 @@ use crate::{
 impl<B: SeriesBar> BarBuilder<B> {
     /// Sets or removes the imported bars of a symbol. Returns `false` if there is no room.
     pub(in crate::bars) fn set_imports(&mut self, symbol: &Symbol, recent: Option<RecentImports>) -> bool {
-        if self.imports.remove(symbol).is_some() || recent.is_some() {
+        let had_imports = self.imports.remove(symbol).is_some();
+        if had_imports || recent.is_some() {
             self.revisions.add(symbol);
         }
         self.refused_imports.remove(symbol);
         let Some(recent) = recent else { return true };
-        let has_room = self.imports.len() < self.bounds.symbols || self.has(symbol);
+        let has_room = had_imports || self.room_for_imports() > 0 || self.has(symbol);
         self.imports.extend(has_room.then(|| (symbol.clone(), Box::new(recent))));
         self.refused_imports.extend((!has_room).then(|| symbol.clone()));
         has_room
@@ -26,7 +27,7 @@ impl<B: SeriesBar> BarBuilder<B> {
 
     /// The symbols whose imported bars were refused, and would fit now.
     pub(in crate::bars) fn imports_with_room(&self) -> impl Iterator<Item = &Symbol> {
-        self.refused_imports.iter().take(self.bounds.symbols.saturating_sub(self.imports.len()))
+        self.refused_imports.iter().take(self.room_for_imports())
     }
 
     /// The imported bars of a symbol, and the live ones that they have just followed.

@@ -8,6 +8,7 @@ use super::{LATE_MAX_US, PerInterval, SymbolBars};
 use crate::bars::{
     Bar, Interval, SeriesBar,
     builder::Applied,
+    resting::Transfer,
     row_start,
     timed::{Edges, TimedBar},
     trade_input::{BarTrade, RememberedPrices, TradeRole},
@@ -37,10 +38,18 @@ pub(in crate::bars) struct Waiting {
 }
 
 impl Waiting {
+    pub(super) fn is_empty(&self) -> bool {
+        self.trades.is_empty() && self.prices.is_empty()
+    }
+
+    /// There must be no waiting changes.
+    pub(super) fn transfer(&mut self, io: &mut impl Transfer) {
+        io.time(&mut self.since_us);
+    }
+
     /// Gives up if the earlier bars are overdue.
     fn expire(&mut self, now_us: i64) {
-        let is_empty = self.trades.is_empty() && self.prices.is_empty();
-        if is_empty || now_us.saturating_sub(self.since_us) > WAITING_US {
+        if self.is_empty() || now_us.saturating_sub(self.since_us) > WAITING_US {
             *self = Self { since_us: now_us, ..Self::default() };
         }
     }
@@ -67,6 +76,11 @@ pub(crate) struct Revised {
 }
 
 impl Revised {
+    pub(super) fn transfer(&mut self, io: &mut impl Transfer) {
+        io.count(&mut self.times);
+        io.time(&mut self.accepted_us);
+    }
+
     /// The mark with this version of the imported bars.
     pub(in crate::bars) fn with_imports(self, version: u64) -> Self {
         Self { times: self.times.wrapping_add(version), ..self }

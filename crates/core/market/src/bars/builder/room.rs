@@ -1,0 +1,77 @@
+//! Decides which symbols have bars when the memory of the node runs out.
+
+use super::BarBuilder;
+use crate::{
+    Symbol,
+    bars::{SeriesBar, shortage::BarsMemory},
+};
+
+/// What a symbol takes beyond its packed bars while it is awake, on average over both series.
+const AWAKE_BYTES: usize = 12 << 10;
+
+/// Bars can exceed their limit by one such part of it before a symbol loses its own.
+const TOLERANCE_PARTS: usize = 32;
+
+#[derive(Debug, Default)]
+pub(super) struct Room {
+    /// The size that the bars had when the memory ran out. `None` while there is enough.
+    bytes_max: Option<usize>,
+    is_full: bool,
+}
+
+impl<B: SeriesBar> BarBuilder<B> {
+    /// While the memory is exhausted, the bars stay at their size. Further symbols get none, and if bars still grow,
+    /// the symbols that have been silent the longest lose theirs. The store gets what they have not saved.
+    pub(in crate::bars) fn limit_memory(&mut self, BarsMemory { reserved, is_exhausted }: BarsMemory, now: i64) {
+        self.symbols.busy_max = reserved / AWAKE_BYTES;
+        if !is_exhausted {
+            self.room = Room::default();
+            return;
+        }
+
+        let mut bytes = self.memory();
+        let bytes_max = *self.room.bytes_max.get_or_insert(bytes.max(reserved));
+        self.room.is_full = bytes >= bytes_max;
+        if bytes <= bytes_max + bytes_max / TOLERANCE_PARTS {
+            return;
+        }
+
+        for symbol in self.symbols.by_silence() {
+            let freed = self.symbols.memory_of(&symbol);
+            // With room left, a symbol would come and go with each of its prices.
+            if bytes - freed < bytes_max {
+                break;
+            }
+            bytes -= freed;
+            self.hand_over(&symbol, now);
+            self.refuse(&symbol);
+        }
+    }
+
+    /// Whether a further symbol can get bars.
+    pub(in crate::bars) fn has_room(&self) -> bool {
+        !self.room.is_full && self.symbols.len() < self.bounds.symbols
+    }
+
+    /// How many further symbols can get imported bars.
+    pub(super) fn room_for_imports(&self) -> usize {
+        if self.room.is_full { 0 } else { self.bounds.symbols.saturating_sub(self.imports.len()) }
+    }
+
+    /// Whether a symbol gets no bars because there is no room.
+    pub(in crate::bars) fn is_full_for(&self, symbol: &Symbol) -> bool {
+        !self.has_room() && !self.has(symbol)
+    }
+
+    pub(super) fn refuse(&mut self, symbol: &Symbol) {
+        if !self.refused.contains(symbol) && self.is_built_for(symbol) {
+            self.refused.insert(symbol.clone());
+        }
+    }
+
+    pub(in crate::bars) fn refused_symbols(&self) -> usize {
+        // While there is room, a symbol gets bars with its next price.
+        let live = if self.has_room() { 0 } else { self.refused.len() };
+        live.max(self.refused_imports.len())
+    }
+}
