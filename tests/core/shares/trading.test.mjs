@@ -132,6 +132,9 @@ test("publishers learn of records without a bar at every node", async (t) => {
   const nodes = await startCluster(t, `${CALENDAR}[market]\nout_of_order = "accept"\n`);
   const gaps = async (symbol) => (await get(nodes[0], `/v1/bars/${symbol}?interval=1d`)).bars.map((bar) => Boolean(bar.gap && bar.revision));
   await publish(nodes[0], "MISSED", Array.from({ length: 1700 }, (_, minute) => trade(NOON + minute * 60_000, 10, 1)));
+  // A publisher waits only briefly for the bars, so they must not be behind.
+  const newest = async () => (await get(nodes[0], "/v1/bars/MISSED?interval=1m&limit=1")).bars?.[0].start;
+  await same("the last minute", newest, (NOON + 1699 * 60_000) * 1000);
   for (const [index, node] of nodes.entries()) {
     const missed = async (...args) => (await publish(node, ...args)).without_bar;
     assert.equal(await missed("MISSED", [trade(NOON - 5 * DAY, index + 1, 1), trade(NOON - 4 * DAY, index + 1, 1), trade(NOON + DAY, index + 1, 1)]), 2);

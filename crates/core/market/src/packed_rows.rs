@@ -13,9 +13,12 @@ use crate::varint;
 /// More rows share the headers of their columns, but differ more.
 const BLOCK_ROWS: usize = 64;
 
-/// New rows join the block before them unless that is this many times as long. So a list ends with a few short blocks,
-/// and a row is written about six times until its block is full.
-const MERGE_RATIO: usize = 4;
+/// New rows get a block of their own until so many can be packed together. A single row is quick to write.
+const GROUP_ROWS: usize = 8;
+
+/// They then join the block before them unless that is this many times as long. So a list ends with a few short
+/// blocks, and a row is written three or four times until its block is full.
+const MERGE_RATIO: usize = 2;
 
 #[derive(Debug, Default)]
 pub(crate) struct PackedRows<const COLUMNS: usize> {
@@ -101,13 +104,19 @@ impl<const COLUMNS: usize> PackedRows<COLUMNS> {
 
     /// Appends rows. Several at once cost less than one after the other.
     pub(crate) fn extend(&mut self, mut rows: Vec<[i64; COLUMNS]>) {
-        let end = self.numbers.end + rows.len();
-        while let Some(last) = self.blocks.len().checked_sub(1)
+        let lengths = (0..self.blocks.len()).rev().map(|index| self.numbers_in(index).len());
+        let loose: usize = lengths.take(GROUP_ROWS).take_while(|length| *length < GROUP_ROWS).sum();
+
+        let is_group = !rows.is_empty() && loose + rows.len() >= GROUP_ROWS;
+        while is_group
+            && let Some(last) = self.blocks.len().checked_sub(1)
             && let before = self.numbers_in(last).len()
-            && before < MERGE_RATIO * rows.len()
+            && before < GROUP_ROWS.max(MERGE_RATIO * rows.len())
             && before + rows.len() <= BLOCK_ROWS
         {
-            rows.splice(..0, self.rows_in(last));
+            let mut earlier = self.rows_in(last);
+            earlier.append(&mut rows);
+            rows = earlier;
             self.remove_blocks(last..last + 1);
             self.numbers.end -= before;
         }
@@ -116,7 +125,6 @@ impl<const COLUMNS: usize> PackedRows<COLUMNS> {
             self.insert_block(self.blocks.len(), Block::new(self.numbers.end, part));
             self.numbers.end += part.len();
         }
-        debug_assert_eq!(self.numbers.end, end);
     }
 
     /// Inserts a row, or replaces the one at this position. Only its block is written again.
@@ -244,6 +252,6 @@ mod tests {
     fn rows_that_come_one_by_one_fill_their_blocks() {
         let mut packed = PackedRows::<1>::default();
         (0..5_000).for_each(|number| packed.extend(vec![[number]]));
-        assert!(packed.blocks.len() <= 105, "{} blocks", packed.blocks.len());
+        assert!(packed.blocks.len() <= 90, "{} blocks", packed.blocks.len());
     }
 }

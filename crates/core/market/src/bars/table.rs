@@ -18,8 +18,11 @@ use super::{
 };
 use crate::Symbol;
 
-/// A symbol rests after a whole round without a price.
+/// A symbol rests after a whole round without a price, unless it is busy.
 const ROUND_US: i64 = 2 * Interval::Second.micros();
+
+/// A symbol is busy if a price wakes it within so many rounds of the one before. It then rests only after as many.
+const BUSY_ROUNDS: i64 = 30;
 
 /// The most symbols that are awake without being busy. A reader of all symbols, or the first prices of a whole market,
 /// wake no more than these at a time.
@@ -58,6 +61,8 @@ struct SymbolEntry<B: SeriesBar> {
     save_at: i64,
     /// The last round in which a price has reached `bars`.
     priced_round: i64,
+    /// The rounds without a price after which it rests.
+    patience: i64,
     bars: Box<SymbolBars<B>>,
 }
 
@@ -160,12 +165,14 @@ impl<B: SeriesBar> SymbolTable<B> {
         Some(*entry.bars)
     }
 
-    /// Returns the index of a symbol that was resting. A price that soon follows another one shows that it is busy.
+    /// Returns the index of a symbol that was resting.
     #[cold]
     fn wake(&mut self, symbol: &Symbol, has_price: bool) -> Option<usize> {
         let entry = self.take_resting(symbol)?;
-        let is_busy = has_price && entry.is_busy(self.round) && self.awake.len() < self.busy_max;
-        Some(if is_busy { self.awake.insert_full(symbol.clone(), entry).0 } else { self.add_passing(symbol, entry) })
+        if has_price && entry.is_priced_within(BUSY_ROUNDS, self.round) && self.awake.len() < self.busy_max {
+            return Some(self.awake.insert_full(symbol.clone(), SymbolEntry { patience: BUSY_ROUNDS, ..entry }).0);
+        }
+        Some(self.add_passing(symbol, entry))
     }
 
     fn take_resting(&mut self, symbol: &Symbol) -> Option<SymbolEntry<B>> {
@@ -206,7 +213,7 @@ impl<B: SeriesBar> SymbolTable<B> {
 
         for index in (0..self.awake.len()).rev() {
             let entry = &self.awake[index];
-            if !entry.is_busy(round)
+            if !entry.is_priced_within(entry.patience, round)
                 && entry.bars.can_rest()
                 && let Some((symbol, entry)) = self.awake.swap_remove_index(index)
             {
@@ -298,12 +305,12 @@ impl<B: SeriesBar> SymbolTable<B> {
 
 impl<B: SeriesBar> SymbolEntry<B> {
     fn new(bars: SymbolBars<B>, priced_round: i64) -> Self {
-        Self { second: None, spreads: None, save_at: i64::MIN, priced_round, bars: Box::new(bars) }
+        Self { second: None, spreads: None, save_at: i64::MIN, priced_round, patience: 1, bars: Box::new(bars) }
     }
 
-    /// Whether it has had a price in a round, or in the one before.
-    fn is_busy(&self, round: i64) -> bool {
-        (round - 1..=round).contains(&self.priced_round)
+    /// Whether it has had a price in the current round, or in so many before it.
+    fn is_priced_within(&self, rounds: i64, current: i64) -> bool {
+        (current - rounds..=current).contains(&self.priced_round)
     }
 
     fn memory(&self) -> usize {
@@ -387,7 +394,7 @@ mod tests {
                     let newest = |bars: &mut SymbolBars| bars.series_of(Interval::Second).newest_first().next();
                     assert_eq!(newest(table.get_mut(&symbol).unwrap()), newest(&mut plain));
                 }
-                5..8 => table.rest_silent(now + 2 * ROUND_US),
+                5..8 => [now, now + 100 * ROUND_US].into_iter().for_each(|time| table.rest_silent(time)),
                 8..60 => {
                     let ts = if random.u8(..8) == 0 { now - random.i64(0..3 * SECOND) } else { now };
                     let mid = Decimal::from_parts(random.u128(1..500), 2).unwrap();
@@ -473,7 +480,10 @@ mod tests {
         (1..6).for_each(|second| quote_all(&mut table, &symbols[..1_500], second * SECOND));
         assert_eq!(table.awake.len(), 1_500);
 
-        table.rest_silent(60 * SECOND);
+        table.rest_silent(40 * SECOND);
+        assert!(table.awake.len() > 1_400, "a short pause leaves busy symbols awake");
+
+        table.rest_silent(120 * SECOND);
         symbols.iter().for_each(|symbol| assert!(table.get_mut(symbol).is_some()));
         assert_eq!((table.awake.len(), table.len()), (PASSING_MAX, 2_000));
     }

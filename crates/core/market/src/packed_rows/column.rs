@@ -53,10 +53,15 @@ impl<'a> Column<'a> {
     /// Appends a column with at least one number. It uses `numbers` as its workspace.
     pub(super) fn write(numbers: &mut [i64], out: &mut Vec<u8>) {
         let first = numbers[0];
+        if numbers.iter().all(|number| *number == first) {
+            varint::write(0, out);
+            return varint::write_signed(first, out);
+        }
+
         numbers.iter_mut().for_each(|number| *number = number.wrapping_sub(first));
         let factor = common_factor(numbers);
         if factor != 1 {
-            numbers.iter_mut().for_each(|number| *number = number.wrapping_div(factor));
+            numbers.iter_mut().filter(|number| **number != 0).for_each(|number| *number = number.wrapping_div(factor));
         }
         let Line { start, slope, width } = Line::closest_below(numbers);
 
@@ -121,7 +126,7 @@ impl<'a> Column<'a> {
 /// The greatest common divisor, or 1 if all numbers are zero.
 fn common_factor(numbers: &[i64]) -> i64 {
     let mut factor = 0;
-    for number in numbers {
+    for number in numbers.iter().filter(|number| **number != 0) {
         let mut rest = number.unsigned_abs();
         while factor > 0 {
             let remainder = rest % factor;

@@ -30,14 +30,32 @@ const RESENT_MAX: u64 = 256;
 /// The most earlier trades of a symbol that a new replica node gets. They take about 1 MiB.
 const COPIED_MAX: u64 = 20_000;
 
-/// The memory for the place of a record in the index, plus a half for unused capacity.
-const INDEX_BYTES: usize = size_of::<u64>() * 3 / 2;
+/// The memory for the place of a record in the index, which can be less than half full.
+const INDEX_BYTES: usize = 12;
 
 /// The memory for an entry in one of the trees, with unused capacity.
 const TREE_ENTRY_BYTES: usize = 48;
 
 /// The numbers of the records that set prices now, by their [order](TradeRecord::order).
 type Priced = BTreeMap<(i64, u64), u64>;
+
+/// The lower half of a record's number. A ledger has far fewer records than that can tell apart.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+struct ShortSeq(u32);
+
+impl ShortSeq {
+    #[inline]
+    #[expect(clippy::cast_possible_truncation, reason = "the upper half follows from the first record")]
+    fn of(seq: u64) -> Self {
+        Self(seq as u32)
+    }
+
+    /// The whole number, in a ledger that begins with `first`.
+    #[inline]
+    fn whole(self, first: u64) -> u64 {
+        first + u64::from(self.0.wrapping_sub(Self::of(first).0))
+    }
+}
 
 /// A period in which this node owns a symbol without interruption.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -83,7 +101,7 @@ pub(crate) struct Ledger {
     /// The number of the last record, if the ledger has begun with the trades that a stopped node has saved.
     restored_seq: Option<u64>,
     /// The number of the newest record of each trade with an id.
-    index: HashTable<u64>,
+    index: HashTable<ShortSeq>,
     hasher: DefaultHashBuilder,
     /// Only corrections and late trades need it, so the first of them builds it.
     priced: OnceCell<Priced>,
@@ -263,15 +281,16 @@ impl Ledger {
         }
         let first = self.before() + 1;
         let Self { records, index, hasher, .. } = self;
-        let at = |seq: &u64| records.get(position(seq - first));
-        let is_same = |seq: &u64| at(seq).is_some_and(|known| known.original == record.original);
-        let rehash = |seq: &u64| at(seq).map_or(0, |known| hasher.hash_one(known.id.as_str()));
-        index.entry(hasher.hash_one(record.id.as_str()), is_same, rehash).insert(self.last.seq + 1);
+        let at = |seq: &ShortSeq| records.get(position(seq.whole(first) - first));
+        let is_same = |seq: &ShortSeq| at(seq).is_some_and(|known| known.original == record.original);
+        let rehash = |seq: &ShortSeq| at(seq).map_or(0, |known| hasher.hash_one(known.id.as_str()));
+        index.entry(hasher.hash_one(record.id.as_str()), is_same, rehash).insert(ShortSeq::of(self.last.seq + 1));
     }
 
     /// The newest record of each trade with an id, and its number.
     fn with_id(&self, id: &str) -> impl Iterator<Item = (u64, Cow<'_, TradeRecord>)> {
-        let similar = self.index.iter_hash(self.hasher.hash_one(id)).filter_map(|seq| Some((*seq, self.get(*seq)?)));
+        let similar = self.index.iter_hash(self.hasher.hash_one(id)).map(|seq| seq.whole(self.before() + 1));
+        let similar = similar.filter_map(|seq| Some((seq, self.get(seq)?)));
         similar.filter(move |(_, record)| record.id == id)
     }
 
@@ -283,7 +302,7 @@ impl Ledger {
     /// The number of the newest record of the trade that a quote repeats or changes.
     #[inline]
     pub(super) fn seq_of(&self, id: &str, quote: &Quote, terms: TradeTerms) -> Option<u64> {
-        let has_id = |seq: &u64| self.get(*seq).is_some_and(|record| record.id == id);
+        let has_id = |seq: &ShortSeq| self.get(seq.whole(self.before() + 1)).is_some_and(|record| record.id == id);
         self.index.find(self.hasher.hash_one(id), has_id).and_then(|_| self.choose_with_id(id, quote, terms))
     }
 
@@ -372,7 +391,9 @@ impl Ledger {
             if record.action != TradeAction::New {
                 self.changes.remove(&(record.original, seq));
             }
-            if let Ok(entry) = self.index.find_entry(self.hasher.hash_one(record.id.as_str()), |known| *known == seq) {
+            if let Ok(entry) =
+                self.index.find_entry(self.hasher.hash_one(record.id.as_str()), |known| *known == ShortSeq::of(seq))
+            {
                 entry.remove();
             }
         }
@@ -381,7 +402,7 @@ impl Ledger {
             let first = self.before() + 1;
             let Self { records, index, hasher, .. } = self;
             index.shrink_to_fit(|seq| {
-                records.get(position(seq - first)).map_or(0, |it| hasher.hash_one(it.id.as_str()))
+                records.get(position(seq.whole(first) - first)).map_or(0, |it| hasher.hash_one(it.id.as_str()))
             });
         }
     }
