@@ -22,7 +22,7 @@ use super::{
     saved::{Budget, SavedSymbolBars, UnsavedBars},
     series::{SavedAt, Series},
     symbol::{PerInterval, SymbolBars, SymbolHours, Waiting},
-    table::SymbolTable,
+    table::{PASSING_MAX, SymbolTable},
     trade_input::{BarTrade, RememberedPrices},
 };
 
@@ -209,6 +209,13 @@ impl<B: SeriesBar> BarBuilder<B> {
     pub(super) fn shorten(&mut self, share: HistoryShare) {
         let kept = std::array::from_fn(|index| share.between(BARS_MIN[index], self.bounds.bars[index]));
         self.symbols.shorten(&kept);
+    }
+
+    /// Lets silent symbols rest, unless there are so few that it is not worth the work.
+    pub(super) fn rest_if_many(&mut self, now: i64) {
+        if self.symbols.len() > PASSING_MAX {
+            self.rest_silent(now);
+        }
     }
 
     /// Lets silent symbols [rest](super::resting). `now` is the time of the clock.
@@ -405,7 +412,7 @@ impl<B: SeriesBar> BarBuilder<B> {
     /// The same, if `stores` says whether the saved bars of a symbol are restored.
     pub(super) fn take_unsaved_if(&mut self, now: i64, is_last: bool, stores: StoresRead<'_>, into: &mut UnsavedBars) {
         into.append(&mut self.left_behind);
-        self.rest_silent(now);
+        self.rest_if_many(now);
 
         let mut budget = if is_last { Budget::UNLIMITED } else { Budget::new(self.symbols.saved_len()) };
         budget.is_archive_paused = self.is_archive_paused;

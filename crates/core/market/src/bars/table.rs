@@ -26,7 +26,7 @@ const BUSY_ROUNDS: i64 = 30;
 
 /// The most symbols that are awake without being busy. A reader of all symbols, or the first prices of a whole market,
 /// wake no more than these at a time.
-const PASSING_MAX: usize = 512;
+pub(super) const PASSING_MAX: usize = 512;
 
 /// The most symbols that stay awake because they are busy, until a node knows its memory.
 const BUSY_MAX: usize = 10_000;

@@ -536,7 +536,7 @@ impl<B: SeriesBar> Lane<B> {
     fn work(&self) {
         let mut buffer = Vec::new();
         while let Received::Updates { refused } = self.queue.take(&mut buffer) {
-            self.builder.lock().rest_silent(Moment::now().unix_us);
+            self.builder.lock().rest_if_many(Moment::now().unix_us);
             self.add_with_probes(&buffer);
             if refused > 0 {
                 tracing::warn!(
