@@ -4,6 +4,7 @@
 //! can be read without the others. A block is never changed, but only written again.
 
 mod column;
+mod factor;
 
 use std::{collections::VecDeque, ops::Range};
 

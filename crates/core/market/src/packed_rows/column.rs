@@ -4,6 +4,7 @@
 //! the minutes of a busy symbol take no bits at all, and prices take those of their range in ticks. All arithmetic
 //! wraps, so any numbers can be stored.
 
+use super::factor::Factor;
 use crate::varint;
 
 /// Set beside the width if a factor and a slope follow.
@@ -59,10 +60,7 @@ impl<'a> Column<'a> {
         }
 
         numbers.iter_mut().for_each(|number| *number = number.wrapping_sub(first));
-        let factor = common_factor(numbers);
-        if factor != 1 {
-            numbers.iter_mut().filter(|number| **number != 0).for_each(|number| *number = number.wrapping_div(factor));
-        }
+        let factor = Factor::take_from(numbers);
         let Line { start, slope, width } = Line::closest_below(numbers);
 
         let is_scaled = factor != 1 || slope != 0;
@@ -121,23 +119,6 @@ impl<'a> Column<'a> {
         };
         (window >> (first_bit % 8) & ((1 << self.width) - 1)) as i64
     }
-}
-
-/// The greatest common divisor, or 1 if all numbers are zero.
-fn common_factor(numbers: &[i64]) -> i64 {
-    let mut factor = 0;
-    for number in numbers.iter().filter(|number| **number != 0) {
-        let mut rest = number.unsigned_abs();
-        while factor > 0 {
-            let remainder = rest % factor;
-            rest = std::mem::replace(&mut factor, remainder);
-        }
-        factor = rest;
-        if factor == 1 {
-            break;
-        }
-    }
-    factor.max(1).cast_signed()
 }
 
 fn write_bits(numbers: impl Iterator<Item = i64>, width: u32, out: &mut Vec<u8>) {
