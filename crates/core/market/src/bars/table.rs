@@ -61,9 +61,18 @@ struct SymbolEntry<B: SeriesBar> {
     save_at: i64,
     /// The last round in which a price has reached `bars`.
     priced_round: i64,
-    /// The rounds without a price after which it rests.
-    patience: i64,
+    cause: WakeCause,
     bars: Box<SymbolBars<B>>,
+}
+
+/// Why a symbol is awake, which decides when it rests.
+#[derive(Debug, Clone, Copy)]
+enum WakeCause {
+    /// It is new, or has got a price after a long time.
+    SinglePrice,
+    Busy,
+    /// Its reader will probably come again. So it rests only when other passing symbols need its place.
+    Read,
 }
 
 impl SymbolTable {
@@ -169,8 +178,12 @@ impl<B: SeriesBar> SymbolTable<B> {
     #[cold]
     fn wake(&mut self, symbol: &Symbol, has_price: bool) -> Option<usize> {
         let entry = self.take_resting(symbol)?;
-        if has_price && entry.is_priced_within(BUSY_ROUNDS, self.round) && self.awake.len() < self.busy_max {
-            return Some(self.awake.insert_full(symbol.clone(), SymbolEntry { patience: BUSY_ROUNDS, ..entry }).0);
+        if !has_price {
+            return Some(self.add_passing(symbol, SymbolEntry { cause: WakeCause::Read, ..entry }));
+        }
+
+        if entry.is_priced_within(BUSY_ROUNDS, self.round) && self.awake.len() < self.busy_max {
+            return Some(self.awake.insert_full(symbol.clone(), SymbolEntry { cause: WakeCause::Busy, ..entry }).0);
         }
         Some(self.add_passing(symbol, entry))
     }
@@ -213,7 +226,7 @@ impl<B: SeriesBar> SymbolTable<B> {
 
         for index in (0..self.awake.len()).rev() {
             let entry = &self.awake[index];
-            if !entry.is_priced_within(entry.patience, round)
+            if entry.is_silent(round)
                 && entry.bars.can_rest()
                 && let Some((symbol, entry)) = self.awake.swap_remove_index(index)
             {
@@ -305,7 +318,17 @@ impl<B: SeriesBar> SymbolTable<B> {
 
 impl<B: SeriesBar> SymbolEntry<B> {
     fn new(bars: SymbolBars<B>, priced_round: i64) -> Self {
-        Self { second: None, spreads: None, save_at: i64::MIN, priced_round, patience: 1, bars: Box::new(bars) }
+        let cause = WakeCause::SinglePrice;
+        Self { second: None, spreads: None, save_at: i64::MIN, priced_round, cause, bars: Box::new(bars) }
+    }
+
+    /// Whether its time to rest has come.
+    fn is_silent(&self, round: i64) -> bool {
+        match self.cause {
+            WakeCause::SinglePrice => !self.is_priced_within(1, round),
+            WakeCause::Busy => !self.is_priced_within(BUSY_ROUNDS, round),
+            WakeCause::Read => false,
+        }
     }
 
     /// Whether it has had a price in the current round, or in so many before it.
@@ -363,6 +386,13 @@ mod tests {
         table
     }
 
+    fn rest_all(table: &mut SymbolTable) {
+        table.passing.clear();
+        for (symbol, entry) in std::mem::take(&mut table.awake) {
+            table.rest(symbol, entry, i64::MIN);
+        }
+    }
+
     /// Returns the rows, and how many symbols were visited.
     fn save(table: &mut SymbolTable, now: i64) -> (UnsavedBars, usize) {
         let mut unsaved = UnsavedBars::default();
@@ -394,7 +424,7 @@ mod tests {
                     let newest = |bars: &mut SymbolBars| bars.series_of(Interval::Second).newest_first().next();
                     assert_eq!(newest(table.get_mut(&symbol).unwrap()), newest(&mut plain));
                 }
-                5..8 => [now, now + 100 * ROUND_US].into_iter().for_each(|time| table.rest_silent(time)),
+                5..8 => rest_all(&mut table),
                 8..60 => {
                     let ts = if random.u8(..8) == 0 { now - random.i64(0..3 * SECOND) } else { now };
                     let mid = Decimal::from_parts(random.u128(1..500), 2).unwrap();
@@ -486,6 +516,9 @@ mod tests {
         table.rest_silent(120 * SECOND);
         symbols.iter().for_each(|symbol| assert!(table.get_mut(symbol).is_some()));
         assert_eq!((table.awake.len(), table.len()), (PASSING_MAX, 2_000));
+
+        table.rest_silent(240 * SECOND);
+        assert_eq!(table.awake.len(), PASSING_MAX, "the next read of these wakes nothing");
     }
 
     #[test]
@@ -508,8 +541,8 @@ mod tests {
         (0..20).for_each(|second| quote_all(&mut table, &symbols, second * SECOND));
         table.get_mut(&symbols[0]).unwrap().series();
 
-        for (round, kept) in [(100, 15), (200, 10)] {
-            table.rest_silent(round * ROUND_US);
+        for kept in [15, 10] {
+            rest_all(&mut table);
             table.shorten(&[kept; Interval::ALL.len()]);
             assert!(table.awake.is_empty());
             assert_eq!(table.get_mut(&symbols[0]).unwrap().lengths()[0], kept);
