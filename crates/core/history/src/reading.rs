@@ -1,17 +1,22 @@
 //! Reads the bars of a chart that the memory of their owner lacks.
 
+use std::ops::Range;
+
 use bytes::Bytes;
 use futures_util::{TryStreamExt as _, future::try_join};
 use tickwire_market::{
     Moment, Symbol,
-    bars::{BarPrice, BarsAnswer, BarsQuery, CompactBars, row_bars, row_keys, row_start},
+    bars::{BarPrice, BarsAnswer, BarsQuery, CompactBars, Interval, row_bars, row_keys},
 };
-use tickwire_store::{Store, StoreError};
+use tickwire_store::{Entry, Store, StoreError};
 
 use crate::keys::{key_range, newest_key};
 
-/// Each further read covers this many times the time of the one before, because a symbol can have long pauses.
-const GROWTH: i64 = 4;
+/// A symbol with few quotes needs more rows for a chart than a busy one. A further read costs as much as so many rows.
+const SPARE_ROWS: usize = 24;
+
+/// Decoding more than this would hold up the other tasks of a thread, so it gets a thread of its own.
+const QUICK_BYTES_MAX: usize = 16 << 10;
 
 /// Bars of one interval from a store.
 #[derive(Debug, Default)]
@@ -59,76 +64,85 @@ pub async fn read_history(
     Ok(history)
 }
 
+/// Reads the rows that stay, from the newest one on, until they have enough bars.
 async fn read_archived(
     store: &dyn Store,
     price: BarPrice,
     symbol: &Symbol,
-    query: BarsQuery,
+    BarsQuery { interval, from, to, limit }: BarsQuery,
     now: Moment,
 ) -> Result<StoredHistory, StoreError> {
-    let BarsQuery { interval, from, to, limit } = query;
-    let first = from.unwrap_or(i64::MIN);
-    let last = to.unwrap_or(i64::MAX).min(now.plausible_until());
-    let mut span = interval.micros().saturating_mul(i64::try_from(limit).unwrap_or(i64::MAX));
-    let (mut parts, mut bars, mut end) = (Vec::new(), 0, last);
-    while bars < limit && first < end {
-        let from = end.min(now.unix_us).saturating_sub(span);
-        // Few quotes are older than 1970, so one read is enough for them.
-        let start = if from <= 0 { first } else { row_start(interval, from).max(first) };
-        let part = read_rows(
-            store,
-            price,
-            symbol,
-            BarsQuery { from: Some(start), to: Some(end), interval, limit: limit - bars },
-        );
-        let part = part.await?;
-        bars += part.bars.len();
-        parts.push(part);
-        (end, span) = (start, span.saturating_mul(GROWTH));
+    let time = from.unwrap_or(i64::MIN)..to.unwrap_or(i64::MAX).min(now.plausible_until());
+    if time.is_empty() {
+        return Ok(StoredHistory::default());
     }
-    if parts.len() == 1 {
-        // Uniting would read all bars once more.
-        return Ok(parts.remove(0));
+
+    // Every row has at least one bar. Only those of the newest row can be after the range.
+    let expected_rows = (limit / row_bars(interval) + SPARE_ROWS).min(limit.saturating_add(1));
+    let mut chunks = store.scan_back(key_range(price, &row_keys(symbol, interval, time.clone())), expected_rows);
+
+    let mut found = FoundRows::new(interval, time, limit);
+    let mut bytes = 0;
+    while found.lacking() > 0
+        && let Some(chunk) = chunks.try_next().await?
+    {
+        bytes += chunk.iter().map(|row| row.value.len()).sum::<usize>();
+        found = decode(bytes, move || found.with_earlier(&chunk)).await?;
     }
-    let unreadable = parts.iter().map(|part| part.unreadable).sum();
-    let (mut rows, mut lists) = (Vec::new(), Vec::new());
-    for part in parts.into_iter().rev() {
-        rows.extend(part.rows);
-        lists.push(part.bars);
-    }
-    Ok(StoredHistory { rows, bars: CompactBars::unite(lists, first..last, limit), unreadable })
+    decode(bytes, move || found.into_history()).await
 }
 
-/// Reads the newest rows of a range that have `limit` bars.
-async fn read_rows(
-    store: &dyn Store,
-    price: BarPrice,
-    symbol: &Symbol,
-    query: BarsQuery,
-) -> Result<StoredHistory, StoreError> {
-    let BarsQuery { interval, from, to, limit } = query;
-    let time = from.unwrap_or(i64::MIN)..to.unwrap_or(i64::MAX);
-    let mut chunks = store.scan_range(key_range(price, &row_keys(symbol, interval, time.clone())));
-    let mut rows = Vec::new();
-    while let Some(chunk) = chunks.try_next().await? {
-        rows.extend(chunk.into_iter().map(|row| row.value));
-        // Every row has at least one bar. Only those of the last row can be after the range.
-        rows.drain(..rows.len().saturating_sub(limit.saturating_add(1)));
+/// Runs work on rows of this size.
+async fn decode<T: Send + 'static>(bytes: usize, work: impl FnOnce() -> T + Send + 'static) -> Result<T, StoreError> {
+    if bytes <= QUICK_BYTES_MAX {
+        return Ok(work());
     }
-    let decode = move || {
-        let (mut lists, mut bars, mut first) = (Vec::new(), 0, rows.len());
-        let mut unreadable = 0;
-        while first > 0 && bars < limit {
-            let next = first.saturating_sub((limit - bars).div_ceil(row_bars(interval)));
-            let (part, left_out) = CompactBars::from_rows(interval, rows[next..first].iter().cloned());
-            unreadable += left_out;
-            bars += part.count_in(&time);
-            lists.push(part);
-            first = next;
+    let done = tokio::task::spawn_blocking(work).await;
+    done.map_err(|error| StoreError::Unavailable { place: "the runtime".to_owned(), reason: error.to_string() })
+}
+
+/// The rows of a query so far, and their bars. Both lists begin with the newest.
+struct FoundRows {
+    interval: Interval,
+    time: Range<i64>,
+    limit: usize,
+    rows: Vec<Bytes>,
+    parts: Vec<CompactBars>,
+    /// The number of bars in `time`.
+    bars: usize,
+    unreadable: usize,
+}
+
+impl FoundRows {
+    fn new(interval: Interval, time: Range<i64>, limit: usize) -> Self {
+        Self { interval, time, limit, rows: Vec::new(), parts: Vec::new(), bars: 0, unreadable: 0 }
+    }
+
+    fn lacking(&self) -> usize {
+        self.limit.saturating_sub(self.bars)
+    }
+
+    /// Adds as many rows as are needed.
+    fn with_earlier(mut self, mut newest_first: &[Entry]) -> Self {
+        while self.lacking() > 0 && !newest_first.is_empty() {
+            let needed = self.lacking().div_ceil(row_bars(self.interval));
+            let (rows, rest) = newest_first.split_at(needed.min(newest_first.len()));
+            let rows = rows.iter().map(|row| row.value.clone());
+            newest_first = rest;
+
+            let (part, unreadable) = CompactBars::from_rows(self.interval, rows.clone().rev());
+            self.bars += part.count_in(&self.time);
+            self.unreadable += unreadable;
+            self.parts.push(part);
+            self.rows.extend(rows);
         }
-        lists.reverse();
-        StoredHistory { rows: rows.split_off(first), bars: CompactBars::unite(lists, time, limit), unreadable }
-    };
-    // A panic was logged by its hook.
-    Ok(tokio::task::spawn_blocking(decode).await.unwrap_or_default())
+        self
+    }
+
+    fn into_history(mut self) -> StoredHistory {
+        self.rows.reverse();
+        self.parts.reverse();
+        let bars = CompactBars::unite(self.parts, self.time, self.limit);
+        StoredHistory { rows: self.rows, bars, unreadable: self.unreadable }
+    }
 }

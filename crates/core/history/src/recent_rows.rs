@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use futures_util::{StreamExt as _, TryStreamExt as _, future::try_join_all, stream};
+use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use tickwire_market::{
     Symbol,
     bars::{Bars, SeriesBar, TradeBar},
@@ -67,7 +67,7 @@ async fn read_series<B: SeriesBar>(
     let Some(newest) = newest else { return Ok(Some(Vec::new())) };
 
     let kept = bars.kept_rows(&short_key(B::PRICE, &newest.key).unwrap_or_default(), newest.value.clone());
-    let scans = kept.iter().map(|keys| store.scan_range(key_range(B::PRICE, keys)).try_concat());
-    let rows = try_join_all(scans).await?.into_iter().flatten().chain([newest.clone()]);
+    let archived = store.read_ranges(kept.iter().map(|keys| key_range(B::PRICE, keys)).collect()).await?;
+    let rows = archived.into_iter().chain([newest.clone()]);
     Ok(Some(rows.map(|Entry { key, value, .. }| Row { key, value }).collect()))
 }

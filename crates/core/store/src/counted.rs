@@ -161,13 +161,23 @@ impl<S: Store> CountedStore<S> {
     }
 }
 
+fn without_counters(
+    pages: BoxStream<'_, Result<Vec<Entry>, StoreError>>,
+) -> BoxStream<'_, Result<Vec<Entry>, StoreError>> {
+    let other_entries = |mut page: Vec<Entry>| {
+        page.retain(|entry| !entry.key.starts_with(PREFIX.as_bytes()));
+        ready(Ok((!page.is_empty()).then_some(page)))
+    };
+    pages.try_filter_map(other_entries).boxed()
+}
+
 impl<S: Store> Store for CountedStore<S> {
     fn scan_range(&self, range: KeyRange) -> BoxStream<'_, Result<Vec<Entry>, StoreError>> {
-        let without_counters = |mut page: Vec<Entry>| {
-            page.retain(|entry| !entry.key.starts_with(PREFIX.as_bytes()));
-            ready(Ok((!page.is_empty()).then_some(page)))
-        };
-        self.store.scan_range(range).try_filter_map(without_counters).boxed()
+        without_counters(self.store.scan_range(range))
+    }
+
+    fn scan_back(&self, range: KeyRange, entries: usize) -> BoxStream<'_, Result<Vec<Entry>, StoreError>> {
+        without_counters(self.store.scan_back(range, entries))
     }
 
     fn read_keys(&self, keys: BTreeSet<Bytes>) -> BoxFuture<'_, Result<ReadKeys, StoreError>> {

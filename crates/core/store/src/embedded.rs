@@ -40,7 +40,7 @@ use crate::{
     Change, Committed, EmbeddedConfig, Entry, Status, Store, StoreError, Warning,
     batch::Batch,
     blocking::{blocking, blocking_in_turn},
-    pages::{self, KeyRange},
+    pages::{self, KeyRange, PageRequest},
     store::{ReadKeys, with_entries},
 };
 
@@ -69,23 +69,36 @@ impl EmbeddedStore {
         });
         Ok(Self { file: Arc::new(file.await?), scans: Arc::new(Semaphore::new(SCANS_MAX)) })
     }
+
+    fn scan_from(&self, first: PageRequest) -> BoxStream<'_, Result<Vec<Entry>, StoreError>> {
+        let read = |request| {
+            let file = Arc::clone(&self.file);
+            blocking_in_turn(Arc::clone(&self.scans), move || file.run(|engine| engine.page(&request)))
+        };
+        pages::scan(first, read).boxed()
+    }
 }
 
 impl Store for EmbeddedStore {
     fn scan_range(&self, range: KeyRange) -> BoxStream<'_, Result<Vec<Entry>, StoreError>> {
-        let read = |range| {
-            let file = Arc::clone(&self.file);
-            blocking_in_turn(Arc::clone(&self.scans), move || file.run(|engine| engine.page(&range)))
-        };
-        pages::scan(range, read).boxed()
+        self.scan_from(PageRequest::ascending(range))
+    }
+
+    fn scan_back(&self, range: KeyRange, entries: usize) -> BoxStream<'_, Result<Vec<Entry>, StoreError>> {
+        self.scan_from(PageRequest::descending(range, entries))
+    }
+
+    /// Waking a thread takes longer than reading a short range, so one thread reads them all.
+    fn read_ranges(&self, ranges: Vec<KeyRange>) -> BoxFuture<'_, Result<Vec<Entry>, StoreError>> {
+        let file = Arc::clone(&self.file);
+        blocking_in_turn(Arc::clone(&self.scans), move || file.run(|engine| engine.entries_in(&ranges))).boxed()
     }
 
     fn read_keys(&self, keys: BTreeSet<Bytes>) -> BoxFuture<'_, Result<ReadKeys, StoreError>> {
         let file = Arc::clone(&self.file);
         let read = move || {
-            let pages: Vec<_> =
-                file.run(|engine| keys.iter().map(|key| engine.page(&KeyRange::only(key))).collect())?;
-            Ok(with_entries(keys, pages.concat()))
+            let ranges: Vec<_> = keys.iter().map(KeyRange::only).collect();
+            Ok(with_entries(keys, file.run(|engine| engine.entries_in(&ranges))?))
         };
         blocking(read).boxed()
     }

@@ -2,7 +2,7 @@
 //!
 //! Each page is a short transaction of its own. So a slow reader keeps no old data alive and blocks no other request on its connection.
 
-use std::borrow::Borrow;
+use std::{borrow::Borrow, cmp::Ordering, ops::Bound};
 
 use bytes::Bytes;
 use futures_util::{Stream, stream};
@@ -14,6 +14,9 @@ pub(crate) const ENTRIES_MAX: usize = 4096;
 
 /// A page ends after the value with which it reaches this size.
 pub(crate) const BYTES_MAX: usize = 4 << 20;
+
+/// Each further page of a scan has up to this many times the entries of the one before.
+const GROWTH: usize = 4;
 
 /// A range of keys.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -41,30 +44,88 @@ impl KeyRange {
         Self { start: key.clone(), end: Some([key, &[0][..]].concat().into()) }
     }
 
-    fn after(self, key: &[u8]) -> Self {
-        // No key lies between a key and the same key with a zero at its end.
-        Self { start: [key, &[0]].concat().into(), end: self.end }
+    pub(crate) fn bounds(&self) -> (Bound<&[u8]>, Bound<&[u8]>) {
+        // An end before the start would make a map panic.
+        let end = self.end.as_ref().map_or(Bound::Unbounded, |end| Bound::Excluded(&**end.max(&self.start)));
+        (Bound::Included(&self.start), end)
+    }
+}
+
+/// The order in which a scan returns its keys.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Order {
+    Ascending,
+    Descending,
+}
+
+impl Order {
+    /// `Less` if the first key comes first.
+    pub(crate) fn compare(self, one: &[u8], other: &[u8]) -> Ordering {
+        match self {
+            Self::Ascending => one.cmp(other),
+            Self::Descending => other.cmp(one),
+        }
+    }
+
+    /// Takes the next item of a list that is in the order of its keys.
+    pub(crate) fn next<T>(self, items: &mut impl DoubleEndedIterator<Item = T>) -> Option<T> {
+        match self {
+            Self::Ascending => items.next(),
+            Self::Descending => items.next_back(),
+        }
+    }
+}
+
+/// Asks for the first entries of a range.
+#[derive(Debug, Clone)]
+pub(crate) struct PageRequest {
+    pub(crate) range: KeyRange,
+    pub(crate) order: Order,
+    pub(crate) entries_max: usize,
+}
+
+impl PageRequest {
+    pub(crate) fn ascending(range: KeyRange) -> Self {
+        Self { range, order: Order::Ascending, entries_max: ENTRIES_MAX }
+    }
+
+    pub(crate) fn descending(range: KeyRange, entries: usize) -> Self {
+        Self { range, order: Order::Descending, entries_max: entries.clamp(1, ENTRIES_MAX) }
+    }
+
+    /// The request for the entries behind a page. `None` if that was the last one.
+    pub(crate) fn after(self, page: &[impl Borrow<Entry>]) -> Option<Self> {
+        let bytes: usize = page.iter().map(|entry| entry.borrow().value.len()).sum();
+        if page.len() < self.entries_max && bytes < BYTES_MAX {
+            return None;
+        }
+
+        let last = &page.last()?.borrow().key;
+        let range = match self.order {
+            // No key lies between a key and the same key with a zero at its end.
+            Order::Ascending => KeyRange { start: [last, &[0][..]].concat().into(), ..self.range },
+            Order::Descending => KeyRange { end: Some(last.clone()), ..self.range },
+        };
+        Some(Self { range, order: self.order, entries_max: ENTRIES_MAX.min(GROWTH * self.entries_max) })
     }
 }
 
 /// The entries of a range, as `read` returns them page by page.
-pub(crate) fn scan<T, F, R>(range: KeyRange, read: F) -> impl Stream<Item = Result<Vec<T>, StoreError>> + use<T, F, R>
+pub(crate) fn scan<T, F, R>(
+    first: PageRequest,
+    read: F,
+) -> impl Stream<Item = Result<Vec<T>, StoreError>> + use<T, F, R>
 where
     T: Borrow<Entry>,
-    F: Fn(KeyRange) -> R,
+    F: Fn(PageRequest) -> R,
     R: Future<Output = Result<Vec<T>, StoreError>>,
 {
-    stream::try_unfold((Some(range), read), async |(range, read)| {
-        let Some(range) = range else { return Ok(None) };
-        let page = read(range.clone()).await?;
-        let Some(last) = page.last() else { return Ok(None) };
-        let rest = is_full(&page).then(|| range.after(&last.borrow().key));
-        Ok(Some((page, (rest, read))))
+    stream::try_unfold((Some(first), read), async |(request, read)| {
+        let Some(request) = request else { return Ok(None) };
+        let page = read(request.clone()).await?;
+        let rest = request.after(&page);
+        Ok((!page.is_empty()).then_some((page, (rest, read))))
     })
-}
-
-fn is_full(page: &[impl Borrow<Entry>]) -> bool {
-    page.len() >= ENTRIES_MAX || page.iter().map(|entry| entry.borrow().value.len()).sum::<usize>() >= BYTES_MAX
 }
 
 #[cfg(test)]

@@ -35,7 +35,7 @@ use crate::{
     blocking::blocking,
     connection::Reconnecting,
     damage::{self, CheckedRow, DamagedRows},
-    pages::{self, KeyRange},
+    pages::{self, KeyRange, Order, PageRequest},
     store::{ReadKeys, with_entries},
 };
 
@@ -95,12 +95,21 @@ impl PostgresStore {
         self.session.run(&self.server.place, connect, request).await
     }
 
-    async fn page(&self, range: KeyRange) -> Result<Vec<CheckedRow>, StoreError> {
+    async fn page(
+        &self,
+        PageRequest { range, order, entries_max }: PageRequest,
+    ) -> Result<Vec<CheckedRow>, StoreError> {
         let (start, end) = (&*range.start, range.end.as_deref());
-        let parameters: Parameters<'_> = &[(&start, Type::BYTEA), (&end, Type::BYTEA)];
+        let limit = i64::try_from(entries_max).unwrap_or(i64::MAX);
+        let parameters: Parameters<'_> = &[(&start, Type::BYTEA), (&end, Type::BYTEA), (&limit, Type::INT8)];
+        let query = match order {
+            Order::Ascending => &self.server.queries.page,
+            Order::Descending => &self.server.queries.page_back,
+        };
+
         self.run(async |session| {
             session.client.batch_execute(table::BEGIN_SCAN).await?;
-            let rows = session.client.query_typed(&self.server.queries.page, parameters).await?;
+            let rows = session.client.query_typed(query, parameters).await?;
             session.client.batch_execute("COMMIT").await?;
             rows.iter().map(read_row).collect()
         })
@@ -193,7 +202,11 @@ impl PostgresStore {
 
 impl Store for PostgresStore {
     fn scan_range(&self, range: KeyRange) -> BoxStream<'_, Result<Vec<Entry>, StoreError>> {
-        self.damaged.filter(pages::scan(range, |range| self.page(range))).boxed()
+        self.damaged.filter(pages::scan(PageRequest::ascending(range), |request| self.page(request))).boxed()
+    }
+
+    fn scan_back(&self, range: KeyRange, entries: usize) -> BoxStream<'_, Result<Vec<Entry>, StoreError>> {
+        self.damaged.filter(pages::scan(PageRequest::descending(range, entries), |request| self.page(request))).boxed()
     }
 
     fn read_keys(&self, keys: BTreeSet<Bytes>) -> BoxFuture<'_, Result<ReadKeys, StoreError>> {
@@ -209,7 +222,7 @@ impl Store for PostgresStore {
     }
 
     fn check(&self) -> BoxFuture<'_, Result<Vec<String>, StoreError>> {
-        let pages = pages::scan(KeyRange::with_prefix(b""), |range| self.page(range));
+        let pages = pages::scan(PageRequest::ascending(KeyRange::with_prefix(b"")), |request| self.page(request));
         self.damaged.list(&self.server.place, pages).boxed()
     }
 

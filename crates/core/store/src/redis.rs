@@ -26,7 +26,7 @@ use crate::{
     blocking::blocking,
     connection::Reconnecting,
     damage::{self, CheckedRow, DamagedRows},
-    pages::{self, BYTES_MAX, ENTRIES_MAX, KeyRange},
+    pages::{self, BYTES_MAX, KeyRange, Order, PageRequest},
     store::{ReadKeys, with_entries},
 };
 
@@ -88,11 +88,19 @@ impl RedisStore {
         command
     }
 
-    async fn page(&self, range: KeyRange) -> Result<Vec<CheckedRow>, StoreError> {
+    async fn page(
+        &self,
+        PageRequest { range, order, entries_max }: PageRequest,
+    ) -> Result<Vec<CheckedRow>, StoreError> {
+        let start = [b"[", &*range.start].concat();
+        let end = range.end.map_or(b"+".to_vec(), |end| [b"(", &*end].concat());
+
         let mut command = self.script(scripts::PAGE);
-        command.arg([b"[", &*range.start].concat());
-        command.arg(range.end.map_or(b"+".to_vec(), |end| [b"(", &*end].concat()));
-        command.arg(ENTRIES_MAX).arg(BYTES_MAX);
+        match order {
+            Order::Ascending => command.arg("ZRANGEBYLEX").arg(start).arg(end),
+            Order::Descending => command.arg("ZREVRANGEBYLEX").arg(end).arg(start),
+        };
+        command.arg(entries_max).arg(BYTES_MAX);
         self.query_rows(&command).await
     }
 
@@ -176,7 +184,11 @@ impl RedisStore {
 
 impl Store for RedisStore {
     fn scan_range(&self, range: KeyRange) -> BoxStream<'_, Result<Vec<Entry>, StoreError>> {
-        self.damaged.filter(pages::scan(range, |range| self.page(range))).boxed()
+        self.damaged.filter(pages::scan(PageRequest::ascending(range), |request| self.page(request))).boxed()
+    }
+
+    fn scan_back(&self, range: KeyRange, entries: usize) -> BoxStream<'_, Result<Vec<Entry>, StoreError>> {
+        self.damaged.filter(pages::scan(PageRequest::descending(range, entries), |request| self.page(request))).boxed()
     }
 
     fn read_keys(&self, keys: BTreeSet<Bytes>) -> BoxFuture<'_, Result<ReadKeys, StoreError>> {
@@ -192,7 +204,7 @@ impl Store for RedisStore {
     }
 
     fn check(&self) -> BoxFuture<'_, Result<Vec<String>, StoreError>> {
-        let pages = pages::scan(KeyRange::with_prefix(b""), |range| self.page(range));
+        let pages = pages::scan(PageRequest::ascending(KeyRange::with_prefix(b"")), |request| self.page(request));
         self.damaged.list(&self.server.place, pages).boxed()
     }
 

@@ -28,7 +28,7 @@ use crate::{
     Change, Committed, Entry, KEY_BYTES_MAX, ShardConfig, Status, Store, StoreError, Warning,
     config::create,
     damage,
-    pages::KeyRange,
+    pages::{KeyRange, Order},
     store::{ReadKeys, with_entries},
 };
 
@@ -233,7 +233,13 @@ impl ShardedStore {
 
 impl Store for ShardedStore {
     fn scan_range(&self, range: KeyRange) -> BoxStream<'_, Result<Vec<Entry>, StoreError>> {
-        merge::scan(self, &range).boxed()
+        let scans = self.shards.iter().map(|shard| shard.store.scan_range(range.clone()));
+        merge::scan(self, scans.collect(), Order::Ascending).boxed()
+    }
+
+    fn scan_back(&self, range: KeyRange, entries: usize) -> BoxStream<'_, Result<Vec<Entry>, StoreError>> {
+        let scans = self.shards.iter().map(|shard| shard.store.scan_back(range.clone(), entries));
+        merge::scan(self, scans.collect(), Order::Descending).boxed()
     }
 
     fn read_keys(&self, keys: BTreeSet<Bytes>) -> BoxFuture<'_, Result<ReadKeys, StoreError>> {

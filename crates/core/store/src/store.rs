@@ -7,7 +7,11 @@ use std::{
 };
 
 use bytes::Bytes;
-use futures_util::{FutureExt, TryStreamExt, future::BoxFuture, stream::BoxStream};
+use futures_util::{
+    FutureExt, StreamExt, TryFutureExt, TryStreamExt,
+    future::{BoxFuture, try_join_all},
+    stream::BoxStream,
+};
 
 use crate::{StoreError, StoreStamp, pages::KeyRange};
 
@@ -37,6 +41,21 @@ pub trait Store: Send + Sync + Debug {
 
     /// The same for a range of keys.
     fn scan_range(&self, range: KeyRange) -> BoxStream<'_, Result<Vec<Entry>, StoreError>>;
+
+    /// The same from the greatest key to the smallest. The caller expects to need about so many entries. The back ends
+    /// of this crate read these first, so the time does not depend on the size of the range.
+    #[doc(hidden)]
+    fn scan_back(&self, range: KeyRange, _entries: usize) -> BoxStream<'_, Result<Vec<Entry>, StoreError>> {
+        let reversed = |entries: Vec<Entry>| entries.into_iter().rev().collect();
+        self.scan_range(range).try_concat().map_ok(reversed).into_stream().boxed()
+    }
+
+    /// All entries of several short ranges, one range after the other.
+    #[doc(hidden)]
+    fn read_ranges(&self, ranges: Vec<KeyRange>) -> BoxFuture<'_, Result<Vec<Entry>, StoreError>> {
+        let scans = ranges.into_iter().map(|range| self.scan_range(range).try_concat());
+        try_join_all(scans).map_ok(|entries| entries.into_iter().flatten().collect()).boxed()
+    }
 
     /// Reads single keys. Those of a database that does not work are left out of the result.
     #[doc(hidden)]

@@ -7,7 +7,6 @@ use std::{
     borrow::Cow,
     fs::File,
     io,
-    ops::Bound,
     sync::{Arc, atomic::AtomicBool},
 };
 
@@ -31,7 +30,7 @@ use crate::{
     Committed, EmbeddedConfig, Entry, StoreStamp,
     batch::Batch,
     format::FormatVersions,
-    pages::{BYTES_MAX, ENTRIES_MAX, KeyRange},
+    pages::{BYTES_MAX, KeyRange, PageRequest},
 };
 
 /// The tree: keys, and their values behind the encoded stamps.
@@ -154,27 +153,44 @@ impl Engine {
         Ok(())
     }
 
-    pub(super) fn page(&self, range: &KeyRange) -> Result<Vec<Entry>, redb::Error> {
+    /// All entries of some ranges.
+    pub(super) fn entries_in(&self, ranges: &[KeyRange]) -> Result<Vec<Entry>, redb::Error> {
+        let mut entries = Vec::new();
+        for range in ranges {
+            let mut next = Some(PageRequest::ascending(range.clone()));
+            while let Some(request) = next {
+                let mut page = self.page(&request)?;
+                next = request.after(&page);
+                entries.append(&mut page);
+            }
+        }
+        Ok(entries)
+    }
+
+    pub(super) fn page(&self, request: &PageRequest) -> Result<Vec<Entry>, redb::Error> {
+        let PageRequest { range, order, entries_max } = request;
         let journal = self.journal.read();
         let transaction = self.database.begin_read()?;
-        let mut unfolded = journal.page(range).into_iter().peekable();
+        let mut unfolded = journal.page(request).into_iter().peekable();
         drop(journal);
+
         let tree = transaction.open_table(ENTRIES)?;
-        let end = range.end.as_deref().map_or(Bound::Unbounded, Bound::Excluded);
-        let mut folded = tree.range((Bound::Included(&*range.start), end))?;
-        let mut next_folded = folded.next().transpose()?;
+        let mut folded = tree.range(range.bounds())?;
+        let mut next_folded = order.next(&mut folded).transpose()?;
+
         let mut page = Vec::new();
         let mut bytes = 0;
-        while page.len() < ENTRIES_MAX && bytes < BYTES_MAX {
+        while page.len() < *entries_max && bytes < BYTES_MAX {
             let in_tree = next_folded.as_ref().map(|(key, stored)| (key.value(), stored.value()));
-            let in_journal = unfolded.next_if(|(key, _)| in_tree.is_none_or(|(other, _)| **key <= *other));
+            let comes_first = |key: &Bytes| in_tree.is_none_or(|(other, _)| order.compare(key, other).is_le());
+            let in_journal = unfolded.next_if(|(key, _)| comes_first(key));
             let (key, stored) = match (in_journal, in_tree) {
                 (Some(change), _) => change,
                 (None, Some((key, stored))) => (Bytes::copy_from_slice(key), Some(Bytes::copy_from_slice(stored))),
                 (None, None) => break,
             };
             if in_tree.is_some_and(|(other, _)| key == other) {
-                next_folded = folded.next().transpose()?;
+                next_folded = order.next(&mut folded).transpose()?;
             }
             if let Some(mut value) = stored {
                 let (stamp, _) = stamp_and_length(&value)?;

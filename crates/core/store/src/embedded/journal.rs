@@ -12,7 +12,7 @@ use super::row::{Effect, Row, Size};
 use crate::{
     StoreStamp,
     batch::{Batch, KeyChange},
-    pages::{ENTRIES_MAX, KeyRange},
+    pages::PageRequest,
 };
 
 /// The memory that an entry takes besides its key and value.
@@ -109,15 +109,16 @@ impl Journal {
     }
 
     /// The changes that can affect the first page of a range.
-    pub(super) fn page(&self, range: &KeyRange) -> Vec<(Bytes, Option<Bytes>)> {
+    pub(super) fn page(&self, request: &PageRequest) -> Vec<(Bytes, Option<Bytes>)> {
+        let mut keys = self.keys.range::<[u8], _>(request.range.bounds());
         let mut page = Vec::new();
         let mut values = 0;
-        for (key, unfolded) in self.entries_from(&range.start) {
-            if values == ENTRIES_MAX || range.end.as_deref().is_some_and(|end| key >= end) {
-                break;
-            }
-            values += usize::from(unfolded.stored.is_some());
-            page.push((Bytes::copy_from_slice(key), unfolded.stored.clone()));
+        while values < request.entries_max
+            && let Some(key) = request.order.next(&mut keys)
+        {
+            let stored = self.entries[key].stored.clone();
+            values += usize::from(stored.is_some());
+            page.push((Bytes::copy_from_slice(key), stored));
         }
         page
     }

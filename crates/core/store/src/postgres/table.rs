@@ -6,12 +6,7 @@ use bytes::Bytes;
 use tokio_postgres::Row;
 
 use super::checksum;
-use crate::{
-    Entry, StoreError, StoreStamp,
-    damage::CheckedRow,
-    format::FormatVersions,
-    pages::{BYTES_MAX, ENTRIES_MAX},
-};
+use crate::{Entry, StoreError, StoreStamp, damage::CheckedRow, format::FormatVersions, pages::BYTES_MAX};
 
 /// The format that this program writes. Raise it with every change of the table or of its contents.
 /// The column with the checksums is optional, and does not count.
@@ -37,8 +32,10 @@ pub(super) struct Queries {
     /// checksums, and whether this role can add them.
     pub(super) find: String,
     pub(super) create: String,
-    /// Its parameters are the start and the end of the keys.
+    /// Its parameters are the start and the end of the keys, and the maximum number of rows.
     pub(super) page: String,
+    /// The same from the greatest key on.
+    pub(super) page_back: String,
     /// Its parameter is a list of keys.
     pub(super) read: String,
     /// Its parameters are the keys to delete with the newest stamps that may disappear, the keys, stamps and values to put, and again keys and stamps:
@@ -75,14 +72,7 @@ impl Queries {
                 END IF;
             END $$"
         );
-        let page = format!(
-            "SELECT * FROM (
-                SELECT *, sum(octet_length(value)) OVER (ORDER BY key) - octet_length(value) AS bytes_before FROM (
-                    SELECT * FROM {table}
-                    WHERE key >= $1 AND ($2::bytea IS NULL OR key < $2) ORDER BY key LIMIT {ENTRIES_MAX}
-                ) AS rows
-            ) AS page WHERE bytes_before < {BYTES_MAX} ORDER BY key"
-        );
+        let [page, page_back] = ["key", "key DESC"].map(|order| page_query(&table, order));
         let read = format!("SELECT * FROM {table} WHERE key = ANY($1)");
 
         let commit = commit_query(&table, &checksum::is_damaged());
@@ -104,8 +94,19 @@ impl Queries {
             checksum::IS_SUPPORTED,
             checksum::can_upgrade()
         );
-        Ok(Self { find, create, page, read, commit, unchecked_commit, status, table })
+        Ok(Self { find, create, page, page_back, read, commit, unchecked_commit, status, table })
     }
+}
+
+fn page_query(table: &str, order: &str) -> String {
+    format!(
+        "SELECT * FROM (
+            SELECT *, sum(octet_length(value)) OVER (ORDER BY {order}) - octet_length(value) AS bytes_before FROM (
+                SELECT * FROM {table}
+                WHERE key >= $1 AND ($2::bytea IS NULL OR key < $2) ORDER BY {order} LIMIT $3
+            ) AS rows
+        ) AS page WHERE bytes_before < {BYTES_MAX} ORDER BY {order}"
+    )
 }
 
 /// The stamp of a row that `is_damaged` cannot be trusted, so it does not protect the row.

@@ -34,16 +34,16 @@ end"
     };
 }
 
-/// Returns rows. Its arguments are the start and the end of the keys, and the maximum numbers of entries and bytes.
+/// Returns rows. Its arguments are the command that lists keys, its two bounds, and the most entries and bytes.
 pub(super) const PAGE: &str = concat!(
     verification!(),
     "
 local page, bytes = {}, 0
-for _, key in ipairs(redis.call('ZRANGEBYLEX', KEYS[2], ARGV[1], ARGV[2], 'LIMIT', 0, ARGV[3])) do
+for _, key in ipairs(redis.call(ARGV[1], KEYS[2], ARGV[2], ARGV[3], 'LIMIT', 0, ARGV[4])) do
     local stored = redis.call('HGET', KEYS[1], key) or ''
     add_row(page, key, stored)
     bytes = bytes + math.max(#stored - 32, 0)
-    if bytes >= tonumber(ARGV[4]) then break end
+    if bytes >= tonumber(ARGV[5]) then break end
 end
 return page"
 );

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use futures_util::{StreamExt, TryStreamExt};
-use tickwire_store::{Change, Committed, Entry, Store, StoreStamp};
+use tickwire_store::{Change, Committed, Entry, KeyRange, Store, StoreStamp};
 
 /// Runs each test of this file on stores that `$fixture::start()` provides. Each test gets the attribute, if there is one.
 macro_rules! behaviour_tests {
@@ -18,6 +18,7 @@ macro_rules! behaviour_tests {
             values_of_any_size_are_stored,
             any_bytes_are_keys,
             single_keys_are_read,
+            ranges_are_read_in_both_directions,
             counting_commits_changes_no_result,
             many_entries_come_in_chunks,
             large_values_come_in_small_chunks,
@@ -193,6 +194,32 @@ pub(crate) async fn any_bytes_are_keys(fixture: &impl Fixture) {
     assert_eq!(entries.into_iter().map(|entry| entry.key.to_vec()).collect::<Vec<_>>(), keys);
     store.commit(keys.into_iter().map(delete).collect()).await.unwrap();
     assert_eq!(scan(&*store, b"").await, []);
+}
+
+pub(crate) async fn ranges_are_read_in_both_directions(fixture: &impl Fixture) {
+    let store = fixture.open().await;
+    let key = |number: usize| Bytes::from(format!("{number:04}"));
+    store.commit((0..5_000).step_by(2).map(|number| put(key(number), 1, "old")).collect()).await.unwrap();
+    // An embedded store now has these in its tree, and the next changes in its journal.
+    store.use_journal(false).await.unwrap();
+    store.use_journal(true).await.unwrap();
+    store.commit((0..5_000).filter(|number| number % 4 > 0).map(|it| put(key(it), 2, "new")).collect()).await.unwrap();
+    store.commit((4_000..4_900).step_by(3).map(|number| delete(key(number))).collect()).await.unwrap();
+
+    let range = |start, end: Option<usize>| KeyRange { start: key(start), end: end.map(key) };
+    let ranges = vec![range(0, None), range(3_990, Some(4_801)), range(7, Some(8)), range(9, Some(3))];
+    let mut all = Vec::new();
+    for range in &ranges {
+        let ascending = store.scan_range(range.clone()).try_concat().await.unwrap();
+        let chunks: Vec<_> = store.scan_back(range.clone(), 3).try_collect().await.unwrap();
+
+        assert!(chunks.first().is_none_or(|first| first.len() < 20), "{range:?}");
+        assert!(chunks.iter().flatten().eq(ascending.iter().rev()), "{range:?}");
+        all.extend(ascending);
+    }
+
+    assert_eq!(all.len(), 4_700 + 544 + 1);
+    assert_eq!(store.read_ranges(ranges).await.unwrap(), all);
 }
 
 pub(crate) async fn many_entries_come_in_chunks(fixture: &impl Fixture) {
