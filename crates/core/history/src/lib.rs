@@ -18,7 +18,7 @@ pub use self::{
     acquisition::{Acquisition, Extent, Host},
     reading::{StoredHistory, query_for_stores, read_history},
     recent_rows::Row,
-    retention::{Lifetime, Search, expire, saved_symbols},
+    retention::{Lifetime, SavedSymbols, Search, expire},
     union::{BarChanges, add_rows, as_archived, save_changes},
     wire::ReadRecentRows,
 };

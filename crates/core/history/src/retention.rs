@@ -3,7 +3,11 @@
 //! The age of a bar counts the days with quotes after it, so a wrong clock cannot make all bars too old at once. When
 //! the cluster has dropped a quiet symbol, the time since then counts as well.
 
-use std::{collections::BTreeSet, time::Duration};
+use std::{
+    collections::{BTreeSet, HashSet},
+    hash::{BuildHasher as _, RandomState},
+    time::Duration,
+};
 
 use bytes::Bytes;
 use futures_util::TryStreamExt as _;
@@ -14,15 +18,23 @@ use tickwire_market::{
 };
 use tickwire_store::{Change, Entry, Store, StoreError, StoreStamp};
 
-use crate::keys::{key_range, newest_key, newest_prefix, prefix, quiet_key, series_of};
+use crate::keys::{is_newest_row, key_range, newest_key, newest_prefix, prefix, quiet_key, series_of};
 
 /// A trading day ends at most this long after the start of its date, and so do the rows of its short bars.
 const DAY_MAX_US: i64 = 2 * Interval::Day.micros();
 
+/// A commit waits for the disk, so it removes the rows of many symbols, up to about so many.
+const REMOVALS_PER_COMMIT: usize = 2_000;
+
+/// For each interval, the time before which its bars have expired.
+type Deadlines = [Option<i64>; Interval::ALL.len()];
+
 /// Where to look for the symbols of a store.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Search {
-    /// In the rows with the newest bars, which is quick.
+    /// In those rows with the newest bars that have changed since the last search. Only their series take more space.
+    ChangedRows,
+    /// In all rows with the newest bars.
     NewestRows,
     /// In all rows. This also finds the bars of retired nodes, and those of symbols that moved under 0.6.0.
     AllRows,
@@ -31,6 +43,8 @@ pub enum Search {
 /// What the whole cluster knows about a series.
 #[derive(Debug)]
 pub struct Lifetime {
+    /// Its symbol.
+    pub symbol: Symbol,
     /// Its daily bars.
     pub days: CompactBars,
     /// The end of the newest second in the memory of its owner.
@@ -39,79 +53,139 @@ pub struct Lifetime {
     pub unowned_at: Option<i64>,
 }
 
-/// The symbols with bars of a series in a store.
-pub async fn saved_symbols(store: &dyn Store, price: BarPrice, search: Search) -> Result<BTreeSet<Symbol>, StoreError> {
-    let mut pages = store.scan(if search == Search::AllRows { prefix(price) } else { newest_prefix(price) });
-    let mut symbols = BTreeSet::new();
-    while let Some(page) = pages.try_next().await? {
-        symbols.extend(page.iter().filter_map(|row| series_of(&row.key)).map(|(_, symbol)| symbol));
-    }
-    Ok(symbols)
+/// Finds the symbols with bars of one series in a store, again and again.
+#[derive(Debug)]
+pub struct SavedSymbols {
+    price: BarPrice,
+    hasher: RandomState,
+    /// The hash of the key and the stamp of each row with newest bars, at the last search.
+    versions: HashSet<u64>,
 }
 
-/// Removes the bars of a series that are older than the age of their interval.
+impl SavedSymbols {
+    /// For the first search, all rows have changed.
+    #[must_use]
+    pub fn new(price: BarPrice) -> Self {
+        Self { price, hasher: RandomState::new(), versions: HashSet::new() }
+    }
+
+    /// The symbols in the order of their names.
+    pub async fn search(&mut self, store: &dyn Store, search: Search) -> Result<BTreeSet<Symbol>, StoreError> {
+        let known = std::mem::take(&mut self.versions);
+        let mut pages =
+            store.scan(if search == Search::AllRows { prefix(self.price) } else { newest_prefix(self.price) });
+
+        let mut symbols = BTreeSet::new();
+        while let Some(page) = pages.try_next().await? {
+            for Entry { key, stamp, .. } in page {
+                let version = self.hasher.hash_one((&key, stamp));
+                if is_newest_row(&key) {
+                    self.versions.insert(version);
+                }
+                if search != Search::ChangedRows || !known.contains(&version) {
+                    symbols.extend(series_of(&key).map(|(_, symbol)| symbol));
+                }
+            }
+        }
+        Ok(symbols)
+    }
+}
+
+/// Removes the bars of some series that are older than the age of their interval. It writes no row of a symbol that
+/// `is_deleted` in the meantime.
 pub async fn expire(
     store: &dyn Store,
     price: BarPrice,
-    symbol: &Symbol,
-    lifetime: &Lifetime,
+    series: &[Lifetime],
     ages: &BarAges,
+    is_deleted: impl Fn(&Symbol) -> bool,
 ) -> Result<(), StoreError> {
-    let Some(last_day) = lifetime.days.iter().next_back().map(|day| day.start) else { return Ok(()) };
-    let quiet = quiet_time(store, quiet_key(price, symbol), last_day, lifetime.unowned_at).await?;
+    let keys = series.iter().flat_map(|it| [quiet_key(price, &it.symbol), newest_key(price, &it.symbol)]);
+    let mut rows = store.read_keys(keys.collect()).await?;
 
-    let ages = ages.map(|age| Some(age?.saturating_sub(quiet)));
-    let mut before = lifetime.days.expired_in_days(lifetime.end.unwrap_or(last_day), &ages);
-    for (before, _) in before.iter_mut().zip(ages).filter(|(_, age)| !quiet.is_zero() && *age == Some(Duration::ZERO)) {
-        *before = Some(last_day.saturating_add(DAY_MAX_US));
+    let mut changes = Vec::new();
+    let mut rewritten = Vec::new();
+    for lifetime @ Lifetime { symbol, .. } in series {
+        let Some(last_day) = lifetime.days.iter().next_back().map(|day| day.start) else { continue };
+        let key = quiet_key(price, symbol);
+        let noted = rows.remove(&key).flatten().map(|row| row.stamp);
+        let (quiet, note) = quiet_time(key, noted, last_day, lifetime.unowned_at);
+
+        let deadlines = lifetime.deadlines(last_day, quiet, ages);
+        remove_archived(store, price, symbol, deadlines, &mut changes).await?;
+
+        let newest = rows.remove(&newest_key(price, symbol)).flatten();
+        let shorter = newest.and_then(|row| shorten_newest(price, row, &deadlines));
+        rewritten.extend(note.into_iter().chain(shorter).map(|change| (symbol, change)));
     }
 
-    for (interval, time) in Interval::ALL.into_iter().zip(before) {
-        let Some(time) = time else { continue };
-        let mut pages = store.scan_range(key_range(price, &expired_row_keys(symbol, interval, time)));
-        while let Some(rows) = pages.try_next().await? {
-            store
-                .commit(rows.into_iter().map(|Entry { key, stamp, .. }| Change::Delete { key, stamp }).collect())
-                .await?;
-        }
-    }
-
-    // Only an owner replaces this row. A save in between has a later stamp, and stays.
-    let Some(Entry { key, stamp, value }) = read(store, newest_key(price, symbol)).await? else { return Ok(()) };
-    let shorter = match price {
-        BarPrice::Mid => without_expired::<Bar>(value, &before),
-        BarPrice::Trade => without_expired::<TradeBar>(value, &before),
-    };
-    if let Some(value) = shorter {
-        store.commit(vec![Change::Put { key, stamp, value }]).await?;
+    changes.extend(rewritten.into_iter().filter(|(symbol, _)| !is_deleted(symbol)).map(|(_, change)| change));
+    if !changes.is_empty() {
+        store.commit(changes).await?;
     }
     Ok(())
 }
 
-/// For how long a series has had no owner. The stamp of a row records when that began, and after which day.
-async fn quiet_time(
-    store: &dyn Store,
-    key: Bytes,
-    last_day: i64,
-    unowned_at: Option<i64>,
-) -> Result<Duration, StoreError> {
-    let noted = read(store, key.clone()).await?.map(|row| row.stamp);
-    let seq = last_day.unsigned_abs();
+impl Lifetime {
+    fn deadlines(&self, last_day: i64, quiet: Duration, ages: &BarAges) -> Deadlines {
+        let ages = ages.map(|age| Some(age?.saturating_sub(quiet)));
+        let mut deadlines = self.days.expired_in_days(self.end.unwrap_or(last_day), &ages);
 
-    let change = match (noted, unowned_at.map(i64::unsigned_abs)) {
-        (None, None) => return Ok(Duration::ZERO),
-        (Some(noted), Some(now)) if noted.seq == seq => {
-            return Ok(Duration::from_micros(now.saturating_sub(noted.clock)));
+        for (deadline, age) in deadlines.iter_mut().zip(ages) {
+            if !quiet.is_zero() && age == Some(Duration::ZERO) {
+                *deadline = Some(last_day.saturating_add(DAY_MAX_US));
+            }
         }
-        (_, Some(clock)) => {
-            Change::Put { key, stamp: StoreStamp { clock, seq, ..StoreStamp::default() }, value: Bytes::new() }
-        }
-        (Some(stamp), None) => Change::Delete { key, stamp },
-    };
-    store.commit(vec![change]).await?;
-    Ok(Duration::ZERO)
+        deadlines
+    }
 }
 
-async fn read(store: &dyn Store, key: Bytes) -> Result<Option<Entry>, StoreError> {
-    Ok(store.read_keys([key].into()).await?.into_values().flatten().next())
+/// Adds the removals of expired rows to the others, and commits them all whenever there are enough.
+async fn remove_archived(
+    store: &dyn Store,
+    price: BarPrice,
+    symbol: &Symbol,
+    deadlines: Deadlines,
+    removals: &mut Vec<Change>,
+) -> Result<(), StoreError> {
+    for (interval, deadline) in Interval::ALL.into_iter().zip(deadlines) {
+        let Some(deadline) = deadline else { continue };
+        let mut pages = store.scan_range(key_range(price, &expired_row_keys(symbol, interval, deadline)));
+
+        while let Some(rows) = pages.try_next().await? {
+            removals.extend(rows.into_iter().map(|Entry { key, stamp, .. }| Change::Delete { key, stamp }));
+            if removals.len() >= REMOVALS_PER_COMMIT {
+                store.commit(std::mem::take(removals)).await?;
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Only an owner replaces the row with the newest bars. A save in between has a later stamp, and stays.
+fn shorten_newest(price: BarPrice, Entry { key, stamp, value }: Entry, deadlines: &Deadlines) -> Option<Change> {
+    let value = match price {
+        BarPrice::Mid => without_expired::<Bar>(value, deadlines)?,
+        BarPrice::Trade => without_expired::<TradeBar>(value, deadlines)?,
+    };
+    Some(Change::Put { key, stamp, value })
+}
+
+/// For how long a series has had no owner, and the change of the row that records this. Its stamp says when that
+/// began, and after which day.
+fn quiet_time(
+    key: Bytes,
+    noted: Option<StoreStamp>,
+    last_day: i64,
+    unowned_at: Option<i64>,
+) -> (Duration, Option<Change>) {
+    let seq = last_day.unsigned_abs();
+    match (noted, unowned_at.map(i64::unsigned_abs)) {
+        (Some(noted), Some(now)) if noted.seq == seq => (Duration::from_micros(now.saturating_sub(noted.clock)), None),
+        (_, Some(clock)) => {
+            let stamp = StoreStamp { clock, seq, ..StoreStamp::default() };
+            (Duration::ZERO, Some(Change::Put { key, stamp, value: Bytes::new() }))
+        }
+        (noted, None) => (Duration::ZERO, noted.map(|stamp| Change::Delete { key, stamp })),
+    }
 }

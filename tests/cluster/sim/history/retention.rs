@@ -1,8 +1,8 @@
-//! The retention of a symbol that has no owner any more, over years.
+//! The retention of silent symbols.
 
 use std::{sync::Arc, time::Duration};
 
-use tickwire_history::{Lifetime, expire, read_history};
+use tickwire_history::{Lifetime, SavedSymbols, Search, expire, read_history};
 use tickwire_market::{
     Moment,
     bars::{BarAges, BarPrice, BarsQuery, Interval},
@@ -37,11 +37,34 @@ fn bars_of_a_quiet_symbol_expire_by_their_own_ages() {
 
         for (quiet_days, expected) in [(0, [3, 5, 5]), (3, [0, 5, 5]), (363, [0, 3, 5]), (366, [0, 0, 5])] {
             let unowned_at = Some(FIRST_DAY_US + days_us(1_000 + quiet_days));
-            let lifetime = Lifetime { days: read(Interval::Day).await, end: None, unowned_at };
-            expire(&*disk, BarPrice::Trade, &symbol, &lifetime, &ages).await.unwrap();
+            let lifetime = Lifetime { symbol: symbol.clone(), days: read(Interval::Day).await, end: None, unowned_at };
+            expire(&*disk, BarPrice::Trade, &[lifetime], &ages, |_| false).await.unwrap();
 
             let left = [read(Interval::Second).await, read(Interval::Minute).await, read(Interval::Day).await];
             assert_eq!(left.map(|bars| bars.len()), expected, "after {quiet_days} quiet days");
         }
+    });
+}
+
+#[test]
+fn usual_search_finds_only_the_symbols_with_new_bars() {
+    World::run(0, async |world| {
+        let disks = Arc::new(BarDisks::new(Storage::Folders));
+        world.bar_disks = Some(Arc::clone(&disks));
+        world.start("a");
+        world.wait_until_ready().await;
+
+        let both: Vec<_> = symbols().take(2).collect();
+        let mut saved = SavedSymbols::new(BarPrice::Trade);
+        for (id, traded) in [(1_u8, &both[..]), (2, &[]), (3, &both[1..])] {
+            let ts = FIRST_DAY_US + i64::from(id) * Interval::Hour.micros();
+            let records = traded.iter().map(|symbol| record(symbol.clone(), id.into(), ts));
+            world.node("a").unwrap().market.ingest(Vec::from_iter(records).into()).await;
+            world.advance(5_000..5_001).await;
+
+            let found = saved.search(&*disks.of("a"), Search::ChangedRows).await.unwrap();
+            assert_eq!(found, traded.iter().cloned().collect());
+        }
+        assert_eq!(saved.search(&*disks.of("a"), Search::NewestRows).await.unwrap().len(), 2);
     });
 }

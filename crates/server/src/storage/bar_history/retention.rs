@@ -2,7 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use tickwire_history::{Lifetime, Search, expire, keys::PRICES, saved_symbols};
+use tickwire_history::{Lifetime, SavedSymbols, Search, expire, keys::PRICES};
 use tickwire_market::{
     Moment, Symbol,
     bars::{BarPrice, BarsQuery, Interval},
@@ -14,10 +14,34 @@ use tokio_util::sync::CancellationToken;
 use super::BarArchive;
 use crate::{storage::persistence::compact_if_mostly_free, topics::quotes::wire::ReadBars};
 
-/// One of so many rounds reads the whole embedded store, and the days of all stores, which is usually once a day.
+/// One of so many rounds is a [full one](Round::Full), which is usually once a day.
 const ROUNDS_PER_FULL_SEARCH: u64 = 24;
 
+/// So many symbols share their reads and commits.
+const BATCH_SYMBOLS: usize = 64;
+
 const PAUSE_MIN: Duration = Duration::from_secs(1);
+
+/// What a round looks at.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Round {
+    /// The symbols that the node knows. Just after its start, it may not know all owners.
+    First,
+    /// All symbols in the store, with the days of all stores.
+    Full,
+    /// The symbols with new bars, so that silent ones cost nothing.
+    Usual,
+}
+
+impl Round {
+    fn with_number(number: u64) -> Self {
+        match number {
+            0 => Self::First,
+            _ if number % ROUNDS_PER_FULL_SEARCH == 1 => Self::Full,
+            _ => Self::Usual,
+        }
+    }
+}
 
 impl BarArchive {
     /// Removes old bars and gives their space back, until cancelled.
@@ -30,8 +54,9 @@ impl BarArchive {
             self.persistence.saved().await;
             self.quotes.acquisition.own_rows_read().await;
 
-            for round in 0.. {
-                if let Err(error) = self.expire_once(round).await {
+            let mut saved = PRICES.map(SavedSymbols::new);
+            for round in (0..).map(Round::with_number) {
+                if let Err(error) = self.expire_once(round, &mut saved).await {
                     tracing::warn!(%error, "old bars could not be removed; trying again later");
                 }
                 sleep(self.persistence.expiry_interval().max(PAUSE_MIN)).await;
@@ -40,25 +65,36 @@ impl BarArchive {
         cancel.run_until_cancelled(rounds).await;
     }
 
-    async fn expire_once(&self, round: u64) -> Result<(), StoreError> {
+    async fn expire_once(&self, round: Round, saved: &mut [SavedSymbols; 2]) -> Result<(), StoreError> {
         let store = self.persistence.loaded_store()?;
         let market = &self.quotes.market;
         let is_shared = self.persistence.is_shared();
-        let search =
-            if !is_shared && round % ROUNDS_PER_FULL_SEARCH == 1 { Search::AllRows } else { Search::NewestRows };
-
-        // The nodes of a shared store divide the work. A node that has just started may not know all owners.
-        let is_due = |symbol: &Symbol| {
-            (!is_shared || market.owner_elsewhere(symbol).is_none()) && (round > 0 || market.is_known(symbol))
+        let search = match round {
+            Round::Full if !is_shared => Search::AllRows,
+            Round::Full | Round::First => Search::NewestRows,
+            Round::Usual => Search::ChangedRows,
         };
-        for price in PRICES {
-            for symbol in saved_symbols(&*store, price, search).await?.into_iter().filter(is_due) {
+
+        // The nodes of a shared store divide the work.
+        let is_due = |symbol: &Symbol| {
+            (!is_shared || market.owner_elsewhere(symbol).is_none())
+                && (round != Round::First || market.is_known(symbol))
+        };
+        let is_deleted = |symbol: &Symbol| market.deleted_us(symbol).is_some();
+
+        for (price, saved) in PRICES.into_iter().zip(saved) {
+            for symbols in Vec::from_iter(saved.search(&*store, search).await?).chunks(BATCH_SYMBOLS) {
                 let began = Instant::now();
-                if let Some(lifetime) = self.lifetime(&symbol, price, round).await
-                    && market.deleted_us(&symbol).is_none()
-                {
-                    expire(&*store, price, &symbol, &lifetime, &self.ages).await?;
+                let mut series = Vec::new();
+                for symbol in symbols {
+                    if is_due(symbol) {
+                        series.extend(self.lifetime(symbol, price, round).await);
+                        tokio::task::yield_now().await;
+                    }
                 }
+                series.retain(|lifetime| !is_deleted(&lifetime.symbol));
+                expire(&*store, price, &series, &self.ages, is_deleted).await?;
+
                 // Clients get at least half of the time of the store.
                 sleep(began.elapsed().min(PAUSE_MIN)).await;
             }
@@ -68,7 +104,7 @@ impl BarArchive {
     }
 
     /// `None` if the owner does not answer. Days that are missing only make bars stay longer.
-    async fn lifetime(&self, symbol: &Symbol, price: BarPrice, round: u64) -> Option<Lifetime> {
+    async fn lifetime(&self, symbol: &Symbol, price: BarPrice, round: Round) -> Option<Lifetime> {
         let newest = |interval, limit| BarsQuery { interval, from: None, to: None, limit };
         let longest_age = self.ages.iter().flatten().max()?;
         let days = usize::try_from(longest_age.as_secs() / Duration::from_hours(24).as_secs() + 2).ok()?;
@@ -77,11 +113,12 @@ impl BarArchive {
         let seconds = recent(newest(Interval::Second, 1)).await.ok()?.prices.bars;
 
         // The days in memory are enough for the short bars, which take most of the space.
-        let days = match seconds.is_empty() || round % ROUNDS_PER_FULL_SEARCH <= 1 {
+        let days = match seconds.is_empty() || round == Round::Full {
             true => self.live_history(symbol, newest(Interval::Day, days), Some(price)).await.ok()?.bars,
             false => recent(newest(Interval::Day, days)).await.ok()?.bars().collect(),
         };
         Some(Lifetime {
+            symbol: symbol.clone(),
             days,
             end: seconds.last().map(|bar| bar.start.saturating_add(Interval::Second.micros())),
             unowned_at: (!self.quotes.market.is_known(symbol)).then(|| Moment::now().unix_us),
