@@ -6,7 +6,7 @@ use crate::{markdown, sources};
 
 /// The file of each back end that says which format it writes.
 const BACK_ENDS: [(&str, &str); 3] = [
-    ("embedded", "crates/core/store/src/embedded/engine.rs"),
+    ("embedded", "crates/core/store/src/embedded/versions.rs"),
     ("postgres", "crates/core/store/src/postgres/table.rs"),
     ("redis", "crates/core/store/src/redis/session.rs"),
 ];

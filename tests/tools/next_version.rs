@@ -3,7 +3,7 @@
 //! Before it starts, it extends the schema of its store and raises the format. It saves values with a field that this version does not know. Programs
 //! that know format 1 can still read the data.
 //!
-//! With `--set next.oldest_reader=3`, it only says in the data that they cannot. 1 takes that back.
+//! With `--set next.oldest_reader=4`, it only says in the data that they cannot. 1 takes that back.
 #![allow(clippy::unwrap_used, clippy::panic, reason = "a test fails by panicking")]
 
 use std::path::Path;
@@ -30,8 +30,8 @@ struct Versions {
 async fn main() {
     let mut sets: Vec<_> = std::env::args().skip(1).filter(|argument| argument.contains('=')).collect();
     let only = sets.extract_if(.., |set| set.starts_with("next.oldest_reader=")).next();
-    let needs_next = only.as_ref().is_some_and(|set| set.ends_with("=3"));
-    let (oldest_reader, oldest_version) = if needs_next { (3, "99.0.0") } else { (1, "0.3.0") };
+    let needs_next = only.as_ref().is_some_and(|set| set.ends_with("=4"));
+    let (oldest_reader, oldest_version) = if needs_next { (4, "99.0.0") } else { (1, "0.3.0") };
     let versions = Versions { oldest_reader, oldest_version };
     let config = Config::load(Sources { sets: sets.clone(), ..Sources::default() }).unwrap();
     if only.is_none() {
@@ -70,7 +70,7 @@ fn extend_file(file: &Path, Versions { oldest_reader, oldest_version }: Versions
         .unwrap()
         .insert(&b"a"[..], 7)
         .unwrap();
-    transaction.open_table(numbers).unwrap().insert("format", 3).unwrap();
+    transaction.open_table(numbers).unwrap().insert("format", 4).unwrap();
     transaction.open_table(numbers).unwrap().insert("oldest_reader", oldest_reader).unwrap();
     transaction.open_table(texts).unwrap().insert("oldest_version", oldest_version).unwrap();
     transaction.commit().unwrap();
@@ -80,7 +80,7 @@ async fn extend_table(url: &str, Versions { oldest_reader, oldest_version }: Ver
     let (client, connection) = tokio_postgres::connect(url, NoTls).await.unwrap();
     let extend = format!(
         "ALTER TABLE tickwire_state ADD COLUMN IF NOT EXISTS new_column text NOT NULL DEFAULT current_user;
-        COMMENT ON TABLE tickwire_state IS 'Tickwire state, format=3 oldest_reader={oldest_reader} oldest_version={oldest_version}'"
+        COMMENT ON TABLE tickwire_state IS 'Tickwire state, format=4 oldest_reader={oldest_reader} oldest_version={oldest_version}'"
     );
     tokio::select! {
         extended = client.batch_execute(&extend) => extended.unwrap(),
@@ -94,7 +94,7 @@ async fn extend_keys(url: &str, Versions { oldest_reader, oldest_version }: Vers
     let mut commands = redis::pipe();
     commands.atomic().set("{tickwire}:new key", 7).hset_multiple(
         "{tickwire}:format",
-        &[("format", "3"), ("oldest_reader", &oldest_reader.to_string()), ("oldest_version", oldest_version)],
+        &[("format", "4"), ("oldest_reader", &oldest_reader.to_string()), ("oldest_version", oldest_version)],
     );
     commands.exec_async(&mut server).await.unwrap();
 }

@@ -6,7 +6,9 @@ import { setTimeout as sleep } from "node:timers/promises";
 import {
   fileWith, formCluster, freePorts, get, metric, operate, readiness, restartAll, same, startNode, startNodes, tickwire, until,
 } from "../../support/js/harness.mjs";
+import { Random } from "../../support/js/random.mjs";
 import { fill, smallDisk } from "../../support/js/small-disk.mjs";
+import { blockRanges } from "../history/store-file.mjs";
 
 const DAY = 86_400;
 const FIRST = 20_000 * DAY;
@@ -86,23 +88,25 @@ describe("saved bars", { concurrency: 2 }, () => {
     const node = await startNode(t, store);
     await formCluster([node]);
     const read = (limit) => get(node, `/v1/bars/A?interval=1m&price=trade&limit=${limit}`);
+    // Regular prices would shrink to a single page.
+    const random = new Random("1");
+    const price = () => ({ last: 1 + random.below(1e6), last_size: 1 + random.below(1e4) });
     for (const part of range(0, 6)) {
-      const trade = (minute) => ({ symbol: "A", trade: minute, last: 100 + (minute * minute) % 31, last_size: 1, ts: FIRST + 60 * minute });
+      const trade = (minute) => ({ symbol: "A", trade: minute, ...price(), ts: FIRST + 60 * minute });
       await node.publish(...range(500 * part, 500 * (part + 1)).map(trade));
     }
     await same("all minutes", async () => (await read(3000)).bars.length, 3000, [node]);
     const closes = new Map((await read(3000)).bars.map(({ start, close }) => [start, close]));
-    const rows = await until("all hours are archived", async () => {
+    await until("all hours are archived", async () => {
       const lines = (await operate(node, "store", "export", "--saved-only")).stdout.split("\n");
       const hours = lines.filter((line) => line.includes('"trades/A m '));
-      return hours.length === 50 && hours;
+      return hours.length === 50;
     }, [node]);
     await node.down();
 
     const file = `${node.data}/state/state.redb`;
     const content = readFileSync(file);
-    const value = Buffer.from(JSON.parse(rows[35]).value, "base64");
-    for (let at; (at = content.indexOf(value)) >= 0;) content[at + 90] ^= 16;
+    content[blockRanges(content, "trades/A m ").at(-3).start + 90] ^= 16;
     writeFileSync(file, content);
 
     const rescue = await tickwire(["store", "export", "--offline", "-c", fileWith("store.toml", store(node.data))]);

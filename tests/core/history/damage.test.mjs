@@ -3,6 +3,7 @@
 // depends on when the node saves, so a failure keeps its damaged data directory.
 import assert from "node:assert/strict";
 import { spawnSync } from "node:child_process";
+import { randomBytes } from "node:crypto";
 import { cpSync, mkdtempSync, readFileSync, readdirSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -65,7 +66,7 @@ function failsCheck(node) {
 
 /** Adds rows that stand for the bars of other symbols. */
 function addFiller(node) {
-  const value = Buffer.alloc(530_000).toString("base64");
+  const value = randomBytes(530_000).toString("base64");
   const line = (_, index) => `${JSON.stringify({ key: FILLER_PREFIX + index, stamp: "1.0.0.0", value })}\n`;
   const file = join(temporaryFolder(), "filler.jsonl");
   writeFileSync(file, Array.from({ length: 270 }, line).join(""));

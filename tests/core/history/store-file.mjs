@@ -4,27 +4,38 @@ const BLOCK_BYTES = 4096;
 const BRANCH = 2;
 const JOURNAL_KEY_BYTES = 12;
 
-/**
- * The ranges `{ start, end }` of each part in the last commit, without the entries whose keys have `skippedPrefix`.
- * The file must fit into one region of redb.
- */
-export function liveRanges(file, skippedPrefix) {
+/** The catalog of the last commit, and a function that walks a table. The file must fit into one region of redb. */
+function readCatalog(file) {
   const commit = file[9] & 1 ? 192 : 64;
   const catalog = readTree(file, commit + 8);
-  const rootOf = (table) => {
+  const readTable = (table, keyBytes) => {
     const position = catalog.keys.findIndex(({ start, end }) => file.toString("utf8", start, end) === table);
-    return catalog.values[position].start + 10;
+    return readTree(file, catalog.values[position].start + 10, keyBytes);
   };
+  return { catalog, readTable };
+}
 
-  const entries = readTree(file, rootOf("entries"));
-  const journal = readTree(file, rootOf("journal"), JOURNAL_KEY_BYTES);
-  const isKept = entries.keys.map(({ start, end }) => !file.toString("utf8", start, end).startsWith(skippedPrefix));
+const hasPrefix = (file, { start, end }, prefix) => file.toString("utf8", start, end).startsWith(prefix);
+
+/** The ranges `{ start, end }` of each part in the last commit, without the blocks whose keys have `skippedPrefix`. */
+export function liveRanges(file, skippedPrefix) {
+  const { catalog, readTable } = readCatalog(file);
+  const blocks = readTable("blocks");
+  const journal = readTable("journal", JOURNAL_KEY_BYTES);
+
+  const isKept = blocks.keys.map((key) => !hasPrefix(file, key, skippedPrefix));
   return {
-    value: entries.values.filter((_, index) => isKept[index]),
-    key: entries.keys.filter((_, index) => isKept[index]),
-    index: [...entries.branches, ...journal.branches, ...catalog.keys, ...catalog.values],
+    value: blocks.values.filter((_, index) => isKept[index]),
+    key: blocks.keys.filter((_, index) => isKept[index]),
+    index: [...blocks.branches, ...journal.branches, ...catalog.keys, ...catalog.values],
     journal: [...journal.keys, ...journal.values],
   };
+}
+
+/** The ranges of the compressed blocks whose first keys have a prefix, in the order of these keys. */
+export function blockRanges(file, prefix) {
+  const { keys, values } = readCatalog(file).readTable("blocks");
+  return values.filter((_, index) => hasPrefix(file, keys[index], prefix));
 }
 
 /** Walks the tree whose page number is at the offset `link`. Without `keyBytes`, its keys differ in length. */

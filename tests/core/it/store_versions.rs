@@ -127,7 +127,7 @@ async fn upgrade_and_go_back(nodes: usize, store: &[String], place: StoreConfig)
         // The store keeps its newer format when the older version returns.
         let saved = tickwire_store::open(place.clone()).await.unwrap();
         let status = saved.status().await.unwrap();
-        assert_eq!((status.format, &*status.oldest_version), (3, "0.3.0"));
+        assert_eq!((status.format, &*status.oldest_version), (4, "0.3.0"));
         let values: Vec<_> = saved.scan(b"quote/").try_concat().await.unwrap();
         assert_eq!(values.iter().any(|entry| entry.value.ends_with(NEW_FIELD)), is_next);
         drop(saved);
@@ -170,13 +170,13 @@ async fn refuse_newer_data(store: &[String], known: u32) {
     let mut upgrade = Upgrade::start(1, store).await;
     upgrade.quote_once(0).await;
     upgrade.stop_all().await;
-    set_oldest_reader(store, 3).await;
+    set_oldest_reader(store, 4).await;
 
     upgrade.cluster.nodes[0].spawn();
     upgrade.cluster.ready(0).await;
     let node = &upgrade.cluster.nodes[0];
     let message = &format!(
-        "has format 3, which needs Tickwire 99.0.0 or newer. This version knows format {known}, and has changed nothing"
+        "has format 4, which needs Tickwire 99.0.0 or newer. This version knows format {known}, and has changed nothing"
     );
     let checks = reqwest::get(node.admin_url("/readyz?verbose")).await.unwrap().text().await.unwrap();
     assert!(checks.contains(message), "{checks}");
@@ -200,6 +200,7 @@ async fn version_without_a_journal_opens_a_folder_after_a_stop_and_refuses_it_af
     for program in [old.clone(), binary()] {
         upgrade.quote_once(0).await;
         upgrade.stop_all().await;
+        convert(folder.path(), 1).await;
         upgrade.cluster.nodes[0].program = program;
         upgrade.start_all().await;
     }
@@ -226,6 +227,46 @@ async fn version_without_a_journal_opens_a_folder_after_a_stop_and_refuses_it_af
     }
 }
 
+#[tokio::test]
+#[ignore = "needs version 0.6.0"]
+async fn version_without_compression_opens_a_folder_only_in_the_plain_format() {
+    let folder = tempfile::tempdir().unwrap();
+    let old = named("0.6.0").program;
+    let mut upgrade = Upgrade::start(1, &folder_settings(folder.path())).await;
+    upgrade.quote_once(0).await;
+    upgrade.stop_all().await;
+
+    let node = &mut upgrade.cluster.nodes[0];
+    node.program.clone_from(&old);
+    node.spawn();
+    node.ready().await;
+    let message = "has format 3, which needs Tickwire 0.7.0 or newer";
+    assert!(node.errors().iter().any(|line| line.contains(message)), "{}", node.log_tail());
+    node.kill().await;
+
+    // The new version leaves a plain file plain, so the old one can return without a further step.
+    convert(folder.path(), 1).await;
+    for program in [old.clone(), binary(), old] {
+        upgrade.cluster.nodes[0].program = program;
+        upgrade.start_all().await;
+        upgrade.quote_once(0).await;
+        upgrade.stop_all().await;
+    }
+
+    convert(folder.path(), 3).await;
+    upgrade.cluster.nodes[0].program = binary();
+    upgrade.start_all().await;
+}
+
+async fn convert(folder: &Path, format: u32) {
+    let [kind, path] = &folder_settings(folder);
+    let mut command = tickwire_tests::command(binary());
+    command.args(["store", "compact", "--format", &format.to_string(), "--set", kind, "--set", path]);
+
+    let output = command.output().await.unwrap();
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+}
+
 async fn set_oldest_reader(store: &[String], format: u32) {
     let set = format!("next.oldest_reader={format}");
     let mut command = tickwire_tests::command(next_version());
@@ -236,7 +277,7 @@ async fn set_oldest_reader(store: &[String], format: u32) {
 #[tokio::test]
 async fn newer_data_in_a_folder_is_refused_and_kept() {
     let folder = tempfile::tempdir().unwrap();
-    refuse_newer_data(&folder_settings(folder.path()), 2).await;
+    refuse_newer_data(&folder_settings(folder.path()), 3).await;
 }
 
 #[tokio::test]

@@ -1,5 +1,6 @@
 //! Keeps state in a file. The engine is redb.
 
+pub(crate) mod block;
 mod engine;
 mod folder;
 mod header;
@@ -12,6 +13,7 @@ mod row;
 mod salvage;
 #[cfg(test)]
 mod tests;
+mod tree;
 mod verified;
 mod versions;
 
@@ -35,13 +37,14 @@ use tokio::sync::Semaphore;
 use self::{
     engine::{Engine, Route},
     folder::{Folder, io_error},
+    tree::Layout,
 };
 use crate::{
     Change, Committed, EmbeddedConfig, Entry, Status, Store, StoreError, Warning,
     batch::Batch,
     blocking::{blocking, blocking_in_turn},
     pages::{self, KeyRange, PageRequest},
-    store::{ReadKeys, with_entries},
+    store::ReadKeys,
 };
 
 /// A file up to this size is verified when the process opens it, which takes about a millisecond for each MiB. Damage
@@ -96,10 +99,7 @@ impl Store for EmbeddedStore {
 
     fn read_keys(&self, keys: BTreeSet<Bytes>) -> BoxFuture<'_, Result<ReadKeys, StoreError>> {
         let file = Arc::clone(&self.file);
-        let read = move || {
-            let ranges: Vec<_> = keys.iter().map(KeyRange::only).collect();
-            Ok(with_entries(keys, file.run(|engine| engine.entries_in(&ranges))?))
-        };
+        let read = move || file.run(|engine| keys.iter().map(|key| Ok((key.clone(), engine.entry(key)?))).collect());
         blocking(read).boxed()
     }
 
@@ -126,6 +126,11 @@ impl Store for EmbeddedStore {
     fn compact(&self) -> BoxFuture<'_, Result<(), StoreError>> {
         let file = Arc::clone(&self.file);
         blocking(move || file.compact()).boxed()
+    }
+
+    fn convert(&self, format: u32) -> BoxFuture<'_, Result<(), StoreError>> {
+        let file = Arc::clone(&self.file);
+        blocking(move || file.convert(format)).boxed()
     }
 
     fn use_journal(&self, is_used: bool) -> BoxFuture<'_, Result<(), StoreError>> {
@@ -261,6 +266,15 @@ impl StateFile {
     fn compact(&self) -> Result<(), StoreError> {
         self.check_writable()?;
         self.exclusively(Engine::compact)
+    }
+
+    fn convert(&self, format: u32) -> Result<(), StoreError> {
+        let Some(layout) = Layout::ALL.into_iter().find(|layout| layout.versions().format == format) else {
+            return Err(StoreError::Config(format!("a store can be converted to format 1 or 3, but not to {format}")));
+        };
+
+        self.check_writable()?;
+        self.exclusively(|engine| engine.convert(layout))
     }
 
     /// Runs work that no other call may interrupt.

@@ -96,6 +96,12 @@ pub trait Store: Send + Sync + Debug {
     /// while it is on its way can come back.
     fn compact(&self) -> BoxFuture<'_, Result<(), StoreError>>;
 
+    /// Rewrites an embedded store in another format. Scans and commits wait until this has ended.
+    #[doc(hidden)]
+    fn convert(&self, _format: u32) -> BoxFuture<'_, Result<(), StoreError>> {
+        async { Err(StoreError::Config("only an embedded store has several formats".to_owned())) }.boxed()
+    }
+
     /// Turns the journal of an embedded store on or off. Turning it off folds it, so that older versions can open the file. Dropping the store does too.
     #[doc(hidden)]
     fn use_journal(&self, _is_used: bool) -> BoxFuture<'_, Result<(), StoreError>> {

@@ -313,4 +313,13 @@ impl StoredData {
     pub async fn compact(&self) -> Result<(), StoredDataError> {
         Ok(self.store.compact().await?)
     }
+
+    /// Rewrites an embedded store in another format.
+    ///
+    /// # Errors
+    /// If the store does not work, or has no such format.
+    #[doc(hidden)]
+    pub async fn convert(&self, format: u32) -> Result<(), StoredDataError> {
+        Ok(self.store.convert(format).await?)
+    }
 }

@@ -36,7 +36,7 @@ enum Command {
     /// Read every stored record, and count the damaged ones. An embedded store must not be in use
     Check(Direct),
     /// Compact an embedded store that no node uses, or move values to the databases where they belong
-    Compact(Direct),
+    Compact(Compact),
     Forget(Forget),
 }
 
@@ -56,11 +56,23 @@ struct Status {
 /// A store that the command opens itself.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:
-  tickwire store check -c tickwire.toml
-  tickwire store compact -c tickwire.toml")]
+  tickwire store check -c tickwire.toml")]
 struct Direct {
     #[command(flatten)]
     config: ConfigArgs,
+}
+
+#[derive(Debug, clap::Args)]
+#[command(after_help = "Examples:
+  tickwire store compact -c tickwire.toml
+  tickwire store compact -c tickwire.toml --format 3    compress the file of an earlier release
+  tickwire store compact -c tickwire.toml --format 1    before a rollback to 0.6.0")]
+struct Compact {
+    #[command(flatten)]
+    config: ConfigArgs,
+    /// Convert an embedded store: 3 is compressed, and 1 can be read by all releases
+    #[arg(long, value_name = "NUMBER")]
+    format: Option<u32>,
 }
 
 /// Remove a symbol from all nodes and their stores. Its next quote brings it back
@@ -99,7 +111,7 @@ pub async fn run(args: Args) -> Outcome {
         Command::Verify(verify) => backup::verify(verify),
         Command::Import(import) => backup::import(import).await,
         Command::Check(direct) => check(direct).await,
-        Command::Compact(direct) => compact(direct).await,
+        Command::Compact(args) => compact(args).await,
         Command::Forget(forget) => remove(forget).await,
     }
 }
@@ -202,11 +214,15 @@ async fn check(Direct { config }: Direct) -> Outcome {
     if findings.is_empty() { Ok(()) } else { Err(Failure::Reported) }
 }
 
-async fn compact(Direct { config }: Direct) -> Outcome {
+async fn compact(Compact { config, format }: Compact) -> Outcome {
     let data = open(config).await?;
     let size =
         async || Ok::<_, Failure>(data.status().await?["file_bytes"].as_f64().unwrap_or_default() / f64::from(1 << 20));
     let before = size().await?;
+
+    if let Some(format) = format {
+        data.convert(format).await?;
+    }
     data.compact().await?;
     output::print(format!("{before:.1} MiB before, {:.1} MiB now\n", size().await?))
 }

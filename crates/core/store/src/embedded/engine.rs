@@ -4,7 +4,6 @@
 //! into the tree step by step. Each commit is one transaction of redb, including its step.
 
 use std::{
-    borrow::Cow,
     fs::File,
     io,
     sync::{Arc, atomic::AtomicBool},
@@ -13,8 +12,8 @@ use std::{
 use bytes::{Buf as _, Bytes};
 use parking_lot::{RwLock, RwLockUpgradableReadGuard};
 use redb::{
-    Builder, CompactionMode, Database, ReadableDatabase, ReadableTable, ReadableTableMetadata, StorageBackend, Table,
-    TableDefinition, TableError, WriteTransaction, backends::FileBackend,
+    Builder, CompactionMode, Database, ReadTransaction, ReadableDatabase, ReadableTable, ReadableTableMetadata,
+    StorageBackend, TableDefinition, TableError, WriteTransaction, backends::FileBackend,
 };
 
 use super::{
@@ -23,18 +22,16 @@ use super::{
     read_only::ReadOnlyFile,
     reader::FileReader,
     row::{Effect, Row, Size},
+    tree::{Layout, Tree, WritableTree, Write, stamp_and_length},
     verified::VerifiedFile,
-    versions::{CURRENT, FOLDED, PLAIN},
+    versions::{CURRENT, FOLDED, WRITTEN, with_journal},
 };
 use crate::{
     Committed, EmbeddedConfig, Entry, StoreStamp,
     batch::Batch,
     format::FormatVersions,
-    pages::{BYTES_MAX, KeyRange, PageRequest},
+    pages::{BYTES_MAX, KeyRange, Order, PageRequest},
 };
-
-/// The tree: keys, and their values behind the encoded stamps.
-pub(super) const ENTRIES: TableDefinition<'_, &[u8], &[u8]> = TableDefinition::new("entries");
 
 /// The pieces of the journal, by the number of their row and their position in it.
 pub(super) const JOURNAL: TableDefinition<'_, (u64, u32), &[u8]> = TableDefinition::new("journal");
@@ -42,12 +39,14 @@ pub(super) const JOURNAL: TableDefinition<'_, (u64, u32), &[u8]> = TableDefiniti
 /// A piece fills a page of 16 KiB. A whole row would waste up to half of its page, because redb rounds sizes up to powers of two.
 const PIECE_BYTES: usize = (16 << 10) - 64;
 
-/// The number of bytes in all entries, unless the journal has a newer one. Counting them would read the whole file.
+/// The [`Size`] of the store, unless the journal has a newer one. Counting it would read the whole file.
 const SIZE: TableDefinition<'_, &str, u64> = TableDefinition::new("size");
+const SIZE_BYTES: &str = "entries";
+/// Only a packed file has this key. The table of a plain one knows its length.
+const SIZE_COUNT: &str = "count";
 
-/// The format that this program writes. Raise it with every change of the tables or of their contents.
-pub(super) const WRITTEN: FormatVersions =
-    FormatVersions { format: 2, oldest_reader: 2, oldest_version: Cow::Borrowed("0.6.0") };
+/// So many bytes of entries are converted at a time.
+const CONVERTED_BYTES: usize = 4 << 20;
 
 /// The newest version of redb's own format that this version of redb can read.
 pub(super) const ENGINE_FORMAT: u32 = 3;
@@ -55,8 +54,6 @@ pub(super) const ENGINE_FORMAT: u32 = 3;
 /// From this much data on, each commit also saves redb's map of free pages, so that a start after a crash need not read the whole file. That costs
 /// several pages and a second sync. A smaller file is read anyway, to verify it.
 const QUICK_REPAIR_BYTES_MIN: u64 = super::VERIFIED_BYTES_MAX / 2;
-
-type Tree<'a> = Table<'a, &'static [u8], &'static [u8]>;
 
 /// Where a commit writes its changes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -73,6 +70,7 @@ pub(super) struct Engine {
     database: Database,
     /// The file below the database. `None` on the model disk of a test.
     file: Option<File>,
+    layout: Layout,
     /// A commit holds the upgradable lock, so scans continue while it waits for the disk.
     journal: RwLock<Journal>,
     pub(super) versions_at_open: FormatVersions,
@@ -82,13 +80,13 @@ pub(super) struct Engine {
 
 impl Engine {
     /// Writes an empty store into an empty file.
-    pub(super) fn create(file: File) -> Result<(), redb::Error> {
+    pub(super) fn create(file: File, layout: Layout) -> Result<(), redb::Error> {
         let database = Builder::new().create_with_backend(FileBackend::new(file))?;
         let mut transaction = database.begin_write()?;
         transaction.set_quick_repair(true);
-        transaction.open_table(ENTRIES)?;
-        transaction.open_table(SIZE)?.insert("entries", 0)?;
-        CURRENT.write(&transaction, &PLAIN)?;
+        WritableTree::open(&transaction, layout)?;
+        write_size(&transaction, layout, Size::default())?;
+        CURRENT.write(&transaction, &layout.versions())?;
         transaction.commit()?;
         Ok(database.close()?)
     }
@@ -120,8 +118,15 @@ impl Engine {
     pub(super) fn load(database: Database, limits: Limits) -> Result<Self, redb::Error> {
         let versions = CURRENT.read(&database.begin_read()?)?;
         let journal = RwLock::new(Journal::new(limits, Size::default()));
-        let mut engine =
-            Self { database, file: None, journal, folded_versions: versions.clone(), versions_at_open: versions };
+        let mut engine = Self {
+            database,
+            file: None,
+            layout: Layout::Plain,
+            journal,
+            folded_versions: versions.clone(),
+            versions_at_open: versions,
+        };
+
         // The caller refuses a newer format, whose tables must not be mistaken for damage.
         if engine.versions_at_open.oldest_reader <= WRITTEN.format {
             engine.replay()?;
@@ -131,9 +136,10 @@ impl Engine {
 
     fn replay(&mut self) -> Result<(), redb::Error> {
         let transaction = self.database.begin_read()?;
-        let bytes = transaction.open_table(SIZE)?.get("entries")?.map_or(0, |bytes| bytes.value());
+        self.layout = Layout::of(&transaction)?;
         let journal = self.journal.get_mut();
-        journal.clear(Size { entries: transaction.open_table(ENTRIES)?.len()?, bytes });
+        journal.clear(read_size(&transaction, self.layout)?);
+
         let rows = match transaction.open_table(JOURNAL) {
             Err(TableError::TableDoesNotExist(_)) => return Ok(()),
             rows => rows?,
@@ -151,6 +157,15 @@ impl Engine {
             journal.apply(number, row, compressed.len());
         }
         Ok(())
+    }
+
+    /// The entry of one key. If the journal knows it, no block is unpacked.
+    pub(super) fn entry(&self, key: &Bytes) -> Result<Option<Entry>, redb::Error> {
+        let unfolded = self.journal.read().get(key).map(|unfolded| unfolded.stored.clone());
+        match unfolded {
+            Some(stored) => stored.map(|stored| as_entry(key.clone(), stored)).transpose(),
+            None => Ok(self.page(&PageRequest::ascending(KeyRange::only(key)))?.pop()),
+        }
     }
 
     /// All entries of some ranges.
@@ -174,29 +189,25 @@ impl Engine {
         let mut unfolded = journal.page(request).into_iter().peekable();
         drop(journal);
 
-        let tree = transaction.open_table(ENTRIES)?;
-        let mut folded = tree.range(range.bounds())?;
-        let mut next_folded = order.next(&mut folded).transpose()?;
+        let tree = Tree::read(&transaction, self.layout)?;
+        let mut folded = tree.entries(range, *order)?;
+        let mut next_folded = folded.try_next()?;
 
         let mut page = Vec::new();
         let mut bytes = 0;
         while page.len() < *entries_max && bytes < BYTES_MAX {
-            let in_tree = next_folded.as_ref().map(|(key, stored)| (key.value(), stored.value()));
-            let comes_first = |key: &Bytes| in_tree.is_none_or(|(other, _)| order.compare(key, other).is_le());
-            let in_journal = unfolded.next_if(|(key, _)| comes_first(key));
-            let (key, stored) = match (in_journal, in_tree) {
-                (Some(change), _) => change,
-                (None, Some((key, stored))) => (Bytes::copy_from_slice(key), Some(Bytes::copy_from_slice(stored))),
-                (None, None) => break,
-            };
-            if in_tree.is_some_and(|(other, _)| key == other) {
-                next_folded = order.next(&mut folded).transpose()?;
+            let is_next = |key: &Bytes| next_folded.as_ref().is_none_or(|(other, _)| order.compare(key, other).is_le());
+            let in_journal = unfolded.next_if(|(key, _)| is_next(key));
+            let in_tree = next_folded.take_if(|(key, _)| in_journal.as_ref().is_none_or(|(other, _)| key == other));
+            if in_tree.is_some() {
+                next_folded = folded.try_next()?;
             }
-            if let Some(mut value) = stored {
-                let (stamp, _) = stamp_and_length(&value)?;
-                value.advance(StoreStamp::LEN);
-                bytes += value.len();
-                page.push(Entry { key, stamp, value });
+
+            let Some((key, stored)) = in_journal.or(in_tree.map(|(key, stored)| (key, Some(stored)))) else { break };
+            if let Some(stored) = stored {
+                let entry = as_entry(key, stored)?;
+                bytes += entry.value.len();
+                page.push(entry);
             }
         }
         Ok(page)
@@ -206,12 +217,12 @@ impl Engine {
         let journal = self.journal.upgradable_read();
         let mut transaction = self.database.begin_write()?;
         transaction.set_quick_repair(journal.size.bytes >= QUICK_REPAIR_BYTES_MIN);
-        let mut tree = transaction.open_table(ENTRIES)?;
+        let mut tree = WritableTree::open(&transaction, self.layout)?;
         let is_folding = journal.has_rows() && (route == Route::Tree || journal.is_fold_due());
         // The step comes first, because it must not overwrite changes of the batch.
         let fold = is_folding.then(|| fold_step(&journal, &mut tree)).transpose()?;
         // `resolve` reads the same keys, and reports any error.
-        let is_in_tree = |key: &[u8]| tree.get(key).is_ok_and(|stored| stored.is_some());
+        let is_in_tree = |key: &[u8]| tree.head(key).is_ok_and(|head| head.is_some());
         let route = if journal.has_room_for(batch, is_in_tree) { route } else { Route::Tree };
         let (row, stored) = resolve(batch, route, &journal, &mut tree)?;
         drop(tree);
@@ -258,8 +269,7 @@ impl Engine {
     ) -> Result<usize, redb::Error> {
         if !journal.has_rows() {
             FOLDED.write(transaction, &self.folded_versions)?;
-            let format = WRITTEN.format.max(self.folded_versions.format);
-            CURRENT.write(transaction, &FormatVersions { format, ..WRITTEN })?;
+            CURRENT.write(transaction, &with_journal(&self.folded_versions))?;
         }
         let mut rows = transaction.open_table(JOURNAL)?;
         if let Some(finished) = fold.filter(|fold| fold.next_key.is_none()) {
@@ -276,8 +286,7 @@ impl Engine {
         if transaction.delete_table(JOURNAL)? {
             CURRENT.write(transaction, &self.folded_versions)?;
         }
-        transaction.open_table(SIZE)?.insert("entries", size.bytes)?;
-        Ok(())
+        write_size(transaction, self.layout, size)
     }
 
     /// Folds the whole journal. Other commits can run between the steps, but must not append.
@@ -317,13 +326,80 @@ impl Engine {
         self.database.compact(CompactionMode::Maximum)?;
         Ok(())
     }
+
+    /// Moves all entries to the table of another layout, in one transaction.
+    pub(super) fn convert(&mut self, layout: Layout) -> Result<(), redb::Error> {
+        self.fold()?;
+        if layout == self.layout {
+            return Ok(());
+        }
+
+        let mut transaction = self.database.begin_write()?;
+        transaction.set_quick_repair(true);
+        copy_entries(&WritableTree::open(&transaction, self.layout)?, &mut WritableTree::open(&transaction, layout)?)?;
+        transaction.delete_table(self.layout.table())?;
+        write_size(&transaction, layout, self.size())?;
+        CURRENT.write(&transaction, &layout.versions())?;
+        transaction.commit()?;
+
+        self.layout = layout;
+        self.folded_versions = layout.versions();
+        Ok(())
+    }
 }
 
-fn fold_step(journal: &Journal, tree: &mut Tree<'_>) -> Result<Fold, redb::Error> {
-    let step = journal.next_step();
-    for (key, unfolded) in step.entries {
-        write(tree, key, unfolded.stored.as_deref())?;
+fn as_entry(key: Bytes, mut stored: Bytes) -> Result<Entry, redb::Error> {
+    let (stamp, _) = stamp_and_length(&stored)?;
+    stored.advance(StoreStamp::LEN);
+    Ok(Entry { key, stamp, value: stored })
+}
+
+fn copy_entries(from: &WritableTree<'_>, to: &mut WritableTree<'_>) -> Result<(), redb::Error> {
+    let all = KeyRange::with_prefix(b"");
+    let mut entries = from.entries(&all, Order::Ascending)?;
+    loop {
+        let mut some = Vec::new();
+        let mut bytes = 0;
+        while bytes < CONVERTED_BYTES
+            && let Some((key, stored)) = entries.try_next()?
+        {
+            bytes += key.len() + stored.len();
+            some.push((key, stored));
+        }
+
+        if some.is_empty() {
+            return Ok(());
+        }
+        to.write(&as_writes(some.iter().map(|(key, stored)| (&**key, Some(stored)))))?;
     }
+}
+
+fn as_writes<'a>(changes: impl Iterator<Item = (&'a [u8], Option<&'a Bytes>)>) -> Vec<Write<'a>> {
+    changes.map(|(key, stored)| (key, stored.map(|stored| &**stored))).collect()
+}
+
+fn read_size(transaction: &ReadTransaction, layout: Layout) -> Result<Size, redb::Error> {
+    let size = transaction.open_table(SIZE)?;
+    let number = |key| Ok::<_, redb::Error>(size.get(key)?.map_or(0, |number| number.value()));
+    let entries = match layout {
+        Layout::Plain => transaction.open_table(layout.table())?.len()?,
+        Layout::Packed => number(SIZE_COUNT)?,
+    };
+    Ok(Size { entries, bytes: number(SIZE_BYTES)? })
+}
+
+fn write_size(transaction: &WriteTransaction, layout: Layout, size: Size) -> Result<(), redb::Error> {
+    let mut table = transaction.open_table(SIZE)?;
+    table.insert(SIZE_BYTES, size.bytes)?;
+    if layout == Layout::Packed {
+        table.insert(SIZE_COUNT, size.entries)?;
+    }
+    Ok(())
+}
+
+fn fold_step(journal: &Journal, tree: &mut WritableTree<'_>) -> Result<Fold, redb::Error> {
+    let step = journal.next_step();
+    tree.write(&as_writes(step.entries.iter().map(|(key, unfolded)| (*key, unfolded.stored.as_ref()))))?;
     Ok(step.fold)
 }
 
@@ -332,19 +408,20 @@ fn resolve<'a>(
     batch: &'a Batch,
     route: Route,
     journal: &Journal,
-    tree: &mut Tree<'_>,
+    tree: &mut WritableTree<'_>,
 ) -> Result<(Row<'a>, usize), redb::Error> {
     let mut size = journal.size;
     let mut effects = Vec::with_capacity(batch.changes.len());
+    let mut direct = Vec::new();
     let mut values = 0;
     for (key, change) in &batch.changes {
         let key = &**key;
         let unfolded = journal.get(key);
         let old = match unfolded {
-            Some(unfolded) => unfolded.stored.as_deref().map(stamp_and_length),
-            None => tree.get(key)?.map(|stored| stamp_and_length(stored.value())),
+            Some(unfolded) => unfolded.stored.as_deref().map(stamp_and_length).transpose()?,
+            None => tree.head(key)?,
         };
-        match old.transpose()? {
+        match old {
             Some((stamp, _)) if stamp > change.newest_replaced => continue,
             Some((_, length)) => {
                 size.entries = size.entries.saturating_sub(1);
@@ -362,27 +439,14 @@ fn resolve<'a>(
         match route {
             Route::Journal => effects.push((key, stored.map_or(Effect::Deleted, Effect::Put))),
             Route::Tree => {
-                write(tree, key, stored.as_deref())?;
+                direct.push((key, stored));
                 effects.extend(unfolded.map(|_| (key, Effect::InTree)));
             }
         }
     }
+
+    tree.write(&as_writes(direct.iter().map(|(key, stored)| (*key, stored.as_ref()))))?;
     Ok((Row { size, effects }, values))
-}
-
-fn write(tree: &mut Tree<'_>, key: &[u8], stored: Option<&[u8]>) -> Result<(), redb::Error> {
-    match stored {
-        Some(stored) => tree.insert(key, stored)?,
-        None => tree.remove(key)?,
-    };
-    Ok(())
-}
-
-/// The stamp of a stored value, and the length of both together.
-pub(super) fn stamp_and_length(stored: &[u8]) -> Result<(StoreStamp, usize), redb::Error> {
-    let stamp = stored.get(..StoreStamp::LEN).and_then(StoreStamp::from_bytes);
-    let stamp = stamp.ok_or_else(|| redb::Error::Corrupted("an entry is shorter than its stamp".to_owned()))?;
-    Ok((stamp, stored.len()))
 }
 
 /// The version of redb's own format, if only a newer redb can read it. The engine itself reports such a file as damaged.

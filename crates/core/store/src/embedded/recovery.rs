@@ -8,9 +8,11 @@ use std::{
 
 use super::{
     StateFile, caught,
-    engine::{ENGINE_FORMAT, Engine, WRITTEN, newer_engine_format},
+    engine::{ENGINE_FORMAT, Engine, newer_engine_format},
     folder::io_error,
     salvage::Salvage,
+    tree::Layout,
+    versions::WRITTEN,
 };
 use crate::StoreError;
 
@@ -49,7 +51,7 @@ impl StateFile {
         let path = &self.folder.file;
         let file = match self.config.is_read_only {
             true => File::open(path).map_err(|error| io_error(path, &error))?,
-            false => self.explained(|| self.folder.open_file(Engine::create))?,
+            false => self.explained(|| self.folder.open_file(|file| Engine::create(file, Layout::Packed)))?,
         };
         if let Some(format) = newer_engine_format(&file).map_err(|error| io_error(path, &error))? {
             let place = format!("{} (a file of redb)", path.display());
@@ -78,7 +80,9 @@ impl StateFile {
             // Without room for the copy, the store begins empty. The old entries can still be exported from the
             // damaged file, whereas new ones would be lost for good while the store waits for space.
             // If not even an empty store fits, the file stays, so that a later attempt can still rescue it.
-            Err(StoreError::Full { .. }) => self.explained(|| self.folder.write_successor(Engine::create))?,
+            Err(StoreError::Full { .. }) => {
+                self.explained(|| self.folder.write_successor(|empty| Engine::create(empty, salvage.layout()?)))?;
+            }
             result => result?,
         }
         self.folder.set_aside(SystemTime::now()).map_err(|error| io_error(path, &error))?;

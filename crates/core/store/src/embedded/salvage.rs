@@ -9,13 +9,14 @@ use bytes::Bytes;
 use redb::{Builder, TableHandle, backends::FileBackend};
 
 use super::{
-    engine::{ENTRIES, Engine, JOURNAL, Route, WRITTEN, stamp_and_length},
+    engine::{Engine, JOURNAL, Route},
     header::Commit,
     journal::Limits,
     page::{Link, array_at},
     reader::FileReader,
     row::{Effect, Row},
-    versions::{CURRENT, META},
+    tree::{Layout, stamp_and_length},
+    versions::{CURRENT, META, WRITTEN},
 };
 use crate::{
     StoreStamp,
@@ -62,19 +63,34 @@ impl<'a> Salvage<'a> {
 
     /// The format of the file, if this version would misread it.
     pub(super) fn newer_format(&self) -> Result<Option<u32>, redb::Error> {
-        let mut numbers = BTreeMap::new();
+        let is_newer = self.version(CURRENT.oldest_reader)? > Some(WRITTEN.format);
+        if is_newer { self.version(CURRENT.format) } else { Ok(None) }
+    }
+
+    fn version(&self, key: &str) -> Result<Option<u32>, redb::Error> {
+        let mut version = None;
         self.reader.visit_intact(self.root(&META), &mut |name, number| {
-            numbers.extend(array_at(number, 0).map(|number| (name.to_vec(), u32::from_le_bytes(number))));
+            if name == key.as_bytes() {
+                version = array_at(number, 0).map(u32::from_le_bytes);
+            }
             Ok(())
         })?;
+        Ok(version)
+    }
 
-        let number = |name: &str| numbers.get(name.as_bytes()).copied();
-        Ok(if number(CURRENT.oldest_reader) > Some(WRITTEN.format) { number(CURRENT.format) } else { None })
+    /// The successor keeps it, so that damage does not prevent a rollback.
+    pub(super) fn layout(&self) -> Result<Layout, redb::Error> {
+        if let Some(layout) = Layout::ALL.into_iter().find(|layout| self.root(&layout.table()).is_some()) {
+            return Ok(layout);
+        }
+        let is_old = self.version(CURRENT.oldest_reader)?.is_some_and(|format| format < WRITTEN.format);
+        Ok(if is_old { Layout::Plain } else { Layout::Packed })
     }
 
     /// Writes a store without a journal into an empty file.
     pub(super) fn copy_to(&self, file: File) -> Result<(), redb::Error> {
-        Engine::create(file.try_clone()?)?;
+        let layout = self.layout()?;
+        Engine::create(file.try_clone()?, layout)?;
         let database = Builder::new().set_cache_size(BATCH_BYTES).create_with_backend(FileBackend::new(file))?;
         let engine = Engine::load(database, Limits::DEFAULT)?;
 
@@ -93,8 +109,11 @@ impl<'a> Salvage<'a> {
         };
 
         let unfolded = self.replay_journal()?;
-        self.reader.visit_intact(self.root(&ENTRIES), &mut |key, stored| {
-            if unfolded.contains_key(key) { Ok(()) } else { copy(key, stored) }
+        self.reader.visit_intact(self.root(&layout.table()), &mut |key, value| {
+            layout.visit(
+                (key, value),
+                |(key, stored)| if unfolded.contains_key(key) { Ok(()) } else { copy(key, stored) },
+            )
         })?;
         for (key, effect) in &unfolded {
             if let Effect::Put(stored) = effect {

@@ -10,6 +10,7 @@ use super::{
     engine::{Engine, Route},
     journal::Limits,
     row::{Effect, Row, Size},
+    tree::Layout,
 };
 use crate::{Change, Entry, KeyRange, StoreStamp, batch::Batch};
 
@@ -31,9 +32,9 @@ impl Disk {
         Self(Arc::new(Mutex::new(DiskState { content, writes_left: usize::MAX, written_bytes: 0 })))
     }
 
-    fn new() -> Self {
+    fn new(layout: Layout) -> Self {
         let file = tempfile::NamedTempFile::new().unwrap();
-        Engine::create(file.reopen().unwrap()).unwrap();
+        Engine::create(file.reopen().unwrap(), layout).unwrap();
         Self::with(std::fs::read(file.path()).unwrap())
     }
 
@@ -132,15 +133,19 @@ fn contents(engine: &Engine) -> Model {
 /// The contents after a crash. Older programs must refuse a file with unfolded changes.
 fn recovered(disk: &Disk) -> Model {
     let engine = disk.copy().open(SMALL);
-    assert!(engine.unfolded_bytes() == 0 || engine.versions_at_open.oldest_reader == 2);
+    assert!(engine.unfolded_bytes() == 0 || engine.versions_at_open.oldest_reader >= 2);
     contents(&engine)
 }
 
 #[test]
 fn engine_and_its_file_agree_with_a_model_after_every_commit() {
+    Layout::ALL.into_iter().for_each(agree_with_a_model);
+}
+
+fn agree_with_a_model(layout: Layout) {
     let mut random = fastrand::Rng::with_seed(1);
     let mut model = Model::new();
-    let mut disk = Disk::new();
+    let mut disk = Disk::new(layout);
     let mut engine = disk.open(SMALL);
     for round in 0..600 {
         let route = if round % 100 < 90 { Route::Journal } else { Route::Tree };
@@ -157,7 +162,11 @@ fn engine_and_its_file_agree_with_a_model_after_every_commit() {
 
 #[test]
 fn kill_or_full_disk_at_any_write_of_a_fold_loses_no_commit() {
-    let empty = Disk::new();
+    Layout::ALL.into_iter().for_each(fail_at_any_write);
+}
+
+fn fail_at_any_write(layout: Layout) {
+    let empty = Disk::new(layout);
     'writes: for writes in 0.. {
         let mut random = fastrand::Rng::with_seed(2);
         let mut model = Model::new();
@@ -174,13 +183,90 @@ fn kill_or_full_disk_at_any_write_of_a_fold_loses_no_commit() {
                 let disk = disk.copy();
                 disk.open(SMALL).fold().unwrap();
                 assert_eq!(recovered(&disk), found, "write {writes}");
-                assert_eq!(disk.open(SMALL).versions_at_open.oldest_reader, 1);
+                assert_eq!(disk.open(SMALL).versions_at_open, layout.versions());
                 continue 'writes;
             }
         }
-        assert_eq!(disk.copy().open(SMALL).versions_at_open.oldest_reader, 1);
+        assert_eq!(disk.copy().open(SMALL).versions_at_open, layout.versions());
         return;
     }
+}
+
+/// Runs of neighbouring keys, with values that cannot be compressed. So blocks overflow, shrink and vanish.
+fn changes_of_many_blocks(random: &mut fastrand::Rng, round: u64) -> Vec<Change> {
+    let stamp = StoreStamp { seq: round, ..StoreStamp::default() };
+    let first = random.u16(..1_500);
+    let step = random.usize(1..20);
+    let deleted_percent = [0, 0, 50, 100][random.usize(..4)];
+
+    let change = |number: u16| {
+        let key = number.to_be_bytes().to_vec().into();
+        let length = if random.u8(..) == 0 { 30_000 } else { random.usize(..300) };
+        match random.u8(..100) < deleted_percent {
+            true => Change::Delete { key, stamp },
+            false => Change::Put { key, stamp, value: (0..length).map(|_| random.u8(..)).collect() },
+        }
+    };
+    (first..first + 200).step_by(step).map(change).collect()
+}
+
+#[test]
+fn many_blocks_agree_with_a_model_through_conversions() {
+    let mut random = fastrand::Rng::with_seed(5);
+    let mut model = Model::new();
+    let disk = Disk::new(Layout::Packed);
+    let mut engine = disk.open(Limits { rows: 4, ..Limits::DEFAULT });
+    for round in 0..300 {
+        let route = if random.bool() { Route::Journal } else { Route::Tree };
+        engine.commit(&apply(&mut model, changes_of_many_blocks(&mut random, round)), route).unwrap();
+        assert!(contents(&engine) == model, "round {round}");
+
+        for layout in Layout::ALL.into_iter().filter(|_| round % 100 == 99) {
+            engine.convert(layout).unwrap();
+            assert!(recovered(&disk) == model, "round {round}");
+            assert_eq!(disk.copy().open(SMALL).versions_at_open, layout.versions());
+        }
+    }
+}
+
+#[test]
+fn kill_or_full_disk_at_any_write_of_a_conversion_loses_nothing() {
+    let mut random = fastrand::Rng::with_seed(6);
+    let mut model = Model::new();
+    let plain = Disk::new(Layout::Plain);
+    plain.open(SMALL).commit(&apply(&mut model, changes_of_many_blocks(&mut random, 0)), Route::Tree).unwrap();
+    assert!(!model.is_empty());
+
+    for writes in 0.. {
+        let disk = plain.copy();
+        let mut engine = disk.open(SMALL);
+        disk.0.lock().writes_left = writes;
+        let is_converted = engine.convert(Layout::Packed).is_ok();
+
+        assert!(recovered(&disk) == model, "write {writes}");
+        if is_converted {
+            return;
+        }
+    }
+}
+
+/// Each series of bars grows like this, in the middle of all keys.
+#[test]
+fn series_that_grow_side_by_side_fill_their_pages() {
+    let mut random = fastrand::Rng::with_seed(7);
+    let disk = Disk::new(Layout::Packed);
+    let engine = disk.open(Limits::DEFAULT);
+    for time in 0..400 {
+        let put = |series| Change::Put {
+            key: format!("bars/{series} m {time:06}").into(),
+            stamp: StoreStamp { clock: time, ..StoreStamp::default() },
+            value: (0..200).map(|_| random.u8(..)).collect(),
+        };
+        engine.commit(&Batch::new((0..20).map(put).collect()).unwrap(), Route::Tree).unwrap();
+    }
+
+    let pages = disk.0.lock().content.chunks(4096).filter(|page| page[0] != 0).count();
+    assert!(pages * 4096 < 400 * 20 * 200 * 3 / 2, "{pages} pages");
 }
 
 #[test]
@@ -191,7 +277,7 @@ fn scattered_changes_cost_few_bytes_and_are_folded_in_small_steps() {
         value: vec![1; 200].into(),
     };
     let mut random = fastrand::Rng::with_seed(3);
-    let disk = Disk::new();
+    let disk = Disk::new(Layout::Packed);
     let engine = disk.open(Limits { rows: 160, ..Limits::DEFAULT });
     engine.commit(&Batch::new((0..10_000).map(put).collect()).unwrap(), Route::Tree).unwrap();
     let mut total = 0;
@@ -214,7 +300,7 @@ fn scattered_changes_cost_few_bytes_and_are_folded_in_small_steps() {
 fn large_rows_are_replayed_and_cost_little_more_than_their_size() {
     let mut random = fastrand::Rng::with_seed(4);
     let mut model = Model::new();
-    let disk = Disk::new();
+    let disk = Disk::new(Layout::Packed);
     let engine = disk.open(Limits::DEFAULT);
     for key in 0..10 {
         let value = (0..140_000).map(|_| random.u8(..)).collect();
@@ -230,7 +316,7 @@ fn large_rows_are_replayed_and_cost_little_more_than_their_size() {
 fn large_batch_bypasses_the_journal_only_if_its_keys_are_new() {
     let put = |key| Change::Put { key: vec![key].into(), stamp: StoreStamp::default(), value: Bytes::new() };
     let batch = Batch::new((0..10).map(put).collect()).unwrap();
-    let engine = Disk::new().open(SMALL);
+    let engine = Disk::new(Layout::Packed).open(SMALL);
     engine.commit(&batch, Route::Journal).unwrap();
     assert_eq!(engine.unfolded_bytes(), 0);
     engine.commit(&batch, Route::Journal).unwrap();

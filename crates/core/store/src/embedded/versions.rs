@@ -1,4 +1,5 @@
-//! The format that the file names. It is raised only while the journal has rows, so that older programs refuse exactly the files that they would misread.
+//! The format that the file names. A journal raises it only while it has rows, so that older programs refuse exactly
+//! the files that they would misread.
 
 use std::borrow::Cow;
 
@@ -12,9 +13,26 @@ pub(super) const META: TableDefinition<'_, &str, u32> = TableDefinition::new("me
 /// The versions of Tickwire.
 const PROGRAMS: TableDefinition<'_, &str, &str> = TableDefinition::new("programs");
 
-/// The format of a file without a journal.
+/// The format of a plain file without a journal.
 pub(super) const PLAIN: FormatVersions =
     FormatVersions { format: 1, oldest_reader: 1, oldest_version: Cow::Borrowed("0.3.0") };
+
+/// The format of a plain file with a journal.
+const JOURNALED: FormatVersions =
+    FormatVersions { format: 2, oldest_reader: 2, oldest_version: Cow::Borrowed("0.6.0") };
+
+/// The format of a new file, which is packed, with or without a journal. Raise it with every change of the tables or
+/// of their contents.
+pub(super) const WRITTEN: FormatVersions =
+    FormatVersions { format: 3, oldest_reader: 3, oldest_version: Cow::Borrowed("0.7.0") };
+
+/// The versions of a file while it has a journal.
+pub(super) fn with_journal(folded: &FormatVersions) -> FormatVersions {
+    if folded.oldest_reader >= JOURNALED.oldest_reader {
+        return folded.clone();
+    }
+    FormatVersions { format: JOURNALED.format.max(folded.format), ..JOURNALED }
+}
 
 /// The keys of one set of versions.
 pub(super) struct VersionKeys {

@@ -43,6 +43,11 @@ pub(crate) use behaviour_tests;
 
 /// A back end with an empty store.
 pub(crate) trait Fixture {
+    /// The format of a new store, and the oldest version that reads it.
+    fn format(&self) -> (u32, &'static str) {
+        (1, "0.3.0")
+    }
+
     /// Opens the store once more.
     async fn open(&self) -> Arc<dyn Store>;
 }
@@ -302,7 +307,7 @@ pub(crate) async fn status_counts_entries(fixture: &impl Fixture) {
     store.commit((0..100_u8).map(|byte| put(vec![byte], 1, vec![byte; 1000])).collect()).await.unwrap();
     store.commit(vec![delete(vec![7]), put(vec![8], 0, "")]).await.unwrap();
     let status = store.status().await.unwrap();
-    assert_eq!((status.entries, status.format, &*status.oldest_version), (99, 1, "0.3.0"));
+    assert_eq!((status.entries, (status.format, &*status.oldest_version)), (99, fixture.format()));
     assert!((99_000..200_000).contains(&status.bytes) && status.file_bytes >= status.bytes, "{status:?}");
     // A new value counts instead of the old one, and deleted entries no longer count.
     store.commit((0..100_u8).map(|byte| put(vec![byte], 2, vec![byte; 500])).collect()).await.unwrap();

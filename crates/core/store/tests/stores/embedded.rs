@@ -15,6 +15,7 @@ use tokio::sync::Mutex;
 
 use crate::{
     behaviour::{self, Fixture, Restart, behaviour_tests, put, scan},
+    embedded_damage::noise,
     writer::{Writer, last_batch},
 };
 
@@ -33,6 +34,10 @@ impl Embedded {
 }
 
 impl Fixture for Embedded {
+    fn format(&self) -> (u32, &'static str) {
+        (3, "0.7.0")
+    }
+
     async fn open(&self) -> Arc<dyn Store> {
         let mut store = self.store.lock().await;
         if store.is_none() {
@@ -52,10 +57,14 @@ pub(crate) async fn open(folder: &Path) -> Result<Arc<dyn Store>, StoreError> {
     tickwire_store::open(StoreConfig::Embedded(EmbeddedConfig::new(folder))).await
 }
 
+fn stored_value() -> Vec<u8> {
+    noise(&mut fastrand::Rng::with_seed(1), 10_000)
+}
+
 /// A store with one entry that was closed in an orderly way.
 pub(crate) async fn stored_file() -> (TempDir, PathBuf) {
     let folder = tempfile::tempdir().unwrap();
-    open(folder.path()).await.unwrap().commit(vec![put("a", 1, vec![b'v'; 10_000])]).await.unwrap();
+    open(folder.path()).await.unwrap().commit(vec![put("a", 1, stored_value())]).await.unwrap();
     let file = folder.path().join("state.redb");
     (folder, file)
 }
@@ -122,10 +131,10 @@ async fn damaged_file_is_renamed_and_reported() {
         ("empty", &|path| resize(path, 0)),
         ("changed value", &|path| {
             let content = fs::read(path).unwrap();
-            let value = content.windows(100).rposition(|bytes| bytes == [b'v'; 100]).unwrap();
+            let start = &stored_value()[..100];
             // Old copies of the value may exist in free pages.
-            for offset in (0..=value).filter(|offset| content[*offset] == b'v') {
-                overwrite(path, offset as u64, b"w");
+            for (offset, _) in (0..).zip(content.windows(100)).filter(|(_, bytes)| *bytes == start) {
+                overwrite(path, offset, b"changed");
             }
         }),
         ("zeros behind the header", &zero_pages),
@@ -202,23 +211,23 @@ async fn newer_format_is_refused_and_kept() {
         transaction.open_table(table).unwrap().insert("oldest_version", "0.5.0").unwrap();
         transaction.commit().unwrap();
     };
-    set(3, 3);
+    set(4, 4);
     let error = open(folder.path()).await.unwrap_err();
     let place = file.display().to_string();
     let oldest_version = Some("0.5.0".to_owned());
-    assert_eq!(error, StoreError::NewerFormat { place, format: 3, oldest_version, known: 2 });
-    assert!(error.to_string().contains("has format 3, which needs Tickwire 0.5.0 or newer"), "{error}");
+    assert_eq!(error, StoreError::NewerFormat { place, format: 4, oldest_version, known: 3 });
+    assert!(error.to_string().contains("has format 4, which needs Tickwire 0.5.0 or newer"), "{error}");
     assert_eq!(fs::read_dir(folder.path()).unwrap().count(), 2);
 
     // A newer version that kept the old readers in mind.
-    set(2, 1);
+    set(4, 3);
     let store = open(folder.path()).await.unwrap();
     assert_eq!(scan(&*store, b"").await.len(), 1);
-    assert_eq!(store.status().await.unwrap().format, 2);
+    assert_eq!(store.status().await.unwrap().format, 4);
 }
 
 #[tokio::test]
-async fn copy_of_an_open_file_is_complete_and_needs_this_version_until_it_is_folded() {
+async fn copy_of_an_open_plain_file_is_complete_and_needs_0_6_0_until_it_is_folded() {
     let (folder, file) = stored_file().await;
     let backup = async || {
         let copy = tempfile::tempdir().unwrap();
@@ -226,8 +235,12 @@ async fn copy_of_an_open_file_is_complete_and_needs_this_version_until_it_is_fol
         let store = open_read_only(copy.path()).await.unwrap();
         (scan(&*store, b"").await.len(), store.status().await.unwrap().oldest_version)
     };
-    assert_eq!(backup().await, (1, "0.3.0".to_owned()));
+    assert_eq!(backup().await, (1, "0.7.0".to_owned()));
     let store = open(folder.path()).await.unwrap();
+    assert!(matches!(store.convert(2).await, Err(StoreError::Config(_))));
+    store.convert(1).await.unwrap();
+    assert_eq!(backup().await, (1, "0.3.0".to_owned()));
+
     // More than one page of a scan.
     store.commit((0..5000).map(|key| put(format!("{key}"), 1, "")).collect()).await.unwrap();
     assert!(store.unfolded_bytes() > 0);
@@ -307,7 +320,9 @@ async fn compaction_shrinks_the_file() {
     let folder = tempfile::tempdir().unwrap();
     let store = open(folder.path()).await.unwrap();
     let key = |number: u32| format!("{number:06}");
-    store.commit((0..50_000).map(|number| put(key(number), 1, vec![b'x'; 200])).collect()).await.unwrap();
+    let mut random = fastrand::Rng::with_seed(1);
+    let entry = |number| put(key(number), 1, noise(&mut random, 200));
+    store.commit((0..50_000).map(entry).collect()).await.unwrap();
     store.commit((0..49_000).map(|number| behaviour::delete(key(number))).collect()).await.unwrap();
     let before = store.status().await.unwrap();
     store.compact().await.unwrap();

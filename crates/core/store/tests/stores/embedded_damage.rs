@@ -24,7 +24,7 @@ async fn open(config: EmbeddedConfig) -> Arc<dyn Store> {
 }
 
 /// It cannot be compressed, so it can also be found in the journal.
-fn noise(random: &mut Rng, length: usize) -> Vec<u8> {
+pub(crate) fn noise(random: &mut Rng, length: usize) -> Vec<u8> {
     let mut bytes = vec![0; length];
     random.fill(&mut bytes);
     bytes
@@ -60,20 +60,22 @@ impl Model {
 struct Sample {
     content: Vec<u8>,
     model: Model,
+    format: u32,
     /// Offsets in values, in keys, in the journal and in index pages. A few are in free pages.
     targets: [Vec<usize>; 4],
 }
 
 impl Sample {
-    async fn new(random: &mut Rng, filler_entries: u64) -> Self {
+    async fn new(random: &mut Rng, format: u32, filler_entries: u64) -> Self {
         let folder = tempfile::tempdir().unwrap();
         let store = open(EmbeddedConfig::new(folder.path())).await;
+        store.convert(format).await.unwrap();
         let mut model = Model::default();
+        let filler = Bytes::from(noise(random, 530_000));
         let mut change = |key: u64, seq, length| put(format!("key/{key:03}"), seq, noise(random, length));
 
         store.use_journal(false).await.unwrap();
         model.commit(&*store, (0..100).map(|key| change(key, 1, 300)).collect()).await;
-        let filler = Bytes::from(vec![0; 530_000]);
         store.commit((0..filler_entries).map(|key| put(format!("z{key}"), 1, filler.clone())).collect()).await.unwrap();
         store.use_journal(true).await.unwrap();
         for row in 0..6 {
@@ -81,7 +83,7 @@ impl Sample {
         }
 
         let content = fs::read(folder.path().join(FILE)).unwrap();
-        Self { targets: targets(&content, &model), content, model }
+        Self { targets: targets(&content, &model), content, model, format }
     }
 
     /// Returns whether the store noticed the bit, which it need not in a free page.
@@ -116,7 +118,9 @@ impl Sample {
     async fn assert_small_and_reported_loss(&self, store: &dyn Store, found: &[Entry]) -> bool {
         let status = store.status().await.unwrap();
         let has_warning = !status.warnings.is_empty();
-        assert!(self.model.lost(found) <= 12, "more than one page is lost");
+        let is_packed = self.format == 3;
+        assert!(self.model.lost(found) <= if is_packed { 13 } else { 12 }, "more than one page is lost");
+        assert_eq!(status.format == 3, is_packed, "the rescued file has another layout");
         assert!(has_warning || found.iter().eq(self.model.current.values()), "the loss is silent");
         has_warning
     }
@@ -139,7 +143,7 @@ fn targets(content: &[u8], model: &Model) -> [Vec<usize>; 4] {
                 Some(entry) => journal.extend(at..at + entry.value.len()),
                 None if bytes.starts_with(b"key/") => keys.extend(at..at + 7),
                 // The list of tables.
-                None if bytes == b"entriesj" => index.extend(start..start + 150),
+                None if bytes == b"entriesj" || bytes == b"blocksjo" => index.extend(start..start + 150),
                 None => {}
             }
         }
@@ -149,8 +153,17 @@ fn targets(content: &[u8], model: &Model) -> [Vec<usize>; 4] {
 
 #[tokio::test]
 async fn flipped_bit_costs_at_most_a_page_and_is_reported() {
+    flip_200_bits(3).await;
+}
+
+#[tokio::test]
+async fn flipped_bit_in_a_plain_file_costs_at_most_a_page_and_is_reported() {
+    flip_200_bits(1).await;
+}
+
+async fn flip_200_bits(format: u32) {
     let mut random = Rng::with_seed(1);
-    let sample = Sample::new(&mut random, 0).await;
+    let sample = Sample::new(&mut random, format, 0).await;
     let mut noticed = 0;
     for round in 0..300 {
         noticed += usize::from(sample.flip_bit(&mut random, round).await);
@@ -165,7 +178,7 @@ async fn flipped_bit_costs_at_most_a_page_and_is_reported() {
 #[ignore = "make test-faults: copies a file of more than 256 MiB many times"]
 async fn flipped_bit_in_a_large_file_costs_at_most_a_page_and_is_reported() {
     let mut random = Rng::with_seed(2);
-    let sample = Sample::new(&mut random, 270).await;
+    let sample = Sample::new(&mut random, 3, 270).await;
     assert!(sample.content.len() > 256 << 20);
 
     let intact = tempfile::tempdir().unwrap();
@@ -288,7 +301,7 @@ async fn interrupted_commit_raises_no_alarm() {
 
 #[tokio::test]
 async fn flipped_bit_in_the_header_costs_no_entry() {
-    let sample = Sample::new(&mut Rng::with_seed(4), 0).await;
+    let sample = Sample::new(&mut Rng::with_seed(4), 3, 0).await;
     // The layout of the file, and in each slot the version, the root with its checksum, and the slot's checksum.
     let slots = [64, 192].into_iter().flat_map(|slot| [0, 8, 16, 112].map(|field| slot + field));
     let mut failures = Vec::new();

@@ -1,0 +1,302 @@
+//! Neighbouring entries, compressed together. Pure, and safe on any bytes.
+//!
+//! A block begins with the size of its entries, as a varint. A zstd frame with their [`columns`] follows, which names
+//! its own size. The page of a block has the checksum.
+
+mod columns;
+
+use std::{
+    cell::RefCell,
+    collections::VecDeque,
+    io::{self, Write as _},
+    ops::Range,
+    rc::Rc,
+};
+
+use prost::encoding::{decode_varint, encode_varint};
+use zstd::{
+    bulk::Decompressor,
+    stream::Encoder,
+    zstd_safe::{CCtx, CParameter, get_frame_content_size},
+};
+
+use self::columns::{ColumnReader, ColumnWriter};
+use crate::StoreStamp;
+
+/// A block and its first key fill a page of 4 KiB, unless its only entry is larger.
+const PACKED_BYTES_MAX: usize = 4096 - 16;
+
+/// Reading one entry unpacks its whole block, so this bounds the time of a read. Only a single entry can be larger.
+const PLAIN_BYTES_MAX: usize = 24 << 10;
+
+/// zstd needs at least four bytes for each 128 KiB.
+const RATIO_MAX: usize = 32 << 10;
+
+/// Higher levels hardly gain on so few bytes. Among small numbers, a shorter match costs more than it saves.
+const COMPRESSION: [CParameter; 2] = [CParameter::CompressionLevel(1), CParameter::MinMatch(7)];
+
+/// A column of this size is worth a Huffman table of its own.
+const SECTION_BYTES_MIN: usize = 128;
+
+/// The rows of one symbol are read together, and lie in a few blocks.
+const RECENT_BLOCKS_MAX: usize = 4;
+
+/// A key, and its encoded stamp with its value.
+pub(crate) type Pair<'a> = (&'a [u8], &'a [u8]);
+
+/// An unpacked block. It has at least one entry.
+#[derive(Debug)]
+pub(crate) struct Block {
+    bytes: Vec<u8>,
+    /// The places of each key and its value.
+    entries: Vec<[Range<usize>; 2]>,
+}
+
+#[derive(Default)]
+struct Unpacker {
+    decompressor: Decompressor<'static>,
+    /// The last blocks of this thread in both forms, newest first.
+    recent: VecDeque<(Box<[u8]>, Rc<Block>)>,
+}
+
+thread_local! {
+    static UNPACKER: RefCell<Unpacker> = RefCell::default();
+}
+
+impl Block {
+    /// `None` if the bytes are no block.
+    pub(crate) fn unpack(packed: &[u8]) -> Option<Rc<Self>> {
+        UNPACKER.with_borrow_mut(|Unpacker { decompressor, recent }| {
+            if let Some((_, block)) = recent.iter().find(|(known, _)| **known == *packed) {
+                return Some(Rc::clone(block));
+            }
+
+            let (plain_bytes, frame) = split_size(packed)?;
+            let columns = decompressor.decompress(frame, content_size(frame)?).ok()?;
+            let block = Rc::new(Self::from_columns(&columns).filter(|block| block.bytes.len() == plain_bytes)?);
+
+            if plain_bytes <= PLAIN_BYTES_MAX {
+                recent.truncate(RECENT_BLOCKS_MAX - 1);
+                recent.push_front((packed.into(), Rc::clone(&block)));
+            }
+            Some(block)
+        })
+    }
+
+    fn from_columns(columns: &[u8]) -> Option<Self> {
+        let mut reader = ColumnReader::new(columns)?;
+        let mut bytes = Vec::with_capacity(PLAIN_BYTES_MAX);
+        let mut entries = Vec::new();
+        while !reader.is_at_end() && bytes.len() < PLAIN_BYTES_MAX {
+            let start = bytes.len();
+            bytes.extend_from_slice(reader.read_key()?);
+            let key_end = bytes.len();
+            reader.read_stored(&mut bytes)?;
+            entries.push([start..key_end, key_end..bytes.len()]);
+        }
+
+        let block = Self { bytes, entries };
+        let is_sorted = block.pairs().is_sorted_by(|one, next| one.0 < next.0);
+        (reader.is_at_end() && is_sorted && !block.entries.is_empty()).then_some(block)
+    }
+
+    pub(crate) fn pairs(&self) -> impl Iterator<Item = Pair<'_>> {
+        self.pairs_from(b"")
+    }
+
+    /// The entries whose keys are not less than this one.
+    pub(super) fn pairs_from(&self, start: &[u8]) -> impl Iterator<Item = Pair<'_>> + use<'_> {
+        let first = self.entries.partition_point(|[key, _]| &self.bytes[key.clone()] < start);
+        self.entries[first..].iter().map(|[key, stored]| (&self.bytes[key.clone()], &self.bytes[stored.clone()]))
+    }
+}
+
+/// The size of a block's entries, and its frame.
+fn split_size(mut packed: &[u8]) -> Option<(usize, &[u8])> {
+    Some((decode_varint(&mut packed).ok()?.try_into().ok()?, packed))
+}
+
+fn content_size(frame: &[u8]) -> Option<usize> {
+    let bytes = usize::try_from(get_frame_content_size(frame).ok()??).ok()?;
+    (bytes / RATIO_MAX <= frame.len()).then_some(bytes)
+}
+
+/// A block as it is stored.
+#[derive(Debug)]
+pub(crate) struct PackedBlock {
+    pub(super) first_key: Vec<u8>,
+    pub(crate) bytes: Vec<u8>,
+}
+
+impl PackedBlock {
+    /// Whether the entries of the next block probably fit into this one.
+    pub(super) fn has_room_for(&self, next: &Self) -> bool {
+        let sizes = split_size(&self.bytes).zip(split_size(&next.bytes));
+        self.first_key.len() + self.bytes.len() + next.bytes.len() <= PACKED_BYTES_MAX
+            && sizes.is_some_and(|((own, _), (next, _))| own.saturating_add(next) <= PLAIN_BYTES_MAX)
+    }
+}
+
+/// Writes blocks.
+pub(crate) struct Packer {
+    compressor: CCtx<'static>,
+    columns: ColumnWriter,
+}
+
+impl Packer {
+    pub(crate) fn new() -> Self {
+        Self { compressor: CCtx::create(), columns: ColumnWriter::new() }
+    }
+
+    /// Packs entries that are in the order of their keys. All blocks but the last one are full.
+    pub(crate) fn pack(&mut self, mut pairs: &[Pair<'_>]) -> io::Result<Vec<PackedBlock>> {
+        let mut blocks = Vec::new();
+        let mut plain_max = PLAIN_BYTES_MAX;
+        while let Some((first_key, _)) = pairs.first() {
+            let (tried, plain_bytes) = first_pairs(pairs, plain_max);
+            let bytes = self.compress(tried, plain_bytes)?;
+
+            // So many bytes would fill the page if they shrank by the same ratio.
+            let room = PACKED_BYTES_MAX.saturating_sub(first_key.len());
+            plain_max = plain_bytes * room / bytes.len();
+
+            if bytes.len() <= room || tried.len() == 1 {
+                blocks.push(PackedBlock { first_key: first_key.to_vec(), bytes });
+                pairs = &pairs[tried.len()..];
+                // A try that is too large is corrected, and one that is too small would waste space.
+                plain_max = (plain_max + plain_max / 8).min(PLAIN_BYTES_MAX);
+            }
+        }
+        Ok(blocks)
+    }
+
+    fn compress(&mut self, pairs: &[Pair<'_>], plain_bytes: usize) -> io::Result<Vec<u8>> {
+        self.columns.clear();
+        for (key, stored) in pairs {
+            let stamp = stored.get(..StoreStamp::LEN).and_then(StoreStamp::from_bytes);
+            self.columns.push(key, stamp.ok_or(io::ErrorKind::InvalidData)?, &stored[StoreStamp::LEN..]);
+        }
+        let (head, columns) = self.columns.encoded();
+
+        let mut block = Vec::with_capacity(PACKED_BYTES_MAX);
+        encode_varint(plain_bytes as u64, &mut block);
+        let mut frame = Encoder::with_context(block, &mut self.compressor);
+        COMPRESSION.into_iter().try_for_each(|parameter| frame.set_parameter(parameter))?;
+        frame.set_pledged_src_size(Some((head.len() + columns.iter().map(Vec::len).sum::<usize>()) as u64))?;
+
+        frame.write_all(&head)?;
+        for column in columns.iter().filter(|column| !column.is_empty()) {
+            frame.write_all(column)?;
+            if column.len() >= SECTION_BYTES_MIN {
+                frame.flush()?;
+            }
+        }
+        frame.finish()
+    }
+}
+
+/// The first entries up to a size, but at least one, and their size.
+fn first_pairs<'p, 'b>(pairs: &'p [Pair<'b>], bytes_max: usize) -> (&'p [Pair<'b>], usize) {
+    let mut bytes = 0;
+    for (count, (key, stored)) in pairs.iter().enumerate() {
+        if count > 0 && bytes + key.len() + stored.len() > bytes_max {
+            return (&pairs[..count], bytes);
+        }
+        bytes += key.len() + stored.len();
+    }
+    (pairs, bytes)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Zeros, noise, a list that begins with a large number, or a message with such fields. Some numbers are padded.
+    fn random_value(random: &mut fastrand::Rng, depth: u8) -> Vec<u8> {
+        let mut value = Vec::new();
+        match random.u8(..if depth < 8 { 7 } else { 4 }) {
+            0 => value.resize(random.usize(..200), 0),
+            1 => value.extend((0..random.usize(..50)).map(|_| random.u8(..))),
+            2 => (0..3).for_each(|_| encode_varint(random.u64(1_000_000..1_020_000), &mut value)),
+            3 => value.extend([0x08, 0x81, 0x00, 0x12, 0x81, 0x00, 7]),
+            _ => {
+                value.push(0x08);
+                encode_varint(random.u64(..) >> random.u32(..64), &mut value);
+                for field in [random.u32(2..9), random.u32(8..17)] {
+                    prost::encoding::bytes::encode(field, &random_value(random, depth + 1), &mut value);
+                }
+            }
+        }
+        value
+    }
+
+    /// A few are larger than a block.
+    fn random_entries(random: &mut fastrand::Rng, count: u32) -> Vec<(Vec<u8>, Vec<u8>)> {
+        let entry = |number: u32| {
+            let stamp = StoreStamp { clock: random.u64(..), seq: number.into(), ..StoreStamp::MAX };
+            let mut stored = [&stamp.to_bytes()[..], &random_value(random, 0)].concat();
+            if number % 500 == 499 {
+                stored.extend((0..40_000).map(|_| random.u8(..)));
+            }
+            (format!("key/{number:05}").into_bytes(), stored)
+        };
+        (0..count).map(entry).collect()
+    }
+
+    fn pack(entries: &[(Vec<u8>, Vec<u8>)]) -> Vec<PackedBlock> {
+        let pairs: Vec<Pair<'_>> = entries.iter().map(|(key, stored)| (&**key, &**stored)).collect();
+        Packer::new().pack(&pairs).unwrap()
+    }
+
+    #[test]
+    fn blocks_have_all_entries_and_fit_their_pages() {
+        let entries = random_entries(&mut fastrand::Rng::with_seed(1), 3_000);
+        let mut read = Vec::new();
+        for PackedBlock { first_key, bytes } in pack(&entries) {
+            let block = Block::unpack(&bytes).unwrap();
+            let fits = first_key.len() + bytes.len() <= PACKED_BYTES_MAX && block.bytes.len() <= PLAIN_BYTES_MAX;
+
+            assert!(fits || block.entries.len() == 1);
+            assert_eq!(block.pairs().next().unwrap().0, first_key);
+            read.extend(block.pairs().map(|(key, stored)| (key.to_vec(), stored.to_vec())));
+        }
+        assert!(read == entries);
+    }
+
+    #[test]
+    fn changed_bytes_are_refused_or_have_keys_in_order() {
+        let mut random = fastrand::Rng::with_seed(2);
+        let intact = pack(&random_entries(&mut random, 20)).remove(0).bytes;
+
+        let mut refused = 0;
+        for _ in 0..5_000 {
+            let mut changed = intact.clone();
+            changed[random.usize(..intact.len())] = random.u8(..);
+            match Block::unpack(&changed) {
+                Some(block) => assert!(block.pairs().is_sorted_by(|one, next| one.0 < next.0)),
+                None => refused += 1,
+            }
+        }
+        assert!(refused > 1_000);
+        assert!((0..intact.len()).all(|length| Block::unpack(&intact[..length]).is_none()));
+    }
+
+    #[test]
+    fn columns_of_format_3_stay_readable() {
+        let columns: [&[u8]; 6] = [
+            &[6, 7, 16, 5, 2, 0, 5],
+            &[0, 2, b'a', b'1', 1, 1, b'2'],
+            &[18, 0, 2, 0x08, 5, 0x12, 1, 0, 1, 0, 0, 0x08, 6, 0x12, 2, 0],
+            &[0, 6, 2, 2, 4],
+            &[4, 1],
+            &[0x80, 0x80, 0x01, 7, 8],
+        ];
+        let packed = [vec![84], zstd::bulk::compress(&columns.concat(), 1).unwrap()].concat();
+
+        let stamp = |clock, seq| StoreStamp { clock, incarnation: 0, node: 1, seq }.to_bytes();
+        let first = [&stamp(9, 3)[..], &[0x08, 5, 0x12, 4, 0x80, 0x80, 0x01, 7]].concat();
+        let second = [&stamp(1_000_008, 4)[..], &[0x08, 6, 0x12, 4, 0x82, 0x80, 0x01, 8]].concat();
+        let block = Block::unpack(&packed).unwrap();
+        assert_eq!(Vec::from_iter(block.pairs()), [(&b"a1"[..], &*first), (b"a2", &*second)]);
+    }
+}

@@ -1,0 +1,231 @@
+//! The entries that are folded out of the journal, in either layout. All functions block.
+
+use std::{collections::VecDeque, iter::Peekable, ops::Bound, rc::Rc};
+
+use bytes::Bytes;
+use redb::{ReadOnlyTable, ReadTransaction, ReadableTable, Table, TableDefinition, TableError, WriteTransaction};
+
+use super::{
+    block::{Block, PackedBlock, Packer, Pair},
+    versions::{PLAIN, WRITTEN},
+};
+use crate::{
+    StoreStamp,
+    format::FormatVersions,
+    pages::{KeyRange, Order},
+};
+
+/// A key, and its encoded stamp with its value. `None` removes the key.
+pub(super) type Write<'a> = (&'a [u8], Option<&'a [u8]>);
+
+type Raw = &'static [u8];
+
+/// How a file keeps its entries. It has the table of exactly one layout.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Layout {
+    /// Each entry is a row of the table. Releases up to 0.6.0 know only this.
+    Plain,
+    /// Each row is a [block](super::block), under its first key.
+    Packed,
+}
+
+impl Layout {
+    pub(super) const ALL: [Self; 2] = [Self::Plain, Self::Packed];
+
+    pub(super) fn of(transaction: &ReadTransaction) -> Result<Self, redb::Error> {
+        match transaction.open_table(Self::Packed.table()) {
+            Ok(_) => Ok(Self::Packed),
+            Err(TableError::TableDoesNotExist(_)) => Ok(Self::Plain),
+            Err(error) => Err(error.into()),
+        }
+    }
+
+    pub(super) const fn table(self) -> TableDefinition<'static, Raw, Raw> {
+        TableDefinition::new(match self {
+            Self::Plain => "entries",
+            Self::Packed => "blocks",
+        })
+    }
+
+    /// The format of a file without a journal.
+    pub(super) const fn versions(self) -> FormatVersions {
+        match self {
+            Self::Plain => PLAIN,
+            Self::Packed => WRITTEN,
+        }
+    }
+
+    /// Visits the entries in a row of the table. An unreadable block has none.
+    pub(super) fn visit(
+        self,
+        (key, value): Pair<'_>,
+        mut visit: impl FnMut(Pair<'_>) -> Result<(), redb::Error>,
+    ) -> Result<(), redb::Error> {
+        match self {
+            Self::Plain => visit((key, value)),
+            Self::Packed => Block::unpack(value).iter().flat_map(|block| block.pairs()).try_for_each(visit),
+        }
+    }
+}
+
+fn unpack(packed: &[u8]) -> Result<Rc<Block>, redb::Error> {
+    Block::unpack(packed).ok_or_else(|| redb::Error::Corrupted("a block of entries is unreadable".to_owned()))
+}
+
+/// The entries as one transaction sees them.
+pub(super) struct Tree<T> {
+    table: T,
+    layout: Layout,
+}
+
+pub(super) type WritableTree<'a> = Tree<Table<'a, Raw, Raw>>;
+
+impl Tree<ReadOnlyTable<Raw, Raw>> {
+    pub(super) fn read(transaction: &ReadTransaction, layout: Layout) -> Result<Self, redb::Error> {
+        Ok(Self { table: transaction.open_table(layout.table())?, layout })
+    }
+}
+
+impl<T: ReadableTable<Raw, Raw>> Tree<T> {
+    /// The stamp of a key, and the length of its stamp and value together.
+    pub(super) fn head(&self, key: &[u8]) -> Result<Option<(StoreStamp, usize)>, redb::Error> {
+        if self.layout == Layout::Plain {
+            return self.table.get(key)?.map(|stored| stamp_and_length(stored.value())).transpose();
+        }
+
+        let Some((_, packed)) = self.table.range(..=key)?.next_back().transpose()? else { return Ok(None) };
+        let block = unpack(packed.value())?;
+        let found = block.pairs_from(key).next().filter(|(found, _)| *found == key);
+        found.map(|(_, stored)| stamp_and_length(stored)).transpose()
+    }
+
+    pub(super) fn entries<'a>(&'a self, range: &'a KeyRange, order: Order) -> Result<Entries<'a>, redb::Error> {
+        let (start, end) = range.bounds();
+        let first_block = match self.layout {
+            Layout::Plain => None,
+            Layout::Packed => self.table.range(..=&*range.start)?.next_back().transpose()?,
+        };
+
+        let start = first_block.as_ref().map_or(start, |(first_key, _)| Bound::Included(first_key.value()));
+        let rows = self.table.range((start, end))?;
+        Ok(Entries { rows, layout: self.layout, range, order, unread: VecDeque::new() })
+    }
+}
+
+/// Copies of the keys and stored values in a range.
+pub(super) struct Entries<'a> {
+    rows: redb::Range<'a, Raw, Raw>,
+    layout: Layout,
+    range: &'a KeyRange,
+    order: Order,
+    /// Those of the last row that was read.
+    unread: VecDeque<(Bytes, Bytes)>,
+}
+
+impl Entries<'_> {
+    pub(super) fn try_next(&mut self) -> Result<Option<(Bytes, Bytes)>, redb::Error> {
+        while self.unread.is_empty()
+            && let Some((key, value)) = self.order.next(&mut self.rows).transpose()?
+        {
+            let copy = |(key, stored): Pair<'_>| (Bytes::copy_from_slice(key), Bytes::copy_from_slice(stored));
+            match self.layout {
+                Layout::Plain => self.unread.push_back(copy((key.value(), value.value()))),
+                Layout::Packed => {
+                    let block = unpack(value.value())?;
+                    let is_before_end = |(key, _): &Pair<'_>| self.range.end.as_deref().is_none_or(|end| *key < end);
+                    self.unread.extend(block.pairs_from(&self.range.start).take_while(is_before_end).map(copy));
+                }
+            }
+        }
+
+        Ok(match self.order {
+            Order::Ascending => self.unread.pop_front(),
+            Order::Descending => self.unread.pop_back(),
+        })
+    }
+}
+
+impl<'a> WritableTree<'a> {
+    /// Creates the table if it is missing.
+    pub(super) fn open(transaction: &'a WriteTransaction, layout: Layout) -> Result<Self, redb::Error> {
+        Ok(Self { table: transaction.open_table(layout.table())?, layout })
+    }
+
+    /// The writes must be in the order of their keys, and have each key once.
+    pub(super) fn write(&mut self, mut writes: &[Write<'_>]) -> Result<(), redb::Error> {
+        if self.layout == Layout::Packed && !writes.is_empty() {
+            let mut packer = Packer::new();
+            while !writes.is_empty() {
+                writes = self.write_first_block(writes, &mut packer)?;
+            }
+        }
+
+        for (key, stored) in writes {
+            match stored {
+                Some(stored) => self.table.insert(key, stored)?,
+                None => self.table.remove(key)?,
+            };
+        }
+        Ok(())
+    }
+
+    /// Replaces the block to which the first write belongs. Returns the writes for later blocks.
+    fn write_first_block<'w, 'b>(
+        &mut self,
+        writes: &'w [Write<'b>],
+        packer: &mut Packer,
+    ) -> Result<&'w [Write<'b>], redb::Error> {
+        let [home, next] = self.home_and_next(writes[0].0)?;
+        let is_own = |(key, _): &Write<'_>| next.as_ref().is_none_or(|next| *key < &*next.first_key);
+        let (own, later) = writes.split_at(writes.partition_point(is_own));
+
+        let old = home.as_ref().map(|home| unpack(&home.bytes)).transpose()?;
+        let mut blocks = packer.pack(&merge(old.iter().flat_map(|old| old.pairs()).peekable(), own))?;
+        let mut replaced = Vec::from_iter(home);
+
+        // Otherwise, what overflows from a full block would begin a tiny one each time.
+        if let Some(next) = next
+            && let Some(last) = blocks.pop_if(|last| last.has_room_for(&next))
+        {
+            let parts = [unpack(&last.bytes)?, unpack(&next.bytes)?];
+            blocks.extend(packer.pack(&Vec::from_iter(parts.iter().flat_map(|part| part.pairs())))?);
+            replaced.push(next);
+        }
+
+        for old in replaced.iter().filter(|old| blocks.iter().all(|new| new.first_key != old.first_key)) {
+            self.table.remove(&*old.first_key)?;
+        }
+        for PackedBlock { first_key, bytes } in &blocks {
+            self.table.insert(&**first_key, &**bytes)?;
+        }
+        Ok(later)
+    }
+
+    /// The last block that begins at this key or before it, and the block behind that.
+    fn home_and_next(&self, key: &[u8]) -> Result<[Option<PackedBlock>; 2], redb::Error> {
+        let home = self.table.range(..=key)?.next_back().transpose()?;
+        let next = self.table.range((Bound::Excluded(key), Bound::Unbounded))?.next().transpose()?;
+        Ok([home, next].map(|row| {
+            row.map(|(key, packed)| PackedBlock { first_key: key.value().to_vec(), bytes: packed.value().to_vec() })
+        }))
+    }
+}
+
+/// The entries after the writes.
+fn merge<'a>(mut old: Peekable<impl Iterator<Item = Pair<'a>>>, writes: &[Write<'a>]) -> Vec<Pair<'a>> {
+    let mut pairs = Vec::new();
+    for &(key, stored) in writes {
+        pairs.extend(std::iter::from_fn(|| old.next_if(|(earlier, _)| *earlier < key)));
+        old.next_if(|(same, _)| *same == key);
+        pairs.extend(stored.map(|stored| (key, stored)));
+    }
+    pairs.extend(old);
+    pairs
+}
+
+/// The stamp of a stored value, and the length of both together.
+pub(super) fn stamp_and_length(stored: &[u8]) -> Result<(StoreStamp, usize), redb::Error> {
+    let stamp = stored.get(..StoreStamp::LEN).and_then(StoreStamp::from_bytes);
+    let stamp = stamp.ok_or_else(|| redb::Error::Corrupted("an entry is shorter than its stamp".to_owned()))?;
+    Ok((stamp, stored.len()))
+}
