@@ -16,7 +16,7 @@ mod wire;
 
 pub use self::{
     acquisition::{Acquisition, Extent, Host},
-    reading::{StoredHistory, query_for_stores, read_history},
+    reading::{StoredHistory, decode_rows, query_for_stores, read_history},
     recent_rows::Row,
     retention::{Lifetime, SavedSymbols, Search, expire},
     union::{BarChanges, add_rows, as_archived, save_changes},

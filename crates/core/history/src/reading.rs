@@ -92,6 +92,13 @@ async fn read_archived(
     decode(bytes, move || found.into_history()).await
 }
 
+/// The bars in the rows of another node, and how many of these rows are unreadable.
+pub async fn decode_rows(interval: Interval, rows: Vec<Bytes>) -> (CompactBars, usize) {
+    let count = rows.len();
+    let decoded = decode(rows.iter().map(Bytes::len).sum(), move || CompactBars::from_rows(interval, rows));
+    decoded.await.unwrap_or_else(|_| (CompactBars::default(), count))
+}
+
 /// Runs work on rows of this size.
 async fn decode<T: Send + 'static>(bytes: usize, work: impl FnOnce() -> T + Send + 'static) -> Result<T, StoreError> {
     if bytes <= QUICK_BYTES_MAX {

@@ -1,22 +1,21 @@
 //! Reads the rows that an owner keeps in memory, for this node or for another one.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 
 use bytes::Bytes;
-use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use tickwire_market::{
     Symbol,
     bars::{Bars, SeriesBar, TradeBar},
 };
-use tickwire_store::{Entry, Store, StoreError};
+use tickwire_store::{Entry, KeyRange, Store, StoreError};
 
 use crate::keys::{PRICES, key_range, newest_key, short_key};
 
 /// An answer of this size gets no further symbol.
 const ANSWER_BYTES: usize = 256 << 10;
 
-/// How many symbols are read at the same time.
-const READS_MAX: usize = 2;
+/// How many symbols share a read.
+const SYMBOLS_PER_READ: usize = 4;
 
 /// The rows of one symbol in one store. `None`: the owner must ask again later.
 pub(crate) type SymbolRows = Option<Vec<Row>>;
@@ -38,36 +37,51 @@ pub(crate) async fn read_recent(
     let keys = symbols.iter().filter(|symbol| is_due(symbol)).flat_map(|it| PRICES.map(|price| newest_key(price, it)));
     let newest = &store.read_keys(keys.collect()).await?;
 
-    let read = |symbol: Symbol| async move {
-        let mid = read_series(store, mid, &symbol, newest).await?;
-        let trades = read_series(store, trades, &symbol, newest).await?;
-        Ok::<_, StoreError>(mid.zip(trades).map(|(mid, trades)| [mid, trades].concat()))
-    };
-    let mut reads = stream::iter(symbols.to_vec()).map(read).buffered(READS_MAX);
+    let plan = |symbol| Some([SeriesRead::plan(mid, symbol, newest)?, SeriesRead::plan(trades, symbol, newest)?]);
 
     let mut answer = Vec::new();
     let mut bytes = 0;
-    while bytes < ANSWER_BYTES
-        && let Some(rows) = reads.try_next().await?
-    {
-        bytes += rows.iter().flatten().map(|row| row.key.len() + row.value.len()).sum::<usize>();
-        answer.push(rows);
+    for symbols in symbols.chunks(SYMBOLS_PER_READ) {
+        let reads: Vec<_> = symbols.iter().map(plan).collect();
+        let ranges: Vec<_> = reads.iter().flatten().flatten().flat_map(|read| read.ranges.clone()).collect();
+        let archived = if ranges.is_empty() { Vec::new() } else { store.read_ranges(ranges).await? };
+
+        let mut archived = VecDeque::from(archived);
+        for of_symbol in reads {
+            let rows: SymbolRows =
+                of_symbol.map(|both| both.into_iter().flat_map(|read| read.take_rows(&mut archived)).collect());
+            bytes += rows.iter().flatten().map(|row| row.key.len() + row.value.len()).sum::<usize>();
+            answer.push(rows);
+            if bytes >= ANSWER_BYTES {
+                return Ok(answer);
+            }
+        }
     }
     Ok(answer)
 }
 
-/// `newest` lacks the keys of symbols that are not due, or whose database is absent.
-async fn read_series<B: SeriesBar>(
-    store: &dyn Store,
-    bars: &Bars<B>,
-    symbol: &Symbol,
-    newest: &BTreeMap<Bytes, Option<Entry>>,
-) -> Result<SymbolRows, StoreError> {
-    let Some(newest) = newest.get(&newest_key(B::PRICE, symbol)) else { return Ok(None) };
-    let Some(newest) = newest else { return Ok(Some(Vec::new())) };
+/// The row with the newest bars of a series, and the keys of the rows that the memory keeps beside it.
+#[derive(Default)]
+struct SeriesRead {
+    newest: Option<Entry>,
+    ranges: Vec<KeyRange>,
+}
 
-    let kept = bars.kept_rows(&short_key(B::PRICE, &newest.key).unwrap_or_default(), newest.value.clone());
-    let archived = store.read_ranges(kept.iter().map(|keys| key_range(B::PRICE, keys)).collect()).await?;
-    let rows = archived.into_iter().chain([newest.clone()]);
-    Ok(Some(rows.map(|Entry { key, value, .. }| Row { key, value }).collect()))
+impl SeriesRead {
+    /// `newest` lacks the keys of symbols that are not due, or whose database is absent.
+    fn plan<B: SeriesBar>(bars: &Bars<B>, symbol: &Symbol, newest: &BTreeMap<Bytes, Option<Entry>>) -> Option<Self> {
+        let Some(row) = newest.get(&newest_key(B::PRICE, symbol))? else { return Some(Self::default()) };
+        let kept = bars.kept_rows(&short_key(B::PRICE, &row.key).unwrap_or_default(), row.value.clone());
+        Some(Self { newest: Some(row.clone()), ranges: kept.iter().map(|keys| key_range(B::PRICE, keys)).collect() })
+    }
+
+    /// `archived` begins with the entries of its ranges.
+    fn take_rows(self, archived: &mut VecDeque<Entry>) -> Vec<Row> {
+        let mut entries = Vec::new();
+        for KeyRange { start, end } in &self.ranges {
+            let is_inside = |entry: &mut Entry| entry.key >= *start && end.as_ref().is_none_or(|end| entry.key < *end);
+            entries.extend(std::iter::from_fn(|| archived.pop_front_if(is_inside)));
+        }
+        entries.into_iter().chain(self.newest).map(|Entry { key, value, .. }| Row { key, value }).collect()
+    }
 }

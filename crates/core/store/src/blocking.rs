@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use tokio::{
-    sync::Semaphore,
+    sync::{OwnedSemaphorePermit, Semaphore},
     task::{JoinError, JoinSet},
 };
 
@@ -22,15 +22,20 @@ pub(crate) async fn blocking_in_turn<T: Send + 'static>(
     turns: Arc<Semaphore>,
     job: impl FnOnce() -> Result<T, StoreError> + Send + 'static,
 ) -> Result<T, StoreError> {
-    let mut task = JoinSet::new();
-    task.spawn(async move {
-        let turn = turns.acquire_owned().await;
+    let in_turn = |turn| {
         blocking(move || {
-            let _turn = turn;
+            let _turn: Option<OwnedSemaphorePermit> = turn;
             job()
         })
-        .await
-    });
+    };
+    if let Ok(turn) = Arc::clone(&turns).try_acquire_owned() {
+        // The references to the semaphore count the jobs.
+        drop(turns);
+        return in_turn(Some(turn)).await;
+    }
+
+    let mut task = JoinSet::new();
+    task.spawn(async move { in_turn(turns.acquire_owned().await.ok()).await });
     result_of(task.join_next().await.expect("the set has a task"))
 }
 
@@ -51,7 +56,9 @@ mod tests {
     async fn job_holds_its_turn_but_an_idle_caller_does_not() {
         let turns = Arc::new(Semaphore::new(1));
         let mut idle = blocking_in_turn(Arc::clone(&turns), || Ok(())).boxed();
+        let taken = turns.try_acquire().unwrap();
         assert!((&mut idle).now_or_never().is_none());
+        drop(taken);
 
         let free_turns = blocking_in_turn(Arc::clone(&turns), move || Ok(turns.available_permits()));
         assert_eq!(free_turns.await.unwrap(), 0);

@@ -99,8 +99,7 @@ impl Store for EmbeddedStore {
 
     fn read_keys(&self, keys: BTreeSet<Bytes>) -> BoxFuture<'_, Result<ReadKeys, StoreError>> {
         let file = Arc::clone(&self.file);
-        let read = move || file.run(|engine| keys.iter().map(|key| Ok((key.clone(), engine.entry(key)?))).collect());
-        blocking(read).boxed()
+        blocking(move || file.run(|engine| engine.read_keys(&keys))).boxed()
     }
 
     fn commit(&self, changes: Vec<Change>) -> BoxFuture<'_, Result<Committed, StoreError>> {
@@ -139,6 +138,10 @@ impl Store for EmbeddedStore {
         blocking(move || if is_used || file.config.is_read_only { Ok(()) } else { file.run(Engine::fold) }).boxed()
     }
 
+    fn is_known_intact(&self) -> bool {
+        self.file.is_known_intact.load(Ordering::Relaxed)
+    }
+
     fn waiting_scans(&self) -> usize {
         // The store holds the semaphore, and so does each scan that waits or reads.
         Arc::strong_count(&self.scans).saturating_sub(1 + SCANS_MAX)
@@ -157,6 +160,8 @@ struct StateFile {
     engine: RwLock<Option<Engine>>,
     /// The file must be verified when it is opened again.
     is_suspect: Arc<AtomicBool>,
+    /// The folder had no damaged file at the start, and the engine has not failed since.
+    is_known_intact: AtomicBool,
     /// The file is damaged and read-only, so the engine has a temporary copy of its intact entries.
     reads_copy: AtomicBool,
     /// How often the file was opened again after it had been damaged or deleted.
@@ -175,6 +180,7 @@ impl StateFile {
             config,
             engine: RwLock::default(),
             is_suspect: Arc::new(AtomicBool::new(is_small)),
+            is_known_intact: AtomicBool::new(false),
             reads_copy: AtomicBool::new(false),
             resets: AtomicU64::new(0),
             uses_journal: AtomicBool::new(true),
@@ -182,6 +188,9 @@ impl StateFile {
             folder,
         };
         *file.engine.write() = Some(file.open_or_salvage()?);
+
+        let is_intact = file.status().is_ok_and(|status| status.warnings.is_empty());
+        file.is_known_intact.store(is_intact, Ordering::Relaxed);
         Ok(file)
     }
 

@@ -9,8 +9,8 @@ use std::{
 use bytes::Bytes;
 use futures_util::{
     FutureExt, StreamExt, TryFutureExt, TryStreamExt,
-    future::{BoxFuture, try_join_all},
-    stream::BoxStream,
+    future::BoxFuture,
+    stream::{self, BoxStream},
 };
 
 use crate::{StoreError, StoreStamp, pages::KeyRange};
@@ -53,8 +53,7 @@ pub trait Store: Send + Sync + Debug {
     /// All entries of several short ranges, one range after the other.
     #[doc(hidden)]
     fn read_ranges(&self, ranges: Vec<KeyRange>) -> BoxFuture<'_, Result<Vec<Entry>, StoreError>> {
-        let scans = ranges.into_iter().map(|range| self.scan_range(range).try_concat());
-        try_join_all(scans).map_ok(|entries| entries.into_iter().flatten().collect()).boxed()
+        stream::iter(ranges).flat_map(|range| self.scan_range(range)).try_concat().boxed()
     }
 
     /// Reads single keys. Those of a database that does not work are left out of the result.
@@ -113,6 +112,12 @@ pub trait Store: Send + Sync + Debug {
     #[doc(hidden)]
     fn count_commits(&self, _writer: Option<String>) -> BoxFuture<'_, Result<(), StoreError>> {
         async { Ok(()) }.boxed()
+    }
+
+    /// Whether the [status](Self::status) certainly has no [`Warning::DamagedFile`]. This does not wait for the disk.
+    #[doc(hidden)]
+    fn is_known_intact(&self) -> bool {
+        false
     }
 
     /// The number in [`Warning::DamagedRows`], without a request to the database.

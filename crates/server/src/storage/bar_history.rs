@@ -6,8 +6,7 @@ pub(crate) mod wire;
 
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
-use bytes::Bytes;
-use tickwire_history::{StoredHistory, query_for_stores, read_history};
+use tickwire_history::{StoredHistory, decode_rows, query_for_stores, read_history};
 use tickwire_market::{
     Moment, Symbol,
     bars::{BarAges, BarPrice, BarsQuery, CompactBars, DayRange, Interval},
@@ -201,7 +200,7 @@ impl BarArchive {
             match answer {
                 Ok(Some(rows)) if rows.is_empty() => {}
                 Ok(Some(rows)) => {
-                    let (bars, unreadable) = decode(request.query.interval, rows).await;
+                    let (bars, unreadable) = decode_rows(request.query.interval, rows).await;
                     missing.extend((unreadable > 0).then(|| node.name.to_string()));
                     parts.push(bars);
                 }
@@ -229,10 +228,4 @@ impl BarArchive {
             history.inspect_err(|error| tracing::warn!(%symbol, %error, "the history of a symbol cannot be read")).ok();
         if self.persistence.has_new_damage().await { None } else { history }
     }
-}
-
-/// Years of bars take longer than a request may block its thread. Also counts the unreadable rows.
-async fn decode(interval: Interval, rows: Vec<Bytes>) -> (CompactBars, usize) {
-    // A panic was logged by its hook.
-    tokio::task::spawn_blocking(move || CompactBars::from_rows(interval, rows)).await.unwrap_or_default()
 }

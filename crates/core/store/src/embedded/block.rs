@@ -10,9 +10,10 @@ use std::{
     collections::VecDeque,
     io::{self, Write as _},
     ops::Range,
-    rc::Rc,
+    sync::Arc,
 };
 
+use parking_lot::Mutex;
 use prost::encoding::{decode_varint, encode_varint};
 use zstd::{
     bulk::Decompressor,
@@ -38,8 +39,8 @@ const COMPRESSION: [CParameter; 2] = [CParameter::CompressionLevel(1), CParamete
 /// A column of this size is worth a Huffman table of its own.
 const SECTION_BYTES_MIN: usize = 128;
 
-/// The rows of one symbol are read together, and lie in a few blocks.
-const RECENT_BLOCKS_MAX: usize = 4;
+/// Reads of neighbouring symbols, and the commit after them, need the same blocks. These take about 4 MiB.
+const RECENT_BLOCKS_MAX: usize = 96;
 
 /// A key, and its encoded stamp with its value.
 pub(crate) type Pair<'a> = (&'a [u8], &'a [u8]);
@@ -52,35 +53,45 @@ pub(crate) struct Block {
     entries: Vec<[Range<usize>; 2]>,
 }
 
-#[derive(Default)]
-struct Unpacker {
-    decompressor: Decompressor<'static>,
-    /// The last blocks of this thread in both forms, newest first.
-    recent: VecDeque<(Box<[u8]>, Rc<Block>)>,
+/// A block in both forms.
+struct RecentBlock {
+    packed: Box<[u8]>,
+    block: Arc<Block>,
 }
 
+/// The blocks that were used last, newest first. They are found by their bytes, so none is ever outdated.
+static RECENT: Mutex<VecDeque<RecentBlock>> = Mutex::new(VecDeque::new());
+
 thread_local! {
-    static UNPACKER: RefCell<Unpacker> = RefCell::default();
+    static DECOMPRESSOR: RefCell<Decompressor<'static>> = RefCell::default();
 }
 
 impl Block {
     /// `None` if the bytes are no block.
-    pub(crate) fn unpack(packed: &[u8]) -> Option<Rc<Self>> {
-        UNPACKER.with_borrow_mut(|Unpacker { decompressor, recent }| {
-            if let Some((_, block)) = recent.iter().find(|(known, _)| **known == *packed) {
-                return Some(Rc::clone(block));
-            }
+    pub(crate) fn unpack(packed: &[u8]) -> Option<Arc<Self>> {
+        if let Some(block) = Self::find_recent(packed) {
+            return Some(block);
+        }
 
-            let (plain_bytes, frame) = split_size(packed)?;
-            let columns = decompressor.decompress(frame, content_size(frame)?).ok()?;
-            let block = Rc::new(Self::from_columns(&columns).filter(|block| block.bytes.len() == plain_bytes)?);
+        let (plain_bytes, frame) = split_size(packed)?;
+        let columns = DECOMPRESSOR.with_borrow_mut(|zstd| zstd.decompress(frame, content_size(frame)?).ok())?;
+        let block = Arc::new(Self::from_columns(&columns).filter(|block| block.bytes.len() == plain_bytes)?);
 
-            if plain_bytes <= PLAIN_BYTES_MAX {
-                recent.truncate(RECENT_BLOCKS_MAX - 1);
-                recent.push_front((packed.into(), Rc::clone(&block)));
-            }
-            Some(block)
-        })
+        if plain_bytes <= PLAIN_BYTES_MAX {
+            let mut recent = RECENT.lock();
+            recent.truncate(RECENT_BLOCKS_MAX - 1);
+            recent.push_front(RecentBlock { packed: packed.into(), block: Arc::clone(&block) });
+        }
+        Some(block)
+    }
+
+    fn find_recent(packed: &[u8]) -> Option<Arc<Self>> {
+        let mut recent = RECENT.lock();
+        let position = recent.iter().position(|known| *known.packed == *packed)?;
+        let known = recent.remove(position)?;
+        let block = Arc::clone(&known.block);
+        recent.push_front(known);
+        Some(block)
     }
 
     fn from_columns(columns: &[u8]) -> Option<Self> {

@@ -4,6 +4,7 @@
 //! into the tree step by step. Each commit is one transaction of redb, including its step.
 
 use std::{
+    collections::BTreeSet,
     fs::File,
     io,
     sync::{Arc, atomic::AtomicBool},
@@ -31,6 +32,7 @@ use crate::{
     batch::Batch,
     format::FormatVersions,
     pages::{BYTES_MAX, KeyRange, Order, PageRequest},
+    store::ReadKeys,
 };
 
 /// The pieces of the journal, by the number of their row and their position in it.
@@ -159,13 +161,22 @@ impl Engine {
         Ok(())
     }
 
-    /// The entry of one key. If the journal knows it, no block is unpacked.
-    pub(super) fn entry(&self, key: &Bytes) -> Result<Option<Entry>, redb::Error> {
-        let unfolded = self.journal.read().get(key).map(|unfolded| unfolded.stored.clone());
-        match unfolded {
-            Some(stored) => stored.map(|stored| as_entry(key.clone(), stored)).transpose(),
-            None => Ok(self.page(&PageRequest::ascending(KeyRange::only(key)))?.pop()),
-        }
+    /// Reads single keys. For those that the journal knows, no block is unpacked.
+    pub(super) fn read_keys(&self, keys: &BTreeSet<Bytes>) -> Result<ReadKeys, redb::Error> {
+        let journal = self.journal.read();
+        let transaction = self.database.begin_read()?;
+        let unfolded: Vec<_> = keys.iter().map(|key| journal.get(key).map(|it| it.stored.clone())).collect();
+        drop(journal);
+
+        let tree = Tree::read(&transaction, self.layout)?;
+        let read = |(key, unfolded): (&Bytes, _)| {
+            let stored = match unfolded {
+                Some(stored) => stored,
+                None => tree.find(key, Bytes::copy_from_slice)?,
+            };
+            Ok((key.clone(), stored.map(|stored| as_entry(key.clone(), stored)).transpose()?))
+        };
+        keys.iter().zip(unfolded).map(read).collect()
     }
 
     /// All entries of some ranges.

@@ -19,6 +19,7 @@ use crate::StoreError;
 impl StateFile {
     /// Opens the file after a failure.
     pub(super) fn reopen(&self) -> Result<Engine, StoreError> {
+        self.is_known_intact.store(false, Ordering::Relaxed);
         if self.folder.has_lost_file()? {
             self.folder.restore_lost_file()?;
             self.is_suspect.store(true, Ordering::Relaxed);

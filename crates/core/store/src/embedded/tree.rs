@@ -1,6 +1,6 @@
 //! The entries that are folded out of the journal, in either layout. All functions block.
 
-use std::{collections::VecDeque, iter::Peekable, ops::Bound, rc::Rc};
+use std::{collections::VecDeque, iter::Peekable, ops::Bound, sync::Arc};
 
 use bytes::Bytes;
 use redb::{ReadOnlyTable, ReadTransaction, ReadableTable, Table, TableDefinition, TableError, WriteTransaction};
@@ -68,7 +68,7 @@ impl Layout {
     }
 }
 
-fn unpack(packed: &[u8]) -> Result<Rc<Block>, redb::Error> {
+fn unpack(packed: &[u8]) -> Result<Arc<Block>, redb::Error> {
     Block::unpack(packed).ok_or_else(|| redb::Error::Corrupted("a block of entries is unreadable".to_owned()))
 }
 
@@ -89,14 +89,19 @@ impl Tree<ReadOnlyTable<Raw, Raw>> {
 impl<T: ReadableTable<Raw, Raw>> Tree<T> {
     /// The stamp of a key, and the length of its stamp and value together.
     pub(super) fn head(&self, key: &[u8]) -> Result<Option<(StoreStamp, usize)>, redb::Error> {
+        self.find(key, stamp_and_length)?.transpose()
+    }
+
+    /// Passes the stamp and value of a key to `read`.
+    pub(super) fn find<R>(&self, key: &[u8], read: impl FnOnce(&[u8]) -> R) -> Result<Option<R>, redb::Error> {
         if self.layout == Layout::Plain {
-            return self.table.get(key)?.map(|stored| stamp_and_length(stored.value())).transpose();
+            return Ok(self.table.get(key)?.map(|stored| read(stored.value())));
         }
 
         let Some((_, packed)) = self.table.range(..=key)?.next_back().transpose()? else { return Ok(None) };
         let block = unpack(packed.value())?;
         let found = block.pairs_from(key).next().filter(|(found, _)| *found == key);
-        found.map(|(_, stored)| stamp_and_length(stored)).transpose()
+        Ok(found.map(|(_, stored)| read(stored)))
     }
 
     pub(super) fn entries<'a>(&'a self, range: &'a KeyRange, order: Order) -> Result<Entries<'a>, redb::Error> {

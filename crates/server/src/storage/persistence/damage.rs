@@ -41,7 +41,9 @@ impl Persistence {
 
     /// Whether a read that has just ended may have missed rows because of damage that is not recorded yet.
     pub(crate) async fn has_new_damage(&self) -> bool {
-        let Some(store) = self.store().filter(|_| self.has_folder()) else { return false };
+        let Some(store) = self.store().filter(|store| self.has_folder() && !store.is_known_intact()) else {
+            return false;
+        };
         let is_intact = store.status().await.is_ok_and(|status| self.new_damage_us(&status.warnings).is_none());
         if !is_intact {
             self.status_due.notify_one();

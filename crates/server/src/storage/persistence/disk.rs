@@ -25,6 +25,14 @@ impl Disk {
         (self.bytes / 20).min(RESERVE_BYTES_MAX)
     }
 
+    /// The data that would fill three quarters of the disk, if all of it is compressed as well as the present data. The
+    /// file needs the rest for changes.
+    fn data_bytes_max(self, data_bytes: u64) -> u64 {
+        let used = self.bytes.saturating_sub(self.free_bytes).max(1);
+        let scaled = u128::from(self.bytes / 4 * 3) * u128::from(data_bytes.max(used)) / u128::from(used);
+        scaled.try_into().unwrap_or(u64::MAX)
+    }
+
     pub(super) fn is_nearly_full(self) -> bool {
         self.free_bytes < self.reserve()
     }
@@ -61,8 +69,15 @@ impl Persistence {
         }
     }
 
-    /// The size at which the store counts as full: `store.bytes`, or three quarters of the disk if that is less. The file needs free pages for changes.
-    pub(super) fn bytes_max(&self, disk: Option<Disk>) -> u64 {
-        disk.map_or(u64::MAX, |disk| disk.bytes / 4 * 3).min(self.settings.bytes_max)
+    /// The size at which a store with this much data counts as full: `store.bytes`, unless its disk takes less.
+    pub(super) fn bytes_max(&self, data_bytes: u64, disk: Option<Disk>) -> u64 {
+        disk.map_or(u64::MAX, |disk| disk.data_bytes_max(data_bytes)).min(self.settings.bytes_max)
     }
+}
+
+#[test]
+fn disk_takes_more_data_the_better_that_is_compressed() {
+    let disk = Disk { bytes: 1_000, free_bytes: 800 };
+    assert_eq!([0, 200, 800].map(|data_bytes| disk.data_bytes_max(data_bytes)), [750, 750, 3_000]);
+    assert_eq!(Disk { free_bytes: 250, ..disk }.data_bytes_max(3_000), 3_000);
 }

@@ -90,7 +90,7 @@ impl Persistence {
 
     /// The limits that the store has reached, or is close to.
     fn shortage(&self, state: &State) -> Option<String> {
-        let bytes_max = self.bytes_max(state.disk);
+        let bytes_max = self.bytes_max(state.bytes, state.disk);
         let percent = state.bytes.saturating_mul(100).checked_div(bytes_max).unwrap_or(100);
         let size = (percent >= USED_PERCENT_MAX).then(|| format!("{percent} % of its {} MiB used", bytes_max >> 20));
         let disk = state.disk.filter(|disk| disk.is_low());

@@ -74,7 +74,7 @@ impl Persistence {
 
     /// Returns whether a full store has room again.
     fn note_size(&self, bytes: u64, disk: Option<Disk>) -> bool {
-        let bytes_max = self.bytes_max(disk);
+        let bytes_max = self.bytes_max(bytes, disk);
         gauge!(metrics::STORE_BYTES).set(bytes as f64);
         gauge!(metrics::STORE_BYTES_MAX).set(bytes_max as f64);
 
@@ -114,7 +114,7 @@ impl Persistence {
         let absent = self.absent_nodes(view).into_iter().map(|(node, age)| json!({"node": node, "last_seen_s": age}));
         shown["place"] = json!(place.to_string());
         let disk = self.measure_disk();
-        shown["bytes_max"] = json!(self.bytes_max(disk));
+        shown["bytes_max"] = json!(self.bytes_max(self.state.lock().bytes, disk));
         shown["disk_free_bytes"] = json!(disk.map(|disk| disk.free_bytes));
         shown["lag_s"] = json!(lag);
         shown["problem"] = json!(problem);
