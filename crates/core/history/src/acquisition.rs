@@ -168,7 +168,9 @@ impl Acquisition {
     pub fn take_unsaved<B: SeriesBar>(&self, bars: &Bars<B>, now_us: i64, extent: Extent) -> UnsavedBars {
         let is_store_absent = self.unread().is_some_and(|unread| unread.lacks_stores());
         let is_read = |symbol: &Symbol| extent == Extent::Last || self.may_save(symbol);
-        bars.take_unsaved_if(now_us, extent != Extent::Due, StoresRead { is_read: &is_read, is_store_absent })
+        let read_again = |symbol: &Symbol| self.market.acquired_symbols().note_again(symbol);
+        let stores = StoresRead { is_read: &is_read, read_again: &read_again, is_store_absent };
+        bars.take_unsaved_if(now_us, extent != Extent::Due, stores)
     }
 
     /// Answers other nodes, and follows them.

@@ -32,6 +32,12 @@ impl AcquiredSymbols {
         }
     }
 
+    /// Notes a symbol whose bars have room in memory again. The save of its earlier ones may still be under way.
+    pub fn note_again(&self, symbol: &Symbol) {
+        self.note(symbol, ReadAt::Now);
+        self.note(symbol, ReadAt::AfterNextSaves);
+    }
+
     /// The symbols since the last call. The first call starts the list.
     pub fn take(&self) -> Vec<(Symbol, ReadAt)> {
         self.symbols.lock().replace(Vec::new()).unwrap_or_default()

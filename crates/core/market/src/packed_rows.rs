@@ -40,8 +40,11 @@ struct Block {
 impl Block {
     fn new<const COLUMNS: usize>(first: usize, rows: &[[i64; COLUMNS]]) -> Self {
         const { assert!(COLUMNS <= 64, "each column needs a bit in a varint") };
-        let is_used = |index: &usize| rows.iter().any(|row| row[*index] != 0);
-        let used = (0..COLUMNS).filter(is_used).fold(0, |bits, index| bits | 1 << index);
+        let mut any_bits = [0; COLUMNS];
+        for row in rows {
+            any_bits.iter_mut().zip(row).for_each(|(bits, number)| *bits |= number);
+        }
+        let used = any_bits.iter().rfold(0, |used, bits| used << 1 | u64::from(*bits != 0));
 
         let mut bytes = Vec::with_capacity(8 * COLUMNS + 16 * rows.len());
         varint::write(rows.len() as u64, &mut bytes);
@@ -56,19 +59,25 @@ impl Block {
         Self { first, bytes: bytes.as_slice().into() }
     }
 
-    /// The first columns of the rows from this number on. They must be zero before the call.
+    /// Those of the first columns that are not all zeros, each with its index.
     #[inline]
-    fn read<const WANTED: usize>(&self, number: usize, rows: &mut [[i64; WANTED]]) {
+    fn columns(&self, wanted: usize) -> impl Iterator<Item = (usize, Column<'_>)> {
         let mut bytes = &self.bytes[..];
         let length = usize::try_from(varint::read(&mut bytes)).unwrap_or_default();
         let mut used = varint::read(&mut bytes);
 
-        while let index = used.trailing_zeros() as usize
-            && index < WANTED
-        {
-            let column = Column::read(&mut bytes, length);
+        std::iter::from_fn(move || {
+            let index = used.trailing_zeros() as usize;
+            used &= used.wrapping_sub(1);
+            (index < wanted).then(|| (index, Column::read(&mut bytes, length)))
+        })
+    }
+
+    /// The first columns of the rows from this number on. They must be zero before the call.
+    #[inline]
+    fn read<const WANTED: usize>(&self, number: usize, rows: &mut [[i64; WANTED]]) {
+        for (index, column) in self.columns(WANTED) {
             (number - self.first..).zip(&mut *rows).for_each(|(place, row)| row[index] = column.get(place));
-            used &= used - 1;
         }
     }
 }
@@ -84,6 +93,36 @@ impl<const COLUMNS: usize> PackedRows<COLUMNS> {
         let mut row = [[0; WANTED]];
         self.blocks[self.block_of(number)].read(number, &mut row);
         Some(row[0])
+    }
+
+    /// Neighbouring rows, for which the headers of a block are read once.
+    pub(crate) fn range(&self, positions: Range<usize>) -> impl DoubleEndedIterator<Item = [i64; COLUMNS]> {
+        let mut block_numbers = 0..0;
+        let mut columns = Vec::new();
+
+        (positions.start..positions.end.min(self.len())).map(move |position| {
+            let number = self.numbers.start + position;
+            if !block_numbers.contains(&number) {
+                let index = self.block_of(number);
+                block_numbers = self.blocks[index].first..self.numbers_in(index).end;
+                columns.clear();
+                columns.reserve(COLUMNS);
+                columns.extend(self.blocks[index].columns(COLUMNS));
+            }
+
+            let mut row = [0; COLUMNS];
+            columns.iter().for_each(|(index, column)| row[*index] = column.get(number - block_numbers.start));
+            row
+        })
+    }
+
+    /// The position of the first row that has another number than zero in a column.
+    pub(crate) fn first_nonzero(&self, wanted: usize) -> Option<usize> {
+        self.blocks.iter().enumerate().find_map(|(index, block)| {
+            let (_, column) = block.columns(wanted + 1).find(|(column, _)| *column == wanted)?;
+            let number = self.numbers_in(index).find(|number| column.get(number - block.first) != 0)?;
+            Some(number - self.numbers.start)
+        })
     }
 
     fn block_of(&self, number: usize) -> usize {
@@ -104,24 +143,46 @@ impl<const COLUMNS: usize> PackedRows<COLUMNS> {
     }
 
     /// Appends rows. Several at once cost less than one after the other.
-    pub(crate) fn extend(&mut self, mut rows: Vec<[i64; COLUMNS]>) {
-        let lengths = (0..self.blocks.len()).rev().map(|index| self.numbers_in(index).len());
-        let loose: usize = lengths.take(GROUP_ROWS).take_while(|length| *length < GROUP_ROWS).sum();
-
-        let is_group = !rows.is_empty() && loose + rows.len() >= GROUP_ROWS;
-        while is_group
-            && let Some(last) = self.blocks.len().checked_sub(1)
-            && let before = self.numbers_in(last).len()
-            && before < GROUP_ROWS.max(MERGE_RATIO * rows.len())
-            && before + rows.len() <= BLOCK_ROWS
-        {
-            let mut earlier = self.rows_in(last);
-            earlier.append(&mut rows);
-            rows = earlier;
-            self.remove_blocks(last..last + 1);
-            self.numbers.end -= before;
+    pub(crate) fn extend(&mut self, rows: &[[i64; COLUMNS]]) {
+        let joined = self.first_joined(rows.len())..self.blocks.len();
+        if joined.is_empty() {
+            return self.append_blocks(rows);
         }
 
+        let first = self.numbers_in(joined.start).start;
+        let mut all = Vec::with_capacity(self.numbers.end - first + rows.len());
+        for index in joined.clone() {
+            let numbers = self.numbers_in(index);
+            all.resize(numbers.end - first, [0; COLUMNS]);
+            self.blocks[index].read(numbers.start, &mut all[numbers.start - first..]);
+        }
+        all.extend_from_slice(rows);
+
+        self.remove_blocks(joined);
+        self.numbers.end = first;
+        self.append_blocks(&all);
+    }
+
+    /// The index of the first block that is written again together with so many new rows.
+    fn first_joined(&self, mut rows: usize) -> usize {
+        let lengths = (0..self.blocks.len()).rev().map(|index| self.numbers_in(index).len());
+        let loose: usize = lengths.clone().take(GROUP_ROWS).take_while(|length| *length < GROUP_ROWS).sum();
+        if rows == 0 || loose + rows < GROUP_ROWS {
+            return self.blocks.len();
+        }
+
+        let mut first = self.blocks.len();
+        for before in lengths {
+            if before >= GROUP_ROWS.max(MERGE_RATIO * rows) || before + rows > BLOCK_ROWS {
+                break;
+            }
+            rows += before;
+            first -= 1;
+        }
+        first
+    }
+
+    fn append_blocks(&mut self, rows: &[[i64; COLUMNS]]) {
         for part in rows.chunks(BLOCK_ROWS) {
             self.insert_block(self.blocks.len(), Block::new(self.numbers.end, part));
             self.numbers.end += part.len();
@@ -131,7 +192,7 @@ impl<const COLUMNS: usize> PackedRows<COLUMNS> {
     /// Inserts a row, or replaces the one at this position. Only its block is written again.
     pub(crate) fn put(&mut self, position: usize, row: &[i64; COLUMNS], replaces: bool) {
         if position >= self.len() {
-            return self.extend(vec![*row]);
+            return self.extend(&[*row]);
         }
 
         let index = self.block_of(self.numbers.start + position);
@@ -231,7 +292,7 @@ mod tests {
                 2 => {
                     let rows: Vec<_> = (0..random.i64(0..150)).map(|n| random_row(&mut random, number + n)).collect();
                     plain.extend(&rows);
-                    packed.extend(rows);
+                    packed.extend(&rows);
                 }
                 3..40 => {
                     let replaces = random.bool() && position < plain.len();
@@ -239,12 +300,14 @@ mod tests {
                     plain.splice(position..position + usize::from(replaces), [row]);
                 }
                 _ => {
-                    packed.extend(vec![row]);
+                    packed.extend(&[row]);
                     plain.push(row);
                 }
             }
 
             assert_eq!((0..).map_while(|position| packed.get::<6>(position)).collect::<Vec<_>>(), plain);
+            assert!(packed.range(position..usize::MAX).rev().eq(plain.iter().copied().skip(position).rev()));
+            assert_eq!(packed.first_nonzero(5), plain.iter().position(|row| row[5] != 0));
             assert_eq!(packed.block_bytes, packed.blocks.iter().map(|block| block.bytes.len()).sum::<usize>());
         }
     }
@@ -252,7 +315,7 @@ mod tests {
     #[test]
     fn rows_that_come_one_by_one_fill_their_blocks() {
         let mut packed = PackedRows::<1>::default();
-        (0..5_000).for_each(|number| packed.extend(vec![[number]]));
+        (0..5_000).for_each(|number| packed.extend(&[[number]]));
         assert!(packed.blocks.len() <= 90, "{} blocks", packed.blocks.len());
     }
 }

@@ -73,6 +73,8 @@ pub fn saved_second<B: SeriesBar>(newest_row: Bytes) -> Option<i64> {
 pub struct StoresRead<'a> {
     /// Whether the rows of a symbol are restored. Its first save waits for that.
     pub is_read: &'a dyn Fn(&Symbol) -> bool,
+    /// Has the stores read once more for a symbol, because the memory has had no room for its bars.
+    pub read_again: &'a dyn Fn(&Symbol),
     /// Whether the store of another node is absent, which may have earlier parts of the bars that begin here.
     pub is_store_absent: bool,
 }

@@ -18,9 +18,9 @@ use super::{
     activity::QuotePrices,
     imported::RecentImports,
     metrics as names,
-    resting::RestingBars,
+    resting::{Loss, RestingBars},
     saved::{Budget, SavedSymbolBars, UnsavedBars},
-    series::{SavedAt, Series},
+    series::SavedAt,
     symbol::{PerInterval, SymbolBars, SymbolHours, Waiting},
     table::{PASSING_MAX, SymbolTable},
     trade_input::{BarTrade, RememberedPrices},
@@ -78,7 +78,9 @@ pub(super) struct BarBuilder<B: SeriesBar = Bar> {
     room: Room,
     /// The symbols whose prices have found no room. The market's limit of symbols bounds them.
     refused: HashSet<Symbol>,
-    /// The same for imported bars.
+    /// Those that have found room since the last save, and need their saved bars.
+    readmitted: HashSet<Symbol>,
+    /// The symbols whose imported bars have found no room.
     refused_imports: HashSet<Symbol>,
     /// Learns of the symbols whose bars have changed by anything but a record.
     pub(super) revisions: Arc<DueSummaries>,
@@ -135,6 +137,7 @@ impl<B: SeriesBar> BarBuilder<B> {
             is_archive_paused: false,
             room: Room::default(),
             refused: HashSet::new(),
+            readmitted: HashSet::new(),
             refused_imports: HashSet::new(),
             revisions: Arc::default(),
         }
@@ -225,7 +228,7 @@ impl<B: SeriesBar> BarBuilder<B> {
 
     /// Records that prices were lost now. The open bars and the next ones may lack some.
     pub(super) fn mark_gap(&mut self) {
-        self.symbols.mark_gap();
+        self.symbols.note_loss(Loss::Prices);
     }
 
     /// The same for one symbol.
@@ -321,6 +324,10 @@ impl<B: SeriesBar> BarBuilder<B> {
         let create = || SymbolBars::new(&self.bounds, hours_of(&self.calendar, self.since, symbol));
         let bars = self.symbols.get_or_insert_with(symbol, create);
         if self.refused.remove(symbol) {
+            if self.bounds.is_saved {
+                bars.resume();
+                self.readmitted.insert(symbol.clone());
+            }
             bars.mark_gap();
         }
         Some(bars)
@@ -381,14 +388,11 @@ impl<B: SeriesBar> BarBuilder<B> {
     }
 
     pub(super) fn save_again(&mut self) {
-        self.symbols.for_each(|bars| bars.saving.not_saved());
+        self.symbols.note_loss(Loss::RecentRows);
     }
 
     pub(super) fn mark_lost_past(&mut self) {
-        self.symbols.for_each(|bars| {
-            bars.series().iter_mut().for_each(Series::mark_lost_past);
-            bars.saving.not_saved();
-        });
+        self.symbols.note_loss(Loss::AnyRows);
     }
 
     pub(super) fn has_backlog(&mut self) -> bool {
@@ -406,12 +410,14 @@ impl<B: SeriesBar> BarBuilder<B> {
     /// Adds the bars that should be saved now.
     pub(super) fn take_unsaved(&mut self, now: i64, is_last: bool, into: &mut UnsavedBars) {
         let is_restored = self.is_restored;
-        self.take_unsaved_if(now, is_last, StoresRead { is_read: &|_| is_restored, is_store_absent: false }, into);
+        let stores = StoresRead { is_read: &|_| is_restored, read_again: &|_| {}, is_store_absent: false };
+        self.take_unsaved_if(now, is_last, stores, into);
     }
 
     /// The same, if `stores` says whether the saved bars of a symbol are restored.
     pub(super) fn take_unsaved_if(&mut self, now: i64, is_last: bool, stores: StoresRead<'_>, into: &mut UnsavedBars) {
         into.append(&mut self.left_behind);
+        self.readmitted.drain().for_each(|symbol| (stores.read_again)(&symbol));
         self.rest_if_many(now);
 
         let mut budget = if is_last { Budget::UNLIMITED } else { Budget::new(self.symbols.saved_len()) };

@@ -45,7 +45,8 @@ impl Overflow {
             return;
         }
         let mut is_after_loss = false;
-        let unsaved = memory.before(self.saved_until)..count;
+        let has_store = self.saved_until < i64::MAX;
+        let unsaved = if has_store { memory.before(self.saved_until)..count } else { 0..0 };
         for mut any in unsaved.filter_map(|position| memory.get_any(position)) {
             any.bar.gap |= is_after_loss;
             is_after_loss = !self.keep(any);

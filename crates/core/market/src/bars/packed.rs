@@ -9,6 +9,7 @@ use crate::{
 };
 
 const COLUMNS: usize = 18;
+const GAP_COLUMN: usize = 13;
 
 /// Prices count in units of this many decimal places unless they need more, or are too large. So they do not jump when
 /// a mid price has one more digit, and the common factor of a column removes the zeros.
@@ -35,7 +36,7 @@ impl PackedBars {
 
     pub(super) fn push(&mut self, bar: AnyBar) {
         let row = self.row_for(bar);
-        self.rows.extend(vec![row]);
+        self.rows.extend(&[row]);
     }
 
     /// Replaces the bar with the same start, or inserts it.
@@ -55,17 +56,19 @@ impl PackedBars {
     }
 
     pub(super) fn get_any(&self, position: usize) -> Option<AnyBar> {
-        let row = self.rows.get(position)?;
+        self.bar_of(self.rows.get(position)?)
+    }
+
+    fn bar_of(&self, row: [i64; COLUMNS]) -> Option<AnyBar> {
         self.long.get(&row[0]).copied().or_else(|| unpack(row))
     }
 
     pub(super) fn get<B: SeriesBar>(&self, position: usize) -> Option<B> {
-        let AnyBar { bar, totals } = self.get_any(position)?;
-        Some(B::join(bar, B::make_totals(|| totals.unwrap_or(TradeTotals::ZERO))))
+        self.get_any(position).map(typed)
     }
 
     pub(super) fn range<B: SeriesBar>(&self, positions: Range<usize>) -> impl DoubleEndedIterator<Item = B> {
-        positions.filter_map(|position| self.get(position))
+        self.rows.range(positions).filter_map(|row| self.bar_of(row).map(typed))
     }
 
     pub(super) fn iter_as<B: SeriesBar>(&self) -> impl DoubleEndedIterator<Item = B> {
@@ -73,7 +76,7 @@ impl PackedBars {
     }
 
     pub(super) fn iter_any(&self) -> impl Iterator<Item = AnyBar> {
-        (0..).map_while(|position| self.get_any(position))
+        self.rows.range(0..self.len()).filter_map(|row| self.bar_of(row))
     }
 
     fn start_at(&self, position: usize) -> Option<i64> {
@@ -90,12 +93,24 @@ impl PackedBars {
         self.start_at(self.len().checked_sub(1)?)
     }
 
+    /// The start of the oldest bar with a gap.
+    pub(super) fn first_gap(&self) -> Option<i64> {
+        let long = self.long.values().find(|any| any.bar.gap).map(|any| any.bar.start);
+        let short = self.rows.first_nonzero(GAP_COLUMN).and_then(|position| self.start_at(position));
+        long.into_iter().chain(short).min()
+    }
+
     /// The number of bars that start before this time.
     pub(super) fn before(&self, time: i64) -> usize {
         if self.newest() < Some(time) {
             return self.len();
         }
-        let mut unknown = 0..self.len() - 1;
+        // Most questions concern one of the two ends.
+        if self.oldest() >= Some(time) {
+            return 0;
+        }
+
+        let mut unknown = 1..self.len() - 1;
         while !unknown.is_empty() {
             let middle = unknown.start.midpoint(unknown.end);
             unknown = if self.start_at(middle) < Some(time) { middle + 1..unknown.end } else { unknown.start..middle };
@@ -128,10 +143,14 @@ impl PackedBars {
 impl FromIterator<AnyBar> for PackedBars {
     fn from_iter<I: IntoIterator<Item = AnyBar>>(bars: I) -> Self {
         let mut packed = Self::default();
-        let rows = bars.into_iter().map(|bar| packed.row_for(bar)).collect();
-        packed.rows.extend(rows);
+        let rows: Vec<_> = bars.into_iter().map(|bar| packed.row_for(bar)).collect();
+        packed.rows.extend(&rows);
         packed
     }
+}
+
+pub(super) fn typed<B: SeriesBar>(AnyBar { bar, totals }: AnyBar) -> B {
+    B::join(bar, B::make_totals(|| totals.unwrap_or(TradeTotals::ZERO)))
 }
 
 /// The four prices of a bar as multiples of one unit.
@@ -169,6 +188,11 @@ impl Prices {
     /// The digits and the places of a price without those zeros.
     fn shortest(&self, index: usize) -> (i64, u8) {
         let mut digits = self.units[index];
+        let usual_unit = ten_to(self.scale - self.scale_min);
+        if digits % usual_unit == 0 {
+            return (digits / usual_unit, self.scale_min);
+        }
+
         let mut scale = self.scale;
         while scale > self.scale_min && digits % 10 == 0 {
             digits /= 10;
@@ -300,8 +324,9 @@ mod tests {
         let mut packed: PackedBars = bars.into_iter().collect();
         assert_eq!(format!("{:?}", packed.iter_any().collect::<Vec<_>>()), format!("{bars:?}"));
         assert_eq!([i64::MIN, 0, 1, i64::MAX].map(|time| packed.before(time)), [0, 1, 2, 3]);
+        assert_eq!(packed.first_gap(), Some(bars[0].bar.start));
         packed.remove_oldest(2);
-        assert!(packed.long.is_empty());
+        assert!(packed.long.is_empty() && packed.first_gap().is_none());
     }
 
     #[test]

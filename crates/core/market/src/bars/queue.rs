@@ -40,6 +40,9 @@ const BATCH_DELAY: Duration = Duration::from_millis(50);
 /// The capacity that a buffer keeps after a burst.
 const BUFFER_KEPT: usize = 4096;
 
+/// After a longer silence, a burst is over.
+const BURST_PAUSE_MAX: Duration = Duration::from_secs(1);
+
 /// The fields of an update that bars need. The queue copies every one, so they are few.
 #[derive(Debug)]
 pub struct BarInput {
@@ -169,7 +172,12 @@ impl<T> Queue<T> {
             if state.closed {
                 return Received::Closed;
             }
-            self.ready.wait(&mut state);
+            if buffer.capacity().max(state.updates.capacity()) <= BUFFER_KEPT {
+                self.ready.wait(&mut state);
+            } else if self.ready.wait_for(&mut state, BURST_PAUSE_MAX).timed_out() {
+                buffer.shrink_to(BUFFER_KEPT);
+                state.updates.shrink_to(BUFFER_KEPT);
+            }
         }
         state.is_urgent = false;
         std::mem::swap(&mut state.updates, buffer);

@@ -12,6 +12,7 @@ use super::{
     AcceptedPeriod, Amount, Bar, Interval, SeriesBar, TradeTotals,
     builder::Bounds,
     packed::PackedBars,
+    series::Series,
     symbol::{PerInterval, SymbolBars, SymbolHours},
     timed::{Edges, TimedBar},
 };
@@ -34,8 +35,34 @@ pub(super) struct RestingBars {
     lengths: PerInterval<u16>,
     pub(super) is_changed: bool,
     pub(super) has_backlog: bool,
-    /// Whether prices were lost while the symbol was resting.
-    pub(super) needs_gap: bool,
+    /// Which of [`Loss::ALL`] have happened while the symbol was resting.
+    losses: [bool; Loss::ALL.len()],
+}
+
+/// A loss that concerns all symbols. A resting one learns of it when it wakes.
+#[derive(Debug, Clone, Copy)]
+pub(super) enum Loss {
+    /// Prices were dropped, so the open bars and the next ones get a gap.
+    Prices,
+    /// The store may lack the bars that are in memory.
+    RecentRows,
+    /// It may lack earlier ones too.
+    AnyRows,
+}
+
+impl Loss {
+    const ALL: [Self; 3] = [Self::Prices, Self::RecentRows, Self::AnyRows];
+
+    pub(super) fn apply_to<B: SeriesBar>(self, bars: &mut SymbolBars<B>) {
+        match self {
+            Self::Prices => bars.mark_gap(),
+            Self::RecentRows => bars.saving.not_saved(),
+            Self::AnyRows => {
+                bars.series().iter_mut().for_each(Series::mark_lost_past);
+                bars.saving.not_saved();
+            }
+        }
+    }
 }
 
 impl RestingBars {
@@ -53,17 +80,20 @@ impl RestingBars {
             lengths,
             is_changed: bars.saving.is_changed,
             has_backlog: bars.saving.has_backlog,
-            needs_gap: false,
+            losses: Default::default(),
         }
     }
 
     pub(super) fn wake<B: SeriesBar>(self, bounds: &Bounds) -> SymbolBars<B> {
         let mut bars = SymbolBars::new(bounds, self.hours);
         bars.transfer(&mut Reader { bytes: &self.state, lists: self.lists.into_iter(), last: Last::default() });
-        if self.needs_gap {
-            bars.mark_gap();
-        }
+        Loss::ALL.into_iter().filter(|loss| self.losses[*loss as usize]).for_each(|loss| loss.apply_to(&mut bars));
         bars
+    }
+
+    pub(super) fn note_loss(&mut self, loss: Loss) {
+        self.losses[loss as usize] = true;
+        self.is_changed = true;
     }
 
     /// The number of bars of each interval. Very many count as `usize::MAX`.
@@ -218,6 +248,7 @@ impl Transfer for Writer {
         }
     }
 
+    #[inline]
     fn last(&mut self) -> &mut Last {
         &mut self.last
     }
@@ -246,6 +277,7 @@ impl Transfer for Reader<'_> {
         }
     }
 
+    #[inline]
     fn last(&mut self) -> &mut Last {
         &mut self.last
     }

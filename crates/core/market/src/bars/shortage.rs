@@ -28,12 +28,12 @@ impl<B: SeriesBar> Bars<B> {
         self.for_each_builder(|builder| builder.limit_memory(of_thread, Moment::now().unix_us));
     }
 
-    /// Whether any further symbol would get bars.
+    /// Whether no symbol lacks its bars, and any further one would get some.
     #[doc(hidden)]
     #[must_use]
     pub fn has_room(&self) -> bool {
         let mut has_room = true;
-        self.for_each_builder(|builder| has_room &= builder.has_room());
+        self.for_each_builder(|builder| has_room &= builder.has_room_for_all());
         has_room
     }
 

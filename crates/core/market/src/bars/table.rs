@@ -11,7 +11,7 @@ use super::{
     Bar, BarPrice, Interval, SeriesBar, TradeBar,
     activity::{QuotePrices, SecondSpreads},
     builder::{Applied, Bounds},
-    resting::RestingBars,
+    resting::{Loss, RestingBars},
     symbol::{PerInterval, SymbolBars},
     timed::TimedBar,
     trade_input::{BarTrade, TradeRole},
@@ -49,6 +49,7 @@ pub(super) struct SymbolTable<B: SeriesBar = Bar> {
     round: i64,
     /// No entry has an earlier [`save_at`](SymbolEntry::save_at).
     save_at: i64,
+    last_save_us: i64,
 }
 
 #[derive(Debug)]
@@ -108,6 +109,7 @@ impl<B: SeriesBar> SymbolTable<B> {
             busy_max: BUSY_MAX,
             round: 0,
             save_at: 0,
+            last_save_us: i64::MIN,
         }
     }
 
@@ -208,7 +210,8 @@ impl<B: SeriesBar> SymbolTable<B> {
     fn rest(&mut self, symbol: Symbol, mut entry: SymbolEntry<B>, not_before: i64) {
         if !entry.bars.can_rest() {
             self.save_at = self.save_at.min(entry.save_at);
-            self.awake.insert(symbol, entry);
+            // It has lost its place among the passing symbols, so its silence must decide.
+            self.awake.insert(symbol, SymbolEntry { cause: WakeCause::SinglePrice, ..entry });
             return;
         }
 
@@ -270,10 +273,10 @@ impl<B: SeriesBar> SymbolTable<B> {
         self.visit_awake_and(longer, |bars| bars.shorten(kept));
     }
 
-    /// Marks the open bars and the next ones. This happens when the worker is behind, so it wakes no symbol.
-    pub(super) fn mark_gap(&mut self) {
-        self.visit_awake_and(Vec::new(), SymbolBars::mark_gap);
-        self.resting.mark_gap();
+    /// This wakes no symbol, which would hold up the prices of all others.
+    pub(super) fn note_loss(&mut self, loss: Loss) {
+        self.visit_awake_and(Vec::new(), |bars| loss.apply_to(bars));
+        self.resting.note_loss(loss, self.last_save_us);
     }
 
     /// Visits the symbols that may have something to save at this time. For the last save, it is `i64::MAX`.
@@ -289,10 +292,12 @@ impl<B: SeriesBar> SymbolTable<B> {
             }
         }
 
-        let (due, not_before) = match now {
-            i64::MAX => (self.resting.select(|resting| resting.is_changed || resting.needs_gap), i64::MIN),
+        let (due, not_before) = if now == i64::MAX {
+            (self.resting.select(|resting| resting.is_changed), i64::MIN)
+        } else {
+            self.last_save_us = now;
             // A symbol that is still due afterwards goes to the end of the queue.
-            _ => (self.resting.due_at(now).take(SAVED_RESTING_MAX).cloned().collect(), now),
+            (self.resting.due_at(now).take(SAVED_RESTING_MAX).cloned().collect(), now)
         };
         due.into_iter().for_each(|symbol| self.visit_resting(symbol, not_before, &mut visit));
     }
@@ -417,7 +422,7 @@ mod tests {
             now += if random.u8(..) == 0 { random.i64(0..400 * SECOND) } else { random.i64(0..SECOND / 5) };
             match random.u8(..100) {
                 0 => {
-                    table.mark_gap();
+                    table.note_loss(Loss::Prices);
                     plain.mark_gap();
                 }
                 1..5 => {
@@ -557,6 +562,36 @@ mod tests {
 
         let visits = [0, 1, 2, 3].map(|call| save(&mut table, call).1);
         assert_eq!(visits, [SAVED_RESTING_MAX, SAVED_RESTING_MAX, 1_000, 0]);
+    }
+
+    #[test]
+    fn repeated_losses_keep_no_resting_symbol_from_its_save() {
+        let mut table = SymbolTable::new(BOUNDS);
+        quote_all(&mut table, &market(5_000), 0);
+        table.rest_silent(60 * SECOND);
+
+        let mut saved = std::collections::BTreeSet::new();
+        for (now, loss) in [(1, Loss::AnyRows), (2, Loss::Prices), (3, Loss::Prices)] {
+            table.note_loss(loss);
+            let rows = save(&mut table, now).0.encode();
+            saved.extend(rows.into_iter().map(|row| row.key).filter(|key| key.starts_with(' ')));
+        }
+        assert_eq!(saved.len(), 5_000);
+    }
+
+    #[test]
+    fn read_symbol_rests_once_the_store_has_its_bars() {
+        let symbols = market(1);
+        let mut table = table_with(&symbols[0]);
+        rest_all(&mut table);
+        table.get_mut(&symbols[0]);
+        (0..30).for_each(|row| quote_all(&mut table, &symbols, row * 100 * Interval::Day.micros()));
+        rest_all(&mut table);
+        assert_eq!(table.awake.len(), 1);
+
+        (0..2).for_each(|now| _ = save(&mut table, now));
+        table.rest_silent(i64::MAX);
+        assert!(table.awake.is_empty());
     }
 
     #[test]

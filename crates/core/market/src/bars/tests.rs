@@ -142,6 +142,42 @@ fn bars_keep_their_size_while_the_memory_is_exhausted() {
 }
 
 #[test]
+fn evicted_symbol_is_saved_first_and_read_again_when_it_returns() {
+    let mut builder = BarBuilder::new(Bounds { is_saved: true, ..BOUNDS });
+    let memory = |is_exhausted| shortage::BarsMemory { reserved: 0, is_exhausted };
+    let read_again = std::cell::Cell::new(0);
+    let save = |builder: &mut BarBuilder| {
+        let count = |_: &Symbol| read_again.update(|count| count + 1);
+        let stores = acquiring::StoresRead { is_read: &|_| false, read_again: &count, is_store_absent: false };
+        let mut unsaved = UnsavedBars::default();
+        builder.take_unsaved_if(0, false, stores, &mut unsaved);
+        unsaved.encode()
+    };
+
+    builder.apply(&symbol("X"), 0, decimal("1"));
+    builder.apply(&symbol("Y"), 0, decimal("1"));
+    builder.limit_memory(memory(true), 0);
+    (1..2_000).for_each(|step| _ = builder.apply(&symbol("Y"), step * 999 * SECOND, decimal(&step.to_string())));
+    for is_paused in [true, false] {
+        builder.set_archive_paused(is_paused);
+        builder.limit_memory(memory(true), 0);
+        assert_eq!(builder.has(&symbol("X")), is_paused);
+    }
+    let newest_row = save(&mut builder).remove(0).value.unwrap();
+
+    builder.limit_memory(memory(false), 0);
+    assert!(builder.is_refused(&symbol("X")) && !builder.has_room_for_all());
+    builder.apply(&symbol("X"), 90 * SECOND, decimal("2"));
+    save(&mut builder);
+    assert_eq!(read_again.get(), 1);
+
+    let mut saved = super::saved::SavedSymbolBars::default();
+    saved.add(true, row_wire::decode_row(newest_row).unwrap());
+    builder.restore(&symbol("X"), saved);
+    assert_eq!(all(&mut builder, Interval::Day).iter().map(shown).collect::<Vec<_>>(), ["0 1 2 1 2 ×2 r0 gap"]);
+}
+
+#[test]
 fn mark_of_a_lost_backlog_outlasts_the_memory_of_the_next_owner() {
     let bounds = Bounds { bars: [10; 7], symbols: 1, is_saved: true };
     let [mut full, mut next] = [0..30, 30..33].map(|seconds| {

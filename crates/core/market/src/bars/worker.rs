@@ -328,7 +328,7 @@ impl<B: SeriesBar> Bars<B> {
     /// Whether a symbol gets no bars because there is no room for them.
     #[must_use]
     pub fn is_full_for(&self, symbol: &Symbol) -> bool {
-        self.lanes[self.lane_of(symbol)].builder.lock().is_full_for(symbol)
+        self.with_builder(symbol, |builder| builder.is_full_for(symbol) || builder.is_refused(symbol))
     }
 
     /// Puts bars in front of a symbol's bars, as if their quotes had arrived here. They must be in the order of time and must not overlap, and no

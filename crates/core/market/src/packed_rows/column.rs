@@ -52,13 +52,19 @@ impl Line {
 
 impl<'a> Column<'a> {
     /// Appends a column with at least one number. It uses `numbers` as its workspace.
+    #[inline]
     pub(super) fn write(numbers: &mut [i64], out: &mut Vec<u8>) {
         let first = numbers[0];
         if numbers.iter().all(|number| *number == first) {
             varint::write(0, out);
-            return varint::write_signed(first, out);
+            varint::write_signed(first, out);
+        } else {
+            Self::write_different(numbers, out);
         }
+    }
 
+    fn write_different(numbers: &mut [i64], out: &mut Vec<u8>) {
+        let first = numbers[0];
         numbers.iter_mut().for_each(|number| *number = number.wrapping_sub(first));
         let factor = Factor::take_from(numbers);
         let Line { start, slope, width } = Line::closest_below(numbers);

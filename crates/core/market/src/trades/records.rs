@@ -43,19 +43,23 @@ impl Records {
     pub(super) fn get(&self, position: usize) -> Option<Cow<'_, TradeRecord>> {
         match position.checked_sub(self.packed.len()) {
             Some(position) => self.recent.get(position).map(Cow::Borrowed),
-            None => self.unpack(position).map(Cow::Owned),
+            None => self.packed_at(position).map(Cow::Owned),
         }
     }
 
     pub(super) fn iter(&self) -> impl Iterator<Item = Cow<'_, TradeRecord>> {
-        (0..).map_while(|position| self.get(position))
+        let packed = self.packed.range(0..self.packed.len()).filter_map(Self::unpack);
+        packed.map(Cow::Owned).chain(self.recent.iter().map(Cow::Borrowed))
     }
 
     #[inline]
     pub(super) fn to_vec(&self, Range { start, end }: Range<usize>) -> Vec<TradeRecord> {
         match start.checked_sub(self.packed.len()) {
             Some(start) => self.recent.range(start..end - self.packed.len()).cloned().collect(),
-            None => (start..end).filter_map(|position| self.get(position)).map(Cow::into_owned).collect(),
+            None => {
+                let recent = self.recent.iter().take(end.saturating_sub(self.packed.len())).cloned();
+                self.packed.range(start..end).filter_map(Self::unpack).chain(recent).collect()
+            }
         }
     }
 
@@ -74,7 +78,7 @@ impl Records {
         if self.packed.len() == 0 {
             return self.pop_recent();
         }
-        let oldest = self.unpack(0);
+        let oldest = self.packed_at(0);
         self.packed.remove_oldest(1);
         oldest
     }
@@ -90,7 +94,7 @@ impl Records {
         let rows: Vec<_> = old.take_while(|record| record.accepted_us < before_us).map_while(pack).collect();
 
         self.id_bytes -= self.recent.drain(..rows.len()).map(|record| heap_bytes(&record)).sum::<usize>();
-        self.packed.extend(rows);
+        self.packed.extend(&rows);
         self.shrink();
     }
 
@@ -112,8 +116,11 @@ impl Records {
     }
 
     #[cold]
-    fn unpack(&self, position: usize) -> Option<TradeRecord> {
-        let row: [i64; COLUMNS] = self.packed.get(position)?;
+    fn packed_at(&self, position: usize) -> Option<TradeRecord> {
+        Self::unpack(self.packed.get(position)?)
+    }
+
+    fn unpack(row: [i64; COLUMNS]) -> Option<TradeRecord> {
         let [ts, delay, price, size, original, flags, id @ .., changed_ts, price_upper, size_upper] = row;
         let [side, price_scale, size_scale, id_length, effect, action, has_size, auction] = flags.to_le_bytes();
         let mut id = id.map(i64::to_le_bytes);

@@ -4,7 +4,7 @@ use super::BarBuilder;
 use crate::{
     Symbol,
     bars::{
-        AnyBar, DayRange, Interval, Revised, SeriesBar, TradeBar, TradeTotals, imported::RecentImports, series::Series,
+        DayRange, Interval, Revised, SeriesBar, TradeBar, imported::RecentImports, packed::typed, series::Series,
         symbol::PerInterval,
     },
     summary::from_bars::DailyBar,
@@ -139,10 +139,6 @@ impl BarBuilder<TradeBar> {
         let Some((recent, _)) = self.imports(symbol) else { return live };
         live.into_iter().filter_map(|bar| recent.instead_of(interval, bar.any())).map(typed).collect()
     }
-}
-
-fn typed<B: SeriesBar>(AnyBar { bar, totals }: AnyBar) -> B {
-    B::join(bar, B::make_totals(|| totals.unwrap_or(TradeTotals::ZERO)))
 }
 
 fn oldest_first<B>(newest_first: impl Iterator<Item = B>) -> Vec<B> {

@@ -1,9 +1,9 @@
 //! Decides which symbols have bars when the memory of the node runs out.
 
-use super::BarBuilder;
+use super::{BarBuilder, LEFT_BEHIND_MAX};
 use crate::{
     Symbol,
-    bars::{SeriesBar, shortage::BarsMemory},
+    bars::{SeriesBar, saved::Budget, shortage::BarsMemory},
 };
 
 /// What a symbol takes beyond its packed bars while it is awake, on average over both series.
@@ -36,16 +36,36 @@ impl<B: SeriesBar> BarBuilder<B> {
             return;
         }
 
+        let before = self.symbols.len();
         for symbol in self.symbols.by_silence() {
             let freed = self.symbols.memory_of(&symbol);
             // With room left, a symbol would come and go with each of its prices.
-            if bytes - freed < bytes_max {
+            if bytes - freed < bytes_max || !self.can_evict() {
                 break;
             }
             bytes -= freed;
-            self.hand_over(&symbol, now);
-            self.refuse(&symbol);
+            self.evict(&symbol, now);
         }
+
+        if let symbols @ 1.. = before - self.symbols.len() {
+            tracing::warn!(symbols, "the memory is full: the bars of the most silent symbols have left it");
+        }
+    }
+
+    /// Bars must not leave the memory while the store cannot take them.
+    fn can_evict(&self) -> bool {
+        !self.is_archive_paused && self.left_behind.rows() < LEFT_BEHIND_MAX / 2
+    }
+
+    fn evict(&mut self, symbol: &Symbol, now: i64) {
+        if let Some(mut bars) = self.symbols.remove(symbol)
+            && self.bounds.is_saved
+        {
+            let mut budget = Budget::UNLIMITED;
+            bars.saving.changed();
+            bars.take_unsaved(symbol, now, true, &mut budget, &mut self.left_behind);
+        }
+        self.refuse(symbol);
     }
 
     /// Whether a further symbol can get bars.
@@ -61,6 +81,16 @@ impl<B: SeriesBar> BarBuilder<B> {
     /// Whether a symbol gets no bars because there is no room.
     pub(in crate::bars) fn is_full_for(&self, symbol: &Symbol) -> bool {
         !self.has_room() && !self.has(symbol)
+    }
+
+    /// Whether a symbol has found no room, and has had no price since there is some.
+    pub(in crate::bars) fn is_refused(&self, symbol: &Symbol) -> bool {
+        self.refused.contains(symbol)
+    }
+
+    /// Whether no symbol lacks its bars, and a further one would get some.
+    pub(in crate::bars) fn has_room_for_all(&self) -> bool {
+        self.has_room() && self.refused.is_empty()
     }
 
     pub(super) fn refuse(&mut self, symbol: &Symbol) {

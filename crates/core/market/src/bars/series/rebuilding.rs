@@ -36,13 +36,13 @@ impl<B: SeriesBar> Series<B> {
         self.restore(Vec::from_iter(shared), SavedAt::AnyTime);
     }
 
-    pub(in crate::bars) fn has_restored_gap(&self) -> bool {
-        self.restored.iter_as::<B>().any(|bar| bar.bar().gap)
+    pub(in crate::bars) fn first_restored_gap(&self) -> Option<i64> {
+        self.restored.first_gap()
     }
 
-    /// The restored bars that have no price in common with the others.
-    pub(in crate::bars) fn restored_before_own(&self) -> Vec<B> {
-        let mut bars = self.restored_bars();
+    /// The restored bars from a time on that have no price in common with the others.
+    pub(in crate::bars) fn restored_before_own(&self, from: i64) -> Vec<B> {
+        let mut bars: Vec<B> = self.restored.range(self.restored.before(from)..self.restored.len()).collect();
         if let Some(own) = self.timed_bars().next().map(|timed| timed.whole()) {
             let first = own.start().min(self.first);
             bars.retain(|bar| bar.start() < first || (own.start() == first && are_separate(bar, &own)));

@@ -84,13 +84,15 @@ impl<B: SeriesBar> SymbolBars<B> {
             // A session can begin at any minute.
             let is_trading_day = interval == Interval::Day && self.hours.is_some();
             let shorter = if is_trading_day { Interval::Minute.index() } else { shorter };
-            let has_gap = [shorter, interval.index()].iter().any(|index| self.series[*index].has_restored_gap());
-            if !has_gap || mutated(HistoryMutation::LongBarNotRebuilt) {
+            let gaps = [shorter, interval.index()].map(|index| self.series[index].first_restored_gap());
+            let Some(first_gap) = gaps.into_iter().flatten().min() else { continue };
+            if mutated(HistoryMutation::LongBarNotRebuilt) {
                 continue;
             }
 
+            let from = if is_trading_day { i64::MIN } else { self.series[interval.index()].start_of(first_gap) };
             let mut parts = Vec::new();
-            for part in self.series[shorter].restored_before_own() {
+            for part in self.series[shorter].restored_before_own(from) {
                 let start = match is_trading_day {
                     true => self.trading_day_at(part.start()),
                     false => Some(self.series[interval.index()].start_of(part.start())),

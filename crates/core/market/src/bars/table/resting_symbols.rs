@@ -6,7 +6,10 @@ use tickwire_pubsub::unstable::DenseMap;
 
 use crate::{
     Symbol,
-    bars::{resting::RestingBars, symbol::PerInterval},
+    bars::{
+        resting::{Loss, RestingBars},
+        symbol::PerInterval,
+    },
 };
 
 #[derive(Debug, Default)]
@@ -81,12 +84,14 @@ impl RestingSymbols {
         self.saves.iter().take_while(move |(save_at, _)| *save_at <= now).map(|(_, symbol)| symbol)
     }
 
-    /// Each symbol gets its marks when it wakes, and the next saves wake it.
-    pub(super) fn mark_gap(&mut self) {
-        for (symbol, resting) in self.all.iter_mut().filter(|(_, resting)| !resting.bars.needs_gap) {
-            resting.bars.needs_gap = true;
-            self.saves.remove(&(std::mem::replace(&mut resting.save_at, i64::MIN), symbol.clone()));
-            self.saves.insert((i64::MIN, symbol.clone()));
+    /// The next saves wake each symbol. One that is due already keeps its place, so repeated losses starve none.
+    pub(super) fn note_loss(&mut self, loss: Loss, now: i64) {
+        for (symbol, resting) in &mut self.all {
+            resting.bars.note_loss(loss);
+            if resting.save_at > now {
+                self.saves.remove(&(std::mem::replace(&mut resting.save_at, now), symbol.clone()));
+                self.saves.insert((now, symbol.clone()));
+            }
         }
     }
 
