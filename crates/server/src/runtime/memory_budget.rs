@@ -98,6 +98,11 @@ impl RowBudget {
 
     /// Rows that are admitted but not filled yet are missing in `used`, so they never get more than half of the limit.
     fn follow(&self, used: u64, limit: u64) {
+        // Other parts may have taken the memory of the lists that have ended.
+        if used >= limit / 100 * SHORTEST_FROM {
+            self.peak.store(self.rows.load(Ordering::Relaxed), Ordering::Relaxed);
+        }
+
         let known = self.peak.load(Ordering::Relaxed) as u64 * ROW_BYTES;
         let free = (limit / 100 * ROWS_UNTIL).saturating_sub(used);
         let bytes = (known + free).clamp(limit / ROWS_PARTS, limit / 2);
@@ -132,6 +137,8 @@ impl MemoryBudget {
         histories.limit_bars(BarsMemory { reserved: reserved_for_bars, is_exhausted: false });
 
         while cancel.run_until_cancelled(ticks.tick()).await.is_some() {
+            memory::release_freed();
+
             // The use of the control group would include the pages of the store's file, which the kernel can drop.
             let allocated = memory::resident().unwrap_or_default().allocated;
             let used = allocated + memory::socket_buffers().unwrap_or_default();
@@ -181,13 +188,17 @@ fn history_shrinks_before_symbols_are_refused() {
 }
 
 #[test]
-fn watchlists_get_the_free_memory_and_keep_what_they_have_had() {
+fn watchlists_get_the_free_memory_and_keep_it_until_others_need_it() {
     let limit = 100_000 * ROW_BYTES;
     let budget = RowBudget::default();
     budget.follow(limit / 2, limit);
     assert!(budget.take(20_000) && !budget.take(1) && budget.take(0));
 
     budget.give_back(20_000);
-    budget.follow(limit, limit);
+    budget.follow(limit / 4 * 3, limit);
     assert!(budget.take(20_000) && !budget.take(1));
+
+    budget.give_back(20_000);
+    budget.follow(limit, limit);
+    assert!(budget.take(3_125) && !budget.take(1));
 }
