@@ -424,6 +424,12 @@ bench-day: $(if $(TICKWIRE_BIN),,build) tools-openssl ## Measure a broker's day 
 	ulimit -n "$$(ulimit -Hn)"; python3 bench/bench_day.py "$(or $(TICKWIRE_BIN),$(TARGET)/release/tickwire)" \
 	  $(if $(SCREENS),--screens $(SCREENS)) $(if $(SECONDS_EACH),--seconds $(SECONDS_EACH))
 
+.PHONY: bench-market
+bench-market: $(if $(TICKWIRE_BIN),,build) tools-openssl ## Measure the memory, disk and CPU time of a whole market, also with PostgreSQL (10 minutes; DATA=path; ONLY="wide shares"; TICKWIRE_BIN=path)
+	@$(DEBIAN) pg_ctlcluster postgresql "20 s"
+	@deploy/install-python "$(TARGET)/tools/parquet" pyarrow==27.0.0
+	TICKWIRE_DATA="$(DATA)" "$(TARGET)/tools/parquet/bin/python" bench/bench_market.py "$(or $(TICKWIRE_BIN),$(TARGET)/release/tickwire)" $(ONLY)
+
 .PHONY: bench-micro
 bench-micro: ## Run small benchmarks of codec, registry, outbox, aggregator, decimals, decoders and links (ONLY=pattern)
 	$(CARGO) bench --quiet --package tickwire-pubsub --bench registry -- $(ONLY)
