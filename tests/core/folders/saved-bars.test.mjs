@@ -1,6 +1,6 @@
 // Saved bars stay, and count once, wherever their symbols move.
 import assert from "node:assert/strict";
-import { readFileSync, rmSync, writeFileSync } from "node:fs";
+import { existsSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { describe, test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import {
@@ -124,6 +124,31 @@ describe("saved bars", { concurrency: 2 }, () => {
 
     assert.equal((await operate(node, "cluster", "forget", "n1")).code, 0);
     await same("no mark", async () => (await read(3000)).missing ?? [], [], [node]);
+  });
+
+  test("a conversion names its store, and reports a wrong path and damage", async (t) => {
+    const node = await startNode(t, store);
+    await formCluster([node]);
+    await publish(node, range(0, 100));
+    await node.down();
+    const convert = (format, folder = node.data) =>
+      tickwire(["store", "compact", "--format", format, "-c", fileWith("store.toml", store(folder))]);
+
+    assert.equal((await convert("2")).code, 2);
+    assert.equal((await convert("1", `${node.data}/typo`)).code, 1);
+    assert.ok(!existsSync(`${node.data}/typo`));
+
+    const intact = await convert("3");
+    assert.equal(intact.code, 0, intact.stderr);
+    assert.match(intact.stdout, /state has format 3 now/);
+
+    const file = `${node.data}/state/state.redb`;
+    const content = readFileSync(file);
+    content[blockRanges(content, "")[0].start + 20] ^= 16;
+    writeFileSync(file, content);
+    const damaged = await convert("1");
+    assert.equal(damaged.code, 1);
+    assert.match(damaged.stderr, /was damaged/);
   });
 
   test("a deleted data directory is written again", async (t) => {

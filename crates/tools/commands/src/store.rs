@@ -2,6 +2,7 @@
 
 mod backup;
 
+use clap::builder::{PossibleValuesParser, TypedValueParser as _};
 use reqwest::Method;
 use serde_json::Value;
 use tickwire_server::{StoreError, StoredData, StoredDataError};
@@ -72,6 +73,7 @@ struct Compact {
     config: ConfigArgs,
     /// Convert an embedded store: 3 is compressed, and 1 can be read by all releases
     #[arg(long, value_name = "NUMBER")]
+    #[arg(value_parser = PossibleValuesParser::new(["1", "3"]).try_map(|it| it.parse::<u32>()))]
     format: Option<u32>,
 }
 
@@ -215,16 +217,29 @@ async fn check(Direct { config }: Direct) -> Outcome {
 }
 
 async fn compact(Compact { config, format }: Compact) -> Outcome {
-    let data = open(config).await?;
-    let size =
-        async || Ok::<_, Failure>(data.status().await?["file_bytes"].as_f64().unwrap_or_default() / f64::from(1 << 20));
-    let before = size().await?;
+    config.warn_about_unused_file();
+    let settings = config.load()?.store;
+    if format.is_some() {
+        // Otherwise a wrong path would get a new store, and the real one would keep its format.
+        opened(StoredData::open_for_reading(settings.clone()).await)?;
+    }
 
+    let data = opened(StoredData::open(settings).await)?;
+    let before = data.status().await?;
     if let Some(format) = format {
         data.convert(format).await?;
     }
     data.compact().await?;
-    output::print(format!("{before:.1} MiB before, {:.1} MiB now\n", size().await?))
+    let after = data.status().await?;
+
+    let size = |status: &Value| status["file_bytes"].as_f64().unwrap_or_default() / f64::from(1 << 20);
+    output::print(format!("{:.1} MiB before, {:.1} MiB now\n", size(&before), size(&after)))?;
+    let warnings = after["warnings"].as_array().map(Vec::as_slice).unwrap_or_default();
+    warnings.iter().for_each(|warning| output::print_warning(text(warning)));
+
+    let Some(format) = format else { return Ok(()) };
+    output::print(format!("{} has format {format} now\n", text(&after["place"])))?;
+    if warnings.is_empty() { Ok(()) } else { Err(Failure::Reported) }
 }
 
 async fn remove(Forget { symbol, port, json }: Forget) -> Outcome {

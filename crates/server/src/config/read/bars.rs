@@ -43,7 +43,7 @@ pub(super) fn bars(
 }
 
 fn prices(s: &Section<'_>) -> BarPrices {
-    let mut rules = s.string_map("price");
+    let mut rules = s.string_map_like("price", r#"{ "*-C" = "none" }"#);
     // The order of the file does not decide between patterns that are equally specific.
     rules.sort();
     BarPrices::of(rules.iter().map(|(symbols, price)| {
