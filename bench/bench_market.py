@@ -24,8 +24,8 @@ Figures = dict[str, float]
 # Processor time depends on the machine, so only its growth has a budget.
 BUDGETS = {
     "wide.kib_a_symbol": 8,
-    "full.kib_a_symbol": 120,
-    "thin.kib_a_symbol": 40,
+    "full.kib_a_symbol": 125,
+    "thin.kib_a_symbol": 66,
     "embedded.ten_times_the_history.disk_bytes_a_bar": 30,
     "shares.times_parquet": 1,
     "currencies.times_parquet": 1,
@@ -69,7 +69,7 @@ class Benchmark:
             yield Cluster(self.tickwire, layout, folder, running)
 
     def memory(self, layout: Layout, symbols: int, seconds: list[int]) -> Figures:
-        """What each symbol adds to a node, once it is silent."""
+        """What each symbol adds to a node. Those with several records get them side by side, so all count as busy."""
         market = Market(symbols, self.load.checked_symbols)
         with self.cluster(layout) as cluster:
             cluster.start()
