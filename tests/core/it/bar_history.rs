@@ -133,8 +133,7 @@ async fn publish_one(server: &Process, ts: i64) -> Value {
 #[tokio::test]
 async fn quote_of_another_century_leaves_the_history_as_it_is() {
     let folder = tempfile::tempdir().unwrap();
-    let settings = ["market.out_of_order=accept", "bars.keep_1m=1d"];
-    let mut server = start(&folder, &settings).await;
+    let mut server = start(&folder, &["market.out_of_order=accept"]).await;
     publish(&server, (0..2_880).map(|minute| minute * MINUTE_US)).await;
     let minutes = async |server: &Process| bars(server, "interval=1m&limit=10000").await;
     let all =
@@ -148,7 +147,8 @@ async fn quote_of_another_century_leaves_the_history_as_it_is() {
         assert_eq!(report["accepted"], 1, "{report}");
     }
     eventually("the new day has a bar", async || (minutes(&server).await.len() == 2_881).then_some(())).await;
-    server.restart(Signal::TERM).await;
+    server.drain().await;
+    let server = start(&folder, &["market.out_of_order=accept", "bars.keep_1m=1d"]).await;
     // Old bars are removed after the start. The age of the minutes is a day, and only days with quotes count.
     // For a moment after the start, the newest bar is missing.
     let has_new_day = |bars: &[Value]| bars.last().is_some_and(|bar| bar["start"] == FIRST + 800 * DAY_US);

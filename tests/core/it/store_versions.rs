@@ -258,7 +258,7 @@ async fn version_without_compression_opens_a_folder_only_in_the_plain_format() {
     upgrade.start_all().await;
 }
 
-async fn convert(folder: &Path, format: u32) {
+pub(crate) async fn convert(folder: &Path, format: u32) {
     let [kind, path] = &folder_settings(folder);
     let mut command = tickwire_tests::command(binary());
     command.args(["store", "compact", "--format", &format.to_string(), "--set", kind, "--set", path]);

@@ -13,6 +13,8 @@ use tickwire_tests::{
     versions::named,
 };
 
+use crate::store_versions::convert;
+
 const MINUTE_US: i64 = 60_000_000;
 
 /// Enough symbols to have owners on all nodes.
@@ -154,6 +156,7 @@ async fn store_keeps_its_volumes_while_version_0_3_0_runs_on_it() {
     expect_bars(&cluster.nodes[0], "1m", &["2 0.1 0.2", "2 20 40"]).await;
     cluster.nodes[0].drain().await;
 
+    convert(&folder.path().join("0"), 1).await;
     cluster.nodes[0].program = named("0.3.0").program;
     cluster.start_again(0).await;
     trade(&cluster.nodes[0], json!({"bid": "7", "ask": "7", "ts": minute + MINUTE_US + 1})).await;
@@ -185,6 +188,7 @@ async fn version_0_4_0_takes_no_bars_of_trades_for_those_of_the_mid_price() {
     expect_bars(&cluster.nodes[0], "1m", &["2 5 10"]).await;
 
     // The release takes over some symbols.
+    convert(&folder.path().join("1"), 1).await;
     cluster.nodes[1].program = named("0.4.0").program;
     cluster.start_again(1).await;
     cluster.agree().await;
@@ -210,6 +214,7 @@ async fn version_0_4_0_in_the_cluster_shows_no_wrong_last_price() {
     let folder = tempfile::tempdir().unwrap();
     let mut cluster = Cluster::start(plan_with_stores(2, folder.path())).await;
     cluster.nodes[1].drain().await;
+    convert(&folder.path().join("1"), 1).await;
     cluster.nodes[1].program = named("0.4.0").program;
     cluster.start_again(1).await;
     cluster.agree().await;
