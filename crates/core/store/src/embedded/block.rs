@@ -167,17 +167,15 @@ impl Packer {
             let (tried, plain_bytes) = first_pairs(pairs, plain_max);
             let bytes = self.compress(tried, plain_bytes)?;
 
-            // So many bytes would fill the page if they shrank by the same ratio. The next try aims higher, because
-            // one that is too large is corrected, whereas one that is too small wastes space.
+            // So many bytes would fill the page if they shrank by the same ratio.
             let room = PACKED_BYTES_MAX.saturating_sub(first_key.len());
-            let fitting = plain_bytes * room / bytes.len();
+            plain_max = plain_bytes * room / bytes.len();
 
             if bytes.len() <= room || tried.len() == 1 {
                 blocks.push(PackedBlock { first_key: first_key.to_vec(), bytes });
                 pairs = &pairs[tried.len()..];
-                plain_max = (fitting + fitting / 8).min(PLAIN_BYTES_MAX);
-            } else {
-                plain_max = (fitting + fitting / 64).min(plain_bytes - 1);
+                // A try that is too large is corrected, and one that is too small would waste space.
+                plain_max = (plain_max + plain_max / 8).min(PLAIN_BYTES_MAX);
             }
         }
         Ok(blocks)
