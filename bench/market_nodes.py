@@ -12,7 +12,16 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from bench_day import create_certificates
-from bench_node import KEY, SECRET, Node, cluster_settings, cpu_seconds, request, started, token
+from bench_node import (
+    KEY,
+    SECRET,
+    Node,
+    cluster_settings,
+    cpu_seconds,
+    request,
+    started,
+    token,
+)
 from postgres_server import postgres_server
 
 PATIENCE_S = 600
