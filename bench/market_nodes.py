@@ -103,8 +103,10 @@ class Cluster:
             self._connections[index] = http.client.HTTPSConnection(host, int(port), context=self._tls, timeout=PATIENCE_S)
 
         def knows_all(node: Node) -> bool:
-            members = json.loads(request(node.url("admin", "/cluster")))["members"]
-            return sum(member["state"] == "ready" for member in members) == self.layout.nodes
+            view = json.loads(request(node.url("admin", "/cluster")))
+            ready = sum(member["state"] == "ready" for member in view["members"])
+            # 0.6.0 does not say whether it has settled.
+            return ready == self.layout.nodes and view.get("settled", True)
 
         wait_until("the cluster", lambda: all(map(knows_all, self.nodes.values())))
 
