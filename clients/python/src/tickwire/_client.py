@@ -104,8 +104,7 @@ async def connect(
     """
     address = base_address(url)
     async with new_session() as session:
-        connection = Connection(session, address, socket_path, Token(token))
-        connection.allows_delayed = allow_delayed
+        connection = Connection(session, address, socket_path, Token(token), allows_delayed=allow_delayed)
         try:
             await connection.open()
             yield Client(connection)

@@ -27,10 +27,11 @@ TEMPORARY = {"busy", "owner_unreachable", "join timeout", "join crashed", "logic
 
 
 class Connection:
-    # Whether joins accept the delayed copy of their topic.
-    allows_delayed = False
-
-    def __init__(self, session: aiohttp.ClientSession, address: str, socket_path: str, token: Token) -> None:
+    def __init__(
+        self, session: aiohttp.ClientSession, address: str, socket_path: str, token: Token, *, allows_delayed: bool
+    ) -> None:
+        # Whether joins accept the delayed copy of their topic.
+        self.allows_delayed = allows_delayed
         self._session = session
         self._address = address
         self._dialer = Dialer(session, address, socket_path)
