@@ -41,11 +41,17 @@ class Lossless(Source[T]):
     def receive(self, event: str, payload: Fields) -> None:
         if event == "reply":
             before = self._sent_symbol
-            self._sent_symbol = f"DELAYED.{self.symbol}" if "copy" in payload else self.symbol
+            self._sent_symbol = self._symbol_of(payload.get("copy", self._topic))
             self._delay = payload.get("delay")
             if before not in (None, self._sent_symbol):
                 self._change_version()
         super().receive(event, payload)
+
+    def _symbol_of(self, version: str) -> str:
+        """The topics of both versions differ only in their symbols, which can contain colons."""
+        kind, _, rest = self._topic.partition(":")
+        series = rest.removeprefix(self.symbol)
+        return version.removeprefix(f"{kind}:").removesuffix(series)
 
     def _path(self, route: str) -> str:
         return f"/v1/{route}/{urllib.parse.quote(self._sent_symbol or self.symbol, safe='')}"
