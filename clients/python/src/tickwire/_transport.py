@@ -117,13 +117,11 @@ class Dialer:
         self._had_websocket = True
         return socket
 
-    def _query(self, token: str) -> str:
-        return f"vsn=2.0.0&tickwire_client={self._name}" if token else "vsn=2.0.0"
-
     async def _upgrade(self, token: str) -> WebSocket:
         # A parameter would be part of the address, and so appear in the logs of proxies.
-        protocols = ["phoenix", "base64url.bearer.phx." + base64.b64encode(token.encode()).decode().rstrip("=")] if token else []
-        url = f"{self._endpoint}/websocket?{self._query(token)}"
+        bearer = "base64url.bearer.phx." + base64.b64encode(token.encode()).decode().rstrip("=")
+        protocols = ["phoenix", bearer, f"tickwire_client.{self._name}"] if token else []
+        url = f"{self._endpoint}/websocket?vsn=2.0.0"
         try:
             async with asyncio.timeout(DIAL_TIMEOUT):
                 closing = aiohttp.ClientWSTimeout(ws_close=1)
@@ -139,7 +137,7 @@ class Dialer:
 
     async def _open_session(self, token: str) -> LongPoll | None:
         """Returns `None` if long polling is unavailable too."""
-        url = f"{self._endpoint}/longpoll?{self._query(token)}"
+        url = f"{self._endpoint}/longpoll?vsn=2.0.0" + (f"&tickwire_client={self._name}" if token else "")
         headers = {"x-phoenix-authtoken": token} if token else {}
         try:
             # Another host must not get the token through a redirect.
