@@ -59,7 +59,6 @@ export class Connection {
   readonly #transport: Transport | undefined;
   /** By this name, the server knows which socket a new one replaces. It only has to differ from those of the same user. */
   readonly #name = Math.random().toString(36).slice(2);
-  #isPolling = false;
   readonly #followers = new Set<Follower>();
   /** The references of joins that were left before their reply. The server counts their topics until it replies. */
   readonly #abandonedJoins = new Set<string>();
@@ -192,7 +191,7 @@ export class Connection {
     if (!transport) throw new TickwireError("no_transport", "WebSocket is missing. Set the option transport.");
     const socket = new Socket(this.http.url(this.#path).replace(/^http/, "ws"), {
       transport,
-      params: () => (this.#sentToken && this.#isPolling ? { tickwire_client: this.#name } : {}),
+      params: () => (this.#sentToken && this.socket.transport === Polling ? { tickwire_client: this.#name } : {}),
       // The heartbeats of phoenix.js would close a socket that is slow but works.
       heartbeatIntervalMs: TIMER_MAX_MS,
       reconnectAfterMs: backoffMs,
@@ -244,9 +243,9 @@ export class Connection {
     }
     if (attempt !== this.#attempt) return;
     // The fallback of phoenix.js would also follow a mere outage, and never return to WebSockets.
-    this.#isPolling = this.#failures >= FAILURES_BEFORE_POLLING;
-    this.socket.transport = this.#isPolling ? Polling : withClientName(transport, this.#name);
-    if (this.#isPolling) this.#failures = 0;
+    const isBlocked = this.#failures >= FAILURES_BEFORE_POLLING;
+    this.socket.transport = isBlocked ? Polling : withClientName(transport, this.#name);
+    if (isBlocked) this.#failures = 0;
     this.#hasOpened = false;
     // The previous socket can still have been ended while this dial waited for its token.
     this.isOverLimit = false;
