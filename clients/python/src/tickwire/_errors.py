@@ -12,10 +12,27 @@ class TickwireError(Exception):
         self.code = code
         self.http_status = http_status
 
+    def __reduce__(self) -> tuple[Any, ...]:
+        """By default, pickle and copy would call the constructor with `args`, which holds only the finished text."""
+        return _restore, (type(self), self.args), vars(self)
+
+    def __eq__(self, other: object) -> bool:
+        """An error is part of quotes and rows, which must equal their copies."""
+        if not isinstance(other, TickwireError):
+            return NotImplemented
+        return (type(self), self.args, vars(self)) == (type(other), other.args, vars(other))
+
+    def __hash__(self) -> int:
+        return hash(str(self))
+
     @property
     def is_refusal(self) -> bool:
         """Whether the same request will fail again."""
         return self.http_status is not None and self.http_status < 500 and self.http_status not in (408, 429)
+
+
+def _restore(kind: type[TickwireError], args: tuple[Any, ...]) -> TickwireError:
+    return kind.__new__(kind, *args)
 
 
 class TradesMissed(TickwireError):
