@@ -1,6 +1,7 @@
 """An async iterator over the values of some symbols, with one status."""
 
 import asyncio
+import contextlib
 import logging
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Iterable
@@ -189,5 +190,8 @@ class Stream(Generic[T]):
         self._sources.close()
 
     def __del__(self) -> None:
-        if hasattr(self, "_sources") and not self._loop.is_closed():
+        if not hasattr(self, "_sources"):
+            return
+        # The loop may be closed, or closing in another thread.
+        with contextlib.suppress(RuntimeError):
             self._loop.call_soon_threadsafe(self._sources.close)

@@ -1,7 +1,6 @@
 """The reading client for programs without asyncio. The async client runs on a background thread, so the socket is read while the program works."""
 
-from collections.abc import Callable, Iterable, Iterator
-from contextlib import AsyncExitStack, closing, contextmanager
+from collections.abc import Callable, Iterable
 from typing import Generic, Self
 
 from ._client import Client, connect
@@ -98,17 +97,28 @@ class SyncClient:
     def reconnect(self) -> None:
         self._thread.call(self._client.reconnect)
 
+    def close(self) -> None:
+        """Closes the socket and ends all streams."""
+        self._thread.close()
 
-@contextmanager
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.close()
+
+
 def connect_sync(
     url: str, *, token: TokenSource = None, socket_path: str = "/socket", allow_delayed: bool = False
-) -> Iterator[SyncClient]:
-    """Like `connect`, but blocking. It also works where an event loop is already running, as in a notebook."""
-    stack = AsyncExitStack()
-    with closing(LoopThread()) as thread:
-        try:
-            opening = connect(url, token=token, socket_path=socket_path, allow_delayed=allow_delayed)
-            yield SyncClient(thread, thread.wait(lambda: stack.enter_async_context(opening)))
-        finally:
-            if thread.is_open:
-                thread.wait(stack.aclose)
+) -> SyncClient:
+    """Like `connect`, but blocking. It also works where an event loop is already running, as in a notebook.
+
+    The client stays connected until `close` or the end of its `with` block, or until it and its streams are collected.
+    """
+    thread = LoopThread()
+    try:
+        client = thread.enter(connect(url, token=token, socket_path=socket_path, allow_delayed=allow_delayed))
+    except BaseException:
+        thread.close()
+        raise
+    return SyncClient(thread, client)
