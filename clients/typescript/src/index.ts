@@ -3,6 +3,7 @@ export type { BarsLive } from "./bars.js";
 export { delayLabel } from "./delay.js";
 export { TickwireError } from "./error.js";
 export type { Live, LiveState, Status } from "./live.js";
+export { tableEntries } from "./order.js";
 export type { StrictTickwire } from "./strict.js";
 export type { TickerChange, TickerLive } from "./ticker.js";
 export type { TradeGap, TradesLive } from "./trades.js";

@@ -2,6 +2,7 @@
 
 import type { ListTopic } from "./list.js";
 import { CONNECTING, LIVE, updated, worse, type Live, type LiveState } from "./live.js";
+import { toTable } from "./order.js";
 
 export type Table<R> = Readonly<Record<string, LiveState<R>>>;
 
@@ -33,7 +34,8 @@ export function table<R>(list: ListTopic<R>, rateMs: number, getSymbols: () => r
       rows.set(symbol, next);
       hasChanged = true;
     });
-    return (state = updated(state, { ...worst, value: hasChanged || worst.status !== state.status ? Object.fromEntries(rows) : state.value }));
+    const value = hasChanged || worst.status !== state.status ? toTable(rows) : state.value;
+    return (state = updated(state, { ...worst, value }));
   };
 
   return {

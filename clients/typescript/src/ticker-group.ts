@@ -10,6 +10,7 @@ import type { Connection } from "./connection.js";
 import { callEach, guarded, refusal, SESSION_LIMIT, SOCKET_FULL } from "./error.js";
 import { SENDABLE, type ListTopic } from "./list.js";
 import { CONNECTING, LIVE, updated, worse, type Live, type LiveState } from "./live.js";
+import { toTable } from "./order.js";
 import type { Table } from "./table.js";
 import type { Quote } from "./wire.js";
 
@@ -81,7 +82,7 @@ export class TickerGroup {
   #forgetValues(): void {
     this.#userCount = this.#list.userCount;
     this.#rows.forEach((row, symbol) => this.#rows.set(symbol, { ...row, value: undefined }));
-    this.#state = { ...this.#state, value: this.#state.value && Object.fromEntries(this.#rows) };
+    this.#state = { ...this.#state, value: this.#state.value && toTable(this.#rows) };
     this.#listState = undefined;
   }
 
@@ -103,7 +104,7 @@ export class TickerGroup {
       hasChanged ||= next !== before;
     }
 
-    if (hasChanged) this.#state = { ...worst, value: Object.fromEntries(this.#rows) };
+    if (hasChanged) this.#state = { ...worst, value: toTable(this.#rows) };
     return this.#state;
   }
 
