@@ -122,7 +122,8 @@ export class BarsTopic extends Topic<readonly Bar[], [onBars: (bars: readonly Ba
       this.#hole = undefined;
       // The channel sends each later change of its bars, so they win.
       const all = merge(bars, hole.waiting);
-      this.#apply(missing.length > 0 && all[0] ? all.with(0, { ...all[0], gap: true }) : all);
+      if (missing.length > 0 && all[0]) all[0] = { ...all[0], gap: true };
+      this.#apply(all);
     });
   }
 

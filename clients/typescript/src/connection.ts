@@ -212,6 +212,8 @@ export class Connection {
     };
     // phoenix.js does not reconnect in a hidden tab, and the server would forget its missed trades.
     Object.defineProperty(socket, "pageHidden", { value: false });
+    // As with the client, this keeps Vue from wrapping the socket and its transport in proxies.
+    Object.defineProperty(socket, Symbol.toStringTag, { value: "Socket" });
     socket.onOpen(() => this.#opened());
     socket.onClose((event) => {
       // The joins of the groups would exceed the server's rate again on the next socket.

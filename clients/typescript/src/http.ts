@@ -7,6 +7,12 @@ export type Query = Readonly<Record<string, string | number | boolean | undefine
 
 const TIMEOUT_MS = 30_000;
 
+/** The `URLSearchParams` of React Native can be incomplete. */
+function encodeQuery(query: Query): string {
+  const given = Object.entries(query).filter((pair): pair is [string, string] => pair[1] !== undefined);
+  return given.map((pair) => pair.map(encodeURIComponent).join("=")).join("&");
+}
+
 export class Http {
   /** Replaced when the user changes, so a late result of the previous user's function reaches nobody. */
   token: Token;
@@ -18,14 +24,18 @@ export class Http {
     if (!/^((http|ws)s?:\/\/[^/?#@]+|(?=\/))[^?#]*$/i.test(address)) {
       throw new TickwireError("invalid_address", 'The address is invalid. Expected "https://host" or "/", with no query or password.');
     }
-    this.#address = address.replace(/^ws/i, "http").replace(/(\/socket)?\/*$/, "");
+    this.#address = address
+      .replace(/^\w+/, (scheme) => scheme.toLowerCase().replace("ws", "http"))
+      .replace(/(\/socket)?\/*$/, "");
     this.token = token;
     this.version = allowDelayed ? { allow_delayed: true } : {};
   }
 
   /** A path needs the address of the page, which a rendering server does not have. So it is resolved late. */
   url(path: string): string {
-    return new URL(this.#address + path, globalThis.location?.href).href;
+    const url = this.#address + path;
+    // The `URL` of React Native would append a slash.
+    return url.startsWith("http") ? url : new URL(url, globalThis.location?.href).href;
   }
 
   /** A refused token is renewed once. If the user changes in the meantime, the request is repeated for the new one. */
@@ -48,13 +58,17 @@ export class Http {
   }
 
   async #request<T>(path: string, query: Query, token: string, signal: AbortSignal | undefined): Promise<T> {
-    const given = Object.entries(query).filter(([, value]) => value !== undefined) as string[][];
+    if (!globalThis.fetch) throw new TickwireError("no_transport", "fetch is missing. Provide it as a global.");
+
+    // React Native can lack `AbortSignal.timeout`.
+    const timeout = new AbortController();
+    const timer = setTimeout(() => timeout.abort(), TIMEOUT_MS);
     let answer: Response;
     let text: string;
     try {
-      answer = await fetch(this.url(`${path}?${new URLSearchParams(given)}`), {
+      answer = await fetch(this.url(`${path}?${encodeQuery(query)}`), {
         headers: token ? { authorization: `Bearer ${token}` } : {},
-        signal: signal ?? AbortSignal.timeout(TIMEOUT_MS),
+        signal: signal ?? timeout.signal,
       });
       text = await answer.text();
     } catch (error) {
@@ -63,7 +77,10 @@ export class Http {
       const cause = (error as { cause?: Error }).cause?.message;
       const hint = cause ? `: ${cause}.` : ". Check the address and the server's setting origins.";
       throw new TickwireError("unreachable", `Cannot reach ${this.#address || "the server"}${hint}`);
+    } finally {
+      clearTimeout(timer);
     }
+
     let body: { code?: string; detail?: string } | undefined;
     try {
       body = JSON.parse(text);

@@ -76,6 +76,14 @@ export class Tickwire {
     this.#connection = new Connection(new Http(address, new Token(token), allowDelayed), socketPath, transport);
   }
 
+  /**
+   * Vue wraps only objects without a tag in proxies, through which private fields cannot be read.
+   * @internal
+   */
+  get [Symbol.toStringTag](): string {
+    return "Tickwire";
+  }
+
   ticker(symbol: string, options: RateOptions = {}): TickerLive {
     return this.#live(`ticker:${symbol}`, options, (name) => new TickerTopic(this.#connection, name));
   }
@@ -96,7 +104,7 @@ export class Tickwire {
   }
 
   /** @internal */
-  list<R>(key: string, format: RowFormat<R>): ListTopic<R> {
+  list<R>(key: string | symbol, format: RowFormat<R>): ListTopic<R> {
     return this.#topics.get(key, () => new ListTopic(this.#connection, format));
   }
 

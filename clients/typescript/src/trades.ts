@@ -19,7 +19,7 @@ const SHOWN_MAX = 50;
 const REPLY_MAX = 1000;
 
 function withTrades(before: readonly Trade[], changes: readonly Trade[]): Trade[] {
-  let trades = before.toReversed();
+  let trades = [...before].reverse();
   for (const change of changes) {
     if (change.action === "new") trades.push(change);
     else trades = trades.slice(-2 * SHOWN_MAX).flatMap((known) => (known.trade !== change.trade ? known : change.action === "correct" ? change : []));

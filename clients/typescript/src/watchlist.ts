@@ -57,8 +57,6 @@ export interface Watchlist<Row> extends Live<Readonly<Record<string, LiveState<R
 const OTHER_FIELDS = ["date", "open", "high", "low", "close", "volume", "previous_close", "change", "change_percent", "gap", "market_open", "status"];
 const TICKER_FIELDS = [...QUOTE_FIELDS, "halt", "delay"];
 
-let keyCount = 0;
-
 /** Creates a new list, which connects with its first subscriber. The default `maxRate` is 250 ms. */
 export function watchlist<Field extends keyof WatchlistRow>(
   tw: Tickwire,
@@ -68,7 +66,11 @@ export function watchlist<Field extends keyof WatchlistRow>(
 ): Watchlist<Pick<WatchlistRow, Field | "delay">> {
   const rate = { maxRate: options.maxRate ?? "250ms" };
   const names = toNames(fields);
-  const list = tw.list<Cells>(`watchlist ${++keyCount}`, [names, (cells, before) => toRow(cells, names, before), (symbol) => fromTopics(tw, symbol, names, rate)]);
+  const list = tw.list<Cells>(Symbol(), [
+    names,
+    (cells, before) => toRow(cells, names, before),
+    (symbol) => fromTopics(tw, symbol, names, rate),
+  ]);
   let wanted = toNames(symbols);
   const set = (symbols: readonly string[]): void => {
     const next = toNames(symbols);
