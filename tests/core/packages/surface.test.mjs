@@ -91,7 +91,7 @@ function exportedNames(statement) {
 
 test("the public surface of the package for TypeScript is listed", () => {
   const statements = readdirSync(join(PACKAGE, "dist")).filter((name) => name.endsWith(".d.ts")).flatMap((name) => statementsOf(`dist/${name}`));
-  const lines = Object.entries(MANIFEST.exports).flatMap(([entry, path]) => {
+  const lines = Object.entries(MANIFEST.exports).flatMap(([entry, { default: path }]) => {
     const names = statementsOf(path.replace(/js$/, "d.ts")).flatMap(exportedNames);
     return names.flatMap((name) => [`export ${name} from ${join(MANIFEST.name, entry)}`, ...declarationLines(name, statements)]);
   });
