@@ -1,10 +1,10 @@
 // The project into which tests/core/packages/run has installed both packages.
 import { spawn } from "node:child_process";
 import { once } from "node:events";
-import { readFileSync, writeFileSync } from "node:fs";
-import { join } from "node:path";
+import { mkdirSync, readFileSync, writeFileSync } from "node:fs";
+import { join, resolve } from "node:path";
 import { createInterface } from "node:readline";
-import { PUBLISH_KEY, ROOT, eventually, killAtExit } from "../../support/js/harness.mjs";
+import { PUBLISH_KEY, ROOT, eventually, killAtExit, run } from "../../support/js/harness.mjs";
 
 export const PROJECT = process.env.TEST_PROJECT;
 
@@ -13,6 +13,18 @@ export function load(name) {
   const path = join(PROJECT, `${name.replace(/\W/g, "-")}-${process.pid}.mjs`);
   writeFileSync(path, `export * from "${name}";`);
   return import(path);
+}
+
+/** Creates a project inside this one, with the package for TypeScript and others that only one test needs. */
+export async function installProject(name, ...packages) {
+  const root = join(PROJECT, name);
+  mkdirSync(root, { recursive: true });
+  writeFileSync(join(root, "package.json"), '{"private": true}');
+
+  const { dependencies } = JSON.parse(readFileSync(join(PROJECT, "package.json"), "utf8"));
+  const archive = resolve(PROJECT, dependencies["@tickwire/client"].replace("file:", ""));
+  await run("npm", ["install", "--no-audit", "--no-fund", "--prefer-offline", archive, ...packages], { cwd: root });
+  return root;
 }
 
 const [{ Tickwire }, { WebSocket }] = await Promise.all([load("@tickwire/client"), load("ws")]);
