@@ -114,6 +114,8 @@ struct Subscribed {
     /// What subscribers know. `None` until the first answer.
     content: Option<Content>,
     is_being_read: bool,
+    /// Whether the last read of its changes has failed.
+    is_unanswered: bool,
     /// Whether the absent nodes have changed since its last event.
     is_outdated: bool,
     rest: Rest,
@@ -228,6 +230,7 @@ impl Board {
         };
         let Some(joins) = joins else {
             subscribed.is_being_read = false;
+            subscribed.is_unanswered = matches!(answer, None | Some(DerivedAnswer::Elsewhere));
             let changes = answer.map(|answer| subscribed.changes(answer, &self.missing)).unwrap_or_default();
             if changes.is_empty() {
                 return Vec::new();
@@ -282,6 +285,7 @@ impl Subscribed {
             subscribers: 0,
             content: None,
             is_being_read: false,
+            is_unanswered: false,
             is_outdated: false,
             rest: Rest::default(),
             joins,
@@ -307,6 +311,8 @@ impl Subscribed {
             _ if self.rest.is_resting() && !self.is_outdated => return None,
             Content::Bars(_, sent) => sent.changes_from(),
             Content::Statistics(_) if self.rest.is_new() && !self.is_outdated => return None,
+            // After an outage, the ticker is live again at once, and its statistics must not stay behind.
+            Content::Statistics(_) if self.is_unanswered => None,
             // Different topics are read in different ticks.
             _ if (ticks + self.id / 2).is_multiple_of(SLOW) => None,
             _ => return None,

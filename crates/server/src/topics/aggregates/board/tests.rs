@@ -118,6 +118,22 @@ fn statistics_are_read_once_per_second_and_sent_after_changes() {
 }
 
 #[test]
+fn unanswered_read_of_statistics_is_repeated_at_the_next_tick() {
+    let (mut board, now) = (Board::new(Epoch::default()), Instant::now());
+    let (topic, source) = (Topic::new("stats:A").unwrap(), DerivedTopic::Statistics { symbol: "A".parse().unwrap() });
+    let answer = || Some(DerivedAnswer::Statistics(LastDay::default()));
+    let _joined = board.join(&topic, &source, 1, now).unwrap();
+    let read = only(board.reads_for_joins());
+    board.answer(read, answer(), now);
+
+    let read = only((0..SLOW).map(|_| board.reads_for_tick()).find(|reads| !reads.is_empty()).unwrap());
+    board.answer(read, None, now);
+    let repeated = only(board.reads_for_tick());
+    board.answer(repeated, answer(), now);
+    assert!(board.reads_for_tick().is_empty());
+}
+
+#[test]
 fn known_statistics_name_the_nodes_that_are_absent_after_the_join() {
     let (mut board, now) = (Board::new(Epoch::default()), Instant::now());
     let (topic, source) = (Topic::new("stats:A").unwrap(), DerivedTopic::Statistics { symbol: "A".parse().unwrap() });
