@@ -76,8 +76,9 @@ fn set_options(socket: &Socket) -> io::Result<()> {
     /// deadline.
     const UNACKNOWLEDGED_MAX: Duration = Duration::from_secs(60);
     /// How many unsent bytes the kernel may hold. The default is megabytes, and a slow client would read minutes of old prices first. Updates
-    /// that wait in the server can still be replaced by newer ones.
-    const UNSENT_MAX: u32 = 64 * 1024;
+    /// that wait in the server can still be replaced by newer ones. At 48 kbit/s, this takes three seconds. It does not limit
+    /// the bytes that are on their way, and so not the speed of a long link.
+    const UNSENT_MAX: u32 = 16 * 1024;
     // The server writes complete messages, so waiting for more data would only delay them.
     socket.set_tcp_nodelay(true)?;
     socket.set_tcp_user_timeout(Some(UNACKNOWLEDGED_MAX))?;
@@ -111,7 +112,7 @@ mod tests {
         };
         assert!(accepted.tcp_nodelay().unwrap());
         assert_eq!(accepted.tcp_user_timeout().unwrap(), Some(Duration::from_secs(60)));
-        assert_eq!(accepted.tcp_notsent_lowat().unwrap(), 64 * 1024);
+        assert_eq!(accepted.tcp_notsent_lowat().unwrap(), 16 * 1024);
         drop(client);
     }
 

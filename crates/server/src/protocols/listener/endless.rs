@@ -210,6 +210,7 @@ mod tests {
         assert!(handover.poll_take(&timeouts).is_pending());
         client.read_u8().await.unwrap();
         server.write_all(b"b").await.unwrap();
+        server.flush().await.unwrap();
         assert!(handover.poll_take(&timeouts).is_ready());
     }
 

@@ -7,7 +7,7 @@ use std::{
     io::{self, IoSlice},
     pin::Pin,
     sync::Arc,
-    task::{Context, Poll},
+    task::{Context, Poll, Waker},
     time::Duration,
 };
 
@@ -84,6 +84,8 @@ struct State {
     idle_since: Instant,
     /// Since when the connection accepts no bytes.
     blocked_since: Option<Instant>,
+    /// The responses that are held back until the connection has sent its buffers. `None` if it has.
+    held: Option<Vec<Waker>>,
     /// Another client needs the place of this connection.
     must_close: bool,
 }
@@ -97,6 +99,7 @@ impl ConnectionTimeouts {
             requests: Slab::new(),
             idle_since: now,
             blocked_since: None,
+            held: None,
             must_close: false,
         };
         Self(Arc::new(Shared { state: Mutex::new(state), close_asked: Notify::new() }))
@@ -116,9 +119,9 @@ impl ConnectionTimeouts {
         self.0.state.lock().is_http2
     }
 
-    /// Whether the last write or flush had to wait.
+    /// Whether a write or flush had to wait, and no flush has succeeded since.
     pub(super) fn is_blocked(&self) -> bool {
-        self.0.state.lock().blocked_since.is_some()
+        self.0.state.lock().held.is_some()
     }
 
     /// Since when the connection waits for its next request. `None` if it has an open request, or has begun to send one.
@@ -178,7 +181,27 @@ impl ConnectionTimeouts {
             state.blocked_since = None;
         } else if state.blocked_since.is_none() {
             state.blocked_since = Some(Instant::now());
+            state.held.get_or_insert_default();
         }
+    }
+
+    fn has_flushed(&self) {
+        let mut state = self.0.state.lock();
+        state.blocked_since = None;
+        let held = state.held.take();
+        drop(state);
+
+        held.into_iter().flatten().for_each(Waker::wake);
+    }
+
+    /// Waits until the connection is not blocked. Otherwise the buffers of HTTP and TLS would take another 200 KiB of
+    /// a stream, which newer prices could no longer replace.
+    fn poll_unblocked(&self, cx: &Context<'_>) -> Poll<()> {
+        let Some(held) = &mut self.0.state.lock().held else { return Poll::Ready(()) };
+        if !held.iter().any(|known| known.will_wake(cx.waker())) {
+            held.push(cx.waker().clone());
+        }
+        Poll::Pending
     }
 }
 
@@ -262,6 +285,10 @@ impl<T: AsyncWrite + Unpin> AsyncWrite for TimedStream<T> {
     fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         // With TLS, writes go to a buffer, so only flushing shows that the connection is blocked.
         let flushed = Pin::new(&mut self.inner).poll_flush(cx);
+        if flushed.is_ready() {
+            self.timeouts.has_flushed();
+            return flushed;
+        }
         self.report(flushed)
     }
 
@@ -290,6 +317,12 @@ impl<G: Unpin> HttpBody for TimedBody<G> {
     type Error = axum::Error;
 
     fn poll_frame(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, axum::Error>>> {
+        if self.request.timeouts.poll_unblocked(cx).is_pending() {
+            // The connection itself has a timeout while it is blocked.
+            self.request.set_waiting(None);
+            return Poll::Pending;
+        }
+
         // The connection asks for more only when it has sent the previous part.
         let polled = Pin::new(&mut self.body).poll_frame(cx);
         self.request.set_waiting(matches!(polled, Poll::Ready(Some(_))).then(Instant::now));
@@ -317,6 +350,27 @@ mod tests {
 
     fn after(seconds: u64) -> Instant {
         Instant::now() + Duration::from_secs(seconds)
+    }
+
+    #[tokio::test]
+    async fn response_is_held_back_until_the_connection_has_sent_its_buffers() {
+        use futures_util::future::poll_immediate;
+        use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, BufWriter, duplex};
+
+        let timeouts = ConnectionTimeouts::new(Instant::now());
+        let (mut client, server) = duplex(1);
+        let mut server = TimedStream::new(BufWriter::new(server), timeouts.clone());
+        server.write_all(b"ab").await.unwrap();
+        assert!(poll_immediate(server.flush()).await.is_none());
+        // Like TLS, the buffer still accepts data.
+        server.write_all(b"c").await.unwrap();
+
+        let mut body = TimedBody::wrap(Body::from("price"), timeouts.begin_request(true), ());
+        assert!(poll_immediate(body.frame()).await.is_none());
+        let polled = tokio::spawn(async move { body.frame().await.is_some() });
+        let mut text = [0; 3];
+        tokio::try_join!(server.flush(), client.read_exact(&mut text)).unwrap();
+        assert!(polled.await.unwrap());
     }
 
     #[test]
