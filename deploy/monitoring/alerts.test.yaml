@@ -598,6 +598,38 @@ tests:
               description: 60 sockets were closed in ten minutes because their clients did not read fast enough.
               runbook: Clients are told `slow_consumer`, or updates are merged
 
+  - name: ClientsLate fires for a tenth of the clients of a node, but not for two
+    interval: 30s
+    input_series:
+      - series: tickwire_clients_late{job="t", instance="a", transport="socket"}
+        values: 6x20
+      - series: tickwire_clients_late{job="t", instance="a", transport="grpc"}
+        values: 5x20
+      - series: tickwire_connections{job="t", instance="a"}
+        values: 100x20
+      - series: tickwire_clients_late{job="fine", instance="b", transport="sse"}
+        values: 11x20
+      - series: tickwire_connections{job="fine", instance="b"}
+        values: 100x20
+      - series: tickwire_streams{job="fine", instance="b", transport="sse"}
+        values: 20x20
+      - series: tickwire_clients_late{job="fine", instance="c", transport="socket"}
+        values: 2x20
+      - series: tickwire_connections{job="fine", instance="c"}
+        values: 2x20
+    alert_rule_test:
+      - alertname: TickwireClientsLate
+        eval_time: 4m
+        exp_alerts: []
+      - alertname: TickwireClientsLate
+        eval_time: 6m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: t, instance: a}
+            exp_annotations:
+              summary: Many clients of a are late
+              description: Data waits for two seconds or more for 11 sockets, streams and watchlists.
+              runbook: Updates are late
+
   - name: MemoryHigh does not fire for a short peak in a rollout
     interval: 30s
     input_series:

@@ -247,6 +247,12 @@ export const dashboards = [
       graph("Deliveries by node", [[sum(rate(of("tickwire_deliveries_total")))]], { unit: "ops", stack: true }, "Normally changes with the number of connections and the quote rate."),
     ],
     [
+      graph("Late clients", [[sum(of("tickwire_clients_late"), "transport"), "{{transport}}"]], { stack: true },
+        "Sockets, streams and watchlists whose data waits in a node for two seconds or more."),
+      graph("Lag of the latest client", [[`max by (instance) (${of("tickwire_client_lag_seconds")})`]], { unit: "s" },
+        "0 while no client is late. `tickwire observe late` lists them."),
+    ],
+    [
       graph("Merged updates by node", [[sum(rate(of("tickwire_conflated_total")))]], { unit: "ops" },
         "If one node is high, the node itself is late. If all are high, clients are slow, or the market sends more than they can read."),
       graph("Lost messages, by reason", [[sum(rate(of("tickwire_dropped_total")), "reason"), "{{reason}}"]], { unit: "ops", stack: true },

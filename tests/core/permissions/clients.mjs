@@ -117,11 +117,12 @@ export async function openPhoenix(attempt, transport = overWebSocket) {
 const varint = (number) => (number < 128 ? [number] : [(number & 127) | 128, ...varint(number >> 7)]);
 const withLength = (bytes) => Buffer.concat([Buffer.from(varint(bytes.length)), Buffer.from(bytes)]);
 
-/** Encodes `true`, strings and nested messages, given by their field numbers. */
+/** Encodes `true`, strings, arrays and nested messages, given by their field numbers. */
 function protobuf(fields) {
   const encode = ([number, value]) =>
     (value === true ? [Buffer.of(number << 3, 1)] : [Buffer.of(number << 3 | 2), withLength(typeof value === "string" ? value : protobuf(value))]);
-  return Buffer.concat(Object.entries(fields).flatMap(encode));
+  const values = Object.entries(fields).flatMap(([number, value]) => [value].flat().map((one) => [number, one]));
+  return Buffer.concat(values.flatMap(encode));
 }
 
 /** Sends one message. Returns at the end of the call, or with `isStream` as soon as it is accepted. */

@@ -78,10 +78,21 @@ async function readPages(attempt) {
   } while (next);
 }
 
+const readJsonStatus = (received) => received.match(/whole.*?"(\w+)\\?"]]/)?.[1];
+
+/** In a whole `WatchRow`, the status is the first field with the number 3 after the symbol. */
+function readProtobufStatus(received, symbol) {
+  const start = received.indexOf(`\x12${String.fromCharCode(symbol.length)}${symbol}`);
+  return start < 0 ? undefined : received.slice(start).split("\x1a").map((field) => field.match(/^.([a-z_]{2,})/s)).find(Boolean)?.[1];
+}
+
+const openWatch = (attempt, symbol, fields) =>
+  callGrpc(attempt, "/tickwire.v1.WatchlistService/Watch", { 1: symbol, 3: fields }, { isStream: true });
+
 /** A watchlist reports a refusal in the status of its row. `open` gets the symbol and the fields. */
-const watchlist = (open) => async (attempt, { name }) => {
+const watchlist = (open, readStatus = readJsonStatus) => async (attempt, { name }) => {
   await open(attempt, restOf(name), ["bid", "last", "close", "delay"]);
-  const [, status] = await attempt.until("a whole row", () => attempt.received.match(/whole.*?"(\w+)\\?"]]/));
+  const status = await attempt.until("a whole row", () => readStatus(attempt.received, restOf(name)));
   if (!["ok", "stale"].includes(status)) throw new Refusal(status);
 };
 
@@ -180,6 +191,7 @@ function grpc(method, fields, probe) {
 const GRPC = [
   grpc("v1.MarketService/Subscribe", ({ name }) => ({ 1: name }), SUBSCRIPTION),
   grpc("v1.MarketService/GetQuote", ({ name }) => ({ 1: restOf(name) }), TICKER),
+  { ...ROW, route: "grpc Watch", run: watchlist(openWatch, readProtobufStatus) },
   ...["Publish", "PublishAcked"].map((method) => grpc(`v1.MarketService/${method}`, ({ text }) => ({ 1: { 1: SCRATCH, 6: "1", 12: text } }), PUBLICATION)),
   grpc("v1.StateService/ChangeState", ({ name, text }) => ({ 1: name, 2: { 1: text, 2: "1" } }), STATE_CHANGE),
   grpc("v1.DeviceService/ListDevices", () => ({}), DEVICE_LIST),

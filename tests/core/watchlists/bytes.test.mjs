@@ -5,6 +5,8 @@ import { join } from "node:path";
 import { test } from "node:test";
 import { gunzipSync } from "node:zlib";
 import { same, startNode } from "../../support/js/harness.mjs";
+import { watchCall } from "./call.mjs";
+import { narrowLink } from "./narrow.mjs";
 import { names, watch } from "./table.mjs";
 
 const DATA = process.env.TICKWIRE_DATA;
@@ -41,18 +43,23 @@ for (const market of MARKETS) {
     const [first, ...later] = deal(market);
     const node = await startNode(t, '[market]\nstale_after = "10m"\n[[socket]]\npath = "/socket"\ncompress = true');
     const lists = [false, true].map((compress) => watch(t, node, { symbols: SYMBOLS, max_rate: "20ms" }, { compress }));
+    const link = await narrowLink(t, node.grpc);
+    const call = await watchCall(t, { grpc: link.port }, { add: SYMBOLS, fields: ["bid", "ask", "ts"], max_rate_ms: 20 });
     const expected = {};
     const play = async (tick) => {
       await node.publish(...tick.map(([symbol, quote]) => ({ symbol, ...quote })));
       for (const [symbol, quote] of tick) expected[symbol] = { ...quote, status: "ok" };
-      for (const list of lists) await same("the exact digits and times", list.rows, expected);
+      for (const list of [...lists, call]) await same("the exact digits and times", list.rows, expected);
     };
     await play(first);
     const before = lists.map(({ tcp }) => tcp.bytesRead);
+    const beforeCall = link.bytes;
     for (const tick of later) await play(tick);
     const rows = later.flat().length;
     const [plain, compressed] = lists.map(({ tcp }, index) => (tcp.bytesRead - before[index]) / rows);
+    const overGrpc = (link.bytes - beforeCall) / rows;
     t.diagnostic(`${rows} rows: ${plain.toFixed(1)} bytes each, and ${compressed.toFixed(1)} with compression`);
-    assert.ok(plain <= market.bytesMax && compressed < plain);
+    t.diagnostic(`over gRPC: ${overGrpc.toFixed(1)} bytes each`);
+    assert.ok(plain <= market.bytesMax && compressed < plain && overGrpc <= market.bytesMax);
   });
 }

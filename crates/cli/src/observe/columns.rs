@@ -29,6 +29,8 @@ pub(crate) enum View {
     Feeds,
     /// Refusals, crashes, slow clients, and nodes that come and go
     Events,
+    /// Sockets, streams and watchlists whose data waits in the node, with their lag
+    Late,
     /// The channels, tasks and calls of your custom code, with their failures
     Tasks,
     /// Feeds from message brokers, the tick log and sinks, with lag, cursor and last error

@@ -7,7 +7,7 @@ use tokio::sync::oneshot;
 use crate::{ChannelHandle, Joined, handle::ChannelCommand};
 
 pub use crate::{
-    read_window::ReadWindow,
+    read_window::{AfterMessage, PingWindow, ReadWindow},
     redirect::Redirect,
     worker::watcher::{SocketCloser, SocketWatcher},
 };

@@ -42,6 +42,9 @@ pub mod v1 {
 pub mod unstable {
     /// The public gRPC API, also with the fields that the released types lack.
     pub use crate::generated::complete as v1;
+
+    /// The full name of the service with watchlists.
+    pub const WATCHLIST_SERVICE_NAME: &str = "tickwire.v1.WatchlistService";
 }
 
 /// The messages between nodes (`proto/tickwire/mesh`).

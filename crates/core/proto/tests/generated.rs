@@ -5,10 +5,11 @@ use std::{fs, path::Path};
 use prost::Message as _;
 use prost_types::FileDescriptorSet;
 
-const PROTOS: [&str; 9] = [
+const PROTOS: [&str; 10] = [
     "tickwire/v1/market.proto",
     "tickwire/v1/devices.proto",
     "tickwire/v1/state.proto",
+    WATCHLIST,
     "tickwire/mesh/v1/edge.proto",
     "tickwire/mesh/v1/link.proto",
     "tickwire/mesh/v1/mesh.proto",
@@ -16,12 +17,16 @@ const PROTOS: [&str; 9] = [
     "tickwire/mesh/v1/server.proto",
     "tickwire/mesh/v1/shared.proto",
 ];
+/// Only `unstable::v1` has its types, so that they can grow.
+const WATCHLIST: &str = "tickwire/v1/watchlist.proto";
 const GENERATED: [&str; 4] = ["tickwire.v1.rs", COMPLETE, "tickwire.mesh.v1.rs", "descriptors.bin"];
 const COMPLETE: &str = "tickwire.v1.complete.rs";
 
 /// These fields would break programs that build or match the released types, so only `unstable::v1` has them.
 const ADDED_FIELDS: &[(&str, &str)] = &[
     ("SubscribeRequest", "allow_delayed"),
+    ("SubscribeRequest", "clock"),
+    ("SubscribeResponse", "clock_ms"),
     ("GetQuoteRequest", "allow_delayed"),
     ("SubscribeResponse", "event"),
     ("SubscribeResponse", "book"),
@@ -72,6 +77,7 @@ fn bindings_match_the_proto_files() {
     };
     generate(public.clone(), false);
     fs::rename(fresh.path().join("tickwire.v1.rs"), fresh.path().join(COMPLETE)).unwrap();
+    public.retain(|file| file.name() != WATCHLIST);
     for file in &mut public {
         file.message_type.retain(|message| !ADDED_MESSAGES.contains(&message.name()));
     }

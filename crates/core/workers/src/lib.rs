@@ -9,6 +9,7 @@
 //! high load, writes are delayed a little to combine messages. Joins with an interval get their updates at the ticks of their socket.
 
 mod adopting;
+mod backlog;
 mod client;
 pub mod close;
 mod closing;

@@ -1,12 +1,15 @@
 //! State that all workers of a node share.
 
-use std::{collections::VecDeque, sync::atomic::AtomicBool};
+use std::{
+    collections::VecDeque,
+    sync::{Arc, atomic::AtomicBool},
+};
 
 use parking_lot::Mutex;
 use tickwire_pubsub::CrashBudget;
 use tokio::sync::Notify;
 
-use crate::{lag_histogram::LagHistogram, survey::ClosedSocket};
+use crate::{backlog::Backlogs, lag_histogram::LagHistogram, survey::ClosedSocket};
 
 /// The maximum number of panics outside of channels and connections within ten minutes. With more, the node reports itself as unhealthy.
 const CRASHES_MAX: u32 = 100;
@@ -17,6 +20,7 @@ const CLOSED_MAX: usize = 1_000;
 /// State that all workers of a node share.
 pub(crate) struct NodeState {
     pub(crate) lag: LagHistogram,
+    pub(crate) backlogs: Arc<Backlogs>,
     pub(crate) draining: AtomicBool,
     /// Notified when a worker's last connection ends.
     pub(crate) last_connection_closed: Notify,
@@ -30,6 +34,7 @@ impl Default for NodeState {
     fn default() -> Self {
         Self {
             lag: LagHistogram::default(),
+            backlogs: Arc::default(),
             draining: AtomicBool::new(false),
             last_connection_closed: Notify::new(),
             closed: Mutex::default(),

@@ -138,6 +138,11 @@ impl Outbox {
         self.bytes - self.entries.front().map_or(0, |first| first.len(self.encoding))
     }
 
+    /// The numbers of the waiting entries.
+    pub(crate) fn entry_numbers(&self) -> std::ops::Range<u64> {
+        self.front_number..self.front_number + self.entries.len() as u64
+    }
+
     /// Whether the queue is empty. Pending bursts do not count.
     pub(crate) fn is_empty(&self) -> bool {
         self.entries.is_empty()

@@ -17,6 +17,7 @@ use tokio::runtime::Handle;
 use tokio_util::task::TaskTracker;
 
 use crate::{
+    backlog::Backlogs,
     command::Command,
     config::PoolConfig,
     inbox::Inbox,
@@ -114,6 +115,13 @@ impl Pool {
             }
             empty.await;
         }
+    }
+
+    /// The backlogs of blocked sockets. Other ways of delivery add theirs.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn backlogs(&self) -> &Arc<Backlogs> {
+        &self.0.node.backlogs
     }
 
     /// The delivery lag of all updates so far.

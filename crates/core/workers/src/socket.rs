@@ -9,6 +9,7 @@ use tickwire_pubsub::Topic;
 use tickwire_timing::RateLimit;
 
 use crate::{
+    backlog::{Backlog, Backlogs, Recipient},
     client::Client,
     close::CloseReason,
     link::Link,
@@ -58,6 +59,8 @@ pub(crate) struct Socket {
     pub(crate) rate_used_until: Instant,
     /// The time since which the kernel has accepted no data, although some is waiting.
     pub(crate) blocked_since: Option<Instant>,
+    /// `None` unless the socket is blocked.
+    pub(crate) round: Option<Box<Round>>,
     /// Whether a timer for the write timeout is set.
     pub(crate) write_timer: bool,
     /// Whether the socket is in the worker's list of sockets with data to write.
@@ -72,6 +75,12 @@ pub(crate) struct Socket {
     pub(crate) client_closed: bool,
     /// The socket is not read from, because the client must first accept the replies to its earlier requests.
     pub(crate) read_paused: bool,
+}
+
+/// The entries of the outbox that waited when the current round of its [`Backlog`] began.
+pub(crate) struct Round {
+    backlog: Backlog,
+    entries_end: u64,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -138,6 +147,7 @@ impl Socket {
             lifetime_timer_at: None,
             rate_used_until: now,
             blocked_since: None,
+            round: None,
             write_timer: false,
             dirty: false,
             ready: false,
@@ -145,6 +155,24 @@ impl Socket {
             reports_written: false,
             client_closed: false,
             read_paused: false,
+        }
+    }
+
+    /// Call it when the socket has become blocked, and whenever it has accepted a part of its data.
+    pub(crate) fn measure_backlog(&mut self, backlogs: &Arc<Backlogs>, now: Instant) {
+        let waiting = self.outbox.entry_numbers();
+        match &mut self.round {
+            Some(round) if waiting.start < round.entries_end => {}
+            Some(round) => {
+                round.backlog.begin_round(now);
+                round.entries_end = waiting.end;
+            }
+            None => {
+                let address = Some(self.client.peer().ip());
+                let user = self.client.user().map(Arc::from);
+                let backlog = backlogs.open(Recipient { transport: "socket", is_watchlist: false, address, user }, now);
+                self.round = Some(Box::new(Round { backlog, entries_end: waiting.end }));
+            }
         }
     }
 

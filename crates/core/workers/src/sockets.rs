@@ -11,6 +11,7 @@ use tickwire_faults::{Unit, point};
 use tickwire_pubsub::Broadcast;
 
 use crate::{
+    backlog::Backlogs,
     close::CloseReason,
     outbox::{BurstId, Bursts, OfferResult, Tally},
     panics::catch_panic,
@@ -47,10 +48,11 @@ pub(crate) struct Sockets {
     ready: Vec<usize>,
     outbox_bytes_max: usize,
     write_timeout: Duration,
+    backlogs: Arc<Backlogs>,
 }
 
 impl Sockets {
-    pub(crate) fn new(outbox_bytes_max: usize, write_timeout: Duration) -> Self {
+    pub(crate) fn new(outbox_bytes_max: usize, write_timeout: Duration, backlogs: Arc<Backlogs>) -> Self {
         Self {
             slab: Slab::new(),
             timers: Timers::default(),
@@ -65,6 +67,7 @@ impl Sockets {
             ready: Vec::new(),
             outbox_bytes_max,
             write_timeout,
+            backlogs,
         }
     }
 
@@ -251,7 +254,9 @@ impl Sockets {
         if socket.outbox.is_blocked() {
             return self.handle_blocked_write(key, progress);
         }
-        socket.blocked_since = None;
+        if socket.blocked_since.take().is_some() {
+            socket.round = None;
+        }
         if std::mem::take(&mut socket.reports_written) {
             self.written.push(key);
         }
@@ -275,6 +280,7 @@ impl Sockets {
         if progress || socket.blocked_since.is_none() {
             let now = Instant::now();
             socket.blocked_since = Some(now);
+            socket.measure_backlog(&self.backlogs, now);
             if !socket.write_timer {
                 socket.write_timer = true;
                 self.set_timer(key, now + self.write_timeout, TimerKind::WriteTimeout);

@@ -1,7 +1,10 @@
 //! Items that only the crates of Tickwire use. They may change in any release.
 
-pub use crate::encoding::BATCH_ENCODING;
 use crate::{Worker, survey::TopicReport};
+pub use crate::{
+    backlog::{Backlog, Backlogs, LATE_AFTER, Recipient},
+    encoding::BATCH_ENCODING,
+};
 
 /// A topic with the load that it causes.
 #[derive(Debug, Clone)]

@@ -67,7 +67,7 @@ pub(crate) struct Meters {
 impl Worker {
     pub(crate) fn new(registry: Registry, shared: Arc<Shared>, config: Arc<PoolConfig>) -> Self {
         let topics = Topics::new(shared.pubsub.clone(), shared.sink, Arc::clone(&shared.inbox));
-        let sockets = Sockets::new(config.outbox_bytes_max, config.write_timeout);
+        let sockets = Sockets::new(config.outbox_bytes_max, config.write_timeout, Arc::clone(&shared.node.backlogs));
         let meters = Meters {
             connections: gauge!(names::CONNECTIONS),
             writes: counter!(names::WRITES),

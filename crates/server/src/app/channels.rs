@@ -65,7 +65,8 @@ impl Server {
                 (&settings.own_channels[index], Gate::of_own_channel(&settings.own_channels[index]))
             }
             (None, Route::Watchlist) => {
-                return family.check_for(Arc::new(WatchlistKind(Arc::clone(&self.watchlists))));
+                let backlogs = Arc::clone(self.workers.pool().backlogs());
+                return family.check_for(Arc::new(WatchlistKind { lists: Arc::clone(&self.watchlists), backlogs }));
             }
             _ => return Arc::new(family),
         };

@@ -7,6 +7,7 @@ mod catalog;
 mod error;
 mod family;
 pub(crate) mod params;
+pub(crate) mod progress;
 mod reload;
 pub(crate) mod streams;
 mod versions;

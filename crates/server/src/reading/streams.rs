@@ -20,12 +20,14 @@ use hashbrown::HashMap;
 use tickwire_faults::{Unit, point};
 use tickwire_market::Since;
 use tickwire_pubsub::{Class, Delivery, PubSub, ReaderEnd, ReaderHub, ReaderQueue, Stamp, Topic};
+use tickwire_workers::unstable::{Backlogs, Recipient};
 use tokio::time::Sleep;
 use tokio_util::sync::WaitForCancellationFutureOwned;
 
 use super::{
     Catalog, Form, Hold, Opened, ReadError, ReadParams, ReadPermit, Reload, TOPICS_COUNTED, TOPICS_MAX, Updates,
     Version,
+    progress::{Advance, Progress},
 };
 use crate::{
     access::{
@@ -197,6 +199,8 @@ pub(crate) struct StreamSubscription {
     /// The positions of first values, while older messages of their topics may still arrive.
     floors: HashMap<Topic, Stamp>,
     interruption: OnceLock<Arc<Interruption>>,
+    /// `None` if no client reads the messages directly.
+    progress: Option<Progress>,
     _counted: Counted,
     _permit: ConnectionPermit,
 }
@@ -241,6 +245,8 @@ pub(crate) enum ReaderEvent {
     Messages,
     /// Nothing was sent for the keep-alive interval.
     KeepAlive,
+    /// Only for a client that has asked for a [clock](super::progress).
+    Clock(Advance),
 }
 
 impl StreamSubscription {
@@ -283,6 +289,7 @@ impl StreamSubscription {
             holds: Vec::new(),
             floors: HashMap::new(),
             interruption: OnceLock::new(),
+            progress: None,
             _counted: Counted::new(metrics::STREAMS, "transport", transport),
             _permit: permit,
         })
@@ -327,6 +334,13 @@ impl StreamSubscription {
         Self { keep_alive: Some(keep_alive), ..self }
     }
 
+    /// Measures how far the client is behind, from now on.
+    pub(crate) fn measure(&mut self, backlogs: &Arc<Backlogs>, address: Option<IpAddr>, has_clock: bool) {
+        let user = self.grants.reader.as_ref().and_then(Principal::user).cloned();
+        let recipient = Recipient { transport: self.transport, is_watchlist: false, address, user };
+        self.progress = Some(Progress::new(backlogs, recipient, has_clock));
+    }
+
     /// Adds a topic and returns its first value. The stream keeps the hold.
     ///
     /// # Errors
@@ -369,7 +383,7 @@ impl StreamSubscription {
         context: &mut Context<'_>,
         into: &mut Vec<Delivery>,
     ) -> Poll<Result<ReaderEvent, StreamEnd>> {
-        let polled = std::panic::catch_unwind(AssertUnwindSafe(|| self.poll(context, into)));
+        let polled = std::panic::catch_unwind(AssertUnwindSafe(|| self.poll_measured(context, into)));
         let polled = polled.unwrap_or(Poll::Ready(Err(StreamEnd::Crashed)));
         if let Poll::Ready(Err(end)) = polled
             && let Some((session, _)) = &self.session
@@ -380,8 +394,36 @@ impl StreamSubscription {
         polled
     }
 
-    fn poll(&mut self, context: &mut Context<'_>, into: &mut Vec<Delivery>) -> Poll<Result<ReaderEvent, StreamEnd>> {
+    /// The messages of one call are a round of the backlog.
+    fn poll_measured(
+        &mut self,
+        context: &mut Context<'_>,
+        into: &mut Vec<Delivery>,
+    ) -> Poll<Result<ReaderEvent, StreamEnd>> {
         let now = Instant::now();
+        let Some(progress) = &mut self.progress else { return self.poll(now, context, into) };
+        if let Some(advance) = progress.advance() {
+            return Poll::Ready(Ok(ReaderEvent::Clock(advance)));
+        }
+
+        let waker = progress.backlog().waker(context.waker());
+        let polled = self.poll(now, &mut Context::from_waker(&waker), into);
+
+        let progress = self.progress.as_mut().expect("polling keeps it");
+        if polled.is_pending() {
+            return progress.poll_idle(now, &waker).map(|advance| Ok(ReaderEvent::Clock(advance)));
+        }
+        progress.backlog().begin_round(now);
+        progress.complete_round(now);
+        polled
+    }
+
+    fn poll(
+        &mut self,
+        now: Instant,
+        context: &mut Context<'_>,
+        into: &mut Vec<Delivery>,
+    ) -> Poll<Result<ReaderEvent, StreamEnd>> {
         if self.expires_at.is_some_and(|time| time <= now) {
             return Poll::Ready(Err(StreamEnd::TokenExpired));
         }

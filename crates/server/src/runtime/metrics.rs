@@ -27,6 +27,10 @@ pub(crate) const REFUSED: &str = "tickwire_refused_total";
 pub(crate) const STREAMS: &str = "tickwire_streams";
 /// Time from the acceptance of a message until an event stream or a gRPC subscription took it.
 pub(crate) const STREAM_LAG: &str = "tickwire_stream_lag_seconds";
+/// Sockets, streams and watchlists whose data waits in the node for two seconds or more, by `transport`.
+pub(crate) const CLIENTS_LATE: &str = "tickwire_clients_late";
+/// The longest such wait, by `transport`.
+pub(crate) const CLIENT_LAG: &str = "tickwire_client_lag_seconds";
 /// Owned symbols whose market is closed or whose trading is halted by the calendar.
 pub(crate) const SYMBOLS_CLOSED: &str = "tickwire_symbols_closed";
 /// Topics of bars, statistics and movers that clients of this node have joined, by `kind` (bars, stats, movers, active).
@@ -156,6 +160,8 @@ pub(crate) fn describe() {
     describe_counter!(REFUSED, Unit::Count, "What the listeners refused, by reason");
     describe_gauge!(STREAMS, Unit::Count, "Open event streams and gRPC subscriptions, by transport");
     describe_histogram!(STREAM_LAG, Unit::Seconds, "Time from the acceptance of a message until a stream took it");
+    describe_gauge!(CLIENTS_LATE, Unit::Count, "Sockets, streams and watchlists that are late, by transport");
+    describe_gauge!(CLIENT_LAG, Unit::Seconds, "How long data waits for the latest of them, by transport");
     describe_gauge!(SYMBOLS_CLOSED, Unit::Count, "Symbols of this node whose market is closed");
     describe_gauge!(DERIVED_TOPICS, Unit::Count, "Joined topics of bars, statistics and movers, by kind");
     describe_counter!(DERIVED_UNREAD, Unit::Count, "Values of these topics that their owner did not send in time");

@@ -141,6 +141,19 @@ groups:
           description: One percent of the updates take longer than {{ $value | humanizeDuration }}.
           runbook: Updates are late
 
+      # A few phones are always on a bad network.
+      - alert: TickwireClientsLate
+        expr: |
+          sum without (transport) (tickwire_clients_late)
+            > clamp_min(0.1 * sum without (transport) (tickwire_connections or tickwire_streams), 2)
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: Many clients of {{ $labels.instance }} are late
+          description: Data waits for two seconds or more for {{ $value | humanize }} sockets, streams and watchlists.
+          runbook: Updates are late
+
       # Clients miss nothing as long as one node receives the feed. A node on standby has no age.
       - alert: TickwireFeedStale
         expr: |

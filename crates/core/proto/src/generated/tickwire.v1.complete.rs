@@ -325,6 +325,9 @@ pub struct SubscribeRequest {
     /// Replaces a topic that the client may not read with its delayed copy. The responses then have the topic of the copy.
     #[prost(bool, tag = "3")]
     pub allow_delayed: bool,
+    /// asks for responses with `clock_ms`
+    #[prost(bool, tag = "4")]
+    pub clock: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct SubscribeResponse {
@@ -332,7 +335,7 @@ pub struct SubscribeResponse {
     pub topic: ::prost::alloc::string::String,
     #[prost(
         oneof = "subscribe_response::Message",
-        tags = "2, 3, 4, 5, 6, 7, 8, 10, 11, 9, 12, 15, 16, 17"
+        tags = "2, 3, 4, 5, 6, 7, 8, 10, 11, 9, 12, 15, 16, 17, 18"
     )]
     pub message: ::core::option::Option<subscribe_response::Message>,
 }
@@ -379,6 +382,9 @@ pub mod subscribe_response {
         /// first the current view of an order book, then each changed one
         #[prost(message, tag = "17")]
         Book(super::Book),
+        /// without a topic; the same as in a `WatchResponse`
+        #[prost(uint32, tag = "18")]
+        ClockMs(u32),
     }
 }
 /// A message as sockets get it.
@@ -1363,6 +1369,239 @@ pub mod device_service_client {
             req.extensions_mut()
                 .insert(GrpcMethod::new("tickwire.v1.DeviceService", "ListDevices"));
             self.inner.unary(req, path, codec).await
+        }
+    }
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct WatchRequest {
+    /// The symbols to add. A list holds up to 5,000. An invalid or forbidden symbol gets a row whose status says so.
+    #[prost(string, repeated, tag = "1")]
+    pub add: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The symbols to remove, before those in `add` are added.
+    #[prost(string, repeated, tag = "2")]
+    pub remove: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Only in the first request: the fields to send, by their names in `WatchRow` or in the setting `market.fields`.
+    #[prost(string, repeated, tag = "3")]
+    pub fields: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Only in the first request: the shortest time between two changes of a row. 0 means the default of 250.
+    #[prost(uint32, tag = "4")]
+    pub max_rate_ms: u32,
+    /// The `ping` of a response that you have processed.
+    #[prost(uint64, tag = "5")]
+    pub pong: u64,
+}
+/// Apply the fields in the order in which they are listed.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct WatchResponse {
+    /// The numbers of the rows that have left the table.
+    #[prost(uint32, repeated, tag = "1")]
+    pub removed: ::prost::alloc::vec::Vec<u32>,
+    #[prost(message, repeated, tag = "2")]
+    pub rows: ::prost::alloc::vec::Vec<WatchRow>,
+    /// Present in the first response, and then about once a second: by how much your table has advanced in time. Keep the
+    /// time `current`, set it to now at the first response, and afterwards to min(now, current + clock_ms). No row is live
+    /// while `current` is more than five seconds ago.
+    #[prost(uint32, optional, tag = "3")]
+    pub clock_ms: ::core::option::Option<u32>,
+    /// Unless it is 0, send it back as `pong`. The server then sends no more than you can read, always with the newest
+    /// values. Without pongs, old values can fill the buffers between the server and your program.
+    #[prost(uint64, tag = "4")]
+    pub ping: u64,
+}
+/// A whole row if it has a `symbol`: it adds or replaces the row with its number. Otherwise it has only the changed
+/// fields, so merge it into that row. In the merged row, an absent field has no value.
+///
+/// Prices and sizes are decimals with their exact digits. Times are microseconds since the Unix epoch.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct WatchRow {
+    #[prost(uint32, tag = "1")]
+    pub number: u32,
+    #[prost(string, optional, tag = "2")]
+    pub symbol: ::core::option::Option<::prost::alloc::string::String>,
+    /// "ok", "stale", or the reason for a refusal, such as "unauthorized" or "unknown_symbol". Only "ok" is live.
+    #[prost(string, optional, tag = "3")]
+    pub status: ::core::option::Option<::prost::alloc::string::String>,
+    /// The same as in a ticker's `Update`.
+    #[prost(string, optional, tag = "4")]
+    pub bid: ::core::option::Option<::prost::alloc::string::String>,
+    #[prost(string, optional, tag = "5")]
+    pub ask: ::core::option::Option<::prost::alloc::string::String>,
+    #[prost(string, optional, tag = "6")]
+    pub bid_size: ::core::option::Option<::prost::alloc::string::String>,
+    #[prost(string, optional, tag = "7")]
+    pub ask_size: ::core::option::Option<::prost::alloc::string::String>,
+    #[prost(string, optional, tag = "8")]
+    pub last: ::core::option::Option<::prost::alloc::string::String>,
+    #[prost(string, optional, tag = "9")]
+    pub last_size: ::core::option::Option<::prost::alloc::string::String>,
+    #[prost(int64, optional, tag = "10")]
+    pub last_ts: ::core::option::Option<i64>,
+    #[prost(int64, optional, tag = "11")]
+    pub ts: ::core::option::Option<i64>,
+    #[prost(bool, optional, tag = "12")]
+    pub crossed: ::core::option::Option<bool>,
+    #[prost(string, optional, tag = "13")]
+    pub source: ::core::option::Option<::prost::alloc::string::String>,
+    #[prost(string, optional, tag = "14")]
+    pub epoch: ::core::option::Option<::prost::alloc::string::String>,
+    #[prost(uint64, optional, tag = "15")]
+    pub seq: ::core::option::Option<u64>,
+    /// The same as in a `TradingDay`.
+    #[prost(string, optional, tag = "16")]
+    pub date: ::core::option::Option<::prost::alloc::string::String>,
+    #[prost(string, optional, tag = "17")]
+    pub open: ::core::option::Option<::prost::alloc::string::String>,
+    #[prost(string, optional, tag = "18")]
+    pub high: ::core::option::Option<::prost::alloc::string::String>,
+    #[prost(string, optional, tag = "19")]
+    pub low: ::core::option::Option<::prost::alloc::string::String>,
+    /// the day's latest price
+    #[prost(string, optional, tag = "20")]
+    pub close: ::core::option::Option<::prost::alloc::string::String>,
+    #[prost(string, optional, tag = "21")]
+    pub volume: ::core::option::Option<::prost::alloc::string::String>,
+    #[prost(string, optional, tag = "22")]
+    pub previous_close: ::core::option::Option<::prost::alloc::string::String>,
+    #[prost(string, optional, tag = "23")]
+    pub previous_date: ::core::option::Option<::prost::alloc::string::String>,
+    #[prost(string, optional, tag = "24")]
+    pub change: ::core::option::Option<::prost::alloc::string::String>,
+    #[prost(string, optional, tag = "25")]
+    pub change_percent: ::core::option::Option<::prost::alloc::string::String>,
+    #[prost(bool, optional, tag = "26")]
+    pub gap: ::core::option::Option<bool>,
+    /// absent without a trading calendar
+    #[prost(bool, optional, tag = "27")]
+    pub market_open: ::core::option::Option<bool>,
+    /// the reason for a trading halt, which may be empty
+    #[prost(string, optional, tag = "28")]
+    pub halt: ::core::option::Option<::prost::alloc::string::String>,
+    /// the seconds by which the row is delayed; absent for live prices
+    #[prost(uint32, optional, tag = "29")]
+    pub delay: ::core::option::Option<u32>,
+    /// the fields of `market.fields`
+    #[prost(map = "string, string", tag = "30")]
+    pub fields: ::std::collections::HashMap<
+        ::prost::alloc::string::String,
+        ::prost::alloc::string::String,
+    >,
+}
+/// Generated client implementations.
+pub mod watchlist_service_client {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
+    #[derive(Debug, Clone)]
+    pub struct WatchlistServiceClient<T> {
+        inner: tonic::client::Grpc<T>,
+    }
+    impl WatchlistServiceClient<tonic::transport::Channel> {
+        /// Attempt to create a new client by connecting to a given endpoint.
+        pub async fn connect<D>(dst: D) -> Result<Self, tonic::transport::Error>
+        where
+            D: TryInto<tonic::transport::Endpoint>,
+            D::Error: Into<StdError>,
+        {
+            let conn = tonic::transport::Endpoint::new(dst)?.connect().await?;
+            Ok(Self::new(conn))
+        }
+    }
+    impl<T> WatchlistServiceClient<T>
+    where
+        T: tonic::client::GrpcService<tonic::body::Body>,
+        T::Error: Into<StdError>,
+        T::ResponseBody: Body<Data = Bytes> + std::marker::Send + 'static,
+        <T::ResponseBody as Body>::Error: Into<StdError> + std::marker::Send,
+    {
+        pub fn new(inner: T) -> Self {
+            let inner = tonic::client::Grpc::new(inner);
+            Self { inner }
+        }
+        pub fn with_origin(inner: T, origin: Uri) -> Self {
+            let inner = tonic::client::Grpc::with_origin(inner, origin);
+            Self { inner }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> WatchlistServiceClient<InterceptedService<T, F>>
+        where
+            F: tonic::service::Interceptor,
+            T::ResponseBody: Default,
+            T: tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
+                >,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
+        {
+            WatchlistServiceClient::new(InterceptedService::new(inner, interceptor))
+        }
+        /// Compress requests with the given encoding.
+        ///
+        /// This requires the server to support it otherwise it might respond with an
+        /// error.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.send_compressed(encoding);
+            self
+        }
+        /// Enable decompressing responses.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.accept_compressed(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_decoding_message_size(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_encoding_message_size(limit);
+            self
+        }
+        /// Serves one watchlist. The first request opens it, and later ones edit it or answer pings. Each call starts with an
+        /// empty table. When a call ends, no row is live until you have called again.
+        pub async fn watch(
+            &mut self,
+            request: impl tonic::IntoStreamingRequest<Message = super::WatchRequest>,
+        ) -> std::result::Result<
+            tonic::Response<tonic::codec::Streaming<super::WatchResponse>>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/tickwire.v1.WatchlistService/Watch",
+            );
+            let mut req = request.into_streaming_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("tickwire.v1.WatchlistService", "Watch"));
+            self.inner.streaming(req, path, codec).await
         }
     }
 }

@@ -43,6 +43,7 @@ const CHECKS: readonly (readonly [RegExp, Place])[] = [
   [/^(store|bars|history):/, HISTORY],
   [/^tick log:/, SINKS],
   [/^(queue for the )?core:/, { area: "nodes", view: "sites" }],
+  [/ too slowly, up to /, { area: "clients", view: "late" }],
   [/^\d.* too slowly/, { area: "clients", view: "sockets" }],
 ];
 

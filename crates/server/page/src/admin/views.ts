@@ -5,7 +5,7 @@ import type { Column } from "./port";
 const SECTIONS: Readonly<Record<string, readonly [string, ...string[]]>> = {
   overview: ["overview"],
   cluster: ["nodes", "events", "sites"],
-  clients: ["sockets", "users", "topics", "closed"],
+  clients: ["sockets", "late", "users", "topics", "closed"],
   data: ["feeds", "streams", "history"],
   runtime: ["threads", "queues", "memory", "tasks", "logic"],
 };

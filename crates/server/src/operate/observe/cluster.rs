@@ -77,7 +77,7 @@ impl Observer {
             return Observed { rows: self.event_rows(query, node).await, missing: Vec::new() };
         }
         // The nodes do not know all columns. Long lists are filtered by their names on each node.
-        let is_short = !matches!(query.view.as_str(), "sockets" | "closed") && query.merged_by().is_none();
+        let is_short = !matches!(query.view.as_str(), "sockets" | "closed" | "late") && query.merged_by().is_none();
         let filter = if is_short { String::new() } else { query.filter.clone() };
         let limit = if is_short { usize::MAX } else { query.limit };
         let mut observed = self.rows_of(&ViewQuery { filter, limit, ..query.clone() }, node).await;

@@ -33,7 +33,7 @@ pub(crate) const fn column(key: &'static str, title: &'static str, unit: Unit) -
 }
 
 pub(super) const VIEWS: &[View] =
-    &[NODES, SOCKETS, USERS, CLOSED, TOPICS, THREADS, QUEUES, MEMORY, FEEDS, EVENTS, STREAMS];
+    &[NODES, SOCKETS, USERS, CLOSED, TOPICS, THREADS, QUEUES, MEMORY, FEEDS, EVENTS, STREAMS, LATE];
 
 const NODES: View = View {
     name: "nodes",
@@ -131,6 +131,19 @@ const CLOSED: View = View {
         column("node", "Node", Unit::Text),
         column("joins", "Joins", Unit::Count),
         column("client", "Client", Unit::Text),
+    ],
+};
+
+const LATE: View = View {
+    name: "late",
+    sort_columns: &["lag_s", "user", "transport"],
+    columns: &[
+        column("address", "Address", Unit::Text),
+        column("user", "User", Unit::Text),
+        column("lag_s", "Lag", Unit::Seconds),
+        column("transport", "Transport", Unit::Text),
+        column("reads", "Reads", Unit::Text),
+        column("node", "Node", Unit::Text),
     ],
 };
 

@@ -33,6 +33,7 @@ impl Observer {
             gauge!(metrics::MEMORY_PEAK).set(peak as f64);
         }
         self.workers.sample();
+        self.sample_late_clients();
         self.quotes.bars.sample();
         self.quotes.trade_bars.sample();
         self.quotes.acquisition.sample();

@@ -33,6 +33,7 @@ impl Observer {
             "memory" => self.memory_parts().into_iter().map(memory_row).collect(),
             "nodes" => vec![self.node_row().await],
             "closed" => self.workers.pool().closed_sockets().iter().map(closed_row).collect(),
+            "late" => self.late_rows(),
             "threads" => self.rates().await.threads().into_iter().map(thread_row).collect(),
             "queues" => self.queue_rows(),
             "feeds" => self.feeds.status().iter().map(feed_row).collect(),
@@ -63,7 +64,7 @@ impl Observer {
             .into_iter()
             .filter_map(|check| Some(format!("{}: {}", check.name, check.problem.or(check.note)?)))
             .collect();
-        problems.extend(self.slow_clients().await);
+        problems.extend(self.slow_clients());
         let mut columns = row(json!({
             "admin": self.admin,
             "state": self.lifecycle.health.is_draining().then_some(MemberState::Draining.as_str()),

@@ -1,21 +1,20 @@
 //! Finds the clients that read too slowly.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
-use serde_json::Value;
-use tickwire_workers::survey::{SocketOrder, SocketQuery};
+use ::metrics::gauge;
+use serde_json::{Value, json};
+use tickwire_workers::unstable::Recipient;
 
-use super::{Observer, Row};
+use super::{
+    Observer, Row,
+    rows::{row, seconds},
+};
+use crate::runtime::metrics;
 
-/// A client is slow if it has accepted no data for this long, or if this much waits for it. Healthy clients block for moments after a burst.
+/// A socket is slow if it has accepted no data for this long, or if this much waits for it. Healthy clients block for moments after a burst.
 const BLOCKED_MIN: Duration = Duration::from_secs(1);
 const WAITING_BYTES_MIN: u64 = 256 * 1024;
-
-/// How many slow clients a node counts.
-const COUNTED_MAX: usize = 100;
-
-/// How long the workers may take to count. The row of a node must not wait for a worker that hangs.
-const COUNT_TIMEOUT: Duration = Duration::from_millis(300);
 
 fn is_slow(blocked: Option<Duration>, waiting_bytes: u64) -> bool {
     blocked.is_some_and(|blocked| blocked >= BLOCKED_MIN || waiting_bytes >= WAITING_BYTES_MIN)
@@ -31,25 +30,46 @@ pub(crate) fn mark_slow(socket: &mut Row) {
 }
 
 impl Observer {
-    /// The problem of a node that has slow clients.
-    pub(super) async fn slow_clients(&self) -> Option<String> {
-        let query = SocketQuery { order: SocketOrder::Blocked, limit: COUNTED_MAX, ..SocketQuery::default() };
-        let sockets = tokio::time::timeout(COUNT_TIMEOUT, self.workers.pool().sockets(query)).await.ok()?;
-        let count = sockets.iter().filter(|socket| is_slow(socket.blocked, socket.waiting_bytes as u64)).count();
-        let clients = match count {
-            0 => return None,
+    /// The problem of a node that has late clients.
+    pub(super) fn slow_clients(&self) -> Option<String> {
+        let late = self.late_clients();
+        let lag = late.iter().map(|(_, lag)| lag.as_secs()).max()?;
+        let clients = match late.len() {
             1 => "1 client reads".to_owned(),
-            COUNTED_MAX.. => format!("{COUNTED_MAX} or more clients read"),
-            _ => format!("{count} clients read"),
+            count => format!("{count} clients read"),
         };
-        Some(format!("{clients} too slowly; see the list of sockets"))
+        Some(format!("{clients} too slowly, up to {lag} s behind; see the list of late clients"))
+    }
+
+    pub(super) fn late_rows(&self) -> Vec<Row> {
+        let late_row = |(Recipient { transport, is_watchlist, address, user }, lag)| {
+            row(json!({
+                "address": address,
+                "user": user.as_deref(),
+                "lag_s": seconds(lag),
+                "transport": transport,
+                "reads": if is_watchlist { "watchlist" } else { "topics" },
+            }))
+        };
+        self.late_clients().into_iter().map(late_row).collect()
+    }
+
+    pub(super) fn sample_late_clients(&self) {
+        let late = self.late_clients();
+        for transport in ["socket", "sse", "grpc"] {
+            let lags = late.iter().filter(|(client, _)| client.transport == transport).map(|(_, lag)| *lag);
+            gauge!(metrics::CLIENTS_LATE, "transport" => transport).set(lags.clone().count() as f64);
+            gauge!(metrics::CLIENT_LAG, "transport" => transport).set(lags.max().unwrap_or_default());
+        }
+    }
+
+    fn late_clients(&self) -> Vec<(Recipient, Duration)> {
+        self.workers.pool().backlogs().late(Instant::now())
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
-
     use super::*;
 
     #[test]

@@ -6,11 +6,11 @@ use std::marker::PhantomData;
 use bytes::Buf as _;
 use prost::{
     Message,
-    encoding::{DecodeContext, WireType, decode_key, decode_varint, skip_field},
+    encoding::{DecodeContext, WireType, decode_key, skip_field},
 };
 use tickwire_market::{Batch, decode::decode_publish};
 use tickwire_proto::{
-    unstable::v1::{GetQuoteRequest, SubscribeRequest},
+    unstable::v1::{GetQuoteRequest, SubscribeRequest, WatchRequest},
     v1 as pb,
 };
 use tonic::{
@@ -22,7 +22,7 @@ use super::{
     encode::{Answer, AnswerEncoder},
     error::GrpcError,
 };
-use crate::reading::ReadError;
+use crate::{reading::ReadError, topics::watchlist::WatchlistError};
 
 /// A message or the reason why it is malformed. This is not an error of the transport, so that the method can still report what it did with
 /// earlier messages.
@@ -55,7 +55,18 @@ impl Read for SizedBatch {
 
 impl Read for SubscribeRequest {
     fn read(message: &[u8], limit: usize) -> Decoded<Self> {
-        check_topics(message, limit)?;
+        if has_more_strings(message, limit)? {
+            return Err(ReadError::TooMany { seen: limit }.into());
+        }
+        Self::decode(message).map_err(|error| malformed(&error))
+    }
+}
+
+impl Read for WatchRequest {
+    fn read(message: &[u8], limit: usize) -> Decoded<Self> {
+        if has_more_strings(message, limit)? {
+            return Err(WatchlistError::ListFull.into());
+        }
         Self::decode(message).map_err(|error| malformed(&error))
     }
 }
@@ -123,24 +134,15 @@ impl<E, D: Read> Decoder for Codec<E, D> {
     }
 }
 
-/// Counts the topics of a `SubscribeRequest` without decoding it.
-fn check_topics(mut message: &[u8], limit: usize) -> Result<(), GrpcError> {
+/// Counts the topics or symbols of a request without decoding it.
+fn has_more_strings(mut message: &[u8], limit: usize) -> Result<bool, GrpcError> {
     let mut seen = 0;
-    while message.has_remaining() {
+    while message.has_remaining() && seen <= limit {
         let (tag, wire_type) = decode_key(&mut message).map_err(|error| malformed(&error))?;
-        if (tag, wire_type) == (1, WireType::LengthDelimited) {
-            seen += 1;
-            if seen > limit {
-                return Err(ReadError::TooMany { seen: limit }.into());
-            }
-            let length = decode_varint(&mut message).map_err(|error| malformed(&error))?;
-            let length = usize::try_from(length).ok().filter(|&length| length <= message.remaining());
-            message.advance(length.ok_or_else(|| malformed(&"a field is longer than its message"))?);
-        } else {
-            skip_field(wire_type, tag, &mut message, DecodeContext::default()).map_err(|error| malformed(&error))?;
-        }
+        seen += usize::from(wire_type == WireType::LengthDelimited);
+        skip_field(wire_type, tag, &mut message, DecodeContext::default()).map_err(|error| malformed(&error))?;
     }
-    Ok(())
+    Ok(seen > limit)
 }
 
 /// The number of quotes in a message, or the error message.

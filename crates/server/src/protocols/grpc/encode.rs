@@ -18,7 +18,7 @@ use tonic::{
     codec::{BufferSettings, EncodeBuf, Encoder},
 };
 
-use crate::reading::{Family, ReadPermit, is_quote};
+use crate::reading::{Family, ReadPermit, is_quote, progress::Advance};
 
 /// A message for a client.
 pub(crate) trait Answer: Send + 'static {
@@ -102,6 +102,11 @@ impl EncodedResponse {
             1 => message.frame(shared, || Some(build(&message.payload)))?.clone(),
             _ => build(message.merged_payload(*n).as_ref().unwrap_or(&message.payload)),
         }))
+    }
+
+    pub(super) fn clock(advance: Advance) -> Self {
+        let message = Some(complete::subscribe_response::Message::ClockMs(advance.ms));
+        Self::Complete(complete::SubscribeResponse { topic: String::new(), message }.encode_to_vec().into())
     }
 
     /// Encodes the first value of a topic.

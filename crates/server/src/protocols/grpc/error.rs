@@ -15,6 +15,7 @@ use crate::{
     auth::AuthError,
     reading::{ReadError, SymbolRefusal, streams::StreamEnd},
     runtime::telemetry,
+    topics::watchlist::WatchlistError,
 };
 
 /// The log message of refused calls.
@@ -193,6 +194,19 @@ impl From<ReadError> for GrpcError {
             ReadError::TooManyStates => Self::new(Code::ResourceExhausted, reason, message).retryable(),
             ReadError::TooManyStreams => Self::quota("limits.connections", reason, message).retryable(),
             ReadError::NoTopic | ReadError::TooMany { .. } => Self::field("topics", reason, message),
+        }
+    }
+}
+
+impl From<WatchlistError> for GrpcError {
+    fn from(error: WatchlistError) -> Self {
+        telemetry::refused(error.code(), CALL_REFUSED, &error);
+        let with_code = |code| Self::new(code, error.code(), error.to_string());
+        match error {
+            WatchlistError::Invalid(_) | WatchlistError::ListFull | WatchlistError::SocketFull(_) => {
+                with_code(Code::InvalidArgument)
+            }
+            WatchlistError::Busy | WatchlistError::MemoryFull => with_code(Code::ResourceExhausted).retryable(),
         }
     }
 }

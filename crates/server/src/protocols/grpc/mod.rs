@@ -13,6 +13,7 @@ pub(crate) mod read;
 mod reflection;
 #[cfg(test)]
 mod tests;
+mod watch;
 
 use std::{pin::Pin, sync::Arc};
 
@@ -24,7 +25,7 @@ use axum::{
     routing::post,
 };
 use futures_util::Stream;
-use tickwire_proto::v1::SERVICE_NAME;
+use tickwire_proto::{unstable::WATCHLIST_SERVICE_NAME, v1::SERVICE_NAME};
 use tonic::{Request, Status, Streaming, server::Grpc, service::Routes};
 use tonic_health::pb::health_server::HealthServer;
 use tower::service_fn;
@@ -57,6 +58,7 @@ pub(crate) fn router(state: &Arc<Node>, is_ready: impl Fn() -> bool + Send + Syn
     let router = method(router, state, (SERVICE_NAME, "Publish"), quotes, publish::once);
     let router = method(router, state, (SERVICE_NAME, "PublishAcked"), quotes, publish::acked);
     let router = method(router, state, (SERVICE_NAME, "Subscribe"), TOPICS_COUNTED, read::subscribe);
+    let router = method(router, state, (WATCHLIST_SERVICE_NAME, "Watch"), watch::NAMES_MAX, watch::watch);
     method(router, state, (SERVICE_NAME, "GetQuote"), 0, read::get_quote)
 }
 

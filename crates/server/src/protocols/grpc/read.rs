@@ -29,6 +29,7 @@ use crate::{
     reading::{
         Family, Form, Opened, ReadError, ReadPermit, Updates, Version,
         params::MAX_RATE_LONGEST,
+        progress::Advance,
         streams::{ReaderEvent, StreamSubscription},
     },
     topics::ticker::protobuf,
@@ -51,7 +52,13 @@ pub(super) async fn subscribe(
     let session = state.user_sessions.start(&principal, SessionOrigin::connection("grpc", address));
     let subscription = subscription.with_keep_alive(keep_alive::INTERVAL).with_address(address).in_session(session);
     let opened = async { Ok(SubscribeStream::open(subscription, &topics, call.timer()).await?) };
-    Ok(Box::pin(call.with_deadline(opened).await?))
+    let mut stream = call.with_deadline(opened).await?;
+
+    stream.subscription.measure(state.workers.pool().backlogs(), address, request.clock);
+    if request.clock {
+        stream.snapshots.push(EncodedResponse::clock(Advance::default()));
+    }
+    Ok(Box::pin(stream))
 }
 
 /// The responses of one `Subscribe` call.
@@ -120,6 +127,7 @@ impl Stream for SubscribeStream {
                         return Poll::Ready(Some(Ok(repeated.message())));
                     }
                 }
+                Ok(ReaderEvent::Clock(advance)) => return Poll::Ready(Some(Ok(EncodedResponse::clock(advance)))),
                 Err(ended) => {
                     self.ended = true;
                     return Poll::Ready(Some(Err(GrpcError::from(ended).into())));
@@ -208,11 +216,15 @@ pub(super) async fn get_quote(
 
 /// Reads the message of a call that has exactly one.
 pub(crate) async fn only<D>(mut incoming: Incoming<D>) -> Result<D, GrpcError> {
+    first(&mut incoming).await
+}
+
+pub(super) async fn first<D>(incoming: &mut Incoming<D>) -> Result<D, GrpcError> {
     let missing = || GrpcError::new(Code::InvalidArgument, "malformed", "the call has no message; expected one");
     incoming.message().await?.ok_or_else(missing)?
 }
 
-fn min_interval(max_rate_ms: u32) -> Result<Option<Duration>, GrpcError> {
+pub(super) fn min_interval(max_rate_ms: u32) -> Result<Option<Duration>, GrpcError> {
     let interval = Duration::from_millis(max_rate_ms.into());
     if interval > MAX_RATE_LONGEST {
         let longest = MAX_RATE_LONGEST.as_millis();

@@ -35,6 +35,7 @@ use crate::{
     reading::{
         Form, ReadError, ReadPermit, Version, is_quote,
         params::read_max_rate,
+        progress::Advance,
         streams::{ReaderEvent, StreamSubscription},
     },
     runtime::telemetry,
@@ -54,6 +55,8 @@ pub(crate) struct StreamParams {
     #[serde(default)]
     topics: String,
     max_rate: Option<String>,
+    #[serde(default)]
+    clock: bool,
 }
 
 /// Returns a stream that ends when the client disconnects, its token expires or the node drains.
@@ -76,6 +79,9 @@ pub(crate) async fn follow(
     let subscription = StreamSubscription::new(&state.streams, Some(&client.principal), "sse", min_interval);
     let mut subscription = subscription.map_err(refusal)?.with_keep_alive(KEEP_ALIVE).with_address(client.address);
     let mut events = Vec::from(&b"retry: 1000\n\n"[..]);
+    if params.clock {
+        events.extend_from_slice(&clock_event(Advance::default()));
+    }
     for error in &wrong_names {
         telemetry::refused(error.code(), "a topic of a stream is refused", error);
         write_refused(&mut events, error);
@@ -95,11 +101,16 @@ pub(crate) async fn follow(
         }
     }
     let origin = SessionOrigin::connection("sse", client.address);
+    subscription.measure(state.workers.pool().backlogs(), client.address, params.clock);
     let subscription = subscription.in_session(state.user_sessions.start(&client.principal, origin));
     events.shrink_to_fit();
     let mut response = event_source::stream(Body::new(EventStream::new(subscription, positions, events.into())));
     response.extensions_mut().insert(EndlessBody);
     Ok(response)
+}
+
+pub(super) fn clock_event(advance: Advance) -> Bytes {
+    format!("event: clock\ndata: {}\n\n", advance.to_json()).into()
 }
 
 /// The positions of a stream, if the id of a single topic is not enough to resume it.
@@ -179,6 +190,7 @@ impl HttpBody for EventStream {
             match ready!(stream.subscription.poll_next(context, &mut stream.taken)) {
                 Ok(ReaderEvent::Messages) => stream.taken.reverse(),
                 Ok(ReaderEvent::KeepAlive) => stream.next = Bytes::from_static(b": keep-alive\n\n"),
+                Ok(ReaderEvent::Clock(advance)) => stream.next = clock_event(advance),
                 Err(ended) => {
                     // After a panic the order of the taken messages is unknown, so they are dropped.
                     stream.taken = Vec::new();

@@ -16,14 +16,18 @@ use bytes::Bytes;
 use futures_util::{StreamExt as _, stream};
 use serde::Deserialize;
 
-use super::{Client, stream::KEEP_ALIVE, topics::refusal};
+use super::{
+    Client,
+    stream::{KEEP_ALIVE, clock_event},
+    topics::refusal,
+};
 use crate::{
     access::{event_source, sessions::SessionOrigin},
     node::Node,
     protocols::{listener::EndlessBody, problem::HttpProblem},
-    reading::streams::StreamSubscription,
+    reading::{progress::Advance, streams::StreamSubscription},
     runtime::telemetry,
-    topics::watchlist::{Options, Watchlist, WatchlistError},
+    topics::watchlist::{Options, Pace, Watchlist, WatchlistError},
 };
 
 #[derive(Debug, Deserialize)]
@@ -33,6 +37,8 @@ pub(crate) struct WatchlistParams {
     #[serde(default)]
     fields: String,
     max_rate: Option<String>,
+    #[serde(default)]
+    clock: bool,
 }
 
 fn refused(error: WatchlistError) -> HttpProblem {
@@ -55,6 +61,8 @@ pub(crate) async fn follow(
     let options = options.with_delay(node.settings.load().has_delays);
     let first = Bytes::from(format!("retry: 1000\n\nevent: fields\ndata: {}\n\n", options.reply()));
     let origin = SessionOrigin::connection("sse", client.address);
+    let recipient = Pace::recipient("sse", client.address, &client.principal);
+    let mut pace = Pace::new(node.workers.pool().backlogs(), recipient, params.clock);
     let client = Arc::new(client.principal);
     let mut list = Watchlist::new(&node.watchlists, options, Arc::clone(&client));
     let has_symbols = |count| match count {
@@ -69,8 +77,8 @@ pub(crate) async fn follow(
         let Some(open) = &mut lifetime else { return Poll::Ready(None) };
         let event = match open.poll_next(context, &mut Vec::new()) {
             Poll::Pending => {
-                let rows = std::task::ready!(list.poll_event(&client, context));
-                [b"event: rows\ndata: ", &rows[..], b"\n\n"].concat().into()
+                let (name, data) = std::task::ready!(pace.poll(&mut list, &client, context)).into_json();
+                [b"event: ", name.as_bytes(), b"\ndata: ", &data[..], b"\n\n"].concat().into()
             }
             Poll::Ready(Ok(_)) => Bytes::from_static(b": keep-alive\n\n"),
             Poll::Ready(Err(end)) => {
@@ -80,7 +88,8 @@ pub(crate) async fn follow(
         };
         Poll::Ready(Some(event))
     };
-    let events = stream::iter([first]).chain(stream::poll_fn(next)).map(Ok::<_, Infallible>);
+    let clock = params.clock.then(|| clock_event(Advance::default()));
+    let events = stream::iter([first].into_iter().chain(clock)).chain(stream::poll_fn(next)).map(Ok::<_, Infallible>);
     let mut response = event_source::stream(Body::from_stream(events));
     response.extensions_mut().insert(EndlessBody);
     Ok(response)

@@ -2,10 +2,7 @@
 
 mod sender;
 
-use std::{
-    sync::Arc,
-    time::{Duration, Instant},
-};
+use std::sync::Arc;
 
 use parking_lot::Mutex;
 use serde::{Deserialize, de::DeserializeOwned};
@@ -13,7 +10,7 @@ use tickwire_channels::{
     Channel, Context, Flow, JoinRequest, Joined, Joining, Kind, Refusal, Status, channel::reason_payload,
 };
 use tickwire_pubsub::Payload;
-use tickwire_timing::RateLimit;
+use tickwire_workers::unstable::Backlogs;
 use tokio::sync::watch;
 
 use self::sender::Sender;
@@ -22,16 +19,14 @@ use crate::{
     access::gate::{self, SocketWatchlists},
     reading::{params::read_json, refuse},
     runtime::telemetry,
-    topics::watchlist::{Options, Watchlist, WatchlistError, Watchlists},
+    topics::watchlist::{Options, Pace, Watchlist, WatchlistError, Watchlists, admit},
 };
 
-/// A client can open a full list before it leaves another one.
-const SOCKET_ROWS_MAX: usize = 10_000;
-/// A socket may add 20,000 symbols at once, and then 5,000 a second.
-const ADDITIONS: RateLimit = RateLimit::every(Duration::from_micros(200), 20_000);
-
 #[derive(Debug)]
-pub(crate) struct WatchlistKind(pub(crate) Arc<Watchlists>);
+pub(crate) struct WatchlistKind {
+    pub(crate) lists: Arc<Watchlists>,
+    pub(crate) backlogs: Arc<Backlogs>,
+}
 
 #[derive(Deserialize)]
 #[serde(expecting = "an object of parameters")]
@@ -41,6 +36,8 @@ struct JoinParams {
     #[serde(default)]
     fields: Vec<String>,
     max_rate: Option<String>,
+    #[serde(default)]
+    clock: bool,
 }
 
 #[derive(Deserialize)]
@@ -66,36 +63,28 @@ impl WatchlistKind {
     fn open(&self, JoinRequest { params, socket, handle, .. }: JoinRequest) -> Result<Joined, Refusal> {
         let owner = gate::owner(&socket).ok_or_else(|| Refusal::reason("unauthorized"))?;
         let example = r#"{"symbols": ["IBM"], "fields": ["bid", "ask"], "max_rate": "250ms"}"#;
-        let JoinParams { symbols, fields, max_rate } = parse(&params, example)?;
-        let options = Options::read(fields.iter().map(String::as_str), max_rate.as_deref(), self.0.field_names());
+        let JoinParams { symbols, fields, max_rate, clock } = parse(&params, example)?;
+        let options = Options::read(fields.iter().map(String::as_str), max_rate.as_deref(), self.lists.field_names());
         let options = options.map_err(refusal)?;
-        let options = options.with_delay(self.0.settings.load().has_delays);
+        let options = options.with_delay(self.lists.settings.load().has_delays);
         let reply = Payload::Json(options.reply().into());
-        let list = Arc::new(Mutex::new(Watchlist::new(&self.0, options, owner.principal())));
+        let list = Arc::new(Mutex::new(Watchlist::new(&self.lists, options, owner.principal())));
         let (edits, edited) = watch::channel(());
         let channel = WatchlistChannel { list: Arc::clone(&list), of_socket: owner.watchlists(), edits };
         channel.add(&symbols).map_err(refusal)?;
 
-        let changes = [edited, channel.of_socket.renewals.subscribe(), self.0.settings.reloads()];
-        let sender = Sender { list, socket, channel: handle };
-        self.0.spawn(sender.run(changes));
+        let changes = [edited, channel.of_socket.renewals.subscribe(), self.lists.settings.reloads()];
+        let pace =
+            Pace::new(&self.backlogs, Pace::recipient("socket", Some(socket.peer.ip()), &owner.principal()), clock);
+        let sender = Sender { list, pace, has_clock: clock, socket, channel: handle };
+        self.lists.spawn(sender.run(changes));
         Ok(Joined::new(channel).reply(reply).without_broadcasts())
     }
 }
 
 impl WatchlistChannel {
     fn add(&self, symbols: &[String]) -> Result<(), WatchlistError> {
-        self.list.lock().add(symbols.iter().map(String::as_str), |count| {
-            let mut usage = self.of_socket.usage.lock();
-            if usage.rows + count > SOCKET_ROWS_MAX {
-                return Err(WatchlistError::SocketFull(SOCKET_ROWS_MAX));
-            }
-            let now = Instant::now();
-            let taken = ADDITIONS.take(usage.added_until.unwrap_or(now), now, count.try_into().unwrap_or(u32::MAX));
-            usage.added_until = Some(taken.map_err(|_| WatchlistError::Busy)?);
-            usage.rows += count;
-            Ok(())
-        })
+        self.list.lock().add(symbols.iter().map(String::as_str), |count| admit(&mut self.of_socket.usage.lock(), count))
     }
 
     fn remove(&self, symbols: &[String]) {

@@ -19,7 +19,8 @@ use tokio::time::{Instant, Sleep};
 use super::{
     Options, Watch, WatchlistError, Watchlists,
     fields::Field,
-    options::{NAME_BYTES_MAX, ROWS_MAX},
+    options::{Format, NAME_BYTES_MAX, ROWS_MAX},
+    protobuf::RowsMessage,
     row::RowsEvent,
     symbol::{Inbox, Values},
 };
@@ -36,6 +37,22 @@ const STATUS_DELAY_MAX: Duration = Duration::from_secs(1);
 const EVENT_BYTES_MAX: usize = 256 << 10;
 /// After checking the permissions of so many rows, a list lets other tasks run.
 const CHECKS_MAX: usize = 500;
+
+/// Writes one event of a list in its [`Format`].
+pub(super) trait RowsWriter {
+    /// Makes room for so many changed rows of a usual size.
+    fn for_rows(rows: usize) -> Self;
+
+    fn len(&self) -> usize;
+
+    fn remove(&mut self, row: usize);
+
+    /// Adds what a client that has `sent` needs to show `newest`. That can be nothing.
+    fn update(&mut self, row: usize, name: &str, options: &Options, sent: Option<&Values>, newest: &Values);
+
+    /// `None` if nothing has changed.
+    fn finish(self) -> Option<Bytes>;
+}
 
 #[derive(Debug)]
 pub(crate) struct Watchlist {
@@ -161,18 +178,18 @@ impl Watchlist {
     }
 
     /// Whether rows only wait for the client.
-    pub(crate) fn has_ready_rows(&self) -> bool {
+    pub(super) fn has_ready_rows(&self) -> bool {
         !self.ready.is_empty()
     }
 
     /// Sends all changes without waiting for a tick. Poll the list afterwards.
-    pub(crate) fn catch_up(&mut self) {
+    pub(super) fn catch_up(&mut self) {
         self.take_inbox(Waker::noop());
         self.ready.extend(self.changed.drain(..));
     }
 
     /// The payload of the next event `rows`. Poll only when the client can take it, because it has the values of this moment.
-    pub(crate) fn poll_event(&mut self, client: &Arc<Principal>, context: &mut Context<'_>) -> Poll<Bytes> {
+    pub(super) fn poll_event(&mut self, client: &Arc<Principal>, context: &mut Context<'_>) -> Poll<Bytes> {
         self.follow_rights(client);
         loop {
             let now = Instant::now();
@@ -181,7 +198,11 @@ impl Watchlist {
             if self.ready.front().is_none_or(|number| self.rows[*number].sent.is_none()) {
                 self.run_tick(now);
             }
-            if let Some(event) = self.write_ready(now) {
+            let event = match self.options.format {
+                Format::Json => self.write_ready::<RowsEvent>(now),
+                Format::Protobuf => self.write_ready::<RowsMessage>(now),
+            };
+            if let Some(event) = event {
                 return Poll::Ready(event);
             }
             if !self.ready.is_empty() {
@@ -258,16 +279,17 @@ impl Watchlist {
         timer.as_mut().poll(context)
     }
 
-    fn write_ready(&mut self, now: Instant) -> Option<Bytes> {
+    fn write_ready<W: RowsWriter>(&mut self, now: Instant) -> Option<Bytes> {
         if self.ready.is_empty() && self.removed.is_empty() {
             return None;
         }
         let bytes_max = EVENT_BYTES_MAX.min(self.settings.config.limits.outbox_bytes / 4);
-        let mut event = RowsEvent::for_rows(self.ready.len());
+        let mut event = W::for_rows(self.ready.len());
         self.removed.drain(..).for_each(|number| event.remove(number));
         // In such a short loop, the processor waits for the memory of many rows at once.
         self.ready.iter().take(CHECKS_MAX).for_each(|number| self.rows[*number].load());
         let mut checks = 0;
+        let mut rows_sent = 0;
         while event.len() <= bytes_max
             && checks < CHECKS_MAX
             && let Some(number) = self.ready.pop_front()
@@ -280,10 +302,12 @@ impl Watchlist {
             }
             row.is_queued = false;
             let Some(newest) = row.read(now) else { continue };
-            event.update(number, &row.name, &self.options.fields, row.sent.as_ref(), &newest);
+            let before = event.len();
+            event.update(number, &row.name, &self.options, row.sent.as_ref(), &newest);
+            rows_sent += u64::from(event.len() > before);
             self.unsent -= usize::from(row.sent.replace(newest).is_none());
         }
-        self.all.rows_sent.increment(event.rows);
+        self.all.rows_sent.increment(rows_sent);
         event.finish()
     }
 

@@ -7,6 +7,8 @@ mod days;
 mod fields;
 mod list;
 mod options;
+mod pace;
+mod protobuf;
 mod row;
 mod symbol;
 
@@ -25,7 +27,8 @@ use tokio::{runtime::Handle, time::Instant};
 use self::symbol::{Inbox, Values, WatchedSymbol, Watcher};
 pub(crate) use self::{
     list::Watchlist,
-    options::{Options, WatchlistError},
+    options::{Format, Options, ROWS_MAX, WatchlistError, admit},
+    pace::{ListEvent, Pace},
 };
 use crate::{
     access::settings::SettingsHandle,

@@ -1,14 +1,19 @@
 //! What a client asks of a watchlist, and why it can be refused.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use tickwire_market::unstable::FieldNames;
+use tickwire_timing::RateLimit;
 
 use super::fields::Field;
-use crate::reading::params::read_max_rate;
+use crate::{access::gate::WatchlistUsage, reading::params::read_max_rate};
 
 /// The most symbols of one list.
-pub(super) const ROWS_MAX: usize = 5_000;
+pub(crate) const ROWS_MAX: usize = 5_000;
+/// A client can open a full list before it leaves another one.
+const SOCKET_ROWS_MAX: usize = 10_000;
+/// A socket or a call may add 20,000 symbols at once, and then 5,000 a second.
+const ADDITIONS: RateLimit = RateLimit::every(Duration::from_micros(200), 20_000);
 /// A list keeps the names of invalid symbols too, up to this length.
 pub(super) const NAME_BYTES_MAX: usize = 256;
 const INTERVAL: Duration = Duration::from_millis(250);
@@ -20,7 +25,15 @@ const INTERVAL_MIN: Duration = Duration::from_millis(20);
 pub(crate) struct Options {
     pub(super) fields: Vec<Field>,
     pub(super) interval: Duration,
-    declared: FieldNames,
+    pub(super) format: Format,
+    pub(super) declared: FieldNames,
+}
+
+/// How a list writes its rows.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum Format {
+    Json,
+    Protobuf,
 }
 
 /// A request is refused as a whole, and the list stays as it was.
@@ -32,7 +45,7 @@ pub(crate) enum WatchlistError {
     ListFull,
     #[error("the watchlists of one socket can have at most {0} symbols together")]
     SocketFull(usize),
-    #[error("this socket adds symbols too quickly; try again in a second")]
+    #[error("this client adds symbols too quickly; try again in a second")]
     Busy,
     #[error("this node has no memory for further rows of watchlists; try another node, or later")]
     MemoryFull,
@@ -76,7 +89,17 @@ impl Options {
             fields.push(Field::Status);
         }
         let interval = max_rate.map_or(Ok(Some(INTERVAL)), read_max_rate).map_err(WatchlistError::Invalid)?;
-        Ok(Self { fields, interval: interval.unwrap_or_default().max(INTERVAL_MIN), declared: declared.clone() })
+        let interval = interval.unwrap_or_default().max(INTERVAL_MIN);
+        Ok(Self { fields, interval, format: Format::Json, declared: declared.clone() })
+    }
+
+    /// `None` keeps the interval.
+    pub(crate) fn with_interval(self, interval: Option<Duration>) -> Self {
+        Self { interval: interval.unwrap_or(self.interval).max(INTERVAL_MIN), ..self }
+    }
+
+    pub(crate) fn with_format(self, format: Format) -> Self {
+        Self { format, ..self }
     }
 
     /// On a server with delayed symbols, every list also gets the delay.
@@ -97,4 +120,17 @@ impl Options {
     pub(super) fn has_day(&self) -> bool {
         self.fields.iter().any(|field| matches!(field, Field::Day(_) | Field::Declared(_)))
     }
+}
+
+/// Counts new rows against the limits of a socket or a call.
+pub(crate) fn admit(usage: &mut WatchlistUsage, count: usize) -> Result<(), WatchlistError> {
+    if usage.rows + count > SOCKET_ROWS_MAX {
+        return Err(WatchlistError::SocketFull(SOCKET_ROWS_MAX));
+    }
+
+    let now = Instant::now();
+    let taken = ADDITIONS.take(usage.added_until.unwrap_or(now), now, count.try_into().unwrap_or(u32::MAX));
+    usage.added_until = Some(taken.map_err(|_| WatchlistError::Busy)?);
+    usage.rows += count;
+    Ok(())
 }

@@ -5,7 +5,9 @@ use tickwire_channels::json::write_string;
 use tickwire_market::unstable::write_integer;
 
 use super::{
+    Options,
     fields::{Cell, Field},
+    list::RowsWriter,
     symbol::Values,
 };
 
@@ -15,27 +17,24 @@ pub(super) struct RowsEvent {
     removed: Vec<u8>,
     whole: Vec<u8>,
     changed: Vec<u8>,
-    pub(super) rows: u64,
 }
 
-impl RowsEvent {
-    /// Makes room for so many changed rows of a usual size.
-    pub(super) fn for_rows(rows: usize) -> Self {
+impl RowsWriter for RowsEvent {
+    fn for_rows(rows: usize) -> Self {
         Self { changed: Vec::with_capacity(rows * 48), ..Self::default() }
     }
 
-    pub(super) fn len(&self) -> usize {
+    fn len(&self) -> usize {
         self.removed.len() + self.whole.len() + self.changed.len()
     }
 
-    pub(super) fn remove(&mut self, row: usize) {
+    fn remove(&mut self, row: usize) {
         self.removed.push(b',');
         write_integer(&mut self.removed, row as u64);
     }
 
-    /// Adds what a client that has `sent` needs to show `newest`. That can be nothing.
-    pub(super) fn update(&mut self, row: usize, name: &str, fields: &[Field], sent: Option<&Values>, newest: &Values) {
-        let before = self.len();
+    fn update(&mut self, row: usize, name: &str, options: &Options, sent: Option<&Values>, newest: &Values) {
+        let fields = &options.fields;
         if !sent.is_some_and(|sent| write_changes(&mut self.changed, row, fields, sent, newest)) {
             begin_row(&mut self.whole, row);
             self.whole.push(b',');
@@ -43,11 +42,9 @@ impl RowsEvent {
             fields.iter().for_each(|field| write_cell(&mut self.whole, newest.get(*field)));
             self.whole.push(b']');
         }
-        self.rows += u64::from(self.len() > before);
     }
 
-    /// The payload. `None` if nothing has changed.
-    pub(super) fn finish(self) -> Option<Bytes> {
+    fn finish(self) -> Option<Bytes> {
         let mut out = Vec::with_capacity(self.len() + 40);
         for (name, items) in [("removed", self.removed), ("whole", self.whole), ("changed", self.changed)] {
             if let [_comma, items @ ..] = &items[..] {
@@ -118,10 +115,7 @@ mod tests {
     use tickwire_market::unstable::FieldNames;
 
     use super::*;
-    use crate::topics::watchlist::{
-        Options,
-        fields::{Cells, QUOTE_FIELDS},
-    };
+    use crate::topics::watchlist::fields::{Cells, QUOTE_FIELDS};
 
     fn event(sent: &str, newest: &str, status: &'static str) -> String {
         let values = |json: &str, status| Values {
@@ -131,10 +125,9 @@ mod tests {
             halt: None,
             status,
         };
-        let fields =
-            Options::read(["bid", "ask", "ts", "crossed"].into_iter(), None, &FieldNames::default()).unwrap().fields;
+        let options = Options::read(["bid", "ask", "ts", "crossed"].into_iter(), None, &FieldNames::default()).unwrap();
         let mut event = RowsEvent::default();
-        event.update(7, "A\"", &fields, Some(&values(sent, "ok")), &values(newest, status));
+        event.update(7, "A\"", &options, Some(&values(sent, "ok")), &values(newest, status));
         String::from_utf8(event.finish().unwrap_or_default().to_vec()).unwrap()
     }
 

@@ -1,39 +1,30 @@
 //! The task that sends the events of a watchlist as fast as its client reads them.
 
-use std::{future::poll_fn, pin::pin, sync::Arc, task::Poll, time::Duration};
+use std::{future::poll_fn, pin::pin, sync::Arc, task::Poll};
 
-use bytes::Bytes;
 use futures_util::FutureExt as _;
 use parking_lot::Mutex;
 use tickwire_channels::{ChannelHandle, HandleError, SocketInfo, unstable::ReadWindow};
 use tickwire_pubsub::Payload;
-use tokio::{
-    sync::watch,
-    time::{Instant, timeout_at},
+use tokio::{sync::watch, time::timeout_at};
+
+use crate::{
+    access::gate,
+    reading::progress::Advance,
+    topics::watchlist::{ListEvent, Pace, Watchlist},
 };
-
-use crate::{access::gate, topics::watchlist::Watchlist};
-
-/// A list that has waited this long for its client says that it is stale.
-const WAIT_MAX: Duration = Duration::from_secs(2);
 
 pub(super) struct Sender {
     pub(super) list: Arc<Mutex<Watchlist>>,
+    pub(super) pace: Pace,
+    pub(super) has_clock: bool,
     pub(super) socket: Arc<SocketInfo>,
     pub(super) channel: ChannelHandle,
 }
 
-/// Whether the client gets its rows in time. It cannot tell by itself, because the replies to its heartbeats overtake a list that waits.
-struct Punctuality<'a> {
-    channel: &'a ChannelHandle,
-    /// When all rows that are ready must have been sent. `None` after that has failed.
-    deadline: Option<Instant>,
-    is_stale: bool,
-}
-
 impl Sender {
     /// Runs until the channel ends. Each change wakes the task, so that it polls the list again.
-    pub(super) async fn run(self, [mut edits, mut renewals, mut reloads]: [watch::Receiver<()>; 3]) {
+    pub(super) async fn run(mut self, [mut edits, mut renewals, mut reloads]: [watch::Receiver<()>; 3]) {
         let changes = async {
             loop {
                 tokio::select! {
@@ -50,34 +41,57 @@ impl Sender {
         }
     }
 
-    async fn send_events(&self) -> Result<(), HandleError> {
-        let owner = gate::owner(&self.socket).ok_or(HandleError::Gone)?;
+    async fn send_events(&mut self) -> Result<(), HandleError> {
+        let socket = Arc::clone(&self.socket);
+        let owner = gate::owner(&socket).ok_or(HandleError::Gone)?;
         let of_socket = owner.watchlists();
         let mut window = ReadWindow::new(self.channel.clone());
-        let mut time = Punctuality { channel: &self.channel, deadline: None, is_stale: false };
-        time.begin_round();
+        if self.has_clock {
+            self.push(ListEvent::Clock(Advance::default()))?;
+        }
+
         loop {
             // The list has the turn while it writes an event, so no event waits for another list with old values or the rights of an old token.
-            let turn = time.wait(of_socket.sending.lock()).await?;
-            if !self.list.lock().has_ready_rows() {
-                match time.begin_round() {
-                    true => time.set_stale(false)?,
-                    false => self.list.lock().catch_up(),
-                }
-            }
-            let polled = poll_fn(|context| Poll::Ready(self.list.lock().poll_event(&owner.principal(), context))).await;
-            if let Poll::Ready(event) = polled {
-                // The other lists of this tick write their events first, so that a worker wakes up once for all of them.
-                tokio::task::yield_now().await;
-                time.wait(window.push("rows", Payload::Json(event))).await??;
-                drop(turn);
-                time.wait(window.opened()).await?;
-            } else if !time.is_stale {
+            let turn = self.wait(of_socket.sending.lock()).await?;
+            let polled =
+                poll_fn(|context| Poll::Ready(self.pace.poll(&mut self.list.lock(), &owner.principal(), context)));
+            let Poll::Ready(event) = polled.await else {
                 drop(turn);
                 woken().await;
-                time.begin_round();
-            }
+                continue;
+            };
+
+            // The other lists of this tick write their events first, so that a worker wakes up once for all of them.
+            tokio::task::yield_now().await;
+            let (name, payload) = event.into_json();
+            self.wait(window.push(name, Payload::Json(payload))).await??;
+            drop(turn);
+            self.wait(window.opened()).await?;
         }
+    }
+
+    /// Tells the client that its list is stale if the wait is too long.
+    async fn wait<T>(&mut self, client: impl Future<Output = T>) -> Result<T, HandleError> {
+        let mut client = pin!(client);
+        // Usually, there is no wait that would need a timer.
+        if let Some(done) = (&mut client).now_or_never() {
+            return Ok(done);
+        }
+
+        if let Some(deadline) = self.pace.wait_for_client() {
+            if let Ok(done) = timeout_at(deadline.into(), &mut client).await {
+                return Ok(done);
+            }
+            let stale = self.pace.mark_stale();
+            self.push(stale)?;
+        }
+        Ok(client.await)
+    }
+
+    /// Sends a short event without waiting for the client.
+    fn push(&self, event: ListEvent) -> Result<(), HandleError> {
+        let (name, payload) = event.into_json();
+        self.channel.push(name, Payload::Json(payload))
     }
 }
 
@@ -85,37 +99,6 @@ impl Drop for Sender {
     /// If the task ends first, its client must join again instead of watching a frozen table.
     fn drop(&mut self) {
         self.channel.interrupt();
-    }
-}
-
-impl Punctuality<'_> {
-    async fn wait<T>(&mut self, client: impl Future<Output = T>) -> Result<T, HandleError> {
-        let mut client = pin!(client);
-        // Usually, there is no wait that would need a timer.
-        if let Some(done) = (&mut client).now_or_never() {
-            return Ok(done);
-        }
-        if let Some(deadline) = self.deadline
-            && let Ok(done) = timeout_at(deadline, &mut client).await
-        {
-            return Ok(done);
-        }
-        self.deadline = None;
-        self.set_stale(true)?;
-        Ok(client.await)
-    }
-
-    /// Returns whether the last round has met its deadline.
-    fn begin_round(&mut self) -> bool {
-        self.deadline.replace(Instant::now() + WAIT_MAX).is_some()
-    }
-
-    fn set_stale(&mut self, is_stale: bool) -> Result<(), HandleError> {
-        if std::mem::replace(&mut self.is_stale, is_stale) == is_stale {
-            return Ok(());
-        }
-        let status = if is_stale { r#"{"state":"stale"}"# } else { r#"{"state":"ok"}"# };
-        self.channel.push("status", Payload::Json(Bytes::from(status)))
     }
 }
 

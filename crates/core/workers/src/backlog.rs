@@ -1,0 +1,185 @@
+//! How long data waits in the node for each client. Sockets, watchlists, event streams and gRPC calls share this
+//! measure.
+//!
+//! A delivery works in rounds. A round begins when data is ready, and ends when the client has taken that data. What has
+//! become ready in the meantime is the next round. The lag is the length of a round.
+
+use std::{
+    net::IpAddr,
+    sync::Arc,
+    task::{Wake, Waker},
+    time::{Duration, Instant},
+};
+
+use parking_lot::Mutex;
+use slab::Slab;
+
+/// A client is late from this lag on. Healthy clients block for moments after a burst.
+pub const LATE_AFTER: Duration = Duration::from_secs(2);
+
+/// The backlogs of a node.
+#[derive(Debug, Default)]
+pub struct Backlogs(Mutex<Slab<Arc<Entry>>>);
+
+/// The client of a backlog, for operators.
+#[derive(Debug, Clone)]
+pub struct Recipient {
+    /// `socket`, `sse` or `grpc`.
+    pub transport: &'static str,
+    /// Whether it reads a watchlist, and not topics.
+    pub is_watchlist: bool,
+    /// Behind a trusted proxy, this is the address that the proxy names.
+    pub address: Option<IpAddr>,
+    /// The user that it has authenticated as.
+    pub user: Option<Arc<str>>,
+}
+
+/// The data that waits for one client. Operators see it until it is dropped.
+#[derive(Debug)]
+pub struct Backlog {
+    all: Arc<Backlogs>,
+    key: usize,
+    entry: Arc<Entry>,
+}
+
+#[derive(Debug)]
+struct Entry {
+    recipient: Recipient,
+    rounds: Mutex<Rounds>,
+}
+
+#[derive(Debug, Default)]
+struct Rounds {
+    /// `None` while nothing waits.
+    began_at: Option<Instant>,
+    /// The length of the round before. Without it, a client that is always behind would seem to catch up in each round.
+    previous: Duration,
+    task: Option<Waker>,
+    is_woken: bool,
+}
+
+impl Backlogs {
+    /// A backlog whose first round begins now.
+    pub fn open(self: &Arc<Self>, recipient: Recipient, now: Instant) -> Backlog {
+        let rounds = Mutex::new(Rounds { began_at: Some(now), ..Rounds::default() });
+        let entry = Arc::new(Entry { recipient, rounds });
+        let key = self.0.lock().insert(Arc::clone(&entry));
+        Backlog { all: Arc::clone(self), key, entry }
+    }
+
+    /// The clients that are late, with their lag.
+    pub fn late(&self, now: Instant) -> Vec<(Recipient, Duration)> {
+        let entries = self.0.lock();
+        let lags = entries.iter().map(|(_, entry)| (entry, entry.rounds.lock().lag(now)));
+        lags.filter(|(_, lag)| *lag >= LATE_AFTER).map(|(entry, lag)| (entry.recipient.clone(), lag)).collect()
+    }
+}
+
+impl Backlog {
+    /// Ends a round and begins the next one. Returns the length of the one that has ended.
+    pub fn begin_round(&self, now: Instant) -> Duration {
+        let mut rounds = self.entry.rounds.lock();
+        rounds.previous = now.saturating_duration_since(rounds.began_at.replace(now).unwrap_or(now));
+        rounds.previous
+    }
+
+    /// Notes that data waits. Returns the beginning of its round.
+    pub fn waiting_since(&self, now: Instant) -> Instant {
+        *self.entry.rounds.lock().began_at.get_or_insert(now)
+    }
+
+    /// A waker for the sources of the data, which wakes `task`. A stream is polled only when its connection can send,
+    /// so its round has to begin with the wake-up.
+    pub fn waker(&self, task: &Waker) -> Waker {
+        let mut rounds = self.entry.rounds.lock();
+        rounds.is_woken = false;
+        if !rounds.task.as_ref().is_some_and(|known| known.will_wake(task)) {
+            rounds.task = Some(task.clone());
+        }
+        Arc::clone(&self.entry).into()
+    }
+
+    /// Notes that nothing waits, unless the last [waker](Self::waker) has been woken in the meantime.
+    pub fn clear(&self) {
+        let mut rounds = self.entry.rounds.lock();
+        rounds.previous = Duration::ZERO;
+        if !rounds.is_woken {
+            rounds.began_at = None;
+        }
+    }
+}
+
+impl Drop for Backlog {
+    fn drop(&mut self) {
+        self.all.0.lock().remove(self.key);
+    }
+}
+
+impl Rounds {
+    fn lag(&self, now: Instant) -> Duration {
+        self.previous.max(now.saturating_duration_since(self.began_at.unwrap_or(now)))
+    }
+}
+
+impl Wake for Entry {
+    fn wake(self: Arc<Self>) {
+        self.wake_by_ref();
+    }
+
+    fn wake_by_ref(self: &Arc<Self>) {
+        let mut rounds = self.rounds.lock();
+        rounds.is_woken = true;
+        rounds.began_at.get_or_insert_with(Instant::now);
+        let task = rounds.task.take();
+        drop(rounds);
+
+        if let Some(task) = task {
+            task.wake();
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn open(all: &Arc<Backlogs>, now: Instant) -> Backlog {
+        all.open(Recipient { transport: "sse", is_watchlist: false, address: None, user: None }, now)
+    }
+
+    fn late_seconds(all: &Backlogs, now: Instant) -> Vec<u64> {
+        all.late(now).iter().map(|(_, lag)| lag.as_secs()).collect()
+    }
+
+    #[test]
+    fn client_is_late_until_a_round_is_short() {
+        let all = Arc::default();
+        let start = Instant::now();
+        let at = |seconds| start + Duration::from_secs(seconds);
+        let backlog = open(&all, start);
+        assert!(late_seconds(&all, at(1)).is_empty());
+        assert_eq!(late_seconds(&all, at(3)), [3]);
+
+        backlog.begin_round(at(4));
+        assert_eq!(late_seconds(&all, at(5)), [4]);
+        backlog.begin_round(at(5));
+        assert!(late_seconds(&all, at(5)).is_empty());
+
+        drop(backlog);
+        assert!(late_seconds(&all, at(60)).is_empty());
+    }
+
+    #[test]
+    fn stream_that_is_woken_but_not_polled_becomes_late() {
+        let all = Arc::default();
+        let backlog = open(&all, Instant::now());
+        let later = || Instant::now() + LATE_AFTER;
+        let waker = backlog.waker(Waker::noop());
+        backlog.clear();
+        assert!(all.late(later()).is_empty());
+
+        waker.wake();
+        backlog.clear();
+        assert_eq!(all.late(later()).len(), 1);
+    }
+}

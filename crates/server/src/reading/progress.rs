@@ -1,0 +1,125 @@
+//! How far a client is behind: operators see its [`Backlog`], and the client can ask for a clock.
+//!
+//! The node cannot see what waits in the network, in a proxy or in the client. So the clock travels behind the data,
+//! and says by how much the client's copy has advanced in time. The client compares that with its own clock, which need
+//! not be synchronised.
+
+use std::{
+    pin::Pin,
+    sync::Arc,
+    task::{Context, Poll, Waker},
+    time::{Duration, Instant},
+};
+
+use tickwire_workers::unstable::{Backlog, Backlogs, Recipient};
+use tokio::time::Sleep;
+
+const CLOCK_INTERVAL: Duration = Duration::from_secs(1);
+
+/// The rounds of one watchlist or stream.
+#[derive(Debug)]
+pub(crate) struct Progress {
+    backlog: Backlog,
+    clock: Option<Box<Clock>>,
+}
+
+/// One message of a clock. The first one is the default, and must precede all data.
+#[derive(Debug, Default, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Advance {
+    pub(crate) ms: u32,
+}
+
+#[derive(Debug)]
+struct Clock {
+    /// The time that the client knows.
+    told: Instant,
+    /// All that was due at this time has been sent.
+    reached: Instant,
+    timer: Option<Pin<Box<Sleep>>>,
+}
+
+impl Progress {
+    pub(crate) fn new(backlogs: &Arc<Backlogs>, recipient: Recipient, has_clock: bool) -> Self {
+        let now = Instant::now();
+        let clock = || Clock { told: now, reached: now, timer: None };
+        Self { backlog: backlogs.open(recipient, now), clock: has_clock.then(clock).map(Box::new) }
+    }
+
+    pub(crate) fn backlog(&self) -> &Backlog {
+        &self.backlog
+    }
+
+    /// Notes that the last message of the round is on its way.
+    pub(crate) fn complete_round(&mut self, now: Instant) {
+        if let Some(clock) = &mut self.clock {
+            clock.reached = self.backlog.waiting_since(now);
+        }
+    }
+
+    /// The next message of the clock, if one is due.
+    pub(crate) fn advance(&mut self) -> Option<Advance> {
+        self.clock.as_mut()?.advance()
+    }
+
+    /// Notes that nothing was left to send at `now`, and waits for the clock. `waker` is that of the backlog.
+    pub(crate) fn poll_idle(&mut self, now: Instant, waker: &Waker) -> Poll<Advance> {
+        self.backlog.clear();
+        let Some(clock) = &mut self.clock else { return Poll::Pending };
+        clock.reached = now;
+        if let Some(advance) = clock.advance() {
+            return Poll::Ready(advance);
+        }
+
+        let due = (clock.told + CLOCK_INTERVAL).into();
+        let timer = clock.timer.get_or_insert_with(|| Box::pin(tokio::time::sleep_until(due)));
+        if timer.deadline() != due {
+            timer.as_mut().reset(due);
+        }
+        if timer.as_mut().poll(&mut Context::from_waker(waker)).is_ready() {
+            waker.wake_by_ref();
+        }
+        Poll::Pending
+    }
+}
+
+impl Clock {
+    fn advance(&mut self) -> Option<Advance> {
+        let passed = self.reached.saturating_duration_since(self.told);
+        if passed < CLOCK_INTERVAL {
+            return None;
+        }
+
+        let ms = u32::try_from(passed.as_millis()).unwrap_or(u32::MAX);
+        self.told += Duration::from_millis(ms.into());
+        // Without this surplus, a client whose clock runs a little fast would seem to be late after a day.
+        Some(Advance { ms: ms.saturating_add(ms / 1_000) })
+    }
+}
+
+impl Advance {
+    /// The payload of the event `clock`.
+    pub(crate) fn to_json(self) -> String {
+        format!(r#"{{"ms":{}}}"#, self.ms)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn clock_advances_to_the_beginning_of_a_complete_round() {
+        let recipient = Recipient { transport: "sse", is_watchlist: true, address: None, user: None };
+        let mut progress = Progress::new(&Arc::default(), recipient, true);
+        let start = progress.backlog().waiting_since(Instant::now());
+        let at = |ms| start + Duration::from_millis(ms);
+
+        progress.backlog().begin_round(at(3_000));
+        assert_eq!(progress.advance(), None);
+        progress.complete_round(at(9_000));
+        assert_eq!(progress.advance(), Some(Advance { ms: 3_003 }));
+
+        assert_eq!(progress.poll_idle(at(3_999), Waker::noop()), Poll::Pending);
+        assert_eq!(progress.poll_idle(at(10_000), Waker::noop()), Poll::Ready(Advance { ms: 7_007 }));
+    }
+}
