@@ -5,7 +5,9 @@ use std::time::Duration;
 /// A unit: its names, the first of which is written, and the number of smallest units.
 type Unit = (&'static [&'static str], u64);
 
-const DURATIONS: [Unit; 6] = [
+const DURATIONS: [Unit; 8] = [
+    (&["y", "yr", "yrs", "year", "years"], 365 * 86_400_000_000),
+    (&["w", "wk", "wks", "week", "weeks"], 7 * 86_400_000_000),
     (&["d", "day", "days"], 86_400_000_000),
     (&["h", "hr", "hrs", "hour", "hours"], 3_600_000_000),
     (&["m", "min", "mins", "minute", "minutes"], 60_000_000),
@@ -64,7 +66,8 @@ fn show(value: u64, units: &[Unit], zero: &str) -> String {
     format!("{}{}", value / scale, names[0])
 }
 
-/// Parses `"250ms"`, `"1.5s"`, `"10 sec"`, `"1m30s"`, `"1h"` or `"1d"`, with a precision of one microsecond. Only zero needs no unit.
+/// Parses `"250ms"`, `"1.5s"`, `"10 sec"`, `"1m30s"`, `"1h"`, `"1d"`, `"1w"` or `"1y"`, which is 365 days.
+/// The precision is one microsecond. Only zero needs no unit.
 #[must_use]
 pub fn parse_duration(text: &str) -> Option<Duration> {
     let mut rest = text.trim();
@@ -89,7 +92,8 @@ pub fn parse_duration(text: &str) -> Option<Duration> {
 /// Formats a duration for [`parse_duration`]. Fractions of a microsecond are cut off.
 #[must_use]
 pub fn show_duration(value: Duration) -> String {
-    show(u64::try_from(value.as_micros()).unwrap_or(u64::MAX), &DURATIONS, "0s")
+    // Versions up to 0.6.0 cannot read weeks and years.
+    show(u64::try_from(value.as_micros()).unwrap_or(u64::MAX), &DURATIONS[2..], "0s")
 }
 
 /// Parses `"64KiB"`, `"1 MiB"`, `"500KB"`, `"512B"` or a plain number of bytes.
@@ -128,6 +132,10 @@ mod tests {
             ("120s", 120_000_000, "2m"),
             ("1h", 3_600_000_000, "1h"),
             ("2d", 172_800_000_000, "2d"),
+            ("1w", 604_800_000_000, "7d"),
+            ("2 weeks", 1_209_600_000_000, "14d"),
+            ("1y", 31_536_000_000_000, "365d"),
+            ("1Y1W", 32_140_800_000_000, "372d"),
             ("5 s", 5_000_000, "5s"),
             ("7us", 7, "7us"),
             ("0s", 0, "0s"),
