@@ -35,6 +35,7 @@ pub use crate::{
         },
     },
     recency::{DELAY_MIN, Notice, Recency, add_delay},
+    spreadsheet::text_cell,
     table::{
         reader::{FileFacts, FileOptions, TableReader},
         records::Records,
