@@ -33,6 +33,7 @@ pub(super) struct SearchParams {
     #[serde(default)]
     query: String,
     names: Option<String>,
+    unquoted_after: Option<String>,
     limit: Option<usize>,
 }
 
@@ -46,6 +47,9 @@ pub(super) async fn symbols(
     let Query(params) = params.map_err(|error| HttpProblem::bad_request("invalid_params", error.body_text()))?;
     let limit = limit(params.limit, RESULTS, RESULTS_MAX)?;
     let mut search = Search::new(&params.query)?;
+    if let Some(after) = &params.unquoted_after {
+        return Ok(unquoted_page(&state, &client.principal, &search, after, limit).await);
+    }
     search.names_copies |= params.names.is_some();
     let settings = state.settings.load();
     let candidates = match &params.names {
@@ -69,6 +73,26 @@ pub(super) async fn symbols(
     let others = search.best(&state, &client.principal, others, room + 1);
     let unquoted = unquoted_entries(&state, &others[..room.min(others.len())], &settings).await;
     Ok(quotes.with("more", has_more || others.len() > room).with_list("unquoted", &unquoted).finish())
+}
+
+/// The matches without a quote in alphabetical order. With `GET /v1/quotes`, a client can thus list all symbols.
+async fn unquoted_page(state: &Node, principal: &Principal, search: &Search, after: &str, limit: usize) -> Response {
+    let quoted: HashSet<_> = state.market.known_symbols().into_iter().collect();
+    let mut candidates = unquoted_symbols(state);
+    candidates.retain(|symbol| symbol.as_str() > after && !quoted.contains(symbol));
+    candidates.sort_unstable();
+    candidates.dedup();
+
+    let matches = candidates.into_iter().flat_map(|symbol| search.best(state, principal, vec![symbol], 1));
+    let mut found: Vec<_> = matches.take(limit + 1).collect();
+    let has_more = found.len() > limit;
+    found.truncate(limit);
+
+    let settings = state.settings.load();
+    let next = found.last().filter(|_| has_more).map(Symbol::as_str);
+    let entries = unquoted_entries(state, &found, &settings).await;
+    let page = NamedQuotes::read(state, &[], &settings).await;
+    page.with("more", has_more).with("next", next).with_list("unquoted", &entries).finish()
 }
 
 /// The symbols that searches find although they may have no quote.
