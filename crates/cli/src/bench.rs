@@ -21,9 +21,10 @@ use tickwire_bench::{
 use tickwire_client::Options;
 
 use crate::{
+    connection::{BothPorts, HEADING, Port, Scope},
     failure::{Failure, Outcome},
     output,
-    remote::{self, KeyArg, Url},
+    remote::{self, Url},
 };
 
 /// Measure a running server under load, and check every delivery
@@ -255,15 +256,8 @@ struct Common {
 #[derive(Debug, clap::Args)]
 #[command(next_help_heading = "Server")]
 struct ServerArgs {
-    /// The URL of the server's socket
-    #[arg(long, env = "TICKWIRE_URL", default_value = "ws://127.0.0.1:4000/socket", value_parser = remote::parse_socket_url)]
-    url: Options,
-    /// The URL of the server's gRPC port
-    #[arg(long, env = "TICKWIRE_GRPC_URL", default_value = "grpc://127.0.0.1:4001", value_parser = Url::parse)]
-    grpc: Url,
-    /// The URL of the server's admin port, to read its CPU time, memory and lag
-    #[arg(long, value_name = "URL", env = "TICKWIRE_ADMIN_URL", default_value = remote::DEFAULT_ADMIN, value_parser = Url::parse_admin)]
-    admin: Url,
+    #[command(flatten)]
+    ports: Ports,
     /// Measure another server or protocol: mqtt=ADDRESS, nats=WEBSOCKET,CLIENTS, centrifugo=ADDRESS or socketio=ADDRESS
     #[arg(long, value_name = "KIND=ADDRESS")]
     peer: Option<Peer>,
@@ -273,11 +267,32 @@ struct ServerArgs {
     /// The address for sockets on an additional node of the cluster; may be given several times. Sockets are spread over all nodes
     #[arg(long, value_name = "ADDRESS")]
     node: Vec<SocketAddr>,
+}
+
+/// All ports of the node under load.
+#[derive(Debug, clap::Args)]
+struct Ports {
     #[command(flatten)]
-    key: KeyArg,
-    /// The client token
-    #[arg(long, env = "TICKWIRE_TOKEN", hide_env_values = true, value_parser = crate::plain::parse)]
-    token: Option<String>,
+    http: BothPorts,
+    /// The address of the node's gRPC port. By default, that of --config or 127.0.0.1:4001
+    #[arg(long, env = "TICKWIRE_GRPC_URL", value_parser = Url::parse, help_heading = HEADING, display_order = 0)]
+    grpc: Option<Url>,
+}
+
+impl Ports {
+    /// The node, followed by a target for each other socket. All of them publish at the node.
+    fn targets(&self, others: Vec<Options>, via: Via) -> Result<Vec<Target>, Failure> {
+        let node = self.http.public.resolve(Scope::Publish)?;
+        let grpc = node.at(node.address(Port::Grpc, self.grpc.as_ref())?, Scope::Publish);
+        let admin = node.address(Port::Admin, self.http.given_admin())?;
+        let socket = remote::parse_socket_url(node.url.as_str()).map_err(Failure::usage)?;
+
+        let target = |socket: Options| {
+            Target::tickwire(socket.token(node.token()), grpc.url.grpc_origin()?, grpc.key()?, via).map_err(failure)
+        };
+        let first = target(socket).map(|target| target.admin(admin.origin()));
+        std::iter::once(first).chain(others.into_iter().map(target)).collect()
+    }
 }
 
 #[derive(Debug, clap::Args)]
@@ -401,13 +416,9 @@ fn idle(scenario: &'static str, sockets: usize, symbols: usize) -> ScenarioLoad 
 
 impl ServerArgs {
     fn target(self, via: Via) -> Result<Target, Failure> {
-        let target = if let Some(peer) = &self.peer {
-            Target::peer(peer)
-        } else {
-            let key = self.key.find(&self.grpc)?;
-            let target =
-                Target::tickwire(self.url.token(self.token), self.grpc.grpc_origin()?, key, via).map_err(failure)?;
-            target.admin(self.admin.origin())
+        let target = match &self.peer {
+            Some(peer) => Target::peer(peer),
+            None => self.ports.targets(Vec::new(), via)?.remove(0),
         };
         Ok(target.pid(self.pid).other_nodes(self.node))
     }

@@ -8,9 +8,10 @@ use serde_json::Value;
 
 use crate::{
     cluster::text,
+    connection::{PublicPort, Scope},
     failure::{Failure, Outcome},
     output,
-    remote::{PublicPort, parse_time},
+    remote::parse_time,
 };
 
 /// The longest command that any server accepts: half of the highest `mqtt.packet_bytes`.
@@ -80,7 +81,7 @@ pub(crate) async fn run(args: Args) -> Outcome {
 }
 
 async fn show_list(List { port, json }: List) -> Outcome {
-    let response = port.request(Method::GET, "/v1/devices").await?;
+    let response = port.resolve(Scope::Devices)?.request(Method::GET, "/v1/devices").await?;
     if json {
         return output::print_json(&response);
     }
@@ -90,7 +91,7 @@ async fn show_list(List { port, json }: List) -> Outcome {
 
 async fn show_sent(Send { device, message, reply, deadline, port, json }: Send) -> Outcome {
     let body = if message == "-" { read_command(std::io::stdin())? } else { message.into() };
-    let response = port.post(&command_path(&device, reply, deadline), body, deadline).await?;
+    let response = port.resolve(Scope::Devices)?.post(&command_path(&device, reply, deadline), body, deadline).await?;
     if json {
         return output::print_json(&response);
     }

@@ -16,17 +16,18 @@ use tickwire_quotes::{
     unstable::{BarColumns, BarTimes},
 };
 
+pub(crate) use self::series::Price;
 use self::{
     calendar::NodeCalendar,
     node::{Mode, Node},
-    series::{Input, Price},
+    series::Input,
     upload::Upload,
 };
 use crate::{
+    connection::{PublicPort, Scope},
     failure::{Failure, Outcome},
     output,
     progress::Progress,
-    remote::{CaArg, DEFAULT_URL, KeyArg, Url},
 };
 
 /// Import historical OHLCV bars from files, or repair stored bars
@@ -43,17 +44,13 @@ use crate::{
   tickwire import AAPL.csv --replace --from 2024-05-02 --until 2024-05-02
 
 The key needs the scope admin, and the server needs a store.")]
+#[command(mut_arg("url", |arg| arg.visible_alias("to")))]
 pub(crate) struct Args {
     /// Tables of bars, or directories of them
     #[arg(required = true, value_name = "PATH")]
     paths: Vec<PathBuf>,
-    /// The URL of any node
-    #[arg(long, visible_alias = "to", env = "TICKWIRE_URL", default_value = DEFAULT_URL, value_parser = Url::parse_http)]
-    url: Url,
     #[command(flatten)]
-    key: KeyArg,
-    #[command(flatten)]
-    ca: CaArg,
+    node: PublicPort,
     /// The symbol to import the bars into. By default, it comes from the table or the file name
     #[arg(long)]
     symbol: Option<Symbol>,
@@ -110,7 +107,7 @@ fn parse_times(text: &str) -> Result<BarTimes, &'static str> {
 
 pub(crate) async fn run(args: Args) -> Outcome {
     let began = Instant::now();
-    let node = Node::new(&args.url, args.key.find(&args.url)?, &args.ca)?;
+    let node = Node::new(&args.node.resolve(Scope::Admin)?)?;
     let progress = Progress::new();
     let asked = node.clone();
     let reading = tokio::task::spawn_blocking(move || {

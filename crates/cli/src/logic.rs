@@ -14,7 +14,8 @@ use serde_json::Value;
 use tickwire_logic::{FILE_BYTES_MAX, Share, is_name};
 
 use crate::{
-    cluster::{Admin, table, text},
+    cluster::{table, text},
+    connection::AdminPort,
     failure::{Failure, Outcome},
     output, plain, run_async,
 };
@@ -97,7 +98,7 @@ impl ShareArg {
 #[derive(Debug, clap::Args)]
 struct Target {
     #[command(flatten)]
-    admin: Admin,
+    admin: AdminPort,
     /// Print the response of the node as JSON
     #[arg(long)]
     json: bool,
@@ -129,9 +130,9 @@ pub(crate) fn run(args: Args) -> Outcome {
             run_async(target.change(&name, "/use", vec![share.param(), ("version", version)], Bytes::new()))
         }
         Command::Back { name, target } => run_async(target.change(&name, "/back", Vec::new(), Bytes::new())),
-        Command::Remove { name, target } => {
-            run_async(async { target.report(&target.admin.request(Method::DELETE, &format!("/logic/{name}")).await?) })
-        }
+        Command::Remove { name, target } => run_async(async {
+            target.report(&target.admin.resolve()?.request(Method::DELETE, &format!("/logic/{name}")).await?)
+        }),
         Command::List { target } => run_async(target.list()),
     }
 }
@@ -155,7 +156,7 @@ impl Target {
         let url = reqwest::Url::parse_with_params(&format!("http://node/logic/{name}{action}"), params)
             .map_err(anyhow::Error::from)?;
         let path = format!("{}?{}", url.path(), url.query().unwrap_or_default());
-        self.report(&self.admin.post(&path, body, Duration::ZERO).await?)
+        self.report(&self.admin.resolve()?.post(&path, body, Duration::ZERO).await?)
     }
 
     /// Prints the version that was chosen last. The shares go to standard error, so that a program can read the name alone.
@@ -178,7 +179,7 @@ impl Target {
     }
 
     async fn list(&self) -> Outcome {
-        let response = self.admin.request(Method::GET, "/logic").await?;
+        let response = self.admin.resolve()?.request(Method::GET, "/logic").await?;
         if self.json {
             return output::print_json(&response);
         }

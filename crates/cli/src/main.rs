@@ -1,5 +1,6 @@
 //! The program `tickwire`. Each command is a module, here or in `tickwire-commands`. This file selects one.
 
+mod bars;
 mod bench;
 mod completions;
 mod device;
@@ -10,11 +11,15 @@ mod init;
 mod logic;
 mod notices;
 mod observe;
+mod pages;
 mod progress;
 mod publish;
 mod replay;
 mod rewind;
 mod sink;
+mod spreadsheet;
+mod symbols;
+mod times;
 mod watch;
 mod wire;
 
@@ -22,7 +27,7 @@ use std::process::ExitCode;
 
 use clap::{Parser, Subcommand};
 use tickwire_commands::{
-    EXIT_CODES, call, check, cluster, config,
+    EXIT_CODES, call, check, cluster, config, connection,
     failure::{self, Outcome},
     output, plain, remote, run_async, serve, store, token, version,
 };
@@ -56,6 +61,8 @@ enum Command {
     Feed(feed::Args),
     Publish(Box<publish::Args>),
     Watch(watch::Args),
+    Symbols(symbols::Args),
+    Bars(bars::Args),
     Check(check::Args),
     Bench(bench::Args),
     Cluster(cluster::Args),
@@ -82,6 +89,8 @@ impl Command {
             Self::Rewind(args) => run_async(rewind::run(args)),
             Self::Publish(args) => run_async(publish::run(*args)),
             Self::Watch(args) => run_async(watch::run(args)),
+            Self::Symbols(args) => run_async(symbols::run(args)),
+            Self::Bars(args) => run_async(bars::run(args)),
             Self::Check(args) => run_async(check::run(args)),
             Self::Bench(args) => run_async(bench::run(args)),
             Self::Cluster(args) => run_async(cluster::run(args)),
@@ -110,18 +119,44 @@ mod tests {
 
     use super::Cli;
 
+    /// The commands that talk to no node. The `--url` of `feed try` is a venue's, and `token` only signs.
+    const LOCAL: &str = "init, serve, export, feed, bench limit, bench compare, bench suite, logic test, store verify, \
+        store import, store check, store compact, config, token, completions, version";
+
     #[test]
-    fn every_command_that_talks_to_a_node_takes_an_optional_url() {
-        let mut open = vec![Cli::command()];
-        while let Some(command) = open.pop() {
-            open.extend(command.get_subcommands().cloned());
-            let has = |flag| {
-                let mut optional = command.get_arguments().filter(|argument| !argument.is_required_set());
-                optional.any(|argument| argument.get_long_and_visible_aliases().unwrap_or_default().contains(&flag))
-            };
-            if ["key-file", "token", "admin"].into_iter().any(has) {
-                assert!(has("url"), "{}", command.get_name());
+    fn every_command_that_talks_to_a_node_has_the_same_options() {
+        let shared = [
+            ("key", Some("TICKWIRE_KEY")),
+            ("key-file", Some("TICKWIRE_KEY_FILE")),
+            ("token", Some("TICKWIRE_TOKEN")),
+            ("token-file", Some("TICKWIRE_TOKEN_FILE")),
+            ("ca", Some("TICKWIRE_CA")),
+            ("tls-cert", None),
+            ("tls-key", None),
+            ("config", Some("TICKWIRE_CONFIG")),
+            ("set", None),
+        ];
+        let mut open = vec![(String::new(), Cli::command())];
+        while let Some((path, command)) = open.pop() {
+            if command.is_hide_set() || LOCAL.split(", ").any(|local| local == path) {
+                continue;
             }
+            if command.has_subcommands() {
+                let path_of = |child: &clap::Command| format!("{path} {}", child.get_name()).trim().to_owned();
+                open.extend(command.get_subcommands().map(|child| (path_of(child), child.clone())));
+                continue;
+            }
+
+            let option = |flag| {
+                let mut optional = command.get_arguments().filter(|argument| !argument.is_required_set());
+                let found = optional.find(|it| it.get_long_and_visible_aliases().unwrap_or_default().contains(&flag));
+                found.unwrap_or_else(|| panic!("{path} lacks --{flag}"))
+            };
+            for (flag, variable) in shared {
+                assert_eq!(option(flag).get_env().and_then(|name| name.to_str()), variable, "{path} --{flag}");
+            }
+            assert_eq!(option("config").get_short(), Some('c'), "{path}");
+            assert!(option("url").get_env().is_some(), "{path}");
         }
     }
 

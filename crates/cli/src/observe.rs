@@ -19,18 +19,22 @@ use tokio::sync::mpsc::Sender;
 use self::{
     columns::{View, columns},
     model::Model,
-    ports::{AdminArgs, AdminPorts},
+    ports::AdminPorts,
     redact::Redact,
     screen::Screen,
 };
 use crate::{
     cluster::table,
+    connection::AdminPort,
     failure::{Failure, Outcome},
     output,
 };
 
 /// How long the screen waits for a node before it asks another one. A node waits 1.4 s for the others.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
+
+const ADMIN_HELP: &str = "The address of the admin port of a node. By default, that of --config or 127.0.0.1:4040. \
+    If that node stops, the screen switches to another one. Repeat the flag if the nodes are behind tunnels or proxies";
 
 /// Show a live view of a cluster: its nodes, slow clients, busy topics, threads and queues
 #[derive(Debug, clap::Args)]
@@ -40,12 +44,13 @@ const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
   tickwire observe topics --once                    print the table and exit
   tickwire observe sockets --once --json | jq '.rows[0]'
   tickwire observe --admin http://10.0.0.5:4040 --redact")]
+#[command(mut_arg("admin", |arg| arg.action(clap::ArgAction::Append).help(ADMIN_HELP)))]
 pub(crate) struct Args {
     /// What to show first
     #[arg(value_enum, default_value_t = View::Nodes)]
     view: View,
     #[command(flatten)]
-    admin: AdminArgs,
+    admin: AdminPort,
     /// Print the table once, instead of filling the screen
     #[arg(long)]
     once: bool,
@@ -193,7 +198,7 @@ impl<F: FnMut(&[u8])> Write for Lines<F> {
 
 pub(crate) async fn run(args: Args) -> Outcome {
     let Args { view, admin, once, json, sort, reverse, filter, node, limit, redact } = args;
-    let source = Source { admin: AdminPorts::new(admin), redact: redact.then(Redact::default) };
+    let source = Source { admin: AdminPorts::new(&admin)?, redact: redact.then(Redact::default) };
     let question = Question { view, sort, reverse, filter, node, limit };
     if !once && !json {
         if !std::io::stdout().is_terminal() || !std::io::stdin().is_terminal() {
@@ -255,7 +260,7 @@ mod tests {
         let first = node(&json!({"node": "n2", "admin": second}));
         let cli = crate::Cli::parse_from(["tickwire", "observe", "--key=k", &format!("--admin=http://{first}")]);
         let crate::Command::Observe(args) = cli.command else { unreachable!("the command is observe") };
-        let source = Source { admin: AdminPorts::new(args.admin), redact: None };
+        let source = Source { admin: AdminPorts::new(&args.admin).unwrap(), redact: None };
         source.ask_nodes().await.unwrap();
         source.ask_nodes().await.unwrap_err();
         assert_eq!(source.ask_nodes().await.unwrap()["rows"], json!([{"node": "n2"}]));

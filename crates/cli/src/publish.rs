@@ -14,11 +14,12 @@ use serde_json::{Value, json};
 use tickwire_quotes::{Decimal, table::Columns, unstable::FieldNames};
 
 use crate::{
+    connection::{PublicPort, Scope},
     failure::{Failure, Outcome},
     notices::NoticeTally,
     output,
     progress::Progress,
-    remote::{self, CaArg, HttpPublisher, KeyArg, Notices, RejectedQuote, Url},
+    remote::{HttpPublisher, Notices, RejectedQuote},
 };
 use input::{Batch, Form, Format, InputQuote, ReadOptions};
 
@@ -47,6 +48,7 @@ JSON and tables can also have the named fields that the server reads, such as pr
 A trading halt has: symbol, status (halted or trading), reason.
 A book record in JSON has: symbol, book, bids, asks, book_seq, book_prev, partial, window, ts, publisher.
 The exit code is 1 if a quote was rejected, or if there was none.")]
+#[command(mut_arg("url", |arg| arg.visible_alias("to")))]
 pub(crate) struct Args {
     /// The symbol of a single quote, or of a file that names none
     #[arg(value_name = "SYMBOL")]
@@ -64,13 +66,8 @@ pub(crate) struct Args {
     /// date=dmy, zone=America/New_York, zone=+02:00, scale=10000, time=days, volume=total
     #[arg(long, value_name = "COLUMNS", allow_hyphen_values = true)]
     columns: Option<Columns>,
-    /// The URL of the server
-    #[arg(long, visible_alias = "to", env = "TICKWIRE_URL", default_value = remote::DEFAULT_URL, value_parser = Url::parse_http)]
-    url: Url,
     #[command(flatten)]
-    key: KeyArg,
-    #[command(flatten)]
-    ca: CaArg,
+    node: PublicPort,
     /// Print one JSON object
     #[arg(long)]
     json: bool,
@@ -161,7 +158,8 @@ impl QuoteArgs {
 }
 
 pub(crate) async fn run(args: Args) -> Outcome {
-    let publisher = HttpPublisher::new(&args.url, args.key.find(&args.url)?, &args.ca)?;
+    let node = args.node.resolve(Scope::Publish)?;
+    let publisher = HttpPublisher::new(&node.url, node.bearer()?, &node.ca)?;
     let mut source = source(&args, &publisher).await?;
     let mut tally = Tally::default();
     let outcome = publish_all(&publisher, &mut source, &mut tally).await;

@@ -18,9 +18,10 @@ use tickwire_sinks::{log::LogFolder, playback::replay_logs};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 use crate::{
+    connection::{PublicPort, Scope},
     failure::{Failure, Outcome},
     output,
-    remote::{CaArg, DEFAULT_URL, KeyArg, Url},
+    remote::Url,
     sink::ServerSink,
 };
 
@@ -48,17 +49,13 @@ const SOURCES_SHOWN_MAX: usize = 30;
 http:// publishes with POST /v1/quotes. grpc:// uses a faster stream with acknowledgements.
 The exit code is 1 if a line could not be read or a quote was rejected. The other quotes are still
 published.")]
+#[command(mut_arg("url", |arg| arg.visible_alias("to").value_parser(Url::parse)))]
 pub(crate) struct Args {
     /// Recordings, directories of recordings, or tick logs
     #[arg(required = true, value_name = "PATH")]
     paths: Vec<PathBuf>,
-    /// The URL of the server: http://HOST:4000 or grpc://HOST:4001
-    #[arg(long, visible_alias = "to", env = "TICKWIRE_URL", default_value = DEFAULT_URL, value_parser = Url::parse)]
-    url: Url,
     #[command(flatten)]
-    key: KeyArg,
-    #[command(flatten)]
-    ca: CaArg,
+    node: PublicPort,
     /// A multiple of the recorded speed, or max
     #[arg(long, default_value = "1")]
     speed: Speed,
@@ -127,7 +124,8 @@ pub(crate) async fn run(args: Args) -> Outcome {
             config.csv_start = None;
         }
     })?;
-    let sink = ServerSink::connect(&args.url, args.key.find(&args.url)?, &args.ca).await?.with_books(args.books);
+    let node = args.node.resolve(Scope::Publish)?;
+    let sink = ServerSink::connect(&node.url, node.bearer()?, &node.ca).await?.with_books(args.books);
     let view = ProgressView::new(&replay, &sink, args.repeat);
     let (tracker, cancel) = (TaskTracker::new(), CancellationToken::new());
     let began = Instant::now();

@@ -5,7 +5,8 @@ use std::time::Duration;
 use serde_json::{Value, json};
 
 use crate::{
-    cluster::{Admin, table, text},
+    cluster::{table, text},
+    connection::AdminPort,
     failure::{Failure, Outcome},
     output,
 };
@@ -32,7 +33,7 @@ pub(crate) struct Args {
     #[arg(long, value_name = "TIME")]
     to: String,
     #[command(flatten)]
-    admin: Admin,
+    admin: AdminPort,
     /// Print the response as JSON
     #[arg(long)]
     json: bool,
@@ -40,7 +41,7 @@ pub(crate) struct Args {
 
 pub(crate) async fn run(args: Args) -> Outcome {
     let order = json!({"kind": args.kind, "name": args.name, "to": args.to});
-    let response = args.admin.post("/rewind", order.to_string().into(), DEADLINE).await?;
+    let response = args.admin.resolve()?.post("/rewind", order.to_string().into(), DEADLINE).await?;
     let nodes = response["nodes"].as_array().map(Vec::as_slice).unwrap_or_default();
     if args.json {
         output::print_json(&response)?;

@@ -12,12 +12,13 @@ mod table;
 use std::{io::IsTerminal as _, pin::Pin, time::Duration};
 
 use futures_util::{Stream, StreamExt as _, future, stream};
-use tickwire_client::{Change, Client, Disconnect, Event, Follow, Link, Options, Params, Payload, Ticker};
+use tickwire_client::{Change, Client, ConnectError, Disconnect, Event, Follow, Link, Params, Payload, Ticker};
 use tickwire_quotes::Symbol;
 use tokio::sync::watch;
 
 use self::{book::Book, content::Content};
 use crate::{
+    connection::{Login, PublicPort, Remote},
     failure::{Failure, Outcome},
     output, remote,
 };
@@ -41,14 +42,8 @@ pub(crate) struct Args {
     /// Topics or symbols
     #[arg(required = true, value_name = "TOPIC", value_parser = parse_topic)]
     topics: Vec<String>,
-    /// The URL of the server's socket
-    #[arg(long, env = "TICKWIRE_URL", default_value = "ws://127.0.0.1:4000/socket", value_parser = remote::parse_socket_url)]
-    url: Options,
-    /// The client token, or an API key
-    #[arg(long, env = "TICKWIRE_TOKEN", hide_env_values = true, value_parser = crate::plain::parse)]
-    token: Option<String>,
     #[command(flatten)]
-    ca: remote::CaArg,
+    node: PublicPort,
     /// Show at most one update per symbol and interval. The newest value is always shown
     #[arg(long, value_name = "TIME", value_parser = remote::parse_time)]
     max_rate: Option<Duration>,
@@ -80,13 +75,12 @@ pub(crate) async fn run(args: Args) -> Outcome {
     let mut known = std::collections::HashSet::new();
     topics.retain(|topic| known.insert(topic.clone()));
 
-    let mut options = args.url.clone().token(args.token.clone());
-    options.tls = args.ca.tls()?;
-    let client = Client::connect(options).await?;
+    let (client, login) = connect(&args.node.resolve_for_reading()?).await?;
+    let is_anonymous = matches!(login, Login::Anonymous);
     let follow = Follow { max_rate: args.max_rate, since: None };
     let joins = topics.iter_mut().enumerate().map(|(index, name)| join_name(&client, index, name, &follow));
     let joined = future::try_join_all(joins).await.map_err(|failure| match failure {
-        Failure::Failed(error) if args.token.is_none() && error.to_string().ends_with("unauthorized") => {
+        Failure::Failed(error) if is_anonymous && error.to_string().ends_with("unauthorized") => {
             Failure::failed(format!("{error:#}\npass a token or an API key with --token, or set TICKWIRE_TOKEN"))
         }
         other => other,
@@ -115,6 +109,20 @@ pub(crate) async fn run(args: Args) -> Outcome {
     };
     client.close().await;
     closed.map_or(Ok(()), |why| Err(Failure::failed(why)))
+}
+
+/// Connects, and returns the login that the server accepted.
+async fn connect(node: &Remote) -> Result<(Client, Login), Failure> {
+    let login = node.login()?;
+    match Client::connect(node.socket(&login)?).await {
+        // A key in the environment may be meant for another server, and must not lock the user out of public topics.
+        Err(refusal @ ConnectError::Refused { .. }) if matches!(login, Login::Key(_)) && !node.has_key_flag() => {
+            let client = Client::connect(node.socket(&Login::Anonymous)?).await.map_err(|_| refusal)?;
+            output::print_warning("the server refused the API key, so the topics are joined without it");
+            Ok((client, Login::Anonymous))
+        }
+        connected => Ok((connected?, login)),
+    }
 }
 
 /// Opens the live table if it is wanted and the terminal supports it.

@@ -232,6 +232,26 @@ async fn cluster_runs_with_the_certificates_of_the_manual() {
 
 #[tokio::test]
 #[ignore = "needs openssl"]
+async fn configuration_is_enough_to_read_a_locked_cluster_with_tls() {
+    let setup = Installation::new();
+    let (port, _reservation) = reserve_ports();
+    let steps = setup.run(&format!("tickwire init --cluster --tls --port {port}")).await;
+    setup.create_certificates().await;
+    let jobs = setup.until_price(&steps, &setup.recording()).await;
+
+    let token = "--token $(tickwire token --sub ann -c tickwire.toml)";
+    for further in [String::new(), format!("--url https://localhost:{} {token}", port + 10)] {
+        for line in ["symbols", "bars EURUSD"] {
+            let script = format!("unset TICKWIRE_CA; tickwire {line} -c tickwire.toml {further}");
+            let has_symbol = async || String::from_utf8_lossy(&setup.output(&script).await.stdout).contains("EURUSD");
+            eventually(&script, async || has_symbol().await.then_some(())).await;
+        }
+    }
+    jobs.stop().await;
+}
+
+#[tokio::test]
+#[ignore = "needs openssl"]
 async fn mistakes_with_tls_get_a_hint() {
     let setup = Installation::new();
     let (port, _reservation) = reserve_ports();

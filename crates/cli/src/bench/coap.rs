@@ -15,10 +15,10 @@ use tickwire_server::auth::{Grant, Pattern, mint, unix_now};
 
 use super::failure;
 use crate::{
-    config::ConfigArgs,
+    connection::{PublicPort, Remote, Scope},
     failure::{Failure, Outcome},
     output,
-    remote::{self, KeyArg, Url},
+    remote::{self, Url},
     token,
 };
 
@@ -74,8 +74,6 @@ pub(super) enum Scenario {
         #[arg(long, value_name = "N", default_value_t = 200)]
         rate: u64,
         #[command(flatten)]
-        key: KeyArg,
-        #[command(flatten)]
         times: Times,
         #[command(flatten)]
         common: Common,
@@ -97,41 +95,42 @@ pub(super) struct Common {
     /// The address of the server's listen.coap
     #[arg(long, value_name = "ADDRESS", default_value = "127.0.0.1:5683")]
     coap: SocketAddr,
-    /// The URL of a server. It receives the commands, and its development secret signs the tokens if there is no other
-    #[arg(long, env = "TICKWIRE_URL", default_value = remote::DEFAULT_URL, value_parser = Url::parse_http)]
-    url: Url,
+    #[command(flatten)]
+    node: PublicPort,
     /// The process id of the server, to read its CPU time and memory. By default, the process that listens at --coap
     #[arg(long)]
     pid: Option<u32>,
     /// Sign the tokens of the clients with the secret in this file instead of the configured one
-    #[arg(long, value_name = "FILE", conflicts_with = "file")]
+    #[arg(long, value_name = "FILE", conflicts_with = "config")]
     secret_file: Option<PathBuf>,
     /// Print the report as one JSON object
     #[arg(long)]
     json: bool,
-    #[command(flatten)]
-    layers: ConfigArgs,
 }
 
 impl Scenario {
-    pub(super) fn run(&self) -> Outcome {
-        match self {
+    pub(super) fn run(mut self) -> Outcome {
+        let (Self::Messages { common, .. } | Self::Idle { common, .. } | Self::Commands { common, .. }) = &mut self;
+        common.node.connection.treat_config_as_default();
+        let node = common.node.resolve(Scope::Devices)?;
+
+        match &self {
             Self::Messages { sensors, rate, cpu, server_cpu, times, common } => {
                 let cores = cpu.zip(*server_cpu).map(|(bench, bare_loop)| Cores { bench, bare_loop });
                 let report =
-                    common.measure(|gateway| coap::messages(gateway, &times.traffic(*sensors, *rate), cores))?;
+                    common.measure(&node, |gateway| coap::messages(gateway, &times.traffic(*sensors, *rate), cores))?;
                 common.print(&report, report.clean())
             }
             Self::Idle { clients, rest, common } => {
-                common.print(&common.measure(|gateway| coap::idle(gateway, *clients, *rest))?, true)
+                common.print(&common.measure(&node, |gateway| coap::idle(gateway, *clients, *rest))?, true)
             }
-            Self::Commands { devices, rate, key, times, common } => {
-                let address = http_address(&common.url)?;
+            Self::Commands { devices, rate, times, common } => {
+                let address = http_address(&node.url)?;
                 let no_key = || Failure::usage("commands need an API key with the scope devices; add --key");
-                let key = key.find(&common.url)?.ok_or_else(no_key)?;
+                let key = node.bearer()?.ok_or_else(no_key)?;
                 let port = CommandPort { address, key: &key };
                 let report =
-                    common.measure(|gateway| coap::commands(gateway, port, &times.traffic(*devices, *rate)))?;
+                    common.measure(&node, |gateway| coap::commands(gateway, port, &times.traffic(*devices, *rate)))?;
                 common.print(&report, report.clean())
             }
         }
@@ -145,8 +144,12 @@ impl Times {
 }
 
 impl Common {
-    fn measure<R>(&self, scenario: impl FnOnce(&Gateway<'_>) -> Result<R, BenchError>) -> Result<R, Failure> {
-        let jwt = token::secret(&self.layers, self.secret_file.as_deref(), &self.url)?;
+    fn measure<R>(
+        &self,
+        node: &Remote,
+        scenario: impl FnOnce(&Gateway<'_>) -> Result<R, BenchError>,
+    ) -> Result<R, Failure> {
+        let jwt = token::secret(self.node.connection.config(), self.secret_file.as_deref(), &node.url)?;
         let to_users = Pattern::parse_strict("user:*").map_err(Failure::usage)?;
         let sign = |user: &str| {
             let publish = Some(vec![to_users.clone()]);

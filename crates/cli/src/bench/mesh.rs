@@ -1,36 +1,28 @@
 //! `tickwire bench mesh`
 
-use tickwire_bench::{Rate, Target, Via};
+use tickwire_bench::{Rate, Via};
 use tickwire_client::Options;
 
-use super::{Measure, ScenarioLoad, failure};
+use super::{Measure, Ports, ScenarioLoad, failure};
 use crate::{
     failure::{Failure, Outcome},
-    remote::{self, KeyArg, Url},
+    remote,
 };
 
+const FROM_HELP: &str =
+    "The address of the node where quotes are published. By default, that of --config or 127.0.0.1:4000";
+
 #[derive(Debug, clap::Args)]
+#[command(mut_arg("url", |arg| arg.long("from").visible_alias("url").help(FROM_HELP)))]
 pub(super) struct Args {
-    /// The URL of the socket of the node where quotes are published
-    #[arg(long, visible_alias = "url", value_name = "URL", env = "TICKWIRE_URL", default_value = "ws://127.0.0.1:4000/socket", value_parser = remote::parse_socket_url)]
-    from: Options,
-    /// The URL of the gRPC port of that node
-    #[arg(long, env = "TICKWIRE_GRPC_URL", default_value = "grpc://127.0.0.1:4001", value_parser = Url::parse)]
-    grpc: Url,
-    /// The URL of the admin port of that node. Used only with --owned
-    #[arg(long, value_name = "URL", env = "TICKWIRE_ADMIN_URL", default_value = remote::DEFAULT_ADMIN, value_parser = Url::parse_admin)]
-    admin: Url,
+    #[command(flatten)]
+    ports: Ports,
     /// The URL of the socket of another node; may be given several times
     #[arg(long, value_name = "URL", required = true, value_parser = remote::parse_socket_url)]
     to: Vec<Options>,
     /// The process ids of the nodes, --from first. By default, the processes that listen at the sockets
     #[arg(long)]
     pid: Vec<u32>,
-    #[command(flatten)]
-    key: KeyArg,
-    /// The client token
-    #[arg(long, env = "TICKWIRE_TOKEN", hide_env_values = true)]
-    token: Option<String>,
     /// Number of symbols to publish. The sockets of each node share them
     #[arg(long, value_name = "N", default_value_t = 500)]
     symbols: usize,
@@ -54,7 +46,7 @@ pub(super) fn mesh_load(sockets: usize, symbols: usize, rate: u64) -> ScenarioLo
 }
 
 pub(super) async fn run(args: Args) -> Outcome {
-    let Args { from, grpc, admin, to, pid, key, token, symbols, sockets, rate, owned, measure } = args;
+    let Args { ports, to, pid, symbols, sockets, rate, owned, measure } = args;
     if !pid.is_empty() && pid.len() != to.len() + 1 {
         return Err(Failure::usage(format!(
             "--pid is given {} times, expected {}, one for each node",
@@ -62,15 +54,8 @@ pub(super) async fn run(args: Args) -> Outcome {
             to.len() + 1
         )));
     }
-    let key = key.find(&grpc)?;
-    let grpc = grpc.grpc_origin()?;
-    let target = |socket: Options| {
-        Target::tickwire(socket.token(token.clone()), grpc.clone(), key.clone(), Via::Grpc).map_err(failure)
-    };
-    let sockets_of = std::iter::once(from).chain(to);
-    let mut nodes = sockets_of.map(target).collect::<Result<Vec<_>, _>>()?;
-    nodes = nodes.into_iter().enumerate().map(|(place, node)| node.pid(pid.get(place).copied())).collect();
-    nodes[0] = nodes[0].clone().admin(admin.origin());
+    let nodes = ports.targets(to, Via::Grpc)?.into_iter().enumerate();
+    let nodes: Vec<_> = nodes.map(|(place, node)| node.pid(pid.get(place).copied())).collect();
     let load = mesh_load(sockets, symbols, rate).with(&measure);
     super::warn_of_debug_build();
     let report = Box::pin(tickwire_bench::mesh(&nodes[0], &nodes[1..], &load, owned)).await.map_err(failure)?;

@@ -12,16 +12,14 @@ use tickwire_quotes::{Interval, Symbol, unstable::TableBar};
 
 use super::series::{Limits, Price, Target};
 use crate::{
+    connection::Remote,
     failure::Failure,
-    remote::{CaArg, Url, http_client, refused_request, request_error, retry_after},
+    pages::{PAUSE_MAX, PAUSE_MIN, RETRY_TIME, symbol_path},
+    remote::{NEEDS_TLS, http_client, is_temporary, needs_tls, refused_request, request_error, retry_after},
 };
 
 /// The node answers after its store has saved the bars.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(120);
-/// How long a request is repeated. A node restarts in less time.
-const RETRY_TIME: Duration = Duration::from_secs(30);
-const PAUSE_MIN: Duration = Duration::from_millis(250);
-const PAUSE_MAX: Duration = Duration::from_secs(5);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Mode {
@@ -119,12 +117,12 @@ pub(super) struct Node {
 }
 
 impl Node {
-    pub(super) fn new(url: &Url, key: Option<String>, ca: &CaArg) -> Result<Self, Failure> {
-        Ok(Self { client: http_client(url, ca)?, origin: url.origin(), key })
+    pub(super) fn new(node: &Remote) -> Result<Self, Failure> {
+        Ok(Self { client: http_client(&node.url, &node.ca)?, origin: node.url.origin(), key: node.bearer()? })
     }
 
     fn endpoint(&self, route: &str, symbol: &Symbol) -> String {
-        format!("{}/v1/{route}/{}", self.origin, symbol.as_str().replace('/', "%2F").replace('^', "%5E"))
+        format!("{}{}", self.origin, symbol_path(route, symbol))
     }
 
     fn with_key(&self, request: RequestBuilder) -> RequestBuilder {
@@ -188,7 +186,7 @@ impl Node {
             request.header(header::CONTENT_TYPE, "text/csv").body(part.body.clone()).send().await.map_err(lost)?;
         let status = response.status();
         let pause = retry_after(response.headers()).unwrap_or_default();
-        let needs_tls = response.headers().get("x-tickwire-reason").is_some_and(|reason| reason == "not_tls");
+        let needs_tls = needs_tls(response.headers());
         let text = response.text().await.map_err(lost)?;
         if let Some(answer) = serde_json::from_str(&text).ok().filter(|_| status.is_success()) {
             return Ok(answer);
@@ -197,7 +195,7 @@ impl Node {
         let detail = match problem.detail {
             _ if status == StatusCode::METHOD_NOT_ALLOWED => "this server cannot import bars; upgrade it".to_owned(),
             Some(detail) => detail,
-            None if needs_tls => "this port requires TLS; write https:// in the URL".to_owned(),
+            None if needs_tls => NEEDS_TLS.to_owned(),
             None => "the response is not from a node; expected the port of listen.http, by default 4000".to_owned(),
         };
         let kind = match (status.as_u16(), problem.line) {
@@ -214,10 +212,6 @@ impl Node {
             kind,
         })
     }
-}
-
-fn is_temporary(status: StatusCode) -> bool {
-    matches!(status.as_u16(), 408 | 429 | 502..=504)
 }
 
 impl Part<'_> {

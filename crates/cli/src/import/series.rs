@@ -9,6 +9,7 @@ use std::{
     },
 };
 
+use jiff::Timestamp;
 use tickwire_quotes::{
     Interval, Symbol,
     text::Line,
@@ -25,6 +26,7 @@ use crate::{
     failure::{Failure, Outcome},
     output::count,
     progress::Progress,
+    times,
 };
 
 /// The most invalid rows that are listed. More are only counted.
@@ -39,13 +41,13 @@ const UNUSABLE_SYMBOL: Verdict =
 /// The series of a symbol.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, clap::ValueEnum, serde::Deserialize)]
 #[serde(rename_all = "lowercase")]
-pub(super) enum Price {
+pub(crate) enum Price {
     Trade,
     Mid,
 }
 
 impl Price {
-    pub(super) const fn name(self) -> &'static str {
+    pub(crate) const fn name(self) -> &'static str {
         match self {
             Self::Trade => "trade",
             Self::Mid => "mid",
@@ -256,6 +258,8 @@ impl Reader<'_> {
 
     /// Applies the user's options to a row with this cell of the symbol.
     fn take_row(&mut self, cell: Option<&str>, row: BarRow, place: &Place<'_>) -> Result<Verdict, Failure> {
+        // The apostrophe keeps a spreadsheet from reading the symbol as a formula or a number.
+        let cell = cell.map(|cell| cell.strip_prefix('\'').unwrap_or(cell));
         let name = cell.or(place.table.file_symbol().filter(|_| place.trusts_name).map(Symbol::as_str));
         let is_unusable = self.args.symbol.is_none() && cell.is_some_and(|cell| Symbol::new(cell).is_err());
         let (start, bar, verdict) = match row {
@@ -353,7 +357,8 @@ impl Reader<'_> {
 
     fn limits(&self, interval: Interval) -> Result<Limits, Failure> {
         let limit = |option: &str, text: Option<&str>, side| {
-            let limit = text.map(|text| self.options.columns.limit(text, side, interval)).transpose();
+            let text = text.map(|text| times::spelled_out(text, side, Timestamp::now()));
+            let limit = text.map(|text| self.options.columns.limit(&text, side, interval)).transpose();
             limit.map_err(|error| Failure::usage(format!("{option}: {error}")))
         };
         let from = limit("--from", self.args.from.as_deref(), BarTimes::Start)?;

@@ -3,9 +3,9 @@
 
 use std::{
     collections::BTreeMap,
-    fs::{self, File},
+    fs::File,
     io::{self, BufWriter, Write},
-    os::unix::fs::{FileExt, OpenOptionsExt},
+    os::unix::fs::FileExt,
 };
 
 use bytes::{Buf, BufMut, Bytes};
@@ -88,7 +88,7 @@ impl Spool {
     fn overflow(&mut self) -> io::Result<()> {
         let mut file = BufWriter::new(match &mut self.file {
             Some(file) => file,
-            none => none.insert(temporary_file()?),
+            none => none.insert(tempfile::tempfile()?),
         });
         for bucket in self.buckets.values_mut().filter(|bucket| !bucket.buffered.is_empty()) {
             let mut bytes = std::mem::take(&mut bucket.buffered);
@@ -136,13 +136,4 @@ impl Spool {
         read.map_err(|error| Failure::failed(format!("cannot read the temporary file: {error}")))?;
         Ok(bytes.into())
     }
-}
-
-/// A file without a name, which disappears however the process ends.
-fn temporary_file() -> io::Result<File> {
-    let name = format!("tickwire-import-{}-{}", std::process::id(), jiff::Timestamp::now().as_nanosecond());
-    let path = std::env::temp_dir().join(name);
-    let file = File::options().read(true).write(true).create_new(true).mode(0o600).open(&path)?;
-    fs::remove_file(path)?;
-    Ok(file)
 }

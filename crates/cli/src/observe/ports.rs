@@ -10,26 +10,17 @@ use reqwest::Method;
 use serde_json::Value;
 
 use crate::{
+    connection::{AdminPort, Remote, Scope},
     failure::Failure,
-    remote::{self, CaArg, DEFAULT_ADMIN, KeyArg, Url},
+    remote::Url,
 };
-
-#[derive(Debug, clap::Args)]
-pub(super) struct AdminArgs {
-    /// The URL of the admin port of a node. If that node stops, the screen switches to another one. Repeat the flag if the nodes are behind tunnels or
-    /// proxies
-    #[arg(long = "admin", visible_alias = "url", env = "TICKWIRE_ADMIN_URL", default_value = DEFAULT_ADMIN, value_name = "URL", value_parser = Url::parse_admin)]
-    urls: Vec<Url>,
-    #[command(flatten)]
-    key: KeyArg,
-    #[command(flatten)]
-    ca: CaArg,
-}
 
 /// The ports that the user or the cluster has named. One of them is in use.
 #[derive(Debug)]
 pub(super) struct AdminPorts {
-    args: AdminArgs,
+    /// Has the credentials for all ports.
+    first: Remote,
+    named: Vec<Url>,
     choice: Mutex<PortChoice>,
 }
 
@@ -40,14 +31,16 @@ struct PortChoice {
 }
 
 impl AdminPorts {
-    pub(super) fn new(args: AdminArgs) -> Self {
-        let current = args.urls.first().expect("the flag has a default").clone();
-        Self { args, choice: Mutex::new(PortChoice { current, learned: Vec::new() }) }
+    pub(super) fn new(args: &AdminPort) -> Result<Self, Failure> {
+        let first = args.resolve()?;
+        let named = std::iter::once(&first.url).chain(args.further_addresses()).cloned().collect();
+        let choice = Mutex::new(PortChoice { current: first.url.clone(), learned: Vec::new() });
+        Ok(Self { first, named, choice })
     }
 
     /// The number of ports that the user has named.
     pub(super) fn named(&self) -> usize {
-        self.args.urls.len()
+        self.named.len()
     }
 
     pub(super) fn current(&self) -> Url {
@@ -55,20 +48,18 @@ impl AdminPorts {
     }
 
     pub(super) async fn request(&self, method: Method, path: &str) -> Result<Value, Failure> {
-        let url = self.current();
-        remote::request_json(method, &url, path, self.args.key.find(&url)?.as_deref(), &self.args.ca).await
+        self.first.at(self.current(), Scope::Admin).request(method, path).await
     }
 
     /// Writes the body of a response.
     pub(super) async fn download(&self, path: &str, out: &mut impl Write) -> Result<(), Failure> {
-        let url = self.current();
-        remote::download(&url, path, self.args.key.find(&url)?.as_deref(), &self.args.ca, out).await
+        self.first.at(self.current(), Scope::Admin).download(path, out).await
     }
 
     /// Takes the addresses from the rows of all nodes.
     pub(super) fn learn(&self, nodes: &Value) {
         // Nodes have no TLS on this port. A key that the user sends with TLS must not be sent without it.
-        if self.args.urls.iter().any(Url::is_encrypted) {
+        if self.named.iter().any(Url::is_encrypted) {
             return;
         }
         let mut choice = self.choice();
@@ -84,7 +75,7 @@ impl AdminPorts {
     pub(super) fn change(&self) {
         let mut choice = self.choice();
         let mut all: Vec<&Url> = Vec::new();
-        for url in self.args.urls.iter().chain(&choice.learned) {
+        for url in self.named.iter().chain(&choice.learned) {
             if !all.iter().any(|known| known.origin() == url.origin()) {
                 all.push(url);
             }
@@ -100,14 +91,17 @@ impl AdminPorts {
 
 #[cfg(test)]
 mod tests {
+    use clap::Parser as _;
     use serde_json::json;
 
     use super::*;
 
     /// The ports that are tried after the first one.
     fn round(named: &[&str]) -> Vec<String> {
-        let urls = named.iter().map(|url| Url::parse(url).unwrap()).collect();
-        let ports = AdminPorts::new(AdminArgs { urls, key: KeyArg::default(), ca: CaArg::default() });
+        let flags = named.iter().flat_map(|url| ["--admin", url]);
+        let cli = crate::Cli::parse_from(["tickwire", "observe"].into_iter().chain(flags));
+        let crate::Command::Observe(args) = cli.command else { panic!("another command") };
+        let ports = AdminPorts::new(&args.admin).unwrap();
         ports.learn(&json!([{"admin": "10.0.0.1:4040"}, {"admin": "0.0.0.0:4040"}, {"admin": "127.0.0.1:4041"}]));
         let next = |_| {
             ports.change();

@@ -9,14 +9,16 @@ use super::{
 };
 
 /// Environment variables that the command line and the tests read. They are not settings.
-const RESERVED: [&str; 11] = [
+const RESERVED: [&str; 13] = [
     "TICKWIRE_CONFIG",
     "TICKWIRE_URL",
     "TICKWIRE_GRPC_URL",
     "TICKWIRE_ADMIN_URL",
     "TICKWIRE_CA",
     "TICKWIRE_KEY",
+    "TICKWIRE_KEY_FILE",
     "TICKWIRE_TOKEN",
+    "TICKWIRE_TOKEN_FILE",
     "TICKWIRE_DATA",
     "TICKWIRE_REQUIRE_DATA",
     "TICKWIRE_BIN",

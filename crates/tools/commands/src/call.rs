@@ -5,7 +5,8 @@ use std::time::Duration;
 use serde_json::Value;
 
 use crate::{
-    cluster::{Admin, table, text},
+    cluster::{table, text},
+    connection::AdminPort,
     failure::{Failure, Outcome},
     output, remote,
 };
@@ -32,7 +33,7 @@ pub struct Args {
     #[arg(long, value_name = "TIME", default_value = "5s", value_parser = remote::parse_time)]
     deadline: Duration,
     #[command(flatten)]
-    admin: Admin,
+    admin: AdminPort,
     /// Print the response as JSON
     #[arg(long)]
     json: bool,
@@ -42,7 +43,7 @@ pub async fn run(args: Args) -> Outcome {
     if let Err(error) = serde_json::from_str::<Value>(&args.arguments) {
         return Err(Failure::usage(format!("the arguments are not JSON: {error}; write for example '{{\"a\": 1}}'")));
     }
-    let response = args.admin.post(&path(&args), args.arguments.into(), args.deadline).await?;
+    let response = args.admin.resolve()?.post(&path(&args), args.arguments.into(), args.deadline).await?;
     let nodes = response["nodes"].as_array().map(Vec::as_slice).unwrap_or_default();
     if args.json {
         output::print_json(&response)?;

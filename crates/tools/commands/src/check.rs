@@ -7,15 +7,16 @@ mod storage;
 use std::time::{Duration, Instant, SystemTime};
 
 use bytes::Bytes;
-use reqwest::{Method, header::AUTHORIZATION};
+use reqwest::Method;
 use serde_json::{Value, json};
 use tickwire_client::{Change, Client, ConnectError, Follow, Options, Ticker};
 
 use crate::{
     cluster,
+    connection::{BothPorts, Login, Port, Remote, Scope},
     failure::{Failure, Outcome},
     output,
-    remote::{self, CaArg, ContentType, DEFAULT_ADMIN, HttpPublisher, KeyArg, Url},
+    remote::{self, ContentType, HttpPublisher, Url},
 };
 
 /// The pause after a failed attempt.
@@ -31,6 +32,7 @@ const NOTICE_AFTER: Duration = Duration::from_secs(2);
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:
   tickwire check
+  tickwire check -c tickwire.toml
   tickwire check --url https://quotes.example --key \"$KEY\"
   tickwire check --url http://10.0.0.5:4000 --admin http://10.0.0.5:4040 --expect 3
   tickwire check --read-only --within 30s
@@ -38,16 +40,11 @@ const NOTICE_AFTER: Duration = Duration::from_secs(2);
 The test quote has a meaningless price. The server keeps TICKWIRE.CHECK out of lists, searches and
 rankings, but not a symbol that you choose. The command stops at the first step that fails, with
 exit code 1, or 3 if the server cannot be reached.")]
+#[command(mut_arg("token", |arg| arg.help("The client token for the join. By default, the API key is used")))]
 pub struct Args {
-    /// The URL of the server
-    #[arg(long, env = "TICKWIRE_URL", default_value = remote::DEFAULT_URL, value_parser = Url::parse_http)]
-    url: Url,
     /// First wait until at least N nodes of the cluster are ready
     #[arg(long, value_name = "N")]
     expect: Option<usize>,
-    /// The URL of the admin port of a node, which reports the state of the cluster, the store and the feeds. By default, port 4040 on this machine
-    #[arg(long, env = "TICKWIRE_ADMIN_URL", value_name = "URL", value_parser = Url::parse_admin)]
-    admin: Option<Url>,
     /// Only join the symbol, and do not publish. This needs no API key
     #[arg(long)]
     read_only: bool,
@@ -58,82 +55,85 @@ pub struct Args {
     #[arg(long, value_name = "TIME", default_value = "10s", value_parser = remote::parse_time)]
     within: Duration,
     #[command(flatten)]
-    key: KeyArg,
-    /// The client token for the join. By default, the API key is used
-    #[arg(long, env = "TICKWIRE_TOKEN", hide_env_values = true, value_parser = crate::plain::parse)]
-    token: Option<String>,
-    #[command(flatten)]
-    ca: CaArg,
+    ports: BothPorts,
     /// Print one JSON object for each step
     #[arg(long)]
     json: bool,
 }
 
 pub async fn run(args: Args) -> Outcome {
+    let node = args.ports.public.resolve(Scope::Publish)?;
     let deadline = Instant::now() + args.within;
     if let Some(expected) = args.expect {
-        let ready = count_nodes(&args, expected, deadline).await?;
+        let ready = count_nodes(&args, &args.admin(&node)?, expected, deadline).await?;
         args.print_step("cluster", &format!("{}, {expected} expected", ready_text(ready)))?;
     }
 
-    let (client, mut ticker) = args.with_timeout(deadline, &args.url, Box::pin(join(&args, deadline))).await?;
-    args.print_step("join", &format!("{} at {}", ticker.topic(), args.url))?;
+    let (client, mut ticker) = args.with_timeout(deadline, &node.url, Box::pin(join(&args, &node, deadline))).await?;
+    args.print_step("join", &format!("{} at {}", ticker.topic(), node.url))?;
 
     if !args.read_only {
-        // The current time in microseconds is a price that no other check uses, so it identifies the update.
-        let price = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default().as_micros().max(1).to_string();
-        args.with_timeout(deadline, &args.url, publish(&args, &price)).await?;
-        args.print_step("publish", &format!("{} at {price} was accepted", args.symbol))?;
-        let published = Instant::now();
-        let left = deadline.saturating_duration_since(published);
-        match tokio::time::timeout(left, wait_for_price(&mut ticker, &price)).await {
-            Ok(true) => {
-                args.print_step("update", &format!("it arrived within {:.1} ms", millis(published.elapsed())))?
-            }
-            Ok(false) => return Err(Failure::failed("the server closed the subscription before the update arrived")),
-            Err(_) => {
-                let message = format!(
-                    "the quote was accepted, but its update did not arrive within {left:.1?}; the nodes may have lost their connection to each \
-                     other; see `tickwire cluster status`"
-                );
-                return Err(Failure::failed(message));
-            }
-        }
+        Box::pin(send_quote_through(&args, &node, &mut ticker, deadline)).await?;
     }
     client.close().await;
-    if args.uses_admin_port() {
-        storage::run(&args, deadline).await?;
-        for seen in feeds::probe(&args.admin(), &args.ca, deadline).await? {
+
+    if args.uses_admin_port(&node) {
+        let admin = args.admin(&node)?;
+        storage::run(&args, &admin, deadline).await?;
+        for seen in feeds::probe(&admin.url, &admin.ca, deadline).await? {
             args.print_step("feed", &seen)?;
         }
-        for seen in sinks::probe(&args.admin(), &args.ca, deadline).await? {
+        for seen in sinks::probe(&admin.url, &admin.ca, deadline).await? {
             args.print_step("sink", &seen)?;
         }
     }
     Ok(())
 }
 
+/// Publishes a quote, and measures the time from its request to its update, which often precedes the response.
+async fn send_quote_through(args: &Args, node: &Remote, ticker: &mut Ticker, deadline: Instant) -> Outcome {
+    // The current time in microseconds is a price that no other check uses, so it identifies the update.
+    let price = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default().as_micros().max(1).to_string();
+    let publisher = HttpPublisher::new(&node.url, node.key()?, &node.ca)?;
+
+    let sent = Instant::now();
+    let accepted = async {
+        args.with_timeout(deadline, &node.url, publish(&publisher, &args.symbol, &price)).await?;
+        args.print_step("publish", &format!("{} at {price} was accepted", args.symbol))
+    };
+    let update = async {
+        let has_arrived = tokio::time::timeout_at(deadline.into(), wait_for_price(ticker, &price)).await;
+        Ok((has_arrived, sent.elapsed()))
+    };
+    let ((), (has_arrived, waited)) = tokio::try_join!(accepted, update)?;
+
+    match has_arrived {
+        Ok(true) => args.print_step("update", &format!("it arrived within {:.1} ms", millis(waited))),
+        Ok(false) => Err(Failure::failed("the server closed the subscription before the update arrived")),
+        Err(_) => Err(Failure::failed(format!(
+            "the quote was accepted, but its update did not arrive within {waited:.1?}; the nodes may have lost their \
+             connection to each other; see `tickwire cluster status`"
+        ))),
+    }
+}
+
 /// Joins with the token. Without one, it tries the API key and then no credentials, because `--read-only` needs no valid key.
-async fn join(args: &Args, deadline: Instant) -> Result<(Client, Ticker), Failure> {
-    let join_with = async |options: &Options| {
-        let client = retry_until(deadline, async || connect(options).await).await?;
+async fn join(args: &Args, node: &Remote, deadline: Instant) -> Result<(Client, Ticker), Failure> {
+    let join_with = async |login: Login| {
+        let options = node.socket(&login)?;
+        let client = retry_until(deadline, async || connect(&options).await).await?;
         let ticker = Ticker::join(&client, &args.symbol, Follow::default()).await.map_err(Failure::failed)?;
         Ok((client, ticker))
     };
-    let mut options = remote::parse_socket_url(args.url.as_str()).map_err(Failure::usage)?.token(args.token.clone());
-    options.tls = args.ca.tls()?;
-    let key = if args.token.is_some() { None } else { args.key.find(&args.url)? };
-    let joined = match key {
-        None => join_with(&options).await,
-        Some(key) => {
-            // As a token, the key would be part of the URL, which proxies log.
-            let mut with_key = options.clone();
-            with_key.headers.insert(AUTHORIZATION, format!("Bearer {key}").parse().map_err(Failure::usage)?);
-            match join_with(&with_key).await {
-                Err(refusal @ Failure::Failed(_)) => join_with(&options).await.or(Err(refusal)),
+    let joined = match node.token() {
+        Some(token) => join_with(Login::Token(token)).await,
+        None => match node.key()? {
+            None => join_with(Login::Anonymous).await,
+            Some(key) => match join_with(Login::Key(key)).await {
+                Err(refusal @ Failure::Failed(_)) => join_with(Login::Anonymous).await.or(Err(refusal)),
                 joined => joined,
-            }
-        }
+            },
+        },
     };
     joined.map_err(|failure| match failure {
         Failure::Failed(error) => Failure::failed(format!(
@@ -157,12 +157,13 @@ fn all_passed(results: impl Iterator<Item = Result<String, String>>) -> Result<V
 
 impl Args {
     /// With another URL, the default admin port would belong to another server.
-    fn uses_admin_port(&self) -> bool {
-        self.expect.is_some() || self.admin.is_some() || self.url.origin() == remote::DEFAULT_URL
+    fn uses_admin_port(&self, node: &Remote) -> bool {
+        let is_named = self.expect.is_some() || self.ports.given_admin().is_some();
+        is_named || node.url.origin() == remote::DEFAULT_URL || node.is_configured_address(Port::Public)
     }
 
-    fn admin(&self) -> Url {
-        self.admin.clone().unwrap_or_else(|| Url::parse_admin(DEFAULT_ADMIN).expect("the default is a valid URL"))
+    fn admin(&self, node: &Remote) -> Result<Remote, Failure> {
+        Ok(node.at(node.address(Port::Admin, self.ports.given_admin())?, Scope::Admin))
     }
 
     /// Limits the time of a step, because a server can accept a connection and never answer.
@@ -240,15 +241,15 @@ async fn connect(options: &Options) -> Result<Client, Attempt> {
 }
 
 /// Waits until `expected` nodes are ready, and returns the number of ready nodes.
-async fn count_nodes(args: &Args, expected: usize, deadline: Instant) -> Result<usize, Failure> {
-    let key = args.key.find(&args.admin())?;
+async fn count_nodes(args: &Args, admin: &Remote, expected: usize, deadline: Instant) -> Result<usize, Failure> {
+    let key = admin.key()?;
     let request = async || {
-        let response = remote::request_json(Method::GET, &args.admin(), "/cluster", key.as_deref(), &args.ca).await;
+        let response = remote::request_json(Method::GET, &admin.url, "/cluster", key.as_deref(), &admin.ca).await;
         response.map_err(Attempt::from)
     };
     let mut too_few = None;
     loop {
-        let answer = args.with_timeout(deadline, &args.admin(), retry_until(deadline, request)).await;
+        let answer = args.with_timeout(deadline, &admin.url, retry_until(deadline, request)).await;
         let response = match (answer, too_few) {
             // The deadline passed during another request. The check failed because of the previous response.
             (Err(Failure::Unreachable(_)), Some(too_few)) => return Err(too_few),
@@ -278,12 +279,11 @@ fn ready_nodes(response: &Value) -> usize {
     response["members"].as_array().into_iter().flatten().filter(|member| cluster::state_of(member) == "ready").count()
 }
 
-async fn publish(args: &Args, price: &str) -> Outcome {
-    let publisher = HttpPublisher::new(&args.url, args.key.find(&args.url)?, &args.ca)?;
-    let quote = json!({"symbol": args.symbol, "last": price}).to_string();
+async fn publish(publisher: &HttpPublisher, symbol: &str, price: &str) -> Outcome {
+    let quote = json!({"symbol": symbol, "last": price}).to_string();
     let result = publisher.send(ContentType::Json, Bytes::from(quote), 1).await?;
     match result.rejected.first() {
-        Some(quote) => Err(Failure::failed(format!("{}: the quote was rejected: {}", args.symbol, quote.error))),
+        Some(quote) => Err(Failure::failed(format!("{symbol}: the quote was rejected: {}", quote.error))),
         None => Ok(()),
     }
 }
@@ -311,10 +311,13 @@ mod tests {
 
     #[test]
     fn named_admin_port_is_checked_even_if_it_is_the_default() {
-        let line = ["check", "--url", "https://localhost:4000", "--admin", DEFAULT_ADMIN];
-        let matches = Args::augment_args(clap::Command::new("check")).get_matches_from(line);
-        let args = Args::from_arg_matches(&matches).unwrap();
-        assert!(args.uses_admin_port());
-        assert!(!Args { admin: None, ..args }.uses_admin_port());
+        let uses_admin_port = |further: &[&str]| {
+            let line = [&["check", "--url", "https://localhost:4000"], further].concat();
+            let matches = Args::augment_args(clap::Command::new("check")).get_matches_from(line);
+            let args = Args::from_arg_matches(&matches).unwrap();
+            args.uses_admin_port(&args.ports.public.resolve(Scope::Publish).unwrap())
+        };
+        assert!(uses_admin_port(&["--admin", remote::DEFAULT_ADMIN]));
+        assert!(!uses_admin_port(&[]));
     }
 }

@@ -2,14 +2,13 @@
 
 use std::{fmt::Write as _, time::Duration};
 
-use bytes::Bytes;
 use reqwest::Method;
 use serde_json::Value;
 
 use crate::{
+    connection::{AdminPort, PublicPort, Scope},
     failure::{Failure, Outcome},
     output,
-    remote::{self, CaArg, DEFAULT_ADMIN, KeyArg, PublicPort, Url},
 };
 
 /// Show a cluster, refresh a symbol on all nodes, or remove a node
@@ -40,7 +39,7 @@ enum Command {
   tickwire cluster status --json | jq .seen")]
 struct Status {
     #[command(flatten)]
-    admin: Admin,
+    admin: AdminPort,
     /// Print the response of the node as JSON
     #[arg(long)]
     json: bool,
@@ -69,7 +68,7 @@ struct Refresh {
   tickwire cluster drain --admin http://10.0.0.5:4040")]
 struct Drain {
     #[command(flatten)]
-    admin: Admin,
+    admin: AdminPort,
     /// Print the response of the node as JSON
     #[arg(long)]
     json: bool,
@@ -84,7 +83,7 @@ struct Drain {
   tickwire cluster retire --admin http://10.0.0.5:4040")]
 struct Retire {
     #[command(flatten)]
-    admin: Admin,
+    admin: AdminPort,
     /// Print the last response of the node as JSON
     #[arg(long)]
     json: bool,
@@ -99,38 +98,10 @@ struct Forget {
     #[arg(value_name = "NODE")]
     node: String,
     #[command(flatten)]
-    admin: Admin,
+    admin: AdminPort,
     /// Print the response of the node as JSON
     #[arg(long)]
     json: bool,
-}
-
-/// The admin port of a node.
-#[derive(Debug, clap::Args)]
-pub struct Admin {
-    /// The URL of the admin port of a node
-    #[arg(long = "admin", visible_alias = "url", env = "TICKWIRE_ADMIN_URL", default_value = DEFAULT_ADMIN, value_name = "URL", value_parser = Url::parse_admin)]
-    url: Url,
-    #[command(flatten)]
-    key: KeyArg,
-    #[command(flatten)]
-    ca: CaArg,
-}
-
-impl Admin {
-    pub async fn request(&self, method: Method, path: &str) -> Result<Value, Failure> {
-        remote::request_json(method, &self.url, path, self.key.find(&self.url)?.as_deref(), &self.ca).await
-    }
-
-    /// Sends a body, and returns the JSON of the response. The node may take as long as `extra` in addition to the usual time.
-    pub async fn post(&self, path: &str, body: Bytes, extra: Duration) -> Result<Value, Failure> {
-        remote::post_json(&self.url, path, self.key.find(&self.url)?.as_deref(), &self.ca, body, extra).await
-    }
-
-    /// Writes the body of a response.
-    pub(crate) async fn download(&self, path: &str, out: &mut impl std::io::Write) -> Result<(), Failure> {
-        remote::download(&self.url, path, self.key.find(&self.url)?.as_deref(), &self.ca, out).await
-    }
 }
 
 pub async fn run(args: Args) -> Outcome {
@@ -144,7 +115,7 @@ pub async fn run(args: Args) -> Outcome {
 }
 
 async fn show_status(Status { admin, json }: Status) -> Outcome {
-    let response = admin.request(Method::GET, "/cluster").await?;
+    let response = admin.resolve()?.request(Method::GET, "/cluster").await?;
     if json {
         return output::print_json(&response);
     }
@@ -156,7 +127,7 @@ async fn show_status(Status { admin, json }: Status) -> Outcome {
 }
 
 async fn show_refresh(Refresh { symbol, port, json }: Refresh) -> Outcome {
-    let response = port.request(Method::POST, &format!("/v1/cache/{symbol}/refresh")).await?;
+    let response = port.resolve(Scope::Admin)?.request(Method::POST, &format!("/v1/cache/{symbol}/refresh")).await?;
     let nodes = response["nodes"].as_array().map(Vec::as_slice).unwrap_or_default();
     let all_ok = nodes.iter().all(|node| node["result"] == "ok");
     if json {
@@ -168,6 +139,7 @@ async fn show_refresh(Refresh { symbol, port, json }: Refresh) -> Outcome {
 }
 
 async fn start_drain(Drain { admin, json }: Drain) -> Outcome {
+    let admin = admin.resolve()?;
     let response = admin.request(Method::POST, "/drain").await?;
     if json {
         return output::print_json(&response);
@@ -185,6 +157,7 @@ async fn start_drain(Drain { admin, json }: Drain) -> Outcome {
 
 async fn await_retirement(Retire { admin, json }: Retire) -> Outcome {
     const POLL_INTERVAL: Duration = Duration::from_millis(250);
+    let admin = admin.resolve()?;
     let mut response = admin.request(Method::POST, "/retire").await?;
     let node = text(&response["node"]);
     let mut shown = Vec::new();
@@ -212,7 +185,7 @@ async fn await_retirement(Retire { admin, json }: Retire) -> Outcome {
 
 async fn forget_node(Forget { node, admin, json }: Forget) -> Outcome {
     let encoded = node.replace('%', "%25").replace('#', "%23").replace('?', "%3F").replace('/', "%2F");
-    let response = admin.request(Method::DELETE, &format!("/store/nodes/{encoded}")).await?;
+    let response = admin.resolve()?.request(Method::DELETE, &format!("/store/nodes/{encoded}")).await?;
     if json {
         return output::print_json(&response);
     }

@@ -51,7 +51,7 @@ enum Command {
 #[derive(Debug, Clone, Default, clap::Args)]
 pub struct ConfigArgs {
     /// The configuration file. `tickwire config default` explains every setting
-    #[arg(short = 'c', long = "config", value_name = "FILE", env = "TICKWIRE_CONFIG")]
+    #[arg(id = "config", short = 'c', long = "config", value_name = "FILE", env = "TICKWIRE_CONFIG")]
     #[arg(value_parser = OsStringValueParser::new().try_map(config_path))]
     file: Option<PathBuf>,
     /// Change one setting. Takes precedence over the file and the environment; may be repeated
@@ -69,6 +69,11 @@ struct ConfigAndFormatArgs {
 }
 
 impl ConfigArgs {
+    /// The file, unless its path is empty.
+    pub(crate) fn file(&self) -> Option<&Path> {
+        self.file.as_deref().filter(|file| !file.as_os_str().is_empty())
+    }
+
     /// Loads the settings of the node from all sources.
     pub(crate) fn load(self) -> Result<Config, ConfigErrors> {
         Ok(self.load_for(&Program::default())?.0)

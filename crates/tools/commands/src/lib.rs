@@ -11,6 +11,8 @@ pub mod cluster;
 #[doc(hidden)]
 pub mod config;
 #[doc(hidden)]
+pub mod connection;
+#[doc(hidden)]
 pub mod failure;
 #[doc(hidden)]
 pub mod output;

@@ -1,4 +1,4 @@
-//! Connections to a server: its address, the API key, TLS, and publishing over HTTP.
+//! Connections to a server: its address, TLS, requests, and publishing over HTTP.
 
 use std::{
     fmt,
@@ -12,12 +12,11 @@ use bytes::Bytes;
 use reqwest::{StatusCode, header, redirect::Policy};
 use rustls::ClientConfig;
 use serde::Deserialize;
-use tickwire_server::config::{DevKey, parse_duration};
-use tickwire_trust::unstable::{
-    BadAuthority, ClientIdentity, ClientTls, PEM_BYTES_MAX, TlsError, is_this_machine, read_bounded,
-};
+use tickwire_server::config::parse_duration;
+use tickwire_trust::unstable::{BadAuthority, ClientIdentity, ClientTls, TlsError, is_this_machine};
 
 use crate::{
+    connection::HEADING,
     failure::Failure,
     output::{printable, write_failure},
     plain,
@@ -28,6 +27,9 @@ pub const DEFAULT_URL: &str = "http://127.0.0.1:4000";
 
 /// The default address of its admin port.
 pub const DEFAULT_ADMIN: &str = "http://127.0.0.1:4040";
+
+/// The explanation for [`needs_tls`].
+pub const NEEDS_TLS: &str = "this port requires TLS; write https:// in the URL";
 
 /// How long a server may take to respond. It is longer than the time that the server itself waits for the owners of symbols.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(30);
@@ -56,13 +58,13 @@ impl Url {
     pub fn parse(text: &str) -> Result<Self, String> {
         Self::parse_as(
             text,
-            "expected http://HOST:PORT, ws://HOST:PORT/socket or grpc://HOST:PORT, for example http://127.0.0.1:4000",
+            "expected HOST:PORT, https://HOST:PORT or grpc://HOST:PORT, for example http://127.0.0.1:4000",
         )
     }
 
     /// Parses the value of `--url` for a command that uses HTTP only.
     pub fn parse_http(text: &str) -> Result<Self, String> {
-        const EXPECTED: &str = "expected http://HOST:PORT or https://HOST:PORT, for example http://127.0.0.1:4000";
+        const EXPECTED: &str = "expected HOST:PORT or https://HOST:PORT, for example http://127.0.0.1:4000";
         let url = Self::parse_as(text, EXPECTED)?;
         match url.protocol() {
             Protocol::Http => Ok(url),
@@ -74,12 +76,13 @@ impl Url {
 
     /// Parses the value of `--admin`.
     pub fn parse_admin(text: &str) -> Result<Self, String> {
-        Self::parse_as(text, "expected the admin port as http://HOST:PORT, for example http://127.0.0.1:4040")
+        Self::parse_as(text, "expected the admin port as HOST:PORT, for example http://127.0.0.1:4040")
     }
 
     fn parse_as(text: &str, expected: &str) -> Result<Self, String> {
         let text = plain::plain(text.trim());
-        let url = reqwest::Url::parse(text).map_err(|error| format!("{text:?} is not a URL ({error}); {expected}"))?;
+        let url = reqwest::Url::parse(&with_scheme(text))
+            .map_err(|error| format!("{text:?} is not a URL ({error}); {expected}"))?;
         let known = ["http", "https", "ws", "wss", "grpc", "grpcs"].contains(&url.scheme());
         if known && url.host().is_some() {
             Ok(Self(url))
@@ -124,6 +127,18 @@ impl Url {
     }
 }
 
+/// Completes `HOST:PORT` and `:PORT`. A host alone is left as it is, because it does not show whether to use TLS.
+fn with_scheme(text: &str) -> String {
+    let authority = text.split('/').next().unwrap_or_default();
+    let Some((host, port)) = authority.rsplit_once(':') else { return text.to_owned() };
+    let default_host = if host.is_empty() { "127.0.0.1" } else { "" };
+    match port.parse::<u16>() {
+        Ok(443) => format!("https://{default_host}{text}"),
+        Ok(_) => format!("http://{default_host}{text}"),
+        Err(_) => text.to_owned(),
+    }
+}
+
 impl fmt::Display for Url {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(self.as_str().trim_end_matches('/'))
@@ -132,56 +147,19 @@ impl fmt::Display for Url {
 
 /// Parses the value of `--url` for a command that opens a socket.
 pub fn parse_socket_url(text: &str) -> Result<tickwire_client::Options, String> {
-    Url::parse_http(text)?;
-    tickwire_client::Options::new(plain::plain(text.trim())).map_err(|error| error.to_string())
+    tickwire_client::Options::new(Url::parse_http(text)?.as_str()).map_err(|error| error.to_string())
 }
 
 /// Parses a duration such as `250ms`, `10s` or `1h`.
 pub fn parse_time(text: &str) -> Result<Duration, String> {
-    parse_duration(text).ok_or_else(|| format!("{text:?} is not a duration, for example 250ms, 10s or 1h"))
-}
-
-/// The API key for publishing.
-#[derive(Debug, Clone, Default, clap::Args)]
-pub struct KeyArg {
-    /// The API key. By default, the development key of a server on this machine is used
-    #[arg(long, env = "TICKWIRE_KEY", hide_env_values = true, value_name = "KEY", value_parser = plain::parse)]
-    key: Option<String>,
-    /// A file that contains the API key. Takes precedence over --key
-    #[arg(long, value_name = "FILE")]
-    key_file: Option<PathBuf>,
-}
-
-impl KeyArg {
-    /// The key for the server at `url`, if there is one.
-    pub fn find(&self, url: &Url) -> Result<Option<String>, Failure> {
-        let from_file = self.key_file.as_deref().map(read_key).transpose()?;
-        if let Some(key) = from_file.as_ref().or(self.key.as_ref()) {
-            // The key may contain a line break, for example if it was read from a file with several lines.
-            return match header::HeaderValue::from_str(key) {
-                Ok(_) => Ok(Some(key.clone())),
-                Err(_) => Err(Failure::usage(
-                    "the value of --key or --key-file contains characters that are not allowed in a header; a key must be a single line",
-                )),
-            };
-        }
-        let found = DevKey::find(url.as_str())
-            .map_err(|error| Failure::Failed(anyhow::Error::from(error).context("read the development key")))?;
-        Ok(found.map(|key| String::from_utf8_lossy(key.api_key.expose()).into_owned()))
-    }
-}
-
-fn read_key(file: &Path) -> Result<String, Failure> {
-    let bytes = read_bounded(file, PEM_BYTES_MAX)
-        .map_err(|error| Failure::usage(format!("--key-file: cannot read {}: {error}", file.display())))?;
-    Ok(String::from_utf8_lossy(&bytes).trim_start_matches('\u{feff}').trim_ascii().to_owned())
+    parse_duration(text).ok_or_else(|| format!("{text:?} is not a duration, for example 250ms, 10s, 1h or 1w"))
 }
 
 /// The trusted certificate authorities, and the client's certificate.
 #[derive(Debug, Clone, Default, clap::Args)]
 pub struct CaArg {
     /// A PEM file with the certificate authorities to trust for https:// and wss://. By default, those of the system
-    #[arg(long, env = "TICKWIRE_CA", value_name = "FILE")]
+    #[arg(long, env = "TICKWIRE_CA", value_name = "FILE", help_heading = HEADING)]
     ca: Option<PathBuf>,
     #[command(flatten)]
     identity: IdentityArg,
@@ -207,6 +185,13 @@ impl IdentityArg {
 }
 
 impl CaArg {
+    /// Trusts the certificates in this file, unless the user has named others.
+    pub(crate) fn trust_by_default(&mut self, file: Option<&Path>) {
+        if self.ca.is_none() {
+            self.ca = file.map(Path::to_owned);
+        }
+    }
+
     /// The configuration of TLS, if any file was given.
     pub fn tls(&self) -> Result<Option<Arc<ClientConfig>>, Failure> {
         let files = self.identity.with_ca(self.ca.as_deref());
@@ -347,6 +332,9 @@ impl HttpPublisher {
         }
         let response = request.send().await.map_err(|error| self.request_error(&error))?;
         let (status, retry_after) = (response.status(), retry_after(response.headers()));
+        if needs_tls(response.headers()) {
+            return Err(refusal(&reqwest::Method::POST, &self.endpoint, response, self.key.is_some()).await);
+        }
         let text = response.text().await.map_err(|error| self.request_error(&error))?;
         if status.is_success() {
             let AcceptedBody { accepted, duplicates, rejected, notices } =
@@ -468,14 +456,34 @@ async fn request(
         request = request.bearer_auth(key);
     }
     let response = request.send().await.map_err(|error| request_error(method.as_str(), endpoint, &error))?;
-    let status = response.status();
-    if status.is_success() {
+    if response.status().is_success() {
         return Ok(response);
     }
-    let text = response.text().await.map_err(|error| request_error(method.as_str(), endpoint, &error))?;
-    let body: ResponseBody = serde_json::from_str(&text).unwrap_or_default();
-    let detail = body.detail.or(body.title).unwrap_or(text);
-    Err(refused_request(&format!("{method} {endpoint}"), status, detail.trim(), key.is_some()))
+    Err(refusal(method, endpoint, response, key.is_some()).await)
+}
+
+/// The error for a response that is not a success.
+pub async fn refusal(method: &reqwest::Method, endpoint: &str, response: reqwest::Response, with_key: bool) -> Failure {
+    let status = response.status();
+    let detail = match (needs_tls(response.headers()), response.text().await) {
+        (true, _) => NEEDS_TLS.to_owned(),
+        (false, Err(error)) => return request_error(method.as_str(), endpoint, &error),
+        (false, Ok(text)) => {
+            let body: ResponseBody = serde_json::from_str(&text).unwrap_or_default();
+            body.detail.or(body.title).unwrap_or(text)
+        }
+    };
+    refused_request(&format!("{method} {endpoint}"), status, detail.trim(), with_key)
+}
+
+/// Whether a port with TLS has refused a request without it.
+pub fn needs_tls(headers: &header::HeaderMap) -> bool {
+    headers.get("x-tickwire-reason").is_some_and(|reason| reason == "not_tls")
+}
+
+/// Whether the same request may succeed later.
+pub fn is_temporary(status: StatusCode) -> bool {
+    matches!(status.as_u16(), 408 | 429 | 502..=504)
 }
 
 /// Sends a GET and writes the body of the response, which can be larger than the memory.
@@ -505,29 +513,6 @@ pub async fn request_json(
     let endpoint = format!("{}{path}", url.origin());
     let response = request(&method, url, &endpoint, key, ca, Bytes::new(), ANSWER_TIMEOUT).await?;
     read_json(&method, &endpoint, response).await
-}
-
-/// The public port of any node, for commands that concern the whole cluster.
-#[derive(Debug, clap::Args)]
-pub struct PublicPort {
-    /// The URL of the public port of any node
-    #[arg(long, env = "TICKWIRE_URL", default_value = DEFAULT_URL, value_parser = Url::parse_http)]
-    url: Url,
-    #[command(flatten)]
-    key: KeyArg,
-    #[command(flatten)]
-    ca: CaArg,
-}
-
-impl PublicPort {
-    pub async fn request(&self, method: reqwest::Method, path: &str) -> Result<serde_json::Value, Failure> {
-        request_json(method, &self.url, path, self.key.find(&self.url)?.as_deref(), &self.ca).await
-    }
-
-    /// Sends a body, and returns the JSON of the response. The server may take as long as `extra` in addition to the usual time.
-    pub async fn post(&self, path: &str, body: Bytes, extra: Duration) -> Result<serde_json::Value, Failure> {
-        post_json(&self.url, path, self.key.find(&self.url)?.as_deref(), &self.ca, body, extra).await
-    }
 }
 
 pub(crate) async fn post_json(
@@ -601,13 +586,18 @@ mod tests {
             ("http://127.0.0.1:4000", Protocol::Http, "http://127.0.0.1:4000"),
             ("ws://localhost:4000/socket", Protocol::Http, "http://localhost:4000"),
             ("https://quotes.example/", Protocol::Http, "https://quotes.example:443"),
+            ("localhost:4000", Protocol::Http, "http://localhost:4000"),
+            ("10.0.0.5:4000/socket", Protocol::Http, "http://10.0.0.5:4000"),
+            ("[::1]:4000", Protocol::Http, "http://[::1]:4000"),
+            (":4010", Protocol::Http, "http://127.0.0.1:4010"),
+            ("quotes.example:443", Protocol::Http, "https://quotes.example:443"),
             ("grpc://[::1]:4001", Protocol::Grpc, "http://[::1]:4001"),
             ("grpcs://quotes.example", Protocol::Grpc, "https://quotes.example:4001"),
         ] {
             let url = Url::parse(text).unwrap();
             assert_eq!((url.protocol(), url.origin().as_str()), (protocol, origin), "{text}");
         }
-        for bad in ["", "localhost:4000", "4000", "ftp://host", "http://"] {
+        for bad in ["", "localhost", "localhost:70000", "4000", "ftp://host", "http://"] {
             let error = Url::parse(bad).unwrap_err();
             assert!(error.contains("for example"), "{error}");
         }

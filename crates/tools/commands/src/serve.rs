@@ -97,7 +97,7 @@ fn page(http: std::net::SocketAddr, tls: bool) -> String {
 }
 
 /// Replaces 0.0.0.0 and [::], to which a browser cannot connect, with a loopback address.
-fn with_reachable_ip(mut address: std::net::SocketAddr) -> std::net::SocketAddr {
+pub(crate) fn with_reachable_ip(mut address: std::net::SocketAddr) -> std::net::SocketAddr {
     if address.ip().is_unspecified() {
         address.set_ip(match address {
             std::net::SocketAddr::V4(_) => std::net::Ipv4Addr::LOCALHOST.into(),

@@ -8,11 +8,11 @@ use serde_json::Value;
 use tickwire_server::{StoreError, StoredData, StoredDataError};
 
 use crate::{
-    cluster::{Admin, table, text},
+    cluster::{table, text},
     config::ConfigArgs,
+    connection::{AdminPort, PublicPort, Remote, Scope},
     failure::{Failure, Outcome},
     output,
-    remote::PublicPort,
 };
 
 /// Show, check, copy or compact the persisted data, or remove a symbol
@@ -98,12 +98,21 @@ struct Forget {
 #[derive(Debug, clap::Args)]
 struct Source {
     #[command(flatten)]
-    admin: Admin,
+    admin: AdminPort,
     /// Open the configured store directly, instead of asking a running node
     #[arg(long)]
     offline: bool,
-    #[command(flatten)]
-    config: ConfigArgs,
+}
+
+impl Source {
+    fn config(&self) -> ConfigArgs {
+        self.admin.connection.config().clone()
+    }
+
+    fn node(mut self) -> Result<Remote, Failure> {
+        self.admin.connection.treat_config_as_default();
+        self.admin.resolve()
+    }
 }
 
 pub async fn run(args: Args) -> Outcome {
@@ -150,8 +159,8 @@ async fn open_for_reading(config: ConfigArgs) -> Result<StoredData, Failure> {
 
 async fn show_status(Status { source, json }: Status) -> Outcome {
     let status = match source.offline {
-        true => open_for_reading(source.config).await?.status().await?,
-        false => source.admin.request(Method::GET, "/store").await?,
+        true => open_for_reading(source.config()).await?.status().await?,
+        false => source.node()?.request(Method::GET, "/store").await?,
     };
     if json { output::print_json(&status) } else { output::print(describe(&status)) }
 }
@@ -245,7 +254,7 @@ async fn compact(Compact { config, format }: Compact) -> Outcome {
 async fn remove(Forget { symbol, port, json }: Forget) -> Outcome {
     // Otherwise, `EUR#1` would remove the symbol `EUR`.
     let encoded = symbol.replace('%', "%25").replace('#', "%23").replace('?', "%3F");
-    let response = port.request(Method::DELETE, &format!("/v1/quotes/{encoded}")).await?;
+    let response = port.resolve(Scope::Admin)?.request(Method::DELETE, &format!("/v1/quotes/{encoded}")).await?;
     let nodes = response["nodes"].as_array().map(Vec::as_slice).unwrap_or_default();
     if json {
         output::print_json(&response)?;

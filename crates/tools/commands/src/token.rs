@@ -49,7 +49,7 @@ pub struct Args {
     #[arg(long, value_name = "TIME", default_value = "1h", value_parser = remote::parse_time)]
     ttl: Duration,
     /// Sign with the secret in this file instead of the configured one
-    #[arg(long, value_name = "FILE", conflicts_with = "file")]
+    #[arg(long, value_name = "FILE", conflicts_with = "config")]
     secret_file: Option<PathBuf>,
     /// Sign with the private key in this file: PKCS #8 in PEM, with RSA, EC P-256 or Ed25519
     #[arg(long, value_name = "FILE", conflicts_with = "secret_file")]

@@ -9,11 +9,7 @@ use std::{
 use tickwire_bench::{Target, Via};
 use tickwire_client::Options;
 
-use crate::{
-    bench::failure,
-    failure::Failure,
-    remote::{KeyArg, Url},
-};
+use crate::{bench::failure, connection::development_key, failure::Failure, remote::Url};
 
 /// How long a server may take to start.
 const START_TIMEOUT: Duration = Duration::from_secs(20);
@@ -95,7 +91,7 @@ impl Server {
         let options =
             Options::new(&format!("ws://{}/socket", self.http)).map_err(|error| Failure::usage(error.to_string()))?;
         let grpc = Url::parse(&format!("grpc://{}", self.grpc)).map_err(Failure::usage)?;
-        let key = KeyArg::default().find(&grpc)?;
+        let key = development_key(&grpc)?;
         let target = Target::tickwire(options, grpc.origin(), key, via).map_err(failure)?;
         Ok(target.admin(format!("http://{}", self.admin)).pid(Some(self.child.id())))
     }

@@ -4,6 +4,7 @@ use std::time::{Duration, Instant};
 
 use super::Args;
 use crate::{
+    connection::Remote,
     failure::{Failure, Outcome},
     output, remote,
 };
@@ -14,11 +15,11 @@ const SAVE_TIME: Duration = Duration::from_millis(300);
 const STORE_OK: &str = "[+] store ok";
 
 /// Prints nothing for a healthy node without a store.
-pub(super) async fn run(args: &Args, deadline: Instant) -> Outcome {
-    let Some(mut checks) = read_checks(args, deadline).await else { return Ok(()) };
+pub(super) async fn run(args: &Args, admin: &Remote, deadline: Instant) -> Outcome {
+    let Some(mut checks) = read_checks(admin, deadline).await else { return Ok(()) };
     if checks.contains(STORE_OK) {
         tokio::time::sleep(SAVE_TIME).await;
-        checks = read_checks(args, deadline).await.unwrap_or(checks);
+        checks = read_checks(admin, deadline).await.unwrap_or(checks);
     }
     let after = |prefix: &str| checks.lines().find_map(|line| line.strip_prefix(prefix));
     if let Some(problem) = after("[-] store: ") {
@@ -35,13 +36,13 @@ pub(super) async fn run(args: &Args, deadline: Instant) -> Outcome {
 }
 
 /// The lines of `/readyz?verbose`, which needs no key.
-async fn read_checks(args: &Args, deadline: Instant) -> Option<String> {
-    let admin = args.admin();
+async fn read_checks(admin: &Remote, deadline: Instant) -> Option<String> {
     let mut checks = Vec::new();
-    let download = remote::download(&admin, "/readyz?verbose", None, &args.ca, &mut checks);
+    let download = remote::download(&admin.url, "/readyz?verbose", None, &admin.ca, &mut checks);
     if !matches!(tokio::time::timeout_at(deadline.into(), download).await, Ok(Ok(()))) {
         output::print_info(format_args!(
-            "the store was not tested: {admin} is not the admin port of a ready node (--admin)"
+            "the store was not tested: {} is not the admin port of a ready node (--admin)",
+            admin.url
         ));
         return None;
     }

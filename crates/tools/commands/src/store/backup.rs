@@ -92,10 +92,10 @@ impl ExportInput {
 pub(super) async fn export(Export { source, saved_only }: Export) -> Outcome {
     let mut out = BufWriter::new(output::PrintableJson::new(io::stdout()));
     if source.offline {
-        open_for_reading(source.config).await?.export(&mut out).await?;
+        open_for_reading(source.config()).await?.export(&mut out).await?;
     } else {
         let path = if saved_only { "/store/export?saved_only=true" } else { "/store/export" };
-        source.admin.download(path, &mut out).await?;
+        source.node()?.download(path, &mut out).await?;
     }
     out.flush().map_err(output::write_failure)
 }

@@ -1,6 +1,10 @@
 //! Tests of the binary: exit codes, output streams, and all commands against a server on loopback.
 #![allow(clippy::unwrap_used, clippy::panic, reason = "a test fails by panicking")]
 
+mod bars;
+mod connection;
+mod symbols;
+
 use std::{
     io::{BufRead as _, BufReader, Read as _, Write as _},
     path::Path,
@@ -64,6 +68,8 @@ fn help_lists_all_commands() {
         "feed",
         "publish",
         "watch",
+        "symbols",
+        "bars",
         "check",
         "bench",
         "cluster",
@@ -79,7 +85,7 @@ fn help_lists_all_commands() {
         "help",
     ];
     assert_eq!(commands, expected);
-    let reference = include_str!("../../../docs/cli.md");
+    let reference = include_str!("../../../../docs/cli.md");
     for command in expected.iter().filter(|command| **command != "help") {
         assert!(reference.contains(&format!("## `tickwire {command}")), "docs/cli.md has a section on {command}");
     }
@@ -89,7 +95,7 @@ fn help_lists_all_commands() {
 fn wrong_usage_exits_2_and_names_the_expected_value() {
     fails(&["nonsense"], 2, &["unrecognized subcommand"]);
     fails(&["watch"], 2, &["TOPIC"]);
-    fails(&["watch", "EURUSD", "--url", "localhost:4000"], 2, &["localhost:4000", "for example"]);
+    fails(&["watch", "EURUSD", "--url", "localhost"], 2, &["localhost", "for example"]);
     fails(&["watch", "EUR USD"], 2, &["EUR USD", "is not a symbol", "for example EURUSD"]);
     fails(&["watch", ""], 2, &["TOPIC"]);
     fails(&["watch", "EURUSD", "--for", "soon"], 2, &["\"soon\"", "10s"]);
@@ -104,7 +110,7 @@ fn wrong_usage_exits_2_and_names_the_expected_value() {
     fails(&["replay", "/nonexistent", "--to", "http://127.0.0.1:1"], 2, &["/nonexistent"]);
     fails(&["replay", "x", "--to", "http://127.0.0.1:1", "--speed", "fast"], 2, &["\"fast\"", "max"]);
     fails(&["bench", "ticker", "--topics", "501"], 2, &["topics"]);
-    fails(&["observe", "--admin", "127.0.0.1:4040"], 2, &["admin port", "http://127.0.0.1:4040"]);
+    fails(&["observe", "--admin", "4040"], 2, &["admin port", "http://127.0.0.1:4040"]);
     fails(&["token", "--sub", "a"], 2, &["auth.jwt.hs256_secret", "--secret-file"]);
     fails(&["serve", "--set", "listen.http=4000x"], 2, &["listen.http", "4000x", "0.0.0.0:4000"]);
     fails(&["serve", "--set", "listen.htp=127.0.0.1:0"], 2, &["listen.htp", "listen.http"]);
@@ -237,6 +243,12 @@ impl Server {
         Self::start_at(tempfile::tempdir().unwrap(), "127.0.0.1:0")
     }
 
+    fn start_with_store() -> Self {
+        let home = tempfile::tempdir().unwrap();
+        let path = format!("--set=store.path={}", home.path().join("store").display());
+        Self::start_with(home, "127.0.0.1:0", &["--set=store.kind=embedded", &path])
+    }
+
     /// Starts a node with this HTTP address. The other ports are chosen by the system.
     fn start_at(home: tempfile::TempDir, http: &str) -> Self {
         Self::start_with(home, http, &[])
@@ -279,6 +291,20 @@ impl Server {
 
     fn run(&self, args: &[&str]) -> Output {
         self.command(args).output().unwrap()
+    }
+
+    /// The standard output of a command that must succeed.
+    fn succeeds(&self, args: &[&str]) -> String {
+        let output = self.run(args);
+        assert!(output.status.success(), "{args:?}: {}", stderr(&output));
+        stdout(&output)
+    }
+
+    /// Writes a file, and returns its path.
+    fn file(&self, name: &str, text: &str) -> String {
+        let path = self.home.path().join(name);
+        std::fs::write(&path, text).unwrap();
+        path.to_str().unwrap().to_owned()
     }
 
     fn command(&self, args: &[&str]) -> Command {
@@ -739,16 +765,19 @@ fn assert_only_text(text: &str) {
     assert!(!text.contains(is_obeyed), "{text:?}");
 }
 
-/// A server that gives one answer.
+/// A server that always gives the same answer.
 fn answering(status: u16, body: &serde_json::Value) -> String {
     let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let url = format!("http://{}", listener.local_addr().unwrap());
     let body = body.to_string();
     std::thread::spawn(move || {
-        let (mut stream, _) = listener.accept().unwrap();
-        BufReader::new(&stream).lines().map(Result::unwrap).take_while(|line| !line.is_empty()).for_each(drop);
-        write!(stream, "HTTP/1.1 {status} -\r\ncontent-length: {}\r\n\r\n{body}", body.len()).unwrap();
-        let _ = std::io::copy(&mut stream, &mut std::io::sink());
+        for mut stream in listener.incoming().map(Result::unwrap) {
+            BufReader::new(&stream).lines().map(Result::unwrap).take_while(|line| !line.is_empty()).for_each(drop);
+            let length = body.len();
+            write!(stream, "HTTP/1.1 {status} -\r\nconnection: close\r\ncontent-length: {length}\r\n\r\n{body}")
+                .unwrap();
+            let _ = std::io::copy(&mut stream, &mut std::io::sink());
+        }
     });
     url
 }
