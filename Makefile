@@ -168,6 +168,7 @@ lint: $(PAGE)/$(NODE_MODULES) $(TYPESCRIPT)/$(NODE_MODULES) $(LINT)/$(NODE_MODUL
 	npm run --prefix $(TYPESCRIPT) --silent check
 	$(PAGE)/node_modules/.bin/tsc --project $(SITE)
 	@tests/tools/install/linters "$(TARGET)/tools"
+	@tests/tools/install/grpc-examples "$(TARGET)/tools"
 	$(LINT)/run "$(TARGET)/tools"
 	$(LINT)/run-deny "$(TARGET)/tools/cargo-deny"
 
@@ -269,6 +270,10 @@ tools-clients: tools-browser $(PAGE)/$(NODE_MODULES)
 tools-packages: packages tools-browser
 	@$(HAPROXY)
 
+.PHONY: tools-grpc-examples
+tools-grpc-examples: tools-harness tools-openssl
+	@tests/tools/install/grpc-examples "$(TARGET)/tools"
+
 .PHONY: tools-streams
 tools-streams: $(STREAMS)/$(NODE_MODULES) tools-valkey
 	@tests/tools/install/streams "$(TARGET)/tools"
@@ -318,7 +323,7 @@ tools-guard:
 	@$(VALGRIND)
 
 .PHONY: test-tools
-test-tools: $(addprefix tools-,programs page packages streams coap logic own edge chart monitoring docs tutorial image guard clients) ## Install the other programs that `make test-all` needs
+test-tools: $(addprefix tools-,programs page packages grpc-examples streams coap logic own edge chart monitoring docs tutorial image guard clients) ## Install the other programs that `make test-all` needs
 
 .PHONY: dashboards
 dashboards: ## Regenerate Grafana's dashboards in the chart from deploy/monitoring/dashboards.mjs

@@ -7,8 +7,18 @@ import { certificate } from "../../support/js/certificate.mjs";
 import { PUBLISH_KEY, fileWith, startNodes, tokenOf } from "../../support/js/harness.mjs";
 import { Hop } from "../../support/js/hop.mjs";
 
-/** New connections to `url` pass `line` and go to the node `entrance`. */
-export async function startCluster(t) {
+/** Starts a TCP server that passes each new connection to the port that `choosePort` returns. */
+export async function startBalancer(choosePort) {
+  const balancer = createServer((caller) => {
+    const callee = connect(choosePort(), "127.0.0.1");
+    for (const [from, to] of [[caller, callee], [callee, caller]]) from.on("error", () => to.destroy()).pipe(to);
+  });
+  await once(balancer.listen(0, "127.0.0.1").unref(), "listening");
+  return balancer;
+}
+
+/** New connections to `url` pass `line` and go to the node `entrance`. `options` are those of `startNodes`. */
+export async function startCluster(t, options) {
   const texts = certificate("127.0.0.1");
   const [cert, key, ca] = Object.entries(texts).map(([name, text]) => fileWith(name, text));
   const identity = `cert = "${cert}"\nkey = "${key}"`;
@@ -24,13 +34,9 @@ read = false
 kind = "embedded"
 path = "${data}"
 [market]
-stale_after = "10m"`);
+stale_after = "10m"`, options);
   const cluster = { nodes, entrance: nodes[0], line: new Hop(), caFile: ca, ca: Object.values(texts)[2] };
-  const balancer = createServer((caller) => {
-    const callee = connect(cluster.entrance.http, "127.0.0.1");
-    for (const [from, to] of [[caller, callee], [callee, caller]]) from.on("error", () => to.destroy()).pipe(to);
-  });
-  await once(balancer.listen(0, "127.0.0.1").unref(), "listening");
+  const balancer = await startBalancer(() => cluster.entrance.http);
   cluster.url = `https://127.0.0.1:${await cluster.line.relay(t, balancer.address().port)}`;
   cluster.call = async (path, records) => {
     const headers = { authorization: `Bearer ${records ? PUBLISH_KEY : tokenOf("auditor")}`, "content-type": "application/json" };
