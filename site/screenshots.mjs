@@ -34,13 +34,38 @@ function save(name, png) {
  * @param {Server} node
  */
 async function capturePage(browser, node) {
-  const page = await browser.newPage({ viewport: { width: 1400, height: 780 }, colorScheme: "dark", locale: "en-GB" });
+  const page = await browser.newPage({ viewport: { width: 1400, height: 820 }, colorScheme: "dark", locale: "en-GB" });
   await page.goto(node.url("/?symbol=BTCUSDT&interval=1s"));
   await page.locator('.book[data-live="true"]').waitFor();
   // The rates on the page are averages over the last seconds.
   await sleep(10_000);
   save("page.png", await page.screenshot());
   await page.close();
+}
+
+/**
+ * Shows the list and a chart on a phone, side by side.
+ * @param {Browser} browser
+ * @param {Server} node
+ */
+async function capturePhone(browser, node) {
+  const viewport = { width: 390, height: 844 };
+  const page = await browser.newPage({ viewport, colorScheme: "light", locale: "en-GB", hasTouch: true });
+  await page.goto(node.url("/"));
+  await page.locator(".spark-line[d]").nth(15).waitFor({ state: "attached" });
+  const list = await page.screenshot();
+  await page.getByTestId("row-BTCUSDT").tap();
+  await page.locator('.book[data-live="true"]').waitFor();
+  await page.locator('#legend [data-name="VWAP"]').waitFor();
+  const chart = await page.screenshot();
+  await page.close();
+
+  const sheet = await browser.newPage();
+  const images = [list, chart].map((png) => `<img src="data:image/png;base64,${png.toString("base64")}">`).join("");
+  const style = "display: inline-flex; gap: 16px; padding: 16px; background: #d8dce3";
+  await sheet.setContent(`<main style="${style}">${images}</main>`);
+  save("phone.png", await sheet.locator("main").screenshot());
+  await sheet.close();
 }
 
 /**
@@ -54,7 +79,8 @@ async function captureLicensed(browser) {
   const instruments = fileWith("instruments.csv", ["symbol,name,exchange,feed_delay", ...shares].join("\n"));
   const node = await launchNode((/** @type {string} */ data) => brokerSettings(data, "1s", instruments), ENTITLEMENTS);
   try {
-    const page = await browser.newPage({ viewport: { width: 1400, height: 640 }, colorScheme: "dark", locale: "en-GB" });
+    const viewport = { width: 1400, height: 680 };
+    const page = await browser.newPage({ viewport, colorScheme: "dark", locale: "en-GB" });
     for (let step = 0; step < 160; step++) {
       await node.publish(...shares.map((share, index) => {
         const last = (190 + 14 * index + Math.sin(step / 17 + index) + Math.random() / 2).toFixed(2);
@@ -143,6 +169,7 @@ try {
   console.log(`waiting ${WARM_UP_MS / 1000} s for the chart to fill`);
   await sleep(WARM_UP_MS);
   await capturePage(browser, nodes[0]);
+  await capturePhone(browser, nodes[0]);
   await captureObserve(browser, nodes);
   await captureAdmin(browser, nodes);
   await captureLicensed(browser);

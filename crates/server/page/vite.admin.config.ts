@@ -5,6 +5,8 @@ const node = process.env.TICKWIRE_ADMIN_URL ?? "http://127.0.0.1:4040";
 
 /** The page of the admin port. It is built apart, so that it shares no file with the page of the public port. */
 export default defineConfig({
+  // Relative addresses also work below the path of a proxy.
+  base: "./",
   build: {
     outDir: `${process.env.TICKWIRE_PAGE ?? "dist"}/admin`,
     emptyOutDir: true,

@@ -1,4 +1,5 @@
 import { fileURLToPath } from "node:url";
+import type { Plugin } from "vite";
 import { defineConfig } from "vitest/config";
 
 /** The address of a running node for `npm run dev`. The built page connects to the host that served it. */
@@ -14,7 +15,20 @@ const NOTICES: Readonly<Record<string, string>> = {
     "Apache-2.0 licence, and fancy-canvas, (c) TradingView, Inc., MIT licence */",
 };
 
+/** Vite adds a kilobyte of code that preloads modules, even if there are none to preload. */
+const withoutPreloading: Plugin = {
+  name: "without-preloading",
+  apply: "build",
+  transform: {
+    filter: { id: /vite\/preload-helper/ },
+    handler: () => "export const __vitePreload = (load) => load();",
+  },
+};
+
 export default defineConfig({
+  // Relative addresses also work below the path of a proxy.
+  base: "./",
+  plugins: [withoutPreloading],
   // The package is built from its sources, with the page's copy of phoenix.js.
   resolve: { alias: { "@tickwire/client": CLIENT }, dedupe: ["phoenix"] },
   build: {

@@ -49,15 +49,13 @@ seed = 7
   const focused = () => page.evaluate(() => document.activeElement?.dataset.testid ?? "");
 
   test("a click on a symbol shows its candles, which move", async () => {
-    const chunks = () => page.evaluate(() => performance.getEntriesByType("resource").filter(({ name }) => name.includes("/panel-")).length);
-    assert.equal(await chunks(), 0, "the chart is loaded on the first click");
+    await page.getByTestId("chart-close").click();
     await page.getByTestId("row-EURUSD").click();
     assert.equal(await page.getByTestId("chart-title").textContent(), "EURUSD");
     await page.getByTestId("interval-1s").click();
     await eventually(async () => (await bars()) >= 3, { what: "some candles" });
     const before = await legend();
     await eventually(async () => (await legend()) !== before, { what: "the newest candle moves" });
-    assert.equal(await chunks(), 1);
     assert.equal(new URL(page.url()).search, "?symbol=EURUSD&interval=1s");
   });
 
@@ -147,10 +145,10 @@ seed = 7
     const focus = () => keys.evaluate(() => document.activeElement.dataset.testid);
     const clickNowhere = () => keys.getByRole("heading", { name: "Tickwire" }).click();
     await keys.keyboard.press("ArrowDown");
-    assert.equal(await focus(), "row-AAPL");
+    assert.equal(await focus(), "row-ADAUSDT", "the keys continue from the row of the first chart");
     await keys.getByTestId("theme").click();
     await keys.keyboard.press("ArrowDown");
-    assert.equal(await focus(), "row-ADAUSDT");
+    assert.equal(await focus(), "row-AMZN");
     await keys.getByTestId("row-EURJPY").click();
     await keys.getByTestId("interval-5m").click();
     await keys.keyboard.press("ArrowDown");
@@ -391,26 +389,6 @@ describe("the page in Chromium, with published quotes", () => {
     await hasRows(page, ["S10", ...names.slice(1).reverse(), "BLANK"]);
     await sortsTo("Change", "ascending", [...names.slice(1), "S10", "BLANK"]);
     await sortsTo("Change", null, ["BLANK", ...names]);
-  });
-
-  test("the headline has the day's change, and a sparkline the colour of its own direction", async (t) => {
-    const { server, page } = await start(t, '[market]\nstale_after = "10m"');
-    const hasHeadline = (...texts) => eventually(async () => String(await page.locator("#headline > *").allTextContents()) === String(texts), { what: `the headline ${texts}` });
-    const colour = (selector) => page.locator(`#rows ${selector}`).evaluate((element) => getComputedStyle(element).color);
-    await server.publish(tradeAt("ACME", "100", -86_400), tradeAt("ACME", "80", 0));
-    await page.goto(server.url("/?symbol=ACME"));
-    await hasHeadline("80", "−20.000%");
-    let second = 0;
-    await eventually(async () => {
-      second += 1;
-      await server.publish(tradeAt("ACME", (80 + second / 100).toFixed(2), second));
-      return (await page.locator(".spark").getAttribute("data-trend")) === "up";
-    }, { what: "a rising line" });
-    assert.notEqual(await colour(".spark"), await colour(".change"));
-    await page.getByTestId("filter").fill("other");
-    await hasRows(page, []);
-    await server.publish(tradeAt("ACME", "110.25", second + 1));
-    await hasHeadline("110.25", "+10.250%");
   });
 
   test("the ladder shows a book with its state, and only to readers with the right", async (t) => {

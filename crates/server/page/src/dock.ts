@@ -4,8 +4,12 @@ import { DEFAULT_INTERVAL, readSelection, withSelection, type Selection } from "
 import type { Ladder } from "./book/ladder";
 import { INTERVALS, PRICES } from "./chart/choices";
 import type { ChartPanel, PanelButtons, PanelElements, PanelSource } from "./chart/panel";
+import { write } from "./elements";
 import type { Ticker } from "./quotes";
 import { RadioButtons } from "./radio";
+
+/** The windows that have room for a chart and the rows, as in `styles/chart.css`. On others, it covers the rows. */
+const ROOMY = "(min-width: 1000px) and (min-height: 540px), (min-width: 700px) and (min-height: 900px)";
 
 export interface DockElements extends PanelElements {
   readonly title: HTMLElement;
@@ -68,7 +72,17 @@ export class Dock {
     const { opened } = (history.state ?? {}) as { opened?: boolean };
     this.#show(null);
     if (opened === true) history.back();
-    else history.replaceState(null, "", withSelection(location.href, null));
+    else history.replaceState({ closed: true }, "", withSelection(location.href, null));
+  }
+
+  /**
+   * Shows a first chart if there is room for it, unless the address names one, or the user has closed it before a
+   * reload. The address and the focus stay as they are.
+   */
+  suggest(symbol: string): void {
+    const { closed } = (history.state ?? {}) as { closed?: boolean };
+    if (this.isOpen || closed || !matchMedia(ROOMY).matches) return;
+    this.#show({ symbol, interval: DEFAULT_INTERVAL, price: null });
   }
 
   /** Shows the chart that the address names. */
@@ -95,7 +109,7 @@ export class Dock {
     const { name, exchange, currency, tickSize, splits = [] } = instrument;
     const hasSplits = splits.length > 0;
     const text = [name, exchange, currency, tickSize && `tick ${tickSize}`, hasSplits && "adjusted for splits"].filter(Boolean).join(" · ");
-    if (this.#elements.instrument.textContent !== text) this.#elements.instrument.textContent = text;
+    write(this.#elements.instrument, text);
     // A split can be added, or its day can begin, while the chart is open.
     const adjustment = hasSplits ? [splits, stats.day?.date].join() : "";
     if (adjustment !== (this.#adjustment ?? adjustment)) this.reload();

@@ -5,6 +5,7 @@
  */
 
 import type { ZoneOf } from "./clock";
+import { showHeadline } from "./headline";
 import { isShortcut } from "./keys";
 import type { Ticker } from "./quotes";
 import { Row } from "./row";
@@ -23,7 +24,7 @@ export interface GridHost {
   /** Other rows are in the window. */
   scrolled(): void;
   readonly zoneOf: ZoneOf;
-  /** Repeats the price and the change of the symbol whose chart is open. */
+  /** Shows the figures of the symbol whose chart is open. */
   readonly headline: HTMLElement;
 }
 
@@ -67,6 +68,11 @@ export class Grid {
   /** The symbols whose rows are in the window. */
   get inWindow(): ReadonlySet<string> {
     return this.#viewport.symbols;
+  }
+
+  /** The symbol of the top row. */
+  get first(): string | undefined {
+    return this.#shown[0]?.symbol;
   }
 
   /** Adds a row, which is hidden until `show` names it. */
@@ -114,7 +120,7 @@ export class Grid {
   /** Marks the row of the symbol whose chart is open. The focus returns to it. */
   markOpen(symbol: string | null): void {
     this.#openSymbol = symbol;
-    this.#host.headline.replaceChildren();
+    showHeadline(this.#host.headline);
     for (const row of this.#rows.values()) row.showOpen(row.symbol === symbol);
     const row = this.#rows.get(symbol ?? "");
     if (row === undefined) return;
@@ -205,8 +211,8 @@ export class Grid {
       const ticker = this.#tickers.get(row.symbol);
       const isOpen = row.symbol === this.#openSymbol;
       if (ticker === undefined || (row.element.hidden && !isOpen)) continue;
-      row.paint(ticker, now);
-      if (isOpen) row.copyFigures(this.#host.headline);
+      const figures = row.paint(ticker, now);
+      if (isOpen) showHeadline(this.#host.headline, figures, row.labels);
       this.#highlighted.add(row);
     }
     this.#dirty.clear();

@@ -5,24 +5,28 @@
 
 import { Tickwire, type LiveState } from "@tickwire/client";
 import { watchlist } from "@tickwire/client/watchlist";
+import { BASE_PATH } from "./base";
 import { CatalogReader, isFromServer, type Catalog } from "./catalog";
 import { bindClock } from "./clock";
+import { showColumns } from "./columns";
 import { Dock } from "./dock";
-import { lastTrade } from "./figures";
+import { find, findButton, findElement } from "./elements";
 import { quoteForShell } from "./format";
 import { Grid } from "./grid";
+import { showIndicators } from "./indicators";
 import { isShortcut } from "./keys";
 import { arrange, TABS, type Tab } from "./lists";
 import type { Diagnostics, Sorting } from "./on-demand";
 import { paced } from "./paced";
-import { COPY_PREFIX, parseRanking, type Fields, type Listing } from "./protocol";
-import { middle, tickerFromListing, withListing, type Ticker } from "./quotes";
+import type { Fields, Listing } from "./protocol";
+import { tickerFromListing, withListing, type Ticker } from "./quotes";
 import { RadioButtons } from "./radio";
+import { followRanking, type Ranking } from "./rankings";
 import { FIELDS, needsListing, withRow } from "./rows";
 import { isOverLimit, Session, type Connection } from "./session";
 import { SignIn } from "./signin";
-import { describeClosed, describeStatus, SIGNED_OUT, withDelays } from "./status";
 import { bindTheme } from "./theme";
+import { trendReader } from "./trends";
 import { browserStorage, Watchlist } from "./watchlist";
 
 /** The most rows: of the list, of a search, and of watched symbols beyond both. */
@@ -42,28 +46,14 @@ const RETRY_MS = 5000;
 
 const NO_SYMBOLS: Catalog = { listings: [], truncated: false };
 
-function find<T extends HTMLElement>(id: string, kind: new () => T): T {
-  const element = document.getElementById(id);
-  if (!(element instanceof kind)) throw new TypeError(`the page has no ${kind.name} #${id}`);
-  return element;
-}
-
-const findElement = (id: string): HTMLElement => find(id, HTMLElement);
-
 const page = {
-  connection: findElement("connection"),
-  age: findElement("age"),
-  simulated: findElement("simulated"),
   problem: findElement("problem"),
-  displaced: findElement("displaced"),
   rankedLate: findElement("ranked-late"),
   filter: find("filter", HTMLInputElement),
-  watched: find("watched", HTMLButtonElement),
+  watched: findButton("watched"),
   rate: find("rate", HTMLSelectElement),
-  drop: find("drop", HTMLButtonElement),
-  diagnostics: find("diagnostics", HTMLButtonElement),
+  diagnostics: findButton("diagnostics"),
   card: findElement("card"),
-  grid: findElement("grid"),
   nomatch: findElement("nomatch"),
   truncated: findElement("truncated"),
   empty: findElement("empty"),
@@ -71,16 +61,19 @@ const page = {
 };
 
 /** What a command needs to find this server. */
-const urlOption = location.origin === "http://127.0.0.1:4000" || location.origin === "http://localhost:4000" ? "" : ` --url ${location.origin}`;
+const server = location.origin + BASE_PATH;
+const urlOption = /^http:..(127\.0\.0\.1|localhost):4000$/.test(server) ? "" : ` --url ${server}`;
+/** `tickwire watch` takes the path of an address as that of the socket. */
+const socketOption = BASE_PATH === "" ? urlOption : `${urlOption}/socket`;
 for (const part of document.querySelectorAll(".url-option")) part.textContent = urlOption;
 
 const signIn = new SignIn({
-  button: find("account", HTMLButtonElement),
+  button: findButton("account"),
   form: find("signin", HTMLFormElement),
   reason: findElement("signin-reason"),
   field: find("token", HTMLInputElement),
 });
-const client = new Tickwire("/", { token: signIn.token ?? undefined });
+const client = new Tickwire(server, { token: signIn.token ?? undefined });
 const catalog = new CatalogReader(client);
 const tickers = new Map<string, Ticker>();
 const starred = new Watchlist(browserStorage());
@@ -90,6 +83,7 @@ const zoneOf = bindClock(find("zone", HTMLSelectElement), () => {
   showStatus();
 });
 const grid = new Grid(findElement("rows"), tickers, starred, { open: (symbol) => dock.open(symbol), scrolled: watchVisible, zoneOf, headline: findElement("headline") });
+const readTrends = trendReader(client, tickers, grid);
 const labels = { all: "All", movers: "Movers", active: "Most active" };
 const tabs = new RadioButtons(findElement("tabs"), { name: "tab", values: TABS, labels }, showTab);
 /** The rows that the watchlist has sent. */
@@ -111,9 +105,9 @@ let found = NO_SYMBOLS;
 let symbolCount: number | undefined;
 /** The symbols that got their rows for a search, a ranking, the watchlist or the chart. */
 const guests = new Set<string>();
-/** The symbols of the chosen tab, and what to say if there are none. `null` for all symbols. */
-let ranking: { symbols: readonly string[]; note: string } | null = null;
-const rankingLeaves: (() => void)[] = [];
+/** The symbols of the chosen tab. `null` for all symbols. */
+let ranking: Ranking | null = null;
+let leaveRanking: (() => void) | undefined;
 /** The number of the newest search. Answers to earlier ones are ignored. */
 let searches = 0;
 let isSearching = false;
@@ -135,7 +129,6 @@ function showRows({ value = {} }: LiveState<Readonly<Record<string, LiveState<Fi
     if (row.value !== undefined && needsListing(known, ticker, row.value, before === undefined)) outdated.add(symbol);
     rows.set(symbol, row);
     grid.row(symbol)?.refuse(row.status === "refused" && !isOverLimit(row.error) ? (row.error?.code ?? null) : null);
-    if (row.value?.seq !== before?.value?.seq) grid.row(symbol)?.remember(ticker, now);
     store(ticker);
   }
   if (outdated.size > 0) void refreshOutdated();
@@ -144,24 +137,7 @@ function showRows({ value = {} }: LiveState<Readonly<Record<string, LiveState<Fi
 
 function showStatus(): void {
   const visible = [...grid.inWindow].flatMap((symbol) => tickers.get(symbol) ?? []);
-  const times = visible.flatMap((ticker) => ticker.acceptedAtMs ?? []);
-  const ageMs = times.length === 0 ? null : performance.now() - Math.max(...times);
-  const states = Object.values(inView.get().value ?? {});
-  const isLate = states.some(({ error }) => error?.code === "connection_late");
-  const isDisplaced = [inView.get(), ...states].some(({ error }) => isOverLimit(error));
-  page.displaced.hidden = !isDisplaced;
-  const link = isDisplaced ? "disconnected" : isLate ? "delayed" : connection;
-  const hasLive = visible.some(({ state }) => state === "ok");
-  const closed = link === "connected" ? describeClosed(visible, zoneOf) : null;
-  const { state, label, age } = needsToken ? SIGNED_OUT : (closed ?? withDelays(describeStatus(link, ageMs, hasLive), visible));
-  // Screen readers announce every write.
-  if (page.connection.textContent !== label) page.connection.textContent = label;
-  page.connection.dataset.state = state;
-  page.age.textContent = age;
-  // Without a connection, all prices are marked as old. An offline browser still reaches a server on its own machine.
-  page.grid.dataset.live = String(link === "connected" || (link === "offline" && hasLive));
-  page.grid.dataset.link = link;
-  page.drop.disabled = connection !== "connected";
+  showIndicators({ connection, needsToken, visible, list: inView.get() }, zoneOf);
 }
 
 const session = new Session(client, {
@@ -183,10 +159,10 @@ const dock = new Dock(
     prices: findElement("prices"),
     book: findElement("book"),
     tape: findElement("tape"),
-    close: find("chart-close", HTMLButtonElement),
+    close: findButton("chart-close"),
     legend: findElement("legend"),
     plot: findElement("plot"),
-    newest: find("newest", HTMLButtonElement),
+    newest: findButton("newest"),
     status: findElement("chart-status"),
     warning: findElement("chart-warning"),
   },
@@ -201,7 +177,7 @@ const dock = new Dock(
   },
 );
 
-bindTheme(find("theme", HTMLButtonElement), () => dock.recolour());
+bindTheme(findButton("theme"), () => dock.recolour());
 
 /** The rate is a parameter of a join, so it takes a new watchlist. */
 function changeRate(): void {
@@ -215,6 +191,7 @@ function changeRate(): void {
 function watchVisible(): void {
   const symbols = [...tickers.keys()].filter((symbol) => grid.inWindow.has(symbol) || symbol === dock.symbol);
   inView.set(symbols);
+  void readTrends();
   for (const symbol of rows.keys()) {
     if (symbols.includes(symbol)) continue;
     const ticker = tickers.get(symbol);
@@ -232,8 +209,7 @@ function list(listing: Listing, nowMs: number): void {
   const day = rows.has(symbol) ? known?.stats.day : undefined;
   const stats = { ...listing.stats, ...(day && { day }) };
   const ticker = known === undefined ? tickerFromListing(listing, nowMs) : withListing(known, { ...listing, stats }, nowMs);
-  const row = grid.row(symbol) ?? grid.add(symbol);
-  if (middle(ticker.quote) !== middle(known?.quote ?? null)) row.remember(ticker, nowMs);
+  if (known === undefined) grid.add(symbol);
   store(ticker);
 }
 
@@ -248,29 +224,17 @@ function symbolsOf(listings: readonly Listing[]): string[] {
   return listings.map(({ symbol }) => symbol);
 }
 
-/** Shows the labels and columns that depend on all symbols. */
-function showColumns(): void {
-  const all = [...tickers.values()];
-  const simulated = all.filter((ticker) => ticker.simulated).length;
-  const mixed = simulated > 0 && simulated < all.length;
-  page.simulated.hidden = simulated === 0;
-  page.simulated.textContent = mixed ? "partly simulated" : "simulated market";
-  page.grid.dataset.mixed = String(mixed);
-  // Columns without any value are left out.
-  page.grid.dataset.quoted = String(all.some(({ quote }) => (quote?.bid ?? quote?.ask) !== undefined));
-  page.grid.dataset.traded = String(all.some((ticker) => (lastTrade(ticker) ?? ticker.instrument.currency) !== undefined || ticker.acceptedAtMs === null));
-}
-
 function showListings(listings: readonly Listing[]): void {
   const now = performance.now();
   for (const listing of listings) list(listing, now);
-  showColumns();
+  showColumns(tickers);
   const all = [...tickers.values()];
   const isFirst = page.card.hidden && all.length > 0;
   page.card.hidden = all.length === 0;
   page.empty.hidden = all.length > 0;
-  page.example.textContent = `${quoteForShell(`ticker:${all[0]?.copy ?? all[0]?.symbol ?? "EURUSD"}`)}${urlOption}`;
+  page.example.textContent = quoteForShell(`ticker:${all[0]?.copy ?? all[0]?.symbol ?? "EURUSD"}`) + socketOption;
   applyFilter();
+  if (isFirst && grid.first !== undefined) dock.suggest(grid.first);
   if (isFirst) grid.revealOpen();
   watchVisible();
 }
@@ -332,44 +296,19 @@ function countChanged({ value }: LiveState<{ count: number }>): void {
   symbolCount = value.count;
 }
 
-function showRanking(symbols: readonly string[], note: string): void {
-  const hasNew = symbols.some((symbol) => !tickers.has(symbol) && ranking?.symbols.includes(symbol) !== true);
-  ranking = { symbols, note };
+function showRanking(next: Ranking): void {
+  const hasNew = next.symbols.some((symbol) => !tickers.has(symbol) && ranking?.symbols.includes(symbol) !== true);
+  ranking = next;
   if (hasNew) void reporting(showFurtherSymbols());
   applyFilter();
 }
 
 function showTab(tab: Tab): void {
   tabs.mark(tab);
-  for (const leave of rankingLeaves.splice(0)) leave();
-  ranking = null;
-  page.rankedLate.hidden = true;
-  if (tab === "all") return applyFilter();
-  showRanking([], "Loading…");
-  followRanking(tab, false);
-}
-
-/** A user who may not read the real-time ranking gets that of the delayed copies. */
-function followRanking(tab: Tab, isDelayed: boolean): void {
-  const note = tab === "movers" ? "No symbol has moved today." : "No symbol has trades today.";
-  // On a server's first day, no symbol has a previous close. Then the movers are those of 24 hours.
-  const topics = tab === "movers" ? ["top:movers:day", "top:movers"] : ["top:active:day"];
-  const lists: string[][] = [];
-  let hasFallenBack = false;
-  const leaves = topics.map((topic, index) =>
-    client.follow(isDelayed ? `${topic}:delayed` : topic, tab).subscribe(({ value, status, error }) => {
-      if (hasFallenBack || isOverLimit(error)) return;
-      hasFallenBack = !isDelayed && error?.code === "unauthorized";
-      if (hasFallenBack) return followRanking(tab, true);
-      if (status === "refused") return showRanking([], `The server refused this list: ${error?.code}`);
-      if (value === undefined) return;
-      page.rankedLate.hidden = !isDelayed;
-      lists[index] = parseRanking(value).map((symbol) => (isDelayed ? symbol.replace(COPY_PREFIX, "") : symbol));
-      const [ofDay, rolling = []] = lists;
-      if (ofDay !== undefined) showRanking(ofDay.length > 0 ? ofDay : rolling, note);
-    }),
-  );
-  rankingLeaves.push(...leaves);
+  leaveRanking?.();
+  ranking = tab === "all" ? null : { symbols: [], note: "Loading…" };
+  leaveRanking = tab === "all" ? undefined : followRanking(client, tab, showRanking);
+  applyFilter();
 }
 
 /** Shows why a request for symbols has failed, or removes the last reason. Returns whether it has succeeded. */
@@ -418,6 +357,7 @@ function applyFilter(): void {
   page.truncated.hidden = !hasMore || starred.only || ranking !== null;
   page.truncated.textContent =
     query === "" ? `The first ${SYMBOLS_MAX} symbols are shown. The search finds all others.` : "More symbols match. Type more of the name.";
+  page.rankedLate.hidden = !ranking?.isDelayed;
   page.watched.setAttribute("aria-pressed", String(starred.only));
   showStatus();
 }
@@ -454,7 +394,7 @@ function onKey(event: KeyboardEvent): void {
 for (const header of document.querySelectorAll<HTMLElement>("[data-column]")) header.addEventListener("click", () => void sortBy(header));
 page.diagnostics.addEventListener("click", () => void toggleDiagnostics());
 page.rate.addEventListener("change", changeRate);
-page.drop.addEventListener("click", () => session.drop());
+findElement("drop").addEventListener("click", () => session.drop());
 findElement("reconnect").addEventListener("click", () => client.reconnect());
 page.watched.addEventListener("click", () => {
   starred.only = !starred.only;
@@ -470,8 +410,9 @@ document.addEventListener("keydown", onKey);
 for (const change of ["online", "offline"]) addEventListener(change, () => session.report());
 
 setInterval(() => {
-  showColumns();
+  showColumns(tickers);
   grid.paintAges(performance.now());
+  void readTrends();
   session.report();
 }, 1000);
 

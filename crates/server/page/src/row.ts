@@ -2,11 +2,12 @@
 
 import { delayLabel } from "@tickwire/client";
 import type { ZoneOf } from "./clock";
-import { compare, isDecimal, shownScale, subtract, withScale } from "./decimal";
-import { changeOf, lastMid, lastTrade } from "./figures";
-import { formatAge, formatPercent, formatPrice, formatVolume, withSign } from "./format";
-import { middle, shownState, type Ticker } from "./quotes";
-import { History, Sparkline } from "./sparkline";
+import { compare, shownScale, subtract, withScale } from "./decimal";
+import { write } from "./elements";
+import { changeOf, figuresOf, lastTrade, pricesOf, type Figures } from "./figures";
+import { formatAge } from "./format";
+import { shownState, type Ticker } from "./quotes";
+import { Sparkline, type History } from "./sparkline";
 import { describeOpening } from "./status";
 
 type Side = "bid" | "ask" | "last";
@@ -14,13 +15,8 @@ type Side = "bid" | "ask" | "last";
 /** How long a changed price is highlighted. */
 const HIGHLIGHT_MS = 280;
 
-/** The shortest time between two drawings of the line, which moves less than a pixel per frame. */
-const DRAW_MS = 200;
-
-/** Prices with more characters get a smaller font on narrow screens. */
-const LONG_PRICE = 10;
-
-const MID_DIGITS = 10;
+/** Prices and symbols with more characters get a smaller font on narrow screens. */
+const LONG_TEXT = 9;
 
 const UNKNOWN = "–";
 
@@ -34,10 +30,6 @@ function cell(name: string, role = "gridcell"): HTMLElement {
   return element;
 }
 
-function write(element: HTMLElement, text: string): void {
-  if (element.textContent !== text) element.textContent = text;
-}
-
 /** Writes the tooltip, or the small text beside a value. */
 function annotate(element: HTMLElement, attribute: "title" | "data-note", text = ""): void {
   if (text === "") element.removeAttribute(attribute);
@@ -47,6 +39,8 @@ function annotate(element: HTMLElement, attribute: "title" | "data-note", text =
 export class Row {
   readonly element = document.createElement("div");
   readonly symbol: string;
+  /** The prices of the day, once they have been read. */
+  history: History | undefined;
   readonly #star = document.createElement("button");
   readonly #mark = document.createElement("span");
   readonly #delay = document.createElement("span");
@@ -62,7 +56,6 @@ export class Row {
     time: cell("time"),
   };
   readonly #sparkline = new Sparkline();
-  readonly #history = new History();
   #shown: Partial<Record<Side, string>> = {};
   /** When the highlight of a changed price ends. */
   readonly #highlightedUntilMs = new Map<Side, number>();
@@ -72,8 +65,6 @@ export class Row {
    */
   #priceScale = 0;
   #refusal: string | null = null;
-  #drawnAtMs = Number.NEGATIVE_INFINITY;
-  #lineOutdated = false;
 
   constructor(symbol: string, zoneOf: ZoneOf) {
     this.#zoneOf = zoneOf;
@@ -92,7 +83,7 @@ export class Row {
     this.#star.setAttribute("aria-label", `Watch ${symbol}`);
     const name = document.createElement("button");
     name.type = "button";
-    name.className = "name";
+    name.className = symbol.length > LONG_TEXT ? "name long" : "name";
     name.tabIndex = -1;
     name.textContent = symbol;
     name.title = "Show the candles";
@@ -107,17 +98,9 @@ export class Row {
     head.append(this.#star, name, simulated, this.#delay, this.#mark, this.#fullName);
 
     const trend = cell("trend");
-    trend.setAttribute("aria-label", "recent prices");
+    trend.setAttribute("aria-label", "prices of the day");
     trend.append(this.#sparkline.element);
     element.append(head, cells.last, cells.bid, cells.ask, cells.spread, cells.change, cells.volume, trend, cells.time);
-  }
-
-  /** Adds a price to the line. This also works in a hidden tab, where no frames are painted. */
-  remember(ticker: Ticker, nowMs: number): void {
-    const mid = middle(ticker.quote);
-    if (mid === null) return;
-    this.#history.add(mid, nowMs);
-    this.#lineOutdated = true;
   }
 
   /** Sets the reason why the server refused the symbol, or `null`. */
@@ -137,17 +120,22 @@ export class Row {
     else this.element.removeAttribute("aria-current");
   }
 
-  paint(ticker: Ticker, nowMs: number): void {
+  /** Returns the painted figures. */
+  paint(ticker: Ticker, nowMs: number): Figures {
     const { position, stats, instrument } = ticker;
-    const state = shownState(ticker);
-    const volume = stats.day?.volume;
+    const { tickSize } = instrument;
+    const scales = tickSize ? [shownScale(tickSize)] : [this.#priceScale, ...pricesOf(ticker).map(shownScale)];
+    this.#priceScale = Math.max(...scales);
+    const figures = figuresOf(ticker, this.#priceScale);
+    const { state } = figures;
+
     write(this.#fullName, instrument.name ?? "");
     annotate(this.#fullName, "title", instrument.name);
-    this.#paintPrices(ticker, nowMs);
-    this.#paintChange(ticker);
-    write(this.#cells.volume, volume === undefined ? "" : formatVolume(Number(volume)));
-    annotate(this.#cells.volume, "title", volume);
-    if (nowMs - this.#drawnAtMs >= DRAW_MS) this.#draw(nowMs);
+    this.#paintPrices(ticker, figures, nowMs);
+    this.#paintChange(ticker, figures, nowMs);
+    write(this.#cells.volume, figures.volume ?? "");
+    annotate(this.#cells.volume, "title", stats.day?.volume);
+
     this.element.dataset.state = state;
     this.element.dataset.simulated = String(ticker.simulated);
     this.element.dataset.followed = String(position !== null);
@@ -156,18 +144,15 @@ export class Row {
     write(this.#mark, this.#refusal ?? halt ?? (state === "ok" ? "" : state));
     annotate(this.#mark, "title", state === "stale" ? "No prices arrive" : state === "closed" ? describeOpening(stats, this.#zoneOf) : halt);
     this.paintAge(ticker, nowMs);
+    return figures;
   }
 
-  /** Shows the painted price, change and labels in another place too. */
-  copyFigures(target: HTMLElement): void {
-    const labels = this.element.dataset.state === "halted" ? [this.#delay, this.#mark] : [this.#delay];
-    const parts = [this.#cells.last, this.#cells.change, ...labels.filter((label) => label.textContent !== "")];
-    target.replaceChildren(...parts.map((part) => part.cloneNode(true)));
-    target.dataset.state = this.element.dataset.state;
-    for (const copy of target.children) copy.removeAttribute("role");
+  /** The labels that belong beside the price wherever it is shown. The chart has its own warning for stale prices. */
+  get labels(): HTMLElement[] {
+    return this.element.dataset.state === "stale" ? [this.#delay] : [this.#delay, this.#mark];
   }
 
-  /** Repaints the values that change without an update: the age, and the line if it was not drawn in the last frame. */
+  /** Repaints the age, which changes without an update. */
   paintAge(ticker: Ticker, nowMs: number): void {
     const { acceptedAtMs, quote, stats, delay = 0 } = ticker;
     const zone = this.#zoneOf(stats);
@@ -177,7 +162,6 @@ export class Row {
     write(this.#cells.time, time === undefined ? (stats.day?.date ?? UNKNOWN) : zone.clock(time));
     annotate(this.#cells.time, "data-note", date === zone.date(Date.now() / 1000) ? age : date);
     annotate(this.#cells.time, "title", time === undefined ? "" : zone.describe(time));
-    if (this.#lineOutdated && nowMs - this.#drawnAtMs >= DRAW_MS) this.#draw(nowMs);
   }
 
   /** Ends the highlights whose time is over. Returns whether others remain. */
@@ -190,44 +174,20 @@ export class Row {
     return this.#highlightedUntilMs.size > 0;
   }
 
-  #draw(nowMs: number): void {
-    this.#sparkline.draw(this.#history);
-    this.#drawnAtMs = nowMs;
-    this.#lineOutdated = false;
-  }
-
-  #paintPrices(ticker: Ticker, nowMs: number): void {
-    const { bid, ask } = ticker.quote ?? {};
-    const { tickSize, currency } = ticker.instrument;
-    const traded = lastTrade(ticker);
-    const prices = [bid, ask, traded ?? bid ?? ticker.stats.day?.last].filter((price) => price !== undefined);
-    this.#priceScale = tickSize === undefined ? Math.max(this.#priceScale, ...prices.map(shownScale)) : shownScale(tickSize);
-    const last = traded ?? this.#roundMid(lastMid(ticker), prices);
-    this.#paintPrice("bid", bid, nowMs);
-    this.#paintPrice("ask", ask, nowMs);
-    this.#paintPrice("last", last, nowMs);
-    this.#paintSpread(bid, ask);
-    annotate(this.#cells.last, "data-note", currency);
-    annotate(this.#cells.last, "title", last === traded ? "" : "Mid price");
-    this.element.dataset.quoted = String((bid ?? ask) !== undefined);
-  }
-
-  /** A mid price with the digits of the prices that it is made of. */
-  #roundMid(mid: number | null, prices: readonly string[]): string | undefined {
-    if (mid === null) return undefined;
-    const places = Math.max(this.#priceScale, ...prices.map(shownScale));
-    // Prices with floating-point noise have no known digits.
-    const rounded = places === 0 ? String(Number(mid.toPrecision(MID_DIGITS))) : formatPrice(mid, places);
-    return isDecimal(rounded) ? rounded : undefined;
+  #paintPrices(ticker: Ticker, figures: Figures, nowMs: number): void {
+    for (const side of ["bid", "ask", "last"] as const) this.#paintPrice(side, figures[side], nowMs);
+    this.#paintSpread(figures.bid, figures.ask);
+    annotate(this.#cells.last, "data-note", ticker.instrument.currency);
+    annotate(this.#cells.last, "title", figures.last && lastTrade(ticker) === undefined ? "Mid price" : "");
   }
 
   #paintPrice(side: Side, price: string | undefined, nowMs: number): void {
     const before = this.#shown[side];
     const element = this.#cells[side];
-    const text = price === undefined ? UNKNOWN : withScale(price, this.#priceScale);
+    const text = price ?? UNKNOWN;
     write(element, text);
     if (price === before && price !== undefined) return;
-    element.classList.toggle("long", text.length > LONG_PRICE);
+    element.classList.toggle("long", text.length > LONG_TEXT);
     if (price === undefined) {
       delete this.#shown[side];
       delete element.dataset.direction;
@@ -260,22 +220,17 @@ export class Row {
     spread.title = difference.startsWith("-") ? "Crossed: the bid is above the ask" : "";
   }
 
-  /** A close that was adjusted for a split can have many more digits than the prices. */
-  #roundAmount(amount: string): string {
-    return Number(amount).toFixed(Math.max(this.#priceScale, Math.min(shownScale(amount), 2), shownScale(this.#shown.last ?? "0")));
-  }
-
-  #paintChange(ticker: Ticker): void {
+  #paintChange(ticker: Ticker, { percent, amount, direction, explanation }: Figures, nowMs: number): void {
     const { change } = this.#cells;
-    const { percent, amount, explanation } = changeOf(ticker);
-    // Exchanges show the amount and two places. Currencies move too little for that.
-    const isListed = amount !== undefined && (ticker.stats.hours ?? ticker.instrument.name) !== undefined;
-    const places = isListed ? 2 : 3;
+    write(change, percent ?? UNKNOWN);
     annotate(change, "title", explanation);
-    annotate(change, "data-note", isListed ? withSign(this.#roundAmount(amount)) : "");
-    write(change, percent === null ? UNKNOWN : formatPercent(percent, places));
-    const shown = percent === null ? 0 : Number(percent.toFixed(places));
-    const trend = shown > 0 ? "up" : shown < 0 ? "down" : "flat";
-    if (change.dataset.direction !== trend) change.dataset.direction = trend;
+    annotate(change, "data-note", amount);
+    // The change and the line take their colour from the row.
+    if (this.element.dataset.trend !== direction) this.element.dataset.trend = direction;
+
+    const { from, to } = changeOf(ticker);
+    if (this.history === undefined || from === null || to === null) return;
+    this.history.add(to, nowMs);
+    this.#sparkline.draw(this.history.heights(from, to));
   }
 }

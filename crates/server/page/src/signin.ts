@@ -1,6 +1,9 @@
 /** The form for a client token. The token stays in the storage of this tab, and the page loads again to use it. */
 
-const KEY = "tickwire.token";
+import { BASE_PATH } from "./base";
+
+/** Servers below different paths of a host share the storage, but must not get each other's tokens. */
+const KEY = `tickwire.token${BASE_PATH}`;
 
 export interface SignInElements {
   readonly button: HTMLButtonElement;

@@ -55,20 +55,23 @@ describe("a summary of joins", () => {
   });
 });
 
-describe("the price history", () => {
-  it("has a limited length and keeps the newest price of each interval", () => {
-    const history = new History();
-    for (let at = 0; at < 1000; at += 1) history.add(at, at * 1000);
-    expect(history.path()).toHaveLength(64);
-    history.add(2000, 999_001);
-    expect(history.path()).toHaveLength(64);
-    expect(history.path().at(-1)?.y).toBe(3);
+describe("the line of a day", () => {
+  it("begins and ends with the prices of the change, whatever lies between", () => {
+    expect(new History([80, 90], 1000, 0).heights(100, 95)).toEqual([0, 28, 14, 7]);
+  });
+
+  it("keeps one price of each interval, and covers the whole day with a limited number", () => {
+    const history = new History([0], 1000, 0);
+    history.add(5, 999);
+    expect(history.heights(0, 1)).toEqual([28, 28, 0]);
+
+    for (let second = 1; second <= 10_000; second += 1) history.add(second, second * 1000);
+    const heights = history.heights(0, 10_000);
+    expect(heights.length).toBeLessThanOrEqual(130);
+    expect(heights[Math.floor(heights.length / 2)]).toBeCloseTo(14, 0);
   });
 
   it("is in the middle if all prices are equal", () => {
-    const history = new History();
-    history.add(5, 0);
-    history.add(5, 1000);
-    expect(history.path().map(({ y }) => y)).toEqual([14, 14]);
+    expect(new History([5], 1000, 0).heights(5, 5)).toEqual([14, 14, 14]);
   });
 });

@@ -1,6 +1,6 @@
 import type { TickerChange } from "@tickwire/client";
 import { describe, expect, it } from "vitest";
-import { changeOf } from "../src/figures";
+import { changeOf, figuresOf } from "../src/figures";
 import type { Listing } from "../src/protocol";
 import { shownState, tickerFromListing, withChange, withListing, type Ticker } from "../src/quotes";
 
@@ -60,14 +60,14 @@ describe("other values", () => {
   it("computes the change from the first mid price", () => {
     const ticker = joined();
     expect(ticker.firstMid).toBeCloseTo(1.1);
-    expect(changeOf(ticker).percent).toBeCloseTo((2 / 1.1 - 1) * 100);
-    expect(changeOf(tickerFromListing({ ...listing, quote: {} }, 0)).percent).toBeNull();
+    expect(figuresOf(ticker, 1).percent).toBe("+81.82%");
+    expect(figuresOf(tickerFromListing({ ...listing, quote: {} }, 0), 1).percent).toBeUndefined();
   });
 
   it("computes the change from the price 24 hours ago if the server has it", () => {
     const stats = { rolling: { open: "1.0", high: "3", low: "1" } };
     const ticker = withListing(joined(), { ...listing, stats }, 0);
-    expect(changeOf(ticker).percent).toBeCloseTo(100);
+    expect(figuresOf(ticker, 1)).toMatchObject({ percent: "+100.00%", high: "3.0", period: "last 24 h" });
     expect(changeOf(ticker).explanation).toBe("Last 24 hours: open 1.0, high 3, low 1");
     expect(changeOf(joined()).explanation).toBe("Since this page was opened");
   });

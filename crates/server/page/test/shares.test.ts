@@ -3,7 +3,7 @@ import { endOfSplits } from "../src/chart/live";
 import { parseHistory, parseSymbol } from "../src/chart/udf";
 import { tradingDays, vwaps } from "../src/chart/vwap";
 import { exchangeZone } from "../src/clock";
-import { changeOf, lastTrade } from "../src/figures";
+import { figuresOf, lastTrade } from "../src/figures";
 import { arrange } from "../src/lists";
 import { parseListingPage, parseRanking } from "../src/protocol";
 import { shownState, tickerFromListing, type Ticker } from "../src/quotes";
@@ -46,8 +46,19 @@ it("takes the bars of a channel as they are only after the last split", () => {
 });
 
 it("counts the change from the previous close, or from the open of the first day", () => {
-  expect(changeOf(ticker({ stats: { day } }))).toMatchObject({ percent: -18, amount: "-18" });
-  expect(changeOf(ticker({ stats: { day: { ...day, previous_close: undefined } } }))).toMatchObject({ percent: 2.5, amount: "2" });
+  const first = { ...day, previous_close: undefined };
+  expect(figuresOf(ticker({ stats: { day } }), 0)).toMatchObject({ percent: "−18.00%", amount: "−18" });
+  expect(figuresOf(ticker({ stats: { day: first } }), 0)).toMatchObject({ percent: "+2.50%", amount: "+2" });
+});
+
+it("rounds the figures of mid prices and adjusted closes so that they add up", () => {
+  const mids = { ...day, price: "mid", high: "1.100055", last: "1.100015", previous_close: "1.100004" };
+  const currency = figuresOf(ticker({ bid: "1.10001", ask: "1.10002", stats: { day: mids } }), 5);
+  expect(currency).toMatchObject({ last: "1.10002", previous: "1.10000", amount: "+0.00002", high: "1.10006" });
+  expect(currency).toMatchObject({ percent: "0.00%", direction: "up", volume: undefined });
+
+  const share = figuresOf(ticker({ stats: { day: { ...day, previous_close: "92.224285714" } } }), 2);
+  expect(share).toMatchObject({ last: "82.00", previous: "92.22", amount: "−10.22", direction: "down" });
 });
 
 it("shows the close of a closed market, and the newest trade of an open one", () => {

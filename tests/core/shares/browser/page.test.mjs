@@ -177,8 +177,9 @@ test("the page shows shares", async (t) => {
     const quote = (number, bid = "1.1") => ({ symbol: `S${String(number).padStart(4, "0")}`, bid, ask: "2.5" });
     await nodes[1].publish(...Array.from({ length: 10_000 }, (_, number) => quote(number)));
     await page.goto(nodes[2].url("/"));
+    await byId("chart-close").click();
     await until("the join of the first row", () => topics.has("row:S0000"), nodes);
-    assert.ok(topics.size <= 20, `${topics.size} topics`);
+    await until("the leaves of the chart", () => topics.size <= 20, nodes);
     await byId("row-S0400").scrollIntoViewIfNeeded();
     await until("the joins of other rows", () => topics.has("row:S0400") && !topics.has("row:S0000"), nodes);
     await until("the leaves of all hidden rows", () => topics.size <= 25, nodes);

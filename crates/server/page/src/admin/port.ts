@@ -75,13 +75,14 @@ export class AdminPort {
     const params = new URLSearchParams({ limit: String(limit), reverse: String(reverse), filter });
     if (sort !== null) params.set("sort", sort);
     if (node !== "") params.set("node", node);
-    const body = (await (await this.fetch(`/observe/${view}?${params}`, { signal: withTimeout(signal) })).json()) as Answer & { sort_columns: string[] };
+    const response = await this.fetch(`observe/${view}?${params}`, { signal: withTimeout(signal) });
+    const body = (await response.json()) as Answer & { sort_columns: string[] };
     return { ...body, sortColumns: body.sort_columns };
   }
 
   /** The names of all nodes. This needs no key. */
   async nodes(signal: AbortSignal): Promise<Row[]> {
-    const body = (await (await this.fetch("/cluster", { signal: withTimeout(signal) })).json()) as { members: Row[] };
+    const body = (await (await this.fetch("cluster", { signal: withTimeout(signal) })).json()) as { members: Row[] };
     // A node that does not answer has no load. Its last reported state may be wrong.
     return body.members.map((member) => (member.uptime_s === null ? { ...member, state: "unreachable" } : member));
   }
@@ -89,7 +90,7 @@ export class AdminPort {
   /** Calls `passed` for each message of the topics, until the node ends the list. */
   async messages(topics: readonly string[], signal: AbortSignal, passed: (message: Passed) => void): Promise<void> {
     const params = new URLSearchParams(topics.map((topic) => ["topic", topic]));
-    const response = await this.fetch(`/observe/messages?${params}`, { signal });
+    const response = await this.fetch(`observe/messages?${params}`, { signal });
     const reader = response.body!.pipeThrough(new TextDecoderStream()).getReader();
     let rest = "";
     for (let read = await reader.read(); !read.done; read = await reader.read()) {
@@ -103,9 +104,10 @@ export class AdminPort {
   }
 
   async disconnect(node: string, socket: string): Promise<void> {
-    await this.fetch(`/observe/sockets/${encodeURIComponent(node)}/${encodeURIComponent(socket)}`, { method: "DELETE" });
+    await this.fetch(`observe/sockets/${encodeURIComponent(node)}/${encodeURIComponent(socket)}`, { method: "DELETE" });
   }
 
+  /** `path` is relative to the page, which a proxy can serve below a path. */
   private async fetch(path: string, init: RequestInit): Promise<Response> {
     const headers: HeadersInit = this.key === null ? {} : { authorization: `Bearer ${this.key}` };
     const response = await fetch(path, { ...init, headers });

@@ -1,6 +1,7 @@
 /** The order book beside the chart, with asks above bids. It is hidden until its symbol has levels. */
 
 import type { Tickwire } from "@tickwire/client";
+import { write } from "../elements";
 import { isOverLimit } from "../session";
 import { describeSpread, growScales, NO_SCALES, parseView, stepsFor, withTotals, type Cells, type View } from "./view";
 
@@ -10,14 +11,9 @@ const DEPTH = 20;
 /** People cannot read a faster ladder. */
 const MAX_RATE = "250ms";
 
-/** The height of a level, and that of the titles and the spread together, as in `styles.css`. */
+/** The height of a level, and that of the titles and the spread together, as in `styles/chart.css`. */
 const LEVEL_PX = 20;
 const OTHER_ROWS_PX = 48;
-
-/** Writes only a changed text, because screen readers announce every write. */
-function write(element: Element, text: string): void {
-  if (element.textContent !== text) element.textContent = text;
-}
 
 /** Shows the levels of a side. Empty rows keep the spread in its place. */
 function drawSide(body: HTMLTableSectionElement, levels: readonly (Cells | undefined)[], largest: number): void {

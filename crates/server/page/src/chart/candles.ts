@@ -64,6 +64,8 @@ export class Candles {
       // The page shows the notice of the library below the chart. The library's own logo needs a style that the page forbids.
       layout: { attributionLogo: false, fontFamily: getComputedStyle(document.body).fontFamily },
       crosshair: { mode: CrosshairMode.Magnet },
+      // On a phone, this gesture scrolls to the order book.
+      handleScroll: { vertTouchDrag: false },
       timeScale: { rightOffset: RIGHT_PLACES, barSpacing: CANDLE_WIDTH, minBarSpacing: WIDTH_MIN },
     });
     this.series = this.chart.addSeries(CandlestickSeries, { lastValueVisible: false, priceLineVisible: false });
