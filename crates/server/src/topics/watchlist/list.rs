@@ -35,6 +35,8 @@ use crate::{
 const STATUS_DELAY_MAX: Duration = Duration::from_secs(1);
 /// Further rows follow at once in another event. This is enough for a new bid, ask and time in every row.
 const EVENT_BYTES_MAX: usize = 256 << 10;
+/// A gRPC client sees only whole messages, and must not take a slow link for a silent one.
+const MESSAGE_BYTES_MAX: usize = 16 << 10;
 /// After checking the permissions of so many rows, a list lets other tasks run.
 const CHECKS_MAX: usize = 500;
 
@@ -199,8 +201,8 @@ impl Watchlist {
                 self.run_tick(now);
             }
             let event = match self.options.format {
-                Format::Json => self.write_ready::<RowsEvent>(now),
-                Format::Protobuf => self.write_ready::<RowsMessage>(now),
+                Format::Json => self.write_ready::<RowsEvent>(EVENT_BYTES_MAX, now),
+                Format::Protobuf => self.write_ready::<RowsMessage>(MESSAGE_BYTES_MAX, now),
             };
             if let Some(event) = event {
                 return Poll::Ready(event);
@@ -279,11 +281,11 @@ impl Watchlist {
         timer.as_mut().poll(context)
     }
 
-    fn write_ready<W: RowsWriter>(&mut self, now: Instant) -> Option<Bytes> {
+    fn write_ready<W: RowsWriter>(&mut self, bytes_max: usize, now: Instant) -> Option<Bytes> {
         if self.ready.is_empty() && self.removed.is_empty() {
             return None;
         }
-        let bytes_max = EVENT_BYTES_MAX.min(self.settings.config.limits.outbox_bytes / 4);
+        let bytes_max = bytes_max.min(self.settings.config.limits.outbox_bytes / 4);
         let mut event = W::for_rows(self.ready.len());
         self.removed.drain(..).for_each(|number| event.remove(number));
         // In such a short loop, the processor waits for the memory of many rows at once.
