@@ -98,7 +98,7 @@ seed = 7
       for (const [view, right] of links) if (right <= 360) views.add(view);
       assert.equal(await phone.locator("html").evaluate((html) => html.scrollWidth), 360);
     }
-    assert.equal(views.size, 16);
+    assert.equal(views.size, 17);
   });
 
   test("each list opens by its key", async () => {
@@ -151,6 +151,26 @@ seed = 7
     reader.send(JSON.stringify(["1", "1", "$watchlist:main", "phx_join", { symbols: ["EURUSD", "GBPUSD"], fields: ["bid", "ts"] }]));
     await page.keyboard.press("o");
     await reads(page, "tile-clients", /[1-9]\d* updates\/s\s+1 socket\s+2 watchlist rows/);
+  });
+
+  test("a watchlist that is not read is a problem, which leads to its client", async (t) => {
+    const reader = new WebSocket(`${server.socket()}/websocket?vsn=2.0.0&token=${tokenOf("carol")}`);
+    t.after(() => reader.terminate());
+    await new Promise((open) => reader.once("open", open));
+    // It stops after the first ping, and the long names fill its window.
+    reader.once("ping", () => setImmediate(() => {
+      reader.pause();
+      for (let step = 0; step < 5; step++) {
+        const symbols = Array.from({ length: 100 }, (_, index) => `${step} ${index}`.padEnd(100, "x"));
+        setTimeout(() => reader.send(JSON.stringify(["1", "2", "$watchlist:1", "add", { symbols }])), 300 * step);
+      }
+    }));
+    reader.send(JSON.stringify(["1", "1", "$watchlist:1", "phx_join", { fields: ["bid"] }]));
+
+    await page.keyboard.press("o");
+    await page.getByText(/1 client reads too slowly, up to \d+ s behind/).click();
+    await shows("carol");
+    await shows("watchlist");
   });
 
   test("the page causes no errors", () => assert.deepEqual(problems, []));

@@ -1,7 +1,9 @@
 // Clients that cannot keep up: what they count as live, and what operators see.
 import assert from "node:assert/strict";
+import { spawn } from "node:child_process";
 import http2 from "node:http2";
 import { connect } from "node:net";
+import { text } from "node:stream/consumers";
 import { test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import { EventSource } from "eventsource";
@@ -93,6 +95,40 @@ test("at 48 kbit/s, every row keeps updating and no old row is live", async (t) 
     list.link.bytesPerSecond = Infinity;
     await same(`a recovery over ${list.name}`, () => liveRows(list), SYMBOLS.length);
   }));
+});
+
+// nginx uses HTTP/1.0 by default, whose responses stay in the HTTP server.
+for (const version of ["1.0", "1.1"]) {
+  test(`an event stream over HTTP/${version} has a small backlog, after which it says that it is stale`, async (t) => {
+    const node = await startBusyNode(t, 20);
+    const path = `/v1/watchlist?symbols=${SYMBOLS}&fields=${FIELDS}&max_rate=0s`;
+    const reader = spawn("python3", [new URL("backlog.py", import.meta.url).pathname, node.http, path, version]);
+    t.after(() => reader.kill());
+
+    await same("a late client", () => metric(node, "tickwire_clients_late", { transport: "sse" }), 1);
+    reader.stdin.end();
+    const bytes = Number(await text(reader.stdout));
+    t.diagnostic(`${bytes} bytes`);
+    assert.ok(bytes > 0 && bytes < 48_000, `${bytes} bytes`);
+  });
+}
+
+test("a list that has been late keeps its interval, and recovers", async (t) => {
+  const node = await startBusyNode(t, 100);
+  const link = await narrowLink(t, node.grpc);
+  const list = await watchCall(t, { grpc: link.port }, { add: ["S0"], fields: FIELDS, max_rate_ms: 60_000 });
+  const late = () => metric(node, "tickwire_clients_late", { transport: "grpc" });
+  const changes = () => list.changes.filter((row) => !row.symbol).length;
+  await same("the change that begins the interval", changes, 1);
+
+  link.bytesPerSecond = 0;
+  list.call.write({ add: names(3000, "an invalid name ") });
+  await same("a late client", late, 1);
+  link.bytesPerSecond = Infinity;
+  await same("no late client", late, 0);
+  list.call.write({ add: ["S1"] });
+  await until("a later row", () => list.rows().S1);
+  assert.equal(changes(), 1);
 });
 
 test("the clock of an idle subscription keeps up with the time", async (t) => {

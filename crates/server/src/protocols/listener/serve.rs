@@ -666,8 +666,9 @@ fn http2_builder(tasks: &Tasks) -> http2::Builder<Tasks> {
     /// Streams that the server resets because of a late frame. This happens whenever a call is refused before its message has arrived. hyper
     /// counts them over the whole life of a connection, and a proxy keeps one connection with the calls of many clients for days.
     const LATE_FRAMES_MAX: usize = 1_000_000;
-    /// Buffered bytes of one response. With the number of streams this bounds the memory of a connection.
-    const SEND_BUFFER: usize = 64 * 1024;
+    /// Buffered bytes of one response. With the number of streams this bounds the memory of a connection. Newer prices
+    /// cannot replace these bytes.
+    const SEND_BUFFER: usize = 16 * 1024;
     /// HTTP/2 counts 32 bytes more for each header, and HTTP/1.1 allows 100 headers.
     const HEADER_LIST_BYTES: u32 = HEAD_BYTES + 100 * 32;
     let mut builder = http2::Builder::new(tasks.clone());

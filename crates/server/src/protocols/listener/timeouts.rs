@@ -86,6 +86,8 @@ struct State {
     blocked_since: Option<Instant>,
     /// The responses that are held back until the connection has sent its buffers. `None` if it has.
     held: Option<Vec<Waker>>,
+    /// How often the connection has sent its buffers.
+    flushes: u64,
     /// Another client needs the place of this connection.
     must_close: bool,
 }
@@ -100,6 +102,7 @@ impl ConnectionTimeouts {
             idle_since: now,
             blocked_since: None,
             held: None,
+            flushes: 0,
             must_close: false,
         };
         Self(Arc::new(Shared { state: Mutex::new(state), close_asked: Notify::new() }))
@@ -188,6 +191,7 @@ impl ConnectionTimeouts {
     fn has_flushed(&self) {
         let mut state = self.0.state.lock();
         state.blocked_since = None;
+        state.flushes += 1;
         let held = state.held.take();
         drop(state);
 
@@ -196,8 +200,17 @@ impl ConnectionTimeouts {
 
     /// Waits until the connection is not blocked. Otherwise the buffers of HTTP and TLS would take another 200 KiB of
     /// a stream, which newer prices could no longer replace.
-    fn poll_unblocked(&self, cx: &Context<'_>) -> Poll<()> {
-        let Some(held) = &mut self.0.state.lock().held else { return Poll::Ready(()) };
+    ///
+    /// `held_at` notes the flushes at the beginning of the wait. Each flush gives a response one turn, even if a
+    /// download on the same connection has blocked it again.
+    fn poll_unblocked(&self, held_at: &mut Option<u64>, cx: &Context<'_>) -> Poll<()> {
+        let State { held, flushes, .. } = &mut *self.0.state.lock();
+        let Some(held) = held.as_mut().filter(|_| held_at.is_none_or(|at| at == *flushes)) else {
+            *held_at = None;
+            return Poll::Ready(());
+        };
+
+        *held_at = Some(*flushes);
         if !held.iter().any(|known| known.will_wake(cx.waker())) {
             held.push(cx.waker().clone());
         }
@@ -302,13 +315,14 @@ impl<T: AsyncWrite + Unpin> AsyncWrite for TimedStream<T> {
 pub(super) struct TimedBody<G> {
     body: Body,
     request: OpenRequest,
+    held_at: Option<u64>,
     _held: G,
 }
 
 impl<G: Send + Unpin + 'static> TimedBody<G> {
     /// Wraps the body of the response to a request. `held` is dropped with the body.
     pub(super) fn wrap(body: Body, request: OpenRequest, held: G) -> Body {
-        Body::new(Self { body, request, _held: held }.boxed_unsync())
+        Body::new(Self { body, request, held_at: None, _held: held }.boxed_unsync())
     }
 }
 
@@ -317,7 +331,8 @@ impl<G: Unpin> HttpBody for TimedBody<G> {
     type Error = axum::Error;
 
     fn poll_frame(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, axum::Error>>> {
-        if self.request.timeouts.poll_unblocked(cx).is_pending() {
+        let Self { request, held_at, .. } = &mut *self;
+        if request.timeouts.poll_unblocked(held_at, cx).is_pending() {
             // The connection itself has a timeout while it is blocked.
             self.request.set_waiting(None);
             return Poll::Pending;
@@ -367,10 +382,14 @@ mod tests {
 
         let mut body = TimedBody::wrap(Body::from("price"), timeouts.begin_request(true), ());
         assert!(poll_immediate(body.frame()).await.is_none());
-        let polled = tokio::spawn(async move { body.frame().await.is_some() });
         let mut text = [0; 3];
         tokio::try_join!(server.flush(), client.read_exact(&mut text)).unwrap();
-        assert!(polled.await.unwrap());
+
+        // A download blocks the connection again before the response gets its turn.
+        server.write_all(b"de").await.unwrap();
+        assert!(poll_immediate(server.flush()).await.is_none());
+        assert!(poll_immediate(body.frame()).await.is_some());
+        assert!(poll_immediate(body.frame()).await.is_none());
     }
 
     #[test]

@@ -184,8 +184,11 @@ impl Watchlist {
         !self.ready.is_empty()
     }
 
-    /// Sends all changes without waiting for a tick. Poll the list afterwards.
-    pub(super) fn catch_up(&mut self) {
+    /// Sends all changes at once, if the client has held them up for a whole interval. Poll the list afterwards.
+    pub(super) fn catch_up(&mut self, held_up: Duration) {
+        if held_up < self.options.interval {
+            return;
+        }
         self.take_inbox(Waker::noop());
         self.ready.extend(self.changed.drain(..));
     }

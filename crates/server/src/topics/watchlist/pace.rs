@@ -69,8 +69,9 @@ impl Pace {
         }
 
         if !list.has_ready_rows() {
-            if self.progress.backlog().begin_round(now) >= LATE_AFTER {
-                list.catch_up();
+            let lag = self.progress.backlog().begin_round(now);
+            if lag >= LATE_AFTER {
+                list.catch_up(lag);
             } else if std::mem::take(&mut self.is_stale) {
                 return Poll::Ready(ListEvent::Status(State::Ok));
             }

@@ -1,7 +1,7 @@
 //! Writes the rows of a `WatchResponse`. Pure. The values are texts already, so generated types would only copy them.
 
 use bytes::Bytes;
-use prost::encoding::{WireType, encode_key, encode_varint};
+use prost::encoding::{WireType, encode_varint};
 
 use super::{
     Options,
@@ -11,22 +11,22 @@ use super::{
 };
 
 /// The field numbers of `WatchResponse`.
-const REMOVED: u32 = 1;
-const ROWS: u32 = 2;
+const REMOVED: usize = 1;
+const ROWS: usize = 2;
 
 /// The field numbers of `WatchRow`. Those of a quote and of a day have the order of their names.
-const NUMBER: u32 = 1;
-const SYMBOL: u32 = 2;
-const STATUS: u32 = 3;
-const FIRST_OF_QUOTE: u32 = 4;
-const FIRST_OF_DAY: u32 = 16;
-const HALT: u32 = 28;
-const DELAY: u32 = 29;
-const DECLARED: u32 = 30;
+const NUMBER: usize = 1;
+const SYMBOL: usize = 2;
+const STATUS: usize = 3;
+const FIRST_OF_QUOTE: usize = 4;
+const FIRST_OF_DAY: usize = 16;
+const HALT: usize = 28;
+const DELAY: usize = 29;
+const DECLARED: usize = 30;
 
 /// The field numbers of an entry of a map.
-const KEY: u32 = 1;
-const VALUE: u32 = 2;
+const KEY: usize = 1;
+const VALUE: usize = 2;
 
 #[derive(Debug, Default)]
 pub(super) struct RowsMessage {
@@ -82,8 +82,8 @@ fn write_changes(out: &mut Vec<u8>, options: &Options, sent: &Values, newest: &V
 fn write_cell(out: &mut Vec<u8>, options: &Options, field: Field, cell: Cell<'_>) {
     let number = match field {
         _ if matches!(cell, Cell::Null) => return,
-        Field::Quote(index) => FIRST_OF_QUOTE + index as u32,
-        Field::Day(index) => FIRST_OF_DAY + index as u32,
+        Field::Quote(index) => FIRST_OF_QUOTE + index,
+        Field::Day(index) => FIRST_OF_DAY + index,
         Field::Status => STATUS,
         Field::Halt => HALT,
         Field::Delay => DELAY,
@@ -97,7 +97,7 @@ fn write_cell(out: &mut Vec<u8>, options: &Options, field: Field, cell: Cell<'_>
     write_value(out, number, cell);
 }
 
-fn write_value(out: &mut Vec<u8>, number: u32, cell: Cell<'_>) {
+fn write_value(out: &mut Vec<u8>, number: usize, cell: Cell<'_>) {
     match cell {
         Cell::Null => {}
         Cell::Json([b'"', text @ .., b'"']) => write_bytes(out, number, text),
@@ -107,15 +107,19 @@ fn write_value(out: &mut Vec<u8>, number: u32, cell: Cell<'_>) {
     }
 }
 
-fn write_number(out: &mut Vec<u8>, number: u32, value: u64) {
-    encode_key(number, WireType::Varint, out);
+fn write_number(out: &mut Vec<u8>, number: usize, value: u64) {
+    write_key(out, number, WireType::Varint);
     encode_varint(value, out);
 }
 
-fn write_bytes(out: &mut Vec<u8>, number: u32, bytes: &[u8]) {
-    encode_key(number, WireType::LengthDelimited, out);
+fn write_bytes(out: &mut Vec<u8>, number: usize, bytes: &[u8]) {
+    write_key(out, number, WireType::LengthDelimited);
     encode_varint(bytes.len() as u64, out);
     out.extend_from_slice(bytes);
+}
+
+fn write_key(out: &mut Vec<u8>, number: usize, kind: WireType) {
+    encode_varint((number as u64) << 3 | kind as u64, out);
 }
 
 #[cfg(test)]
