@@ -80,7 +80,7 @@ fn parse_zone(text: &str) -> Result<BarColumns, &'static str> {
 
 pub(crate) async fn run(args: Args) -> Outcome {
     let range = Range::of(&args, Timestamp::now())?;
-    let reader = PageReader::new(&args.node.resolve_for_reading()?)?;
+    let reader = PageReader::new(&args.node.resolve_for_reading()?).await?;
     let mut downloader = Downloader::new(reader, &args, range);
     let mut is_complete = true;
 

@@ -21,7 +21,7 @@ use tickwire_bench::{
 use tickwire_client::Options;
 
 use crate::{
-    connection::{BothPorts, HEADING, Port, Scope},
+    connection::{BothPorts, ConnectionArgs, HEADING, Port, Remote, Scope},
     failure::{Failure, Outcome},
     output,
     remote::{self, Url},
@@ -271,28 +271,57 @@ struct ServerArgs {
 
 /// All ports of the node under load.
 #[derive(Debug, clap::Args)]
+#[command(mut_args(hide_tls))]
 struct Ports {
     #[command(flatten)]
     http: BothPorts,
     /// The address of the node's gRPC port. By default, that of --config or 127.0.0.1:4001
-    #[arg(long, env = "TICKWIRE_GRPC_URL", value_parser = Url::parse, help_heading = HEADING, display_order = 0)]
+    #[arg(long, env = "TICKWIRE_GRPC_URL", value_parser = Url::parse_grpc, help_heading = HEADING, display_order = 0)]
     grpc: Option<Url>,
 }
 
 impl Ports {
     /// The node, followed by a target for each other socket. All of them publish at the node.
-    fn targets(&self, others: Vec<Options>, via: Via) -> Result<Vec<Target>, Failure> {
-        let node = self.http.public.resolve(Scope::Publish)?;
+    async fn targets(&self, others: Vec<Options>, via: Via, traffic: &Traffic) -> Result<Vec<Target>, Failure> {
+        refuse_tls(self.http.connection())?;
+        let node = self.http.resolve(Scope::Publish, self.grpc.is_some() || !traffic.spread.is_empty())?;
+        if via != Via::Grpc {
+            refuse_path(&node).await?;
+        }
+
         let grpc = node.at(node.address(Port::Grpc, self.grpc.as_ref())?, Scope::Publish);
         let admin = node.address(Port::Admin, self.http.given_admin())?;
-        let socket = remote::parse_socket_url(node.url.as_str()).map_err(Failure::usage)?;
+        // The admin port is optional, and gets no key.
+        let admin = admin.base(&node.ca).await.unwrap_or_else(|_| admin.origin());
+        let socket = remote::parse_socket_url(&node.url.socket(&node.ca).await).map_err(Failure::usage)?;
 
         let target = |socket: Options| {
             Target::tickwire(socket.token(node.token()), grpc.url.grpc_origin()?, grpc.key()?, via).map_err(failure)
         };
-        let first = target(socket).map(|target| target.admin(admin.origin()));
+        let first = target(socket).map(|target| target.admin(admin));
         std::iter::once(first).chain(others.into_iter().map(target)).collect()
     }
+}
+
+fn hide_tls(option: clap::Arg) -> clap::Arg {
+    if ["ca", "tls_cert", "tls_key"].contains(&option.get_id().as_str()) { option.hide(true) } else { option }
+}
+
+/// `TICKWIRE_CA` is no error, because it may be set for other commands.
+fn refuse_tls(connection: &ConnectionArgs) -> Outcome {
+    if connection.has_tls_flag() {
+        return Err(Failure::usage("the bench does not support TLS; leave out --ca, --tls-cert and --tls-key"));
+    }
+    Ok(())
+}
+
+/// The bench posts to the root of a host, where the key could reach another application.
+async fn refuse_path(node: &Remote) -> Outcome {
+    if node.url.base(&node.ca).await? != node.url.origin() {
+        let url = &node.url;
+        return Err(Failure::usage(format!("{url}: the bench cannot post below a path; give the node's own address")));
+    }
+    Ok(())
 }
 
 #[derive(Debug, clap::Args)]
@@ -415,10 +444,10 @@ fn idle(scenario: &'static str, sockets: usize, symbols: usize) -> ScenarioLoad 
 }
 
 impl ServerArgs {
-    fn target(self, via: Via) -> Result<Target, Failure> {
+    async fn target(self, via: Via, traffic: &Traffic) -> Result<Target, Failure> {
         let target = match &self.peer {
-            Some(peer) => Target::peer(peer),
-            None => self.ports.targets(Vec::new(), via)?.remove(0),
+            Some(peer) => refuse_tls(self.ports.http.connection()).map(|()| Target::peer(peer))?,
+            None => self.ports.targets(Vec::new(), via, traffic).await?.remove(0),
         };
         Ok(target.pid(self.pid).other_nodes(self.node))
     }
@@ -428,7 +457,7 @@ pub(crate) async fn run(args: Args) -> Outcome {
     match args.action {
         Action::Measure(scenario) => scenario.run().await,
         Action::Mesh(args) => mesh::run(*args).await,
-        Action::Coap(scenario) => scenario.run(),
+        Action::Coap(scenario) => scenario.run().await,
         Action::Compare(args) => compare::run(&args),
         Action::LimitServer { sockets, per_call } => limit_server(LimitServer { sockets, per_call, cpu: None }),
         Action::Suite(args) => suite::run(args).await,
@@ -477,7 +506,7 @@ impl Scenario {
                 return measure_and_print(&target, &load, &measure).await;
             }
         };
-        let target = common.server.target(via)?.full_batches(full_batches);
+        let target = common.server.target(via, &traffic).await?.full_batches(full_batches);
         let target = traffic.apply(target).map_err(failure)?;
         measure_and_print(&target, &load, &common.measure).await
     }

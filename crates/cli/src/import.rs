@@ -107,7 +107,7 @@ fn parse_times(text: &str) -> Result<BarTimes, &'static str> {
 
 pub(crate) async fn run(args: Args) -> Outcome {
     let began = Instant::now();
-    let node = Node::new(&args.node.resolve(Scope::Admin)?)?;
+    let node = Node::new(&args.node.resolve(Scope::Admin)?).await?;
     let progress = Progress::new();
     let asked = node.clone();
     let reading = tokio::task::spawn_blocking(move || {

@@ -50,7 +50,7 @@ impl From<PageError> for Failure {
 
 pub(crate) struct PageReader {
     client: reqwest::Client,
-    origin: String,
+    base: String,
     bearer: Option<String>,
     /// Until then, a failed connection suggests a wrong address, and is not tried again.
     has_answered: bool,
@@ -63,13 +63,13 @@ struct Attempt {
 }
 
 impl PageReader {
-    pub(crate) fn new(node: &Remote) -> Result<Self, Failure> {
+    pub(crate) async fn new(node: &Remote) -> Result<Self, Failure> {
         let client = http_client(&node.url, &node.ca)?;
-        Ok(Self { client, origin: node.url.origin(), bearer: node.bearer()?, has_answered: false })
+        Ok(Self { client, base: node.url.base(&node.ca).await?, bearer: node.bearer()?, has_answered: false })
     }
 
     pub(crate) async fn get<T: DeserializeOwned>(&mut self, path: &str, query: &Query) -> Result<T, PageError> {
-        let endpoint = format!("{}{path}", self.origin);
+        let endpoint = format!("{}{path}", self.base);
         let mut first_failure = None;
         loop {
             match self.get_once(&endpoint, query).await {

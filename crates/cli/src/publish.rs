@@ -159,7 +159,7 @@ impl QuoteArgs {
 
 pub(crate) async fn run(args: Args) -> Outcome {
     let node = args.node.resolve(Scope::Publish)?;
-    let publisher = HttpPublisher::new(&node.url, node.bearer()?, &node.ca)?;
+    let publisher = HttpPublisher::new(&node.url, node.bearer()?, &node.ca).await?;
     let mut source = source(&args, &publisher).await?;
     let mut tally = Tally::default();
     let outcome = publish_all(&publisher, &mut source, &mut tally).await;

@@ -78,7 +78,7 @@ impl ServerSink {
     /// Connects to a server. The scheme of the URL selects HTTP or gRPC.
     pub(crate) async fn connect(url: &Url, key: Option<String>, ca: &CaArg) -> Result<Self, Failure> {
         let transport = match url.protocol() {
-            Protocol::Http => Transport::Http(HttpPublisher::new(url, key, ca)?),
+            Protocol::Http => Transport::Http(HttpPublisher::new(url, key, ca).await?),
             Protocol::Grpc => Transport::Grpc(Box::new(tokio::sync::Mutex::new(GrpcStream::connect(url, key).await?))),
         };
         Ok(Self { transport, books: None, state: Mutex::default() })

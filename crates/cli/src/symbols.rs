@@ -114,7 +114,7 @@ impl Entry {
 }
 
 pub(crate) async fn run(args: Args) -> Outcome {
-    let mut reader = PageReader::new(&args.node.resolve_for_reading()?)?;
+    let mut reader = PageReader::new(&args.node.resolve_for_reading()?).await?;
     let Unquoted { entries, is_complete } = read_unquoted(&mut reader).await?;
     let mut unquoted = entries.into_iter().peekable();
 

@@ -114,10 +114,10 @@ pub(crate) async fn run(args: Args) -> Outcome {
 /// Connects, and returns the login that the server accepted.
 async fn connect(node: &Remote) -> Result<(Client, Login), Failure> {
     let login = node.login()?;
-    match Client::connect(node.socket(&login)?).await {
+    match Client::connect(node.socket(&login).await?).await {
         // A key in the environment may be meant for another server, and must not lock the user out of public topics.
         Err(refusal @ ConnectError::Refused { .. }) if matches!(login, Login::Key(_)) && !node.has_key_flag() => {
-            let client = Client::connect(node.socket(&Login::Anonymous)?).await.map_err(|_| refusal)?;
+            let client = Client::connect(node.socket(&Login::Anonymous).await?).await.map_err(|_| refusal)?;
             output::print_warning("the server refused the API key, so the topics are joined without it");
             Ok((client, Login::Anonymous))
         }

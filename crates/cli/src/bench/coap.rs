@@ -91,6 +91,7 @@ pub(super) struct Times {
 }
 
 #[derive(Debug, clap::Args)]
+#[command(mut_args(super::hide_tls))]
 pub(super) struct Common {
     /// The address of the server's listen.coap
     #[arg(long, value_name = "ADDRESS", default_value = "127.0.0.1:5683")]
@@ -109,8 +110,9 @@ pub(super) struct Common {
 }
 
 impl Scenario {
-    pub(super) fn run(mut self) -> Outcome {
+    pub(super) async fn run(mut self) -> Outcome {
         let (Self::Messages { common, .. } | Self::Idle { common, .. } | Self::Commands { common, .. }) = &mut self;
+        super::refuse_tls(&common.node.connection)?;
         common.node.connection.treat_config_as_default();
         let node = common.node.resolve(Scope::Devices)?;
 
@@ -126,6 +128,7 @@ impl Scenario {
             }
             Self::Commands { devices, rate, times, common } => {
                 let address = http_address(&node.url)?;
+                super::refuse_path(&node).await?;
                 let no_key = || Failure::usage("commands need an API key with the scope devices; add --key");
                 let key = node.bearer()?.ok_or_else(no_key)?;
                 let port = CommandPort { address, key: &key };

@@ -1,6 +1,6 @@
 //! `tickwire bench mesh`
 
-use tickwire_bench::{Rate, Via};
+use tickwire_bench::{Rate, Via, unstable::Traffic};
 use tickwire_client::Options;
 
 use super::{Measure, Ports, ScenarioLoad, failure};
@@ -54,7 +54,7 @@ pub(super) async fn run(args: Args) -> Outcome {
             to.len() + 1
         )));
     }
-    let nodes = ports.targets(to, Via::Grpc)?.into_iter().enumerate();
+    let nodes = ports.targets(to, Via::Grpc, &Traffic::default()).await?.into_iter().enumerate();
     let nodes: Vec<_> = nodes.map(|(place, node)| node.pid(pid.get(place).copied())).collect();
     let load = mesh_load(sockets, symbols, rate).with(&measure);
     super::warn_of_debug_build();

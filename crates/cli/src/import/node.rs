@@ -112,17 +112,18 @@ pub(super) struct CalendarPage {
 #[derive(Clone)]
 pub(super) struct Node {
     client: reqwest::Client,
-    origin: String,
+    base: String,
     key: Option<String>,
 }
 
 impl Node {
-    pub(super) fn new(node: &Remote) -> Result<Self, Failure> {
-        Ok(Self { client: http_client(&node.url, &node.ca)?, origin: node.url.origin(), key: node.bearer()? })
+    pub(super) async fn new(node: &Remote) -> Result<Self, Failure> {
+        let base = node.url.base(&node.ca).await?;
+        Ok(Self { client: http_client(&node.url, &node.ca)?, base, key: node.bearer()? })
     }
 
     fn endpoint(&self, route: &str, symbol: &Symbol) -> String {
-        format!("{}{}", self.origin, symbol_path(route, symbol))
+        format!("{}{}", self.base, symbol_path(route, symbol))
     }
 
     fn with_key(&self, request: RequestBuilder) -> RequestBuilder {

@@ -8,7 +8,7 @@ use std::{
 
 use serde_json::Value;
 
-use super::{Server, fails, run, stderr, stdout, tickwire};
+use super::{Server, fails, proxy::Host, run, stderr, stdout, tickwire};
 
 const PUBLISHER: &str = "the-key-of-the-publisher";
 
@@ -135,6 +135,36 @@ fn named_configuration_precedes_a_variable_but_an_ambient_one_keeps_its_keys() {
     assert_works(&server, &format!("{line} -c {config}"), &[]);
     let (code, messages) = outcome(&server, &line, &[("TICKWIRE_CONFIG", &config)]);
     assert!(code == Some(1) && messages.contains("no API key was sent"), "{messages}");
+}
+
+#[test]
+fn keys_of_an_ambient_configuration_reach_no_other_port() {
+    let (server, config) = locked();
+    let other = Host::start(&[]);
+    let ambient = ("TICKWIRE_CONFIG", config.as_str());
+    let check = "check --expect 1 --within 200ms";
+    outcome(&server, &format!("{check} --admin {}", other.url), &[ambient]);
+    outcome(&server, check, &[ambient, ("TICKWIRE_ADMIN_URL", &other.url)]);
+    assert_eq!(other.leaks(), [""; 0]);
+
+    // This node would accept the configured key.
+    let bench = format!("bench ticker --sockets 1 --rate 100 --for 100ms --warm-up 0s --token {PUBLISHER}");
+    let grpc = server.grpc.trim_start_matches("grpc://");
+    for option in ["--grpc", "--spread"] {
+        let line = format!("{bench} {option} {grpc}");
+        assert_works(&server, &format!("{line} -c {config}"), &[]);
+        assert_ne!(outcome(&server, &line, &[ambient]).0, Some(0), "{line}");
+    }
+}
+
+#[test]
+fn bench_refuses_the_options_of_tls() {
+    for scenario in ["ingest", "idle --peer mqtt=127.0.0.1:1", "mesh --to 127.0.0.1:1", "coap idle"] {
+        for options in ["--ca ca.pem", "--tls-cert cert.pem --tls-key key.pem"] {
+            let line = format!("bench {scenario} --url 127.0.0.1:1 {options}");
+            fails(&line.split(' ').collect::<Vec<_>>(), 2, &["does not support TLS"]);
+        }
+    }
 }
 
 #[test]

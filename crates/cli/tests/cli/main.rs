@@ -3,6 +3,7 @@
 
 mod bars;
 mod connection;
+mod proxy;
 mod symbols;
 
 use std::{
@@ -95,7 +96,7 @@ fn help_lists_all_commands() {
 fn wrong_usage_exits_2_and_names_the_expected_value() {
     fails(&["nonsense"], 2, &["unrecognized subcommand"]);
     fails(&["watch"], 2, &["TOPIC"]);
-    fails(&["watch", "EURUSD", "--url", "localhost"], 2, &["localhost", "for example"]);
+    fails(&["watch", "EURUSD", "--url", "4000"], 2, &["4000", "for example"]);
     fails(&["watch", "EUR USD"], 2, &["EUR USD", "is not a symbol", "for example EURUSD"]);
     fails(&["watch", ""], 2, &["TOPIC"]);
     fails(&["watch", "EURUSD", "--for", "soon"], 2, &["\"soon\"", "10s"]);

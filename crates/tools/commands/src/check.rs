@@ -62,7 +62,7 @@ pub struct Args {
 }
 
 pub async fn run(args: Args) -> Outcome {
-    let node = args.ports.public.resolve(Scope::Publish)?;
+    let node = args.ports.resolve(Scope::Publish, false)?;
     let deadline = Instant::now() + args.within;
     if let Some(expected) = args.expect {
         let ready = count_nodes(&args, &args.admin(&node)?, expected, deadline).await?;
@@ -94,7 +94,8 @@ pub async fn run(args: Args) -> Outcome {
 async fn send_quote_through(args: &Args, node: &Remote, ticker: &mut Ticker, deadline: Instant) -> Outcome {
     // The current time in microseconds is a price that no other check uses, so it identifies the update.
     let price = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default().as_micros().max(1).to_string();
-    let publisher = HttpPublisher::new(&node.url, node.key()?, &node.ca)?;
+    let publisher =
+        args.with_timeout(deadline, &node.url, HttpPublisher::new(&node.url, node.key()?, &node.ca)).await?;
 
     let sent = Instant::now();
     let accepted = async {
@@ -120,8 +121,7 @@ async fn send_quote_through(args: &Args, node: &Remote, ticker: &mut Ticker, dea
 /// Joins with the token. Without one, it tries the API key and then no credentials, because `--read-only` needs no valid key.
 async fn join(args: &Args, node: &Remote, deadline: Instant) -> Result<(Client, Ticker), Failure> {
     let join_with = async |login: Login| {
-        let options = node.socket(&login)?;
-        let client = retry_until(deadline, async || connect(&options).await).await?;
+        let client = retry_until(deadline, async || connect(node.socket(&login).await?).await).await?;
         let ticker = Ticker::join(&client, &args.symbol, Follow::default()).await.map_err(Failure::failed)?;
         Ok((client, ticker))
     };
@@ -233,8 +233,8 @@ async fn retry_until<T>(deadline: Instant, mut attempt: impl AsyncFnMut() -> Res
     }
 }
 
-async fn connect(options: &Options) -> Result<Client, Attempt> {
-    Client::connect(options.clone()).await.map_err(|error| Attempt {
+async fn connect(options: Options) -> Result<Client, Attempt> {
+    Client::connect(options).await.map_err(|error| Attempt {
         may_retry: matches!(error, ConnectError::Unreachable { .. } | ConnectError::TimedOut { .. }),
         failure: error.into(),
     })
@@ -315,7 +315,7 @@ mod tests {
             let line = [&["check", "--url", "https://localhost:4000"], further].concat();
             let matches = Args::augment_args(clap::Command::new("check")).get_matches_from(line);
             let args = Args::from_arg_matches(&matches).unwrap();
-            args.uses_admin_port(&args.ports.public.resolve(Scope::Publish).unwrap())
+            args.uses_admin_port(&args.ports.resolve(Scope::Publish, false).unwrap())
         };
         assert!(uses_admin_port(&["--admin", remote::DEFAULT_ADMIN]));
         assert!(!uses_admin_port(&[]));

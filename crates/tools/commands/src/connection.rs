@@ -53,6 +53,14 @@ impl Port {
         }
     }
 
+    pub(crate) fn default_number(self) -> u16 {
+        match self {
+            Self::Public => 4000,
+            Self::Grpc => 4001,
+            Self::Admin => 4040,
+        }
+    }
+
     fn default_url(self) -> Url {
         let text = match self {
             Self::Public => DEFAULT_URL,
@@ -129,15 +137,26 @@ impl ConnectionArgs {
         self.flags.0.retain(|id| id != "config" && id != "sets");
     }
 
+    /// Whether the command line has `--ca` or a client certificate.
+    pub fn has_tls_flag(&self) -> bool {
+        self.flags.has("ca") || self.flags.has("tls_cert")
+    }
+
     /// The node whose `port` is at `given`, if an option says so. Without a `scope`, the command only reads.
-    pub fn resolve(&self, port: Port, given: Option<&Url>, scope: Option<Scope>) -> Result<Remote, Failure> {
+    fn resolve(
+        &self,
+        port: Port,
+        given: Option<&Url>,
+        scope: Option<Scope>,
+        has_other_address: bool,
+    ) -> Result<Remote, Failure> {
         let mut remote = Remote {
             url: port.default_url(),
             ca: self.ca.clone(),
             scope,
             flags: self.flags.clone(),
             credentials: self.credentials.read(&self.flags)?,
-            configured: self.configured(given.is_some())?,
+            configured: self.configured(given.is_some() || has_other_address)?,
         };
         remote.url = remote.address(port, given)?;
 
@@ -178,11 +197,11 @@ pub struct PublicPort {
 
 impl PublicPort {
     pub fn resolve(&self, scope: Scope) -> Result<Remote, Failure> {
-        self.connection.resolve(Port::Public, self.url.as_ref(), Some(scope))
+        self.connection.resolve(Port::Public, self.url.as_ref(), Some(scope), false)
     }
 
     pub fn resolve_for_reading(&self) -> Result<Remote, Failure> {
-        self.connection.resolve(Port::Public, self.url.as_ref(), None)
+        self.connection.resolve(Port::Public, self.url.as_ref(), None, false)
     }
 }
 
@@ -207,7 +226,7 @@ pub struct AdminPort {
 
 impl AdminPort {
     pub fn resolve(&self) -> Result<Remote, Failure> {
-        self.connection.resolve(Port::Admin, self.address.admin.first(), Some(Scope::Admin))
+        self.connection.resolve(Port::Admin, self.address.admin.first(), Some(Scope::Admin), false)
     }
 
     /// The addresses after the first, if the command lets the user repeat the flag.
@@ -220,12 +239,22 @@ impl AdminPort {
 #[derive(Debug, clap::Args)]
 pub struct BothPorts {
     #[command(flatten)]
-    pub public: PublicPort,
+    public: PublicPort,
     #[command(flatten)]
     address: AdminAddress,
 }
 
 impl BothPorts {
+    pub fn connection(&self) -> &ConnectionArgs {
+        &self.public.connection
+    }
+
+    /// The public port. `has_other_address` tells whether an option of the command itself names where a key goes.
+    pub fn resolve(&self, scope: Scope, has_other_address: bool) -> Result<Remote, Failure> {
+        let has_other_address = has_other_address || self.given_admin().is_some();
+        self.connection().resolve(Port::Public, self.public.url.as_ref(), Some(scope), has_other_address)
+    }
+
     /// The address of the admin port, if a flag or variable has one.
     pub fn given_admin(&self) -> Option<&Url> {
         self.address.admin.first()
@@ -310,8 +339,8 @@ impl Remote {
     }
 
     /// The options of a socket at this address.
-    pub fn socket(&self, login: &Login) -> Result<Options, Failure> {
-        let mut options = remote::parse_socket_url(self.url.as_str()).map_err(Failure::usage)?;
+    pub async fn socket(&self, login: &Login) -> Result<Options, Failure> {
+        let mut options = remote::parse_socket_url(&self.url.socket(&self.ca).await).map_err(Failure::usage)?;
         options.tls = self.ca.tls()?;
         match login {
             Login::Anonymous => {}

@@ -1,10 +1,12 @@
 //! Connections to a server: its address, TLS, requests, and publishing over HTTP.
 
+mod base;
+
 use std::{
     fmt,
     net::IpAddr,
     path::{Path, PathBuf},
-    sync::Arc,
+    sync::{Arc, OnceLock},
     time::Duration,
 };
 
@@ -15,8 +17,9 @@ use serde::Deserialize;
 use tickwire_server::config::parse_duration;
 use tickwire_trust::unstable::{BadAuthority, ClientIdentity, ClientTls, TlsError, is_this_machine};
 
+pub(crate) use self::base::USUAL_SOCKET;
 use crate::{
-    connection::HEADING,
+    connection::{HEADING, Port},
     failure::Failure,
     output::{printable, write_failure},
     plain,
@@ -51,13 +54,20 @@ pub enum Protocol {
 
 /// The address of a server.
 #[derive(Debug, Clone)]
-pub struct Url(reqwest::Url);
+pub struct Url {
+    parsed: reqwest::Url,
+    /// The port that the option is for.
+    port: Port,
+    /// The result of [`Self::base`], which all clones share.
+    base: Arc<OnceLock<String>>,
+}
 
 impl Url {
     /// Parses the value of `--url` for a command that uses HTTP or gRPC.
     pub fn parse(text: &str) -> Result<Self, String> {
         Self::parse_as(
             text,
+            Port::Public,
             "expected HOST:PORT, https://HOST:PORT or grpc://HOST:PORT, for example http://127.0.0.1:4000",
         )
     }
@@ -65,7 +75,7 @@ impl Url {
     /// Parses the value of `--url` for a command that uses HTTP only.
     pub fn parse_http(text: &str) -> Result<Self, String> {
         const EXPECTED: &str = "expected HOST:PORT or https://HOST:PORT, for example http://127.0.0.1:4000";
-        let url = Self::parse_as(text, EXPECTED)?;
+        let url = Self::parse_as(text, Port::Public, EXPECTED)?;
         match url.protocol() {
             Protocol::Http => Ok(url),
             Protocol::Grpc => {
@@ -76,36 +86,41 @@ impl Url {
 
     /// Parses the value of `--admin`.
     pub fn parse_admin(text: &str) -> Result<Self, String> {
-        Self::parse_as(text, "expected the admin port as HOST:PORT, for example http://127.0.0.1:4040")
+        Self::parse_as(text, Port::Admin, "expected the admin port as HOST:PORT, for example http://127.0.0.1:4040")
     }
 
-    fn parse_as(text: &str, expected: &str) -> Result<Self, String> {
+    /// Parses the value of `--grpc`.
+    pub fn parse_grpc(text: &str) -> Result<Self, String> {
+        Self::parse_as(text, Port::Grpc, "expected the gRPC port as HOST:PORT, for example grpc://127.0.0.1:4001")
+    }
+
+    fn parse_as(text: &str, port: Port, expected: &str) -> Result<Self, String> {
         let text = plain::plain(text.trim());
-        let url = reqwest::Url::parse(&with_scheme(text))
+        let url = reqwest::Url::parse(&completed(text, port))
             .map_err(|error| format!("{text:?} is not a URL ({error}); {expected}"))?;
         let known = ["http", "https", "ws", "wss", "grpc", "grpcs"].contains(&url.scheme());
         if known && url.host().is_some() {
-            Ok(Self(url))
+            Ok(Self { parsed: url, port, base: Arc::default() })
         } else {
             Err(format!("{text:?} is not the URL of a server; {expected}"))
         }
     }
 
     pub fn as_str(&self) -> &str {
-        self.0.as_str()
+        self.parsed.as_str()
     }
 
     pub fn protocol(&self) -> Protocol {
-        if self.0.scheme().starts_with("grpc") { Protocol::Grpc } else { Protocol::Http }
+        if self.parsed.scheme().starts_with("grpc") { Protocol::Grpc } else { Protocol::Http }
     }
 
     pub fn is_encrypted(&self) -> bool {
-        ["https", "wss", "grpcs"].contains(&self.0.scheme())
+        ["https", "wss", "grpcs"].contains(&self.parsed.scheme())
     }
 
     /// Whether the host is this machine.
     pub fn is_loopback(&self) -> bool {
-        let host = self.0.host_str().unwrap_or_default().trim_matches(['[', ']']);
+        let host = self.parsed.host_str().unwrap_or_default().trim_matches(['[', ']']);
         host == "localhost" || host.parse().is_ok_and(|address: IpAddr| address.is_loopback())
     }
 
@@ -122,14 +137,20 @@ impl Url {
     /// `http://host:port` or `https://host:port`, without a path.
     pub fn origin(&self) -> String {
         let (scheme, port) = if self.is_encrypted() { ("https", 443) } else { ("http", 80) };
-        let port = self.0.port().unwrap_or(if self.protocol() == Protocol::Grpc { 4001 } else { port });
-        format!("{scheme}://{}:{port}", self.0.host_str().unwrap_or_default())
+        let port = self.parsed.port().unwrap_or(if self.protocol() == Protocol::Grpc { 4001 } else { port });
+        format!("{scheme}://{}:{port}", self.parsed.host_str().unwrap_or_default())
     }
 }
 
-/// Completes `HOST:PORT` and `:PORT`. A host alone is left as it is, because it does not show whether to use TLS.
-fn with_scheme(text: &str) -> String {
-    let authority = text.split('/').next().unwrap_or_default();
+/// Completes `HOST:PORT`, `:PORT` and `HOST`.
+fn completed(text: &str, default_port: Port) -> String {
+    let (authority, path) = text.split_at(text.find('/').unwrap_or(text.len()));
+    // A number alone would be read as an IPv4 address, but is meant as a port.
+    let is_number = authority.bytes().all(|byte| byte.is_ascii_digit());
+    if authority.ends_with(']') || !(is_number || authority.contains(':')) {
+        return format!("http://{authority}:{}{path}", default_port.default_number());
+    }
+
     let Some((host, port)) = authority.rsplit_once(':') else { return text.to_owned() };
     let default_host = if host.is_empty() { "127.0.0.1" } else { "" };
     match port.parse::<u16>() {
@@ -304,8 +325,9 @@ pub struct HttpPublisher {
 }
 
 impl HttpPublisher {
-    pub fn new(url: &Url, key: Option<String>, ca: &CaArg) -> Result<Self, Failure> {
-        Ok(Self { client: http_client(url, ca)?, endpoint: format!("{}/v1/quotes", url.origin()), key })
+    pub async fn new(url: &Url, key: Option<String>, ca: &CaArg) -> Result<Self, Failure> {
+        let endpoint = format!("{}/v1/quotes", url.base(ca).await?);
+        Ok(Self { client: http_client(url, ca)?, endpoint, key })
     }
 
     /// The named fields that the server reads. Empty if it is older or fails, which the next request then reports.
@@ -362,7 +384,7 @@ impl HttpPublisher {
 /// A client for `url`. Only `https://` needs the certificate authorities of the system, because many containers have none.
 pub fn http_client(url: &Url, ca: &CaArg) -> Result<reqwest::Client, Failure> {
     let configure = |client: reqwest::ClientBuilder| {
-        let client = if url.0.host_str().is_some_and(is_this_machine) { client.no_proxy() } else { client };
+        let client = if url.parsed.host_str().is_some_and(is_this_machine) { client.no_proxy() } else { client };
         client.connect_timeout(CONNECT_TIMEOUT).timeout(ANSWER_TIMEOUT)
     };
     let client = match (ca.tls()?, url.is_encrypted()) {
@@ -494,7 +516,7 @@ pub async fn download(
     ca: &CaArg,
     out: &mut impl std::io::Write,
 ) -> Result<(), Failure> {
-    let endpoint = format!("{}{path}", url.origin());
+    let endpoint = format!("{}{path}", url.base(ca).await?);
     let mut response = request(&reqwest::Method::GET, url, &endpoint, key, ca, Bytes::new(), DOWNLOAD_TIMEOUT).await?;
     while let Some(chunk) = response.chunk().await.map_err(|error| request_error("GET", &endpoint, &error))? {
         out.write_all(&chunk).map_err(write_failure)?;
@@ -510,7 +532,7 @@ pub async fn request_json(
     key: Option<&str>,
     ca: &CaArg,
 ) -> Result<serde_json::Value, Failure> {
-    let endpoint = format!("{}{path}", url.origin());
+    let endpoint = format!("{}{path}", url.base(ca).await?);
     let response = request(&method, url, &endpoint, key, ca, Bytes::new(), ANSWER_TIMEOUT).await?;
     read_json(&method, &endpoint, response).await
 }
@@ -524,7 +546,7 @@ pub(crate) async fn post_json(
     extra: Duration,
 ) -> Result<serde_json::Value, Failure> {
     let method = reqwest::Method::POST;
-    let endpoint = format!("{}{path}", url.origin());
+    let endpoint = format!("{}{path}", url.base(ca).await?);
     let response = request(&method, url, &endpoint, key, ca, body, ANSWER_TIMEOUT.saturating_add(extra)).await?;
     read_json(&method, &endpoint, response).await
 }
@@ -597,9 +619,22 @@ mod tests {
             let url = Url::parse(text).unwrap();
             assert_eq!((url.protocol(), url.origin().as_str()), (protocol, origin), "{text}");
         }
-        for bad in ["", "localhost", "localhost:70000", "4000", "ftp://host", "http://"] {
+        for bad in ["", "/socket", "localhost:70000", "4000", "ftp://host", "http://"] {
             let error = Url::parse(bad).unwrap_err();
             assert!(error.contains("for example"), "{error}");
+        }
+    }
+
+    #[test]
+    fn host_alone_has_the_default_port_of_its_option() {
+        for (url, expected) in [
+            (Url::parse_http("localhost"), "http://localhost:4000"),
+            (Url::parse_http("10.0.0.5/live"), "http://10.0.0.5:4000/live"),
+            (Url::parse_admin("[::1]"), "http://[::1]:4040"),
+            (Url::parse_grpc("node-1"), "http://node-1:4001"),
+            (Url::parse_http("http://quotes.example"), "http://quotes.example"),
+        ] {
+            assert_eq!(url.unwrap().to_string(), expected);
         }
     }
 

@@ -8,10 +8,10 @@ use tickwire_server::{
 };
 
 use super::Port;
-use crate::{remote::Url, serve::with_reachable_ip};
-
-/// The path that a socket's URL has unless it names another.
-const USUAL_SOCKET: &str = "/socket";
+use crate::{
+    remote::{USUAL_SOCKET, Url},
+    serve::with_reachable_ip,
+};
 
 #[derive(Debug, Clone)]
 pub(super) struct ConfiguredNode {
