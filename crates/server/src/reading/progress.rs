@@ -11,10 +11,23 @@ use std::{
     time::{Duration, Instant},
 };
 
+use futures_util::{Stream, StreamExt as _, stream};
 use tickwire_workers::unstable::{Backlog, Backlogs, Recipient};
 use tokio::time::Sleep;
 
 const CLOCK_INTERVAL: Duration = Duration::from_secs(1);
+/// The client measures from the first message of the clock. In one TLS record with the first data, that could take
+/// seconds to arrive, and all later data would seem newer by as much.
+pub(crate) const GREETING_PAUSE: Duration = Duration::from_millis(20);
+
+/// Sends the first message of a clock by itself.
+pub(crate) fn after_greeting<T>(greeting: T, rest: impl Stream<Item = T>) -> impl Stream<Item = T> {
+    let later = async {
+        tokio::time::sleep(GREETING_PAUSE).await;
+        rest
+    };
+    stream::iter([greeting]).chain(stream::once(later).flatten())
+}
 
 /// The rounds of one watchlist or stream.
 #[derive(Debug)]
@@ -49,10 +62,10 @@ impl Progress {
         &self.backlog
     }
 
-    /// Notes that the last message of the round is on its way.
-    pub(crate) fn complete_round(&mut self, now: Instant) {
-        if let Some(clock) = &mut self.clock {
-            clock.reached = self.backlog.waiting_since(now);
+    /// Notes that all which was due at some time is on its way. `time` is called only if the clock needs it.
+    pub(crate) fn reach(&mut self, now: Instant, time: impl FnOnce() -> Instant) {
+        if let Some(clock) = self.clock.as_mut().filter(|clock| clock.told + CLOCK_INTERVAL <= now) {
+            clock.reached = time();
         }
     }
 
@@ -108,15 +121,15 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn clock_advances_to_the_beginning_of_a_complete_round() {
+    async fn clock_advances_to_the_time_that_has_been_sent() {
         let recipient = Recipient { transport: "sse", is_watchlist: true, address: None, user: None };
         let mut progress = Progress::new(&Arc::default(), recipient, true);
         let start = progress.backlog().waiting_since(Instant::now());
         let at = |ms| start + Duration::from_millis(ms);
 
-        progress.backlog().begin_round(at(3_000));
+        progress.reach(at(9_000), || at(999));
         assert_eq!(progress.advance(), None);
-        progress.complete_round(at(9_000));
+        progress.reach(at(9_000), || at(3_000));
         assert_eq!(progress.advance(), Some(Advance { ms: 3_003 }));
 
         assert_eq!(progress.poll_idle(at(3_999), Waker::noop()), Poll::Pending);

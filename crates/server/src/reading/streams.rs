@@ -414,7 +414,7 @@ impl StreamSubscription {
             return progress.poll_idle(now, &waker).map(|advance| Ok(ReaderEvent::Clock(advance)));
         }
         progress.backlog().begin_round(now);
-        progress.complete_round(now);
+        progress.reach(now, || now);
         polled
     }
 

@@ -29,7 +29,7 @@ use crate::{
     reading::{
         Family, Form, Opened, ReadError, ReadPermit, Updates, Version,
         params::MAX_RATE_LONGEST,
-        progress::Advance,
+        progress::{Advance, after_greeting},
         streams::{ReaderEvent, StreamSubscription},
     },
     topics::ticker::protobuf,
@@ -56,7 +56,7 @@ pub(super) async fn subscribe(
 
     stream.subscription.measure(state.workers.pool().backlogs(), address, request.clock);
     if request.clock {
-        stream.snapshots.push(EncodedResponse::clock(Advance::default()));
+        return Ok(Box::pin(after_greeting(Ok(EncodedResponse::clock(Advance::default())), stream)));
     }
     Ok(Box::pin(stream))
 }

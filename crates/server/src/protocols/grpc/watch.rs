@@ -25,7 +25,10 @@ use crate::{
     access::{admission::Connection, gate::WatchlistUsage, sessions::SessionOrigin},
     auth::Principal,
     node::Node,
-    reading::{progress::Advance, streams::StreamSubscription},
+    reading::{
+        progress::{Advance, after_greeting},
+        streams::StreamSubscription,
+    },
     topics::watchlist::{Format, ListEvent, Options, Pace, ROWS_MAX, Watchlist, WatchlistError, admit},
 };
 
@@ -58,8 +61,7 @@ pub(super) async fn watch(
     let pace = Pace::new(node.workers.pool().backlogs(), Pace::recipient("grpc", address, &client), true);
     let mut window = PingWindow::default();
     let greeting = WatchAnswer { ping: window.ping(), ..WatchAnswer::clock(Advance::default()) };
-    Ok(Box::pin(WatchStream {
-        greeting: Some(greeting),
+    let stream = WatchStream {
         requests: Some(requests),
         client,
         list,
@@ -69,7 +71,8 @@ pub(super) async fn watch(
         lifetime,
         deadline: call.timer(),
         has_ended: false,
-    }))
+    };
+    Ok(Box::pin(after_greeting(Ok(greeting), stream)))
 }
 
 /// A `WatchResponse` whose rows are encoded already.
@@ -95,8 +98,6 @@ impl Answer for WatchAnswer {
 }
 
 struct WatchStream {
-    /// The first response, until it is sent.
-    greeting: Option<WatchAnswer>,
     /// `None` once the client has closed its side. Only its connection limits the list from then on.
     requests: Option<Incoming<WatchRequest>>,
     client: Arc<Principal>,
@@ -125,9 +126,6 @@ impl Stream for WatchStream {
 
 impl WatchStream {
     fn poll_answer(&mut self, context: &mut Context<'_>) -> Poll<Result<WatchAnswer, GrpcError>> {
-        if let Some(greeting) = self.greeting.take() {
-            return Poll::Ready(Ok(greeting));
-        }
         if self.deadline.as_mut().is_some_and(|deadline| deadline.as_mut().poll(context).is_ready()) {
             return Poll::Ready(Err(GrpcError::deadline()));
         }

@@ -35,7 +35,7 @@ use crate::{
     reading::{
         Form, ReadError, ReadPermit, Version, is_quote,
         params::read_max_rate,
-        progress::Advance,
+        progress::{Advance, after_greeting},
         streams::{ReaderEvent, StreamSubscription},
     },
     runtime::telemetry,
@@ -79,9 +79,6 @@ pub(crate) async fn follow(
     let subscription = StreamSubscription::new(&state.streams, Some(&client.principal), "sse", min_interval);
     let mut subscription = subscription.map_err(refusal)?.with_keep_alive(KEEP_ALIVE).with_address(client.address);
     let mut events = Vec::from(&b"retry: 1000\n\n"[..]);
-    if params.clock {
-        events.extend_from_slice(&clock_event(Advance::default()));
-    }
     for error in &wrong_names {
         telemetry::refused(error.code(), "a topic of a stream is refused", error);
         write_refused(&mut events, error);
@@ -104,7 +101,11 @@ pub(crate) async fn follow(
     subscription.measure(state.workers.pool().backlogs(), client.address, params.clock);
     let subscription = subscription.in_session(state.user_sessions.start(&client.principal, origin));
     events.shrink_to_fit();
-    let mut response = event_source::stream(Body::new(EventStream::new(subscription, positions, events.into())));
+    let mut body = Body::new(EventStream::new(subscription, positions, events.into()));
+    if params.clock {
+        body = Body::from_stream(after_greeting(Ok(clock_event(Advance::default())), body.into_data_stream()));
+    }
+    let mut response = event_source::stream(body);
     response.extensions_mut().insert(EndlessBody);
     Ok(response)
 }

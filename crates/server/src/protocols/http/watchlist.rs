@@ -25,7 +25,10 @@ use crate::{
     access::{event_source, sessions::SessionOrigin},
     node::Node,
     protocols::{listener::EndlessBody, problem::HttpProblem},
-    reading::{progress::Advance, streams::StreamSubscription},
+    reading::{
+        progress::{Advance, after_greeting},
+        streams::StreamSubscription,
+    },
     runtime::telemetry,
     topics::watchlist::{Options, Pace, Watchlist, WatchlistError},
 };
@@ -88,9 +91,13 @@ pub(crate) async fn follow(
         };
         Poll::Ready(Some(event))
     };
-    let clock = params.clock.then(|| clock_event(Advance::default()));
-    let events = stream::iter([first].into_iter().chain(clock)).chain(stream::poll_fn(next)).map(Ok::<_, Infallible>);
-    let mut response = event_source::stream(Body::from_stream(events));
+    let events = stream::poll_fn(next);
+    let events = match params.clock {
+        true => after_greeting(clock_event(Advance::default()), events).left_stream(),
+        false => events.right_stream(),
+    };
+    let mut response =
+        event_source::stream(Body::from_stream(stream::iter([first]).chain(events).map(Ok::<_, Infallible>)));
     response.extensions_mut().insert(EndlessBody);
     Ok(response)
 }

@@ -33,10 +33,6 @@ use crate::{
 
 /// However long the interval is, a new status waits only this long.
 const STATUS_DELAY_MAX: Duration = Duration::from_secs(1);
-/// Further rows follow at once in another event. This is enough for a new bid, ask and time in every row.
-const EVENT_BYTES_MAX: usize = 256 << 10;
-/// A gRPC client sees only whole messages, and must not take a slow link for a silent one.
-const MESSAGE_BYTES_MAX: usize = 16 << 10;
 /// After checking the permissions of so many rows, a list lets other tasks run.
 const CHECKS_MAX: usize = 500;
 
@@ -79,6 +75,8 @@ pub(crate) struct Watchlist {
     /// `None` while the list is idle.
     tick: Option<TickTime>,
     timer: Option<Pin<Box<Sleep>>>,
+    /// When the list has last taken its inbox.
+    looked_at: TickTime,
 }
 
 #[derive(Debug)]
@@ -89,6 +87,8 @@ struct Row {
     delay: Option<NonZeroU32>,
     is_checked: bool,
     is_queued: bool,
+    /// While it is queued: until this time, the client's values were the newest ones.
+    current_until: TickTime,
     sent: Option<Values>,
 }
 
@@ -115,6 +115,7 @@ impl Watchlist {
             due: TickTime::default(),
             tick: None,
             timer: None,
+            looked_at: TickTime::after(all.origin.elapsed()),
             options,
         }
     }
@@ -153,6 +154,7 @@ impl Watchlist {
                 delay: None,
                 is_checked: false,
                 is_queued: true,
+                current_until: self.looked_at,
                 sent: None,
             };
             let number = self.rows.insert(row);
@@ -184,28 +186,43 @@ impl Watchlist {
         !self.ready.is_empty()
     }
 
+    /// The client has been sent all that was due at this time.
+    pub(super) fn current_at(&self) -> std::time::Instant {
+        let origin = self.all.origin.into_std();
+        let waiting = self.ready.iter().chain(&self.changed).map(|number| self.rows[*number].current_until);
+        let oldest_due = waiting.min().map(|time| time.instant(origin) + self.options.interval);
+        let looked_at = self.looked_at.instant(origin);
+        oldest_due.map_or(looked_at, |due| due.min(looked_at))
+    }
+
     /// Sends all changes at once, if the client has held them up for a whole interval. Poll the list afterwards.
     pub(super) fn catch_up(&mut self, held_up: Duration) {
         if held_up < self.options.interval {
             return;
         }
-        self.take_inbox(Waker::noop());
+        self.take_inbox(Instant::now(), Waker::noop());
         self.ready.extend(self.changed.drain(..));
     }
 
     /// The payload of the next event `rows`. Poll only when the client can take it, because it has the values of this moment.
-    pub(super) fn poll_event(&mut self, client: &Arc<Principal>, context: &mut Context<'_>) -> Poll<Bytes> {
+    /// Rows beyond `bytes_max` follow in the next one.
+    pub(super) fn poll_event(
+        &mut self,
+        client: &Arc<Principal>,
+        bytes_max: usize,
+        context: &mut Context<'_>,
+    ) -> Poll<Bytes> {
         self.follow_rights(client);
         loop {
             let now = Instant::now();
-            self.take_inbox(context.waker());
+            self.take_inbox(now, context.waker());
             // The changes of one tick leave before those of the next. New rows hold nothing up.
             if self.ready.front().is_none_or(|number| self.rows[*number].sent.is_none()) {
                 self.run_tick(now);
             }
             let event = match self.options.format {
-                Format::Json => self.write_ready::<RowsEvent>(EVENT_BYTES_MAX, now),
-                Format::Protobuf => self.write_ready::<RowsMessage>(MESSAGE_BYTES_MAX, now),
+                Format::Json => self.write_ready::<RowsEvent>(bytes_max, now),
+                Format::Protobuf => self.write_ready::<RowsMessage>(bytes_max, now),
             };
             if let Some(event) = event {
                 return Poll::Ready(event);
@@ -215,7 +232,7 @@ impl Watchlist {
                 return Poll::Pending;
             }
             // The list may have become idle, and then needs its waker in the inbox.
-            self.take_inbox(context.waker());
+            self.take_inbox(now, context.waker());
             let has_work = match self.tick {
                 Some(tick) => self.poll_timer(tick, context).is_ready(),
                 None => !self.changed.is_empty(),
@@ -238,12 +255,14 @@ impl Watchlist {
         for (number, row) in &mut self.rows {
             row.is_checked = false;
             if !std::mem::replace(&mut row.is_queued, true) {
+                row.current_until = self.looked_at;
                 self.ready.push_back(number);
             }
         }
     }
 
-    fn take_inbox(&mut self, waker: &Waker) {
+    fn take_inbox(&mut self, now: Instant, waker: &Waker) {
+        let looked_before = std::mem::replace(&mut self.looked_at, TickTime::after(now - self.all.origin));
         let waker = (self.tick.is_none() || self.unsent > 0).then_some(waker);
         self.inbox.take(waker, |number| {
             let Some(row) = self.rows.get_mut(number) else { return };
@@ -251,6 +270,7 @@ impl Watchlist {
             if std::mem::replace(&mut row.is_queued, true) {
                 return;
             }
+            row.current_until = looked_before;
             match row.sent {
                 Some(_) => self.changed.push(number),
                 None => self.ready.push_back(number),

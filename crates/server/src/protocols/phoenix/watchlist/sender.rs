@@ -10,7 +10,7 @@ use tokio::{sync::watch, time::timeout_at};
 
 use crate::{
     access::gate,
-    reading::progress::Advance,
+    reading::progress::{Advance, GREETING_PAUSE},
     topics::watchlist::{ListEvent, Pace, Watchlist},
 };
 
@@ -48,6 +48,7 @@ impl Sender {
         let mut window = ReadWindow::new(self.channel.clone());
         if self.has_clock {
             self.push(ListEvent::Clock(Advance::default()))?;
+            tokio::time::sleep(GREETING_PAUSE).await;
         }
 
         loop {
