@@ -20,7 +20,7 @@ impl Host {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let url = format!("http://{}", listener.local_addr().unwrap());
         let routes: Vec<_> = routes.iter().map(|(path, url)| (format!(" {path}/"), (*url).to_owned())).collect();
-        let (sender, strays) = mpsc::channel();
+        let (sender, strays) = mpsc::sync_channel(1024);
 
         std::thread::spawn(move || {
             for client in listener.incoming().map(Result::unwrap) {
@@ -38,7 +38,7 @@ impl Host {
 }
 
 /// Serves one request.
-fn serve(mut client: TcpStream, routes: &[(String, String)], strays: &mpsc::Sender<String>) -> io::Result<()> {
+fn serve(mut client: TcpStream, routes: &[(String, String)], strays: &mpsc::SyncSender<String>) -> io::Result<()> {
     let mut reader = BufReader::new(client.try_clone()?);
     let lines = (&mut reader).lines().map_while(Result::ok).take_while(|line| !line.is_empty());
     let head: String = lines.map(|line| line + "\r\n").collect();
