@@ -5,6 +5,7 @@ mod bars;
 mod connection;
 mod proxy;
 mod symbols;
+mod tls;
 
 use std::{
     io::{BufRead as _, BufReader, Read as _, Write as _},

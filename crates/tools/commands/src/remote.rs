@@ -1,6 +1,7 @@
 //! Connections to a server: its address, TLS, requests, and publishing over HTTP.
 
 mod base;
+mod pinning;
 
 use std::{
     fmt,
@@ -182,6 +183,9 @@ pub struct CaArg {
     /// A PEM file with the certificate authorities to trust for https:// and wss://. By default, those of the system
     #[arg(long, env = "TICKWIRE_CA", value_name = "FILE", help_heading = HEADING)]
     ca: Option<PathBuf>,
+    /// Whether `ca` is the server's own certificate, from its configuration.
+    #[arg(skip)]
+    is_pinned: bool,
     #[command(flatten)]
     identity: IdentityArg,
 }
@@ -206,10 +210,11 @@ impl IdentityArg {
 }
 
 impl CaArg {
-    /// Trusts the certificates in this file, unless the user has named others.
+    /// Trusts the server's own certificate in this file, unless the user has named others.
     pub(crate) fn trust_by_default(&mut self, file: Option<&Path>) {
         if self.ca.is_none() {
             self.ca = file.map(Path::to_owned);
+            self.is_pinned = file.is_some();
         }
     }
 
@@ -220,7 +225,10 @@ impl CaArg {
             return Ok(None);
         }
 
-        let config = files.read().and_then(|contents| contents.config(contents.authorities(BadAuthority::Refuse)?));
+        let config = files.read().and_then(|contents| match self.is_pinned {
+            true => pinning::client_config(&contents),
+            false => contents.config(contents.authorities(BadAuthority::Refuse)?),
+        });
         config.map(|config| Some(Arc::new(config))).map_err(|error| match error {
             TlsError::File { file, reason } if files.ca.as_ref() == Some(&file) => Failure::Usage(format!(
                 "--ca: {}: {reason}; expected PEM with -----BEGIN CERTIFICATE-----",
