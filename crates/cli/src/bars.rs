@@ -2,6 +2,7 @@
 
 mod bar;
 mod download;
+mod lookup;
 mod period;
 mod range;
 
@@ -41,7 +42,7 @@ or a distance from now such as 90m, 1w, 3mo or 1y. A date is a whole trading day
 The exit code is 1 if a symbol was refused, or if bars may be missing because a node did not answer.")]
 pub(crate) struct Args {
     /// The symbols, whose bars follow each other in one table
-    #[arg(required = true, value_name = "SYMBOL")]
+    #[arg(required = true, value_name = "SYMBOL", value_delimiter = ',')]
     symbols: Vec<Symbol>,
     /// The length of a bar: 1s, 5s, 1m, 5m, 15m, 1h or 1d, or one that is merged from these, such as 4h, 1w, 1mo or 1y
     #[arg(long, default_value = "1m")]
@@ -67,6 +68,9 @@ pub(crate) struct Args {
     /// Accept the delayed copy of a symbol that you may not read live
     #[arg(long)]
     allow_delayed: bool,
+    /// Print a table as CSV, which is the default
+    #[arg(long, conflicts_with = "json")]
+    csv: bool,
     /// Print one JSON object per bar
     #[arg(long)]
     json: bool,
@@ -94,6 +98,9 @@ pub(crate) async fn run(args: Args) -> Outcome {
             Ok(price) => found.push((symbol, price)),
             Err(PageError { failure, concerns_symbol: true }) => {
                 failure.message().iter().for_each(output::print_error);
+                if let Some(other) = lookup::other_spelling(&mut downloader.reader, symbol).await {
+                    output::print_info(format_args!("symbols are case-sensitive; did you mean {other}?"));
+                }
                 is_complete = false;
             }
             Err(error) => return Err(error.into()),
@@ -112,6 +119,11 @@ pub(crate) async fn run(args: Args) -> Outcome {
         download.print()?;
 
         report(symbol, args.interval, &download);
+        if args.adjusted && lookup::lacks_splits(&mut downloader.reader, &download.symbol).await {
+            output::print_warning(format_args!(
+                "the node knows no splits of {symbol}, so --adjusted changes nothing; list any in the instruments file"
+            ));
+        }
         is_complete &= download.missing.is_empty();
     }
     if is_complete { Ok(()) } else { Err(Failure::Reported) }

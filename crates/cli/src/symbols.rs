@@ -28,14 +28,15 @@ const UNQUOTED_PER_PAGE: usize = 500;
   tickwire symbols
   tickwire symbols apple                    a part of the symbol or of the instrument's name
   tickwire symbols 'EUR*' '*JPY'
+  tickwire symbols AAPL,IBM
   tickwire symbols --csv > symbols.csv
   tickwire symbols --json | jq -r 'select(.status == \"stale\") | .symbol'
 
 The exit code is 1 if the list may be incomplete, for example because a node did not answer.")]
 pub(crate) struct Args {
     /// List only symbols that match one of these, in upper or lower case. One * stands for any characters
-    #[arg(value_name = "PATTERN", value_parser = parse_pattern)]
-    patterns: Vec<String>,
+    #[arg(value_name = "PATTERN", value_parser = parse_patterns)]
+    patterns: Vec<Patterns>,
     /// Print a table as CSV
     #[arg(long, conflicts_with = "json")]
     csv: bool,
@@ -44,6 +45,17 @@ pub(crate) struct Args {
     json: bool,
     #[command(flatten)]
     node: PublicPort,
+}
+
+/// The patterns of one argument, in upper case.
+#[derive(Debug, Clone)]
+struct Patterns(Vec<String>);
+
+/// Commas separate patterns, except in a name such as "Apple, Inc.".
+fn parse_patterns(text: &str) -> Result<Patterns, &'static str> {
+    let is_list = text.contains(',') && !text.contains(", ");
+    let parts = if is_list { text.split(',').filter(|part| !part.is_empty()).collect() } else { vec![text] };
+    parts.into_iter().map(parse_pattern).collect::<Result<_, _>>().map(Patterns)
 }
 
 fn parse_pattern(text: &str) -> Result<String, &'static str> {
@@ -120,7 +132,8 @@ pub(crate) async fn run(args: Args) -> Outcome {
 
     let mut listing = Listing::new(Layout::of(&args));
     let mut add = |entry: Entry| {
-        let is_wanted = args.patterns.is_empty() || args.patterns.iter().any(|pattern| entry.matches(pattern));
+        let mut patterns = args.patterns.iter().flat_map(|patterns| &patterns.0);
+        let is_wanted = args.patterns.is_empty() || patterns.any(|pattern| entry.matches(pattern));
         if is_wanted { listing.add(&entry) } else { Ok(()) }
     };
     let mut missing = BTreeSet::new();

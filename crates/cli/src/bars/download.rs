@@ -42,7 +42,7 @@ struct Page {
 }
 
 pub(super) struct Downloader {
-    reader: PageReader,
+    pub(super) reader: PageReader,
     /// The parameters of every request.
     query: Query,
     period: Period,
@@ -85,6 +85,7 @@ impl Downloader {
             download.add_older(&bars, &LineWriter::new(layout, &page.symbol, self.period, price))?;
             download.missing.extend(page.missing);
             download.delay = page.delay;
+            download.symbol = page.symbol;
 
             before = page.next;
             if before.is_none() || download.bars == self.limit {
@@ -132,6 +133,8 @@ pub(super) struct Download {
     /// The lines of each page, from the newest page to the oldest.
     spool: SpooledTempFile,
     page_bytes: Vec<usize>,
+    /// That of the delayed copy, if the node has chosen it.
+    pub(super) symbol: String,
     pub(super) bars: u64,
     pub(super) gaps: usize,
     /// The nodes whose bars may be missing.
@@ -141,8 +144,15 @@ pub(super) struct Download {
 
 impl Download {
     fn new() -> Self {
-        let spool = SpooledTempFile::new(SPOOL_MEMORY_BYTES);
-        Self { spool, page_bytes: Vec::new(), bars: 0, gaps: 0, missing: BTreeSet::new(), delay: None }
+        Self {
+            spool: SpooledTempFile::new(SPOOL_MEMORY_BYTES),
+            page_bytes: Vec::new(),
+            symbol: String::new(),
+            bars: 0,
+            gaps: 0,
+            missing: BTreeSet::new(),
+            delay: None,
+        }
     }
 
     fn add_older(&mut self, newest_first: &[Bar], writer: &LineWriter) -> Outcome {

@@ -1,11 +1,14 @@
 //! `tickwire bars`
 
-use std::process::Stdio;
+use std::{
+    process::Stdio,
+    time::{Duration, Instant},
+};
 
 use jiff::{Timestamp, ToSpan as _};
 use serde_json::{Value, json};
 
-use super::{Server, answering, fails, run, stderr, stdout};
+use super::{Server, answering, fails, run, stderr, stdout, symbols::with_instruments};
 
 const HEADER: &str = "symbol,interval,start,open,high,low,close,volume,turnover,trades,gap\n";
 
@@ -107,6 +110,43 @@ fn unknown_symbol_fails_the_command_but_not_the_other_symbols() {
     let output = with_bars(row).run(&["bars", "NONE", "A"]);
     assert_eq!((output.status.code(), stdout(&output)), (Some(1), format!("{HEADER}{row}")));
     assert!(stderr(&output).contains("NONE has no bars"), "{output:?}");
+}
+
+#[test]
+fn csv_flag_and_commas_work_as_for_symbols() {
+    let table = "A,1m,2024-05-16T13:30:00Z,1,1,1,1,1,1,1,false\nB,1m,2024-05-16T13:30:00Z,2,2,2,2,1,2,1,false\n";
+    assert_eq!(with_bars(table).succeeds(&["bars", "A,B", "--csv"]), format!("{HEADER}{table}"));
+    fails(&["bars", "A", "--csv", "--json"], 2, &["cannot be used with"]);
+}
+
+#[test]
+fn symbol_in_the_wrong_case_gets_a_suggestion() {
+    let server = with_bars("AAPL,1m,2024-05-16T13:30:00Z,1,1,1,1,1,1,1,false\n");
+    server.succeeds(&["publish", "EURUSD", "--last", "1"]);
+
+    for (symbol, meant) in [("aapl", Some("AAPL")), ("EurUsd", Some("EURUSD")), ("aap", None)] {
+        let output = server.run(&["bars", symbol]);
+        let messages = stderr(&output);
+        let suggested = messages.split_once("did you mean ").map(|(_, rest)| rest.trim_end_matches(['?', '\n']));
+        assert_eq!((output.status.code(), suggested), (Some(1), meant), "{messages}");
+    }
+}
+
+#[test]
+fn adjusting_a_symbol_without_splits_causes_a_warning() {
+    let server = with_instruments("symbol,splits\nSPLIT,2020-08-31 4:1\nWHOLE,\n");
+    for (symbol, warns) in [("SPLIT", false), ("WHOLE", true), ("UNLISTED", true)] {
+        server.succeeds(&["publish", symbol, "--last", "1"]);
+        let deadline = Instant::now() + Duration::from_secs(30);
+        while !server.run(&["bars", symbol]).status.success() {
+            assert!(Instant::now() < deadline, "{symbol} gets no bar");
+        }
+
+        let output = server.run(&["bars", symbol, "--adjusted"]);
+        let has_warned = stderr(&output).contains(&format!("no splits of {symbol}"));
+        assert_eq!((output.status.code(), has_warned), (Some(0), warns), "{output:?}");
+        assert_eq!(stderr(&server.run(&["bars", symbol])).matches("splits").count(), 0);
+    }
 }
 
 #[test]

@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 
 use super::{Server, answering, fails, run, stderr, stdout};
 
-fn with_instruments(table: &str) -> Server {
+pub(super) fn with_instruments(table: &str) -> Server {
     let home = tempfile::tempdir().unwrap();
     let file = home.path().join("instruments.csv");
     std::fs::write(&file, table).unwrap();
@@ -51,6 +51,14 @@ fn symbols_are_filtered_and_keep_their_digits_and_text() {
         ["symbol,name,type,exchange,currency,bid,ask,last,ts,status,delay", "'005930,'=1+1,,,,,,,,,"]
     );
     assert!(rows[2].starts_with("AAPL,\"Apple, Inc.\",,,,189.50,189.600,,2024-05-02T14:00:00Z,"), "{table}");
+}
+
+#[test]
+fn commas_separate_patterns_except_in_a_name() {
+    let server = with_instruments("symbol,name\nAAPL,\"Apple, Inc.\"\nIBM,IBM\nTSLA,\"Tesla, Inc.\"\n");
+    for patterns in [&["AAPL,IBM"][..], &["a*,i*"], &["AAPL,", "IBM"], &["Apple, Inc.", "IBM"]] {
+        assert_eq!(server.succeeds(&[&["symbols"], patterns].concat()), "AAPL\nIBM\n", "{patterns:?}");
+    }
 }
 
 #[test]
