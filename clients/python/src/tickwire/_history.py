@@ -1,7 +1,9 @@
 """Past bars as a DataFrame. It uses no event loop, so it also works in a notebook."""
 
+import calendar
 import http.client
 import json
+import re
 import time
 import urllib.error
 import urllib.parse
@@ -33,6 +35,7 @@ BINARY_PAGE_MAX = 1_100_000
 PAGE_MAX = 10_000
 TRIES = 4
 TIMEOUT = 60
+YEAR_OR_MONTH = re.compile(r"([0-9]{4})(?:[-/](0?[1-9]|1[0-2]))?")
 
 PRICES = ["open", "high", "low", "close"]
 MID_FIELDS = [("start", "<i8"), *((name, "<i8") for name in PRICES), ("count", "<u4"), ("revision", "<u2"), ("gap", "u1"), ("unused", "u1")]
@@ -56,7 +59,8 @@ def read_bars(
 ) -> "pandas.DataFrame":
     """All bars from `start` to `end`, with their starts in UTC as the index.
 
-    A date is a whole trading day, also as `end`. Prices are floats, or with `exact` decimals. `partial` accepts an answer without the bars of absent nodes.
+    A date is a whole trading day, also as `end`. Likewise, "2020" is a whole year and "2020-03" a whole month.
+    Prices are floats, or with `exact` decimals. `partial` accepts an answer without the bars of absent nodes.
     `allow_delayed` accepts the delayed copy if the user may only see that. `attrs["delay"]` of the result then has its delay in seconds.
     """
     try:
@@ -64,7 +68,8 @@ def read_bars(
     except ImportError as error:
         raise ImportError("read_bars needs pandas; install it, or this package with the extra [pandas]") from error
     address = f"{base_address(url)}/v1/bars/{urllib.parse.quote(symbol, safe='')}"
-    query = {"interval": interval, "from": _time(start), "to": _time(end), "price": price, "adjusted": "true" if adjusted else None}
+    query = {"interval": interval, "from": _time(start, is_end=False), "to": _time(end, is_end=True)}
+    query |= {"price": price, "adjusted": "true" if adjusted else None}
     query["limit"] = str(PAGE_MAX if exact else BINARY_PAGE_MAX)
     version: dict[str, str | None] = {"allow_delayed": "true" if allow_delayed else None}
     query |= version
@@ -90,7 +95,13 @@ def read_bars(
         query |= {"before": fields["x-tickwire-next"], "price": "trade" if "volume" in columns else "mid"}
 
 
-def _time(value: Time) -> str | None:
+def _time(value: Time, *, is_end: bool) -> str | None:
+    # The server would take a year for Unix seconds.
+    if isinstance(value, str) and (period := YEAR_OR_MONTH.fullmatch(value.strip())):
+        year = int(period[1])
+        month = int(period[2] or (12 if is_end else 1))
+        return date(year, month, calendar.monthrange(year, month)[1] if is_end else 1).isoformat()
+
     if isinstance(value, datetime):
         microseconds(value)
     return value.isoformat() if isinstance(value, date) else None if value is None else str(value)

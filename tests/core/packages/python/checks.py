@@ -247,6 +247,10 @@ async def check_numbers_and_times_reach_a_data_frame():
     assert frame.index[0] == noon and frame.index.equals(exact.index) and list(frame) == list(exact)
     empty = tickwire.read_bars(URL, "FRAME", end="2020-01-01")
     assert empty.empty and list(empty) == list(frame), empty
+    for period in (f"{noon:%Y}", f"{noon:%Y-%m}"):
+        assert tickwire.read_bars(URL, "FRAME", start=period, end=period).equals(frame), period
+    assert tickwire.read_bars(URL, "FRAME", start=str(noon.year + 1)).empty
+    assert tickwire.read_bars(URL, "FRAME", start=noon.year + 1).equals(frame), "a number is a Unix time"
     with raises("unknown_symbol"):
         tickwire.read_bars(URL, "NONE")
 
