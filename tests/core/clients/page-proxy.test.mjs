@@ -83,7 +83,7 @@ test("below the path of a proxy", async (t) => {
     await page.locator("[aria-sort]").waitFor();
 
     const command = await page.locator("#example").textContent();
-    assert.equal(command, `ticker:ACME --url ${markets}/socket`);
+    assert.equal(command, `ticker:ACME --url ${markets}`);
     const { stdout, stderr } = await tickwire(["watch", ...command.split(" "), "--json", "--count", "1"]);
     assert.match(stdout, /ACME/, stderr);
   });

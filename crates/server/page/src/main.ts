@@ -63,8 +63,6 @@ const page = {
 /** What a command needs to find this server. */
 const server = location.origin + BASE_PATH;
 const urlOption = /^http:..(127\.0\.0\.1|localhost):4000$/.test(server) ? "" : ` --url ${server}`;
-/** `tickwire watch` takes the path of an address as that of the socket. */
-const socketOption = BASE_PATH === "" ? urlOption : `${urlOption}/socket`;
 for (const part of document.querySelectorAll(".url-option")) part.textContent = urlOption;
 
 const signIn = new SignIn({
@@ -232,7 +230,7 @@ function showListings(listings: readonly Listing[]): void {
   const isFirst = page.card.hidden && all.length > 0;
   page.card.hidden = all.length === 0;
   page.empty.hidden = all.length > 0;
-  page.example.textContent = quoteForShell(`ticker:${all[0]?.copy ?? all[0]?.symbol ?? "EURUSD"}`) + socketOption;
+  page.example.textContent = quoteForShell(`ticker:${all[0]?.copy ?? all[0]?.symbol ?? "EURUSD"}`) + urlOption;
   applyFilter();
   if (isFirst && grid.first !== undefined) dock.suggest(grid.first);
   if (isFirst) grid.revealOpen();
