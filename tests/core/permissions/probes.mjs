@@ -109,6 +109,7 @@ const HTTP = [
   }),
   http("GET /v1/symbols?query=NAME", LIST),
   http("GET /v1/symbols?query=inc", { ...LIST, marker: label }),
+  http("GET /v1/chains/{ROOT}", { ...LIST, marker: label }),
   ...["", "?format=csv", "?adjusted=true&price=trade"].map((query) => http(`GET /v1/bars/{NAME}${query}`, TICKER)),
   ...["", "?format=csv"].map((query) => http(`GET /v1/trades/{NAME}${query}`, TICKER)),
   http("GET /v1/books/{NAME}", {

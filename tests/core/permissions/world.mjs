@@ -30,8 +30,8 @@ export class World {
     const groupOf = (symbol) => Object.keys(config.groups ?? {}).find((group) => config.groups[group].includes(symbol)) ?? "";
     // An exchange would be an entitlement, so with roles the marker of a symbol without one is in its type.
     const exchangeAndType = (symbol) => (config.roles && !groupOf(symbol) ? `,${world.labelOf(symbol)}` : `${world.labelOf(symbol)},`);
-    const rows = world.originals.map((symbol) => `${symbol},${world.labelOf(symbol)} Inc.,${exchangeAndType(symbol)},2020-08-31 4:1,${groupOf(symbol)}\n`);
-    Object.assign(world, await startNodes(t, config, identities, `symbol,name,exchange,type,splits,entitlement\n${rows.join("")}`));
+    const rows = world.originals.map((symbol) => `${symbol},${world.labelOf(symbol)} Inc.,${exchangeAndType(symbol)},2020-08-31 4:1,${groupOf(symbol)},ROOT\n`);
+    Object.assign(world, await startNodes(t, config, identities, `symbol,name,exchange,type,splits,entitlement,underlying\n${rows.join("")}`));
     await Promise.all([...world.originals.map((symbol) => world.#fillSymbol(symbol)), ...names.topics.map((name) => world.#fillTopic(name))]);
     for (const copy of names.symbols.slice(world.originals.length)) await world.#awaitCopy(copy);
     world.hasDevice = config.mqtt && may(config, METER, "read", "device:meter/commands/1");

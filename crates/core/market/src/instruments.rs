@@ -1,8 +1,9 @@
-//! The descriptions of symbols: names, tick sizes, markets and splits. Pure.
+//! The descriptions of symbols: names, tick sizes, markets, splits and the terms of contracts. Pure.
 
 mod cells;
 mod code_page;
 mod columns;
+mod contract;
 mod file;
 mod foreign;
 mod header;
@@ -18,6 +19,7 @@ use smol_str::SmolStr;
 
 pub use self::{
     columns::InstrumentColumns,
+    contract::{Contract, Expiry, ExpiryError, Right},
     file::{InstrumentsError, InstrumentsFile},
     splits::{SplitRatio, Splits},
 };
@@ -53,9 +55,18 @@ pub struct Instrument {
     /// How late its vendor delivers the prices.
     #[serde(skip)]
     pub feed_delay: Duration,
+    /// Only for futures and options.
+    #[serde(flatten)]
+    pub contract: Option<Box<Contract>>,
 }
 
 impl Instrument {
+    /// The last day on which it is listed, if it has one.
+    #[must_use]
+    pub fn expiry(&self) -> Option<Expiry> {
+        self.contract.as_ref()?.expiry
+    }
+
     /// The name by which a token grants this instrument, if there is one.
     #[must_use]
     pub fn group(&self) -> Option<&str> {
@@ -120,8 +131,8 @@ fn as_text<S: Serializer>(value: &impl fmt::Display, serializer: S) -> Result<S:
     serializer.collect_str(value)
 }
 
-fn as_optional_text<S: Serializer>(value: &Option<Decimal>, serializer: S) -> Result<S::Ok, S::Error> {
-    value.map(|value| value.to_string()).serialize(serializer)
+fn as_optional_text<S: Serializer>(value: &Option<impl fmt::Display>, serializer: S) -> Result<S::Ok, S::Error> {
+    value.as_ref().map(ToString::to_string).serialize(serializer)
 }
 
 /// Removes the zeros at the end of a number, but keeps `places_min` digits after the point.

@@ -31,7 +31,10 @@ pub use crate::{
     delays::{COPY_PREFIX, CopyMutation, Delays, names_copies},
     halt::{Halt, HaltMutation, WithHalt, add_halt, status_json, wire::halt_from_wire},
     history_share::HistoryShare,
-    instruments::{Instrument, InstrumentColumns, Instruments, InstrumentsError, InstrumentsFile, SplitRatio, Splits},
+    instruments::{
+        Contract, Expiry, ExpiryError, Instrument, InstrumentColumns, Instruments, InstrumentsError, InstrumentsFile,
+        Right, SplitRatio, Splits,
+    },
     market::listing::{CHECK_SYMBOL, is_discoverable},
     market::summaries::ChangeInterest,
     recency::RecencyMutation,

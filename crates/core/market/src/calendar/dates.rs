@@ -43,3 +43,8 @@ pub fn first_bar_of_day(day: i64, interval: Interval, hours: Option<&MarketHours
     }
     start_of_day(day, hours).div_euclid(interval.micros()) * interval.micros()
 }
+
+/// The date of a day, such as `2026-12-24`.
+pub(crate) fn date_of(day: i64) -> String {
+    TimeZone::UTC.to_datetime(Timestamp::from_microsecond(day).unwrap_or(Timestamp::MAX)).date().to_string()
+}

@@ -8,7 +8,13 @@ use tickwire_quotes::{internal::excerpt, unstable::Verdict};
 use tickwire_timing::unstable::parse_duration;
 
 use super::{
-    Instrument, code_page::from_windows_1252, columns::Column, foreign::Author, header::Header, positive_number,
+    Instrument,
+    code_page::from_windows_1252,
+    columns::Column,
+    contract::{self, Contract, Expiry, Right},
+    foreign::Author,
+    header::Header,
+    positive_number,
 };
 use crate::Decimal;
 
@@ -41,7 +47,51 @@ impl<'a> Cells<'a> {
             splits: self.value(Column::Splits)?.parse()?,
             entitlement: self.value(Column::Entitlement)?,
             feed_delay: self.feed_delay()?,
+            contract: self.contract(),
         })
+    }
+
+    /// Lists of other programs have many conventions for these columns, so a wrong cell costs only its own value.
+    fn contract(&mut self) -> Option<Box<Contract>> {
+        const EXPIRY: &str = "by leaving out an expiry that is unreadable or ambiguous; write it like 2027-03-19";
+        const STRIKE: &str = "by leaving out a strike that is not a number such as 1000 or 742.5";
+        const RIGHT: &str = "by leaving out a right that is neither call nor put";
+        const MULTIPLIER: &str = "by leaving out a multiplier that is not a number such as 1000 or 0.1";
+
+        let underlying = self.value(Column::Underlying).unwrap_or_default();
+        let expiry = self.term(Column::Expiry, Expiry::is_placeholder, |text| text.parse().ok(), EXPIRY);
+        let multiplier = self.term(Column::Multiplier, contract::is_zero, positive_number, MULTIPLIER);
+        let strike = self.term(Column::Strike, |_| false, contract::strike, STRIKE);
+        let right = match strike {
+            // Some lists have the right in place of a type.
+            Some(_) if self.header.place(Column::Right).is_none() => Right::named(&self.value(Column::Type).ok()?),
+            Some(_) => self.term(Column::Right, Right::is_placeholder, Right::named, RIGHT),
+            None => Right::named(&self.value(Column::Right).unwrap_or_default()),
+        };
+
+        // A future has the strike 0 or -1 in a list with options.
+        let strike = strike.filter(|it| right.is_some() || !(it.is_negative() || it.magnitude().is_zero()));
+        let contract = Contract { underlying, expiry, strike, right, multiplier };
+        (contract != Contract::default()).then(|| Box::new(contract))
+    }
+
+    fn term<T>(
+        &mut self,
+        column: Column,
+        is_placeholder: fn(&str) -> bool,
+        read: fn(&str) -> Option<T>,
+        repair: &'static str,
+    ) -> Option<T> {
+        let text = self.value(column).ok();
+        if text.as_deref().is_some_and(|text| matches!(text, "" | "NA" | "NaT") || is_placeholder(text)) {
+            return None;
+        }
+
+        let value = text.and_then(|text| read(&text));
+        if value.is_none() {
+            self.verdict = Verdict::Repaired(repair);
+        }
+        value
     }
 
     pub(super) fn bytes(&self, column: Column) -> &'a [u8] {

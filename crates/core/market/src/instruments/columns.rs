@@ -16,13 +16,39 @@ pub(super) enum Column {
     Splits,
     Entitlement,
     FeedDelay,
+    Underlying,
+    Expiry,
+    Strike,
+    Right,
+    Multiplier,
+}
+
+impl Column {
+    /// The terms of a contract. Any list may have them, so they say nothing about its author.
+    pub(super) const OF_CONTRACT: [Self; 5] =
+        [Self::Underlying, Self::Expiry, Self::Strike, Self::Right, Self::Multiplier];
 }
 
 /// The position of each [`Column`] in a row.
 pub(super) type Places = [Option<usize>; FIELDS.len()];
 
-const FIELDS: [&str; 10] =
-    ["symbol", "name", "type", "exchange", "currency", "tick_size", "market", "splits", "entitlement", "feed_delay"];
+const FIELDS: [&str; 15] = [
+    "symbol",
+    "name",
+    "type",
+    "exchange",
+    "currency",
+    "tick_size",
+    "market",
+    "splits",
+    "entitlement",
+    "feed_delay",
+    "underlying",
+    "expiry",
+    "strike",
+    "right",
+    "multiplier",
+];
 
 /// The usual names of each [`Column`], without case and punctuation. If a table has several of them, the earliest is read, so add names at the end.
 const NAMES: [&str; FIELDS.len()] = [
@@ -42,6 +68,12 @@ const NAMES: [&str; FIELDS.len()] = [
     "splits split stocksplits",
     "entitlement entitlements entitlementgroup",
     "feeddelay",
+    "underlying underlyingsymbol underlyingticker underlier undersymbol",
+    "expiry expirydate expiration expirationdate expires expdate xprydt expirationtimestamp lasttradedate lasttradingday \
+     lasttradedateorcontractmonth maturity maturitydate",
+    "strike strikeprice strkpric exerciseprice",
+    "right putcall callput putorcall optiontype optntp cp cpflag contracttype instrumentclass",
+    "multiplier contractmultiplier contractsize sharespercontract pointvalue volumemultiple",
 ];
 
 /// Lists in which the usual names mislead, each with a further column that identifies it: those of the BSE, of Xetra, and of the LSE, whose other
@@ -79,7 +111,8 @@ impl ColumnName {
 
     /// Whether only another program would name a column like this.
     pub(super) fn is_foreign(&self) -> bool {
-        !self.whole.is_empty() && !FIELDS.iter().any(|field| self.whole == field.replace('_', ""))
+        let own = &FIELDS[..FIELDS.len() - Column::OF_CONTRACT.len()];
+        !self.whole.is_empty() && !own.iter().any(|field| self.whole == field.replace('_', ""))
     }
 }
 

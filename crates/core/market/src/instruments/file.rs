@@ -161,6 +161,14 @@ impl<'a> Rows<'a> {
             self.kept.insert(symbol, row);
             return Ok(());
         };
+        // Lists of derivatives can have the underlying as the symbol of each row, and that must not expire.
+        if earlier.instrument.contract != row.instrument.contract {
+            Arc::make_mut(&mut earlier.instrument).contract = None;
+            Arc::make_mut(&mut row.instrument).contract = None;
+            earlier.verdict =
+                Verdict::Repaired("by leaving out the contract, because other rows give the symbol another one");
+        }
+
         let verdict = if earlier.instrument == row.instrument {
             Verdict::Skipped("with the same values as another row")
         } else if self.author == Author::Vendor && earlier.listing.identity != row.listing.identity {

@@ -88,7 +88,7 @@ pub(super) fn is_header(row: &ByteRecord, symbol: &str) -> bool {
 /// What tells apart the rows of a vendor's list that share a symbol.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Listing {
-    /// A hash of the exchange, the type, the currency and the unread cells, such as an ISIN.
+    /// A hash of the exchange, the type, the currency, the terms of the contract and the unread cells, such as an ISIN.
     pub(super) identity: u64,
     pub(super) is_main: bool,
 }
@@ -97,7 +97,8 @@ impl Listing {
     pub(super) fn of(row: &ByteRecord, instrument: &Instrument, header: &Header) -> Self {
         let mut hasher = DefaultHasher::new();
         (&instrument.exchange, &instrument.kind, &instrument.currency).hash(&mut hasher);
-        header.unread_cells(row).for_each(|cell| cell.hash(&mut hasher));
+        let terms = Column::OF_CONTRACT.into_iter().filter_map(|column| row.get(header.place(column)?));
+        header.unread_cells(row).chain(terms.map(<[u8]>::trim_ascii)).for_each(|cell| cell.hash(&mut hasher));
         let is_main = header.names.iter().zip(row).any(|(name, cell)| {
             MAIN_LISTINGS
                 .iter()

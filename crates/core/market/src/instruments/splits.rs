@@ -2,7 +2,6 @@
 
 use std::{fmt, str::FromStr};
 
-use jiff::Timestamp;
 use serde::{Serialize, Serializer};
 use tickwire_quotes::internal::excerpt;
 
@@ -12,7 +11,7 @@ use crate::{
     bars::{Amount, AnyBar, CompactBars, Interval},
     calendar::{
         MarketHours,
-        dates::{first_bar_of_day, parse_day},
+        dates::{date_of, first_bar_of_day, parse_day},
     },
 };
 
@@ -99,7 +98,7 @@ impl FromStr for Splits {
         let mut splits = parts.map(Split::parse).collect::<Result<Vec<_>, _>>()?;
         splits.sort_by_key(|split| split.day);
         if let Some(pair) = splits.windows(2).find(|pair| pair[0].day == pair[1].day) {
-            return Err(format!("two splits have the date {}; keep one", date(pair[0].day)));
+            return Err(format!("two splits have the date {}; keep one", date_of(pair[0].day)));
         }
         let factor = |SplitRatio { new, old }| new.max(old) as f64 / new.min(old) as f64;
         if splits.iter().map(|split| factor(split.ratio)).product::<f64>() > FACTOR_MAX {
@@ -198,10 +197,6 @@ fn whole(number: u128) -> Decimal {
     Decimal::from_parts(number.min(WHOLE_MAX), 0).expect("a decimal has room for 18 digits")
 }
 
-fn date(day: i64) -> impl fmt::Display {
-    Timestamp::from_microsecond(day).unwrap_or(Timestamp::MAX).strftime("%F")
-}
-
 fn as_date<S: Serializer>(day: &i64, serializer: S) -> Result<S::Ok, S::Error> {
-    serializer.collect_str(&date(*day))
+    serializer.collect_str(&date_of(*day))
 }

@@ -54,6 +54,92 @@ fn errors_name_their_line_and_cause() {
 }
 
 #[test]
+fn spellings_of_an_option_give_the_same_contract() {
+    let option =
+        json!({"underlying": "GOOG", "expiry": "2027-03-19", "strike": "742.5", "right": "put", "multiplier": "100"});
+    for text in [
+        "symbol,underlying,expiry,strike,right,multiplier\nO,GOOG,2027-03-19,742.5,put,100",
+        "Symbol;Underlying Symbol;Expiration Date;Strike Price;Put/Call;Contract Size\nO;GOOG;19.03.2027;742,50;P;100,0",
+        "ticker,underlying_ticker,expiration,strike_price,contract_type,shares_per_contract\nO,GOOG,20270319.0,742.500,PE,1e2",
+    ] {
+        assert_eq!(read(text.as_bytes()), json!({"O": option}), "{text}");
+    }
+
+    for text in [
+        "2027/3/19",
+        "3/19/2027",
+        "19/03/2027",
+        "19-Mar-2027",
+        "19MAR2027",
+        "19-Mar-27",
+        "March 19, 2027",
+        "2027-Mar-19",
+        "2027-03-19 00:00:00",
+        "2027-03-19T20:00:00.000Z",
+        "3/19/2027 4:00 PM",
+        "1805443200",
+        "1805443200000000000",
+    ] {
+        assert_eq!(text.parse::<Expiry>().map(|it| it.to_string()).as_deref(), Ok("2027-03-19"), "{text}");
+    }
+    for text in
+        ["03/04/2027", "202703", "Mar 2027", "Mar-27", "19 Ma 2027", "2027-02-30", "46465", "3/19/27", ":", "é:1"]
+    {
+        assert_eq!(text.parse::<Expiry>(), Err(ExpiryError), "{text}");
+    }
+}
+
+#[test]
+fn placeholders_are_no_terms_and_a_wrong_term_costs_only_itself() {
+    let text = b"symbol,type,expiry,strike,multiplier\n\
+        STOCK,EQ,1970-01-01,0,0\nFUTURE,FUT,2027-03-19,-1,50\nSPREAD,CE,2027-03-19,-0.50,\nODD,PE,03/04/2027,5,\n\
+        NIFTY,,2027-03-19,,\nNIFTY,,2027-04-16,,\nNIFTY,,2027-04-16,,";
+    let expected = json!({
+        "STOCK": {"type": "EQ"},
+        "FUTURE": {"type": "FUT", "expiry": "2027-03-19", "multiplier": "50"},
+        "SPREAD": {"type": "CE", "expiry": "2027-03-19", "strike": "-0.5", "right": "call"},
+        "ODD": {"type": "PE", "strike": "5", "right": "put"},
+        "NIFTY": {},
+    });
+    assert_eq!(read(text), expected);
+
+    let warnings = InstrumentsFile::parse(text).unwrap().verdicts.warnings().collect::<Vec<_>>().join("\n");
+    assert!(warnings.contains("1 row by leaving out an expiry") && warnings.contains("line 5"), "{warnings}");
+    assert!(warnings.contains("1 row by leaving out the contract"), "{warnings}");
+}
+
+#[test]
+fn chain_is_ordered_by_expiry_strike_and_right() {
+    let text = "symbol,expiry,strike,right\nA,20270319,,\nB,20270319,-10,P\nC,20270319,-2,C\nD,20270319,0,C\n\
+        E,20270319,9.5,C\nF,20270319,9.50,P\nG,20270319,10,C\nH,20270416,1,C";
+    let instruments = InstrumentsFile::parse(text.as_bytes()).unwrap().instruments;
+    let mut chain: Vec<_> =
+        instruments.iter().map(|(symbol, it)| (symbol.as_str(), it.contract.as_ref().unwrap())).collect();
+    chain.sort_by(|(_, one), (_, other)| one.chain_order(other));
+    assert_eq!(chain.iter().map(|(symbol, _)| *symbol).collect::<String>(), "ABCDEFGH");
+}
+
+#[test]
+fn contract_expires_when_its_date_ends_in_its_market() {
+    let entries = r#"{"entries": {
+        "NY": {"exchangeTimeZone": "America/New_York", "weekdays": "09:30-16:00"},
+        "CME": {"exchangeTimeZone": "America/Chicago", "weekdays": "17:00-16:00"}}}"#;
+    let calendar = Calendar::parse(entries, false).unwrap();
+    for (symbol, date, end) in [
+        ("NONE", "2027-03-19", "2027-03-20T00:00:00Z"),
+        ("NY", "2027-03-19", "2027-03-20T04:00:00Z"),
+        ("CME", "2027-03-19", "2027-03-20T05:00:00Z"),
+        ("CME", "2027-03-17", "2027-03-17T22:00:00Z"),
+    ] {
+        let expiry: Expiry = date.parse().unwrap();
+        let end = parse_ts(end.as_bytes()).unwrap();
+        let hours = || calendar.hours(&symbol.parse().unwrap()).map(AsRef::as_ref);
+        let times = [0, end - 1, end, i64::MAX];
+        assert_eq!(times.map(|time| expiry.is_over(time, hours)), [false, false, true, true], "{symbol} {date}");
+    }
+}
+
+#[test]
 fn split_counts_from_its_day_on() {
     let splits: Splits = "2020-08-31 4-for-1; 09.06.2014 7:1, 2021-01-04 1,5:1 | 2022-01-03 1/10".parse().unwrap();
     for (day, later_day, expected) in [

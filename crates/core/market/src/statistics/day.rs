@@ -1,11 +1,10 @@
 //! The newest trading day of a symbol, as its [summary](crate::summary) shows it. Pure.
 
-use jiff::{Timestamp, tz::Offset};
-
 use super::Statistics;
 use crate::{
     Decimal,
     bars::{Amount, AnyBar, BarPrice},
+    calendar::dates::date_of,
     instruments::Splits,
 };
 
@@ -61,13 +60,13 @@ impl TradingDay {
     /// The date, such as `2026-12-24`.
     #[must_use]
     pub fn date(&self) -> String {
-        date(self.start())
+        date_of(self.start())
     }
 
     /// The date of the previous close.
     #[must_use]
     pub fn previous_date(&self) -> Option<String> {
-        self.previous_day.map(date)
+        self.previous_day.map(date_of)
     }
 
     /// The series.
@@ -81,8 +80,4 @@ impl TradingDay {
     pub fn since_previous_close(&self) -> Option<Statistics> {
         Some(Statistics { open: self.previous_close?, ..Statistics::from(&self.daily.bar) })
     }
-}
-
-fn date(day: i64) -> String {
-    Offset::UTC.to_datetime(Timestamp::from_microsecond(day).unwrap_or(Timestamp::MAX)).date().to_string()
 }

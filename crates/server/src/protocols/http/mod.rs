@@ -6,6 +6,7 @@ mod books;
 mod broadcast;
 mod browser;
 mod calendar;
+mod chains;
 pub(crate) mod compression;
 mod control;
 mod demo;
@@ -118,6 +119,7 @@ fn routes() -> Router<Arc<Node>> {
         .route("/v1/quotes/{*symbol}", prices(get(quotes::one)).delete(control::remove))
         .route("/v1/fields", get(fields::read))
         .route("/v1/symbols", prices(get(search::symbols)))
+        .route("/v1/chains/{*underlying}", get(chains::read))
         .route("/v1/bars/{*symbol}", prices(get(bars::read)).post(import::write))
         .route("/v1/calendar/{*symbol}", get(calendar::read))
         .route("/v1/trades/{*symbol}", prices(get(trades::read)))

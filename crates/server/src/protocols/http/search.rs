@@ -13,7 +13,7 @@ use axum::{
     response::Response,
 };
 use serde::Deserialize;
-use tickwire_market::{Symbol, unstable::COPY_PREFIX};
+use tickwire_market::{Moment, Symbol, unstable::COPY_PREFIX};
 
 use super::{
     Client, limit, listed_names,
@@ -34,6 +34,8 @@ pub(super) struct SearchParams {
     query: String,
     names: Option<String>,
     unquoted_after: Option<String>,
+    #[serde(default)]
+    expired: bool,
     limit: Option<usize>,
 }
 
@@ -47,6 +49,8 @@ pub(super) async fn symbols(
     let Query(params) = params.map_err(|error| HttpProblem::bad_request("invalid_params", error.body_text()))?;
     let limit = limit(params.limit, RESULTS, RESULTS_MAX)?;
     let mut search = Search::new(&params.query)?;
+    // Only a search for words hides them. A list of names, or of all symbols, is no search.
+    search.has_expired = params.expired || params.names.is_some() || params.unquoted_after.is_some();
     if let Some(after) = &params.unquoted_after {
         return Ok(unquoted_page(&state, &client.principal, &search, after, limit).await);
     }
@@ -110,6 +114,8 @@ pub(super) struct Search {
     phrases: Vec<Vec<String>>,
     /// Whether the client spells out the names of delayed copies. Otherwise a copy is found by its original's name, and only in its place.
     names_copies: bool,
+    /// Whether expired contracts are found too.
+    has_expired: bool,
 }
 
 /// How well a name matches a word, from the best match to the worst.
@@ -136,7 +142,7 @@ impl Search {
             let detail = format!("query has {} words, expected at most {WORDS_MAX}.", words.len());
             return Err(HttpProblem::bad_request("invalid_params", detail));
         }
-        Ok(Self { names_copies: upper.contains(COPY_PREFIX), words, phrases })
+        Ok(Self { names_copies: upper.contains(COPY_PREFIX), has_expired: false, words, phrases })
     }
 
     /// The best matches that a client may read. Equally good ones are sorted by name.
@@ -149,6 +155,10 @@ impl Search {
     ) -> Vec<Symbol> {
         let settings = state.settings.load();
         let mut upper = String::new();
+        let now_us = Moment::now().unix_us;
+        let is_current = |symbol: &Symbol| {
+            self.has_expired || !state.quotes.sessions.has_expired(symbol, settings.instruments.get(symbol), now_us)
+        };
         let ranked = candidates.into_iter().filter_map(|symbol| {
             let original = settings.delays.original_of(&symbol).filter(|_| !self.names_copies);
             fold(original.unwrap_or(symbol.as_str()), &mut upper);
@@ -170,7 +180,7 @@ impl Search {
                 true => settings.is_readable(principal, symbol.as_str()),
                 false => settings.is_listed_for(principal, &symbol),
             };
-            if found.last() != Some(&symbol) && is_shown {
+            if found.last() != Some(&symbol) && is_shown && is_current(&symbol) {
                 found.push(symbol);
             }
         }

@@ -163,12 +163,14 @@ impl Rankings {
         }
     }
 
-    /// Symbols that not every reader of `ticker:*` may read are left out.
+    /// Expired contracts, and symbols that not every reader of `ticker:*` may read, are left out.
     async fn score(&self, table: &mut Table, symbols: HashSet<Symbol>, settings: &ActiveSettings, now_us: i64) {
         let mut step_began = Instant::now();
         for symbol in symbols {
             let is_copy = settings.delays.is_copy(&symbol);
-            let is_listed = is_discoverable(&symbol) && settings.is_for_readers_of_all(&symbol, is_copy);
+            let has_expired = self.quotes.sessions.has_expired(&symbol, settings.instruments.get(&symbol), now_us);
+            let is_listed =
+                !has_expired && is_discoverable(&symbol) && settings.is_for_readers_of_all(&symbol, is_copy);
             let session_ends_us = self.quotes.sessions.state(&symbol, now_us).and_then(|session| session.next_us);
             table.expires_us = table.expires_us.min(session_ends_us.unwrap_or(i64::MAX));
 

@@ -9,7 +9,7 @@ use tickwire_market::{
     Answer, Symbol,
     bars::Interval,
     calendar::{Calendar, MarketHours, Period},
-    unstable::{Delays, SessionState, end_of_bar},
+    unstable::{Delays, Instrument, SessionState, end_of_bar},
 };
 
 use super::Quotes;
@@ -62,6 +62,12 @@ impl Sessions {
     /// The same at an event time.
     pub(super) fn day_at(&self, symbol: &Symbol, time: i64) -> i64 {
         self.hours(symbol).map_or(Period::utc_day(time).start, |hours| hours.newest_day(time))
+    }
+
+    /// Whether the symbol is a contract whose last day is over.
+    pub(crate) fn has_expired(&self, symbol: &Symbol, instrument: Option<&Instrument>, now_us: i64) -> bool {
+        let expiry = instrument.and_then(Instrument::expiry);
+        expiry.is_some_and(|expiry| expiry.is_over(self.time_of(symbol, now_us), || self.hours(symbol)))
     }
 
     pub(super) fn hours(&self, symbol: &Symbol) -> Option<&MarketHours> {

@@ -123,6 +123,13 @@ pub(in super::super) async fn symbol(
         describe(instrument, &mut body);
         describe_prices(instrument, &mut body);
     }
+    // The library then opens the chart at the end of the contract, and asks for no live bars.
+    if let Some(expiry) = instrument.and_then(Instrument::expiry)
+        && state.quotes.sessions.has_expired(&symbol, instrument, Moment::now().unix_us)
+    {
+        body["expired"] = json!(true);
+        body["expiration_date"] = json!(expiry.noon_s());
+    }
     if let Some(hours) = &hours {
         session::describe(hours, Moment::now().unix_us, &mut body);
     }
