@@ -210,6 +210,8 @@ pub(crate) fn named(word: &str) -> Option<i64> {
 pub(super) fn in_cell(cell: &[u8]) -> Option<i64> {
     match parse_whole(cell) {
         Some(minutes) => u16::try_from(minutes).ok().filter(|count| *count > 0).map(|count| i64::from(count) * 60),
+        // In the name of a file, this would be its range.
+        None if [&b"1y"[..], b"1yr", b"yearly"].iter().any(|word| cell.eq_ignore_ascii_case(word)) => Some(12 * MONTH),
         None => named(std::str::from_utf8(cell).ok()?),
     }
 }
