@@ -5,12 +5,13 @@
 //! become ready in the meantime is the next round. The lag is the length of a round.
 
 use std::{
-    net::IpAddr,
+    net::{IpAddr, SocketAddr},
     sync::Arc,
     task::{Wake, Waker},
     time::{Duration, Instant},
 };
 
+use hashbrown::HashSet;
 use parking_lot::Mutex;
 use slab::Slab;
 
@@ -30,6 +31,8 @@ pub struct Recipient {
     pub is_watchlist: bool,
     /// Behind a trusted proxy, this is the address that the proxy names.
     pub address: Option<IpAddr>,
+    /// The backlogs of a socket and of its watchlists have the same one.
+    pub socket: Option<SocketAddr>,
     /// The user that it has authenticated as.
     pub user: Option<Arc<str>>,
 }
@@ -58,6 +61,20 @@ struct Rounds {
     is_woken: bool,
 }
 
+impl Recipient {
+    /// The topics of a socket.
+    #[must_use]
+    pub fn of_socket(peer: SocketAddr, user: Option<Arc<str>>) -> Self {
+        Self { transport: "socket", is_watchlist: false, address: Some(peer.ip()), socket: Some(peer), user }
+    }
+
+    /// The topics of an event stream or a gRPC call.
+    #[must_use]
+    pub fn of_stream(transport: &'static str, address: Option<IpAddr>, user: Option<Arc<str>>) -> Self {
+        Self { transport, is_watchlist: false, address, socket: None, user }
+    }
+}
+
 impl Backlogs {
     /// A backlog whose first round begins now.
     pub fn open(self: &Arc<Self>, recipient: Recipient, now: Instant) -> Backlog {
@@ -67,11 +84,17 @@ impl Backlogs {
         Backlog { all: Arc::clone(self), key, entry }
     }
 
-    /// The clients that are late, with their lag.
+    /// The clients that are late, with their lag. A socket is listed once, for its latest backlog.
     pub fn late(&self, now: Instant) -> Vec<(Recipient, Duration)> {
         let entries = self.0.lock();
-        let lags = entries.iter().map(|(_, entry)| (entry, entry.rounds.lock().lag(now)));
-        lags.filter(|(_, lag)| *lag >= LATE_AFTER).map(|(entry, lag)| (entry.recipient.clone(), lag)).collect()
+        let lags = entries.iter().map(|(_, entry)| (&entry.recipient, entry.rounds.lock().lag(now)));
+        let mut late: Vec<_> = lags.filter(|(_, lag)| *lag >= LATE_AFTER).map(|(it, lag)| (it.clone(), lag)).collect();
+        drop(entries);
+
+        late.sort_by_key(|(_, lag)| std::cmp::Reverse(*lag));
+        let mut sockets = HashSet::new();
+        late.retain(|(it, _)| it.socket.is_none_or(|socket| sockets.insert((socket, it.user.clone()))));
+        late
     }
 }
 
@@ -144,7 +167,7 @@ mod tests {
     use super::*;
 
     fn open(all: &Arc<Backlogs>, now: Instant) -> Backlog {
-        all.open(Recipient { transport: "sse", is_watchlist: false, address: None, user: None }, now)
+        all.open(Recipient::of_stream("sse", None, None), now)
     }
 
     fn late_seconds(all: &Backlogs, now: Instant) -> Vec<u64> {
@@ -167,6 +190,18 @@ mod tests {
 
         drop(backlog);
         assert!(late_seconds(&all, at(60)).is_empty());
+    }
+
+    #[test]
+    fn socket_with_several_backlogs_is_one_late_client() {
+        let all = Arc::<Backlogs>::default();
+        let start = Instant::now();
+        let open = |port, second| {
+            let recipient = Recipient::of_socket(SocketAddr::from(([127, 0, 0, 1], port)), None);
+            all.open(recipient, start + Duration::from_secs(second))
+        };
+        let _backlogs = [open(1, 5), open(1, 0), open(2, 3)];
+        assert_eq!(late_seconds(&all, start + Duration::from_secs(9)), [9, 6]);
     }
 
     #[test]

@@ -168,9 +168,8 @@ impl Socket {
                 round.entries_end = waiting.end;
             }
             None => {
-                let address = Some(self.client.peer().ip());
-                let user = self.client.user().map(Arc::from);
-                let backlog = backlogs.open(Recipient { transport: "socket", is_watchlist: false, address, user }, now);
+                let recipient = Recipient::of_socket(self.client.peer(), self.client.user().map(Arc::from));
+                let backlog = backlogs.open(recipient, now);
                 self.round = Some(Box::new(Round { backlog, entries_end: waiting.end }));
             }
         }

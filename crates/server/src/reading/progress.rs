@@ -122,7 +122,7 @@ mod tests {
 
     #[tokio::test]
     async fn clock_advances_to_the_time_that_has_been_sent() {
-        let recipient = Recipient { transport: "sse", is_watchlist: true, address: None, user: None };
+        let recipient = Recipient::of_stream("sse", None, None);
         let mut progress = Progress::new(&Arc::default(), recipient, true);
         let start = progress.backlog().waiting_since(Instant::now());
         let at = |ms| start + Duration::from_millis(ms);

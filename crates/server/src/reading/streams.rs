@@ -337,7 +337,7 @@ impl StreamSubscription {
     /// Measures how far the client is behind, from now on.
     pub(crate) fn measure(&mut self, backlogs: &Arc<Backlogs>, address: Option<IpAddr>, has_clock: bool) {
         let user = self.grants.reader.as_ref().and_then(Principal::user).cloned();
-        let recipient = Recipient { transport: self.transport, is_watchlist: false, address, user };
+        let recipient = Recipient::of_stream(self.transport, address, user);
         self.progress = Some(Progress::new(backlogs, recipient, has_clock));
     }
 

@@ -42,7 +42,7 @@ impl Observer {
     }
 
     pub(super) fn late_rows(&self) -> Vec<Row> {
-        let late_row = |(Recipient { transport, is_watchlist, address, user }, lag)| {
+        let late_row = |(Recipient { transport, is_watchlist, address, user, .. }, lag)| {
             row(json!({
                 "address": address,
                 "user": user.as_deref(),

@@ -11,6 +11,7 @@ use futures_util::Stream;
 use prost::Message as _;
 use tickwire_channels::unstable::{AfterMessage, PingWindow};
 use tickwire_proto::unstable::v1::{WatchRequest, WatchResponse};
+use tickwire_workers::unstable::Recipient;
 use tokio::time::Sleep;
 use tonic::{Request, Status, codec::EncodeBuf};
 
@@ -58,7 +59,8 @@ pub(super) async fn watch(
 
     let lifetime = StreamSubscription::new(&node.streams, Some(&client), "grpc", None)?;
     let lifetime = lifetime.in_session(node.user_sessions.start(&client, SessionOrigin::connection("grpc", address)));
-    let pace = Pace::new(node.workers.pool().backlogs(), Pace::recipient("grpc", address, &client), true);
+    let pace =
+        Pace::new(node.workers.pool().backlogs(), Recipient::of_stream("grpc", address, client.user().cloned()), true);
     let mut window = PingWindow::default();
     let greeting = WatchAnswer { ping: window.ping(), ..WatchAnswer::clock(Advance::default()) };
     let stream = WatchStream {

@@ -15,6 +15,7 @@ use axum::{
 use bytes::Bytes;
 use futures_util::{StreamExt as _, stream};
 use serde::Deserialize;
+use tickwire_workers::unstable::Recipient;
 
 use super::{
     Client,
@@ -64,7 +65,7 @@ pub(crate) async fn follow(
     let options = options.with_delay(node.settings.load().has_delays);
     let first = Bytes::from(format!("retry: 1000\n\nevent: fields\ndata: {}\n\n", options.reply()));
     let origin = SessionOrigin::connection("sse", client.address);
-    let recipient = Pace::recipient("sse", client.address, &client.principal);
+    let recipient = Recipient::of_stream("sse", client.address, client.principal.user().cloned());
     let mut pace = Pace::new(node.workers.pool().backlogs(), recipient, params.clock);
     let client = Arc::new(client.principal);
     let mut list = Watchlist::new(&node.watchlists, options, Arc::clone(&client));

@@ -10,7 +10,7 @@ use tickwire_channels::{
     Channel, Context, Flow, JoinRequest, Joined, Joining, Kind, Refusal, Status, channel::reason_payload,
 };
 use tickwire_pubsub::Payload;
-use tickwire_workers::unstable::Backlogs;
+use tickwire_workers::unstable::{Backlogs, Recipient};
 use tokio::sync::watch;
 
 use self::sender::Sender;
@@ -75,7 +75,7 @@ impl WatchlistKind {
 
         let changes = [edited, channel.of_socket.renewals.subscribe(), self.lists.settings.reloads()];
         let pace =
-            Pace::new(&self.backlogs, Pace::recipient("socket", Some(socket.peer.ip()), &owner.principal()), clock);
+            Pace::new(&self.backlogs, Recipient::of_socket(socket.peer, owner.principal().user().cloned()), clock);
         let sender = Sender { list, pace, has_clock: clock, socket, channel: handle };
         self.lists.spawn(sender.run(changes));
         Ok(Joined::new(channel).reply(reply).without_broadcasts())

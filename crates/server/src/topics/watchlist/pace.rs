@@ -1,7 +1,6 @@
 //! The next event of a list, whichever protocol carries it: its rows, and how late they are.
 
 use std::{
-    net::IpAddr,
     ops::{Range, RangeInclusive},
     sync::Arc,
     task::{Context, Poll},
@@ -61,11 +60,8 @@ impl ListEvent {
 }
 
 impl Pace {
-    pub(crate) fn recipient(transport: &'static str, address: Option<IpAddr>, client: &Principal) -> Recipient {
-        Recipient { transport, is_watchlist: true, address, user: client.user().cloned() }
-    }
-
     pub(crate) fn new(backlogs: &Arc<Backlogs>, recipient: Recipient, has_clock: bool) -> Self {
+        let recipient = Recipient { is_watchlist: true, ..recipient };
         let size = EventSize { bytes_max: FIRST_EVENT_BYTES, sent: None };
         Self { progress: Progress::new(backlogs, recipient, has_clock), is_stale: false, size }
     }
