@@ -27,8 +27,11 @@ export class CatalogReader {
   /** The first `max` symbols by name. */
   async first(max: number): Promise<Catalog> {
     const page = await this.#read("/v1/quotes", { limit: String(max) });
-    // A page of all quotes leaves out those that the token does not allow. A search skips them, but is more work for a cluster.
-    return page.truncated && page.listings.length < max ? this.search("", max) : page;
+    // A page of all quotes has gaps for those that the token does not allow, and it has expired contracts. A search skips
+    // both, but is more work for a cluster.
+    const hasGaps = page.truncated && page.listings.length < max;
+    const hasContracts = page.listings.some(({ instrument }) => instrument.expiry !== undefined);
+    return hasGaps || hasContracts ? this.search("", max) : page;
   }
 
   /** The `max` symbols that match the words in `query` best. */

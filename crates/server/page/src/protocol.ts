@@ -67,6 +67,7 @@ export interface Instrument {
   readonly exchange?: string | undefined;
   readonly currency?: string | undefined;
   readonly tickSize?: string | undefined;
+  readonly expiry?: string | undefined;
   /** The dates of the splits. */
   readonly splits?: readonly string[];
 }
@@ -177,8 +178,15 @@ export function parseRanking(payload: unknown): string[] {
 }
 
 function parseInstrument(value: unknown): Instrument {
-  const { name, exchange, currency, tick_size, splits } = fields(value) ?? {};
-  return { name: text(name), exchange: text(exchange), currency: text(currency), tickSize: decimal(tick_size), splits: column(splits, "date") };
+  const { name, exchange, currency, tick_size, expiry, splits } = fields(value) ?? {};
+  return {
+    name: text(name),
+    exchange: text(exchange),
+    currency: text(currency),
+    tickSize: decimal(tick_size),
+    expiry: text(expiry),
+    splits: column(splits, "date"),
+  };
 }
 
 function parseListing(item: unknown): Listing | null {

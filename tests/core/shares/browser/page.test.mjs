@@ -197,3 +197,19 @@ test("the page shows shares", async (t) => {
 
   assert.deepEqual(problems, []);
 });
+
+test("the page lists an expired contract only if its address names it", async (t) => {
+  const file = fileWith("instruments.csv", "symbol,expiry\nGONE,2015-12-18\nLIVE,2127-03-21");
+  const nodes = await startCluster(t, `[market]\ninstruments = "${file}"`);
+  await nodes[0].publish({ symbol: "GONE", last: "1" }, { symbol: "LIVE", last: "2" });
+  await same("both quotes", async () => (await get(nodes[0], "/v1/quotes")).quotes.length, 2);
+  const browser = await chromium.launch(CHROMIUM);
+  t.after(() => browser.close());
+  const page = await browser.newPage();
+  const rows = async () => (await page.locator("[data-symbol]:visible .name").allTextContents()).sort();
+
+  await page.goto(nodes[0].url("/"));
+  await same("the current contract", rows, ["LIVE"]);
+  await page.goto(nodes[0].url("/?symbol=GONE"));
+  await same("both contracts", rows, ["GONE", "LIVE"]);
+});
