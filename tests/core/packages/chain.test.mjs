@@ -22,7 +22,8 @@ function recordedOptions() {
 test("the recipe shows the chain of GOOG for one expiry, and follows its prices", RECORDED, async (t) => {
   const options = recordedOptions();
   const rows = options.map(({ symbol, expiry, strike, right }) => [symbol, "GOOG", expiry, strike, right, 100]);
-  const file = fileWith("instruments.csv", ["symbol,underlying,expiry,strike,right,multiplier", ...rows].join("\n"));
+  const future = "FUTURE,GOOG,21160115,,,100";
+  const file = fileWith("instruments.csv", ["symbol,underlying,expiry,strike,right,multiplier", future, ...rows].join("\n"));
   const [writer, node] = await startNodes(t, 3, `[market]\nstale_after = "10m"\ninstruments = "${file}"`);
   const hasPrice = ({ close }) => Number(close) > 0;
   await writer.publish(...options.filter(hasPrice).map(({ symbol, close }) => ({ symbol, last: close })));

@@ -77,3 +77,10 @@ test("an invalid list is refused with its cause", async () => {
     assert.match(stderr, cause);
   }
 });
+
+test("config check warns when contracts are out of reach", async () => {
+  const { code, stderr } = await check("symbol,expiry,strike\nA,2015-12-18,5\nB,2015-12-18,\nC,,\n");
+  assert.equal(code, 0);
+  assert.match(stderr, /2 of 3 instruments have expired/);
+  assert.match(stderr, /1 of 3 instruments have a strike, but no underlying/);
+});

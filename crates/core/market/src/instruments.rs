@@ -4,6 +4,7 @@ mod cells;
 mod code_page;
 mod columns;
 mod contract;
+mod expiry;
 mod file;
 mod foreign;
 mod header;
@@ -19,7 +20,8 @@ use smol_str::SmolStr;
 
 pub use self::{
     columns::InstrumentColumns,
-    contract::{Contract, Expiry, ExpiryError, Right},
+    contract::{Contract, Right},
+    expiry::{Expiry, ExpiryError},
     file::{InstrumentsError, InstrumentsFile},
     splits::{SplitRatio, Splits},
 };

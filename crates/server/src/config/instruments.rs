@@ -4,6 +4,7 @@ use std::path::Path;
 
 use tickwire_auth::files::unreadable;
 use tickwire_market::{
+    Moment,
     text::{ReadError, Text},
     unstable::{InstrumentColumns, InstrumentsFile},
 };
@@ -32,5 +33,23 @@ pub(super) fn report(path: &Path, file: &InstrumentsFile) -> Vec<String> {
         lines.push(format!("{path}: rows: {taken} taken, {repaired} repaired, {skipped} skipped"));
     }
     lines.extend(file.verdicts.warnings().map(|warning| format!("{path}: {warning}")));
+    lines.extend(contract_warnings(file).map(|warning| format!("{path}: {warning}")));
     lines
+}
+
+/// Both usually mean that a column is misread or missing.
+fn contract_warnings(file: &InstrumentsFile) -> impl Iterator<Item = String> {
+    let now_us = Moment::now().unix_us;
+    let contracts = || file.instruments.iter().filter_map(|(_, instrument)| instrument.contract.as_deref());
+    let expired = contracts().filter(|it| it.expiry.is_some_and(|day| day.is_over(now_us, || None))).count();
+    let all = file.instruments.iter().count();
+    let chainless = contracts().filter(|it| it.strike.is_some() && it.underlying.is_empty()).count();
+
+    let warnings = [
+        (2 * expired > all).then(|| format!("{expired} of {all} instruments have expired, so searches leave them out")),
+        (chainless > 0).then(|| {
+            format!("{chainless} of {all} instruments have a strike, but no underlying, so no chain has them; name its column in market.instrument_columns")
+        }),
+    ];
+    warnings.into_iter().flatten()
 }

@@ -11,7 +11,8 @@ use super::{
     Instrument,
     code_page::from_windows_1252,
     columns::Column,
-    contract::{self, Contract, Expiry, Right},
+    contract::{self, Contract, Right},
+    expiry::{DateOrder, Expiry},
     foreign::Author,
     header::Header,
     positive_number,
@@ -28,6 +29,7 @@ pub(super) struct Cells<'a> {
     pub(super) row: &'a ByteRecord,
     pub(super) header: &'a Header,
     pub(super) author: Author,
+    pub(super) date_order: Option<DateOrder>,
     /// The latest repair, if there was one.
     pub(super) verdict: Verdict,
 }
@@ -59,14 +61,21 @@ impl<'a> Cells<'a> {
         const MULTIPLIER: &str = "by leaving out a multiplier that is not a number such as 1000 or 0.1";
 
         let underlying = self.value(Column::Underlying).unwrap_or_default();
-        let expiry = self.term(Column::Expiry, Expiry::is_placeholder, |text| text.parse().ok(), EXPIRY);
-        let multiplier = self.term(Column::Multiplier, contract::is_zero, positive_number, MULTIPLIER);
-        let strike = self.term(Column::Strike, |_| false, contract::strike, STRIKE);
-        let right = match strike {
+        let (order, delimiter) = (self.date_order, self.header.delimiter);
+        let expiry = self.term(Column::Expiry, Expiry::is_placeholder, |text| Expiry::read(text, order), EXPIRY);
+        let read_multiplier = |text: &str| contract::amount(text, delimiter);
+        let multiplier = self.term(Column::Multiplier, contract::is_no_multiplier, read_multiplier, MULTIPLIER);
+        let read_strike = |text: &str| contract::strike(text, delimiter);
+        let strike = self.term(Column::Strike, contract::is_no_strike, read_strike, STRIKE);
+
+        let right = match (strike, self.header.place(Column::Right)) {
             // Some lists have the right in place of a type.
-            Some(_) if self.header.place(Column::Right).is_none() => Right::named(&self.value(Column::Type).ok()?),
-            Some(_) => self.term(Column::Right, Right::is_placeholder, Right::named, RIGHT),
-            None => Right::named(&self.value(Column::Right).unwrap_or_default()),
+            (Some(_), None) => Right::named(&self.value(Column::Type).ok()?),
+            (Some(_), Some(place)) => {
+                let read = if self.header.names[place].is("optionstype") { Right::numbered } else { Right::named };
+                self.term(Column::Right, Right::is_placeholder, read, RIGHT)
+            }
+            (None, _) => Right::named(&self.value(Column::Right).unwrap_or_default()),
         };
 
         // A future has the strike 0 or -1 in a list with options.
@@ -79,7 +88,7 @@ impl<'a> Cells<'a> {
         &mut self,
         column: Column,
         is_placeholder: fn(&str) -> bool,
-        read: fn(&str) -> Option<T>,
+        read: impl FnOnce(&str) -> Option<T>,
         repair: &'static str,
     ) -> Option<T> {
         let text = self.value(column).ok();

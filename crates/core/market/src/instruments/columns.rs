@@ -24,13 +24,19 @@ pub(super) enum Column {
 }
 
 impl Column {
-    /// The terms of a contract. Any list may have them, so they say nothing about its author.
+    /// The terms of a contract. They do not help to find the header, and they count as a vendor's columns, because a
+    /// table that has them as further columns must keep loading.
     pub(super) const OF_CONTRACT: [Self; 5] =
         [Self::Underlying, Self::Expiry, Self::Strike, Self::Right, Self::Multiplier];
 }
 
 /// The position of each [`Column`] in a row.
 pub(super) type Places = [Option<usize>; FIELDS.len()];
+
+/// The places that a table has, without those of the terms of a contract.
+pub(super) fn main_places(places: &Places) -> impl Iterator<Item = usize> {
+    places[..FIELDS.len() - Column::OF_CONTRACT.len()].iter().flatten().copied()
+}
 
 const FIELDS: [&str; 15] = [
     "symbol",
@@ -68,11 +74,12 @@ const NAMES: [&str; FIELDS.len()] = [
     "splits split stocksplits",
     "entitlement entitlements entitlementgroup",
     "feeddelay",
-    "underlying underlyingsymbol underlyingticker underlier undersymbol",
-    "expiry expirydate expiration expirationdate expires expdate xprydt expirationtimestamp lasttradedate lasttradingday \
+    "underlyingsymbol underlyingticker underlying underlier undersymbol underlyinginstrid",
+    // A `lasttradedate` is usually the day of the latest trade.
+    "expiry expirydate expiration expirationdate expires expdate expiredate xprydt expirationtimestamp lasttradingday \
      lasttradedateorcontractmonth maturity maturitydate",
     "strike strikeprice strkpric exerciseprice",
-    "right putcall callput putorcall optiontype optntp cp cpflag contracttype instrumentclass",
+    "right putcall callput putorcall optiontype optionstype optntp cp cpflag contracttype instrumentclass",
     "multiplier contractmultiplier contractsize sharespercontract pointvalue volumemultiple",
 ];
 
@@ -197,6 +204,12 @@ pub(super) fn usual_places(names: &[ColumnName]) -> Places {
                 places[column as usize] = place(name);
             }
         }
+    }
+
+    // The NSE's contract master counts seconds from 1980, and its strikes have a scale that depends on the segment.
+    if place("undrlygfininstrmid").is_some() {
+        places[Column::Expiry as usize] = None;
+        places[Column::Strike as usize] = None;
     }
     places
 }

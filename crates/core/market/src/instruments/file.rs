@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use csv::ByteRecord;
-use hashbrown::HashMap;
+use hashbrown::{HashMap, HashSet};
 use smol_str::SmolStr;
 use tickwire_quotes::{
     internal::excerpt,
@@ -14,6 +14,7 @@ use super::{
     Instrument, Instruments,
     cells::Cells,
     columns::{Column, InstrumentColumns},
+    expiry::DateOrder,
     foreign::{self, Author, Listing, NO_SYMBOL, NOTE, OTHER_LISTING, UNUSABLE_SYMBOL},
     header::{Header, SETTING, reader},
 };
@@ -65,7 +66,7 @@ impl InstrumentsFile {
         let header = Header::find(text, columns)?;
         let body = rows_below(text, header.line);
         let mut records = reader(&body, header.delimiter);
-        let mut rows = Rows::new(&header);
+        let mut rows = Rows::new(&header, date_order(&body, &header));
         let mut record = ByteRecord::new();
         let mut start = 0;
         while records.read_byte_record(&mut record).map_err(|error| rows.error(error.to_string()))? {
@@ -97,9 +98,21 @@ fn rows_below(text: &[u8], header_line: usize) -> Vec<u8> {
     rows
 }
 
+fn date_order(body: &[u8], header: &Header) -> Option<DateOrder> {
+    let place = header.place(Column::Expiry)?;
+    let mut records = reader(body, header.delimiter);
+    let mut record = ByteRecord::new();
+    let mut dates = HashSet::<SmolStr>::new();
+    while records.read_byte_record(&mut record).ok()? {
+        dates.extend(record.get(place).and_then(|cell| std::str::from_utf8(cell).ok()).map(SmolStr::new));
+    }
+    DateOrder::of(dates.iter().map(SmolStr::as_str))
+}
+
 struct Rows<'a> {
     header: &'a Header,
     author: Author,
+    date_order: Option<DateOrder>,
     file: InstrumentsFile,
     /// Their verdicts are counted at the end, because a later row can replace them.
     kept: HashMap<Symbol, KeptRow>,
@@ -116,11 +129,12 @@ struct KeptRow {
 }
 
 impl<'a> Rows<'a> {
-    fn new(header: &'a Header) -> Self {
+    fn new(header: &'a Header, date_order: Option<DateOrder>) -> Self {
         let file = InstrumentsFile::default();
         Self {
             header,
             author: Author::of(header),
+            date_order,
             file,
             kept: HashMap::new(),
             line: header.line + 1,
@@ -132,7 +146,13 @@ impl<'a> Rows<'a> {
         if String::from_utf8_lossy(row.as_slice()).trim().is_empty() || *row == self.header.cells {
             return Ok(());
         }
-        let mut cells = Cells { row, header: self.header, author: self.author, verdict: Verdict::Taken };
+        let mut cells = Cells {
+            row,
+            header: self.header,
+            author: self.author,
+            date_order: self.date_order,
+            verdict: Verdict::Taken,
+        };
         let first = row.iter().find(|cell| !cell.is_empty()).unwrap_or_default();
         // A note can be longer than any cell, so it is recognised before the cells are read.
         let raw_symbol = String::from_utf8_lossy(cells.bytes(Column::Symbol));
@@ -161,27 +181,32 @@ impl<'a> Rows<'a> {
             self.kept.insert(symbol, row);
             return Ok(());
         };
-        // Lists of derivatives can have the underlying as the symbol of each row, and that must not expire.
-        if earlier.instrument.contract != row.instrument.contract {
-            Arc::make_mut(&mut earlier.instrument).contract = None;
-            Arc::make_mut(&mut row.instrument).contract = None;
-            earlier.verdict =
-                Verdict::Repaired("by leaving out the contract, because other rows give the symbol another one");
-        }
-
-        let verdict = if earlier.instrument == row.instrument {
-            Verdict::Skipped("with the same values as another row")
-        } else if self.author == Author::Vendor && earlier.listing.identity != row.listing.identity {
-            OTHER_LISTING
-        } else {
-            return Err(format!(
-                "an earlier row has other values for {symbol}; keep this row or line {}",
-                earlier.line
-            ));
-        };
+        let earlier_line = earlier.line;
         if row.listing.is_main && !earlier.listing.is_main {
             std::mem::swap(earlier, &mut row);
         }
+
+        let has_other_contract = earlier.instrument.contract != row.instrument.contract;
+        if has_other_contract {
+            // Lists of derivatives can have the underlying as the symbol of each row, and that must not expire.
+            if earlier.listing.is_main == row.listing.is_main {
+                Arc::make_mut(&mut earlier.instrument).contract = None;
+                earlier.verdict =
+                    Verdict::Repaired("by leaving out the contract, because other rows give the symbol another one");
+            }
+            Arc::make_mut(&mut row.instrument).contract.clone_from(&earlier.instrument.contract);
+        }
+
+        let verdict = match earlier.instrument == row.instrument {
+            true if has_other_contract => Verdict::Skipped("with another contract under the same symbol"),
+            true => Verdict::Skipped("with the same values as another row"),
+            false if self.author == Author::Vendor && earlier.listing.identity != row.listing.identity => OTHER_LISTING,
+            false => {
+                return Err(format!(
+                    "an earlier row has other values for {symbol}; keep this row or line {earlier_line}"
+                ));
+            }
+        };
         self.count(verdict, row.line, symbol.as_str().as_bytes());
         Ok(())
     }

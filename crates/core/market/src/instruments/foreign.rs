@@ -7,7 +7,7 @@ use tickwire_quotes::unstable::Verdict;
 
 use super::{
     Instrument,
-    columns::{Column, ColumnName, usual_places},
+    columns::{Column, ColumnName, main_places, usual_places},
     header::Header,
 };
 use crate::Symbol;
@@ -80,7 +80,7 @@ pub(super) fn judge_symbol(symbol: &str, author: Author) -> Option<Verdict> {
 
 /// Whether a row names columns. The rows below it would be read with the wrong header.
 pub(super) fn is_header(row: &ByteRecord, symbol: &str) -> bool {
-    let known = || usual_places(&row.iter().map(ColumnName::new).collect::<Vec<_>>()).iter().flatten().count();
+    let known = || main_places(&usual_places(&row.iter().map(ColumnName::new).collect::<Vec<_>>())).count();
     // Few symbols are that long, so most rows need no search.
     symbol.len() >= "symbol".len() && ColumnName::new(symbol.as_bytes()).is_usual_for(Column::Symbol) && known() > 1
 }

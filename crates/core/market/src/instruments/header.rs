@@ -5,7 +5,7 @@ use tickwire_quotes::internal::excerpt;
 
 use super::{
     InstrumentsError,
-    columns::{Column, ColumnName, InstrumentColumns, Places, qualified_places, usual_places},
+    columns::{Column, ColumnName, InstrumentColumns, Places, main_places, qualified_places, usual_places},
 };
 use crate::{Symbol, text::split_lines};
 
@@ -98,7 +98,7 @@ impl Header {
     }
 
     fn checked(self, columns: &InstrumentColumns) -> Result<Self, InstrumentsError> {
-        let repeated = self.places.into_iter().flatten().find(|at| self.names[at + 1..].contains(&self.names[*at]));
+        let repeated = main_places(&self.places).find(|at| self.names[at + 1..].contains(&self.names[*at]));
         let message = if let Some(field) = columns.missing(&self.places) {
             format!("the column that {SETTING} names for {field} is not among {:?}", self.unread())
         } else if let Some(place) = repeated {
@@ -110,7 +110,7 @@ impl Header {
     }
 
     fn known(&self) -> usize {
-        self.places.iter().flatten().count()
+        main_places(&self.places).count()
     }
 
     pub(super) fn place(&self, column: Column) -> Option<usize> {

@@ -77,14 +77,27 @@ fn spellings_of_an_option_give_the_same_contract() {
         "2027-03-19 00:00:00",
         "2027-03-19T20:00:00.000Z",
         "3/19/2027 4:00 PM",
+        "Fri Mar 19 2027",
+        "202703191600",
+        "20270319160000",
         "1805443200",
         "1805443200000000000",
     ] {
         assert_eq!(text.parse::<Expiry>().map(|it| it.to_string()).as_deref(), Ok("2027-03-19"), "{text}");
     }
-    for text in
-        ["03/04/2027", "202703", "Mar 2027", "Mar-27", "19 Ma 2027", "2027-02-30", "46465", "3/19/27", ":", "é:1"]
-    {
+    for text in [
+        "03/04/2027",
+        "202703",
+        "Mar 2027",
+        "Mar-27",
+        "19 Ma 2027",
+        "2027-02-30",
+        "46465",
+        "2027031916",
+        "3/19/27",
+        ":",
+        "é:1",
+    ] {
         assert_eq!(text.parse::<Expiry>(), Err(ExpiryError), "{text}");
     }
 }
@@ -106,6 +119,31 @@ fn placeholders_are_no_terms_and_a_wrong_term_costs_only_itself() {
     let warnings = InstrumentsFile::parse(text).unwrap().verdicts.warnings().collect::<Vec<_>>().join("\n");
     assert!(warnings.contains("1 row by leaving out an expiry") && warnings.contains("line 5"), "{warnings}");
     assert!(warnings.contains("1 row by leaving out the contract"), "{warnings}");
+}
+
+#[test]
+fn conventions_of_vendors_give_no_wrong_terms() {
+    for (text, expected) in [
+        ("symbol,Last Trade Date\nA,12/31/2026", json!({})),
+        ("symbol,UndrlygFinInstrmId,XpryDt,StrkPric\nA,26000,1485613800,1735000", json!({})),
+        ("symbol,expiration,strike,multiplier\nA,18446744073709551615,9223372036854775807,2147483647", json!({})),
+        ("symbol,expiry,strike\nA,01-Jan-1980,600000000000", json!({})),
+        ("symbol,expiry\nA,9999-12-31", json!({})),
+        ("symbol,expiry\nA,32503708800000", json!({})),
+        ("symbol;strike;multiplier\nA;24.000;1.000", json!({})),
+        ("symbol;strike;multiplier\nA;1.250,5;0.125", json!({"strike": "1250.5", "multiplier": "0.125"})),
+        ("symbol,strike,right\nA,\"$1,250.50\",Put Option", json!({"strike": "1250.5", "right": "put"})),
+        ("symbol,StrikePrice,OptionsType\nA,3000,2", json!({"strike": "3000", "right": "put"})),
+        ("symbol,underlying,underlying_symbol\nA,742.10,GOOG", json!({"underlying": "GOOG"})),
+        ("symbol,expiry\nA,5/7/2027\nB,12/18/2026", json!({"expiry": "2027-05-07"})),
+        ("symbol,expiry\nA,5/7/2027\nB,18/12/2026", json!({"expiry": "2027-07-05"})),
+        ("symbol,expiry\nA,5/7/2027\nB,18/12/2026\nC,12/18/2026", json!({})),
+        ("symbol,status,expiry\nA,expired,2017-03-17\nA,active,2027-03-19", json!({"expiry": "2027-03-19"})),
+        ("symbol,Expiry,expiry\nA,2027-03-19,2027-03-19", json!({"expiry": "2027-03-19"})),
+        ("Underlying,Expiry,Ticker\nGOOG,2027-03-19,goog\nsymbol,name\nA,Apple", json!({"name": "Apple"})),
+    ] {
+        assert_eq!(read(text.as_bytes()).get("A"), Some(&expected), "{text}");
+    }
 }
 
 #[test]
