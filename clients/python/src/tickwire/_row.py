@@ -1,11 +1,9 @@
 """A row of a watchlist, and the fields that it can have."""
 
-import copy
-import functools
 from collections.abc import Callable
-from dataclasses import Field, dataclass
+from dataclasses import dataclass
 from decimal import Decimal
-from typing import TYPE_CHECKING, Any, Generic, TypeVar
+from typing import Any, Generic, TypeVar
 
 from ._errors import TickwireError
 from ._values import Fields, Status
@@ -34,7 +32,7 @@ class _Field(Generic[T]):
         if row is None:
             return None
         if self._name not in row.raw:
-            raise _no_field(self._name)
+            raise AttributeError(f"this watchlist has no field {self._name!r}; add it to the argument `fields`")
         value = row.raw[self._name]
         return None if value is None else self._convert(value)
 
@@ -85,48 +83,11 @@ class Row:
         declared = ((name, value) for name, value in self.raw.items() if name not in BUILT_IN_FIELDS)
         return {name: None if value is None else Decimal(value) for name, value in declared}
 
-    def __reduce__(self) -> tuple[Any, ...]:
-        return type(self), (self.symbol, self.status, self.error, self.raw)
-
-    # Type checkers would otherwise accept every misspelt field.
-    if not TYPE_CHECKING:
-
-        def __getattr__(self, name: str) -> Decimal | None:
-            """`dataclasses.asdict` reads named fields as attributes."""
-            if name == "raw" or name not in self.raw:
-                raise _no_field(name)
-            return self.named[name]
-
-
-def _no_field(name: str) -> AttributeError:
-    return AttributeError(f"this watchlist has no field {name!r}; add it to the argument `fields` or `named`")
-
-
-DataclassFields = dict[str, Field[Any]]
-
-_STORED: DataclassFields = Row.__dataclass_fields__
-
-
-class _Columns:
-    """Adds the fields of a row's watchlist to its `dataclasses.fields`, from which pandas takes its columns."""
-
-    def __get__(self, row: Row | None, _owner: type) -> DataclassFields:
-        return _STORED if row is None else _columns(tuple(row.raw))
-
-
-@functools.lru_cache
-def _columns(names: tuple[str, ...]) -> DataclassFields:
-    columns = dict(_STORED)
-    for name in (*names, "delay"):
-        # A named field must not take the place of a member such as `error`.
-        if name in columns or name == "named":
-            continue
-
-        column = columns[name] = copy.copy(_STORED["raw"])
-        column.name = name
-        column.type = Any
-        column.init = column.repr = column.compare = False
-    return columns
-
-
-Row.__dataclass_fields__ = _Columns()  # type: ignore[assignment]
+    def to_dict(self) -> dict[str, Any]:
+        """The symbol, status, error, fields and delay side by side, such as for a row of a DataFrame."""
+        values = {"symbol": self.symbol, "status": self.status, "error": self.error}
+        named = self.named
+        for name in (*self.raw, "delay"):
+            if name not in values:
+                values[name] = named[name] if name in named else getattr(self, name)
+        return values

@@ -4,6 +4,7 @@ import asyncio
 import copy
 import dataclasses
 import importlib.metadata
+import json
 import multiprocessing
 import os
 import pickle
@@ -84,13 +85,16 @@ def check_each_field_is_a_column_of_a_data_frame() -> None:
     assert pandas.DataFrame(values["trades"]).price[0] == pandas.DataFrame(values["bars"]).close[0] == Decimal("1.15")
 
     table = values["table"]
-    rows = pandas.DataFrame(table.values())
-    assert list(rows) == ["symbol", "status", "error", "raw", "bid", "last", "open_interest", "delay"], list(rows)
+    rows = pandas.DataFrame(row.to_dict() for row in table.values())
+    assert list(rows) == ["symbol", "status", "error", "bid", "last", "open_interest", "delay"], list(rows)
     assert list(rows.status) == ["stale", "live", "refused"]
     assert list(rows.bid) == [None, Decimal("1.10"), None] and list(rows.open_interest) == [None, 7, None], rows
-    assert pandas.DataFrame.from_dict(table, orient="index").loc["FRAMED", "last"] == Decimal("1.15")
+    assert rows.set_index("symbol").loc["FRAMED", "last"] == Decimal("1.15")
     assert pickle.loads(pickle.dumps(rows)).equals(rows)
     assert not hasattr(table["FRAMED"], "ask")
+
+    # Programs for 0.6.0 pass rows on like this.
+    assert tickwire.Row(**json.loads(json.dumps(dataclasses.asdict(table["FRAMED"])))) == table["FRAMED"]
 
 
 class Notebook:
