@@ -85,7 +85,7 @@ class Row:
 
     def to_dict(self) -> dict[str, Any]:
         """The symbol, status, error, fields and delay side by side, such as for a row of a DataFrame."""
-        values = {"symbol": self.symbol, "status": self.status, "error": self.error}
+        values: dict[str, Any] = {"symbol": self.symbol, "status": self.status, "error": self.error}
         named = self.named
         for name in (*self.raw, "delay"):
             if name not in values:
