@@ -30,7 +30,7 @@ test("a chain has the current contracts of its underlying in order", async (t) =
   assert.equal((await getOnce(node, "/v1/chains/GOOG?expiry=03/04/2127")).code, "invalid_params");
 });
 
-test("a user with delayed prices gets the names that a watchlist takes", async (t) => {
+test("a user with delayed prices gets the names of the copies, as in a search", async (t) => {
   const file = fileWith("instruments.csv", [HEADER, ...OPTIONS].join("\n"));
   const settings = (data) => `[auth.anonymous]
 read = false
@@ -40,7 +40,7 @@ read = false
   const response = await fetch(node.url("/v1/chains/GOOG"), { headers: { authorization: `Bearer ${secret}` } });
 
   const { contracts, expiries } = await response.json();
-  assert.deepEqual(contracts.map(({ symbol, delay }) => [symbol, delay]), [["C95", undefined], ["P95", 900]]);
+  assert.deepEqual(contracts.map(({ symbol, delay }) => [symbol, delay]), [["C95", undefined], ["DELAYED.P95", 900]]);
   assert.deepEqual(expiries, ["2127-03-21"]);
 });
 

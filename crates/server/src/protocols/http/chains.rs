@@ -39,7 +39,7 @@ struct Chain<'a> {
 
 #[derive(Serialize)]
 struct Entry<'a> {
-    /// Never the name of a delayed copy, because a watchlist chooses that by itself.
+    /// That of the delayed copy if the client may read only that, as in a search.
     symbol: &'a str,
     instrument: &'a Instrument,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -66,7 +66,7 @@ pub(super) async fn read(
         let contract = instrument.contract.as_deref().filter(|it| it.underlying.eq_ignore_ascii_case(&underlying))?;
         let is_current = params.expired || !state.quotes.sessions.has_expired(symbol, Some(instrument), now_us);
         (is_current && settings.is_listed_for(&client.principal, symbol)).then(|| Entry {
-            symbol: settings.delays.original_of(symbol).unwrap_or(symbol.as_str()),
+            symbol: symbol.as_str(),
             instrument,
             delay: settings.delay_of(symbol),
             contract,
