@@ -6,6 +6,7 @@
 
 use std::{
     net::{IpAddr, SocketAddr},
+    ops::Range,
     sync::Arc,
     task::{Wake, Waker},
     time::{Duration, Instant},
@@ -43,6 +44,7 @@ pub struct Backlog {
     all: Arc<Backlogs>,
     key: usize,
     entry: Arc<Entry>,
+    waker: Waker,
 }
 
 #[derive(Debug)]
@@ -55,8 +57,8 @@ struct Entry {
 struct Rounds {
     /// `None` while nothing waits.
     began_at: Option<Instant>,
-    /// The length of the round before. Without it, a client that is always behind would seem to catch up in each round.
-    previous: Duration,
+    /// The round before. Without it, a client that is always behind would seem to catch up in each round.
+    previous: Option<Range<Instant>>,
     task: Option<Waker>,
     is_woken: bool,
 }
@@ -81,7 +83,7 @@ impl Backlogs {
         let rounds = Mutex::new(Rounds { began_at: Some(now), ..Rounds::default() });
         let entry = Arc::new(Entry { recipient, rounds });
         let key = self.0.lock().insert(Arc::clone(&entry));
-        Backlog { all: Arc::clone(self), key, entry }
+        Backlog { all: Arc::clone(self), key, waker: Arc::clone(&entry).into(), entry }
     }
 
     /// The clients that are late, with their lag. A socket is listed once, for its latest backlog.
@@ -99,11 +101,17 @@ impl Backlogs {
 }
 
 impl Backlog {
-    /// Ends a round and begins the next one. Returns the length of the one that has ended.
-    pub fn begin_round(&self, now: Instant) -> Duration {
+    /// Ends a round and begins the next one.
+    #[inline]
+    pub fn begin_round(&self, now: Instant) {
         let mut rounds = self.entry.rounds.lock();
-        rounds.previous = now.saturating_duration_since(rounds.began_at.replace(now).unwrap_or(now));
-        rounds.previous
+        rounds.previous = rounds.began_at.replace(now).map(|began_at| began_at..now);
+    }
+
+    /// The length of the round before, or of this one if that is longer.
+    #[must_use]
+    pub fn lag(&self, now: Instant) -> Duration {
+        self.entry.rounds.lock().lag(now)
     }
 
     /// Notes that data waits. Returns the beginning of its round.
@@ -113,19 +121,27 @@ impl Backlog {
 
     /// A waker for the sources of the data, which wakes `task`. A stream is polled only when its connection can send,
     /// so its round has to begin with the wake-up.
-    pub fn waker(&self, task: &Waker) -> Waker {
+    #[inline]
+    pub fn waker(&self, task: &Waker) -> &Waker {
         let mut rounds = self.entry.rounds.lock();
         rounds.is_woken = false;
         if !rounds.task.as_ref().is_some_and(|known| known.will_wake(task)) {
             rounds.task = Some(task.clone());
         }
-        Arc::clone(&self.entry).into()
+        &self.waker
+    }
+
+    /// The same waker, for a further source in the same poll.
+    #[must_use]
+    pub fn last_waker(&self) -> &Waker {
+        &self.waker
     }
 
     /// Notes that nothing waits, unless the last [waker](Self::waker) has been woken in the meantime.
+    #[inline]
     pub fn clear(&self) {
         let mut rounds = self.entry.rounds.lock();
-        rounds.previous = Duration::ZERO;
+        rounds.previous = None;
         if !rounds.is_woken {
             rounds.began_at = None;
         }
@@ -140,7 +156,8 @@ impl Drop for Backlog {
 
 impl Rounds {
     fn lag(&self, now: Instant) -> Duration {
-        self.previous.max(now.saturating_duration_since(self.began_at.unwrap_or(now)))
+        let previous = self.previous.as_ref().map(|round| round.end.saturating_duration_since(round.start));
+        previous.unwrap_or_default().max(now.saturating_duration_since(self.began_at.unwrap_or(now)))
     }
 }
 
@@ -151,13 +168,11 @@ impl Wake for Entry {
 
     fn wake_by_ref(self: &Arc<Self>) {
         let mut rounds = self.rounds.lock();
-        rounds.is_woken = true;
         rounds.began_at.get_or_insert_with(Instant::now);
-        let task = rounds.task.take();
-        drop(rounds);
-
-        if let Some(task) = task {
-            task.wake();
+        if !std::mem::replace(&mut rounds.is_woken, true)
+            && let Some(task) = &rounds.task
+        {
+            task.wake_by_ref();
         }
     }
 }
@@ -213,7 +228,7 @@ mod tests {
         backlog.clear();
         assert!(all.late(later()).is_empty());
 
-        waker.wake();
+        waker.wake_by_ref();
         backlog.clear();
         assert_eq!(all.late(later()).len(), 1);
     }

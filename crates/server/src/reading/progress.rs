@@ -7,7 +7,7 @@
 use std::{
     pin::Pin,
     sync::Arc,
-    task::{Context, Poll, Waker},
+    task::{Context, Poll},
     time::{Duration, Instant},
 };
 
@@ -74,8 +74,8 @@ impl Progress {
         self.clock.as_mut()?.advance()
     }
 
-    /// Notes that nothing was left to send at `now`, and waits for the clock. `waker` is that of the backlog.
-    pub(crate) fn poll_idle(&mut self, now: Instant, waker: &Waker) -> Poll<Advance> {
+    /// Notes that nothing was left to send at `now`, and waits for the clock.
+    pub(crate) fn poll_idle(&mut self, now: Instant) -> Poll<Advance> {
         self.backlog.clear();
         let Some(clock) = &mut self.clock else { return Poll::Pending };
         clock.reached = now;
@@ -88,6 +88,7 @@ impl Progress {
         if timer.deadline() != due {
             timer.as_mut().reset(due);
         }
+        let waker = self.backlog.last_waker();
         if timer.as_mut().poll(&mut Context::from_waker(waker)).is_ready() {
             waker.wake_by_ref();
         }
@@ -132,7 +133,7 @@ mod tests {
         progress.reach(at(9_000), || at(3_000));
         assert_eq!(progress.advance(), Some(Advance { ms: 3_003 }));
 
-        assert_eq!(progress.poll_idle(at(3_999), Waker::noop()), Poll::Pending);
-        assert_eq!(progress.poll_idle(at(10_000), Waker::noop()), Poll::Ready(Advance { ms: 7_007 }));
+        assert_eq!(progress.poll_idle(at(3_999)), Poll::Pending);
+        assert_eq!(progress.poll_idle(at(10_000)), Poll::Ready(Advance { ms: 7_007 }));
     }
 }

@@ -401,17 +401,16 @@ impl StreamSubscription {
         into: &mut Vec<Delivery>,
     ) -> Poll<Result<ReaderEvent, StreamEnd>> {
         let now = Instant::now();
-        let Some(progress) = &mut self.progress else { return self.poll(now, context, into) };
-        if let Some(advance) = progress.advance() {
+        if let Some(advance) = self.progress.as_mut().and_then(Progress::advance) {
             return Poll::Ready(Ok(ReaderEvent::Clock(advance)));
         }
 
-        let waker = progress.backlog().waker(context.waker());
-        let polled = self.poll(now, &mut Context::from_waker(&waker), into);
+        let Some(progress) = self.progress.take() else { return self.poll(now, context, into) };
+        let polled = self.poll(now, &mut Context::from_waker(progress.backlog().waker(context.waker())), into);
 
-        let progress = self.progress.as_mut().expect("polling keeps it");
+        let progress = self.progress.insert(progress);
         if polled.is_pending() {
-            return progress.poll_idle(now, &waker).map(|advance| Ok(ReaderEvent::Clock(advance)));
+            return progress.poll_idle(now).map(|advance| Ok(ReaderEvent::Clock(advance)));
         }
         progress.backlog().begin_round(now);
         progress.reach(now, || now);

@@ -83,7 +83,8 @@ impl Pace {
         }
 
         if !list.has_ready_rows() {
-            let lag = self.progress.backlog().begin_round(now);
+            self.progress.backlog().begin_round(now);
+            let lag = self.progress.backlog().lag(now);
             if lag >= LATE_AFTER {
                 list.catch_up(lag);
             } else if std::mem::take(&mut self.is_stale) {
@@ -92,7 +93,7 @@ impl Pace {
         }
 
         let waker = self.progress.backlog().waker(context.waker());
-        match list.poll_event(client, self.size.bytes_max, &mut Context::from_waker(&waker)) {
+        match list.poll_event(client, self.size.bytes_max, &mut Context::from_waker(waker)) {
             Poll::Ready(rows) => {
                 self.size.sent = Some((now, rows.len()));
                 self.progress.reach(now, || list.current_at());
@@ -100,7 +101,7 @@ impl Pace {
             }
             Poll::Pending if list.has_ready_rows() => Poll::Pending,
             Poll::Pending if std::mem::take(&mut self.is_stale) => Poll::Ready(ListEvent::Status(State::Ok)),
-            Poll::Pending => self.progress.poll_idle(now, &waker).map(ListEvent::Clock),
+            Poll::Pending => self.progress.poll_idle(now).map(ListEvent::Clock),
         }
     }
 
