@@ -138,7 +138,7 @@ const DOORS = [
 
 /** The paths of the HTTP API that `DOORS` has, and those that serve no rooms and states. */
 const PATHS_OF_DOORS = /^\/v1\/(stream|state|presence|topics)\b/;
-const OTHER_PATHS = /^\/(udf|v1\/(quotes|fields|symbols|watchlist|bars|calendar|trades|books|devices|disconnect|cache|openapi))\b/;
+const OTHER_PATHS = /^\/(udf|v1\/(quotes|fields|symbols|chains|watchlist|bars|calendar|trades|books|devices|disconnect|cache|openapi))\b/;
 
 test("every way into a guarded topic calls the guard or refuses", async (t) => {
   const [first, second, careless] = await startWithDoors(t, SETTINGS, SETTINGS, CARELESS + SETTINGS);
