@@ -119,25 +119,25 @@ impl Backlog {
         *self.entry.rounds.lock().began_at.get_or_insert(now)
     }
 
-    /// A waker for the sources of the data, which wakes `task`. A stream is polled only when its connection can send,
-    /// so its round has to begin with the wake-up.
+    /// Begins a poll of the sources, whose [waker](Self::waker) then wakes `task`.
     #[inline]
-    pub fn waker(&self, task: &Waker) -> &Waker {
+    pub fn register(&self, task: &Waker) {
         let mut rounds = self.entry.rounds.lock();
         rounds.is_woken = false;
         if !rounds.task.as_ref().is_some_and(|known| known.will_wake(task)) {
             rounds.task = Some(task.clone());
         }
-        &self.waker
     }
 
-    /// The same waker, for a further source in the same poll.
+    /// The waker for the sources of the data. A stream is polled only when its connection can send, so its round has to
+    /// begin with the wake-up.
+    #[inline]
     #[must_use]
-    pub fn last_waker(&self) -> &Waker {
+    pub fn waker(&self) -> &Waker {
         &self.waker
     }
 
-    /// Notes that nothing waits, unless the last [waker](Self::waker) has been woken in the meantime.
+    /// Notes that nothing waits, unless a source has woken the task since it was [registered](Self::register).
     #[inline]
     pub fn clear(&self) {
         let mut rounds = self.entry.rounds.lock();
@@ -224,7 +224,8 @@ mod tests {
         let all = Arc::default();
         let backlog = open(&all, Instant::now());
         let later = || Instant::now() + LATE_AFTER;
-        let waker = backlog.waker(Waker::noop());
+        backlog.register(Waker::noop());
+        let waker = backlog.waker();
         backlog.clear();
         assert!(all.late(later()).is_empty());
 

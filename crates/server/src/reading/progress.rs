@@ -88,7 +88,7 @@ impl Progress {
         if timer.deadline() != due {
             timer.as_mut().reset(due);
         }
-        let waker = self.backlog.last_waker();
+        let waker = self.backlog.waker();
         if timer.as_mut().poll(&mut Context::from_waker(waker)).is_ready() {
             waker.wake_by_ref();
         }

@@ -406,7 +406,8 @@ impl StreamSubscription {
         }
 
         let Some(progress) = self.progress.take() else { return self.poll(now, context, into) };
-        let polled = self.poll(now, &mut Context::from_waker(progress.backlog().waker(context.waker())), into);
+        progress.backlog().register(context.waker());
+        let polled = self.poll(now, &mut Context::from_waker(progress.backlog().waker()), into);
 
         let progress = self.progress.insert(progress);
         if polled.is_pending() {

@@ -172,7 +172,10 @@ impl ConnectionArgs {
         if self.flags.has_config() {
             return Ok(Some(ConfiguredNode::of(self.config.clone().load()?)));
         }
-        let Some(file) = self.config.file().filter(|_| !has_address) else { return Ok(None) };
+        if has_address {
+            return Ok(None);
+        }
+        let Some(file) = self.config.file() else { return Ok(None) };
 
         let loaded = self.config.clone().load().ok();
         if loaded.is_none() {

@@ -150,8 +150,11 @@ fn slashed_days(text: &str) -> Option<[Option<i64>; 2]> {
 
 /// Reads a date with its time of day, such as `202703191600`, or a Unix time.
 fn of_long_number(text: &str) -> Option<i64> {
-    let date = text.get(..8).filter(|_| text.bytes().all(|byte| byte.is_ascii_digit()))?;
-    let day = parse_day(date).filter(|day| REAL_DAYS.contains(day));
+    if !text.bytes().all(|byte| byte.is_ascii_digit()) {
+        return None;
+    }
+
+    let day = parse_day(text.get(..8)?).filter(|day| REAL_DAYS.contains(day));
     match text.len() {
         12 | 14 if day.is_some() => day,
         // `2027031916` can be either.

@@ -93,7 +93,7 @@ async fn unquoted_page(state: &Node, principal: &Principal, search: &Search, aft
     found.truncate(limit);
 
     let settings = state.settings.load();
-    let next = found.last().filter(|_| has_more).map(Symbol::as_str);
+    let next = if has_more { found.last().map(Symbol::as_str) } else { None };
     let entries = unquoted_entries(state, &found, &settings).await;
     let page = NamedQuotes::read(state, &[], &settings).await;
     page.with("more", has_more).with("next", next).with_list("unquoted", &entries).finish()

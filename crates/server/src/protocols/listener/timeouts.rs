@@ -205,7 +205,8 @@ impl ConnectionTimeouts {
     /// download on the same connection has blocked it again.
     fn poll_unblocked(&self, held_at: &mut Option<u64>, cx: &Context<'_>) -> Poll<()> {
         let State { held, flushes, .. } = &mut *self.0.state.lock();
-        let Some(held) = held.as_mut().filter(|_| held_at.is_none_or(|at| at == *flushes)) else {
+        let has_turn = held_at.is_some_and(|at| at != *flushes);
+        let (Some(held), false) = (held, has_turn) else {
             *held_at = None;
             return Poll::Ready(());
         };

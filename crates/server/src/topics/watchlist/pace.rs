@@ -92,7 +92,8 @@ impl Pace {
             }
         }
 
-        let waker = self.progress.backlog().waker(context.waker());
+        self.progress.backlog().register(context.waker());
+        let waker = self.progress.backlog().waker();
         match list.poll_event(client, self.size.bytes_max, &mut Context::from_waker(waker)) {
             Poll::Ready(rows) => {
                 self.size.sent = Some((now, rows.len()));
