@@ -28,6 +28,8 @@ use crate::{
     failure::{Failure, Outcome},
     output,
     progress::Progress,
+    publish::field_names,
+    remote::HttpPublisher,
 };
 
 /// Import historical OHLCV bars from files, or repair stored bars
@@ -107,11 +109,15 @@ fn parse_times(text: &str) -> Result<BarTimes, &'static str> {
 
 pub(crate) async fn run(args: Args) -> Outcome {
     let began = Instant::now();
-    let node = Node::new(&args.node.resolve(Scope::Admin)?).await?;
+    let remote = args.node.resolve(Scope::Admin)?;
+    let node = Node::new(&remote).await?;
+    let server = HttpPublisher::new(&remote.url, remote.bearer()?, &remote.ca).await?;
+    let signed = field_names(&server).await.signed().clone();
+
     let progress = Progress::new();
     let asked = node.clone();
     let reading = tokio::task::spawn_blocking(move || {
-        let input = Input::read(&args, &NodeCalendar::new(asked), &progress);
+        let input = Input::read(&args, &NodeCalendar::new(asked, signed), &progress);
         (input, args, progress)
     });
     let (input, args, progress) = reading.await.map_err(|error| Failure::failed(error.to_string()))?;

@@ -11,7 +11,11 @@ use std::{
 };
 
 use serde_json::{Value, json};
-use tickwire_quotes::{Decimal, table::Columns, unstable::FieldNames};
+use tickwire_quotes::{
+    Decimal,
+    table::Columns,
+    unstable::{FieldNames, SignedSymbols},
+};
 
 use crate::{
     connection::{PublicPort, Scope},
@@ -118,9 +122,16 @@ struct QuoteArgs {
     auction: Option<String>,
 }
 
+/// The named fields and the signed symbols of a server.
+pub(crate) async fn field_names(server: &HttpPublisher) -> FieldNames {
+    let listed = server.listed_fields().await;
+    let signed = SignedSymbols::new(&listed.signed).unwrap_or_default();
+    FieldNames::from_all(listed.fields).unwrap_or_default().with_signed(signed)
+}
+
 impl QuoteArgs {
     fn is_crossed(&self) -> bool {
-        let number = |text: &Option<String>| Decimal::parse(text.as_deref()?.as_bytes()).ok();
+        let number = |text: &Option<String>| Decimal::parse_signed(text.as_deref()?.as_bytes()).ok();
         number(&self.bid).zip(number(&self.ask)).is_some_and(|(bid, ask)| bid > ask && !ask.is_zero())
     }
 
@@ -192,8 +203,7 @@ async fn source(args: &Args, publisher: &HttpPublisher) -> Result<input::Source,
     let columns = args.columns.clone();
     let symbol = args.symbol.clone();
     let options = ReadOptions { format: args.format, columns, symbol, path, fields: FieldNames::default() };
-    input::Source::open(options, async { FieldNames::from_all(publisher.field_names().await).unwrap_or_default() })
-        .await
+    input::Source::open(options, field_names(publisher)).await
 }
 
 async fn publish_all(publisher: &HttpPublisher, source: &mut input::Source, tally: &mut Tally) -> Outcome {

@@ -13,7 +13,7 @@ use tickwire_feeds::{
     replay::{MapOrigin, Observer, Problem, Progress, Replay, ReplayConfig, ReplayError, SymbolMap},
     unstable::Warnings,
 };
-use tickwire_quotes::{Symbol, table::Columns};
+use tickwire_quotes::{Symbol, table::Columns, unstable::SignedSymbols};
 use tickwire_sinks::{log::LogFolder, playback::replay_logs};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
@@ -21,7 +21,8 @@ use crate::{
     connection::{PublicPort, Scope},
     failure::{Failure, Outcome},
     output,
-    remote::Url,
+    publish::field_names,
+    remote::{HttpPublisher, Protocol, Url},
     sink::ServerSink,
 };
 
@@ -91,6 +92,10 @@ pub(crate) struct Recordings {
     /// decimal=comma, date=dmy, zone=America/New_York, zone=+02:00, scale=10000, time=days, volume=total
     #[arg(long, value_name = "NAMES", allow_hyphen_values = true)]
     columns: Option<Columns>,
+    /// Read zero and negative prices of this symbol or prefix, such as 'CL*'; may be repeated. By default, a replay over HTTP takes the
+    /// server's market.signed
+    #[arg(long, value_name = "PATTERN")]
+    signed: Vec<String>,
 }
 
 fn parse_mapping(text: &str) -> Result<(String, Symbol), String> {
@@ -116,7 +121,14 @@ pub(crate) fn failure(error: ReplayError) -> Failure {
 }
 
 pub(crate) async fn run(args: Args) -> Outcome {
-    let replay = args.recordings.open(&args.paths, |config| {
+    let node = args.node.resolve(Scope::Publish)?;
+    let mut signed = args.recordings.signed()?;
+    if signed.is_empty() && node.url.protocol() == Protocol::Http {
+        let server = HttpPublisher::new(&node.url, node.bearer()?, &node.ca).await?;
+        signed = field_names(&server).await.signed().clone();
+    }
+
+    let replay = args.recordings.open(&args.paths, signed, |config| {
         config.speed = args.speed;
         config.repeat = args.repeat;
         config.keep_times = args.keep_times;
@@ -124,7 +136,6 @@ pub(crate) async fn run(args: Args) -> Outcome {
             config.csv_start = None;
         }
     })?;
-    let node = args.node.resolve(Scope::Publish)?;
     let sink = ServerSink::connect(&node.url, node.bearer()?, &node.ca).await?.with_books(args.books);
     let view = ProgressView::new(&replay, &sink, args.repeat);
     let (tracker, cancel) = (TaskTracker::new(), CancellationToken::new());
@@ -165,8 +176,18 @@ fn nothing_played(only: &[Symbol]) -> Failure {
 }
 
 impl Recordings {
+    /// The value of `--signed`.
+    pub(crate) fn signed(&self) -> Result<SignedSymbols, Failure> {
+        SignedSymbols::new(&self.signed).map_err(|problem| Failure::usage(format!("--signed: {problem}")))
+    }
+
     /// Opens recordings or tick logs. `set` chooses how they play.
-    pub(crate) fn open(&self, paths: &[PathBuf], set: impl FnOnce(&mut ReplayConfig)) -> Result<Replay, Failure> {
+    pub(crate) fn open(
+        &self,
+        paths: &[PathBuf],
+        signed: SignedSymbols,
+        set: impl FnOnce(&mut ReplayConfig),
+    ) -> Result<Replay, Failure> {
         let mut config = ReplayConfig::new(paths.to_vec());
         config.only.clone_from(&self.only);
         config.columns.clone_from(&self.columns);
@@ -176,7 +197,7 @@ impl Recordings {
             let logs = paths.iter().map(|path| LogFolder::open(path)).collect::<Result<_, _>>();
             return Ok(replay_logs(logs.map_err(Failure::usage)?, &config, self.mappings.clone()));
         }
-        let replay = Replay::open(config).map_err(failure)?;
+        let replay = Replay::open_signed(config, signed).map_err(failure)?;
         check_mappings(&self.mappings, &replay)?;
         Ok(replay)
     }

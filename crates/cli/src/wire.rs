@@ -97,10 +97,14 @@ fn known_levels(
     levels.map(|Level { price, size }| v1::Level { price: price.to_string(), size: size.to_string() }).collect()
 }
 
-/// A market without orders is written as a bid of zero. Without any price, the server would keep the old bid and ask.
+/// A market without orders is written as a bid and a size of zero. Without any price, the server would keep the old bid and ask.
 fn written_sides(quote: &Quote) -> Option<Sides> {
     let sides = *quote.sides()?;
-    Some(if sides == Sides::default() { Sides { bid: Some(Decimal::ZERO), ..sides } } else { sides })
+    Some(if sides == Sides::default() {
+        Sides { bid: Some(Decimal::ZERO), bid_size: Some(Decimal::ZERO), ..sides }
+    } else {
+        sides
+    })
 }
 
 /// `trade`, `side`, `effect`, `action` and `auction`. All are empty for a quote.

@@ -43,6 +43,7 @@ mod scripts;
 mod seeds;
 mod sessions;
 mod shared_state;
+mod signs;
 mod singletons;
 mod sinks;
 mod site_queue;

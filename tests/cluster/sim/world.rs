@@ -12,7 +12,7 @@ use std::{
 use serde_json::Value;
 use tickwire_market::{
     AttractionConfig, Clock, Market, MarketConfig, MarketSeams, State, Symbol,
-    unstable::{DayRules, FieldNames},
+    unstable::{DayRules, FieldNames, SignedSymbols},
 };
 use tickwire_presence::{Presence, PresenceConfig};
 use tickwire_pubsub::{
@@ -304,7 +304,7 @@ impl World {
         let log = self.topic.as_ref().and_then(|topic| topic.open_log(name, &ended, &mut self.tasks));
         let market = Market::with_recorder(config, seams, log);
         market.set_day_rules(DayRules {
-            fields: FieldNames::new(&[], self.has_day_figures).unwrap(),
+            fields: FieldNames::new(&[], self.has_day_figures).unwrap().with_signed(SignedSymbols::all()),
             ..DayRules::default()
         });
         let mut handlers = Handlers::default();

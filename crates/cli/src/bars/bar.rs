@@ -31,7 +31,7 @@ pub(super) struct Bar {
 }
 
 fn price<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Decimal, D::Error> {
-    <&str>::deserialize(deserializer)?.parse().map_err(D::Error::custom)
+    Decimal::parse_signed(<&str>::deserialize(deserializer)?.as_bytes()).map_err(D::Error::custom)
 }
 
 fn amount<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<Amount>, D::Error> {

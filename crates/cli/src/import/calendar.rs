@@ -6,7 +6,10 @@ use std::{
     rc::Rc,
 };
 
-use tickwire_quotes::{Interval, Symbol, unstable::BarCalendar};
+use tickwire_quotes::{
+    Interval, Symbol,
+    unstable::{BarCalendar, PriceRange, SignedSymbols},
+};
 use tokio::runtime::Handle;
 
 use super::{
@@ -24,6 +27,7 @@ type Sessions = Rc<[[i64; 3]]>;
 
 pub(super) struct NodeCalendar {
     node: Node,
+    signed: SignedSymbols,
     now: i64,
     known: RefCell<Known>,
 }
@@ -38,8 +42,8 @@ struct Known {
 }
 
 impl NodeCalendar {
-    pub(super) fn new(node: Node) -> Self {
-        Self { node, now: jiff::Timestamp::now().as_microsecond(), known: RefCell::default() }
+    pub(super) fn new(node: Node, signed: SignedSymbols) -> Self {
+        Self { node, signed, now: jiff::Timestamp::now().as_microsecond(), known: RefCell::default() }
     }
 
     pub(super) fn is_listed(&self, symbol: &Symbol) -> Result<bool, Failure> {
@@ -85,12 +89,14 @@ pub(super) struct FileCalendar<'a> {
 }
 
 impl FileCalendar<'_> {
-    fn sessions_around(&self, cell: Option<&[u8]>, time: i64) -> Option<Sessions> {
+    fn symbol(&self, cell: Option<&[u8]>) -> Option<Symbol> {
         let named =
             || cell.map_or_else(|| self.file_symbol.clone(), |cell| std::str::from_utf8(cell).ok()?.parse().ok());
-        let symbol =
-            self.args.symbol.clone().or_else(|| named().filter(|symbol| self.args.selects(symbol.as_str())))?;
-        self.node.sessions_around(symbol, time)
+        self.args.symbol.clone().or_else(|| named().filter(|symbol| self.args.selects(symbol.as_str())))
+    }
+
+    fn sessions_around(&self, cell: Option<&[u8]>, time: i64) -> Option<Sessions> {
+        self.node.sessions_around(self.symbol(cell)?, time)
     }
 }
 
@@ -107,5 +113,12 @@ impl BarCalendar for FileCalendar<'_> {
     fn end_of_day(&self, symbol: Option<&[u8]>, day: i64) -> Option<i64> {
         let sessions = self.sessions_around(symbol, day)?;
         sessions.iter().rev().find_map(|&[_, end, own]| (own == day).then_some(end))
+    }
+
+    fn price_range(&self, symbol: Option<&[u8]>) -> PriceRange {
+        if self.node.signed.is_empty() {
+            return PriceRange::Positive;
+        }
+        self.symbol(symbol).map_or(PriceRange::Positive, |symbol| self.node.signed.range_of(symbol.as_str()))
     }
 }

@@ -152,7 +152,7 @@ impl<'a> Merge<'a> {
 
 /// The open, high, low and close in a row of [`TableBar::HEADER`]. They are numbers, so that 2.5 equals 2.50.
 fn prices(row: &[u8]) -> impl Iterator<Item = Option<Decimal>> {
-    row.split(|byte| *byte == b',').skip(1).take(4).map(|cell| Decimal::parse(cell).ok())
+    row.split(|byte| *byte == b',').skip(1).take(4).map(|cell| Decimal::parse_signed(cell).ok())
 }
 
 /// Adds a bar, unless its time already has a valid one.

@@ -94,7 +94,8 @@ fn test(args: &Args) -> Outcome {
     // Errors are part of the expected results, so they must not depend on the folder.
     let label = args.file.file_name().unwrap_or_default().to_string_lossy();
     let script = Compiled::new(&label, &read_script(&args.file)?, limits, parse_duration).map_err(Failure::failed)?;
-    let mut runner = Runner::new(script);
+    let signed = args.recordings.signed()?;
+    let mut runner = Runner::with_signed(script, signed.clone());
     let mut results = Results {
         out: StdoutWriter::stdout(),
         expected: args.expect.as_deref().map(JsonLines::open).transpose()?,
@@ -109,7 +110,7 @@ fn test(args: &Args) -> Outcome {
     }
     let mut is_complete = true;
     if !args.quotes.is_empty() {
-        let replay = args.recordings.open(&args.quotes, |config| {
+        let replay = args.recordings.open(&args.quotes, signed, |config| {
             config.speed = Speed::MAX;
             config.keep_times = true;
             config.csv_start = None;

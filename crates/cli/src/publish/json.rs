@@ -55,7 +55,7 @@ struct QuoteFields<'a> {
 
 impl QuoteFields<'_> {
     fn is_crossed(&self) -> bool {
-        let number = |value: &RawValue| Decimal::parse(value.get().trim_matches('"').as_bytes()).ok();
+        let number = |value: &RawValue| Decimal::parse_signed(value.get().trim_matches('"').as_bytes()).ok();
         let sides = self.bid.and_then(number).zip(self.ask.and_then(number));
         sides.is_some_and(|(bid, ask)| bid > ask && !ask.is_zero())
     }

@@ -181,6 +181,6 @@ fn quote(location: String, record: &TableRecord, symbol: &str, fields: &FieldNam
         location,
         text: String::from_utf8_lossy(&text).into_owned(),
         form,
-        is_crossed: sides.is_some_and(|(bid, ask)| bid > ask && !ask.is_zero()),
+        is_crossed: sides.is_some_and(|(bid, ask)| bid > ask && ask.is_price()),
     }
 }

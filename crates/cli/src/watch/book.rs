@@ -14,8 +14,8 @@ const DEFAULT_DEPTH: usize = 20;
 /// The reply to a join, or an event `book`.
 #[derive(Debug, Deserialize)]
 struct View {
-    bids: Vec<(Number, Number)>,
-    asks: Vec<(Number, Number)>,
+    bids: Vec<(Price, Number)>,
+    asks: Vec<(Price, Number)>,
     status: String,
     reason: Option<String>,
     source: Option<String>,
@@ -25,7 +25,7 @@ struct View {
     incomplete: bool,
 }
 
-/// A price or a size without the zeros at its end. The size of a group can be too large for a `Decimal`.
+/// A number without the zeros at its end. That of a group can be too large for a `Decimal`.
 #[derive(Debug, Deserialize)]
 #[serde(try_from = "String")]
 struct Number(Amount);
@@ -42,6 +42,40 @@ impl TryFrom<String> for Number {
         };
         let (whole, fraction) = part(whole, 0).zip(part(fraction, fraction.len())).ok_or("not a decimal")?;
         Ok(Self(whole + fraction))
+    }
+}
+
+/// A price without the zeros at its end.
+#[derive(Debug, Deserialize)]
+#[serde(try_from = "String")]
+struct Price {
+    is_negative: bool,
+    magnitude: Amount,
+}
+
+impl TryFrom<String> for Price {
+    type Error = &'static str;
+
+    fn try_from(text: String) -> Result<Self, Self::Error> {
+        let unsigned = text.strip_prefix('-');
+        let Number(magnitude) = unsigned.unwrap_or(&text).to_owned().try_into()?;
+        Ok(Self { is_negative: unsigned.is_some(), magnitude })
+    }
+}
+
+impl Price {
+    fn with_places(&self, places: u8) -> String {
+        format!("{}{}", if self.is_negative { "-" } else { "" }, with_places(self.magnitude, places))
+    }
+
+    /// `None` if the other price is the higher one.
+    fn above(&self, other: &Self) -> Option<Amount> {
+        match (self.is_negative, other.is_negative) {
+            (false, false) => self.magnitude.checked_sub(other.magnitude),
+            (false, true) => Some(self.magnitude + other.magnitude),
+            (true, true) => other.magnitude.checked_sub(self.magnitude),
+            (true, false) => None,
+        }
     }
 }
 
@@ -113,8 +147,8 @@ impl Book {
     }
 
     fn format_levels(&mut self) {
-        for (Number(price), Number(size)) in self.view.bids.iter().chain(&self.view.asks) {
-            self.price_places = self.price_places.max(price.scale());
+        for (price, Number(size)) in self.view.bids.iter().chain(&self.view.asks) {
+            self.price_places = self.price_places.max(price.magnitude.scale());
             self.size_places = self.size_places.max(size.scale());
         }
         self.bids = self.format_side(&self.view.bids);
@@ -126,14 +160,14 @@ impl Book {
         }
     }
 
-    fn format_side(&self, side: &[(Number, Number)]) -> Vec<Level> {
+    fn format_side(&self, side: &[(Price, Number)]) -> Vec<Level> {
         let mut sum = Amount::ZERO;
-        let levels = side.iter().map(|(Number(price), Number(size))| {
+        let levels = side.iter().map(|(price, Number(size))| {
             sum = sum + *size;
             let total = with_places(sum, self.size_places);
             Level {
                 total: total.parse().unwrap_or_default(),
-                cells: [with_places(*price, self.price_places), with_places(*size, self.size_places), total],
+                cells: [price.with_places(self.price_places), with_places(*size, self.size_places), total],
             }
         });
         levels.collect()
@@ -170,9 +204,9 @@ impl Book {
 
     /// The spread with its label. Groups are rounded outwards, so they give only its upper bound.
     pub(super) fn spread(&self) -> Option<String> {
-        let (Number(bid), _) = self.view.bids.first()?;
-        let (Number(ask), _) = self.view.asks.first()?;
-        let spread = ask.checked_sub(*bid).filter(|_| !self.view.crossed)?;
+        let (bid, _) = self.view.bids.first()?;
+        let (ask, _) = self.view.asks.first()?;
+        let spread = ask.above(bid).filter(|_| !self.view.crossed)?;
         let bound = if self.is_grouped { "≤ " } else { "" };
         Some(format!("spread {bound}{}", with_places(spread, self.price_places)))
     }

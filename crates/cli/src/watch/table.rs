@@ -33,7 +33,7 @@ pub(super) struct Price {
 
 impl Price {
     fn set(&mut self, text: Option<&str>, now: Instant) {
-        let value = text.and_then(|text| text.parse::<Decimal>().ok());
+        let value = text.and_then(|text| Decimal::parse_signed(text.as_bytes()).ok());
         if let (Some(old), Some(new)) = (self.value, value)
             && old != new
         {
@@ -194,18 +194,7 @@ fn time_since(ts: i64) -> Option<Duration> {
 
 /// `a - b`, without rounding.
 fn difference(a: Decimal, b: Decimal) -> String {
-    let scale = a.scale().max(b.scale());
-    let at_scale = |value: Decimal| {
-        let factor = 10i128.checked_pow(u32::from(scale - value.scale()))?;
-        i128::try_from(value.mantissa()).ok()?.checked_mul(factor)
-    };
-    let Some(difference) = at_scale(a).zip(at_scale(b)).and_then(|(a, b)| a.checked_sub(b)) else {
-        return String::new();
-    };
-    let sign = if difference < 0 { "-" } else { "" };
-    let digits = format!("{:0>width$}", difference.unsigned_abs(), width = usize::from(scale) + 1);
-    let (whole, fraction) = digits.split_at(digits.len() - usize::from(scale));
-    if fraction.is_empty() { format!("{sign}{whole}") } else { format!("{sign}{whole}.{fraction}") }
+    format!("{}{}", if a < b { "-" } else { "" }, a.distance(b))
 }
 
 /// Shortens a volume to the first digits. Those before the point all stay, and a volume below one keeps every digit.

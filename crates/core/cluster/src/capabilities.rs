@@ -23,12 +23,22 @@ pub(crate) struct Capabilities {
     pub(crate) history: bool,
     /// Keeps summaries of days, reads named fields, and sends rows to their followers.
     pub(crate) days: bool,
+    /// Reads zero and negative prices.
+    pub(crate) signed: bool,
 }
 
 impl Capabilities {
     /// The capabilities of this version.
-    pub(crate) const OWN: Self =
-        Self { baseline: true, batch: true, books: true, notices: true, compact: true, history: true, days: true };
+    pub(crate) const OWN: Self = Self {
+        baseline: true,
+        batch: true,
+        books: true,
+        notices: true,
+        compact: true,
+        history: true,
+        days: true,
+        signed: true,
+    };
 
     pub(crate) fn write(self) -> Vec<String> {
         let baseline = BASELINE.into_iter().filter(|_| self.baseline);
@@ -39,6 +49,7 @@ impl Capabilities {
             self.compact.then_some("compact"),
             self.history.then_some("history"),
             self.days.then_some("days"),
+            self.signed.then_some("signed"),
         ];
         baseline.chain(later.into_iter().flatten()).map(str::to_owned).collect()
     }
@@ -56,6 +67,7 @@ impl Capabilities {
             compact: has("compact"),
             history: has("history"),
             days: has("days"),
+            signed: has("signed"),
         }
     }
 }

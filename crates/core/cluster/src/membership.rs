@@ -91,6 +91,8 @@ struct NodeRecord {
     is_indirect: bool,
     /// A connection to its port was refused since its link broke.
     is_port_closed: bool,
+    /// It gets no link because of its version.
+    is_refused: bool,
     gossip: GossipStatus,
     /// Since when neither this node nor a ready peer has a link to it.
     unreachable_since: Option<Instant>,
@@ -148,6 +150,14 @@ impl Membership {
             record.info = info.clone();
         }
         self.evaluate(now);
+    }
+
+    /// The same if the node is too old. It owns no symbols, although gossip may hear it.
+    pub(crate) fn node_refused(&mut self, now: Instant, info: &NodeInfo) {
+        if let Some(record) = self.entry(now, info) {
+            record.is_refused = true;
+        }
+        self.node_seen(now, info);
     }
 
     pub(crate) fn unlinked(&mut self, now: Instant, node: &NodeId) {
@@ -382,7 +392,7 @@ impl Membership {
         let reachable: Vec<_> = self.others.values().map(is_reachable).collect();
         for (record, is_reachable) in self.others.values_mut().zip(reachable) {
             // Gossip has only the version, which proves nothing in a program whose own versions are that low.
-            if !record.info.is_too_old() || self.local.has_old_number() {
+            if !record.is_refused && (!record.info.is_too_old() || self.local.has_old_number()) {
                 record.evaluate(now, is_reachable, has_witness, is_recovered);
             } else if record.liveness == Liveness::Alive {
                 record.liveness = Liveness::Dead(now);
@@ -400,6 +410,7 @@ impl NodeRecord {
             linked: false,
             is_indirect: false,
             is_port_closed: false,
+            is_refused: false,
             gossip,
             unreachable_since: None,
             links,

@@ -177,7 +177,7 @@ impl MembershipTask {
             Event::LinkDown { link, end } => self.link_down(&link, &end),
             Event::Notice { from, notice } => self.handle_notice(&from, notice),
             Event::PeerTooOld { peer } => {
-                self.membership.node_seen(now, &peer);
+                self.membership.node_refused(now, &peer);
                 self.publish();
             }
             Event::PortOpen { address } => self.schedule.port_open(address),

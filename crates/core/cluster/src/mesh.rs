@@ -77,6 +77,8 @@ pub(crate) struct Mesh {
     gossip: Mutex<Option<Arc<Gossip>>>,
     /// This node has said goodbye and accepts no new links.
     pub(crate) is_leaving: AtomicBool,
+    /// The cluster has had zero or negative prices, so every peer must read them.
+    pub(crate) needs_signs: AtomicBool,
     /// The indirect links of this node.
     pub(crate) sessions: Sessions,
     /// The indirect links of other nodes.
@@ -127,6 +129,7 @@ impl Mesh {
             discovery,
             gossip: Mutex::default(),
             is_leaving: AtomicBool::new(false),
+            needs_signs: AtomicBool::new(false),
             sessions: Sessions::default(),
             forwarding: Forwarding::default(),
             link_failures: Mutex::default(),
@@ -214,7 +217,7 @@ impl Mesh {
         if self.is_leaving.load(Ordering::Acquire) {
             return Err(Refusal::Leaving);
         }
-        if peer.is_too_old() {
+        if peer.is_too_old() || (self.needs_signs.load(Ordering::Acquire) && !peer.capabilities.signed) {
             return Err(Refusal::Version);
         }
         let is_stale = |known: &Member| known.node.name == peer.node.name && known.node > peer.node;

@@ -292,6 +292,16 @@ impl Peers for Cluster {
         self.mesh.links.load().get(node).map(|link| link.peer.capabilities.days)
     }
 
+    fn reads_signs(&self, node: &NodeId) -> Option<bool> {
+        self.mesh.links.load().get(node).map(|link| link.peer.capabilities.signed)
+    }
+
+    fn require_signs(&self) {
+        self.mesh.needs_signs.store(true, Ordering::Release);
+        let links = self.mesh.links.load();
+        links.values().filter(|link| !link.peer.capabilities.signed).for_each(|link| link.cancel.cancel());
+    }
+
     fn delay_from(&self, node: &NodeId) -> Duration {
         self.mesh.links.load().get(node).map_or(Duration::ZERO, |link| link.delay())
     }

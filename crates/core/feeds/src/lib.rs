@@ -65,7 +65,10 @@ mod websocket;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use tickwire_quotes::{Decimal, Quote, Symbol, unstable::BookBudget};
+use tickwire_quotes::{
+    Decimal, Quote, Symbol,
+    unstable::{BookBudget, SignedSymbols},
+};
 
 pub use pace::{Speed, SpeedError};
 pub use supervisor::{FeedConfig, FeedKind, FeedState, FeedStatus, Feeds, RestartPolicy};
@@ -143,6 +146,12 @@ pub trait QuoteSink: Send + Sync + 'static {
     #[doc(hidden)]
     fn has_earlier_run(&self) -> bool {
         false
+    }
+
+    /// The symbols whose prices can be zero or negative.
+    #[doc(hidden)]
+    fn signed_symbols(&self) -> SignedSymbols {
+        SignedSymbols::default()
     }
 
     /// The further settings of a feed from Binance.

@@ -285,8 +285,10 @@ impl<S: QuoteSink> SupervisedFeed<S> {
         match &config.kind {
             FeedKind::Replay(replay) => {
                 let replay = replay.clone();
-                let open = if replay.repeat && sink.has_earlier_run() { Replay::open_again } else { Replay::open };
-                let replay = match tracker.spawn_blocking(move || open(replay)).await {
+                let open =
+                    if replay.repeat && sink.has_earlier_run() { Replay::open_again } else { Replay::open_signed };
+                let signed = sink.signed_symbols();
+                let replay = match tracker.spawn_blocking(move || open(replay, signed)).await {
                     Ok(opened) => opened?,
                     Err(error) => match error.try_into_panic() {
                         Ok(panic) => std::panic::resume_unwind(panic),

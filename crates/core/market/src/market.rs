@@ -17,6 +17,7 @@ mod recency;
 mod remote;
 mod saved;
 mod settling;
+pub(crate) mod signs;
 mod snapshot_window;
 pub(crate) mod summaries;
 mod takeover;
@@ -54,6 +55,7 @@ use self::{
     publisher_clocks::PublisherClocks,
     recency::{add_notices, without_notices},
     remote::{Asker, SnapshotOutcome},
+    signs::Signs,
     snapshot_window::SnapshotWindows,
     trade_readers::TradeReaders,
 };
@@ -163,6 +165,7 @@ struct Inner {
     ready_wait: ReadyWait,
     publisher_clocks: PublisherClocks,
     removals: Removals,
+    signs: Signs,
     snapshot_windows: SnapshotWindows,
     trade_readers: Arc<TradeReaders>,
     upstream: OnceLock<Arc<dyn Upstream>>,
@@ -212,6 +215,7 @@ impl Market {
             ready_wait,
             publisher_clocks: PublisherClocks::default(),
             removals: Removals::default(),
+            signs: Signs::default(),
             snapshot_windows: SnapshotWindows::default(),
             trade_readers: Arc::default(),
             upstream: OnceLock::new(),
@@ -255,6 +259,9 @@ impl Market {
             if let Some(delays) = self.0.delays.get() {
                 copies::reject_copies(delays, &mut parts);
             }
+        }
+        if self.upstream().is_none() {
+            self.reject_signs(&mut parts, submitter);
         }
 
         self.offer_parts(parts, submitter == Submitter::Client)

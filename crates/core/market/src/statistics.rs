@@ -74,6 +74,13 @@ impl Statistics {
         if text == "-0.00" { "0.00".to_owned() } else { text }
     }
 
+    /// The same if it has a meaning, which needs a first price above zero.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn known_change_percent(&self) -> Option<String> {
+        self.open.is_positive().then(|| self.change_percent())
+    }
+
     /// Orders symbols by their change, the largest fall first.
     #[must_use]
     pub fn compare_change(&self, other: &Self) -> Ordering {

@@ -18,7 +18,7 @@ pub(crate) mod wire;
 
 use std::sync::Arc;
 
-use tickwire_quotes::unstable::{DayFigure, FieldNames, FieldValue, NamedFields};
+use tickwire_quotes::unstable::{DayFigure, FieldNames, NamedFields};
 
 pub(crate) use self::{
     checkpoint::CheckpointTimes,
@@ -250,7 +250,6 @@ impl Summary {
         for (name, value) in fields.iter() {
             let taken = match DayFigure::named(name) {
                 Some(figure) => {
-                    let value = value.map(FieldValue::magnitude);
                     let is_next_base = figure == DayFigure::PreviousClose && self.is_next_base(days.own, value);
                     let day = if is_next_base { days.next.unwrap_or(days.own) } else { days.own };
                     self.stated.set(day, figure, Figure { value, at }, later)

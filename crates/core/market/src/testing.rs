@@ -40,6 +40,7 @@ pub fn mesh_messages(bytes: &Bytes) -> Vec<(String, String)> {
             Message::Replicas(replicas) => encode_replicas(replicas.iter(), now),
             Message::Forgotten(forgotten) => encode_forgotten(forgotten, now),
             Message::Moving { symbols, to } => crate::ownership::wire::encode_moving(symbols.iter(), to),
+            Message::Signs(report) => crate::ownership::wire::encode_sign_report(report.clone()),
             Message::Unknown => Bytes::new(),
         };
         let again = decode_message(&again, now);

@@ -97,3 +97,20 @@ pub trait TickRecorder: Send + Sync + Debug {
     /// Whether the recorder makes the market refuse quotes instead of dropping ticks.
     fn is_lossless(&self) -> bool;
 }
+
+impl Tick {
+    /// Whether a price is zero or negative.
+    #[doc(hidden)]
+    #[inline]
+    #[must_use]
+    pub fn has_sign(&self) -> bool {
+        let has_sign = |price: Option<Decimal>| price.is_some_and(Decimal::has_sign);
+        match &self.kind {
+            TickKind::Quote { sides, last } => {
+                sides.as_ref().is_some_and(|sides| has_sign(sides.bid) || has_sign(sides.ask))
+                    || last.as_ref().is_some_and(|last| last.price.has_sign())
+            }
+            TickKind::Trade(trade) => trade.price.has_sign(),
+        }
+    }
+}

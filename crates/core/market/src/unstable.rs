@@ -3,9 +3,10 @@
 pub use tickwire_feeds::unstable::describe_file;
 pub use tickwire_quotes::unstable::{
     BarBody, BarCalendar, BarRow, BarTimes, BodyNotes, Book, BookBudget, BookFields, BookKind, BookRecord, BooksConfig,
-    CUSTOM_CODE_PREFIX, ComputedKind, ComputedTerms, DELAY_MIN, DayFigure, FieldNames, FieldValue, FileOptions,
-    InputAge, Level, NamedFields, Notice, PriceStep, Recency, RecordOrigin, TableBar, TradingStatus, ViewShape,
-    add_delay, copy_publisher, decode_body, decode_file, read_bar_body, rename_reserved_publishers,
+    CUSTOM_CODE_PREFIX, ComputedKind, ComputedTerms, DELAY_MIN, DayFigure, FieldNames, FileOptions, InputAge, Level,
+    NamedFields, Notice, PriceRange, PriceStep, Recency, RecordOrigin, SignedSymbols, TableBar, TradingStatus,
+    ViewShape, add_delay, copy_publisher, decode_body, decode_file, decode_signed_publish, read_bar_body,
+    rename_reserved_publishers,
 };
 pub use tickwire_quotes::{Auction, internal::write_integer};
 
@@ -36,6 +37,7 @@ pub use crate::{
         Right, SplitRatio, Splits,
     },
     market::listing::{CHECK_SYMBOL, is_discoverable},
+    market::signs::OlderEdge,
     market::summaries::ChangeInterest,
     recency::RecencyMutation,
     statistics::{
@@ -154,4 +156,15 @@ tickwire_faults::mutations! {
     JoinsFillTheLane,
     /// The time that a request waits behind others counts as silence of the owner.
     BusyOwnerTakenForDead,
+}
+
+tickwire_faults::mutations! {
+    /// A deliberate bug in how nodes keep signed prices from older readers. The simulator must find each of them.
+    #[non_exhaustive]
+    SignMutation:
+
+    /// A node takes a signed price although an older edge node is linked to its peer.
+    EdgesOfPeersIgnored,
+    /// A node that starts later does not learn that the cluster has signed prices.
+    NewPeerUntold,
 }

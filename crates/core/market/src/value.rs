@@ -5,7 +5,7 @@ use std::{num::NonZeroI64, time::Duration};
 use bytes::Bytes;
 use serde::{Deserialize, de::IgnoredAny};
 use tickwire_pubsub::{EpochTag, json::append_members};
-use tickwire_quotes::internal::write_integer;
+use tickwire_quotes::{internal::write_integer, unstable::PriceRange};
 
 use crate::{Decimal, LastTrade, Quote, Sides, Source, Symbol};
 
@@ -83,10 +83,9 @@ impl Value {
                 None => shown,
             };
         let number = |text: Option<String>| text.and_then(|text| text.parse().ok());
-        let (price, size) = (number(last), number(last_size));
-        let sides =
-            Sides { bid: number(bid), ask: number(ask), bid_size: number(bid_size), ask_size: number(ask_size) };
-        let last = price.map(|price| LastTrade { price, size });
+        let price = |text: Option<String>| PriceRange::Signed.parse(text?.as_bytes()).ok();
+        let sides = Sides { bid: price(bid), ask: price(ask), bid_size: number(bid_size), ask_size: number(ask_size) };
+        let last = price(last).map(|price| LastTrade { price, size: number(last_size) });
         let source = source.as_deref().and_then(Source::named);
         symbol.map(|_| (Self { sides, last, last_ts, ts, source, is_known: true }, age))
     }

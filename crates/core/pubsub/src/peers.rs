@@ -182,6 +182,16 @@ pub trait Peers: Send + Sync + Debug {
         self.nodes().contains(node).then_some(false)
     }
 
+    /// Whether a node reads zero and negative prices. `None` without a link.
+    #[doc(hidden)]
+    fn reads_signs(&self, node: &NodeId) -> Option<bool> {
+        self.nodes().contains(node).then_some(false)
+    }
+
+    /// Ends the links to nodes that do not, and refuses new ones.
+    #[doc(hidden)]
+    fn require_signs(&self) {}
+
     /// How much longer than usual the messages of a node are on their way now.
     #[doc(hidden)]
     fn delay_from(&self, node: &NodeId) -> Duration {

@@ -539,6 +539,10 @@ impl Peers for Endpoint {
         self.knows_books(node) == Some(true)
     }
 
+    fn reads_signs(&self, node: &NodeId) -> Option<bool> {
+        self.knows_trades(node)
+    }
+
     fn keeps_days(&self, node: &NodeId) -> Option<bool> {
         self.knows_trades(node)
     }

@@ -23,7 +23,7 @@ impl Amount {
     /// Zero, without a point.
     pub const ZERO: Self = Self { mantissa: Wide::ZERO, scale: 0 };
 
-    /// The exact product of two decimals.
+    /// The exact product of two decimals, without a sign.
     #[inline]
     #[must_use]
     pub fn product(one: Decimal, other: Decimal) -> Self {

@@ -1,6 +1,7 @@
 //! Exact decimal numbers that keep their digits.
 
 mod integer;
+mod signed;
 mod written;
 
 use std::{
@@ -19,9 +20,11 @@ pub(crate) use self::written::Written;
 ///
 /// Plain notation is written back byte for byte: digits, and optionally a point with digits on both sides. The other forms that programs
 /// write are converted to it: `1.234e-05` becomes `0.00001234`.
+///
+/// Only a price of a symbol in the setting `market.signed` can be negative. The constructors of this type make none.
 #[derive(Clone, Copy)]
 pub struct Decimal {
-    /// The whole part in 60 bits, then the upper two bits of the scale.
+    /// The [sign](signed), an unused bit, the whole part in 60 bits, then the upper two bits of the scale.
     high: u64,
     /// The fraction in 60 bits, a set bit, then the lower three bits of the scale. Because this is never zero, an `Option<Decimal>` has 16 bytes too.
     low: NonZeroU64,
@@ -62,7 +65,7 @@ impl Decimal {
 
     #[inline]
     const fn whole(self) -> u64 {
-        self.high >> 2
+        (self.high & !signed::SIGN) >> 2
     }
 
     /// The digits after the point as a number.
@@ -148,7 +151,7 @@ impl Decimal {
         (whole < POWERS_OF_TEN[18]).then(|| Self::new(whole, fraction, scale))
     }
 
-    /// All digits as one integer: the value times `10^scale`.
+    /// All digits as one integer: the value without its sign, times `10^scale`.
     #[inline]
     #[must_use]
     pub fn mantissa(self) -> u128 {
@@ -186,6 +189,10 @@ impl Decimal {
     #[inline]
     #[must_use]
     pub fn midpoint(self, other: Self) -> Self {
+        if self.has_sign() || other.has_sign() {
+            return self.signed_midpoint(other);
+        }
+
         let mut scale = self.scale().max(other.scale());
         let unit = POWERS_OF_TEN[usize::from(scale)];
         let whole = self.whole() + other.whole();
@@ -206,6 +213,10 @@ impl Decimal {
     /// The difference of two numbers without its sign, with as many digits after the point as the longer of the two.
     #[must_use]
     pub fn distance(self, other: Self) -> Self {
+        if self.has_sign() || other.has_sign() {
+            return self.signed_distance(other);
+        }
+
         let scale = self.scale().max(other.scale());
         let (high, low) = if self < other { (other, self) } else { (self, other) };
         let unit = POWERS_OF_TEN[usize::from(scale)];
@@ -218,7 +229,8 @@ impl Decimal {
     #[must_use]
     #[expect(clippy::cast_precision_loss, reason = "the result is an approximation")]
     pub fn to_f64(self) -> f64 {
-        self.whole() as f64 + self.fraction() as f64 / POWERS_OF_TEN[usize::from(self.scale())] as f64
+        let magnitude = self.whole() as f64 + self.fraction() as f64 / POWERS_OF_TEN[usize::from(self.scale())] as f64;
+        if self.is_negative() { -magnitude } else { magnitude }
     }
 
     /// The fraction times `10^scale`. The scale must not be smaller than the number's own.
@@ -229,6 +241,9 @@ impl Decimal {
 
     /// Appends the number as text.
     pub fn write(self, out: &mut Vec<u8>) {
+        if self.is_negative() {
+            out.push(b'-');
+        }
         write_integer(out, self.whole());
         let places = usize::from(self.scale());
         if places > 0 {
@@ -237,18 +252,25 @@ impl Decimal {
         }
     }
 
-    /// The whole part, and the fraction scaled to 18 digits. Equal values have equal keys, and keys have the order of the values.
+    /// The whole part, and the fraction scaled to 18 digits, both with the sign. Equal values have equal keys, and keys
+    /// have the order of the values.
     #[inline]
-    pub(crate) fn key(self) -> (u64, u64) {
-        (self.whole(), self.fraction() * POWERS_OF_TEN[usize::from(Self::DIGITS_MAX - self.scale())])
+    pub(crate) fn key(self) -> (i64, i64) {
+        let (whole, fraction) = (self.whole().cast_signed(), self.fraction_at(Self::DIGITS_MAX).cast_signed());
+        if self.has_sign() {
+            std::hint::cold_path();
+            return (-whole, -fraction);
+        }
+        (whole, fraction)
     }
 
-    /// The digits before and after the point, each as a number.
+    /// The digits before and after the point, each as a number. A sign is bit 61 of the first one, which releases up to
+    /// 0.6.0 refuse as too large.
     #[doc(hidden)]
     #[inline]
     #[must_use]
     pub fn split(self) -> [u64; 2] {
-        [self.whole(), self.fraction()]
+        [self.high >> 2, self.fraction()]
     }
 
     /// The reverse of [`Self::split`]. `None` if a part has too many digits.
@@ -256,7 +278,7 @@ impl Decimal {
     #[inline]
     #[must_use]
     pub fn join([whole, fraction]: [u64; 2], scale: u8) -> Option<Self> {
-        (whole < POWERS_OF_TEN[18] && fraction < *POWERS_OF_TEN.get(usize::from(scale))?)
+        (whole & !(signed::SIGN >> 2) < POWERS_OF_TEN[18] && fraction < *POWERS_OF_TEN.get(usize::from(scale))?)
             .then(|| Self::new(whole, fraction, scale))
     }
 }
@@ -327,9 +349,10 @@ impl FromStr for Decimal {
 
 impl fmt::Display for Decimal {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let sign = if self.is_negative() { "-" } else { "" };
         match usize::from(self.scale()) {
-            0 => write!(f, "{}", self.whole()),
-            places => write!(f, "{}.{:0places$}", self.whole(), self.fraction()),
+            0 => write!(f, "{sign}{}", self.whole()),
+            places => write!(f, "{sign}{}.{:0places$}", self.whole(), self.fraction()),
         }
     }
 }

@@ -18,6 +18,7 @@ mod named;
 mod quote;
 mod recency;
 mod rejection;
+mod signed;
 mod spreadsheet;
 mod symbol;
 pub mod table;

@@ -6,7 +6,12 @@ use std::{fmt, sync::Arc};
 
 use smol_str::SmolStr;
 
-use crate::{Decimal, DecimalError, Rejection, rejection::excerpt, table::is_read_in_tables};
+use crate::{
+    Decimal, DecimalError, Rejection,
+    rejection::excerpt,
+    signed::{HOW_TO_ALLOW, PriceRange, SignedSymbols},
+    table::is_read_in_tables,
+};
 
 const NAME_BYTES_MAX: usize = 32;
 
@@ -60,57 +65,9 @@ impl DayFigure {
     }
 }
 
-/// The value of a named field: an exact decimal with a sign.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct FieldValue {
-    is_negative: bool,
-    magnitude: Decimal,
-}
-
-impl FieldValue {
-    /// Zero is never negative.
-    #[must_use]
-    pub fn new(is_negative: bool, magnitude: Decimal) -> Self {
-        Self { is_negative: is_negative && !magnitude.is_zero(), magnitude }
-    }
-
-    /// Parses any spelling of a [`Decimal`], with or without a minus sign. A number that is too small is zero.
-    ///
-    /// # Errors
-    /// If the text is not a number, or the number is too large.
-    pub fn parse(text: &[u8]) -> Result<Self, DecimalError> {
-        let text = text.trim_ascii();
-        let unsigned = text.strip_prefix(b"-").filter(|rest| matches!(rest.first(), Some(b'0'..=b'9' | b'.')));
-
-        match Decimal::parse(unsigned.unwrap_or(text)) {
-            Ok(magnitude) => Ok(Self::new(unsigned.is_some(), magnitude)),
-            Err(DecimalError::TooSmall) => Ok(Self::new(false, Decimal::ZERO)),
-            Err(problem) => Err(problem),
-        }
-    }
-
-    /// Whether it is below zero.
-    #[must_use]
-    pub fn is_negative(self) -> bool {
-        self.is_negative
-    }
-
-    /// The value without its sign.
-    #[must_use]
-    pub fn magnitude(self) -> Decimal {
-        self.magnitude
-    }
-}
-
-impl fmt::Display for FieldValue {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}{}", if self.is_negative { "-" } else { "" }, self.magnitude)
-    }
-}
-
 /// The named fields of one record. A field without a value is cleared, and one that is not listed stays as it is.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct NamedFields(Vec<(SmolStr, Option<FieldValue>)>);
+pub struct NamedFields(Vec<(SmolStr, Option<Decimal>)>);
 
 impl NamedFields {
     /// Sets a field from its text. `None` and `NaN` clear it.
@@ -126,13 +83,9 @@ impl NamedFields {
         }
 
         let number = text.filter(|text| !text.eq_ignore_ascii_case(b"nan"));
-        let mut value = number.map(FieldValue::parse).transpose().map_err(|problem| refuse(&problem))?;
-        if let Some(figure) = DayFigure::named(name) {
-            if value.is_some_and(FieldValue::is_negative) {
-                return Err(refuse(&DecimalError::Negative));
-            }
-            // Exchanges write a zero for a price that the day does not have yet.
-            value.take_if(|value| figure != DayFigure::Volume && value.magnitude.is_zero());
+        let value = number.map(parse_value).transpose().map_err(|problem| refuse(&problem))?;
+        if name == DayFigure::Volume.name() && value.is_some_and(Decimal::is_negative) {
+            return Err(refuse(&DecimalError::Negative));
         }
 
         self.0.retain(|(known, _)| known != name);
@@ -143,6 +96,26 @@ impl NamedFields {
         Ok(())
     }
 
+    /// Gives the prices among the figures of the day the meaning that they have in a range.
+    pub(crate) fn admit(&mut self, range: PriceRange) -> Result<(), Rejection> {
+        let is_price = |name: &str| DayFigure::named(name).is_some_and(DayFigure::is_price);
+        for (name, value) in self.0.iter_mut().filter(|(name, _)| range == PriceRange::Positive && is_price(name)) {
+            if let Some(price) = value.filter(|price| price.is_negative()) {
+                return Err(Rejection::invalid_field(format!(
+                    r#"{name} is below zero, seen "{price}"; {HOW_TO_ALLOW}"#
+                )));
+            }
+            // Exchanges write a zero for a price that the day does not have yet.
+            value.take_if(|price| price.is_zero());
+        }
+        Ok(())
+    }
+
+    /// Whether a price of the day is zero or negative.
+    pub(crate) fn has_sign(&self) -> bool {
+        self.figures().any(|(figure, value)| figure.is_price() && value.is_some_and(|price| !price.is_positive()))
+    }
+
     /// Whether the record has no such field.
     #[must_use]
     pub fn is_empty(&self) -> bool {
@@ -150,13 +123,13 @@ impl NamedFields {
     }
 
     /// All fields, including the figures of the day.
-    pub fn iter(&self) -> impl Iterator<Item = (&SmolStr, Option<FieldValue>)> {
+    pub fn iter(&self) -> impl Iterator<Item = (&SmolStr, Option<Decimal>)> {
         self.0.iter().map(|(name, value)| (name, *value))
     }
 
     /// The figures of the day.
     pub fn figures(&self) -> impl Iterator<Item = (DayFigure, Option<Decimal>)> {
-        self.iter().filter_map(|(name, value)| Some((DayFigure::named(name)?, value.map(FieldValue::magnitude))))
+        self.iter().filter_map(|(name, value)| Some((DayFigure::named(name)?, value)))
     }
 
     /// Whether they state that the day has had no trades yet.
@@ -208,18 +181,19 @@ impl NamedFields {
     }
 }
 
-impl FromIterator<(SmolStr, FieldValue)> for NamedFields {
-    fn from_iter<I: IntoIterator<Item = (SmolStr, FieldValue)>>(fields: I) -> Self {
+impl FromIterator<(SmolStr, Decimal)> for NamedFields {
+    fn from_iter<I: IntoIterator<Item = (SmolStr, Decimal)>>(fields: I) -> Self {
         Self(fields.into_iter().map(|(name, value)| (name, Some(value))).collect())
     }
 }
 
-/// The named fields that a node reads. Clones are cheap.
+/// What a node reads besides positive prices: its named fields, and its signed symbols. Clones are cheap.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct FieldNames {
     /// `None` saves an allocation for each request to a node without declared fields.
     declared: Option<Arc<[SmolStr]>>,
     has_day_figures: bool,
+    signed: SignedSymbols,
 }
 
 impl FieldNames {
@@ -251,7 +225,20 @@ impl FieldNames {
         }
 
         let declared = (!declared.is_empty()).then(|| declared.iter().map(SmolStr::new).collect());
-        Ok(Self { declared, has_day_figures })
+        Ok(Self { declared, has_day_figures, signed: SignedSymbols::default() })
+    }
+
+    /// Adds the value of `market.signed`.
+    #[must_use]
+    pub fn with_signed(self, signed: SignedSymbols) -> Self {
+        Self { signed, ..self }
+    }
+
+    /// The symbols whose prices can be zero or negative.
+    #[inline]
+    #[must_use]
+    pub fn signed(&self) -> &SignedSymbols {
+        &self.signed
     }
 
     /// The names in `market.fields`.
@@ -308,6 +295,14 @@ impl FieldNames {
     pub fn from_all(mut names: Vec<String>) -> Result<Self, String> {
         let has_day_figures = names.extract_if(.., |name| DayFigure::named(name).is_some()).count() > 0;
         Self::new(&names, has_day_figures)
+    }
+}
+
+/// A number that is too small is zero.
+fn parse_value(text: &[u8]) -> Result<Decimal, DecimalError> {
+    match Decimal::parse_signed(text) {
+        Err(DecimalError::TooSmall) => Ok(Decimal::ZERO),
+        parsed => parsed,
     }
 }
 

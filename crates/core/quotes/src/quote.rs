@@ -2,6 +2,7 @@
 
 pub(crate) mod computed;
 pub(crate) mod label_wire;
+mod signs;
 
 use std::sync::Arc;
 
@@ -182,7 +183,8 @@ impl QuoteFields {
     }
 }
 
-/// A valid quote. It replaces bid and ask, the last trade or both. Its prices are positive, and each size has a price.
+/// A valid quote. It replaces bid and ask, the last trade or both. Its prices are positive unless the symbol is in
+/// `market.signed`, and each size has a price.
 ///
 /// A [trade](Self::new_trade) is such a record too, so that the quotes and the trades of a batch keep their order. So
 /// is a record of an order book or of a trading halt, which has neither sides nor a last trade.
@@ -227,6 +229,7 @@ impl Quote {
     ///
     /// - A side without orders has the price 0, the size 0 or both. It becomes empty.
     /// - A last trade with the price 0 was not sent.
+    /// - For a symbol in `market.signed`, decoders mark 0 as a price. Then both rules need the size 0 too.
     ///
     /// # Errors
     /// If a price is zero and its size is not, a size above zero has no price, there is no price at all, or a time or a
@@ -260,7 +263,7 @@ impl Quote {
         let sides = sides_of(Level::new(Field::Bid, bid, bid_size)?, Level::new(Field::Ask, ask, ask_size)?);
         let last = match last {
             _ if terms.action == TradeAction::Cancel => None,
-            Some(price) if price.is_zero() => return Err(Rejection::free_trade()),
+            Some(price) if !price.is_price() => return Err(Rejection::free_trade()),
             Some(price) => Some(LastTrade { price, size: last_size }),
             None => return Err(Rejection::MissingField(TRADE_WITHOUT_PRICE)),
         };
@@ -670,7 +673,7 @@ enum Level {
     Absent,
     /// There are no orders at any price.
     Empty,
-    /// The price is above zero.
+    /// A price.
     Filled { price: Decimal, size: Option<Decimal> },
 }
 
@@ -680,6 +683,7 @@ impl Level {
         let has_size = size.is_some_and(|size| !size.is_zero());
         match price {
             Some(price) if !price.is_zero() => Ok(Self::Filled { price, size }),
+            Some(price) if price.is_price() && (has_size || size.is_none()) => Ok(Self::Filled { price, size }),
             Some(_) if has_size => Err(Rejection::ZeroPrice { field }),
             None if has_size => Err(Rejection::MissingField(match field {
                 Field::Bid => "bid_size needs bid",

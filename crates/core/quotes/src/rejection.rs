@@ -1,6 +1,6 @@
 //! The reasons for rejected quotes.
 
-use crate::{DecimalError, Symbol, SymbolError};
+use crate::{DecimalError, Symbol, SymbolError, signed::HOW_TO_ALLOW};
 
 /// The numeric fields of a quote.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
@@ -23,6 +23,8 @@ impl Field {
     /// All fields in the order in which they are written.
     pub const ALL: [Self; 6] = [Self::Bid, Self::Ask, Self::BidSize, Self::AskSize, Self::Last, Self::LastSize];
 
+    pub(crate) const PRICES: [Self; 3] = [Self::Bid, Self::Ask, Self::Last];
+
     /// Its name in every text format.
     #[must_use]
     pub const fn name(self) -> &'static str {
@@ -36,7 +38,7 @@ impl Field {
         }
     }
 
-    /// Whether the field is a price, which must be positive. A size may be zero.
+    /// Whether the field is a price, which must be positive unless its symbol is in `market.signed`. A size may be zero.
     #[must_use]
     pub const fn is_price(self) -> bool {
         matches!(self, Self::Bid | Self::Ask | Self::Last)
@@ -59,7 +61,7 @@ pub enum Rejection {
     #[error("symbol: {0}")]
     InvalidSymbol(#[from] SymbolError),
     /// A price or a size is not a decimal that can be stored exactly.
-    #[error("{field} {problem}, seen {seen:?}")]
+    #[error("{field} {problem}, seen {seen:?}{}", advice(*field, *problem))]
     InvalidNumber {
         /// The field.
         field: Field,
@@ -69,7 +71,7 @@ pub enum Rejection {
         seen: String,
     },
     /// A price is zero, but its size is not.
-    #[error("{field} must be above zero; to write that there are no orders, set its size to 0 too")]
+    #[error("{field} must be above zero; to write that there are no orders, set its size to 0 too; {HOW_TO_ALLOW}")]
     ZeroPrice {
         /// The field.
         field: Field,
@@ -171,6 +173,7 @@ impl Rejection {
                 b"book_taken" => "book_taken",
                 b"books_full" => "books_full",
                 b"books_unsupported" => "books_unsupported",
+                b"signed_unsupported" => "signed_unsupported",
                 _ => "remote",
             },
         }
@@ -262,13 +265,17 @@ impl Rejection {
     }
 
     pub(crate) fn free_trade() -> Self {
-        Self::of_trade("invalid_price", "last must be above zero in a trade".to_owned())
+        Self::of_trade("invalid_price", format!("last must be above zero in a trade; {HOW_TO_ALLOW}"))
     }
 
     /// Programs match all variants of this enum, so it cannot get new ones.
     fn of_trade(code: &str, message: String) -> Self {
         Self::Remote { code: code.to_owned(), message, retryable: false }
     }
+}
+
+fn advice(field: Field, problem: DecimalError) -> String {
+    if field.is_price() && problem == DecimalError::Negative { format!("; {HOW_TO_ALLOW}") } else { String::new() }
 }
 
 /// The start of the input: enough to recognise it, and short enough for a log.

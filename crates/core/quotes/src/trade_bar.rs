@@ -63,10 +63,11 @@ impl TradeTotals {
     #[must_use]
     pub fn of_trade(price: Decimal, size: Decimal, accepted_us: i64) -> Self {
         let accepted = AcceptedPeriod { first: accepted_us, last: accepted_us };
-        Self { volume: size.into(), turnover: Amount::product(price, size), trades: 1, accepted }
+        let turnover = if price.is_positive() { Amount::product(price, size) } else { Amount::ZERO };
+        Self { volume: size.into(), turnover, trades: 1, accepted }
     }
 
-    /// The turnover. `None` if it lacks that of an imported bar.
+    /// The turnover. `None` if it lacks that of an imported bar, or if a price was zero or negative.
     #[inline]
     #[must_use]
     pub fn known_turnover(&self) -> Option<Amount> {
@@ -86,7 +87,9 @@ impl TradeTotals {
     /// Adds one trade.
     #[inline]
     pub fn add_trade(&mut self, price: Decimal, size: Decimal, accepted_us: i64) {
-        let (Ok(price_digits), Ok(size_digits)) = (u64::try_from(price.mantissa()), u64::try_from(size.mantissa()))
+        let has_turnover = price.is_positive() && !self.turnover.is_zero();
+        let (true, Ok(price_digits), Ok(size_digits)) =
+            (has_turnover, u64::try_from(price.mantissa()), u64::try_from(size.mantissa()))
         else {
             return self.add(&Self::of_trade(price, size, accepted_us));
         };
@@ -101,7 +104,10 @@ impl TradeTotals {
     pub fn without(&self, other: &Self) -> Option<Self> {
         Some(Self {
             volume: self.volume.checked_sub(other.volume)?,
-            turnover: self.turnover.checked_sub(other.turnover)?,
+            turnover: match self.known_turnover().zip(other.known_turnover()) {
+                Some((own, less)) => own.checked_sub(less)?,
+                None => Amount::ZERO,
+            },
             trades: self.trades.checked_sub(other.trades)?,
             accepted: self.accepted.with(other.accepted),
         })

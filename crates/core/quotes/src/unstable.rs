@@ -16,6 +16,7 @@ pub use crate::{
     decode::{
         csv::{decode_body, decode_file},
         notes::BodyNotes,
+        protobuf::decode_signed_publish,
         refused::refusal_notice,
     },
     file_name::{FileName, Likeness, Venue, describe_file, symbol_of_source},
@@ -25,7 +26,7 @@ pub use crate::{
         filter::{Filter, match_pattern},
         message::{JsonMessage, json_elements, json_text},
     },
-    named::{DayFigure, FieldNames, FieldValue, NamedFields},
+    named::{DayFigure, FieldNames, NamedFields},
     quote::{
         RecordKind, RecordOrigin,
         computed::{ComputedKind, ComputedTerms, InputAge},
@@ -35,6 +36,7 @@ pub use crate::{
         },
     },
     recency::{DELAY_MIN, Notice, Recency, add_delay},
+    signed::{PriceRange, SignedSymbols},
     spreadsheet::text_cell,
     table::{
         reader::{FileFacts, FileOptions, TableReader},

@@ -47,6 +47,7 @@ use crate::{
     Change, Committed, EmbeddedConfig, Entry, Status, Store, StoreError, Warning,
     batch::Batch,
     blocking::{blocking, blocking_in_turn},
+    format::SIGNED_KEY,
     pages::{self, KeyRange, PageRequest},
     store::{Pages, ReadKeys},
 };
@@ -135,7 +136,13 @@ impl Store for EmbeddedStore {
             let batch = Batch::new(changes)?;
             self.file.check_writable()?;
             let file = Arc::clone(&self.file);
-            blocking(move || file.run(|engine| engine.commit(&batch, file.route()))).await
+            blocking(move || {
+                if batch.needs_signs() {
+                    file.exclusively(Engine::raise_format)?;
+                }
+                file.run(|engine| engine.commit(&batch, file.route()))
+            })
+            .await
         }
         .boxed()
     }
@@ -311,6 +318,12 @@ impl StateFile {
         };
 
         self.check_writable()?;
+        let marks = self.run(|engine| engine.read_keys(&[SIGNED_KEY.into()].into()))?;
+        if layout == Layout::Plain && marks.values().any(Option::is_some) {
+            return Err(StoreError::Config(
+                "the store has zero or negative prices, which format 1 cannot hold".to_owned(),
+            ));
+        }
         self.exclusively(|engine| engine.convert(layout))
     }
 

@@ -130,6 +130,10 @@ impl RedisStore {
         if batch.changes.is_empty() {
             return Ok(batch.committed(0));
         }
+        if batch.needs_signs() {
+            self.run(async |session| self.server.raise_format(session).await).await?;
+        }
+
         let changes = batch.changes.iter().map(|(key, change)| PackedChange {
             key,
             newest_replaced: change.newest_replaced,

@@ -27,8 +27,11 @@ pub use reader::{BlockRead, BlockReader, LogExtent};
 pub use recovery::Repairs;
 pub use writer::{Retained, Retention, SegmentWriter};
 
-/// The format that this version writes, and the newest one that it reads.
+/// The format that this version writes, unless a block needs a later one.
 pub const FORMAT: u16 = 1;
+
+/// The format of a segment with zero or negative prices, and the newest one that this version reads.
+const SIGNED_FORMAT: u16 = 2;
 
 /// Records whose positions follow each other.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -72,7 +75,7 @@ pub enum LogError {
     #[error("{} is not the directory of a tick log", .0.display())]
     NoLog(PathBuf),
     /// A later version has written a segment that this one cannot read.
-    #[error("{} needs a reader of format {needed}, and this version reads format {FORMAT}; use a later version or another directory", path.display())]
+    #[error("{} needs a reader of format {needed}, and this version reads format {SIGNED_FORMAT}; use a later version or another directory", path.display())]
     NewerFormat {
         /// The segment.
         path: PathBuf,

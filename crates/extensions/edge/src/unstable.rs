@@ -6,4 +6,5 @@ pub use crate::{
     receipt::queue_of,
     sender::{FrameSender, Next, ReceivedBytes},
     uplinks::{HEARTBEAT_MAX, silence_max},
+    wire::is_hello_without_signs,
 };

@@ -34,6 +34,15 @@ const PART_BYTES: usize = 16 << 10;
 /// The capability of edge nodes that take commands.
 const DEVICES: &str = "devices";
 
+/// The capability of edge nodes that read zero and negative prices.
+const SIGNED: &str = "signed";
+
+/// Whether a packet is the hello of an edge node that cannot read zero and negative prices.
+#[must_use]
+pub fn is_hello_without_signs(packet: &SitePacket) -> bool {
+    matches!(&packet.body, Some(SiteBody::Hello(hello)) if !hello.capabilities.iter().any(|name| name == SIGNED))
+}
+
 fn micros(time: Duration) -> u64 {
     u64::try_from(time.as_micros()).unwrap_or(u64::MAX)
 }
@@ -56,7 +65,8 @@ impl FromSite {
     pub fn into_packet(self) -> SitePacket {
         let body = match self {
             Self::Hello(Hello { node, release, has_devices, interval }) => {
-                let capabilities = has_devices.then(|| DEVICES.to_owned()).into_iter().collect();
+                let capabilities =
+                    has_devices.then_some(DEVICES).into_iter().chain([SIGNED]).map(str::to_owned).collect();
                 SiteBody::Hello(pb::SiteHello { node, release, capabilities, interval_us: micros(interval) })
             }
             Self::Heartbeat(SiteHeartbeat { sent, round_trip, clock_ahead_us, sockets, queued }) => {

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use tickwire_pubsub::{Pattern, Payload};
-use tickwire_quotes::{Quote, Symbol, decode::decode_json};
+use tickwire_quotes::{Quote, Symbol, unstable::FieldNames};
 
 use crate::{
     Call, QuoteValue,
@@ -33,7 +33,7 @@ pub enum Answer {
 
 impl Answer {
     /// Checks the values that a hook has returned.
-    pub(crate) fn read(call: &Call, values: Vec<Payload>) -> Result<Self, String> {
+    pub(crate) fn read(call: &Call, values: Vec<Payload>, names: &FieldNames) -> Result<Self, String> {
         let mut values = values.into_iter().map(|value| Some(value).filter(|value| !json::is_null(value)));
         let first = values.next().flatten();
         let second = values.next().flatten();
@@ -44,7 +44,9 @@ impl Answer {
                 Some(b"false") => refusal(second),
                 _ => Err(format!("{} must return true, or false and a reason", call.hook().name())),
             },
-            Call::Derive { symbol, inputs } => first.map_or(Ok(Self::Nothing), |quote| derived(symbol, inputs, &quote)),
+            Call::Derive { symbol, inputs } => {
+                first.map_or(Ok(Self::Nothing), |quote| derived(symbol, inputs, &quote, names))
+            }
             _ => Ok(Self::Nothing),
         }
     }
@@ -112,7 +114,7 @@ fn rights(list: Option<Payload>) -> Result<Answer, String> {
     texts.iter().map(parse).collect::<Result<_, _>>().map(Answer::Rights)
 }
 
-fn derived(symbol: &Symbol, inputs: &[QuoteValue], quote: &Payload) -> Result<Answer, String> {
+fn derived(symbol: &Symbol, inputs: &[QuoteValue], quote: &Payload, names: &FieldNames) -> Result<Answer, String> {
     const FIELDS: [&str; 7] = ["bid", "ask", "bid_size", "ask_size", "last", "last_size", "ts"];
     let expected = || format!("the value of {symbol} must be nil, or a table with some of {}", FIELDS.join(", "));
     let Members(members) = serde_json::from_slice(quote.bytes()).map_err(|_| expected())?;
@@ -127,7 +129,8 @@ fn derived(symbol: &Symbol, inputs: &[QuoteValue], quote: &Payload) -> Result<An
         out.extend_from_slice(format!(",\"{name}\":{value}").as_bytes());
     }
     out.push(b'}');
-    let quote = decode_quote(&out).map_err(|cause| format!("the value of {symbol} is not a valid quote: {cause}"))?;
+    let quote =
+        decode_quote(&out, names).map_err(|cause| format!("the value of {symbol} is not a valid quote: {cause}"))?;
     // The formula has copied a side that an input lacks.
     let is_one_sided = quote.sides().is_some_and(|sides| sides.bid.is_some() != sides.ask.is_some());
     if is_one_sided && inputs.iter().any(QuoteValue::has_only_last) {
@@ -137,8 +140,8 @@ fn derived(symbol: &Symbol, inputs: &[QuoteValue], quote: &Payload) -> Result<An
 }
 
 /// Decodes one quote as the API does.
-pub(crate) fn decode_quote(json: &[u8]) -> Result<Quote, String> {
-    let batch = decode_json(json, 1).map_err(|error| error.to_string())?;
+pub(crate) fn decode_quote(json: &[u8], names: &FieldNames) -> Result<Quote, String> {
+    let batch = names.decode_json(json, 1).map_err(|error| error.to_string())?;
     let quote = batch.quotes().next().cloned();
     quote.ok_or_else(|| batch.rejected().iter().map(|rejected| rejected.rejection.to_string()).collect())
 }

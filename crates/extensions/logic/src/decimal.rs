@@ -117,7 +117,7 @@ fn rounded_quotient(dividend: u128, divisor: u128, shift: i64) -> Option<u128> {
 
 impl From<Price> for Decimal {
     fn from(price: Price) -> Self {
-        Self { mantissa: price.mantissa().cast_signed(), scale: price.scale().into() }
+        Self { mantissa: price.signed_mantissa(), scale: price.scale().into() }
     }
 }
 

@@ -4,6 +4,8 @@ use std::{fmt, sync::Arc, time::Duration};
 
 use tickwire_pubsub::Payload;
 
+use tickwire_quotes::unstable::{FieldNames, SignedSymbols};
+
 use crate::{Answer, Call, Effects, Failure, FailureKind, Manifest, Record, StateReader, scope::Scope};
 
 /// The largest file. A module from Rust with a JSON library has about 100 KiB.
@@ -142,7 +144,7 @@ impl Compiled {
     /// If the start fails.
     pub fn start(&self, states: Arc<dyn StateReader>, seed: u32) -> Result<Instance, Failure> {
         let machine = self.code.start(Scope::new(self.limits, Arc::clone(&self.manifest), states), seed)?;
-        Ok(Instance { label: Arc::clone(&self.label), machine, is_spoiled: false })
+        Ok(Instance { label: Arc::clone(&self.label), machine, is_spoiled: false, names: FieldNames::default() })
     }
 }
 
@@ -164,9 +166,18 @@ pub struct Instance {
     label: Arc<str>,
     machine: Box<dyn Machine>,
     is_spoiled: bool,
+    /// How the quotes of `derive` are read.
+    names: FieldNames,
 }
 
 impl Instance {
+    /// Lets `derive` return zero and negative prices for these symbols.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_signed(self, signed: SignedSymbols) -> Self {
+        Self { names: FieldNames::default().with_signed(signed), ..self }
+    }
+
     /// Calls a hook that the script [takes](Manifest::takes). `now_us` is the time that the script sees.
     ///
     /// # Errors
@@ -181,7 +192,7 @@ impl Instance {
             true => Failure { kind: FailureKind::Input, ..failure },
             false => failure,
         })?;
-        Ok((Answer::read(call, values).map_err(|cause| Failure::mistake(&self.label, cause))?, effects))
+        Ok((Answer::read(call, values, &self.names).map_err(|cause| Failure::mistake(&self.label, cause))?, effects))
     }
 
     /// Whether a call was ended at a point that the script has not chosen. Then the copy must be replaced.

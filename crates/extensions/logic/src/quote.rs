@@ -76,7 +76,9 @@ impl QuoteValue {
         }
         let fields: Fields<'_> = serde_json::from_slice(json).map_err(|error| format!("not a quote: {error}"))?;
         let price = |raw: Option<&RawValue>| {
-            let parse = |text: &str| text.parse::<Decimal>().map_err(|error| format!("{:?} {error}", shown(text)));
+            let parse = |text: &str| {
+                Decimal::parse_signed(text.as_bytes()).map_err(|error| format!("{:?} {error}", shown(text)))
+            };
             raw.map(|raw| parse(raw.get().trim_matches('"'))).transpose()
         };
         let bid = price(fields.bid)?;

@@ -8,7 +8,7 @@ use std::{
 
 use bytes::Bytes;
 use serde_json::value::RawValue;
-use tickwire_quotes::{Quote, Symbol};
+use tickwire_quotes::{Quote, Symbol, unstable::SignedSymbols};
 
 use crate::{
     Answer, Call, Compiled, Effects, Failure, Hook, Instance, QuoteTurns, QuoteValue, Record, StateReader,
@@ -35,6 +35,7 @@ const UNLIMITED: ComputationLimits = ComputationLimits {
 #[derive(Debug)]
 pub struct Runner {
     script: Compiled,
+    signed: SignedSymbols,
     instance: Option<Instance>,
     states: Arc<MemoryStates>,
     now_us: i64,
@@ -79,11 +80,19 @@ impl Runner {
     /// A script with empty states. Use it on a thread with [`STACK_BYTES`](crate::STACK_BYTES).
     #[must_use]
     pub fn new(script: Compiled) -> Self {
+        Self::with_signed(script, SignedSymbols::default())
+    }
+
+    /// The same if these symbols can have zero and negative prices.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_signed(script: Compiled, signed: SignedSymbols) -> Self {
         let formulas = &script.manifest().derive;
-        let mut computation = Computation::new(UNLIMITED);
+        let mut computation = Computation::with_signed(UNLIMITED, signed.clone());
         computation.set_formulas(formulas, &formulas.keys().cloned().collect(), &BTreeSet::new());
         Self {
             script,
+            signed,
             instance: None,
             states: Arc::default(),
             now_us: 0,
@@ -243,7 +252,7 @@ impl Runner {
         self.calls += 1;
         let instance = match self.instance.take().filter(|instance| !instance.is_spoiled()) {
             Some(instance) => instance,
-            None => self.script.start(Arc::clone(&self.states) as _, 0)?,
+            None => self.script.start(Arc::clone(&self.states) as _, 0)?.with_signed(self.signed.clone()),
         };
         self.instance.insert(instance).call(call, self.now_us)
     }

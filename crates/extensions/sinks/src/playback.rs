@@ -11,7 +11,7 @@ use std::{
 
 use smol_str::{SmolStr, format_smolstr};
 use tickwire_market::{
-    Decimal, Quote, QuoteFields, Rejection, Sides, Symbol, Tick, TickKind, TradeAction, TradeTerms,
+    LastTrade, Quote, QuoteFields, Rejection, Symbol, Tick, TickKind, TradeAction, TradeTerms, TradeTick,
     feed::{
         self,
         replay::{BadInput, Problem, Problems, Replay, ReplayConfig, TickSource},
@@ -190,26 +190,18 @@ impl LogTrack {
 
 /// The quote or trade that gives this tick again. A quote has no `id`, because the market would take it for a duplicate.
 pub(crate) fn quote_of(tick: Tick, auction: Option<Auction>, symbol: Symbol, pass: u64) -> Result<Quote, Rejection> {
-    let mut fields = QuoteFields::new(symbol);
-    fields.ts = tick.ts.or(Some(tick.accepted_us));
-    fields.source = tick.source;
-    fields.mark = tick.mark;
-    match tick.kind {
-        TickKind::Quote { sides, last } => {
-            if let Some(Sides { bid, ask, bid_size, ask_size }) = sides {
-                // The price zero says that a side has no orders.
-                fields.bid = bid.or(Some(Decimal::ZERO));
-                fields.ask = ask;
-                fields.bid_size = bid_size;
-                fields.ask_size = ask_size;
-            }
-            fields.last = last.map(|last| last.price);
-            fields.last_size = last.and_then(|last| last.size);
-            Quote::new(fields)
+    let values = match tick.kind {
+        TickKind::Quote { sides, last } => QuoteFields::of_values(symbol, sides, last),
+        TickKind::Trade(TradeTick { price, size, .. }) => {
+            QuoteFields::of_values(symbol, None, Some(LastTrade { price, size }))
         }
+    };
+    let mut fields =
+        QuoteFields { ts: tick.ts.or(Some(tick.accepted_us)), source: tick.source, mark: tick.mark, ..values };
+
+    match tick.kind {
+        TickKind::Quote { .. } => Quote::new(fields),
         TickKind::Trade(trade) => {
-            fields.last = Some(trade.price);
-            fields.last_size = trade.size;
             if trade.action != TradeAction::New {
                 // The market orders the changes of a trade by their own times.
                 fields.ts = Some(tick.accepted_us);

@@ -8,10 +8,10 @@ use smol_str::SmolStr;
 use tickwire_connectors::Record;
 use tickwire_quotes::{
     Batch, PublisherMark, Quote, Rejected, Rejection,
-    decode::{BodyError, decode_publish},
+    decode::BodyError,
     internal::{BatchParts, Indexed, identify},
     text::{split_lines, to_utf8, without_padding},
-    unstable::{FieldNames, Filter, RecordOrigin, decode_body, insert_notices, json_elements},
+    unstable::{FieldNames, Filter, RecordOrigin, decode_body, decode_signed_publish, insert_notices, json_elements},
 };
 
 use crate::{Fields, Format};
@@ -149,7 +149,11 @@ impl Decoder {
             ),
             Format::Csv { columns: None } => decode_csv(body),
             Format::Csv { columns: Some(columns) } => decode_rows(columns, without_padding(&to_utf8(body)), decode_csv),
-            Format::Protobuf => decode_publish(framed.and_then(without_message_indexes).unwrap_or(body), limit),
+            Format::Protobuf => decode_signed_publish(
+                framed.and_then(without_message_indexes).unwrap_or(body),
+                limit,
+                self.names.signed(),
+            ),
         }
     }
 }

@@ -1,7 +1,7 @@
 /** The figures that the page shows for a symbol: its last price, its change and the range of its day. */
 
 import { isDecimal, shownScale, withScale } from "./decimal";
-import { formatPercent, formatPrice, formatVolume, withSign } from "./format";
+import { formatPercent, formatPrice, formatVolume, percentChange, withSign } from "./format";
 import type { FeedState } from "./protocol";
 import { middle, shownState, type Ticker } from "./quotes";
 
@@ -79,7 +79,7 @@ export function figuresOf(ticker: Ticker, scale: number): Figures {
   const isKnown = from !== null && to !== null;
   // The amount is the difference of the prices as they are shown.
   const amount = isKnown ? Number(round(to)) - Number(round(from)) : 0;
-  const percent = isKnown && from !== 0 ? (100 * (to - from)) / Math.abs(from) : undefined;
+  const percent = isKnown ? percentChange(from, to) : undefined;
   const sign = amount || Number(percent?.toFixed(CHANGE_PLACES));
 
   return {

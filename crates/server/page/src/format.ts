@@ -12,6 +12,11 @@ export function formatAge(ageMs: number): string {
   return `${Math.floor(seconds / 86400)} d`;
 }
 
+/** The change in percent. It has no meaning unless the first price is above zero. */
+export function percentChange(from: number, to: number): number | undefined {
+  return from > 0 ? (100 * (to - from)) / from : undefined;
+}
+
 /** Formats a percentage with its sign, so that the direction does not depend on colours. */
 export function formatPercent(percent: number, places = 3): string {
   return `${withSign(percent.toFixed(places))}%`;

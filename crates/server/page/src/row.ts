@@ -222,9 +222,9 @@ export class Row {
 
   #paintChange(ticker: Ticker, { percent, amount, direction, explanation }: Figures, nowMs: number): void {
     const { change } = this.#cells;
-    write(change, percent ?? UNKNOWN);
+    write(change, percent ?? amount ?? UNKNOWN);
     annotate(change, "title", explanation);
-    annotate(change, "data-note", amount);
+    annotate(change, "data-note", percent && amount);
     // The change and the line take their colour from the row.
     if (this.element.dataset.trend !== direction) this.element.dataset.trend = direction;
 

@@ -2,6 +2,7 @@
 
 import type { Tickwire } from "@tickwire/client";
 import { watchlist } from "@tickwire/client/watchlist";
+import { percentChange } from "./format";
 
 const COLUMNS = {
   symbol: [],
@@ -22,7 +23,7 @@ const SHORT_LIST_MAX = 100;
 /** The number by which a row is sorted, or `NaN`. */
 export function sortKey(column: Exclude<Column, "symbol">, row: Figures = {}): number {
   const base = Number(row.previous_close ?? row.open);
-  if (column === "change") return (Number(row.close) - base) / Math.abs(base);
+  if (column === "change") return percentChange(base, Number(row.close)) ?? Number.NaN;
   if (column === "spread") return Number(row.ask) - Number(row.bid);
   return Number(row.close ?? row[column]);
 }

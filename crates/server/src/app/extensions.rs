@@ -65,7 +65,7 @@ pub(super) fn build(
     let shared = shared_topics(&runtime, config.store.place.is_some() && site.is_none())?;
     let states = Arc::clone(&shared.states);
     let messages = Arc::<MessagesFamily>::default();
-    let runner = Arc::new(Scripts::new(settings.logic));
+    let runner = Arc::new(Scripts::new(settings.logic, settings.field_names.signed().clone()));
     let script_tap = Arc::new(ScriptTap::new(settings.delays.clone()));
     let quote_taps = QuoteTap::all(program, &settings.delays);
     let taps = quote_taps.iter().map(|tap| Arc::clone(tap) as Arc<dyn UpdateTap>);

@@ -14,7 +14,7 @@ use tickwire_market::{
         simulated::SimulatedPast,
         unstable::{BookOptions, LiveOptions, Refusal, WebSocketFeed},
     },
-    unstable::BookBudget,
+    unstable::{BookBudget, SignedSymbols},
 };
 
 use self::{
@@ -198,6 +198,10 @@ impl QuoteSink for NodeSink {
 
     fn has_earlier_run(&self) -> bool {
         self.has_earlier_run
+    }
+
+    fn signed_symbols(&self) -> SignedSymbols {
+        self.node.market.field_names().signed().clone()
     }
 
     fn live_options(&self) -> LiveOptions {

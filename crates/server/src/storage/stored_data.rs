@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 use tickwire_history::add_rows;
 use tickwire_market::saved_to_json;
-use tickwire_store::{Entry, KEY_BYTES_MAX, Store, StoreConfig, StoreError, StoreStamp, Warning};
+use tickwire_store::{Entry, KEY_BYTES_MAX, Store, StoreConfig, StoreError, StoreStamp, Warning, unstable::SIGNED_KEY};
 use tokio::sync::mpsc;
 
 pub use self::{
@@ -32,6 +32,9 @@ const BATCH: usize = 5_000;
 
 /// A batch ends earlier when its values reach this size.
 const BATCH_BYTES: usize = 16 << 20;
+
+/// The stamp of [`SIGNED_KEY`] in an export. Older releases refuse the export with a message that quotes it.
+const SIGNED_STAMP: &str = "negative prices need Tickwire 0.7.0";
 
 /// Why a command failed.
 #[derive(Debug, thiserror::Error)]
@@ -96,7 +99,11 @@ impl Line {
             Err(_) => (String::new(), BASE64_STANDARD.encode(&key)),
         };
         Self {
-            stamp: format!("{clock}.{incarnation}.{node}.{seq}"),
+            stamp: if key == SIGNED_KEY {
+                SIGNED_STAMP.to_owned()
+            } else {
+                format!("{clock}.{incarnation}.{node}.{seq}")
+            },
             quote: key.starts_with(QUOTES).then(|| saved_to_json(value.clone())).flatten().and_then(|json| {
                 let text = String::from_utf8(json.to_vec()).ok()?;
                 RawValue::from_string(text).ok()
@@ -109,7 +116,8 @@ impl Line {
     }
 
     fn into_entry(self) -> Result<Entry, String> {
-        let numbers: Vec<u64> = self.stamp.split('.').take(5).map_while(|number| number.parse().ok()).collect();
+        let stamp = if self.stamp == SIGNED_STAMP { "0.0.0.0" } else { &self.stamp };
+        let numbers: Vec<u64> = stamp.split('.').take(5).map_while(|number| number.parse().ok()).collect();
         let Ok([clock, incarnation, node, seq]) = <[u64; 4]>::try_from(numbers) else {
             return Err(format!(
                 "stamp `{}` is not four numbers",

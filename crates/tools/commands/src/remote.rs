@@ -332,25 +332,30 @@ pub struct HttpPublisher {
     key: Option<String>,
 }
 
+/// The response of `GET /v1/fields`.
+#[derive(Debug, Default, Deserialize)]
+#[serde(default)]
+pub struct ListedFields {
+    /// The named fields that the server reads.
+    pub fields: Vec<String>,
+    /// The patterns in its `market.signed`.
+    pub signed: Vec<String>,
+}
+
 impl HttpPublisher {
     pub async fn new(url: &Url, key: Option<String>, ca: &CaArg) -> Result<Self, Failure> {
         let endpoint = format!("{}/v1/quotes", url.base(ca).await?);
         Ok(Self { client: http_client(url, ca)?, endpoint, key })
     }
 
-    /// The named fields that the server reads. Empty if it is older or fails, which the next request then reports.
-    pub async fn field_names(&self) -> Vec<String> {
-        #[derive(Deserialize)]
-        struct Listed {
-            fields: Vec<String>,
-        }
-
+    /// Empty if the server is older or fails, which the next request then reports.
+    pub async fn listed_fields(&self) -> ListedFields {
         let mut request = self.client.get(format!("{}fields", self.endpoint.trim_end_matches("quotes")));
         if let Some(key) = &self.key {
             request = request.bearer_auth(key);
         }
         let body = async { request.send().await.ok()?.bytes().await.ok() }.await;
-        body.and_then(|body| serde_json::from_slice::<Listed>(&body).ok()).map_or_else(Vec::new, |listed| listed.fields)
+        body.and_then(|body| serde_json::from_slice(&body).ok()).unwrap_or_default()
     }
 
     /// Sends `count` quotes in one request.

@@ -405,3 +405,15 @@ fn program_with_a_low_version_of_its_own_believes_gossip() {
     membership.gossip_changed(Instant::now(), &[GossipMember { version: version(), ..gossip_member("b") }]);
     assert!(membership.view().is_alive(&id("b")));
 }
+
+#[test]
+fn refused_node_is_no_member_although_only_gossip_could_tell() {
+    let now = Instant::now();
+    let mut membership = after(&[]);
+    membership.node_refused(now, &node_info("o", MemberState::Ready));
+    membership.gossip_changed(now, &[gossip_member("o")]);
+    assert!(!membership.view().is_alive(&id("o")));
+
+    membership.linked(now, &node_info("o#2", MemberState::Ready)).unwrap();
+    assert!(membership.view().is_alive(&id("o#2")), "it joins after its upgrade");
+}

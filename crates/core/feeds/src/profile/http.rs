@@ -115,7 +115,7 @@ impl Profile {
         let mut response = parse_object(body).map_err(invalid_book)?;
         let mut snapshot = Err(invalid_book("the response does not match `when` and `each`"));
         if let Some((_, rule)) = self.snapshot_rule().filter(|(_, rule)| rule.when.matches(&mut response)) {
-            let scale = self.scale(name);
+            let scale = self.scale(name, None);
             response.for_each(rule.each.as_deref(), &mut |source| snapshot = read_depth(rule, scale, source));
         }
         snapshot

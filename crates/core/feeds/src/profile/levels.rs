@@ -6,7 +6,9 @@ use smol_str::SmolStr;
 use tickwire_quotes::{
     Decimal, Rejection,
     internal::excerpt,
-    unstable::{BookFields, BookRecord, JsonMessage, Level, invalid_book, json_elements, json_text},
+    unstable::{
+        BookFields, BookKind, BookRecord, JsonMessage, Level, PriceRange, invalid_book, json_elements, json_text,
+    },
 };
 
 use super::{
@@ -60,7 +62,7 @@ impl<'a> LevelReader<'a, '_> {
         let mut level = LevelJson::new(json);
         let (side, [price, size]) = self.layout(list, &mut level)?;
         let size = if list == "removals" { Decimal::ZERO } else { level.number(size, self.scale.size)? };
-        let price = level.number(price, self.scale.price);
+        let price = level.price(price, self.scale);
         let rule = self.rule;
         let Some(id) = &rule.level_id else { return self.add(side, Level { price: price?, size }) };
         let id = level.text(id)?;
@@ -104,12 +106,13 @@ impl<'a> LevelReader<'a, '_> {
     }
 
     fn add(&mut self, side: Side, level: Level) -> Result<(), Rejection> {
-        let BookFields { bids, asks, .. } = &mut *self.book;
+        let BookFields { kind, bids, asks, .. } = &mut *self.book;
         if bids.len() + asks.len() == BookRecord::LEVELS_MAX || self.prices.len() > BookRecord::LEVELS_MAX {
             return Err(invalid_book("there are more than 100,000 levels; subscribe to fewer"));
         }
         // Some venues fill their lists with zeros.
-        if !level.price.is_zero() || !level.size.is_zero() {
+        let removes_price = level.price.is_price() && *kind != BookKind::Snapshot;
+        if !level.price.is_zero() || !level.size.is_zero() || removes_price {
             let levels = if side == Side::Bid { bids } else { asks };
             levels.push(level);
         }
@@ -150,6 +153,11 @@ impl<'a> LevelJson<'a> {
 
     fn number(&mut self, path: &'a str, factor: Factor) -> Result<Decimal, Rejection> {
         factor.apply(&self.text(path)?).map_err(|problem| self.refuse(path, &problem.to_string()))
+    }
+
+    fn price(&mut self, path: &'a str, scale: Scale) -> Result<Decimal, Rejection> {
+        let price = scale.price.apply_signed(&self.text(path)?).and_then(|price| scale.range.admit(price));
+        price.map_err(|problem| self.refuse(path, &PriceRange::explain(problem)))
     }
 
     fn refuse(&self, path: &str, problem: &str) -> Rejection {

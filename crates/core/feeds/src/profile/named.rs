@@ -19,7 +19,7 @@ impl Profile {
         Ok(())
     }
 
-    /// Keeps the named fields that a node reads, and the rules that these need.
+    /// Keeps the named fields that a node reads, and the rules that these need. Takes its signed symbols too.
     ///
     /// # Errors
     /// If a profile from a file has another field. Its author wants that field, whereas a built-in profile has all that
@@ -41,6 +41,7 @@ impl Profile {
         let is_needed = |rule: &Rule| rule.has_prices() || used.iter().any(|other| other.group() == rule.group());
         let unneeded = self.read.0.extract_if(.., |rule| !is_needed(rule));
         self.ignore.0.extend(unneeded.map(|rule| rule.when));
+        self.field_names = self.field_names.with_signed(read.signed().clone());
         Ok(self)
     }
 }

@@ -59,7 +59,7 @@ impl Reader {
     pub fn new(profile: Arc<Profile>, symbols: impl IntoIterator<Item = (String, Symbol)>, copies: FeedBooks) -> Self {
         let instruments: HashMap<_, _> = symbols
             .into_iter()
-            .map(|(name, symbol)| (name.clone(), Instrument::new(symbol, profile.scale(&name))))
+            .map(|(name, symbol)| (name.clone(), Instrument::new(profile.scale(&name, Some(&symbol)), symbol)))
             .collect();
         let fields = |rule: &Rule| rule.fields.keys().filter(|_| rule.request.is_none()).cloned().collect();
         let unseen = profile.read.iter().map(fields).collect();
@@ -296,7 +296,7 @@ impl Reader {
         let name = name.ok_or(Rejection::MissingField("a record needs a symbol of 1 to 256 bytes"))?;
         if self.reads_all && !self.instruments.contains_key(name) {
             let symbol = Symbol::new(name).map_err(Rejection::from)?;
-            self.instruments.insert(name.to_owned(), Instrument::new(symbol, self.profile.scale(name)));
+            self.instruments.insert(name.to_owned(), Instrument::new(self.profile.scale(name, Some(&symbol)), symbol));
         }
         find_in_any_case(&mut self.instruments, name).ok_or_else(|| Unread::OtherSymbol(name.to_owned()))
     }

@@ -6,7 +6,9 @@ use tickwire_quotes::{
     Decimal, Field, Quote, Rejection, Sides, Symbol, TradeEffect,
     internal::{BatchParts, excerpt},
     parse_ts,
-    unstable::{DayFigure, FieldNames, JsonMessage, json_elements, json_text, match_pattern, refusal_notice},
+    unstable::{
+        DayFigure, FieldNames, JsonMessage, PriceRange, json_elements, json_text, match_pattern, refusal_notice,
+    },
 };
 
 use super::{
@@ -102,7 +104,7 @@ impl<'a> Record<'a> {
                 && let Some(text) = self.get(field.name())
             {
                 let number =
-                    factor.apply(text).map_err(|problem| Rejection::number(field, problem, text.as_bytes()))?;
+                    factor.apply_signed(text).map_err(|problem| Rejection::number(field, problem, text.as_bytes()))?;
                 self.0.insert(field.name(), number.to_string().into());
             }
         }
@@ -111,10 +113,11 @@ impl<'a> Record<'a> {
         for figure in DayFigure::ALL {
             let factor = if figure.is_price() { scale.price } else { scale.size };
             if factor != Factor::ONE
-                && let Some(text) = self.get(figure.name()).filter(|text| Decimal::parse(text.as_bytes()).is_ok())
+                && let Some(text) =
+                    self.get(figure.name()).filter(|text| Decimal::parse_signed(text.as_bytes()).is_ok())
             {
                 let too_long = |problem| Rejection::malformed(format!("{} cannot be scaled: {problem}", figure.name()));
-                let number = factor.apply(text).map_err(too_long)?;
+                let number = factor.apply_signed(text).map_err(too_long)?;
                 self.0.insert(figure.name(), number.to_string().into());
             }
         }
@@ -122,16 +125,21 @@ impl<'a> Record<'a> {
     }
 
     /// Adds the parts of bid and ask that an update leaves out, because a quote replaces both sides.
-    pub(super) fn complete(&mut self, rule: &Rule, known: &Sides) {
+    pub(super) fn complete(&mut self, rule: &Rule, known: &Sides, range: PriceRange) {
         if !SIDES.as_flattened().iter().any(|name| self.0.contains_key(name)) {
             return;
         }
         let levels = [(known.bid, known.bid_size), (known.ask, known.ask_size)];
         for ([price, size], (known_price, known_size)) in SIDES.into_iter().zip(levels) {
             match self.0.get_mut(price) {
-                Some(text) if text.is_empty() || Decimal::parse(text.as_bytes()).is_ok_and(Decimal::is_zero) => {
-                    *text = "0".into()
+                Some(text) if text.is_empty() => {
+                    // For a signed symbol, the price alone would be a real one.
+                    *text = "0".into();
+                    if self.get(size).is_none() {
+                        self.0.insert(size, "0".into());
+                    }
                 }
+                Some(text) if range.parse(text.as_bytes()).is_ok_and(|price| !price.is_price()) => {}
                 Some(_) if rule.has(size) => self.fill(size, known_size),
                 Some(_) => {}
                 None => {

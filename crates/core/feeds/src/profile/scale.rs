@@ -1,7 +1,7 @@
 //! Exact factors for venues that send prices as whole numbers, or sizes in contracts.
 
 use serde::Deserialize;
-use tickwire_quotes::{Decimal, DecimalError};
+use tickwire_quotes::{Decimal, DecimalError, Symbol, unstable::PriceRange};
 
 use super::{Profile, ProfileError, record::translate, syntax::Texts};
 
@@ -49,11 +49,12 @@ impl TryFrom<Texts> for Factors {
     }
 }
 
-/// The factors of one instrument.
+/// How the numbers of one instrument are read.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Scale {
     pub(super) price: Factor,
     pub(super) size: Factor,
+    pub(super) range: PriceRange,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -84,13 +85,21 @@ impl Factor {
             .ok_or(DecimalError::TooManyDigits)
     }
 
+    /// The same for a price, which may have a sign.
+    pub(super) fn apply_signed(self, text: &str) -> Result<Decimal, DecimalError> {
+        match self.apply(text) {
+            Err(DecimalError::Negative) => self.apply(&text.trim_ascii()[1..]).map(Decimal::negated),
+            applied => applied,
+        }
+    }
+
     /// Restores the venue's own digits, for its checksums.
     pub(super) fn undo(self, number: Decimal) -> Decimal {
         if self == Self::ONE {
             return number;
         }
-        Decimal::from_parts(number.mantissa() / self.mantissa, number.scale().saturating_sub(self.places))
-            .unwrap_or(number)
+        let mantissa = number.signed_mantissa() / self.mantissa.cast_signed();
+        Decimal::from_signed_parts(mantissa, number.scale().saturating_sub(self.places)).unwrap_or(number)
     }
 }
 
@@ -115,9 +124,12 @@ impl Profile {
         ))
     }
 
-    pub(super) fn scale(&self, name: &str) -> Scale {
+    /// Without a symbol, it is left to the market to refuse a sign.
+    pub(super) fn scale(&self, name: &str, symbol: Option<&Symbol>) -> Scale {
         let factor = |scaled| self.factor(scaled, name).and_then(Factor::parse).unwrap_or(Factor::ONE);
-        Scale { price: factor(Scaled::Prices), size: factor(Scaled::Sizes) }
+        let signed = self.field_names.signed();
+        let range = symbol.map_or(signed.widest_range(), |symbol| signed.range_of(symbol.as_str()));
+        Scale { price: factor(Scaled::Prices), size: factor(Scaled::Sizes), range }
     }
 
     fn factor(&self, scaled: Scaled, name: &str) -> Option<&str> {

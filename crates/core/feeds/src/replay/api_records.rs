@@ -2,17 +2,20 @@
 
 use smol_str::SmolStr;
 use tickwire_quotes::{
-    Decimal, Quote, QuoteFields, Rejection, Sides, Symbol, decode::decode_json, internal::BatchParts,
+    Quote, QuoteFields, Rejection, Symbol,
+    internal::BatchParts,
     text::without_padding,
+    unstable::{FieldNames, PriceRange, SignedSymbols},
 };
 
-/// Parses one record. `None` for a blank line.
+/// Parses one record with its signs, because its symbol can still change. `None` for a blank line.
 pub(super) fn parse(text: &[u8]) -> Result<Option<Quote>, String> {
     let text = without_padding(text).trim_ascii();
     if text.is_empty() {
         return Ok(None);
     }
-    let BatchParts { mut quotes, rejected, .. } = decode_json(text, 1).map_err(|error| error.to_string())?.into();
+    let names = FieldNames::default().with_signed(SignedSymbols::all());
+    let BatchParts { mut quotes, rejected, .. } = names.decode_json(text, 1).map_err(|error| error.to_string())?.into();
     match rejected.first() {
         Some(rejected) => Err(rejected.rejection.to_string()),
         None => Ok(quotes.pop().map(|indexed| indexed.quote)),
@@ -30,30 +33,39 @@ pub(super) fn is_book_record(text: &[u8]) -> bool {
 }
 
 /// The record as it is played. It has no `id` and no `pseq`, which would make its second pass a duplicate.
-pub(super) fn played(record: &Quote, symbol: Symbol, trade_id: Option<SmolStr>) -> Result<Quote, Rejection> {
+pub(super) fn played(
+    record: &Quote,
+    symbol: Symbol,
+    trade_id: Option<SmolStr>,
+    range: PriceRange,
+) -> Result<Quote, Rejection> {
     match record.trading_status().cloned() {
         Some(status) => {
-            status.record(QuoteFields::new(symbol), |fields| played_prices(record, fields.symbol, trade_id))
+            status.record(QuoteFields::new(symbol), |fields| played_prices(record, fields.symbol, trade_id, range))
         }
-        None => played_prices(record, symbol, trade_id),
+        None => played_prices(record, symbol, trade_id, range),
     }
 }
 
-fn played_prices(record: &Quote, symbol: Symbol, trade_id: Option<SmolStr>) -> Result<Quote, Rejection> {
+fn played_prices(
+    record: &Quote,
+    symbol: Symbol,
+    trade_id: Option<SmolStr>,
+    range: PriceRange,
+) -> Result<Quote, Rejection> {
     if let Some(book) = record.book() {
+        if range == PriceRange::Positive && record.has_sign() {
+            return Err(PriceRange::refusal(&symbol));
+        }
         return Quote::new_book(QuoteFields::new(symbol), book.clone());
     }
-    let Sides { bid, ask, bid_size, ask_size } = record.sides().copied().unwrap_or_default();
-    let fields = QuoteFields {
-        // Zero says that there are no orders.
-        bid: record.sides().map(|_| bid.unwrap_or(Decimal::ZERO)),
-        ask,
-        bid_size,
-        ask_size,
-        last: record.last().map(|last| last.price),
-        last_size: record.last().and_then(|last| last.size),
-        ..QuoteFields::new(symbol)
-    };
+
+    let mut fields = QuoteFields::of_values(symbol, record.sides().copied(), record.last().copied());
+    if record.sides().is_some_and(|sides| sides.bid.is_none()) {
+        // With its size, a bid of zero empties the side in either range.
+        fields.bid_size = fields.bid;
+    }
+    fields.admit(range)?;
     match record.trade() {
         Some(terms) => Quote::new_trade(fields, trade_id, terms),
         None => Quote::new(fields),

@@ -43,7 +43,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use tickwire_quotes::{Quote, Symbol, table::Columns, text::Usage};
+use tickwire_quotes::{Quote, Symbol, table::Columns, text::Usage, unstable::SignedSymbols};
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -84,7 +84,11 @@ pub(crate) fn quote_of_line(format: Format, bytes: &[u8], ended: bool, symbol: S
         )),
         Format::StreamLines => reader::Parser::Stream(stream::StreamParser::default()),
     };
-    parser.parse(tickwire_quotes::text::Line { number: 1, bytes, ended, too_long: false }).ok()??.quote(symbol, 0).ok()
+    parser
+        .parse(tickwire_quotes::text::Line { number: 1, bytes, ended, too_long: false })
+        .ok()??
+        .quote(symbol, 0, &SignedSymbols::default())
+        .ok()
 }
 
 /// The number of ticks in a batch from the reader, and the most quotes in one offer.
@@ -273,22 +277,32 @@ impl Replay {
     /// name is a valid symbol, or if two files whose names give the same symbol contradict each other. A single file
     /// without a valid name is skipped and reported as a [`Problem`].
     pub fn open(config: ReplayConfig) -> Result<Self, ReplayError> {
-        Self::open_at_pass(config, 0)
+        Self::open_signed(config, SignedSymbols::default())
+    }
+
+    /// The same if these symbols can have zero and negative prices.
+    ///
+    /// # Errors
+    /// As [`open`](Self::open).
+    #[doc(hidden)]
+    pub fn open_signed(config: ReplayConfig, signed: SignedSymbols) -> Result<Self, ReplayError> {
+        Self::open_at_pass(config, signed, 0)
     }
 
     /// Continues the loop of an earlier run, whose trades must not make the new ones duplicates. Its number of passes
     /// is unknown, so the clock supplies a higher one.
-    pub(crate) fn open_again(config: ReplayConfig) -> Result<Self, ReplayError> {
-        Self::open_at_pass(config, unix_us().unsigned_abs() / 1_000)
+    pub(crate) fn open_again(config: ReplayConfig, signed: SignedSymbols) -> Result<Self, ReplayError> {
+        Self::open_at_pass(config, signed, unix_us().unsigned_abs() / 1_000)
     }
 
-    fn open_at_pass(config: ReplayConfig, first_pass: u64) -> Result<Self, ReplayError> {
+    fn open_at_pass(config: ReplayConfig, signed: SignedSymbols, first_pass: u64) -> Result<Self, ReplayError> {
         let Found { recordings, skipped } = recording::discover(
             &config.paths,
             TableOptions {
                 columns: config.columns.as_ref(),
                 origin: config.symbols.origin(),
                 symbols: Some(&config.symbols),
+                reads_signs: !signed.is_empty(),
             },
         )?;
         contradiction::check(&recordings, &config.symbols, &config.only)?;
@@ -297,6 +311,7 @@ impl Replay {
         let sources = by_source(recordings, &config.symbols);
         let options = TrackOptions {
             symbols: Arc::new(config.symbols),
+            signed,
             only: config.only.into(),
             csv_start: config.csv_start,
             repeat: config.repeat,

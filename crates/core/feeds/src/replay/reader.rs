@@ -8,7 +8,7 @@ use tickwire_quotes::{
     Decimal, Field, Quote, QuoteFields, Rejection, Symbol, TradeAction,
     table::{RowTime, Table, TableRecord, TableRow},
     text::{LINE_MAX, Line, Lines, ReadError, Text, Usage},
-    unstable::{BookRecord, Records, TableReader},
+    unstable::{BookRecord, Records, SignedSymbols, TableReader},
 };
 
 use crate::venue_message::VenueMessage;
@@ -82,14 +82,16 @@ impl Row<'_> {
     ///
     /// The ids of trades get the number of the pass, from the second one on. Otherwise a recording that is played again would have only
     /// repeated trades.
-    pub(super) fn quote(self, symbol: Symbol, pass: u64) -> Result<Quote, Rejection> {
+    pub(super) fn quote(self, symbol: Symbol, pass: u64, signed: &SignedSymbols) -> Result<Quote, Rejection> {
+        let range = signed.range_of(symbol.as_str());
         let in_pass = |id: SmolStr| if pass == 0 { id } else { format_smolstr!("{id}#{}", pass + 1) };
         match self.values {
             Values::Table(record) => {
                 let status = record.trading_status().cloned();
                 let TableRecord { row, trade, .. } = record;
                 // The recorded id of a quote would make its second pass a duplicate.
-                let fields = QuoteFields { id: None, mark: None, ..row.quote_fields(symbol)? };
+                let mut fields = QuoteFields { id: None, mark: None, ..row.quote_fields(symbol)? };
+                fields.admit(range)?;
                 let build = |fields| match trade {
                     Some(trade) => Quote::new_trade(fields, trade.id.map(in_pass), trade.terms),
                     None => Quote::new(fields),
@@ -99,7 +101,7 @@ impl Row<'_> {
                     None => build(fields),
                 }
             }
-            Values::Api(record) => api_records::played(&record, symbol, record.id().cloned().map(in_pass)),
+            Values::Api(record) => api_records::played(&record, symbol, record.id().cloned().map(in_pass), range),
             Values::Stream(Message::Depth(depth)) => {
                 Quote::new_book(QuoteFields::new(symbol), BookRecord::new(depth.book)?)
             }
@@ -353,7 +355,7 @@ mod tests {
     fn quote_csv_keeps_digits_and_sub_millisecond_times() {
         let row = parsed("42.4312,1290.33,1290.660", true).unwrap().unwrap();
         assert_eq!((row.received_ns, row.is_time_of_day), (42_431_200, true));
-        let quote = row.quote("A".parse().unwrap(), 0).unwrap();
+        let quote = row.quote("A".parse().unwrap(), 0, &SignedSymbols::default()).unwrap();
         let sides = quote.sides().unwrap();
         assert_eq!(
             (sides.bid.unwrap().to_string(), sides.ask.unwrap().to_string()),

@@ -141,6 +141,8 @@ pub(super) struct TableOptions<'a> {
     pub(super) origin: MapOrigin,
     /// The symbols that the user has given to files.
     pub(super) symbols: Option<&'a SymbolMap>,
+    /// Whether some symbols can have zero and negative prices.
+    pub(super) reads_signs: bool,
 }
 
 /// The files of a search.
@@ -284,10 +286,13 @@ fn examine(path: &Path, options: TableOptions<'_>) -> Result<Recording, Recordin
         fields: None,
     };
     let lines: Vec<&[u8]> = first_lines.iter().map(Vec::as_slice).collect();
-    let reader = TableReader::open(&lines, &file).map_err(|error| match has_objects {
+    let mut reader = TableReader::open(&lines, &file).map_err(|error| match has_objects {
         true => unknown(reason_without_quotes(&first_lines)),
         false => unknown(options.origin.advice_on_columns(&error.to_string())),
     })?;
+    if options.reads_signs {
+        reader.read_all_signs();
+    }
     if reader.table.is_newest_first(&lines) {
         return Err(unknown("its newest row is the first; sort the rows by time".to_owned()));
     }

@@ -13,6 +13,7 @@ use tickwire_quotes::{
     Symbol,
     table::RowTime,
     text::{ReadError, Usage},
+    unstable::SignedSymbols,
 };
 
 use crate::Tick;
@@ -37,6 +38,7 @@ const DAY_NS: i64 = 24 * HOUR_NS;
 #[derive(Debug, Clone)]
 pub(super) struct TrackOptions {
     pub(super) symbols: Arc<SymbolMap>,
+    pub(super) signed: SignedSymbols,
     /// If not empty, only these symbols are played.
     pub(super) only: Arc<[Symbol]>,
     /// The UTC time of day at which quote CSV files start. `None`: at their first quote.
@@ -293,7 +295,7 @@ impl Track {
         let recorded_us = (self.options.keep_times && has_time).then(|| self.recorded_us(&row)).transpose()?;
         // With its recorded time, a trade is the same in each pass.
         let pass = if self.options.keep_times { 0 } else { self.options.first_pass + self.pass };
-        let mut quote = row.quote(symbol, pass).map_err(|error| error.to_string())?;
+        let mut quote = row.quote(symbol, pass, &self.options.signed).map_err(|error| error.to_string())?;
         if let Some(ts) = recorded_us {
             quote = quote.with_ts(ts);
         }

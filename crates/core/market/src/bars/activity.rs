@@ -22,6 +22,9 @@ pub(super) const PERIODS_MAX: usize = 290;
 /// How often the returns are added up if nobody reads them. Their minutes must still be in memory.
 const UPDATE_US: i64 = Interval::Hour.micros();
 
+/// The spread or return of a price that is not positive. No sum that includes it is finite.
+const MEANINGLESS: f64 = f64::INFINITY;
+
 /// The figures of a quote.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct QuotePrices {
@@ -34,6 +37,10 @@ impl QuotePrices {
     #[inline]
     pub(super) fn new(bid: Decimal, ask: Decimal) -> Self {
         let mid = bid.midpoint(ask);
+        if bid.has_sign() || ask.has_sign() {
+            return Self { mid, spread_bp: Some(MEANINGLESS) };
+        }
+
         let [bid, ask] = [bid.to_f64(), ask.to_f64()];
         Self { mid, spread_bp: Some((ask - bid) / (ask + bid) * 20_000.0) }
     }
@@ -220,6 +227,9 @@ impl SquaredReturns {
 }
 
 fn squared_return(before: &Bar, bar: &Bar) -> f64 {
+    if !before.close.is_positive() || !bar.close.is_positive() {
+        return MEANINGLESS;
+    }
     (bar.close.to_f64() / before.close.to_f64()).ln().powi(2)
 }
 

@@ -109,10 +109,12 @@ impl CompactBars {
         }
         let mut records = Vec::with_capacity(positions.len() * TRADE_RECORD_BYTES);
         for (position, prices) in positions.zip(prices.chunks(RECORD_BYTES)) {
-            let totals = self.get::<TradeBar>(position)?.totals;
+            let TradeBar { bar, totals } = self.get(position)?;
+            let has_turnover = bar.low.is_positive() || totals.known_turnover().is_some();
+            let turnover = if has_turnover { nearest_float(totals.turnover)? } else { f64::NAN };
             records.extend_from_slice(prices);
             records.extend_from_slice(&nearest_float(totals.volume)?.to_le_bytes());
-            records.extend_from_slice(&nearest_float(totals.turnover)?.to_le_bytes());
+            records.extend_from_slice(&turnover.to_le_bytes());
             records.extend_from_slice(&totals.trades.to_le_bytes());
         }
         Some(records)
@@ -178,7 +180,7 @@ impl CompactBar {
                 scaled(prices[3], scale - digits[3])?,
             ]),
             Self::Long(bar) => {
-                let price = |price: Decimal| scaled(u64::try_from(price.mantissa()).ok()?, scale - price.scale());
+                let price = |price: Decimal| i64::try_from(price.mantissa_at(scale)).ok();
                 Some([price(bar.open)?, price(bar.high)?, price(bar.low)?, price(bar.close)?])
             }
         }

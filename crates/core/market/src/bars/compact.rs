@@ -32,7 +32,7 @@ pub(super) enum CompactBar {
         revision: u16,
         gap: bool,
     },
-    /// A bar with a number that does not fit.
+    /// A bar with a number that does not fit, or with a negative price.
     Long(Box<Bar>),
 }
 
@@ -42,7 +42,7 @@ impl From<&Bar> for CompactBar {
         let short = || {
             let mut mantissas = [0; 4];
             for (mantissa, price) in mantissas.iter_mut().zip(prices) {
-                *mantissa = price.mantissa().try_into().ok()?;
+                *mantissa = price.signed_mantissa().try_into().ok()?;
             }
             Some(Self::Short {
                 start: bar.start,
@@ -60,18 +60,17 @@ impl From<&Bar> for CompactBar {
 impl CompactBar {
     /// A bar without a gap. `None` if a price is not a [`Decimal`].
     #[inline]
-    pub(super) fn new(start: i64, prices: [u64; 4], digits: [u8; 4], count: u64, revision: u32) -> Option<Self> {
-        // A number of 64 bits can have 20 digits, and a decimal at most 18 before the point.
-        let is_decimal = |(price, digits): (u64, u8)| digits > 1 || price < 10_u64.pow(18 + u32::from(digits));
-        let are_small = (prices[0] | prices[1] | prices[2] | prices[3]) < 10_u64.pow(18);
-        if !are_small && !prices.into_iter().zip(digits).all(is_decimal) {
-            return None;
-        }
-        if let (Ok(count), Ok(revision)) = (count.try_into(), revision.try_into()) {
+    pub(super) fn new(start: i64, prices: [i64; 4], digits: [u8; 4], count: u64, revision: u32) -> Option<Self> {
+        // A number of 64 bits can have 19 digits, and a decimal at most 18 before the point.
+        let are_usual = (prices[0] | prices[1] | prices[2] | prices[3]).cast_unsigned() < 10_u64.pow(18);
+        if let (true, Ok(count), Ok(revision)) = (are_usual, count.try_into(), revision.try_into()) {
+            let prices = prices.map(i64::cast_unsigned);
             return Some(Self::Short { start, prices, digits, count, revision, gap: false });
         }
-        let short = Self::Short { start, prices, digits, count: 0, revision: 0, gap: false };
-        Some(Self::Long(Box::new(Bar { count, revision, ..short.bar() })))
+
+        let price = |index: usize| Decimal::from_signed_parts(prices[index].into(), digits[index]);
+        let (open, high, low, close) = (price(0)?, price(1)?, price(2)?, price(3)?);
+        Some(Self::from(&Bar { start, open, high, low, close, count, revision, gap: false }))
     }
 
     pub(super) fn set_gap(&mut self) {

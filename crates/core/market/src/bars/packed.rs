@@ -180,7 +180,7 @@ impl Prices {
         let scale_max = prices.iter().map(|price| price.scale()).max()?;
 
         let at = |scale: u8| {
-            let units = |it: Decimal| i64::try_from(it.mantissa()).ok()?.checked_mul(ten_to(scale - it.scale()));
+            let units = |it: Decimal| i64::try_from(it.signed_mantissa()).ok()?.checked_mul(ten_to(scale - it.scale()));
             Some(([units(bar.open)?, units(bar.high)?, units(bar.low)?, units(bar.close)?], scale))
         };
         let (units, scale) = at(scale_max.max(USUAL_SCALE)).or_else(|| at(scale_max))?;
@@ -222,7 +222,7 @@ impl Prices {
     fn get(&self, index: usize) -> Option<Decimal> {
         let (digits, scale) = self.shortest(index);
         let zeros = (self.zeros >> (5 * index)).to_le_bytes()[0] & 31;
-        Decimal::from_parts((digits * ten_to(zeros)).try_into().ok()?, scale + zeros)
+        Decimal::from_signed_parts((digits * ten_to(zeros)).into(), scale + zeros)
     }
 
     /// The digits of the turnover if all of a volume was traded at the open. The real one is usually near it.
@@ -262,9 +262,9 @@ fn pack(AnyBar { bar, totals }: &AnyBar) -> Option<[i64; COLUMNS]> {
     Some([
         bar.start.div_euclid(SECOND_US),
         open,
-        close - open,
-        high - open.max(close),
-        open.min(close) - low,
+        close.checked_sub(open)?,
+        high.checked_sub(open.max(close))?,
+        open.min(close).checked_sub(low)?,
         bar.count.cast_signed(),
         u16::from_le_bytes([prices.scale_min, prices.scale ^ USUAL_SCALE]).into(),
         volume,

@@ -228,7 +228,7 @@ fn fill_lists<B: SeriesBar>(series: &mut pb::stored_bars::Series, bars: &[B], le
         series.starts.push(next - std::mem::replace(&mut interval, next));
         for decimal in prices(bar) {
             let next = multiple(decimal, scale)?;
-            series.prices.push(next - std::mem::replace(&mut price, next));
+            series.prices.push(next.checked_sub(std::mem::replace(&mut price, next))?);
         }
         series.counts.push(bar.count);
         series.revisions.push(bar.revision);
@@ -251,7 +251,7 @@ fn fill_lists<B: SeriesBar>(series: &mut pb::stored_bars::Series, bars: &[B], le
 /// A price as a multiple of `10^-scale`. `None` if that has too many digits.
 fn multiple(price: Decimal, scale: u8) -> Option<i64> {
     let factor = 10_i64.checked_pow((scale - price.scale()).into())?;
-    i64::try_from(price.mantissa()).ok()?.checked_mul(factor)
+    i64::try_from(price.signed_mantissa()).ok()?.checked_mul(factor)
 }
 
 pub(super) fn decode_series<B: SeriesBar>(series: &pb::stored_bars::Series, length: i64) -> Result<Vec<B>, WireError> {
@@ -331,14 +331,14 @@ fn read_lists(series: &pb::stored_bars::Series, length: i64, into: &mut Vec<Comp
 
 /// Adds a step to a price, and returns the price without its last `fewer` digits.
 #[inline]
-fn next_mantissa(price: &mut i64, step: i64, fewer: u8) -> Option<u64> {
+fn next_mantissa(price: &mut i64, step: i64, fewer: u8) -> Option<i64> {
     *price = price.checked_add(step)?;
-    let value = u64::try_from(*price).ok()?;
+    let value = *price;
     // Nearly all prices have all digits or one fewer, and a division by a constant is fast.
     match fewer {
         0 => Some(value),
         1 => Some(value / 10),
-        _ => Some(value / 10_u64.checked_pow(fewer.into())?),
+        _ => Some(value / 10_i64.checked_pow(fewer.into())?),
     }
 }
 
@@ -410,7 +410,7 @@ mod tests {
         };
         assert!(with(|series| series.counts.clear()).is_err());
         assert!(with(|series| series.prices.truncate(3)).is_err());
-        assert!(with(|series| series.prices[0] = -1).is_err());
+        assert!(with(|series| series.prices.fill(i64::MAX)).is_err());
         assert!(with(|series| series.scale = 99).is_err());
         assert!(with(|series| series.gaps.push(1)).is_err());
         assert!(with(|series| series.shorter = vec![1].into()).is_err());

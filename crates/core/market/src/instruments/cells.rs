@@ -79,7 +79,7 @@ impl<'a> Cells<'a> {
         };
 
         // A future has the strike 0 or -1 in a list with options.
-        let strike = strike.filter(|it| right.is_some() || !(it.is_negative() || it.magnitude().is_zero()));
+        let strike = strike.filter(|it| right.is_some() || it.is_positive());
         let contract = Contract { underlying, expiry, strike, right, multiplier };
         (contract != Contract::default()).then(|| Box::new(contract))
     }

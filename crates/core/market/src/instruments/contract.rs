@@ -4,7 +4,6 @@ use std::cmp::Ordering;
 
 use serde::Serialize;
 use smol_str::SmolStr;
-use tickwire_quotes::unstable::FieldValue;
 
 use super::{Expiry, as_optional_text, as_text, positive_number};
 use crate::Decimal;
@@ -23,7 +22,7 @@ pub struct Contract {
     pub expiry: Option<Expiry>,
     /// That of an option on a spread can be zero or negative.
     #[serde(skip_serializing_if = "Option::is_none", serialize_with = "as_optional_text")]
-    pub strike: Option<FieldValue>,
+    pub strike: Option<Decimal>,
     /// Only options have one.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub right: Option<Right>,
@@ -46,14 +45,7 @@ impl Contract {
     /// The order of a chain: by expiry, then by strike, with calls before puts. Futures precede their options.
     #[must_use]
     pub fn chain_order(&self, other: &Self) -> Ordering {
-        let key = |it: &Self| {
-            // Of two negative strikes, the one with the larger magnitude is the lower one.
-            let strike = it.strike.map(|strike| match strike.is_negative() {
-                true => (false, std::cmp::Reverse(strike.magnitude()), Decimal::ZERO),
-                false => (true, std::cmp::Reverse(Decimal::ZERO), strike.magnitude()),
-            });
-            (it.expiry, strike, it.right)
-        };
+        let key = |it: &Self| (it.expiry, it.strike, it.right);
         key(self).cmp(&key(other))
     }
 }
@@ -84,11 +76,11 @@ impl Right {
 }
 
 /// Reads a strike, which may have a sign or a dollar sign.
-pub(super) fn strike(text: &str, delimiter: u8) -> Option<FieldValue> {
+pub(super) fn strike(text: &str, delimiter: u8) -> Option<Decimal> {
     let unsigned = text.strip_prefix(['-', '\u{2212}']);
     let digits = unsigned.unwrap_or(text).trim_start_matches('$');
     let magnitude = if is_zero(digits) { Decimal::ZERO } else { amount(digits, delimiter)? };
-    (magnitude.to_f64() < STRIKE_TOO_LARGE).then(|| FieldValue::new(unsigned.is_some(), magnitude))
+    (magnitude.to_f64() < STRIKE_TOO_LARGE).then(|| if unsigned.is_some() { magnitude.negated() } else { magnitude })
 }
 
 /// Reads a number above zero, whose thousands may be separated if it has a fraction.

@@ -183,7 +183,8 @@ impl SplitRatio {
         let more = (self.new / self.old).checked_ilog10().and_then(|more| u8::try_from(more).ok()).unwrap_or(0);
         let places = places.max(PLACES + more).min(Decimal::DIGITS_MAX);
         let quotient = Amount::product(value, whole(self.old)).divide(whole(self.new).into(), places);
-        quotient.map_or_else(|| whole(WHOLE_MAX), |quotient| without_zeros(quotient, value.scale()))
+        let magnitude = quotient.map_or_else(|| whole(WHOLE_MAX), |quotient| without_zeros(quotient, value.scale()));
+        if value.is_negative() { magnitude.negated() } else { magnitude }
     }
 }
 

@@ -25,7 +25,7 @@ use tokio::sync::Notify;
 
 use super::{Market, derived::DerivedTransfer, listing::MovedSymbols};
 use crate::{
-    Batch, Rejection, State, Status, Symbol,
+    Batch, Quote, Rejection, State, Status, Symbol,
     aggregator::Aggregator,
     bars::Receipt,
     batch::FullReport,
@@ -35,7 +35,7 @@ use crate::{
     ownership::{
         ClaimMessage, ClaimOutcome, Entrance, ForwardOrder, HandoverState, Origin, Owner, Refusals, SymbolReplica,
         packed_wire,
-        wire::{Message, decode_message, encode_claims, encode_replicas},
+        wire::{Message, SignReport, decode_message, encode_claims, encode_replicas},
     },
     publication::Publications,
     shard::Outcome,
@@ -149,6 +149,7 @@ impl Market {
     /// Handles a new link to a peer: sends it all claims of this node.
     pub fn linked(&self, peer: &NodeId) {
         self.0.peer_state.awaiting_claims.lock().entry(peer.clone()).or_default();
+        self.introduce_signs(peer);
         let mut claims = Vec::new();
         for shard in &self.0.shards {
             let mut shard = shard.lock();
@@ -188,6 +189,7 @@ impl Market {
         self.claims_complete(peer);
         self.0.peer_state.refusals.lock().remove_peer(peer);
         self.0.attraction.remove_peer(peer);
+        self.apply_sign_report(peer, SignReport::default());
         let (now, pubsub) = (self.0.publisher.clock.now(), &self.0.publisher.pubsub);
         let owners = BTreeSet::from([peer.clone()]);
         for shard in &self.0.shards {
@@ -300,6 +302,7 @@ impl Market {
                     self.apply_forgotten(&forgotten);
                 }
                 Message::Moving { symbols, to } => self.tell_next_owner(&to, symbols.iter()),
+                Message::Signs(report) => self.apply_sign_report(from, report),
                 Message::Unknown => {}
             }
         }
@@ -627,6 +630,10 @@ impl Market {
     pub fn handle_request(&self, from: &NodeId, request: Bytes) -> BoxFuture<'static, Bytes> {
         let answer = match wire::decode_request(request, self.0.publisher.clock.now()) {
             Ok(Request::Forward { batch, order, room, home }) => {
+                // These quotes can overtake the report of their sender.
+                if batch.quotes().any(Quote::has_sign) {
+                    self.note_signs();
+                }
                 let origin = Origin { entrance: Entrance::Peer(from.fingerprint()), home };
                 let (report, receipts) = self.ingest_forwarded(from, batch, order, room, origin);
                 if !receipts.is_empty() {

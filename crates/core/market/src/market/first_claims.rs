@@ -44,7 +44,7 @@ impl ReadyWait {
     }
 }
 
-fn is_joining(view: &View) -> bool {
+pub(super) fn is_joining(view: &View) -> bool {
     view.member(view.local()).is_some_and(|member| member.state == MemberState::Joining)
 }
 

@@ -43,8 +43,22 @@ pub(crate) enum Message {
     Forgotten(Vec<Forgotten>),
     /// Symbols that another node will own in a moment.
     Moving { symbols: Vec<Symbol>, to: NodeId },
+    /// What the sender knows about signed prices and their readers.
+    Signs(SignReport),
     /// A message of a later version.
     Unknown,
+}
+
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(crate) struct SignReport {
+    /// Whether the cluster has had a price that is zero or negative.
+    pub(crate) is_used: bool,
+    /// An edge node that is linked to the sender, and cannot read such prices.
+    pub(crate) older_edge: Option<String>,
+}
+
+pub(crate) fn encode_sign_report(SignReport { is_used, older_edge }: SignReport) -> Bytes {
+    encode(pb::market_message::Body::Signs(pb::Signs { used: is_used, older_edge }))
 }
 
 pub(crate) fn encode_claims(claims: &[ClaimMessage], complete: bool, now: Moment) -> Bytes {
@@ -101,6 +115,9 @@ pub(crate) fn decode_message(bytes: &Bytes, now: Moment) -> Result<Message, Wire
         Some(pb::market_message::Body::Claims(pb::Claims { claims, complete })) => {
             let claims = claims.into_iter().map(|claim| claim_from_wire(&claim, now)).collect::<Result<_, _>>()?;
             Message::Claims { claims, complete }
+        }
+        Some(pb::market_message::Body::Signs(pb::Signs { used, older_edge })) => {
+            Message::Signs(SignReport { is_used: used, older_edge })
         }
         Some(pb::market_message::Body::Copies(pb::Copies { copies: replicas })) => Message::Replicas(
             replicas.into_iter().map(|replica| replica_from_wire(replica, now)).collect::<Result<_, _>>()?,

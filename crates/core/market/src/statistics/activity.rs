@@ -18,8 +18,9 @@ pub struct Activity {
 impl Activity {
     /// `volatility` is a fraction of the price.
     pub(crate) fn new(quotes: u64, spread_bp: Option<f64>, volatility: Option<f64>) -> Self {
-        let rounded = |figure: f64| (figure * UNIT).round() as i64;
-        Self { quotes, spread: spread_bp.map(rounded), volatility: volatility.map(|ratio| rounded(ratio * 100.0)) }
+        let rounded = |figure: f64| figure.is_finite().then(|| (figure * UNIT).round() as i64);
+        let volatility = volatility.and_then(|ratio| rounded(ratio * 100.0));
+        Self { quotes, spread: spread_bp.and_then(rounded), volatility }
     }
 
     /// Whether the last minute has had quotes.
@@ -35,13 +36,15 @@ impl Activity {
         format!("{:.2}", self.quotes as f64 / 60.0)
     }
 
-    /// The mean spread of the last minute in basis points, weighted by time, such as `0.8731`. `None` if no quote is known.
+    /// The mean spread of the last minute in basis points, weighted by time, such as `0.8731`. `None` if no quote is known, or
+    /// one had a price that is not positive.
     #[must_use]
     pub fn spread_bp(&self) -> Option<String> {
         self.spread.map(|spread| format!("{:.4}", spread as f64 / UNIT))
     }
 
-    /// The square root of the sum of the squared log returns of the minutes in 24 hours, in percent. `None` until a second minute has quotes.
+    /// The square root of the sum of the squared log returns of the minutes in 24 hours, in percent. `None` until a second minute has quotes,
+    /// and if a minute has closed at or below zero.
     #[must_use]
     pub fn volatility(&self) -> Option<String> {
         self.volatility.map(|volatility| format!("{:.4}", volatility as f64 / UNIT))

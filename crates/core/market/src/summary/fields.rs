@@ -1,9 +1,10 @@
 //! The newest value of each declared field.
 
 use smol_str::SmolStr;
-use tickwire_quotes::unstable::{FieldNames, FieldValue};
+use tickwire_quotes::unstable::FieldNames;
 
 use super::Summary;
+use crate::Decimal;
 
 /// Twice what an operator can declare, because nodes can have different settings for a while.
 const FIELDS_MAX: usize = 64;
@@ -41,12 +42,12 @@ pub(super) struct FieldValues(pub(super) Vec<Field>);
 pub(super) struct Field {
     pub(super) name: SmolStr,
     /// A cleared field stays, so that no older replica brings its value back.
-    pub(super) value: Option<FieldValue>,
+    pub(super) value: Option<Decimal>,
     pub(super) at: StatedAt,
 }
 
 impl FieldValues {
-    pub(super) fn set(&mut self, name: &SmolStr, value: Option<FieldValue>, at: StatedAt) -> Result<(), i64> {
+    pub(super) fn set(&mut self, name: &SmolStr, value: Option<Decimal>, at: StatedAt) -> Result<(), i64> {
         if let Some(known) = self.0.iter_mut().find(|known| known.name == *name) {
             known.at.check_successor(at)?;
             known.value = value;
@@ -77,7 +78,7 @@ impl FieldValues {
 
 impl Summary {
     /// The declared fields that have a value.
-    pub(crate) fn fields(&self, names: &FieldNames) -> Vec<(SmolStr, FieldValue)> {
+    pub(crate) fn fields(&self, names: &FieldNames) -> Vec<(SmolStr, Decimal)> {
         let declared = self.fields.0.iter().filter(|field| names.contains(&field.name));
         declared.filter_map(|field| Some((field.name.clone(), field.value?))).collect()
     }

@@ -8,7 +8,6 @@ use std::sync::Arc;
 
 use prost::encoding::{decode_varint, encode_varint};
 use smol_str::SmolStr;
-use tickwire_quotes::unstable::FieldValue;
 
 use super::{
     FeedStart, StatedAt, Summary,
@@ -199,17 +198,6 @@ impl Packed for TradeTotals {
         totals.trades = Packed::read(bytes)?;
         totals.accepted = Packed::read(bytes)?;
         Some(totals)
-    }
-}
-
-impl Packed for FieldValue {
-    fn write(&self, out: &mut Vec<u8>) {
-        self.is_negative().write(out);
-        Packed::write(&self.magnitude(), out);
-    }
-
-    fn read(bytes: &mut &[u8]) -> Option<Self> {
-        Some(Self::new(Packed::read(bytes)?, Packed::read(bytes)?))
     }
 }
 

@@ -132,7 +132,7 @@ impl Records {
         id.reverse();
         Some(TradeRecord {
             id: str::from_utf8(id).ok()?.into(),
-            price: Decimal::from_parts(join_wide(price, price_upper), price_scale)?,
+            price: Decimal::from_parts_with_sign(join_wide(price, price_upper), price_scale)?,
             size: Decimal::from_parts(join_wide(size, size_upper), size_scale).filter(|_| has_size > 0),
             ts,
             accepted_us: ts.wrapping_add(delay),
@@ -157,7 +157,7 @@ fn pack(record: &TradeRecord) -> Option<[i64; COLUMNS]> {
     let [size, size_upper] = split_wide(record.size.map_or(0, Decimal::mantissa));
     let flags = i64::from_le_bytes([
         place_in(&SIDES, &record.side)?,
-        record.price.scale(),
+        record.price.scale_with_sign(),
         record.size.map_or(0, Decimal::scale),
         record.id.len().try_into().ok()?,
         place_in(&EFFECTS, &record.effect)?,

@@ -73,7 +73,7 @@ pub struct Interest {
     #[prost(fixed64, repeated, tag = "4")]
     pub unreachable: ::prost::alloc::vec::Vec<u64>,
 }
-/// A decimal without a sign: prices are positive, and sizes are not negative.
+/// A decimal. A price that is zero or negative has 64 added to its scale, which nodes without the capability "signed" refuse.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Decimal {
     /// mantissa = high * 2^64 + low
@@ -598,7 +598,7 @@ pub struct Moving {
 /// A message between markets that needs no answer.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct MarketMessage {
-    #[prost(oneof = "market_message::Body", tags = "1, 2, 3, 4")]
+    #[prost(oneof = "market_message::Body", tags = "1, 2, 3, 4, 7")]
     pub body: ::core::option::Option<market_message::Body>,
 }
 /// Nested message and enum types in `MarketMessage`.
@@ -613,7 +613,19 @@ pub mod market_message {
         Forgotten(super::Forgotten),
         #[prost(message, tag = "4")]
         Moving(super::Moving),
+        #[prost(message, tag = "7")]
+        Signs(super::Signs),
     }
+}
+/// What the sender knows about zero and negative prices. Only for nodes with the capability "signed".
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Signs {
+    /// the cluster has had such a price, and refuses nodes and edge nodes without the capability
+    #[prost(bool, tag = "1")]
+    pub used: bool,
+    /// an edge node without the capability that is linked to the sender
+    #[prost(string, optional, tag = "2")]
+    pub older_edge: ::core::option::Option<::prost::alloc::string::String>,
 }
 /// Copies without trades. Nodes with the capability `batch` get it in the place of a `MarketMessage`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -622,7 +634,8 @@ pub struct PackedCopies {
     /// - the symbol and the source as texts;
     /// - the numbers clock, incarnation, node, seq, age_us, ts and last_ts;
     /// - one byte each for has_ts, known and the count of marks;
-    /// - bid, ask, bid_size, ask_size, last and last_size: the byte 255 if absent, or else the scale in one byte and the numbers before and after the point;
+    /// - bid, ask, bid_size, ask_size, last and last_size: the byte 255 if absent, or else the scale in one byte and the numbers before and after the point,
+    ///    where bit 61 of the first marks a price that is zero or negative;
     /// - the publisher and pseq of each mark.
     #[prost(bytes = "bytes", tag = "5")]
     pub copies: ::prost::bytes::Bytes,

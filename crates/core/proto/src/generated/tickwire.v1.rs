@@ -204,7 +204,7 @@ pub struct Quote {
     /// \[A-Za-z0-9._:/^=&-\]{1,64}
     #[prost(string, tag = "1")]
     pub symbol: ::prost::alloc::string::String,
-    /// a decimal such as 1.0825 or 1.2e-05; 0 if there are no orders on this side
+    /// a decimal such as 1.0825 or 1.2e-05; 0 with the size 0 if there are no orders on this side
     #[prost(string, tag = "2")]
     pub bid: ::prost::alloc::string::String,
     #[prost(string, tag = "3")]

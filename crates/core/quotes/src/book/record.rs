@@ -5,7 +5,7 @@ use std::num::NonZeroU32;
 use smol_str::SmolStr;
 
 use super::side::{Level, Side};
-use crate::{Decimal, Quote, Rejection, rejection::excerpt};
+use crate::{Decimal, Quote, Rejection, rejection::excerpt, signed::HOW_TO_ALLOW};
 
 /// What a record does to a book.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -105,6 +105,13 @@ impl BookRecord {
         &self.0
     }
 
+    /// Whether a price is zero or negative.
+    pub(crate) fn has_sign(&self) -> bool {
+        let BookFields { bids, asks, known_to, .. } = &self.0;
+        let lowest = [bids.last(), asks.first()].into_iter().flatten().map(|level| level.price);
+        lowest.chain(known_to.iter().flatten().copied()).any(Decimal::has_sign)
+    }
+
     /// The number of levels on both sides.
     #[must_use]
     pub fn level_count(&self) -> usize {
@@ -113,8 +120,10 @@ impl BookRecord {
 }
 
 fn sort_levels(levels: &mut Vec<Level>, side: Side, kind: BookKind) -> Result<(), Rejection> {
-    if levels.iter().any(|level| level.price.is_zero()) {
-        return Err(invalid_book(format!("a price in {side} is 0; to remove a level, set its size to 0")));
+    if levels.iter().any(|level| !level.price.is_price()) {
+        return Err(invalid_book(format!(
+            "a price in {side} is 0; to remove a level, set its size to 0; {HOW_TO_ALLOW}"
+        )));
     }
     levels.sort_by(|left, right| side.compare(right.price, left.price));
     if kind != BookKind::Snapshot {

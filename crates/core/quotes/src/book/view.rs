@@ -59,14 +59,14 @@ impl Book {
     }
 
     /// Whether no level is missing up to a price in [`units`], or without a price on the whole side.
-    fn is_known_to(&self, side: &BookSide, price: Option<u128>) -> bool {
+    fn is_known_to(&self, side: &BookSide, price: Option<i128>) -> bool {
         let known_to = if side.levels().len() == self.window() { side.known_to_worst() } else { side.known_to };
         known_to.is_none_or(|known| price.is_some_and(|price| side.side.compare(price, units(known)).is_ge()))
     }
 }
 
 /// Returns the price of the last row in [`units`], or `None` if the side has fewer rows than the depth.
-fn write_side(side: &BookSide, ViewShape { depth, step }: ViewShape, out: &mut Vec<u8>) -> Option<u128> {
+fn write_side(side: &BookSide, ViewShape { depth, step }: ViewShape, out: &mut Vec<u8>) -> Option<i128> {
     let Some(PriceStep(step)) = step else {
         side.levels().take(depth).for_each(|level| write_row([level.price, level.size], Decimal::write, out));
         return side.levels().nth(depth.checked_sub(1)?).map(|level| units(level.price));
@@ -75,21 +75,23 @@ fn write_side(side: &BookSide, ViewShape { depth, step }: ViewShape, out: &mut V
     let mut last = None;
     for _ in 0..depth {
         let (steps, size) = groups.next()?;
-        let price = Amount::from_parts(steps * step.mantissa(), step.scale())?;
-        write_row([price, size], |amount, out| out.extend_from_slice(amount.to_string().as_bytes()), out);
+        // A rounded price can be too large for a decimal.
+        let price = Amount::from_parts(steps.unsigned_abs() * step.mantissa(), step.scale())?;
+        let texts = [format!("{}{price}", if steps < 0 { "-" } else { "" }), size.to_string()];
+        write_row(texts, |text, out| out.extend_from_slice(text.as_bytes()), out);
         last = Some(steps * units(step));
     }
     last
 }
 
 /// The rounded prices as multiples of the step, with the sums of their sizes.
-fn groups(side: &BookSide, step: u128) -> impl Iterator<Item = (u128, Amount)> {
+fn groups(side: &BookSide, step: i128) -> impl Iterator<Item = (i128, Amount)> {
     let mut rest = side.levels.as_slice();
     iter::from_fn(move || {
         let first = rest.last()?;
         let steps = match side.side {
-            Side::Bid => units(first.price) / step,
-            Side::Ask => units(first.price).div_ceil(step),
+            Side::Bid => units(first.price).div_euclid(step),
+            Side::Ask => -(-units(first.price)).div_euclid(step),
         };
         let start = rest.partition_point(|level| side.side.compare(units(level.price), steps * step).is_lt());
         Some((steps, total_size(rest.split_off(start..)?)?))
@@ -101,8 +103,8 @@ fn total_size(levels: &[Level]) -> Option<Amount> {
     let (mut wholes, mut fractions, mut scale) = (0, 0, 0);
     for Level { size, .. } in levels {
         let (whole, fraction) = size.key();
-        wholes += u128::from(whole);
-        fractions += u128::from(fraction);
+        wholes += u128::from(whole.unsigned_abs());
+        fractions += u128::from(fraction.unsigned_abs());
         scale = size.scale().max(scale);
     }
     let unused_places = 10_u128.pow((Decimal::DIGITS_MAX - scale).into());
@@ -121,6 +123,6 @@ fn write_row<T>([price, size]: [T; 2], write: impl Fn(T, &mut Vec<u8>), out: &mu
 }
 
 /// A price as a multiple of the smallest decimal.
-fn units(price: Decimal) -> u128 {
-    price.mantissa() * u128::from(10_u64.pow((Decimal::DIGITS_MAX - price.scale()).into()))
+fn units(price: Decimal) -> i128 {
+    price.mantissa_at(Decimal::DIGITS_MAX)
 }

@@ -9,16 +9,17 @@ use crate::{
         side::{Level, Side},
     },
     rejection::excerpt,
+    signed::PriceRange,
 };
 
 /// Parses a level. A size that is too small to be stored is zero.
-pub(super) fn level(side: Side, price: &[u8], size: &[u8]) -> Result<Level, Rejection> {
+pub(super) fn level(side: Side, price: &[u8], size: &[u8], range: PriceRange) -> Result<Level, Rejection> {
     let refuse = |name, problem, seen| invalid_book(format!("a {name} in {side} {problem}, seen {:?}", excerpt(seen)));
-    let price = Decimal::parse(price).map_err(|problem| refuse("price", problem, price))?;
+    let price = range.parse(price).map_err(|problem| refuse("price", PriceRange::explain(problem), price))?;
     match Decimal::parse(size) {
         Ok(size) => Ok(Level { price, size }),
         Err(DecimalError::TooSmall) => Ok(Level { price, size: Decimal::ZERO }),
-        Err(problem) => Err(refuse("size", problem, size)),
+        Err(problem) => Err(refuse("size", problem.to_string(), size)),
     }
 }
 

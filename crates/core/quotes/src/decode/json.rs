@@ -230,7 +230,7 @@ fn plain_record(mut text: &str, keys: &mut OtherKeys) -> Option<Result<Quote, Re
 
 fn decode_any_record(text: &str, keys: &mut OtherKeys) -> Result<Quote, Rejection> {
     let record = any_record(text)?;
-    match book::decode(text, &record) {
+    match book::decode(text, &record, keys.names.signed()) {
         Some(_) if keys.names.all().any(|name| text.contains(name)) && !named_fields(text, keys)?.is_empty() => {
             Err(NamedFields::on_book())
         }
@@ -268,9 +268,11 @@ fn named_fields(text: &str, keys: &mut OtherKeys) -> Result<NamedFields, Rejecti
     Ok(named)
 }
 
-fn quote(record: &Record<'_>, named: NamedFields, keys: &mut OtherKeys) -> Result<Quote, Rejection> {
+fn quote(record: &Record<'_>, mut named: NamedFields, keys: &mut OtherKeys) -> Result<Quote, Rejection> {
     let name = record.symbol.ok_or(Rejection::MissingField("a quote needs symbol"))?;
     let mut fields = QuoteFields::new(Symbol::new(&string("symbol", name)?)?);
+    let range = keys.names.signed().range_of(fields.symbol.as_str());
+    named.admit(range)?;
     for (field, value) in Field::ALL.into_iter().zip([
         record.bid,
         record.ask,
@@ -281,7 +283,7 @@ fn quote(record: &Record<'_>, named: NamedFields, keys: &mut OtherKeys) -> Resul
     ]) {
         match value.map(unquoted) {
             None | Some("null" | "") => {}
-            Some(text) => *fields.number_mut(field) = number(field, text.as_bytes())?,
+            Some(text) => *fields.number_mut(field) = number(field, text.as_bytes(), range)?,
         }
     }
     let is_null = |value: Option<&str>| value.is_some_and(|text| text == "null" || is_nan(unquoted(text).as_bytes()));

@@ -8,7 +8,7 @@ pub(crate) mod csv;
 pub(crate) mod json;
 mod ndjson;
 pub(crate) mod notes;
-mod protobuf;
+pub(crate) mod protobuf;
 pub(crate) mod refused;
 pub(crate) mod trade;
 pub(crate) mod unread;
@@ -21,7 +21,7 @@ pub use self::{
 };
 use smol_str::SmolStr;
 
-use crate::{Batch, Decimal, DecimalError, Field, PublisherMark, Quote, Rejection};
+use crate::{Batch, Decimal, DecimalError, Field, PublisherMark, Quote, Rejection, signed::PriceRange};
 
 /// The reason why a whole body is refused.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -60,9 +60,10 @@ fn push(batch: &mut Batch, limit: usize, quote: impl FnOnce() -> Result<Quote, R
 
 /// Parses a number of a quote in any format. `None` for `NaN`, which pandas and other programs write if there is no value.
 ///
-/// A size that is too small to be stored is zero. A price is not, because a price of zero means that there are no orders.
-pub(crate) fn number(field: Field, text: &[u8]) -> Result<Option<Decimal>, Rejection> {
-    match Decimal::parse(text) {
+/// A size that is too small to be stored is zero. A price is not, because zero would be another price or none.
+pub(crate) fn number(field: Field, text: &[u8], range: PriceRange) -> Result<Option<Decimal>, Rejection> {
+    let range = if field.is_price() { range } else { PriceRange::Positive };
+    match range.parse(text) {
         Ok(number) => Ok(Some(number)),
         Err(DecimalError::TooSmall) if !field.is_price() => Ok(Some(Decimal::ZERO)),
         Err(_) if is_nan(text) => Ok(None),

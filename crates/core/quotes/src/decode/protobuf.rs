@@ -19,7 +19,10 @@ use super::{
     trade::TradeTexts,
 };
 use crate::{
-    Batch, Field, PublisherMark, Quote, QuoteFields, Rejection, Symbol, halt::TradingStatus, named::NamedFields,
+    Batch, Field, PublisherMark, Quote, QuoteFields, Rejection, Symbol,
+    halt::TradingStatus,
+    named::NamedFields,
+    signed::{PriceRange, SignedSymbols},
     timestamp::quote_ts,
 };
 
@@ -29,12 +32,23 @@ use crate::{
 /// # Errors
 /// If the message is malformed or has too many quotes.
 pub fn decode_publish(message: &[u8], quotes_max: usize) -> Result<Batch, BodyError> {
+    decode_signed_publish(message, quotes_max, &SignedSymbols::default())
+}
+
+/// Like [`decode_publish`], for a node with these signed symbols.
+///
+/// # Errors
+/// The same.
+pub fn decode_signed_publish(message: &[u8], quotes_max: usize, signed: &SignedSymbols) -> Result<Batch, BodyError> {
     let mut batch = Batch::with_capacity(quotes_max.min(message.len() / QUOTE_BYTES_USUAL + 1));
     let mut rest = message;
     while !rest.is_empty() {
         match field(&mut rest)? {
             (1, Value::Bytes(quote)) => {
-                let fields = Fields::read(quote)?;
+                let mut fields = Fields::read(quote)?;
+                if !signed.is_empty() {
+                    fields.range = signed.range_of(std::str::from_utf8(fields.texts[SYMBOL]).unwrap_or_default());
+                }
                 push(&mut batch, quotes_max, || {
                     if fields.status.is_some() || fields.has_named {
                         fields.record_with_named(quote)
@@ -78,6 +92,7 @@ struct Fields<'a> {
     has_named: bool,
     /// The texts of `status` and `reason`.
     status: Option<[&'a [u8]; 2]>,
+    range: PriceRange,
 }
 
 /// The value of a field.
@@ -157,6 +172,7 @@ impl<'a> Fields<'a> {
                 named.set(name, (!text.is_empty()).then_some(text.as_bytes()))?;
             }
         }
+        named.admit(self.range)?;
         self.build(|fields| Quote::with_named_fields(fields, named, |_| self.record_with_status(message)))
     }
 
@@ -176,7 +192,7 @@ impl<'a> Fields<'a> {
         let mut fields = QuoteFields::new(Symbol::new(text(SYMBOL))?);
         for (field, text) in Field::ALL.into_iter().zip(&self.texts[FIRST_NUMBER..TS]) {
             if !text.is_empty() {
-                *fields.number_mut(field) = number(field, text)?;
+                *fields.number_mut(field) = number(field, text, self.range)?;
             }
         }
         fields.ts = (self.ts != 0).then(|| quote_ts(self.ts)).transpose()?;

@@ -50,16 +50,16 @@ pub(crate) fn price_notice<'a>(
 }
 
 /// What is readable of a malformed book record.
-pub(super) struct RefusedBook {
-    pub(super) symbol: Symbol,
-    pub(super) ts: Option<i64>,
-    pub(super) seq: Option<u64>,
-    pub(super) publisher: Option<SmolStr>,
-    pub(super) pseq: Option<u64>,
+pub(crate) struct RefusedBook {
+    pub(crate) symbol: Symbol,
+    pub(crate) ts: Option<i64>,
+    pub(crate) seq: Option<u64>,
+    pub(crate) publisher: Option<SmolStr>,
+    pub(crate) pseq: Option<u64>,
 }
 
 impl RefusedBook {
-    pub(super) fn notice(self) -> Option<Quote> {
+    pub(crate) fn notice(self) -> Option<Quote> {
         let Self { symbol, ts, seq, publisher, pseq } = self;
         let mark = publisher.clone().zip(pseq).map(|(publisher, pseq)| PublisherMark { publisher, pseq });
         let book =

@@ -353,7 +353,7 @@ impl<'a> Preview<'a> {
         let rows = self.rows(table.preamble, table.delimiter);
         let cells = rows.flat_map(|row| numbers_of(&table.columns, &row.cells, Field::is_price));
         let prices = cells.filter_map(|cell| notation.parse(Field::Bid, cell).ok()?);
-        fixed_point.shift_of(&prices.filter(|price| !price.is_zero()).collect::<Vec<_>>())
+        fixed_point.shift_of(&prices.collect::<Vec<_>>())
     }
 
     /// The meaning of times that are small numbers.

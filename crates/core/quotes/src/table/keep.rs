@@ -11,7 +11,7 @@ use crate::{Decimal, Field, Rejection, Symbol};
 const SYMBOLS_MAX: usize = 100_000;
 
 /// The newest bid and ask of each symbol, for tables whose rows contain only changes, as MetaTrader writes them. In such tables, an
-/// empty price and a price of zero mean "unchanged".
+/// empty price means "unchanged". So does zero, unless the symbol is signed.
 #[derive(Debug, Clone, Default)]
 pub(super) struct KeptSides(HashMap<Option<SmolStr>, [Option<Level>; 2]>);
 
@@ -28,7 +28,7 @@ impl KeptSides {
     pub(super) fn complete(&mut self, row: &mut TableRow) -> Result<(), Rejection> {
         let mut numbers = row.numbers;
         for (price, size) in [SIDES[0], SIDES[1], (Field::Last, Field::LastSize)] {
-            if numbers[price as usize].is_none_or(Decimal::is_zero) {
+            if numbers[price as usize].is_none_or(|price| !price.is_price()) {
                 (numbers[price as usize], numbers[size as usize]) = (None, None);
             }
         }

@@ -68,7 +68,13 @@ pub use self::{
     row::{CSV_HEADER, CSV_TRADE_COLUMNS, RowTime, TableRecord, TableRow},
 };
 pub use crate::decode::trade::TradeFields;
-use crate::{Field, Rejection, SymbolError, TradeAction, named::FieldNames, parse_whole, rejection::excerpt};
+use crate::{
+    Field, Rejection, SymbolError, TradeAction,
+    named::{FieldNames, NamedFields},
+    parse_whole,
+    rejection::excerpt,
+    signed::SignedSymbols,
+};
 
 /// The number of first lines that [`Table::detect`] needs. More lines are allowed.
 pub const FIRST_LINES: usize = 50;
@@ -108,6 +114,9 @@ pub struct Table {
     trades: Option<TradeRows>,
     status: Option<StatusColumns>,
     named: NamedColumns,
+    signed: SignedSymbols,
+    /// The instrument of rows that name none.
+    symbol: Option<SmolStr>,
     /// How to send the well-known columns that are not read.
     hints: Vec<String>,
     /// `None` if trades without an id get none.
@@ -156,6 +165,7 @@ impl Table {
         } else {
             preview.with_shape(file_name.unwrap_or_default())?
         };
+        fields.into_iter().for_each(|fields| table.read_signs(fields.signed()));
         preview.settle(&mut table, options)?;
         table.row_ids = Some(RowIds::new(file_name));
         table.settle_volume(first_lines, options.volume)?;
@@ -200,6 +210,7 @@ impl Table {
         // A publisher that leaves out a side has no orders there. Other rows of the body say nothing about it.
         let has_sides = table.columns.contains(&Column::Number(Field::Bid));
         table.doubts.add_if(table.kept.take().is_some() && has_sides, Doubt::BodyWithEmptySides);
+        table.read_signs(fields.signed());
         preview.settle_rows(&mut table)?;
         table.settle_volume(first_lines, None)?;
         if table.has_only_trades() && !table.columns.contains(&Column::Trade(TradeColumn::Id)) {
@@ -224,6 +235,8 @@ impl Table {
             trades: None,
             status: None,
             named: NamedColumns::default(),
+            signed: SignedSymbols::default(),
+            symbol: None,
             hints: Vec::new(),
             row_ids: None,
             sole_instrument: None,
@@ -233,6 +246,11 @@ impl Table {
             trend: None,
             doubts: Doubts::default(),
         }
+    }
+
+    fn read_signs(&mut self, signed: &SignedSymbols) {
+        self.notation.range = signed.widest_range();
+        self.signed = signed.clone();
     }
 
     /// The table as it is after these lines.
@@ -375,6 +393,9 @@ impl Table {
             read = read
                 .and_then(|()| self.named.read(Cells::new(line, self.delimiter), self.notation).map(|it| *named = it));
         }
+        if !self.signed.is_empty() || !named.is_empty() {
+            read = read.and_then(|()| self.admit_prices(row, named));
+        }
         match read {
             Ok(()) if status.is_some() && row.numbers.iter().all(Option::is_none) => Ok(true),
             Ok(()) if !named.is_empty() && row.numbers.iter().all(Option::is_none) && !is_change(trade.as_ref()) => {
@@ -400,6 +421,14 @@ impl Table {
                 Err(rejection)
             }
         }
+    }
+
+    /// Applies the range of the row's symbol, which was not known while the cells were read.
+    fn admit_prices(&self, row: &mut TableRow, named: &mut NamedFields) -> Result<(), Rejection> {
+        let symbol = row.symbol.as_ref().or(self.symbol.as_ref());
+        let range = symbol.map_or(self.notation.range, |symbol| self.signed.range_of(symbol));
+        Field::PRICES.into_iter().try_for_each(|field| range.admit_field(field, &mut row.numbers[field as usize]))?;
+        named.admit(range)
     }
 
     /// Adds what depends on the rows before this one.

@@ -4,7 +4,10 @@ use std::{borrow::Cow, fmt::Display};
 
 use smallvec::SmallVec;
 
-use crate::{Decimal, DecimalError, Field, Rejection, decode, named::DayFigure, parse_whole, rejection::excerpt};
+use crate::{
+    Decimal, DecimalError, Field, Rejection, decode, named::DayFigure, parse_whole, rejection::excerpt,
+    signed::PriceRange,
+};
 
 /// The decimal sign of a table.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -20,13 +23,31 @@ pub(super) struct Notation {
     pub(super) decimals: Decimals,
     /// The number of decimal places by which prices are too large.
     pub(super) shift: u8,
+    pub(super) range: PriceRange,
 }
 
 impl Notation {
     /// Parses the cell of a number. `None` if the cell says that there is no number.
     pub(super) fn parse(self, field: Field, cell: &[u8]) -> Result<Option<Decimal>, Rejection> {
+        match self.parse_unsigned(field, cell) {
+            Ok(Some(price)) if self.range == PriceRange::Signed && field.is_price() => Ok(Some(price.as_price())),
+            Err(rejection) if field.is_price() => self.parse_negative(field, cell).unwrap_or(Err(rejection)).map(Some),
+            parsed => parsed,
+        }
+    }
+
+    /// `None` if the cell is not a price with a minus sign.
+    #[cold]
+    fn parse_negative(self, field: Field, cell: &[u8]) -> Option<Result<Decimal, Rejection>> {
+        let magnitude = self.parse_unsigned(field, without_minus(cell)?).transpose()?;
+        let admit = |price: Decimal| self.range.admit(price.negated()).map_err(|it| Rejection::number(field, it, cell));
+        Some(magnitude.and_then(admit))
+    }
+
+    #[inline]
+    fn parse_unsigned(self, field: Field, cell: &[u8]) -> Result<Option<Decimal>, Rejection> {
         let plain = self.decimals == Decimals::Point || !cell.contains(&b'.');
-        let number = match decode::number(field, cell) {
+        let number = match decode::number(field, cell, PriceRange::Positive) {
             Ok(Some(number)) if plain => Some(number),
             _ if is_no_number(cell) => None,
             result => match separated(cell, self.decimals) {
@@ -49,7 +70,7 @@ impl Notation {
         if !is_fixed_point {
             return Ok(text);
         }
-        let Some(price) = text.as_deref().and_then(|text| Decimal::parse(text).ok()) else { return Ok(text) };
+        let Some(price) = text.as_deref().and_then(|text| Decimal::parse_signed(text).ok()) else { return Ok(text) };
 
         let too_long = || Rejection::malformed(format!("{name} has too many digits: {}", excerpt(cell)));
         Ok(Some(shifted(price, self.shift).ok_or_else(too_long)?.to_string().into_bytes().into()))
@@ -61,7 +82,7 @@ impl Notation {
             return Ok(None);
         }
 
-        let unsigned = ["-", "\u{2212}"].iter().find_map(|sign| cell.strip_prefix(sign.as_bytes()));
+        let unsigned = without_minus(cell);
         let digits = unsigned.unwrap_or(cell);
         let is_plain = (self.decimals == Decimals::Point || !cell.contains(&b'.')) && Decimal::parse(digits).is_ok();
         let sign = if unsigned.is_some() { "-" } else { "" };
@@ -72,6 +93,30 @@ impl Notation {
             Separated::No => cell.into(),
         }))
     }
+}
+
+/// The rest of a cell such as `-1.5`, `−1,5`, `-$1.50`, `$-1.50` or, as accountants write it, `(1.50)`. `None` if it has
+/// no minus sign.
+pub(super) fn without_minus(cell: &[u8]) -> Option<&[u8]> {
+    if cell.first()?.is_ascii_digit() {
+        return None;
+    }
+
+    let text = std::str::from_utf8(cell).ok()?.trim_start_matches(is_currency_or_blank);
+    let in_brackets = || text.strip_prefix('(')?.strip_suffix(')');
+    let rest = text.strip_prefix(['-', '\u{2212}', '\u{2013}']).or_else(in_brackets)?;
+    let is_number =
+        rest.trim_start_matches(is_currency_or_blank).starts_with(|it: char| it.is_ascii_digit() || it == '.');
+    is_number.then_some(rest.as_bytes())
+}
+
+/// The cell without its minus sign, if it has one.
+pub(super) fn unsigned(cell: &[u8]) -> &[u8] {
+    without_minus(cell).unwrap_or(cell)
+}
+
+fn is_currency_or_blank(character: char) -> bool {
+    matches!(character, '$' | '€' | '£' | '¥' | ' ' | '\u{a0}')
 }
 
 /// Whether a cell has no number.
@@ -103,12 +148,12 @@ fn ambiguous(field: impl Display, cell: &[u8]) -> Rejection {
 
 /// Moves the decimal point to the left. Zeros at the end are dropped, because they are not the publisher's.
 fn shifted(number: Decimal, shift: u8) -> Option<Decimal> {
-    let (mut mantissa, mut scale) = (number.mantissa(), number.scale() + shift);
+    let (mut mantissa, mut scale) = (number.signed_mantissa(), number.scale() + shift);
     while scale > 0 && mantissa % 10 == 0 {
         mantissa /= 10;
         scale -= 1;
     }
-    Decimal::from_parts(mantissa, scale)
+    Decimal::from_signed_parts(mantissa, scale)
 }
 
 /// A number with commas.
@@ -150,8 +195,7 @@ fn bare(cell: &[u8]) -> Option<SmallVec<[u8; 64]>> {
     if cell.iter().all(|byte| byte.is_ascii_digit() || matches!(byte, b',' | b'.')) {
         return None;
     }
-    let text =
-        std::str::from_utf8(cell).ok()?.trim_matches(|c: char| matches!(c, '$' | '€' | '£' | '¥' | ' ' | '\u{a0}'));
+    let text = std::str::from_utf8(cell).ok()?.trim_matches(is_currency_or_blank);
     let mut groups = text.split([' ', '\u{a0}', '\u{202f}', '\u{2009}', '\'', '’']);
     let mut bare = SmallVec::from_slice(groups.next()?.as_bytes());
     for group in groups {
@@ -215,6 +259,7 @@ fn joined(whole: &[u8], fraction: Option<&[u8]>) -> Separated {
 
 /// Whether a cell looks like a number in any notation.
 pub(super) fn is_number(cell: &[u8]) -> bool {
+    let cell = unsigned(cell);
     Decimal::parse(cell).is_ok()
         || is_digits(cell)
         || parse_whole(cell).is_some()
@@ -223,7 +268,7 @@ pub(super) fn is_number(cell: &[u8]) -> bool {
 
 /// Whether a cell such as `1,234` can have a decimal comma or a thousands separator.
 pub(super) fn is_ambiguous(cell: &[u8]) -> bool {
-    matches!(separated(cell, Decimals::Point), Separated::Ambiguous)
+    matches!(separated(unsigned(cell), Decimals::Point), Separated::Ambiguous)
 }
 
 /// Whether a cell is a number with a decimal comma, or with points between its thousands.
@@ -234,6 +279,7 @@ pub(super) fn shows_decimal_comma(cell: &[u8]) -> bool {
 
 /// Whether a cell can only have a decimal comma, or only a decimal point. `None` if it has neither, or could have both.
 pub(super) fn decimals_of(cell: &[u8]) -> Option<Decimals> {
+    let cell = unsigned(cell);
     let bare = bare(cell);
     let cell = bare.as_deref().unwrap_or(cell);
     let last = cell.iter().rposition(|byte| matches!(byte, b',' | b'.'))?;
@@ -254,7 +300,7 @@ mod tests {
     use super::*;
 
     fn parse(decimals: Decimals, shift: u8, cell: &str) -> String {
-        match (Notation { decimals, shift }).parse(Field::Bid, cell.as_bytes()) {
+        match (Notation { decimals, shift, range: PriceRange::Positive }).parse(Field::Bid, cell.as_bytes()) {
             Ok(number) => number.map_or("none".to_owned(), |number| number.to_string()),
             Err(rejection) => rejection.to_string(),
         }

@@ -3,7 +3,7 @@
 use smol_str::SmolStr;
 
 use super::{Columns, RowTime, Table, TableError, TableRecord, columns::Column, row_ids::RowIds, warnings::Doubt};
-use crate::{Rejection, named::FieldNames};
+use crate::{Rejection, named::FieldNames, signed::SignedSymbols};
 
 const DAY_NS: i64 = 86_400_000_000_000;
 
@@ -60,6 +60,7 @@ impl TableReader {
         {
             table.columns[sole.at] = Column::SoleInstrument;
         }
+        table.symbol = options.symbol.clone().or_else(|| file.symbol.clone());
         Ok(Self { day: options.file.day, ..table.into() })
     }
 
@@ -87,6 +88,11 @@ impl TableReader {
         self.table.doubts.add_if(step_back > step_max, Doubt::PassedMidnight);
         let local = RowTime::Local(day.saturating_mul(DAY_NS).saturating_add(time));
         self.table.in_named_zone(self.table.calendar.in_zone(local))
+    }
+
+    /// Reads every price with its sign. The caller must [apply](crate::QuoteFields::admit) the range of its symbol.
+    pub fn read_all_signs(&mut self) {
+        self.table.read_signs(&SignedSymbols::all());
     }
 
     /// Says that the rows are those of one request among many.

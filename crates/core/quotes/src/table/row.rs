@@ -156,8 +156,8 @@ impl TableRow {
 
     /// The numbers as version 0.2.0 accepts them. It refuses a price of zero, and a size without its price.
     fn released_numbers(&self) -> [Option<Decimal>; Field::ALL.len()] {
-        let is_price = |number: Option<Decimal>| number.is_some_and(|number| !number.is_zero());
-        let prices = [Field::Bid, Field::Ask, Field::Last];
+        let is_price = |number: Option<Decimal>| number.is_some_and(Decimal::is_price);
+        let prices = Field::PRICES;
         if !prices.iter().any(|&field| is_price(self.number(field))) {
             return self.numbers;
         }

@@ -40,7 +40,7 @@ impl RowIds {
         let file = self.file.or(row.time.map(|_| HASH_START))?;
         let time = hash(file, &row.time.map_or(0, |time| time.nanoseconds()).to_le_bytes());
         let numbers = [Field::Last, Field::LastSize].into_iter().filter_map(|field| row.number(field));
-        let values = numbers.fold(time, |state, number| hash(state, &number.mantissa().to_le_bytes()));
+        let values = numbers.fold(time, |state, number| hash(state, &number.signed_mantissa().to_le_bytes()));
         Some(format_smolstr!("{values:08x}-{}", self.rows))
     }
 }

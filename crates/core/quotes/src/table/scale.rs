@@ -23,6 +23,10 @@ impl FixedPoint {
     /// # Errors
     /// If the prices are large, and only a few of them have a fraction.
     pub(super) fn shift_of(self, prices: &[Decimal]) -> Result<u8, TableError> {
+        // Zero fits any unit, and so does the -1 of a missing price.
+        let minus_one = Decimal::from_signed_parts(-1, 0);
+        let prices: Vec<_> = prices.iter().filter(|price| !price.is_zero() && Some(**price) != minus_one).collect();
+
         let scale = 10_u128.pow(self.shift.into());
         let lowest = prices.iter().map(|price| price.times(1)).min().unwrap_or_default();
         let highest = prices.iter().map(|price| price.times(1)).max().unwrap_or_default();

@@ -52,6 +52,7 @@ impl Kind {
             return Self::Empty;
         }
         if numbers::is_number(cell) {
+            let cell = numbers::unsigned(cell);
             // Nanoseconds have too many digits for a decimal.
             let whole = numbers::value(cell).map(|value| value.times(1)).or_else(|| parse_whole(cell).map(u128::from));
             return match whole {

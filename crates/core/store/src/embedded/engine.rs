@@ -321,6 +321,21 @@ impl Engine {
         Ok(())
     }
 
+    /// Names the newest format, whatever the layout is.
+    pub(super) fn raise_format(&mut self) -> Result<(), redb::Error> {
+        if self.folded_versions.oldest_reader >= WRITTEN.oldest_reader {
+            return Ok(());
+        }
+
+        self.fold()?;
+        let mut transaction = self.database.begin_write()?;
+        transaction.set_quick_repair(true);
+        CURRENT.write(&transaction, &WRITTEN)?;
+        transaction.commit()?;
+        self.folded_versions = WRITTEN;
+        Ok(())
+    }
+
     /// Moves all entries to the table of another layout, in one transaction.
     pub(super) fn convert(&mut self, layout: Layout) -> Result<(), redb::Error> {
         self.fold()?;

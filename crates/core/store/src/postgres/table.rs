@@ -13,6 +13,10 @@ use crate::{Entry, StoreError, StoreStamp, damage::CheckedRow, format::FormatVer
 pub(super) const WRITTEN: FormatVersions =
     FormatVersions { format: 1, oldest_reader: 1, oldest_version: Cow::Borrowed("0.3.0") };
 
+/// The format of a table with zero or negative prices, and the newest one that this program reads.
+pub(super) const SIGNED: FormatVersions =
+    FormatVersions { format: 2, oldest_reader: 2, oldest_version: Cow::Borrowed("0.7.0") };
+
 /// The advisory lock under which a table is created: "tickwire" in ASCII.
 const CREATION_LOCK: i64 = i64::from_be_bytes(*b"tickwire");
 
@@ -59,7 +63,7 @@ impl Queries {
             return Err(StoreError::Config(format!("the table name `{table}` is not allowed: {expected}")));
         }
         let table = format!("\"{}\"", table.replace('.', "\".\""));
-        let FormatVersions { format, oldest_reader, oldest_version } = WRITTEN;
+        let name_format = name_format(&table, &WRITTEN);
         let add_checksums = checksum::add_column(&table);
         // Rows are often rewritten. With free space in its page, a new version of a row needs no new entry in the index.
         let create = format!(
@@ -67,7 +71,7 @@ impl Queries {
                 PERFORM pg_advisory_xact_lock({CREATION_LOCK});
                 IF to_regclass('{table}') IS NULL THEN
                     CREATE TABLE {table} (key bytea PRIMARY KEY, stamp bytea NOT NULL, value bytea NOT NULL) WITH (fillfactor = 70);
-                    COMMENT ON TABLE {table} IS 'Tickwire state, format={format} oldest_reader={oldest_reader} oldest_version={oldest_version}';
+                    {name_format};
                     {add_checksums};
                 END IF;
             END $$"
@@ -96,6 +100,15 @@ impl Queries {
         );
         Ok(Self { find, create, page, page_back, read, commit, unchecked_commit, status, table })
     }
+}
+
+/// The statement that writes the versions. It needs the owner of the table.
+pub(super) fn name_format(
+    table: &str,
+    FormatVersions { format, oldest_reader, oldest_version }: &FormatVersions,
+) -> String {
+    let versions = format!("format={format} oldest_reader={oldest_reader} oldest_version={oldest_version}");
+    format!("COMMENT ON TABLE {table} IS 'Tickwire state, {versions}'")
 }
 
 fn page_query(table: &str, order: &str) -> String {

@@ -13,6 +13,12 @@ if is_new then
 end
 return {is_new and 1 or 0, redis.call('HMGET', KEYS[1], 'format', 'oldest_reader', 'oldest_version')}";
 
+/// Stores the versions of a format, unless the store needs that reader already.
+pub(super) const RAISE: &str = "
+if (tonumber(redis.call('HMGET', KEYS[1], 'oldest_reader')[1]) or 0) < tonumber(ARGV[2]) then
+    redis.call('HSET', KEYS[1], 'format', ARGV[1], 'oldest_reader', ARGV[2], 'oldest_version', ARGV[3])
+end";
+
 /// Finds damage. `stored` is a stamp with its value. `add_row` appends a key, that string, and the state of the row.
 macro_rules! verification {
     () => {

@@ -25,8 +25,9 @@ use crate::{
 /// The format that this program writes. Raise it with every change of the keys or of their contents.
 const WRITTEN: FormatVersions = FormatVersions { format: 1, oldest_reader: 1, oldest_version: Cow::Borrowed("0.3.0") };
 
-/// The format with checksums. It shuts out releases up to 0.6.0, so only an operator switches a store to it.
-const KNOWN_FORMAT: u32 = 2;
+/// The format with checksums. It shuts out releases up to 0.6.0, so only an operator or a signed price switches a store
+/// to it.
+const NEWEST: FormatVersions = FormatVersions { format: 2, oldest_reader: 2, oldest_version: Cow::Borrowed("0.7.0") };
 
 /// The driver does not say whether the server has closed a connection. So a connection that was idle for this long is checked before it is used.
 const IDLE_MAX: Duration = Duration::from_secs(1);
@@ -100,7 +101,7 @@ impl Server {
             address = next;
         }
         let mut session = opened.map_err(|error| explain(&self.place_of(&address), &error))?;
-        session.versions.check(&FormatVersions { format: KNOWN_FORMAT, ..WRITTEN }, &self.place)?;
+        session.versions.check(&NEWEST, &self.place)?;
         let members = cluster::members(&mut session.connection, &address).await;
         *self.members.lock() = members;
         Ok(session)
@@ -158,6 +159,17 @@ impl Server {
             result => result,
         };
         result.map_err(|error| explain(&self.place, &error))
+    }
+
+    /// Shuts out the releases that cannot read zero and negative prices.
+    pub(super) async fn raise_format(&self, session: &mut Session) -> Result<(), StoreError> {
+        let mut command = redis::cmd("EVAL");
+        command.arg(scripts::RAISE).arg(1).arg(&self.format_key).arg(NEWEST.format).arg(NEWEST.oldest_reader);
+        self.query::<()>(session, command.arg(&*NEWEST.oldest_version)).await?;
+        if session.versions.oldest_reader < NEWEST.oldest_reader {
+            session.versions = NEWEST;
+        }
+        Ok(())
     }
 
     /// Runs a command that saving does not need. `None` if the server does not know it, or does not allow it.

@@ -9,7 +9,7 @@ use std::{
 
 use bytes::{Buf as _, BufMut as _};
 
-use super::{Block, FORMAT, LogError, files::unless_missing};
+use super::{Block, LogError, SIGNED_FORMAT, files::unless_missing};
 
 const SEGMENT_MAGIC: &[u8] = b"TWTICKS\n";
 const FRAME_MAGIC: &[u8] = b"TWBK";
@@ -19,9 +19,6 @@ const FRAME_HEADER_BYTES: usize = 36;
 
 /// The place of the first frame in a segment.
 pub(super) const FIRST_OFFSET: u64 = SEGMENT_HEADER_BYTES as u64;
-
-/// The oldest format whose readers understand the segments of this version.
-const OLDEST_READER: u16 = 1;
 
 /// The search for a frame after damage reads this much at a time.
 const SEARCH_BYTES: usize = 64 << 10;
@@ -83,11 +80,12 @@ pub(super) fn read_at<'a>(
     Ok(&buffer[..filled])
 }
 
-pub(super) fn write_segment_header(out: &mut Vec<u8>, id: u64) {
+pub(super) fn write_segment_header(out: &mut Vec<u8>, id: u64, format: u16) {
     let start = out.len();
     out.put_slice(SEGMENT_MAGIC);
-    out.put_u16_le(FORMAT);
-    out.put_u16_le(OLDEST_READER);
+    out.put_u16_le(format);
+    // The oldest format whose readers understand the segment.
+    out.put_u16_le(format);
     out.put_u64_le(id);
     seal(out, start, 0);
 }
@@ -173,7 +171,7 @@ impl SegmentFile {
         if let Some(mut fields) = header.get(..SEGMENT_HEADER_BYTES).and_then(|it| unseal(it, SEGMENT_MAGIC, 0)) {
             let _written_format = fields.get_u16_le();
             let needed = fields.get_u16_le();
-            if needed > FORMAT {
+            if needed > SIGNED_FORMAT {
                 return Err(LogError::NewerFormat { path: path.to_owned(), needed });
             }
             id = Some(fields.get_u64_le());

@@ -186,12 +186,12 @@ fn later_format_is_read_only_if_it_allows_this_reader() {
     let segment = segment_path(folder.path(), 0);
     let whole = fs::read(&segment).unwrap();
     let rewrite = |oldest_reader: u8| {
-        let mut bytes = [&whole[..8], &[2, 0, oldest_reader, 0], &whole[12..20]].concat();
+        let mut bytes = [&whole[..8], &[3, 0, oldest_reader, 0], &whole[12..20]].concat();
         seal(&mut bytes, 0, 0);
         fs::write(&segment, [&bytes, &whole[24..]].concat()).unwrap();
     };
     rewrite(1);
     assert_eq!(content(folder.path(), 0), [(0..10, None)]);
-    rewrite(2);
-    assert!(matches!(SegmentWriter::open(folder.path(), PLENTY), Err(LogError::NewerFormat { needed: 2, .. })));
+    rewrite(3);
+    assert!(matches!(SegmentWriter::open(folder.path(), PLENTY), Err(LogError::NewerFormat { needed: 3, .. })));
 }

@@ -62,6 +62,8 @@ pub struct SegmentWriter {
     /// It also holds the lock of the folder.
     head_file: LockedFile,
     first_at_open: u64,
+    /// The format of new segments.
+    format: u16,
     segment: Option<OpenSegment>,
 }
 
@@ -72,6 +74,7 @@ struct OpenSegment {
     /// The synced size.
     bytes: u64,
     created: SystemTime,
+    format: u16,
     /// Whether a failed write may have left bytes after the synced ones.
     is_torn: bool,
 }
@@ -109,6 +112,7 @@ impl SegmentWriter {
             head,
             head_file,
             first_at_open,
+            format: super::FORMAT,
             segment: None,
         };
         writer.save_head();
@@ -118,6 +122,12 @@ impl SegmentWriter {
     /// Begins a new segment after this size, if the retention does not ask for smaller ones.
     pub fn limit_segments(&mut self, bytes: u64) {
         self.segment_bytes_max = self.segment_bytes_max.min(bytes);
+    }
+
+    /// Puts further blocks into segments that releases up to 0.6.0 refuse, because they cannot read signed prices.
+    #[doc(hidden)]
+    pub fn require_signs(&mut self) {
+        self.format = super::SIGNED_FORMAT;
     }
 
     /// The random number that tells this log from others.
@@ -149,6 +159,11 @@ impl SegmentWriter {
     /// # Errors
     /// If the disk is full or fails. The log is unchanged then, and the call can be repeated.
     pub fn append(&mut self, blocks: &[Block], now: SystemTime) -> Result<u64, LogError> {
+        if let Some(older) = self.segment.as_mut().filter(|segment| segment.format < self.format) {
+            // This cuts off what a failed write has left.
+            older.append(&[]).map_err(LogError::at(&segment_path(&self.folder, older.start)))?;
+            self.segment = None;
+        }
         self.close_segment_if_due(now);
         let start = self.segment.as_ref().map_or(self.head.end, |segment| segment.start);
         self.write(blocks, start, now).map_err(|cause| LogError::at(&segment_path(&self.folder, start))(cause))
@@ -168,11 +183,11 @@ impl SegmentWriter {
     fn write(&mut self, blocks: &[Block], start: u64, now: SystemTime) -> io::Result<u64> {
         let segment = match &mut self.segment {
             Some(segment) => segment,
-            closed => closed.insert(OpenSegment::create(&self.folder, start, now)?),
+            closed => closed.insert(OpenSegment::create(&self.folder, start, self.format, now)?),
         };
         let mut bytes = Vec::new();
         if segment.bytes == 0 {
-            write_segment_header(&mut bytes, self.head.id);
+            write_segment_header(&mut bytes, self.head.id, segment.format);
         }
         let mut head = self.head;
         for block in blocks {
@@ -264,10 +279,10 @@ impl SegmentWriter {
 
 impl OpenSegment {
     /// A file with this name can be left from a crash. It has no record, because `start` is the end of the log.
-    fn create(folder: &Path, start: u64, now: SystemTime) -> io::Result<Self> {
+    fn create(folder: &Path, start: u64, format: u16, now: SystemTime) -> io::Result<Self> {
         let file = open_to_write(&segment_path(folder, start))?;
         File::open(folder)?.sync_all()?;
-        Ok(Self { file, start, bytes: 0, created: now, is_torn: true })
+        Ok(Self { file, start, bytes: 0, created: now, format, is_torn: true })
     }
 
     /// After a failed sync, the kernel may have forgotten the bytes. So each attempt writes all of them again.

@@ -5,7 +5,7 @@
 
 use serde::Deserialize;
 use tickwire_pubsub::{Role, Stamp};
-use tickwire_quotes::{LastTrade, Sides, Source};
+use tickwire_quotes::{Decimal, LastTrade, Sides, Source};
 
 use super::{ChangeCause, InputChange};
 
@@ -59,7 +59,7 @@ impl Fields<'_> {
     fn ticker(&self) -> Ticker {
         let [bid, ask, bid_size, ask_size, price, size] =
             [self.bid, self.ask, self.bid_size, self.ask_size, self.last, self.last_size]
-                .map(|text| text?.parse().ok());
+                .map(|text| Decimal::parse_signed(text?.as_bytes()).ok());
         Ticker {
             sides: Sides { bid, ask, bid_size, ask_size },
             last: (price.map(|price| LastTrade { price, size }), self.last_ts),

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use tickwire_quotes::{Decimal, LastTrade, Quote, QuoteFields, Sides, Symbol};
+use tickwire_quotes::{LastTrade, Quote, QuoteFields, Sides, Symbol, unstable::FieldNames};
 
 use super::{ChangeCause, InputChange, InputValue, value::Provenance};
 use crate::{Answer, Call, answer::decode_quote};
@@ -40,6 +40,8 @@ pub(super) struct StepId {
 
 #[derive(Debug)]
 pub(super) struct Formula {
+    /// How its answers are read.
+    names: FieldNames,
     inputs: Vec<Arc<InputValue>>,
     value: InputValue,
     /// Whether the value belongs to the present inputs. If not, other formulas must not use it.
@@ -63,8 +65,9 @@ struct PlannedStep {
 }
 
 impl Formula {
-    pub(super) fn new(symbol: &Symbol, from: &[Symbol]) -> Self {
+    pub(super) fn new(symbol: &Symbol, from: &[Symbol], names: &FieldNames) -> Self {
         Self {
+            names: names.clone(),
             inputs: from.iter().cloned().map(InputValue::new).map(Arc::new).collect(),
             value: InputValue::new(symbol.clone()),
             is_valid: false,
@@ -162,7 +165,7 @@ impl Formula {
     }
 
     fn set_value(&mut self, json: &[u8], inputs: Provenance) -> Option<()> {
-        let quote = inherit(&decode_quote(json).ok()?, inputs)?;
+        let quote = inherit(&decode_quote(json, &self.names).ok()?, inputs)?;
         self.value.apply(&InputChange {
             sides: quote.sides().copied(),
             last: quote.last().copied().map(Some),
@@ -196,18 +199,6 @@ fn inherit(quote: &Quote, inputs: Provenance) -> Option<Quote> {
 }
 
 fn quote_of(symbol: &Symbol, sides: Option<Sides>, last: Option<LastTrade>, origin: Provenance) -> Option<Quote> {
-    let Sides { bid, ask, bid_size, ask_size } = sides.unwrap_or_default();
-    let fields = QuoteFields {
-        // A price of zero empties a side.
-        bid: bid.or(sides.map(|_| Decimal::ZERO)),
-        ask,
-        bid_size,
-        ask_size,
-        last: last.map(|last| last.price),
-        last_size: last.and_then(|last| last.size),
-        ts: origin.ts,
-        source: origin.source,
-        ..QuoteFields::new(symbol.clone())
-    };
-    Quote::new(fields).ok()
+    let values = QuoteFields::of_values(symbol.clone(), sides, last);
+    Quote::new(QuoteFields { ts: origin.ts, source: origin.source, ..values }).ok()
 }

@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use hashbrown::HashMap;
-use tickwire_quotes::Symbol;
+use tickwire_quotes::{Symbol, unstable::FieldNames};
 
 use super::{
     ChangeCause, ComputedQuote, FormulaCalls, GroupId, InputChange, InputValue,
@@ -40,7 +40,7 @@ pub(super) struct Group {
 }
 
 impl Group {
-    pub(super) fn new(chain: Chain, value_of: impl Fn(&Symbol) -> InputValue) -> Self {
+    pub(super) fn new(chain: Chain, value_of: impl Fn(&Symbol) -> InputValue, names: &FieldNames) -> Self {
         let mut users: HashMap<_, _> = chain.iter().map(|(symbol, _)| (symbol.clone(), Vec::new())).collect();
         let mut inputs = Vec::new();
         for (formula, (_, from)) in chain.iter().enumerate() {
@@ -53,7 +53,7 @@ impl Group {
         }
         let arguments: usize = users.values().map(Vec::len).sum();
         Self {
-            formulas: chain.iter().map(|(symbol, from)| Formula::new(symbol, from)).collect(),
+            formulas: chain.iter().map(|(symbol, from)| Formula::new(symbol, from, names)).collect(),
             chain,
             timeline: Timeline::new(inputs.len()),
             inputs,

@@ -18,7 +18,10 @@ use std::{
 };
 
 use hashbrown::HashMap;
-use tickwire_quotes::Symbol;
+use tickwire_quotes::{
+    Symbol,
+    unstable::{FieldNames, SignedSymbols},
+};
 
 pub(crate) use self::value::InputValue;
 pub use self::{
@@ -73,6 +76,8 @@ pub struct FormulaCalls {
 #[derive(Debug)]
 pub struct Computation {
     limits: ComputationLimits,
+    /// How the answers of formulas are read.
+    names: FieldNames,
     inputs: BTreeMap<Symbol, Input>,
     groups: BTreeMap<GroupId, ScheduledGroup>,
     /// Wanted symbols that depend on a cycle.
@@ -110,8 +115,16 @@ impl Computation {
     /// A computation without formulas.
     #[must_use]
     pub fn new(limits: ComputationLimits) -> Self {
+        Self::with_signed(limits, SignedSymbols::default())
+    }
+
+    /// The same if these symbols can have zero and negative prices.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_signed(limits: ComputationLimits, signed: SignedSymbols) -> Self {
         Self {
             limits,
+            names: FieldNames::default().with_signed(signed),
             inputs: BTreeMap::new(),
             groups: BTreeMap::new(),
             cyclic: Vec::new(),
@@ -139,7 +152,7 @@ impl Computation {
         for chain in new_chains {
             let before = chain.iter().filter_map(|(symbol, _)| predecessors.get(symbol)).flatten().copied().collect();
             let value_of = |symbol: &Symbol| self.newest(symbol);
-            self.add_group(Group::new(chain, value_of), &before);
+            self.add_group(Group::new(chain, value_of, &self.names), &before);
         }
         self.find_users();
         Vec::from_iter(self.groups.keys().copied()).into_iter().for_each(|id| self.schedule(id));

@@ -190,7 +190,7 @@ fn write_values<T: DataType>(
 pub(super) fn nearest_double(number: Decimal) -> f64 {
     if number.mantissa() < 1 << f64::MANTISSA_DIGITS {
         // Both numbers are exact, so only the division rounds.
-        return number.mantissa() as f64 / 10_u64.pow(number.scale().into()) as f64;
+        return number.signed_mantissa() as f64 / 10_u64.pow(number.scale().into()) as f64;
     }
     number.to_string().parse().expect("a decimal is a valid floating-point number")
 }

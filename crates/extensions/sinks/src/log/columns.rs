@@ -71,7 +71,7 @@ impl Prediction {
     /// The digits of the base with another number of places. They are less than 10^36.
     fn base_at(self, scale: u8) -> i128 {
         let Some(base) = self.base else { return 0 };
-        let mantissa = base.mantissa().cast_signed();
+        let mantissa = base.signed_mantissa();
         match scale.checked_sub(base.scale()) {
             Some(0) => mantissa,
             Some(more) => mantissa * 10_i128.pow(more.into()),
@@ -106,9 +106,7 @@ impl ColumnsWriter {
     pub(super) fn number(&mut self, number: Number, prediction: Prediction, value: Option<Decimal>) {
         let tag = match (value, prediction.previous) {
             (None, _) => TAG_ABSENT,
-            (Some(value), Some(previous))
-                if value.scale() == previous.scale() && value.mantissa() == previous.mantissa() =>
-            {
+            (Some(value), Some(previous)) if value.scale() == previous.scale() && value.split() == previous.split() => {
                 TAG_UNCHANGED
             }
             (Some(value), _) => self.difference(number, prediction, value),
@@ -118,7 +116,7 @@ impl ColumnsWriter {
 
     fn difference(&mut self, number: Number, prediction: Prediction, value: Decimal) -> u8 {
         let mut tag = TAG_DIFFERENCE;
-        let mut difference = value.mantissa().cast_signed() - prediction.base_at(value.scale());
+        let mut difference = value.signed_mantissa() - prediction.base_at(value.scale());
         // A division of 128 bits is slow, and such differences are rare.
         if let Ok(mut short) = i64::try_from(difference) {
             while short != 0 && short % 10 == 0 {
@@ -192,7 +190,7 @@ impl<'a> ColumnsReader<'a> {
         let unit = 10_i64.checked_pow((tag & !TAG_NEW_SCALE).checked_sub(TAG_DIFFERENCE)?.into())?;
         let difference = unzigzag(read_varint(&mut self.0[number.digits()])?).checked_mul(unit.into())?;
         let mantissa = prediction.base_at(scale).checked_add(difference)?;
-        Decimal::from_parts(mantissa.try_into().ok()?, scale).map(Some)
+        Decimal::from_signed_parts(mantissa, scale).map(Some)
     }
 }
 

@@ -120,6 +120,10 @@ impl Writer {
 
     /// Writes or drops ticks. Returns `false` if the log was closed while it waited for the disk.
     fn write(&mut self, ticks: &[Tick], auctions: &[(usize, Auction)]) -> bool {
+        if ticks.iter().any(Tick::has_sign) {
+            self.segments.require_signs();
+        }
+
         let encode = |(block, ticks)| {
             let in_block = auctions.iter().filter(|(index, _)| index / TICKS_MAX == block);
             self.encoder.encode_with_auctions(ticks, in_block.map(|&(index, auction)| (index % TICKS_MAX, auction)))

@@ -181,7 +181,9 @@ impl Row for BarRow<'_> {
         writer.flag(Column("gap", 11), bar.gap);
         if let Some(totals) = totals {
             writer.amount(Column("volume", 12), totals.volume);
-            writer.amount(Column("turnover", 13), totals.turnover);
+            if let Some(turnover) = totals.known_turnover() {
+                writer.amount(Column("turnover", 13), turnover);
+            }
             writer.integer(Column("trades", 14), totals.trades);
         }
         writer.time(Column("as_of_us", 15), self.as_of_us);

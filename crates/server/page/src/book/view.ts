@@ -74,7 +74,7 @@ export function describeSpread({ bids: [bid], asks: [ask], crossed }: View, scal
 /** The steps that can group prices of this size and scale: 1, 2 or 5 times a power of ten, above the last digit. */
 export function stepsFor(price: string, scale: number): string[] {
   const steps: string[] = [];
-  const largest = Math.max(Number(price) * STEP_SHARE_MAX, Number(`10e-${scale}`));
+  const largest = Math.max(Math.abs(Number(price)) * STEP_SHARE_MAX, Number(`10e-${scale}`));
   for (let power = -scale; power < price.length; power += 1) {
     for (const digit of "125") steps.push(power < 0 ? `0.${digit.padStart(-power, "0")}` : digit.padEnd(power + 1, "0"));
   }

@@ -1,6 +1,6 @@
 /** Describes a bar in text, for the line above the chart and for screen readers. */
 
-import { formatPercent, formatPrice, formatVolume } from "../format";
+import { formatPercent, formatPrice, formatVolume, percentChange, withSign } from "../format";
 import { UTC, type Zone } from "../zone";
 import type { Bar, Interval } from "./bars";
 
@@ -22,9 +22,10 @@ export interface Legend {
 export function describeBar(bar: Bar, interval: Interval, places: number, vwap: number | null = null, zone = UTC): Legend {
   const { open, high, low, close, count, gap, traded } = bar;
   const names = { Open: open, High: high, Low: low, Close: close };
-  const change = open === 0 ? "" : formatPercent((close / open - 1) * 100);
-  // A table of bars seldom has the number of trades.
-  const counted = Number.isNaN(traded?.turnover) ? "imported" : `${count} ${traded === undefined ? "quote" : "trade"}${count === 1 ? "" : "s"}`;
+  const percent = percentChange(open, close);
+  const change = percent === undefined ? withSign(formatPrice(close - open, places)) : formatPercent(percent);
+  // A table of bars seldom has the number of trades. Live bars lack their turnover only at or below zero.
+  const counted = Number.isNaN(traded?.turnover) && low > 0 ? "imported" : `${count} ${traded === undefined ? "quote" : "trade"}${count === 1 ? "" : "s"}`;
   return {
     time: formatTime(bar.time, interval, zone),
     prices: Object.entries(names).map(([name, price]) => [name, formatPrice(price, places)] as const),

@@ -5,7 +5,7 @@ use std::{path::PathBuf, time::Duration};
 use tickwire_channels::WorkersConfig;
 use tickwire_market::{
     AttractionConfig, MarketConfig, OutOfOrder, Symbol, Symbols, TradesConfig,
-    unstable::{FieldNames, InstrumentColumns, InstrumentsFile},
+    unstable::{FieldNames, InstrumentColumns, InstrumentsFile, SignedSymbols},
 };
 
 use super::{
@@ -72,7 +72,13 @@ pub(super) fn field_names(s: &Section<'_>) -> FieldNames {
     const KEY: &str = "fields";
     let declared: Vec<String> = s.value(KEY, Vec::new());
     let names = FieldNames::new(&declared, s.value("exchange_day", false));
-    names.map_err(|message| s.problem(KEY, message)).unwrap_or_default()
+    names.map_err(|message| s.problem(KEY, message)).unwrap_or_default().with_signed(signed(s))
+}
+
+fn signed(s: &Section<'_>) -> SignedSymbols {
+    const KEY: &str = "signed";
+    let patterns: Vec<String> = s.value(KEY, Vec::new());
+    SignedSymbols::new(&patterns).map_err(|message| s.problem(KEY, message)).unwrap_or_default()
 }
 
 pub(super) fn attract_max(s: &Section<'_>) -> usize {

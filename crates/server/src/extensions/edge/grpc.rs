@@ -4,7 +4,10 @@ use std::sync::Arc;
 
 use axum::Router;
 use futures_util::StreamExt as _;
-use tickwire_edge::{CorePacket, Parts, SitePacket, unstable::SiteNotice};
+use tickwire_edge::{
+    CorePacket, FromSite, Parts, SitePacket,
+    unstable::{SiteNotice, is_hello_without_signs},
+};
 use tickwire_proto::mesh::v1::EDGE_SERVICE_NAME;
 use tonic::{Code, Request};
 
@@ -29,6 +32,9 @@ async fn uplink(
     let mut parts = Parts::default();
     let incoming = request.into_inner().map(move |packet| match packet {
         Ok(Ok(packet)) if let Some(notice) = SiteNotice::of(&packet) => Ok(Arrival::Notice(notice)),
+        Ok(Ok(packet)) if is_hello_without_signs(&packet) => {
+            Ok(FromSite::from_packet(packet).map_or(Arrival::Part, Arrival::OlderHello))
+        }
         Ok(packet) => (packet.ok().and_then(|packet| parts.read_of_site(packet).ok()))
             .map(|message| message.map_or(Arrival::Part, Arrival::Message))
             .ok_or(LinkEnd::Malformed("a message cannot be decoded, or its parts have more than 4 MiB")),
@@ -44,6 +50,7 @@ fn error(end: LinkEnd) -> GrpcError {
     let code = match end {
         LinkEnd::Denied(_) => Code::Unauthenticated,
         LinkEnd::NoSite | LinkEnd::NotAtEdge => Code::PermissionDenied,
+        LinkEnd::TooOld => Code::FailedPrecondition,
         LinkEnd::Malformed(_) => Code::InvalidArgument,
         LinkEnd::Limit(_) => Code::ResourceExhausted,
         LinkEnd::Draining | LinkEnd::Unavailable(_) | LinkEnd::Closed => Code::Unavailable,

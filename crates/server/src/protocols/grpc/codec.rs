@@ -8,7 +8,10 @@ use prost::{
     Message,
     encoding::{DecodeContext, WireType, decode_key, skip_field},
 };
-use tickwire_market::{Batch, decode::decode_publish};
+use tickwire_market::{
+    Batch,
+    unstable::{SignedSymbols, decode_signed_publish},
+};
 use tickwire_proto::{
     unstable::v1::{GetQuoteRequest, SubscribeRequest, WatchRequest},
     v1 as pb,
@@ -28,16 +31,29 @@ use crate::{reading::ReadError, topics::watchlist::WatchlistError};
 /// earlier messages.
 pub(crate) type Decoded<D> = Result<D, GrpcError>;
 
+/// What decoding needs to know about the node.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct ReadRules {
+    /// The most repeated parts of a message.
+    pub(crate) limit: usize,
+    pub(crate) signed: SignedSymbols,
+}
+
+impl From<usize> for ReadRules {
+    fn from(limit: usize) -> Self {
+        Self { limit, ..Self::default() }
+    }
+}
+
 /// A message from a client.
 pub(crate) trait Read: Send + Sized + 'static {
-    /// Decodes a message with at most `limit` repeated parts.
-    fn read(message: &[u8], limit: usize) -> Decoded<Self>;
+    fn read(message: &[u8], rules: &ReadRules) -> Decoded<Self>;
 }
 
 /// A `PublishRequest`, which is decoded directly to quotes.
 impl Read for Batch {
-    fn read(message: &[u8], limit: usize) -> Decoded<Self> {
-        Ok(decode_publish(message, limit)?)
+    fn read(message: &[u8], rules: &ReadRules) -> Decoded<Self> {
+        Ok(decode_signed_publish(message, rules.limit, &rules.signed)?)
     }
 }
 
@@ -48,23 +64,23 @@ pub(super) struct SizedBatch {
 }
 
 impl Read for SizedBatch {
-    fn read(message: &[u8], limit: usize) -> Decoded<Self> {
-        Ok(Self { batch: Batch::read(message, limit)?, bytes: message.len() as u64 })
+    fn read(message: &[u8], rules: &ReadRules) -> Decoded<Self> {
+        Ok(Self { batch: Batch::read(message, rules)?, bytes: message.len() as u64 })
     }
 }
 
 impl Read for SubscribeRequest {
-    fn read(message: &[u8], limit: usize) -> Decoded<Self> {
-        if has_more_strings(message, limit)? {
-            return Err(ReadError::TooMany { seen: limit }.into());
+    fn read(message: &[u8], rules: &ReadRules) -> Decoded<Self> {
+        if has_more_strings(message, rules.limit)? {
+            return Err(ReadError::TooMany { seen: rules.limit }.into());
         }
         Self::decode(message).map_err(|error| malformed(&error))
     }
 }
 
 impl Read for WatchRequest {
-    fn read(message: &[u8], limit: usize) -> Decoded<Self> {
-        if has_more_strings(message, limit)? {
+    fn read(message: &[u8], rules: &ReadRules) -> Decoded<Self> {
+        if has_more_strings(message, rules.limit)? {
             return Err(WatchlistError::ListFull.into());
         }
         Self::decode(message).map_err(|error| malformed(&error))
@@ -75,7 +91,7 @@ impl Read for WatchRequest {
 macro_rules! read_single {
     ($($message:ty),*) => {$(
         impl Read for $message {
-            fn read(message: &[u8], _limit: usize) -> Decoded<Self> {
+            fn read(message: &[u8], _: &ReadRules) -> Decoded<Self> {
                 Self::decode(message).map_err(|error| malformed(&error))
             }
         }
@@ -90,14 +106,13 @@ read_single!(tickwire_proto::mesh::v1::FromSite);
 /// Encodes `E` and decodes `D`.
 #[derive(Debug)]
 pub(crate) struct Codec<E, D> {
-    limit: usize,
+    rules: ReadRules,
     messages: PhantomData<fn(D) -> E>,
 }
 
 impl<E, D> Codec<E, D> {
-    /// A codec for messages with at most `limit` repeated parts.
-    pub(crate) fn new(limit: usize) -> Self {
-        Self { limit, messages: PhantomData }
+    pub(crate) fn new(rules: ReadRules) -> Self {
+        Self { rules, messages: PhantomData }
     }
 }
 
@@ -112,7 +127,7 @@ impl<E: Answer, D: Read> tonic::codec::Codec for Codec<E, D> {
     }
 
     fn decoder(&mut self) -> Self::Decoder {
-        Self::new(self.limit)
+        Self::new(self.rules.clone())
     }
 }
 
@@ -124,11 +139,11 @@ impl<E, D: Read> Decoder for Codec<E, D> {
         let length = buffer.remaining();
         // A message is usually contiguous and can be decoded without a copy.
         let read = if buffer.chunk().len() == length {
-            let read = D::read(buffer.chunk(), self.limit);
+            let read = D::read(buffer.chunk(), &self.rules);
             buffer.advance(length);
             read
         } else {
-            D::read(&buffer.copy_to_bytes(length), self.limit)
+            D::read(&buffer.copy_to_bytes(length), &self.rules)
         };
         Ok(Some(read))
     }
@@ -148,7 +163,9 @@ fn has_more_strings(mut message: &[u8], limit: usize) -> Result<bool, GrpcError>
 /// The number of quotes in a message, or the error message.
 #[cfg(feature = "testing")]
 pub(crate) fn count_quotes(message: &[u8], limit: usize) -> Result<usize, String> {
-    Batch::read(message, limit).map(|batch| batch.len()).map_err(|error| Status::from(error).message().to_owned())
+    Batch::read(message, &limit.into())
+        .map(|batch| batch.len())
+        .map_err(|error| Status::from(error).message().to_owned())
 }
 
 fn malformed(error: &impl std::fmt::Display) -> GrpcError {
@@ -163,7 +180,7 @@ mod tests {
     use super::*;
 
     fn read(message: &[u8]) -> Result<usize, (Code, String)> {
-        reason_of(Batch::read(message, 3).map(|batch| batch.len()))
+        reason_of(Batch::read(message, &3.into()).map(|batch| batch.len()))
     }
 
     fn reason_of<T>(read: Decoded<T>) -> Result<T, (Code, String)> {
@@ -188,7 +205,8 @@ mod tests {
 
     #[test]
     fn topics_are_counted_before_they_are_decoded() {
-        let read = |message: &[u8]| reason_of(SubscribeRequest::read(message, 3).map(|request| request.topics.len()));
+        let read =
+            |message: &[u8]| reason_of(SubscribeRequest::read(message, &3.into()).map(|request| request.topics.len()));
         let topics =
             |count| pb::SubscribeRequest { topics: vec![String::new(); count], max_rate_ms: 5 }.encode_to_vec();
         assert_eq!(read(&topics(3)), Ok(3));

@@ -219,7 +219,7 @@ mod tests {
     /// Decodes a delivery as a client does.
     fn read(delivery: &Delivery) -> pb::SubscribeResponse {
         let message = EncodedResponse::of(delivery, || unreachable!("quotes and statuses need no family")).unwrap();
-        let mut codec = Codec::<EncodedResponse, tickwire_proto::unstable::v1::SubscribeRequest>::new(0);
+        let mut codec = Codec::<EncodedResponse, tickwire_proto::unstable::v1::SubscribeRequest>::new(0.into());
         let body = futures_util::stream::iter([Ok(message)]);
         let body = tonic::codec::EncodeBody::new_server(codec.encoder(), body, None, Default::default(), None);
         let bytes = futures_util::FutureExt::now_or_never(http_body_util::BodyExt::collect(body)).unwrap().unwrap();

@@ -34,7 +34,7 @@ use tower::service_fn;
 pub(crate) use self::codec::count_quotes;
 use self::{
     call::Call,
-    codec::{Codec, Decoded, Read},
+    codec::{Codec, Decoded, Read, ReadRules},
     encode::Answer,
     health::HealthService,
 };
@@ -55,7 +55,8 @@ pub(crate) fn router(state: &Arc<Node>, is_ready: impl Fn() -> bool + Send + Syn
     let health = HealthServer::new(HealthService { is_ready: Arc::new(is_ready), ended });
     let quotes = state.market.config().batch_max;
     let router = reflection::add_routes(Routes::new(health).prepare().into_axum_router());
-    let router = method(router, state, (SERVICE_NAME, "Publish"), quotes, publish::once);
+    let quotes = ReadRules { limit: quotes, signed: state.market.field_names().signed().clone() };
+    let router = method(router, state, (SERVICE_NAME, "Publish"), quotes.clone(), publish::once);
     let router = method(router, state, (SERVICE_NAME, "PublishAcked"), quotes, publish::acked);
     let router = method(router, state, (SERVICE_NAME, "Subscribe"), TOPICS_COUNTED, read::subscribe);
     let router = method(router, state, (WATCHLIST_SERVICE_NAME, "Watch"), watch::NAMES_MAX, watch::watch);
@@ -68,7 +69,7 @@ pub(crate) fn method<S, E, D, F, A>(
     router: Router,
     state: &Arc<S>,
     (service, name): (&str, &'static str),
-    limit: usize,
+    rules: impl Into<ReadRules>,
     answer: F,
 ) -> Router
 where
@@ -78,9 +79,9 @@ where
     F: Fn(Arc<S>, Request<Incoming<D>>, Call) -> A + Clone + Send + Sync + 'static,
     A: Future<Output = Result<Answers<E>, error::GrpcError>> + Send + 'static,
 {
-    let state = Arc::clone(state);
+    let (state, rules) = (Arc::clone(state), rules.into());
     let serve = move |request: axum::extract::Request| {
-        let (state, answer) = (Arc::clone(&state), answer.clone());
+        let (state, answer, rules) = (Arc::clone(&state), answer.clone(), rules.clone());
         async move {
             if !is_grpc(&request) {
                 return not_grpc();
@@ -90,7 +91,7 @@ where
                 let work = answer(Arc::clone(&state), request, call.clone());
                 call.clone().run(work)
             });
-            let mut grpc = Grpc::new(Codec::<E, D>::new(limit)).max_decoding_message_size(MESSAGE_BYTES_MAX);
+            let mut grpc = Grpc::new(Codec::<E, D>::new(rules)).max_decoding_message_size(MESSAGE_BYTES_MAX);
             grpc.streaming(service, request).await.map(Body::new)
         }
     };

@@ -12,7 +12,7 @@ use axum::{
 use serde::Deserialize;
 use tickwire_market::{
     Moment, Symbol,
-    bars::{Amount, AnyBar, Bar, BarPrice, BarsConfig, BarsQuery, CompactBars, Interval, TradeTotals},
+    bars::{AnyBar, Bar, BarPrice, BarsConfig, BarsQuery, CompactBars, Interval},
     calendar::MarketHours,
 };
 use tokio::sync::Semaphore;
@@ -226,11 +226,6 @@ fn query(params: &BarsParams, format: BarsFormat, hours: Option<&MarketHours>) -
     let times = TimeParams { from: params.from.as_deref(), to: params.to.as_deref() };
     let TimeRange { from, to } = bar_range(times, interval, hours)?;
     Ok(BarsQuery { interval, from, to: to.into_iter().chain(params.before).min(), limit })
-}
-
-/// An imported bar can have a volume without a turnover.
-pub(super) fn known_turnover(totals: TradeTotals) -> Option<Amount> {
-    (totals.volume.is_zero() || !totals.turnover.is_zero()).then_some(totals.turnover)
 }
 
 fn invalid(detail: String) -> HttpProblem {

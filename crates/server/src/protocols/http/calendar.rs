@@ -8,7 +8,12 @@ use axum::{
 };
 use serde::Deserialize;
 use serde_json::json;
-use tickwire_market::{Moment, bars::Interval, calendar::MarketHours, unstable::BarCalendar};
+use tickwire_market::{
+    Moment,
+    bars::Interval,
+    calendar::MarketHours,
+    unstable::{BarCalendar, PriceRange},
+};
 
 use super::{PathText, Writer, quotes::json_answer, symbol};
 use crate::{node::Node, protocols::problem::HttpProblem};
@@ -53,6 +58,7 @@ fn sessions(hours: &MarketHours, from: i64) -> Vec<[i64; 3]> {
 pub(super) struct SymbolCalendar<'a> {
     pub(super) hours: Option<&'a MarketHours>,
     pub(super) now: i64,
+    pub(super) range: PriceRange,
 }
 
 impl BarCalendar for SymbolCalendar<'_> {
@@ -66,5 +72,9 @@ impl BarCalendar for SymbolCalendar<'_> {
 
     fn end_of_day(&self, _: Option<&[u8]>, day: i64) -> Option<i64> {
         self.hours.filter(|hours| hours.is_trading_day(day)).map(|hours| hours.end_of_day(day))
+    }
+
+    fn price_range(&self, _: Option<&[u8]>) -> PriceRange {
+        self.range
     }
 }

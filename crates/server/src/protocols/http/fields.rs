@@ -1,4 +1,4 @@
-//! `GET /v1/fields`: tells a publisher which named fields the node reads.
+//! `GET /v1/fields`: tells a publisher which named fields the node reads, and which symbols are signed.
 
 use std::sync::Arc;
 
@@ -11,5 +11,8 @@ use crate::{node::Node, protocols::problem::HttpProblem};
 pub(super) async fn read(State(state): State<Arc<Node>>, writer: Writer) -> Result<Response, HttpProblem> {
     super::needs_core(&state, "take quotes")?;
     writer.principal.may_publish()?;
-    Ok(json_answer(json!({"fields": Vec::from_iter(state.market.field_names().all())}).to_string()))
+
+    let names = state.market.field_names();
+    let signed: Vec<_> = names.signed().patterns().iter().map(ToString::to_string).collect();
+    Ok(json_answer(json!({"fields": Vec::from_iter(names.all()), "signed": signed}).to_string()))
 }

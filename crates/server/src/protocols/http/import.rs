@@ -14,7 +14,7 @@ use tickwire_market::{
     Moment, Symbol,
     bars::{Amount, AnyBar, Bar, BarPrice, BarsQuery, Interval, SeriesBar as _, TradeBar},
     calendar::MarketHours,
-    unstable::{BarBody, BarImport, BarRow, BarTimes, ImportCounts, TableBar, read_bar_body},
+    unstable::{BarBody, BarImport, BarRow, BarTimes, ImportCounts, PriceRange, TableBar, read_bar_body},
 };
 
 use super::{
@@ -98,7 +98,9 @@ pub(super) async fn write(
     let guesses_replaced_series = params.replace && params.price.is_none();
     let name = symbol.clone();
     let imported = state.quotes.imported.only_price(&symbol);
-    let table = tokio::task::spawn_blocking(move || read_table(&name, &body, &params, imported, hours.as_deref()));
+    let range = state.market.field_names().signed().range_of(symbol.as_str());
+    let table =
+        tokio::task::spawn_blocking(move || read_table(&name, &body, &params, imported, hours.as_deref(), range));
     let table = table.await.map_err(|_| HttpProblem::internal())?.inspect_err(log_refusal)?;
     let live_price =
         state.quotes.only_live_price(&symbol).await.filter(|live| *live != table.price).map(BarPrice::name);
@@ -122,6 +124,11 @@ async fn import(state: &Node, symbol: &Symbol, table: CheckedTable, only_checks:
     let interval = import.interval;
     let name = SeriesName::new(symbol, price);
     state.bars.check_import(&name).await?;
+    if import.has_sign() {
+        let allowed = if only_checks { state.market.check_sign_readers() } else { state.market.allow_signs() };
+        allowed.map_err(ImportError::from)?;
+    }
+
     let marked = if only_checks { 0 } else { mark_skipped(state, &name, &mut import, &skipped).await? };
     let for_copy = if only_checks { None } else { delayed_part(state, symbol, &import, &mut warnings) };
     let ImportCounts { added, replaced, removed, skipped, changed_closes } =
@@ -191,11 +198,12 @@ fn read_table(
     params: &ImportParams,
     imported: Option<BarPrice>,
     hours: Option<&MarketHours>,
+    range: PriceRange,
 ) -> Result<CheckedTable, HttpProblem> {
     let interval: Interval = params.interval.parse().map_err(|error| invalid(format!("{error}.")))?;
     let now = Moment::now().unix_us;
     let times = params.times.map(|times| if times == Times::End { BarTimes::End } else { BarTimes::Start });
-    let rows = read_bar_body(body, interval, params.columns.as_deref(), times, &SymbolCalendar { hours, now });
+    let rows = read_bar_body(body, interval, params.columns.as_deref(), times, &SymbolCalendar { hours, now, range });
     let BarBody { bars: rows, mut skipped, symbol: named, has_volume, notes: mut warnings, verdicts } =
         rows.map_err(|error| invalid_bars(error.line, &error.message))?;
     warnings.extend(verdicts.warnings());

@@ -23,6 +23,7 @@ mod removed_symbols;
 mod retirement;
 mod rooms;
 mod second_copies;
+mod signs;
 mod status;
 pub(crate) mod wire;
 
@@ -136,6 +137,8 @@ struct State {
     lacks_database: bool,
     /// Whether the store has accepted a commit since the start and since its last failure.
     is_writable: bool,
+    /// Whether this node has [marked](Persistence::save_sign_mark) the store since it may have lost rows.
+    has_sign_mark: bool,
     /// The number of batches that the store has accepted.
     commits: u64,
     /// Why the last attempt failed.
@@ -292,6 +295,7 @@ impl Persistence {
             None => self.open(place).await?,
         };
         *self.store.lock() = Some(Arc::clone(&store));
+        self.load_sign_mark(&*store).await?;
         self.load_nodes(&*store).await?;
         let symbols = self.restore(&*store).await?;
         self.end_loading(&*store).await?;
@@ -605,6 +609,8 @@ impl Persistence {
         if batches.is_empty() {
             return Ok(());
         }
+        self.save_sign_mark(store).await?;
+
         let mut unread = BTreeSet::new();
         for (part, changes) in &batches {
             unread.extend(self.state.lock().pending(*part).unread_in(changes));

@@ -96,6 +96,7 @@ impl Persistence {
         let all = self.market.all_values().encode();
         let now = Instant::now();
         let mut state = self.state.lock();
+        state.has_sign_mark = false;
         all.into_iter().map(quote_change).for_each(|change| state.quotes.add(change, now));
         drop(state);
 

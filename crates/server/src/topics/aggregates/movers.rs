@@ -20,6 +20,8 @@ impl Movers {
     pub(crate) fn of(mut symbols: Vec<(Symbol, Statistics)>, limit: usize) -> Self {
         symbols.sort_unstable_by(|(one, its), (other, theirs)| one.cmp(other).then(theirs.updates.cmp(&its.updates)));
         symbols.dedup_by(|(next, _), (symbol, _)| next == symbol);
+        // The ranking is by percentage.
+        symbols.retain(|(_, it)| it.open.is_positive());
         let (up, rest): (Vec<_>, Vec<_>) = symbols.into_iter().partition(|(_, it)| it.close > it.open);
         let down: Vec<_> = rest.into_iter().filter(|(_, it)| it.close < it.open).collect();
         Self {

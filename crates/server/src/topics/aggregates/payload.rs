@@ -126,7 +126,11 @@ fn trading_day(day: &TradingDay) -> Value {
 
 fn set_change(json: &mut Value, prices: &Statistics) {
     json["change"] = json!(prices.change());
-    json["change_percent"] = json!(prices.change_percent());
+    match prices.known_change_percent() {
+        Some(percent) => json["change_percent"] = json!(percent),
+        // It may have had another base before.
+        None => drop(json.as_object_mut().and_then(|members| members.remove("change_percent"))),
+    }
 }
 
 fn prices(statistics: &Statistics) -> Value {

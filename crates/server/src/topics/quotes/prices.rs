@@ -19,7 +19,7 @@ impl Prices {
             ask: Option<&'a str>,
             last: Option<&'a str>,
         }
-        let price = |text: Option<&str>| text.and_then(|text| Decimal::parse(text.as_bytes()).ok());
+        let price = |text: Option<&str>| text.and_then(|text| Decimal::parse_signed(text.as_bytes()).ok());
         let payload = serde_json::from_slice::<Payload<'_>>(&latest.quote);
         payload.map_or_else(
             |_| Self::default(),

@@ -5,7 +5,7 @@ use std::time::Duration;
 use bytes::{Bytes, BytesMut};
 use prost::Message as _;
 use tickwire_market::{
-    Latest, State, Status, Symbol,
+    Decimal, Latest, State, Status, Symbol,
     bars::{
         Amount, BarPrice, BarsQuery, SeriesAnswer, decode_series_answer as decode_bars,
         encode_series_answer as encode_bars,
@@ -241,6 +241,6 @@ pub(crate) fn day_from_wire(day: pb::server_days::Day) -> Option<TradingDay> {
         Some([]) => None,
         Some([scale, digits @ ..]) => Some(Amount::read_varint(&mut &*digits, 0, *scale)?),
     };
-    let previous_close = day.previous_close.map(|close| close.parse()).transpose().ok()?;
+    let previous_close = day.previous_close.map(|close| Decimal::parse_signed(close.as_bytes())).transpose().ok()?;
     Some(TradingDay { daily, volume, previous_close, previous_day: day.previous_day })
 }

@@ -97,7 +97,7 @@ fn day_json(day: Option<&TradingDay>, session: Option<&SessionState>) -> Bytes {
         json.text("previous_close", day.previous_close);
         json.text("previous_date", day.previous_date());
         json.text("change", prices.map(|prices| prices.change()));
-        json.text("change_percent", prices.map(|prices| prices.change_percent()));
+        json.text("change_percent", prices.and_then(|prices| prices.known_change_percent()));
         if bar.gap {
             json.raw("gap", true);
         }

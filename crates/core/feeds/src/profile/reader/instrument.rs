@@ -30,7 +30,7 @@ struct BestPrices {
 }
 
 impl Instrument {
-    pub(super) fn new(symbol: Symbol, scale: Scale) -> Self {
+    pub(super) fn new(scale: Scale, symbol: Symbol) -> Self {
         Self { symbol, scale, has_gap: false, last_trade: None, best: BestPrices::default(), is_status_unknown: false }
     }
 
@@ -70,7 +70,7 @@ impl Instrument {
             self.last_trade = self.last_trade.max(id);
         }
         record.scale(self.scale)?;
-        record.complete(rule, &self.best.sides);
+        record.complete(rule, &self.best.sides, self.scale.range);
         let mut quote = record.decode(&self.symbol, names)?;
         if let Some(sides) = quote.sides() {
             if quote.last().is_none() && lead(self.best.book_ts, quote.ts()).is_some_and(|lead| lead >= 0) {

@@ -104,6 +104,12 @@ impl BarImport {
         self.bars.iter().enumerate().find_map(|(index, any)| Some((index, reason(any.bar.start)?)))
     }
 
+    /// Whether a price is zero or negative.
+    #[must_use]
+    pub fn has_sign(&self) -> bool {
+        self.bars.iter().any(|any| !any.bar.low.is_positive())
+    }
+
     /// What may be wrong in bars that can be imported.
     pub fn doubts(&self, hours: Option<&MarketHours>) -> impl Iterator<Item = &'static str> {
         /// Trades that set no prices can move the average a little beyond low and high.
@@ -117,7 +123,12 @@ impl BarImport {
                 .and_then(|totals| TradeBar { bar, totals }.vwap())
                 .is_some_and(|vwap| !plausible.contains(&vwap.to_f64()))
         });
+        let lowest = self.bars.iter().map(|any| any.bar.low).min();
         let doubts = [
+            (
+                lowest.is_some_and(crate::Decimal::is_zero),
+                "some prices are 0, which market.signed makes a price; if the vendor means a missing one, empty these cells",
+            ),
             (
                 has_closed_days,
                 "some dates are no trading days in the calendar; they are imported, and can become a previous close",

@@ -18,6 +18,7 @@ use crate::{
     decode::{book, is_nan, refused::RefusedBook},
     parse_whole,
     rejection::excerpt,
+    signed::{PriceRange, SignedSymbols},
 };
 
 /// The keys that only book records have. Quotes may use them for anything.
@@ -42,7 +43,7 @@ struct BookTexts<'a> {
 }
 
 /// `None` if the text of this record is not meant for a book.
-pub(super) fn decode(text: &str, record: &Record<'_>) -> Option<Result<Quote, Rejection>> {
+pub(super) fn decode(text: &str, record: &Record<'_>, signed: &SignedSymbols) -> Option<Result<Quote, Rejection>> {
     if has_price(record) {
         return None;
     }
@@ -53,7 +54,7 @@ pub(super) fn decode(text: &str, record: &Record<'_>) -> Option<Result<Quote, Re
     match present(texts.book).map(|kind| BookKind::parse(kind.as_bytes())) {
         Some(Ok(BookKind::Snapshot)) if !has_levels && may_be_quote => None,
         Some(Ok(BookKind::Snapshot)) if !has_levels => Some(Err(invalid_book("a snapshot needs bids or asks"))),
-        Some(Ok(kind)) => Some(read(kind, &texts, record)),
+        Some(Ok(kind)) => Some(read(kind, &texts, record, signed)),
         _ if may_be_quote => None,
         Some(Err(rejection)) => Some(Err(rejection)),
         None => has_levels.then_some(Err(Rejection::MissingField("bids and asks need book: snapshot or delta"))),
@@ -71,14 +72,20 @@ fn has_price(record: &Record<'_>) -> bool {
     [record.bid, record.ask, record.last, record.trade].into_iter().any(|value| present(value).is_some())
 }
 
-fn read(kind: BookKind, texts: &BookTexts<'_>, record: &Record<'_>) -> Result<Quote, Rejection> {
+fn read(
+    kind: BookKind,
+    texts: &BookTexts<'_>,
+    record: &Record<'_>,
+    signed: &SignedSymbols,
+) -> Result<Quote, Rejection> {
     let name = record.symbol.ok_or(Rejection::MissingField("a book record needs symbol"))?;
     let fields = QuoteFields { ts: ts(record.ts)?, ..QuoteFields::new(Symbol::new(&string("symbol", name)?)?) };
     let publisher = record.publisher.map(|publisher| string("publisher", publisher)).transpose()?;
+    let range = signed.range_of(fields.symbol.as_str());
     let mut book = BookFields {
         kind,
-        bids: levels(Side::Bid, texts.bids)?,
-        asks: levels(Side::Ask, texts.asks)?,
+        bids: levels(Side::Bid, texts.bids, range)?,
+        asks: levels(Side::Ask, texts.asks, range)?,
         seq: whole("book_seq", texts.book_seq)?,
         prev: whole("book_prev", texts.book_prev)?,
         is_partial: is_partial(texts.partial)?,
@@ -116,7 +123,7 @@ fn is_partial(value: Option<&str>) -> Result<bool, Rejection> {
 }
 
 /// Reads a side. The text is valid JSON.
-fn levels(side: Side, value: Option<&str>) -> Result<Vec<Level>, Rejection> {
+fn levels(side: Side, value: Option<&str>, range: PriceRange) -> Result<Vec<Level>, Rejection> {
     let Some(text) = present(value).and(value) else { return Ok(Vec::new()) };
     let mut rest = text.strip_prefix('[').ok_or_else(|| not_levels(side, text))?;
     let mut levels = Vec::new();
@@ -125,7 +132,10 @@ fn levels(side: Side, value: Option<&str>) -> Result<Vec<Level>, Rejection> {
         if rest.starts_with(']') {
             return Ok(levels);
         }
-        let (level, length) = plain_level(rest.as_bytes()).map_or_else(|| any_level(side, rest), Ok)?;
+        let (level, length) = match plain_level(rest.as_bytes()) {
+            Some((level, length)) if level.price.is_price() => (level, length),
+            _ => any_level(side, rest, range)?,
+        };
         levels.push(level);
         check_level_count(levels.len())?;
         rest = trim_start(&rest[length..]);
@@ -147,11 +157,11 @@ fn plain_number(text: &[u8]) -> Option<(Decimal, &[u8])> {
     Some((number, rest.strip_prefix(b"\"")?))
 }
 
-fn any_level(side: Side, text: &str) -> Result<(Level, usize), Rejection> {
+fn any_level(side: Side, text: &str, range: PriceRange) -> Result<(Level, usize), Rejection> {
     let mut values = serde_json::Deserializer::from_str(text).into_iter();
     let Some(Ok(FirstTwo(texts))) = values.next() else { return Err(not_levels(side, text)) };
     let [price, size] = texts.map(|text| unquoted(text.get()).as_bytes());
-    Ok((book::level(side, price, size)?, values.byte_offset()))
+    Ok((book::level(side, price, size, range)?, values.byte_offset()))
 }
 
 fn not_levels(side: Side, seen: &str) -> Rejection {

@@ -1,6 +1,6 @@
 //! A fast parser for plain JSON: flat objects with strings, numbers and booleans, as programs write it. It needs one pass and no allocations.
 //!
-//! It returns `None` for anything else, such as escapes, nesting, exponents, `null`, named fields, repeated keys and
+//! It returns `None` for anything else, such as escapes, nesting, signs, exponents, `null`, named fields, repeated keys and
 //! invalid values. The caller then uses serde_json for that record, which also reports errors. A property test checks
 //! that both parsers agree.
 
@@ -46,6 +46,9 @@ pub(super) fn read(text: &mut &str, keys: &mut OtherKeys) -> Option<Result<Quote
     let symbol = Symbol::new(symbol?).ok()?;
     let mut fields =
         QuoteFields { bid, ask, bid_size, ask_size, last, last_size, ts: time, ..QuoteFields::new(symbol) };
+    if !keys.names.signed().is_empty() {
+        fields.admit(keys.names.signed().range_of(fields.symbol.as_str())).ok()?;
+    }
     *text = &text[reader.position_in(text)..];
     Some(match &texts {
         None => Quote::new(fields),

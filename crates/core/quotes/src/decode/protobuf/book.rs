@@ -8,6 +8,7 @@ use crate::{
         side::{Level, Side},
     },
     decode::{book, refused::RefusedBook},
+    signed::PriceRange,
     timestamp::quote_ts,
 };
 
@@ -22,8 +23,8 @@ pub(super) fn decode(mut message: &[u8], common: &Fields<'_>) -> Result<Quote, R
     while !message.is_empty() {
         match next_field(&mut message)? {
             (17, Value::Bytes(kind)) => book.kind = BookKind::parse(kind)?,
-            (18, Value::Bytes(bid)) => book.bids.push(level(Side::Bid, bid)?),
-            (19, Value::Bytes(ask)) => book.asks.push(level(Side::Ask, ask)?),
+            (18, Value::Bytes(bid)) => book.bids.push(level(Side::Bid, bid, common.range)?),
+            (19, Value::Bytes(ask)) => book.asks.push(level(Side::Ask, ask, common.range)?),
             (20, Value::Varint(seq)) => book.seq = Some(seq),
             (21, Value::Varint(prev)) => book.prev = Some(prev),
             (22, Value::Varint(flag)) => book.is_partial = flag != 0,
@@ -48,7 +49,7 @@ pub(super) fn notice(mut message: &[u8], mut refused: RefusedBook) -> Option<Quo
     refused.notice()
 }
 
-fn level(side: Side, mut message: &[u8]) -> Result<Level, Rejection> {
+fn level(side: Side, mut message: &[u8], range: PriceRange) -> Result<Level, Rejection> {
     let [mut price, mut size]: [&[u8]; 2] = Default::default();
     while !message.is_empty() {
         match next_field(&mut message)? {
@@ -57,7 +58,7 @@ fn level(side: Side, mut message: &[u8]) -> Result<Level, Rejection> {
             _ => {}
         }
     }
-    book::level(side, price, size)
+    book::level(side, price, size, range)
 }
 
 #[inline(never)]

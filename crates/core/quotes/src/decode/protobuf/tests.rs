@@ -14,7 +14,7 @@ fn quote_from_proto(quote: pb::Quote) -> Result<Quote, Rejection> {
     let mut fields = QuoteFields::new(Symbol::new(&quote.symbol)?);
     let numbers = [quote.bid, quote.ask, quote.bid_size, quote.ask_size, quote.last, quote.last_size];
     for (field, text) in Field::ALL.into_iter().zip(numbers).filter(|(_, text)| !text.is_empty()) {
-        *fields.number_mut(field) = number(field, text.as_bytes())?;
+        *fields.number_mut(field) = number(field, text.as_bytes(), PriceRange::Positive)?;
     }
     fields.ts = (quote.ts != 0).then(|| quote_ts(quote.ts)).transpose()?;
     fields.id = (!quote.id.is_empty()).then(|| quote.id.into());

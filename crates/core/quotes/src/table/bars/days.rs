@@ -4,6 +4,7 @@ use super::{
     BarTimes,
     starts::{ADD_ZONE, BarZone, DAY, HOUR, WrittenTime, show},
 };
+use crate::signed::PriceRange;
 
 /// From this time in UTC on, some exchange has the next date.
 const DATE_LINE: i64 = 11 * HOUR;
@@ -16,7 +17,7 @@ const MIDDLE_EAST_CLOSED: i64 = 17 * HOUR;
 
 const ASK_TIMES: &str = "can end or begin at that time; add --times end or --times start";
 
-/// The node's calendar. `symbol` is as the table writes it, times are microseconds, and a day is midnight UTC of its date.
+/// What the node knows about its symbols. `symbol` is as the table writes it, times are microseconds, and a day is midnight UTC of its date.
 pub trait BarCalendar {
     /// The present time.
     fn now(&self) -> i64;
@@ -24,6 +25,10 @@ pub trait BarCalendar {
     fn trading_day(&self, symbol: Option<&[u8]>, time: i64) -> Option<i64>;
     /// The end of a day's last session. `None` if it is no trading day, or the symbol has no trading hours.
     fn end_of_day(&self, symbol: Option<&[u8]>, day: i64) -> Option<i64>;
+    /// The prices that a symbol can have.
+    fn price_range(&self, _symbol: Option<&[u8]>) -> PriceRange {
+        PriceRange::Positive
+    }
 }
 
 /// A calendar without trading hours, in which every bar has ended.

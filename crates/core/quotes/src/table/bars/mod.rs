@@ -251,7 +251,8 @@ impl BarTable {
         }
         let written = start.as_ref().ok().copied();
         let start = start.and_then(|start| self.aligned(start, now.saturating_add(margin)));
-        let Some((bar, verdict)) = self.values.bar(group, row)? else {
+        let values = self.values.in_range(calendar.price_range(group.symbol(row)));
+        let Some((bar, verdict)) = values.bar(group, row)? else {
             let is_mark = group.cell(Role::Trades, row) == Some(b"skipped");
             let is_listed = self.has_begun[index] || self.has_begun.len() == 1;
             let missing = start.ok().filter(|start| is_mark || (is_listed && end_of_day(*start).is_some()));

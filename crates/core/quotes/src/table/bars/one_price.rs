@@ -67,9 +67,7 @@ impl<'a> OnePrice<'a> {
 fn has_time_and_number(cells: &[&[u8]]) -> bool {
     let Some(time) = cells.iter().position(|cell| is_time(cell)) else { return false };
     let is_comment = cells[0].starts_with(b"#");
-    // A negative price is refused with its row, not with the whole table.
-    let is_number = |cell: &[u8]| numbers::is_number(cell.strip_prefix(b"-").unwrap_or(cell));
-    !is_comment && cells.iter().enumerate().any(|(at, cell)| at != time && is_number(cell))
+    !is_comment && cells.iter().enumerate().any(|(at, cell)| at != time && numbers::is_number(cell))
 }
 
 fn is_time_and_one_number(cells: &[&[u8]]) -> bool {

@@ -9,6 +9,7 @@ use super::{
 use crate::{
     Amount, Decimal, DecimalError, Field,
     rejection::excerpt,
+    signed::{HOW_TO_ALLOW, PriceRange},
     table::{
         cells::Delimiter,
         numbers::{self, Decimals, Notation},
@@ -36,13 +37,14 @@ const SHORT: Verdict = Verdict::Repaired("by reading the missing last cell as em
 type Prices = ([Decimal; 4], Verdict);
 
 /// The notation of the numbers in a table.
-#[derive(Debug)]
+#[derive(Debug, Clone, Copy)]
 pub(super) struct Values {
     /// `None` if the first rows do not show it.
     decimals: Option<Decimals>,
     shift: u8,
     is_shift_given: bool,
     has_rounded_volume: bool,
+    range: PriceRange,
 }
 
 impl Values {
@@ -75,8 +77,10 @@ impl Values {
             shift: 0,
             is_shift_given: options.settings.shift.is_some(),
             has_rounded_volume: volumes().any(|cell| split_unit(cell).1 > 1),
+            range: PriceRange::Positive,
         };
-        let prices = || cells(Role::is_price).filter_map(|cell| values.price("", cell).ok()?).collect::<Vec<_>>();
+        let signed = values.in_range(PriceRange::Signed);
+        let prices = || cells(Role::is_price).filter_map(|cell| signed.price("", cell).ok()?).collect::<Vec<_>>();
         let is_lean = layout.vendor.is_lean() || sample.first().is_some_and(|row| lean::has_time(row.cell(0)));
         values.shift = match (options.settings.shift, layout.vendor) {
             (Some(shift), _) => shift,
@@ -88,6 +92,11 @@ impl Values {
         };
         values.check_order(&layout.groups[0], sample)?;
         Ok(values)
+    }
+
+    /// The notation for a symbol with these prices.
+    pub(super) fn in_range(self, range: PriceRange) -> Self {
+        Self { range, ..self }
     }
 
     /// Settlements lie outside of the range on some days. If nearly all prices do, the columns are mixed up.
@@ -136,7 +145,8 @@ impl Values {
         let Some(([open, high, low, close], mut verdict)) = prices else {
             let is_zero = |role| Some(self.sum("", group.cell(role, row)?).ok()??.is_zero());
             let has_traded = is_zero(Role::Price(3)) == Some(true) && is_zero(Role::Volume) == Some(false);
-            return if has_traded { Err("all prices are 0, but the row has a volume".to_owned()) } else { Ok(None) };
+            let refusal = || format!("all prices are 0, but the row has a volume; {HOW_TO_ALLOW}");
+            return if has_traded { Err(refusal()) } else { Ok(None) };
         };
         if row.lacks_last_cell && std::mem::replace(&mut verdict, SHORT) != Verdict::Taken {
             return Err("the row lacks a cell, and its prices do not fit their columns".to_owned());
@@ -151,7 +161,7 @@ impl Values {
         // MetaTrader writes 0 if the broker reports no volume.
         let is_known = |volume: &Decimal| !volume.is_zero() || group.column(Role::TickVolume).is_none();
         let volume = sum(Role::Volume, "volume")?.filter(is_known).map(Amount::from);
-        let turnover = sum(Role::Turnover, "turnover")?.map(Amount::from);
+        let turnover = if low.is_positive() { sum(Role::Turnover, "turnover")?.map(Amount::from) } else { None };
         let whole = |trades: Decimal| {
             let count = u64::try_from(trades.times(1)).ok().filter(|_| trades.is_whole());
             count.ok_or_else(|| format!("the number of trades {trades} is not a whole number"))
@@ -164,7 +174,7 @@ impl Values {
         let price = |role, name| match group.cell(role, row).unwrap_or_default() {
             // FRED writes a point on holidays.
             b"." => Ok(None),
-            cell => self.price(name, cell).map(|price| price.filter(|price| !price.is_zero())),
+            cell => self.price(name, cell).map(|price| price.filter(|price| price.is_price())),
         };
 
         match price(Role::Price(3), "close")? {
@@ -178,9 +188,9 @@ impl Values {
         for (index, price) in found.iter_mut().enumerate() {
             *price = self.price(PRICES[index], group.cell(role(index), row).unwrap_or_default())?;
         }
-        let known = found.map(|price| price.filter(|price| !price.is_zero()));
+        let known = found.map(|price| price.filter(|price| price.is_price()));
         let missing = |index: usize| match found[index] {
-            Some(_) => format!("{} is 0, but prices must be above zero", PRICES[index]),
+            Some(_) => format!("{} is 0; {HOW_TO_ALLOW}", PRICES[index]),
             None => format!("{} is missing", PRICES[index]),
         };
         let (prices, verdict) = match known {
@@ -210,24 +220,29 @@ impl Values {
             [_, None, ..] => return Err(missing(1)),
             [_, _, None, _] => return Err(missing(2)),
         };
-        let wide = widened(prices)?;
+        let wide = widened(prices, self.range)?;
         Ok(Some((wide, if verdict == Verdict::Taken && wide != prices { WIDENED } else { verdict })))
     }
 
     fn settlement(&self, group: &Group, row: &Row<'_>) -> Result<Option<Decimal>, String> {
         let price = self.price("settlement", group.cell(Role::Settlement, row).unwrap_or_default())?;
-        Ok(price.filter(|price| !price.is_zero()))
+        Ok(price.filter(|price| price.is_price()))
     }
 
     fn price(&self, name: &str, cell: &[u8]) -> Result<Option<Decimal>, String> {
         if let Some(scale) = self.guessed_scale()
-            && let Some(plain) = self.number(name, Field::LastSize, cell)?.filter(|plain| !plain.is_whole())
+            && let Some(plain) =
+                self.number(name, Field::LastSize, numbers::unsigned(cell))?.filter(|plain| !plain.is_whole())
         {
             return Err(format!(
                 "{name} {plain} has a fraction, but the first rows count in 1/{scale}; set scale= in --columns"
             ));
         }
-        self.number(name, Field::Last, cell)
+
+        let digits = numbers::without_minus(cell);
+        let Some(magnitude) = self.number(name, Field::Last, digits.unwrap_or(cell))? else { return Ok(None) };
+        let price = self.range.admit(if digits.is_some() { magnitude.negated() } else { magnitude });
+        price.map(Some).map_err(|problem| format!("{name} {:?} {}", excerpt(cell), PriceRange::explain(problem)))
     }
 
     fn sum(&self, name: &str, cell: &[u8]) -> Result<Option<Decimal>, String> {
@@ -246,7 +261,8 @@ impl Values {
         if cell.is_empty() {
             return Ok(None);
         }
-        let notation = Notation { decimals: self.decimals.unwrap_or_default(), shift: self.shift };
+        let notation =
+            Notation { decimals: self.decimals.unwrap_or_default(), shift: self.shift, ..Notation::default() };
         let without_separator = || {
             let separator = if self.decimals? == Decimals::Point { b',' } else { b'.' };
             let at = cell.len().checked_sub(4).filter(|at| cell[*at] == separator && cell[0] != b'0')?;
@@ -275,7 +291,7 @@ impl Values {
 
 /// The decimal sign that a cell shows, also by two separators of thousands.
 fn decimals_of(cell: &[u8]) -> Option<Decimals> {
-    let (cell, _) = split_unit(cell);
+    let (cell, _) = split_unit(numbers::unsigned(cell));
     let has_two = |sign| memchr::memchr_iter(sign, cell).nth(1).is_some() && numbers::is_number(cell);
     numbers::decimals_of(cell).or(has_two(b',').then_some(Decimals::Point)).or(has_two(b'.').then_some(Decimals::Comma))
 }
@@ -299,12 +315,14 @@ fn split_unit(cell: &[u8]) -> (&[u8], u64) {
     }
 }
 
-fn widened([open, high, low, close]: [Decimal; 4]) -> Result<[Decimal; 4], String> {
+fn widened([open, high, low, close]: [Decimal; 4], range: PriceRange) -> Result<[Decimal; 4], String> {
     if high < low {
         return Err(format!("high {high} {BELOW_LOW} {low}"));
     }
     for (name, price) in [("open", open), ("close", close)] {
-        if !(low..=high).contains(&price)
+        // Near zero, any factor is possible.
+        if range == PriceRange::Positive
+            && !(low..=high).contains(&price)
             && !(low.to_f64() / OUTSIDE_FACTOR_MAX..high.to_f64() * OUTSIDE_FACTOR_MAX).contains(&price.to_f64())
         {
             return Err(format!("{name} {price} is far outside of low {low} and high {high}"));

@@ -12,6 +12,7 @@ use bytes::Bytes;
 use futures_util::{
     FutureExt as _, Stream, StreamExt as _,
     future::BoxFuture,
+    future::OptionFuture,
     stream::{self, FuturesUnordered},
 };
 use http::HeaderMap;
@@ -21,7 +22,7 @@ use tickwire_edge::{
     SymbolChanges,
     unstable::{HEARTBEAT_MAX, PeerClock, SendLimits, SiteNotice, silence_max},
 };
-use tickwire_market::{Moment, Symbol};
+use tickwire_market::{Moment, Symbol, unstable::OlderEdge};
 use tickwire_pubsub::{
     NodeId,
     requests::{Handlers, Request, decode_answer, encode_request},
@@ -78,6 +79,8 @@ const NAME_CHARS_MAX: usize = 128;
 #[derive(Debug)]
 pub(crate) enum Arrival {
     Message(FromSite),
+    /// The hello of an edge node that cannot read zero and negative prices.
+    OlderHello(FromSite),
     Notice(SiteNotice),
     /// Only a sign of life.
     Part,
@@ -94,6 +97,8 @@ pub(crate) enum LinkEnd {
     NoSite,
     #[error("this node is an edge node itself; name the core cluster in edge.core")]
     NotAtEdge,
+    #[error("the core cluster has zero or negative prices, which need version 0.7.0; upgrade the edge node")]
+    TooOld,
     #[error("the node starts or drains")]
     Draining,
     #[error("{0}")]
@@ -113,6 +118,7 @@ impl LinkEnd {
             Self::Denied(denied) => denied.code(),
             Self::NoSite => "forbidden",
             Self::NotAtEdge => "not_at_edge",
+            Self::TooOld => "signed_unsupported",
             Self::Draining => "draining",
             Self::Malformed(_) => "malformed",
             Self::Limit(_) => "site_limit",
@@ -229,13 +235,20 @@ impl SiteLinks {
         let frontend = &self.node.lifecycle.frontend;
         let first =
             frontend.cancelled().run_until_cancelled(tokio::time::timeout(HELLO_TIMEOUT, incoming.next())).await;
-        let Some(Ok(Some(Ok(Arrival::Message(FromSite::Hello(mut hello)))))) = first else {
+        let is_older = matches!(first, Some(Ok(Some(Ok(Arrival::OlderHello(_))))));
+        let Some(Ok(Some(Ok(
+            Arrival::Message(FromSite::Hello(mut hello)) | Arrival::OlderHello(FromSite::Hello(mut hello)),
+        )))) = first
+        else {
             return Err(LinkEnd::Malformed("the first message must be a hello"))
                 .inspect_err(|end| end.report(&site, address));
         };
         for text in [&mut hello.node, &mut hello.release] {
             *text = telemetry::printable(&text.chars().take(NAME_CHARS_MAX).collect::<String>());
         }
+        let older = is_older.then(|| self.node.market.admit_older_edge(&hello.node).ok_or(LinkEnd::TooOld));
+        let older = older.transpose().inspect_err(|end| end.report(&site, address))?;
+
         let (messages, mut waiting) = mpsc::channel(MESSAGES_MAX);
         let link = Arc::new(Link {
             number: self.last_link.fetch_add(1, Relaxed),
@@ -260,7 +273,7 @@ impl SiteLinks {
         let (links, ending) = (Arc::clone(self), link.ended.clone().drop_guard());
         frontend.spawn("site link", async move {
             let _permit = permit;
-            let _ = report_end.send(Box::pin(links.run(link, headers, incoming)).await);
+            let _ = report_end.send(Box::pin(links.run(link, headers, incoming, older)).await);
         });
         let end = end.map(|end| end.unwrap_or(LinkEnd::Closed)).shared();
         let packets = stream::select(messages, frames).flat_map(stream::iter).take_until(end.clone());
@@ -295,6 +308,7 @@ impl SiteLinks {
         link: Arc<Link>,
         headers: HeaderMap,
         incoming: impl Stream<Item = Received> + Unpin,
+        older: Option<OlderEdge>,
     ) -> LinkEnd {
         self.links.lock().insert(link.number, Arc::clone(&link));
         let (batches, waiting_batches) = mpsc::channel(BATCHES_MAX);
@@ -308,6 +322,7 @@ impl SiteLinks {
             biased;
             () = self.node.lifecycle.frontend.cancelled().cancelled() => LinkEnd::Draining,
             () = link.ended.cancelled() => LinkEnd::Closed,
+            Some(()) = OptionFuture::from(older.as_ref().map(OlderEdge::excluded)) => LinkEnd::TooOld,
             end = self.watch(&link, &headers) => end,
             end = self.read(&link, &headers, incoming, activated, &calls, &batches) => end,
             end = self.send_heartbeats(&link) => end,
@@ -376,7 +391,7 @@ impl SiteLinks {
             };
             *link.heard_at.lock() = Instant::now();
             let message = match message.unwrap_or(Err(LinkEnd::Closed)) {
-                Ok(Arrival::Message(message)) => message,
+                Ok(Arrival::Message(message) | Arrival::OlderHello(message)) => message,
                 Ok(Arrival::Notice(notice)) => {
                     link.take_notice(notice);
                     continue;

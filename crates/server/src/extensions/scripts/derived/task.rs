@@ -73,7 +73,7 @@ impl ComputationTask {
         };
         Self {
             scripts: Arc::clone(scripts),
-            computation: Computation::new(limits),
+            computation: Computation::with_signed(limits, scripts.signed.clone()),
             inputs: Inputs::new(devices),
             publisher: ComputedPublisher::new(devices.core.market.clone()),
             definitions: BTreeMap::new(),

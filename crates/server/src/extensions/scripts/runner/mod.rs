@@ -28,6 +28,7 @@ use arc_swap::ArcSwap;
 use hashbrown::HashMap;
 use tickwire_logic::{Call, Hook, QuoteValue, STACK_BYTES};
 use tickwire_market::Symbol;
+use tickwire_market::unstable::SignedSymbols;
 use tokio::sync::oneshot;
 
 use self::{batch::OpenBatch, devices::EarlyMessages, thread::ScriptThread};
@@ -44,6 +45,7 @@ use crate::{access::authorizer::GuardRefusal, config::logic::LogicConfig};
 /// The scripts of a node.
 pub(crate) struct Scripts {
     pub(crate) config: LogicConfig,
+    pub(crate) signed: SignedSymbols,
     by_name: ArcSwap<BTreeMap<Arc<str>, Arc<Script>>>,
     /// The topics of the states that running versions use, and whether they are private.
     trusted: ArcSwap<HashMap<String, bool>>,
@@ -90,8 +92,9 @@ pub(crate) struct QuoteBatch {
 }
 
 impl Scripts {
-    pub(crate) fn new(config: LogicConfig) -> Self {
+    pub(crate) fn new(config: LogicConfig, signed: SignedSymbols) -> Self {
         Self {
+            signed,
             config,
             by_name: ArcSwap::default(),
             trusted: ArcSwap::default(),
@@ -155,10 +158,10 @@ impl Scripts {
     fn start_thread(self: &Arc<Self>, lane: Lane) -> io::Result<Sender<Message>> {
         let (sender, messages) = mpsc::channel();
         let scripts = Arc::downgrade(self);
-        let config = self.config;
+        let (config, signed) = (self.config, self.signed.clone());
         let name = if lane == Lane::Guards { "logic-guards" } else { "logic-hooks" };
         let builder = std::thread::Builder::new().name(name.to_owned()).stack_size(STACK_BYTES);
-        builder.spawn(move || ScriptThread::new(lane, config, scripts).run(&messages))?;
+        builder.spawn(move || ScriptThread::new(lane, config, signed, scripts).run(&messages))?;
         Ok(sender)
     }
 

@@ -13,6 +13,8 @@ use tickwire_logic::{
 };
 use tickwire_workers::catch_panic;
 
+use tickwire_market::unstable::SignedSymbols;
+
 use super::{
     Answered, Attempt, Caller, Job, Lane, Outcome, QuoteBatch, Release, Script, Stats, Version,
     batch::{OpenBatch, Reading, RecordingReader},
@@ -30,6 +32,7 @@ pub(super) struct ScriptQueue {
     pub(super) budget: Budget,
     lane: Lane,
     config: LogicConfig,
+    signed: SignedSymbols,
     effects_budget: Budget,
     ready: VecDeque<Box<Job>>,
     /// The keys of calls whose changes are on their way, with the calls that wait for them.
@@ -61,8 +64,9 @@ struct VersionCopy {
 }
 
 impl ScriptQueue {
-    pub(super) fn new(script: Arc<Script>, lane: Lane, config: LogicConfig) -> Self {
+    pub(super) fn new(script: Arc<Script>, lane: Lane, config: LogicConfig, signed: SignedSymbols) -> Self {
         Self {
+            signed,
             script,
             budget: Budget::default(),
             lane,
@@ -271,7 +275,7 @@ impl ScriptQueue {
             }
             return Err(GuardRefusal::Failed);
         }
-        let called = copy.call(job, &self.reading, self.config.payload_bytes);
+        let called = copy.call(job, &self.reading, self.config.payload_bytes, &self.signed);
         stats.set_memory(self.lane, copy.instance.as_ref().map_or(0, Instance::memory_bytes));
         if let Some(reason) = self.formula_needs.missing_sides(&job.call, &called) {
             stats.count(hook, Outcome::Refused);
@@ -328,6 +332,7 @@ impl VersionCopy {
         job: &Job,
         reading: &Arc<Mutex<Reading>>,
         payload_bytes: usize,
+        signed: &SignedSymbols,
     ) -> Result<(Answer, Effects), Failure> {
         let call = &job.call;
         let compiled = &self.version.compiled;
@@ -335,7 +340,7 @@ impl VersionCopy {
         let called = catch_panic(|| {
             let mut instance = match self.instance.take() {
                 Some(instance) => instance,
-                None => compiled.start(Arc::new(reader()), fastrand::u32(..))?,
+                None => compiled.start(Arc::new(reader()), fastrand::u32(..))?.with_signed(signed.clone()),
             };
             let called = instance.call(&decoded(call, compiled.manifest()), job.now_us());
             self.instance = Some(instance).filter(|instance| !instance.is_spoiled());

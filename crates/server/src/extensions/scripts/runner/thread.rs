@@ -10,6 +10,8 @@ use std::{
 
 use tickwire_logic::{Budget, Hook, thread_time};
 
+use tickwire_market::unstable::SignedSymbols;
+
 use super::{Lane, Message, QuoteBatch, Script, Scripts, queue::ScriptQueue};
 use crate::{config::logic::LogicConfig, runtime::compute::set_nice};
 
@@ -25,6 +27,7 @@ const MESSAGES_PER_TURN: usize = 1_024;
 pub(super) struct ScriptThread {
     lane: Lane,
     config: LogicConfig,
+    signed: SignedSymbols,
     scripts: Weak<Scripts>,
     queues: Vec<ScriptQueue>,
     budget: Budget,
@@ -34,9 +37,18 @@ pub(super) struct ScriptThread {
 }
 
 impl ScriptThread {
-    pub(super) fn new(lane: Lane, config: LogicConfig, scripts: Weak<Scripts>) -> Self {
+    pub(super) fn new(lane: Lane, config: LogicConfig, signed: SignedSymbols, scripts: Weak<Scripts>) -> Self {
         let budget = Budget::default();
-        Self { lane, config, scripts, queues: Vec::new(), budget, charged: Duration::ZERO, sweep_at: Instant::now() }
+        Self {
+            lane,
+            config,
+            signed,
+            scripts,
+            queues: Vec::new(),
+            budget,
+            charged: Duration::ZERO,
+            sweep_at: Instant::now(),
+        }
     }
 
     pub(super) fn run(mut self, messages: &Receiver<Message>) {
@@ -118,7 +130,7 @@ impl ScriptThread {
 
     fn queue_of(&mut self, script: &Arc<Script>) -> &mut ScriptQueue {
         let index = self.queues.iter().position(|queue| Arc::ptr_eq(&queue.script, script)).unwrap_or_else(|| {
-            self.queues.push(ScriptQueue::new(Arc::clone(script), self.lane, self.config));
+            self.queues.push(ScriptQueue::new(Arc::clone(script), self.lane, self.config, self.signed.clone()));
             self.queues.len() - 1
         });
         &mut self.queues[index]

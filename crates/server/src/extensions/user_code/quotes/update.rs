@@ -220,20 +220,20 @@ impl Serialize for Digits {
 
 impl<'de> Deserialize<'de> for Digits {
     fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
-        String::deserialize(from)?.parse().map(Self).map_err(D::Error::custom)
+        Decimal::parse_signed(String::deserialize(from)?.as_bytes()).map(Self).map_err(D::Error::custom)
     }
 }
 
 /// The float counts if it is another number, because older nodes send only floats.
 fn to_decimal(digits: Option<Digits>, float: Option<f64>) -> Result<Option<prices::Decimal>, Error> {
     let Some(float) = float else { return Ok(None) };
-    let digits = digits.filter(|digits| (nearest_float(digits.0) - float).abs() <= float * FLOAT_ERROR);
+    let digits = digits.filter(|digits| (nearest_float(digits.0) - float).abs() <= float.abs() * FLOAT_ERROR);
     Ok(Some(prices::exact(&digits.map_or_else(|| float.to_string(), |digits| digits.0.to_string()))?))
 }
 
 /// One division rounds once, so a number of up to 15 digits equals the same literal in Rust. `Decimal::to_f64` rounds twice.
 fn nearest_float(number: Decimal) -> f64 {
-    number.mantissa() as f64 / 10_u64.pow(number.scale().into()) as f64
+    number.signed_mantissa() as f64 / 10_u64.pow(number.scale().into()) as f64
 }
 
 #[cfg(test)]

@@ -22,7 +22,7 @@ use super::{
         quotes::json_answer,
         ranges::{NEXT, TextFormat, csv_answer, page_members, prefers, set_header, wants_csv},
     },
-    invalid, known_turnover,
+    invalid,
 };
 use crate::{
     protocols::{http::versions::DELAY, problem::HttpProblem},
@@ -114,7 +114,7 @@ impl BarsPage {
             match totals {
                 None => writeln!(out, "{count},{gap}"),
                 Some(totals) => {
-                    let turnover = known_turnover(totals).map(|sum| sum.to_string()).unwrap_or_default();
+                    let turnover = totals.known_turnover().map(|sum| sum.to_string()).unwrap_or_default();
                     writeln!(out, "{},{turnover},{},{gap}", totals.volume, totals.trades)
                 }
             }?;

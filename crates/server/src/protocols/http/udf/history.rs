@@ -19,7 +19,7 @@ use tickwire_pubsub::{RequestError, json::append_members, requests::CallError};
 use super::{
     super::{
         Client,
-        bars::{adjust, check_room, known_turnover, needs_splits, read_history},
+        bars::{adjust, check_room, needs_splits, read_history},
         quotes::{json_answer, owner_unreachable, unknown_symbol},
     },
     Adjusted, UdfError, invalid, params, required, resolution, series,
@@ -184,7 +184,8 @@ fn columns(bars: &[AnyBar]) -> Vec<u8> {
             }
         };
         column(&mut out, "v", bars, sum(|totals| totals.volume.to_string()));
-        let turnover = |totals| known_turnover(totals).map_or_else(|| "null".to_owned(), |sum| sum.to_string());
+        let turnover =
+            |totals: TradeTotals| totals.known_turnover().map_or_else(|| "null".to_owned(), |sum| sum.to_string());
         column(&mut out, "turnover", bars, sum(turnover));
         column(&mut out, "trades", bars, sum(|totals| totals.trades.to_string()));
     } else {

@@ -152,7 +152,8 @@ fn values(
     for (name, price) in [("lp", price), ("bid", bid), ("ask", ask), ("prev_close_price", previous_close)] {
         values.extend(price.map(|price| (name.to_owned(), number(&price.to_string()))));
     }
-    values.extend(range.into_iter().flat_map(|range| figures(range, previous_close, volume)));
+    let figures = range.into_iter().flat_map(|range| figures(range, previous_close, volume));
+    values.extend(figures.filter(|(_, value)| !value.is_null()));
     values
 }
 
@@ -168,7 +169,7 @@ fn figures(range: Statistics, previous_close: Option<Decimal>, volume: Option<Am
     let change = Statistics { open: previous_close.unwrap_or(open), ..range };
     [
         ("ch", number(&change.change())),
-        ("chp", number(&change.change_percent())),
+        ("chp", change.known_change_percent().map_or(Value::Null, |percent| number(&percent))),
         ("open_price", number(&open.to_string())),
         ("high_price", number(&high.to_string())),
         ("low_price", number(&low.to_string())),

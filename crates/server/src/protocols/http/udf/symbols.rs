@@ -179,12 +179,12 @@ fn describe_prices(instrument: &Instrument, body: &mut Value) {
 }
 
 /// The digits after the point of the prices of a symbol. Publishers may leave out zeros at the end, so recent bars count too. The mid price of two
-/// prices has at most one digit more than they have.
+/// prices can have one digit more than they have, which is then a 5.
 fn places(history: &BarHistory, prices: Prices) -> u32 {
-    let more = u8::from(history.price == BarPrice::Mid);
+    let more = |price| u8::from(history.price == BarPrice::Mid && last_significant_digit(price) == 5);
     let bar_prices = history.bars.iter().flat_map(|bar| [bar.open, bar.high, bar.low, bar.close]);
-    let from_bars =
-        bar_prices.map(|price| rounded_places(price).unwrap_or_else(|| significant_places(price).saturating_sub(more)));
+    let from_bars = bar_prices
+        .map(|price| rounded_places(price).unwrap_or_else(|| significant_places(price).saturating_sub(more(price))));
     let from_quote = [prices.bid, prices.ask, prices.last]
         .into_iter()
         .flatten()
@@ -209,6 +209,10 @@ fn rounded_places(price: Decimal) -> Option<u8> {
     let cut = digits.saturating_sub(ROUNDED_DIGITS).min(places.saturating_sub(ROUNDED_PLACES_MIN));
     let unit = 10_u128.pow(cut);
     Decimal::from_parts((mantissa + unit / 2) / unit, u8::try_from(places - cut).ok()?).map(significant_places)
+}
+
+fn last_significant_digit(price: Decimal) -> u128 {
+    price.mantissa() / 10_u128.pow(u32::from(price.scale() - significant_places(price))) % 10
 }
 
 /// The number of digits after the point without zeros at the end.

@@ -1,5 +1,6 @@
 //! Why an import is refused.
 
+use tickwire_market::Rejection;
 use tickwire_pubsub::{NodeId, requests::CallError};
 use tickwire_store::StoreError;
 
@@ -43,5 +44,12 @@ impl ImportError {
 impl From<StoreError> for ImportError {
     fn from(error: StoreError) -> Self {
         Self::Unavailable(error.to_string())
+    }
+}
+
+impl From<Rejection> for ImportError {
+    fn from(rejection: Rejection) -> Self {
+        let reason = rejection.to_string();
+        if rejection.retryable() { Self::Unavailable(reason) } else { Self::Refused(reason) }
     }
 }

@@ -1,0 +1,61 @@
+//! Zero and negative prices never meet an older edge node, whichever node it is linked to.
+
+use tickwire_market::{
+    Batch, Quote, QuoteFields,
+    unstable::{PriceRange, SignMutation},
+};
+
+use crate::{
+    any_seed::try_all,
+    attraction::two_nodes,
+    mutations::{Found, check_found},
+    node::Node,
+    world::World,
+};
+
+const FOUND: &[Found<SignMutation>] = &[
+    (SignMutation::EdgesOfPeersIgnored, upgrade_of_an_edge_node, 0, "a price is taken beside an older edge node"),
+    (SignMutation::NewPeerUntold, upgrade_of_an_edge_node, 0, "an older edge node is admitted"),
+];
+
+/// The codes of the rejections of a negative price.
+async fn publish_negative(node: &Node) -> Vec<String> {
+    let last = PriceRange::Signed.parse(b"-36.98").ok();
+    let quote = Quote::new(QuoteFields { last, ..QuoteFields::new("WTI".parse().unwrap()) }).unwrap();
+    let report = node.market.ingest(Batch::from(vec![quote])).await;
+    report.rejected.iter().map(|rejected| rejected.rejection.code().to_owned()).collect()
+}
+
+fn upgrade_of_an_edge_node(seed: u64) -> u64 {
+    World::run(4 * seed, async |world| {
+        let [one, other] = two_nodes(world).await;
+        let edge = other.market.admit_older_edge("paris").unwrap();
+        world.advance(1_000..1_001).await;
+        for node in [&one, &other] {
+            let codes = publish_negative(node).await;
+            assert_eq!(codes, ["signed_unsupported"], "a price is taken beside an older edge node");
+        }
+
+        drop(edge);
+        world.advance(1_000..1_001).await;
+        assert!(!other.market.has_signs());
+        assert_eq!(publish_negative(&one).await, [""; 0]);
+
+        world.start("c");
+        world.wait_until_ready().await;
+        world.advance(1_000..1_001).await;
+        for node in [one, other, world.node("c").unwrap()] {
+            assert!(node.market.admit_older_edge("paris").is_none(), "an older edge node is admitted");
+        }
+    })
+}
+
+#[test]
+fn any_seed_keeps_signs_from_older_edge_nodes() {
+    try_all(upgrade_of_an_edge_node);
+}
+
+#[test]
+fn simulator_finds_each_mutation_of_these_rules() {
+    check_found(FOUND, SignMutation::ALL);
+}
