@@ -22,6 +22,13 @@ const FORMAT_1: [&str; 10] = [
     "EURUSD DqwwfsMetzq 1 1798311833041458 - - - | - 1.1 - - | -",
 ];
 
+/// A segment of format 1, and then one with zero and negative prices.
+const FORMAT_2: [&str; 3] = [
+    "WTI GsjD45msYND 1 1799096740016938 1587153600000000 - - | - | 18.31 -",
+    "WTI GsjD45msYND 2 1799096741238627 1587412800000000 - - | -37.00 0.00 5 1 | -",
+    "WTI GsjD45msYND 1 1799096741238627 1587412800000001 t1 - | new -36.98 2 - all",
+];
+
 fn field(value: Option<impl ToString>) -> String {
     value.map_or_else(|| "-".to_owned(), |value| value.to_string())
 }
@@ -54,17 +61,28 @@ fn show(tick: &Tick) -> String {
 
 #[test]
 fn log_of_format_1_is_read_whole_and_continued() {
+    assert_is_read_and_continued(1, "49716cfb182e1432", &FORMAT_1);
+}
+
+#[test]
+fn log_of_format_2_is_read_whole_and_continued() {
+    assert_is_read_and_continued(2, "ece373c519d5c60b", &FORMAT_2);
+}
+
+fn assert_is_read_and_continued(format: u16, id: &str, expected: &[&str]) {
     let folder = tempfile::tempdir().unwrap();
-    copy_folder(&sources::root().join("tests/compat/tick_log/format-1"), folder.path());
+    copy_folder(&sources::root().join(format!("tests/compat/tick_log/format-{format}")), folder.path());
     let log = TickLog::open(TickLogConfig::new(folder.path()), Arc::default()).unwrap();
-    assert_eq!(log.id().to_string(), "49716cfb182e1432");
+
     let mut reader = log.reader(0);
     let mut ticks = Vec::new();
     while let LogRead::Ticks { ticks: block, .. } = reader.read(usize::MAX, u64::MAX).unwrap() {
         ticks.extend(block);
     }
-    assert_eq!(ticks.iter().map(show).collect::<Vec<_>>(), FORMAT_1);
+    assert_eq!(log.id().to_string(), id);
+    assert_eq!(ticks.iter().map(show).collect::<Vec<_>>(), expected);
+
     log.record(ticks.clone());
     log.close();
-    assert_eq!(reader.read(usize::MAX, u64::MAX).unwrap(), LogRead::Ticks { first: 10, ticks });
+    assert_eq!(reader.read(usize::MAX, u64::MAX).unwrap(), LogRead::Ticks { first: expected.len() as u64, ticks });
 }
