@@ -329,6 +329,11 @@ impl PartialOrd for Decimal {
 impl Ord for Decimal {
     #[inline]
     fn cmp(&self, other: &Self) -> Ordering {
+        // Most prices of a symbol have the same scale and no sign, and then their bits have the order of their values.
+        let scales_differ = ((self.high ^ other.high) & 3) | ((self.low.get() ^ other.low.get()) & 7);
+        if scales_differ == 0 && !self.has_sign() && !other.has_sign() {
+            return (self.high, self.low).cmp(&(other.high, other.low));
+        }
         self.key().cmp(&other.key())
     }
 }

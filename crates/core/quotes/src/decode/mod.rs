@@ -61,7 +61,16 @@ fn push(batch: &mut Batch, limit: usize, quote: impl FnOnce() -> Result<Quote, R
 /// Parses a number of a quote in any format. `None` for `NaN`, which pandas and other programs write if there is no value.
 ///
 /// A size that is too small to be stored is zero. A price is not, because zero would be another price or none.
+#[inline]
 pub(crate) fn number(field: Field, text: &[u8], range: PriceRange) -> Result<Option<Decimal>, Rejection> {
+    match Decimal::parse(text) {
+        Ok(number) if range == PriceRange::Positive || !number.is_zero() => Ok(Some(number)),
+        _ => unusual_number(field, text, range),
+    }
+}
+
+#[cold]
+fn unusual_number(field: Field, text: &[u8], range: PriceRange) -> Result<Option<Decimal>, Rejection> {
     let range = if field.is_price() { range } else { PriceRange::Positive };
     match range.parse(text) {
         Ok(number) => Ok(Some(number)),

@@ -61,7 +61,8 @@ fn decode_lines(body: &[u8], quotes_max: usize, mut keys: OtherKeys) -> Result<B
 }
 
 fn decode_line(line: &[u8], line_number: u64, keys: &mut OtherKeys) -> Result<crate::Quote, Rejection> {
-    let text = std::str::from_utf8(line).map_err(|_| Rejection::malformed(format!("line {line_number}: not UTF-8")))?;
+    let text =
+        simdutf8::basic::from_utf8(line).map_err(|_| Rejection::malformed(format!("line {line_number}: not UTF-8")))?;
     let decoded = decode_record(text, keys).or_else(|rejection| {
         let quoted = matches!(rejection, Rejection::Malformed(_)).then(|| quote_numbers(text)).flatten();
         quoted.map_or(Err(rejection), |text| decode_record(&text, keys))

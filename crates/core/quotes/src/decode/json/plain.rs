@@ -43,12 +43,15 @@ pub(super) fn read(text: &mut &str, keys: &mut OtherKeys) -> Option<Result<Quote
         // It may be a book record without levels.
         return None;
     }
+    let is_zero = |price: Option<Decimal>| price.is_some_and(Decimal::is_zero);
+    if !keys.names.signed().is_empty() && (is_zero(bid) || is_zero(ask) || is_zero(last)) {
+        // Its meaning depends on the symbol.
+        return None;
+    }
+
     let symbol = Symbol::new(symbol?).ok()?;
     let mut fields =
         QuoteFields { bid, ask, bid_size, ask_size, last, last_size, ts: time, ..QuoteFields::new(symbol) };
-    if !keys.names.signed().is_empty() {
-        fields.admit(keys.names.signed().range_of(fields.symbol.as_str())).ok()?;
-    }
     *text = &text[reader.position_in(text)..];
     Some(match &texts {
         None => Quote::new(fields),
