@@ -13,6 +13,7 @@ use self::report::Report;
 use crate::{
     failure::{Failure, Outcome},
     output, remote,
+    replay::signed_symbols,
 };
 
 /// Test or print the profile of a venue's market data feed
@@ -70,6 +71,9 @@ struct TryArgs {
     /// Leave out the rules for order books
     #[arg(long)]
     no_books: bool,
+    /// Read zero and negative prices of this symbol or prefix, such as 'CL*'; may be repeated
+    #[arg(long, value_name = "PATTERN")]
+    signed: Vec<String>,
     /// Stop after this many records
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
     count: Option<u64>,
@@ -95,7 +99,8 @@ pub(crate) async fn run(args: Args) -> Outcome {
 }
 
 async fn try_profile(args: &TryArgs) -> Outcome {
-    let mut profile = Profile::load(&args.profile).map_err(Failure::usage)?;
+    let signed = signed_symbols(&args.signed)?;
+    let mut profile = Profile::load(&args.profile).map_err(Failure::usage)?.with_signed(signed);
     if args.no_books {
         profile = profile.with_books(false).map_err(Failure::usage)?;
     }

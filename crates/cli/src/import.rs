@@ -112,7 +112,7 @@ pub(crate) async fn run(args: Args) -> Outcome {
     let remote = args.node.resolve(Scope::Admin)?;
     let node = Node::new(&remote).await?;
     let server = HttpPublisher::new(&remote.url, remote.bearer()?, &remote.ca).await?;
-    let signed = field_names(&server).await.signed().clone();
+    let signed = field_names(&server).await?.signed().clone();
 
     let progress = Progress::new();
     let asked = node.clone();

@@ -123,10 +123,10 @@ struct QuoteArgs {
 }
 
 /// The named fields and the signed symbols of a server.
-pub(crate) async fn field_names(server: &HttpPublisher) -> FieldNames {
-    let listed = server.listed_fields().await;
+pub(crate) async fn field_names(server: &HttpPublisher) -> Result<FieldNames, Failure> {
+    let listed = server.listed_fields().await?;
     let signed = SignedSymbols::new(&listed.signed).unwrap_or_default();
-    FieldNames::from_all(listed.fields).unwrap_or_default().with_signed(signed)
+    Ok(FieldNames::from_all(listed.fields).unwrap_or_default().with_signed(signed))
 }
 
 impl QuoteArgs {

@@ -120,12 +120,17 @@ pub(crate) fn failure(error: ReplayError) -> Failure {
     }
 }
 
+/// Parses the values of `--signed`.
+pub(crate) fn signed_symbols(patterns: &[String]) -> Result<SignedSymbols, Failure> {
+    SignedSymbols::new(patterns).map_err(|problem| Failure::usage(format!("--signed: {problem}")))
+}
+
 pub(crate) async fn run(args: Args) -> Outcome {
     let node = args.node.resolve(Scope::Publish)?;
     let mut signed = args.recordings.signed()?;
     if signed.is_empty() && node.url.protocol() == Protocol::Http {
         let server = HttpPublisher::new(&node.url, node.bearer()?, &node.ca).await?;
-        signed = field_names(&server).await.signed().clone();
+        signed = field_names(&server).await?.signed().clone();
     }
 
     let replay = args.recordings.open(&args.paths, signed, |config| {
@@ -178,7 +183,7 @@ fn nothing_played(only: &[Symbol]) -> Failure {
 impl Recordings {
     /// The value of `--signed`.
     pub(crate) fn signed(&self) -> Result<SignedSymbols, Failure> {
-        SignedSymbols::new(&self.signed).map_err(|problem| Failure::usage(format!("--signed: {problem}")))
+        signed_symbols(&self.signed)
     }
 
     /// Opens recordings or tick logs. `set` chooses how they play.

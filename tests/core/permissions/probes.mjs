@@ -156,7 +156,7 @@ const HTTP = [
     body: () => "date,open,high,low,close\n2024-01-02,1,1,1,1\n",
     passes: ["import_refused"],
   }),
-  http("GET /v1/fields", { allowed: isPublisher }),
+  http("GET /v1/fields", { allowed: (it) => isPublisher(it) || inCore(scope("admin"))(it) }),
   http("GET /v1/calendar/{IMPORTED}", { allowed: scope("admin") }),
   http("DELETE /v1/quotes/{ABSENT}", { allowed: inCore(scope("admin")), passes: ["unknown_symbol"] }),
   http(`POST /v1/cache/{${SCRATCH}/refresh}`, { allowed: inCore(scope("admin")) }),

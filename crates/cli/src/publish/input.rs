@@ -171,7 +171,7 @@ impl Source {
     /// The quotes of a file or of standard input. Only a table waits for `fields`.
     pub(super) async fn open(
         mut options: ReadOptions,
-        fields: impl Future<Output = FieldNames>,
+        fields: impl Future<Output = Result<FieldNames, Failure>>,
     ) -> Result<Self, Failure> {
         let bytes_read = Arc::default();
         let file = options.path.as_ref().and_then(|path| path.metadata().ok()).filter(std::fs::Metadata::is_file);
@@ -181,7 +181,7 @@ impl Source {
         };
         let mut text = text.map_err(|error| cannot_read(&options, &error))?;
         if !begins_with_json(&mut text, &options)? {
-            options.fields = fields.await;
+            options.fields = fields.await?;
         }
 
         let source = Self::read(text, options)?;

@@ -348,14 +348,23 @@ impl HttpPublisher {
         Ok(Self { client: http_client(url, ca)?, endpoint, key })
     }
 
-    /// Empty if the server is older or fails, which the next request then reports.
-    pub async fn listed_fields(&self) -> ListedFields {
-        let mut request = self.client.get(format!("{}fields", self.endpoint.trim_end_matches("quotes")));
+    /// Empty if the server is older. The next request reports a wrong address or key.
+    ///
+    /// # Errors
+    /// If the server cannot respond now, because a guess would change the meaning of zeros.
+    pub async fn listed_fields(&self) -> Result<ListedFields, Failure> {
+        let url = format!("{}fields", self.endpoint.trim_end_matches("quotes"));
+        let mut request = self.client.get(&url);
         if let Some(key) = &self.key {
             request = request.bearer_auth(key);
         }
-        let body = async { request.send().await.ok()?.bytes().await.ok() }.await;
-        body.and_then(|body| serde_json::from_slice(&body).ok()).unwrap_or_default()
+
+        let response = request.send().await.map_err(|error| self.request_error(&error))?;
+        if response.status().is_server_error() || response.status() == StatusCode::TOO_MANY_REQUESTS {
+            return Err(refusal(&reqwest::Method::GET, &url, response, self.key.is_some()).await);
+        }
+        let body = response.bytes().await.map_err(|error| self.request_error(&error))?;
+        Ok(serde_json::from_slice(&body).unwrap_or_default())
     }
 
     /// Sends `count` quotes in one request.

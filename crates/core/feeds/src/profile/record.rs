@@ -135,7 +135,7 @@ impl<'a> Record<'a> {
                 Some(text) if text.is_empty() => {
                     // For a signed symbol, the price alone would be a real one.
                     *text = "0".into();
-                    if self.get(size).is_none() {
+                    if range == PriceRange::Signed || self.get(size).is_none() {
                         self.0.insert(size, "0".into());
                     }
                 }

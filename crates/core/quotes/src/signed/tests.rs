@@ -123,6 +123,30 @@ fn bars_cross_zero_and_lose_only_their_turnover() {
     assert!(read(PriceRange::Positive).unwrap_err().message.ends_with(HOW_TO_ALLOW));
 }
 
+fn signed_closes(table: &str, columns: Option<&str>) -> Result<Vec<String>, String> {
+    let body = read_bar_body(table.as_bytes(), Interval::Day, columns, None, &Symbols(PriceRange::Signed));
+    Ok(body.map_err(|error| error.message)?.bars.iter().map(|bar| bar.close.to_string()).collect())
+}
+
+#[test]
+fn negative_bars_need_no_header() {
+    let table = "2020-04-20,17.73,17.85,-40.32,-37.63,247947\n2020-04-21,-14,13.86,-16.74,10.01,2288230\n";
+    assert_eq!(signed_closes(table, None).unwrap(), ["-37.63", "10.01"]);
+}
+
+#[test]
+fn numbers_in_the_names_of_columns_do_not_make_a_row() {
+    let table =
+        "Tag;Zone 1 EUR;Zone 2 EUR;Zone 3 EUR;Zone 4 EUR\n13.01.2024;-0,10;1,5;2,5;3,5\n14.01.2024;2,25;1;2;3\n";
+    assert_eq!(signed_closes(table, Some("time,close,-,-,-")).unwrap(), ["-0.10", "2.25"]);
+}
+
+#[test]
+fn slipped_digit_of_a_signed_symbol_is_refused() {
+    let refusal = signed_closes("date,open,high,low,close\n2020-01-01,5000,6,4,5\n", None).unwrap_err();
+    assert!(refusal.contains("open 5000 is far outside"), "{refusal}");
+}
+
 #[test]
 fn turnover_is_unknown_after_a_price_that_is_not_positive_in_any_order() {
     let number = |text: &str| PriceRange::Signed.parse(text.as_bytes()).unwrap();

@@ -230,6 +230,11 @@ pub(super) fn value(cell: &[u8]) -> Option<Decimal> {
     Decimal::parse(plain(cell, &mut Vec::new())?).ok()
 }
 
+/// The same for a cell that may have a minus sign.
+pub(super) fn signed_value(cell: &[u8]) -> Option<Decimal> {
+    without_minus(cell).map_or_else(|| value(cell), |digits| value(digits).map(Decimal::negated))
+}
+
 /// Whether `whole,end` can be a whole number with a thousands separator.
 fn may_be_thousands(whole: &[u8], end: &[u8]) -> bool {
     whole.len() <= 3 && !whole.starts_with(b"0") && end.len() == 3

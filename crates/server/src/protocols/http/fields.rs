@@ -10,7 +10,8 @@ use crate::{node::Node, protocols::problem::HttpProblem};
 
 pub(super) async fn read(State(state): State<Arc<Node>>, writer: Writer) -> Result<Response, HttpProblem> {
     super::needs_core(&state, "take quotes")?;
-    writer.principal.may_publish()?;
+    // An import needs the signed symbols too.
+    writer.principal.may_administer().or_else(|_| writer.principal.may_publish())?;
 
     let names = state.market.field_names();
     let signed: Vec<_> = names.signed().patterns().iter().map(ToString::to_string).collect();

@@ -214,6 +214,11 @@ impl Layout {
         let first_row = find_line(lines, has_numbers);
         // Statistics above the header have numbers too, but do not begin with dates.
         let dated_row = find_line(lines, |cells| has_numbers(cells) && cells.iter().take(2).any(|cell| is_time(cell)));
+        // Names such as `Norway 2` have numbers between blanks.
+        let first_row = match first_row {
+            Some((_, Delimiter::Blanks)) if matches!(dated_row, Some((_, Delimiter::Byte(_)))) => dated_row,
+            _ => first_row,
+        };
         let top = &lines[..dated_row.or(first_row).map_or(lines.len(), |(at, _)| at)];
         let above = &lines[..first_row.map_or(lines.len(), |(at, _)| at)];
         // A title above the header can name the prices too.
@@ -506,7 +511,7 @@ fn without_prefix<'a>(names: &[&'a [u8]]) -> CellList<'a> {
 /// The numbers in the cells of each line. Other cells are NaN.
 fn numbers_in(lines: &[&[u8]], delimiter: Delimiter, columns: usize) -> Vec<Vec<f64>> {
     let rows = lines.iter().map(|line| split(line, delimiter)).filter(|cells| cells.len() >= columns);
-    rows.map(|cells| cells.iter().map(|cell| numbers::value(cell).map_or(f64::NAN, Decimal::to_f64)).collect())
+    rows.map(|cells| cells.iter().map(|cell| numbers::signed_value(cell).map_or(f64::NAN, Decimal::to_f64)).collect())
         .collect()
 }
 

@@ -319,12 +319,17 @@ fn widened([open, high, low, close]: [Decimal; 4], range: PriceRange) -> Result<
     if high < low {
         return Err(format!("high {high} {BELOW_LOW} {low}"));
     }
+
+    let plausible = match range {
+        PriceRange::Positive => low.to_f64() / OUTSIDE_FACTOR_MAX..high.to_f64() * OUTSIDE_FACTOR_MAX,
+        PriceRange::Signed => {
+            // Near zero, any factor is possible.
+            let reach = low.magnitude().max(high.magnitude()).to_f64().max(1.0) * OUTSIDE_FACTOR_MAX;
+            -reach..reach
+        }
+    };
     for (name, price) in [("open", open), ("close", close)] {
-        // Near zero, any factor is possible.
-        if range == PriceRange::Positive
-            && !(low..=high).contains(&price)
-            && !(low.to_f64() / OUTSIDE_FACTOR_MAX..high.to_f64() * OUTSIDE_FACTOR_MAX).contains(&price.to_f64())
-        {
+        if !(low..=high).contains(&price) && !plausible.contains(&price.to_f64()) {
             return Err(format!("{name} {price} is far outside of low {low} and high {high}"));
         }
     }

@@ -1,0 +1,46 @@
+// Commands read prices themselves, so they must know which symbols are signed.
+import assert from "node:assert/strict";
+import { once } from "node:events";
+import { createServer } from "node:http";
+import { test } from "node:test";
+import { fileWith, startNode, tickwire } from "../../support/js/harness.mjs";
+import { get } from "../shares/market.mjs";
+import { settings } from "./cluster.mjs";
+
+const ADMIN_KEY = "a-key-that-only-administers-this-node";
+const DAYS = fileWith("WTI.csv", "date,open,high,low,close\n2020-01-02,2,3,0,1\n2020-01-03,0,0,0,0\n2020-01-06,1,1,-2,-2\n");
+
+test("an import needs only the scope admin", async (t) => {
+  const node = await startNode(t, settings(["WTI"], `[[auth.key]]\nname = "admin"\nsecret = "${ADMIN_KEY}"\nscopes = ["admin"]\n`));
+  const { code, stderr } = await tickwire(["import", DAYS, "--to", node.url(""), "--key", ADMIN_KEY]);
+  assert.equal(code, 0, stderr);
+  assert.deepEqual((await get(node, "/v1/bars/WTI?interval=1d")).bars.map((bar) => bar.low), ["0", "0", "-2"]);
+});
+
+test("an import does not guess the signed symbols", async (t) => {
+  const methods = new Set();
+  const proxy = createServer((request, response) => {
+    methods.add(request.method);
+    response.writeHead(request.url === "/v1/fields" ? 503 : 200).end("{}");
+  }).listen(0, "127.0.0.1");
+  t.after(() => proxy.close());
+  await once(proxy, "listening");
+
+  const { code, stderr } = await tickwire(["import", DAYS, "--to", `http://127.0.0.1:${proxy.address().port}`, "--key", ADMIN_KEY]);
+  assert.notEqual(code, 0);
+  assert.match(stderr, /503/);
+  assert.ok(!methods.has("POST"));
+});
+
+test("a venue's zero is a price, and its empty price is none", async () => {
+  const profile = fileWith("venue.toml", `url = "ws://127.0.0.1:1"
+[[read]]
+when = { s = "{symbol}" }
+fields = { bid = "b", bid_size = "B", ask = "a", ask_size = "A" }
+`);
+  const messages = ["-1", "0", ""].map((b) => JSON.stringify({ s: "WTI", b, B: "5", a: "4", A: "2" }));
+  const recording = fileWith("messages.ndjson", messages.join("\n"));
+
+  const { stdout, stderr } = await tickwire(["feed", "try", profile, "--recording", recording, "--signed", "WTI"]);
+  assert.deepEqual(stdout.trim().split("\n").map((line) => JSON.parse(line).bid ?? null), ["-1", "0", null], stderr);
+});
