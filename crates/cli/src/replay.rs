@@ -128,9 +128,10 @@ pub(crate) fn signed_symbols(patterns: &[String]) -> Result<SignedSymbols, Failu
 pub(crate) async fn run(args: Args) -> Outcome {
     let node = args.node.resolve(Scope::Publish)?;
     let mut signed = args.recordings.signed()?;
+    let mut asked = Ok(());
     if signed.is_empty() && node.url.protocol() == Protocol::Http {
         let server = HttpPublisher::new(&node.url, node.bearer()?, &node.ca).await?;
-        signed = field_names(&server).await?.signed().clone();
+        asked = field_names(&server).await.map(|names| signed = names.signed().clone());
     }
 
     let replay = args.recordings.open(&args.paths, signed, |config| {
@@ -141,6 +142,9 @@ pub(crate) async fn run(args: Args) -> Outcome {
             config.csv_start = None;
         }
     })?;
+    // A wrong path is reported before a missing server.
+    asked?;
+
     let sink = ServerSink::connect(&node.url, node.bearer()?, &node.ca).await?.with_books(args.books);
     let view = ProgressView::new(&replay, &sink, args.repeat);
     let (tracker, cancel) = (TaskTracker::new(), CancellationToken::new());

@@ -20,8 +20,8 @@ const FOUND: &[Found<SignMutation>] = &[
 
 /// The codes of the rejections of a negative price.
 async fn publish_negative(node: &Node) -> Vec<String> {
-    let last = PriceRange::Signed.parse(b"-36.98").ok();
-    let quote = Quote::new(QuoteFields { last, ..QuoteFields::new("WTI".parse().unwrap()) }).unwrap();
+    let [bid, last] = ["1", "-36.98"].map(|price| PriceRange::Signed.parse(price.as_bytes()).ok());
+    let quote = Quote::new(QuoteFields { bid, last, ..QuoteFields::new("WTI".parse().unwrap()) }).unwrap();
     let report = node.market.ingest(Batch::from(vec![quote])).await;
     report.rejected.iter().map(|rejected| rejected.rejection.code().to_owned()).collect()
 }

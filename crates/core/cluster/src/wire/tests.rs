@@ -68,7 +68,14 @@ fn hello_names_all_capabilities_that_released_nodes_look_for() {
     assert_eq!(Capabilities::read(&names[..11]), Capabilities { baseline: true, ..Capabilities::default() }, "0.4.0");
     assert_eq!(
         Capabilities::read(&names[..13]),
-        Capabilities { notices: false, compact: false, history: false, days: false, ..Capabilities::OWN },
+        Capabilities {
+            notices: false,
+            compact: false,
+            history: false,
+            days: false,
+            signed: false,
+            ..Capabilities::OWN
+        },
         "0.5.0"
     );
 }
