@@ -1,76 +1,65 @@
 // @ts-check
 // Prints the reference of settings, made from the comments and values of default.toml. `make settings` writes it to docs/settings.md.
-import { readFileSync } from "node:fs";
+import { SOURCE, readTables } from "./default-toml.mjs";
 
-const SOURCE = "crates/server/src/config/default.toml";
-const TABLE = /^(?:# )?(\[\[?[a-z_.]+\]\]?)$/;
-/** The value must fill the line, because a sentence can also begin with `key = value`. */
-const SETTING = /^(?:# )?[a-z0-9_]+ = (?:"(?:[^"\\]|\\.)*"|'[^']*'|\[.*\]|\{.*\}|true|false|[\d_.:T-]*\dZ?)(?: +#.*)?$/;
 /** Code spans, pages of the manual, and what Markdown would misread: strings, tables, addresses and special characters. */
 const MARKUP = /`[^`]+`|docs\/([\w/-]+\.md(?:#[\w-]+)?)|("[^"`]*"|\[\[?[a-z_.]+\]\]?|\b\w+:\/\/(?:\S*[\w/])?)|([<*[\\])/g;
 
-/** @typedef {{ kind: "table" | "setting" | "aligned" | "prose" | "blank", lines: string[] }} Block */
-
-/**
- * @param {string} line
- * @returns {Block["kind"]}
- */
-function kindOf(line) {
-  if (line === "" || line === "#") return "blank";
-  if (TABLE.test(line)) return "table";
-  if (SETTING.test(line) || !line.startsWith("#")) return "setting";
-  return line.startsWith("#  ") ? "aligned" : "prose";
-}
-
-/**
- * Groups neighbouring lines of the same kind. The name of a table moves in front of the comment that introduces it.
- * @param {string} text
- */
-function blocksOf(text) {
-  /** @type {Block[]} */
-  const blocks = [];
-  for (const line of text.split("\n")) {
-    const kind = kindOf(line);
-    const last = blocks.at(-1);
-    if (kind === "table") {
-      const start = blocks.findLastIndex((block) => block.kind !== "prose" && block.kind !== "aligned") + 1;
-      blocks.splice(start, 0, { kind, lines: [line] });
-      blocks.push({ kind: "blank", lines: [] });
-    } else if (last?.kind === kind) last.lines.push(line);
-    else blocks.push({ kind, lines: [line] });
-  }
-  return blocks.filter((block) => block.kind !== "blank");
-}
-
-/**
- * Entries of a list such as `[[feed]]` repeat their name, so their heading includes their `kind`.
- * @param {string} line
- * @param {Block[]} following
- */
-function headingOf(line, following) {
-  const name = line.replace(TABLE, "$1");
-  const next = following.flatMap((block) => block.lines).find((other) => TABLE.test(other) || other.startsWith("# kind = "));
-  const kind = name.startsWith("[[") && next?.match(/"(\w+)"/)?.[1];
-  return `${name.includes(".") ? "###" : "##"} \`${name}\`${kind ? ` (example: ${kind})` : ""}`;
-}
-
-/** @type {(block: Block, index: number, blocks: Block[]) => string} */
-function render({ kind, lines }, index, blocks) {
-  if (kind === "table") return headingOf(lines[0], blocks.slice(index + 1));
-  if (kind === "setting") return ["```toml", ...lines, "```"].join("\n");
-  if (kind === "aligned") return ["```text", ...lines.map((line) => line.replace(/^# {2,3}/, "")), "```"].join("\n");
-  return lines.map((line) => line.slice(2)).join("\n").replace(MARKUP, (match, page, literal, special) => {
+/** @param {string} line */
+function renderProse(line) {
+  return line.replace(MARKUP, (match, page, literal, special) => {
     if (page) return `[${page}](${page})`;
     if (literal) return `\`${literal}\``;
     return special ? `\\${special}` : match;
   });
 }
 
+/**
+ * Indented lines are aligned by hand.
+ * @param {string[]} lines
+ */
+function renderComment(lines) {
+  const runs = lines.join("\n").split(/((?:^ .*\n?)+)/m);
+  const renderRun = (/** @type {string} */ run) =>
+    run.startsWith(" ") ? `\n\`\`\`text\n${run.replaceAll(/^ {1,2}/gm, "").trimEnd()}\n\`\`\`\n\n` : renderProse(run);
+  return runs.map(renderRun).join("").trim();
+}
+
+/** The last value shown for each name. Several kinds of channels, feeds and sinks can have the same setting. */
+const shownValues = new Map();
+
+/** @param {import("./default-toml.mjs").Setting} setting */
+function renderSetting({ name, value, isDefault }) {
+  const anchor = shownValues.has(name) ? "" : `<a id="${name}"></a>`;
+  shownValues.set(name, value);
+  return `${anchor}**\`${name}\`**, ${isDefault ? "default" : "example"} \`${value}\``;
+}
+
+/**
+ * Whether a setting is worth showing without a comment.
+ * @param {import("./default-toml.mjs").Setting} setting
+ */
+const isNew = ({ name, value, isDefault }) => !shownValues.has(name) || (isDefault && shownValues.get(name) !== value);
+
+/** @param {import("./default-toml.mjs").Table} table */
+function renderTable({ header, kind, comment, groups }) {
+  const paragraphs = groups.flatMap(({ comment, settings }) => {
+    const shown = settings.filter((setting, index) => (index === 0 && comment.length > 0) || isNew(setting));
+    const lines = [...shown.map(renderSetting), renderComment(comment)].filter(Boolean);
+    return lines.length > 0 ? [lines.join("\\\n")] : [];
+  });
+  if (paragraphs.length === 0 && comment.length === 0) return [];
+
+  const heading = header && `${header.includes(".") ? "###" : "##"} \`${header}\`${kind ? `: ${kind}` : ""}`;
+  return [heading, renderComment(comment), ...paragraphs].filter(Boolean);
+}
+
 console.log(`# All settings
 
 <!-- Generated by \`make settings\`. Edit ${SOURCE} instead. -->
 
-This page is generated from [default.toml](../${SOURCE}), the file that \`tickwire config default\` prints.
-Each explanation comes before the settings that it describes. [Configuration](configuration.md) explains how to apply and reload settings.
+These are the settings of [default.toml](../${SOURCE}), which \`tickwire config default\` prints.
+[Configuration](configuration.md) explains how to write, apply and reload them. In a file, \`market.ring\` is the key \`ring\` of the table \`[market]\`.
+A setting that is shown with an example is unset by default, unless its text says otherwise.
 
-${blocksOf(readFileSync(new URL(`../${SOURCE}`, import.meta.url), "utf8")).map(render).join("\n\n")}`);
+${readTables().flatMap(renderTable).join("\n\n")}`);

@@ -62,7 +62,7 @@ export function configSchema(toml) {
       lastTable = tableOf(root, text);
       if (isActive) lastActiveTable = lastTable;
     }
-    const [, key, example] = /^([a-z0-9_]+) = (.+)$/.exec(text) ?? [];
+    const [, key, example] = /^([a-z0-9_]+) = (.+?)(?: +# default)?$/.exec(text) ?? [];
     if (key === undefined) continue;
     const { properties } = isActive ? lastActiveTable : lastTable;
     const setting = settingOf(example);

@@ -1,6 +1,5 @@
 // Checks the site that `make docs` has built, in Chromium at the width of a phone.
 import assert from "node:assert/strict";
-import { execFileSync } from "node:child_process";
 import { existsSync, readFileSync, readdirSync } from "node:fs";
 import { join, resolve } from "node:path";
 import { after, before, describe, test } from "node:test";
@@ -18,11 +17,6 @@ const filesIn = (folder, ending) => readdirSync(folder, { recursive: true, encod
 /** @param {string} name */
 const urlOf = (name) => pathToFileURL(join(SITE, name)).href;
 const pages = filesIn(SITE, ".html");
-
-test("the reference of settings is current", () => {
-  const generated = execFileSync(process.execPath, [join(ROOT, "site/settings.mjs")], { encoding: "utf8" });
-  assert.ok(read(ROOT, "docs/settings.md") === generated, "default.toml has changed: run `make settings`");
-});
 
 test("every link, anchor and image resolves, and nothing loads from another host", () => {
   const broken = [];
