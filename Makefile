@@ -435,6 +435,10 @@ bench-market: $(if $(TICKWIRE_BIN),,build) tools-openssl ## Measure the memory, 
 	@deploy/install-python "$(TARGET)/tools/parquet" pyarrow==27.0.0
 	TICKWIRE_DATA="$(DATA)" "$(TARGET)/tools/parquet/bin/python" bench/bench_market.py "$(or $(TICKWIRE_BIN),$(TARGET)/release/tickwire)" $(ONLY)
 
+.PHONY: bench-connections
+bench-connections: build tools-openssl ## Measure the memory and CPU time of a connection, with and without TLS (1 minute)
+	ulimit -n "$$(ulimit -Hn)"; python3 bench/bench_connections.py "$(TARGET)/release/tickwire"
+
 .PHONY: bench-micro
 bench-micro: ## Run small benchmarks of codec, registry, outbox, aggregator, decimals, decoders and links (ONLY=pattern)
 	$(CARGO) bench --quiet --package tickwire-pubsub --bench registry -- $(ONLY)
@@ -526,17 +530,17 @@ bench-edge: build ## Measure edge nodes: joins, delay, cuts, bytes beside a NATS
 	TICKWIRE_DATA="$(DATA)" python3 bench/bench_edge.py "$(TARGET)/release/tickwire" "$(PEERS)/nats" $(ONLY)
 
 .PHONY: scale
-scale: ## Write docs/scale.md: clusters of 3 to 200 nodes by a model with measured costs (some minutes)
+scale: ## Write the report on clusters of 3 to 200 nodes by a model with measured costs (some minutes)
 	$(CARGO) build --profile profiling --quiet --package tickwire-tests --example scale
-	@"$(SCALE)" page tests/performance/scale/measured.toml docs
+	@"$(SCALE)" page tests/performance/scale/measured.toml tests/performance/scale
 
 .PHONY: scale-measure
-scale-measure: build ## Measure real clusters of 2 to 20 processes for the model, then write docs/scale.md (ten more minutes, best as root)
+scale-measure: build ## Measure real clusters of 2 to 20 processes for the model, then write its report (ten more minutes, best as root)
 	@$(NETWORK_TOOLS)
 	$(CARGO) build --profile profiling --quiet --package tickwire-tests --example scale
 	@first=$$(chrt --rr 1 true 2>/dev/null && echo "chrt --rr 1" || true); \
 	  TICKWIRE_BIN="$$(realpath "$(TARGET)/release/tickwire")" $$first "$(SCALE)" measure tests/performance/scale/measured.toml
-	@"$(SCALE)" page tests/performance/scale/measured.toml docs
+	@"$(SCALE)" page tests/performance/scale/measured.toml tests/performance/scale
 
 .PHONY: docs
 docs: tools-docs ## Build the manual as a site with a sidebar and search, in target/docs. Needs Node.js, but no Rust

@@ -1,4 +1,4 @@
-"""Measures the CoAP gateway, and prints its figures beside their goals: bench_coap.py TICKWIRE. docs/benchmarks.md explains the method.
+"""Measures the CoAP gateway, and prints its figures beside their goals: bench_coap.py TICKWIRE. bench/README.md explains the method.
 
 RATE=50000 messages a second, CLIENTS=100000 and SECONDS_EACH=8 set the load. ONLY=messages, idle or commands selects one part. With PIN=0, the node,
 the loop and the bench share all cores.

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Measures a broker's day on three nodes, and prints the figures as JSON. docs/benchmarks.md describes both.
+"""Measures a broker's day on three nodes, and prints the figures as JSON. bench/README.md describes both.
 
 It fails if a record is rejected, a screen loses an update or its connection, or updates with a `max_rate` are too old.
 """

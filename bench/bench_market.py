@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Measures what a whole market costs, and prints each figure as a line of JSON. docs/benchmarks.md describes the parts.
+"""Measures what a whole market costs, and prints each figure as a line of JSON. bench/README.md describes the parts.
 
 It fails if a chart or a day is wrong, or if a cost exceeds its budget.
 """

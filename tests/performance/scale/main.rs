@@ -1,7 +1,7 @@
 //! Predicts the behaviour of clusters with 3 to 200 nodes: `make scale` and `make scale-measure`.
 //!
 //! `measure` starts real clusters on this machine and writes the results to a file. `page` fits the parameters of a model to these results, checks
-//! the model against other measured clusters, predicts larger clusters, and writes docs/scale.md. The model runs the real market and
+//! the model against other measured clusters, predicts larger clusters, and writes report.md. The model runs the real market and
 //! publish/subscribe code of each node in virtual time, on simulated machines and links with the measured costs.
 #![allow(clippy::unwrap_used, clippy::panic, clippy::print_stdout, reason = "a tool for a terminal")]
 
@@ -35,7 +35,7 @@ fn main() {
     match arguments.iter().map(String::as_str).collect::<Vec<_>>()[..] {
         ["measure", file] => measure(Path::new(file)),
         ["datagrams", file] => measure_datagrams(Path::new(file)),
-        ["page", file, docs] => page(Path::new(file), Path::new(docs)),
+        ["page", file, directory] => page(Path::new(file), Path::new(directory)),
         _ => panic!("{USAGE}"),
     }
 }
@@ -113,10 +113,10 @@ async fn observe() -> Measured {
     }
 }
 
-fn page(file: &Path, docs: &Path) {
+fn page(file: &Path, directory: &Path) {
     let measured: Measured = toml::from_str(&fs::read_to_string(file).unwrap()).unwrap();
     let costs = Costs::of(&measured);
     let checks = forecast::checks(&costs, &measured);
     let sizes = forecast::sizes(&costs);
-    page::write(docs, &measured, &costs, &checks, &sizes);
+    page::write(directory, &measured, &costs, &checks, &sizes);
 }

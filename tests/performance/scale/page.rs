@@ -1,4 +1,4 @@
-//! Writes docs/scale.md with its plots, and the report on the model.
+//! Writes the report on the model, with its plots.
 
 use std::{fmt::Write as _, fs, path::Path};
 
@@ -11,12 +11,11 @@ use crate::{
     measured::Measured,
 };
 
-/// The text of the page, with placeholders for the tables and figures.
-const TEXT: &str = include_str!("page.md");
+/// The text of the report, with placeholders for the tables and figures.
 const REPORT: &str = include_str!("report.in");
 
-/// Writes the page and its plots into the documentation folder, and the report next to the model.
-pub(crate) fn write(docs: &Path, measured: &Measured, costs: &Costs, checks: &[Check], sizes: &[Forecast]) {
+/// Writes the report and its plots into a directory.
+pub(crate) fn write(directory: &Path, measured: &Measured, costs: &Costs, checks: &[Check], sizes: &[Forecast]) {
     let last = sizes[sizes.len() - 1];
     let changes = sizes.iter().flat_map(|size| [size.join, size.crash, size.heal]);
     let owners_ms = changes.map(|change| change.owners_ms - change.links_ms).fold(0.0, f64::max);
@@ -36,9 +35,8 @@ pub(crate) fn write(docs: &Path, measured: &Measured, costs: &Costs, checks: &[C
         ("{queue}", sizes.iter().map(|size| size.all.longest_queue).max().unwrap_or_default().to_string()),
     ];
     let fill = |text: &str| tables.iter().fold(text.to_owned(), |text, (mark, table)| text.replace(mark, table));
-    fs::write(docs.join("scale.md"), fill(TEXT)).unwrap();
-    fs::write(docs.join("../tests/performance/scale/report.md"), fill(REPORT)).unwrap();
-    let plots = docs.join("scale");
+    fs::write(directory.join("report.md"), fill(REPORT)).unwrap();
+    let plots = directory.join("plots");
     fs::create_dir_all(&plots).unwrap();
     let grows = |label: &str, value: fn(&Forecast) -> f64| Growth {
         label: label.to_owned(),

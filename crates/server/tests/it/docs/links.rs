@@ -125,12 +125,9 @@ fn relative_links_resolve() {
     let mut broken = Vec::new();
     for page in files(&root()).into_iter().filter(|path| is_markdown(path)) {
         let text = fs::read_to_string(&page).unwrap();
-        // `make scale` writes this text into the manual, so its links start there.
-        let base =
-            if page.ends_with("tests/performance/scale/page.md") { root().join("docs/scale.md") } else { page.clone() };
         for link in links(&text) {
             checked += 1;
-            if !resolves(&base, link) {
+            if !resolves(&page, link) {
                 broken.push(format!("{}: {link}", page.display()));
             }
         }
