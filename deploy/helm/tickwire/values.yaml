@@ -234,7 +234,7 @@ ingress:
   # -- Ingress class.
   className: ""
   # -- Annotations. The defaults are for ingress-nginx, which has been retired. They make it keep sockets that are silent for a minute, as in hidden browser tabs, and accept requests
-  # up to the size of `limits.body_bytes`. docs/kubernetes.md has settings for other controllers.
+  # up to the size of `limits.body_bytes`. docs/load-balancers.md has settings for other controllers.
   annotations:
     nginx.ingress.kubernetes.io/proxy-body-size: 8m
     nginx.ingress.kubernetes.io/proxy-read-timeout: "120"
