@@ -8,7 +8,7 @@ import { startNginx } from "./nginx.mjs";
 
 /** @typedef {import("playwright-core").Page} Page */
 
-const guide = readFileSync(new URL("../../../docs/web-page.md", import.meta.url), "utf8");
+const guide = readFileSync(new URL("../../../docs/built-in-page.md", import.meta.url), "utf8");
 const [, LOCATION] = /^```nginx\n([^]*?)^```/m.exec(guide);
 
 /** @type {(path: string, port: number) => string} */

@@ -1,5 +1,5 @@
 //! The demo endpoint: channels that can produce every behaviour of the protocol. Conformance suites use it, and it shows how a client
-//! reacts. `docs/clients.md` lists its topics and events.
+//! reacts. The crate's `README.md` lists its topics and events.
 //!
 //! [`routes`] adds its topics to a router, and [`connect`] accepts or refuses connections. The demo uses only the public API of
 //! `tickwire-channels` and `tickwire-presence`, and is their largest example. It has [`Kind`](tickwire_channels::Kind)s that accept, refuse
