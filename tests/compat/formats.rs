@@ -1,4 +1,4 @@
-//! The formats of stored data. docs/upgrades.md names a commit that wrote each.
+//! The formats of stored data. tests/compat/formats.md names a commit that wrote each.
 
 use std::process::Command;
 
@@ -30,7 +30,7 @@ fn has_history() -> bool {
 
 #[test]
 fn documented_commits_wrote_the_formats() {
-    let page = sources::read("docs/upgrades.md");
+    let page = sources::read("tests/compat/formats.md");
     let rows = markdown::rows(&page);
     let text = |row: &markdown::Row<'_>, column| row.cell(column).unwrap_or_default().trim_matches('`').to_owned();
     let has_history = has_history();
@@ -38,7 +38,7 @@ fn documented_commits_wrote_the_formats() {
         let documented: Vec<_> = rows.iter().filter(|row| text(row, "`store.kind`") == kind).collect();
         let formats: Vec<u32> = documented.iter().map(|row| text(row, "format").parse().unwrap()).collect();
         let newest = written(&sources::read(file));
-        assert_eq!(formats, (1..=newest).collect::<Vec<_>>(), "docs/upgrades.md must list the formats of {kind}");
+        assert_eq!(formats, (1..=newest).collect::<Vec<_>>(), "formats.md must list the formats of {kind}");
         for (row, format) in documented.iter().zip(formats).filter(|_| has_history) {
             let commit = text(row, "commit");
             // The constant may have been in another file of the back end.
@@ -52,11 +52,11 @@ fn documented_commits_wrote_the_formats() {
 
 #[test]
 fn each_format_of_the_tick_log_has_a_commit_and_a_fixture() {
-    let page = sources::read("docs/upgrades.md");
+    let page = sources::read("tests/compat/formats.md");
     let rows = markdown::rows(&page);
     for format in 1..=tickwire_store::segments::FORMAT {
         let row = rows.iter().find(|row| row.cell("tick log format") == Some(format.to_string().as_str()));
-        let commit = row.and_then(|row| row.cell("commit")).expect("docs/upgrades.md lists the format");
+        let commit = row.and_then(|row| row.cell("commit")).expect("tests/compat/formats.md lists the format");
         let constant = format!("pub const FORMAT: u16 = {format};");
         let search = ["grep", "-F", &constant, commit.trim_matches('`'), "--", "crates/*store/src/segments*"];
         assert!(!has_history() || git(&search).is_some(), "commit {commit} did not write format {format}");

@@ -1,4 +1,4 @@
-//! Tick logs of released formats. `tick_log/format-N` was written by the commit that docs/upgrades.md names, and is never edited.
+//! Tick logs of released formats. `tick_log/format-N` was written by the commit that tests/compat/formats.md names, and is never edited.
 
 use std::sync::Arc;
 
