@@ -1,4 +1,4 @@
-# A tag such as v1.2.3 creates a draft release with its files, and a signed image. See docs/releasing.md.
+# A tag such as v1.2.3 creates a draft release with its files, and a signed image. See CONTRIBUTING.md#making-a-release.
 name: Release
 on:
   push:

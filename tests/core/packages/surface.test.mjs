@@ -36,7 +36,7 @@ function check(file, lines) {
   const added = present.filter((line) => !released.includes(line));
   if (WRITTEN) write("next", file, added);
   assert.deepEqual(gone, [], "released items are gone or have changed");
-  assert.deepEqual(added, read("next", file), `next/${file} does not list the new items; see docs/releasing.md`);
+  assert.deepEqual(added, read("next", file), `next/${file} does not list the new items; see CONTRIBUTING.md#making-a-release`);
 }
 
 /** Splits TypeScript at the separators that are outside of all brackets. */
