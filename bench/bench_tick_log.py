@@ -31,8 +31,13 @@ SEGMENTS = 40
 
 def cpu_ns(node: Node, thread: str = "") -> int:
     """The CPU time of the threads whose names begin with this text."""
-    tasks = [task for task in Path(f"/proc/{node.pid}/task").iterdir() if (task / "comm").read_text().startswith(thread)]
-    return sum(int((task / "schedstat").read_text().split()[0]) for task in tasks)
+    total = 0
+    for task in Path(f"/proc/{node.pid}/task").iterdir():
+        # A thread can end at any time.
+        with contextlib.suppress(FileNotFoundError, ProcessLookupError):
+            if (task / "comm").read_text().startswith(thread):
+                total += int((task / "schedstat").read_text().split()[0])
+    return total
 
 
 def bytes_per_tick(node: Node) -> float:

@@ -224,7 +224,6 @@ fn mark_of_a_lost_backlog_outlasts_the_memory_of_the_next_owner() {
     assert_eq!(shown, Vec::from_iter((20..33).map(|second| (second, second == 20))));
 }
 
-/// `docs/capacity.md` has this number.
 #[test]
 fn symbol_with_all_its_bars_needs_less_than_180_kib() {
     let bounds = Bounds { bars: BarsConfig::default().bars, symbols: 1, is_saved: false };
