@@ -154,5 +154,5 @@ test(`the configurations in the manual of ${release} keep their settings`, () =>
     }
   }
   // These pages also have profiles of venues, alternatives for one key, or settings that only a program with custom code accepts.
-  assert.deepEqual([...refused], ["docs/book-inputs.md", "docs/own-ports.md", "docs/profiles.md", "docs/sources.md"]);
+  assert.deepEqual([...refused], ["book-inputs", "own-ports", "profiles", "sources"].map((name) => `docs/${name}.md`));
 });
