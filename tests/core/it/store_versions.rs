@@ -283,7 +283,7 @@ async fn newer_data_in_a_folder_is_refused_and_kept() {
 #[tokio::test]
 #[ignore = "needs PostgreSQL and Redis"]
 async fn newer_data_in_a_database_is_refused_and_kept() {
-    for (kind, known) in [(Kind::Postgres, 1), (Kind::Redis, 2)] {
-        refuse_newer_data(&Database::start(kind).await.settings(), known).await;
+    for kind in [Kind::Postgres, Kind::Redis] {
+        refuse_newer_data(&Database::start(kind).await.settings(), 2).await;
     }
 }

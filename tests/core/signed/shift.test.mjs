@@ -58,8 +58,10 @@ function marketOf(random) {
     const ts = first + Math.floor(step / 4) * 28 * MINUTE_US + (step % 4) * 7_000_000;
     records.push({ bid: price(level), ask: price(level + random.below(3)), bid_size: size(), ask_size: size(), ts });
     records.push({ trade: `t${step}`, last: price(level), last_size: size(), ts: ts + 1 });
-    if (random.below(20) === 0) records.push({ trade: `t${step}`, action: "correct", last: price(400), last_size: size(), ts: ts + 2 });
-    else if (random.below(20) === 0) records.push({ trade: `t${step}`, action: "cancel", ts: ts + 2 });
+
+    const fate = random.below(20);
+    if (fate === 0) records.push({ trade: `t${step}`, action: "correct", last: price(400), last_size: size(), ts: ts + 2 });
+    else if (fate === 1) records.push({ trade: `t${step}`, action: "cancel", ts: ts + 2 });
   }
 
   // The last values have a negative price and a zero.
