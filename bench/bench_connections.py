@@ -10,7 +10,18 @@ import urllib.request
 from collections.abc import Callable
 
 from bench_day import create_certificates
-from bench_node import KEY, OPENER, SECRET, Node, cpu_seconds, frame, joined, started, token, upgrade_request
+from bench_node import (
+    KEY,
+    OPENER,
+    SECRET,
+    Node,
+    cpu_seconds,
+    frame,
+    joined,
+    started,
+    token,
+    upgrade_request,
+)
 
 TICKWIRE = sys.argv[1]
 TOKENS = f"auth.jwt.hs256_secret={SECRET}"
