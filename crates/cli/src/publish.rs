@@ -124,7 +124,7 @@ struct QuoteArgs {
 
 /// The named fields and the signed symbols of a server.
 pub(crate) async fn field_names(server: &HttpPublisher) -> Result<FieldNames, Failure> {
-    let listed = server.listed_fields().await?;
+    let listed = server.listed_fields(crate::pages::RETRY_TIME).await?;
     let signed = SignedSymbols::new(&listed.signed).unwrap_or_default();
     Ok(FieldNames::from_all(listed.fields).unwrap_or_default().with_signed(signed))
 }

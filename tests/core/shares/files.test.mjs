@@ -75,7 +75,8 @@ const volume = async (node, symbol) => (await bars(node, `${symbol} 1d trade`)).
 async function proxy(t, node, statuses) {
   const server = createServer(async (request, response) => {
     const body = await buffer(request);
-    const status = body.length > 2_000 ? 413 : (!request.url.includes("check=true") && statuses.shift()) || 200;
+    const isChange = request.method === "POST" && !request.url.includes("check=true");
+    const status = body.length > 2_000 ? 413 : (isChange && statuses.shift()) || 200;
     const answer = status === 200 && await fetch(node.url(request.url), { method: "POST", headers: { ...KEY, "content-type": "text/csv" }, body });
     response.writeHead(answer ? answer.status : status).end(answer ? await answer.text() : "");
   }).listen(0, "127.0.0.1");

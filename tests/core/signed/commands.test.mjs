@@ -17,18 +17,19 @@ test("an import needs only the scope admin", async (t) => {
   assert.deepEqual((await get(node, "/v1/bars/WTI?interval=1d")).bars.map((bar) => bar.low), ["0", "0", "-2"]);
 });
 
-test("an import does not guess the signed symbols", async (t) => {
+test("an import waits for the signed symbols, and does not guess them", async (t) => {
+  const statuses = [429, 503, 500];
   const methods = new Set();
   const proxy = createServer((request, response) => {
     methods.add(request.method);
-    response.writeHead(request.url === "/v1/fields" ? 503 : 200).end("{}");
+    response.writeHead(request.url === "/v1/fields" ? statuses.shift() : 200).end("{}");
   }).listen(0, "127.0.0.1");
   t.after(() => proxy.close());
   await once(proxy, "listening");
 
   const { code, stderr } = await tickwire(["import", DAYS, "--to", `http://127.0.0.1:${proxy.address().port}`, "--key", ADMIN_KEY]);
   assert.notEqual(code, 0);
-  assert.match(stderr, /503/);
+  assert.match(stderr, /500 Internal/);
   assert.ok(!methods.has("POST"));
 });
 

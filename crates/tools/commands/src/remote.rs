@@ -351,16 +351,21 @@ impl HttpPublisher {
     /// Empty if the server is older. The next request reports a wrong address or key.
     ///
     /// # Errors
-    /// If the server cannot respond now, because a guess would change the meaning of zeros.
-    pub async fn listed_fields(&self) -> Result<ListedFields, Failure> {
+    /// If the server fails, or is busy for longer than `patience`, because a guess would change the meaning of zeros.
+    pub async fn listed_fields(&self, patience: Duration) -> Result<ListedFields, Failure> {
+        const PAUSE: Duration = Duration::from_millis(250);
         let url = format!("{}fields", self.endpoint.trim_end_matches("quotes"));
-        let mut request = self.client.get(&url);
-        if let Some(key) = &self.key {
-            request = request.bearer_auth(key);
-        }
+        let began = std::time::Instant::now();
+        let response = loop {
+            let request = self.key.iter().fold(self.client.get(&url), reqwest::RequestBuilder::bearer_auth);
+            let response = request.send().await.map_err(|error| self.request_error(&error))?;
+            if !is_temporary(response.status()) || began.elapsed() >= patience {
+                break response;
+            }
+            tokio::time::sleep(retry_after(response.headers()).unwrap_or_default().min(patience).max(PAUSE)).await;
+        };
 
-        let response = request.send().await.map_err(|error| self.request_error(&error))?;
-        if response.status().is_server_error() || response.status() == StatusCode::TOO_MANY_REQUESTS {
+        if response.status().is_server_error() || is_temporary(response.status()) {
             return Err(refusal(&reqwest::Method::GET, &url, response, self.key.is_some()).await);
         }
         let body = response.bytes().await.map_err(|error| self.request_error(&error))?;
