@@ -15,7 +15,7 @@ use tickwire_feeds::{
     unstable::{BookOptions, Refusal},
 };
 use tickwire_proto::unstable::v1::{PublishRequest, PublishResponse, market_service_client::MarketServiceClient};
-use tickwire_quotes::{Quote, Symbol};
+use tickwire_quotes::{Quote, Symbol, unstable::PriceRange};
 use tokio::sync::mpsc;
 use tonic::{Code, Request, Streaming, metadata::MetadataValue, transport::Endpoint};
 
@@ -137,7 +137,8 @@ impl QuoteSink for ServerSink {
     async fn offer_with_books(&self, quotes: Vec<Quote>) -> Result<(Offered, Vec<(Symbol, Refusal)>), SinkError> {
         let sent = match &self.transport {
             Transport::Http(publisher) => {
-                let lines: Vec<String> = quotes.iter().map(|quote| wire::quote_json(quote).to_string()).collect();
+                let lines: Vec<String> =
+                    quotes.iter().map(|quote| wire::quote_json(quote, PriceRange::Signed).to_string()).collect();
                 publisher.send(ContentType::Ndjson, Bytes::from(lines.join("\n")), quotes.len()).await
             }
             Transport::Grpc(stream) => stream.lock().await.send(&quotes).await,

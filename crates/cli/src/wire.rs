@@ -4,20 +4,20 @@ use serde_json::{Value, json};
 use tickwire_proto::unstable::v1::{self, PublishRequest, PublishResponse};
 use tickwire_quotes::{
     Auction, Decimal, Quote, Sides, TradeEffect, TradeSide,
-    unstable::{BookFields, BookKind, BookRecord, Level, NamedFields, TradingStatus},
+    unstable::{BookFields, BookKind, BookRecord, Level, NamedFields, PriceRange, TradingStatus},
 };
 
 use crate::remote::{Notices, PublishResult, RejectedQuote};
 
 /// A quote as a JSON object. Numbers are strings, so that every digit is kept.
-pub(crate) fn quote_json(quote: &Quote) -> Value {
+pub(crate) fn quote_json(quote: &Quote, range: PriceRange) -> Value {
     let mut object = json!({"symbol": quote.symbol().as_str()});
     let mut number = |name: &str, value: Option<Decimal>| {
         if let Some(value) = value {
             object[name] = json!(value.to_string());
         }
     };
-    if let Some(sides) = written_sides(quote) {
+    if let Some(sides) = written_sides(quote, range) {
         number("bid", sides.bid);
         number("ask", sides.ask);
         number("bid_size", sides.bid_size);
@@ -97,14 +97,12 @@ fn known_levels(
     levels.map(|Level { price, size }| v1::Level { price: price.to_string(), size: size.to_string() }).collect()
 }
 
-/// A market without orders is written as a bid and a size of zero. Without any price, the server would keep the old bid and ask.
-fn written_sides(quote: &Quote) -> Option<Sides> {
+/// A market without orders is written as a bid of zero. Without any price, the server would keep the old bid and ask.
+/// If the symbol may be signed, it needs the size zero too.
+fn written_sides(quote: &Quote, range: PriceRange) -> Option<Sides> {
     let sides = *quote.sides()?;
-    Some(if sides == Sides::default() {
-        Sides { bid: Some(Decimal::ZERO), bid_size: Some(Decimal::ZERO), ..sides }
-    } else {
-        sides
-    })
+    let bid_size = (range == PriceRange::Signed).then_some(Decimal::ZERO);
+    Some(if sides == Sides::default() { Sides { bid: Some(Decimal::ZERO), bid_size, ..sides } } else { sides })
 }
 
 /// `trade`, `side`, `effect`, `action` and `auction`. All are empty for a quote.
@@ -126,7 +124,7 @@ pub(crate) fn publish_request(quotes: &[Quote]) -> PublishRequest {
 
 fn quote(quote: &Quote) -> v1::Quote {
     let text = |value: Option<Decimal>| value.map(|value| value.to_string()).unwrap_or_default();
-    let sides = written_sides(quote).unwrap_or_default();
+    let sides = written_sides(quote, PriceRange::Signed).unwrap_or_default();
     let [trade, side, effect, action, auction] = trade_texts(quote).map(str::to_owned);
     let [status, reason] = quote.trading_status().map_or([""; 2], TradingStatus::texts).map(str::to_owned);
     v1::Quote {
@@ -183,7 +181,7 @@ mod tests {
         let quote = Quote::new(fields).unwrap();
         assert_eq!(quote.last(), Some(&LastTrade { price: "1.1".parse().unwrap(), size: None }));
         let expected = r#"{"symbol":"EURUSD","bid":"1.10840","bid_size":"1000000","last":"1.1","ts":1700000000000000}"#;
-        assert_eq!(quote_json(&quote).to_string(), expected);
+        assert_eq!(quote_json(&quote, PriceRange::Signed).to_string(), expected);
         let message = &publish_request(&[quote]).quotes[0];
         assert_eq!((message.bid.as_str(), message.ask.as_str(), message.ts), ("1.10840", "", 1_700_000_000_000_000));
     }
@@ -198,7 +196,7 @@ mod tests {
             r#"{"symbol":"A","book":"snapshot","book_seq":0,"partial":true,"window":5,"bids":[["1.10","2"]],"asks":[]}"#,
             r#"{"symbol":"A","book":"delta","book_prev":0,"book_seq":7,"publisher":"p","bids":[],"asks":[["3","0"]]}"#,
         ] {
-            assert_eq!(quote_json(&decoded(json)).to_string(), json);
+            assert_eq!(quote_json(&decoded(json), PriceRange::Signed).to_string(), json);
         }
     }
 
@@ -218,7 +216,7 @@ mod tests {
         let json = r#"{"symbol":"A","last":"1.10","trade":"7","side":"sell","effect":"volume","action":"correct"}"#;
         let batch = tickwire_quotes::decode::decode_json(json.as_bytes(), 1).unwrap();
         let trade = batch.quotes().next().unwrap();
-        assert_eq!(quote_json(trade).to_string(), json);
+        assert_eq!(quote_json(trade, PriceRange::Signed).to_string(), json);
         let v1::Quote { trade, side, effect, action, .. } = quote(trade);
         assert_eq!([trade, side, effect, action], ["7", "sell", "volume", "correct"]);
     }

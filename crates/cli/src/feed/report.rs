@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use tickwire_feeds::unstable::{Event, Profile, Reader, Secrets};
 use tickwire_quotes::{
     Quote,
-    unstable::{BookRecord, Level},
+    unstable::{BookRecord, Level, PriceRange},
 };
 
 use super::TryArgs;
@@ -32,6 +32,7 @@ pub(super) struct Report {
     has_book: bool,
     has_crossed_book: bool,
     shows_all: bool,
+    range: PriceRange,
     pub(super) secrets: Secrets,
     /// Why standard output takes no more.
     failure: Option<Failure>,
@@ -46,6 +47,7 @@ impl Report {
             has_book: false,
             has_crossed_book: false,
             shows_all: args.all,
+            range: if args.signed.is_empty() { PriceRange::Positive } else { PriceRange::Signed },
             secrets,
             failure: None,
         }
@@ -109,10 +111,10 @@ impl Report {
                     self.has_book = true;
                     self.has_crossed_book |= best(&book.bids).zip(best(&book.asks)).is_some_and(|(bid, ask)| bid > ask);
                 }
-                self.failure = print_record(quote).err();
+                self.failure = print_record(quote, self.range).err();
             }
             Event::Stale { symbol, reason, records } => {
-                self.failure = records.iter().try_for_each(print_record).err();
+                self.failure = records.iter().try_for_each(|record| print_record(record, self.range)).err();
                 self.note(place, STALE, &format!("{symbol}: {reason}"));
             }
             Event::Book { .. } | Event::Notice(_) => {}
@@ -150,8 +152,8 @@ impl Report {
     }
 }
 
-fn print_record(quote: &Quote) -> Outcome {
+fn print_record(quote: &Quote, range: PriceRange) -> Outcome {
     let mut out = StdoutWriter::stdout();
-    out.json(&quote_json(quote))?;
+    out.json(&quote_json(quote, range))?;
     out.flush()
 }
