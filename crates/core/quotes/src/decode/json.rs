@@ -125,7 +125,7 @@ fn decode_text(text: &str, quotes_max: usize, names: &FieldNames) -> Result<Batc
             let mut batch = Batch::reading(names, 1);
             let quote = match plain_record(text, &mut batch.other_keys) {
                 Some(quote) => quote,
-                None => decode_record(
+                None => decode_any_record(
                     serde_json::from_str::<&RawValue>(text).map_err(malformed)?.get(),
                     &mut batch.other_keys,
                 ),
@@ -217,18 +217,13 @@ impl<'de> Visitor<'de> for &mut Records {
     }
 }
 
-/// Decodes one quote.
-pub(super) fn decode_record(text: &str, keys: &mut OtherKeys) -> Result<Quote, Rejection> {
-    plain_record(text, keys).unwrap_or_else(|| decode_any_record(text, keys))
-}
-
 /// `None` unless the whole text is a plain record.
 #[inline]
-fn plain_record(mut text: &str, keys: &mut OtherKeys) -> Option<Result<Quote, Rejection>> {
+pub(super) fn plain_record(mut text: &str, keys: &mut OtherKeys) -> Option<Result<Quote, Rejection>> {
     plain::read(&mut text, keys).filter(|_| trim_start(text).is_empty())
 }
 
-fn decode_any_record(text: &str, keys: &mut OtherKeys) -> Result<Quote, Rejection> {
+pub(super) fn decode_any_record(text: &str, keys: &mut OtherKeys) -> Result<Quote, Rejection> {
     let record = any_record(text)?;
     match book::decode(text, &record, keys.names.signed()) {
         Some(_) if keys.names.all().any(|name| text.contains(name)) && !named_fields(text, keys)?.is_empty() => {
@@ -303,7 +298,7 @@ fn ts(value: Option<&str>) -> Result<Option<i64>, Rejection> {
 }
 
 /// Adds the ids of a record to its numbers.
-#[inline]
+#[inline(always)]
 fn identify(record: &Record<'_>, fields: &mut QuoteFields, keys: &mut OtherKeys) -> Result<(), Rejection> {
     keys.size |= fields.last_size.is_none() && record.size.or(record.qty).or(record.quantity).is_some();
     keys.trade_id |= record.trade.is_none() && record.trade_id.or(record.camel_trade_id).is_some();

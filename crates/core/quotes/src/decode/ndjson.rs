@@ -5,12 +5,12 @@ use serde::de::IgnoredAny;
 
 use super::{
     BodyError,
-    json::{RECORD_BYTES_USUAL, decode_record, quote_numbers, refused},
+    json::{RECORD_BYTES_USUAL, decode_any_record, plain_record, quote_numbers, refused},
     notes::OtherKeys,
     push,
 };
 use crate::{
-    Batch, Rejection,
+    Batch, Quote, Rejection,
     named::FieldNames,
     text::{to_utf8, without_padding},
 };
@@ -45,27 +45,36 @@ fn decode_lines(body: &[u8], quotes_max: usize, mut keys: OtherKeys) -> Result<B
         batch.push(Err(Rejection::malformed(ARRAY)));
         return Ok(batch);
     }
-    let mut start = 0;
+
+    // One check of the whole body is much faster than a check of each line.
+    let valid = simdutf8::basic::from_utf8(body).unwrap_or_default();
     // Some programs end lines with a carriage return alone.
     let line_end = if memchr(b'\n', body).is_some() { b'\n' } else { b'\r' };
+    let mut start = 0;
     for (end, line_number) in memchr_iter(line_end, body).chain([body.len()]).zip(1_u64..) {
-        let line = without_padding(&body[start..end]).trim_ascii();
+        let range = start..start + without_padding(&body[start..end]).len();
         start = end + 1;
-        if !line.is_empty() {
+        let line = valid.get(range.clone()).or_else(|| std::str::from_utf8(&body[range]).ok()).map(str::trim_ascii);
+        if line != Some("") {
             push(&mut batch, quotes_max, || decode_line(line, line_number, &mut keys))?;
-            batch.note_refusal(|rejection| refused::notice(std::str::from_utf8(line).ok()?, rejection));
+            batch.note_refusal(|rejection| refused::notice(line?, rejection));
         }
     }
     batch.other_keys = keys;
     Ok(batch)
 }
 
-fn decode_line(line: &[u8], line_number: u64, keys: &mut OtherKeys) -> Result<crate::Quote, Rejection> {
-    let text =
-        simdutf8::basic::from_utf8(line).map_err(|_| Rejection::malformed(format!("line {line_number}: not UTF-8")))?;
-    let decoded = decode_record(text, keys).or_else(|rejection| {
+/// `line` is `None` if it is not UTF-8.
+#[inline]
+fn decode_line(line: Option<&str>, line_number: u64, keys: &mut OtherKeys) -> Result<Quote, Rejection> {
+    line.and_then(|text| plain_record(text, keys)).unwrap_or_else(|| decode_any_line(line, line_number, keys))
+}
+
+fn decode_any_line(line: Option<&str>, line_number: u64, keys: &mut OtherKeys) -> Result<Quote, Rejection> {
+    let text = line.ok_or_else(|| Rejection::malformed(format!("line {line_number}: not UTF-8")))?;
+    let decoded = decode_any_record(text, keys).or_else(|rejection| {
         let quoted = matches!(rejection, Rejection::Malformed(_)).then(|| quote_numbers(text)).flatten();
-        quoted.map_or(Err(rejection), |text| decode_record(&text, keys))
+        quoted.map_or(Err(rejection), |text| decode_any_record(&text, keys))
     });
     decoded.map_err(|rejection| match rejection {
         Rejection::Malformed(problem) => Rejection::Malformed(format!("line {line_number}: {problem}")),

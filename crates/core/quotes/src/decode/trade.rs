@@ -103,6 +103,7 @@ fn auction(text: &[u8]) -> Result<Option<Auction>, Rejection> {
     }
 }
 
+#[inline]
 fn present(text: &[u8]) -> Option<&[u8]> {
     (!is_absent(text)).then_some(text)
 }

@@ -7,38 +7,33 @@
 use serde::de::IgnoredAny;
 
 use super::{OtherKeys, Record, identify, ts, validate};
-use crate::{Decimal, Quote, QuoteFields, Rejection, Symbol, timestamp::quote_ts};
+use crate::{Decimal, Field, Quote, QuoteFields, Rejection, Symbol, timestamp::quote_ts};
 
 /// Reads an object at the start of a text, and moves the text behind it. `None` if the object is not plain.
 pub(super) fn read(text: &mut &str, keys: &mut OtherKeys) -> Option<Result<Quote, Rejection>> {
     let mut reader = Reader(text.as_bytes());
     let mut symbol = None;
     let mut time = None;
-    let mut texts = None;
-    let [mut bid, mut ask, mut bid_size, mut ask_size, mut last, mut last_size] = [None; 6];
+    let mut texts: Option<Record<'_>> = None;
+    let mut numbers = [None; Field::ALL.len()];
     reader.expect(b'{')?;
     loop {
         reader.expect(b'"')?;
-        let number = match reader.0.first()? {
-            b'b' if reader.skip(b"bid\"") => Some(&mut bid),
-            b'b' if reader.skip(b"bid_size\"") => Some(&mut bid_size),
-            b'a' if reader.skip(b"ask\"") => Some(&mut ask),
-            b'a' if reader.skip(b"ask_size\"") => Some(&mut ask_size),
-            b'l' if reader.skip(b"last\"") => Some(&mut last),
-            b'l' if reader.skip(b"last_size\"") => Some(&mut last_size),
-            _ => None,
-        };
-        match number {
-            Some(number) => set(number, reader.decimal()?),
-            None if reader.skip(b"symbol\"") => set(&mut symbol, reader.string(text)?),
-            None if reader.skip(b"ts\"") => set(&mut time, reader.time(text)?),
-            None => set_text(texts.get_or_insert_default(), reader.string_tail(text)?, reader.value(text)?, keys),
+        match reader.key() {
+            Key::Number(field) => set(&mut numbers[field as usize], reader.decimal()?),
+            Key::Symbol => set(&mut symbol, reader.string(text)?),
+            Key::Time => set(&mut time, reader.time(text)?),
+            Key::Trade => set(&mut texts.get_or_insert_default().trade, reader.value(text)?),
+            Key::Side => set(&mut texts.get_or_insert_default().side, reader.value(text)?),
+            Key::Other => set_text(texts.get_or_insert_default(), reader.string_tail(text)?, reader.value(text)?, keys),
         }?;
         if reader.expect(b',').is_none() {
             break;
         }
     }
     reader.expect(b'}')?;
+
+    let [bid, ask, bid_size, ask_size, last, last_size] = numbers;
     if texts.as_ref().is_some_and(|texts| texts.trade.is_none() && bid.or(ask).or(last).is_none()) {
         // It may be a book record without levels.
         return None;
@@ -53,10 +48,22 @@ pub(super) fn read(text: &mut &str, keys: &mut OtherKeys) -> Option<Result<Quote
     let mut fields =
         QuoteFields { bid, ask, bid_size, ask_size, last, last_size, ts: time, ..QuoteFields::new(symbol) };
     *text = &text[reader.position_in(text)..];
-    Some(match &texts {
-        None => Quote::new(fields),
-        Some(texts) => identify(texts, &mut fields, keys).and_then(|()| validate(texts, fields)),
-    })
+    let Some(texts) = &texts else { return Some(Quote::new(fields)) };
+    if let Err(rejection) = identify(texts, &mut fields, keys) {
+        return Some(Err(rejection));
+    }
+    Some(validate(texts, fields))
+}
+
+/// The keys that most records have.
+enum Key {
+    Number(Field),
+    Symbol,
+    Time,
+    Trade,
+    Side,
+    /// The key has not been read yet.
+    Other,
 }
 
 /// `None` if the key was already there.
@@ -69,8 +76,6 @@ fn set_text<'a>(record: &mut Record<'a>, key: &str, value: &'a str, keys: &mut O
         "id" => &mut record.id,
         "publisher" => &mut record.publisher,
         "pseq" => &mut record.pseq,
-        "trade" => &mut record.trade,
-        "side" => &mut record.side,
         "effect" => &mut record.effect,
         "action" => &mut record.action,
         "auction" => &mut record.auction,
@@ -155,6 +160,24 @@ impl<'a> Reader<'a> {
         self.skip(&[byte]).then_some(())
     }
 
+    /// The rest of a key after its opening quote.
+    #[inline(always)]
+    fn key(&mut self) -> Key {
+        match self.0.first() {
+            Some(b'b') if self.skip(b"bid\"") => Key::Number(Field::Bid),
+            Some(b'b') if self.skip(b"bid_size\"") => Key::Number(Field::BidSize),
+            Some(b'a') if self.skip(b"ask\"") => Key::Number(Field::Ask),
+            Some(b'a') if self.skip(b"ask_size\"") => Key::Number(Field::AskSize),
+            Some(b'l') if self.skip(b"last\"") => Key::Number(Field::Last),
+            Some(b'l') if self.skip(b"last_size\"") => Key::Number(Field::LastSize),
+            Some(b's') if self.skip(b"symbol\"") => Key::Symbol,
+            Some(b's') if self.skip(b"side\"") => Key::Side,
+            Some(b't') if self.skip(b"ts\"") => Key::Time,
+            Some(b't') if self.skip(b"trade\"") => Key::Trade,
+            _ => Key::Other,
+        }
+    }
+
     /// A colon and a number, with or without quotes.
     #[inline(always)]
     fn decimal(&mut self) -> Option<Decimal> {
@@ -191,7 +214,8 @@ impl<'a> Reader<'a> {
     fn string_tail(&mut self, text: &'a str) -> Option<&'a str> {
         let start = self.position_in(text);
         let length = plain_length(self.0)?;
-        self.0 = self.0[length..].strip_prefix(b"\"")?;
+        let [b'"', rest @ ..] = &self.0[length..] else { return None };
+        self.0 = rest;
         text.get(start..start + length)
     }
 
@@ -212,8 +236,8 @@ impl<'a> Reader<'a> {
 
 /// Skips digits, and optionally a point and more digits. An exponent is neither a comma nor the end of the object, so it ends the fast path.
 fn after_number(text: &[u8]) -> Option<&[u8]> {
-    let rest = text.strip_prefix(b"0").or_else(|| after_digits(text))?;
-    rest.strip_prefix(b".").map_or(Some(rest), after_digits)
+    let rest = if let [b'0', rest @ ..] = text { rest } else { after_digits(text)? };
+    if let [b'.', fraction @ ..] = rest { after_digits(fraction) } else { Some(rest) }
 }
 
 fn after_digits(text: &[u8]) -> Option<&[u8]> {
