@@ -174,7 +174,7 @@ struct Inner {
     day_rules: OnceLock<Arc<DayRules>>,
     /// How many parts want to know which symbols change.
     change_interests: parking_lot::Mutex<usize>,
-    ingested: OnceLock<::metrics::Counter>,
+    counters: metrics::Handles,
     hasher: hashbrown::DefaultHashBuilder,
 }
 
@@ -223,7 +223,7 @@ impl Market {
             release_clock: parking_lot::Mutex::default(),
             day_rules: OnceLock::new(),
             change_interests: parking_lot::Mutex::default(),
-            ingested: OnceLock::new(),
+            counters: metrics::Handles::default(),
             hasher: hashbrown::DefaultHashBuilder::default(),
         }))
     }
@@ -330,7 +330,7 @@ impl Market {
         }
         drop(wakeups);
         let FullReport { accepted, duplicates, without_bar, rejected } = &outcome.report;
-        metrics::ingested(&self.0.ingested, accepted - duplicates - outcome.notices, *duplicates);
+        metrics::ingested(&self.0.counters, accepted - duplicates - outcome.notices, *duplicates);
         metrics::without_bar(*without_bar);
         count_rejected(rejected);
         outcome

@@ -136,10 +136,16 @@ pub fn describe() {
     }
 }
 
-/// `handle` saves a look-up for each request.
-pub(crate) fn ingested(handle: &OnceLock<Counter>, stamped: u64, duplicates: u64) {
+/// The counters that most requests and joins increase. Their handles save a look-up by name.
+#[derive(Debug, Default)]
+pub(crate) struct Handles {
+    ingested: OnceLock<Counter>,
+    plain_snapshots: OnceLock<Counter>,
+}
+
+pub(crate) fn ingested(handles: &Handles, stamped: u64, duplicates: u64) {
     if stamped > 0 {
-        handle.get_or_init(|| counter!(QUOTES_INGESTED)).increment(stamped);
+        handles.ingested.get_or_init(|| counter!(QUOTES_INGESTED)).increment(stamped);
     }
     if duplicates > 0 {
         counter!(QUOTES_DUPLICATE).increment(duplicates);
@@ -224,8 +230,12 @@ pub(crate) fn shard_restarted() {
     counter!(SHARD_RESTARTS).increment(1);
 }
 
-pub(crate) fn snapshot(resume: Resume) {
-    counter!(SNAPSHOTS, "resume" => resume.as_str()).increment(1);
+pub(crate) fn snapshot(handles: &Handles, resume: Resume) {
+    let look_up = || counter!(SNAPSHOTS, "resume" => resume.as_str());
+    match resume {
+        Resume::NotAsked => handles.plain_snapshots.get_or_init(look_up).increment(1),
+        _ => look_up().increment(1),
+    }
 }
 
 pub(crate) fn symbols(symbols: usize, live: usize, unreachable: usize, ring_bytes: usize) {

@@ -5,8 +5,8 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 
 use crate::{
-    close::CloseReason, command::Command, inbox::Arrivals, metrics as names, socket::State, sockets::LINGER,
-    timers::TimerKind, turn::EventLoop, worker::Worker,
+    close::CloseReason, command::Command, inbox::Arrivals, socket::State, sockets::LINGER, timers::TimerKind,
+    turn::EventLoop, worker::Worker,
 };
 
 /// Whether a socket is closed because its client violated a rule or a limit. Other reasons are normal or were logged before.
@@ -44,7 +44,7 @@ impl EventLoop {
             socket.outbox.clear();
         }
         let has_connection = socket.link.as_custom().is_none();
-        names::disconnected(reason);
+        self.disconnects.count(reason);
         if is_refusal(reason) {
             worker.log_refusal(
                 key,

@@ -1,6 +1,7 @@
 //! The metrics of the workers. The lag histogram is [read](crate::Pool::lag) separately.
 
-use metrics::{Unit, counter, describe_counter, describe_gauge, gauge};
+use hashbrown::HashMap;
+use metrics::{Counter, Unit, counter, describe_counter, describe_gauge, gauge};
 
 use crate::close::CloseReason;
 
@@ -38,6 +39,12 @@ pub fn describe() {
     }
 }
 
-pub(crate) fn disconnected(reason: CloseReason) {
-    counter!(DISCONNECTS, "reason" => reason.as_str()).increment(1);
+/// Counts closed sockets. It keeps the counter of each reason, which saves a look-up by name.
+#[derive(Debug, Default)]
+pub(crate) struct Disconnects(HashMap<CloseReason, Counter>);
+
+impl Disconnects {
+    pub(crate) fn count(&mut self, reason: CloseReason) {
+        self.0.entry(reason).or_insert_with(|| counter!(DISCONNECTS, "reason" => reason.as_str())).increment(1);
+    }
 }

@@ -13,6 +13,7 @@ use crate::{
     close::CloseReason,
     command::Command,
     limited::DEFERRAL_MAX,
+    metrics::Disconnects,
     pacer::WritePass,
     panics::catch_panic,
     protocol::Protocol,
@@ -36,11 +37,12 @@ pub(crate) struct EventLoop {
     pub(crate) worker: Worker,
     pub(crate) protocols: Vec<Box<dyn Protocol>>,
     pub(crate) read_buffer: Vec<u8>,
+    pub(crate) disconnects: Disconnects,
 }
 
 impl EventLoop {
     pub(crate) fn new(worker: Worker, protocols: Vec<Box<dyn Protocol>>) -> Self {
-        Self { worker, protocols, read_buffer: Vec::new() }
+        Self { worker, protocols, read_buffer: Vec::new(), disconnects: Disconnects::default() }
     }
 
     /// Runs until the worker receives [`Command::Exit`].

@@ -62,7 +62,7 @@ impl Market {
                     // The stream may have been removed while the topic had no subscribers.
                     self.0.publisher.pubsub.end_stream(&symbol.ticker_topic());
                 }
-                metrics::snapshot(snapshot.resume);
+                metrics::snapshot(&self.0.counters, snapshot.resume);
                 Ok(snapshot)
             }
             Owner::Other(owner) => Err(Some(owner)),
@@ -205,7 +205,7 @@ impl Market {
         let last = self.0.publisher.pubsub.last_before(&symbol.ticker_topic(), Epoch::LAST);
         let last = last.filter(|message| message.class == tickwire_pubsub::Class::Latest(Role::Update));
         let stamp = last.as_ref().and_then(|message| message.stamp);
-        metrics::snapshot(Resume::OwnerUnreachable);
+        metrics::snapshot(&self.0.counters, Resume::OwnerUnreachable);
         let inner = JoinSnapshot {
             epoch: stamp.unwrap_or_default().epoch.tag(),
             seq: stamp.unwrap_or_default().seq,

@@ -152,10 +152,27 @@ fn poll_data<T: AsyncRead + Unpin>(
 /// Writes a chunk without a copy of its data, which many streams may share.
 async fn write_chunk<T: AsyncWrite + Unpin>(stream: &mut T, data: &[u8]) -> io::Result<()> {
     const LINE_END: &[u8] = b"\r\n";
-    let size = format!("{:X}\r\n", data.len());
-    let mut chunk = Buf::chain(size.as_bytes(), Buf::chain(data, LINE_END));
+    let mut buffer = [0; SIZE_LINE_MAX];
+    let mut chunk = Buf::chain(size_line(data.len(), &mut buffer), Buf::chain(data, LINE_END));
     stream.write_all_buf(&mut chunk).await?;
     stream.flush().await
+}
+
+/// The hexadecimal digits of the largest size, and the end of a line.
+const SIZE_LINE_MAX: usize = 2 * size_of::<usize>() + 2;
+
+/// The line before a chunk. With `format!`, it would be a tenth of the cost of an event.
+fn size_line(mut size: usize, buffer: &mut [u8; SIZE_LINE_MAX]) -> &[u8] {
+    let mut start = SIZE_LINE_MAX - 2;
+    buffer[start..].copy_from_slice(b"\r\n");
+    loop {
+        start -= 1;
+        buffer[start] = b"0123456789ABCDEF"[size % 16];
+        size /= 16;
+        if size == 0 {
+            return &buffer[start..];
+        }
+    }
 }
 
 /// Whether the header `Connection` has the option `close`.
@@ -182,6 +199,13 @@ mod tests {
     fn response(parts: Vec<&'static str>) -> EndlessResponse {
         let parts = stream::iter(parts.into_iter().map(Ok::<&'static str, Infallible>));
         EndlessResponse { body: Body::from_stream(parts), is_last: true }
+    }
+
+    #[test]
+    fn size_of_a_chunk_is_hexadecimal() {
+        for size in (0..5_000).chain([usize::MAX]) {
+            assert_eq!(size_line(size, &mut [0; SIZE_LINE_MAX]), format!("{size:X}\r\n").as_bytes());
+        }
     }
 
     #[test]
