@@ -42,8 +42,8 @@ pub enum AuthError {
 /// The missing permission.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum MissingPermission {
-    /// The claim `allow` does not contain the topic.
-    #[error("the token's claim \"allow\" does not contain this topic")]
+    /// The claim `allow` does not contain the topic, and no role or entitlement grants it.
+    #[error("the token's claim \"allow\" does not contain this topic, and no role or entitlement grants it")]
     Join,
     /// The claim `publish` does not contain the topic.
     #[error("the token's claim \"publish\" does not contain this topic")]
