@@ -100,7 +100,7 @@ pub(crate) async fn run(args: Args) -> Outcome {
 
 async fn try_profile(args: &TryArgs) -> Outcome {
     let signed = signed_symbols(&args.signed)?;
-    let mut profile = Profile::load(&args.profile).map_err(Failure::usage)?.with_signed(signed);
+    let mut profile = Profile::load(&args.profile).map_err(Failure::usage)?.with_signed(signed.clone());
     if args.no_books {
         profile = profile.with_books(false).map_err(Failure::usage)?;
     }
@@ -114,7 +114,7 @@ async fn try_profile(args: &TryArgs) -> Outcome {
     let mut reader =
         Reader::new(Arc::new(profile.clone()), symbols.clone(), FeedBooks::new("try", profile.numbering()));
     if let Some(path) = &args.recording {
-        let mut report = Report::new(args, &profile, Secrets::read(&files).map_err(Failure::usage)?);
+        let mut report = Report::new(args, &profile, signed, Secrets::read(&files).map_err(Failure::usage)?);
         let outcome = recording::read(path, &mut reader, &mut report)
             .map_err(|error| Failure::failed(format!("cannot read {}: {error}", path.display())));
         return outcome.and(report.finish(&reader));
@@ -128,7 +128,7 @@ async fn try_profile(args: &TryArgs) -> Outcome {
     let mut venue = Venue::new(profile.clone(), args.url.as_deref(), symbols, &files).map_err(Failure::usage)?;
     venue.options.proxy = Proxy::from_variables(|name| std::env::var(name).ok());
     venue.options.tls = args.identity.with_ca(args.ca.as_deref());
-    let mut report = Report::new(args, &profile, venue.secrets());
+    let mut report = Report::new(args, &profile, signed, venue.secrets());
     read_live(&venue, args.duration, &mut reader, &mut report).await.and(report.finish(&reader))
 }
 

@@ -28,8 +28,7 @@ use crate::{
     failure::{Failure, Outcome},
     output,
     progress::Progress,
-    publish::field_names,
-    remote::HttpPublisher,
+    publish::signed_symbols_of,
 };
 
 /// Import historical OHLCV bars from files, or repair stored bars
@@ -111,8 +110,7 @@ pub(crate) async fn run(args: Args) -> Outcome {
     let began = Instant::now();
     let remote = args.node.resolve(Scope::Admin)?;
     let node = Node::new(&remote).await?;
-    let server = HttpPublisher::new(&remote.url, remote.bearer()?, &remote.ca).await?;
-    let signed = field_names(&server).await?.signed().clone();
+    let signed = signed_symbols_of(&remote).await?;
 
     let progress = Progress::new();
     let asked = node.clone();

@@ -13,13 +13,8 @@ use crate::{
     connection::Remote,
     failure::Failure,
     output,
-    remote::{http_client, is_temporary, refusal, request_error, retry_after},
+    remote::{PAUSE_MAX, PAUSE_MIN, RETRY_TIME, http_client, is_temporary, refusal, request_error, retry_after},
 };
-
-/// How long a request is repeated. A node restarts in less time.
-pub(crate) const RETRY_TIME: Duration = Duration::from_secs(30);
-pub(crate) const PAUSE_MIN: Duration = Duration::from_millis(250);
-pub(crate) const PAUSE_MAX: Duration = Duration::from_secs(5);
 
 /// The parameters of a request.
 pub(crate) type Query = Vec<(&'static str, String)>;

@@ -18,7 +18,7 @@ use tickwire_quotes::{
 };
 
 use crate::{
-    connection::{PublicPort, Scope},
+    connection::{PublicPort, Remote, Scope},
     failure::{Failure, Outcome},
     notices::NoticeTally,
     output,
@@ -123,16 +123,26 @@ struct QuoteArgs {
 }
 
 /// The named fields and the signed symbols of a server.
-pub(crate) async fn field_names(server: &HttpPublisher) -> Result<FieldNames, Failure> {
-    let listed = server.listed_fields(crate::pages::RETRY_TIME).await?;
-    let signed = SignedSymbols::new(&listed.signed).unwrap_or_default();
+async fn field_names(server: &HttpPublisher) -> Result<FieldNames, Failure> {
+    let listed = server.listed_fields().await?;
+    let signed = SignedSymbols::new(&listed.signed).map_err(|problem| {
+        Failure::failed(format!(
+            "cannot read the server's market.signed: {problem}; use the server's version of tickwire"
+        ))
+    })?;
     Ok(FieldNames::from_all(listed.fields).unwrap_or_default().with_signed(signed))
+}
+
+/// The symbols in `market.signed` of a node.
+pub(crate) async fn signed_symbols_of(node: &Remote) -> Result<SignedSymbols, Failure> {
+    let server = HttpPublisher::new(&node.url, node.bearer()?, &node.ca).await?;
+    Ok(field_names(&server).await?.signed().clone())
 }
 
 impl QuoteArgs {
     fn is_crossed(&self) -> bool {
         let number = |text: &Option<String>| Decimal::parse_signed(text.as_deref()?.as_bytes()).ok();
-        number(&self.bid).zip(number(&self.ask)).is_some_and(|(bid, ask)| bid > ask && !ask.is_zero())
+        input::is_crossed(number(&self.bid), number(&self.ask))
     }
 
     fn quote(&self, symbol: &str) -> Result<Value, Failure> {

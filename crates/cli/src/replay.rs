@@ -21,8 +21,8 @@ use crate::{
     connection::{PublicPort, Scope},
     failure::{Failure, Outcome},
     output,
-    publish::field_names,
-    remote::{HttpPublisher, Protocol, Url},
+    publish::signed_symbols_of,
+    remote::{Protocol, Url},
     sink::ServerSink,
 };
 
@@ -127,14 +127,12 @@ pub(crate) fn signed_symbols(patterns: &[String]) -> Result<SignedSymbols, Failu
 
 pub(crate) async fn run(args: Args) -> Outcome {
     let node = args.node.resolve(Scope::Publish)?;
-    let mut signed = args.recordings.signed()?;
-    let mut asked = Ok(());
-    if signed.is_empty() && node.url.protocol() == Protocol::Http {
-        let server = HttpPublisher::new(&node.url, node.bearer()?, &node.ca).await?;
-        asked = field_names(&server).await.map(|names| signed = names.signed().clone());
-    }
+    let named = args.recordings.signed()?;
+    let asks_server = named.is_empty() && node.url.protocol() == Protocol::Http;
+    let signed = if asks_server { signed_symbols_of(&node).await } else { Ok(named) };
 
-    let replay = args.recordings.open(&args.paths, signed, |config| {
+    // A wrong path is reported before a missing server.
+    let replay = args.recordings.open(&args.paths, signed.as_ref().cloned().unwrap_or_default(), |config| {
         config.speed = args.speed;
         config.repeat = args.repeat;
         config.keep_times = args.keep_times;
@@ -142,8 +140,7 @@ pub(crate) async fn run(args: Args) -> Outcome {
             config.csv_start = None;
         }
     })?;
-    // A wrong path is reported before a missing server.
-    asked?;
+    signed?;
 
     let sink = ServerSink::connect(&node.url, node.bearer()?, &node.ca).await?.with_books(args.books);
     let view = ProgressView::new(&replay, &sink, args.repeat);

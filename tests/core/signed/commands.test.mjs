@@ -45,3 +45,17 @@ fields = { bid = "b", bid_size = "B", ask = "a", ask_size = "A" }
   const { stdout, stderr } = await tickwire(["feed", "try", profile, "--recording", recording, "--signed", "WTI"]);
   assert.deepEqual(stdout.trim().split("\n").map((line) => JSON.parse(line).bid ?? null), ["-1", "0", null], stderr);
 });
+
+test("an empty market gets a size only if its symbol is signed", async () => {
+  const profile = fileWith("venue.toml", `url = "ws://127.0.0.1:1"
+[[read]]
+when = { s = "{symbol}" }
+fields = { bid = "b", bid_size = "B", ask = "a", ask_size = "A" }
+`);
+  const messages = ["WTI", "GOLD"].map((s) => JSON.stringify({ s, b: "0", B: "0", a: "0", A: "0" }));
+  const recording = fileWith("messages.ndjson", messages.join("\n"));
+
+  const { stdout, stderr } = await tickwire(["feed", "try", profile, "--recording", recording, "--signed", "WTI"]);
+  const sizes = stdout.trim().split("\n").map((line) => JSON.parse(line).bid_size);
+  assert.deepEqual(sizes, ["0", undefined], stderr);
+});

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use tickwire_feeds::unstable::{Event, Profile, Reader, Secrets};
 use tickwire_quotes::{
     Quote,
-    unstable::{BookRecord, Level, PriceRange},
+    unstable::{BookRecord, Level, SignedSymbols},
 };
 
 use super::TryArgs;
@@ -32,14 +32,14 @@ pub(super) struct Report {
     has_book: bool,
     has_crossed_book: bool,
     shows_all: bool,
-    range: PriceRange,
+    signed: SignedSymbols,
     pub(super) secrets: Secrets,
     /// Why standard output takes no more.
     failure: Option<Failure>,
 }
 
 impl Report {
-    pub(super) fn new(args: &TryArgs, profile: &Profile, secrets: Secrets) -> Self {
+    pub(super) fn new(args: &TryArgs, profile: &Profile, signed: SignedSymbols, secrets: Secrets) -> Self {
         Self {
             rules: profile.rule_names().map(|name| (name.to_owned(), 0)).collect(),
             others: BTreeMap::new(),
@@ -47,7 +47,7 @@ impl Report {
             has_book: false,
             has_crossed_book: false,
             shows_all: args.all,
-            range: if args.signed.is_empty() { PriceRange::Positive } else { PriceRange::Signed },
+            signed,
             secrets,
             failure: None,
         }
@@ -111,10 +111,10 @@ impl Report {
                     self.has_book = true;
                     self.has_crossed_book |= best(&book.bids).zip(best(&book.asks)).is_some_and(|(bid, ask)| bid > ask);
                 }
-                self.failure = print_record(quote, self.range).err();
+                self.failure = print_record(quote, &self.signed).err();
             }
             Event::Stale { symbol, reason, records } => {
-                self.failure = records.iter().try_for_each(|record| print_record(record, self.range)).err();
+                self.failure = records.iter().try_for_each(|record| print_record(record, &self.signed)).err();
                 self.note(place, STALE, &format!("{symbol}: {reason}"));
             }
             Event::Book { .. } | Event::Notice(_) => {}
@@ -152,8 +152,8 @@ impl Report {
     }
 }
 
-fn print_record(quote: &Quote, range: PriceRange) -> Outcome {
+fn print_record(quote: &Quote, signed: &SignedSymbols) -> Outcome {
     let mut out = StdoutWriter::stdout();
-    out.json(&quote_json(quote, range))?;
+    out.json(&quote_json(quote, signed.range_of(quote.symbol().as_str())))?;
     out.flush()
 }

@@ -14,8 +14,11 @@ use super::series::{Limits, Price, Target};
 use crate::{
     connection::Remote,
     failure::Failure,
-    pages::{PAUSE_MAX, PAUSE_MIN, RETRY_TIME, symbol_path},
-    remote::{NEEDS_TLS, http_client, is_temporary, needs_tls, refused_request, request_error, retry_after},
+    pages::symbol_path,
+    remote::{
+        NEEDS_TLS, PAUSE_MAX, PAUSE_MIN, RETRY_TIME, get_patiently, http_client, is_temporary, needs_tls,
+        refused_request, request_error, retry_after,
+    },
 };
 
 /// The node answers after its store has saved the bars.
@@ -133,15 +136,8 @@ impl Node {
     pub(super) async fn calendar(&self, symbol: &Symbol, from: i64) -> Result<CalendarPage, Failure> {
         let endpoint = self.endpoint("calendar", symbol);
         let lost = |error: reqwest::Error| request_error("GET", &endpoint, &error);
-        let began = Instant::now();
-        let response = loop {
-            let request = self.with_key(self.client.get(format!("{endpoint}?from={from}")));
-            let response = request.send().await.map_err(lost)?;
-            if !is_temporary(response.status()) || began.elapsed() >= RETRY_TIME {
-                break response;
-            }
-            tokio::time::sleep(retry_after(response.headers()).unwrap_or_default().clamp(PAUSE_MIN, PAUSE_MAX)).await;
-        };
+        let url = format!("{endpoint}?from={from}");
+        let response = get_patiently(&self.client, &url, self.key.as_deref()).await.map_err(lost)?;
         let status = response.status();
         let text = response.text().await.map_err(lost)?;
         // Nodes up to 0.5.0 lack this route.

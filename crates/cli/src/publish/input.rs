@@ -13,6 +13,7 @@ use std::{
 
 use bytes::Bytes;
 use tickwire_quotes::{
+    Decimal,
     table::{CSV_HEADER, CSV_TRADE_COLUMNS, Columns, FIRST_LINES, Table},
     text::{ReadError, Text},
     unstable::FieldNames,
@@ -69,6 +70,11 @@ pub(super) struct InputQuote {
     pub(super) form: Form,
     /// Whether the bid is above the ask.
     pub(super) is_crossed: bool,
+}
+
+/// Whether a quote has both prices, and its bid is above its ask.
+pub(super) fn is_crossed(bid: Option<Decimal>, ask: Option<Decimal>) -> bool {
+    bid.zip(ask).is_some_and(|(bid, ask)| bid > ask && ask.is_price())
 }
 
 /// The form of the text of a quote.

@@ -13,7 +13,7 @@ use tickwire_quotes::{
     unstable::{JsonScanner, Quoting, ScanStep},
 };
 
-use super::input::{Form, Found, InputQuote, ReadOptions, Receiver, shown};
+use super::input::{Form, Found, InputQuote, ReadOptions, Receiver, is_crossed, shown};
 use crate::failure::Failure;
 
 /// Largest record, which is the snapshot of a deep book. A longer text is not read into memory.
@@ -56,8 +56,7 @@ struct QuoteFields<'a> {
 impl QuoteFields<'_> {
     fn is_crossed(&self) -> bool {
         let number = |value: &RawValue| Decimal::parse_signed(value.get().trim_matches('"').as_bytes()).ok();
-        let sides = self.bid.and_then(number).zip(self.ask.and_then(number));
-        sides.is_some_and(|(bid, ask)| bid > ask && !ask.is_zero())
+        is_crossed(self.bid.and_then(number), self.ask.and_then(number))
     }
 }
 

@@ -10,7 +10,7 @@ use tickwire_quotes::{
     unstable::{FieldNames, FileOptions, Records, TableReader},
 };
 
-use super::input::{Form, Found, InputQuote, ReadOptions, Receiver, shown};
+use super::input::{Form, Found, InputQuote, ReadOptions, Receiver, is_crossed, shown};
 use crate::failure::Failure;
 
 /// Largest number of lines that wait for the table.
@@ -176,11 +176,10 @@ fn quote(location: String, record: &TableRecord, symbol: &str, fields: &FieldNam
             Form::AuctionRow
         }
     };
-    let sides = row.number(Field::Bid).zip(row.number(Field::Ask));
     InputQuote {
         location,
         text: String::from_utf8_lossy(&text).into_owned(),
         form,
-        is_crossed: sides.is_some_and(|(bid, ask)| bid > ask && ask.is_price()),
+        is_crossed: is_crossed(row.number(Field::Bid), row.number(Field::Ask)),
     }
 }

@@ -351,19 +351,11 @@ impl HttpPublisher {
     /// Empty if the server is older. The next request reports a wrong address or key.
     ///
     /// # Errors
-    /// If the server fails, or is busy for longer than `patience`, because a guess would change the meaning of zeros.
-    pub async fn listed_fields(&self, patience: Duration) -> Result<ListedFields, Failure> {
-        const PAUSE: Duration = Duration::from_millis(250);
+    /// If the server fails, or stays busy, because a guess would change the meaning of zeros.
+    pub async fn listed_fields(&self) -> Result<ListedFields, Failure> {
         let url = format!("{}fields", self.endpoint.trim_end_matches("quotes"));
-        let began = std::time::Instant::now();
-        let response = loop {
-            let request = self.key.iter().fold(self.client.get(&url), reqwest::RequestBuilder::bearer_auth);
-            let response = request.send().await.map_err(|error| self.request_error(&error))?;
-            if !is_temporary(response.status()) || began.elapsed() >= patience {
-                break response;
-            }
-            tokio::time::sleep(retry_after(response.headers()).unwrap_or_default().min(patience).max(PAUSE)).await;
-        };
+        let response = get_patiently(&self.client, &url, self.key.as_deref()).await;
+        let response = response.map_err(|error| self.request_error(&error))?;
 
         if response.status().is_server_error() || is_temporary(response.status()) {
             return Err(refusal(&reqwest::Method::GET, &url, response, self.key.is_some()).await);
@@ -530,9 +522,32 @@ pub fn needs_tls(headers: &header::HeaderMap) -> bool {
     headers.get("x-tickwire-reason").is_some_and(|reason| reason == "not_tls")
 }
 
+/// How long a request is repeated. A node restarts in less time.
+pub const RETRY_TIME: Duration = Duration::from_secs(30);
+/// The shortest pause before a request is repeated.
+pub const PAUSE_MIN: Duration = Duration::from_millis(250);
+/// The longest one, whatever the server asks for.
+pub const PAUSE_MAX: Duration = Duration::from_secs(5);
+
 /// Whether the same request may succeed later.
 pub fn is_temporary(status: StatusCode) -> bool {
     matches!(status.as_u16(), 408 | 429 | 502..=504)
+}
+
+/// Sends a GET, and repeats it for up to [`RETRY_TIME`] while the cluster is busy or changes. Returns the last response.
+pub async fn get_patiently(
+    client: &reqwest::Client,
+    url: &str,
+    key: Option<&str>,
+) -> reqwest::Result<reqwest::Response> {
+    let began = std::time::Instant::now();
+    loop {
+        let response = key.into_iter().fold(client.get(url), reqwest::RequestBuilder::bearer_auth).send().await?;
+        if !is_temporary(response.status()) || began.elapsed() >= RETRY_TIME {
+            return Ok(response);
+        }
+        tokio::time::sleep(retry_after(response.headers()).unwrap_or_default().clamp(PAUSE_MIN, PAUSE_MAX)).await;
+    }
 }
 
 /// Sends a GET and writes the body of the response, which can be larger than the memory.
