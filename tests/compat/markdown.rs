@@ -24,7 +24,7 @@ pub(crate) fn rows(page: &str) -> Vec<Row<'_>> {
             header.clear();
             continue;
         };
-        let cells: Vec<_> = line.trim_end().trim_end_matches('|').split(" | ").map(str::trim).collect();
+        let cells: Vec<_> = line.trim_end().split_terminator(" |").map(str::trim).collect();
         if header.is_empty() {
             header = cells;
         } else if !cells[0].starts_with("---") {
@@ -45,4 +45,11 @@ fn a_row_knows_its_columns() {
     assert_eq!(rows.len(), 1);
     assert_eq!(rows[0].cell("where"), Some("404"));
     assert_eq!(marked(rows[0].cell("code").unwrap()).collect::<Vec<_>>(), ["a", "b"]);
+}
+
+#[test]
+fn an_empty_cell_keeps_its_column() {
+    let rows = rows("| metric | labels | meaning |\n| --- | --- | --- |\n| `a` | | see `b` \\| `c` |\n");
+    assert_eq!(rows[0].cell("labels"), Some(""));
+    assert_eq!(rows[0].cell("meaning"), Some("see `b` \\| `c`"));
 }
