@@ -256,7 +256,8 @@ impl Decimal {
     /// have the order of the values.
     #[inline]
     pub(crate) fn key(self) -> (i64, i64) {
-        let (whole, fraction) = (self.whole().cast_signed(), self.fraction_at(Self::DIGITS_MAX).cast_signed());
+        let whole = self.whole().cast_signed();
+        let fraction = self.fraction_at(Self::DIGITS_MAX).cast_signed();
         if self.has_sign() {
             std::hint::cold_path();
             return (-whole, -fraction);

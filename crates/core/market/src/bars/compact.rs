@@ -69,7 +69,10 @@ impl CompactBar {
         }
 
         let price = |index: usize| Decimal::from_signed_parts(prices[index].into(), digits[index]);
-        let (open, high, low, close) = (price(0)?, price(1)?, price(2)?, price(3)?);
+        let open = price(0)?;
+        let high = price(1)?;
+        let low = price(2)?;
+        let close = price(3)?;
         Some(Self::from(&Bar { start, open, high, low, close, count, revision, gap: false }))
     }
 

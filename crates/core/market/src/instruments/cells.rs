@@ -61,7 +61,8 @@ impl<'a> Cells<'a> {
         const MULTIPLIER: &str = "by leaving out a multiplier that is not a number such as 1000 or 0.1";
 
         let underlying = self.value(Column::Underlying).unwrap_or_default();
-        let (order, delimiter) = (self.date_order, self.header.delimiter);
+        let order = self.date_order;
+        let delimiter = self.header.delimiter;
         let expiry = self.term(Column::Expiry, Expiry::is_placeholder, |text| Expiry::read(text, order), EXPIRY);
         let read_multiplier = |text: &str| contract::amount(text, delimiter);
         let multiplier = self.term(Column::Multiplier, contract::is_no_multiplier, read_multiplier, MULTIPLIER);

@@ -173,7 +173,8 @@ mod tests {
 
     #[test]
     fn price_of_zero_differs_from_zero_only_for_quotes() {
-        let (zero, price) = (signed("0.0"), signed("0.0").as_price());
+        let zero = signed("0.0");
+        let price = signed("0.0").as_price();
         assert!(!zero.is_price() && price.is_price());
         assert!(price == zero && !price.is_negative() && price.to_f64().is_sign_positive());
         assert_eq!(price.to_string(), "0.0");

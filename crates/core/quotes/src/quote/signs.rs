@@ -61,14 +61,16 @@ impl Quote {
                 terms.action == TradeAction::New && terms.effect.unwrap_or_default() == TradeEffect::All
             }
             RecordKind::Book(book) => {
-                let (seq, publisher) = (book.fields().seq, book.fields().publisher.clone());
+                let seq = book.fields().seq;
+                let publisher = book.fields().publisher.clone();
                 return RefusedBook { symbol: self.symbol.clone(), ts: self.ts, seq, publisher, pseq: None }.notice();
             }
             _ => return None,
         };
 
         let has_sides = self.sides.is_some();
-        let (id, mark) = (self.id.clone(), self.mark.clone());
+        let id = self.id.clone();
+        let mark = self.mark.clone();
         let fields = QuoteFields { ts: self.ts, id, mark, ..QuoteFields::new(self.symbol.clone()) };
         let mut notice = Self::new_identified_notice(fields, Notice::Refused { has_sides, has_last }, None);
         notice.origin = self.origin;

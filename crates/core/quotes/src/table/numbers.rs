@@ -148,7 +148,8 @@ fn ambiguous(field: impl Display, cell: &[u8]) -> Rejection {
 
 /// Moves the decimal point to the left. Zeros at the end are dropped, because they are not the publisher's.
 fn shifted(number: Decimal, shift: u8) -> Option<Decimal> {
-    let (mut mantissa, mut scale) = (number.signed_mantissa(), number.scale() + shift);
+    let mut mantissa = number.signed_mantissa();
+    let mut scale = number.scale() + shift;
     while scale > 0 && mantissa % 10 == 0 {
         mantissa /= 10;
         scale -= 1;

@@ -79,9 +79,12 @@ where
     F: Fn(Arc<S>, Request<Incoming<D>>, Call) -> A + Clone + Send + Sync + 'static,
     A: Future<Output = Result<Answers<E>, error::GrpcError>> + Send + 'static,
 {
-    let (state, rules) = (Arc::clone(state), rules.into());
+    let state = Arc::clone(state);
+    let rules = rules.into();
     let serve = move |request: axum::extract::Request| {
-        let (state, answer, rules) = (Arc::clone(&state), answer.clone(), rules.clone());
+        let state = Arc::clone(&state);
+        let answer = answer.clone();
+        let rules = rules.clone();
         async move {
             if !is_grpc(&request) {
                 return not_grpc();

@@ -158,7 +158,8 @@ impl Scripts {
     fn start_thread(self: &Arc<Self>, lane: Lane) -> io::Result<Sender<Message>> {
         let (sender, messages) = mpsc::channel();
         let scripts = Arc::downgrade(self);
-        let (config, signed) = (self.config, self.signed.clone());
+        let config = self.config;
+        let signed = self.signed.clone();
         let name = if lane == Lane::Guards { "logic-guards" } else { "logic-hooks" };
         let builder = std::thread::Builder::new().name(name.to_owned()).stack_size(STACK_BYTES);
         builder.spawn(move || ScriptThread::new(lane, config, signed, scripts).run(&messages))?;
