@@ -72,7 +72,7 @@ pub(super) struct InputQuote {
     pub(super) is_crossed: bool,
 }
 
-/// Whether a quote has both prices, and its bid is above its ask.
+/// Whether the bid is above the ask. An ask of zero counts only if it is marked as a price, as in the tables of signed symbols.
 pub(super) fn is_crossed(bid: Option<Decimal>, ask: Option<Decimal>) -> bool {
     bid.zip(ask).is_some_and(|(bid, ask)| bid > ask && ask.is_price())
 }

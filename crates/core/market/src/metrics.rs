@@ -140,7 +140,7 @@ pub fn describe() {
 #[derive(Debug, Default)]
 pub(crate) struct Handles {
     ingested: OnceLock<Counter>,
-    plain_snapshots: OnceLock<Counter>,
+    snapshots_without_resume: OnceLock<Counter>,
 }
 
 pub(crate) fn ingested(handles: &Handles, stamped: u64, duplicates: u64) {
@@ -233,7 +233,7 @@ pub(crate) fn shard_restarted() {
 pub(crate) fn snapshot(handles: &Handles, resume: Resume) {
     let look_up = || counter!(SNAPSHOTS, "resume" => resume.as_str());
     match resume {
-        Resume::NotAsked => handles.plain_snapshots.get_or_init(look_up).increment(1),
+        Resume::NotAsked => handles.snapshots_without_resume.get_or_init(look_up).increment(1),
         _ => look_up().increment(1),
     }
 }

@@ -46,7 +46,7 @@ fn decode_lines(body: &[u8], quotes_max: usize, mut keys: OtherKeys) -> Result<B
         return Ok(batch);
     }
 
-    // One check of the whole body is much faster than a check of each line.
+    // One check of the whole body is much faster than a check of each line. If it fails, the lines are checked instead.
     let valid = simdutf8::basic::from_utf8(body).unwrap_or_default();
     // Some programs end lines with a carriage return alone.
     let line_end = if memchr(b'\n', body).is_some() { b'\n' } else { b'\r' };
@@ -67,9 +67,13 @@ fn decode_lines(body: &[u8], quotes_max: usize, mut keys: OtherKeys) -> Result<B
 /// `line` is `None` if it is not UTF-8.
 #[inline]
 fn decode_line(line: Option<&str>, line_number: u64, keys: &mut OtherKeys) -> Result<Quote, Rejection> {
-    line.and_then(|text| plain_record(text, keys)).unwrap_or_else(|| decode_any_line(line, line_number, keys))
+    match line.and_then(|text| plain_record(text, keys)) {
+        Some(Ok(quote)) => Ok(quote),
+        _ => decode_any_line(line, line_number, keys),
+    }
 }
 
+/// Decodes a line that is not plain, or explains why a line is invalid.
 fn decode_any_line(line: Option<&str>, line_number: u64, keys: &mut OtherKeys) -> Result<Quote, Rejection> {
     let text = line.ok_or_else(|| Rejection::malformed(format!("line {line_number}: not UTF-8")))?;
     let decoded = decode_any_record(text, keys).or_else(|rejection| {

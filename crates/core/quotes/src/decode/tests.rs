@@ -260,6 +260,12 @@ fn malformed_json_body_is_refused() {
 }
 
 #[test]
+fn plain_line_with_a_wrong_type_is_rejected_with_its_number() {
+    let batch = decode_ndjson(b"\n{\"symbol\":\"A\",\"bid\":1,\"id\":5}", 10).unwrap();
+    assert_eq!(batch.rejected()[0].rejection.to_string(), "line 2: id must be a string, seen 5");
+}
+
+#[test]
 fn bad_line_rejects_only_itself() {
     let body =
         b"{\"symbol\":\"A\",\"bid\":1}\r\n\n  \n{\"symbol\":\"A\",\"bid\":\n[]\n\xff\n{\"symbol\":\"B\",\"bid\":2}";

@@ -33,6 +33,7 @@ pub(super) fn read(text: &mut &str, keys: &mut OtherKeys) -> Option<Result<Quote
     }
     reader.expect(b'}')?;
 
+    // In the order in which `Field` declares them.
     let [bid, ask, bid_size, ask_size, last, last_size] = numbers;
     if texts.as_ref().is_some_and(|texts| texts.trade.is_none() && bid.or(ask).or(last).is_none()) {
         // It may be a book record without levels.
@@ -62,7 +63,7 @@ enum Key {
     Time,
     Trade,
     Side,
-    /// The key has not been read yet.
+    /// Any other key. The reader is still at its start.
     Other,
 }
 
