@@ -55,6 +55,7 @@ for (const [ending, signal] of [["drained", "SIGTERM"], ["killed", "SIGKILL"]]) 
     const bars = async () => (await get(others[0], "/v1/bars/A?interval=1s&price=trade")).bars;
     const whole = await until("a bar without a gap", async () => (await bars()).findLast((bar) => !bar.gap));
 
+    assert.equal(venue.connections.length, 1);
     const began = performance.now();
     const ended = runner.down(signal);
     await until("the next connection", () => venue.connections.length > 1, others);
@@ -63,7 +64,9 @@ for (const [ending, signal] of [["drained", "SIGTERM"], ["killed", "SIGKILL"]]) 
     await until("a bar with a gap", async () => (await bars()).some((bar) => bar.gap && bar.start >= whole.start));
     await ended;
     await runnerFirst(others);
-    assert.deepEqual([venue.connections.length, venue.openMax], [2, 1]);
+    assert.deepEqual([venue.connections.length, venue.open.length], [2, 1]);
+    // The system closes the sockets of a killed process one by one, so its peers can notice its end before the venue does.
+    if (signal === "SIGTERM") assert.equal(venue.openMax, 1);
   });
 }
 
