@@ -1,5 +1,6 @@
 // Three nodes with tokens and each kind of store, and exact arithmetic on the texts of prices.
-import { startNodes } from "../../support/js/harness.mjs";
+import { certificate } from "../../support/js/certificate.mjs";
+import { fileWith, startNodes } from "../../support/js/harness.mjs";
 import { startPostgres } from "../../support/js/postgres.mjs";
 import { launchValkey } from "../../support/js/valkey.mjs";
 
@@ -26,7 +27,12 @@ stale_after = "1h"
 ${signed ? `signed = ${JSON.stringify(signed)}` : ""}
 ${more.replaceAll("DATA", data)}`;
 
-export const startCluster = (t, signed, more, store, options) => startNodes(t, 3, settings(signed, more, store), options);
+/** The links between its nodes use mutual TLS. */
+export function startCluster(t, signed, more, store, options) {
+  const [cert, key, ca] = Object.entries(certificate("127.0.0.1")).map(([name, text]) => fileWith(name, text));
+  const tls = `[cluster.tls]\ncert = "${cert}"\nkey = "${key}"\nca = "${ca}"\n`;
+  return startNodes(t, 3, (data) => tls + settings(signed, more, store)(data), options);
+}
 
 /** A price minus a whole number, with the same decimal places. */
 export function lowered(price, amount) {
