@@ -61,6 +61,9 @@ pub(crate) async fn read_recent(
 }
 
 /// The row with the newest bars of a series, and the keys of the rows that the memory keeps beside it.
+///
+/// The last of these keys is that of the newest row again. A save between two reads can add the owner's own prices to the
+/// archived rows, and only the newest row of that save tells which ones. Without it, they would count twice.
 #[derive(Default)]
 struct SeriesRead {
     newest: Option<Entry>,
@@ -72,7 +75,8 @@ impl SeriesRead {
     fn plan<B: SeriesBar>(bars: &Bars<B>, symbol: &Symbol, newest: &BTreeMap<Bytes, Option<Entry>>) -> Option<Self> {
         let Some(row) = newest.get(&newest_key(B::PRICE, symbol))? else { return Some(Self::default()) };
         let kept = bars.kept_rows(&short_key(B::PRICE, &row.key).unwrap_or_default(), row.value.clone());
-        Some(Self { newest: Some(row.clone()), ranges: kept.iter().map(|keys| key_range(B::PRICE, keys)).collect() })
+        let ranges = kept.iter().map(|keys| key_range(B::PRICE, keys)).chain([KeyRange::with_prefix(&row.key)]);
+        Some(Self { newest: Some(row.clone()), ranges: ranges.collect() })
     }
 
     /// `archived` begins with the entries of its ranges.
@@ -82,6 +86,12 @@ impl SeriesRead {
             let is_inside = |entry: &mut Entry| entry.key >= *start && end.as_ref().is_none_or(|end| entry.key < *end);
             entries.extend(std::iter::from_fn(|| archived.pop_front_if(is_inside)));
         }
-        entries.into_iter().chain(self.newest).map(|Entry { key, value, .. }| Row { key, value }).collect()
+
+        // A replaced version can have bars that were archived after their rows were read.
+        let replaced = self.newest.filter(|first| entries.last() != Some(first));
+        replaced.into_iter().chain(entries).map(|Entry { key, value, .. }| Row { key, value }).collect()
     }
 }
+
+#[cfg(test)]
+mod tests;
