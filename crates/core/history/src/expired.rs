@@ -12,8 +12,8 @@ use crate::{keys::newest_key, recent_rows::Row};
 
 /// Keeps new records out of the time that these rows cover. Call it before they are restored.
 pub(crate) async fn protect_expired<B: SeriesBar>(market: &Market, bars: &Bars<B>, symbol: &Symbol, rows: &[Row]) {
-    let newest = rows.iter().rfind(|row| row.key == newest_key(B::PRICE, symbol));
-    let second = newest.and_then(|row| saved_second::<B>(row.value.clone()));
+    let newest = rows.iter().filter(|row| row.key == newest_key(B::PRICE, symbol));
+    let second = newest.filter_map(|row| saved_second::<B>(row.value.clone())).max();
     let Some(second) = second.filter(|second| market.is_beyond_expiry(*second)) else { return };
 
     if B::PRICE == BarPrice::Trade {

@@ -31,6 +31,12 @@ struct BusyStore {
     scans: AtomicUsize,
 }
 
+impl BusyStore {
+    fn new(before: Rows, after: Rows, scans_before: usize) -> Self {
+        Self { before, after, scans_before, scans: AtomicUsize::new(0) }
+    }
+}
+
 impl Store for BusyStore {
     fn scan_range(&self, KeyRange { start, end }: KeyRange) -> BoxStream<'_, Result<Vec<Entry>, StoreError>> {
         let is_saved = self.scans.fetch_add(1, Ordering::Relaxed) >= self.scans_before;
@@ -52,7 +58,7 @@ impl Store for BusyStore {
     }
 }
 
-/// A node that has taken a symbol over.
+/// A node with the bars of one symbol.
 struct Owner {
     symbol: Symbol,
     mid: Bars,
@@ -82,7 +88,7 @@ impl Owner {
             ts: None,
             source: None,
             accepted_us: hour * Interval::Hour.micros(),
-            resumes: hour == 0,
+            resumes: false,
         };
         self.mid.offer(&Vec::from_iter(hours.clone().map(quote)));
         self.mid.caught_up().await;
@@ -113,10 +119,13 @@ impl Owner {
 #[tokio::test]
 async fn quotes_count_once_whenever_a_save_interrupts_the_read() {
     for scans_before in 0.. {
+        let inherited = Owner::start().quote_and_save(0..2, Rows::new()).await;
         let owner = Owner::start();
-        let before = owner.quote_and_save(0..3, Rows::new()).await;
-        let after = owner.quote_and_save(3..30, before.clone()).await;
-        let store = BusyStore { before, after, scans_before, scans: AtomicUsize::new(0) };
+        owner.restore(&BusyStore::new(Rows::new(), inherited.clone(), 0)).await;
+
+        let before = owner.quote_and_save(2..5, inherited).await;
+        let after = owner.quote_and_save(5..30, before.clone()).await;
+        let store = BusyStore::new(before, after, scans_before);
 
         owner.restore(&store).await;
         assert_eq!(owner.quotes_per_day(), [24, 6], "a save after {scans_before} scans");
