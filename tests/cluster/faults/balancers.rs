@@ -4,6 +4,7 @@ use std::{
     env, fs,
     net::{IpAddr, Ipv4Addr, SocketAddr},
     path::Path,
+    sync::atomic::{AtomicU8, Ordering},
 };
 
 use tickwire_tests::{
@@ -15,8 +16,13 @@ use tokio::{net::TcpStream, process::Child};
 
 use crate::scene::Scene;
 
-/// The addresses of the nodes in the examples. Each node uses the default ports at its own loopback address.
-const NODES: [Ipv4Addr; 2] = [Ipv4Addr::new(127, 0, 77, 1), Ipv4Addr::new(127, 0, 77, 2)];
+/// New addresses for the nodes in the examples. Each node uses the default ports at its own loopback address.
+///
+/// No two tests share them, because the killed nodes of one can still hold their ports when the next one starts.
+fn node_addresses() -> [Ipv4Addr; 2] {
+    static NEXT_HOST: AtomicU8 = AtomicU8::new(1);
+    [(); 2].map(|()| Ipv4Addr::new(127, 0, 77, NEXT_HOST.fetch_add(1, Ordering::Relaxed)))
+}
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "needs HAProxy and Node.js"]
@@ -52,7 +58,7 @@ async fn documented_envoy_loses_no_update_during_drains() {
 }
 
 /// The example configuration with the addresses of this test.
-fn example(program: &str, front: SocketAddr) -> String {
+fn example(program: &str, front: SocketAddr, nodes: [Ipv4Addr; 2]) -> String {
     let page = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/load-balancers.md");
     let page = fs::read_to_string(page).unwrap();
     let section = page.split("\n## ").find(|section| section.to_lowercase().starts_with(program));
@@ -61,8 +67,8 @@ fn example(program: &str, front: SocketAddr) -> String {
         .expect("docs/load-balancers.md has an example for each program");
     let text = rest.split("```").next().unwrap();
     let pairs = [
-        ("10.0.0.1", NODES[0].to_string()),
-        ("10.0.0.2", NODES[1].to_string()),
+        ("10.0.0.1", nodes[0].to_string()),
+        ("10.0.0.2", nodes[1].to_string()),
         ("bind :8080", format!("bind {front}")),
         ("listen 8080", format!("listen {front}")),
         ("address: 0.0.0.0, port_value: 8080", format!("address: {}, port_value: {}", front.ip(), front.port())),
@@ -72,12 +78,13 @@ fn example(program: &str, front: SocketAddr) -> String {
 
 /// Drains the nodes one by one, while publishers and all kinds of clients use the load balancer.
 async fn drain_each(program: &str, arguments: impl FnOnce(&str, &str) -> Vec<String>) {
-    let places = NODES.map(|ip| (Place::alone_at(IpAddr::V4(ip)), None));
+    let nodes = node_addresses();
+    let places = nodes.map(|ip| (Place::alone_at(IpAddr::V4(ip)), None));
     // Long enough for two health checks of the examples.
     let plan = Plan { places: places.into(), balancer: None, ..Plan::new(0) }.with(&["drain.delay=3s"]);
     let mut scene = Scene::start("load balancer", plan).await;
     let front = SocketAddr::from((Ipv4Addr::LOCALHOST, free_port()));
-    let _balancer = start(program, front, scene.cluster.folder(), arguments).await;
+    let _balancer = start(program, front, nodes, scene.cluster.folder(), arguments).await;
     scene.cluster.front = Some(front);
     scene.publish_balanced();
     scene.watch_balanced().await;
@@ -91,11 +98,12 @@ async fn drain_each(program: &str, arguments: impl FnOnce(&str, &str) -> Vec<Str
 async fn start(
     program: &str,
     front: SocketAddr,
+    nodes: [Ipv4Addr; 2],
     folder: &Path,
     arguments: impl FnOnce(&str, &str) -> Vec<String>,
 ) -> Child {
     let file = folder.join(format!("{program}.conf"));
-    fs::write(&file, example(program, front)).unwrap();
+    fs::write(&file, example(program, front, nodes)).unwrap();
     let arguments = arguments(file.to_str().unwrap(), folder.to_str().unwrap());
     let unpacked = env::current_exe().unwrap().ancestors().nth(3).unwrap().join("tools").join(program);
     let mut command = if unpacked.is_file() { command(unpacked) } else { command(program) };
