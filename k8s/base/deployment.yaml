@@ -46,7 +46,7 @@ spec:
           matchLabelKeys: [pod-template-hash]
       containers:
         - name: tickwire
-          image: tickwire:0.7.0
+          image: tickwire:0.8.0
           imagePullPolicy: IfNotPresent
           args: [serve, --config, /etc/tickwire/tickwire.toml]
           env:
