@@ -1,5 +1,6 @@
 //! `tickwire check`
 
+mod admin;
 mod feeds;
 mod sinks;
 mod storage;
@@ -7,15 +8,14 @@ mod storage;
 use std::time::{Duration, Instant, SystemTime};
 
 use bytes::Bytes;
-use reqwest::Method;
-use serde_json::{Value, json};
+use serde_json::json;
 use tickwire_client::{Change, Client, ConnectError, Follow, Options, Ticker};
 
+use self::admin::{AdminPort, Members};
 use crate::{
-    cluster,
     connection::{BothPorts, Login, Port, Remote, Scope},
     failure::{Failure, Outcome},
-    output,
+    output, plain,
     remote::{self, ContentType, HttpPublisher, Url},
 };
 
@@ -45,6 +45,9 @@ pub struct Args {
     /// First wait until at least N nodes of the cluster are ready
     #[arg(long, value_name = "N")]
     expect: Option<usize>,
+    /// An API key with the scope admin, to test feeds and sinks too. By default, --key or one of --config
+    #[arg(long, env = "TICKWIRE_ADMIN_KEY", value_name = "KEY", hide_env_values = true, value_parser = plain::parse)]
+    admin_key: Option<String>,
     /// Only join the symbol, and do not publish. This needs no API key
     #[arg(long)]
     read_only: bool,
@@ -79,13 +82,23 @@ pub async fn run(args: Args) -> Outcome {
 
     if args.uses_admin_port(&node) {
         let admin = args.admin(&node)?;
-        storage::run(&args, &admin, deadline).await?;
-        for seen in feeds::probe(&admin.url, &admin.ca, deadline).await? {
-            args.print_step("feed", &seen)?;
-        }
-        for seen in sinks::probe(&admin.url, &admin.ca, deadline).await? {
-            args.print_step("sink", &seen)?;
-        }
+        storage::run(&args, &admin.remote, deadline).await?;
+        test_feeds_and_sinks(&args, &admin, deadline).await?;
+    }
+    Ok(())
+}
+
+async fn test_feeds_and_sinks(args: &Args, admin: &AdminPort, deadline: Instant) -> Outcome {
+    if let Ok(Err(Failure::Failed(_))) = tokio::time::timeout_at(deadline.into(), admin.report()).await {
+        output::print_info(format_args!("feeds and sinks were not tested: that needs an admin key (--admin-key)"));
+        return Ok(());
+    }
+
+    for seen in feeds::probe(admin, deadline).await? {
+        args.print_step("feed", &seen)?;
+    }
+    for seen in sinks::probe(admin, deadline).await? {
+        args.print_step("sink", &seen)?;
     }
     Ok(())
 }
@@ -162,8 +175,10 @@ impl Args {
         is_named || node.url.origin() == remote::DEFAULT_URL || node.is_configured_address(Port::Public)
     }
 
-    fn admin(&self, node: &Remote) -> Result<Remote, Failure> {
-        Ok(node.at(node.address(Port::Admin, self.ports.given_admin())?, Scope::Admin))
+    fn admin(&self, node: &Remote) -> Result<AdminPort, Failure> {
+        let remote = node.at(node.address(Port::Admin, self.ports.given_admin())?, Scope::Admin);
+        let key = if self.admin_key.is_some() { self.admin_key.clone() } else { remote.key()? };
+        Ok(AdminPort { remote, key })
     }
 
     /// Limits the time of a step, because a server can accept a connection and never answer.
@@ -241,26 +256,21 @@ async fn connect(options: Options) -> Result<Client, Attempt> {
 }
 
 /// Waits until `expected` nodes are ready, and returns the number of ready nodes.
-async fn count_nodes(args: &Args, admin: &Remote, expected: usize, deadline: Instant) -> Result<usize, Failure> {
-    let key = admin.key()?;
-    let request = async || {
-        let response = remote::request_json(Method::GET, &admin.url, "/cluster", key.as_deref(), &admin.ca).await;
-        response.map_err(Attempt::from)
-    };
+async fn count_nodes(args: &Args, admin: &AdminPort, expected: usize, deadline: Instant) -> Result<usize, Failure> {
+    let request = async || admin.members().await.map_err(Attempt::from);
     let mut too_few = None;
     loop {
-        let answer = args.with_timeout(deadline, &admin.url, retry_until(deadline, request)).await;
-        let response = match (answer, too_few) {
+        let answer = args.with_timeout(deadline, &admin.remote.url, retry_until(deadline, request)).await;
+        let Members { ready, concern } = match (answer, too_few) {
             // The deadline passed during another request. The check failed because of the previous response.
             (Err(Failure::Unreachable(_)), Some(too_few)) => return Err(too_few),
             (answer, _) => answer?,
         };
-        let ready = ready_nodes(&response);
         if ready >= expected {
-            response["concern"].as_str().into_iter().for_each(output::print_warning);
+            concern.as_deref().into_iter().for_each(output::print_warning);
             return Ok(ready);
         }
-        let concern = response["concern"].as_str().map_or_else(String::new, |concern| format!(": {concern}"));
+        let concern = concern.map_or_else(String::new, |concern| format!(": {concern}"));
         let failure = Failure::failed(format!("{}, {expected} expected{concern}", ready_text(ready)));
         if Instant::now() + RETRY_PAUSE >= deadline {
             return Err(failure);
@@ -272,11 +282,6 @@ async fn count_nodes(args: &Args, admin: &Remote, expected: usize, deadline: Ins
 
 fn ready_text(ready: usize) -> String {
     format!("{} {} ready", output::count(ready, "node"), if ready == 1 { "is" } else { "are" })
-}
-
-/// The nodes that are ready and that messages reach.
-fn ready_nodes(response: &Value) -> usize {
-    response["members"].as_array().into_iter().flatten().filter(|member| cluster::state_of(member) == "ready").count()
 }
 
 async fn publish(publisher: &HttpPublisher, symbol: &str, price: &str) -> Outcome {

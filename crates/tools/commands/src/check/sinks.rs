@@ -2,21 +2,16 @@
 
 use std::time::Instant;
 
-use reqwest::Method;
 use serde_json::Value;
 
-use super::{RETRY_PAUSE, all_passed};
-use crate::{
-    failure::Failure,
-    remote::{self, CaArg, Url},
-};
+use super::{AdminPort, RETRY_PAUSE, all_passed};
+use crate::failure::Failure;
 
 /// Returns a line for each sink. There are none if the admin port does not answer, which the step of the store has reported.
-pub(super) async fn probe(admin: &Url, ca: &CaArg, deadline: Instant) -> Result<Vec<String>, Failure> {
+pub(super) async fn probe(admin: &AdminPort, deadline: Instant) -> Result<Vec<String>, Failure> {
     let mut sinks = Vec::new();
     loop {
-        let request = remote::request_json(Method::GET, admin, "/cluster", None, ca);
-        let Ok(Ok(node)) = tokio::time::timeout_at(deadline.into(), request).await else { break };
+        let Ok(Ok(node)) = tokio::time::timeout_at(deadline.into(), admin.report()).await else { break };
         sinks = node["sinks"].as_array().cloned().unwrap_or_default();
         if sinks.iter().all(|sink| sink["state"] != "connecting") {
             break;
