@@ -22,11 +22,8 @@ use crate::{
     tls,
 };
 
-/// The format that this program writes. Raise it with every change of the keys or of their contents.
-const WRITTEN: FormatVersions = FormatVersions { format: 1, oldest_reader: 1, oldest_version: Cow::Borrowed("0.3.0") };
-
-/// The format with checksums. It shuts out releases up to 0.6.0, so only an operator or a signed price switches a store
-/// to it.
+/// The format of new stores, which has checksums. An operator or a signed price switches an older store to it. Raise it
+/// with every change of the keys or of their contents.
 const NEWEST: FormatVersions = FormatVersions { format: 2, oldest_reader: 2, oldest_version: Cow::Borrowed("0.7.0") };
 
 /// The driver does not say whether the server has closed a connection. So a connection that was idle for this long is checked before it is used.
@@ -139,8 +136,8 @@ impl Server {
         let client = client(self.current_info().await.set_addr(address.clone()), tls)?;
         let mut connection = Box::pin(client.get_multiplexed_async_connection_with_config(&config)).await?;
         let mut command = redis::cmd("EVAL");
-        command.arg(scripts::OPEN).arg(1).arg(&self.format_key).arg(WRITTEN.format).arg(WRITTEN.oldest_reader);
-        command.arg(&*WRITTEN.oldest_version);
+        command.arg(scripts::OPEN).arg(1).arg(&self.format_key).arg(NEWEST.format).arg(NEWEST.oldest_reader);
+        command.arg(&*NEWEST.oldest_version);
         type Versions = (u32, u32, String);
         let (is_new, (format, oldest_reader, oldest_version)): (bool, Versions) =
             command.query_async(&mut connection).await?;

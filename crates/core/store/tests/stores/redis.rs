@@ -92,12 +92,20 @@ impl Valkey {
 }
 
 impl Fixture for Redis {
+    fn format(&self) -> (u32, &'static str) {
+        (2, "0.7.0")
+    }
+
     async fn open(&self) -> Arc<dyn Store> {
         open(self.config()).await.unwrap()
     }
 }
 
 impl Fixture for Valkey {
+    fn format(&self) -> (u32, &'static str) {
+        self.0.format()
+    }
+
     async fn open(&self) -> Arc<dyn Store> {
         self.0.open().await
     }

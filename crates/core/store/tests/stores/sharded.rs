@@ -38,6 +38,10 @@ impl Sharded {
 }
 
 impl Fixture for Sharded {
+    fn format(&self) -> (u32, &'static str) {
+        self.0[0].format()
+    }
+
     async fn open(&self) -> Arc<dyn Store> {
         open(&self.0.iter().collect::<Vec<_>>(), &[]).await.unwrap()
     }

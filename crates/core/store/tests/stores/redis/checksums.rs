@@ -14,6 +14,14 @@ impl Redis {
         self.server.ask(&["HSET", &self.key("format"), "format", "2", "oldest_reader", "2", "oldest_version", "0.7.0"]);
     }
 
+    /// A store that a release up to 0.7.0 has created.
+    async fn start_without_checksums() -> Self {
+        let redis = Self::start().await;
+        let key = redis.key("format");
+        redis.server.ask(&["HSET", &key, "format", "1", "oldest_reader", "1", "oldest_version", "0.3.0"]);
+        redis
+    }
+
     /// Replaces the stamp and value of a row, if it is here, with an expression of Lua over `old`.
     fn damage(&self, key: &str, new: &str) {
         let script = format!(
@@ -41,7 +49,7 @@ impl OldRelease for Redis {
 #[tokio::test]
 #[ignore = "needs Redis"]
 async fn old_release_causes_no_alarm() {
-    let redis = Redis::start().await;
+    let redis = Redis::start_without_checksums().await;
     damaged_rows::old_release_causes_no_alarm(&redis).await;
     assert_eq!(redis.server.ask(&["HGET", &redis.key("format"), "oldest_reader"]), "1");
 }
@@ -49,7 +57,7 @@ async fn old_release_causes_no_alarm() {
 #[tokio::test]
 #[ignore = "needs Redis"]
 async fn missing_or_truncated_row_is_noticed_without_checksums() {
-    let redis = Redis::start().await;
+    let redis = Redis::start_without_checksums().await;
     let store = redis.open().await;
     damaged_rows::fill(&*store).await;
 
@@ -69,7 +77,6 @@ async fn damaged_value_or_stamp_costs_only_its_row_in_several_databases() {
         ShardConfig { place: StoreConfig::Redis(RedisConfig { url, ..redis.config() }), is_leaving: false }
     });
     let store = tickwire_store::open(StoreConfig::Sharded(shards.collect())).await.unwrap();
-    databases.iter().for_each(Redis::turn_checksums_on);
     damaged_rows::fill(&*store).await;
 
     for redis in &databases {
@@ -90,7 +97,6 @@ async fn damaged_value_or_stamp_costs_only_its_row_in_several_databases() {
 #[ignore = "needs Redis"]
 async fn rollback_leaves_no_stale_checksums() {
     let redis = Redis::start().await;
-    redis.turn_checksums_on();
     redis.open().await.commit(vec![put("a", 1, "price 100")]).await.unwrap();
 
     redis.server.ask(&["UNLINK", &redis.key("format")]);
