@@ -1,7 +1,15 @@
 //! Last values in a store, across the ends of real processes.
 
+use std::path::Path;
+
+use rustix::process::{Pid, kill_process};
 use serde_json::{Value, json};
-use tickwire_tests::{Process, Signal, eventually};
+use tickwire_tests::{
+    Process, Signal, binary, command,
+    databases::{Database, Kind},
+    eventually, ready_addresses, soon,
+};
+use tokio::process::{Child, Command};
 
 /// A node that keeps its values in this folder.
 async fn start(folder: &tempfile::TempDir, more: &[&str]) -> Process {
@@ -42,31 +50,116 @@ async fn values_and_bars_survive_a_kill() {
     assert_eq!(bid(&server, "EURUSD").await, "1.09");
 }
 
-/// The store is in use by another process until that one ends.
 #[tokio::test]
-async fn node_serves_without_its_store_and_loads_it_later() {
+async fn plain_nodes_keep_their_data_apart_and_find_it_again() {
+    let home = tempfile::tempdir().unwrap();
+    let first = PlainNode::start(home.path()).await;
+    let second = PlainNode::start(home.path()).await;
+    first.trade("FIRST").await;
+    second.trade("SECOND").await;
+    first.stop().await;
+    second.stop().await;
+
+    let status = plain(home.path(), &["store", "status", "--offline"]).output().await.unwrap();
+    let shown = String::from_utf8(status.stdout).unwrap();
+    assert!(status.status.success() && shown.contains(".local/share/tickwire/node-"), "{shown}");
+
+    let first = PlainNode::start(home.path()).await;
+    let second = PlainNode::start(home.path()).await;
+    assert_eq!([first.has("FIRST").await, first.has("SECOND").await], [true, false]);
+    assert_eq!([second.has("FIRST").await, second.has("SECOND").await], [false, true]);
+}
+
+#[tokio::test]
+async fn node_does_not_start_without_a_directory_that_it_can_use() {
     let folder = tempfile::tempdir().unwrap();
-    let mut first = start(&folder, &[]).await;
+    let _owner = start(&folder, &[]).await;
+    let file = folder.path().join("file");
+    std::fs::write(&file, "").unwrap();
+
+    let taken = format!("--set=store.path={}", folder.path().join("state").display());
+    let mut homeless = plain(folder.path(), &["serve"]);
+    homeless.env_remove("HOME");
+    for (mut serve, cause) in [
+        (plain(folder.path(), &["serve", &taken]), "in use by another process"),
+        (plain(&file, &["serve"]), "Not a directory"),
+        (homeless, "neither HOME nor XDG_DATA_HOME"),
+    ] {
+        let output = soon("the node exits", serve.output()).await.unwrap();
+        let log = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
+        assert!(!output.status.success() && log.contains(cause), "{log}");
+        assert!(log.contains("set store.path") && log.contains(r#"store.kind = "none""#), "{log}");
+    }
+}
+
+/// A command of a user who sets nothing about the store.
+fn plain(home: &Path, arguments: &[&str]) -> Command {
+    let mut tickwire = command(binary());
+    tickwire.env_clear().env("HOME", home).env("XDG_RUNTIME_DIR", home).args(arguments);
+    for set in ["http", "grpc", "admin"].map(|port| format!("listen.{port}=127.0.0.1:0")) {
+        tickwire.args(["--set", &set]);
+    }
+    tickwire.args(["--set=auth.publish=open", "--set=drain.spread=0s", "--set=log.format=json"]);
+    tickwire
+}
+
+struct PlainNode {
+    child: Child,
+    quotes_url: String,
+}
+
+impl PlainNode {
+    async fn start(home: &Path) -> Self {
+        let _ = rustls::crypto::ring::default_provider().install_default();
+        let log = tempfile::NamedTempFile::new_in(home).unwrap();
+        let output = || log.as_file().try_clone().unwrap();
+        let child = plain(home, &["serve"]).stdout(output()).stderr(output()).spawn().unwrap();
+
+        let [http, ..] = eventually("the node is ready", async || {
+            std::fs::read_to_string(log.path()).unwrap().lines().find_map(ready_addresses)
+        })
+        .await;
+        Self { child, quotes_url: format!("http://{http}/v1/quotes") }
+    }
+
+    async fn trade(&self, symbol: &str) {
+        let trade = json!({"symbol": symbol, "trade": 1, "last": "10", "last_size": "5"});
+        let response = reqwest::Client::new().post(&self.quotes_url).json(&trade).send().await.unwrap();
+        assert_eq!(response.json::<Value>().await.unwrap()["accepted"], 1);
+    }
+
+    async fn has(&self, symbol: &str) -> bool {
+        reqwest::get(format!("{}/{symbol}", self.quotes_url)).await.unwrap().status().is_success()
+    }
+
+    async fn stop(mut self) {
+        let pid = Pid::from_raw(self.child.id().unwrap().cast_signed()).unwrap();
+        kill_process(pid, Signal::TERM).unwrap();
+        assert!(soon("the node exits", self.child.wait()).await.unwrap().success());
+    }
+}
+
+#[tokio::test]
+#[ignore = "needs Redis"]
+async fn node_takes_quotes_but_no_trades_until_its_database_is_there() {
+    let mut database = Database::start(Kind::Redis).await;
+    let [kind, url] = database.settings();
+    let mut first = Process::start(&[&kind, &url]).await;
     publish(&first, "OLD", "1", 1).await;
     publish(&first, "BOTH", "1", 1).await;
-    eventually("the values are saved", async || {
-        (first.metric("tickwire_store_saved_total", "").await >= 2.0).then_some(())
-    })
-    .await;
-    let second = start(&folder, &["store.load_timeout=200ms"]).await;
-    // On a busy machine, the first attempt can end by the timeout.
-    eventually("the cause is reported", async || {
-        let (status, checks) = second.admin("/readyz?verbose").await;
-        assert!(status == 200 && checks.contains("[-] store: "), "{checks}");
-        checks.contains("in use").then_some(())
-    })
-    .await;
-    assert_eq!(second.metric("tickwire_store_up", "").await, 0.0);
-    publish(&second, "BOTH", "2", 2).await;
-    assert_eq!(second.get("/v1/quotes/OLD").await.0, 404);
     first.drain().await;
+
+    database.stop();
+    let second = Process::start(&[&kind, &url]).await;
+    let trade = json!({"symbol": "NEW", "trade": 1, "last": "10", "last_size": "5"});
+    let report = second.publish(json!([{"symbol": "BOTH", "bid": "2", "ask": "2", "ts": 2}, trade])).await;
+    assert!(report["accepted"] == 1 && report.to_string().contains("store_not_loaded"), "{report}");
+    assert_eq!(second.get("/v1/quotes/OLD").await.0, 404);
+    let (status, checks) = second.admin("/readyz?verbose").await;
+    assert!(status == 200 && checks.contains("trades are refused"), "{checks}");
+
+    database.start_again(&[]).await;
     eventually("the old value is loaded", async || (bid(&second, "OLD").await == "1").then_some(())).await;
     assert_eq!(bid(&second, "BOTH").await, "2", "a saved value does not replace a newer one");
-    // The values are served before the rest of the store is loaded.
-    eventually("the store is up", async || (second.metric("tickwire_store_up", "").await == 1.0).then_some(())).await;
+    assert_eq!(second.publish(json!([trade])).await["accepted"], 1);
 }

@@ -31,17 +31,19 @@ async fn expect_passed_check(server: &Process) {
 }
 
 #[tokio::test]
+#[ignore = "needs Redis"]
 async fn check_fails_while_the_store_does_not_work() {
-    let folder = tempfile::tempdir().unwrap();
-    let path = format!("store.path={}", folder.path().display());
-    let mut first = Process::start(&["store.kind=embedded", &path]).await;
-    expect_passed_check(&first).await;
-    let second = Process::start(&["store.kind=embedded", &path]).await;
-    expect_health(&second, "[-] store: saved values are not loaded").await;
-    expect_failed_check(&second, "in use by another process").await;
-    first.drain().await;
-    expect_health(&second, "[+] store ok").await;
-    expect_passed_check(&second).await;
+    let mut database = Database::start(Kind::Redis).await;
+    let [kind, url] = database.settings();
+    database.stop();
+
+    let server = Process::start(&[&kind, &url]).await;
+    expect_health(&server, "[-] store: saved values are not loaded").await;
+    expect_failed_check(&server, "trades are refused").await;
+
+    database.start_again(&[]).await;
+    expect_health(&server, "[+] store ok").await;
+    expect_passed_check(&server).await;
 }
 
 #[tokio::test]
@@ -54,6 +56,7 @@ async fn store_that_refuses_changes_is_reported_before_the_first_quote() {
     let server = Process::start(&[&kind, &url.replace("postgres@", "reader@")]).await;
     expect_health(&server, "[-] store: values are not saved").await;
     expect_failed_check(&server, "permission denied for table tickwire_state").await;
+    expect_health(&server, "trades are refused").await;
     database.execute("GRANT INSERT, UPDATE, DELETE ON tickwire_state TO reader");
     expect_health(&server, "[+] store ok").await;
     expect_passed_check(&server).await;

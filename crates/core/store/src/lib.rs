@@ -29,6 +29,7 @@ mod config;
 mod connection;
 mod counted;
 mod damage;
+mod disk;
 mod embedded;
 mod error;
 mod format;
@@ -52,6 +53,7 @@ pub mod unstable {
 }
 
 pub use config::{EmbeddedConfig, PostgresConfig, RedisConfig, ShardConfig, StoreConfig, open};
+pub use disk::{DiskSpace, SizeLimit};
 pub use error::StoreError;
 pub use pages::KeyRange;
 pub use redis::{CachedValue, RedisCache};

@@ -15,7 +15,7 @@ mod reader;
 pub(crate) mod runs;
 #[cfg(test)]
 mod tests;
-mod unsent;
+pub(crate) mod unsent;
 mod writer;
 
 use std::{

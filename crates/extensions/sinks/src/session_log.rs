@@ -18,10 +18,10 @@ use std::{
 
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
-use tickwire_store::segments::{Block, BlockRead, BlockReader, LogError, Retention, SegmentWriter};
+use tickwire_store::segments::{Block, BlockRead, BlockReader, LogError, Retention, SegmentWriter, unstable::Removal};
 
 use self::requests::{IDLE_US, Periods};
-use crate::atomic_file::write_atomically;
+use crate::{atomic_file::write_atomically, log::unsent::Unsent};
 
 const CHECKPOINT_NAME: &str = "open-sessions.json";
 const CHECKPOINT_EVERY: Duration = Duration::from_mins(1);
@@ -34,7 +34,7 @@ const WAITING_MAX: usize = 100_000;
 pub struct SessionLogConfig {
     /// A directory that only this node uses.
     pub path: PathBuf,
-    /// Older records are deleted, even if a sink has not sent them.
+    /// Records that a sink has not sent do not expire.
     pub retention: Retention,
 }
 
@@ -71,6 +71,7 @@ pub(crate) struct SessionRecord {
 pub struct SessionLog {
     pub(crate) folder: PathBuf,
     pub(crate) id: u64,
+    pub(crate) unsent: Unsent,
     /// The position after the last synced record.
     end: AtomicU64,
     /// It is locked before `memory`.
@@ -112,15 +113,18 @@ impl SessionLog {
     /// # Errors
     /// If the directory is in use, or cannot be read.
     pub fn open(config: &SessionLogConfig) -> Result<Self, LogError> {
+        // Opening the log can change the times of its files.
+        let last_alive = alive::LastAlive::read(&config.path);
         let (writer, _) = SegmentWriter::open(&config.path, config.retention)?;
         let checkpoint = Checkpoint::recover(&config.path, &writer)?;
         let starts = checkpoint.open.values().map(|record| record.start_us);
-        let alive_us = starts.chain(alive::read(&config.path)).fold(checkpoint.newest_us, i64::max);
+        let alive_us = last_alive.after(starts.fold(checkpoint.newest_us, i64::max));
 
         let waiting = checkpoint.open.values().map(|record| record.clone().ended(alive_us, "node_crashed")).collect();
         Ok(Self {
             folder: config.path.clone(),
             id: writer.id(),
+            unsent: Unsent::of_cursors(&config.path).map_err(LogError::at(&config.path))?,
             end: AtomicU64::new(writer.end()),
             periods: Mutex::default(),
             memory: Mutex::new(Memory { waiting, ..Memory::default() }),
@@ -176,7 +180,7 @@ impl SessionLog {
         let written = self.write_records(disk);
         if written.is_err() {
             // On a full disk, only this can make room. The checkpoint is far younger than anything that expires.
-            disk.writer.remove_old(SystemTime::now())?;
+            self.remove_old(disk)?;
         }
 
         if written.is_ok() && disk.checkpoint.open.is_empty() {
@@ -200,9 +204,14 @@ impl SessionLog {
             disk.checkpoint_due = Instant::now() + CHECKPOINT_EVERY;
             self.end_periods(unix_us(SystemTime::now()) - IDLE_US, "idle_timeout");
             write_atomically(&path, |mut file| file.write_all(&to_json(&disk.checkpoint)))?;
-            disk.writer.remove_old(SystemTime::now())?;
+            self.remove_old(disk)?;
         }
         Ok(())
+    }
+
+    fn remove_old(&self, disk: &mut Disk) -> Result<(), LogError> {
+        let needed = self.unsent.slowest().map(|(_, next)| next);
+        Removal { needed, ..Removal::default() }.apply(&mut disk.writer, SystemTime::now()).map(drop)
     }
 
     fn append(&self, disk: &mut Disk) -> Result<(), LogError> {
@@ -253,6 +262,11 @@ impl Checkpoint {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Self::default(),
             Err(error) => return Err(LogError::at(&path)(error)),
         };
+        if checkpoint.newest_us == 0 {
+            // The last record has the time that the checkpoint lacks. Applying it twice changes nothing else.
+            checkpoint.position = checkpoint.position.saturating_sub(1);
+        }
+
         let mut reader = BlockReader::new(folder, writer.id());
         while checkpoint.position < writer.end() {
             match read_record(&mut reader, &mut checkpoint.position, writer.end())? {
@@ -332,10 +346,12 @@ fn unix_us(time: SystemTime) -> i64 {
 
 #[cfg(test)]
 mod tests {
+    use tickwire_store::SizeLimit;
+
     use super::*;
 
     fn open(folder: &Path) -> SessionLog {
-        let retention = Retention { age: Duration::from_hours(1), bytes: 1 << 30 };
+        let retention = Retention { age: Duration::from_hours(1), bytes: SizeLimit::WhileRoom(1 << 30) };
         SessionLog::open(&SessionLogConfig { path: folder.to_owned(), retention }).unwrap()
     }
 
@@ -419,6 +435,53 @@ mod tests {
                 assert!((before_last_write..=crashed).contains(&ann.end_us.unwrap()), "{ann:?}");
             }
         }
+    }
+
+    #[test]
+    fn old_records_stay_until_each_sink_has_sent_them() {
+        let folder = tempfile::tempdir().unwrap();
+        let log = open(folder.path());
+        start(&log, "ann");
+        log.close().unwrap();
+
+        fs::write(folder.path().join("audit.cursor"), "").unwrap();
+        for entry in fs::read_dir(folder.path()).unwrap() {
+            fs::File::open(entry.unwrap().path()).unwrap().set_modified(SystemTime::UNIX_EPOCH).unwrap();
+        }
+        let first_record = |log: &SessionLog| {
+            log.close().unwrap();
+            let record = read_record(&mut BlockReader::new(&log.folder, log.id), &mut 0, log.end()).unwrap();
+            record.map(|record| record.client.user)
+        };
+        assert_eq!(first_record(&open(folder.path())), Ok("ann".to_owned()));
+
+        let log = open(folder.path());
+        log.unsent.set_position("audit", log.end());
+        assert_eq!(first_record(&log), Err("expired"));
+    }
+
+    #[test]
+    fn session_that_a_crash_of_0_6_0_left_open_ends_at_the_time_of_its_checkpoint() {
+        let folder = tempfile::tempdir().unwrap();
+        let log = open(folder.path());
+        let ann = start(&log, "ann").unwrap();
+        log.memory.lock().waiting[0].start_us -= 3_600_000_000;
+        log.end_session(start(&log, "bob").unwrap(), "client_close");
+        log.write().unwrap();
+        drop(log);
+
+        let path = folder.path().join(CHECKPOINT_NAME);
+        let mut checkpoint: serde_json::Value = serde_json::from_slice(&fs::read(&path).unwrap()).unwrap();
+        checkpoint.as_object_mut().unwrap().remove("newest_us");
+        fs::write(&path, checkpoint.to_string()).unwrap();
+        let crashed = SystemTime::now() + Duration::from_mins(16);
+        fs::File::open(&path).unwrap().set_modified(crashed).unwrap();
+        fs::remove_file(folder.path().join("alive")).unwrap();
+
+        let log = open(folder.path());
+        log.close().unwrap();
+        let end = records(&log).pop().unwrap();
+        assert_eq!((end.id, end.end_us), (ann, Some(unix_us(crashed))));
     }
 
     #[test]

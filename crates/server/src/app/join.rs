@@ -10,6 +10,7 @@ use std::{
 
 use futures_util::FutureExt as _;
 use tickwire_pubsub::{MemberState, NodeId};
+use tickwire_store::StoreError;
 
 use super::inbound::PeerMessageHandler;
 use crate::{
@@ -41,7 +42,7 @@ impl Server {
     }
 
     /// Loads the store. Its values wait for the folders of the other nodes. Call it before the first link.
-    pub(super) async fn load_saved(self: &Arc<Self>) {
+    pub(super) async fn load_saved(self: &Arc<Self>) -> Result<(), StoreError> {
         let are_awaited = Arc::new(AtomicBool::new(true));
         let awaits = (self.mode.is_in_cluster() && self.persistence.has_folder()).then(|| {
             let observer = Arc::downgrade(&self.observer);
@@ -53,8 +54,9 @@ impl Server {
             }) as AwaitsFolders
         });
         self.enter(Phase::Loading(awaits.as_ref())).await;
-        self.persistence.load_at_start().await;
+        self.persistence.load_at_start().await?;
         self.watch_formation(are_awaited);
+        Ok(())
     }
 
     fn watch_formation(self: &Arc<Self>, are_folders_awaited: Arc<AtomicBool>) {

@@ -134,7 +134,7 @@ impl App {
     /// Serves until the node is asked to stop, then drains it within `drain.deadline`.
     ///
     /// # Errors
-    /// If the node stopped because one of its essential tasks failed again and again, or if its last save failed.
+    /// If the node cannot open its store, if one of its essential tasks failed again and again, or if its last save failed.
     pub async fn run(self) -> Result<(), Failed> {
         let Self { node, addresses, own_addresses: _, ports, coap_addresses, development_key, root, sources } = self;
         let stop = node.lifecycle.stop.clone();
@@ -142,7 +142,14 @@ impl App {
         let (public, internal) = ports.into_iter().partition(|port: &Port| port.kind().is_public);
         serve(&node, internal, &admin_tasks);
         // Clients and publishers wait in the queues of their ports, so that the first ones already find the saved values.
-        node.load_saved().await;
+        if let Err(error) = node.load_saved().await {
+            tracing::error!(%error, "the store cannot be opened");
+            root.cancelled().cancel();
+            node.join_threads().await;
+            development_key.clean_up();
+            return Err(Failed::STORE_UNUSABLE);
+        }
+
         let has_rules = node.follow_core_rules();
         node.enter(Phase::Loaded).await;
         has_rules.await;

@@ -3,6 +3,7 @@
 use std::{path::PathBuf, sync::Arc, time::Duration};
 
 use tickwire_pubsub::Pattern;
+use tickwire_store::SizeLimit;
 use tickwire_trust::unstable::ClientTls;
 
 use super::layers::{BYTE_ORDER_MARK, read_secret};
@@ -22,7 +23,7 @@ pub(crate) struct EdgeConfig {
     pub(crate) path: Option<PathBuf>,
     /// The topics that go to the core. `None`: those that the key may publish.
     pub(crate) send: Option<Vec<Pattern>>,
-    pub(crate) queue_bytes: u64,
+    pub(crate) queue_bytes: SizeLimit,
     pub(crate) drops_oldest: bool,
 }
 

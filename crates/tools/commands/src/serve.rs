@@ -1,6 +1,7 @@
 //! `tickwire serve`: runs one node.
 
 mod allocator;
+mod data_directory;
 mod ports;
 
 use std::time::Duration;
@@ -22,7 +23,7 @@ use crate::{
 /// Run a node
 ///
 /// It serves sockets, the HTTP API and the web page on one port, gRPC on a second port, and health and metrics on a third. Without a
-/// configuration it listens only on loopback.
+/// configuration it listens only on loopback, and keeps its data below ~/.local/share/tickwire.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Examples:
@@ -42,7 +43,8 @@ pub struct Args {
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(1);
 
 pub fn run(args: Args, program: Program) -> Outcome {
-    let (config, sources) = args.layers.load_for(&program)?;
+    args.layers.refuse_unused_file()?;
+    let (mut config, mut sources) = args.layers.load_for(&program)?;
     match telemetry::init(&config.log, output::stderr_colors()) {
         Err(TelemetryError::Taken) => tracing::warn!("the program has its own logger, so [log] has no effect"),
         started => started.map_err(Failure::usage)?,
@@ -58,6 +60,8 @@ pub fn run(args: Args, program: Program) -> Outcome {
     for defect in &config.defects {
         tracing::error!("{defect}");
     }
+    let _claim = data_directory::choose(&mut config, &mut sources, &program)?;
+
     // Sockets have their own threads. The runtime only handles HTTP, gRPC, feeds and timers.
     let io_threads = Layout::of(&config.runtime).io_threads();
     // A single thread has nobody to share its tasks with, and wakes up sooner without the means for that.

@@ -178,7 +178,7 @@ fn describe(status: &Value) -> String {
     row("store", status["place"].as_str().map(str::to_owned));
     row("entries", Some(text(&status["entries"])));
     let size = mebibytes("bytes").map(|size| match mebibytes("bytes_max") {
-        Some(max) => format!("{size} of {max} (store.bytes)"),
+        Some(max) => format!("{size} of {max}"),
         None => size,
     });
     row("size", size);

@@ -64,6 +64,7 @@ impl Aggregator {
     pub(crate) fn silent_for(&self, time: Duration, now: Moment) -> Vec<Symbol> {
         let silent = self.symbols.iter().filter(|(_, state)| {
             now.since(state.liveness.accepted()) >= time
+                && state.halt().is_none()
                 && state.book.as_ref().is_none_or(|book| book.silence(now) >= time)
                 && state.day.summary.stated_us().is_none_or(|stated_us| {
                     Duration::from_micros((now.unix_us - stated_us).max(0).cast_unsigned()) >= time

@@ -28,6 +28,8 @@ pub(super) struct Recovery {
     /// The same time, which stays. A folder can return at any later time.
     started_alone: Option<i64>,
     has_shared_store: bool,
+    /// Whether the node has a store that it cannot use yet.
+    cannot_save: bool,
     /// The symbols of lost owners whose rows in the shared store are not read yet, and since when they wait for them, if they do.
     unread: BTreeMap<Symbol, Option<Moment>>,
 }
@@ -35,6 +37,11 @@ pub(super) struct Recovery {
 impl Recovery {
     #[inline]
     pub(super) fn is_complete(&self) -> bool {
+        !self.cannot_save && self.has_saved_values()
+    }
+
+    #[inline]
+    fn has_saved_values(&self) -> bool {
         self.unloaded_before.is_none() && self.unformed_before.is_none() && self.unread.is_empty()
     }
 
@@ -84,6 +91,10 @@ impl Recovery {
     /// Whether a trade must be sent again later.
     #[cold]
     pub(super) fn must_wait(&self, state: &SymbolState, ledger: &Ledger, quote: &Quote, terms: TradeTerms) -> bool {
+        if self.cannot_save {
+            return true;
+        }
+
         // A handover has brought the trades of a running owner.
         let unknown = self.unknown_before(&state.symbol).filter(|_| state.ownership.handovers == 0);
         let is_elsewhere = unknown.is_some_and(|before_us| ledger.may_be_elsewhere(quote, terms, before_us));
@@ -109,7 +120,7 @@ fn sides_us(saved: &SymbolReplica) -> i64 {
 
 impl Aggregator {
     pub(crate) fn awaits_saved_values(&self) -> bool {
-        !self.recovery.is_complete()
+        !self.recovery.has_saved_values()
     }
 
     /// Puts a saved bid and ask beside the own last price.
@@ -131,6 +142,10 @@ impl Aggregator {
     /// Refuses trades from before this time that may be among the saved ones. `None`: those are loaded.
     pub(crate) fn set_unloaded_before(&mut self, start_us: Option<i64>) {
         self.recovery.unloaded_before = start_us;
+    }
+
+    pub(crate) fn set_can_save(&mut self, can_save: bool) {
+        self.recovery.cannot_save = !can_save;
     }
 
     /// Refuses these trades for good where new values may have replaced the saved ones.

@@ -1,9 +1,6 @@
 //! Values that outlive the process. The caller keeps them in a store.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    time::Duration,
-};
+use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use tickwire_faults::{Mutation, mutated};
@@ -132,13 +129,25 @@ impl Market {
         UnsavedValues { removed: Vec::new(), replicas, read_at: self.0.publisher.clock.now() }
     }
 
-    /// The time since a saved value, or its newest named field, was accepted. `None` if it is unreadable.
+    /// Whether a saved value is readable, and too old to be kept.
     #[must_use]
-    pub fn age_of_saved(&self, value: Bytes) -> Option<Duration> {
+    pub fn has_saved_expired(&self, value: Bytes) -> bool {
         let now = self.0.publisher.clock.now();
-        let replica = decode_stored(value, now).ok()?;
-        let since = |stated_us: i64| Duration::from_micros((now.unix_us - stated_us).max(0).cast_unsigned());
-        Some(now.since(replica.accepted).min(replica.stated_us().map_or(Duration::MAX, since)))
+        decode_stored(value, now).is_ok_and(|replica| self.has_expired(&replica, now))
+    }
+
+    /// A halt is in force until the resumption, however long the symbol has no quote.
+    fn has_expired(&self, replica: &SymbolReplica, now: Moment) -> bool {
+        let Some(after) = self.0.config.forget_after else { return false };
+        now.since(replica.accepted) >= after
+            && replica.stated_us().is_none_or(|stated_us| stated_us <= now.before(after).unix_us)
+            && replica.caveats.halt().is_none()
+    }
+
+    /// Says whether the node can save trades. While it cannot, they are refused for a later attempt, also those that
+    /// other nodes forward.
+    pub fn set_can_save(&self, can_save: bool) {
+        self.0.shards.iter().for_each(|shard| shard.lock().set_can_save(can_save));
     }
 
     /// Says that a store has values which are not restored yet. Until [`saved_loaded`](Self::saved_loaded), trades with earlier times than now are
@@ -171,8 +180,7 @@ impl Market {
         let (mut by_shard, mut unreadable) = (BTreeMap::<_, Vec<_>>::new(), 0);
         for value in values {
             match decode_stored(value, now) {
-                Ok(replica) if self.0.config.forget_after.is_some_and(|after| now.since(replica.accepted) >= after) => {
-                }
+                Ok(replica) if self.has_expired(&replica, now) => {}
                 Ok(mut replica) => {
                     if replica.trades.is_none() {
                         let forgotten = |ts| Box::new(TradeRun::forgotten_until(replica.stamp.epoch, ts));

@@ -123,6 +123,28 @@ fn symbols_that_stay_for_weeks_are_searched_once_a_minute() {
 }
 
 #[test]
+fn halted_symbol_does_not_expire_in_memory_or_in_the_store() {
+    let forget_after = Duration::from_hours(1);
+    let config = MarketConfig { forget_after: Some(forget_after), ..MarketConfig::default() };
+    let (market, _, clock) = lone_market(config.clone());
+    let records = br#"[{"symbol":"A","bid":1},{"symbol":"A","status":"halted"},{"symbol":"B","bid":1}]"#;
+    let report = market.ingest(crate::decode::decode_json(records, 3).unwrap());
+    assert_eq!(futures_util::FutureExt::now_or_never(report).unwrap().accepted, 3);
+    let saved: Vec<_> = market.take_unsaved().encode().into_iter().filter_map(|saved| saved.value).collect();
+
+    clock.advance(2 * forget_after);
+    market.sweep();
+    assert_eq!(market.symbols(), 1);
+    assert_eq!(saved.iter().filter(|value| market.has_saved_expired((*value).clone())).count(), 1);
+
+    let (restarted, _, clock) = lone_market(config);
+    clock.advance(2 * forget_after);
+    restarted.restore(saved, false);
+    assert_eq!(restarted.symbols(), 1);
+    assert!(restarted.shard(&symbol("A")).lock().halt_of(&symbol("A")).is_some());
+}
+
+#[test]
 fn symbol_without_quotes_is_removed_and_its_place_is_free() {
     let forget_after = Duration::from_secs(3600);
     let config = MarketConfig { symbols_max: 2, forget_after: Some(forget_after), ..MarketConfig::default() };

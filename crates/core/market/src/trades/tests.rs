@@ -298,6 +298,20 @@ async fn trades_from_before_the_start_wait_for_the_store() {
 }
 
 #[tokio::test]
+async fn node_that_cannot_save_takes_quotes_but_no_trades() {
+    let bench = Bench::new(100, 100);
+    let live = || record("A", 9, Some(bench.clock.now().unix_us), (9, 1), |_| {});
+
+    bench.market.set_can_save(false);
+    let report = bench.market.ingest(vec![live(), quote_with("A", 7, |_| {})].into()).await;
+    let refused = &report.rejected[0].rejection;
+    assert_eq!((report.accepted, refused.code(), refused.retryable()), (1, "store_not_loaded", true));
+
+    bench.market.set_can_save(true);
+    assert_eq!((bench.send([live()]).await, bench.volume()), ((0, Vec::new()), 1.0));
+}
+
+#[tokio::test]
 async fn saved_trades_that_arrive_after_their_repetitions_cause_a_gap() {
     let before = Bench::new(100, 100);
     before.send((1..=3).map(trade)).await;

@@ -7,10 +7,11 @@ use std::{
     time::{Duration, SystemTime},
 };
 
-use super::{files::segment_path, frame::seal, *};
+use super::{files::segment_path, frame::seal, unstable::Removal, *};
+use crate::SizeLimit;
 
 const DAY: Duration = Duration::from_secs(24 * 3600);
-const PLENTY: Retention = Retention { age: DAY, bytes: 1 << 30 };
+const PLENTY: Retention = Retention { age: DAY, bytes: SizeLimit::Fixed(1 << 30) };
 
 fn open(folder: &Path) -> (SegmentWriter, Repairs) {
     SegmentWriter::open(folder, PLENTY).unwrap()
@@ -148,12 +149,29 @@ fn dropped_records_are_a_gap_also_across_a_restart() {
 #[test]
 fn size_limit_removes_the_oldest_segments() {
     let folder = tempfile::tempdir().unwrap();
-    let (mut writer, _) = SegmentWriter::open(folder.path(), Retention { age: DAY, bytes: 1_600 }).unwrap();
+    let retention = Retention { age: DAY, bytes: SizeLimit::Fixed(1_600) };
+    let (mut writer, _) = SegmentWriter::open(folder.path(), retention).unwrap();
     append(&mut writer, 60);
     let retained = writer.remove_old(SystemTime::now()).unwrap();
     assert!((1_300..=1_600).contains(&retained.bytes) && retained.removed_by_size > 0, "{retained:?}");
     let expected = [(0..retained.first, Some(GapCause::Expired)), (retained.first..600, None)];
     assert_eq!(content(folder.path(), 0), expected);
+}
+
+#[test]
+fn needed_records_exceed_only_a_default_limit() {
+    for (bytes, are_kept) in [(SizeLimit::WhileRoom(1_600), true), (SizeLimit::Fixed(1_600), false)] {
+        let folder = tempfile::tempdir().unwrap();
+        let (mut writer, _) = SegmentWriter::open(folder.path(), Retention { age: DAY, bytes }).unwrap();
+        append(&mut writer, 60);
+        let mut remove =
+            |needed| Removal { needed, ..Removal::default() }.apply(&mut writer, SystemTime::now()).unwrap();
+
+        let retained = remove(Some(100));
+        assert!(retained.first > 0, "delivered records make room first");
+        assert_eq!(retained.first <= 100, are_kept, "{retained:?}");
+        assert!(remove(None).bytes <= 1_600);
+    }
 }
 
 #[test]
@@ -163,7 +181,7 @@ fn log_continues_after_all_segments_have_expired() {
     append(&mut writer, 2);
     assert_eq!(writer.remove_old(SystemTime::now() + DAY / 2).unwrap().first, 0);
     let retained = writer.remove_old(SystemTime::now() + 2 * DAY).unwrap();
-    assert_eq!(retained, Retained { first: 20, bytes: 0, removed_by_age: 1, removed_by_size: 0 });
+    assert_eq!(retained, Retained { first: 20, bytes: 0, bytes_max: 1 << 30, removed_by_age: 1, removed_by_size: 0 });
     drop(writer);
     append(&mut open(folder.path()).0, 1);
     assert_eq!(content(folder.path(), 0), [(0..20, Some(GapCause::Expired)), (20..30, None)]);

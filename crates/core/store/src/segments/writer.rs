@@ -18,6 +18,7 @@ use super::{
     recovery::recover,
     unstable::{LockedFile, Removal},
 };
+use crate::{DiskSpace, SizeLimit};
 
 const SEGMENT_BYTES_MAX: u64 = 256 << 20;
 const SEGMENT_AGE_MAX: Duration = Duration::from_secs(3600);
@@ -34,7 +35,7 @@ pub struct Retention {
     /// A segment is removed this long after its last write.
     pub age: Duration,
     /// The oldest segments are removed while all together are larger.
-    pub bytes: u64,
+    pub bytes: SizeLimit,
 }
 
 /// A log after the removal of its old segments.
@@ -44,6 +45,8 @@ pub struct Retained {
     pub first: u64,
     /// The size of all segments.
     pub bytes: u64,
+    /// The size that the log may reach with records that a reader still needs.
+    pub bytes_max: u64,
     /// The number of segments that were removed because of [`Retention::age`].
     pub removed_by_age: u64,
     /// The number of segments that were removed because of [`Retention::bytes`].
@@ -103,7 +106,7 @@ impl SegmentWriter {
             cut_and_sync(&path, repairs.cut_bytes).map_err(LogError::at(&path))?;
         }
         let first_at_open = starts.first().map_or(head.end, |first| head.end.min(*first));
-        let segment_bytes_max = SEGMENT_BYTES_MAX.min(retention.bytes / u64::from(SEGMENTS_MIN));
+        let segment_bytes_max = SEGMENT_BYTES_MAX.min(retention.bytes.bytes() / u64::from(SEGMENTS_MIN));
         let writer = Self {
             folder: folder.to_owned(),
             retention,
@@ -117,11 +120,6 @@ impl SegmentWriter {
         };
         writer.save_head();
         Ok((writer, repairs))
-    }
-
-    /// Begins a new segment after this size, if the retention does not ask for smaller ones.
-    pub fn limit_segments(&mut self, bytes: u64) {
-        self.segment_bytes_max = self.segment_bytes_max.min(bytes);
     }
 
     /// Puts further blocks into segments that releases up to 0.6.0 refuse, because they cannot read signed prices.
@@ -245,7 +243,9 @@ impl SegmentWriter {
             segments.extend(metadata.map(|metadata| (start, path, metadata)));
         }
         let bytes = segments.iter().map(|(.., metadata)| metadata.len()).sum();
-        let mut retained = Retained { first: self.head.end, bytes, ..Retained::default() };
+        let bytes_max = self.retention.bytes.undelivered_bytes(bytes, DiskSpace::of(&self.folder));
+        let mut retained = Retained { first: self.head.end, bytes, bytes_max, ..Retained::default() };
+
         if removal.is_disk_full || self.room.is_some() {
             self.room = Some(bytes);
         }
@@ -255,7 +255,8 @@ impl SegmentWriter {
             let is_last = index + 1 == segments.len();
             let end = segments.get(index + 1).map_or(self.head.end, |(next, ..)| *next);
             let is_needed = removal.needed.is_some_and(|needed| needed < end);
-            let is_excess = retained.bytes > self.retention.bytes && !is_last && !(is_needed && removal.keeps_excess);
+            let limit = if is_needed { bytes_max } else { self.retention.bytes.bytes() };
+            let is_excess = retained.bytes > limit && !is_last && !(is_needed && removal.keeps_excess);
             if !is_needed && age.is_some_and(|age| age >= self.retention.age) {
                 retained.removed_by_age += 1;
             } else if is_excess || (needs_room && index == 0 && !is_needed) {

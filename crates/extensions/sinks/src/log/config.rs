@@ -2,6 +2,8 @@
 
 use std::{path::PathBuf, time::Duration};
 
+use tickwire_store::SizeLimit;
+
 /// `[tick_log]`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TickLogConfig {
@@ -10,7 +12,7 @@ pub struct TickLogConfig {
     /// How long ticks are kept.
     pub keep: Duration,
     /// The largest size of all segments.
-    pub bytes: u64,
+    pub bytes: SizeLimit,
     /// The reaction to a disk that is full, fails or is too slow.
     pub when_full: WhenFull,
 }
@@ -19,7 +21,12 @@ impl TickLogConfig {
     /// The default settings for a folder.
     #[must_use]
     pub fn new(path: impl Into<PathBuf>) -> Self {
-        Self { path: path.into(), keep: Duration::from_secs(2 * 24 * 3600), bytes: 20 << 30, when_full: WhenFull::Drop }
+        Self {
+            path: path.into(),
+            keep: Duration::from_secs(2 * 24 * 3600),
+            bytes: SizeLimit::WhileRoom(20 << 30),
+            when_full: WhenFull::Drop,
+        }
     }
 }
 

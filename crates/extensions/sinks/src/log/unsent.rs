@@ -1,4 +1,4 @@
-//! How far each sink has come. The retention keeps the ticks that a sink has not sent.
+//! How far each sink has come. The retention keeps the records that a sink has not sent.
 
 use std::{collections::BTreeMap, io, path::Path};
 
@@ -12,10 +12,13 @@ pub(crate) struct Unsent(Mutex<BTreeMap<String, Position>>);
 
 impl Unsent {
     /// The log opens before the sinks start. Until then, each cursor keeps the whole log.
-    pub(super) fn of_cursors(folder: &Path) -> io::Result<Self> {
+    pub(crate) fn of_cursors(folder: &Path) -> io::Result<Self> {
         let mut sinks = BTreeMap::new();
         for entry in std::fs::read_dir(folder)? {
-            sinks.extend(entry?.path().file_stem().map(|name| (name.to_string_lossy().into_owned(), 0)));
+            let path = entry?.path();
+            if path.extension().is_some_and(|extension| extension == "cursor") {
+                sinks.extend(path.file_stem().map(|name| (name.to_string_lossy().into_owned(), 0)));
+            }
         }
         Ok(Self(Mutex::new(sinks)))
     }
@@ -33,7 +36,7 @@ impl Unsent {
     }
 
     /// The sink that is furthest behind.
-    pub(super) fn slowest(&self) -> Option<(String, Position)> {
+    pub(crate) fn slowest(&self) -> Option<(String, Position)> {
         self.0.lock().iter().min_by_key(|(_, next)| **next).map(|(name, next)| (name.clone(), *next))
     }
 }

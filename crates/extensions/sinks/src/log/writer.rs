@@ -33,7 +33,6 @@ pub(super) struct Writer {
     queue: Arc<TickQueue>,
     role: LogRole,
     when_full: WhenFull,
-    bytes_max: u64,
     unsent: Arc<Unsent>,
     /// The error of the last write.
     write_error: Option<String>,
@@ -69,7 +68,6 @@ impl Writer {
             queue,
             role,
             when_full: config.when_full,
-            bytes_max: config.bytes,
             unsent,
             write_error: None,
             awaited_sink: None,
@@ -174,7 +172,7 @@ impl Writer {
     }
 
     fn show_problem(&self) {
-        let full = |sink| format!("ticks that the sink {sink} has not sent fill tick_log.bytes");
+        let full = |sink| format!("ticks that the sink {sink} has not sent fill tick_log.bytes or the disk");
         let problem = self.write_error.clone().or_else(|| self.awaited_sink.as_ref().map(full));
         self.queue.set_failing(problem.is_some());
         if self.role == LogRole::Main {
@@ -223,7 +221,8 @@ impl Writer {
             status.bytes = retained.bytes;
             false
         });
-        self.awaited_sink = slowest.filter(|_| keeps_excess && retained.bytes > self.bytes_max).map(|(sink, _)| sink);
+        self.awaited_sink =
+            slowest.filter(|_| keeps_excess && retained.bytes > retained.bytes_max).map(|(sink, _)| sink);
         self.show_problem();
         if let Some(sink) = self.awaited_sink.as_ref().filter(|_| self.retention_logged.pass(Instant::now()).is_some())
         {

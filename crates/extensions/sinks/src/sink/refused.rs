@@ -8,29 +8,33 @@ use std::{
 
 use serde_json::json;
 use tickwire_connectors::to_hex;
+use tickwire_store::{DiskSpace, SizeLimit};
 
 use super::{Format, batch::Batch, delivery::RefusedRow};
 
-/// A full file replaces the previous one. So the newest rows stay, and a sink needs at most twice this size.
-const FILE_BYTES_MAX: u64 = 32 << 20;
+/// A full file replaces the previous one, so the newest rows stay.
+const FILE_LIMIT: SizeLimit = SizeLimit::WhileRoom(32 << 20);
 
 #[derive(Debug, Clone)]
 pub(super) struct RefusedFile {
     pub(super) path: PathBuf,
-    bytes_max: u64,
+    limit: SizeLimit,
 }
 
 impl RefusedFile {
     pub(super) fn new(log_folder: &Path, sink: &str) -> Self {
-        Self { path: log_folder.join("refused").join(format!("{sink}.ndjson")), bytes_max: FILE_BYTES_MAX }
+        Self { path: log_folder.join("refused").join(format!("{sink}.ndjson")), limit: FILE_LIMIT }
     }
 
     /// Appends and syncs, because the cursor then moves beyond these rows.
     pub(super) fn append(&self, lines: &str) -> io::Result<()> {
         self.path.parent().map_or(Ok(()), fs::create_dir_all)?;
-        if fs::metadata(&self.path).is_ok_and(|file| file.len() + lines.len() as u64 > self.bytes_max) {
+        let is_full =
+            |bytes| bytes + lines.len() as u64 > self.limit.undelivered_bytes(bytes, DiskSpace::of(&self.path));
+        if fs::metadata(&self.path).is_ok_and(|file| is_full(file.len())) {
             fs::rename(&self.path, self.path.with_extension("old.ndjson"))?;
         }
+
         let mut file = File::options().append(true).create(true).open(&self.path)?;
         file.write_all(lines.as_bytes())?;
         file.sync_data()
@@ -52,9 +56,20 @@ mod tests {
     use super::*;
 
     #[test]
+    fn no_row_is_deleted_while_the_disk_has_room() {
+        let folder = tempfile::tempdir().unwrap();
+        let file = RefusedFile::new(folder.path(), "a");
+        file.append("1\n").unwrap();
+        File::options().write(true).open(&file.path).unwrap().set_len(FILE_LIMIT.bytes()).unwrap();
+
+        file.append("2\n").unwrap();
+        assert_eq!(fs::metadata(&file.path).unwrap().len(), FILE_LIMIT.bytes() + 2);
+    }
+
+    #[test]
     fn two_files_keep_the_newest_rows() {
         let folder = tempfile::tempdir().unwrap();
-        let file = RefusedFile { bytes_max: 4, ..RefusedFile::new(folder.path(), "a") };
+        let file = RefusedFile { limit: SizeLimit::Fixed(4), ..RefusedFile::new(folder.path(), "a") };
         for number in 1..=7 {
             file.append(&format!("{number}\n")).unwrap();
         }

@@ -125,6 +125,10 @@ impl Sinks {
         if let Some(log) = &self.parts.log {
             log.unsent().set_sinks(all.iter().filter(|it| it.source.reads_tick_log()).map(|it| &it.config.name));
         }
+        if let Some(log) = self.session_log.get() {
+            log.unsent.set_sinks(all.iter().filter(|it| it.source == SinkSource::Sessions).map(|it| &it.config.name));
+        }
+
         let keep_or_start = |settings: &SinkSettings| {
             kept.iter().find(|sink| sink.settings == *settings).map_or_else(|| self.start(settings, None), Arc::clone)
         };

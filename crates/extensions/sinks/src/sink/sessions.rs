@@ -41,6 +41,7 @@ impl SessionRows {
         let bounds = LogBounds { name: "session log", id: LogId(log.id), first, end: log.end(), start: first };
 
         let position = LogPosition::open(cursor_path(&log.folder, &config.name), &bounds, Arc::clone(&progress))?;
+        log.unsent.set_position(&config.name, position.cursor().next);
         Ok(Self { config, progress, log, reader: None, position })
     }
 }
@@ -75,6 +76,7 @@ impl RowSource for SessionRows {
 
     fn confirm(&mut self, batch: &Batch, rows: usize) {
         self.position.confirm(batch, rows);
+        self.log.unsent.set_position(&self.config.name, self.position.cursor().next);
     }
 }
 

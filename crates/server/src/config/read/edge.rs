@@ -9,12 +9,12 @@ use tickwire_market::TICKER_PREFIX;
 use tickwire_pubsub::Pattern;
 use tickwire_trust::unstable::ClientTls;
 
-use super::{Section, client_tls::for_https, logic::has_guards, secs};
+use super::{Section, client_tls::for_https, logic::has_guards, secs, store::size_limit};
 use crate::config::{
     Config, PublishMode, Settings,
     edge::{EdgeConfig, SiteKey, read_site_key},
     layers::TreeNode,
-    values::{Setting as _, Size},
+    values::Setting as _,
 };
 
 pub(super) fn edge(s: &Section<'_>, has_devices: bool) -> EdgeConfig {
@@ -34,7 +34,7 @@ pub(super) fn edge(s: &Section<'_>, has_devices: bool) -> EdgeConfig {
         heartbeat: s.between("heartbeat", secs(1), secs(1), HEARTBEAT_MAX),
         path: s.option("path"),
         send: s.option_by("send", topics, Vec::to_toml),
-        queue_bytes: s.between("queue_bytes", Size(1 << 30), Size(1 << 20), Size(usize::MAX / 4)).0 as u64,
+        queue_bytes: size_limit(s, "queue_bytes", 1 << 30),
         drops_oldest: s.choice("when_full", true, &[("drop", true), ("refuse", false)]),
     };
 
@@ -131,22 +131,15 @@ pub(super) fn topics(node: &TreeNode) -> Result<Vec<Pattern>, String> {
     Vec::<String>::read(node)?.iter().map(read).collect()
 }
 
-/// Reads the lists of an `[[auth.key]]`. Only the key of a site has them.
-pub(super) fn site_key(s: &Section<'_>, is_site: bool) -> Option<SiteKey> {
-    if !is_site {
-        for list in ["allow", "publish", "devices"].into_iter().filter(|list| s.has(list)) {
-            s.option::<Vec<String>>(list);
-            s.problem(list, "applies only to the key of an edge location; add scopes = [\"edge\"], or remove it");
-        }
-        return None;
-    }
+/// Reads the lists of the `[[auth.key]]` of a site.
+pub(super) fn site_key(s: &Section<'_>) -> SiteKey {
     let allow = s.value_by("allow", Vec::new(), topics, Vec::to_toml);
     let publish = s.value_by("publish", Vec::new(), topics, Vec::to_toml);
     let devices = s.value("devices", Vec::<Pattern>::new());
     if allow.is_empty() && publish.is_empty() && devices.is_empty() {
         s.warn("allow", "is empty, so this edge location can read nothing; for all tickers, set it to [\"ticker:*\"]");
     }
-    Some(SiteKey { allow: allow.into(), publish: publish.into(), devices: devices.into() })
+    SiteKey { allow: allow.into(), publish: publish.into(), devices: devices.into() }
 }
 
 /// Refuses the settings that an edge node must not have.

@@ -118,7 +118,8 @@ fn format(s: &Section<'_>, source: SinkSource) -> (Format, PointTime) {
     let mut format = s.choice("format", Format::Json, &formats);
     let mut time = PointTime::Accepted;
     if matches!(format, Format::Line { .. }) && source.reads_tick_log() {
-        time = s.choice("time", time, &[("accepted", PointTime::Accepted), ("ts", PointTime::Published)]);
+        time =
+            s.choice("time", PointTime::Published, &[("accepted", PointTime::Accepted), ("ts", PointTime::Published)]);
     } else {
         only_with(s, "time", "format = \"line\" for quotes or trades");
     }

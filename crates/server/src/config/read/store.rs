@@ -2,7 +2,7 @@
 
 use std::{path::PathBuf, time::Duration};
 
-use tickwire_store::{EmbeddedConfig, PostgresConfig, RedisConfig, SecretUrl, ShardConfig, StoreConfig};
+use tickwire_store::{EmbeddedConfig, PostgresConfig, RedisConfig, SecretUrl, ShardConfig, SizeLimit, StoreConfig};
 use tickwire_trust::unstable::ClientTls;
 
 use super::{DAY, Section, client_tls::client_tls, secs};
@@ -24,9 +24,17 @@ const REDIS_SCHEMES: [&str; 6] = ["redis://", "rediss://", "valkey://", "valkeys
 /// The end of the address of a database that is to be removed.
 const LEAVING: &str = "#leaving";
 
-pub(super) fn store(s: &Section<'_>) -> StoreSettings {
-    let kind = s.choice("kind", Kind::None, &KINDS);
-    let path = s.option::<PathBuf>("path");
+/// The largest size of a store, a log or a queue.
+const BYTES_MAX: Size = Size(1 << 50);
+
+/// Without a `default_path`, only a configuration that asks for a store gets one.
+pub(super) fn store(s: &Section<'_>, default_path: Option<PathBuf>) -> StoreSettings {
+    let has_directory = s.has("path") || default_path.is_some();
+    let kind = s.choice("kind", if has_directory { Kind::Embedded } else { Kind::None }, &KINDS);
+    let path = match default_path.filter(|_| kind == Kind::Embedded) {
+        Some(default) => Some(s.value("path", default)),
+        None => s.option::<PathBuf>("path"),
+    };
     let urls = s.secrets("url");
     let cache_bytes = s.between("cache_bytes", Size(64 << 20), Size(1 << 20), Size(64 << 30)).0;
     let is_server = matches!(kind, Kind::Postgres | Kind::Redis);
@@ -54,7 +62,7 @@ pub(super) fn store(s: &Section<'_>) -> StoreSettings {
         Kind::None | Kind::Embedded => {}
     }
     let keep = s.between("keep", 30 * DAY, secs(1), 3_660 * DAY);
-    let bytes_max = s.between("bytes", Size(10 << 30), Size(16 << 20), Size(1 << 50)).0 as u64;
+    let bytes_max = s.auto("bytes", Size(16 << 20), BYTES_MAX).map_or(u64::MAX, |size| size.0 as u64);
     let load_timeout = s.between("load_timeout", secs(5), Duration::ZERO, secs(300));
     // A section comes after the keys of the section around it, so that the settings can be shown as a file.
     let tls = s.section("tls", client_tls);
@@ -80,6 +88,14 @@ pub(super) fn store(s: &Section<'_>) -> StoreSettings {
         check_addresses(s, url_key(s), place);
     }
     StoreSettings { place, cache, keep, bytes_max, load_timeout }
+}
+
+/// Reads the size of a log or a queue. With `"auto"`, undelivered records may exceed `usual_bytes`.
+pub(super) fn size_limit(s: &Section<'_>, key: &str, usual_bytes: u64) -> SizeLimit {
+    match s.auto(key, Size(1 << 20), BYTES_MAX) {
+        Some(size) => SizeLimit::Fixed(size.0 as u64),
+        None => SizeLimit::WhileRoom(usual_bytes),
+    }
 }
 
 /// `[store.cache]`

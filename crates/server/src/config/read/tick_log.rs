@@ -4,8 +4,7 @@ use std::path::PathBuf;
 
 use tickwire_sinks::log::{TickLogConfig, WhenFull};
 
-use super::{DAY, Section, secs};
-use crate::config::values::Size;
+use super::{DAY, Section, secs, store::size_limit};
 
 /// `None` without a path.
 pub(super) fn tick_log(s: &Section<'_>) -> Option<TickLogConfig> {
@@ -19,9 +18,9 @@ pub(super) fn tick_log(s: &Section<'_>) -> Option<TickLogConfig> {
     });
     let default = TickLogConfig::new("");
     let keep = s.between("keep", default.keep, secs(1), 3_660 * DAY);
-    let bytes = s.between("bytes", Size(default.bytes.try_into().unwrap_or(usize::MAX)), Size(1 << 20), Size(1 << 50));
+    let bytes = size_limit(s, "bytes", default.bytes.bytes());
     let when_full = s.choice("when_full", default.when_full, &[("drop", WhenFull::Drop), ("wait", WhenFull::Wait)]);
     // An invalid path has its own error. Sinks and feeds must not also report that the log is missing.
     let path = path.or_else(|| s.has("path").then(PathBuf::new))?;
-    Some(TickLogConfig { path, keep, bytes: bytes.0 as u64, when_full })
+    Some(TickLogConfig { path, keep, bytes, when_full })
 }

@@ -1,6 +1,6 @@
 //! `[store]`.
 
-use tickwire_store::{PostgresConfig, RedisConfig, SecretUrl, ShardConfig, StoreConfig};
+use tickwire_store::{PostgresConfig, RedisConfig, SecretUrl, ShardConfig, SizeLimit, StoreConfig};
 use tickwire_trust::unstable::{ClientIdentity, ClientTls};
 
 use super::*;
@@ -9,7 +9,7 @@ use super::*;
 fn store_settings_that_can_never_work_are_errors() {
     check_problems("[store]\nkind = 'embedded'", &[], &[], &["store.path: is missing"]);
     check_problems("[store]\nkind = 'postgres'", &[], &[], &["store.url: is missing"]);
-    check_problems("[store]\npath = '/x'", &[], &[], &["set that, or remove the path"]);
+    check_problems("[store]\nkind = 'none'\npath = '/x'", &[], &[], &["set that, or remove the path"]);
     check_problems("[store]\nkind = 'redis'\nurl = 'postgres://db/x'", &[], &[], &["does not begin with redis://"]);
     let urls = "url = ['redis://a', 'http://hidden@b']";
     check_problems(
@@ -30,6 +30,37 @@ fn store_settings_that_can_never_work_are_errors() {
     let file = written("");
     let text = format!("[store]\nkind = 'embedded'\npath = '{}'", file.path().display());
     check_problems(&text, &[], &[], &["is a file; name a directory"]);
+}
+
+#[test]
+fn store_is_embedded_wherever_a_directory_is_known() {
+    let directory = |env: &[_], sets: &[_]| load("", env, sets).unwrap().store.directory().map(PathBuf::from);
+    let home = [("HOME", "/anna")];
+
+    assert_eq!(directory(&home, &[]), Some("/anna/.local/share/tickwire/port-4000".into()));
+    assert_eq!(directory(&home, &["store.kind=embedded"]), directory(&home, &[]));
+    assert_eq!(directory(&[], &["store.path=/x"]), Some("/x".into()));
+    assert_eq!(directory(&home, &["store.kind=none"]), None);
+    assert_eq!(directory(&home, &["store.kind=redis", "store.url=redis://a"]), None);
+
+    assert_eq!(Config::default().store.place, None);
+    assert_eq!(Config::parse("t.toml", "").unwrap().store.place, None);
+}
+
+#[test]
+fn only_sizes_that_are_set_limit_undelivered_data() {
+    let limits = |sets: &[&str]| {
+        let text = "tick_log.path = '/ticks'\nsessions.path = '/sessions'";
+        let logs = settings(text, sets);
+        let store = load(text, &[], sets).unwrap().store;
+        (store.bytes_max, logs.tick_log.unwrap().bytes, logs.sessions.log.unwrap().retention.bytes)
+    };
+
+    assert_eq!(limits(&[]), (u64::MAX, SizeLimit::WhileRoom(20 << 30), SizeLimit::WhileRoom(1 << 30)));
+    assert_eq!(
+        limits(&["store.bytes=1GiB", "tick_log.bytes=20GiB", "sessions.bytes=1MiB"]),
+        (1 << 30, SizeLimit::Fixed(20 << 30), SizeLimit::Fixed(1 << 20))
+    );
 }
 
 #[test]

@@ -18,7 +18,7 @@ pub struct Stop {
     failed: Arc<OnceLock<Cause>>,
 }
 
-/// A node stopped because one of its tasks failed again and again, or it stopped without saving all its data.
+/// A node could not open its store, one of its tasks failed again and again, or it stopped without saving all its data.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("{0}; see the log for the cause")]
 pub struct Failed(Cause);
@@ -27,6 +27,11 @@ pub struct Failed(Cause);
 enum Cause {
     #[error("the node stopped because its task {0:?} failed again and again")]
     Task(&'static str),
+    #[error(
+        "the node cannot open its store; repair it, set store.path to a directory that only this node uses and can \
+         write, or set store.kind = \"none\" to keep no data"
+    )]
+    StoreUnusable,
     #[error("the node stopped without saving all its data")]
     Unsaved,
     #[error("the node stopped without delivering all its session records")]
@@ -34,6 +39,7 @@ enum Cause {
 }
 
 impl Failed {
+    pub(crate) const STORE_UNUSABLE: Self = Self(Cause::StoreUnusable);
     pub(crate) const UNSAVED: Self = Self(Cause::Unsaved);
 }
 

@@ -15,7 +15,7 @@ use futures_util::{
 use tickwire_cluster::unstable::{FolderRecord, FolderRecords, FolderRegister};
 use tickwire_market::Moment;
 use tickwire_pubsub::{NodeId, View, requests::CallError, unstable::ticks_every};
-use tickwire_store::{Change, Entry, Store, StoreConfig, StoreError, StoreStamp};
+use tickwire_store::{Change, Entry, Store, StoreError, StoreStamp};
 use tokio_util::sync::CancellationToken;
 
 use super::{
@@ -86,8 +86,7 @@ impl Persistence {
     }
 
     pub(crate) fn folder(&self) -> Option<&Path> {
-        let Some(StoreConfig::Embedded(config)) = &self.settings.place else { return None };
-        Some(&config.path)
+        self.settings.directory()
     }
 
     /// Reads which nodes were in the cluster.

@@ -24,6 +24,7 @@ mod retirement;
 mod rooms;
 mod second_copies;
 mod signs;
+mod start;
 mod status;
 pub(crate) mod wire;
 
@@ -35,14 +36,14 @@ use std::{
 
 use ::metrics::{counter, gauge};
 use futures_util::{
-    FutureExt as _, TryStreamExt as _,
+    TryStreamExt as _,
     future::{BoxFuture, Shared},
 };
 use parking_lot::Mutex;
 use tickwire_history::save_changes;
 use tickwire_market::{Market, Symbol, UnsavedValues};
 use tickwire_pubsub::{MemberState, requests::PeerClient};
-use tickwire_store::{Change, Store, StoreConfig, StoreError, StoreStamp};
+use tickwire_store::{Change, DiskSpace, Store, StoreError, StoreStamp};
 use tickwire_timing::Backoff;
 use tokio::runtime::{Handle, RuntimeFlavor};
 use tokio::{
@@ -56,9 +57,9 @@ use self::{
     bars::NewestTradeRows,
     cache::QuoteCache,
     damaged_rows::DamagedRows,
-    disk::Disk,
     folders::Folders,
     pending::{BATCH, PendingChanges, quote_change},
+    start::TradeAdmission,
 };
 pub(crate) use self::{
     bars::BarRows,
@@ -133,6 +134,7 @@ pub(crate) struct Persistence {
 #[derive(Debug, Default)]
 struct State {
     is_loaded: bool,
+    admission: TradeAdmission,
     /// Whether one of several databases was absent when the values were loaded.
     lacks_database: bool,
     /// Whether the store has accepted a commit since the start and since its last failure.
@@ -160,7 +162,7 @@ struct State {
     /// The size of the store at the last look.
     bytes: u64,
     /// The disk of an embedded store at the last look.
-    disk: Option<Disk>,
+    disk: Option<DiskSpace>,
     has_damaged_file: bool,
     damaged_rows: DamagedRows,
     /// The time of the latest damage that the register of folders has.
@@ -199,6 +201,7 @@ impl Persistence {
         let background = settings.place.is_some().then(Background::new).transpose()?;
         if settings.place.is_some() {
             market.expect_saved();
+            market.set_can_save(false);
         }
 
         let cache = settings.cache.clone().map(QuoteCache::new).map(Arc::new);
@@ -244,57 +247,10 @@ impl Persistence {
         self.settings.place.is_some()
     }
 
-    /// Loads the values before the node is ready. If this takes too long, [`run`](Self::run) does it later.
-    pub(crate) async fn load_at_start(&self) {
-        if !self.is_configured() {
-            return;
-        }
-        let timeout = self.settings.load_timeout;
-        if self.load_from_cache(timeout).await {
-            return;
-        }
-        match tokio::time::timeout(timeout, self.load()).await {
-            Ok(Ok(())) => {}
-            Ok(Err(error)) => {
-                self.failed(&error);
-                tracing::error!(%error, "the store cannot be read: the node starts without the saved values");
-            }
-            Err(_) => {
-                let problem = match *self.opening.lock() {
-                    Some(_) => "its file is still being checked or repaired",
-                    None => "no answer in time",
-                };
-                self.state.lock().problem = Some(problem.to_owned());
-                tracing::error!(load_timeout = ?timeout, problem, "the store does not answer in time: the node starts without the saved values");
-            }
-        }
-    }
-
-    /// Loads the values from the cache. If it has all of them, the node is ready, and [`run`](Self::run) loads the store later.
-    async fn load_from_cache(&self, timeout: Duration) -> bool {
-        let Some(cache) = &self.cache else { return false };
-        let began = Instant::now();
-        match tokio::time::timeout(timeout, cache.load(&self.market)).await {
-            Ok(Ok(Some(symbols))) => {
-                tracing::info!(symbols, took = ?began.elapsed(), "loaded the last values from the cache");
-                return true;
-            }
-            Ok(Ok(None)) => tracing::info!("the cache does not have all values: the node reads the store first"),
-            Ok(Err(error)) => tracing::warn!(%error, "the cache cannot be read: the node reads the store first"),
-            Err(_) => tracing::warn!("the cache does not answer in time: the node reads the store first"),
-        }
-        false
-    }
-
     async fn load(&self) -> Result<(), StoreError> {
         let Some(place) = &self.settings.place else { return Ok(()) };
         let began = Instant::now();
-        let store = self.store.lock().clone();
-        let store = match store {
-            Some(store) => store,
-            None => self.open(place).await?,
-        };
-        *self.store.lock() = Some(Arc::clone(&store));
+        let store = self.opened(place).await?;
         self.load_sign_mark(&*store).await?;
         self.load_nodes(&*store).await?;
         let symbols = self.restore(&*store).await?;
@@ -309,21 +265,6 @@ impl Persistence {
         gauge!(metrics::STORE_UP).set(1.0);
         tracing::info!(symbols, took = ?began.elapsed(), "loaded the saved values");
         Ok(())
-    }
-
-    /// The repair of a file goes on after `store.load_timeout`, and keeps its directory locked. So the next call waits for the same attempt.
-    async fn open(&self, place: &StoreConfig) -> Result<Arc<dyn Store>, StoreError> {
-        let attempt = tickwire_store::open(place.clone()).boxed();
-        if place.is_shared() {
-            let store = attempt.await?;
-            let node = self.peers.local();
-            store.count_commits(Some(format!("{}/{}", node.name, node.incarnation))).await?;
-            return Ok(store);
-        }
-        let attempt = self.opening.lock().get_or_insert_with(|| attempt.shared()).clone();
-        let opened = attempt.await;
-        *self.opening.lock() = None;
-        opened
     }
 
     /// Passes all saved values to the market. Returns their number.
@@ -490,7 +431,7 @@ impl Persistence {
         for (index, rows) in self.rows().iter().enumerate().filter(|(_, rows)| rows.can_hold_back()) {
             let state = self.state.lock();
             // Raising `store.bytes` takes a restart, which should not cost the bars that wait for it.
-            let may_exceed = is_leaving && state.disk.is_none_or(Disk::has_spare_room);
+            let may_exceed = is_leaving && state.disk.is_none_or(DiskSpace::has_spare_room);
             let held_up = state.rows[index].len() - state.rows[index].due();
             let lacks_room = (state.is_full && !may_exceed) || held_up >= HELD_UP_ROWS_MAX;
             drop(state);
@@ -576,7 +517,7 @@ impl Persistence {
         let is_writable = self.state.lock().is_writable;
         if !is_writable {
             store.commit(vec![Change::Delete { key: PROBE_KEY.into(), stamp: StoreStamp::MAX }]).await?;
-            self.state.lock().is_writable = true;
+            self.note_commit();
         }
         Ok(())
     }
@@ -632,14 +573,20 @@ impl Persistence {
         for (part, changes) in &batches {
             state.pending(*part).committed(changes, &committed.unsaved, Instant::now());
         }
-        state.is_writable = true;
         state.commits += 1;
         drop(state);
+        self.note_commit();
         counter!(metrics::STORE_SAVED).increment(committed.stored as u64);
         Ok(())
     }
 
+    fn note_commit(&self) {
+        self.state.lock().is_writable = true;
+        self.set_admission(TradeAdmission::Proven);
+    }
+
     fn failed(&self, error: &StoreError) {
+        self.set_admission(TradeAdmission::Refused);
         gauge!(metrics::STORE_UP).set(0.0);
         counter!(metrics::STORE_ERRORS).increment(1);
         let mut state = self.state.lock();

@@ -53,9 +53,7 @@ impl Persistence {
         let mut expired = Vec::new();
         let mut entries = store.scan(QUOTES);
         while let Some(chunk) = entries.try_next().await? {
-            let is_expired = |entry: &Entry| {
-                self.market.age_of_saved(entry.value.clone()).is_some_and(|age| age >= self.settings.keep)
-            };
+            let is_expired = |entry: &Entry| self.market.has_saved_expired(entry.value.clone());
             expired.extend(chunk.into_iter().filter(is_expired).map(|Entry { key, stamp, .. }| (key, stamp)));
         }
         if expired.is_empty() || !self.sees_everything(store).await? {

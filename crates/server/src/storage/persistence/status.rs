@@ -5,16 +5,16 @@ use std::{sync::Arc, time::Instant};
 use ::metrics::gauge;
 use serde_json::{Value, json};
 use tickwire_pubsub::View;
-use tickwire_store::{Status, Store, StoreError, Warning};
+use tickwire_store::{DiskSpace, Status, Store, StoreError, Warning};
 
-use super::{Persistence, disk::Disk, pending::quote_change};
+use super::{Persistence, pending::quote_change};
 use crate::runtime::{lifecycle::Check, metrics};
 
 impl Persistence {
     /// Reads the size of the store and its warnings.
     pub(super) async fn read_status(&self, store: &dyn Store) {
         let disk = self.measure_disk();
-        if let Err(error) = store.use_journal(disk.is_none_or(Disk::has_spare_room)).await {
+        if let Err(error) = store.use_journal(disk.is_none_or(DiskSpace::has_spare_room)).await {
             self.failed(&error);
         }
 
@@ -32,7 +32,7 @@ impl Persistence {
         }
     }
 
-    fn apply_status(&self, status: &Status, disk: Option<Disk>) {
+    fn apply_status(&self, status: &Status, disk: Option<DiskSpace>) {
         let have_warnings_changed = self.note_warnings(&status.warnings);
         let has_room_again = self.note_size(status.bytes, disk);
 
@@ -73,12 +73,12 @@ impl Persistence {
     }
 
     /// Returns whether a full store has room again.
-    fn note_size(&self, bytes: u64, disk: Option<Disk>) -> bool {
+    fn note_size(&self, bytes: u64, disk: Option<DiskSpace>) -> bool {
         let bytes_max = self.bytes_max(bytes, disk);
         gauge!(metrics::STORE_BYTES).set(bytes as f64);
         gauge!(metrics::STORE_BYTES_MAX).set(bytes_max as f64);
 
-        let is_full = bytes >= bytes_max || disk.is_some_and(Disk::is_nearly_full);
+        let is_full = bytes >= bytes_max || disk.is_some_and(DiskSpace::is_nearly_full);
         let mut state = self.state.lock();
         state.bytes = bytes;
         state.disk = disk;
@@ -115,7 +115,8 @@ impl Persistence {
         let absent = self.absent_nodes(view).into_iter().map(|(node, age)| json!({"node": node, "last_seen_s": age}));
         shown["place"] = json!(place.to_string());
         let disk = self.measure_disk();
-        shown["bytes_max"] = json!(self.bytes_max(self.state.lock().bytes, disk));
+        let bytes_max = self.bytes_max(self.state.lock().bytes, disk);
+        shown["bytes_max"] = json!((bytes_max < u64::MAX).then_some(bytes_max));
         shown["disk_free_bytes"] = json!(disk.map(|disk| disk.free_bytes));
         shown["lag_s"] = json!(lag);
         shown["problem"] = json!(problem);
@@ -144,10 +145,9 @@ impl Persistence {
     /// The line of `/readyz?verbose`. A node without its store serves its clients, so it stays ready.
     pub(crate) fn check(&self) -> Option<Check> {
         let state = self.state.lock();
-        let problem = state.problem.as_ref().map(|problem| match state.is_loaded {
-            true => format!("values are not saved: {problem}"),
-            false => format!("saved values are not loaded: {problem}"),
-        });
+        let fault = if state.is_loaded { "values are not saved" } else { "saved values are not loaded" };
+        let effect = if state.admission.takes_trades() { "" } else { "; trades are refused" };
+        let problem = state.problem.as_ref().map(|problem| format!("{fault}: {problem}{effect}"));
         let note = state.warnings.iter().flatten().next().cloned();
         let note = note.or_else(|| self.cache.as_ref()?.problem());
         self.is_configured().then(|| Check::optional("store", problem).with_note(note))

@@ -55,7 +55,7 @@ pub(super) struct Verify {
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:
   tickwire store import -c tickwire.toml backup.jsonl
-  tickwire store import --set store.kind=embedded --set store.path=/var/lib/tickwire < backup.jsonl")]
+  tickwire store import --set store.path=/var/lib/tickwire < backup.jsonl")]
 pub(super) struct Import {
     #[command(flatten)]
     config: ConfigArgs,

@@ -33,6 +33,11 @@ pub(super) struct Outgoing {
 }
 
 impl Outgoing {
+    /// Whether a message with so many bytes in its topic, properties and payload can never reach the core.
+    fn is_too_large(&self, bytes: usize) -> bool {
+        bytes > MESSAGE_BYTES_MAX || self.limits.borrow().as_ref().is_some_and(|limits| bytes > limits.message_bytes)
+    }
+
     /// The list of the site's key because of which the core would refuse a topic.
     fn excluding_list(&self, name: &str) -> Option<&'static str> {
         if self.rules.borrow().as_ref().is_some_and(|rules| !is_listed(&rules.publish, name)) {
@@ -44,10 +49,6 @@ impl Outgoing {
 }
 
 impl CoreQueue for Outgoing {
-    fn is_too_large(&self, bytes: usize) -> bool {
-        bytes > MESSAGE_BYTES_MAX || self.limits.borrow().as_ref().is_some_and(|limits| bytes > limits.message_bytes)
-    }
-
     fn wants(&self, message: &Message) -> Result<bool, Refusal> {
         let Some(name) = name_of(&message.topic).filter(|name| may_cross_line(name)) else { return Ok(false) };
         let is_chosen = match &self.chosen {
@@ -70,7 +71,9 @@ impl CoreQueue for Outgoing {
             Some(_) if self.is_too_large(bytes) => {
                 (Refusal::NoRoom, "it exceeds 3 MiB or the core cluster's mqtt.packet_bytes")
             }
-            Some(queue) if queue.is_full() => (Refusal::NoRoom, "the queue has reached edge.queue_bytes"),
+            Some(queue) if queue.is_full() => {
+                (Refusal::NoRoom, "the queue has reached edge.queue_bytes, or fills the disk")
+            }
             Some(queue) if queue.is_behind() => (Refusal::NodeFull, "the disk is full or too slow"),
             Some(_) => return Ok(true),
         };

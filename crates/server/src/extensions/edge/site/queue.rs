@@ -16,7 +16,10 @@ use bytes::{Buf as _, Bytes};
 use futures_util::future::BoxFuture;
 use parking_lot::{Condvar, Mutex};
 use tickwire_edge::{Batch, FromSite, SitePacket, unstable::queue_of};
-use tickwire_store::segments::{Block, BlockRead, BlockReader, LogError, Retention, SegmentWriter};
+use tickwire_store::{
+    SizeLimit,
+    segments::{Block, BlockRead, BlockReader, LogError, Retention, SegmentWriter, unstable::Removal},
+};
 use tokio::sync::{mpsc, watch};
 
 use crate::{
@@ -44,7 +47,7 @@ pub(super) struct DiskQueue {
     id: u64,
     /// Random for each start. A restored folder uses positions again, so the core knows a message by its run and its position.
     pub(super) run: u64,
-    bytes_max: u64,
+    limit: SizeLimit,
     drops_oldest: bool,
     state: Mutex<State>,
     changed: Condvar,
@@ -59,6 +62,8 @@ struct State {
     /// Also the blocks that are being written.
     unsaved_bytes: usize,
     disk_bytes: u64,
+    /// What the limit and the disk allowed at the last look.
+    bytes_max: u64,
     /// The positions of the oldest waiting message, and of the next new one.
     first: u64,
     next: u64,
@@ -68,10 +73,9 @@ struct State {
 
 impl DiskQueue {
     /// Opens or creates the queue, and starts the thread that writes it. Blocks.
-    pub(super) fn open(folder: &Path, bytes_max: u64, drops_oldest: bool) -> io::Result<Arc<Self>> {
-        let retention = Retention { age: Duration::MAX, bytes: if drops_oldest { bytes_max } else { u64::MAX } };
+    pub(super) fn open(folder: &Path, limit: SizeLimit, drops_oldest: bool) -> io::Result<Arc<Self>> {
+        let retention = Retention { age: Duration::MAX, bytes: limit };
         let (mut writer, _) = SegmentWriter::open(folder, retention).map_err(io::Error::other)?;
-        writer.limit_segments(bytes_max / 8);
         let confirmed = fs::read_to_string(folder.join(CONFIRMED)).ok().and_then(|text| text.trim().parse().ok());
         let (first, next) =
             (confirmed.unwrap_or(0).clamp(writer.first_at_open(), writer.end()), writer.next_position());
@@ -79,7 +83,7 @@ impl DiskQueue {
             folder: folder.to_owned(),
             id: writer.id(),
             run: fastrand::u64(1..),
-            bytes_max,
+            limit,
             drops_oldest,
             state: Mutex::new(State { first, next, ..State::default() }),
             changed: Condvar::new(),
@@ -100,7 +104,8 @@ impl DiskQueue {
     }
 
     pub(super) fn fill(&self) -> f64 {
-        self.state.lock().disk_bytes as f64 / self.bytes_max as f64
+        let state = self.state.lock();
+        state.disk_bytes as f64 / state.bytes_max as f64
     }
 
     pub(super) fn error(&self) -> Option<String> {
@@ -110,7 +115,7 @@ impl DiskQueue {
     pub(super) fn is_full(&self) -> bool {
         let state = self.state.lock();
         let bytes = state.disk_bytes + state.unsaved_bytes as u64;
-        !self.drops_oldest && bytes >= self.bytes_max && state.first < state.next
+        !self.drops_oldest && bytes >= state.bytes_max && state.first < state.next
     }
 
     pub(super) fn is_behind(&self) -> bool {
@@ -176,9 +181,11 @@ impl DiskQueue {
             }
             blocks.append(&mut state.unsaved);
             let (first, is_closed) = (state.first, state.is_closed);
+            let needs_room = state.disk_bytes > self.limit.bytes();
             drop(state);
+
             let mut result = self.save(&mut writer, &mut blocks);
-            let is_due = noted != Some(first) && (is_closed || noted_at.elapsed() >= UPKEEP);
+            let is_due = (noted != Some(first) || needs_room) && (is_closed || noted_at.elapsed() >= UPKEEP);
             if is_due || result.is_err() || (self.drops_oldest && self.fill() > 1.0) {
                 (noted, noted_at) = (Some(first), Instant::now());
                 result = result.and(self.remove_old(&mut writer, first));
@@ -205,7 +212,7 @@ impl DiskQueue {
     fn save(&self, writer: &mut SegmentWriter, blocks: &mut Vec<Block>) -> Result<(), LogError> {
         // A small queue writes one block at a time, so that its segments keep their size.
         while !blocks.is_empty() {
-            let count = if self.bytes_max / 8 < UNSAVED_BYTES_MAX as u64 { 1 } else { blocks.len() };
+            let count = if self.limit.bytes() / 8 < UNSAVED_BYTES_MAX as u64 { 1 } else { blocks.len() };
             let written = writer.append(&blocks[..count], SystemTime::now())?;
             let mut state = self.state.lock();
             state.unsaved_bytes -= blocks.drain(..count).map(|block| block.payload.len()).sum::<usize>();
@@ -217,9 +224,15 @@ impl DiskQueue {
 
     fn remove_old(&self, writer: &mut SegmentWriter, first: u64) -> Result<(), LogError> {
         writer.remove_before(first)?;
-        let retained = writer.remove_old(SystemTime::now())?;
-        self.state.lock().disk_bytes = retained.bytes;
-        self.drop_before(retained.first, "the queue has reached edge.queue_bytes");
+        let removal = Removal { needed: Some(first), keeps_excess: !self.drops_oldest, is_disk_full: false };
+        let retained = removal.apply(writer, SystemTime::now())?;
+
+        let mut state = self.state.lock();
+        state.disk_bytes = retained.bytes;
+        state.bytes_max = retained.bytes_max;
+        drop(state);
+        self.drop_before(retained.first, "the queue has reached edge.queue_bytes, or fills the disk");
+
         let (path, new) = (self.folder.join(CONFIRMED), self.folder.join(CONFIRMED).with_extension("new"));
         // Without this file, a restart only repeats more messages.
         let _ = fs::write(&new, first.to_string()).and_then(|()| fs::rename(&new, &path));
@@ -326,11 +339,11 @@ mod tests {
     #[tokio::test]
     async fn unconfirmed_messages_are_sent_after_a_restart() {
         let folder = tempfile::tempdir().unwrap();
-        let queue = DiskQueue::open(folder.path(), 1 << 20, false).unwrap();
+        let queue = DiskQueue::open(folder.path(), SizeLimit::Fixed(1 << 20), false).unwrap();
         futures_util::future::join_all(["a", "b", "c"].map(|message| queue.append(message.as_bytes()))).await;
         assert_eq!(queue.remove_before(1), 1);
         queue.close();
-        let opened = DiskQueue::open(folder.path(), 1 << 20, false).unwrap();
+        let opened = DiskQueue::open(folder.path(), SizeLimit::Fixed(1 << 20), false).unwrap();
         opened.append(b"d").await;
         let messages = ["b", "c", "d"].map(Bytes::from).into();
         assert_eq!(first_batch(&opened).await, Batch { queue: queue.id, first: 1, messages });
@@ -338,10 +351,24 @@ mod tests {
     }
 
     #[tokio::test]
+    async fn queue_without_a_fixed_limit_keeps_all_messages_while_the_disk_has_room() {
+        for drops_oldest in [false, true] {
+            let folder = tempfile::tempdir().unwrap();
+            let queue = DiskQueue::open(folder.path(), SizeLimit::WhileRoom(1 << 20), drops_oldest).unwrap();
+            for _ in 0..15 {
+                queue.append(&[0; 100 << 10]).await;
+            }
+            queue.close();
+
+            assert_eq!((queue.is_full(), queue.waiting(), first_batch(&queue).await.first), (false, 15, 0));
+        }
+    }
+
+    #[tokio::test]
     async fn full_queue_refuses_or_loses_its_oldest_messages() {
         for drops_oldest in [false, true] {
             let folder = tempfile::tempdir().unwrap();
-            let queue = DiskQueue::open(folder.path(), 1 << 20, drops_oldest).unwrap();
+            let queue = DiskQueue::open(folder.path(), SizeLimit::Fixed(1 << 20), drops_oldest).unwrap();
             let mut appended = 0;
             while appended < 30 && !queue.is_full() {
                 queue.append(&[0; 100 << 10]).await;
