@@ -52,7 +52,7 @@ pub(super) async fn import_days(node: &Node, symbol: &str) {
     assert_eq!(import(node, &format!("{symbol}?interval=1d"), DAYS).await["added"], 2);
 }
 
-async fn import(node: &Node, target: &str, table: &'static str) -> Value {
+pub(super) async fn import(node: &Node, target: &str, table: &'static str) -> Value {
     // A node is ready before it has loaded its bars, and answers 503 until then.
     let response = eventually("the node accepts imports", async || {
         let request = reqwest::Client::new().post(node.url(&format!("/v1/bars/{target}"))).bearer_auth(PUBLISH_KEY);

@@ -7,22 +7,18 @@ use serde_json::{Value, json};
 use tickwire_tests::{
     PUBLISH_KEY, binary,
     cluster::{Cluster, Node, Plan},
-    eventually,
 };
 
 use super::{
     halts,
     market::{self, publish, quote, read_symbol},
+    release::Release,
     seen,
-    store::{Store, StoreKind},
+    store::{Store, StoreKind, wait_until_saved},
     topics,
 };
 
 pub(super) const FOLDER: &str = "journal";
-
-/// The file has this format only while it contains a journal.
-const UNFOLDED_FORMAT: u32 = 2;
-const FOLDED_FORMAT: u32 = 1;
 
 /// Symbols that are named for what the journal does to them.
 const UNTOUCHED: &str = "UNTOUCHED";
@@ -34,18 +30,31 @@ const UNQUOTED: &str = "IPO";
 
 const CHANNELS: &str = r#"channel=[{pattern="ticker:*",kind="ticker"},{pattern="state:*",kind="state",keep="3660d"}]"#;
 
+/// The formats of a file with a journal, and without one.
+struct Formats {
+    unfolded: u32,
+    folded: u32,
+}
+
+impl Formats {
+    fn of(release: &Release) -> Self {
+        let is_compressed = release.is_at_least("0.7.0");
+        if is_compressed { Self { unfolded: 3, folded: 3 } } else { Self { unfolded: 2, folded: 1 } }
+    }
+}
+
 async fn start(program: &Path, store: &Store) -> Cluster {
     let mut plan = Plan { program: program.to_owned(), ..Plan::new(1) };
     plan.sets.extend(store.settings());
     Cluster::start(plan.with(&[CHANNELS, "drain.delay=0s", "store.load_timeout=60s", "store.keep=3660d"])).await
 }
 
-pub(super) async fn write(program: &Path, folder: &Path) {
+pub(super) async fn write(release: &Release, program: &Path, folder: &Path) {
     let store = Store::empty(StoreKind::Embedded).await;
     let mut cluster = start(program, &store).await;
     publish(&cluster.nodes[0], &[UNTOUCHED, REPLACED, market::REMOVED].map(|symbol| quote(symbol, 9))).await;
     cluster.nodes[0].drain().await;
-    assert_eq!(store.format().await, FOLDED_FORMAT);
+    assert_eq!(store.format().await, Formats::of(release).folded);
 
     cluster.start_again(0).await;
     let node = &cluster.nodes[0];
@@ -70,15 +79,17 @@ pub(super) async fn write(program: &Path, folder: &Path) {
         publish(node, &[quote(marker, 8)]).await;
         wait_until_saved(node, &format!("quote/{marker}")).await;
     }
+    assert!(node.metric("tickwire_store_unfolded_bytes", "").await > 0.0);
     cluster.nodes[0].kill().await;
     cluster.assert_no_errors();
     store.back_up(folder).await;
 }
 
 /// The first node replays the journal and folds it at its shutdown. The second one reads the result.
-pub(super) async fn expect(folder: &Path) {
+pub(super) async fn expect(release: &Release, folder: &Path) {
     let store = Store::restore(StoreKind::Embedded, folder).await;
-    for format in [UNFOLDED_FORMAT, FOLDED_FORMAT] {
+    let formats = Formats::of(release);
+    for format in [formats.unfolded, formats.folded] {
         store.expect_readable().await;
         assert_eq!(store.format().await, format);
 
@@ -103,15 +114,6 @@ async fn read(node: &Node) -> Value {
         seen[symbol] = read_symbol(node, symbol).await;
     }
     seen
-}
-
-/// An export also makes the node save its open bars.
-async fn wait_until_saved(node: &Node, key: &str) {
-    eventually(&format!("the store has {key}"), async || {
-        let export = reqwest::get(node.admin_url("/store/export")).await.ok()?.text().await.ok()?;
-        export.contains(key).then_some(())
-    })
-    .await;
 }
 
 /// Exceeds 16 KiB after compression, so its row of the journal is split into pieces.

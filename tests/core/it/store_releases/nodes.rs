@@ -12,7 +12,7 @@ use super::{
     imports,
     market::{self, read_symbol},
     seen,
-    store::{Store, StoreKind},
+    store::{Store, StoreKind, wait_until_saved},
 };
 
 const FORMER_NODE: &str = "former";
@@ -89,12 +89,7 @@ impl<'a> Peer<'a> {
         self.node.sets.extend(settings_of(self.cluster, &["cluster."]));
         self.node.spawn();
         self.node.ready().await;
-        let url = self.cluster.nodes[0].admin_url("/store/export");
-        eventually("the store has the second node", async || {
-            let export = reqwest::get(&url).await.unwrap().text().await.unwrap();
-            export.contains(&format!("node/{}", self.node.name)).then_some(())
-        })
-        .await;
+        wait_until_saved(&self.cluster.nodes[0], &format!("node/{}", self.node.name)).await;
         self
     }
 

@@ -5,7 +5,13 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use tickwire_tests::versions;
+use tickwire_tests::{
+    binary,
+    cluster::{Cluster, Plan},
+    versions,
+};
+
+use super::{signs, summaries};
 
 #[derive(Debug)]
 pub(super) struct Release {
@@ -27,6 +33,21 @@ impl Release {
 
     pub(super) fn is_at_least(&self, first: &str) -> bool {
         Self::since(first).iter().any(|release| release.name == self.name)
+    }
+
+    /// Starts nodes of this release, or of this version on its data, with the market settings that the data needs.
+    pub(super) async fn start(&self, mut plan: Plan) -> Cluster {
+        if self.is_at_least("0.7.0") {
+            plan = plan.with(&["edition=2027", signs::SETTING, summaries::FIELDS, summaries::WITHOUT_BARS]);
+        }
+        let knows_built_in_rules = plan.program == binary() || self.is_at_least("0.6.0");
+
+        let mut cluster = Cluster::stopped(plan).await;
+        for node in &mut cluster.nodes {
+            node.sets.retain(|set| knows_built_in_rules || !set.starts_with("topics.built_in"));
+        }
+        cluster.start_all_again().await;
+        cluster
     }
 
     /// Whether this run keeps the data that the release writes.

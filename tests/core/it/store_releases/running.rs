@@ -13,7 +13,7 @@ use tickwire_tests::{
 };
 
 use super::{
-    delayed, journal,
+    delayed, journal, parts,
     release::Release,
     sessions,
     store::StoreKind,
@@ -39,7 +39,8 @@ impl Run {
         run
     }
 
-    /// For data whose times must be in the past. A delayed tick from the future would not become due.
+    /// For data whose times must be in the past. A delayed tick from the future would not become due, and the parts of
+    /// a bar are ordered by the times at which their trades were accepted.
     fn with_true_clock(release: &Release, part: &str) -> Self {
         Self {
             program: named(&release.name).program,
@@ -80,7 +81,7 @@ fn earlier_releases() -> Vec<Release> {
 async fn store_opens_whole(release: &Release, kind: StoreKind) {
     let run = Run::new(release, kind.name());
     store_contents::write(release, &run.program, kind, run.data.path()).await;
-    Opened::start(kind, run.data.path()).await.expect_all(release).await;
+    Opened::start(release, kind, run.data.path()).await.expect_all(release).await;
     run.keep_if_asked();
 
     if release.is_at_least("0.6.0") {
@@ -97,8 +98,15 @@ async fn delayed_copies_open_whole(release: &Release, kind: StoreKind) {
 
 async fn journal_opens_whole(release: &Release) {
     let run = Run::new(release, journal::FOLDER);
-    journal::write(&run.program, run.data.path()).await;
-    journal::expect(run.data.path()).await;
+    journal::write(release, &run.program, run.data.path()).await;
+    journal::expect(release, run.data.path()).await;
+    run.keep_if_asked();
+}
+
+async fn parts_of_bars_open_whole(release: &Release) {
+    let run = Run::with_true_clock(release, parts::FOLDER);
+    parts::write(&run.program, run.data.path()).await;
+    parts::expect(run.data.path()).await;
     run.keep_if_asked();
 }
 
@@ -136,6 +144,12 @@ async fn last_release_leaves_session_records_that_open_whole_after_a_crash() {
 }
 
 #[tokio::test]
+#[ignore = "needs the last release"]
+async fn last_release_leaves_parts_of_bars_that_three_nodes_unite() {
+    parts_of_bars_open_whole(&last_release()).await;
+}
+
+#[tokio::test]
 #[ignore = "needs the last release and PostgreSQL"]
 async fn last_release_writes_a_postgres_table_that_opens_whole() {
     store_opens_whole(&last_release(), StoreKind::Postgres).await;
@@ -158,6 +172,9 @@ async fn earlier_releases_write_folders_that_open_whole() {
         if release.is_at_least("0.6.0") {
             journal_opens_whole(&release).await;
             session_records_open_whole(&release).await;
+        }
+        if release.is_at_least("0.7.0") {
+            parts_of_bars_open_whole(&release).await;
         }
     }
 }

@@ -1,12 +1,13 @@
 //! Tests on copies of the data in `tests/compat/stored`. They need no released binary.
 
 use super::{
-    delayed, journal, release::Release, scripts, seen, sessions, store::StoreKind, store_contents::Opened, tick_log,
+    delayed, journal, parts, release::Release, scripts, seen, sessions, store::StoreKind, store_contents::Opened,
+    tick_log,
 };
 
 async fn open(release: &Release, kind: StoreKind) -> Opened {
     println!("opening the store of {}", release.name);
-    Opened::start(kind, &release.saved(kind.name())).await
+    Opened::start(release, kind, &release.saved(kind.name())).await
 }
 
 async fn expect_delayed_copies(kind: StoreKind) {
@@ -27,6 +28,9 @@ fn each_release_has_saved_data() {
         if release.is_at_least("0.6.0") {
             folders.extend([journal::FOLDER, sessions::FOLDER].map(|part| release.saved(part)));
             folders.extend(stores.map(|kind| release.saved(&delayed::folder(kind))));
+        }
+        if release.is_at_least("0.7.0") {
+            folders.push(release.saved(parts::FOLDER));
         }
 
         for folder in folders {
@@ -75,7 +79,14 @@ async fn tick_log_opens_whole_and_sinks_continue_at_their_cursors() {
 #[tokio::test]
 async fn unfolded_journal_is_replayed_and_folded() {
     for release in Release::since("0.6.0") {
-        journal::expect(&release.saved(journal::FOLDER)).await;
+        journal::expect(&release, &release.saved(journal::FOLDER)).await;
+    }
+}
+
+#[tokio::test]
+async fn three_nodes_unite_the_parts_of_their_bars() {
+    for release in Release::since("0.7.0") {
+        parts::expect(&release.saved(parts::FOLDER)).await;
     }
 }
 

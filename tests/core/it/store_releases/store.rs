@@ -12,8 +12,11 @@ use flate2::{Compression, read::GzDecoder, write::GzEncoder};
 use serde_json::Value;
 use tempfile::TempDir;
 use tickwire_tests::{
-    binary, command,
+    PUBLISH_KEY, binary,
+    cluster::Node,
+    command,
     databases::{Database, Kind},
+    eventually,
 };
 
 const REDB: &str = "state.redb";
@@ -116,6 +119,16 @@ impl Store {
         assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
         output.stdout
     }
+}
+
+/// Waits until the store of a running node has a key. The export also makes the node save its open bars.
+pub(super) async fn wait_until_saved(node: &Node, key: &str) {
+    eventually(&format!("the store has {key}"), async || {
+        let request = reqwest::Client::new().get(node.admin_url("/store/export")).bearer_auth(PUBLISH_KEY);
+        let export = request.send().await.ok()?.text().await.ok()?;
+        export.contains(key).then_some(())
+    })
+    .await;
 }
 
 /// Without the comments, settings and commands of psql, which depend on the version of PostgreSQL.

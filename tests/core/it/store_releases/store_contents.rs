@@ -14,10 +14,10 @@ use tickwire_tests::{
 use super::{
     auctions, coap, halts, imports, market, mqtt, nodes,
     release::Release,
-    scripts, seen,
+    scripts, seen, signs,
     site::{self, Site},
     store::{Store, StoreKind},
-    topics, trades,
+    summaries, topics, trades,
 };
 
 const SITE_FOLDER: &str = "site";
@@ -46,7 +46,7 @@ struct Core {
 }
 
 impl Core {
-    async fn start(program: &Path, store: &Store, features: Features) -> Self {
+    async fn start(release: &Release, program: &Path, store: &Store, features: Features) -> Self {
         let mqtt = SocketAddr::from(([127, 0, 0, 1], free_port()));
         let coap = SocketAddr::from(([127, 0, 0, 1], free_port()));
         let mut plan = Plan { program: program.to_owned(), ..Plan::new(1) }.with(&SETTINGS);
@@ -61,7 +61,7 @@ impl Core {
             plan.sets.push("cluster.expect=1".to_owned());
         }
         plan.sets.extend(features.has_scripts.then(|| scripts::LONG_CALL_TIME.to_owned()));
-        Self { cluster: Cluster::start(plan).await, mqtt, coap }
+        Self { cluster: release.start(plan).await, mqtt, coap }
     }
 }
 
@@ -83,10 +83,13 @@ pub(super) async fn write(release: &Release, program: &Path, kind: StoreKind, fo
     let store = Store::empty(kind).await;
     let is_since_0_4 = release.is_at_least("0.4.0");
     let features = Features { has_coap_and_sites: is_since_0_4, has_scripts: is_since_0_4 };
-    let mut core = Core::start(program, &store, features).await;
+    let mut core = Core::start(release, program, &store, features).await;
     let node = &core.cluster.nodes[0];
     let mut seen = json!({});
     // Imports come first, because a cluster refuses them while a node is absent.
+    if release.is_at_least("0.7.0") {
+        seen["signs"] = signs::write(node).await;
+    }
     if release.is_at_least("0.5.0") {
         seen["imports"] = imports::write(node).await;
         market::write_removal(node).await;
@@ -112,6 +115,9 @@ pub(super) async fn write(release: &Release, program: &Path, kind: StoreKind, fo
     if release.is_at_least("0.6.0") {
         halts::write(node).await;
     }
+    if release.is_at_least("0.7.0") {
+        seen["summaries"] = summaries::write(node).await;
+    }
     core.cluster.nodes[0].drain().await;
     core.cluster.assert_no_errors();
     store.back_up(folder).await;
@@ -127,11 +133,15 @@ pub(super) struct Opened {
 }
 
 impl Opened {
-    pub(super) async fn start(kind: StoreKind, folder: &Path) -> Self {
+    pub(super) async fn start(release: &Release, kind: StoreKind, folder: &Path) -> Self {
         let store = Store::restore(kind, folder).await;
         store.expect_readable().await;
+        if release.is_at_least("0.7.0") {
+            assert_eq!(store.format().await, signs::format(kind));
+        }
+
         let features = Features { has_coap_and_sites: true, has_scripts: scripts::can_run().await };
-        let core = Core::start(&binary(), &store, features).await;
+        let core = Core::start(release, &binary(), &store, features).await;
         Self { core, store, site_folder: folder.join(SITE_FOLDER), seen: seen::load(folder) }
     }
 
@@ -168,6 +178,10 @@ impl Opened {
         }
         if release.is_at_least("0.6.0") {
             halts::expect(node).await;
+        }
+        if release.is_at_least("0.7.0") {
+            signs::expect(node, &self.seen["signs"]).await;
+            summaries::expect(node, &self.seen["summaries"]).await;
         }
         self.expect_no_errors().await;
     }

@@ -15,7 +15,7 @@ use super::{
     market::{publish, time_us},
     receiver::Receiver,
     release::Release,
-    seen,
+    seen, signs, summaries,
 };
 
 /// The folder of a release with the log and its rows.
@@ -23,19 +23,21 @@ pub(super) const FOLDER: &str = "tick_log";
 
 const LOG: &str = "ticks";
 
-async fn start(program: &Path, log: &Path, sinks: &[Value]) -> Cluster {
+async fn start(release: &Release, program: &Path, log: &Path, sinks: &[Value]) -> Cluster {
     let path = format!("tick_log.path={}", log.display());
     let sinks = format!("sink={}", json!(sinks));
     let plan = Plan { program: program.to_owned(), ..Plan::new(1) };
-    Cluster::start(plan.with(&[
-        &path,
-        &sinks,
-        "tick_log.keep=3660d",
-        "drain.delay=0s",
-        "drain.spread=1s",
-        "drain.deadline=10s",
-    ]))
-    .await
+    release
+        .start(plan.with(&[
+            r#"channel=[{pattern="ticker:*",kind="ticker"}]"#,
+            &path,
+            &sinks,
+            "tick_log.keep=3660d",
+            "drain.delay=0s",
+            "drain.spread=1s",
+            "drain.deadline=10s",
+        ]))
+        .await
 }
 
 fn quote(number: i64) -> Value {
@@ -54,8 +56,11 @@ pub(super) async fn write(release: &Release, program: &Path, folder: &Path) {
     let quotes = Receiver::start().await;
     let trades = Receiver::start().await;
     let behind = Receiver::start().await;
-    let sinks = [quotes.sink("quotes", "quotes"), trades.sink("trades", "trades"), behind.sink("behind", "quotes")];
-    let mut cluster = start(program, &folder.join(LOG), &sinks).await;
+    let fields = Receiver::start().await;
+    let mut sinks =
+        vec![quotes.sink("quotes", "quotes"), trades.sink("trades", "trades"), behind.sink("behind", "quotes")];
+    sinks.extend(release.is_at_least("0.7.0").then(|| fields.sink("fields", "fields")));
+    let mut cluster = start(release, program, &folder.join(LOG), &sinks).await;
     publish(&cluster.nodes[0], &[quote(1), quote(2)]).await;
     let mut sent_quotes = quotes.take(2).await;
     behind.take(2).await;
@@ -76,41 +81,58 @@ pub(super) async fn write(release: &Release, program: &Path, folder: &Path) {
     }
     publish(node, &[quote(4), trade(1, "correct"), trade(2, "cancel"), quote(5)]).await;
     sent_quotes.extend(quotes.take(3).await);
-    let seen = json!({"quotes": sent_quotes, "trades": trades.take(4).await, "unconfirmed": unconfirmed});
+    let mut sent_trades = trades.take(4).await;
+    let mut seen = json!({"unconfirmed": unconfirmed});
+    if release.is_at_least("0.7.0") {
+        // The first sign begins a segment of format 2, after those of format 1.
+        publish(node, &[signs::quote(), signs::trade(1, "0"), summaries::named_fields()]).await;
+        sent_quotes.extend(quotes.take(1).await);
+        sent_trades.extend(trades.take(1).await);
+        seen["fields"] = fields.take(2).await.into();
+    }
+    seen["quotes"] = sent_quotes.into();
+    seen["trades"] = sent_trades.into();
     node.drain().await;
     seen::save(folder, &seen);
 }
 
 pub(super) async fn expect(release: &Release, folder: &Path) {
-    expect_all_ticks(folder).await;
-    expect_cursors(folder).await;
+    expect_all_ticks(release, folder).await;
+    expect_cursors(release, folder).await;
     if release.is_at_least("0.5.0") {
-        expect_auction(folder).await;
+        expect_auction(release, folder).await;
     }
 }
 
 /// Sinks without a cursor get the same rows as those of the release.
-async fn expect_all_ticks(folder: &Path) {
+async fn expect_all_ticks(release: &Release, folder: &Path) {
     let seen = seen::load(folder);
     let log = tempfile::tempdir().unwrap();
     copy_folder(&folder.join(LOG), log.path());
     let quotes = Receiver::start().await;
     let trades = Receiver::start().await;
-    let sinks = [quotes.sink("new-quotes", "quotes"), trades.sink("new-trades", "trades")];
-    let cluster = start(&binary(), log.path(), &sinks).await;
-    seen::assert_same(&quotes.take(5).await.into(), &seen["quotes"]);
-    seen::assert_same(&trades.take(4).await.into(), &seen["trades"]);
+    let fields = Receiver::start().await;
+    let sinks =
+        [quotes.sink("new-quotes", "quotes"), trades.sink("new-trades", "trades"), fields.sink("new-fields", "fields")];
+    let cluster = start(release, &binary(), log.path(), &sinks).await;
+
+    expect_rows(&quotes, &seen["quotes"]).await;
+    expect_rows(&trades, &seen["trades"]).await;
+    if release.is_at_least("0.7.0") {
+        expect_rows(&fields, &seen["fields"]).await;
+    }
     cluster.assert_no_errors();
 }
 
-async fn expect_cursors(folder: &Path) {
+async fn expect_cursors(release: &Release, folder: &Path) {
     let seen = seen::load(folder);
     let log = tempfile::tempdir().unwrap();
     copy_folder(&folder.join(LOG), log.path());
     let trades = Receiver::start().await;
     let behind = Receiver::start().await;
     let cluster =
-        start(&binary(), log.path(), &[trades.sink("trades", "trades"), behind.sink("behind", "quotes")]).await;
+        start(release, &binary(), log.path(), &[trades.sink("trades", "trades"), behind.sink("behind", "quotes")])
+            .await;
 
     // Receivers drop a repeated batch by its token, so it must have the same rows.
     let repeated = behind.next_batch().await;
@@ -119,15 +141,21 @@ async fn expect_cursors(folder: &Path) {
     seen::assert_same(&repeated.confirm().await.into(), &json!([quotes[2]]));
 
     publish(&cluster.nodes[0], &[quote(6), trade(3, "new")]).await;
-    seen::assert_same(&behind.take(3).await.into(), &json!([quotes[3], quotes[4], {"bid": "1.6"}]));
-    seen::assert_same(&trades.take(1).await.into(), &json!([{"trade": "3"}]));
+    let unsent = quotes.as_array().unwrap()[3..].iter().cloned();
+    expect_rows(&behind, &unsent.chain([json!({"bid": "1.6"})]).collect()).await;
+    expect_rows(&trades, &json!([{"trade": "3"}])).await;
     assert_eq!(cluster.sum("tickwire_sink_lost_total", "").await, 0);
     cluster.assert_no_errors();
 }
 
+async fn expect_rows(receiver: &Receiver, rows: &Value) {
+    let count = rows.as_array().unwrap().len();
+    seen::assert_same(&receiver.take(count).await.into(), rows);
+}
+
 /// Sinks do not get the mark of an auction, but a replay does.
-async fn expect_auction(folder: &Path) {
-    let cluster = Cluster::start(Plan::new(1)).await;
+async fn expect_auction(release: &Release, folder: &Path) {
+    let cluster = release.start(Plan::new(1)).await;
     let node = &cluster.nodes[0];
     let mut replay = command(binary());
     replay.arg("replay").arg(folder.join(LOG)).args(["--to", &node.url(""), "--speed", "100"]);
