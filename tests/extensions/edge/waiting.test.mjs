@@ -110,8 +110,8 @@ describe("waiting", { concurrency: 4 }, () => {
   test("a site knows the limits of its key without the line, and the core checks them again", async (t) => {
     const [core] = await startCore(t, 1, `${KEYS}[mqtt]\npacket_bytes = "4KiB"\n`, { mqtt: true });
     const edge = await startPlant(t, [core], "paris", { settings: '[mqtt]\npacket_bytes = "4MiB"\n' });
-    await t.test("a message that can never cross the line does not block its device", async (t) => {
-      assert.equal(await sendWithOldVersion(t, edge, "paris-1", "x".repeat(3 << 20)), "acknowledged");
+    await t.test("a message that can never cross the line is not acknowledged", async (t) => {
+      assert.equal(await sendWithOldVersion(t, edge, "paris-1", "x".repeat(3 << 20)), "closed");
       assert.equal(await metric(edge, "tickwire_mqtt_dropped_total", { reason: "refused" }), 1);
     });
     assert.equal(await sendWithOldVersion(t, edge, "stranger", "1"), "closed");

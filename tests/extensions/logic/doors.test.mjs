@@ -71,13 +71,12 @@ const mqttWildcard = (filter) => (node, who, topic) => withMqtt(node, who, {}, a
   return client.on(levelsOf(topic)).length > 0 ? "ok" : "nothing";
 });
 
-/** Version 3.1.1 has no refusals, so only the list of the messages that arrive shows what has happened. */
+/** Version 3.1.1 has no refusals, so the node ends the connection instead. */
 const oldMqtt = (flags) => (node, who, topic, payload) => withMqtt(node, who, { protocolVersion: 4 }, (client) => new Promise((resolve) => {
   client.connection.once("close", () => resolve("closed"));
   client.connection.publish(levelsOf(topic), JSON.stringify(payload), { qos: 1, ...flags }, (error) => resolve(error ? "closed" : "acknowledged"));
 }));
-/** The end of the connection asks it to send the message again. */
-const OLD_MQTT = [...Array(6).fill("acknowledged"), "closed"];
+const OLD_MQTT = ["closed", "closed", "closed", "acknowledged", "closed", "closed", "closed"];
 
 /** The door, the kind of topic, what the client does there, and the results of `ATTEMPTS`. */
 const DOORS = [

@@ -22,13 +22,6 @@ pub trait CoreQueue: Send + Sync + Debug {
 
     /// Appends a message that expires after this time. The future resolves when it would survive a crash.
     fn append(&self, message: &Message, expires_in: Option<Duration>) -> BoxFuture<'static, ()>;
-
-    /// Whether a message with so many bytes in its topic, properties and payload can never reach the core.
-    #[doc(hidden)]
-    fn is_too_large(&self, bytes: usize) -> bool {
-        let _ = bytes;
-        false
-    }
 }
 
 /// The devices that are connected to edge nodes.
@@ -121,12 +114,5 @@ impl Broker {
         }
         message.retain = message.retain && self.retained.read().changed_at(&message.topic) <= Some(sent_us);
         message.published_at(sent_us)
-    }
-
-    /// Whether this is an edge node that cannot queue a message of this size, however often it is repeated.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn is_too_large_for_core(&self, bytes: usize) -> bool {
-        self.core_queue.get().is_some_and(|queue| queue.is_too_large(bytes))
     }
 }

@@ -11,7 +11,7 @@ use super::{client::MqttClient, live_topics::origin_of, protocol::Turn};
 use crate::{
     access::settings::{ActiveSettings, RoomRule},
     extensions::devices::messages::{
-        GUARD_MISSING, RoomSender, Topics, is_to_user,
+        RoomSender, Topics, is_to_user,
         metrics::{COUNTERS, dropped, refused},
         name_of, room_event, with_sender,
     },
@@ -22,6 +22,10 @@ use crate::{
 pub(super) const RECEIVE_MAXIMUM: u16 = 1_000;
 /// How many topics a client may replace by numbers.
 pub(super) const ALIAS_MAX: u16 = 100;
+
+/// Bridges of Mosquitto report on their own server below this topic, unless they are told not to. Clients cannot
+/// publish there, but to disconnect them for it would keep the bridges out.
+const BRIDGE_REPORTS: &str = "$SYS/";
 
 /// A topic that a client has published on. Most clients use the same one again, so its rights are checked once for each version of the settings.
 pub(super) struct SentTopic {
@@ -36,10 +40,10 @@ pub(super) struct SentTopic {
 pub(super) struct PendingAck {
     packet_id: u16,
     kind: write::AckKind,
-    /// Whether it needs room only in the queue of one user.
-    is_for_one_user: bool,
+    /// Whether its topic begins with [`BRIDGE_REPORTS`].
+    is_bridge_report: bool,
     /// `None` until the message was published.
-    verdict: Option<Verdict>,
+    reason: Option<Reason>,
 }
 
 /// The answer to a message.
@@ -48,14 +52,6 @@ struct Verdict {
     reason: Reason,
     /// Why the broker has not taken it.
     refusal: Option<Refusal>,
-}
-
-impl Verdict {
-    /// Whether the node could not take the message. A user with a full queue loses only the own copy, so the sender's next messages must not wait.
-    fn needs_repeat(self, is_for_one_user: bool) -> bool {
-        self.refusal
-            .is_some_and(|refusal| refusal != Refusal::Guard && (refusal != Refusal::NoRoom || !is_for_one_user))
-    }
 }
 
 impl From<Reason> for Verdict {
@@ -99,8 +95,8 @@ impl Turn<'_> {
                 return self.close(key, Reason::ReceiveMaximumExceeded);
             }
             let kind = if is_exactly_once { write::AckKind::PubRec } else { write::AckKind::PubAck };
-            let is_for_one_user = !publish.retain && topic.starts_with("user/");
-            socket.acks.push_back(PendingAck { packet_id, kind, is_for_one_user, verdict: None });
+            let is_bridge_report = topic.starts_with(BRIDGE_REPORTS);
+            socket.acks.push_back(PendingAck { packet_id, kind, is_bridge_report, reason: None });
         }
         COUNTERS.published.increment(1);
         let properties = match publish.forwarded() {
@@ -110,9 +106,8 @@ impl Turn<'_> {
         let expires_at = publish.expiry.map(|seconds| self.mqtt.devices.broker.after(seconds));
         let payload = Bytes::copy_from_slice(publish.payload);
         let message = Message::new(Arc::clone(&topic), payload, properties, publish.qos, publish.retain);
-        let Some(mut verdict) = self.publish_to(key, client, message.expiring(expires_at), &publish) else { return };
+        let Some(verdict) = self.publish_to(key, client, message.expiring(expires_at), &publish) else { return };
         if verdict.reason.is_error() {
-            verdict = self.at_site(verdict, &topic, &publish);
             let cause = verdict.refusal.map(|refusal| format!("{topic} ({})", refusal.with_settings()));
             self.refused(
                 key,
@@ -123,23 +118,9 @@ impl Turn<'_> {
             if publish.qos == Qos::AtMostOnce || client.version == Version::V3 {
                 dropped("refused", 1);
             }
-            // A site has no rooms. Its key lacks a right, and the device keeps the message until an operator adds it.
-            if verdict.refusal == Some(Refusal::Guard) && self.mqtt.devices.settings().is_edge() {
-                verdict.refusal = Some(Refusal::NodeFull);
-            }
         }
         if let Some(packet_id) = publish.packet_id {
-            self.published(key, packet_id, verdict);
-        }
-    }
-
-    /// A message that is too large for the core must not block the later ones of its device.
-    #[cold]
-    fn at_site(&self, verdict: Verdict, topic: &str, publish: &Publish<'_>) -> Verdict {
-        let bytes = topic.len() + publish.payload.len() + publish.forwarded().map_or(0, |properties| properties.len());
-        match verdict.refusal {
-            Some(Refusal::NoRoom) if self.mqtt.devices.broker.is_too_large_for_core(bytes) => verdict.reason.into(),
-            _ => verdict,
+            self.published(key, packet_id, verdict.reason);
         }
     }
 
@@ -160,7 +141,6 @@ impl Turn<'_> {
             return self.pass_on(client, message, publish, Destination::Subscribers(channel.as_ref()));
         }
         match Topics(&settings).may_publish(&client.principal, &topic) {
-            Err(GUARD_MISSING) => Some(Verdict { reason: GUARD_MISSING, refusal: Some(Refusal::NodeFull) }),
             Err(reason) => Some(reason.into()),
             Ok((name, Some(rule))) => self.publish_to_room(client, &name, &rule, message, publish),
             Ok((name, None)) if is_to_user(&name) => {
@@ -231,31 +211,32 @@ impl Turn<'_> {
                 dropped("refused", 1);
             }
         }
-        self.published(key, packet_id, verdict);
+        self.published(key, packet_id, verdict.reason);
     }
 
     /// Acknowledges a message, and those after it that were published before.
-    fn published(&mut self, key: usize, packet_id: u16, verdict: Verdict) {
+    fn published(&mut self, key: usize, packet_id: u16, reason: Reason) {
         let Some(socket) = self.mqtt.socket(key) else { return };
-        for ack in socket.acks.iter_mut().filter(|ack| ack.packet_id == packet_id && ack.verdict.is_none()) {
-            ack.verdict = Some(verdict);
+        for ack in socket.acks.iter_mut().filter(|ack| ack.packet_id == packet_id && ack.reason.is_none()) {
+            ack.reason = Some(reason);
             // The repeats of a message with QoS 2 share its result.
             if ack.kind == write::AckKind::PubAck {
                 break;
             }
         }
         let client = &socket.client;
-        while let Some(&PendingAck { packet_id, kind, is_for_one_user, verdict: Some(verdict) }) = socket.acks.front() {
+        while let Some(&PendingAck { packet_id, kind, is_bridge_report, reason: Some(reason) }) = socket.acks.front() {
             socket.acks.pop_front();
-            if client.version == Version::V3 && verdict.needs_repeat(is_for_one_user) {
-                // Version 3.1.1 knows no other way to tell the client that it must send the message again.
-                return self.close(key, verdict.reason);
+            if client.version == Version::V3 && reason.is_error() && !is_bridge_report {
+                // Version 3.1.1 has no negative acknowledgement, and a positive one would make the client discard the
+                // message (MQTT-3.3.5-2, MQTT-4.3.2-2).
+                return self.close(key, reason);
             }
-            if kind == write::AckKind::PubRec && verdict.reason.is_error() && client.version == Version::V5 {
+            if kind == write::AckKind::PubRec && reason.is_error() && client.version == Version::V5 {
                 // The client will not release it.
                 client.connection.release(packet_id);
             }
-            self.worker.push(key, client.frame(write::ack(client.version, kind, packet_id, verdict.reason)));
+            self.worker.push(key, client.frame(write::ack(client.version, kind, packet_id, reason)));
         }
     }
 
