@@ -1,6 +1,7 @@
 //! The last time at which a node with open sessions was running.
 //!
-//! The time is the content of a file, because a copy or a restore changes the time of the file itself.
+//! The time is the content of a file, because a copy or a restore changes the time of the file itself. A directory
+//! of 0.6.0 has it only as the modification time of its checkpoint.
 
 use std::{
     fs::{self, File},
@@ -10,7 +11,51 @@ use std::{
 
 use tickwire_store::segments::LogError;
 
+use super::{CHECKPOINT_NAME, unix_us};
+
 const NAME: &str = "alive";
+
+/// How long a record may have waited for the disk.
+const WRITE_DELAY_MAX_US: i64 = 60_000_000;
+
+/// What a directory says about the last moment of its node.
+#[derive(Debug, Clone, Copy)]
+pub(super) enum LastAlive {
+    Written(i64),
+    /// The modification times of the checkpoint, and of the oldest file among it and the segments.
+    FileTimes {
+        checkpoint_us: i64,
+        oldest_us: i64,
+    },
+    Unknown,
+}
+
+impl LastAlive {
+    pub(super) fn read(folder: &Path) -> Self {
+        let written = fs::read_to_string(folder.join(NAME)).ok().and_then(|text| text.trim().parse().ok());
+        if let Some(written_us) = written {
+            return Self::Written(written_us);
+        }
+
+        let Some(checkpoint_us) = modified_us(&folder.join(CHECKPOINT_NAME)) else { return Self::Unknown };
+        let files = fs::read_dir(folder).into_iter().flatten().flatten().map(|entry| entry.path());
+        let segments = files.filter(|path| path.extension().is_some_and(|extension| extension == "ticks"));
+        let oldest_us = segments.filter_map(|path| modified_us(&path)).fold(checkpoint_us, i64::min);
+        Self::FileTimes { checkpoint_us, oldest_us }
+    }
+
+    /// The time for a log whose newest record has this one.
+    pub(super) fn after(self, newest_us: i64) -> i64 {
+        match self {
+            Self::Written(written_us) => written_us.max(newest_us),
+            // In a copy that has lost the times of its files, they are all far younger than the records.
+            Self::FileTimes { checkpoint_us, oldest_us } if oldest_us <= newest_us + WRITE_DELAY_MAX_US => {
+                checkpoint_us.max(newest_us)
+            }
+            Self::FileTimes { .. } | Self::Unknown => newest_us,
+        }
+    }
+}
 
 /// Overwrites the time in place and with a fixed width, so that neither a crash nor a full disk leaves an empty file.
 pub(super) fn write(folder: &Path, now_us: i64) -> Result<(), LogError> {
@@ -19,7 +64,6 @@ pub(super) fn write(folder: &Path, now_us: i64) -> Result<(), LogError> {
     file.and_then(|mut file| file.write_all(format!("{now_us:020}\n").as_bytes())).map_err(LogError::at(&path))
 }
 
-/// `None` if the file is damaged or missing, as in a directory of 0.6.0.
-pub(super) fn read(folder: &Path) -> Option<i64> {
-    fs::read_to_string(folder.join(NAME)).ok()?.trim().parse().ok()
+fn modified_us(path: &Path) -> Option<i64> {
+    fs::metadata(path).and_then(|file| file.modified()).ok().map(unix_us)
 }
