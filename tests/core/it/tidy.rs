@@ -75,7 +75,7 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("yjs", &[]),
     ("cluster", &["proto", "pubsub", "faults", "timing", "trust"]),
     ("connectors", &["trust"]),
-    ("sources", &["connectors", "market", "proto", "pubsub", "quotes", "faults", "timing"]),
+    ("sources", &["connectors", "market", "store", "proto", "pubsub", "quotes", "faults", "timing"]),
     ("sinks", &["connectors", "market", "store", "proto", "pubsub", "faults", "timing", "trust"]),
     ("logic", &["pubsub", "quotes", "faults", "timing"]),
     ("edge", &["market", "proto", "pubsub", "faults"]),

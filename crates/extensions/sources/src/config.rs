@@ -3,6 +3,7 @@
 use std::{num::NonZeroU32, path::PathBuf};
 
 use tickwire_connectors::{ConnectionSettings, Start};
+use tickwire_store::SizeLimit;
 
 use crate::{Fields, unstable::SourceOptions};
 
@@ -88,8 +89,13 @@ pub enum Ack {
 pub enum DeadLetterPlace {
     /// A topic of the same broker.
     Topic(String),
-    /// A file in this folder, with the name of the feed.
-    Folder(PathBuf),
+    /// A file with the name of the feed.
+    Folder {
+        /// Its directory, which is created with the first letter.
+        path: PathBuf,
+        /// Its largest size.
+        limit: SizeLimit,
+    },
     /// They are only counted and reported in the node's log.
     Log,
 }

@@ -11,11 +11,9 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use serde_json::{Map, Value};
 use tickwire_connectors::{BrokerError, Connection, ErrorKind, OutgoingRecord, Partition, Record, to_hex};
+use tickwire_store::{DiskSpace, SizeLimit};
 
 use crate::{DeadLetterPlace, decode::Fault};
-
-/// A full file stops the partitions of its feed, so that a topic of bad records cannot fill the disk.
-const FILE_BYTES_MAX: u64 = 1 << 30;
 
 /// The part of a value that is sent if the broker refuses the whole one. The offset leads to the rest.
 const SHORTENED_BYTES: usize = 256;
@@ -44,7 +42,10 @@ pub(crate) enum StoreError {
 pub(crate) enum DeadLetters {
     Topic(String),
     /// The lock keeps the lines of two partitions apart.
-    File(Arc<Mutex<PathBuf>>),
+    File {
+        path: Arc<Mutex<PathBuf>>,
+        limit: SizeLimit,
+    },
     Nowhere,
 }
 
@@ -53,7 +54,9 @@ impl DeadLetters {
         let name = feed.replace(|letter: char| !letter.is_alphanumeric() && letter != '-', "_");
         match place {
             DeadLetterPlace::Topic(topic) => Self::Topic(topic.clone()),
-            DeadLetterPlace::Folder(folder) => Self::File(Arc::new(Mutex::new(folder.join(name + ".ndjson")))),
+            DeadLetterPlace::Folder { path, limit } => {
+                Self::File { path: Arc::new(Mutex::new(path.join(name + ".ndjson"))), limit: *limit }
+            }
             DeadLetterPlace::Log => Self::Nowhere,
         }
     }
@@ -82,12 +85,14 @@ impl DeadLetters {
                 let sent = send(connection, topic, letters.iter().map(|letter| letter.to_record(partition)).collect());
                 sent.await.map_err(|cause| StoreError::Topic { topic: topic.clone(), cause })
             }
-            Self::File(path) => {
+            Self::File { path, limit } => {
                 let lines: String = letters.iter().map(|letter| format!("{}\n", letter.to_json(partition))).collect();
                 let path = Arc::clone(path);
+                let limit = *limit;
                 let write = move || {
                     let path = path.lock();
-                    append(&path, lines.as_bytes()).map_err(|cause| StoreError::File { path: path.clone(), cause })
+                    append(&path, limit, lines.as_bytes())
+                        .map_err(|cause| StoreError::File { path: path.clone(), cause })
                 };
                 let written = tokio::task::spawn_blocking(write).await;
                 written.unwrap_or_else(|error| Err(StoreError::File { path: PathBuf::new(), cause: error.into() }))
@@ -168,17 +173,44 @@ async fn send(connection: &dyn Connection, topic: &str, records: Vec<OutgoingRec
     Ok(())
 }
 
+/// A feed with a wrong format turns all its records into letters. They leave half of the room to the store and the
+/// tick log.
+fn bytes_max(limit: SizeLimit, used: u64, disk: Option<DiskSpace>) -> u64 {
+    match limit {
+        SizeLimit::WhileRoom(_) if disk.is_some() => SizeLimit::WhileRoom(0).undelivered_bytes(used, disk) / 2,
+        _ => limit.bytes(),
+    }
+}
+
 /// Opens the file each time, so that an operator can move it away.
-fn append(path: &Path, lines: &[u8]) -> io::Result<()> {
+fn append(path: &Path, limit: SizeLimit, lines: &[u8]) -> io::Result<()> {
     let folder = path.parent().unwrap_or(path);
     fs::create_dir_all(folder)?;
     let mut file = OpenOptions::new().append(true).create(true).open(path)?;
     let size = file.metadata()?.len();
-    if size >= FILE_BYTES_MAX {
-        return Err(io::Error::new(io::ErrorKind::FileTooLarge, "the file has reached 1 GiB; move it away"));
+    if size >= bytes_max(limit, size, DiskSpace::of(folder)) {
+        let message = format!("the file has no room beyond its {size} bytes; move it away");
+        return Err(io::Error::new(io::ErrorKind::FileTooLarge, message));
     }
+
     // The next attempt must not continue half a line.
     file.write_all(lines).inspect_err(|_| drop(file.set_len(size)))?;
     file.sync_data()?;
     if size == 0 { fs::File::open(folder)?.sync_all() } else { Ok(()) }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn letters_take_half_of_the_room_unless_their_limit_is_fixed() {
+        let disk = |free_bytes| Some(DiskSpace { bytes: 1_000, free_bytes });
+
+        assert_eq!(bytes_max(SizeLimit::WhileRoom(200), 0, disk(900)), 400);
+        assert_eq!(bytes_max(SizeLimit::WhileRoom(200), 400, disk(500)), 400);
+        assert_eq!(bytes_max(SizeLimit::WhileRoom(200), 0, disk(50)), 0);
+        assert_eq!(bytes_max(SizeLimit::WhileRoom(200), 0, None), 200);
+        assert_eq!(bytes_max(SizeLimit::Fixed(200), 0, disk(900)), 200);
+    }
 }

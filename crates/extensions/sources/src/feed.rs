@@ -26,7 +26,7 @@ use self::{
 use crate::{
     Ack, PartitionStatus, SourceConfig, SourceState, SourceStatus,
     bookmarks::Bookmark,
-    dead_letters::{DeadLetter, DeadLetters},
+    dead_letters::{DeadLetter, DeadLetters, StoreError},
     metrics::FeedMetrics,
     names::{PartitionKey, lasting_name},
     node::Node,
@@ -176,7 +176,15 @@ impl Feed {
         facts.last_error = Some(error);
     }
 
-    /// Reports bad records that are stored.
+    /// Reports bad records that could not be stored.
+    pub(crate) fn report_lost_letters(&self, letters: usize, error: &StoreError) {
+        tickwire_pubsub::metrics::dropped("dead_letters", letters as u64);
+        if self.may_log("lost_letter") {
+            tracing::error!(feed = self.config.name, letters, %error, "feed has discarded dead letters");
+        }
+    }
+
+    /// Reports bad records that the feed has skipped.
     pub(crate) fn report_letters(&self, partition: &Partition, letters: &[DeadLetter]) {
         letters.iter().for_each(|letter| self.metrics.dead_letter(letter.fault.label));
         let Some(DeadLetter { record, fault }) = letters.first() else { return };

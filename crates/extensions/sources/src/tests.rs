@@ -1,6 +1,11 @@
 //! One node reads a broker in memory, in virtual time. The simulator has the tests with several nodes.
 
-use std::{num::NonZeroU32, sync::Arc, time::Duration};
+use std::{
+    num::NonZeroU32,
+    path::{Path, PathBuf},
+    sync::Arc,
+    time::Duration,
+};
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
@@ -10,6 +15,7 @@ use tickwire_market::{
     Clock, Market, MarketConfig, MarketSeams, Symbol, Symbols, Tick, TickKind, TickRecorder, TradeAction,
 };
 use tickwire_pubsub::{LoneNode, NodeId, PubSub, requests::PeerClient};
+use tickwire_store::SizeLimit;
 use tokio::{sync::watch, time::Instant};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
@@ -244,18 +250,38 @@ async fn bad_record_stops_its_partition_only_while_it_cannot_be_stored() {
     assert_eq!((letters[2].value.len(), &*header(&letters[2], "tickwire-original-bytes")), (256, "2000"));
 }
 
-#[tokio::test(start_paused = true)]
-async fn full_file_of_dead_letters_stops_the_partition_until_it_is_moved_away() {
-    let folder = tempfile::tempdir().unwrap();
-    let path = folder.path().join("a_feed.ndjson");
-    std::fs::File::create(&path).unwrap().set_len(1 << 30).unwrap();
+fn with_full_file_of_dead_letters(folder: &Path) -> (Bench, PathBuf) {
+    let file = folder.join("a_feed.ndjson");
+    std::fs::write(&file, [b'\n'; 1_000]).unwrap();
+
     let mut bench = Bench::new();
-    bench.config.dead_letters = DeadLetterPlace::Folder(folder.path().to_owned());
+    bench.config.dead_letters = DeadLetterPlace::Folder { path: folder.to_owned(), limit: SizeLimit::Fixed(1_000) };
+    (bench, file)
+}
+
+#[tokio::test(start_paused = true)]
+async fn full_file_of_dead_letters_does_not_stop_quotes() {
+    let folder = tempfile::tempdir().unwrap();
+    let (bench, path) = with_full_file_of_dead_letters(folder.path());
+    bench.push(r#"{"symbol":"A","bid":"x"}"#);
+    bench.push_bids(1..=1);
+    bench.apply().await;
+
+    bench.until_committed(2).await;
+    assert_eq!((bench.stamped(), bench.status().bad_records), (vec![1], 1));
+    assert_eq!(std::fs::metadata(&path).unwrap().len(), 1_000);
+}
+
+#[tokio::test(start_paused = true)]
+async fn full_file_of_dead_letters_stops_a_logged_feed_until_it_is_moved_away() {
+    let folder = tempfile::tempdir().unwrap();
+    let (mut bench, path) = with_full_file_of_dead_letters(folder.path());
+    bench.config.ack = Ack::Logged;
     bench.push(r#"{"symbol":"A","bid":"x"}"#);
     bench.push(&b"\x80\x01"[..]);
     bench.apply().await;
     bench.until(|bench| bench.status().state == SourceState::Blocked).await;
-    assert!(bench.status().last_error.unwrap().contains("1 GiB"));
+    assert!(bench.status().last_error.unwrap().contains("move it away"));
     std::fs::remove_file(&path).unwrap();
     bench.until_committed(2).await;
     let text = std::fs::read_to_string(&path).unwrap();

@@ -13,7 +13,7 @@ use tickwire_timing::Backoff;
 use super::Reading;
 use crate::{
     Ack, SourceMutation,
-    dead_letters::{DeadLetter, is_dead_letter},
+    dead_letters::{DeadLetter, StoreError, is_dead_letter},
     decode::{Fault, pseq_of, record_of},
     unacknowledged::Span,
 };
@@ -114,7 +114,8 @@ impl Reading<'_> {
         refused.is_empty()
     }
 
-    /// The partition waits until its dead letters are stored.
+    /// The partition waits until its dead letters are stored. A full or broken disk must not stop live quotes, so it
+    /// waits for a file only if the operator has chosen that with [`Ack::Logged`].
     async fn store(&self, letters: Vec<DeadLetter>) {
         if letters.is_empty() {
             return;
@@ -122,6 +123,11 @@ impl Reading<'_> {
         let reader = self.reader;
         let mut failures = 0;
         while let Err(error) = reader.feed.dead_letters.store(&*reader.connection, &reader.partition, &letters).await {
+            if matches!(error, StoreError::File { .. }) && reader.feed.config.ack != Ack::Logged {
+                reader.feed.report_lost_letters(letters.len(), &error);
+                break;
+            }
+
             reader.feed.report(&error);
             reader.update(|status| status.is_blocked = true);
             reader.feed.pause(&mut failures).await;

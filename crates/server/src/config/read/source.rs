@@ -1,6 +1,6 @@
 //! `[[feed]]` entries that read from a message broker.
 
-use std::{collections::HashSet, num::NonZeroU32};
+use std::{collections::HashSet, num::NonZeroU32, path::Path};
 
 use tickwire_connectors::{BrokerKind, ConnectionSettings, Start};
 use tickwire_market::{
@@ -16,13 +16,19 @@ use tickwire_sources::{
     Ack, DeadLetterPlace, Fields, Format, SourceConfig,
     unstable::{Filter, SourceOptions},
 };
+use tickwire_store::{SizeLimit, StoreConfig};
 
 use super::connection::{connection, only_with, read_destination};
 use crate::config::{layers::TreeNode, reader::Section, values::Setting};
 
+/// The size of a file of dead letters beside a tick log of a fixed size. The Helm chart reserves this room.
+const DEAD_LETTER_BYTES: u64 = 1 << 30;
+
 /// The parts of the configuration that a feed must fit.
 pub(super) struct Surroundings<'a> {
     tick_log: Option<&'a TickLogConfig>,
+    /// `None` on a node that saves nothing.
+    data_directory: Option<&'a Path>,
     pub(super) field_names: &'a FieldNames,
     /// The topics of the sinks.
     written: HashSet<BrokerTopic>,
@@ -40,7 +46,30 @@ impl<'a> Surroundings<'a> {
             Destination::Broker { connection, topic } => Some(BrokerTopic::new(connection, topic)),
             Destination::Http(_) => None,
         });
-        Self { tick_log, field_names, written: written.collect(), read: HashSet::new() }
+        Self { tick_log, data_directory: None, field_names, written: written.collect(), read: HashSet::new() }
+    }
+
+    /// With a database as its store, a node has only its default directory.
+    pub(super) fn with_store(self, store: Option<&'a StoreConfig>, default_directory: Option<&'a Path>) -> Self {
+        let data_directory = match store {
+            Some(StoreConfig::Embedded(embedded)) => Some(embedded.path.as_path()),
+            Some(_) => default_directory,
+            None => None,
+        };
+        Self { data_directory, ..self }
+    }
+
+    /// The place for the dead letters of a feed that names no topic for them.
+    fn dead_letter_place(&self) -> DeadLetterPlace {
+        let Some(directory) = self.tick_log.map(|log| log.path.as_path()).or(self.data_directory) else {
+            return DeadLetterPlace::Log;
+        };
+
+        let limit = match self.tick_log.map(|log| log.bytes) {
+            Some(SizeLimit::Fixed(_)) => SizeLimit::Fixed(DEAD_LETTER_BYTES),
+            Some(SizeLimit::WhileRoom(_)) | None => SizeLimit::WhileRoom(DEAD_LETTER_BYTES),
+        };
+        DeadLetterPlace::Folder { path: directory.join("dead-letters"), limit }
     }
 }
 
@@ -86,11 +115,7 @@ pub(super) fn source(
     source.ack = ack;
     source.start = start;
     source.rate = rate;
-    source.dead_letters = match (dead_letters, surroundings.tick_log) {
-        (Some(topic), _) => DeadLetterPlace::Topic(topic),
-        (None, Some(log)) => DeadLetterPlace::Folder(log.path.join("dead-letters")),
-        (None, None) => DeadLetterPlace::Log,
-    };
+    source.dead_letters = dead_letters.map_or_else(|| surroundings.dead_letter_place(), DeadLetterPlace::Topic);
     SourceOptions { connection: options, filter }.add_to(source)
 }
 
@@ -212,12 +237,31 @@ mod tests {
         assert_eq!((config.feeds.len(), &*source.name, &*source.group), (1, "in", "g"));
         assert_eq!(source.format, Format::Json(Fields::new([("bid".into(), "data.b".into())]).unwrap()));
         assert_eq!((source.ack, source.start), (Ack::Logged, Start::Time(1_798_761_600_000_000)));
-        assert_eq!(source.dead_letters, DeadLetterPlace::Folder("ticks/dead-letters".into()));
         assert_eq!(source.rate.map(u32::from), Some(5));
         let config = load(&[&feeds("format='csv', columns='symbol;bid'")]).unwrap();
         let source = Settings::of(&config).unwrap().sources.remove(0);
         assert_eq!(source.format, Format::Csv { columns: Some("symbol;bid".into()) });
         assert_eq!((source.start, source.dead_letters, source.rate), (Start::Newest, DeadLetterPlace::Log, None));
+    }
+
+    #[test]
+    fn dead_letters_are_kept_without_a_setting() {
+        let folder = |path: &str, limit| DeadLetterPlace::Folder { path: Path::new(path).join("dead-letters"), limit };
+        let while_room = SizeLimit::WhileRoom(DEAD_LETTER_BYTES);
+
+        for (set, expected) in [
+            ("store={}", folder("/state", while_room)),
+            ("store.path='data'", folder("data", while_room)),
+            ("store={kind='redis', url='redis://127.0.0.1'}", folder("/state", while_room)),
+            ("tick_log.path='ticks'", folder("ticks", while_room)),
+            ("tick_log={path='ticks', bytes='1GiB'}", folder("ticks", SizeLimit::Fixed(DEAD_LETTER_BYTES))),
+            ("store.kind='none'", DeadLetterPlace::Log),
+        ] {
+            let env = vec![("STATE_DIRECTORY".to_owned(), "/state".to_owned())];
+            let sets = vec![feeds("group='g'"), set.to_owned()];
+            let config = Config::load(Sources { env, sets, ..Sources::default() }).unwrap();
+            assert_eq!(Settings::of(&config).unwrap().sources[0].dead_letters, expected, "{set}");
+        }
     }
 
     #[test]
