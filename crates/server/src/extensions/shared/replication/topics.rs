@@ -40,8 +40,13 @@ const CHANGE_TIMEOUT: Duration = Duration::from_secs(9);
 /// The size of all changes of one topic that may wait for a reply. A change that waits alone can be larger.
 const WAITING_BYTES_MAX: usize = 64 << 20;
 
-/// The number of topics on one node.
+/// The number of topics on one node. Those of the server itself may exceed it, because unused topics stay.
 const TOPICS_MAX: usize = 100_000;
+
+/// Whether the server itself needs a topic, for its scripts or its edge locations.
+fn is_internal(name: &Topic) -> bool {
+    [SCRIPTS_STATE, SITES_STATE].contains(&name.as_str()) || name.starts_with(CALLS_PREFIX)
+}
 
 /// Stands for the nodes that this one has not found yet. It never answers, so topics wait until the node has joined its cluster. No node has this name.
 pub(super) fn unknown_nodes() -> NodeId {
@@ -372,7 +377,6 @@ impl<C: Content> SharedTopics<C> {
 
     /// The nodes of a topic.
     pub(super) fn placement(&self, name: &Topic) -> Placement {
-        let is_internal = [SCRIPTS_STATE, SITES_STATE].contains(&name.as_str());
         let (mut placement, is_joining) = {
             let nodes = self.nodes.lock();
             let able = &nodes.able;
@@ -383,8 +387,7 @@ impl<C: Content> SharedTopics<C> {
             placement.others.push(unknown_nodes());
         }
         // The start of a node needs its scripts.
-        let is_needed_at_start = is_internal || name.starts_with(CALLS_PREFIX);
-        if self.saved.is_shared() || (self.saved.awaits_folders.get().is_some() && !is_needed_at_start) {
+        if self.saved.is_shared() || (self.saved.awaits_folders.get().is_some() && !is_internal(name)) {
             placement.others.push(store_node());
         }
         placement
@@ -401,7 +404,7 @@ impl<C: Content> SharedTopics<C> {
         if let Some(topic) = topics.get(name) {
             return Some(Arc::clone(topic));
         }
-        if topics.len() >= TOPICS_MAX {
+        if topics.len() >= TOPICS_MAX && !is_internal(name) {
             return None;
         }
         let now = Moment::now();
