@@ -1,6 +1,6 @@
 -- A price alert that fires once, and is ready again after the price has fallen below a second limit.
 -- Your server writes state:alerts: {"EURUSD": {"above": "1.10", "below": "1.09", "user": "ann"}}
--- The [[channel]] for user:* needs offline_messages, as in tickwire.toml. Then the alert of an absent user waits.
+-- It needs a [[channel]] for user:*, as in tickwire.toml. The alert of an absent user waits there.
 return {
   symbols = { "*" },
   states = { "alerts" },

@@ -104,7 +104,7 @@ declare function decimal(value: Decimal | string | number): Decimal
 --- The start of the call, in microseconds since 1970.
 declare function now(): number
 
---- Sends JSON to all connections of a user, after the call. It waits for an absent user only with the setting offline_messages.
+--- Sends JSON to all connections of a user, after the call. For an absent user, it waits in a queue.
 declare function send(user: string, payload: any): ()
 
 --- Sends an event to all clients on a topic, after the call.

@@ -1,6 +1,6 @@
 //! A gateway for messages between users over UDP. It needs `app.udp`, and a `[[channel]]` of the kind `topic` for `user:*`.
 //!
-//! A client sends `login TOKEN`, `send USER TEXT` and `ping`. `tickwire call missed` shows the messages whose users were offline.
+//! A client sends `login TOKEN`, `send USER TEXT` and `ping`. `tickwire call missed` shows the messages that could not be delivered or queued.
 
 use std::{
     collections::{HashMap, VecDeque},

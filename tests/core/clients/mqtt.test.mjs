@@ -39,6 +39,13 @@ write = "token"
 offline_messages = 2
 
 [[channel]]
+pattern = "user:nobody"
+kind = "topic"
+join = "token"
+write = "token"
+offline_messages = 0
+
+[[channel]]
 pattern = "*"
 kind = "topic"
 join = "anyone"

@@ -104,7 +104,7 @@ describe("three nodes", () => {
     assert.deepEqual(atEve.of("message"), [{ from: "bob", payload: "thanks" }]);
   });
 
-  test("a message to an absent user gets 4.04, and is counted and logged", async (t) => {
+  test("a message to an absent user without a queue gets 4.04, and is counted and logged", async (t) => {
     const sender = await openDevice(t, nodes[0], "fay");
     const { code, payload } = await sender.request("POST", `/ps/user/nobody?${sender.token}`, "hello");
     assert.equal(code, "4.04");

@@ -19,6 +19,13 @@ write = "token"
 offline_messages = 2
 
 [[channel]]
+pattern = "user:nobody"
+kind = "topic"
+join = "token"
+write = "token"
+offline_messages = 0
+
+[[channel]]
 pattern = "room:*"
 kind = "room"
 join = "token"

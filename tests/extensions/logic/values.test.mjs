@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
-import { EXAMPLES, fileWith, logic, metric, push, pushExample, reload, startNodes, tickwire, tokenOf, until } from "../../support/js/harness.mjs";
+import { EXAMPLES, fileWith, logic, metric, push, pushExample, startNodes, tickwire, tokenOf, until } from "../../support/js/harness.mjs";
 import { MqttJs } from "../../support/js/mqtt.mjs";
 import { ask, connect, enter } from "../../support/js/phoenix.mjs";
 import { SERVER, request } from "../../support/js/protocols.mjs";
@@ -181,10 +181,5 @@ test("on three nodes with the channels of the examples", async (t) => {
     const alert = { from: null, payload: { symbol: "A", bid: "3" } };
     await until("the alert over MQTT", () => overMqtt.bytes.length > 0, nodes);
     assert.deepEqual(overMqtt.bytes.map((hex) => JSON.parse(Buffer.from(hex, "hex"))), [alert]);
-  });
-
-  await t.test("a push warns if a node keeps no messages for absent users", async () => {
-    await reload(n3, "offline_messages = 100", "");
-    assert.match((await logic(n1, "push", join(EXAMPLES, "alerts.luau"))).stderr, /send drops the messages for absent users/);
   });
 });

@@ -67,8 +67,6 @@ pub struct BrokerParts {
     pub peers: PeerClient,
     /// Its bounds.
     pub limits: Limits,
-    /// Whether clients can connect. If not, the node takes no part in the directory and saves nothing.
-    pub has_gateways: bool,
     /// `None` without a store.
     pub store: Option<StoreKind>,
 }
@@ -105,7 +103,7 @@ pub struct Broker {
     pub(crate) host: Arc<dyn Host>,
     pub(crate) peers: PeerClient,
     pub(crate) limits: Limits,
-    /// `None` on a single node, and without gateways.
+    /// `None` on a single node.
     pub(crate) cluster: Option<Cluster>,
     /// `None` without a store.
     pub(crate) saver: Option<Saver>,
@@ -141,10 +139,10 @@ impl Broker {
     /// [`join`](Self::join) the cluster.
     #[must_use]
     pub fn new(parts: BrokerParts) -> Arc<Self> {
-        let BrokerParts { host, peers, limits, has_gateways, store } = parts;
+        let BrokerParts { host, peers, limits, store } = parts;
         Arc::new(Self {
-            cluster: (has_gateways && !peers.is_single_node()).then(|| Cluster::new(limits.missed_bytes)),
-            saver: store.filter(|_| has_gateways).map(|kind| Saver::new(kind, Arc::clone(&host))),
+            cluster: (!peers.is_single_node()).then(|| Cluster::new(limits.missed_bytes)),
+            saver: store.map(|kind| Saver::new(kind, Arc::clone(&host))),
             timers: Timers::default(),
             slow_sessions: SlowSessions::default(),
             host,

@@ -1,6 +1,6 @@
 //! The interface of a kind of topic.
 
-use std::{fmt, num::NonZeroU32, time::Duration};
+use std::{fmt, num::NonZeroU32, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use tickwire_market::{Answer, Status, Symbol};
@@ -31,6 +31,11 @@ pub(crate) trait Family: fmt::Debug + Send + Sync {
 
     /// Reads the first value. Until the hold is dropped, the family publishes the later messages on [`ReadPermit::topic`].
     fn open(&self, request: OpenRequest<'_>) -> Opening;
+
+    /// Removes and returns the messages that were queued while the topic had no reader.
+    fn take_queued(&self, _name: &Topic) -> Answer<Vec<Arc<Broadcast>>> {
+        Answer::Ready(Vec::new())
+    }
 
     fn updates(&self) -> Updates {
         Updates::Changes
@@ -63,7 +68,7 @@ pub(crate) trait Family: fmt::Debug + Send + Sync {
 pub(crate) enum Subject {
     /// The right to the topic itself.
     Itself,
-    /// The right to the ticker of this symbol. If the prefix has a [rule](ActiveSettings::prefix_of), also the right to `WORD:SYMBOL`.
+    /// The right to the ticker of this symbol. An order book also needs the right to `book:SYMBOL`.
     Symbol(Symbol),
     /// The right to all tickers.
     AllSymbols,

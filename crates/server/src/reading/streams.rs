@@ -376,6 +376,19 @@ impl StreamSubscription {
         Ok(opened)
     }
 
+    /// Takes the messages that were queued for the topics, such as those for an absent user. No other reader gets
+    /// them afterwards, so call it when nothing can refuse the stream any more, and send them before all others.
+    pub(crate) async fn take_queued(&mut self) -> Vec<Delivery> {
+        let mut queued = Vec::new();
+        for permit in &self.grants.permits {
+            let messages = permit.family().take_queued(permit.name()).wait().await;
+            queued.extend(messages.into_iter().map(|message| Delivery { message, n: 1 }));
+        }
+
+        self.registry.count(&queued);
+        queued
+    }
+
     /// Takes all waiting messages, or waits for the first one. A panic ends only this stream, because the connection may carry streams of other
     /// clients.
     pub(crate) fn poll_next(

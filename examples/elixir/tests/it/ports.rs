@@ -138,7 +138,7 @@ async fn devices_exchange_messages_with_other_protocols_and_follow_tickers() {
     assert_eq!(display.text(MESSAGE).await, "sensors/mean\x002");
     assert_eq!(cluster.value(2).send_message("device/sensor/a", b"").await.unwrap_err().code(), "unmatched_topic");
     let mut ann = cluster.join_as(0, "user:ann", json!({"sub": "ann"}), json!({})).await.unwrap();
-    assert_eq!(sensor.ask(MESSAGE, "user/sensor\0hot").await, "offline");
+    assert_eq!(sensor.ask(MESSAGE, "user/sensor\0hot").await, "ok");
     cluster.value(0).send_to_user("ann", json!("hot")).await.unwrap();
     assert_eq!(ann.receive("message").await, json!({"from": null, "payload": "hot"}));
     cluster.publish(2, json!({"symbol": "EURUSD", "bid": "1.10"})).await;
@@ -335,7 +335,7 @@ async fn datagram(socket: &UdpSocket) -> String {
 
 #[tokio::test]
 async fn udp_gateway_delivers_across_nodes_and_logs_missed_messages() {
-    let settings = ["app.udp=127.0.0.1:0", r#"channel=[{"pattern":"user:*","kind":"topic"}]"#];
+    let settings = ["app.udp=127.0.0.1:0", r#"channel=[{"pattern":"user:*","kind":"topic","offline_messages":0}]"#];
     let cluster = start_with(3, &settings, udp_gateway::app).await;
     let ask = async |socket: &UdpSocket, line: &str| {
         socket.send(line.as_bytes()).await.unwrap();

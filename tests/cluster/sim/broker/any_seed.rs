@@ -100,6 +100,7 @@ fn messages_of_an_ended_member_go_to_another_one() {
 #[test]
 fn kept_messages_reach_their_user_once() {
     try_all(cases::absent_user);
+    try_all(cases::late_message_for_an_absent_user);
 }
 
 #[test]

@@ -406,6 +406,20 @@ pub(super) fn stalls_of_both_nodes(seed: u64) -> u64 {
     })
 }
 
+/// A message for an absent user waits for its full time, also behind an older one.
+pub(super) fn late_message_for_an_absent_user(seed: u64) -> u64 {
+    let limits = Limits { session_expiry_max: 20, ..LIMITS };
+    World::run(seed, Setup { limits, ..setup(seed) }, async |world| {
+        for (node, text) in ["a", "b"].into_iter().enumerate() {
+            assert_eq!(world.node(node).broker.send_to_user(message("user/ann", text)).await, Ok(UserDelivery::Kept));
+            world.pass(15_000..15_001).await;
+        }
+
+        let kept = world.node(2).broker.take_kept_messages(&Filter::new("user/ann").unwrap()).await;
+        assert_eq!(kept.last().map(|message| &*message.payload), Some(&b"b"[..]));
+    })
+}
+
 /// A user has a full session and one that takes its messages, on the same node or on different ones.
 pub(super) fn full_session_of_a_user(seed: u64) -> u64 {
     let limits = Limits { session_messages: 2, ..LIMITS };

@@ -29,7 +29,7 @@ pub(crate) struct DirectoryKey(pub(crate) u64);
 pub(crate) struct Directory {
     /// Announcements are queued while this is locked, so that the last one is right.
     pub(super) own: Mutex<OwnKeys>,
-    /// The linked nodes that have gateways, with their keys.
+    /// The linked nodes that have announced their keys.
     others: RwLock<BTreeMap<NodeId, HashSet<DirectoryKey>>>,
 }
 
@@ -182,7 +182,7 @@ impl Directory {
         others.iter().filter(|(_, keys)| keys.contains(&key)).map(|(node, _)| node.clone()).collect()
     }
 
-    /// The linked nodes with gateways. Only they announce keys.
+    /// The linked nodes that have announced their keys. Nodes of 0.7.0 do that only if they have gateways.
     pub(crate) fn nodes(&self) -> Vec<NodeId> {
         self.others.read().keys().cloned().collect()
     }

@@ -153,7 +153,7 @@ impl Broker {
         cluster.joining.0.lock().take();
     }
 
-    /// The linked nodes that have gateways.
+    /// The linked nodes that take part in the directory.
     #[must_use]
     pub fn other_nodes(&self) -> Vec<NodeId> {
         self.cluster.as_ref().map_or(Vec::new(), |cluster| cluster.directory.nodes())
@@ -243,7 +243,7 @@ impl Broker {
         cluster.directory.own.lock().told.remove(node);
         let mut links = cluster.links.lock();
         links.numbers.remove(node);
-        // It has no gateways, or has said goodbye.
+        // It has announced nothing, or has said goodbye.
         if !cluster.directory.nodes().contains(node) {
             return;
         }

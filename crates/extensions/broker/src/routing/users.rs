@@ -134,18 +134,19 @@ impl Broker {
         let is_new = !state.is_held();
         if is_new {
             state.enter(Phase::Held);
-            state.expiry = self.limits.session_expiry_max;
-            state.disconnected_us = self.host.unix_us();
             self.announce_session(&session, &mut state);
-            self.save_session(&session, &mut state, &mut pending);
         } else if state.messages.waiting_messages() >= messages_max
             || state.messages.waiting_bytes() >= self.limits.session_bytes
         {
             return Err(Refusal::NoRoom);
         }
-        if state.messages.waiting_messages() == 0 {
-            state.ends_at = self.after(state.expiry);
-        }
+
+        // The messages end together, so the newest one sets the time.
+        state.expiry = self.limits.session_expiry_max;
+        state.disconnected_us = self.host.unix_us();
+        state.ends_at = self.after(state.expiry);
+        self.save_session(&session, &mut state, &mut pending);
+
         if !self.has_had(&session, &mut state, &message) {
             let qos = message.qos.max(Qos::AtLeastOnce);
             let queued = Queued { message, qos, retain: false, subscription_ids: SmallVec::new() };

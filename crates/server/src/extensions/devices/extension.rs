@@ -107,12 +107,18 @@ impl Extension for Gateways {
     fn enter<'a>(&'a self, phase: Phase<'a>, node: &'a Arc<Node>) -> BoxFuture<'a, ()> {
         Box::pin(async move {
             match phase {
-                Phase::Serving if self.devices.has_gateways => {
+                // Also without gateways, because the broker keeps the messages for absent users.
+                Phase::Serving => {
                     let parts = (Arc::clone(&self.devices), Arc::clone(&self.tickers));
                     node.supervise("mqtt", &parts, async |(devices, tickers), cancel| {
                         let broker = Arc::clone(&devices.broker).run(Box::pin(cancel.clone().cancelled_owned()));
                         let reloads = cancel.run_until_cancelled(devices.reauthorize_after_reloads());
-                        tokio::join!(broker, tickers.run(&devices, &cancel), reloads);
+                        let symbols = async {
+                            if devices.settings().config.has_mqtt() {
+                                tickers.run(&devices, &cancel).await;
+                            }
+                        };
+                        tokio::join!(broker, symbols, reloads);
                     });
                 }
                 Phase::Joined => {
@@ -128,7 +134,7 @@ impl Extension for Gateways {
                     let lost =
                         node.lifecycle.departure.step("sessions", self.devices.broker.hand_over_sessions()).await;
                     if lost > 0 {
-                        tracing::warn!(lost, "no other node could take these sessions of MQTT and CoAP clients");
+                        tracing::warn!(lost, "no other node could take these sessions of devices and queues of users");
                     }
                 }
                 _ => {}

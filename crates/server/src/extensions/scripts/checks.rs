@@ -132,12 +132,6 @@ pub(super) fn check_guards(
                 .to_owned(),
         );
     }
-    let keeps_nothing = |kind: &ChannelKind| matches!(kind, ChannelKind::Topic { offline_messages: 0 });
-    if script.mentions("send") && settings.channel_of("user:any").is_some_and(|it| keeps_nothing(&it.rule.kind)) {
-        warnings.push(
-            "send drops the messages for absent users; to keep them, set offline_messages = 100 in the [[channel]] for user:*".to_owned(),
-        );
-    }
     if script.may_miss_large_numbers() {
         warnings.push(
             "whole numbers beyond 2^53 arrive as decimals, so type() and tonumber() do not take them for numbers; add \

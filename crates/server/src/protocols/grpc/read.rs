@@ -163,7 +163,10 @@ impl SubscribeStream {
         }
         let families = Families::of(topics).ok_or(ReadError::NoTopic)?;
         snapshots.reverse();
-        Ok(Self { subscription, families, snapshots, taken: Vec::new(), repeated, deadline, ended: false })
+
+        let mut taken = subscription.take_queued().await;
+        taken.reverse();
+        Ok(Self { subscription, families, snapshots, taken, repeated, deadline, ended: false })
     }
 
     /// The next response that is ready.

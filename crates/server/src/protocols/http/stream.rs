@@ -14,7 +14,7 @@ use std::{
 use axum::{
     body::{Body, HttpBody},
     extract::{Query, State, rejection::QueryRejection},
-    http::HeaderMap,
+    http::{HeaderMap, Method},
     response::Response,
 };
 use bytes::Bytes;
@@ -65,6 +65,7 @@ pub(crate) async fn follow(
     params: Result<Query<StreamParams>, QueryRejection>,
     client: Client,
     version: Version,
+    method: Method,
     headers: HeaderMap,
 ) -> Result<Response, HttpProblem> {
     let Query(params) = params.map_err(|error| HttpProblem::bad_request("invalid_params", error.body_text()))?;
@@ -97,11 +98,13 @@ pub(crate) async fn follow(
             None => events.append(&mut event),
         }
     }
+    // The response to HEAD has no body that could carry them.
+    let queued = if method == Method::HEAD { Vec::new() } else { subscription.take_queued().await };
     let origin = SessionOrigin::connection("sse", client.address);
     subscription.measure(state.workers.pool().backlogs(), client.address, params.clock);
     let subscription = subscription.in_session(state.user_sessions.start(&client.principal, origin));
     events.shrink_to_fit();
-    let mut body = Body::new(EventStream::new(subscription, positions, events.into()));
+    let mut body = Body::new(EventStream::new(subscription, positions, events.into(), queued));
     if params.clock {
         body = Body::from_stream(after_greeting(Ok(clock_event(Advance::default())), body.into_data_stream()));
     }
@@ -144,8 +147,14 @@ struct EventStream {
 }
 
 impl EventStream {
-    fn new(subscription: StreamSubscription, positions: Option<Box<Positions>>, first: Bytes) -> Self {
-        Self { subscription, positions, next: first, taken: Vec::new(), ended: false }
+    fn new(
+        subscription: StreamSubscription,
+        positions: Option<Box<Positions>>,
+        first: Bytes,
+        mut queued: Vec<Delivery>,
+    ) -> Self {
+        queued.reverse();
+        Self { subscription, positions, next: first, taken: queued, ended: false }
     }
 
     /// Encodes the next messages as one chunk.

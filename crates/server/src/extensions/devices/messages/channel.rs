@@ -1,7 +1,7 @@
 //! The `topic` kind: messages of any form, shared with MQTT clients. It has no events of its own and no history, but each topic can have a retained
 //! message.
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Instant};
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
@@ -12,7 +12,7 @@ use tickwire_channels::{
     Channel, Context, Flow, JoinRequest, Joined, Joining, Kind, Refusal, Status, channel::reason_payload,
     json::canonical,
 };
-use tickwire_pubsub::Payload;
+use tickwire_pubsub::{Broadcast, Payload, Topic};
 
 use super::{
     devices::Devices,
@@ -22,7 +22,7 @@ use super::{
 use crate::{access::gate, auth::Principal};
 
 /// The event of these messages for Phoenix clients.
-pub(super) const EVENT: &str = "message";
+const EVENT: &str = "message";
 
 /// The event that sends a message to another user.
 const SEND: &str = "send";
@@ -54,6 +54,11 @@ impl Kind for MessagesKind {
             Ok(kept.iter().fold(joined, |joined, message| joined.push(EVENT, to_payload(&message.payload))))
         })
     }
+}
+
+/// A message for the clients without sessions.
+pub(super) fn to_broadcast(topic: Topic, message: &Message) -> Arc<Broadcast> {
+    Arc::new(Broadcast::lossless(topic, EVENT.into(), to_payload(&message.payload), Instant::now()))
 }
 
 /// JSON stays JSON. Other bytes are a binary message.

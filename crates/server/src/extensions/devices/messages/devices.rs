@@ -44,7 +44,7 @@ pub(crate) struct Devices {
     pub(crate) broker: Arc<Broker>,
     pub(crate) core: Arc<Core>,
     pub(crate) limits: MqttConfig,
-    /// Whether the node can have sessions, for MQTT, CoAP or own code.
+    /// Whether devices can connect, over MQTT, CoAP or custom code.
     pub(crate) has_gateways: bool,
 }
 
@@ -63,7 +63,6 @@ impl Devices {
             }),
             peers: core.peers.clone(),
             limits: broker_limits(&limits),
-            has_gateways,
             store: store.map(|store| if store.is_shared() { StoreKind::Shared } else { StoreKind::Own }),
         });
         if settings.extra.overruns_slow_clients {

@@ -6,9 +6,14 @@ use base64::{Engine as _, engine::general_purpose::STANDARD};
 use bytes::Bytes;
 use tickwire_broker::Broker;
 use tickwire_market::Answer;
-use tickwire_pubsub::Payload;
+use tickwire_pubsub::{Broadcast, Payload, Topic};
 
-use super::{channel::to_payload, rights::is_name, topic_of};
+use super::{
+    channel::{to_broadcast, to_payload},
+    is_to_user,
+    rights::is_name,
+    topic_of,
+};
 use crate::reading::{Family, Form, OpenRequest, Opened, Opening, ReadError};
 
 /// The broker needs the families to check subscriptions, so this family gets the broker later.
@@ -43,5 +48,18 @@ impl Family for MessagesFamily {
             _ => None,
         };
         Answer::Ready(Ok(Opened { first, ..Opened::default() }))
+    }
+
+    fn take_queued(&self, name: &Topic) -> Answer<Vec<Arc<Broadcast>>> {
+        if !is_name(name) || !is_to_user(name) {
+            return Answer::Ready(Vec::new());
+        }
+        let Some(broker) = self.0.get().and_then(Weak::upgrade) else { return Answer::Ready(Vec::new()) };
+
+        let name = name.clone();
+        Answer::Waiting(Box::pin(async move {
+            let kept = broker.take_kept_on(&topic_of(&name)).await;
+            kept.iter().map(|message| to_broadcast(name.clone(), message)).collect()
+        }))
     }
 }

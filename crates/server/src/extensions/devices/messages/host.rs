@@ -12,11 +12,11 @@ use tickwire_broker::{
     Credential, DeviceEvent, DropReason, Event, Filter, Host, Message, Route, SavedRights, SessionId, fingerprint,
 };
 use tickwire_market::{Moment, Symbol};
-use tickwire_pubsub::{Broadcast, Payload, Topic};
+use tickwire_pubsub::{Payload, Topic};
 
 use super::{
     MessageTap,
-    channel::{EVENT, to_payload},
+    channel::to_broadcast,
     metrics::dropped,
     rights::{Topics, name_of, route_of},
 };
@@ -132,7 +132,7 @@ impl Host for NodeHost {
             Identity::Anonymous if owner.is_empty() => self.core.settings.load().auth.anonymous(),
             identity => Principal::restore(identity, auth::SavedRights { may_use_devices, allow }),
         };
-        Arc::new(self.core.settings.load().auth.with_public_rights(principal))
+        Arc::new(principal)
     }
 
     fn offline_messages(&self, topic: &str) -> usize {
@@ -151,8 +151,7 @@ impl Host for NodeHost {
         if !self.core.pubsub.wants(&topic) || self.core.settings.load().channel_of(&topic).is_none() {
             return false;
         }
-        let broadcast = Broadcast::lossless(topic, EVENT.into(), to_payload(&message.payload), Instant::now());
-        self.core.pubsub.broadcast(&[Arc::new(broadcast)]);
+        self.core.pubsub.broadcast(&[to_broadcast(topic, message)]);
         true
     }
 

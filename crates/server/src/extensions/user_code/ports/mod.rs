@@ -72,7 +72,7 @@ impl Node {
     /// Sends JSON to all connections of a user, on all nodes and with any protocol. It arrives on the user's topic as `{"from": null, "payload": …}`.
     ///
     /// # Errors
-    /// `offline` if the user has no connection, unless `offline_messages` keeps the message. Also `queue_full`, `busy`, `shutdown`,
+    /// `offline` if the user has no connection, and `offline_messages` is 0. Also `queue_full`, `busy`, `shutdown`,
     /// `message_too_big`, `invalid_payload` for bytes, and `invalid_topic` for a name with `/`.
     pub async fn send_to_user(&self, user: &str, payload: impl Into<Payload>) -> Result<(), Error> {
         life::warn_before_join("Node::send_to_user");
