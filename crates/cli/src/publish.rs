@@ -246,8 +246,12 @@ async fn publish(publisher: &HttpPublisher, mut batch: Batch, tally: &mut Tally,
         let again = |rejection: &RejectedQuote| rejection.retryable && began.elapsed() < RETRY_TIMEOUT;
         let (retry, rejected): (Vec<_>, Vec<_>) = report.rejected.into_iter().partition(again);
         for rejection in rejected {
-            let location = batch.items.get(rejection.index).map(|item| item.location.clone());
-            tally.reject(location.unwrap_or_else(|| format!("quote {}", rejection.index + 1)), rejection);
+            match batch.items.get(rejection.index) {
+                // The reader has reported the row for which it stands.
+                Some(item) if item.form == Form::StandIn => {}
+                Some(item) => tally.reject(item.location.clone(), rejection),
+                None => tally.reject(format!("quote {}", rejection.index + 1), rejection),
+            }
         }
         if retry.is_empty() {
             return Ok(());

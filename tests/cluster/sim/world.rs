@@ -151,8 +151,6 @@ pub(crate) struct World {
     pub(crate) bar_disks: Option<Arc<BarDisks>>,
     /// Whether the clocks of all nodes show the same time.
     pub(crate) has_exact_clocks: bool,
-    /// Whether publishers can state the figures of the day.
-    pub(crate) has_day_figures: bool,
     /// The zone of each node name.
     zones: BTreeMap<String, Arc<str>>,
     /// A panic in one of them fails the run.
@@ -215,7 +213,6 @@ impl World {
                 topic: None,
                 bar_disks: None,
                 has_exact_clocks: false,
-                has_day_figures: false,
                 zones: BTreeMap::new(),
                 node_infos: Arc::default(),
                 tasks: tokio::task::JoinSet::new(),
@@ -304,7 +301,7 @@ impl World {
         let log = self.topic.as_ref().and_then(|topic| topic.open_log(name, &ended, &mut self.tasks));
         let market = Market::with_recorder(config, seams, log);
         market.set_day_rules(DayRules {
-            fields: FieldNames::new(&[], self.has_day_figures).unwrap().with_signed(SignedSymbols::all()),
+            fields: FieldNames::default().with_signed(SignedSymbols::all()),
             ..DayRules::default()
         });
         let mut handlers = Handlers::default();

@@ -92,6 +92,8 @@ pub(super) enum Form {
     StatusRow,
     /// Such a row with a further cell for each named field.
     NamedRow,
+    /// A row with invalid prices in the place of an unreadable one. It tells the server that it lacks the newest price.
+    StandIn,
 }
 
 /// What a reader finds.
@@ -399,13 +401,14 @@ mod tests {
         let batches = batches("symbol,bid,ask\nA,1,2\nB,x,2\nC,3,2\n", ReadOptions::default()).await;
         let unreadable: Vec<_> = batches.iter().flat_map(|batch| &batch.unreadable).collect();
         assert_eq!((unreadable.len(), unreadable[0].0.as_str()), (1, "line 3"));
-        let crossed: Vec<_> = batches.iter().flat_map(|batch| &batch.items).map(|item| item.is_crossed).collect();
-        assert_eq!(crossed, [false, true]);
+        let items = batches.iter().flat_map(|batch| &batch.items);
+        let sent: Vec<_> = items.map(|item| (item.form, item.is_crossed)).collect();
+        assert_eq!(sent, [(Form::Row, false), (Form::StandIn, false), (Form::Row, true)]);
     }
 
     #[tokio::test]
     async fn unreadable_rows_are_passed_on_in_small_batches() {
-        let text = format!("symbol,bid\n{}", "A,x\n".repeat(10 * BATCH_ITEMS));
+        let text = format!("symbol,bid\n{}", ",x\n".repeat(10 * BATCH_ITEMS));
         let sizes: Vec<_> =
             batches(&text, ReadOptions::default()).await.iter().map(|batch| batch.unreadable.len()).collect();
         assert_eq!(sizes, [BATCH_ITEMS; 10]);

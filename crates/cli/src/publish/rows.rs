@@ -4,10 +4,10 @@ use std::{sync::mpsc, time::Duration};
 
 use tickwire_feeds::unstable::describe_file;
 use tickwire_quotes::{
-    Field, Rejection,
+    Field, Quote, Rejection,
     table::{FIRST_LINES, Table, TableRecord},
     text::{LINE_MAX, Lines, ReadError, Text},
-    unstable::{FieldNames, FileOptions, Records, TableReader},
+    unstable::{FieldNames, FileOptions, Notice, Records, RefusedRows, TableReader},
 };
 
 use super::input::{Form, Found, InputQuote, ReadOptions, Receiver, is_crossed, shown};
@@ -88,6 +88,7 @@ fn read_lines(
     if options.symbol.is_none() && !reader.table.has_symbols() {
         receiver(Found::Note(format!("{}: the rows name no symbol, so the file name does: {symbol}", shown(options))));
     }
+    let mut refused = RefusedRows::new(reader.clone(), Some(symbol.as_str().into()));
     for line in first.into_iter().chain(lines) {
         let line = line.map_err(|error| Failure::failed(format!("{}: {error}", shown(options))))?;
         let location = format!("line {}", line.number);
@@ -98,7 +99,13 @@ fn read_lines(
         let found = match parse(&mut reader, &line.text) {
             Ok(None) => continue,
             Ok(Some(record)) => Found::Quote(quote(location, &record, &symbol, &options.fields)),
+            Err(rejection) if TableReader::concerns_all_rows(&rejection) => {
+                return Err(Failure::failed(format!("{}: {location}: {rejection}", shown(options))));
+            }
             Err(rejection) => {
+                if let Some(row) = refused.notice(&line.text, &rejection).and_then(|it| stand_in(&location, &it)) {
+                    receiver(Found::Quote(row));
+                }
                 Found::Unreadable { location, error: rejection.to_string(), code: rejection.code().to_owned() }
             }
         };
@@ -182,4 +189,14 @@ fn quote(location: String, record: &TableRecord, symbol: &str, fields: &FieldNam
         form,
         is_crossed: is_crossed(row.number(Field::Bid), row.number(Field::Ask)),
     }
+}
+
+/// A row from which the server makes the same notice, so that the previous price does not stay live.
+fn stand_in(location: &str, notice: &Quote) -> Option<InputQuote> {
+    let Notice::Refused { has_sides, has_last } = *notice.notice()? else { return None };
+    let [bid, last] = [has_sides, has_last].map(|is_lost| if is_lost { "unreadable" } else { "" });
+    let ts = notice.ts().map(|ts| ts.to_string()).unwrap_or_default();
+
+    let text = format!("{},{bid},,,,{last},,{ts},,,", notice.symbol());
+    Some(InputQuote { location: location.to_owned(), text, form: Form::StandIn, is_crossed: false })
 }

@@ -335,7 +335,7 @@ impl<'a> StreamReader<'a> {
         let mut find = |paths: &[&'static str]| paths.iter().find_map(|path| message.find(path)).map(json_text);
         let symbol = self.instruments.get(&*find(&["data.s", "s"])?)?.symbol.clone();
         let ts = find(&["data.T", "T", "data.E", "E"]).and_then(|text| parse_ts(text.as_bytes()).ok());
-        refusal_notice(symbol, ts, rejection)
+        refusal_notice(symbol, ts, [], rejection)
     }
 
     fn report_bad_message(&mut self, problem: &str, message: &[u8]) {

@@ -192,7 +192,6 @@ impl FromIterator<(SmolStr, Decimal)> for NamedFields {
 pub struct FieldNames {
     /// `None` saves an allocation for each request to a node without declared fields.
     declared: Option<Arc<[SmolStr]>>,
-    has_day_figures: bool,
     signed: SignedSymbols,
 }
 
@@ -200,11 +199,11 @@ impl FieldNames {
     /// The most names that an operator can declare.
     pub const DECLARED_MAX: usize = 32;
 
-    /// Takes the values of `market.fields` and `market.exchange_day`.
+    /// Takes the value of `market.fields`.
     ///
     /// # Errors
     /// If a name is invalid, reserved or repeated, or there are too many.
-    pub fn new(declared: &[String], has_day_figures: bool) -> Result<Self, String> {
+    pub fn new(declared: &[String]) -> Result<Self, String> {
         if declared.len() > Self::DECLARED_MAX {
             return Err(format!("has {} names; declare at most {}", declared.len(), Self::DECLARED_MAX));
         }
@@ -213,7 +212,7 @@ impl FieldNames {
             let problem = if !is_valid_name(name) {
                 "is not a name of up to 32 lower-case letters, digits and underscores, such as open_interest"
             } else if DayFigure::named(name).is_some() {
-                "is a figure of the day; remove it here, and set market.exchange_day = true"
+                "is a figure of the day, which needs no declaration; remove it here"
             } else if RESERVED.split_ascii_whitespace().any(|reserved| reserved == name) || is_read_in_tables(name) {
                 "is the name of a built-in field or column; choose another one"
             } else if declared[..index].contains(name) {
@@ -225,7 +224,7 @@ impl FieldNames {
         }
 
         let declared = (!declared.is_empty()).then(|| declared.iter().map(SmolStr::new).collect());
-        Ok(Self { declared, has_day_figures, signed: SignedSymbols::default() })
+        Ok(Self { declared, signed: SignedSymbols::default() })
     }
 
     /// Adds the value of `market.signed`.
@@ -247,23 +246,16 @@ impl FieldNames {
         self.declared.as_deref().unwrap_or_default()
     }
 
-    /// Whether publishers can state the figures of the day.
-    #[must_use]
-    pub fn has_day_figures(&self) -> bool {
-        self.has_day_figures
-    }
-
     /// Whether records can have this field.
     #[inline]
     #[must_use]
     pub fn contains(&self, name: &str) -> bool {
-        self.declared().iter().any(|known| known == name) || (self.has_day_figures && DayFigure::named(name).is_some())
+        self.declared().iter().any(|known| known == name) || DayFigure::named(name).is_some()
     }
 
-    /// The declared names, and those of the figures of the day if publishers can state them.
+    /// The declared names, and those of the figures of the day.
     pub fn all(&self) -> impl Iterator<Item = &str> {
-        let figures = if self.has_day_figures { &DayFigure::ALL[..] } else { &[] };
-        self.declared().iter().map(SmolStr::as_str).chain(figures.iter().map(|figure| figure.name()))
+        self.declared().iter().map(SmolStr::as_str).chain(DayFigure::ALL.iter().map(|figure| figure.name()))
     }
 
     /// Refuses a record with any other field.
@@ -282,10 +274,7 @@ impl FieldNames {
     /// What an operator must do so that the field with this name is read.
     #[must_use]
     pub fn how_to_enable(name: &str) -> String {
-        match DayFigure::named(name) {
-            Some(_) => "set market.exchange_day = true".to_owned(),
-            None => format!("add {name} to market.fields"),
-        }
+        format!("add {name} to market.fields")
     }
 
     /// The names of [`all`](Self::all) at another node.
@@ -293,8 +282,8 @@ impl FieldNames {
     /// # Errors
     /// As [`new`](Self::new).
     pub fn from_all(mut names: Vec<String>) -> Result<Self, String> {
-        let has_day_figures = names.extract_if(.., |name| DayFigure::named(name).is_some()).count() > 0;
-        Self::new(&names, has_day_figures)
+        names.retain(|name| DayFigure::named(name).is_none());
+        Self::new(&names)
     }
 }
 

@@ -223,11 +223,10 @@ impl Rejection {
         Self::of_trade("too_late", message)
     }
 
-    /// The rejection of a trade that may be among the saved ones, which are not loaded yet.
+    /// The rejection of a trade that the node cannot save yet, or that may be among saved ones which are not loaded.
     #[must_use]
     pub fn store_not_loaded() -> Self {
-        let message =
-            "the trade may be from before the start of the node, and cannot be checked until the store is loaded";
+        let message = "the node has not loaded its store yet, so it cannot save the trade or check it for duplicates";
         Self::Remote { code: "store_not_loaded".to_owned(), message: message.to_owned(), retryable: true }
     }
 

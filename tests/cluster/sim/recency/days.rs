@@ -64,7 +64,6 @@ fn expect_days(world: &World, expected: &str, when: &str) -> Vec<Symbol> {
 
 async fn start_day(world: &mut World) {
     world.has_exact_clocks = true;
-    world.has_day_figures = true;
     start(world, price(9)).await;
     offer(world, price(9)).await;
     offer(world, price(5)).await;
@@ -107,7 +106,6 @@ fn restart(seed: u64) -> u64 {
 fn restart_without_prices(seed: u64) -> u64 {
     World::run(seed, async |world| {
         world.has_exact_clocks = true;
-        world.has_day_figures = true;
         world.save_values(if seed.is_multiple_of(2) { Storage::Shared } else { Storage::Folders });
         start(world, previous_close(4)).await;
         world.drain("d").await;

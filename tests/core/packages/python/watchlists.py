@@ -13,7 +13,6 @@ import tickwire
 
 LOCKED = "[auth.anonymous]\nread = false\n"
 SOCKET = '[[socket]]\npath = "/socket"\n'
-CATCH_ALL = '[[channel]]\npattern = "ticker:*"\nkind = "ticker"\n[[channel]]\npattern = "*"\nkind = "room"\n'
 MANY = [f"S{number}" for number in range(2000)]
 
 
@@ -94,9 +93,9 @@ async def check_rows_are_exact_and_follow_edits_and_a_restart() -> None:
         assert set(summary(watchlist).values()) == {"closed None"}
 
 
-async def change_tokens(version: str) -> None:
+async def check_rows_follow_new_tokens() -> None:
     token = await do("token", "A")
-    async with tickwire.connect(await do("start", LOCKED, version), token=lambda: token) as tw:
+    async with tickwire.connect(await do("start", LOCKED), token=lambda: token) as tw:
         await do("publish", ["A", "B"], "1")
         watchlist = tw.watchlist(["A", "B"], ["bid", "high"])
         quotes = tw.tickers(["A", "B"], max_rate="20ms")
@@ -114,39 +113,6 @@ async def change_tokens(version: str) -> None:
     assert await error_of(watchlist) == "closed"
 
 
-async def check_rows_follow_new_tokens() -> None:
-    await change_tokens("new")
-
-
-async def check_rows_follow_new_tokens_on_an_old_server() -> None:
-    await change_tokens("old")
-
-
-async def upgrade_and_roll_back(settings: str) -> None:
-    async with tickwire.connect(await do("start", settings, "old")) as tw:
-        watchlist = tw.watchlist(["A", "NEW", "no symbol"], ["bid", "last", "close", "volume", "change", "market_open"])
-        quotes = tw.tickers(["A", "B"], max_rate="20ms")
-        rows = []
-        for version, bid in [(None, "1.0"), ("new", "1.00"), ("old", "1.000")]:
-            if version:
-                await do("restart", version)
-            await do("publish", ["A", "B"], bid)
-            await shows(watchlist, A=f"live {bid}", NEW="unknown_symbol None", **{"no symbol": "unknown_symbol None"})
-            await until(watchlist, lambda: watchlist.table["A"].close == 5)
-            await live_quotes(quotes, 2, bid)
-            rows.append({name: getattr(watchlist.table["A"], name) for name in watchlist.table["A"].raw})
-            assert version != "new" or await do("listed") == 4
-        assert rows[0] == rows[1] == rows[2], rows
-
-
-async def check_table_survives_the_upgrade_of_an_old_server() -> None:
-    await upgrade_and_roll_back("")
-
-
-async def check_catch_all_of_an_old_server_is_no_watchlist() -> None:
-    await upgrade_and_roll_back(CATCH_ALL)
-
-
 async def check_rows_above_the_limits_wait_for_room() -> None:
     # Invalid symbols count towards the limits, and cost the node little.
     filler = [f"no {number}" for number in range(5000)]
@@ -160,15 +126,6 @@ async def check_rows_above_the_limits_wait_for_room() -> None:
                 third = tw.watchlist("A", ["bid"])
                 await shows(third, A="watchlist_full None")
             await shows(third, A="live 1")
-
-
-async def check_rows_wait_for_free_topics_on_an_old_server() -> None:
-    async with tickwire.connect(await do("start", SOCKET + "max_channels = 2", "old")) as tw:
-        await do("publish", ["A", "B"], "1")
-        watchlist = tw.watchlist(["A", "B", "\ud800"], ["bid", "high"])
-        await shows(watchlist, A="live 1", B="watchlist_full None", **{"\ud800": "unknown_symbol None"})
-        watchlist.remove(["A", "\ud800"])
-        await shows(watchlist, B="live 1")
 
 
 async def check_busy_edits_are_repeated() -> None:
@@ -246,7 +203,7 @@ async def check_paused_list_is_not_live_until_it_has_caught_up() -> None:
 
 
 async def check_named_fields_are_published_and_read_with_their_digits() -> None:
-    url = await do("start", 'fields = ["delta"]\nexchange_day = true')
+    url = await do("start", 'fields = ["delta"]')
     async with tickwire.connect(url) as tw, tickwire.publisher(url, key=await do("key")) as out:
         await out.trade("A", price=11, id=1, named={"delta": Decimal("-0.250"), "previous_close": 10})
         async with tw.watchlist(["A"], ["change"], named=["delta"]) as watchlist:
@@ -258,8 +215,8 @@ async def check_named_fields_are_published_and_read_with_their_digits() -> None:
         await shows(tw.watchlist(["A"], ["bid"], named=["gamma"]), A="invalid_params None")
 
 
-async def poll(version: str) -> None:
-    url = await do("start", LOCKED, version)
+async def check_long_polling_replaces_a_blocked_websocket_and_notices_a_lost_response() -> None:
+    url = await do("start", LOCKED)
     await do("proxy", {"blocksUpgrades": True})
     symbols = MANY[:150]
     await do("publish", symbols, "1")
@@ -271,14 +228,6 @@ async def poll(version: str) -> None:
         assert (await do("proxy"))["loses"] is None
         tw.set_token("a.b.c")
         assert await error_of(watchlist) == "token_invalid"
-
-
-async def check_long_polling_replaces_a_blocked_websocket_and_notices_a_lost_response() -> None:
-    await poll("new")
-
-
-async def check_long_polling_works_with_an_old_server() -> None:
-    await poll("old")
 
 
 asyncio.run(asyncio.wait_for(globals()[sys.argv[1]](), 120))

@@ -11,7 +11,7 @@ impl Profile {
         names.sort_unstable();
         names.dedup();
         names.retain(|name| DayFigure::named(name).is_none());
-        self.field_names = FieldNames::new(&names, true).map_err(|problem| format!("named: {problem}"))?;
+        self.field_names = FieldNames::new(&names).map_err(|problem| format!("named: {problem}"))?;
 
         for rule in &mut self.read.0 {
             rule.fields.extend(rule.named.clone());

@@ -94,7 +94,9 @@ impl<'a> Record<'a> {
     /// The notice that the previous price is no longer live, if this record should have replaced it.
     pub(super) fn refusal(&self, symbol: &Symbol, rejection: &Rejection) -> Option<Quote> {
         let is = |name, usual| self.get(name).is_none_or(|word| word.eq_ignore_ascii_case(usual));
-        refusal_notice(symbol.clone(), self.ts(), rejection).filter(|_| is("action", "new") && is("effect", "all"))
+        let prices = Field::ALL.into_iter().filter_map(|field| Some((field, self.get(field.name())?.as_bytes())));
+        refusal_notice(symbol.clone(), self.ts(), prices, rejection)
+            .filter(|_| is("action", "new") && is("effect", "all"))
     }
 
     pub(super) fn scale(&mut self, scale: Scale) -> Result<(), Rejection> {

@@ -259,7 +259,7 @@ impl Aggregator {
             _ => self.single_price = day.add_one_sided(value, last, now),
         }
         if let Some(price) = last {
-            let is_new = self.rules.fields.has_day_figures() && has_both_sides(value) && last != last_before;
+            let is_new = has_both_sides(value) && last != last_before;
             let is_untraded = || quote.named_fields().is_some_and(NamedFields::denies_trades);
             day.add_last(price, value, is_new && !is_untraded(), now);
         }

@@ -184,14 +184,18 @@ impl Market {
     /// Rejects the records with fields that this node does not read. Only some formats know the names themselves.
     #[inline]
     pub(super) fn reject_unknown_fields(&self, batch: &mut BatchParts) {
-        let BatchParts { quotes, rejected, .. } = batch;
+        let BatchParts { quotes, rejected, notices, .. } = batch;
         if quotes.iter().all(|record| record.quote.named_fields().is_none()) {
             return;
         }
 
         quotes.retain(|Indexed { index, quote }| {
             let checked = quote.named_fields().map_or(Ok(()), |fields| self.field_names().check(fields));
-            checked.map_err(|rejection| rejected.push(Rejected { index: *index, rejection })).is_ok()
+            let Err(rejection) = checked else { return true };
+
+            rejected.push(Rejected { index: *index, rejection });
+            notices.extend(quote.refusal().map(|quote| Indexed { index: *index, quote }));
+            false
         });
     }
 

@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use tickwire_timing::unstable::Throttle;
 
-use super::{BodyError, notes::BodyNotes, push, refused::refused_field};
+use super::{BodyError, notes::BodyNotes, push};
 use crate::{
     Batch, Decimal, Quote, QuoteFields, Rejected, Rejection, Symbol,
     batch::Indexed,
@@ -113,10 +113,9 @@ fn decode_rows(
 fn add_notices<'a>(batch: &mut Batch, notes: &BodyNotes, lines: impl Iterator<Item = &'a [u8]>, mut rows: RefusedRows) {
     let mut lines = (1..).zip(lines);
     batch.notices.extend(batch.rejected.iter().filter_map(|Rejected { index, rejection }| {
-        let field = refused_field(rejection)?;
         let wanted = notes.line(*index)?;
         let (_, line) = lines.find(|(number, _)| *number == wanted)?;
-        Some(Indexed { index: *index, quote: rows.notice(line, field)? })
+        Some(Indexed { index: *index, quote: rows.notice(line, rejection)? })
     }));
 }
 

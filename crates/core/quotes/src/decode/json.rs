@@ -9,12 +9,18 @@ use std::{borrow::Cow, fmt};
 
 use serde::{
     Deserialize, Deserializer,
-    de::{Error as _, IgnoredAny, SeqAccess, Visitor},
+    de::{Error as _, SeqAccess, Visitor},
 };
 use serde_json::value::RawValue;
 
 pub use self::numbers::quote_numbers;
-use super::{BodyError, is_nan, mark, notes::OtherKeys, number, push, trade::TradeTexts};
+use super::{
+    BodyError, is_nan, mark,
+    misnamed::{Meant, Misnamed},
+    notes::OtherKeys,
+    number, push,
+    trade::TradeTexts,
+};
 use crate::{
     Batch, Decimal, Field, Quote, QuoteFields, Rejection, Symbol,
     halt::TradingStatus,
@@ -25,6 +31,28 @@ use crate::{
     text::{to_utf8, without_padding},
     timestamp::parse_quote_ts,
 };
+
+/// The keys of [`Record`].
+const KEYS: [&str; 18] = [
+    "symbol",
+    "bid",
+    "ask",
+    "bid_size",
+    "ask_size",
+    "last",
+    "last_size",
+    "ts",
+    "id",
+    "publisher",
+    "pseq",
+    "trade",
+    "side",
+    "effect",
+    "action",
+    "auction",
+    "status",
+    "reason",
+];
 
 /// A record with the original text of each value, so that no number is converted to a float. Unknown keys are ignored. Values that are `null`
 /// are absent, except for bid and ask.
@@ -67,13 +95,9 @@ struct Record<'a> {
     status: Option<&'a str>,
     #[serde(borrow, deserialize_with = "raw")]
     reason: Option<&'a str>,
-    // These keys are not read, and get a warning.
-    size: Option<IgnoredAny>,
-    qty: Option<IgnoredAny>,
-    quantity: Option<IgnoredAny>,
-    trade_id: Option<IgnoredAny>,
-    #[serde(rename = "tradeId")]
-    camel_trade_id: Option<IgnoredAny>,
+    /// What the other keys hold.
+    #[serde(skip)]
+    misnamed: Misnamed<'a>,
 }
 
 /// The original text of a value, `null` included.
@@ -226,11 +250,17 @@ pub(super) fn plain_record(mut text: &str, keys: &mut OtherKeys) -> Option<Resul
 pub(super) fn decode_any_record(text: &str, keys: &mut OtherKeys) -> Result<Quote, Rejection> {
     let record = any_record(text)?;
     match book::decode(text, &record, keys.names.signed()) {
-        Some(_) if keys.names.all().any(|name| text.contains(name)) && !named_fields(text, keys)?.is_empty() => {
+        Some(_)
+            if keys.names.all().any(|name| text.contains(name)) && !named_fields(&members(text)?, keys)?.is_empty() =>
+        {
             Err(NamedFields::on_book())
         }
         Some(book) => Ok(book?.with_trading_status(status(&record))),
-        None => quote(&record, named_fields(text, keys)?, keys),
+        None => {
+            let members = members(text)?;
+            let record = Record { misnamed: misnamed(&members, keys), ..record };
+            quote(&record, named_fields(&members, keys)?, keys)
+        }
     }
 }
 
@@ -248,13 +278,27 @@ fn any_record(text: &str) -> Result<Record<'_>, Rejection> {
     })
 }
 
-/// Reads the named fields of a record, and notes the well-known keys among the others.
-fn named_fields(text: &str, keys: &mut OtherKeys) -> Result<NamedFields, Rejection> {
-    let message = JsonMessage::object(text).map_err(|error| Rejection::malformed(error.to_string()))?;
+fn members(text: &str) -> Result<JsonMessage<'_>, Rejection> {
+    JsonMessage::object(text).map_err(|error| Rejection::malformed(error.to_string()))
+}
+
+/// Notes the keys of a record that are not read.
+fn misnamed<'a>(message: &'a JsonMessage<'_>, keys: &mut OtherKeys) -> Misnamed<'a> {
+    let mut misnamed = Misnamed::default();
+    for (key, value) in message.members().filter(|(key, _)| !KEYS.contains(key)) {
+        if !keys.names.contains(key)
+            && let Some(meant) = keys.note_unread(key)
+        {
+            misnamed.note(meant, unquoted(value).as_bytes());
+        }
+    }
+    misnamed
+}
+
+fn named_fields(message: &JsonMessage<'_>, keys: &OtherKeys) -> Result<NamedFields, Rejection> {
     let mut named = NamedFields::default();
-    for (key, value) in message.members() {
+    for (key, value) in message.members().filter(|(key, _)| keys.names.contains(key)) {
         match value {
-            _ if !keys.names.contains(key) => keys.ignored.note(key),
             "null" => named.set(key, None)?,
             r#""""# => {}
             _ => named.set(key, Some(unquoted(value).as_bytes()))?,
@@ -300,8 +344,8 @@ fn ts(value: Option<&str>) -> Result<Option<i64>, Rejection> {
 /// Adds the ids of a record to its numbers.
 #[inline(always)]
 fn identify(record: &Record<'_>, fields: &mut QuoteFields, keys: &mut OtherKeys) -> Result<(), Rejection> {
-    keys.size |= fields.last_size.is_none() && record.size.or(record.qty).or(record.quantity).is_some();
-    keys.trade_id |= record.trade.is_none() && record.trade_id.or(record.camel_trade_id).is_some();
+    keys.size |= record.misnamed.has_size && fields.last_size.is_none();
+    keys.trade_id |= record.misnamed.has_trade_id && record.trade.is_none();
     fields.id = record.id.map(|id| string("id", id)).transpose()?.map(|id| id.as_ref().into());
     let publisher = record.publisher.map(|publisher| string("publisher", publisher)).transpose()?;
     fields.mark = mark(publisher.as_deref().map(Into::into), record.pseq.map(pseq).transpose()?)?;
@@ -310,8 +354,8 @@ fn identify(record: &Record<'_>, fields: &mut QuoteFields, keys: &mut OtherKeys)
 
 #[inline]
 fn validate(record: &Record<'_>, fields: QuoteFields) -> Result<Quote, Rejection> {
-    if record.status.is_some() {
-        return record_with_status(record, fields);
+    if record.status.is_some() || record.misnamed != Misnamed::default() {
+        return unusual_record(record, fields);
     }
     quote_or_trade(record, fields)
 }
@@ -319,9 +363,31 @@ fn validate(record: &Record<'_>, fields: QuoteFields) -> Result<Quote, Rejection
 #[inline(always)]
 fn quote_or_trade(record: &Record<'_>, fields: QuoteFields) -> Result<Quote, Rejection> {
     match record.trade {
-        None => Quote::new(fields),
-        Some(id) => trade(record, id, fields),
+        None if record.action.is_none() && record.effect.is_none() => Quote::new(fields),
+        id => trade(record, id.unwrap_or_default(), fields),
     }
+}
+
+#[inline(never)]
+fn unusual_record(record: &Record<'_>, mut fields: QuoteFields) -> Result<Quote, Rejection> {
+    let misnamed = unread_values(record);
+    if fields.ts.is_none() && is_trade(record) {
+        fields.ts = misnamed.trade_time()?;
+    }
+
+    let built =
+        if record.status.is_some() { record_with_status(record, fields) } else { quote_or_trade(record, fields) };
+    misnamed.check(built?)
+}
+
+/// The misnamed fields of a record, and what its own keys say that only a trade with other keys would read.
+fn unread_values<'a>(record: &Record<'a>) -> Misnamed<'a> {
+    let mut misnamed = record.misnamed;
+    misnamed.note(Meant::Action, text_of(record.action));
+    misnamed.note(Meant::Action, text_of(record.status));
+    misnamed.note(Meant::Effect, text_of(record.effect));
+    misnamed.has_trade_id &= !text_of(record.trade).eq_ignore_ascii_case(b"false");
+    misnamed
 }
 
 #[cold]
@@ -346,7 +412,7 @@ fn is_trade(record: &Record<'_>) -> bool {
     record.trade.is_some_and(|id| TradeTexts { trade: text_of(Some(id)), ..TradeTexts::default() }.parse() != Ok(None))
 }
 
-/// Validates a record that has the key `trade`.
+/// Validates a record that has one of the keys of trades.
 #[inline(always)]
 fn trade(record: &Record<'_>, id: &str, fields: QuoteFields) -> Result<Quote, Rejection> {
     let texts = TradeTexts {
@@ -406,7 +472,7 @@ mod tests {
 
     /// Objects that are mostly plain.
     fn object() -> impl Strategy<Value = String> {
-        let key = prop_oneof![8 => "(symbol|bid|ask|bid_size|ask_size|last|last_size|ts|id|publisher|pseq|trade|side|effect|action|auction|status|reason)", 1 => "[a-z\u{e9}]{0,3}"];
+        let key = prop_oneof![8 => "(symbol|bid|ask|bid_size|ask_size|last|last_size|ts|id|publisher|pseq|trade|side|effect|action|auction|status|reason)", 1 => "(size|trade_id|time|offer)", 1 => "[a-z\u{e9}]{0,3}"];
         let value = prop_oneof![
             6 => "\"[A-C0-9.]{0,4}\"",
             6 => "(0|[1-9][0-9]{0,20})(\\.[0-9]{1,3})?",

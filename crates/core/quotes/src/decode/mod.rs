@@ -6,6 +6,7 @@
 mod book;
 pub(crate) mod csv;
 pub(crate) mod json;
+pub(crate) mod misnamed;
 mod ndjson;
 pub(crate) mod notes;
 pub(crate) mod protobuf;

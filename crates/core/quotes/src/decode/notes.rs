@@ -1,9 +1,15 @@
 //! What a publisher should know about its body, besides the rejections.
 
-use smallvec::SmallVec;
+use std::fmt;
 
-use super::unread::IgnoredFields;
-use crate::{Batch, named::FieldNames};
+use smallvec::SmallVec;
+use smol_str::SmolStr;
+
+use super::{misnamed::Meant, unread::IgnoredFields};
+use crate::{Batch, named::FieldNames, table::meant_by};
+
+/// The most unknown keys of a body whose meanings are remembered.
+const MEANINGS_MAX: usize = 32;
 
 /// What to do with the keys of JSON that are not built in, and which of them were not read.
 #[derive(Debug, Clone, Default)]
@@ -13,11 +19,37 @@ pub(crate) struct OtherKeys {
     /// Whether there were keys that other programs have for the size and the id of a trade.
     pub(super) size: bool,
     pub(super) trade_id: bool,
+    meanings: Meanings,
+}
+
+/// The records of a body repeat their keys, and the meaning of a key takes longer to find than a record to read.
+#[derive(Clone, Default)]
+struct Meanings(Vec<(SmolStr, Option<Meant>)>);
+
+impl fmt::Debug for Meanings {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Meanings").finish_non_exhaustive()
+    }
 }
 
 impl OtherKeys {
     pub(crate) fn of(names: &FieldNames) -> Self {
         Self { names: names.clone(), ..Self::default() }
+    }
+
+    /// Notes a key that is not read, and returns the field that it may hold.
+    pub(super) fn note_unread(&mut self, key: &str) -> Option<Meant> {
+        let Meanings(known) = &mut self.meanings;
+        if let Some((_, meant)) = known.iter().find(|(known, _)| known == key) {
+            return *meant;
+        }
+
+        self.ignored.note(key);
+        let meant = meant_by(key.as_bytes());
+        if known.len() < MEANINGS_MAX {
+            known.push((key.into(), meant));
+        }
+        meant
     }
 }
 

@@ -220,7 +220,8 @@ impl<'a> Fields<'a> {
         let mark = publisher.map(|publisher| PublisherMark { publisher, pseq: self.pseq });
         let fields = QuoteFields { ts: ts.ok()?, id: text(ID).map(Into::into), mark, ..QuoteFields::new(symbol) };
         let numbers = Field::ALL.into_iter().zip(self.texts[FIRST_NUMBER..TS].iter().copied());
-        price_notice(fields, numbers, self.trade.unwrap_or_default().parse().ok()?, refused_field(rejection)?)
+        let trade = self.trade.unwrap_or_default();
+        price_notice(fields, numbers, trade.parse_refused().ok()?, trade.misnamed(), refused_field(rejection))
     }
 
     /// Checks that every text is UTF-8, as protobuf requires. Symbol and numbers of an accepted quote are ASCII and need no check.

@@ -2,17 +2,29 @@
 
 use smol_str::SmolStr;
 
-use super::trade::{TradeFields, is_absent};
+use super::{
+    misnamed::Misnamed,
+    trade::{TradeFields, is_absent},
+};
 use crate::{
-    Decimal, Field, PublisherMark, Quote, QuoteFields, Rejection, Symbol, TradeAction, TradeEffect,
+    Decimal, Field, PublisherMark, Quote, QuoteFields, Rejection, Symbol,
     book::record::{BookFields, BookKind, BookRecord},
     recency::Notice,
 };
 
-/// The notice about a quote or a new trade that was refused for one of its numbers. Other rejections have none.
+/// The notice about a quote or a new trade of a venue that was refused for one of its values. `prices` has its texts.
 #[must_use]
-pub fn refusal_notice(symbol: Symbol, ts: Option<i64>, rejection: &Rejection) -> Option<Quote> {
-    price_notice(QuoteFields { ts, ..QuoteFields::new(symbol) }, [], None, refused_field(rejection)?)
+pub fn refusal_notice<'a>(
+    symbol: Symbol,
+    ts: Option<i64>,
+    prices: impl IntoIterator<Item = (Field, &'a [u8])>,
+    rejection: &Rejection,
+) -> Option<Quote> {
+    let refused = refused_field(rejection);
+    if refused.is_none() && !matches!(rejection.code(), "invalid_field" | "invalid_trade") {
+        return None;
+    }
+    price_notice(QuoteFields { ts, ..QuoteFields::new(symbol) }, prices, None, Misnamed::default(), refused)
 }
 
 /// The number for which a record was refused.
@@ -24,28 +36,32 @@ pub(crate) fn refused_field(rejection: &Rejection) -> Option<Field> {
     }
 }
 
-/// `numbers` has the texts of the record, whose valid prices are lost together with the `refused` number.
+/// `numbers` has the texts of the record, whose prices are lost whatever the reason was. `refused` is the number that
+/// was the reason, if any.
 pub(crate) fn price_notice<'a>(
     mut fields: QuoteFields,
     numbers: impl IntoIterator<Item = (Field, &'a [u8])>,
     trade: Option<TradeFields>,
-    refused: Field,
+    misnamed: Misnamed<'_>,
+    refused: Option<Field>,
 ) -> Option<Quote> {
     let is_price = |(field, text): &(Field, &[u8])| {
         field.is_price() && !is_absent(text) && !Decimal::parse(text).is_ok_and(Decimal::is_zero)
     };
     let mut has_sides = false;
     let mut has_last = false;
-    for field in numbers.into_iter().filter(is_price).map(|(field, _)| field).chain([refused]) {
+    for field in numbers.into_iter().filter(is_price).map(|(field, _)| field).chain(refused) {
         match field {
             Field::Last | Field::LastSize => has_last = true,
             _ => has_sides = true,
         }
     }
     if let Some(TradeFields { id, terms }) = trade {
-        has_last &= terms.action == TradeAction::New && terms.effect.unwrap_or_default() == TradeEffect::All;
+        has_last = terms.is_plain();
         fields.id = id.or(fields.id);
     }
+    has_last &= !misnamed.denies_last();
+
     (has_sides || has_last).then(|| Quote::new_identified_notice(fields, Notice::Refused { has_sides, has_last }, None))
 }
 

@@ -2,6 +2,7 @@
 
 use smol_str::SmolStr;
 
+use super::misnamed::{Meant, Misnamed};
 use crate::{
     Auction, Quote, QuoteFields, Rejection, TradeAction, TradeEffect, TradeSide, TradeTerms, rejection::excerpt,
 };
@@ -52,8 +53,22 @@ impl TradeTexts<'_> {
     pub(crate) fn record(&self, fields: QuoteFields) -> Result<Quote, Rejection> {
         match self.parse()? {
             Some(trade) => Quote::new_trade(fields, trade.id, trade.terms),
-            None => Quote::new(fields),
+            None => self.misnamed().check(Quote::new(fields)?),
         }
+    }
+
+    /// What `effect` and `action` say, for a record that may lack `trade`.
+    pub(crate) fn misnamed(&self) -> Misnamed<'static> {
+        let mut misnamed = Misnamed::default();
+        misnamed.note_value(Meant::Effect, self.effect);
+        misnamed.note_value(Meant::Action, self.action);
+        misnamed
+    }
+
+    /// As [`parse`](Self::parse) for a refused record, without the fields that do not decide whether it sets a price.
+    pub(crate) fn parse_refused(&self) -> Result<Option<TradeFields>, Rejection> {
+        let texts = Self { side: &[], auction: &[], ..*self };
+        texts.parse().or_else(|_| Self { trade: b"true", ..texts }.parse())
     }
 }
 

@@ -5,7 +5,7 @@ use std::{borrow::Cow, collections::BTreeMap};
 use serde_json::value::RawValue;
 
 use super::message::JsonMessage;
-use crate::{decode::json::quote_numbers, named::FieldNames};
+use crate::{decode::json::quote_numbers, named::FieldNames, table::meant_by};
 
 /// The fields of a quote or a trade. `publisher` and `pseq` come from the partition.
 const NAMES: [&str; 16] = [
@@ -106,6 +106,12 @@ impl Fields {
         self.paths.get(name).is_some_and(|path| !path.is_empty())
     }
 
+    /// Whether a field is configured as not to be read.
+    #[doc(hidden)]
+    pub fn ignores(&self, name: &str) -> bool {
+        self.paths.get(name).is_some_and(String::is_empty)
+    }
+
     /// An object, or an array of objects, with the usual names. Objects without a symbol get `symbol`.
     ///
     /// # Errors
@@ -141,7 +147,7 @@ impl Fields {
     /// Writes each record of a message, with a comma after it.
     fn write_records(&self, text: &str, symbol: Option<&str>, out: &mut String) -> Result<(), serde_json::Error> {
         let mut message = JsonMessage::object(text)?;
-        let trusts_key = self.each.is_none() || self.paths.get("symbol").is_some_and(String::is_empty);
+        let trusts_key = self.each.is_none() || self.ignores("symbol");
         let symbol = symbol.filter(|symbol| trusts_key || !names_other_symbol(&message, symbol));
         let is_complete = message.for_each(self.each.as_deref(), &mut |record| {
             self.write_object(record, symbol, out);
@@ -161,7 +167,7 @@ impl Fields {
         for name in NAMES.iter().chain(book_names).copied().chain(self.named.all()) {
             let value = match self.find(name, record) {
                 None | Some("null") if name == "symbol" => {
-                    let is_ignored = self.paths.get(name).is_some_and(String::is_empty);
+                    let is_ignored = self.ignores(name);
                     let symbol = symbol.filter(|symbol| is_ignored || !names_other_symbol(record, symbol));
                     symbol.map(|it| serde_json::Value::from(it).to_string().into())
                 }
@@ -172,7 +178,22 @@ impl Fields {
                 separator = ",";
             }
         }
+
+        for (key, value) in record.members().filter(|(key, _)| self.may_be_misnamed(key)) {
+            out.extend([separator, &serde_json::Value::from(key).to_string(), ":", value]);
+            separator = ",";
+        }
         out.push('}');
+    }
+
+    /// Whether a key that is not read may hold a field about which the settings say nothing. The decoder must see it.
+    fn may_be_misnamed(&self, key: &str) -> bool {
+        // Venues name their keys with one letter, and these say nothing.
+        key.len() > 1
+            && !NAMES.contains(&key)
+            && !self.named.contains(key)
+            && self.paths.values().all(|path| path != key)
+            && meant_by(key.as_bytes()).is_some_and(|meant| !self.paths.contains_key(meant.field()))
     }
 
     /// A record with a price stays a quote or a trade, whatever else it has.

@@ -5,7 +5,7 @@ use super::*;
 use crate::{Batch, Quote, decode::decode_publish, unstable::BodyNotes};
 
 fn names() -> FieldNames {
-    FieldNames::new(&["delta".to_owned(), "open_interest".to_owned()], true).unwrap()
+    FieldNames::new(&["delta".to_owned(), "open_interest".to_owned()]).unwrap()
 }
 
 fn described(batch: &Batch) -> String {
@@ -39,7 +39,13 @@ fn fields_keep_their_digits_and_need_no_price() {
 }
 
 #[test]
-fn invalid_field_rejects_its_record_without_a_notice() {
+fn figures_of_the_day_need_no_setting() {
+    let batch = decode(&FieldNames::default(), r#""last":1,"previous_close":2,"day_volume":3"#);
+    assert_eq!(described(&batch), "1 previous_close=2 day_volume=3");
+}
+
+#[test]
+fn invalid_field_rejects_its_record_and_reports_the_lost_price() {
     for members in [
         r#""delta":"high""#,
         r#""delta":"--1""#,
@@ -51,7 +57,7 @@ fn invalid_field_rejects_its_record_without_a_notice() {
     ] {
         let batch = decode(&names(), &format!(r#""last":1,{members}"#));
         assert_eq!(described(&batch), "invalid_field", "{members}");
-        assert!(batch.notices.is_empty());
+        assert_eq!(batch.notices.len(), 1, "{members}");
     }
 }
 
@@ -69,10 +75,10 @@ fn publisher_is_warned_of_well_known_keys_that_are_not_read() {
         assert_eq!(batch.quotes().len(), 1);
         BodyNotes::of_json(&batch).map(|notes| notes.warnings.join("\n")).unwrap_or_default()
     };
-    let off = FieldNames::default();
+    let undeclared = FieldNames::default();
 
-    assert!(warnings(&off, r#""last":1,"previous_close":"x""#).contains("set market.exchange_day = true"));
-    assert!(warnings(&off, r#""last":1,"open_interest":null"#).contains("add open_interest to market.fields"));
+    assert!(warnings(&undeclared, r#""last":1,"prev_close":2"#).contains("send it as previous_close"));
+    assert!(warnings(&undeclared, r#""last":1,"open_interest":null"#).contains("add open_interest to market.fields"));
     assert!(warnings(&names(), r#""last":1,"openInterest":5"#).contains("send it as open_interest"));
     assert!(warnings(&names(), r#""last":1,"volume":5"#).contains("day_volume"));
     assert_eq!(warnings(&names(), r#""last":1,"previous_close":2,"venue":"X""#), "");
@@ -94,7 +100,7 @@ fn protobuf_has_the_fields_in_a_map() {
 #[test]
 fn declared_names_are_plain_and_hide_nothing() {
     for name in ["", "Delta", "1st", "a-b", "bid", "volume", "day_high", &"a".repeat(33)] {
-        assert!(FieldNames::new(&[name.to_owned()], true).is_err(), "{name}");
+        assert!(FieldNames::new(&[name.to_owned()]).is_err(), "{name}");
     }
-    assert!(FieldNames::new(&["a".to_owned(), "a".to_owned()], true).is_err());
+    assert!(FieldNames::new(&["a".to_owned(), "a".to_owned()]).is_err());
 }

@@ -10,7 +10,7 @@ use crate::{
 };
 
 fn names() -> FieldNames {
-    FieldNames::new(&[], true).unwrap().with_signed(SignedSymbols::new(&["CL*".to_owned()]).unwrap())
+    FieldNames::new(&[]).unwrap().with_signed(SignedSymbols::new(&["CL*".to_owned()]).unwrap())
 }
 
 /// Each record as `bid/ask/last` with its named fields, or as the message of its rejection.

@@ -23,9 +23,9 @@ const FIELDS: [(&str, &str); 6] = [
 ];
 
 /// The name of the field that a column stands for, if the node reads it. Otherwise the column's own name.
-pub(super) fn field_name<'a>(name: &'a [u8], fields: &FieldNames) -> &'a [u8] {
-    let found =
-        FIELDS.iter().find(|(own, field)| own.as_bytes() == normalized(name).as_slice() && fields.contains(field));
+pub(super) fn field_name<'a>(name: &'a [u8], fields: Option<&FieldNames>) -> &'a [u8] {
+    let is_read = |field| fields.is_some_and(|fields| fields.contains(field));
+    let found = FIELDS.iter().find(|(own, field)| own.as_bytes() == normalized(name).as_slice() && is_read(field));
     found.map_or(name, |(_, field)| field.as_bytes())
 }
 

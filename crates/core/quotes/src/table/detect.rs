@@ -5,6 +5,7 @@ use smallvec::SmallVec;
 use super::{
     Table, TableError,
     cells::{Cells, Delimiter},
+    changes::ChangeColumns,
     columns::{Column, Columns},
     header::{self, Header},
     instruments::SoleInstrument,
@@ -94,7 +95,7 @@ impl<'a> Preview<'a> {
             instrument,
             ctp,
             named,
-        } = Header::new(&names, &first_value, source, self.fields.unwrap_or(&FieldNames::default()))?;
+        } = Header::new(&names, &first_value, source, self.fields)?;
         if let Some(side) = side.filter(|&side| has_orders(rows().filter_map(|row| row.cells.get(side).copied()))) {
             return Err(header::order_book(names[side]));
         }
@@ -108,6 +109,7 @@ impl<'a> Preview<'a> {
         Ok(Some(Table {
             hints: self.hints(&names, &columns, &named),
             named,
+            changes: ChangeColumns::find(&names, &columns),
             sole_instrument: instrument.and_then(sole),
             ctp,
             doubts,
@@ -159,7 +161,7 @@ impl<'a> Preview<'a> {
         self.lines.iter().enumerate().find_map(|(at, line)| {
             let known = |delimiter: &Delimiter| {
                 let cells: Row<'_> = Cells::new(line, *delimiter).collect();
-                let known = header::known_names(&cells, self.fields.unwrap_or(&FieldNames::default()))?;
+                let known = header::known_names(&cells, self.fields)?;
                 Some((*delimiter != Delimiter::Blanks, known, *delimiter))
             };
             let best =

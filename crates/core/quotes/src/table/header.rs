@@ -14,7 +14,7 @@ use super::{
     times,
     trades::{self, TradeLayout, TradeRows},
 };
-use crate::{Field, named::FieldNames, rejection::excerpt};
+use crate::{Field, decode::misnamed::Meant, named::FieldNames, rejection::excerpt};
 
 /// The meaning of a name.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -188,7 +188,7 @@ impl Meaning {
     }
 
     /// The same if the node reads these named fields. They do not replace a column that is read otherwise.
-    fn among(name: &[u8], fields: &FieldNames) -> Self {
+    fn among(name: &[u8], fields: Option<&FieldNames>) -> Self {
         match Self::of(name) {
             Self::Other | Self::Unknown if field_of(name, fields).is_some() => Self::Named,
             meaning => meaning,
@@ -246,6 +246,29 @@ pub(super) fn column(name: &str) -> Option<Column> {
     }
 }
 
+/// The field that a name stands for in tables, if the meaning of a record depends on that field.
+pub(crate) fn meant_by(name: &[u8]) -> Option<Meant> {
+    match Meaning::of(name) {
+        Meaning::Column(Column::Number(field)) | Meaning::FirstLevel(field) => match field {
+            Field::Bid => Some(Meant::Bid),
+            Field::Ask => Some(Meant::Ask),
+            Field::LastSize => Some(Meant::Size),
+            Field::BidSize | Field::AskSize | Field::Last => None,
+        },
+        Meaning::Size if is_volume(name) => Some(Meant::Volume),
+        Meaning::Size => Some(Meant::Size),
+        // In the messages of this server, `epoch` is no time.
+        Meaning::Time(rank) if name != b"epoch" => Some(Meant::Time { rank }),
+        _ if trades::is_trade_id(name) => Some(Meant::TradeId),
+        _ => Meant::of_change(&normalized(name)),
+    }
+}
+
+/// Whether the name of a size can also mean the volume of the day.
+fn is_volume(name: &[u8]) -> bool {
+    matches!(normalized(name).as_slice(), b"volume" | b"vol")
+}
+
 /// Whether a name has a known meaning.
 pub(super) fn is_known(name: &[u8]) -> bool {
     Meaning::of(name) != Meaning::Unknown || instruments::rank(name).is_some()
@@ -253,7 +276,7 @@ pub(super) fn is_known(name: &[u8]) -> bool {
 
 /// The number of known names, or `None` if these cells are not a header with a price, a named field or a trading
 /// status.
-pub(super) fn known_names(cells: &[&[u8]], fields: &FieldNames) -> Option<usize> {
+pub(super) fn known_names(cells: &[&[u8]], fields: Option<&FieldNames>) -> Option<usize> {
     let starts_with_digit = |cell: &&[u8]| cell.first().is_some_and(u8::is_ascii_digit);
     if cells.len() < 2 || cells.iter().any(starts_with_digit) {
         return None;
@@ -303,7 +326,7 @@ pub(super) struct Header {
 }
 
 /// Whether all names are those of the product's own layout.
-fn has_own_names(names: &[&[u8]], fields: &FieldNames) -> bool {
+fn has_own_names(names: &[&[u8]], fields: Option<&FieldNames>) -> bool {
     const OTHERS: [&str; 5] = ["symbol", "ts", "id", "publisher", "pseq"];
     let of_trades: &[&str] =
         if trades::is_marked(names) { &["trade", "side", "effect", "action", "auction"] } else { &[] };
@@ -312,7 +335,8 @@ fn has_own_names(names: &[&[u8]], fields: &FieldNames) -> bool {
     let of_halts: &[&str] = if has_reason { &StatusColumns::NAMES } else { &[] };
     let own =
         || Field::ALL.iter().map(|field| field.name()).chain(OTHERS).chain(of_trades.iter().chain(of_halts).copied());
-    let is_own = |name: &[u8]| own().chain(fields.all()).any(|own| name.eq_ignore_ascii_case(own.as_bytes()));
+    let named = || fields.into_iter().flat_map(FieldNames::all);
+    let is_own = |name: &[u8]| own().chain(named()).any(|own| name.eq_ignore_ascii_case(own.as_bytes()));
     names.iter().all(|name| name.is_empty() || is_own(name))
 }
 
@@ -322,7 +346,7 @@ impl Header {
         names: &[&[u8]],
         first_value: FirstValue<'_>,
         source: Source,
-        fields: &FieldNames,
+        fields: Option<&FieldNames>,
     ) -> Result<Self, TableError> {
         let is_ctp = CtpTimes::find(names).is_some();
         let names: SmallVec<[&[u8]; 16]> =
@@ -343,6 +367,11 @@ impl Header {
         let has_only_fields = is_trade && meanings.contains(&Meaning::Named) && !meanings.contains(&Meaning::Price);
         let is_trade = is_trade && !has_only_fields;
         let is_metatrader = names.iter().any(|name| name.starts_with(b"<") && name.ends_with(b">"));
+        let is_marked = trades::is_marked(names);
+        let has_trade_ids = is_marked || (!has_quote && names.iter().any(|name| trades::is_trade_id(name)));
+        let lacks_trade_size =
+            has_trade_ids && has(Column::Number(Field::Last)) && !has(Column::Number(Field::LastSize));
+        let has_size = || names.iter().any(|name| is_size(name) && !is_volume(name));
         let times = times_by_rank(&meanings, first_value, source);
         let time = times.first().map(|(rank, _)| *rank);
         let clock = has(Column::Date)
@@ -390,6 +419,14 @@ impl Header {
                 Meaning::Column(column) => column,
                 Meaning::Price if is_trade => Column::Number(Field::Last),
                 Meaning::Size if is_trade || is_metatrader => Column::Number(Field::LastSize),
+                Meaning::Size if lacks_trade_size && !is_volume(name) => Column::Number(Field::LastSize),
+                Meaning::Size if lacks_trade_size && is_marked && !has_size() => {
+                    return Err(TableError::new(format!(
+                        "column {:?} can be the size of a trade or the volume of the day; name it last_size or \
+                         day_volume",
+                        excerpt(name)
+                    )));
+                }
                 Meaning::Size
                     if (has_only_fields || has(Column::Number(Field::Last)) || meanings.contains(&Meaning::Price))
                         && !has(Column::Number(Field::LastSize)) =>
@@ -440,7 +477,11 @@ impl Header {
     }
 }
 
-fn named_columns(names: &[&[u8]], meanings: &[Meaning], fields: &FieldNames) -> Result<NamedColumns, TableError> {
+fn named_columns(
+    names: &[&[u8]],
+    meanings: &[Meaning],
+    fields: Option<&FieldNames>,
+) -> Result<NamedColumns, TableError> {
     let mut columns = NamedColumns::default();
     for (at, name) in names.iter().enumerate().filter(|(at, _)| meanings[*at] == Meaning::Named) {
         let field = field_of(name, fields).unwrap_or_default();

@@ -14,6 +14,7 @@
 
 pub(crate) mod bars;
 pub(crate) mod cells;
+mod changes;
 mod columns;
 mod ctp;
 mod detect;
@@ -42,9 +43,10 @@ mod zone;
 
 use smol_str::SmolStr;
 
-pub(crate) use self::header::is_read_in_tables;
+pub(crate) use self::header::{is_read_in_tables, meant_by};
 use self::{
     cells::{Cells, Delimiter},
+    changes::ChangeColumns,
     columns::Column,
     ctp::CtpTimes,
     detect::{Preview, Source},
@@ -114,6 +116,7 @@ pub struct Table {
     trades: Option<TradeRows>,
     status: Option<StatusColumns>,
     named: NamedColumns,
+    changes: ChangeColumns,
     signed: SignedSymbols,
     /// The instrument of rows that name none.
     symbol: Option<SmolStr>,
@@ -235,6 +238,7 @@ impl Table {
             trades: None,
             status: None,
             named: NamedColumns::default(),
+            changes: ChangeColumns::default(),
             signed: SignedSymbols::default(),
             symbol: None,
             hints: Vec::new(),
@@ -433,6 +437,9 @@ impl Table {
 
     /// Adds what depends on the rows before this one.
     fn complete(&mut self, line: &[u8], record: &mut TableRecord) -> Result<(), Rejection> {
+        if !self.changes.is_empty() {
+            self.changes.check(&Cells::new(line, self.delimiter), &record.row, record.trade.as_ref())?;
+        }
         if let Some(kept) = &mut self.kept {
             kept.complete(&mut record.row)?;
         }
@@ -489,10 +496,14 @@ impl Table {
         is_word_for_sums(first) || (!self.has_symbols() && SUMS.iter().any(|word| first.eq_ignore_ascii_case(word)))
     }
 
-    /// Whether a row with prices must have a time: in a file of one instrument, whose other rows have one. In a column `ts`, it is optional.
     fn needs_time(&self, row: &TableRow) -> bool {
-        let is_time = |column: &Column| matches!(column, Column::Time | Column::Clock);
-        !self.has_symbols() && self.columns.iter().any(is_time) && row.numbers.iter().any(Option::is_some)
+        self.dates_every_row() && row.numbers.iter().any(Option::is_some)
+    }
+
+    /// Whether a row with prices must have a time: in a file of one instrument, whose other rows have one. In a column
+    /// `ts`, it is optional.
+    fn dates_every_row(&self) -> bool {
+        !self.has_symbols() && self.columns.iter().any(|column| matches!(column, Column::Time | Column::Clock))
     }
 
     /// Whether the table is the body of a request.

@@ -9,12 +9,11 @@ use crate::{
 };
 
 /// The field that a name in a header stands for. Blanks, underscores and capital letters do not matter.
-pub(super) fn field_of<'a>(name: &[u8], names: &'a FieldNames) -> Option<&'a str> {
-    let mut fields = names.all().peekable();
-    fields.peek()?;
+pub(super) fn field_of<'a>(name: &[u8], names: Option<&'a FieldNames>) -> Option<&'a str> {
+    let names = names?;
     let exact = names.all().find(|field| field.as_bytes().eq_ignore_ascii_case(name));
     let name = normalized(name);
-    exact.or_else(|| fields.find(|field| normalized(field.as_bytes()) == name))
+    exact.or_else(|| names.all().find(|field| normalized(field.as_bytes()) == name))
 }
 
 /// The index and the field of each such column.
@@ -69,7 +68,7 @@ mod tests {
 
     /// For each record its named fields or its rejection, and then the warnings.
     fn decode(body: &str) -> Vec<String> {
-        let names = FieldNames::new(&["open_interest".to_owned(), "delta".to_owned()], true).unwrap();
+        let names = FieldNames::new(&["open_interest".to_owned(), "delta".to_owned()]).unwrap();
         let (batch, notes) = decode_body(body.as_bytes(), 9, &names).unwrap();
         let named = batch.quotes().map(|quote| quote.named_fields().cloned().unwrap_or_default());
         let accepted = named.map(|fields| Vec::from_iter(fields.assignments()).join(" "));

@@ -1,11 +1,17 @@
 //! Reads a table with the meaning of a file, for `publish`, `replay` and requests alike.
 
+use jiff::{Timestamp, tz::Offset};
 use smol_str::SmolStr;
 
 use super::{Columns, RowTime, Table, TableError, TableRecord, columns::Column, row_ids::RowIds, warnings::Doubt};
 use crate::{Rejection, named::FieldNames, signed::SignedSymbols};
 
 const DAY_NS: i64 = 86_400_000_000_000;
+
+const NEEDS_ZONE: &str = "has no time zone, so it would count as the present; add the zone, for example --columns \
+     zone=America/New_York or zone=+00:00, or use tickwire replay to move the rows to the present";
+const NEEDS_DATE: &str = "has no date, so the trade would count as today's; put the date into the name of the file, or \
+     use tickwire replay to move the rows to the present";
 
 /// What the name of a file says.
 #[derive(Debug, Clone, Default)]
@@ -67,13 +73,21 @@ impl TableReader {
     /// Reads the next line for a publisher, which sends only times in UTC.
     ///
     /// # Errors
-    /// If the row cannot be read.
+    /// If the row cannot be read, or if its arrival cannot stand in for an incomplete time.
     pub fn read(&mut self, line: &[u8]) -> Result<Option<TableRecord>, Rejection> {
         let Some(mut record) = self.table.parse_record(line)? else { return Ok(None) };
         record.row.time = record.row.time.map(|time| self.dated(time)).transpose()?;
+        check_time(&record)?;
+
         self.table.doubts.add_if(matches!(record.row.time, Some(RowTime::OfDay(_))), Doubt::NoDate);
         self.table.doubts.add_if(matches!(record.row.time, Some(RowTime::Local(_))), Doubt::NoZone);
         Ok(Some(record))
+    }
+
+    /// Whether [`read`](Self::read) has refused a row for what all rows of the table lack: a zone or a date.
+    #[must_use]
+    pub fn concerns_all_rows(rejection: &Rejection) -> bool {
+        matches!(rejection, Rejection::InvalidTs { problem: NEEDS_ZONE | NEEDS_DATE, .. })
     }
 
     /// Gives a time of day the date of the file and the zone, as far as these are known.
@@ -103,5 +117,27 @@ impl TableReader {
     /// The next warning about the lines so far.
     pub fn next_warning(&mut self) -> Option<String> {
         self.table.next_warning()
+    }
+}
+
+/// A record without a time in UTC gets that of its arrival. This suits only a quote that can be current in some zone. A
+/// trade would stay in the wrong bars, and count again if its file is sent again.
+fn check_time(record: &TableRecord) -> Result<(), Rejection> {
+    let is_trade = record.trade.is_some();
+    let may_be_current = |time: i64| (Timestamp::now().as_nanosecond() - i128::from(time)).abs() < i128::from(DAY_NS);
+    let wall = |time: i64| {
+        let time =
+            Timestamp::from_nanosecond(time.into()).expect("64 bits of nanoseconds are within 300 years of 1970");
+        Offset::UTC.to_datetime(time)
+    };
+
+    match record.row.time {
+        Some(RowTime::Local(time)) if is_trade || !may_be_current(time) => {
+            Err(Rejection::ts(NEEDS_ZONE, wall(time).to_string().as_bytes()))
+        }
+        Some(RowTime::OfDay(time)) if is_trade => {
+            Err(Rejection::ts(NEEDS_DATE, wall(time).time().to_string().as_bytes()))
+        }
+        _ => Ok(()),
     }
 }

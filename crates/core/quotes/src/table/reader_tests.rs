@@ -72,6 +72,22 @@ fn named_zone_follows_summer_time() {
 }
 
 #[test]
+fn incomplete_time_becomes_the_present_only_for_a_quote_that_can_be_current() {
+    let options = FileOptions::default();
+    let now = jiff::Timestamp::now().strftime("%F %T");
+    let refused = "ts 2024-01-02T09:30:00 has no time zone";
+
+    check("time,price,size\n2024-01-02 09:30,1,2", &options, time, &[refused]);
+    check("time,bid\n2024-01-02 09:30,1", &options, time, &[refused]);
+    check("time,bid\n09:30:00,1", &file("x.csv", ""), time, &["ts 2024-07-01T09:30:00 has no time zone"]);
+    check("time,price,size\n09:30:00,1,2", &options, time, &["ts 09:30:00 has no date"]);
+    check(&format!("time,price,size\n{now},1,2"), &options, time, &["ts "]);
+
+    check(&format!("time,bid\n{now},1"), &options, time, &["none", "the times have no time zone"]);
+    check("time,bid\n09:30:00,1", &options, time, &["none", "the times have no date"]);
+}
+
+#[test]
 fn order_of_rows_decides_a_repeated_hour() {
     let options = file("x.csv", "zone=america/new_york");
     let rows =
@@ -177,7 +193,7 @@ proptest! {
 
 #[test]
 fn fixed_point_scale_applies_to_the_prices_of_the_day() {
-    let fields = crate::named::FieldNames::new(&["delta".to_owned()], true).ok();
+    let fields = crate::named::FieldNames::new(&["delta".to_owned()]).ok();
     let options = FileOptions { fields, ..file("x.csv", "scale=100") };
     let show = |record: &TableRecord| Vec::from_iter(record.named.assignments()).join(" ");
 

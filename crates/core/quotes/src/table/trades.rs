@@ -90,6 +90,14 @@ pub(super) fn has_actions(names: &[&[u8]]) -> bool {
     is_marked(names) && Names(names).find(&["action"]).is_some()
 }
 
+/// Whether only the id of a trade can have this name.
+pub(super) fn is_trade_id(name: &[u8]) -> bool {
+    matches!(
+        normalized(name).as_slice(),
+        b"trade" | b"istrade" | b"tradeid" | b"aggtradeid" | b"trdmatchid" | b"execid"
+    )
+}
+
 /// Whether a column with this name can belong to trades.
 pub(super) fn is_known(name: &[u8]) -> bool {
     [&["trade", "effect", "action", "auction"], IDS, SIDES, SALES]

@@ -64,8 +64,8 @@ impl Table {
             }
             Doubt::NoDate => "the times have no date, so the quotes get the time at which they arrive",
             Doubt::NoZone => {
-                "the times have no time zone, so the quotes get the time at which they arrive, and trades can count again if the file is sent \
-                 again; add the zone, for example --columns zone=+00:00 or zone=America/New_York"
+                "the times have no time zone, so the quotes get the time at which they arrive; add the zone, \
+                 for example --columns zone=+00:00 or zone=America/New_York"
             }
             Doubt::BodyWithoutZone => {
                 "times without a zone are rejected; name it in the query, such as zone=America/New_York"

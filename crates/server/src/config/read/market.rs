@@ -8,11 +8,7 @@ use tickwire_market::{
     unstable::{FieldNames, InstrumentColumns, InstrumentsFile, SignedSymbols},
 };
 
-use super::{
-    DAY,
-    channel::{Channels, Gateways},
-    millis, secs,
-};
+use super::{DAY, millis, secs};
 use crate::config::{
     instruments::{read_instruments, report},
     reader::Section,
@@ -71,7 +67,7 @@ pub(super) fn instruments(s: &Section<'_>) -> Option<InstrumentsSetting> {
 pub(super) fn field_names(s: &Section<'_>) -> FieldNames {
     const KEY: &str = "fields";
     let declared: Vec<String> = s.value(KEY, Vec::new());
-    let names = FieldNames::new(&declared, s.value("exchange_day", false));
+    let names = FieldNames::new(&declared);
     names.map_err(|message| s.problem(KEY, message)).unwrap_or_default().with_signed(signed(s))
 }
 
@@ -83,15 +79,6 @@ fn signed(s: &Section<'_>) -> SignedSymbols {
 
 pub(super) fn attract_max(s: &Section<'_>) -> usize {
     s.between("attract_max", AttractionConfig::default().symbols_max, 0, 100_000_000)
-}
-
-pub(super) fn reserves_trade_topics(s: &Section<'_>, gateways: Gateways, channels: &Channels) -> bool {
-    const KEY: &str = "topics";
-    // No CoAP client of an earlier version has used these names, so the built-in catch-all for CoAP leaves them to the trades.
-    let default = gateways.has_coap && !gateways.has_mqtt && !channels.is_set;
-    // The key of a site adds the built-in catch-all, also by a reload. That must not take these names from the clients of the core.
-    let is_for_sites = gateways.has_site_messages && !gateways.has_mqtt && !channels.has_entries;
-    s.value(KEY, default) || (is_for_sites && !s.has(KEY))
 }
 
 pub(super) fn trades(s: &Section<'_>) -> TradesConfig {

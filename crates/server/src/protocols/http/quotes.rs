@@ -89,7 +89,7 @@ pub(super) async fn ingest(
     };
     // The owners of the symbols may take a while, so the memory of the body is freed now.
     drop(body);
-    if names.all().next().is_some() && state.market.may_drop_fields(&batch) {
+    if state.market.may_drop_fields(&batch) {
         let warning = "a node of this cluster has an older version, which takes prices without their named fields";
         notes.get_or_insert_default().warnings.push(warning.to_owned());
     }

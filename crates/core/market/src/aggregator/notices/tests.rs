@@ -157,7 +157,17 @@ fn failed_source_makes_a_ticker_stale_unless_it_has_a_later_value() {
 #[test]
 fn refused_price_makes_a_ticker_stale_in_every_format() {
     let quote = pb::Quote { symbol: "A".into(), bid: "-1".into(), ..pb::Quote::default() };
+    let trade = pb::Quote { symbol: "A".into(), last: "2".into(), trade: "7".into(), ..pb::Quote::default() };
+    let invalid_side = pb::Quote { side: "bid".into(), ..trade };
     for batch in [
+        decode_json(br#"{"symbol":"A","last":2,"trade":7,"day_high":Infinity}"#, 9),
+        decode_json(br#"{"symbol":"A","last":2,"trade":7,"size":5}"#, 9),
+        decode_json(br#"{"symbol":"A","price":2,"trade":7}"#, 9),
+        decode_json(br#"{"symbol":"A","bid":2,"ask_size":5}"#, 9),
+        decode_ndjson(br#"{"symbol":"A","bid":2,"pseq":"x"}"#, 9),
+        decode_csv(b"symbol,last,day_high\nA,2,high", 9),
+        decode_csv(b"symbol,last,trade,side\nA,2,7,bid", 9),
+        decode_publish(&pb::PublishRequest { quotes: vec![invalid_side] }.encode_to_vec(), 9),
         decode_json(br#" {"symbol":"A","bid":-1}"#, 9),
         decode_json(br#"[ {"symbol":"A","bid":0,"bid_size":1}]"#, 9),
         decode_json(br#"{"symbol":"A","last":0,"trade":7}"#, 9),
@@ -174,6 +184,16 @@ fn refused_price_makes_a_ticker_stale_in_every_format() {
         );
         assert_eq!(bench.events(), "stale", "{batch:?}");
     }
+}
+
+#[test]
+fn price_with_an_undeclared_field_makes_a_ticker_stale() {
+    let fields = [("gamma".to_owned(), "1".to_owned())].into();
+    let quote = pb::Quote { symbol: "A".into(), bid: "2".into(), fields, ..pb::Quote::default() };
+    let mut bench = Bench::new();
+
+    let report = bench.offer(decode_publish(&pb::PublishRequest { quotes: vec![quote] }.encode_to_vec(), 9).unwrap());
+    assert_eq!((report.accepted, report.rejected.len(), bench.events().as_str()), (0, 1, "stale"));
 }
 
 #[test]
@@ -198,6 +218,9 @@ fn old_repeated_and_routinely_rejected_records_change_no_status() {
         json!({"last": -1, "trade": 8, "action": "correct"}),
         json!({"bid": -1, "publisher": "p", "pseq": 4}),
         json!({"bid": 2, "ts": "soon"}),
+        json!({"day_high": "x"}),
+        json!({"last": 2, "trade_id": 7, "action": "cancel"}),
+        json!({"last": 2, "trade": 7, "size": 5, "timestamp": earlier}),
     ] {
         assert_eq!(bench.send(record.clone()), "", "{record}");
     }

@@ -4,9 +4,7 @@
 //! invalid values. The caller then uses serde_json for that record, which also reports errors. A property test checks
 //! that both parsers agree.
 
-use serde::de::IgnoredAny;
-
-use super::{OtherKeys, Record, identify, ts, validate};
+use super::{OtherKeys, Record, identify, ts, unquoted, validate};
 use crate::{Decimal, Field, Quote, QuoteFields, Rejection, Symbol, timestamp::quote_ts};
 
 /// Reads an object at the start of a text, and moves the text behind it. `None` if the object is not plain.
@@ -82,25 +80,20 @@ fn set_text<'a>(record: &mut Record<'a>, key: &str, value: &'a str, keys: &mut O
         "auction" => &mut record.auction,
         "status" => &mut record.status,
         "reason" => &mut record.reason,
-        _ => return set_unread(record, key, keys),
+        _ => return set_unread(record, key, value, keys),
     };
     set(place, value)
 }
 
-fn set_unread(record: &mut Record<'_>, key: &str, keys: &mut OtherKeys) -> Option<()> {
-    let place = match key {
-        "size" => &mut record.size,
-        "qty" => &mut record.qty,
-        "quantity" => &mut record.quantity,
-        "trade_id" => &mut record.trade_id,
-        "tradeId" => &mut record.camel_trade_id,
-        _ if keys.names.contains(key) => return None,
-        _ => {
-            keys.ignored.note(key);
-            return Some(());
-        }
-    };
-    set(place, IgnoredAny)
+fn set_unread<'a>(record: &mut Record<'a>, key: &str, value: &'a str, keys: &mut OtherKeys) -> Option<()> {
+    if keys.names.contains(key) {
+        return None;
+    }
+
+    if let Some(meant) = keys.note_unread(key) {
+        record.misnamed.note(meant, unquoted(value).as_bytes());
+    }
+    Some(())
 }
 
 /// The position of the first quote, backslash or control character. Eight bytes are checked at once.

@@ -2,7 +2,10 @@
 
 use smol_str::SmolStr;
 
-use super::{Record, any_record, book, pseq, quote_numbers, string, text_of, trim_start, ts};
+use super::{
+    OtherKeys, Record, any_record, book, members, misnamed, pseq, quote_numbers, string, text_of, trim_start, ts,
+    unread_values,
+};
 use crate::{
     Field, Quote, QuoteFields, Rejection, Symbol,
     decode::{
@@ -20,22 +23,33 @@ pub(in crate::decode) fn notice(text: &str, rejection: &Rejection) -> Option<Quo
     let symbol = Symbol::new(&string("symbol", record.symbol?).ok()?).ok()?;
     let publisher = record.publisher.map(|name| string("publisher", name).map(SmolStr::new)).transpose().ok()?;
     let pseq = record.pseq.and_then(|text| pseq(text).ok());
-    let Some(field) = refused_field(rejection) else {
-        return book::notice(
-            text,
-            &record,
-            RefusedBook { symbol, ts: ts(record.ts).ok().flatten(), seq: None, publisher, pseq },
-        );
-    };
-    let fields = QuoteFields {
-        ts: ts(record.ts).ok()?,
-        id: record.id.and_then(|id| string("id", id).ok()).map(SmolStr::new),
-        mark: mark(publisher, pseq).ok()?,
-        ..QuoteFields::new(symbol)
-    };
+    let ts = ts(record.ts);
+
+    let book_ts = ts.clone().ok().flatten();
+    let of_book = RefusedBook { symbol: symbol.clone(), ts: book_ts, seq: None, publisher: publisher.clone(), pseq };
+    if let Some(notice) = book::notice(text, &record, of_book) {
+        return Some(notice);
+    }
+
+    let members = members(text).ok()?;
+    let record = Record { misnamed: misnamed(&members, &mut OtherKeys::default()), ..record };
+    let misnamed = unread_values(&record);
     let Record { bid, ask, last, trade, effect, action, .. } = record;
     let prices = [(Field::Bid, text_of(bid)), (Field::Ask, text_of(ask)), (Field::Last, text_of(last))];
     let trade =
         TradeTexts { trade: text_of(trade), effect: text_of(effect), action: text_of(action), ..TradeTexts::default() };
-    price_notice(fields, prices, trade.parse().ok()?, field)
+    let trade = trade.parse_refused().ok()?;
+
+    // A record whose time cannot be read may be old, so it says nothing about the current value.
+    let ts = match ts.ok()? {
+        None if trade.is_some() || misnamed.has_trade_id => misnamed.trade_time().ok()?,
+        ts => ts,
+    };
+    let fields = QuoteFields {
+        ts,
+        id: record.id.and_then(|id| string("id", id).ok()).map(SmolStr::new),
+        mark: mark(publisher, pseq).ok().flatten(),
+        ..QuoteFields::new(symbol)
+    };
+    price_notice(fields, prices, trade, misnamed, refused_field(rejection))
 }

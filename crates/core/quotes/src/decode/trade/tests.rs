@@ -32,7 +32,7 @@ fn outcomes(batch: &Batch) -> Vec<String> {
 const NAMES: [&str; 6] = ["last", "last_size", "trade", "side", "effect", "action"];
 
 /// The fields of [`NAMES`], and their meaning.
-const RECORDS: [([&str; 6], &str); 19] = [
+const RECORDS: [([&str; 6], &str); 21] = [
     (["1.50", "2", "7", "buy", "", ""], "new 7 1.50 buy -"),
     (["1.5", "", "true", "SELL", "volume", "new"], "new - 1.5 sell volume"),
     (["1.5", "2", "0", "B", "none", ""], "new 0 1.5 buy none"),
@@ -41,7 +41,9 @@ const RECORDS: [([&str; 6], &str); 19] = [
     (["1.5", "2", "1e45-ab", "", "", ""], "new 1e45-ab 1.5 - -"),
     (["1.6", "", "7", "", "", "correct"], "correct 7 1.6 - -"),
     (["", "", "7", "", "", "Cancel"], "cancel 7 - - -"),
-    (["1.5", "2", "", "up", "much", "cancel"], "quote 1.5"),
+    (["1.5", "2", "", "up", "much", "update"], "quote 1.5"),
+    (["1.5", "2", "", "", "", "cancel"], "missing_field"),
+    (["1.5", "2", "false", "", "volume", ""], "missing_field"),
     (["1.5", "2", "false", "", "", ""], "quote 1.5"),
     (["1.5", "2", "NaN", "", "", ""], "quote 1.5"),
     (["", "2", "8", "", "", ""], "missing_field"),
