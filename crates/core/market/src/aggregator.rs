@@ -5,6 +5,7 @@
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::Arc,
+    time::Duration,
 };
 
 use slab::Slab;
@@ -49,6 +50,7 @@ mod opening;
 mod originals;
 mod ownership;
 mod partitions;
+mod punctuality;
 mod reading;
 mod recovery;
 mod saved;
@@ -136,6 +138,8 @@ pub(crate) struct Aggregator {
     has_applied_status: bool,
     /// The same for the last notice.
     has_applied_notice: bool,
+    /// The delay that this shard has found for the last record, so that a delayed copy gets it too.
+    measured_delay: Duration,
     /// `None` without `market.delay`.
     copying: Option<Box<originals::Copying>>,
     /// A quote of this symbol crashes the shard when the symbol is half updated.
@@ -185,6 +189,7 @@ impl Aggregator {
             may_have_attracted: false,
             has_applied_status: false,
             has_applied_notice: false,
+            measured_delay: Duration::ZERO,
             copying: None,
             #[cfg(test)]
             crash_on: None,
@@ -266,6 +271,10 @@ impl Aggregator {
                 Err(rejection) => return Err(rejection),
             },
         };
+
+        if let Some(delay) = self.measure_delay(slot, record, now) {
+            return self.apply_late(slot, record, delay, now, out);
+        }
 
         let applied = match (record.kind(), record.origin()) {
             (RecordKind::Quote, _) if self.has_accepted_id(slot, record) => Applied::Duplicate,

@@ -24,6 +24,46 @@ impl Recency {
     }
 }
 
+/// The smallest offset of a source's records for one symbol. An *offset* is the time of arrival minus the source's own
+/// time, in microseconds. The smallest one is usual for the source, and what a record has beyond it is delay.
+#[derive(Debug, Clone)]
+pub struct UsualOffset {
+    smallest: i64,
+    period_start_us: i64,
+    in_period: i64,
+    in_last_period: i64,
+}
+
+impl UsualOffset {
+    /// A smaller offset counts once it has appeared in two periods of this length in a row. One wrong time must not
+    /// make all later records late.
+    const PERIOD_US: u64 = 250_000;
+
+    /// Begins with the offset of a first record. One that is not below `punctual` counts at once.
+    #[must_use]
+    pub fn new(first: i64, punctual: i64, now_us: i64) -> Self {
+        Self { smallest: first.max(punctual), period_start_us: now_us, in_period: first, in_last_period: punctual }
+    }
+
+    /// Takes the offset of a further record.
+    #[inline]
+    pub fn note(&mut self, offset: i64, now_us: i64) {
+        if now_us.abs_diff(self.period_start_us) >= Self::PERIOD_US {
+            self.period_start_us = now_us;
+            self.in_last_period = std::mem::replace(&mut self.in_period, offset);
+        }
+        self.in_period = self.in_period.min(offset);
+        self.smallest = self.smallest.min(offset.max(self.in_last_period));
+    }
+
+    /// The usual offset.
+    #[inline]
+    #[must_use]
+    pub fn get(&self) -> i64 {
+        self.smallest
+    }
+}
+
 /// A statement about the current value of a symbol. It changes the status, and never the value.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Notice {
@@ -36,7 +76,7 @@ pub enum Notice {
     },
     /// The source of the ticker has failed. It has no effect if the value has a later time than the notice.
     Stale,
-    /// A record was refused for one of its numbers. The ticker is stale until valid prices replace the parts that the record had.
+    /// A record with prices was refused as invalid. The ticker is stale until valid prices replace the parts that the record had.
     Refused {
         /// Whether the record had a bid or an ask.
         has_sides: bool,

@@ -6,13 +6,11 @@
 use std::collections::HashMap;
 use std::time::Duration;
 
-use tickwire_quotes::{Quote, Symbol};
+use tickwire_quotes::{Quote, Symbol, unstable::UsualOffset};
 use tokio::time::Instant;
 
 use super::DELAY_MIN;
 
-/// A smaller offset counts once it has appeared in two periods of this length in a row. One wrong time must not make all later records late.
-const PERIOD: Duration = Duration::from_millis(250);
 /// Our clock is slowed by one part in this many, so that the drift between two clocks never adds up to a delay.
 const DRIFT_DIVISOR: u32 = 10_000;
 /// A venue whose clock was ahead has corrected it if all its times have agreed with ours for this long.
@@ -35,10 +33,7 @@ pub(crate) struct VenueClock {
 
 #[derive(Debug)]
 struct SymbolOffsets {
-    smallest: i64,
-    period_start: Instant,
-    in_period: i64,
-    in_last_period: i64,
+    usual: UsualOffset,
     was_plausible: bool,
 }
 
@@ -67,19 +62,15 @@ impl VenueClock {
     pub(super) fn delay(&mut self, symbol: &Symbol, ts: i64, now: Instant) -> Duration {
         let offset = self.offset(ts, now);
         self.follow_correction(offset, now);
-        let own = self.symbols.entry(symbol.clone()).or_insert(SymbolOffsets {
-            smallest: i64::MAX,
-            period_start: now,
-            in_period: offset,
-            in_last_period: self.zero,
-            was_plausible: false,
-        });
+        let now_us = micros(now - self.started);
+        let first = SymbolOffsets { usual: UsualOffset::new(offset, self.zero, now_us), was_plausible: false };
+        let own = self.symbols.entry(symbol.clone()).or_insert(first);
         let is_plausible = self.zero - offset <= self.offset_max;
         own.was_plausible |= is_plausible;
         if is_plausible || !own.was_plausible {
-            own.note(offset, now);
+            own.usual.note(offset, now_us);
         }
-        let own = own.smallest;
+        let own = own.usual.get();
         let smallest = offset.min(own).min(self.share(symbol, own));
         duration(offset - if self.is_too_large(smallest) { self.zero } else { smallest })
     }
@@ -120,17 +111,6 @@ impl VenueClock {
     fn offset(&self, ts: i64, now: Instant) -> i64 {
         let elapsed = now - self.started;
         micros(elapsed.saturating_sub(elapsed / DRIFT_DIVISOR)) - ts.clamp(0, Quote::TS_MAX)
-    }
-}
-
-impl SymbolOffsets {
-    fn note(&mut self, offset: i64, now: Instant) {
-        if now >= self.period_start + PERIOD {
-            self.period_start = now;
-            self.in_last_period = std::mem::replace(&mut self.in_period, offset);
-        }
-        self.in_period = self.in_period.min(offset);
-        self.smallest = self.smallest.min(offset.max(self.in_last_period));
     }
 }
 

@@ -158,7 +158,8 @@ impl Aggregator {
             return;
         }
 
-        let recency = recency_of(record);
+        let mut recency = recency_of(record);
+        recency.delay = recency.delay.max(self.measured_delay);
         let follows_gap = record.trade().is_some_and(|terms| terms.follows_gap);
         if (follows_gap || recency != Recency::default()) && self.delay_of(record.symbol()).is_some() {
             ticks.push(preface(record, recency, follows_gap, now.unix_us));

@@ -10,6 +10,7 @@ use super::{
     SymbolBudget,
     days::OwnDay,
     liveness::{Liveness, Provenance, StatusContext, Verdict},
+    punctuality::Punctuality,
     stream::Stream,
     sweep::Swept,
 };
@@ -34,6 +35,7 @@ pub(super) struct SymbolState {
     pub(super) value: Value,
     pub(super) day: OwnDay,
     pub(super) liveness: Liveness,
+    pub(super) punctuality: Punctuality,
     pub(super) stream: Stream,
     pub(super) ownership: Ownership,
     pub(super) publishers: Publishers,
@@ -148,6 +150,7 @@ impl SymbolState {
             symbol,
             value: Value::default(),
             liveness,
+            punctuality: Punctuality::default(),
             stream,
             ownership,
             publishers: Publishers::default(),
