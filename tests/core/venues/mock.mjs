@@ -46,7 +46,10 @@ export class MockVenue {
 
   /** The `[[feed]]` for this venue. `symbols` and `more` are TOML. */
   feed(symbols, more = "") {
-    return `[[feed]]\nkind = "websocket"\nprofile = "okx"\nurl = "${this.url}"\nsymbols = ${symbols}\n${more}\n`;
+    // The profile knows no factor for these contracts, and the tests count them as the venue does.
+    const contracts = ["UNI-USD-SWAP", "ETH-SWAP", "BTC-USD-220527"].filter((name) => symbols.includes(name));
+    const factors = contracts.length > 0 ? `size_scale = { ${contracts.map((name) => `${name} = "1"`).join(", ")} }\n` : "";
+    return `[[feed]]\nkind = "websocket"\nprofile = "okx"\nurl = "${this.url}"\nsymbols = ${symbols}\n${factors}${more}\n`;
   }
 
   #answer(text, { socket, topics }) {

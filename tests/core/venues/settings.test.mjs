@@ -40,12 +40,12 @@ test("config check names the setting that is wrong", async () => {
   }
 });
 
-test("config check warns of two venues on one symbol", async () => {
+test("config check refuses two venues on one symbol", async () => {
   const check = (symbols) => config("check", `{kind="binance"}, {kind="websocket", profile="bybit", symbols=${symbols}}`);
   const shared = await check('["BTCUSDT"]');
-  assert.equal(shared.code, 0);
+  assert.notEqual(shared.code, 0);
   assert.match(shared.text, /the feed "binance" also publishes BTCUSDT/);
-  assert.doesNotMatch((await check('{BTCUSDT="BYBIT:BTCUSDT"}')).text, /also publishes/);
+  assert.equal((await check('{BTCUSDT="BYBIT:BTCUSDT"}')).code, 0);
 });
 
 test("config check warns of two feeds for one venue", async () => {
@@ -53,9 +53,17 @@ test("config check warns of two feeds for one venue", async () => {
   assert.match((await config("check", feeds)).text, /the feed "A" reads the same venue/);
 });
 
-test("config check warns of contracts without a factor, and of a factor without a symbol", async () => {
-  const check = async (name, more = "") => (await config("check", `{kind="websocket", profile="okx", symbols=["${name}"]${more}}`)).text;
-  for (const name of ["A-USDT-SWAP", "A-USD-270326", "A-USD-270326-100-C"]) assert.match(await check(name), /contracts.*size_scale/);
-  assert.doesNotMatch(await check("A-USDT") + await check("A-USDT-SWAP", ', size_scale={"*"="10"}'), /size_scale/);
-  assert.match(await check("A-USDT", ', size_scale={B="10"}'), /"B" matches none/);
+test("config check refuses contracts without a factor, and a factor with a misspelt name", async () => {
+  const check = (name, more = "") => config("check", `{kind="websocket", profile="okx", symbols=["${name}"]${more}}`);
+  const refuses = ({ code, text }, problem) => {
+    assert.notEqual(code, 0);
+    assert.match(text, problem);
+  };
+
+  for (const name of ["A-USDT-SWAP", "A-USD-270326", "A-USD-270326-100-C"]) refuses(await check(name), /contracts.*size_scale/);
+  refuses(await check("A-USDT", ', size_scale={B="10"}'), /"B" matches none/);
+
+  assert.equal((await check("A-USDT")).code, 0);
+  assert.equal((await check("A-USDT-SWAP", ', size_scale={"*"="10"}')).code, 0);
+  assert.equal((await check("A-USDT", ', size_scale={"*-SWAP"="10"}')).code, 0);
 });

@@ -65,7 +65,7 @@ impl Report {
                 output::print_warning(format!("no record of {name} had {field}; check its path"));
             }
         }
-        if let Some(warning) = reader.scale_warning() {
+        if let Some(warning) = reader.missing_factor() {
             output::print_warning(warning);
         }
         if has_crossed_book {

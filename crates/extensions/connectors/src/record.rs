@@ -37,6 +37,8 @@ pub struct Record {
     pub offset: u64,
     /// The key of Kafka, or the last token of the subject of NATS or of the routing key of RabbitMQ.
     pub key: Option<Bytes>,
+    /// Whether that token may only be the end of a symbol with a dot, as in `quotes.BRK.B`.
+    pub is_key_doubtful: bool,
     /// The payload. It is empty for a tombstone.
     pub value: Bytes,
     /// The headers that have text or bytes as their value.

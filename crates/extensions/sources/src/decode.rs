@@ -115,7 +115,14 @@ impl Decoder {
         let header =
             record.headers.iter().find(|(name, _)| name.eq_ignore_ascii_case("symbol")).map(|(_, value)| value);
         let key = record.key.as_ref().filter(|key| !key.eq_ignore_ascii_case(self.topic.as_bytes()));
+        let key = key.filter(|_| !self.doubts_key(record));
         header.or(key).map(|symbol| String::from_utf8_lossy(symbol))
+    }
+
+    /// Whether the key may only be a part of the symbol, and the settings do not say that it is the symbol.
+    fn doubts_key(&self, record: &Record) -> bool {
+        let (Format::Json(fields) | Format::Ndjson(fields)) = &self.format else { return false };
+        record.is_key_doubtful && !fields.ignores("symbol")
     }
 
     fn batch(&self, record: &Record) -> Result<Batch, BodyError> {

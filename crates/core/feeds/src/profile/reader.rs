@@ -108,8 +108,8 @@ impl Reader {
 
     /// A warning if an instrument lacks a factor for its prices or sizes.
     #[must_use]
-    pub fn scale_warning(&self) -> Option<String> {
-        self.instruments.keys().filter_map(|name| self.profile.scale_warning(name)).min()
+    pub fn missing_factor(&self) -> Option<String> {
+        self.instruments.keys().filter_map(|name| self.profile.missing_factor(name)).min()
     }
 
     /// Reads a text or binary message, in a time that is linear in its size.

@@ -115,11 +115,11 @@ impl Profile {
         Ok(())
     }
 
-    /// The warning for an instrument whose factor the profile does not know.
-    pub(crate) fn scale_warning(&self, name: &str) -> Option<String> {
+    /// What to set for an instrument whose factor the profile does not know.
+    pub(crate) fn missing_factor(&self, name: &str) -> Option<String> {
         let key = Scaled::ALL.into_iter().find(|scaled| self.factor(*scaled, name) == Some(UNKNOWN))?.key();
         Some(format!(
-            "the venue reports {name} in its own units, such as contracts, so the turnover is wrong; \
+            "the venue reports {name} in its own units, such as contracts, so the turnover would be wrong; \
              set {key} = {{ {name:?} = \"FACTOR\" }}, where \"1\" keeps these units"
         ))
     }

@@ -108,9 +108,9 @@ impl Venue {
         self.groups.iter().flat_map(|group| &group.symbols).map(|(_, symbol)| symbol)
     }
 
-    /// The warnings about instruments that lack a factor for their prices or sizes.
-    pub fn scale_warnings(&self) -> impl Iterator<Item = String> {
-        self.names().filter_map(|name| self.profile.scale_warning(name))
+    /// For each instrument that lacks a factor for its prices or sizes, what to set.
+    pub fn missing_factors(&self) -> impl Iterator<Item = String> {
+        self.names().filter_map(|name| self.profile.missing_factor(name))
     }
 
     /// A warning about the words into which the profile translates statuses.

@@ -26,7 +26,7 @@ use bytes::Bytes;
 use futures_util::TryStreamExt as _;
 
 use self::creds::Creds;
-use super::routing::{PLACEHOLDER, escape, key_of, with_key};
+use super::routing::{PLACEHOLDER, escape, key_of, may_end_in_suffix, with_key};
 use super::stream_reader::reader;
 use super::{CLIENT_NAME, files};
 use crate::unstable::ConnectionOptions;
@@ -359,5 +359,16 @@ fn incoming(message: jetstream::Message) -> Result<Record, BrokerError> {
     let headers = headers
         .filter_map(|(name, values)| Some((name.to_string(), Bytes::from(values.first()?.to_string()))))
         .collect();
-    Ok(Record { offset, key: key_of(&subject), value: payload, headers, timestamp_us, id, removed_before: 0 })
+    // The first token of a subject selects the stream.
+    let is_key_doubtful = subject.split_once('.').is_some_and(|(_, rest)| may_end_in_suffix(rest));
+    Ok(Record {
+        offset,
+        key: key_of(&subject),
+        is_key_doubtful,
+        value: payload,
+        headers,
+        timestamp_us,
+        id,
+        removed_before: 0,
+    })
 }

@@ -47,6 +47,17 @@ pub(super) fn key_of(route: &str) -> Option<Bytes> {
     Some(key.into())
 }
 
+/// Whether the last two tokens can be one symbol, with the class of a stock or the suffix of an exchange: `BRK.B`,
+/// `VOD.L`, `7203.T`. They can also be an exchange and a symbol, such as `NYSE.F`, so neither reading is safe.
+pub(super) fn may_end_in_suffix(route: &str) -> bool {
+    const SUFFIX_BYTES_MAX: usize = 2;
+    let mut tokens = route.rsplit('.');
+    let Some((last, before)) = tokens.next().zip(tokens.next()) else { return false };
+
+    let is_lower_case = |token: &str| token.bytes().any(|byte| byte.is_ascii_lowercase());
+    last.len() <= SUFFIX_BYTES_MAX && (is_lower_case(last) || !is_lower_case(before))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -59,6 +70,16 @@ mod tests {
             let route = with_key("quotes.{symbol}", Some(&key));
             assert!(!route["quotes.".len()..].contains(['.', '*', '>', '#', ' ', '\r', '\n', '\t']), "{route}");
             assert_eq!(key_of(&route).unwrap(), key[..]);
+        }
+    }
+
+    #[test]
+    fn short_token_after_a_symbol_may_be_its_suffix() {
+        for route in ["quotes.BRK.B", "VOD.L", "md.in.RELIANCE.NS", "quotes.7203.T", "quotes.brk.b"] {
+            assert!(may_end_in_suffix(route), "{route}");
+        }
+        for route in ["F", "quotes.F", "md.quotes.GE", "quotes.NYSE.IBM", "quotes.BRK%2EB"] {
+            assert!(!may_end_in_suffix(route), "{route}");
         }
     }
 

@@ -17,11 +17,17 @@ const SAMPLES_MAX: usize = 100;
 
 const GZIP_MAGIC: &[u8] = &[0x1f, 0x8b];
 
+const DOUBTFUL_KEY: &str = "the subject or routing key may end in a symbol with a dot, such as BRK.B; write that dot as \
+     %2E or add the header `symbol`, or set fields = { symbol = \"\" } if the last token is the whole symbol";
+
 impl Decoder {
     /// Adds the likely cause to the fault of a record.
     #[cold]
     pub(super) fn with_advice(&self, fault: Fault, record: &Record) -> Fault {
         let advice = match fault.label {
+            "missing_field" if self.doubts_key(record) && fault.message.ends_with("needs symbol") => {
+                Some(DOUBTFUL_KEY.to_owned())
+            }
             "missing_field" => self.list_keys(record),
             "malformed" if fault.places.is_empty() => self.guess_format(record).map(str::to_owned),
             _ => None,

@@ -120,6 +120,16 @@ fn key_is_no_symbol_if_it_names_the_topic_or_the_symbol_has_a_path() {
 }
 
 #[test]
+fn key_that_may_be_the_suffix_of_a_symbol_counts_only_if_the_settings_say_so() {
+    let doubtful = |value| Record { key: Some("B".into()), is_key_doubtful: true, ..record(value) };
+    let fault = json(&[]).decode(&doubtful(r#"{"bid":1}"#), &mut VecDeque::new()).unwrap();
+
+    assert!(fault.message.contains("BRK.B"), "{}", fault.message);
+    assert_eq!(summary(&json(&[]), &doubtful(r#"{"symbol":"BRK.B","bid":1}"#)), "BRK.B 1");
+    assert_eq!(summary(&json(&[("symbol", "")]), &doubtful(r#"{"bid":1}"#)), "B 1");
+}
+
+#[test]
 fn quotes_get_the_time_of_their_record_and_a_mark_from_its_offset() {
     let text = format!(
         r#"[{{"symbol":"A","bid":1,"ts":{TS},"publisher":"x","pseq":9}},{{"symbol":"A","last":2,"trade":true}}]"#

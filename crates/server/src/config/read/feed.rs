@@ -112,7 +112,10 @@ impl Writers {
             }
         }
         if let Some(shared) = shared {
-            s.warn("symbols", format!("{shared}, so their prices mix; rename it: {{ \"NAME\" = \"VENUE:NAME\" }}"));
+            s.problem(
+                "symbols",
+                format!("{shared}, so their prices would mix; rename it: {{ \"NAME\" = \"VENUE:NAME\" }}"),
+            );
         }
     }
 }
@@ -270,12 +273,13 @@ fn check_venue(s: &Section<'_>, settings: &VenueSettings, earlier: &[VenueSettin
 }
 
 fn check_scales(s: &Section<'_>, settings: &VenueSettings, venue: &Venue) {
-    venue.scale_warnings().for_each(|warning| s.warn("symbols", warning));
+    venue.missing_factors().for_each(|problem| s.problem("symbols", problem));
+
     for (scaled, factors) in &settings.scales {
-        for (pattern, _) in factors {
-            if !venue.has_name_like(pattern) {
-                s.warn(scaled.key(), format!("{pattern:?} matches none of the feed's symbols; use the venue's name"));
-            }
+        for (pattern, _) in factors.iter().filter(|(pattern, _)| !venue.has_name_like(pattern)) {
+            let message = format!("{pattern:?} matches none of the feed's symbols; use the venue's name, or remove it");
+            // A wildcard may be meant for symbols that are added later. A misspelt name leaves its numbers unscaled.
+            if pattern.contains('*') { s.warn(scaled.key(), message) } else { s.problem(scaled.key(), message) }
         }
     }
 }

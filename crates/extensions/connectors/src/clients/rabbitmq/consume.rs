@@ -14,7 +14,7 @@ use parking_lot::Mutex;
 use tokio::sync::watch;
 
 use super::{classify, describe, is_failed_precondition, name};
-use crate::clients::routing::key_of;
+use crate::clients::routing::{key_of, may_end_in_suffix};
 use crate::unstable::DELIVERY_COUNT;
 use crate::{BrokerError, ErrorKind, Record, Start};
 
@@ -207,6 +207,7 @@ fn incoming(offset: u64, delivery: Delivery) -> Record {
     Record {
         offset,
         key: key_of(routing_key.as_str()),
+        is_key_doubtful: may_end_in_suffix(routing_key.as_str()),
         value: data.into(),
         headers: properties.headers().iter().flat_map(FieldTable::inner).filter_map(header).collect(),
         timestamp_us: time_of(&properties),
