@@ -14,6 +14,7 @@ mod crash;
 mod crowd;
 mod deploy;
 mod devices;
+mod encryption;
 mod fleet;
 mod freeze;
 mod growth;

@@ -11,6 +11,7 @@
     reason = "a test fails by panicking, and prints its log"
 )]
 
+mod encryption;
 mod forming;
 mod indirect;
 mod late;

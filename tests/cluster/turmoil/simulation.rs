@@ -20,7 +20,7 @@ use turmoil::Sim;
 use crate::{network::SimulatedNetwork, node::Node, quotes::QuoteTracker};
 
 /// The port of every node.
-const PORT: u16 = 4100;
+pub(crate) const PORT: u16 = 4100;
 
 /// A condition that is not met within this virtual time counts as never met. It is several times as long as the slowest detection of a
 /// fault.
@@ -242,7 +242,7 @@ impl Simulation {
         self.link_to(machine, to).is_some_and(|link| link.through.is_none())
     }
 
-    fn link_to(&self, machine: &str, to: &str) -> Option<LinkReport> {
+    pub(crate) fn link_to(&self, machine: &str, to: &str) -> Option<LinkReport> {
         let members = self.node(machine).cluster.report().members;
         members.into_iter().find(|member| &*member.node.name == to)?.link
     }

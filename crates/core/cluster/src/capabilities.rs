@@ -25,6 +25,8 @@ pub(crate) struct Capabilities {
     pub(crate) days: bool,
     /// Reads zero and negative prices.
     pub(crate) signed: bool,
+    /// Encrypts its links if it has a secret.
+    pub(crate) encrypt: bool,
 }
 
 impl Capabilities {
@@ -38,6 +40,7 @@ impl Capabilities {
         history: true,
         days: true,
         signed: true,
+        encrypt: true,
     };
 
     pub(crate) fn write(self) -> Vec<String> {
@@ -50,6 +53,7 @@ impl Capabilities {
             self.history.then_some("history"),
             self.days.then_some("days"),
             self.signed.then_some("signed"),
+            self.encrypt.then_some("encrypt"),
         ];
         baseline.chain(later.into_iter().flatten()).map(str::to_owned).collect()
     }
@@ -68,6 +72,7 @@ impl Capabilities {
             history: has("history"),
             days: has("days"),
             signed: has("signed"),
+            encrypt: has("encrypt"),
         }
     }
 }

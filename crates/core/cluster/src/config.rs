@@ -21,7 +21,7 @@ pub struct ClusterConfig {
     pub advertise: Option<SocketAddr>,
     /// The cluster's name and secrets.
     pub secrets: Secrets,
-    /// Mutual TLS between the nodes.
+    /// Mutual TLS between the nodes. Without it, the secret alone authenticates their TLS.
     pub tls: Option<MeshTls>,
     /// How peers are found.
     pub discovery: DiscoveryConfig,

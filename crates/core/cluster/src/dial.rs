@@ -6,11 +6,14 @@ use hyper_util::rt::TokioIo;
 use parking_lot::Mutex;
 use tickwire_proto::mesh::v1::{Refusal, link_client::LinkClient};
 use tickwire_pubsub::NodeId;
+use tickwire_trust::unstable::is_this_machine;
 use tokio::{sync::SemaphorePermit, time::Instant};
 use tonic::transport::Endpoint;
 use tower::service_fn;
 
 use crate::{
+    clear_links,
+    encryption::{Encryption, ProtectedStream},
     handshake::{self, AuthenticatedPeer, Connection, HANDSHAKE_TIMEOUT, HandshakeError, PeerStream},
     link,
     membership_task::Event,
@@ -33,6 +36,7 @@ const LATENESS_MAX: Duration = Duration::from_millis(20);
 const FIX_PORT_CLOSED: &str =
     "start the node there, or correct the address: it must match listen.mesh and cluster.advertise of that node";
 const FIX_UNREACHABLE: &str = "allow TCP to this port in the firewall, or set cluster.advertise of that node to an address that its peers can reach";
+const FIX_NO_SECRET: &str = "set cluster.secret on every node, or list only loopback addresses";
 const FIX_LEADS_BACK: &str = "discovery must list the nodes themselves, not a load balancer: in Kubernetes, name a headless service (clusterIP: None)";
 
 /// The result of an attempt to dial an address.
@@ -118,7 +122,7 @@ async fn dial_in_turn(context: &TaskContext, address: SocketAddr) -> Result<Open
     }
     let connecting = async {
         let connection = reached.unwrap_or(Err(HandshakeError::Timeout.into()))?;
-        let opening = tokio::time::timeout(HANDSHAKE_TIMEOUT, start_stream(context, connection, address));
+        let opening = tokio::time::timeout(HANDSHAKE_TIMEOUT, start_first_stream(context, connection, address));
         opening.await.unwrap_or(Err(HandshakeError::Timeout.into()))
     };
     let shaking_hands = Box::pin(async { shake_hands(context, address, connecting.await).await });
@@ -150,6 +154,10 @@ async fn shake_hands(
         Err(cause @ ConnectError::PortClosed) => {
             context.mesh.report_no_link(address, cause.to_string(), FIX_PORT_CLOSED);
             return Err(DialOutcome::PortClosed);
+        }
+        Err(cause @ ConnectError::NoSecret) => {
+            context.mesh.report_no_link(address, cause.to_string(), FIX_NO_SECRET);
+            return Err(DialOutcome::Refused);
         }
         Err(ConnectError::Unreachable(cause)) => {
             context.mesh.report_no_link(address, cause.to_string(), FIX_UNREACHABLE);
@@ -198,6 +206,8 @@ fn outcome_of(failure: &HandshakeError) -> DialOutcome {
         HandshakeError::Refused(Refusal::Incarnation) => DialOutcome::Failed,
         // The goodbye may be lost. One of the next attempts finds the port closed.
         HandshakeError::RefusedByPeer(Refusal::Leaving) => DialOutcome::Failed,
+        // A restart of the peer can break TLS, and its next process then answers the attempt in clear text.
+        HandshakeError::Unencrypted => DialOutcome::Failed,
         HandshakeError::Refused(_)
         | HandshakeError::RefusedByPeer(_)
         | HandshakeError::TooOld(_)
@@ -219,7 +229,9 @@ async fn open_link(
     };
     let second = async {
         handshake::prove(&context.mesh, &mut stream, Role::Dialler, &peer.transcript).await?;
-        let mut bulk = connect(context, address).await.map_err(|error| HandshakeError::Broken(error.to_string()))?;
+        let encryption = if stream.protection.is_encrypted() { &context.mesh.encryption } else { &Encryption::None };
+        let mut bulk =
+            connect(context, encryption, address).await.map_err(|error| HandshakeError::Broken(error.to_string()))?;
         handshake::prove(&context.mesh, &mut bulk, Role::Bulk, &peer.transcript).await?;
         Ok(bulk)
     };
@@ -234,37 +246,63 @@ async fn open_link(
 enum ConnectError {
     #[error("connection refused: no process listens on this port")]
     PortClosed,
+    #[error("without cluster.secret, a node connects only to loopback addresses")]
+    NoSecret,
     #[error("{0}")]
     Unreachable(io::Error),
     #[error(transparent)]
     Handshake(#[from] HandshakeError),
 }
 
-async fn connect(context: &TaskContext, address: SocketAddr) -> Result<PeerStream, ConnectError> {
-    start_stream(context, reach(context, address).await?, address).await
+async fn connect(
+    context: &TaskContext,
+    encryption: &Encryption,
+    address: SocketAddr,
+) -> Result<PeerStream, ConnectError> {
+    start_stream(context, encryption, reach(context, address).await?, address).await
 }
 
 async fn reach(context: &TaskContext, address: SocketAddr) -> Result<Box<dyn Duplex>, ConnectError> {
+    // Whoever answers there could join the cluster.
+    if !context.mesh.config.secrets.is_secret() && !is_this_machine(&address.ip().to_string()) {
+        return Err(ConnectError::NoSecret);
+    }
+
     context.mesh.network.connect(address).await.map_err(|cause| match cause.kind() {
         io::ErrorKind::ConnectionRefused => ConnectError::PortClosed,
         _ => ConnectError::Unreachable(cause),
     })
 }
 
-async fn start_stream(
+async fn start_first_stream(
     context: &TaskContext,
     stream: Box<dyn Duplex>,
     address: SocketAddr,
 ) -> Result<PeerStream, ConnectError> {
-    let stream = match &context.mesh.tls {
-        None => stream,
-        Some(tls) => Box::new(tls.connect(stream, address.ip()).await?),
-    };
+    let encryption = &context.mesh.encryption;
+    match start_stream(context, encryption, stream, address).await {
+        Err(ConnectError::Handshake(failure)) if clear_links::is_worth_a_clear_attempt(encryption, &failure) => {
+            Box::pin(connect(context, &Encryption::None, address)).await
+        }
+        started => started,
+    }
+}
+
+async fn start_stream(
+    context: &TaskContext,
+    encryption: &Encryption,
+    stream: Box<dyn Duplex>,
+    address: SocketAddr,
+) -> Result<PeerStream, ConnectError> {
+    let stream = encryption.connect(stream, address.ip()).await?;
     Ok(open_stream(context, stream).await?)
 }
 
 /// Starts HTTP/2 on a connection and opens its only stream.
-async fn open_stream(context: &TaskContext, stream: Box<dyn Duplex>) -> Result<PeerStream, HandshakeError> {
+async fn open_stream(
+    context: &TaskContext,
+    ProtectedStream { stream, protection }: ProtectedStream,
+) -> Result<PeerStream, HandshakeError> {
     /// Large enough for a good part of a full packet.
     const FRAME_BYTES: u32 = 64 << 10;
     let broken = |error: tonic::transport::Error| HandshakeError::Broken(error.to_string());
@@ -283,7 +321,7 @@ async fn open_stream(context: &TaskContext, stream: Box<dyn Duplex>) -> Result<P
     let mut client = LinkClient::new(channel.clone()).max_decoding_message_size(PACKET_BYTES_MAX);
     let answered = client.carry(packets).await;
     let incoming = answered.map_err(|status| refused_by_tls(&status))?.into_inner();
-    Ok(PeerStream { incoming, outgoing, connection: Connection { _end: end, _channel: Some(channel) } })
+    Ok(PeerStream { incoming, outgoing, connection: Connection { _end: end, _channel: Some(channel) }, protection })
 }
 
 /// With TLS 1.3, a client learns from the first response, not from the TLS handshake, that its certificate was rejected.

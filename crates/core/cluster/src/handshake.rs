@@ -9,6 +9,8 @@ use tokio_util::sync::DropGuard;
 use tonic::{Streaming, transport::Channel};
 
 use crate::{
+    clear_links,
+    encryption::Protection,
     membership::NodeInfo,
     membership_task::Event,
     mesh::{Mesh, TaskContext},
@@ -26,6 +28,7 @@ pub(crate) struct PeerStream {
     pub(crate) incoming: Streaming<Packet>,
     pub(crate) outgoing: Outgoing,
     pub(crate) connection: Connection,
+    pub(crate) protection: Protection,
 }
 
 /// Keeps a connection open until it is dropped.
@@ -57,6 +60,9 @@ pub(crate) enum HandshakeError {
     /// The peer rejects this node.
     #[error("rejected by the peer: {}", wire::reason(*.0))]
     RefusedByPeer(Refusal),
+    /// The connection is in clear text, although both nodes can encrypt.
+    #[error("TLS has failed, and the peer is too new for a link in clear text")]
+    Unencrypted,
     /// A certificate was rejected.
     #[error("TLS: {0}")]
     Certificate(String),
@@ -78,6 +84,7 @@ impl HandshakeError {
         match self {
             Self::Refused(refusal) | Self::RefusedByPeer(refusal) => wire::reason(*refusal),
             Self::TooOld(_) => wire::reason(Refusal::Version),
+            Self::Unencrypted => "unencrypted",
             Self::Certificate(_) => "certificate",
             Self::Broken(_) => "broken",
             Self::Timeout => "silent",
@@ -120,7 +127,7 @@ impl PeerStream {
     /// Closes this end and waits a moment for the peer to close its end, so that the last packet is not lost.
     pub(crate) async fn finish(self) {
         const CLOSE_TIMEOUT: Duration = Duration::from_millis(500);
-        let Self { mut incoming, outgoing, connection } = self;
+        let Self { mut incoming, outgoing, connection, .. } = self;
         drop(outgoing);
         let ended = async { while let Ok(Some(_)) = incoming.message().await {} };
         let _ = tokio::time::timeout(CLOSE_TIMEOUT, ended).await;
@@ -140,11 +147,11 @@ pub(crate) async fn initiate(
     let reply = stream.receive().await?;
     let info = wire::read_hello(&reply.hello, mesh.cluster(), dialled).map_err(HandshakeError::Refused)?;
     let transcript = transcript(&own, &reply.hello);
-    if !mesh.proof_keys.verify(Role::Responder, &transcript, &reply.proofs) {
+    if !mesh.proof_keys.verify(Role::Responder, &transcript, stream.protection, &reply.proofs) {
         return Err(HandshakeError::Refused(Refusal::Secret));
     }
     mesh.trust_session(&reply.hello);
-    admit(mesh, info, transcript)
+    admit(mesh, stream.protection, info, transcript)
 }
 
 /// The second half of the dialler's side. For the second stream of a link, this is the whole handshake.
@@ -154,10 +161,21 @@ pub(crate) async fn prove(
     role: Role,
     transcript: &Transcript,
 ) -> Result<(), HandshakeError> {
-    let proofs = mesh.proof_keys.prove(role, transcript);
+    let proofs = mesh.proof_keys.prove(role, transcript, stream.protection);
     let bulk_of = if matches!(role, Role::Bulk) { Bytes::copy_from_slice(transcript) } else { Bytes::new() };
     stream.send(Packet { proofs, bulk_of, ..Packet::default() }).await?;
-    if stream.receive().await?.welcome { Ok(()) } else { Err(HandshakeError::Refused(Refusal::Nonsense)) }
+
+    let reply = stream.receive().await?;
+    if !reply.welcome {
+        return Err(HandshakeError::Refused(Refusal::Nonsense));
+    }
+
+    // On the second stream, nothing else shows that TLS ends at the peer.
+    let needs_proof = stream.protection.binding().is_some();
+    if needs_proof && !mesh.proof_keys.verify(Role::Welcome, transcript, stream.protection, &reply.proofs) {
+        return Err(HandshakeError::Refused(Refusal::Secret));
+    }
+    Ok(())
 }
 
 /// The side of the node that was dialled, except for the final [`welcome`].
@@ -170,18 +188,24 @@ pub(crate) async fn respond(
     let info = wire::read_hello(&first.hello, mesh.cluster(), from).map_err(HandshakeError::Refused)?;
     let own = hello(mesh)?;
     let transcript = transcript(&first.hello, &own);
-    let proofs = mesh.proof_keys.prove(Role::Responder, &transcript);
+    let proofs = mesh.proof_keys.prove(Role::Responder, &transcript, stream.protection);
     stream.send(Packet { hello: own, proofs, ..Packet::default() }).await?;
     let reply = stream.receive().await?;
-    if !mesh.proof_keys.verify(Role::Dialler, &transcript, &reply.proofs) {
+    if !mesh.proof_keys.verify(Role::Dialler, &transcript, stream.protection, &reply.proofs) {
         return Err(HandshakeError::Refused(Refusal::Secret));
     }
     mesh.trust_session(&first.hello);
-    admit(mesh, info, transcript)
+    admit(mesh, stream.protection, info, transcript)
 }
 
-fn admit(mesh: &Mesh, info: NodeInfo, transcript: Transcript) -> Result<AuthenticatedPeer, HandshakeError> {
+fn admit(
+    mesh: &Mesh,
+    connection: Protection,
+    info: NodeInfo,
+    transcript: Transcript,
+) -> Result<AuthenticatedPeer, HandshakeError> {
     match mesh.check_peer(&info) {
+        Ok(()) if !clear_links::allows_link(&mesh.encryption, connection, &info) => Err(HandshakeError::Unencrypted),
         Ok(()) => Ok(AuthenticatedPeer { info, transcript }),
         Err(Refusal::Version) => Err(HandshakeError::TooOld(Box::new(info))),
         Err(refusal) => Err(HandshakeError::Refused(refusal)),
@@ -201,8 +225,9 @@ pub(crate) async fn abort(context: &TaskContext, stream: PeerStream, failure: Ha
 }
 
 /// Confirms the handshake.
-pub(crate) async fn welcome(stream: &PeerStream) -> Result<(), HandshakeError> {
-    stream.send(Packet { welcome: true, ..Packet::default() }).await
+pub(crate) async fn welcome(mesh: &Mesh, stream: &PeerStream, transcript: &Transcript) -> Result<(), HandshakeError> {
+    let proofs = mesh.proof_keys.prove(Role::Welcome, transcript, stream.protection);
+    stream.send(Packet { welcome: true, proofs, ..Packet::default() }).await
 }
 
 /// The hello of this node.

@@ -21,7 +21,7 @@ use tokio::sync::{RwLock, RwLockReadGuard, oneshot};
 use tokio_util::sync::CancellationToken;
 
 use crate::{
-    handshake,
+    clear_links, handshake,
     link::{Link, LinkEnd},
     membership::NodeInfo,
     membership_task::Event,
@@ -137,7 +137,7 @@ pub(crate) async fn open(context: TaskContext, peer: NodeId, through: Arc<Link>)
     let answered = through.cancel.run_until_cancelled(tokio::time::timeout(TIMEOUT, answer)).await;
     mesh.sessions.offers.lock().remove(&number);
     let hello = answered.and_then(Result::ok).and_then(Result::ok);
-    match hello.map(|hello| read_peer(mesh, &peer, &hello)) {
+    match hello.map(|hello| read_peer(mesh, &through, &peer, &hello)) {
         Some(Ok(info)) => {
             let link = Link::indirect(info, through, route(RouteStep::Unspecified));
             mesh.sessions.begin(number, link).run(&context).await;
@@ -175,7 +175,7 @@ fn accept(context: &TaskContext, through: &Arc<Link>, number: u64, origin: &Node
     let mesh = &context.mesh;
     let route = |step| wire::write_route(&mesh.config.node, origin, number, step);
     let is_linked = mesh.is_directly_linked(origin);
-    let info = if is_linked { Err(Refusal::Linked) } else { read_peer(mesh, origin, hello) };
+    let info = if is_linked { Err(Refusal::Linked) } else { read_peer(mesh, through, origin, hello) };
     let (Ok(info), Ok(own)) = (info, handshake::hello(mesh)) else {
         return through.send_step(route(RouteStep::Close), Bytes::new());
     };
@@ -193,9 +193,13 @@ fn accept(context: &TaskContext, through: &Arc<Link>, number: u64, origin: &Node
 }
 
 /// Reads the hello of a node that is alive. The node may not know its own IP address, but others do.
-fn read_peer(mesh: &Mesh, peer: &NodeId, hello: &Bytes) -> Result<NodeInfo, Refusal> {
+fn read_peer(mesh: &Mesh, through: &Link, peer: &NodeId, hello: &Bytes) -> Result<NodeInfo, Refusal> {
     let node_infos = mesh.node_infos.load();
     let known = node_infos.iter().find(|(info, _)| info.node == *peer).ok_or(Refusal::Incarnation)?;
+    if !clear_links::allows_indirect_link(&mesh.encryption, through.protection(), &known.0) {
+        return Err(Refusal::Version);
+    }
+
     let info = wire::read_hello(hello, mesh.cluster(), known.0.address)?;
     mesh.check_peer(&info)?;
     mesh.trust_session(hello);

@@ -6,13 +6,16 @@
 //!
 //! This crate deliberately never decodes a payload. Each part of a node defines its own messages.
 
+mod anonymous_tls;
 pub mod balance;
 mod capabilities;
+mod clear_links;
 mod config;
 mod delay;
 mod dial;
 mod dial_schedule;
 pub mod discovery;
+mod encryption;
 mod folders;
 mod forwarding;
 mod gossip;

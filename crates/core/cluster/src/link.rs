@@ -23,8 +23,9 @@ use tokio::{sync::oneshot, task::JoinSet, time::Instant};
 use tokio_util::sync::CancellationToken;
 
 use crate::{
-    LinkReport,
+    LinkReport, clear_links,
     delay::LinkMutation,
+    encryption::Protection,
     handshake::{AuthenticatedPeer, PeerStream},
     membership::NodeInfo,
     membership_task::Event,
@@ -59,7 +60,7 @@ pub(crate) struct Link {
 #[expect(clippy::large_enum_variant, reason = "most links are direct")]
 enum Path {
     /// Over two connections.
-    Direct { urgent: Outbox, bulk: Outbox },
+    Direct { urgent: Outbox, bulk: Outbox, protection: Protection },
     /// Over the link to a third node. Each message contains the route.
     Indirect { through: Arc<Link>, route: Arc<Route> },
 }
@@ -109,8 +110,8 @@ impl LinkEnd {
 }
 
 impl Link {
-    fn direct(peer: NodeInfo, cancel: CancellationToken) -> Self {
-        Self::new(peer, Path::Direct { urgent: Outbox::default(), bulk: Outbox::default() }, cancel)
+    fn direct(peer: NodeInfo, protection: Protection, cancel: CancellationToken) -> Self {
+        Self::new(peer, Path::Direct { urgent: Outbox::default(), bulk: Outbox::default(), protection }, cancel)
     }
 
     /// A link over a third node. It ends with the link to that node.
@@ -137,6 +138,14 @@ impl Link {
 
     pub(crate) const fn is_direct(&self) -> bool {
         matches!(self.path, Path::Direct { .. })
+    }
+
+    /// What protects the messages when they leave this node.
+    pub(crate) fn protection(&self) -> Protection {
+        match &self.path {
+            Path::Direct { protection, .. } => *protection,
+            Path::Indirect { through, .. } => through.protection(),
+        }
     }
 
     /// The queues of a stream. Those of an indirect link belong to the link to the third node.
@@ -270,6 +279,7 @@ impl Link {
         };
         LinkReport {
             through,
+            is_encrypted: clear_links::is_encrypted_all_the_way(self.protection(), &self.peer),
             up: self.established.elapsed(),
             round_trip: (round_trip > 0).then(|| Duration::from_micros(round_trip)),
             sent_bytes: self.sent.load(Ordering::Relaxed),
@@ -280,7 +290,7 @@ impl Link {
     /// Refuses new messages and fails all requests without an answer.
     pub(crate) fn close(&self) {
         self.cancel.cancel();
-        if let Path::Direct { urgent, bulk } = &self.path {
+        if let Path::Direct { urgent, bulk, .. } = &self.path {
             urgent.close();
             bulk.close();
         }
@@ -323,7 +333,7 @@ pub(crate) async fn run(
     urgent: PeerStream,
     bulk: PeerStream,
 ) -> LinkEnd {
-    let link = Arc::new(Link::direct(peer.info, context.cancel.child_token()));
+    let link = Arc::new(Link::direct(peer.info, urgent.protection, context.cancel.child_token()));
     let (ready, is_ready) = oneshot::channel();
     if context.events.send(Event::LinkUp { link: Arc::clone(&link), ready }).await.is_err() || is_ready.await.is_err() {
         return LinkEnd::Local;
@@ -332,7 +342,7 @@ pub(crate) async fn run(
     let mut connections = Vec::new();
     let started = context.mesh.started;
     for (stream, is_bulk) in [(urgent, false), (bulk, true)] {
-        let PeerStream { incoming, outgoing, connection } = stream;
+        let PeerStream { incoming, outgoing, connection, .. } = stream;
         connections.push(connection);
         let lag = Arc::clone(&context.mesh.lag);
         if !outgoing.continue_with(LinkStream { link: Arc::clone(&link), is_bulk, started, lag }) {

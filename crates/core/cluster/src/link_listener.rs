@@ -32,6 +32,7 @@ use tonic::{Request, Response, Status, Streaming};
 use tower::ServiceExt as _;
 
 use crate::{
+    encryption::{ProtectedStream, Protection},
     handshake::{self, AuthenticatedPeer, Connection, HANDSHAKE_TIMEOUT, HandshakeError, PeerStream},
     link::{self, LinkEnd},
     mesh::{Executor, TaskContext},
@@ -95,13 +96,10 @@ async fn handle_connection(
         has_stream: AtomicBool::new(false),
     });
     let serving = async {
-        match context.mesh.tls.clone() {
-            None => serve(&context, &accepted, stream, permit).await,
-            Some(tls) => match tokio::time::timeout(HANDSHAKE_TIMEOUT, tls.accept(stream)).await {
-                Ok(Ok(stream)) => serve(&context, &accepted, Box::new(stream), permit).await,
-                Ok(Err(failure)) => context.mesh.report_rejected(&failure, from),
-                Err(_) => context.mesh.report_rejected(&HandshakeError::Timeout, from),
-            },
+        match tokio::time::timeout(HANDSHAKE_TIMEOUT, context.mesh.encryption.accept(stream)).await {
+            Ok(Ok(stream)) => serve(&context, &accepted, stream, permit).await,
+            Ok(Err(failure)) => context.mesh.report_rejected(&failure, from),
+            Err(_) => context.mesh.report_rejected(&HandshakeError::Timeout, from),
         }
     };
     accepted.cancel.run_until_cancelled(serving).await;
@@ -110,10 +108,10 @@ async fn handle_connection(
 async fn serve(
     context: &TaskContext,
     accepted: &Arc<AcceptedConnection>,
-    stream: Box<dyn Duplex>,
+    ProtectedStream { stream, protection }: ProtectedStream,
     permit: OwnedSemaphorePermit,
 ) {
-    let service_impl = LinkService { context: context.clone(), accepted: Arc::clone(accepted) };
+    let service_impl = LinkService { context: context.clone(), accepted: Arc::clone(accepted), protection };
     let service = LinkServer::new(service_impl).max_decoding_message_size(PACKET_BYTES_MAX);
     let accepted_for_body = Arc::clone(accepted);
     let service = service.map_request(move |request: hyper::Request<Incoming>| {
@@ -146,6 +144,7 @@ async fn serve(
 struct LinkService {
     context: TaskContext,
     accepted: Arc<AcceptedConnection>,
+    protection: Protection,
 }
 
 /// A request body that is limited in size until the peer is authenticated.
@@ -184,7 +183,7 @@ impl Link for LinkService {
         }
         let (outgoing, packets) = Outgoing::new();
         let connection = Connection { _end: self.accepted.cancel.clone().drop_guard(), _channel: None };
-        let stream = PeerStream { incoming: request.into_inner(), outgoing, connection };
+        let stream = PeerStream { incoming: request.into_inner(), outgoing, connection, protection: self.protection };
         self.context.tasks.spawn(handle_stream(self.context.clone(), stream, Arc::clone(&self.accepted)));
         Ok(Response::new(Box::pin(packets.map(Ok))))
     }
@@ -235,7 +234,7 @@ async fn accept_link(
     accepted.is_authenticated.store(true, Ordering::Release);
     let second = context.mesh.await_bulk(peer.transcript);
     let welcomed = async {
-        handshake::welcome(&stream).await?;
+        handshake::welcome(&context.mesh, &stream, &peer.transcript).await?;
         second.await.map_err(|_| HandshakeError::Timeout)
     };
     match tokio::time::timeout(HANDSHAKE_TIMEOUT, welcomed).await.unwrap_or(Err(HandshakeError::Timeout)) {
@@ -255,7 +254,7 @@ async fn accept_bulk(
     first: &Packet,
     accepted: &AcceptedConnection,
 ) {
-    if !context.mesh.proof_keys.verify(Role::Bulk, transcript, &first.proofs) {
+    if !context.mesh.proof_keys.verify(Role::Bulk, transcript, stream.protection, &first.proofs) {
         context.mesh.report_rejected(&HandshakeError::Refused(Refusal::Secret), accepted.from);
         return stream.refuse(Refusal::Secret).await;
     }
@@ -264,7 +263,7 @@ async fn accept_bulk(
         return stream.refuse(Refusal::Linked).await;
     };
     accepted.is_authenticated.store(true, Ordering::Release);
-    if handshake::welcome(&stream).await.is_ok() {
+    if handshake::welcome(&context.mesh, &stream, transcript).await.is_ok() {
         accepted.is_linked.cancel();
         let _ = receiver.send(stream);
     }

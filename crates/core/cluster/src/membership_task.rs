@@ -21,6 +21,7 @@ use tokio::{
 };
 
 use crate::{
+    clear_links,
     dial::{self, DialOutcome},
     dial_schedule::DialSchedule,
     gossip::GossipMember,
@@ -303,8 +304,12 @@ impl MembershipTask {
     fn open_indirect_links(&mut self, now: Instant) {
         let (mesh, view) = (&self.context.mesh, self.context.mesh.view.load());
         for node in self.indirect.due(now, &view).into_iter().filter(|node| mesh.has_lower_name(node)) {
+            let node_infos = mesh.node_infos.load();
+            let Some((info, _)) = node_infos.iter().find(|(info, _)| info.node == node) else { continue };
+            let is_safe = |link: &Link| clear_links::allows_indirect_link(&mesh.encryption, link.protection(), info);
+
             let peers = self.membership.peers_linked_with(&node).filter_map(|peer| self.links.get(peer));
-            let able: Vec<_> = peers.filter(|link| link.is_direct()).collect();
+            let able: Vec<_> = peers.filter(|link| link.is_direct() && is_safe(link)).collect();
             if let Some(through) = fastrand::choice(able) {
                 self.context.tasks.spawn(indirect::open(self.context.clone(), node, Arc::clone(through)));
             }

@@ -29,6 +29,7 @@ use crate::{
     capabilities::Capabilities,
     delay::Lag,
     discovery::Discovery,
+    encryption::Encryption,
     forwarding::Forwarding,
     gossip::{Gossip, GossipConfig, GossipMember},
     handshake::{HandshakeError, PeerStream},
@@ -40,7 +41,6 @@ use crate::{
     metrics,
     network::{Datagrams, Network},
     proof::{ProofKeys, Transcript},
-    tls::Tls,
     wire,
 };
 
@@ -60,7 +60,7 @@ pub(crate) struct Mesh {
     /// The bound address.
     pub(crate) address: SocketAddr,
     pub(crate) proof_keys: ProofKeys,
-    pub(crate) tls: Option<Arc<Tls>>,
+    pub(crate) encryption: Encryption,
     pub(crate) state: watch::Sender<MemberState>,
     /// Set once the start of this node no longer waits for links to its peers.
     pub(crate) has_tried_peers: watch::Sender<bool>,
@@ -99,7 +99,7 @@ impl Mesh {
         network: Arc<dyn Network>,
         config: ClusterConfig,
         address: SocketAddr,
-        tls: Option<Arc<Tls>>,
+        encryption: Encryption,
     ) -> Self {
         let local = Member {
             node: config.node.clone(),
@@ -118,7 +118,7 @@ impl Mesh {
             proof_keys: ProofKeys::new(&config.secrets),
             config,
             address,
-            tls,
+            encryption,
             state: watch::Sender::new(MemberState::Joining),
             has_tried_peers: watch::Sender::new(false),
             view: ArcSwap::from_pointee(view),
@@ -343,9 +343,16 @@ impl Mesh {
 fn fix_for(reason: &str) -> &'static str {
     match reason {
         "cluster" => "cluster.name must be the same on both nodes",
-        "secret" => "cluster.secret must be the same on both nodes; during a rotation, set cluster.secret_previous too",
+        "secret" => {
+            "cluster.secret must be the same on both nodes; during a rotation, set cluster.secret_previous too; no proxy \
+             between the nodes may terminate TLS"
+        }
+        "unencrypted" => "a firewall, proxy or service mesh between the nodes must pass TLS on listen.mesh unchanged",
         "name" => "node.id must be unique: another running node has the same one",
-        "certificate" => "cluster.tls: each certificate must match the ca and the server_name of the other node",
+        "certificate" => {
+            "cluster.tls must be set on both nodes or on neither, and each certificate must match the ca and the \
+             server_name of the other node"
+        }
         "version" => "the versions of the two nodes support no common protocol: upgrade one version at a time",
         "incarnation" => {
             "a node with the same node.id and a later start time counts as alive: node.id must be unique; if that node has ended and the clock \

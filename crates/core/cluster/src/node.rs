@@ -14,11 +14,12 @@ use tokio::sync::mpsc;
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 use crate::{
-    ClusterConfig, ClusterReport, LinkFailure, MemberReport, TlsError, link_listener,
+    ClusterConfig, ClusterReport, LinkFailure, MemberReport, TlsError,
+    encryption::Encryption,
+    link_listener,
     membership_task::MembershipTask,
     mesh::{Mesh, TaskContext},
     network::{Datagrams, Listener, Network, SystemNetwork},
-    tls::Tls,
     wire,
 };
 
@@ -41,6 +42,12 @@ pub enum StartError {
     NoSecret {
         /// The address that other machines can reach.
         address: SocketAddr,
+    },
+    /// The key that encrypts the links cannot be created.
+    #[error("cannot create the key for the links between nodes: {cause}")]
+    Key {
+        /// The error of the TLS library.
+        cause: String,
     },
     /// The files of `cluster.tls` cannot be used.
     #[error(transparent)]
@@ -102,11 +109,11 @@ impl Cluster {
         if let Some(address) = open.filter(|_| !config.secrets.is_secret()) {
             return Err(StartError::NoSecret { address });
         }
-        let tls = config.tls.clone().map(Tls::new).transpose()?.map(Arc::new);
+        let encryption = Encryption::new(&config)?;
         let bind = |cause| StartError::Bind { address: config.listen, cause };
         let ports = Ports::bind(&*network, config.listen).await.map_err(bind)?;
         let address = ports.links.local_addr().map_err(bind)?;
-        let mesh = Arc::new(Mesh::new(network, config, address, tls));
+        let mesh = Arc::new(Mesh::new(network, config, address, encryption));
         Ok(Self { mesh, ports: Arc::new(Mutex::new(Some(ports))) })
     }
 
@@ -128,7 +135,7 @@ impl Cluster {
         // Subscribes before discovery starts: the first result may come at once, and the next one much later.
         let candidates = context.mesh.discovery.candidates();
         tasks.spawn(context.mesh.discovery.clone().run(context.cancel.clone()));
-        if let Some(tls) = context.mesh.tls.clone() {
+        if let Some(tls) = context.mesh.encryption.certificates().cloned() {
             tasks.spawn(context.cancel.clone().run_until_cancelled_owned(tls.watch()));
         }
         let (mesh, gossip_members) = (Arc::clone(&context.mesh), context.mesh.start_gossip(ports.gossip));

@@ -7,7 +7,7 @@ use ring::{
     rand::{SecureRandom as _, SystemRandom},
 };
 
-use crate::Secrets;
+use crate::{Secrets, encryption::Protection};
 
 /// SHA-256 of both hellos of a handshake. It identifies a link, because each hello contains a new nonce.
 pub(crate) type Transcript = [u8; 32];
@@ -21,6 +21,8 @@ pub(crate) enum Role {
     Responder,
     /// The node that has dialled, on its second stream for the bulk lane.
     Bulk,
+    /// The node that was dialled, in its welcome on either stream.
+    Welcome,
 }
 
 impl Role {
@@ -29,6 +31,7 @@ impl Role {
             Self::Dialler => b"dialler",
             Self::Responder => b"answerer",
             Self::Bulk => b"bulk",
+            Self::Welcome => b"welcome",
         }
     }
 }
@@ -53,22 +56,25 @@ impl ProofKeys {
     }
 
     /// One proof for each key, because some peers know only the old secret during a rotation.
-    pub(crate) fn prove(&self, role: Role, transcript: &Transcript) -> Vec<Bytes> {
-        let sign = |key| Bytes::copy_from_slice(hmac::sign(key, &statement(role, transcript)).as_ref());
+    pub(crate) fn prove(&self, role: Role, transcript: &Transcript, connection: Protection) -> Vec<Bytes> {
+        let statement = statement(role, transcript, connection);
+        let sign = |key| Bytes::copy_from_slice(hmac::sign(key, &statement).as_ref());
         self.keys.iter().map(sign).collect()
     }
 
     /// Whether one of the proofs was made with one of the keys.
-    pub(crate) fn verify(&self, role: Role, transcript: &Transcript, proofs: &[Bytes]) -> bool {
+    pub(crate) fn verify(&self, role: Role, transcript: &Transcript, connection: Protection, proofs: &[Bytes]) -> bool {
         const PROOFS_MAX: usize = 4;
-        let statement = statement(role, transcript);
+        let statement = statement(role, transcript, connection);
         let is_valid = |proof: &Bytes| self.keys.iter().any(|key| hmac::verify(key, &statement, proof).is_ok());
         proofs.iter().take(PROOFS_MAX).any(is_valid)
     }
 }
 
-fn statement(role: Role, transcript: &Transcript) -> Vec<u8> {
-    [role.label(), transcript].concat()
+fn statement(role: Role, transcript: &Transcript, connection: Protection) -> Vec<u8> {
+    let mut statement = [role.label(), transcript].concat();
+    statement.extend(connection.binding().into_iter().flatten());
+    statement
 }
 
 /// Hashes both hellos as they were sent.
@@ -92,26 +98,30 @@ impl std::fmt::Debug for ProofKeys {
 mod tests {
     use super::*;
 
+    const TLS: Protection = Protection::Bound([1; 32]);
+
     fn proof_keys(current: &[u8], previous: Option<&[u8]>) -> ProofKeys {
         ProofKeys::new(&Secrets::new("test", Some(current), previous))
     }
 
     #[test]
-    fn proof_is_valid_for_one_role_one_link_and_one_secret() {
+    fn proof_is_valid_for_one_role_one_link_one_connection_and_one_secret() {
         let (one, transcript) = (proof_keys(b"x", None), transcript(b"a", b"b"));
-        let proofs = one.prove(Role::Dialler, &transcript);
-        assert!(one.verify(Role::Dialler, &transcript, &proofs));
-        assert!(!one.verify(Role::Responder, &transcript, &proofs));
-        assert!(!one.verify(Role::Dialler, &super::transcript(b"ab", b""), &proofs));
-        assert!(!proof_keys(b"y", None).verify(Role::Dialler, &transcript, &proofs));
-        assert!(!one.verify(Role::Dialler, &transcript, &[]));
+        let proofs = one.prove(Role::Dialler, &transcript, TLS);
+        assert!(one.verify(Role::Dialler, &transcript, TLS, &proofs));
+        assert!(!one.verify(Role::Dialler, &transcript, Protection::Bound([2; 32]), &proofs));
+        assert!(!one.verify(Role::Dialler, &transcript, Protection::Clear, &proofs));
+        assert!(!one.verify(Role::Responder, &transcript, TLS, &proofs));
+        assert!(!one.verify(Role::Dialler, &super::transcript(b"ab", b""), TLS, &proofs));
+        assert!(!proof_keys(b"y", None).verify(Role::Dialler, &transcript, TLS, &proofs));
+        assert!(!one.verify(Role::Dialler, &transcript, TLS, &[]));
     }
 
     #[test]
     fn proofs_are_valid_during_a_secret_rotation() {
         let (old, both, transcript) = (proof_keys(b"x", None), proof_keys(b"y", Some(b"x")), transcript(b"a", b"b"));
         for (from, to) in [(&old, &both), (&both, &old), (&both, &both)] {
-            assert!(to.verify(Role::Dialler, &transcript, &from.prove(Role::Dialler, &transcript)));
+            assert!(to.verify(Role::Dialler, &transcript, TLS, &from.prove(Role::Dialler, &transcript, TLS)));
         }
     }
 }

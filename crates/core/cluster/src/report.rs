@@ -39,6 +39,8 @@ pub struct MemberReport {
 pub struct LinkReport {
     /// The node that forwards the messages. `None` for a direct link.
     pub through: Option<NodeId>,
+    /// Whether nobody on the way can read or change the messages.
+    pub is_encrypted: bool,
     /// How long the link has been up.
     pub up: Duration,
     /// The round trip of the last heartbeat. Indirect links have no heartbeats.
@@ -98,7 +100,14 @@ mod tests {
     fn alive_peer_without_a_link_is_reported_as_down() {
         let [local, linked, lost] = ["a", "b", "c\"d"].map(|name| NodeId::new(name, 1));
         let round_trip = Some(Duration::from_millis(2));
-        let link = LinkReport { through: None, up: Duration::ZERO, round_trip, sent_bytes: 0, received_bytes: 0 };
+        let link = LinkReport {
+            through: None,
+            is_encrypted: true,
+            up: Duration::ZERO,
+            round_trip,
+            sent_bytes: 0,
+            received_bytes: 0,
+        };
         let member = |node: &NodeId, link| MemberReport {
             node: node.clone(),
             address: ([10, 0, 0, 1], 4100).into(),

@@ -5,7 +5,7 @@ use std::{fmt, sync::Arc};
 use ring::hkdf;
 
 /// A cluster's name and secrets. Nodes without a secret derive keys from the name alone. Those only tell clusters apart, so such nodes
-/// listen on loopback only.
+/// listen and dial on loopback only.
 #[derive(Clone)]
 pub struct Secrets {
     name: Arc<str>,

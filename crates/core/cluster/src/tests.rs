@@ -19,6 +19,7 @@ use tokio_util::sync::CancellationToken;
 use crate::{Cluster, ClusterConfig, DiscoveryConfig, Network, Secrets, network::SystemNetwork};
 
 mod counts;
+mod encryption;
 mod foreign_clients;
 mod links;
 mod own_addresses;

@@ -208,7 +208,19 @@ fn status(response: &Value) -> String {
             None => writeln!(out),
         };
     }
-    let heads = ["NODE", "STATE", "ZONE", "VERSION", "ADDRESS", "LINK", "ROUND TRIP", "SOCKETS", "JOINS", "SYMBOLS"];
+    let heads = [
+        "NODE",
+        "STATE",
+        "ZONE",
+        "VERSION",
+        "ADDRESS",
+        "LINK",
+        "ENCRYPTED",
+        "ROUND TRIP",
+        "SOCKETS",
+        "JOINS",
+        "SYMBOLS",
+    ];
     let mut rows = vec![heads.map(str::to_owned).to_vec()];
     rows.extend(response["members"].as_array().into_iter().flatten().map(member));
     out + &table(&rows)
@@ -228,6 +240,7 @@ fn member(member: &Value) -> Vec<String> {
             None => "up".to_owned(),
         },
     };
+    let encrypted = member["link"]["encrypted"].as_bool().map_or("-", |is_so| if is_so { "yes" } else { "no" });
     let round_trip = member["link"]["round_trip_us"].as_f64().map(|time| format!("{:.1} ms", time / 1_000.0));
     let [node, zone, version, address, sockets, joins, symbols] =
         ["node", "zone", "version", "address", "connections", "joins", "symbols_owned"].map(|key| text(&member[key]));
@@ -238,6 +251,7 @@ fn member(member: &Value) -> Vec<String> {
         version,
         address,
         link,
+        encrypted.to_owned(),
         round_trip.unwrap_or_else(|| "-".to_owned()),
         sockets,
         joins,
@@ -301,17 +315,18 @@ mod tests {
             "members": [
                 {"node": "a", "self": true, "state": "ready", "zone": "", "version": "1", "connections": 7, "joins": 9, "symbols_owned": 3},
                 {"node": "longer", "self": false, "state": "joining", "zone": "w", "version": "1", "address": "10.0.0.5:4100",
-                    "link": {"round_trip_us": 1_234}},
-                {"node": "c", "self": false, "state": "ready", "zone": "w", "version": "1", "address": "10.0.0.6:4100", "link": {"through": "a"}},
+                    "link": {"round_trip_us": 1_234, "encrypted": true}},
+                {"node": "c", "self": false, "state": "ready", "zone": "w", "version": "1", "address": "10.0.0.6:4100",
+                    "link": {"through": "a", "encrypted": false}},
             ],
         });
         let expected = "\
 cluster prod, seen from a: 2 of 3 nodes
 discovery dns: 1 address
-NODE    STATE    ZONE  VERSION  ADDRESS        LINK       ROUND TRIP  SOCKETS  JOINS  SYMBOLS
-a       ready    -     1        -              self       -           7        9      3
-longer  joining  w     1        10.0.0.5:4100  up         1.2 ms      -        -      -
-c       ready    w     1        10.0.0.6:4100  through a  -           -        -      -
+NODE    STATE    ZONE  VERSION  ADDRESS        LINK       ENCRYPTED  ROUND TRIP  SOCKETS  JOINS  SYMBOLS
+a       ready    -     1        -              self       -          -           7        9      3
+longer  joining  w     1        10.0.0.5:4100  up         yes        1.2 ms      -        -      -
+c       ready    w     1        10.0.0.6:4100  through a  no         -           -        -      -
 ";
         assert_eq!(status(&response), expected);
     }

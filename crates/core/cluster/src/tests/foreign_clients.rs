@@ -1,6 +1,6 @@
 //! Clients and servers that are not nodes or do not follow the protocol.
 
-use tickwire_proto::mesh::v1::{Packet, Refusal, link_client::LinkClient};
+use tickwire_proto::mesh::v1::{Packet, Refusal, RouteStep, Run, link_client::LinkClient};
 use tokio::{
     io::{AsyncReadExt as _, AsyncWriteExt as _},
     net::{TcpListener, TcpStream},
@@ -9,16 +9,19 @@ use tokio::{
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::Streaming;
 
-use super::{counts::Counts, *};
+use super::{counts::Counts, reachability::Firewall, *};
 use crate::{
     capabilities::Capabilities,
+    encryption::Protection::{self, Clear},
+    handshake::{self, Connection, HandshakeError, PeerStream},
     membership::NodeInfo,
     metrics::{BREAKS, REFUSED},
     proof::{ProofKeys, Role, transcript},
+    sending::Outgoing,
     wire,
 };
 
-/// A client that sends single packets.
+/// A client that sends single packets, in clear text.
 struct RawClient {
     outgoing: mpsc::Sender<Packet>,
     incoming: Streaming<Packet>,
@@ -42,14 +45,14 @@ fn proof_keys() -> ProofKeys {
     ProofKeys::new(&config("0", &[]).secrets)
 }
 
-/// The hello of a node "0". Its name is lower than all others, so it opens the links.
+/// The hello of a node "0" of version 0.7.0. Its name is lower than all others, so it opens the links.
 fn hello() -> Packet {
-    hello_of("1.2.3", Capabilities::OWN)
+    hello_of("0", "0.7.0", Capabilities { encrypt: false, ..Capabilities::OWN })
 }
 
-fn hello_of(version: &str, capabilities: Capabilities) -> Packet {
+fn hello_of(name: &str, version: &str, capabilities: Capabilities) -> Packet {
     let info = NodeInfo {
-        node: NodeId::new("0", 1),
+        node: NodeId::new(name, 1),
         address: "127.0.0.1:1".parse().unwrap(),
         zone: "".into(),
         version: version.to_owned(),
@@ -64,10 +67,10 @@ async fn link(address: SocketAddr) -> (RawClient, RawClient) {
     let (mut urgent, mut bulk) = (RawClient::new(address).await, RawClient::new(address).await);
     let answer = urgent.exchange(hello()).await;
     let transcript = transcript(&hello().hello, &answer.hello);
-    assert!(proof_keys().verify(Role::Responder, &transcript, &answer.proofs));
-    let proofs = proof_keys().prove(Role::Dialler, &transcript);
+    assert!(proof_keys().verify(Role::Responder, &transcript, Clear, &answer.proofs));
+    let proofs = proof_keys().prove(Role::Dialler, &transcript, Clear);
     assert!(urgent.exchange(Packet { proofs, ..Packet::default() }).await.welcome);
-    let proofs = proof_keys().prove(Role::Bulk, &transcript);
+    let proofs = proof_keys().prove(Role::Bulk, &transcript, Clear);
     let bulk_of = Bytes::copy_from_slice(&transcript);
     assert!(bulk.exchange(Packet { proofs, bulk_of, ..Packet::default() }).await.welcome);
     (urgent, bulk)
@@ -124,12 +127,84 @@ async fn replayed_handshake_is_rejected() {
     let a = start(config("a", &[])).await;
     let mut honest = RawClient::new(a.cluster.address()).await;
     let answer = honest.exchange(hello()).await;
-    let proofs = proof_keys().prove(Role::Dialler, &transcript(&hello().hello, &answer.hello));
+    let proofs = proof_keys().prove(Role::Dialler, &transcript(&hello().hello, &answer.hello), Clear);
     assert!(honest.exchange(Packet { proofs: proofs.clone(), ..Packet::default() }).await.welcome);
     let mut replay = RawClient::new(a.cluster.address()).await;
     replay.exchange(hello()).await;
     let answer = replay.exchange(Packet { proofs, ..Packet::default() }).await;
     assert_eq!(answer.refusal(), Refusal::Secret);
+}
+
+#[tokio::test]
+async fn only_a_peer_that_cannot_encrypt_is_welcome_in_clear_text() {
+    let (counts, _guard) = Counts::begin();
+    let a = start(config("a", &[])).await;
+
+    let hello = hello_of("0", "0.8.0", Capabilities::OWN);
+    let mut peer = RawClient::new(a.cluster.address()).await;
+    let answer = peer.exchange(hello.clone()).await;
+    let proofs = proof_keys().prove(Role::Dialler, &transcript(&hello.hello, &answer.hello), Clear);
+    peer.outgoing.send(Packet { proofs, ..Packet::default() }).await.unwrap();
+    assert!(!matches!(peer.incoming.message().await, Ok(Some(_))));
+    assert_eq!(counts.get(REFUSED, "unencrypted"), 1);
+
+    let _streams = link(a.cluster.address()).await;
+    a.inbound.until_event(&InboundEvent::Linked(NodeId::new("0", 1))).await;
+    let members = a.cluster.report().members;
+    assert!(!members.iter().find_map(|member| member.link.as_ref()).unwrap().is_encrypted);
+}
+
+/// Otherwise a relay could cut the link between two new nodes, and read their messages on the way through an old one.
+#[tokio::test]
+async fn link_in_clear_text_carries_indirect_links_only_to_old_nodes() {
+    for (version, expected) in [("0.7.0", RouteStep::Accept), ("0.8.0", RouteStep::Close)] {
+        // These two hear each other only by gossip.
+        let a = start_in(Arc::new(Firewall::default()), config("a", &[])).await;
+        let b = ClusterConfig { version, ..config("b", &[a.cluster.address()]) };
+        let b = start_in(Arc::new(Firewall::default()), b).await;
+        a.sees(&[&a, &b]).await;
+
+        let (mut urgent, _bulk) = link(a.cluster.address()).await;
+        let hello = hello_of("b", "0.7.0", Capabilities { encrypt: false, ..Capabilities::OWN });
+        let open = Run {
+            lane: wire::lane_number(Lane::Control),
+            part: wire::MESH_PART,
+            messages: vec![hello.hello],
+            route: Some(wire::write_route(&b.id(), &a.id(), 1, RouteStep::Open)),
+            ..Run::default()
+        };
+
+        let mut packet = urgent.exchange(Packet { runs: vec![open], ..Packet::default() }).await;
+        let route = loop {
+            match packet.runs.into_iter().find_map(|run| run.route) {
+                Some(route) => break route,
+                None => packet = urgent.incoming.message().await.unwrap().unwrap(),
+            }
+        };
+        assert_eq!(route.step(), expected, "{version}");
+    }
+}
+
+/// A relay that answers the second stream itself would get the messages of the bulk lane.
+#[tokio::test]
+async fn welcome_of_an_encrypted_stream_needs_a_proof() {
+    let a = start(config("a", &[])).await;
+    let mut client = LinkClient::connect(format!("http://{}", a.cluster.address())).await.unwrap();
+    let (outgoing, packets) = Outgoing::new();
+    let incoming = client.carry(packets).await.unwrap().into_inner();
+    let connection = Connection { _end: CancellationToken::new().drop_guard(), _channel: None };
+    let mut bulk = PeerStream { incoming, outgoing, connection, protection: Protection::Bound([1; 32]) };
+
+    // The node sends a welcome that is valid for its own end of the connection, and this end has another binding.
+    let mut urgent = RawClient::new(a.cluster.address()).await;
+    let transcript = transcript(&hello().hello, &urgent.exchange(hello()).await.hello);
+    let proofs = proof_keys().prove(Role::Dialler, &transcript, Clear);
+    assert!(urgent.exchange(Packet { proofs, ..Packet::default() }).await.welcome);
+    let proofs = proof_keys().prove(Role::Bulk, &transcript, Clear);
+    bulk.send(Packet { proofs, bulk_of: Bytes::copy_from_slice(&transcript), ..Packet::default() }).await.unwrap();
+
+    let proved = handshake::prove(&a.cluster.mesh, &mut bulk, Role::Bulk, &transcript).await;
+    assert_eq!(proved, Err(HandshakeError::Refused(Refusal::Secret)));
 }
 
 #[tokio::test]
@@ -198,10 +273,10 @@ async fn nodes_before_0_4_0_are_refused() {
     // The last one is a program that uses this crate and names its own version.
     for (version, baseline) in [("0.1.0", false), ("0.2.0", false), ("0.3.0", false), ("0.4.0", true), ("0.1.0", true)]
     {
-        let hello = hello_of(version, Capabilities { baseline, ..Capabilities::default() });
+        let hello = hello_of("0", version, Capabilities { baseline, ..Capabilities::default() });
         let mut peer = RawClient::new(a.cluster.address()).await;
         let answer = peer.exchange(hello.clone()).await;
-        let proofs = proof_keys().prove(Role::Dialler, &transcript(&hello.hello, &answer.hello));
+        let proofs = proof_keys().prove(Role::Dialler, &transcript(&hello.hello, &answer.hello), Clear);
         let answer = peer.exchange(Packet { proofs, ..Packet::default() }).await;
         assert_eq!((answer.welcome, answer.refusal() == Refusal::Version), (baseline, !baseline), "{version}");
     }

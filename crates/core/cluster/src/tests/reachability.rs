@@ -47,7 +47,7 @@ impl Balancer {
 
 /// A network that drops all outgoing connections, and counts them.
 #[derive(Debug, Default)]
-struct Firewall(AtomicUsize);
+pub(super) struct Firewall(AtomicUsize);
 
 #[async_trait]
 impl Network for Firewall {
@@ -66,7 +66,7 @@ impl Network for Firewall {
 }
 
 /// A port that refuses connections. No other test can take it while the socket exists.
-fn closed_port() -> (tokio::net::TcpSocket, SocketAddr) {
+pub(super) fn closed_port() -> (tokio::net::TcpSocket, SocketAddr) {
     let socket = tokio::net::TcpSocket::new_v4().unwrap();
     socket.bind("127.0.0.1:0".parse().unwrap()).unwrap();
     let address = socket.local_addr().unwrap();
@@ -126,6 +126,53 @@ async fn nodes_behind_one_address_say_so_and_still_form_one_cluster() {
     for node in &nodes {
         node.sees(&nodes.iter().collect::<Vec<_>>()).await;
     }
+}
+
+/// A firewall that also drops all datagrams.
+#[derive(Debug, Default)]
+struct Unplugged(Firewall);
+
+#[async_trait]
+impl Network for Unplugged {
+    async fn connect(&self, to: SocketAddr) -> io::Result<Box<dyn Duplex>> {
+        self.0.connect(to).await
+    }
+
+    async fn listen(&self, at: SocketAddr) -> io::Result<Box<dyn Listener>> {
+        self.0.listen(at).await
+    }
+
+    async fn bind(&self, at: SocketAddr) -> io::Result<Box<dyn Datagrams>> {
+        Ok(Box::new(NoDatagrams(at)))
+    }
+}
+
+struct NoDatagrams(SocketAddr);
+
+#[async_trait]
+impl Datagrams for NoDatagrams {
+    fn local_addr(&self) -> io::Result<SocketAddr> {
+        Ok(self.0)
+    }
+
+    async fn send_to(&self, datagram: &[u8], _: SocketAddr) -> io::Result<usize> {
+        Ok(datagram.len())
+    }
+
+    async fn recv_from(&self, _: &mut [u8]) -> io::Result<(usize, SocketAddr)> {
+        std::future::pending().await
+    }
+}
+
+#[tokio::test]
+async fn node_without_a_secret_dials_no_other_machine() {
+    let network = Arc::new(Unplugged::default());
+    let seeds = ["192.0.2.1:4100".parse().unwrap()];
+    let config = ClusterConfig { secrets: Secrets::new("test", None, None), ..config("a", &seeds) };
+    let node = start_in(Arc::clone(&network) as _, config).await;
+
+    assert!(failure_of(&node, "only to loopback").await.fix.contains("cluster.secret"));
+    assert_eq!(network.0.0.load(Ordering::Relaxed), 0);
 }
 
 #[tokio::test(start_paused = true)]

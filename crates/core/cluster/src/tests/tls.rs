@@ -70,7 +70,7 @@ async fn valid_new_certificates_are_used_and_invalid_files_are_ignored() {
     let (old, new) = (authority(), authority());
     let [a_folder, b_folder] = [(); 2].map(|()| tempfile::tempdir().unwrap());
     let a = start(with(write(a_folder.path(), "tickwire-mesh", &old, &[&old]), config("a", &[]))).await;
-    let tls = Arc::clone(a.cluster.mesh.tls.as_ref().unwrap());
+    let tls = Arc::clone(a.cluster.mesh.encryption.certificates().unwrap());
     assert!(!tls.reload().unwrap());
     write(a_folder.path(), "tickwire-mesh", &new, &[&old, &new]);
     assert!(tls.reload().unwrap());

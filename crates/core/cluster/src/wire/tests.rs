@@ -62,7 +62,7 @@ fn hello_names_all_capabilities_that_released_nodes_look_for() {
     let names = Capabilities::OWN.write();
     assert_eq!(
         names.join(" "),
-        "relay rest forward confirm state open symbols attract sessions trades logic batch books notices compact history days signed"
+        "relay rest forward confirm state open symbols attract sessions trades logic batch books notices compact history days signed encrypt"
     );
     assert_eq!(Capabilities::read(&names[..5]), Capabilities::default(), "0.3.0");
     assert_eq!(Capabilities::read(&names[..11]), Capabilities { baseline: true, ..Capabilities::default() }, "0.4.0");
@@ -74,6 +74,7 @@ fn hello_names_all_capabilities_that_released_nodes_look_for() {
             history: false,
             days: false,
             signed: false,
+            encrypt: false,
             ..Capabilities::OWN
         },
         "0.5.0"

@@ -85,12 +85,6 @@ pub(super) fn cluster(s: &Section<'_>, mesh: SocketAddr) -> ClusterConfig {
     config
 }
 
-/// Returns a warning if other machines can read the traffic between the nodes.
-pub(super) fn warnings(config: &ClusterConfig, mesh: SocketAddr) -> Option<String> {
-    let readable = remote_address(config, mesh).is_some() && config.tls.is_none();
-    readable.then(|| "no cluster.tls: traffic between the nodes is authenticated but not encrypted".to_owned())
-}
-
 /// The address at which other machines can reach the mesh port, if there is one.
 fn remote_address(config: &ClusterConfig, mesh: SocketAddr) -> Option<(&'static str, SocketAddr)> {
     config.discovery.as_ref()?;

@@ -9,12 +9,12 @@ mod observe;
 mod retirement;
 mod settling;
 
-use std::{collections::BTreeMap, fmt::Write as _, net::IpAddr, sync::Arc, time::Duration};
+use std::{collections::BTreeMap, fmt::Write as _, sync::Arc, time::Duration};
 
 use axum::{
     Router,
-    extract::{FromRequestParts, Request, State},
-    http::{HeaderMap, HeaderValue, Method, StatusCode, Uri, header, request::Parts, uri::Authority},
+    extract::{Request, State},
+    http::{StatusCode, header},
     middleware::{Next, from_fn, from_fn_with_state},
     response::{IntoResponse, Response},
     routing::{delete, get, post},
@@ -24,7 +24,6 @@ use tickwire_cluster::MemberReport;
 use tickwire_pubsub::MemberState;
 
 use crate::{
-    auth::Principal,
     config::DrainConfig,
     operate::observe::{Observer, is_ready},
     protocols::{
@@ -36,7 +35,6 @@ use crate::{
         cluster::wire::NodeLoad,
         lifecycle::{Check, TaskCount},
         telemetry,
-        telemetry::truncated,
     },
 };
 
@@ -45,11 +43,23 @@ const LOAD_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// The router of the admin port. Empty path segments are ignored, as on the public port.
 pub(crate) fn router(state: Arc<Observer>, added: Vec<Router<Arc<Observer>>>) -> Router {
-    let routes = added.into_iter().fold(routes(), Router::merge).method_not_allowed_fallback(problem::wrong_method);
+    let with_key = added.into_iter().fold(routes(), Router::merge);
+    let with_key = with_key.route_layer(from_fn_with_state(Arc::clone(&state), require_admin_key));
+    let routes = with_key.merge(routes_without_key()).method_not_allowed_fallback(problem::wrong_method);
     let tidied = routes.clone().fallback(problem::not_found).with_state(Arc::clone(&state));
     let unrouted = |request: Request| path::serve_unrouted(tidied, request);
-    let refuse_web_pages = from_fn_with_state(Arc::clone(&state), refuse_web_pages);
-    routes.fallback(unrouted).layer(refuse_web_pages).layer(from_fn(compress)).with_state(state)
+    routes.fallback(unrouted).layer(from_fn(compress)).with_state(state)
+}
+
+/// Probes, metrics, and the files of the page that asks for the key.
+fn routes_without_key() -> Router<Arc<Observer>> {
+    Router::new()
+        .route("/", get(page::admin_index))
+        .route("/assets/{*name}", get(page::admin_asset))
+        .route("/startupz", get(startup))
+        .route("/livez", get(alive))
+        .route("/readyz", get(ready))
+        .route("/metrics", get(metrics))
 }
 
 fn routes() -> Router<Arc<Observer>> {
@@ -57,12 +67,6 @@ fn routes() -> Router<Arc<Observer>> {
     #[cfg(heap_profile)]
     let router = router.route("/debug/heap", get(heap::profile));
     router
-        .route("/", get(page::admin_index))
-        .route("/assets/{*name}", get(page::admin_asset))
-        .route("/startupz", get(startup))
-        .route("/livez", get(alive))
-        .route("/readyz", get(ready))
-        .route("/metrics", get(metrics))
         .route("/cluster", get(describe_cluster))
         .route("/store", get(store))
         .route("/store/export", get(export::download))
@@ -82,90 +86,17 @@ async fn compress(request: Request, next: Next) -> Response {
     if let Some(coding) = coding { coding.apply(response) } else { response }
 }
 
-/// Refuses requests from web pages of other hosts, because the browser of an operator can reach this port on loopback.
-async fn refuse_web_pages(State(state): State<Arc<Observer>>, request: Request, next: Next) -> Response {
-    match state.check_page(&request) {
-        Ok(()) => next.run(request).await,
-        Err(refused) => refused.into_response(),
-    }
-}
-
-/// Whether a page comes from the host that it asks.
-fn is_of_host(origin: &HeaderValue, request: &Request) -> bool {
-    let origin = origin.to_str().ok().and_then(|origin| origin.split_once("://"));
-    origin.is_some_and(|(_, origin)| host(request.uri(), request.headers()).is_some_and(|host| host == origin))
-}
-
-/// The host and port that the client has asked for.
-fn host<'a>(uri: &'a Uri, headers: &'a HeaderMap) -> Option<&'a str> {
-    uri.authority().map(Authority::as_str).or_else(|| headers.get(header::HOST)?.to_str().ok())
-}
-
-impl Observer {
-    /// Whether clients need no key.
-    fn is_open(&self) -> bool {
-        self.settings.load().config.listen.admin.ip().is_loopback()
-    }
-
-    fn check_page(&self, request: &Request) -> Result<(), HttpProblem> {
-        let headers = request.headers();
-        // A link on another page may lead to the page of this port, which cannot be read from there.
-        let is_link =
-            request.uri().path() == "/" && headers.get("sec-fetch-dest").is_some_and(|dest| dest == "document");
-        let is_cross_site = headers.get("sec-fetch-site").is_some_and(|site| site != "same-origin" && site != "none");
-        let is_cross_site = is_cross_site && !is_link;
-        let origin = headers.get(header::ORIGIN);
-        let is_foreign = origin.is_some_and(|origin| request.method() != Method::GET && !is_of_host(origin, request));
-        if is_cross_site || is_foreign {
-            return Err(HttpProblem::forbidden("origin_not_allowed", "Web pages may not use the admin port."));
-        }
-        origin.map_or(Ok(()), |_| self.check_host(host(request.uri(), headers)))
-    }
-
-    /// A web page can give its own name the address of this machine, and would then pass as a page of this port. So a node that asks for no key
-    /// answers only to addresses and `localhost`.
-    fn check_host(&self, host: Option<&str>) -> Result<(), HttpProblem> {
-        let Some(host) = host.filter(|_| self.is_open()) else { return Ok(()) };
-        let name = host.rsplit_once(':').map_or(host, |(name, port)| if port.ends_with(']') { host } else { name });
-        let is_address = name.trim_matches(['[', ']']).parse::<IpAddr>().is_ok();
-        if is_address || name.eq_ignore_ascii_case("localhost") {
-            return Ok(());
-        }
-        telemetry::refused("host_not_allowed", "a request to the admin port is refused", &truncated(host));
-        let detail = "Without a key, the admin port answers only if it is called by its IP address or localhost.";
-        Err(HttpProblem::forbidden("host_not_allowed", detail))
-    }
-}
-
-/// A client that may change and debug the node. On loopback every client may, otherwise the client needs a key with the scope `admin`.
-struct Operator {
-    /// `None` on loopback.
-    key: Option<Principal>,
-}
-
-impl FromRequestParts<Arc<Observer>> for Operator {
-    type Rejection = HttpProblem;
-
-    async fn from_request_parts(parts: &mut Parts, state: &Arc<Observer>) -> Result<Self, HttpProblem> {
-        if state.is_open() {
-            return Ok(Self { key: None });
-        }
-        let principal = state.settings.load().auth.identify_request(&parts.headers).await?;
-        principal.may_administer()?;
-        Ok(Self { key: Some(principal) })
-    }
-}
-
-/// An operator who was not led here by the name of another host.
-pub(crate) struct CalledByAddress(Operator);
-
-impl FromRequestParts<Arc<Observer>> for CalledByAddress {
-    type Rejection = HttpProblem;
-
-    async fn from_request_parts(parts: &mut Parts, state: &Arc<Observer>) -> Result<Self, HttpProblem> {
-        state.check_host(host(&parts.uri, &parts.headers))?;
-        Operator::from_request_parts(parts, state).await.map(Self)
-    }
+/// Loopback is no exception, because other users, sidecars and the operator's own browser reach it too. The route gets
+/// the key's `Principal` as an extension of the request.
+async fn require_admin_key(
+    State(state): State<Arc<Observer>>,
+    mut request: Request,
+    next: Next,
+) -> Result<Response, HttpProblem> {
+    let operator = state.settings.load().auth.identify_request(request.headers()).await?;
+    operator.may_administer()?;
+    request.extensions_mut().insert(operator);
+    Ok(next.run(request).await)
 }
 
 /// Only fails for problems that a restart solves, so it never depends on other nodes.
@@ -259,6 +190,7 @@ fn member_json(state: &Observer, member: &MemberReport, load: Option<NodeLoad>) 
     let link = member.link.as_ref().map(|link| {
         json!({
             "through": link.through.as_ref().map(|node| &*node.name),
+            "encrypted": link.is_encrypted,
             "up_s": link.up.as_secs_f64(),
             "round_trip_us": link.round_trip.map(|time| u64::try_from(time.as_micros()).unwrap_or(u64::MAX)),
             "sent_bytes": link.sent_bytes,
@@ -282,7 +214,7 @@ fn member_json(state: &Observer, member: &MemberReport, load: Option<NodeLoad>) 
     })
 }
 
-async fn store(State(state): State<Arc<Observer>>, _: CalledByAddress) -> Result<Response, HttpProblem> {
+async fn store(State(state): State<Arc<Observer>>) -> Result<Response, HttpProblem> {
     let described = state.persistence.describe(&state.peers.view()).await;
     let mut described = described.map_err(|error| store_problem(&error))?;
     let Check { problem, note, .. } = state.history_health().check();
@@ -297,7 +229,7 @@ fn store_problem(error: &tickwire_store::StoreError) -> HttpProblem {
     HttpProblem::new(StatusCode::SERVICE_UNAVAILABLE, "store_unavailable", title, format!("{error}."))
 }
 
-async fn memory(State(state): State<Arc<Observer>>, _: Operator) -> Response {
+async fn memory(State(state): State<Arc<Observer>>) -> Response {
     let resident = telemetry::resident_bytes();
     let connections = state.workers.connections();
     let parts = state.memory_parts();
@@ -313,7 +245,7 @@ async fn memory(State(state): State<Arc<Observer>>, _: Operator) -> Response {
     }))
 }
 
-async fn tasks(State(state): State<Arc<Observer>>, _: Operator) -> Response {
+async fn tasks(State(state): State<Arc<Observer>>) -> Response {
     let runtime = tokio::runtime::Handle::current().metrics();
     let tasks: serde_json::Map<_, _> = state
         .lifecycle
@@ -331,7 +263,7 @@ async fn tasks(State(state): State<Arc<Observer>>, _: Operator) -> Response {
     }))
 }
 
-async fn drain(State(state): State<Arc<Observer>>, _: Operator) -> Response {
+async fn drain(State(state): State<Arc<Observer>>) -> Response {
     let DrainConfig { delay, spread, deadline } = state.settings.load().config.drain;
     tracing::info!("drain requested over the admin port");
     state.lifecycle.stop.drain();

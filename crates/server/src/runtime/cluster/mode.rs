@@ -138,6 +138,7 @@ impl ClusterMode {
             gossip: false,
             link: (member.linked && member.node != *view.local()).then_some(LinkReport {
                 through: None,
+                is_encrypted: false,
                 up: Duration::ZERO,
                 round_trip: None,
                 sent_bytes: 0,
