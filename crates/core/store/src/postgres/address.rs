@@ -2,7 +2,7 @@
 
 use std::{path::Path, time::Duration};
 
-use tickwire_trust::unstable::{ClientIdentity, ClientTls};
+use tickwire_trust::unstable::{ClientIdentity, ClientTls, is_this_machine};
 use tokio_postgres::{
     Config,
     config::{Host, SslMode, TargetSessionAttrs},
@@ -19,6 +19,8 @@ const SOCKET_FOLDER: &str = "/var/run/postgresql";
 pub(super) struct Address {
     pub(super) config: Config,
     pub(super) check: CertificateCheck,
+    /// Whether the check applies only because the URL names a remote host, and neither it nor `tls` chooses a mode.
+    pub(super) is_check_implied: bool,
     pub(super) tls: ClientTls,
     /// The server, for messages.
     pub(super) place: String,
@@ -56,14 +58,25 @@ impl Address {
         }
         let tls = tls_files(&options, url.tls())?;
         let sslrootcert = options.sslrootcert.as_deref().or(tls.ca.as_deref());
-        let (mode, check) = security(sslmode(&options, url.tls())?, sslrootcert)?;
+        let chosen = sslmode(&options, url.tls())?;
+        // With libpq's default, `prefer`, anybody on the way could read the password and change the data.
+        let is_check_implied = chosen.is_none() && !stays_on_this_machine(&config);
+        let (mode, check) = security(if is_check_implied { Some("verify-full") } else { chosen }, sslrootcert)?;
+
         // PostgreSQL has no TLS on Unix sockets, so libpq ignores the mode there.
         let is_local = config.get_hosts().iter().all(|host| matches!(host, Host::Unix(_)));
         config.ssl_mode(if is_local && config.get_hostaddrs().is_empty() { SslMode::Disable } else { mode });
         let hosts = hosts(&config);
         // As in libpq, the user is the default.
         let database = config.get_dbname().or(config.get_user()).unwrap_or_default();
-        Ok(Self { check, tls, place: format!("PostgreSQL at {hosts}"), name: format!("{hosts}/{database}"), config })
+        Ok(Self {
+            check,
+            is_check_implied,
+            tls,
+            place: format!("PostgreSQL at {hosts}"),
+            name: format!("{hosts}/{database}"),
+            config,
+        })
     }
 }
 
@@ -72,6 +85,17 @@ fn malformed() -> StoreError {
     let expected = "expected postgres://USER:PASSWORD@HOST:PORT/DATABASE?sslmode=verify-full&sslrootcert=FILE, or other options \
                     of libpq with their values. Encode special characters of the password, such as %40 for @";
     StoreError::Config(format!("the URL of PostgreSQL cannot be read: {expected}"))
+}
+
+/// Whether every server is reached over loopback or a Unix socket. With `hostaddr`, the hosts are only names.
+fn stays_on_this_machine(config: &Config) -> bool {
+    match config.get_hostaddrs() {
+        [] => config.get_hosts().iter().all(|host| match host {
+            Host::Tcp(name) => is_this_machine(name),
+            Host::Unix(_) => true,
+        }),
+        addresses => addresses.iter().all(|address| is_this_machine(&address.to_string())),
+    }
 }
 
 /// Whether `sslrootcert` names the authorities of the system instead of a file.
@@ -87,6 +111,7 @@ fn security(sslmode: Option<&str>, sslrootcert: Option<&Path>) -> Result<(SslMod
         None | Some("require" | "verify-ca") if sslrootcert.is_some_and(is_system) => {
             Ok((SslMode::Require, CertificateCheck::AuthorityAndName))
         }
+        Some("verify-ca") if sslrootcert.is_none() => Ok((SslMode::Require, CertificateCheck::AuthorityAndName)),
         None | Some("allow" | "prefer") => Ok((SslMode::Prefer, CertificateCheck::Nothing)),
         // As in libpq, a file with authorities says that they are to be checked.
         Some("require") if sslrootcert.is_none() => Ok((SslMode::Require, CertificateCheck::Nothing)),
@@ -179,7 +204,6 @@ mod tests {
     #[test]
     fn sslmode_has_the_meaning_of_libpq() {
         let modes = [
-            ("", SslMode::Prefer, CertificateCheck::Nothing),
             ("?sslmode=disable", SslMode::Disable, CertificateCheck::Nothing),
             ("?sslmode=prefer", SslMode::Prefer, CertificateCheck::Nothing),
             ("?sslmode=require", SslMode::Require, CertificateCheck::Nothing),
@@ -188,7 +212,8 @@ mod tests {
             ("?ssl=true", SslMode::Require, CertificateCheck::Nothing),
             ("?sslrootcert=system", SslMode::Require, CertificateCheck::AuthorityAndName),
             ("?sslmode=require&sslrootcert=system", SslMode::Require, CertificateCheck::AuthorityAndName),
-            ("?sslmode=verify-ca", SslMode::Require, CertificateCheck::Authority),
+            ("?sslmode=verify-ca&sslrootcert=ca.pem", SslMode::Require, CertificateCheck::Authority),
+            ("?sslmode=verify-ca", SslMode::Require, CertificateCheck::AuthorityAndName),
             ("?sslmode=verify-full&connect_timeout=3", SslMode::Require, CertificateCheck::AuthorityAndName),
         ];
         for (options, mode, check) in modes {
@@ -198,6 +223,29 @@ mod tests {
         }
         let address = parse("postgresql://db/tickwire?sslrootcert=%2Fetc%2Fa%20b.pem").unwrap();
         assert_eq!(address.tls.ca, Some("/etc/a b.pem".into()));
+    }
+
+    #[test]
+    fn server_on_another_machine_is_verified_by_default() {
+        let verified = (SslMode::Require, CertificateCheck::AuthorityAndName);
+        let preferred = (SslMode::Prefer, CertificateCheck::Nothing);
+        let defaults = [
+            ("db/x", verified),
+            ("192.0.2.1/x", verified),
+            ("db/x?sslrootcert=ca.pem", verified),
+            ("localhost,db/x", verified),
+            ("localhost/x?host=db", verified),
+            ("localhost/x?hostaddr=192.0.2.1", verified),
+            ("/x?host=/run/postgresql,db", verified),
+            ("localhost/x", preferred),
+            ("127.0.0.1,[::1]/x", preferred),
+            ("db/x?hostaddr=127.0.0.1", preferred),
+            ("/x", (SslMode::Disable, CertificateCheck::Nothing)),
+        ];
+        for (server, expected) in defaults {
+            let address = parse(&format!("postgres://{server}")).unwrap();
+            assert_eq!((address.config.get_ssl_mode(), address.check), expected, "{server}");
+        }
     }
 
     #[test]

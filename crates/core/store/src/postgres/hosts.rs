@@ -11,7 +11,7 @@ use std::{
 use tokio::time::timeout;
 use tokio_postgres::{
     Config, Error,
-    config::{Host, LoadBalanceHosts, TargetSessionAttrs},
+    config::{Host, LoadBalanceHosts, SslMode, TargetSessionAttrs},
 };
 
 /// Why the last of the hosts gave no connection.
@@ -92,7 +92,10 @@ fn with_one_host(all: &Config, index: usize) -> Config {
     copy(&mut one, Config::tcp_user_timeout, all.get_tcp_user_timeout().copied());
     copy(&mut one, Config::keepalives_interval, all.get_keepalives_interval());
     copy(&mut one, Config::keepalives_retries, all.get_keepalives_retries());
-    one.ssl_mode(all.get_ssl_mode())
+
+    // PostgreSQL has no TLS on Unix sockets, so libpq ignores the mode there.
+    let is_socket = matches!(one.get_hosts(), [Host::Unix(_)]) && one.get_hostaddrs().is_empty();
+    one.ssl_mode(if is_socket { SslMode::Disable } else { all.get_ssl_mode() })
         .ssl_negotiation(all.get_ssl_negotiation())
         .channel_binding(all.get_channel_binding())
         .keepalives(all.get_keepalives())
@@ -119,4 +122,5 @@ fn single_host_keeps_every_option() {
     let all = parse("host=a,b port=1,2 hostaddr=127.0.0.1,127.0.0.2");
     assert_eq!(with_one_host(&all, 1), parse("host=b port=2 hostaddr=127.0.0.2"));
     assert_eq!(with_one_host(&parse("host=a,b port=1"), 1), parse("host=b port=1"));
+    assert_eq!(with_one_host(&parse("host=a,/run port=1"), 1).get_ssl_mode(), SslMode::Disable);
 }

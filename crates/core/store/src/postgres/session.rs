@@ -3,6 +3,7 @@
 use std::{error::Error, iter, sync::Arc};
 
 use futures_util::FutureExt;
+use tickwire_trust::unstable::TlsError;
 use tokio::task::JoinSet;
 use tokio_postgres::{Client, Config, error::SqlState, types::Type};
 
@@ -17,6 +18,11 @@ use super::{
 use crate::{
     PostgresConfig, SecretUrl, StoreError, blocking::blocking, connection::Connection, format::FormatVersions, tls,
 };
+
+/// Advice for a server that fails a check that the operator has not asked for.
+const IMPLIED_CHECK: &str = "A server on another machine needs TLS and a trusted certificate for its host name. Name its \
+    CA by adding sslmode=verify-full&sslrootcert=FILE to the URL. On a network that you trust, add sslmode=require to skip \
+    the check, or sslmode=disable if the server has no TLS";
 
 /// A server, and the table in it.
 #[derive(Debug)]
@@ -46,7 +52,12 @@ impl Server {
     pub(super) fn new(config: &PostgresConfig) -> Result<Self, StoreError> {
         let address = Address::parse(&config.url)?;
         let queries = Queries::new(&config.table)?;
-        client_config(&address).map_err(tls::misconfigured)?;
+        client_config(&address).map_err(|error| match error {
+            TlsError::NoAuthorities if address.is_check_implied => {
+                StoreError::Config(format!("{error}. {IMPLIED_CHECK}"))
+            }
+            error => tls::misconfigured(error),
+        })?;
         let place = format!("{}, table {}", address.place, queries.table);
         let name = format!("{}/{}", address.name, config.table);
         Ok(Self { url: config.url.clone(), address, hosts: HostSearch::default(), queries, place, name })
@@ -177,9 +188,17 @@ impl Server {
                 | &SqlState::INVALID_SCHEMA_NAME
                 | &SqlState::INSUFFICIENT_PRIVILEGE,
             ) => StoreError::Refused { place, reason },
+            None if self.address.is_check_implied && has_failed_check(&reason) => {
+                StoreError::Unavailable { place, reason: format!("{reason}. {IMPLIED_CHECK}") }
+            }
             _ => StoreError::Unavailable { place, reason },
         }
     }
+}
+
+/// The driver shows the kind of an error only in its message.
+fn has_failed_check(reason: &str) -> bool {
+    ["server does not support TLS", "invalid peer certificate"].iter().any(|cause| reason.contains(cause))
 }
 
 /// The driver's own message names only the kind of error, so this adds its causes.

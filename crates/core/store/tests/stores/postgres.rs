@@ -279,6 +279,20 @@ async fn sslmode_decides_how_the_certificate_is_checked() {
 
 #[tokio::test]
 #[ignore = "needs PostgreSQL"]
+async fn untrusted_remote_server_is_refused_with_the_remedy() {
+    let postgres = Postgres::start().await;
+    // The resolver reads this name as 127.0.0.1, but the store takes it for another machine.
+    let url = |options| postgres.url("0x7f000001", options);
+
+    let error = postgres.open_url(&url("")).await.unwrap_err().to_string();
+    assert!(error.contains("UnknownIssuer") && error.contains("add sslmode=require"), "{error}");
+    for remedy in ["?sslmode=require", "?sslmode=disable"] {
+        postgres.open_url(&url(remedy)).await.unwrap();
+    }
+}
+
+#[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn refused_password_is_not_repeated() {
     let postgres = Postgres::start().await;
     let url = postgres.url("127.0.0.1", "").replace("sesame", "barley");
