@@ -164,3 +164,25 @@ test("requests to this machine pass no proxy", async (t) => {
   await eventually(() => paths.length >= 2);
   assert.deepEqual(paths.slice(0, 2), ["/cluster", "/keys"]);
 });
+
+test("a command follows no redirect from https:// to http://", async (t) => {
+  const requests = [];
+  const clear = createServer((request, response) => {
+    requests.push(request.url);
+    response.end("{}");
+  });
+  await once(clear.listen(0, "127.0.0.1"), "listening");
+  const location = `http://127.0.0.1:${clear.address().port}/cluster`;
+
+  const files = { cert: readFileSync(FILES.server.cert), key: readFileSync(FILES.server.key) };
+  const secure = createSecureServer({ ...files, allowHTTP1: true }, (_, response) => {
+    response.writeHead(307, { location }).end();
+  });
+  await once(secure.listen(0, "127.0.0.1"), "listening");
+  t.after(() => [clear.close(), secure.close()]);
+
+  const admin = `https://127.0.0.1:${secure.address().port}`;
+  const { stderr } = await tickwire(["cluster", "status", "--admin", admin, "--ca", FILES.ca]);
+  assert.deepEqual(requests, []);
+  assert.match(stderr, /scheme is not allowed/);
+});

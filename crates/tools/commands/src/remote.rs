@@ -404,7 +404,8 @@ impl HttpPublisher {
 pub fn http_client(url: &Url, ca: &CaArg) -> Result<reqwest::Client, Failure> {
     let configure = |client: reqwest::ClientBuilder| {
         let client = if url.parsed.host_str().is_some_and(is_this_machine) { client.no_proxy() } else { client };
-        client.connect_timeout(CONNECT_TIMEOUT).timeout(ANSWER_TIMEOUT)
+        // A redirect to `http://` would repeat the request in clear text.
+        client.https_only(url.is_encrypted()).connect_timeout(CONNECT_TIMEOUT).timeout(ANSWER_TIMEOUT)
     };
     let client = match (ca.tls()?, url.is_encrypted()) {
         (Some(tls), _) => {
