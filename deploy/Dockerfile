@@ -9,6 +9,8 @@ ENV TICKWIRE_LISTEN__HTTP=0.0.0.0:4000 \
     TICKWIRE_LISTEN__GRPC=0.0.0.0:4001 \
     TICKWIRE_LISTEN__ADMIN=0.0.0.0:4040 \
     TICKWIRE_LISTEN__MESH=0.0.0.0:4100
+# The default of store.path.
+ENV STATE_DIRECTORY=/var/lib/tickwire
 EXPOSE 4000 4001 4040 4100
 USER 65532:65532
 STOPSIGNAL SIGTERM
@@ -18,6 +20,9 @@ CMD ["serve"]
 # The build context is the root directory that deploy/build-static has prepared.
 FROM base AS prebuilt
 COPY . /
+# A new volume gets the owner of its mount point.
+COPY --chown=65532:65532 var/lib/ /var/lib/
+VOLUME /var/lib/tickwire
 
 FROM --platform=$BUILDPLATFORM rust:1.95.0-bookworm AS build
 WORKDIR /tickwire
@@ -29,3 +34,5 @@ RUN --mount=type=cache,target=/usr/local/cargo/registry,sharing=locked \
 
 FROM base
 COPY --from=build /image /
+COPY --from=build --chown=65532:65532 /image/var/lib/ /var/lib/
+VOLUME /var/lib/tickwire

@@ -16,6 +16,10 @@ ENV TICKWIRE_LISTEN__HTTP=0.0.0.0:4000 \
     TICKWIRE_LISTEN__GRPC=0.0.0.0:4001 \
     TICKWIRE_LISTEN__ADMIN=0.0.0.0:4040 \
     TICKWIRE_LISTEN__MESH=0.0.0.0:4100
+# The default of store.path. A new volume gets the owner of its mount point.
+ENV STATE_DIRECTORY=/var/lib/tickwire
+RUN install -d -o 65532 -g 65532 -m 700 /var/lib/tickwire
+VOLUME /var/lib/tickwire
 EXPOSE 4000 4001 4040 4100
 USER 65532:65532
 ENTRYPOINT ["/usr/local/bin/desk"]

@@ -26,7 +26,7 @@ after(() => rmSync(folder, { recursive: true }));
 
 /** Starts a container and waits until it is ready. It stops at the end of the test, and after two minutes in any case. */
 async function start(t, options = [], args = []) {
-  t.after(() => podman("rm", "--force", "--ignore", "--time", "0", NAME));
+  t.after(() => podman("rm", "--force", "--volumes", "--ignore", "--time", "0", NAME));
   const process = spawn("podman", [
     ...ENGINE, "run", "--name", NAME, "--rm", "--timeout=120", "--pull=never", "--network=host",
     "--read-only", "--read-only-tmpfs=false", "--cap-drop=ALL", "--security-opt=no-new-privileges",
@@ -64,7 +64,7 @@ test("the image starts without configuration, serves the web page and logs how t
   assert.equal(await stop(container), 0);
 });
 
-test("the container has no privileges, no shell and no writable files", async (t) => {
+test("the container has no privileges, no shell and no writable files outside its volume", async (t) => {
   const container = await start(t);
   const status = readFileSync(`/proc/${container.pid}/status`, "utf8");
   assert.match(status, /^Uid:\t65532\t65532/m);
@@ -74,11 +74,25 @@ test("the container has no privileges, no shell and no writable files", async (t
   const root = `/proc/${container.pid}/root`;
   assert.ok(!existsSync(`${root}/etc/resolv.conf`) && !existsSync(`${root}/bin`));
   const brought = readdirSync(root).filter((name) => !["dev", "proc", "sys", "run", "lib", "lib64"].includes(name));
-  assert.deepEqual(brought.sort(), ["etc", "tickwire"]);
+  assert.deepEqual(brought.sort(), ["etc", "tickwire", "var"]);
   assert.match(readFileSync(`${root}/etc/ssl/certs/ca-certificates.crt`, "utf8"), /BEGIN CERTIFICATE/);
   assert.throws(() => writeFileSync(`${root}/x`, ""), { code: "EROFS" });
   assert.match(await podman("exec", NAME, "/tickwire", "version"), /^tickwire \d+\.\d+\.\d+ \(release, linux /);
   assert.equal(await stop(container), 0);
+});
+
+test("a new container with the same volume has the quotes of the last one, without a setting for the store", async (t) => {
+  const options = [`--volume=${NAME}:/var/lib/tickwire`, "--env=TICKWIRE_AUTH__PUBLISH=open"];
+  const first = await start(t, options);
+  const quote = JSON.stringify({ symbol: "ACME", last: "12.5" });
+  const publish = await fetch(`${HTTP}/v1/quotes`, { method: "POST", headers: { "content-type": "application/json" }, body: quote });
+  assert.equal(publish.status, 202);
+  assert.equal(await stop(first), 0);
+
+  const second = await start(t, options);
+  t.after(() => podman("volume", "rm", "--force", NAME));
+  assert.equal((await (await fetch(`${HTTP}/v1/quotes/ACME`)).json()).last, "12.5");
+  assert.equal(await stop(second), 0);
 });
 
 test("a client gets published quotes, and a stop drains the server with exit code 0", async (t) => {

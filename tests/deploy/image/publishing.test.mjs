@@ -33,7 +33,7 @@ test("the manual's command pushes the image with the engine that built it", asyn
   t.after(() => rmSync(folder, { recursive: true }));
   const registry = await startRegistry(t);
   writeFileSync(join(folder, "registries.conf"), `[[registry]]\nlocation = "${registry.address}"\ninsecure = true\n`);
-  mkdirSync(join(folder, "image/amd64"), { recursive: true });
+  mkdirSync(join(folder, "image/amd64/var/lib/tickwire"), { recursive: true });
   writeFileSync(join(folder, "image/amd64/tickwire"), "");
 
   // Only the step that makes the image runs, because compiling takes minutes.
