@@ -7,6 +7,7 @@ import { fileURLToPath } from "node:url";
 
 export const SCHEMA = new URL("tickwire/values.schema.json", import.meta.url);
 export const DEFAULTS = new URL("../../crates/server/src/config/default.toml", import.meta.url);
+export const REMOVED = new URL("tickwire/files/removed-settings.json", import.meta.url);
 
 /** @typedef {{type: string[], additionalProperties: false, properties: Record<string, Schema>}} Table */
 /** @typedef {{$ref?: string, items?: Table, type?: string[]} | Table} Schema */
@@ -75,6 +76,20 @@ export function configSchema(toml) {
 }
 
 /**
+ * Lets the settings of earlier versions pass, so that the templates can explain the upgrade step.
+ * @param {Table} root
+ * @returns {Table}
+ */
+function withRemovedSettings(root) {
+  root.properties.edition = {};
+  for (const key of Object.keys(JSON.parse(readFileSync(REMOVED, "utf8")))) {
+    const [table, name] = key.split(".");
+    tableOf(root, `[${table}]`).properties[name] = {};
+  }
+  return root;
+}
+
+/**
  * JSON with one line for each setting.
  * @param {unknown} value
  * @param {string} indent
@@ -92,7 +107,7 @@ function format(value, indent) {
  * @returns {string}
  */
 export function currentSchema() {
-  const definition = format(configSchema(readFileSync(DEFAULTS, "utf8")), "    ");
+  const definition = format(withRemovedSettings(configSchema(readFileSync(DEFAULTS, "utf8"))), "    ");
   return readFileSync(SCHEMA, "utf8").replace(/^ {4}"config": \{\n.*?^ {4}\}/ms, () => `    "config": ${definition}`);
 }
 

@@ -31,4 +31,5 @@ spec:
     app.kubernetes.io/instance: tickwire
   ports:
     - {name: admin, port: 4040, targetPort: admin, appProtocol: http}
-    - {name: mesh, port: 4100, targetPort: mesh, appProtocol: kubernetes.io/h2c}
+    # The links are encrypted, so a service mesh must not parse them.
+    - {name: mesh, port: 4100, targetPort: mesh, appProtocol: tcp}

@@ -31,7 +31,6 @@ deploymentAnnotations: {}
 
 # -- Configuration of the server: all keys that `tickwire config default` lists, in the same tables. Helm refuses unknown keys and wrong types.
 # For the settings that the values `cluster`, `edge`, `auth`, `tls`, `store`, `tickLog` and `drain` cover, use those values.
-# In a new release, set `edition: 2027` for the recommended defaults.
 config: {}
 
 # -- Restart the nodes one by one when the configuration changes. If `false`, the file in the running pods is updated after about a minute,
@@ -53,7 +52,7 @@ cluster:
   # -- How nodes find each other. `dns`: SRV records of the headless Service. `kubernetes`: its EndpointSlices; the chart then creates a Role for the nodes.
   discovery: dns
   tls:
-    # -- Mutual TLS between the nodes. Without it, their traffic is authenticated but not encrypted.
+    # -- Mutual TLS, so that a node needs a certificate as well as the cluster secret. The secret alone encrypts the links too.
     enabled: false
     # -- Secret with `tls.crt`, `tls.key` and `ca.crt`. The certificate must contain the name `NAME-headless.NAMESPACE.svc`.
     existingSecret: ""
@@ -77,7 +76,7 @@ edge:
   volume:
     # -- Give the edge location a volume for its queue, and for restarts during a network outage. The edge location is then a StatefulSet, and needs `replicas: 1`.
     enabled: false
-    # -- Size of the volume, in `Mi`, `Gi` or `Ti`. The queue uses up to four fifths of it. To change it later, see "Enlarging volumes" in docs/kubernetes.md.
+    # -- Size of the volume, in `Mi`, `Gi` or `Ti`. To change it later, see "Enlarging volumes" in docs/kubernetes.md.
     size: 2Gi
     # -- Storage class of the volume. If empty, the default class of the Kubernetes cluster.
     storageClass: ""
@@ -85,7 +84,7 @@ edge:
 auth:
   # -- API keys of publishers, operators and devices (without `scopes`), each in a Secret:
   # `{name: pricing, scopes: [publish], existingSecret: tickwire-keys, secretKey: pricing}`. To set an expiry time, add `expires: "2030-01-01T00:00:00Z"`.
-  # The key of an edge location has `scopes: [edge]`, and the lists `allow`, `publish` and `devices`.
+  # A key without `scopes` reads only public topics and those in its list `allow`. The key of an edge location has `scopes: [edge]`, and the lists `allow`, `publish` and `devices`.
   # For a binary DTLS key, store its hexadecimal digits and add `pskEncoding: hex`.
   # To revoke a key without a rollout, replace its value in the Secret.
   keys: []
@@ -100,11 +99,12 @@ tls:
   # -- Secret of type `kubernetes.io/tls` for the public ports. If empty, terminate TLS in front of the nodes.
   existingSecret: ""
 
-# Where the nodes persist the last value of each symbol, so that it survives a restart of all nodes.
+# Where the nodes persist prices and history, so that they survive a restart of all nodes.
 store:
-  # -- Where to persist data: `none`, `embedded` (a volume for each node), `postgres` or `redis`. With `embedded`, the nodes are a StatefulSet instead of a Deployment.
-  kind: none
-  # -- Secret with the address of the database, for `postgres` and `redis`: `postgres://USER:PASSWORD@HOST/DATABASE?sslmode=verify-full` or
+  # -- Where to persist data: `postgres`, `redis`, `embedded` (a volume for each node) or `none`. Required, except at an edge location.
+  # With `embedded`, the nodes are a StatefulSet instead of a Deployment.
+  kind: ""
+  # -- Secret with the address of the database, for `postgres` and `redis`: `postgres://USER:PASSWORD@HOST/DATABASE` or
   # `rediss://USER:PASSWORD@HOST:PORT/NUMBER`. Each release needs its own database.
   existingSecret: ""
   # -- Key to read from the Secret in `existingSecret`.
@@ -118,14 +118,18 @@ store:
 
 # The log of all quotes and trades, which sinks and delayed data read. Its other settings are in `config.tick_log`.
 tickLog:
-  # -- Give each node a persistent volume for its tick log. The nodes are then a StatefulSet instead of a Deployment.
-  # Delayed data does not need it, and otherwise keeps the log in an emptyDir.
+  # -- Give each node a persistent volume for its tick log, and for its session records unless the store has a volume.
+  # The nodes are then a StatefulSet instead of a Deployment.
   enabled: false
   volume:
-    # -- Size of the volume of each node, in `Mi`, `Gi` or `Ti`. The log uses up to four fifths of it. To change it later, see "Enlarging volumes" in docs/kubernetes.md.
+    # -- Size of the volume of each node, in `Mi`, `Gi` or `Ti`. To change it later, see "Enlarging volumes" in docs/kubernetes.md.
     size: 25Gi
     # -- Storage class of the volumes. If empty, the default class of the Kubernetes cluster.
     storageClass: ""
+
+# -- Keep delayed ticks, session records and dead letters in an emptyDir if they have no persistent volume. The nodes can then be a Deployment, which an autoscaler can shrink,
+# but a pod that is killed loses what it has not yet passed on.
+temporaryLogs: false
 
 # -- Passwords, tokens and certificates for feeds, sinks and the database: `{name: kafka, existingSecret: kafka-user, secretKey: password}`.
 # Nodes read each one from `/run/secrets/tickwire/files/NAME`.

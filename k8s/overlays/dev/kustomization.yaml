@@ -17,10 +17,10 @@ configMapGenerator:
     files: [tickwire.toml]
 patches:
   # Without other nodes, no secret is needed.
-  - target: {kind: Deployment, name: tickwire}
+  - target: {kind: StatefulSet, name: tickwire}
     patch: |
       apiVersion: apps/v1
-      kind: Deployment
+      kind: StatefulSet
       metadata: {name: tickwire}
       spec:
         template:

@@ -79,7 +79,9 @@ test("the values in docs/kubernetes.md are valid", async () => {
   for (const block of blocks) {
     writeFileSync(join(folder, "values.yaml"), JSON.stringify(block));
     const secret = block.edge ? [] : ["--set=cluster.existingSecret=tickwire-cluster"];
-    await good(render(join(folder, "values.yaml"), ...secret));
+    // The blocks are merged into the values of "Install", which have a store.
+    const store = block.edge || block.store ? [] : ["--set=store.kind=embedded"];
+    await good(render(join(folder, "values.yaml"), ...secret, ...store));
   }
   rmSync(folder, { recursive: true });
 });
@@ -97,7 +99,7 @@ test("nodes expect the number of replicas, unless the values decide otherwise", 
   t.after(() => rmSync(root, { recursive: true }));
   for (const [values, ...expected] of [
     ["replicas=5,canary.replicas=2", 5, 5],
-    ["autoscaling.enabled=true,autoscaling.minReplicas=4", 4],
+    ["autoscaling.enabled=true,autoscaling.minReplicas=4,store.kind=none", 4],
     ["autoscaling.enabled=true,store.kind=embedded", null],
     ["replicas=1,cluster.enabled=false", null],
     ["config.cluster.expect=2,config.cluster.require=true", 2],
@@ -121,20 +123,38 @@ test("a parent chart can let OpenShift choose the user ids", (t) => {
   t.after(() => rmSync(parent, { recursive: true }));
   cpSync(CHART, join(parent, "charts/tickwire"), { recursive: true });
   writeFileSync(join(parent, "Chart.yaml"), "{apiVersion: v2, name: parent, version: 1.0.0, dependencies: [{name: tickwire, version: '*'}]}");
-  writeFileSync(join(parent, "values.yaml"), "tickwire: {openShift: true, cluster: {existingSecret: tickwire-cluster}}");
+  writeFileSync(join(parent, "values.yaml"), "tickwire: {openShift: true, store: {kind: none}, cluster: {existingSecret: tickwire-cluster}}");
   const manifests = tool("helm", "template", "quotes", parent);
   assert.match(manifests, /runAsNonRoot: true/);
   assert.doesNotMatch(manifests, /runAsUser|runAsGroup|fsGroup/);
 });
 
 test("the plain manifests and the chart have the same pods", () => {
-  // An overlay has the expected number of nodes in its configuration file.
+  // An overlay has the expected number of nodes and the store in its configuration file.
   const [ours] = podsOf(render(join(CHART, "ci/default-values.yaml"), "--set=fullnameOverride=tickwire,config.cluster.expect=3"));
+  const [container] = ours.spec.containers;
+  container.env = container.env.filter(({ name }) => !name.startsWith("TICKWIRE_STORE__"));
   const [plain] = podsOf(build("base"));
   // Kustomize adds a hash to the name of a ConfigMap. The release has a service account and another name.
   const alike = ({ serviceAccountName, ...spec }) =>
     JSON.parse(JSON.stringify(spec).replaceAll(/"tickwire-[0-9a-z]{10}"/g, '"tickwire"').replaceAll(/("app.kubernetes.io\/instance"):"quotes"/g, '$1:"tickwire"'));
   assert.deepEqual(alike(plain.spec), alike(ours.spec));
+});
+
+test("no plain manifest runs without a store, or keeps it in a directory that ends with the pod", async (t) => {
+  const root = mkdtempSync(join(tmpdir(), "tickwire-pod-"));
+  t.after(() => rmSync(root, { recursive: true }));
+  for (const folder of FOLDERS) {
+    const objects = build(folder);
+    const [pod] = podsOf(objects);
+    const { args, env } = await prepare({ ...pod, address: "10.0.0.1", root }, objects, secrets);
+    const { stdout } = spawnSync(process.env.TICKWIRE_BIN, ["config", "print", "--json", ...args.slice(1)], { env, encoding: "utf8" });
+    const settings = Object.fromEntries(JSON.parse(stdout).map(({ key, value }) => [key, value]));
+
+    const mount = pod.spec.containers[0].volumeMounts.find(({ mountPath }) => join(root, mountPath) === settings["store.path"]);
+    const hasClaim = pod.spec.volumes.some(({ name, persistentVolumeClaim }) => name === mount?.name && persistentVolumeClaim);
+    assert.ok(settings["store.kind"] === "postgres" || hasClaim, folder);
+  }
 });
 
 test("a canary or another number of replicas does not change the existing pods", () => {
@@ -227,12 +247,6 @@ test("each alert links to its section of the runbook, and is otherwise unchanged
 test("the values for production route sockets and gRPC through a Gateway", () => {
   const kinds = render(join(CHART, "ci/ha-values.yaml")).map(({ kind }) => kind);
   assert.deepEqual(kinds.filter((kind) => /Route|Ingress/.test(kind)).sort(), ["GRPCRoute", "HTTPRoute"]);
-});
-
-test("an upgrade with the values of 0.3.0 keeps the probes and the strategy", () => {
-  const added = ["startupProbe", "livenessProbe", "readinessProbe", "updateStrategy", "minReadySeconds", "grpcRoute", "tickLog", "secretFiles", "udpService", "edge"];
-  const values = join(CHART, "ci/default-values.yaml");
-  assert.deepEqual(render(values, ...added.map((key) => `--set=${key}=null`)), render(values));
 });
 
 test("the README lists the current values", () => {

@@ -14,14 +14,15 @@ after(() => rmSync(folder, { recursive: true }));
 
 const DELAY = { market: { delay: { "*": "15m" } } };
 const RECORDS = { sessions: { path: "/var/lib/tickwire/sessions" } };
+const KAFKA = { feed: [{ kind: "kafka", servers: ["kafka:9092"], topics: ["quotes"] }] };
 const sinkOf = (what) => ({ sink: [{ kind: "http", what, url: "http://reports.invalid/" }] });
 const variable = (name, value) => ({ extraEnv: [{ name: `TICKWIRE_${name}`, value }] });
 const mounted = (mountPath, volume) => ({ extraVolumes: [{ name: "own", ...volume }], extraVolumeMounts: [{ name: "own", mountPath }] });
 const INSTRUMENTS = mounted("/own", { configMap: { name: "tickwire-instruments" } });
 
-function install({ config, ...values }) {
+function install(values) {
   const file = join(folder, "values.yaml");
-  writeFileSync(file, JSON.stringify({ ...values, config: { auth: { anonymous: { read: false } }, ...config } }));
+  writeFileSync(file, JSON.stringify({ store: { kind: "none" }, temporaryLogs: true, ...values }));
   return render(join(CHART, "ci/default-values.yaml"), `--values=${file}`);
 }
 
@@ -42,14 +43,13 @@ async function volumesOf(objects) {
 }
 
 test("each directory that a setting needs is on a volume that is large enough", async () => {
-  const kafka = { feed: [{ kind: "kafka", servers: ["kafka:9092"], topics: ["quotes"] }] };
   for (const [values, expected] of [
     [{ config: RECORDS }, { "sessions.path": "1280Mi" }],
     [{ config: { sessions: { path: "data/sessions/", bytes: "0.5 gb" } } }, { "sessions.path": "596Mi" }],
     [{ config: sinkOf("sessions") }, { "sessions.path": "1344Mi" }],
     [variable("SESSIONS__PATH", "/records"), { "sessions.path": "1280Mi" }],
     [{ config: { ...DELAY, ...RECORDS } }, { "tick_log.path": "9216Mi", "sessions.path": "1280Mi" }],
-    [{ config: { ...DELAY, ...kafka, tick_log: { bytes: 8 * 2 ** 30 } } }, { "tick_log.path": "19456Mi" }],
+    [{ config: { ...DELAY, ...KAFKA, tick_log: { bytes: 8 * 2 ** 30 } } }, { "tick_log.path": "19456Mi" }],
     [{ config: { market: { delay: { "*": "15m", "BTC*": false } } } }, { "tick_log.path": "9216Mi" }],
     [{ config: { market: { instruments: "/own/instruments.csv", exchange_delay: { NYSE: "15m" } } }, ...INSTRUMENTS }, { "tick_log.path": "9216Mi" }],
     [variable("MARKET__DELAY", '{"*": "15m"}'), { "tick_log.path": "9216Mi" }],
@@ -65,10 +65,27 @@ test("a directory that already has a volume gets no other", async () => {
   for (const [values, expected] of [
     [{ config: RECORDS, store: { kind: "embedded" } }, { "store.path": "state", "sessions.path": "state" }],
     [{ config: DELAY, tickLog: { enabled: true } }, { "tick_log.path": "ticks" }],
+    [{ config: sinkOf("sessions"), tickLog: { enabled: true } }, { "tick_log.path": "ticks", "sessions.path": "ticks" }],
     [{ config: RECORDS, ...mounted("/var/lib/tickwire/", { emptyDir: {} }) }, { "sessions.path": "own" }],
     [{ config: DELAY, ...variable("TICK_LOG__PATH", "/own/log"), ...mounted("/own", { emptyDir: {} }) }, { "tick_log.path": "own" }],
   ]) {
     assert.deepEqual({ values, volumes: await volumesOf(install(values)) }, { values, volumes: expected });
+  }
+});
+
+test("no log is in an emptyDir unless the values choose that", () => {
+  for (const values of [
+    { config: DELAY },
+    { config: DELAY, store: { kind: "embedded" } },
+    { config: RECORDS },
+    { config: RECORDS, tickLog: { enabled: true } },
+    { config: sinkOf("sessions") },
+    { config: KAFKA },
+    { canary: { replicas: 1, config: RECORDS } },
+    variable("SESSIONS__PATH", "/records"),
+  ]) {
+    const refusal = ({ stderr }) => assert.match(stderr, /need a volume.*tickLog.*temporaryLogs/s) ?? true;
+    assert.throws(() => install({ ...values, temporaryLogs: false }), refusal, JSON.stringify(values));
   }
 });
 
@@ -79,11 +96,12 @@ test("values with which the nodes could not start are refused with the reason", 
     [{ config: RECORDS, ...mounted("/var/lib", { configMap: { name: "own" } }) }, /sessions\.path is .+ read-only/],
     [{ config: RECORDS, ...mounted("/var/lib", { persistentVolumeClaim: { claimName: "own" } }) }, /sessions\.path is .+ shared by all pods/],
     [{ config: { sessions: { ...RECORDS.sessions, bytes: "1G" } } }, /sessions\.bytes is "1G", which is not a size/],
-    [{ store: { kind: "embedded" }, ...variable("STORE__PATH", "/data") }, /store\.path is "\/data" in extraEnv, but no volume/],
+    [{ store: { kind: "embedded" }, ...variable("STORE__PATH", "/data") }, /store\.path is "\/data", but no volume/],
+    [variable("STORE__KIND", "embedded"), /store\.path is "\/var\/lib\/tickwire", but no volume/],
     [{ config: { ...DELAY, ...sinkOf("trades") } }, /Set tickLog\.enabled=true/],
-    [{ config: { ...DELAY, auth: {} } }, /delay in config\.market protects nothing/],
+    [{ config: { ...DELAY, auth: { anonymous: { read: true } } } }, /delay in config\.market protects nothing/],
     [{ config: { market: { instruments: "/etc/tickwire/instruments.csv" } } }, /instruments\.csv, but the pods have no such file/],
-    [{ config: { auth: { jwt: { pem_file: "/run/secrets/tickwire/files/jwt" } } } }, /files\/jwt, but the pods have no such file/],
+    [{ config: { auth: { jwt: { hs256_secret_file: "/run/secrets/tickwire/files/jwt" } } } }, /files\/jwt, but the pods have no such file/],
   ]) {
     assert.throws(() => install(values), ({ stderr }) => assert.match(stderr, reason) ?? true, JSON.stringify(values));
   }

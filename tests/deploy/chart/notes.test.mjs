@@ -51,6 +51,7 @@ async function expectPublic(expected, values, example) {
 
 const anonymous = (read) => ({ auth: { anonymous: { read } } });
 const LOCKED = anonymous(false);
+const MARKET = { topics: { built_in: ["market"] } };
 const ticker = (pattern, join) => ({ pattern, kind: "ticker", join });
 const topic = (pattern, join) => ({ pattern, kind: "topic", join });
 
@@ -59,36 +60,38 @@ test("the notes say whether prices are public, for each spelling of auth.anonymo
   for (const read of [false, 0, "0", "FALSE", "No", " off "]) await expectPublic("none", { config: anonymous(read) });
 });
 
-test("the notes follow the channel rules, with and without the edition", async () => {
-  for (const [withoutEdition, withEdition, config] of [
-    ["none", "none", { channel: [ticker("ticker:*", "token")] }],
-    ["all", "all", { ...LOCKED, channel: [ticker("ticker:*", "Anyone")] }],
-    ["all", "all", { channel: [{ pattern: "room:*", kind: "room", join: "token" }] }],
-    ["most", "most", { channel: [ticker("ticker:VIP", "token"), ticker("ticker:*")] }],
-    ["some", "some", { ...LOCKED, channel: [ticker("ticker:FREE*", "anyone")] }],
-    ["some", "some", { channel: [ticker("ticker:FREE"), ticker("ticker:*", "token")] }],
-    ["none", "none", { ...LOCKED, channel: [ticker("ticker:*"), ticker("ticker:HIDDEN", "anyone")] }],
-    ["none", "all", { channel: [topic("*", "token")] }],
-    ["all", "none", { ...LOCKED, channel: [topic("t*", "anyone")] }],
-    ["none", "none", { channel: [topic("ticker*", "token")] }],
-    ["none", "none", { channel: [ticker("*", "token")] }],
-    ["none", "none", { topics: { built_in: [] }, channel: [topic("*", "token")] }],
-    ["all", "all", { topics: { built_in: ["market"] }, channel: [topic("*", "token")] }],
+test("prices are private by default once the nodes check tokens or delay prices", async () => {
+  const tokens = { auth: { tokens: { existingSecret: "tickwire-tokens" } } };
+  const jwt = { jwks_url: "https://id.invalid/keys", issuer: "https://id.invalid", audience: "quotes" };
+  await expectPublic("none", tokens);
+  await expectPublic("none", { config: { auth: { jwt } } });
+  await expectPublic("none", { extraEnv: [{ name: "TICKWIRE_AUTH__JWT__HS256_SECRET", value: "s".repeat(32) }] });
+  await expectPublic("none", { tickLog: { enabled: true }, config: { market: { delay: { "*": "15m" } } } });
+  await expectPublic("all", { ...tokens, config: anonymous(true) });
+});
+
+test("the notes follow the channel rules", async () => {
+  for (const [expected, config] of [
+    ["none", { channel: [ticker("ticker:*", "token")] }],
+    ["all", { ...LOCKED, channel: [ticker("ticker:*", "Anyone")] }],
+    ["all", { channel: [{ pattern: "room:*", kind: "room", join: "token" }] }],
+    ["most", { channel: [ticker("ticker:VIP", "token"), ticker("ticker:*")] }],
+    ["some", { ...LOCKED, channel: [ticker("ticker:FREE*", "anyone")] }],
+    ["some", { channel: [ticker("ticker:FREE"), ticker("ticker:*", "token")] }],
+    ["none", { ...LOCKED, channel: [ticker("ticker:*"), ticker("ticker:HIDDEN", "anyone")] }],
+    ["all", { channel: [topic("*", "token")] }],
+    ["none", { ...LOCKED, channel: [topic("t*", "anyone")] }],
+    ["none", { channel: [topic("ticker*", "token")] }],
+    ["none", { channel: [ticker("*", "token")] }],
+    ["none", { topics: { built_in: [] }, channel: [topic("*", "token")] }],
   ]) {
-    await expectPublic(withoutEdition, { config });
-    await expectPublic(withEdition, { config: { edition: 2026, ...config } });
+    await expectPublic(expected, { config: { ...MARKET, ...config } });
   }
 });
 
 test("the notes name only the open rules that no earlier rule hides", async () => {
   const channel = [ticker("ticker:EUR*"), ticker("ticker:EURUSD", "anyone"), ticker("ticker:FREE", "anyone")];
-  assert.match(await expectPublic("some", { config: { ...LOCKED, channel } }), /opens ticker:FREE to/);
-});
-
-test("the edition can be a string or an environment variable", async () => {
-  const channel = [topic("*", "token")];
-  await expectPublic("all", { config: { edition: "2026", channel } });
-  await expectPublic("all", { config: { channel }, extraEnv: [{ name: "TICKWIRE_EDITION", value: "2026" }] });
+  assert.match(await expectPublic("some", { config: { ...LOCKED, ...MARKET, channel } }), /opens ticker:FREE to/);
 });
 
 test("the notes let extraEnv override the configuration, and name the variables that they cannot evaluate", async () => {

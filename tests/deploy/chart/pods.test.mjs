@@ -23,6 +23,11 @@ async function release(objects, secrets, replicas, check) {
   }
 }
 
+function readyMembers(machine, node) {
+  const metrics = machine.get(node, { port: "admin", path: "/metrics" });
+  return Number(/^tickwire_cluster_members\{state="ready"\} (\d+)$/m.exec(metrics)[1]);
+}
+
 // `make test-kubernetes` runs these values with their database and their sink.
 test("three nodes of the production values form a cluster, and one shuts down in order", { skip }, async () => {
   const objects = render(join(CHART, "ci/ha-values.yaml"), "--set=store.kind=none,store.existingSecret=,config.store=null,config.sink=null");
@@ -32,6 +37,15 @@ test("three nodes of the production values form a cluster, and one shuts down in
     assert.match(output, /ok {2}cluster +3 nodes are ready, 3 expected\nok {2}join .+\nok {2}publish .+\nok {2}update /);
     assert.equal(await machine.end(nodes[0]), 0);
     machine.get(nodes[1], nodes[1].spec.containers[0].readinessProbe.httpGet);
+  });
+});
+
+test("the default release has no key, closes its admin port, and passes `helm test`", { skip }, async () => {
+  await release(render(join(CHART, "ci/default-values.yaml")), examples, 3, async (machine, [node], [checker]) => {
+    const { code, output } = await machine.run(checker);
+    assert.equal(code, 0, output);
+    assert.match(output, /ok {2}cluster +3 nodes are ready, 3 expected/);
+    assert.throws(() => machine.get(node, { port: "admin", path: "/cluster" }), /error: 40[13]/);
   });
 });
 
@@ -52,8 +66,7 @@ test("nodes with mutual TLS accept one common name", { skip }, async () => {
 });
 
 test("nodes with volumes know the last values after a restart of all nodes", { skip }, async () => {
-  const secrets = { "tickwire-cluster": { secret: secret("a") }, "tickwire-keys": { publisher: secret("b") } };
-  await release(render(join(CHART, "ci/store-values.yaml")), secrets, 3, async (machine, nodes, [checker]) => {
+  await release(render(join(CHART, "ci/store-values.yaml")), examples, 3, async (machine, nodes, [checker]) => {
     const { code, output } = await machine.run(checker);
     assert.equal(code, 0, output);
     const value = (node) => JSON.parse(machine.get(node, { port: "http", path: "/v1/quotes/TICKWIRE.CHECK" }));
@@ -103,10 +116,8 @@ test("the minimal release needs no secret and serves prices", { skip }, async ()
 });
 
 test("the plain manifests for production form a cluster", { skip }, async () => {
-  const secrets = { "tickwire-cluster": { secret: secret("a") }, "tickwire-keys": { publisher: secret("b") } };
-  await release(build("overlays/prod"), secrets, 3, async (machine, [node]) => {
-    const members = () => JSON.parse(machine.get(node, { port: "admin", path: "/cluster" })).members;
-    await same("the members", () => members().map(({ state }) => state), ["ready", "ready", "ready"]);
+  await release(build("overlays/prod"), examples, 3, async (machine, [node]) => {
+    await same("the ready members", () => readyMembers(machine, node), 3);
   });
 });
 
@@ -114,8 +125,7 @@ test("the locked manifests form a cluster with TLS, and show no price without a 
   // No database answers here. The nodes must not wait for one.
   const store = { ...examples["tickwire-store"], url: "postgres://tickwire@127.0.0.1:1/tickwire" };
   await release(build("overlays/locked"), { ...examples, "tickwire-store": store }, 3, async (machine, [node]) => {
-    const members = () => JSON.parse(machine.get(node, { port: "admin", path: "/cluster" })).members;
-    await same("the members", () => members().map(({ state }) => state), ["ready", "ready", "ready"]);
+    await same("the ready members", () => readyMembers(machine, node), 3);
     assert.match(machine.get(node, { port: "admin", path: "/metrics" }), /^tickwire_store_up 0$/m);
     assert.throws(() => machine.get(node, { port: "http", path: "/v1/quotes" }), /error: 401/);
   });

@@ -1,21 +1,19 @@
-// Every configuration in the repository at the last release has the same effective settings with that release and with the current version.
-// TEST_RELEASE selects an earlier release instead.
+// Every configuration in the repository at the last release either keeps its settings, apart from the defaults that the changelog lists, or is refused
+// with a message that names its upgrade step.
 import assert from "node:assert/strict";
 import { execFileSync, spawnSync } from "node:child_process";
 import { createHash } from "node:crypto";
-import { mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { cpSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { basename, dirname, join, relative } from "node:path";
 import test, { after } from "node:test";
 import { parse } from "yaml";
 import { prepare } from "./container.mjs";
-import { ROOT, TOOLS, build, podsOf, render, renderChart } from "./manifests.mjs";
+import { CHART, ROOT, TOOLS, build, podsOf, render, renderChart } from "./manifests.mjs";
 import { secrets } from "./secrets.mjs";
 
 const versions = readFileSync(join(ROOT, "tests/compat/versions.toml"), "utf8");
-const releases = [...versions.matchAll(/^name = "(.+)"\ncommit = "(.+)"/gm)];
-const release = process.env.TEST_RELEASE ?? releases.at(-1)[1];
-const [, , commit] = releases.find(([, name]) => name === release);
+const [, release, commit] = [...versions.matchAll(/^name = "(.+)"\ncommit = "(.+)"/gm)].at(-1);
 const RELEASED_BINARY = join(TOOLS, "../versions", release, "tickwire");
 
 const folder = mkdtempSync(join(tmpdir(), "tickwire-released-"));
@@ -44,16 +42,31 @@ function settingsOf(binary, name, command) {
   return JSON.parse(stdout);
 }
 
-/** A later version may print new settings, but no further entries of a list, such as a channel rule. */
+const STEPS = `docs/upgrades.md#from-${release.replaceAll(".", "")}`;
+const CHANGES = readFileSync(join(ROOT, "CHANGELOG.md"), "utf8").split(`\n## ${release}`)[0];
+
+/** A refusal either links to the steps, or names the setting that the file must now state. */
+const namesStep = (message) => message.includes(STEPS) || /(topics\.built_in|sessions\.count|jwt\.issuer|jwt\.audience)\b.* is missing/.test(message);
+
+/** These defaults follow `auth.anonymous.read`, or belong to the built-in rules. */
+const isDerived = (key) => /^(books\.join|channel\[\d+\]\.\w+)$/.test(key);
+
 function assertSameSettings(name, command, expected = settingsOf(RELEASED_BINARY, name, command)) {
-  const actual = settingsOf(process.env.TICKWIRE_BIN, name, command);
-  const known = new Set(expected.map(({ key }) => key));
-  const summary = (settings) => ({
-    name,
-    values: Object.fromEntries(settings.filter(({ key }) => known.has(key)).map(({ key, value }) => [key, value])),
-    listEntries: new Set(settings.flatMap(({ key }) => key.match(/^.*\]/) ?? [])),
-  });
-  assert.deepEqual(summary(actual), summary(expected));
+  const actual = new Map(settingsOf(process.env.TICKWIRE_BIN, name, command).map((setting) => [setting.key, setting]));
+  const isAnnounced = (key) => isDerived(key) || CHANGES.includes(key.replace(/^.*\]\./, ""));
+  const mayDiffer = (key) => (actual.get(key)?.source ?? "default") === "default" && isAnnounced(key);
+
+  const kept = expected.filter(({ key }) => !mayDiffer(key));
+  const valuesIn = (find) => ({ name, values: Object.fromEntries(kept.map((setting) => [setting.key, find(setting)?.value])) });
+  assert.deepEqual(valuesIn(({ key }) => actual.get(key)), valuesIn((setting) => setting));
+}
+
+/** Returns whether the current version accepts the configuration. */
+function assertSameOrRefused(name, command) {
+  const { status, stdout, stderr } = print(process.env.TICKWIRE_BIN, command);
+  if (status === 0) assertSameSettings(name, command);
+  else assert.ok(namesStep(stdout + stderr), `${name}: ${stdout}${stderr}`);
+  return status === 0;
 }
 
 const MARKET = { dataTimeZone: "UTC", exchangeTimeZone: "UTC", monday: [{ start: "09:00:00", end: "17:00:00", state: "market" }] };
@@ -68,7 +81,7 @@ const CONTENTS = [
   [/^headers$/, "name: value"],
   [/^url$/, "http://127.0.0.1:1"],
   [/^store$/, "postgres://127.0.0.1:1/tickwire"],
-  [/^cache$/, "redis://127.0.0.1:1"],
+  [/^cache$/, "rediss://127.0.0.1:1"],
 ];
 
 function supplyFile(path) {
@@ -83,7 +96,9 @@ function commandFor(toml) {
   const file = join(folder, "tickwire.toml");
   const inputs =
     /(?<=(?<!path) = ")((\/run\/secrets|\/etc\/tickwire|DIR)\/[^"]+|[^"]+\.secret|feed\.key|instruments\.csv)(?=")/g;
-  writeFileSync(file, toml.replaceAll(inputs, supplyFile));
+  // The address of a store must fit its kind.
+  const fitted = toml.includes('kind = "redis"') ? toml.replace("/run/secrets/store", "/run/secrets/cache") : toml;
+  writeFileSync(file, fitted.replaceAll(inputs, supplyFile));
   return { args: ["--config", file] };
 }
 
@@ -98,10 +113,11 @@ async function commandsOfPods(objects) {
   return commands;
 }
 
-test(`the configuration files of ${release} keep their settings`, () => {
+test(`the configuration files of ${release} keep their settings, or name their step`, () => {
   assertSameSettings("no file", { args: [] });
   for (const path of [/^config\/.*\.toml$/, /^examples\/.*\/tickwire\.toml$/, /^crates\/server\/src\/config\/.*\.toml$/].flatMap(pathsLike)) {
-    assertSameSettings(path, commandFor(read(path)));
+    const isAccepted = assertSameOrRefused(path, commandFor(read(path)));
+    assert.ok(isAccepted || !path.startsWith("config/"), path);
   }
 });
 
@@ -111,27 +127,63 @@ test(`the plain manifests of ${release} keep their settings`, async () => {
   }
 });
 
-test(`the chart values of ${release} keep their settings, with its chart and with the current one`, async () => {
+const RELEASED_CHART = join(source, "deploy/helm/tickwire");
+
+/** What an operator adds to keep a release as it is, by the words of the refusal that asks for it. */
+const CHOICES = [
+  [/set store\.kind/, "--set=store.kind=none"],
+  [/temporaryLogs: true/, "--set=temporaryLogs=true"],
+];
+
+/** Renders the current chart, and makes each choice that it asks for. */
+function renderWithChoices(file, args) {
+  try {
+    return render(file, ...args);
+  } catch ({ stderr }) {
+    const [, choice] = CHOICES.find(([words]) => words.test(stderr)) ?? [];
+    assert.ok(stderr.includes(STEPS) && choice && !args.includes(choice), stderr);
+    return renderWithChoices(file, [...args, choice]);
+  }
+}
+
+/** An upgrade fails if it changes one of these fields, or replaces all nodes at once. */
+const fixedFields = (objects) =>
+  objects.filter(({ spec }) => spec?.template).map(({ kind, metadata: { name }, spec: { selector, serviceName, podManagementPolicy, volumeClaimTemplates } }) => {
+    return { kind, name, selector, serviceName, podManagementPolicy, volumeClaimTemplates };
+  });
+
+test(`the chart values of ${release} keep their settings and their workloads, after the choices that Helm asks for`, async () => {
   const examples = pathsLike(/^deploy\/helm\/tickwire\/ci\//).map(read);
   for (const values of [...examples, ...blocksOf("docs/kubernetes.md", "yaml test")]) {
     const file = join(folder, "values.yaml");
     writeFileSync(file, values);
     const secret = parse(values).edge ? [] : ["--set=cluster.existingSecret=tickwire-cluster"];
+
     // Both charts write to the same paths, which are part of the settings.
-    const released = await commandsOfPods(renderChart(join(source, "deploy/helm/tickwire"), file, ...secret));
+    const before = renderChart(RELEASED_CHART, file, ...secret);
+    const released = await commandsOfPods(before);
     const expected = released.map((command) => settingsOf(RELEASED_BINARY, values, command));
     for (const [index, command] of released.entries()) assertSameSettings(values, command, expected[index]);
-    const current = await commandsOfPods(render(file, ...secret));
-    const { replicas = 3, autoscaling: { enabled, minReplicas = 3 } = {} } = parse(values);
-    for (const [index, settings] of expected.entries()) {
-      // The one intended difference: the chart of 0.5.0 left this setting unset.
-      const expect = settings.find(({ key }) => key === "cluster.expect");
-      if (release === "0.5.0" && current[index].env.TICKWIRE_CLUSTER__EXPECT_FILE) {
-        expect.value ??= enabled ? minReplicas : replicas;
-      }
-      assertSameSettings(values, current[index], settings);
+
+    const upgraded = renderWithChoices(file, secret);
+    assert.deepEqual(fixedFields(upgraded), fixedFields(before), values);
+    for (const [index, command] of (await commandsOfPods(upgraded)).entries()) {
+      assertSameSettings(values, command, expected[index]);
+      // Old pods read the new file during a rollout, and a release can pin its image.
+      settingsOf(RELEASED_BINARY, values, command);
     }
   }
+});
+
+test(`\`--reuse-values\` does not take the missing store of ${release} for a choice`, () => {
+  // That flag replaces the defaults of the new chart with those of the installed one.
+  const chart = join(folder, "reused");
+  cpSync(CHART, chart, { recursive: true });
+  cpSync(join(RELEASED_CHART, "values.yaml"), join(chart, "values.yaml"));
+  const upgrade = (example) => renderChart(chart, join(RELEASED_CHART, `ci/${example}-values.yaml`));
+
+  assert.throws(() => upgrade("default"), ({ stderr }) => stderr.includes("--reset-then-reuse-values") && stderr.includes(STEPS));
+  for (const example of ["store", "site"]) assert.notEqual(podsOf(upgrade(example)).length, 0);
 });
 
 /** What the manual leaves out before a block that shows only a part of a configuration. */
@@ -143,16 +195,16 @@ const CONTEXTS = [
   'tick_log.path = "ticks"\nauth.anonymous.read = false\n',
 ];
 
-test(`the configurations in the manual of ${release} keep their settings`, () => {
+test(`the configurations in the manual of ${release} keep their settings, or name their step`, () => {
   const refused = new Set();
   // The reference of the settings shows default.toml key by key, without its sections. The first test loads that file.
   for (const page of pathsLike(/\.md$/).filter((page) => page !== "docs/settings.md")) {
     for (const block of blocksOf(page, "toml")) {
       const context = CONTEXTS.find((context) => print(RELEASED_BINARY, commandFor(context + block)).status === 0);
       if (context === undefined) refused.add(page);
-      else assertSameSettings(`${page}: ${block}`, commandFor(context + block));
+      else assertSameOrRefused(`${page}: ${block}`, commandFor(context + block));
     }
   }
   // These pages also have profiles of venues, alternatives for one key, or settings that only a program with custom code accepts.
-  assert.deepEqual([...refused], ["book-inputs", "own-ports", "profiles", "sources"].map((name) => `docs/${name}.md`));
+  assert.deepEqual([...refused], ["books", "own-ports", "profiles", "sources"].map((name) => `docs/${name}.md`));
 });

@@ -4,6 +4,7 @@ auth:
   keys:
     - {name: meter, existingSecret: device-keys, secretKey: meter}
     - {name: control, scopes: [devices], existingSecret: tickwire-keys, secretKey: publisher}
+    - {name: operations, scopes: [admin], existingSecret: tickwire-keys, secretKey: operations}
 config:
   coap: {insecure: true}
 networkPolicy: {enabled: true}

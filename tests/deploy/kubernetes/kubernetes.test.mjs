@@ -63,10 +63,13 @@ async function inventory(namespace) {
   return stdout.trim().split("\n").sort();
 }
 
-/** Waits until the API has accepted the current pods of each Deployment. No kubelet runs them, so a rollout stops after its first pods. */
+/** Waits until the API has accepted the current pods of each Deployment and StatefulSet. No kubelet runs them, so a rollout stops after its first pods. */
 async function populated(namespace) {
   await eventually(async () => {
-    const { items } = await plane.api("GET", `/apis/apps/v1/namespaces/${namespace}/deployments`);
+    const list = async (kind) => (await plane.api("GET", `/apis/apps/v1/namespaces/${namespace}/${kind}`)).items;
+    const items = await list("deployments");
+    const hasPods = ({ metadata, status }) => status.observedGeneration === metadata.generation && status.replicas > 0;
+    if (!(await list("statefulsets")).every(hasPods)) return false;
     for (const { status } of items) {
       const failure = status.conditions?.find(({ type }) => type === "ReplicaFailure");
       if (failure) throw new Error(failure.message);
@@ -79,8 +82,9 @@ const files = readdirSync(join(CHART, "ci"));
 files.forEach((file, index) => {
   test(`a release with ${file} can be installed, upgraded, rolled back and removed completely`, async () => {
     const name = `with-${file.replace("-values.yaml", "")}`;
-    // The file after the site's has another volume, and Kubernetes lets no upgrade change the volumes of a StatefulSet.
-    const next = file === "site-values.yaml" ? "core-values.yaml" : files[(index + 1) % files.length];
+    // Kubernetes lets no upgrade change the volumes or the Service of a StatefulSet, and a site has other ones than its neighbours.
+    const following = files[(index + 1) % files.length];
+    const next = [file, following].includes("site-values.yaml") ? "ha-values.yaml" : following;
     await namespace(name);
     const before = await inventory(name);
     const release = (...args) => quietly(helm(...args, `--namespace=${name}`));
@@ -125,13 +129,19 @@ const upgrade = (...args) => quietly(release("upgrade", CHART, `--values=${VALUE
 const market = (...args) => quietly(kubectl("--namespace=market", ...args));
 const nodes = async (namespace = "market") => (await plane.api("GET", `/api/v1/namespaces/${namespace}/pods?labelSelector=app.kubernetes.io/name=tickwire`)).items;
 
+/** What a node says about the cluster. Each namespace has its admin key in the same Secret. */
+async function reportOf({ podIP }, namespace) {
+  const { data } = await plane.api("GET", `/api/v1/namespaces/${namespace}/secrets/tickwire-keys`);
+  return (await fetch(`http://${podIP}:4040/cluster`, { headers: { authorization: `Bearer ${atob(data.operations)}` } })).json();
+}
+
 /** Waits until the cluster has this number of nodes with the expected versions, and each node sees all others through the expected discovery. */
 const united = (count, discovery = "kubernetes", namespace = "market") =>
   eventually(async () => {
     const pods = await nodes(namespace);
     assert.equal(pods.length, count);
     for (const { spec, status } of pods) {
-      const { version, members, discovery: { kind, found, error } } = await (await fetch(`http://${status.podIP}:4040/cluster`)).json();
+      const { version, members, discovery: { kind, found, error } } = await reportOf(status, namespace);
       assert.ok(spec.containers[0].image.endsWith(`:${version}`), `${version} runs as ${spec.containers[0].image}`);
       assert.deepEqual(members.map(({ node, state }) => `${node} ${state}`).sort(), pods.map(({ metadata }) => `${metadata.name} ready`).sort());
       assert.deepEqual({ kind, error }, { kind: discovery, error: null });
@@ -169,7 +179,7 @@ async function startMachines() {
   await kubelet.start("machine-a", "machine-b", "machine-c");
   await namespace("market");
   await market("create", "secret", "generic", "tickwire-cluster", `--from-literal=secret=${randomBytes(32).toString("hex")}`);
-  await market("create", "secret", "generic", "tickwire-keys", `--from-literal=publisher=${key}`);
+  await market("create", "secret", "generic", "tickwire-keys", `--from-literal=publisher=${key}`, `--from-literal=operations=${randomBytes(32).toString("hex")}`);
 }
 let started;
 const machines = () => (started ??= startMachines());
@@ -470,8 +480,9 @@ async function installByManual(terminal) {
 
   const [install, { values }] = recipe("Install");
   terminal.checkOut(previousSource());
-  // The manual's edition can be newer than the last release.
-  terminal.edit({ ...values, config: { ...values.config, edition: undefined } });
+  terminal.edit(values);
+  // The last release had no store by default. The test adds the volumes later.
+  terminal.edit({ store: { kind: "none" } });
   terminal.edit({ ...readValues(join(import.meta.dirname, "manual-values.yaml")), image: { tag: former } });
   await terminal.follow([install]);
 
@@ -501,7 +512,7 @@ test("the recipes of the manual follow each other, and lose no bar", async (t) =
   const claimSizes = async () => (await plane.api("GET", "/api/v1/namespaces/manual/persistentvolumeclaims")).items.map(({ spec }) => spec.resources.requests.storage);
   const expecting = (count) =>
     eventually(async () => {
-      for (const { status } of await nodes("manual")) assert.equal((await (await fetch(`http://${status.podIP}:4040/cluster`)).json()).expected, count);
+      for (const { status } of await nodes("manual")) assert.equal((await reportOf(status, "manual")).expected, count);
       return true;
     }, { what: `all nodes expect ${count}`, within: 60_000 });
 
@@ -639,7 +650,8 @@ test("a site", async (t) => {
   for (const place of [market, paris]) await place("create", "secret", "generic", "tickwire-site", secret);
   await paris("create", "secret", "generic", "tickwire-keys", `--from-literal=publisher=${key}`);
   const siteKey = { name: "paris", scopes: ["edge"], allow: ["ticker:*"], publish: ["plant/paris/*"], existingSecret: "tickwire-site", secretKey: "key" };
-  const keys = `--set-json=auth.keys=${JSON.stringify([keyWith("publish", "devices"), siteKey])}`;
+  const adminKey = { ...keyWith("admin"), name: "operations", secretKey: "operations" };
+  const keys = `--set-json=auth.keys=${JSON.stringify([keyWith("publish", "devices"), adminKey, siteKey])}`;
   await upgrade("--install", keys, `--values=${join(import.meta.dirname, "core-values.yaml")}`);
   t.after(() => release("uninstall", "--wait"));
   await quietly(helm("install", "paris", CHART, "--namespace=paris", `--values=${join(import.meta.dirname, "site-values.yaml")}`, "--wait", "--timeout=3m"));

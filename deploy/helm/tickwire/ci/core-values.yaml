@@ -13,5 +13,6 @@ auth:
       devices: ["paris-*"]
       existingSecret: site-keys
       secretKey: paris
-config:
-  edition: 2027
+store:
+  kind: embedded
+  volume: {size: 20Gi}

@@ -1,3 +1,5 @@
-# The chart's defaults, with the one value that is required. They set no edition, so that an upgrade keeps the meaning of existing values.
+# The chart's defaults, with the two values that are required.
 cluster:
   existingSecret: tickwire-cluster
+store:
+  kind: embedded

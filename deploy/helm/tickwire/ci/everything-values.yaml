@@ -33,11 +33,10 @@ updateStrategy: {rollingUpdate: {maxUnavailable: 1}}
 minReadySeconds: 0
 canary:
   replicas: 1
-  image: {tag: 0.3.0}
+  image: {tag: 0.9.0}
   config:
     log: {level: debug}
 config:
-  edition: 2027
   node: {zone: somewhere}
   auth:
     anonymous: {read: false}

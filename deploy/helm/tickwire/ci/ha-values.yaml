@@ -21,11 +21,12 @@ secretFiles:
   - {name: reports, existingSecret: tickwire-reports, secretKey: headers}
 extraVolumes: [{name: instruments, configMap: {name: tickwire-instruments}}]
 extraVolumeMounts: [{name: instruments, mountPath: /etc/instruments, readOnly: true}]
+# An autoscaler can remove only nodes without volumes. In return, a pod that is killed loses its waiting delayed ticks and its unsent session records.
+# To keep them, replace this line with `tickLog: {enabled: true}`.
+temporaryLogs: true                         # yours
 
 config:
-  edition: 2027
   auth:
-    anonymous: {read: false}
     # What the roles in your users' tokens grant.
     role:
       - {name: customer, entitlements: [NYSE]}                                               # yours
@@ -33,6 +34,7 @@ config:
   # Anyone may read delayed prices.
   channel:
     - {pattern: "ticker:DELAYED.*", kind: ticker, join: anyone}
+  topics: {built_in: [market, devices]}
   store:
     tls: {ca: /run/secrets/tickwire/files/database-ca}
   market:
@@ -40,7 +42,7 @@ config:
     delay: {"*": 15m}
   # Both logs are in emptyDir volumes, whose size limits follow `bytes`.
   tick_log: {keep: 1h, bytes: 4GiB}
-  sessions: {limit: 1, bytes: 256MiB}
+  sessions: {limit: 1, count: logins, bytes: 256MiB}
   sink:
     - kind: http
       what: sessions

@@ -1,8 +1,9 @@
-# One node with a simulated market. It needs no Secrets.
+# One node with a simulated market. It needs a volume, but no Secrets.
 replicas: 1
 cluster:
   enabled: false
+store:
+  kind: embedded
 config:
-  edition: 2027
   feed:
     - kind: simulated

@@ -8,7 +8,6 @@ edge:
 service:
   mqttPort: 1883
 config:
-  edition: 2027
   edge:
     follow: ["ticker:*"]
 networkPolicy:

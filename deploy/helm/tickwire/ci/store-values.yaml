@@ -4,9 +4,7 @@ cluster:
 auth:
   keys:
     - {name: publisher, scopes: [publish], existingSecret: tickwire-keys, secretKey: publisher}
+    - {name: operations, scopes: [admin], existingSecret: tickwire-keys, secretKey: operations}
 store:
   kind: embedded
   volume: {size: 20Gi}
-config:
-  edition: 2027
-  store: {bytes: 1000GiB}                   # so that only the volume limits the store

@@ -1,4 +1,4 @@
-# All traffic is encrypted: TLS on the public ports, mutual TLS between the nodes.
+# Certificates everywhere: TLS on the public ports, mutual TLS between the nodes.
 cluster:
   existingSecret: tickwire-cluster
   tls:
@@ -6,6 +6,9 @@ cluster:
     issuerRef: {name: tickwire-mesh, kind: Issuer}
 tls:
   existingSecret: quotes-example-com
+store:
+  kind: embedded
+  volume: {size: 20Gi}
 auth:
   keys:
     - {name: pricing-engine, scopes: [publish], existingSecret: tickwire-keys, secretKey: pricing-engine}
@@ -13,7 +16,6 @@ auth:
 service:
   mqttsPort: 8883
 config:
-  edition: 2027
   listen: {tls: {client_ca: /run/secrets/devices/ca.crt}}
 extraVolumes:
   - {name: devices, secret: {secretName: devices-authority, items: [{key: ca.crt, path: ca.crt}]}}

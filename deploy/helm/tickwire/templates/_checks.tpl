@@ -8,6 +8,10 @@
 {{- if and (kindIs "invalid" $values.replicas) (not $values.autoscaling.enabled) }}
 {{- fail "replicas is null. Set the number of nodes, or set autoscaling.enabled=true." }}
 {{- end }}
+{{- include "tickwire.checkUpgrade" (dict "root" . "config" dict) }}
+{{- if gt (int $values.canary.replicas) 0 }}
+{{- include "tickwire.checkUpgrade" (dict "root" . "config" $values.canary.config) }}
+{{- end }}
 {{- $isSite := include "tickwire.isSite" . }}
 {{- include (ternary "tickwire.checkCore" "tickwire.checkSite" (empty $isSite)) . }}
 {{- include "tickwire.checkSiteKeys" . }}
@@ -33,6 +37,7 @@ Or run a single node, which needs no secret: --set replicas=1 --set cluster.enab
 {{- fail "cluster.tls has a certificate but is off. Set cluster.tls.enabled=true, or remove existingSecret and issuerRef." }}
 {{- end }}
 {{- end }}
+{{- if not $isSite }}{{ include "tickwire.checkStoreChoice" . }}{{ end }}
 {{- $store := include "tickwire.storeKind" . }}
 {{- with $values.store }}
 {{- if and (has $store (list "postgres" "redis")) (not .existingSecret) }}
@@ -175,6 +180,30 @@ store.kind=%s needs a Secret with the address of the database. Create one and se
 {{- include "tickwire.checkDirectories" (dict "root" . "config" dict) }}
 {{- if gt (int $values.canary.replicas) 0 }}
 {{- include "tickwire.checkDirectories" (dict "root" . "config" $values.canary.config) }}
+{{- end }}
+{{- end }}
+
+{{/*
+No store can be the default: a database needs an address, and volumes would make an upgrade replace a Deployment, with all its nodes at once.
+*/}}
+{{- define "tickwire.checkStoreChoice" -}}
+{{- $kind := (.Values.store).kind | default "" }}
+{{- if include "tickwire.fromEnv" (dict "root" . "key" "store.kind") }}
+{{- else if not $kind }}
+{{- fail `
+
+Choose where the nodes keep prices and history, and set store.kind:
+
+  store: {kind: postgres, existingSecret: tickwire-store}   # one database for all nodes, best for production
+  store: {kind: embedded, volume: {size: 20Gi}}             # a volume for each node, and no other service
+  store: {kind: none}                                       # nowhere: a restart of all nodes loses everything
+
+A release of 0.7.0 without store.kind has none. To give it volumes without an outage, follow "Adding volumes" in docs/kubernetes.md.
+See docs/upgrades.md#from-070.
+` }}
+{{- else if and (eq $kind "none") (not (hasKey .Values "temporaryLogs")) }}
+{{- /* `--reuse-values` replaces the defaults of this chart with those of 0.7.0, where `none` was no choice. */}}
+{{- fail "store.kind is none, which --reuse-values may have taken from the defaults of 0.7.0. Upgrade with --reset-then-reuse-values or with your file of values, and choose a store. See docs/upgrades.md#from-070." }}
 {{- end }}
 {{- end }}
 

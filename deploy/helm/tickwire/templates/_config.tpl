@@ -36,8 +36,6 @@ edge:
   {{- end }}
   {{- if $values.edge.volume.enabled }}
   path: /var/lib/edge/site
-  # The rest is for the file system, the open segment, and the rules, scripts and states of the core.
-  queue_bytes: {{ include "tickwire.fourFifths" $values.edge.volume.size }}
   {{- end }}
 {{- end }}
 drain:
@@ -49,12 +47,12 @@ log:
   format: json
 {{- if $values.autoscaling.enabled }}
 limits:
-  # For event streams, gRPC subscriptions and documents, which the balance does not move. `tickwire.nodeEnv` exempts sockets.
+  # For event streams, gRPC subscriptions and documents, which the balance does not move.
   max_connection_age: 1h
-{{- if and (include "tickwire.isSite" .) ($values.config).edition }}
+{{- if include "tickwire.isSite" . }}
 balance:
-  # The edition exempts sockets too, but the nodes of a site do not know each other, so nothing else moves their sockets.
-  replaces_max_age: false
+  # The nodes of a site do not know each other, so only the maximum age can move their sockets.
+  enabled: false
 {{- end }}
 {{- end }}
 {{- if and (include "tickwire.hasProxyProtocol" $values.service) (or $values.service.mqttPort $values.service.mqttsPort (include "tickwire.coapPorts" .) ($values.app).ports) }}
@@ -101,12 +99,6 @@ auth:
     {{- end }}
   {{- end }}
 {{- end }}
-{{- end }}
-
-{{/* Four fifths of the size of a volume, as a size in the configuration. */}}
-{{- define "tickwire.fourFifths" -}}
-{{- $mebibytes := mul (regexFind "^[0-9]+" . | atoi) (get (dict "Mi" 1 "Gi" 1024 "Ti" 1048576) (regexFind "[MGT]i$" .)) }}
-{{- div (mul $mebibytes 4) 5 }}MiB
 {{- end }}
 
 {{/* Not empty if the public ports have a certificate. */}}

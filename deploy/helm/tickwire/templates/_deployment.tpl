@@ -293,38 +293,17 @@ readinessProbe:
 - name: TICKWIRE_LISTEN__{{ $listener }}
   value: "{{ $values.bindAddress }}:{{ $port }}"
 {{- end }}
-{{- $image := include "tickwire.image" (dict "root" .root "override" .image) }}
-{{- $isCurrent := hasSuffix (printf ":%s" .root.Chart.AppVersion | replace "+" "_") $image }}
-{{- $version := regexFind ":(0|[1-9][0-9]*)([.](0|[1-9][0-9]*)){2}$" $image | trimPrefix ":" | default "0.0.0" }}
-{{- $hasBalance := or $isCurrent (semverCompare (printf ">=0.4.0, <=%s" .root.Chart.AppVersion) $version) }}
-{{- /* The nodes of a site do not know each other, so only the maximum age moves their sockets. */}}
-{{- if and $values.autoscaling.enabled $hasBalance (include "tickwire.isCluster" .root) (not (include "tickwire.hasOwnMaxAge" .)) }}
-# Images up to 0.3.0 refuse this key, so only versions from 0.4.0 to the chart's get it. It is not in the file, which old pods also read during an upgrade.
-- name: TICKWIRE_BALANCE__REPLACES_MAX_AGE
-  value: "true"
-{{- end }}
 {{- $store := include "tickwire.storeKind" .root }}
-{{- if ne $store "none" }}
+{{- if or (ne $store "none") (not (include "tickwire.fromEnv" (dict "root" .root "key" "store.kind"))) }}
 - name: TICKWIRE_STORE__KIND
   value: {{ $store }}
+{{- end }}
 {{- if eq $store "embedded" }}
 - name: TICKWIRE_STORE__PATH
   value: /var/lib/tickwire
-{{- else }}
+{{- else if ne $store "none" }}
 - name: TICKWIRE_STORE__URL_FILE
   value: /run/secrets/tickwire/store/url
-{{- end }}
-{{- end }}
-{{- end }}
-
-{{/* Not empty if the values decide on the maximum age of sockets. */}}
-{{- define "tickwire.hasOwnMaxAge" -}}
-{{- range $config := list .root.Values.config .config }}
-{{- if hasKey (($config).limits | default dict) "max_connection_age" }}true{{ end }}
-{{- if hasKey (($config).balance | default dict) "replaces_max_age" }}true{{ end }}
-{{- end }}
-{{- range .root.Values.extraEnv }}
-{{- if eq .name "TICKWIRE_LIMITS__MAX_CONNECTION_AGE" }}true{{ end }}
 {{- end }}
 {{- end }}
 
@@ -355,7 +334,7 @@ Otherwise no upgrade or rollback could cross a change of size.
 {{- end }}
 {{- end }}
 
-{{/* Values of version 0.2.0 have no `store`. */}}
+{{/* `tickwire.checkStoreChoice` lets only a site, or values with a store in `extraEnv`, leave it out. */}}
 {{- define "tickwire.storeKind" -}}
 {{ (.Values.store).kind | default "none" }}
 {{- end }}

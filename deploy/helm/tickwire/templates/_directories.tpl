@@ -30,6 +30,21 @@ All templates take the release .root, and .config, the configuration of a canary
 {{- $found }}
 {{- end }}
 
+{{/*
+The setting .key from `extraEnv` or the configuration, in one spelling: lower case, switches as true or false, and lists as words with commas, or [] without any.
+It is "?" if only the pod will know it, and empty if it is not set.
+*/}}
+{{- define "tickwire.setting" -}}
+{{- $value := include "tickwire.userConfig" . | fromJson }}
+{{- range splitList "." .key }}{{ $value = kindIs "map" $value | ternary $value dict | pluck . | first }}{{ end }}
+{{- $text := include "tickwire.fromEnv" . | default (kindIs "invalid" $value | ternary "" (toJson $value)) }}
+{{- if $text }}
+{{- $words := regexReplaceAll `[\[\]"'\s]` (lower $text) "" }}
+{{- $switches := dict "yes" "true" "on" "true" "1" "true" "no" "false" "off" "false" "0" "false" }}
+{{- get $switches $words | default $words | default "[]" }}
+{{- end }}
+{{- end }}
+
 {{/* Not empty if some symbols have delayed copies. */}}
 {{- define "tickwire.hasDelay" -}}
 {{- $market := (include "tickwire.userConfig" . | fromJson).market | default dict }}
@@ -50,19 +65,21 @@ All templates take the release .root, and .config, the configuration of a canary
 {{- if ($values.tickLog).enabled }}
 tick_log:
   path: /var/lib/ticks/log
-  # The rest is for the file system, the open segment, dead letters and refused rows.
-  bytes: {{ include "tickwire.fourFifths" $values.tickLog.volume.size }}
 {{- else if and (include "tickwire.hasDelay" .) (not $hasOwnLog) }}
 tick_log:
   path: /var/lib/ticks/log
-  # Less than the server's default, because an emptyDir shares the disk of its machine.
+  # A limit, because an emptyDir shares the disk of its machine.
   bytes: 4GiB
 {{- end }}
 {{- $hasOwnRecords := include "tickwire.fromEnv" (dict "root" .root "key" "sessions.path") }}
-{{- if and (include "tickwire.hasSessionSink" .) (not $hasOwnRecords) }}
+{{- $isBesideTicks := and ($values.tickLog).enabled (ne "embedded" (include "tickwire.storeKind" .root)) }}
 sessions:
-  path: /var/lib/tickwire/sessions
-{{- end }}
+  {{- if and (include "tickwire.hasSessionSink" .) (not $hasOwnRecords) }}
+  path: {{ ternary "/var/lib/ticks/sessions" "/var/lib/tickwire/sessions" (not (not $isBesideTicks)) }}
+  {{- end }}
+  {{- if $values.temporaryLogs }}
+  bytes: 1GiB
+  {{- end }}
 {{- end }}
 
 {{- define "tickwire.hasSessionSink" -}}
@@ -104,8 +121,8 @@ sessions:
 {{- end }}
 
 {{/*
-An emptyDir for each log that no other volume holds, as JSON in `volumes`. A draining node empties both logs, so they need not outlive their pod.
-Fails if a directory can have no volume.
+An emptyDir for each log that no other volume holds, as JSON in `volumes`. A draining node empties both logs, but a killed pod loses them, so that needs
+`temporaryLogs`. Fails if a directory can have no volume.
 */}}
 {{- define "tickwire.temporaryVolumes" -}}
 {{- $settings := include "tickwire.nodeSettings" . | fromJson }}
@@ -115,6 +132,7 @@ Fails if a directory can have no volume.
 {{- $key := printf "%s.path" $table }}
 {{- $written := include "tickwire.fromEnv" (dict "root" $.root "key" $key) | default (get $settings $table | default dict).path | default "" | toString }}
 {{- $storeKind := include "tickwire.fromEnv" (dict "root" $.root "key" "store.kind") | default (include "tickwire.storeKind" $.root) }}
+{{- if eq $table "store" }}{{ $written = $written | default "/var/lib/tickwire" }}{{ end }}
 {{- if and $written (ne $written "?") (or (ne $table "store") (eq $storeKind "embedded")) }}
 {{- /* The working directory of the image is the root. */}}
 {{- $path := printf "/%s" $written | clean }}
@@ -123,35 +141,65 @@ Fails if a directory can have no volume.
 {{- fail (printf "%s is %q, in the volume at %s, which %s. Name a directory such as /var/lib/%s." $key $written $mount.path $mount.problem $table) }}
 {{- else if and (not $mount) (has $table (list "store" "edge")) }}
 {{- $value := ternary "store.kind=embedded" "edge.volume.enabled=true" (eq $table "store") }}
-{{- fail (printf "%s is %q in extraEnv, but no volume is mounted there. Remove the variable and set %s, which gives each node a volume." $key $written $value) }}
+{{- fail (printf "With extraEnv, %s is %q, but no volume is mounted there. Remove the variable and set %s, which gives each node a volume." $key $written $value) }}
 {{- else if not $mount }}
 {{- range $mounts }}
 {{- if and .isFixed (hasPrefix (trimSuffix "/" $path | printf "%s/") .path) }}
 {{- fail (printf "%s is %q, which contains %s. Name a directory of its own, such as /var/lib/%s." $key $written .path $table) }}
 {{- end }}
 {{- end }}
+{{- $what := ternary "The ticks that wait for their delay" "The session records" (eq $table "tick_log") }}
+{{- $also := ternary "" ", and remove sessions.path or set it to /var/lib/ticks/sessions" (eq $table "tick_log") }}
+{{- include "tickwire.requireTemporaryLogs" (dict "root" $.root "what" (printf "%s in %s" $what $path) "also" $also) }}
 {{- $limit := include "tickwire.sizeLimit" (dict "root" $.root "settings" $settings "table" $table) }}
 {{- $volumes = append $volumes (dict "name" (printf "tickwire-%s" $table | replace "_" "-") "path" $path "sizeLimit" $limit) }}
 {{- end }}
 {{- end }}
 {{- end }}
+{{- $letters := "/var/lib/tickwire/dead-letters" }}
+{{- $hasLog := or ($settings.tick_log).path (include "tickwire.fromEnv" (dict "root" .root "key" "tick_log.path")) }}
+{{- $hasPlace := or $hasLog (eq "embedded" (include "tickwire.storeKind" .root)) (include "tickwire.mountOf" (dict "mounts" $mounts "path" $letters) | fromJson) }}
+{{- if and (include "tickwire.feedsWithLocalLetters" $settings) (not $hasPlace) }}
+{{- include "tickwire.requireTemporaryLogs" (dict "root" .root "what" "The dead letters of feeds without `dead_letters`" "also" "") }}
+{{- $volumes = append $volumes (dict "name" "tickwire-dead-letters" "path" $letters) }}
+{{- end }}
 {{- dict "volumes" $volumes | toJson }}
 {{- end }}
 
+{{/* Fails unless the values allow an emptyDir for .what. .also is what else a persistent volume needs. */}}
+{{- define "tickwire.requireTemporaryLogs" -}}
+{{- if not .root.Values.temporaryLogs }}
+{{- fail (printf `
+
+%s need a volume. Choose one:
+
+  tickLog: {enabled: true}   # a persistent volume for each node%s
+  temporaryLogs: true        # an emptyDir, which a killed pod loses
+
+See "Directories" in docs/kubernetes.md, and for a running release docs/upgrades.md#from-070.
+` .what .also) }}
+{{- end }}
+{{- end }}
+
+{{/* One character for each feed in these settings that writes its dead letters to the node's disk. */}}
+{{- define "tickwire.feedsWithLocalLetters" -}}
+{{- range .feed }}
+{{- if and (has (toString .kind | lower) (list "kafka" "nats" "rabbitmq")) (not .dead_letters) }}x{{ end }}
+{{- end }}
+{{- end }}
+
 {{/*
-The size limit for the log of .table in .settings, or nothing if only the pod will know its size. Kubernetes evicts a pod that exceeds the limit, so it has room
+The size limit for the log of .table in .settings, or nothing if the chart does not know its size. Kubernetes evicts a pod that exceeds the limit, so it has room
 for the open segment, the delayed ticks of draining nodes, two files of refused rows for each sink, and the dead letters of each feed from a message broker.
 */}}
 {{- define "tickwire.sizeLimit" -}}
 {{- $key := printf "%s.bytes" .table }}
 {{- $isTickLog := eq .table "tick_log" }}
-{{- $size := include "tickwire.fromEnv" (dict "root" .root "key" $key) | default (get .settings .table | default dict).bytes | default (ternary "20GiB" "1GiB" $isTickLog) }}
-{{- if ne (toString $size) "?" }}
+{{- $size := include "tickwire.fromEnv" (dict "root" .root "key" $key) | default (get .settings .table | default dict).bytes }}
+{{- if and $size (ne (toString $size) "?") }}
 {{- $mebibytes := include "tickwire.mebibytes" (dict "key" $key "size" $size) | atoi }}
 {{- $limit := add $mebibytes (max 16 (div $mebibytes 4)) (ternary $mebibytes 0 $isTickLog) (mul 64 (len (.settings.sink | default list))) }}
-{{- range .settings.feed }}
-{{- if and $isTickLog (has (toString .kind | lower) (list "kafka" "nats" "rabbitmq")) (not .dead_letters) }}{{ $limit = add $limit 1024 }}{{ end }}
-{{- end }}
+{{- if $isTickLog }}{{ $limit = include "tickwire.feedsWithLocalLetters" .settings | len | mul 1024 | add $limit }}{{ end }}
 {{- $limit }}Mi
 {{- end }}
 {{- end }}
@@ -215,7 +263,7 @@ for the open segment, the delayed ticks of draining nodes, two files of refused 
 {{- /* The environment can turn the delays off. */}}
 {{- $isCertain := not (regexMatch "(?i)TICKWIRE_MARKET(__\\w*DELAY|\\b)" (toJson .root.Values.extraEnv)) }}
 {{- if and $isCertain (hasPrefix "Prices are PUBLIC" $access) (not (contains "except where" $access)) }}
-{{- fail "A delay in config.market protects nothing while clients without a token can read the live prices, so the nodes would refuse to start. Set config.auth.anonymous.read=false, or give ticker:* a rule with `join: token` in config.channel." }}
+{{- fail "A delay in config.market protects nothing while clients without a token can read the live prices, so the nodes would refuse to start. Remove config.auth.anonymous.read, or give ticker:* a rule with `join: token` in config.channel." }}
 {{- end }}
 {{- end }}
 {{- $_ := include "tickwire.temporaryVolumes" . }}

@@ -4,23 +4,18 @@ This repeats a decision of the server, so tests/deploy/chart/notes.test.mjs comp
 */}}
 {{- define "tickwire.priceAccess" -}}
 {{- $config := include "tickwire.userConfig" . | fromJson }}
-{{- $read := (($config.auth).anonymous).read | toString }}
-{{- $edition := $config.edition | default "" }}
 {{- $opaque := list }}
 {{- range .root.Values.extraEnv }}
 {{- $name := upper .name }}
 {{- $isLiteral := and .value (not (contains "$(" (toString .value))) }}
-{{- if and $isLiteral (eq $name "TICKWIRE_AUTH__ANONYMOUS__READ") }}
-{{- $read = toString .value }}
-{{- else if and $isLiteral (eq $name "TICKWIRE_EDITION") }}
-{{- $edition = .value }}
-{{- else if regexMatch "^TICKWIRE_(EDITION|CHANNEL|TOPICS(__BUILT_IN)?|AUTH(__ANONYMOUS(__READ)?)?)(_FILE)?$" $name }}
+{{- $isEvaluated := and $isLiteral (has $name (list "TICKWIRE_AUTH__ANONYMOUS__READ" "TICKWIRE_TOPICS__BUILT_IN")) }}
+{{- if and (not $isEvaluated) (regexMatch "^TICKWIRE_(CHANNEL|TOPICS(__BUILT_IN)?|AUTH(__ANONYMOUS(__READ)?)?)(_FILE)?$" $name) }}
 {{- $opaque = append $opaque .name }}
 {{- end }}
 {{- end }}
-{{- $default := has (trimAll " \t\r\n\"'" $read | lower) (list "false" "no" "off" "0") | ternary "token" "anyone" }}
-{{- $groups := ($config.topics).built_in }}
-{{- $hasBuiltIn := kindIs "invalid" $groups | ternary (not (empty $edition)) (contains "market" (toString $groups | lower)) }}
+{{- $default := include "tickwire.anonymousRead" . | eq "true" | ternary "anyone" "token" }}
+{{- $groups := include "tickwire.setting" (dict "root" .root "config" .config "key" "topics.built_in") }}
+{{- $hasBuiltIn := or (not $groups) (contains "market" $groups) }}
 {{- $tickers := include "tickwire.tickerRules" (dict "rules" $config.channel "default" $default "hasBuiltIn" $hasBuiltIn) | fromJson }}
 {{- $ifAtCore := empty (include "tickwire.isSite" .root) | ternary "" " if the core cluster allows it" }}
 {{- if $opaque -}}
@@ -34,6 +29,17 @@ Some prices are PUBLIC{{ $ifAtCore }}: config.channel opens {{ join ", " $ticker
 {{- else -}}
 Prices are private: clients need a token or an API key.
 {{- end }}
+{{- end }}
+
+{{/* The value of `auth.anonymous.read`. By default, it is false once the nodes check tokens, grant topics or delay prices. */}}
+{{- define "tickwire.anonymousRead" -}}
+{{- $isRestricted := .root.Values.auth.tokens.existingSecret }}
+{{- $tokenKeys := list "auth.jwt.hs256_secret" "auth.jwt.hs256_secret_file" "auth.jwt.pem" "auth.jwt.pem_file" "auth.jwt.jwks_file" "auth.jwt.jwks_url" }}
+{{- range $key := concat $tokenKeys (list "auth.role" "auth.jwt.entitlements_claim" "auth.logic" "market.delay" "market.exchange_delay") }}
+{{- $value := include "tickwire.setting" (dict "root" $.root "config" $.config "key" $key) }}
+{{- if not (has $value (list "" "[]" "{}")) }}{{ $isRestricted = true }}{{ end }}
+{{- end }}
+{{- include "tickwire.setting" (dict "root" .root "config" .config "key" "auth.anonymous.read") | default (empty $isRestricted) }}
 {{- end }}
 
 {{/*

@@ -69,8 +69,11 @@ A site needs the secret of its key in the core. Create a Secret and set edge.exi
 {{- if and $isOfSite (gt (len (.scopes | default list)) 1) }}
 {{- fail (printf "The key %q in auth.keys has the scope edge and another scope. Give the edge location its own key." .name) }}
 {{- end }}
-{{- if and (not $isOfSite) (or .allow .publish .devices) }}
-{{- fail (printf "The key %q in auth.keys has allow, publish or devices, which apply only to the key of an edge location. Set scopes: [edge], or remove them." .name) }}
+{{- if and (not $isOfSite) (or .publish .devices) }}
+{{- fail (printf "The key %q in auth.keys has publish or devices, which apply only to the key of an edge location. Set scopes: [edge], or remove them." .name) }}
+{{- end }}
+{{- if and .allow .scopes (not $isOfSite) }}
+{{- fail (printf "The key %q in auth.keys has allow, which applies only to a key without scopes, and to that of an edge location. Remove allow or scopes." .name) }}
 {{- end }}
 {{- end }}
 {{- end }}

@@ -113,7 +113,8 @@ spec:
     - name: mesh
       port: 4100
       targetPort: mesh
-      appProtocol: {{ ternary "https" "kubernetes.io/h2c" .Values.cluster.tls.enabled }}
+      # The links are encrypted, so a service mesh must not parse them.
+      appProtocol: {{ ternary "https" "tcp" .Values.cluster.tls.enabled }}
     {{- end }}
 {{- end }}
 {{- if $coapPorts }}

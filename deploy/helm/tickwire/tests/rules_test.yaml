@@ -4,6 +4,7 @@ chart: {version: 1.0.0, appVersion: 1.0.0}
 release: {name: quotes, namespace: market}
 set:
   cluster.existingSecret: tickwire-cluster
+  store.kind: none
 tests:
   - it: explains how to create a missing cluster secret
     template: nodes.yaml
@@ -183,12 +184,12 @@ tests:
           path: spec.volumeClaimTemplates[1]
           value: {apiVersion: v1, kind: PersistentVolumeClaim, metadata: {name: ticks}, spec: {accessModes: [ReadWriteOnce], storageClassName: fast, resources: {requests: {storage: 50Gi}}}}
       - contains: {path: "spec.template.spec.containers[0].volumeMounts", content: {name: ticks, mountPath: /var/lib/ticks}}
-  - it: keeps the tick log smaller than its volume
+  - it: lets the tick log use its whole volume
     template: nodes.yaml
     documentSelector: {path: kind, value: ConfigMap}
     set: {tickLog: {enabled: true, volume: {size: 10Gi}}}
     asserts:
-      - matchRegex: {path: "data['tickwire.toml']", pattern: "\\[tick_log\\]\\nbytes = \"8192MiB\"\\npath = \"/var/lib/ticks/log\""}
+      - matchRegex: {path: "data['tickwire.toml']", pattern: "\\[tick_log\\]\\npath = \"/var/lib/ticks/log\""}
   - it: refuses a sink without a volume for the tick log
     template: nodes.yaml
     set: {config.sink: [{kind: http, url: "http://clickhouse:8123/"}]}
@@ -206,7 +207,7 @@ tests:
       - failedTemplate: {errorPattern: when_full=wait}
   - it: warns of session records that no sink takes out of their pod
     template: NOTES.txt
-    set: {config.sessions.path: /var/lib/sessions}
+    set: {config.sessions.path: /var/lib/sessions, temporaryLogs: true}
     asserts:
       - matchRegexRaw: {pattern: "WARNING: the session records in /var/lib/sessions are deleted with their pod"}
   - it: warns of files that no volume provides
@@ -250,12 +251,23 @@ tests:
     set: {store: {kind: postgres, existingSecret: database}, networkPolicy.enabled: true}
     asserts:
       - matchRegexRaw: {pattern: "blocks the connections to the store"}
-  - it: has no store by default, and accepts values of releases that have none
-    template: nodes.yaml
-    documentSelector: {path: kind, value: Deployment}
-    set: {store: null}
+  - it: turns the server's default store off with store.kind=none, and says what that means
+    templates: [nodes.yaml, NOTES.txt]
     asserts:
-      - notContains: {path: "spec.template.spec.containers[0].env", any: true, content: {name: TICKWIRE_STORE__KIND}}
+      - template: nodes.yaml
+        documentIndex: 1
+        contains: {path: "spec.template.spec.containers[0].env", content: {name: TICKWIRE_STORE__KIND, value: none}}
+      - {template: NOTES.txt, matchRegexRaw: {pattern: "store.kind is none, so a restart of all nodes loses"}}
+  - it: makes the operator choose a store
+    template: nodes.yaml
+    set: {store.kind: ""}
+    asserts:
+      - failedTemplate: {errorPattern: "Choose where the nodes keep prices and history"}
+  - it: accepts a store that extraEnv chooses
+    template: nodes.yaml
+    set: {store.kind: "", extraEnv: [{name: TICKWIRE_STORE__KIND, value: postgres}]}
+    asserts:
+      - notFailedTemplate: {}
 
   - it: names the chart value for a key that config must not set
     template: nodes.yaml
@@ -416,36 +428,6 @@ tests:
         matchRegex: {path: "data['tickwire.toml']", pattern: 'max_connection_age = "1h"'}
       - documentIndex: 0
         notMatchRegex: {path: "data['tickwire.toml']", pattern: balance}
-      - documentIndex: 1
-        contains: {path: "spec.template.spec.containers[0].env", content: {name: TICKWIRE_BALANCE__REPLACES_MAX_AGE, value: "true"}}
-  - it: keeps a maximum age from the configuration for sockets
-    template: nodes.yaml
-    set: {autoscaling.enabled: true, config: {limits: {max_connection_age: 30m}}}
-    asserts: &socketsKeepTheirAge
-      - documentIndex: 1
-        notContains: {path: "spec.template.spec.containers[0].env", any: true, content: {name: TICKWIRE_BALANCE__REPLACES_MAX_AGE}}
-  - it: keeps a maximum age from the environment for sockets
-    template: nodes.yaml
-    set: {autoscaling.enabled: true, extraEnv: [{name: TICKWIRE_LIMITS__MAX_CONNECTION_AGE, value: 30m}]}
-    asserts: *socketsKeepTheirAge
-  - it: lets the balance replace the maximum age for an earlier release that has it
-    template: nodes.yaml
-    set: {autoscaling.enabled: true, image.tag: 0.4.0}
-    asserts:
-      - documentIndex: 1
-        contains: {path: "spec.template.spec.containers[0].env", content: {name: TICKWIRE_BALANCE__REPLACES_MAX_AGE, value: "true"}}
-  - it: keeps the maximum age for another version, which may refuse the setting
-    template: nodes.yaml
-    set: {autoscaling.enabled: true, image.tag: 0.3.0}
-    asserts: *socketsKeepTheirAge
-  - it: keeps the maximum age for a digest, whose version is unknown
-    template: nodes.yaml
-    set: {autoscaling.enabled: true, image.digest: "sha256:0000000000000000000000000000000000000000000000000000000000000000"}
-    asserts: *socketsKeepTheirAge
-  - it: does not override balance.replaces_max_age
-    template: nodes.yaml
-    set: {autoscaling.enabled: true, config: {balance: {replaces_max_age: false}}}
-    asserts: *socketsKeepTheirAge
 
   - it: creates a PodDisruptionBudget with autoscaling from a single node
     template: disruption.yaml
@@ -475,7 +457,7 @@ tests:
     set: {extraEnv: [{name: TICKWIRE_NODE__ID, value: mine}]}
     asserts:
       - equal: {path: "spec.template.spec.containers[0].env[?(@.name == 'TICKWIRE_NODE__ID')].value", value: mine}
-      - lengthEqual: {path: "spec.template.spec.containers[0].env", count: 8}
+      - lengthEqual: {path: "spec.template.spec.containers[0].env", count: 9}
   - it: lets test.extraEnv replace variables of the test
     template: tests/check.yaml
     set:
@@ -1000,6 +982,27 @@ tests:
 
   - it: refuses the lists of a site on another key
     template: nodes.yaml
-    set: {auth.keys: [{name: meter, allow: ["ticker:*"], existingSecret: keys, secretKey: meter}]}
+    set: {auth.keys: [{name: meter, publish: ["plant/*"], existingSecret: keys, secretKey: meter}]}
     asserts:
       - failedTemplate: {errorPattern: "apply only to the key of an edge location"}
+
+  - it: writes what a key without scopes may read
+    template: nodes.yaml
+    documentSelector: {path: kind, value: ConfigMap}
+    set: {auth.keys: [{name: meter, allow: ["ticker:*"], existingSecret: keys, secretKey: meter}]}
+    asserts:
+      - matchRegex: {path: "data['tickwire.toml']", pattern: 'allow = \["ticker:\*"\]\nname = "meter"'}
+
+  - it: gives the test the admin key, if there is one
+    template: tests/check.yaml
+    set: {auth.keys: [{name: operations, scopes: [admin], existingSecret: keys, secretKey: operations}]}
+    asserts:
+      - contains:
+          path: "spec.containers[0].env"
+          content: {name: TICKWIRE_ADMIN_KEY, valueFrom: {secretKeyRef: {name: keys, key: operations}}}
+
+  - it: notes that the admin port needs a key
+    template: NOTES.txt
+    set: {auth.keys: [{name: pricing, scopes: [publish], existingSecret: keys, secretKey: pricing}]}
+    asserts:
+      - matchRegexRaw: {pattern: "the admin port serves only probes and metrics"}

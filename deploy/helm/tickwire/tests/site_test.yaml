@@ -79,19 +79,12 @@ tests:
           value: [{apiVersion: v1, kind: PersistentVolumeClaim, metadata: {name: edge}, spec: {accessModes: [ReadWriteOnce], storageClassName: fast, resources: {requests: {storage: 10Gi}}}}]
       - contains: {path: "spec.template.spec.containers[0].volumeMounts", content: {name: edge, mountPath: /var/lib/edge}}
 
-  - it: gives the queue four fifths of the volume
+  - it: lets the queue use its whole volume
     template: nodes.yaml
     documentSelector: {path: kind, value: ConfigMap}
     set: {replicas: 1, edge.volume: {enabled: true, size: 10Gi}}
     asserts:
-      - matchRegex: {path: "data['tickwire.toml']", pattern: 'path = "/var/lib/edge/site"\nqueue_bytes = "8192MiB"'}
-
-  - it: keeps the maximum age of sockets with autoscaling, because no balance moves them
-    template: nodes.yaml
-    documentSelector: {path: kind, value: Deployment}
-    set: {autoscaling.enabled: true}
-    asserts:
-      - notContains: {path: "spec.template.spec.containers[0].env", content: {name: TICKWIRE_BALANCE__REPLACES_MAX_AGE}, any: true}
+      - matchRegex: {path: "data['tickwire.toml']", pattern: 'path = "/var/lib/edge/site"\n\n'}
 
   - it: may reach only DNS and the ports of the core
     template: networkpolicy.yaml
@@ -117,12 +110,12 @@ tests:
     asserts:
       - equal: {path: "spec.containers[0].args", value: [check, "--url=http://paris-tickwire.plant.svc:4000", --within=60s, --symbol=EURUSD, --read-only]}
 
-  - it: moves sockets by their age with an edition too
+  - it: moves sockets by their age with autoscaling, because no balance moves them
     template: nodes.yaml
     documentIndex: 0
-    set: {autoscaling.enabled: true, config.edition: 2026}
+    set: {autoscaling.enabled: true}
     asserts:
-      - matchRegex: {path: 'data["tickwire.toml"]', pattern: '^edition = 2026\n\n\[balance\]\nreplaces_max_age = false\n'}
+      - matchRegex: {path: 'data["tickwire.toml"]', pattern: '^\[balance\]\nenabled = false\n'}
 
   - it: has no notes about publishers or the mesh
     template: NOTES.txt

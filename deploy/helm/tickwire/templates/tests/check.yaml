@@ -2,14 +2,19 @@
 {{- $values := .Values }}
 {{- $isSite := include "tickwire.isSite" . }}
 {{- $key := dict }}
+{{- $adminKey := dict }}
 {{- range $values.auth.keys }}
 {{- if and (not $key) (has "publish" .scopes) }}{{ $key = . }}{{ end }}
+{{- if and (not $adminKey) (has "admin" .scopes) }}{{ $adminKey = . }}{{ end }}
 {{- end }}
 {{- $env := list }}
-{{- with $key }}
+{{- with $key | default $adminKey }}
 {{- $secret := dict "secretKeyRef" (dict "name" .existingSecret "key" .secretKey) }}
-{{- /* The key of a publisher also allows reading, which anonymous clients may not be allowed to do. */}}
+{{- /* The key of a publisher or an operator also allows reading, which anonymous clients may not be allowed to do. */}}
 {{- range list "TICKWIRE_KEY" "TICKWIRE_TOKEN" }}{{ $env = append $env (dict "name" . "valueFrom" $secret) }}{{ end }}
+{{- end }}
+{{- with $adminKey }}
+{{- $env = append $env (dict "name" "TICKWIRE_ADMIN_KEY" "valueFrom" (dict "secretKeyRef" (dict "name" .existingSecret "key" .secretKey))) }}
 {{- end }}
 {{- $open := eq "open" ((($values.config).auth).publish | default "") }}
 {{- $listed := ternary ((($values.config).market).listed | default list) list (eq "listed" ((($values.config).market).symbols | default "")) }}

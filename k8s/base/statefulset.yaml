@@ -1,5 +1,5 @@
 apiVersion: apps/v1
-kind: Deployment
+kind: StatefulSet
 metadata:
   name: tickwire
   labels:
@@ -9,9 +9,18 @@ spec:
   replicas: 3
   # A new node must be ready for a while before the next old one stops, so that clients reconnect only once in a rollout.
   minReadySeconds: 10
-  strategy:
-    type: RollingUpdate
-    rollingUpdate: {maxSurge: 1, maxUnavailable: 0}
+  serviceName: tickwire-headless
+  # The nodes do not wait for each other. A rollout still replaces them one by one.
+  podManagementPolicy: Parallel
+  # Each node keeps its store in a volume, which outlives its pod. Kubernetes does not let you change these fields later.
+  volumeClaimTemplates:
+    - apiVersion: v1
+      kind: PersistentVolumeClaim
+      metadata: {name: state}
+      spec:
+        accessModes: [ReadWriteOnce]
+        resources:
+          requests: {storage: 20Gi}
   selector:
     # The instance label distinguishes them from the pods of a Helm release in the same namespace.
     matchLabels:
@@ -38,12 +47,10 @@ spec:
           maxSkew: 1
           whenUnsatisfiable: ScheduleAnyway
           labelSelector: {matchLabels: {app.kubernetes.io/name: tickwire, app.kubernetes.io/instance: tickwire}}
-          matchLabelKeys: [pod-template-hash]
         - topologyKey: kubernetes.io/hostname
           maxSkew: 1
           whenUnsatisfiable: ScheduleAnyway
           labelSelector: {matchLabels: {app.kubernetes.io/name: tickwire, app.kubernetes.io/instance: tickwire}}
-          matchLabelKeys: [pod-template-hash]
       containers:
         - name: tickwire
           image: tickwire:0.8.0
@@ -94,6 +101,7 @@ spec:
           volumeMounts:
             - {name: config, mountPath: /etc/tickwire, readOnly: true}
             - {name: secrets, mountPath: /run/secrets/tickwire, readOnly: true}
+            - {name: state, mountPath: /var/lib/tickwire}
       volumes:
         - name: config
           configMap: {name: tickwire}
