@@ -19,16 +19,22 @@ from pathlib import Path
 KEY = "key-of-the-benchmark"
 SECRET = "secret-of-the-benchmark-0123456789"
 ENVIRONMENT = {**os.environ, "TICKWIRE_KEY": KEY}
+OPERATOR_KEY = f'{{name="bench",secret="{KEY}",scopes=["publish","admin"]}}'
 SETTINGS = [
     *(f"listen.{name}=127.0.0.1:0" for name in ("http", "grpc", "admin")),
-    f'auth.key=[{{name="bench",secret="{KEY}",scopes=["publish","admin"]}}]',
+    f"auth.key=[{OPERATOR_KEY}]",
+    # A benchmark that needs tokens or a store says so in later settings.
+    "auth.anonymous.read=true",
+    "topics.built_in=market,devices",
+    "store.kind=none",
 ]
 # Building one reads all certificates of the system.
 OPENER = urllib.request.build_opener(urllib.request.ProxyHandler({}))
 
 
 def request(url: str, body: bytes | None = None) -> bytes:
-    with OPENER.open(urllib.request.Request(url, body, {"content-type": "application/json"}), timeout=600) as answer:
+    headers = {"content-type": "application/json", "x-api-key": KEY}
+    with OPENER.open(urllib.request.Request(url, body, headers), timeout=600) as answer:
         return answer.read()
 
 
@@ -96,7 +102,7 @@ def token(user: str, **more_claims: object) -> str:
     def encoded(data: bytes) -> str:
         return base64.urlsafe_b64encode(data).decode().rstrip("=")
 
-    claims = {"sub": user, "exp": int(time.time()) + 3_600, **more_claims}
+    claims = {"sub": user, "allow": ["*"], "exp": int(time.time()) + 3_600, **more_claims}
     signed = ".".join(encoded(json.dumps(part).encode()) for part in ({"alg": "HS256"}, claims))
     return f"{signed}.{encoded(hmac.digest(SECRET.encode(), signed.encode(), 'sha256'))}"
 

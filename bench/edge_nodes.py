@@ -6,7 +6,7 @@ import secrets
 import tempfile
 from collections.abc import Iterator
 
-from bench_node import Node, started
+from bench_node import OPERATOR_KEY, Node, started
 from slow_line import Line
 
 SECRET = secrets.token_hex(16)
@@ -19,7 +19,7 @@ def site_secret(site: str) -> str:
 def site_keys(*sites: str) -> str:
     """The setting of a core that lets these sites read all tickers."""
     keys = (f'{{name="{site}",secret="{site_secret(site)}",scopes=["edge"],allow=["ticker:*"]}}' for site in sites)
-    return f"auth.key=[{','.join(keys)}]"
+    return f"auth.key=[{','.join([OPERATOR_KEY, *keys])}]"
 
 
 @contextlib.contextmanager

@@ -10,13 +10,12 @@ import time
 import tty
 from collections.abc import Iterator
 
-from bench_node import Node, started
+from bench_node import KEY, Node, started
 from edge_nodes import site_keys, started_site, uplinks
 from slow_line import DELAY_S, Line, opened_line
 
 TICKWIRE, FEED = sys.argv[1:]
 SITE = "paris"
-EDITION = "edition=2027"
 POLL_S = 0.2
 
 
@@ -45,7 +44,7 @@ def introduce(core: Node, site: Node) -> None:
         f"""
   the core  {core.url("http", "/")}
   the site  {site.url("http", "/")}   at the end of a line with {DELAY_S * 1e3:.0f} ms of delay in each direction
-  the link  {TICKWIRE} observe sites
+  the link  {TICKWIRE} observe sites --key {KEY}
 
 Open both pages, and cut the line. The site's prices stop, and are marked as stale after 5 s. Its page still loads.
 When the link is back, they are live again within a second.
@@ -88,9 +87,9 @@ def main() -> None:
     for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
         signal.signal(number, lambda *_: sys.exit())
     with contextlib.ExitStack() as running:
-        core = running.enter_context(started(TICKWIRE, EDITION, "node.id=core", *ports(4000), site_keys(SITE), f"feed=[{FEED}]"))
+        core = running.enter_context(started(TICKWIRE, "node.id=core", *ports(4000), site_keys(SITE), f"feed=[{FEED}]"))
         line = running.enter_context(opened_line(core.addresses["grpc"]))
-        site = running.enter_context(started_site(TICKWIRE, SITE, [line], EDITION, *ports(4200), "auth.key=[]", 'edge.follow=["ticker:*"]'))
+        site = running.enter_context(started_site(TICKWIRE, SITE, [line], *ports(4200), "auth.key=[]", 'edge.follow=["ticker:*"]'))
         running.enter_context(single_keys())
         introduce(core, site)
         try:

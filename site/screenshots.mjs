@@ -113,6 +113,8 @@ async function captureAdmin(browser, nodes) {
   const { admin } = /** @type {Server & { admin: number }} */ (nodes[0]);
   const page = await browser.newPage({ viewport: { width: 1440, height: 700 }, colorScheme: "dark" });
   await page.goto(`http://127.0.0.1:${admin}/`);
+  await page.getByTestId("key").fill(PUBLISH_KEY);
+  await page.keyboard.press("Enter");
   // The start of the clients would show as delay.
   await sleep(10_000);
   await page.getByText("All checks pass").waitFor();
@@ -162,7 +164,7 @@ const browser = await chromium.launch(CHROMIUM);
 const nodes = [];
 try {
   for (const [index, mesh] of seeds.entries()) {
-    const settings = ["edition=2027", `node.id=node-${index + 1}`, `listen.mesh=${mesh}`, "cluster.discovery=static", `cluster.seeds=${JSON.stringify(seeds)}`];
+    const settings = [`node.id=node-${index + 1}`, `listen.mesh=${mesh}`, "cluster.discovery=static", `cluster.seeds=${JSON.stringify(seeds)}`];
     settings.push("store.kind=embedded", `store.path=${join(stores, String(index))}`);
     nodes.push(await Server.start(index === 0 ? '[[feed]]\nkind = "simulated"\nbooks = true' : "", settings.flatMap((setting) => ["--set", setting])));
   }

@@ -20,7 +20,7 @@ ROUNDS = 200
 MOVES = 600
 PAYLOAD = b"x" * 100
 CONNACK, PUBLISH, PUBACK, SUBACK = 2, 3, 4, 9
-OPEN_TOPICS = ["auth.anonymous.write=true", 'channel=[{pattern="*",kind="topic",join="anyone",write="anyone"}]']
+OPEN_TOPICS = ["auth.anonymous.write=true", "topics.built_in=[]", 'channel=[{pattern="*",kind="topic",join="anyone",write="anyone"}]']
 
 
 @dataclass
@@ -99,7 +99,7 @@ def is_open(port: int) -> bool:
 
 def tickwire(*more: str, is_pinned: bool = True) -> contextlib.AbstractContextManager[Server]:
     [port] = free_ports(1)
-    settings = [f"listen.{name}=127.0.0.1:0" for name in ("http", "grpc", "admin")] + [f"listen.mqtt=127.0.0.1:{port}", *OPEN_TOPICS, *more]
+    settings = [f"listen.{name}=127.0.0.1:0" for name in ("http", "grpc", "admin")] + [f"listen.mqtt=127.0.0.1:{port}", "store.kind=none", *OPEN_TOPICS, *more]
     return started([sys.argv[1], "serve"] + [word for setting in settings for word in ("--set", setting)], port, is_pinned)
 
 

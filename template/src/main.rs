@@ -1,4 +1,4 @@
-//! A Tickwire node with own code. Start it with `cargo run -- serve --set edition=2027`.
+//! A Tickwire node with own code. Start it with `cargo run -- serve`.
 
 mod app;
 

@@ -1,7 +1,7 @@
 //! Compatibility with released versions: whatever a release offered, this version offers too.
 //!
 //! The folder of a release (`0.3.0/`) lists its public surface, one item a line. Each test derives the same list from the present sources
-//! and fails if a released line is missing. Released lists are never edited.
+//! and fails if a released line is missing, unless `withdrawn/` lists it. Released lists are never edited.
 //!
 //! A new item is a new promise, so it fails until `make compat` has listed it in `next/`. `make compat RELEASE=1.2.3` writes the folder of a release.
 //!

@@ -12,6 +12,9 @@ pub(crate) type List = BTreeSet<String>;
 /// The folder with the items that the next release adds.
 const NEXT: &str = "next";
 
+/// The folder with the released items that were removed on purpose. It is written by hand.
+const WITHDRAWN: &str = "withdrawn";
+
 /// Fails if the present list differs from those of the releases and of `next/`.
 pub(crate) fn check(file: &str, present: &List) {
     assert!(!present.is_empty(), "nothing was found for {file}");
@@ -22,7 +25,8 @@ pub(crate) fn check(file: &str, present: &List) {
 pub(crate) fn report(differences: &[String]) {
     assert!(
         differences.is_empty(),
-        "the public surface has changed:\n  {}\nKeep each released item under its old name. If a new item is for users, list it with \
+        "the public surface has changed:\n  {}\nKeep each item that the manual shows, or add its upgrade step to \
+         the changelog. List a removed one in `withdrawn/`. If a new item is for users, list it with \
          `make compat`. If only our crates use it, move it into `#[doc(hidden)] pub mod unstable`.",
         differences.join("\n  ")
     );
@@ -36,9 +40,10 @@ pub(crate) fn differences(file: &str, present: &List, is_available: impl Fn(&str
         assert_eq!(version, env!("CARGO_PKG_VERSION"), "write the lists of a release at its commit");
         write(&folder().join(version), file, present);
     }
-    let mut differences = Vec::new();
+    let withdrawn = read(&folder().join(WITHDRAWN), file);
+    let mut differences = Vec::from_iter(withdrawn.intersection(present).map(|line| format!("not withdrawn: {line}")));
     for release in releases() {
-        let released = read(&release, file);
+        let released = &read(&release, file) - &withdrawn;
         let gone = missing_lines(&released, present, &is_available);
         let name = release.file_name().unwrap().display();
         differences.extend(gone.map(|line| format!("gone since {name}/{file}: {line}")));

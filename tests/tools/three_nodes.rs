@@ -37,7 +37,7 @@ macro_rules! say {
 
 /// Uses the same ports in each run, unless they are taken. Without a load balancer, the first node has the ports of `make run`.
 fn plan(feed: &str, first_port: u16, is_balanced: bool) -> Plan {
-    let mut plan = Plan::new(0).with(&["edition=2027", "auth.publish=open", "log.level=info"]);
+    let mut plan = Plan::new(0).with(&["auth.publish=open", "log.level=info"]);
     // The nodes choose one of them for such a feed.
     let nodes_with_feed = if feed.contains("kind=\"websocket\"") { 3 } else { 1 };
     plan.sets_of_each.extend(vec![vec![format!("feed=[{feed}]")]; nodes_with_feed]);
@@ -66,10 +66,10 @@ fn show(cluster: &Cluster) {
     let first = &cluster.nodes[0];
     let url = if cluster.front.is_some() { cluster.url("") } else { first.url("") };
     say!("\nOpen {url}/ for the page. Each node serves all symbols.\n");
-    say!("node  process  public port              cluster status");
+    say!("node  process  public port              admin page, which asks for the key below");
     for node in &cluster.nodes {
         let process = node.id().unwrap_or_default();
-        say!("{:<5} {process:<8} {:<24} {}", node.name, node.url("/"), node.admin_url("/cluster"));
+        say!("{:<5} {process:<8} {:<24} {}", node.name, node.url("/"), node.admin_url("/"));
     }
     say!("\nFor the command line:");
     say!("  export TICKWIRE_URL={url} TICKWIRE_ADMIN_URL={}", first.admin_url(""));

@@ -33,7 +33,7 @@ use crate::{
   tickwire watch trades:BTCUSDT --json             every trade
   tickwire watch EURUSD --json | jq -r .payload.bid
   tickwire watch EURUSD --count 10 --for 5s        stop at the first limit
-  tickwire watch room:lobby --token \"$(tickwire token --sub alice)\"
+  tickwire watch room:lobby --token \"$(tickwire token --sub alice --allow room:lobby)\"
 
 A symbol stands for its ticker: EURUSD means ticker:EURUSD, and OKX:BTCUSDT ticker:OKX:BTCUSDT.
 Each line of JSON is {topic, event, payload}.

@@ -52,6 +52,9 @@ impl<T: Send + Sync + 'static> Cluster<T> {
             "drain.delay=0s",
             "drain.spread=0s",
             "runtime.workers=1",
+            // The token secret below is the test's, so it must not close a server that the program leaves public.
+            "auth.anonymous.read=true",
+            "topics.built_in=market,devices",
             &format!("auth.key={key}"),
             &format!("auth.jwt.hs256_secret={}", token::SECRET),
         ];
@@ -117,9 +120,14 @@ impl<T: Send + Sync + 'static> Cluster<T> {
         address.unwrap_or_else(|| panic!("the node does not listen on listen.{name}"))
     }
 
-    /// A client token with these claims, such as `{"sub": "ann"}`. Without `allow`, it allows all topics.
+    /// A client token with these claims, such as `{"sub": "ann"}`. Without `allow`, it gets `["*"]`, unless the settings
+    /// grant topics by roles or entitlements.
     #[must_use]
-    pub fn token(&self, claims: Value) -> String {
+    pub fn token(&self, mut claims: Value) -> String {
+        let is_grant = |setting: &String| setting.starts_with("auth.role") || setting.contains("entitlements_claim");
+        if claims.get("allow").is_none() && !self.settings.iter().any(is_grant) {
+            claims["allow"] = json!(["*"]);
+        }
         token::sign(claims)
     }
 

@@ -1,4 +1,4 @@
-//! Runs the example that the variable `EXAMPLE` names: `EXAMPLE=chat cargo run --bin example -- serve --set edition=2027`.
+//! Runs the example that the variable `EXAMPLE` names: `EXAMPLE=chat cargo run --bin example -- serve`.
 
 mod benchmark;
 

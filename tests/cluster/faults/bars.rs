@@ -115,7 +115,7 @@ async fn next_owner_knows_each_trade_that_was_saved_before_a_crash() {
     let path = |node: usize| format!("store.path={}/{node}", folder.path().display());
     let sets_of_each = (0..2).map(|node| vec!["store.kind=embedded".to_owned(), path(node)]).collect();
     let plan = Plan { sets_of_each, ..Plan::new(2) };
-    let mut cluster = Cluster::start(plan.with(&["market.attract_max=0", "trades.topics=true"])).await;
+    let mut cluster = Cluster::start(plan.with(&["market.attract_max=0"])).await;
 
     let crash_after_a_save = async {
         while cluster.nodes[1].metric("tickwire_store_saved_total", "").await < 50.0 {}

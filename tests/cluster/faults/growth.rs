@@ -55,7 +55,6 @@ async fn new_node_gets_its_share_and_no_client_moves_twice_or_misses_an_update()
         "balance.interval=200ms",
         "balance.step=0.1",
         "balance.tolerance=1",
-        "balance.replaces_max_age=true",
         "limits.max_connection_age=2s",
     ];
     let mut scene = Scene::start_with("growth", Plan::new(3).with(&sets), 2).await;

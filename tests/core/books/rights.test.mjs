@@ -59,7 +59,7 @@ test("the right to a book", async (t) => {
 });
 
 test("the answer of the hook `rights` must cover the book", async (t) => {
-  const node = await startNode(t, `${GENEROUS}[auth]\nlogic = "plans"\n`, { mqtt: true, args: ["--set", 'topics.reserved=["book"]'] });
+  const node = await startNode(t, `${GENEROUS}[auth]\nlogic = "plans"\n`, { mqtt: true });
   await push(node, "plans", 'return { rights = function() return { "ticker:*", "book:A" } end }');
   for (const [door, refusal] of DOORS) {
     assert.deepEqual([await finalCode(door, node, user("ann"), "book:A@5"), await finalCode(door, node, user("ann"), "book:B@5")], ["ok", refusal]);

@@ -12,6 +12,14 @@ async function openView(page, section, view) {
   await page.getByTestId(`view-${view}`).click();
 }
 
+/** Opens the page, and enters the key. @param {import("playwright-core").Page} page @param {Server} server */
+async function signIn(page, server) {
+  await page.goto(`http://127.0.0.1:${server.admin}/`);
+  await page.getByTestId("key").fill(PUBLISH_KEY);
+  await page.getByRole("button", { name: "Show the lists" }).click();
+  await page.getByTestId("sign-in").waitFor({ state: "hidden" });
+}
+
 /** Waits until an element has a text. @param {import("playwright-core").Page} page @param {string} id @param {RegExp} pattern */
 function reads(page, id, pattern) {
   return eventually(async () => assert.match(await page.getByTestId(id).innerText(), pattern) ?? true, { what: id, within: 60_000 });
@@ -23,10 +31,10 @@ function reads(page, id, pattern) {
  */
 async function openAsIfIdle(page, server) {
   await page.route("**/observe/nodes?*", async (route) => {
-    const json = await (await fetch(route.request().url())).json();
+    const json = await (await fetch(route.request().url(), { headers: { authorization: `Bearer ${PUBLISH_KEY}` } })).json();
     await route.fulfill({ json: { ...json, rows: json.rows.map((row) => ({ ...row, lag_p99_ms: 1, memory_used_bytes: 0 })) } });
   });
-  await page.goto(`http://127.0.0.1:${server.admin}/`);
+  await signIn(page, server);
 }
 
 describe("the admin page in Chromium", () => {
@@ -46,7 +54,7 @@ seed = 7
     page = await browser.newPage({ viewport: { width: 1280, height: 900 } });
     page.on("pageerror", (error) => problems.push(String(error)));
     page.on("console", (message) => { if (message.type() === "error") problems.push(message.text()); });
-    await page.goto(`http://127.0.0.1:${server.admin}/`);
+    await signIn(page, server);
   });
   after(async () => {
     client?.terminate();
@@ -89,7 +97,7 @@ seed = 7
   test("a phone reaches every view without scrolling sideways", async (t) => {
     const phone = await browser.newPage({ viewport: { width: 360, height: 740 } });
     t.after(() => phone.close());
-    await phone.goto(`http://127.0.0.1:${server.admin}/`);
+    await signIn(phone, server);
     const views = new Set();
     for (const section of await phone.locator("#sections a").all()) {
       await section.click();
@@ -175,21 +183,15 @@ seed = 7
 
   test("the page causes no errors", () => assert.deepEqual(problems, []));
 
-  test("where a key is needed, the page shows only the nodes until it gets one", async () => {
+  test("the page shows nothing of the cluster until it gets the key", async () => {
     const other = await browser.newPage();
-    // As a node answers on another address than loopback.
-    await other.route("**/observe/**", (route) => {
-      const key = route.request().headers().authorization;
-      if (key === `Bearer ${PUBLISH_KEY}`) return route.continue();
-      return route.fulfill({ status: 401, json: { detail: "This request needs an API key." } });
-    });
-    await other.goto(`http://127.0.0.1:${server.admin}/`);
+    await other.goto(`http://127.0.0.1:${server.admin}`);
     await other.getByTestId("sign-in").waitFor();
     await reads(other, "verdict", /need an API key/);
-    await eventually(async () => (await other.getByTestId("table").innerText()).includes("ready"), { what: "the nodes" });
+    assert.equal(await other.getByTestId("table").locator("tbody tr").count(), 0);
     await other.getByTestId("key").fill("wrong");
     await other.keyboard.press("Enter");
-    await eventually(async () => (await other.getByTestId("sign-in").innerText()).includes("needs an API key"), { what: "the refusal" });
+    await eventually(async () => (await other.getByTestId("sign-in").innerText()).includes("unknown API key"), { what: "the refusal" });
     await other.getByTestId("key").fill(PUBLISH_KEY);
     await other.keyboard.press("Enter");
     await eventually(() => other.getByTestId("sign-in").isHidden(), { what: "the lists" });
@@ -209,7 +211,7 @@ describe("the admin page of a cluster in Chromium", () => {
     }
     browser = await chromium.launch(CHROMIUM);
     page = await browser.newPage();
-    await page.goto(`http://127.0.0.1:${nodes[0].admin}/`);
+    await signIn(page, nodes[0]);
   });
   after(async () => {
     await browser?.close();

@@ -41,7 +41,7 @@ join = "anyone"
 write = "token"
 `;
 
-const TOKEN = mint({ sub: "ann", exp: Date.now() / 1000 + 600 });
+const TOKEN = mint({ sub: "ann", allow: ["*"], exp: Date.now() / 1000 + 600 });
 
 let server;
 before(async () => {
@@ -239,7 +239,7 @@ async function expectText(t, name, expected) {
   await eventually(() => text.toString() === expected, { what: `${name} has its text`, detail: () => text.toString() });
 }
 
-const tokenOf = (sub, seconds) => mint({ sub, exp: Date.now() / 1000 + seconds });
+const tokenOf = (sub, seconds) => mint({ sub, allow: ["*"], exp: Date.now() / 1000 + seconds });
 
 describe("refusals", { concurrency: true }, () => {
   for (const [version, library] of Object.entries({ 2: hocuspocus2, 3: hocuspocus3, 4: hocuspocus4 })) {

@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { after, test } from "node:test";
 import { CHROMIUM, chromium } from "../../support/js/browser.mjs";
-import { same, startNode, tickwire, tokenOf, until } from "../../support/js/harness.mjs";
+import { PUBLISH_KEY, same, startNode, tickwire, tokenOf, until } from "../../support/js/harness.mjs";
 import { startNginx } from "./nginx.mjs";
 
 /** @typedef {import("playwright-core").Page} Page */
@@ -116,6 +116,8 @@ test("below the path of a proxy", async (t) => {
 
   await t.test("the admin page shows its lists, and its links work", async (t) => {
     const { page, responses } = await open(t, nginx.url("/ops"), "#nodes");
+    await page.getByTestId("key").fill(PUBLISH_KEY);
+    await page.keyboard.press("Enter");
     await page.getByTestId("table").locator("tbody tr").waitFor();
     assert.ok(responses.has("/ops/observe/nodes 200"), String([...responses]));
     await assertLinksWork(page, nginx.url("/ops"));

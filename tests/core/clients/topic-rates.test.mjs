@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { once } from "node:events";
 import { test } from "node:test";
 import WebSocket from "ws";
-import { Server, eventually, tokenOf } from "../../support/js/harness.mjs";
+import { Server, eventually, fetchAdmin, tokenOf } from "../../support/js/harness.mjs";
 
 test("Sent/s and the order of topics respect the max_rate of each subscriber", async (t) => {
   const server = await Server.start();
@@ -21,7 +21,7 @@ test("Sent/s and the order of topics respect the max_rate of each subscriber", a
   /** The rows, once both topics are busy and have this many subscribers together. @param {number} subscribers */
   const busyTopics = (subscribers) => eventually(async () => {
     await server.publish(...Array.from({ length: 40 }, (_, index) => ({ symbol: index % 2 ? "LIMITED" : "MIXED", bid: `${++bid}` })));
-    const { rows } = await (await fetch(`http://127.0.0.1:${server.admin}/observe/topics`)).json();
+    const { rows } = await (await fetchAdmin(server, "/observe/topics")).json();
     return rows.every((row) => row.messages_per_second >= 20) && rows[0].subscribers + rows[1].subscribers === subscribers && rows;
   }, { what: "busy topics" });
 

@@ -55,7 +55,7 @@ test("each default is shown, or stated in its setting's text", async () => {
 
   const wrong = SETTINGS.flatMap(({ name, value, isDefault, table }) => {
     const actual = defaults.get(`${name} ${table.kind ?? ""}`);
-    const isExplained = (other) => other.name === name && (other.isDefault || /default|edition/i.test(other.comment.join()));
+    const isExplained = (other) => other.name === name && (other.isDefault || /default/i.test(other.comment.join()));
     const isRight = isDefault ? actual === value : SETTINGS.some(isExplained);
     return actual === undefined || isRight ? [] : [`${name} ${table.kind ?? ""}: ${value}, but the default is ${actual}`];
   });

@@ -6,7 +6,7 @@ import { describe, test } from "node:test";
 import { commandsOf } from "../../support/js/backup-commands.mjs";
 import { OPERATOR } from "../../support/js/devices.mjs";
 import {
-  PUBLISH_KEY, fileWith, formCluster, freePorts, logged, operate, same, startNode, startNodes, temporaryFolder, tickwire, until,
+  PUBLISH_KEY, fetchAdmin, fileWith, formCluster, freePorts, logged, operate, same, startNode, startNodes, temporaryFolder, tickwire, until,
 } from "../../support/js/harness.mjs";
 import { connect } from "../../support/js/phoenix.mjs";
 import { mqttAt, payloadsOf, send } from "../../support/js/plant.mjs";
@@ -24,7 +24,7 @@ const sink = (receiver) => `[[sink]]\nkind = "http"\nurl = "${receiver.url}"\n`;
 const tickLog = (folder) => `[tick_log]\npath = "${folder}/ticks"\n`;
 const get = async (node, path) => (await fetch(node.url(path), { headers })).json();
 const putState = async (node, name) => assert.ok((await fetch(node.url(`/v1/state/${name}`), { method: "PATCH", headers, body: JSON.stringify({ put: { name } }) })).ok);
-const admin = async (node, path) => (await fetch(`http://127.0.0.1:${node.admin}${path}`)).json();
+const admin = async (node, path) => (await fetchAdmin(node, path)).json();
 const missing = async (node) => (await get(node, "/v1/bars/S0?interval=1m&limit=10000")).missing ?? [];
 
 /** Publishes a quote with a trade for each symbol and minute. */

@@ -53,6 +53,17 @@ async fn server() -> Process {
     server
 }
 
+#[tokio::test]
+async fn only_a_node_with_the_development_key_refuses_the_name_of_another_host() {
+    let status = async |server: &Process, host: &str| {
+        server.client.get(server.url("/v1/quotes")).header("host", host).send().await.unwrap().status().as_u16()
+    };
+
+    let trial = Process::start_bare(Vec::new()).await;
+    assert_eq!([status(&trial, "rebound.example:4000").await, status(&trial, "localhost:4000").await], [403, 200]);
+    assert_eq!(status(&Process::start(&[]).await, "prices.example").await, 200);
+}
+
 /// Replaces the addresses and paths in an example with those of this server.
 fn adapted(example: &str, server: &Process) -> String {
     let ports = [("4000", server.http.port()), ("4001", server.grpc.port()), ("4040", server.admin.port())];

@@ -90,7 +90,7 @@ impl Installation {
         let udf: Value = udf.json().await.unwrap();
         assert!(udf["d"][0]["code"] == "unauthorized" && udf["d"][0]["v"] == json!({}), "{udf}");
 
-        let watch = format!("{watch} --token $(tickwire token --sub bob -c tickwire.toml)");
+        let watch = format!("{watch} --token $(tickwire token --sub bob --allow 'ticker:*' -c tickwire.toml)");
         eventually("the node serves the quote", async || {
             let snapshot: Value = serde_json::from_str(&self.run(&watch).await).unwrap();
             snapshot["payload"]["quote"]["bid"].as_str().map(str::to_owned)
@@ -239,7 +239,7 @@ async fn configuration_is_enough_to_read_a_locked_cluster_with_tls() {
     setup.create_certificates().await;
     let jobs = setup.until_price(&steps, &setup.recording()).await;
 
-    let token = "--token $(tickwire token --sub ann -c tickwire.toml)";
+    let token = "--token $(tickwire token --sub ann --allow 'ticker:*' -c tickwire.toml)";
     for further in [String::new(), format!("--url https://localhost:{} {token}", port + 10)] {
         for line in ["symbols", "bars EURUSD"] {
             let script = format!("unset TICKWIRE_CA; tickwire {line} -c tickwire.toml {further}");
@@ -340,7 +340,7 @@ async fn configurations_for_hosts_and_containers_are_valid() {
         let setup = Installation::new();
         setup.run(&format!("set -o pipefail; tickwire init {flags} | bash -n")).await;
         let config = setup.read("tickwire.toml");
-        assert!(config.starts_with("edition = 2027\n") && config.contains(expected), "{config}");
+        assert!(!config.contains("edition") && config.contains(expected), "{config}");
         setup.run("tickwire config check -c tickwire.toml --set cluster.advertise=127.0.0.2").await;
     }
 }
@@ -362,27 +362,22 @@ async fn containers_run_as_the_owner_of_everything_that_they_mount() {
 const UNUSED_FILE: &str = "./tickwire.toml is not used";
 
 #[tokio::test]
-async fn config_check_names_its_sources_and_warns_about_an_unused_file() {
+async fn config_check_names_its_sources_and_other_commands_warn_about_an_unused_file() {
     let setup = Installation::new();
     let report = setup.run("tickwire config check 2>&1").await;
-    assert!(!report.contains(UNUSED_FILE), "{report}");
+    assert!(report.starts_with("configuration: the built-in defaults (no file)"), "{report}");
 
     setup.run("tickwire init").await;
-    for (command, sources, warns) in [
-        ("tickwire config check", "the built-in defaults (no file) and environment variables", true),
-        (
-            "tickwire config check -c tickwire.toml --set node.id=a",
-            "tickwire.toml and environment variables and --set",
-            false,
-        ),
-        ("TICKWIRE_CONFIG=tickwire.toml tickwire config check", "tickwire.toml and environment variables", false),
+    for (command, sources) in [
+        ("tickwire config check -c tickwire.toml --set node.id=a", "tickwire.toml and environment variables and --set"),
+        ("TICKWIRE_CONFIG=tickwire.toml tickwire config check", "tickwire.toml and environment variables"),
+        ("tickwire config check -c /dev/null", "/dev/null and environment variables"),
     ] {
         let report = setup.run(&format!("{command} 2>&1")).await;
         assert!(report.starts_with(&format!("configuration: {sources}\n")), "{command}: {report}");
-        assert_eq!(report.contains(UNUSED_FILE), warns, "{command}: {report}");
     }
 
-    for command in ["config check --json", "config print", "store status --offline", "token --sub ann"] {
+    for command in ["config print", "store status --offline", "token --sub ann"] {
         let report = setup.run(&format!("tickwire {command} 2>&1 || true")).await;
         assert!(report.contains(UNUSED_FILE), "{command}: {report}");
     }
@@ -396,15 +391,13 @@ async fn empty_path_of_the_configuration_names_its_variable() {
 }
 
 #[tokio::test]
-async fn node_warns_that_it_runs_without_the_file_of_init() {
+async fn node_does_not_start_without_the_file_of_init_beside_it() {
     let setup = Installation::new();
-    setup.run("tickwire init; touch log").await;
+    setup.run("tickwire init").await;
 
-    let mut shell = setup.shell("exec tickwire serve --set=listen.{http,grpc,admin}=127.0.0.1:0 >>log 2>&1");
-    let node = Jobs(shell.process_group(0).spawn().unwrap());
-    eventually("the node runs", async || setup.read("log").contains(" is at http").then_some(())).await;
-    node.stop().await;
-
-    let log = setup.read("log");
-    assert!(log.contains("configuration: the built-in defaults (no file)") && log.contains(UNUSED_FILE), "{log}");
+    for command in ["serve --set=listen.{http,grpc,admin}=127.0.0.1:0", "config check"] {
+        let output = setup.output(&format!("tickwire {command}")).await;
+        assert_eq!(output.status.code(), Some(2), "{output:?}");
+        assert!(String::from_utf8_lossy(&output.stderr).contains("add `-c tickwire.toml`"), "{output:?}");
+    }
 }

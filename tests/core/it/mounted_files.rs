@@ -43,7 +43,7 @@ impl Volume {
             market.instruments = 'DIR/instruments'
             auth.key = [
               { name = 'pricing', secret_file = 'DIR/pricing', scopes = ['publish'] },
-              { name = 'reader', secret_file = 'DIR/reader' },
+              { name = 'reader', secret_file = 'DIR/reader', allow = ['ticker:*'] },
             ]";
         fs::write(self.path("tickwire.toml"), text.replace("DIR", self.0.path().to_str().unwrap())).unwrap();
         Process::start_file(&self.path("tickwire.toml"), &[]).await
@@ -104,10 +104,11 @@ async fn invalid_files_are_reported_and_do_not_delay_a_revocation() {
 
     volume.swap(&files(SECOND, "", "symbol,name\nACME,\"New\n"));
     until_status(&node, SECOND, 202).await;
-    until_logged(&node, "reader; its previous content stays in force").await;
+    until_logged(&node, "reader; its API key is revoked").await;
     until_logged(&node, "instruments; its previous content stays in force").await;
     until_reload_is(&node, false).await;
-    assert_eq!(name_of_acme(&node, READER).await, "Old");
+    assert_eq!(publish(&node, READER).await, 401);
+    assert_eq!(name_of_acme(&node, SECOND).await, "Old");
 
     volume.swap(&files(&format!("{SECOND}\n{THIRD}\n"), READER, "symbol,name\n"));
     until_logged(&node, "keep only the new secret").await;
@@ -120,12 +121,28 @@ async fn invalid_files_are_reported_and_do_not_delay_a_revocation() {
 }
 
 #[tokio::test]
+async fn emptied_or_deleted_file_revokes_its_key_until_it_is_back() {
+    let volume = Volume::new(&files(FIRST, READER, "symbol"));
+    let node = volume.serve().await;
+    let stream = node.client.get(node.url("/v1/stream?topics=ticker:ACME")).bearer_auth(READER).send().await.unwrap();
+
+    fs::write(volume.path("pricing"), "").unwrap();
+    fs::remove_file(volume.path("reader")).unwrap();
+    until_status(&node, FIRST, 401).await;
+    assert!(stream.text().await.unwrap().contains("key_withdrawn"));
+
+    fs::write(volume.path("pricing"), FIRST).unwrap();
+    until_status(&node, FIRST, 202).await;
+}
+
+#[tokio::test]
 async fn key_takes_the_secret_of_another_only_when_that_one_has_changed() {
     let volume = Volume::new(&files(FIRST, READER, "symbol"));
     let node = volume.serve().await;
     fs::write(volume.path("pricing"), READER).unwrap();
     until_logged(&node, "another API key has the same secret").await;
-    assert_eq!([publish(&node, FIRST).await, publish(&node, READER).await], [202, 403]);
+    until_status(&node, FIRST, 401).await;
+    assert_eq!(publish(&node, READER).await, 403);
 
     fs::write(volume.path("reader"), SECOND).unwrap();
     until_status(&node, READER, 202).await;
@@ -160,5 +177,10 @@ async fn files_of_variables_replace_the_list_of_keys_and_the_secret_of_tokens() 
     fs::write(volume.path("second"), THIRD).unwrap();
     until_status(&node, THIRD, 202).await;
     until_logged(&node, "is not a list of tables").await;
+
+    fs::write(volume.path("keys"), "").unwrap();
+    fs::remove_file(volume.path("tokens")).unwrap();
+    until_status(&node, THIRD, 401).await;
+    eventually("the token is refused", async || (reads().await == 401).then_some(())).await;
     assert!(!node.log().contains("secret-of"), "a secret is in the log");
 }

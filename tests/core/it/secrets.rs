@@ -16,7 +16,12 @@ fn tokens() -> Vec<String> {
     let mut jwt = Config::default().auth.jwt;
     jwt.hs256_secret = Some(Secret::new(TOKEN_SECRET));
     let token = |user: &str, ttl| {
-        let grant = Grant { user: user.to_owned(), allow: vec![], publish: None, ttl: Duration::from_secs(ttl) };
+        let grant = Grant {
+            user: user.to_owned(),
+            allow: vec!["*".parse().unwrap()],
+            publish: None,
+            ttl: Duration::from_secs(ttl),
+        };
         mint(&jwt, &grant, unix_now()).unwrap()
     };
     let good = token("ann", 600);

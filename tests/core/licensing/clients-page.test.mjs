@@ -85,7 +85,7 @@ test("a halt shows its reason as text, in the row and above the chart", async (t
 });
 
 test("with a limit of one, two tabs survive a changed network, and a second login ends them until their user reconnects", async (t) => {
-  const node = await startNode(t, (data) => `edition = 2027\n[market]\n${PATIENT}[sessions]\nlimit = 1\npath = "${data}/sessions"\n`);
+  const node = await startNode(t, (data) => `[market]\n${PATIENT}[sessions]\nlimit = 1\npath = "${data}/sessions"\n`);
   const network = await startNetwork(t, node);
   await node.publish(trade("AAPL", "99"));
   const login = (sid) => ({ symbol: "AAPL", token: tokenOf("ann", { sid }) });

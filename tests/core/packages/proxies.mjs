@@ -25,7 +25,7 @@ export async function blockWebSockets(t, node) {
 }
 
 /** A token of 5 s. */
-export const shortToken = (claims = {}) => mint({ sub: "ann", exp: Math.ceil(Date.now() / 1000) + 5, ...claims });
+export const shortToken = (claims = {}) => mint({ sub: "ann", allow: ["*"], exp: Math.ceil(Date.now() / 1000) + 5, ...claims });
 
 /** HAProxy with the manual's configuration. */
 export async function startHaproxy(t, nodes) {

@@ -33,7 +33,7 @@ test("the package for Python", { concurrency: 2 }, async (t) => {
       const cell = python(t, "-c", inNotebook(code));
       await cell.until(String(line), () => line.test(cell.lines.join("\n")));
     }
-    const login = python(t, "-c", inNotebook(`fetch_token = lambda: "${mint({ sub: "ann", exp: Date.now() / 1000 + 600 })}"\n${users}`));
+    const login = python(t, "-c", inNotebook(`fetch_token = lambda: "${mint({ sub: "ann", allow: ["*"], exp: Date.now() / 1000 + 600 })}"\n${users}`));
     assert.deepEqual(await login.ended(), ["live", "connecting"]);
     const tape = python(t, "-c", inNotebook(trades));
     await tape.until("a trade", async () => {

@@ -40,7 +40,7 @@ test("in React Native", { skip: !BINARIES && "npm has no Hermes for this machine
       const node = await startNode(t, '[auth.anonymous]\nread = false\n[market]\nstale_after = "10m"\n');
       await node.publish(trade("S&P", "1"), trade("7203", "7"));
       const url = transport === "a WebSocket" ? node.url("") : (await blockWebSockets(t, node)).url;
-      const token = mint({ sub: "ann", exp: Date.now() / 1000 + 600 });
+      const token = mint({ sub: "ann", allow: ["*"], exp: Date.now() / 1000 + 600 });
       const app = startHermes(t, hermes, bundle);
       const shows = (prices) => eventually(() => app.screen === `${prices} S&P 1 unknown_symbol`, {
         what: prices,

@@ -36,7 +36,7 @@ test("both packages and the manual have the server's version", () => {
 
 test("on three nodes", { concurrency: true }, async (t) => {
   const [writer, node] = await startNodes(t, 3, PRIVATE);
-  const token = mint({ sub: "ann", exp: Date.now() / 1000 + 600 });
+  const token = mint({ sub: "ann", allow: ["*"], exp: Date.now() / 1000 + 600 });
   const cases = {
     async "subscribers share one join at the fastest rate, and the last one closes the socket"(t) {
       await writer.publish(quote("SHARED", "1"));

@@ -30,7 +30,7 @@ export function allCasesOf(world, who, probe) {
   const { config } = world;
   const cases = (probe.names?.(world) ?? [""]).map((name) => ({ world, config, who, probe, name, kind: kindOf(config, name) }));
   return cases.filter((it) => !probe.applies || probe.applies(it)).map((it) => {
-    const isAllowed = Boolean((isValid(who) || probe.isOperator) && probe.allowed(it));
+    const isAllowed = Boolean(isValid(who) && probe.allowed(it));
     const isAdmitted = probe.admitted ? Boolean((isValid(who) || probe.ignoresInvalid) && probe.admitted(it)) : isAllowed;
     return { ...it, isAllowed, isAdmitted, text: `Write${drawn++}Marker` };
   });

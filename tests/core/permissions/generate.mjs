@@ -52,8 +52,8 @@ function generatePatterns(random, { topics, symbols }) {
  */
 export const SCENARIOS = {
   "a locked cluster with TLS and a store": () =>
-    ({ isCluster: true, read: false, write: false, isPublishOpen: false, isAdminOpen: false, rules: EVERY_KIND.map((it) => rule(it)) }),
-  "no rule for tickers": (random) => ({ rules: [generateRule(random, "room:*")] }),
+    ({ isCluster: true, read: false, write: false, isPublishOpen: false, rules: EVERY_KIND.map((it) => rule(it)) }),
+  "no rule for tickers": (random) => ({ hasOnlyOwnRules: true, rules: [generateRule(random, "room:*")] }),
   "the built-in rules": (random) => ({ rules: [], mqtt: random.flip(), coap: random.flip() }),
   "generated rules": () => ({}),
   "one locked ticker among public ones": (random, { symbols }) =>
@@ -65,9 +65,9 @@ export const SCENARIOS = {
     identities: [VISITOR],
     reloaded: { read: false },
   }),
-  "open publishing and a key without scopes": () => ({ isPublishOpen: true, write: false, rules: [], identities: [METER] }),
-  "an edition without rules": (random) => ({ edition: 2026, rules: [], tradeTopics: undefined, reservesBooks: undefined, coap: random.flip() }),
-  "an edition with generated rules": (random) => ({ edition: 2027, mqtt: random.flip() }),
+  "open publishing and a key without scopes": () => ({ isPublishOpen: true, write: false, rules: EVERY_KIND.map((it) => rule(it)), identities: [METER] }),
+  "generated rules without the built-in ones": (random) => ({ hasOnlyOwnRules: true, mqtt: random.flip() }),
+  "tokens, and nothing about visitors": () => ({ read: undefined, write: undefined, booksJoin: undefined, rules: [] }),
   "an edge node": (random, names) => withEdge(random, names, []),
   "an operator at an edge node that may read only one ticker": (_, { symbols }) => ({
     rules: EVERY_KIND.map((it) => rule(it)),
@@ -95,7 +95,6 @@ function withRoles(random, names) {
   const arca = { claim: "scope", name: "read:arca", entitlements: ["NYSE Arca"], allow: ["room:*", "plant:*", "doc:*"] };
   return {
     ...withLicences(random, names),
-    edition: 2027,
     read: false,
     groups: { NYSE: [first, RANKED], "NYSE ARCA": [second] },
     roles: [pro, arca],
@@ -145,13 +144,10 @@ function withEdge(random, names, rules) {
  */
 export function generateConfig(random, names, scenario) {
   return {
-    read: random.flip(),
+    read: random.pick(undefined, true, true, false),
     write: random.flip(),
     isPublishOpen: random.below(4) === 0,
-    isAdminOpen: random.below(4) === 0,
     booksJoin: random.pick(undefined, "anyone", "token"),
-    tradeTopics: random.pick(undefined, true, false),
-    reservesBooks: random.pick(undefined, true, false),
     mqtt: true,
     coap: true,
     rules: generateRules(random, names),
@@ -175,12 +171,14 @@ export function generateIdentities(random, names, config) {
   const filler = Array.from({ length: random.pick(1_100, 2_400) }, (_, index) => `p${index}`);
   const valid = [
     token("a token without lists", {}),
+    token("a token with a misspelt list", { allowed: ["*"] }),
+    token("a token for everything", { allow: ["*"] }),
     token("a token with an empty allow", { allow: [], publish: patterns() }),
     token("a token with an empty publish", { allow: ["*"], publish: [] }),
     token("a token with only publish", { publish: [...patterns(), "user:*"] }, "bob"),
     token("a token with over 1,000 patterns", { allow: [...filler, ...patterns()] }),
     ...KEYS,
-    ...(config.edge ? [] : [{ ...key("site", ["edge"]), allow: patterns() }]),
+    ...(config.edge ? [] : [{ ...key("site", ["edge"]), allow: patterns() }, { ...key("reader", []), allow: patterns() }]),
   ];
   const invalid = [
     token('"allow": null', { allow: null }),

@@ -1,43 +1,37 @@
 // Who may do what, according to docs/security.md, docs/topics.md, docs/licensing.md and docs/edge.md. generate.mjs describes `config` and `who`.
 const matches = (pattern, name) => (pattern.endsWith("*") ? name.startsWith(pattern.slice(0, -1)) : name === pattern);
 const covers = (patterns, name) => patterns.some((pattern) => matches(pattern, name));
-const builtIn = (...kinds) => kinds.map((kind) => ({ pattern: `${kind}:*`, kind }));
 const admits = (who, access, isOpenByDefault) => (access ? access === "anyone" : isOpenByDefault) || (access !== "nobody" && !who.isAnonymous);
 const VISITOR = { isAnonymous: true };
-const isAdditive = ({ edition }) => edition >= 2027;
 const hasRole = (claims, { claim, name }) => `${claims?.[claim] ?? ""}`.split(claim === "scope" ? " " : ",").includes(name);
 const fromRoles = ({ roles = [] }, { claims }, list) => roles.filter((role) => hasRole(claims, role)).flatMap((role) => role[list] ?? []);
 const groupsOf = (config, who) => [who.claims?.groups ?? [], fromRoles(config, who, "entitlements")].flat().map((it) => it.toUpperCase());
 const entitled = (config, who) => groupsOf(config, who).flatMap((it) => config.groups?.[it] ?? []).flatMap((it) => [`ticker:${it}`, `ticker:DELAYED.${it}`]);
-const hasAllGroups = (config, who) => isAdditive(config) && config.groups && Object.keys(config.groups).every((it) => groupsOf(config, who).includes(it));
-const ownAllow = (config, who) => who.claims?.allow ?? who.allow ?? (config.groups && who.claims ? [] : ["*"]);
-const allowOf = (config, who) => [...ownAllow(config, who), ...fromRoles(config, who, "allow"), ...entitled(config, who)];
-/** A client needs the rules to admit it, and a grant. If permissions add up, a user needs no grant for what the rules admit a visitor to. */
-const holds = (config, who, hasGrant, isAdmitted) => isAdmitted(who) && (hasGrant || (isAdditive(config) && Boolean(who.claims) && isAdmitted(VISITOR)));
+const hasAllGroups = (config, who) => config.groups && Object.keys(config.groups).every((it) => groupsOf(config, who).includes(it));
+const ownAllow = (who) => who.claims?.allow ?? who.allow ?? (who.scopes?.length > 0 ? ["*"] : []);
+const allowOf = (config, who) => [...ownAllow(who), ...fromRoles(config, who, "allow"), ...entitled(config, who)];
+/** A client needs the rules to admit it, and a grant for everything that is not wholly public. */
+const holds = (who, hasGrant, isAdmitted, needs = () => true) => isAdmitted(who) && (who.isAnonymous || hasGrant || (isAdmitted(VISITOR) && needs(VISITOR)));
 const isList = (claim) => claim === undefined || (Array.isArray(claim) && claim.every((pattern) => typeof pattern === "string"));
 const isSound = ({ allow, publish, Allow, exp }) => isList(allow) && isList(publish) && !(Allow && !allow) && exp > Date.now() / 1000 && exp < 1e12;
 export const isValid = (who) => !who.isWrong && (!who.claims || isSound(who.claims));
 export const hasScope = (who, scope) => who.scopes?.includes(scope) ?? false;
 const isReader = (config, who) => !who.isAnonymous || (config.read && (config.edge?.read ?? true));
 const hasPublicTickers = ({ rules }) => rules.some((it) => it.kind === "ticker" && it.join === "anyone");
-export const mayList = (config, who) => isReader(config, who) || (isAdditive(config) && hasPublicTickers(config));
+export const mayList = (config, who) => isReader(config, who) || hasPublicTickers(config);
 export const mayConnectDevice = (config, who) => isReader(config, who) || (config.write && (config.edge?.write ?? true));
 export const mayPublish = (config, who) => !config.edge && !hasScope(who, "edge") && (config.isPublishOpen || hasScope(who, "publish"));
-export const mayOperate = (config, who) => config.isAdminOpen || (isValid(who) && hasScope(who, "admin"));
+export const mayOperate = (who) => isValid(who) && hasScope(who, "admin");
 
-function rulesOf({ edition, rules, mqtt, coap }) {
+function rulesOf({ hasOnlyOwnRules, rules, mqtt, coap }) {
   const devices = mqtt || coap ? [{ pattern: "*", kind: "topic", join: "token", write: "token" }] : [];
-  if (edition) return [...rules.filter((rule) => rule.pattern !== "*"), ...builtIn("ticker"), ...rules, ...devices];
-  return rules.length > 0 ? rules : [...builtIn("ticker", "room"), ...(mqtt ? [] : builtIn("state", "doc")), ...devices];
+  return hasOnlyOwnRules ? rules : [...rules.filter((rule) => rule.pattern !== "*"), { pattern: "ticker:*", kind: "ticker" }, ...rules, ...devices];
 }
 
 export function kindOf(config, name) {
   const kind = layersOf(config, name).every(({ rule }) => rule) ? layersOf(config, name)[0].rule.kind : undefined;
-  const reservesTrades = config.tradeTopics ?? (config.edition || (!config.mqtt && config.rules.length === 0));
-  if (/^(trades:|top:active|top:movers:)/.test(name)) return reservesTrades || !kind ? "market" : kind;
-  if (name.startsWith("book:")) return (config.reservesBooks ?? config.edition) || !kind ? "market" : kind;
   if (name.startsWith("occupancy:") && kind === "topic" && config.rules.some((rule) => rule.presence)) return undefined;
-  return /^(bars|stats|top):/.test(name) ? "market" : name.startsWith("events:") ? "events" : kind;
+  return /^(trades|book|bars|stats|top):/.test(name) ? "market" : name.startsWith("events:") ? "events" : kind;
 }
 
 /** Market data. A topic needs a channel rule for its ticker, whereas a single read such as `GET /v1/quotes/X` does not. */
@@ -45,10 +39,10 @@ export function mayReadMarket(config, who, name, { isTopic = false } = {}) {
   const [family, symbol] = name.split(/[:@]/);
   const ticker = family !== "top" ? `ticker:${symbol}` : name.endsWith(":delayed") ? "ticker:DELAYED.*" : "ticker:*";
   const isGranted = (topic) => covers(allowOf(config, who), topic) || (family === "top" && hasAllGroups(config, who));
-  const mayRead = (topic, isAdmitted) => covers(config.edge?.allow ?? ["*"], topic) && holds(config, who, isGranted(topic), isAdmitted);
+  const mayRead = (topic, ...rules) => covers(config.edge?.allow ?? ["*"], topic) && holds(who, isGranted(topic), ...rules);
   const toBook = (it) => admits(it, config.booksJoin, config.read) && admits(it, undefined, config.edge?.read ?? true);
   const toTicker = (it) => layersOf(config, ticker).every(({ rule, read }) => (rule ? admits(it, rule.join, read) : !isTopic && isReader(config, it)));
-  return mayRead(ticker, toTicker) && (family !== "book" || mayRead(`book:${symbol}`, toBook));
+  return mayRead(ticker, toTicker) && (family !== "book" || mayRead(`book:${symbol}`, toBook, toTicker));
 }
 
 /** The core's rule for a name, and that of the edge node, which can only narrow it. */
@@ -63,10 +57,10 @@ export function may(config, who, action, name) {
   const isAtEdge = ({ allow }) => action === "read" && kind !== "doc" && covers(allow.filter((it) => it !== "*" || kind === "state"), name);
   if (!kind || (config.edge && kind !== "topic" && !isAtEdge(config.edge))) return false;
   if (family === "device") return who.name === owner || hasScope(who, "devices");
-  const ownPublish = who.scopes && !hasScope(who, "publish") && !mayPublish(config, who) ? [] : who.claims?.publish ?? ownAllow(config, who);
-  const publish = [...ownPublish, ...fromRoles(config, who, "publish")];
+  const ownPublish = who.scopes && (hasScope(who, "publish") || mayPublish(config, who)) ? ["*"] : who.claims?.publish ?? who.claims?.allow ?? [];
+  const publish = isValid(who) ? [...ownPublish, ...fromRoles(config, who, "publish")] : [];
   if (family === "user") return who.claims?.sub === owner || (action === "write" && covers(publish.filter((it) => it.startsWith("user:")), name));
   const toWrite = (it) => layersOf(config, name).every(({ rule, write }) => admits(it, rule.write, write));
   const toJoin = (it) => layersOf(config, name).every(({ rule, read }) => admits(it, rule.join, read && rule.kind !== "occupancy") || it.scopes?.length > 0);
-  return action === "write" ? holds(config, who, covers(publish, name), toWrite) : holds(config, who, covers(allowOf(config, who), name), toJoin);
+  return action === "write" ? holds(who, covers(publish, name), toWrite, toJoin) : holds(who, covers(allowOf(config, who), name), toJoin);
 }

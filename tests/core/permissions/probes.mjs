@@ -163,12 +163,12 @@ const HTTP = [
   http("POST /v1/disconnect", { allowed: scope("admin"), body: () => ({ user: "absent" }) }),
 ];
 
-/** An operator sees all data, and an open admin port does not look at credentials. */
-const operate = (line, probe) => http(line, { isAdmin: true, isOperator: true, allowed: ({ config, who }) => mayOperate(config, who), ...probe });
+/** An operator sees all data. */
+const operate = (line, probe) => http(line, { isAdmin: true, isOperator: true, allowed: ({ who }) => mayOperate(who), ...probe });
 const administer = (line, ...passes) => http(line, { isAdmin: true, allowed: scope("admin"), passes: [...passes, "logic_unsupported", "not_at_edge"] });
 
 const ADMIN = [
-  ...["/retire", "/debug/memory", "/debug/tasks", "/logic", "/observe/{sockets}", "/observe/{events}"].map((path) => operate(`GET ${path}`)),
+  ...["/cluster", "/retire", "/debug/memory", "/debug/tasks", "/logic", "/observe/{sockets}", "/observe/{events}"].map((path) => operate(`GET ${path}`)),
   ...["/store", "/store/export"].map((path) => operate(`GET ${path}`, { passes: ["no_store"] })),
   operate("GET /observe/messages?topic=events:cluster", { isStream: true }),
   operate("DELETE /observe/sockets/{absent}/{1}", { passes: ["no_such_socket"] }),
@@ -409,7 +409,7 @@ export const PROBES = [...HTTP, ...GRPC, ...PHOENIX, ...YJS, ...MQTT, ...COAP, .
 export const WITHOUT_DATA = [
   ...["/", "/v1/openapi.json", "/udf/time", "/udf/adjusted/{time}"].map((path) => http(`GET ${path}`, {})),
   ...["/assets/{absent}", "/examples", "/examples/{absent}"].map((path) => http(`GET ${path}`, { passes: ["no_such_path"] })),
-  ...["/", "/startupz", "/livez", "/readyz?verbose", "/metrics", "/cluster"].map((path) => http(`GET ${path}`, { isAdmin: true })),
+  ...["/", "/startupz", "/livez", "/readyz?verbose", "/metrics"].map((path) => http(`GET ${path}`, { isAdmin: true })),
   http("GET /assets/{absent}", { isAdmin: true, passes: ["no_such_path"] }),
 ].map((probe) => ({ ...probe, applies: ({ who }) => who.isAnonymous, allowed: always, isList: true }));
 

@@ -1,6 +1,6 @@
 // Exports the store of a running node, and restores it.
 import assert from "node:assert/strict";
-import { fileWith, startNode, temporaryFolder, tickwire, until } from "../../support/js/harness.mjs";
+import { fetchAdmin, fileWith, startNode, temporaryFolder, tickwire, until } from "../../support/js/harness.mjs";
 import { get } from "./market.mjs";
 
 const SYMBOLS = ["A", "B", "C", "D", "E", "F"];
@@ -14,7 +14,7 @@ export const configOf = (folder) => ["--config", fileWith("node.toml", embedded(
 export const restore = (folder, text, ...flags) => tickwire(["store", "import", ...configOf(folder), ...flags, fileWith("backup.jsonl", text)]);
 
 async function exported(node) {
-  const response = await fetch(`http://127.0.0.1:${node.admin}/store/export`);
+  const response = await fetchAdmin(node, "/store/export");
   assert.equal(response.status, 200);
   return response.text();
 }

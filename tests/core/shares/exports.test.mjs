@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { spawnSync } from "node:child_process";
 import { readdirSync } from "node:fs";
 import { test } from "node:test";
-import { TICKWIRE, fileWith, formCluster, operate, startNode, temporaryFolder, tickwire, until } from "../../support/js/harness.mjs";
+import { PUBLISH_KEY, TICKWIRE, fileWith, formCluster, operate, startNode, temporaryFolder, tickwire, until } from "../../support/js/harness.mjs";
 import { configOf, embedded, exportAfterBurst, restore } from "./exports.mjs";
 
 const verify = (text) => tickwire(["store", "verify", fileWith("backup.jsonl", text)]);
@@ -72,6 +72,6 @@ test("a full store is exported only on request", async (t) => {
   const refused = await operate(node, "store", "export");
   assert.notEqual(refused.code, 0);
   assert.match(refused.stderr, /the store is full.*--saved-only/);
-  const saved = await tickwire(["store", "export", "--saved-only", "--admin", `http://127.0.0.1:${node.admin}`], { maxBuffer: 64 << 20 });
+  const saved = await tickwire(["store", "export", "--saved-only", "--admin", `http://127.0.0.1:${node.admin}`, "--key", PUBLISH_KEY], { maxBuffer: 64 << 20 });
   assert.match(saved.stdout.slice(-100), /\.end"}\n$/);
 });

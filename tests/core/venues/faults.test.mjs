@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { writeFileSync } from "node:fs";
 import { test } from "node:test";
-import { feedsOf, fileWith, logged, metric, requestReload, startNodes, tickwire, until } from "../../support/js/harness.mjs";
+import { feedsOf, fetchAdmin, fileWith, logged, metric, requestReload, startNodes, tickwire, until } from "../../support/js/harness.mjs";
 import { freshPrices, get, quoteOf, runnerFirst, streamRows } from "./feeds.mjs";
 import { MockVenue, message } from "./mock.mjs";
 
@@ -116,7 +116,7 @@ secret_files = { key = "${keyFile}" }
   await until("the pause", () => logged(runner, "feed disconnected, reconnecting")[0].pause === "60s", [runner]);
   assert.equal(logged(runner, "feed skips a message").length, 3);
 
-  const page = async (path) => (await fetch(`http://127.0.0.1:${runner.admin}${path}`)).text();
+  const page = async (path) => (await fetchAdmin(runner, path)).text();
   const printed = await tickwire(["config", "print", "-c", runner.config]);
   assert.match(printed.stdout, /secret_files/);
   const shown = [nodes.map((node) => node.log), printed, await streamRows(other), await page("/readyz?verbose"), await page("/metrics")];

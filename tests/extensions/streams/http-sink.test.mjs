@@ -6,7 +6,7 @@ import { join } from "node:path";
 import { test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import {
-  PUBLISH_KEY, TICKWIRE, eventually, formCluster, metric, observeRows, requestReload, restartAll, rewind, run, startNode, startNodes, temporaryFolder,
+  PUBLISH_KEY, TICKWIRE, eventually, fetchAdmin, formCluster, metric, observeRows, requestReload, restartAll, rewind, run, startNode, startNodes, temporaryFolder,
 } from "../../support/js/harness.mjs";
 import { receiver } from "./receiver.mjs";
 import { FILES } from "./secrets.mjs";
@@ -16,7 +16,7 @@ const withLog = (sinks, more = "") => (data) => `[tick_log]\npath = "${data}/tic
 const range = (from, to) => Array.from({ length: to - from + 1 }, (_, index) => from + index);
 const publish = (node, bids) => node.publish(...bids.map((bid) => ({ symbol: "EURUSD", bid })));
 const logs = (node, pattern) => eventually(() => pattern.test(node.log), { what: `the log has ${pattern}`, detail: () => node.log });
-const cluster = async (node) => (await fetch(`http://127.0.0.1:${node.admin}/cluster`)).text();
+const cluster = async (node) => (await fetchAdmin(node, "/cluster")).text();
 const check = (node) => run(TICKWIRE, ["check", "--read-only", "--url", node.url(), "--admin", `http://127.0.0.1:${node.admin}`, "--key", PUBLISH_KEY]);
 
 /** Waits until the first sink's status fits, and returns it. A sink can pause for 10 s after each failure. */

@@ -14,7 +14,7 @@ use tickwire_tests::cluster::free_port;
 use crate::{
     callgrind::Count,
     publisher::{SYMBOLS, symbol},
-    server::{PATIENCE, Server},
+    server::{ADMIN_KEY, PATIENCE, Server},
     socket::Http,
 };
 
@@ -128,7 +128,7 @@ pub(crate) fn wait_for_peers(node: &Server, count: usize) -> Result<()> {
 /// The members in `GET /cluster`. The guard cannot use `/metrics`: reading the statistics of the process crashes under valgrind.
 fn members(node: &Server) -> Result<Vec<Value>> {
     let mut http = Http::connect(node.admin)?;
-    http.send(format!("GET /cluster HTTP/1.1\r\nhost: {}\r\n\r\n", node.admin).as_bytes())?;
+    http.send(format!("GET /cluster HTTP/1.1\r\nhost: {}\r\nx-api-key: {ADMIN_KEY}\r\n\r\n", node.admin).as_bytes())?;
     let (status, length) = http.head()?;
     let body = http.body(length.context("the response has no content-length")?)?;
     let response: Value = serde_json::from_slice(&body)?;

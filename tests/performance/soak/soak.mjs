@@ -1,7 +1,7 @@
 // Runs a cluster whose clients, symbols, rooms and nodes come and go, and fails if the memory of the nodes that stay grows: node soak.mjs MINUTES
 import { setTimeout as sleep } from "node:timers/promises";
 import WebSocket from "ws";
-import { PUBLISH_KEY, Server, freePorts } from "../../support/js/harness.mjs";
+import { PUBLISH_KEY, Server, fetchAdmin, freePorts } from "../../support/js/harness.mjs";
 
 const minutes = Number(process.argv[2] ?? 40);
 const CLIENTS = 40;
@@ -129,7 +129,7 @@ async function restart(server) {
 
 /** The memory of a node by part, in bytes. */
 async function memory(server) {
-  const answer = await fetch(`http://127.0.0.1:${server.admin}/observe/memory?node=${encodeURIComponent(server.args[1].slice(9, -1))}`);
+  const answer = await fetchAdmin(server, `/observe/memory?node=${encodeURIComponent(server.args.find((it) => it.startsWith("node.id=")).slice(9, -1))}`);
   const { rows } = await answer.json();
   return Object.fromEntries(rows.map(({ part, bytes }) => [part, bytes]));
 }

@@ -7,7 +7,7 @@ import { Line } from "./line.mjs";
 import { startNode, startNodes } from "./nodes.mjs";
 import { metric, observeRows, readiness } from "./operator.mjs";
 import { fileWith, temporaryFolder } from "./programs.mjs";
-import { PUBLISH_KEY, Server, freePorts } from "./server.mjs";
+import { PROVIDER_CLAIMS, PUBLISH_KEY, Server, freePorts, usualArgs } from "./server.mjs";
 
 const signer = generateKeyPairSync("ed25519");
 export const PUBLIC_KEY_FILE = fileWith("tokens.pem", signer.publicKey.export({ type: "spki", format: "pem" }));
@@ -20,7 +20,7 @@ export const OPERATOR_KEY = `[[auth.key]]\nname = "tests"\nsecret = "${PUBLISH_K
 
 /** A token of a user, for an hour. */
 export function signedToken(user, claims = {}) {
-  const parts = [{ alg: "EdDSA" }, { sub: user, exp: Math.floor(Date.now() / 1000) + 3600, ...claims }];
+  const parts = [{ alg: "EdDSA" }, { sub: user, allow: ["*"], exp: Math.floor(Date.now() / 1000) + 3600, ...PROVIDER_CLAIMS, ...claims }];
   const text = parts.map((part) => Buffer.from(JSON.stringify(part)).toString("base64url")).join(".");
   return `${text}.${sign(null, Buffer.from(text), signer.privateKey).toString("base64url")}`;
 }
@@ -59,7 +59,8 @@ export async function startEdge(t, line, options = {}) {
   const { site = "paris", name = `${site}-1`, edge = "", settings = "", args = [], scheme = "http", isRefused = false } = options;
   const [http, grpc, admin, mqtt] = await freePorts(4);
   const folder = temporaryFolder();
-  const node = Object.assign(new Server(), { http, grpc, admin, mqtt, name, args, folder, config: join(folder, "edge.toml"), path: join(folder, "edge") });
+  const node = Object.assign(new Server(), { http, grpc, admin, mqtt, name, folder, config: join(folder, "edge.toml"), path: join(folder, "edge") });
+  node.args = [...usualArgs(["[edge]", settings, ...args].join("\n")), ...args];
   node.keyFile = fileWith("key", secretOf(site));
   const listen = Object.entries({ http, grpc, admin, mqtt }).map(([key, port]) => `${key} = "127.0.0.1:${port}"`);
   writeFileSync(node.config, `node.id = "${name}"

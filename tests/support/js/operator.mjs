@@ -4,6 +4,8 @@ import { eventually, until } from "./eventually.mjs";
 import { TICKWIRE, run } from "./programs.mjs";
 import { PUBLISH_KEY } from "./server.mjs";
 
+const adminKeyOf = (node) => node.adminKey ?? PUBLISH_KEY;
+
 /** Runs `tickwire`, and returns `{ code, stdout, stderr }`, also if it fails. */
 export function tickwire(args, options = {}) {
   return run(TICKWIRE, args, options).then(
@@ -17,7 +19,7 @@ export function tickwire(args, options = {}) {
 
 /** Runs a command against the admin port of a node, like `tickwire`. */
 export function operate(node, ...args) {
-  return tickwire([...args, "--admin", `http://127.0.0.1:${node.admin}`], { env: { ...process.env, TICKWIRE_KEY: PUBLISH_KEY } });
+  return tickwire([...args, "--admin", `http://127.0.0.1:${node.admin}`], { env: { ...process.env, TICKWIRE_KEY: adminKeyOf(node) } });
 }
 
 /** The output of `tickwire observe`, once no node is too busy to answer within the deadline of that command. */
@@ -47,9 +49,14 @@ export async function metric(node, name, labels = {}) {
   return lines.reduce((sum, line) => sum + Number(line.split(" ").at(-1)), 0);
 }
 
+/** Sends a request to the admin port, with the admin key. */
+export function fetchAdmin(node, path, options = {}) {
+  return fetch(`http://127.0.0.1:${node.admin}${path}`, { ...options, headers: { authorization: `Bearer ${adminKeyOf(node)}`, ...options.headers } });
+}
+
 /** The node's description of itself, with `feeds` and `sinks`. */
 export async function describe(node) {
-  return (await fetch(`http://127.0.0.1:${node.admin}/cluster`, { headers: { authorization: `Bearer ${PUBLISH_KEY}` } })).json();
+  return (await fetchAdmin(node, "/cluster")).json();
 }
 
 export async function feedsOf(node) {
@@ -57,7 +64,7 @@ export async function feedsOf(node) {
 }
 
 export function rewind(node, kind, name, to) {
-  return run(TICKWIRE, ["rewind", kind, name, "--to", to, "--admin", `http://127.0.0.1:${node.admin}`]);
+  return run(TICKWIRE, ["rewind", kind, name, "--to", to, "--admin", `http://127.0.0.1:${node.admin}`, "--key", adminKeyOf(node)]);
 }
 
 /** Whether a node is ready, and the text of its checks. */

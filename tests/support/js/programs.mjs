@@ -32,6 +32,10 @@ export function temporaryFolder() {
   return folders.at(-1);
 }
 
+// Nodes keep their data in the user's home by default.
+process.env.XDG_DATA_HOME = temporaryFolder();
+delete process.env.STATE_DIRECTORY;
+
 /** Runs a program to its end, and returns `{ stdout, stderr }`. If it fails, the error has them and `code`. */
 export function run(program, args, options = {}) {
   return promisify(execFile)(program, args, { maxBuffer: 256 << 20, ...options });

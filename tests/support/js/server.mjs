@@ -11,6 +11,38 @@ export { freePorts };
 export const PUBLISH_KEY = "a-key-for-the-tests-that-publish-quotes";
 export const TOKEN_SECRET = "a-secret-of-thirty-two-bytes-or-more-for-tests";
 
+/** The claims that tokens need on a node with public keys. */
+export const PROVIDER_CLAIMS = { iss: "https://id.example", aud: "tickwire" };
+
+const SHARED_TOPICS = `
+[[channel]]
+pattern = "room:*"
+kind = "room"
+broadcast = ["shout", "new_msg"]
+echo = ["ping"]
+
+[[channel]]
+pattern = "state:*"
+kind = "state"
+
+[[channel]]
+pattern = "doc:*"
+kind = "doc"
+`;
+
+/** The arguments for what most tests need, each unless `settings` has its own value: visitors, built-in rules and no store. */
+export function usualArgs(settings) {
+  const hasPublicKeys = /auth\.jwt\.pem|pem_file|jwks_/.test(settings);
+  const usual = [
+    [/\bread\s*=/, "auth.anonymous.read=true"],
+    [/built_in/, "topics.built_in=market,devices"],
+    [/\bcount\s*=\s*"?(connections|logins)/, "sessions.count=logins"],
+    [/\[store\]|store\.|store =|\[edge\]/, "store.kind=none"],
+    ...(hasPublicKeys ? [[/issuer/, `auth.jwt.issuer=${PROVIDER_CLAIMS.iss}`], [/audience/, `auth.jwt.audience=${PROVIDER_CLAIMS.aud}`]] : []),
+  ];
+  return usual.filter(([own]) => !own.test(settings)).flatMap(([, setting]) => ["--set", setting]);
+}
+
 export class Server extends LoggedProcess {
   /**
    * @param {string} extra additional configuration
@@ -21,9 +53,11 @@ export class Server extends LoggedProcess {
   static async start(extra = "", args = [], withMqtt = false, program = undefined) {
     const server = new Server();
     const [http, grpc, admin, mqtt] = await freePorts(4);
-    Object.assign(server, { http, grpc, admin, mqtt, args, program, folder: temporaryFolder() });
+    const settings = [extra, ...args].join("\n");
+    const hasRules = /channel/.test(settings);
+    Object.assign(server, { http, grpc, admin, mqtt, args: [...usualArgs(settings), ...args], program, folder: temporaryFolder() });
     server.config = join(server.folder, "tickwire.toml");
-    // The edition of an example must stay above the first table.
+    // The last release needs an edition for today's defaults, above the first table.
     const [edition = ""] = extra.match(/^edition = .*\n/m) ?? [];
     writeFileSync(
       server.config,
@@ -44,6 +78,7 @@ scopes = ["publish", "admin"]
 [auth.jwt]
 hs256_secret = "${TOKEN_SECRET}"
 
+${hasRules ? "" : SHARED_TOPICS}
 ${extra.replace(edition, "")}`,
     );
     await server.up();
@@ -63,8 +98,8 @@ ${extra.replace(edition, "")}`,
 
   /** Starts the process and waits until it is ready. */
   async up() {
-    const { path = TICKWIRE, env } = this.program ?? {};
-    this.spawn(path, ["serve", "-c", this.config, ...(this.args ?? [])], { env });
+    const { path = TICKWIRE, env = process.env } = this.program ?? {};
+    this.spawn(path, ["serve", "-c", this.config, ...(this.args ?? [])], { env: { ...env, XDG_DATA_HOME: this.folder } });
     await eventually(() => fetch(`http://127.0.0.1:${this.admin}/readyz`).then((answer) => answer.ok), {
       what: "the server is ready",
       detail: () => this.log,

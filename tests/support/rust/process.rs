@@ -23,6 +23,31 @@ pub const PUBLISH_KEY: &str = "a-key-for-the-tests-that-publish-quotes";
 /// The secret for client tokens of all test servers.
 pub const TOKEN_SECRET: &str = "a-secret-of-thirty-two-bytes-or-more-for-tests";
 
+/// The settings of all test servers, followed by the test's own. Visitors may read, there are rooms, states and
+/// documents, and there is no store unless the test has one.
+pub(crate) fn with_common_sets(own: impl IntoIterator<Item = String>) -> Vec<String> {
+    let own = Vec::from_iter(own);
+    let keys = json!([{"name": "tests", "secret": PUBLISH_KEY, "scopes": ["publish", "admin"]}]);
+    let channels = json!([
+        {"pattern": "room:*", "kind": "room", "broadcast": ["shout", "new_msg"], "echo": ["ping"]},
+        {"pattern": "state:*", "kind": "state"},
+        {"pattern": "doc:*", "kind": "doc"},
+    ]);
+
+    let mut sets = vec![
+        format!("auth.key={keys}"),
+        format!("auth.jwt.hs256_secret={TOKEN_SECRET}"),
+        "auth.anonymous.read=true".to_owned(),
+        "topics.built_in=market,devices".to_owned(),
+        format!("channel={channels}"),
+    ];
+    if !own.iter().any(|set| set.starts_with("store.path")) {
+        sets.push("store.kind=none".to_owned());
+    }
+    sets.extend(own);
+    sets
+}
+
 /// The binary under test: `TICKWIRE_BIN`, or the one that the build of this workspace has put beside the tests.
 ///
 /// # Panics
@@ -44,6 +69,8 @@ pub fn command(program: impl AsRef<OsStr>) -> Command {
     for (name, _) in env::vars_os().filter(|(name, _)| name.to_string_lossy().starts_with("TICKWIRE_")) {
         command.env_remove(name);
     }
+    // A node without a store of its own must fail instead of writing into the user's home.
+    command.env("XDG_DATA_HOME", "/dev/null").env_remove("STATE_DIRECTORY");
     command.env("NO_COLOR", "1").stdin(Stdio::null()).kill_on_drop(true);
     command
 }
@@ -69,13 +96,8 @@ pub struct Process {
 impl Process {
     /// Starts a server with these settings (`KEY=VALUE`) in addition to the common ones, and waits until it is ready.
     pub async fn start(sets: &[&str]) -> Self {
-        let keys = json!([{"name": "tests", "secret": PUBLISH_KEY, "scopes": ["publish", "admin"]}]);
-        let own = [
-            "drain.spread=200ms".to_owned(),
-            format!("auth.key={keys}"),
-            format!("auth.jwt.hs256_secret={TOKEN_SECRET}"),
-        ];
-        Self::start_bare(own.into_iter().chain(sets.iter().map(|set| (*set).to_owned())).collect()).await
+        let own = ["drain.spread=200ms"].iter().chain(sets).map(|set| (*set).to_owned());
+        Self::start_bare(with_common_sets(own)).await
     }
 
     /// Starts a server with only these settings and free ports. It creates a development key if the settings contain no key.
@@ -189,7 +211,7 @@ impl Process {
 
     /// Sets the environment of the user who runs this server.
     pub fn environment(&self, command: &mut Command) {
-        command.env("XDG_RUNTIME_DIR", self.folder.path());
+        command.envs(user_folders(self.folder.path()));
     }
 
     /// The development key that the server creates if no key is configured.
@@ -198,8 +220,12 @@ impl Process {
     /// If it has created none.
     #[must_use]
     pub fn development_key(&self) -> String {
+        self.find_development_key().expect("the server has a development key")
+    }
+
+    fn find_development_key(&self) -> Option<String> {
         let file = self.folder.path().join(format!("tickwire/dev-{}.key", self.http.port()));
-        std::fs::read_to_string(file).unwrap().lines().next().unwrap().to_owned()
+        std::fs::read_to_string(file).ok()?.lines().next().map(str::to_owned)
     }
 
     /// The URL of a path on the public port.
@@ -233,9 +259,10 @@ impl Process {
         (answer.status().as_u16(), answer.json().await.unwrap())
     }
 
-    /// The status and text of a GET request on the admin port.
+    /// The status and text of a GET request on the admin port, with the development key or else the tests' key.
     pub async fn admin(&self, path: &str) -> (u16, String) {
-        let answer = self.client.get(format!("http://{}{path}", self.admin)).send().await.unwrap();
+        let key = self.find_development_key().unwrap_or_else(|| PUBLISH_KEY.to_owned());
+        let answer = self.client.get(format!("http://{}{path}", self.admin)).bearer_auth(key).send().await.unwrap();
         (answer.status().as_u16(), answer.text().await.unwrap())
     }
 
@@ -248,6 +275,11 @@ impl Process {
     }
 }
 
+/// The variables that give a server its own development key and default store.
+pub(crate) fn user_folders(folder: &Path) -> [(&'static str, PathBuf); 2] {
+    [("XDG_RUNTIME_DIR", folder.to_owned()), ("XDG_DATA_HOME", folder.join("data-home"))]
+}
+
 fn spawn(
     folder: &TempDir,
     file: Option<&Path>,
@@ -257,8 +289,7 @@ fn spawn(
 ) -> Child {
     let log = File::create(folder.path().join("log")).unwrap();
     let mut command = command(binary());
-    // A separate directory for the development key.
-    command.arg("serve").env("XDG_RUNTIME_DIR", folder.path()).envs(variables.clone());
+    command.arg("serve").envs(user_folders(folder.path())).envs(variables.clone());
     if let Some(file) = file {
         command.arg("-c").arg(file);
     }

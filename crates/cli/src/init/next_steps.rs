@@ -95,7 +95,7 @@ fn first_quote(setup: &Setup) -> String {
 {tickwire} replay \"${{RECORDINGS:?}}\" --loop{publisher} 2>data/replay.log &
 
 # Create a client token, and watch a symbol with it.
-TOKEN=$({tickwire} token --sub alice --secret-file secrets/token.secret)
+TOKEN=$({tickwire} token --sub alice --allow 'ticker:*' --secret-file secrets/token.secret)
 {tickwire} watch EURUSD{url} --token \"$TOKEN\"
 "
     )

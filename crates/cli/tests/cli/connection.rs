@@ -93,7 +93,7 @@ fn address_needs_no_scheme() {
 #[test]
 fn readers_take_a_key_or_a_token_from_flags_files_and_variables() {
     let (server, config) = locked();
-    let token = server.succeeds(&["token", "--sub", "ann", "-c", &config]);
+    let token = server.succeeds(&["token", "--sub", "ann", "--allow", "*", "-c", &config]);
     for line in READERS {
         let line = format!("{line} --url {}", server.http);
         assert_eq!(outcome(&server, &line, &[]).0, Some(1), "{line}");

@@ -19,7 +19,13 @@ const BIN: &str = env!("CARGO_BIN_EXE_tickwire");
 /// The binary with a clean environment. Development keys are stored in `home`.
 fn tickwire(home: &Path, args: &[&str]) -> Command {
     let mut command = Command::new(BIN);
-    command.args(args).env_clear().env("XDG_RUNTIME_DIR", home).env("TMPDIR", home).stdin(Stdio::null());
+    command
+        .args(args)
+        .env_clear()
+        .env("XDG_RUNTIME_DIR", home)
+        .env("TMPDIR", home)
+        .env("HOME", home)
+        .stdin(Stdio::null());
     command
 }
 

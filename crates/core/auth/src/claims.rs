@@ -24,7 +24,7 @@ pub(super) const TENANT_PLACEHOLDER: &str = "{tenantid}";
 pub(super) struct TokenRights {
     pub(super) user: Option<Arc<str>>,
     pub(super) allow: PatternSet,
-    /// Whether `allow` has all topics only because the token lacks that claim.
+    /// Whether the token lacks the claim `allow`, so that the script for rights alone decides its topics.
     pub(super) is_allow_implied: bool,
     pub(super) publish: PatternSet,
     pub(super) licence: Option<Arc<Licence>>,
@@ -55,7 +55,7 @@ struct Claims {
     has_capitalised_publish: bool,
 }
 
-/// The claim `allow` or `publish`. An absent claim grants the most, so nothing else may be mistaken for one.
+/// The claim `allow` or `publish`. An absent one has a default, so nothing else may be mistaken for it.
 #[derive(Debug, Default, Deserialize)]
 #[serde(from = "Option<Vec<String>>")]
 enum TopicList {
@@ -73,6 +73,8 @@ pub(super) struct ClaimRules {
     audiences: Vec<String>,
     leeway: u64,
     pub(super) licence: LicenceClaims,
+    /// Whether limits or records apply to all users, which a token without `sub` would escape.
+    pub(super) counts_users: bool,
 }
 
 impl ClaimRules {
@@ -82,11 +84,12 @@ impl ClaimRules {
             audiences: config.audiences().map(str::to_owned).collect(),
             leeway: config.leeway.as_secs(),
             licence: LicenceClaims::default(),
+            counts_users: false,
         }
     }
 
-    /// Checks the claims of a token whose signature is valid.
-    pub(super) fn read(&self, json: &[u8], now: u64) -> Result<TokenRights, AuthError> {
+    /// Checks the claims of a token whose signature is valid. With `implies_allow`, an absent `allow` means all topics.
+    pub(super) fn read(&self, json: &[u8], implies_allow: bool, now: u64) -> Result<TokenRights, AuthError> {
         // The parser does not check for valid UTF-8 in claims that it skips.
         let json = std::str::from_utf8(json).map_err(|_| TokenError::Claims)?;
         // The parser would also accept a list with the values of the claims.
@@ -115,13 +118,20 @@ impl ClaimRules {
             sub => sub.filter(|sub| !sub.is_empty()).map(Arc::from),
         };
         let allow = claims.allow.read("allow", claims.has_capitalised_allow)?;
-        // Many libraries omit an empty list, so with entitlements or roles, a token without any claim must not grant
-        // everything.
-        let is_allow_implied = allow.is_none() && !self.licence.grants_topics();
+        let is_allow_implied = allow.is_none() && implies_allow;
         let allow = allow.unwrap_or_else(|| is_allow_implied.then(Pattern::all).into_iter().collect());
         let publish = claims.publish.read("publish", claims.has_capitalised_publish)?.unwrap_or_else(|| allow.clone());
         let licence = self.licence.read(json.as_bytes())?;
+        if user.is_none() && self.needs_user(licence.as_deref()) {
+            let expected = "is missing, but the server limits or records the sessions of each user";
+            return Err(TokenError::Claim { claim: "sub", expected }.into());
+        }
         Ok(TokenRights { user, allow, is_allow_implied, publish, licence, expires_at })
+    }
+
+    /// Whether a token with this licence must name its user.
+    pub(super) fn needs_user(&self, licence: Option<&Licence>) -> bool {
+        self.counts_users || licence.is_some_and(|licence| licence.session_limit().is_some())
     }
 
     fn check_issuer(&self, claims: &Claims) -> Result<(), TokenError> {

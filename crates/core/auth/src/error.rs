@@ -43,7 +43,9 @@ pub enum AuthError {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum MissingPermission {
     /// The claim `allow` does not contain the topic, and no role or entitlement grants it.
-    #[error("the token's claim \"allow\" does not contain this topic, and no role or entitlement grants it")]
+    #[error(
+        "the list \"allow\" of the token or API key does not contain this topic, and no role or entitlement grants it"
+    )]
     Join,
     /// The claim `publish` does not contain the topic.
     #[error("the token's claim \"publish\" does not contain this topic")]

@@ -128,7 +128,8 @@ impl TokenKeys {
         }
     }
 
-    /// Reads all files, and uses the keys of files that have changed and are valid. Blocks while reading.
+    /// Reads all files, and uses the keys of those that have changed. Emptying or deleting a file is a way to revoke
+    /// its keys, so an unusable one has none. Blocks while reading.
     pub(super) fn read_files(&self) {
         let mut files = self.files.lock();
         let mut changed = false;
@@ -140,6 +141,7 @@ impl TokenKeys {
                 continue;
             }
             file.seen = seen;
+            changed = true;
             let read = contents.and_then(|contents| {
                 self.parse_file(index, &contents).map_err(|error| format!("{} {error}", path.display()))
             });
@@ -148,16 +150,11 @@ impl TokenKeys {
                     loaded("file");
                     log_keys(&path.display().to_string(), &keys);
                     file.keys = keys.keys.into();
-                    changed = true;
                 }
                 Err(error) => {
                     counter!(metrics::TOKEN_KEY_LOADS, "source" => "file", "outcome" => "error").increment(1);
-                    let kept = file.keys.len();
-                    tracing::error!(
-                        error,
-                        kept,
-                        "a token key file cannot be used; the keys that were read before stay in force"
-                    );
+                    tracing::error!(error, "a token key file cannot be used, so its keys verify no tokens");
+                    file.keys = Arc::default();
                 }
             }
         }

@@ -69,8 +69,6 @@ pub struct Auth {
     token_keys: TokenKeys,
     rsa_algorithms: Vec<RsaAlgorithm>,
     claims: ClaimRules,
-    /// `auth.additive`
-    is_additive: bool,
     anonymous: AnonymousRights,
     /// With `auth.publish = "open"`, everyone has the scope `publish`.
     open: bool,
@@ -79,6 +77,8 @@ pub struct Auth {
     has_limits: bool,
     /// The topics that the keys of sites may read, by their names.
     sites: HashMap<String, PatternSet>,
+    /// The same for the other keys without scopes.
+    reader_keys: HashMap<String, PatternSet>,
 }
 
 #[derive(Debug)]
@@ -125,8 +125,12 @@ impl Auth {
     }
 
     fn as_client(&self, principal: Principal) -> Principal {
-        let principal = self.with_public_rights(principal);
         if self.has_limits { principal.awaiting_limit() } else { principal }
+    }
+
+    /// Whether the script for rights is the only source of grants, so that a token needs no claim `allow`.
+    fn implies_allow(&self) -> bool {
+        self.has_limits && !self.claims.licence.grants_topics()
     }
 
     fn with_previous(config: &AuthConfig, before: Option<&Self>) -> Self {
@@ -145,14 +149,14 @@ impl Auth {
             keys: keys.chain(config.keys.iter().map(|config| key(config, config.secret.expose()))).collect(),
             secrets,
             token_keys: TokenKeys::new(&config.jwt, before.map(|before| &before.token_keys)),
-            rsa_algorithms: vec![RsaAlgorithm::RS256],
+            rsa_algorithms: RsaAlgorithm::ALL.to_vec(),
             claims: ClaimRules::new(&config.jwt),
-            is_additive: false,
             anonymous: config.anonymous,
             open: config.publish == PublishMode::Open,
             keeps_claims: before.is_some_and(|before| before.keeps_claims),
             has_limits: before.is_some_and(|before| before.has_limits),
             sites: HashMap::new(),
+            reader_keys: HashMap::new(),
         }
     }
 
@@ -255,13 +259,19 @@ impl Auth {
         if key.expires.is_some_and(|expires| now >= expires) {
             return Err(AuthError::KeyExpired);
         }
-        if let Some(allow) = self.sites.get(&*key.name) {
-            let principal = Principal::of_key(key.name.clone(), Vec::new(), key.expires, login::key_print(digest));
-            return Ok(principal.limited_to(allow.clone()));
-        }
+
+        let all = || PatternSet::from_iter([Pattern::all()]);
         let principal =
-            Principal::of_key(key.name.clone(), self.scopes(&key.scopes), key.expires, login::key_print(digest));
-        Ok(if key.scopes.is_empty() { self.as_client(principal) } else { principal.into_server() })
+            |scopes, allow| Principal::of_key(key.name.clone(), scopes, allow, key.expires, login::key_print(digest));
+        if let Some(allow) = self.sites.get(&*key.name) {
+            return Ok(principal(Vec::new(), all()).limited_to(allow.clone()));
+        }
+        if !key.scopes.is_empty() {
+            return Ok(principal(self.scopes(&key.scopes), all()).into_server());
+        }
+
+        let allow = self.reader_keys.get(&*key.name).cloned().or_else(|| self.has_limits.then(all));
+        Ok(self.as_client(principal(self.scopes(&[]), allow.unwrap_or_default())))
     }
 
     /// Identifies the owner of a client token.
@@ -291,7 +301,7 @@ impl Auth {
         let token = Jws::parse(token).map_err(AuthError::from)?;
         ring.verify(&token, &self.rsa_algorithms)?;
         let claims = token.claims().map_err(AuthError::from)?;
-        let rights = self.claims.read(&claims, now)?;
+        let rights = self.claims.read(&claims, self.implies_allow(), now)?;
         let claims = (self.keeps_claims || self.has_limits).then(|| claims.into());
         Ok(self.as_client(Principal::of_token(rights, self.scopes(&[]), claims)))
     }

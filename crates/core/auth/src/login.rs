@@ -40,8 +40,8 @@ impl Auth {
         serde_json::to_vec(&saved).expect("texts and numbers are valid JSON")
     }
 
-    /// Reads a saved principal. `None` if it has expired at the time `now`, if its API key was removed or changed, or if the
-    /// script for rights was not in force at its login.
+    /// Reads a saved principal. `None` if it has expired at the time `now`, if its API key was removed or changed, or if these
+    /// settings would treat its token differently.
     pub fn restore_login(&self, saved: &[u8], now: u64) -> Option<Principal> {
         self.restore(serde_json::from_slice(saved).ok()?, now).filter(|principal| !principal.awaits_limit())
     }
@@ -67,8 +67,10 @@ impl Auth {
                     publish: patterns(publish),
                     licence,
                 };
+                let is_outdated = (is_allow_implied && !self.implies_allow())
+                    || (rights.user.is_none() && self.claims.needs_user(rights.licence.as_deref()));
                 // Releases up to 0.5.0 accepted times in milliseconds, and their logins can still be in the store.
-                (now < expires_at && expires_at < crate::claims::TIME_LIMIT)
+                (now < expires_at && expires_at < crate::claims::TIME_LIMIT && !is_outdated)
                     .then(|| self.as_client(Principal::of_token(rights, self.scopes(&[]), None)))
             }
             SavedLogin::Certificate(name) => Some(Principal::of_certificate(name)),
@@ -114,7 +116,7 @@ mod tests {
     fn limit_of_a_script_survives_both_ways_of_saving() {
         let auth = auth("a secret").with_limits(true);
         let unasked = auth.api_key("a secret", 1).unwrap();
-        assert!(unasked.may_join("hall:1", Access::Anyone).is_err());
+        assert!(unasked.may_join("hall:1", Access::Token).is_err());
         for (limit, may_join) in [(vec!["hall:*".parse().unwrap()], true), (Vec::new(), false)] {
             let limited = auth.apply_limit(unasked.clone(), limit);
             let login = auth.restore_login(&Auth::save_login(&limited), 1).unwrap();

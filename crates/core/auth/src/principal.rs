@@ -27,10 +27,8 @@ pub struct Principal {
     /// Whether it has an API key with scopes.
     is_server: bool,
     limit: Limit,
-    /// Whether it has all topics only because its token lacks the claim `allow`.
+    /// Whether its token lacks the claim `allow`, so that the script for rights alone decides its topics.
     pub(super) is_allow_implied: bool,
-    /// Whether it may also do whatever a client without credentials may.
-    pub(super) has_public_rights: bool,
     /// See [`Principal::generation`].
     pub(super) generation: u64,
 }
@@ -102,17 +100,21 @@ impl Principal {
             key_print: 0,
             is_server: false,
             is_allow_implied: false,
-            has_public_rights: false,
             generation: 0,
             limit: Limit::None,
         }
     }
 
-    /// An API key can read everything. Its scopes grant further permissions.
-    pub(super) fn of_key(name: Arc<str>, scopes: Vec<Scope>, expires_at: Option<u64>, key_print: u32) -> Self {
-        let all = PatternSet::from_iter([Pattern::all()]);
-        let publish = if scopes.contains(&Scope::Publish) { all.clone() } else { PatternSet::default() };
-        let rights = Some(Rights { allow: all, publish, licence: None });
+    /// An API key that reads the topics in `allow`. Its scopes grant further permissions.
+    pub(super) fn of_key(
+        name: Arc<str>,
+        scopes: Vec<Scope>,
+        allow: PatternSet,
+        expires_at: Option<u64>,
+        key_print: u32,
+    ) -> Self {
+        let publish = scopes.contains(&Scope::Publish).then(Pattern::all).into_iter().collect();
+        let rights = Some(Rights { allow, publish, licence: None });
         Self {
             identity: Identity::ApiKey(name),
             scopes,
@@ -123,7 +125,6 @@ impl Principal {
             key_print,
             is_server: false,
             is_allow_implied: false,
-            has_public_rights: false,
             generation: 0,
             limit: Limit::None,
         }
@@ -182,11 +183,14 @@ impl Principal {
 
     /// Whether a key still has all rights that it had `before`. A script's limit is not compared, because the settings do not have it.
     pub(super) fn has_rights_of(&self, before: &Self) -> bool {
-        let has_topics = match (&self.limit, &before.limit) {
-            (Limit::To(now), Limit::To(before)) => before.iter().all(|pattern| now.contains(&pattern.to_string())),
+        let covers = |now: &PatternSet, before: &PatternSet| before.iter().all(|it| now.contains(&it.to_string()));
+        let has_limit = match (&self.limit, &before.limit) {
+            (Limit::To(now), Limit::To(before)) => covers(now, before),
             (Limit::To(_), _) => false,
             (Limit::None | Limit::Unknown, _) => true,
         };
+        let both = self.rights.as_ref().zip(before.rights.as_ref());
+        let has_topics = has_limit && both.is_none_or(|(now, before)| covers(&now.allow, &before.allow));
         let end = |principal: &Self| principal.expires_at.unwrap_or(u64::MAX);
         has_topics
             && end(self) >= end(before)
@@ -233,13 +237,12 @@ impl Principal {
             key_print: 0,
             is_server: false,
             is_allow_implied: token.is_allow_implied,
-            has_public_rights: false,
             generation: 0,
             limit: Limit::None,
         }
     }
 
-    /// A device with a client certificate. It may only use its own topics.
+    /// A device with a client certificate. It may only use its own topics, and the public ones.
     pub fn of_certificate(name: Arc<str>) -> Self {
         let rights = Some(Rights { allow: PatternSet::default(), publish: PatternSet::default(), licence: None });
         let identity = Identity::Certificate(name);
@@ -253,7 +256,6 @@ impl Principal {
             key_print: 0,
             is_server: false,
             is_allow_implied: false,
-            has_public_rights: false,
             generation: 0,
             limit: Limit::None,
         }
@@ -309,7 +311,6 @@ impl Principal {
             key_print: 0,
             is_server: false,
             is_allow_implied: false,
-            has_public_rights: false,
             generation: 0,
             limit,
         }
@@ -349,23 +350,17 @@ impl Principal {
 
     /// Whether it may join a topic of a channel with this setting, or read the topic in another way.
     ///
-    /// A token limits its owner: topics that it does not contain are refused, even if clients without a token may join them.
-    /// Only `auth.additive` changes that.
+    /// Credentials never take away what is public.
     ///
     /// # Errors
     ///
     /// A token is required, or the token does not contain the topic.
     pub fn may_join(&self, topic: &str, access: Access) -> Result<(), AuthError> {
-        if self.has_public_rights && access == Access::Anyone {
-            return Ok(());
-        }
-        self.check_limit(topic)?;
         match (&self.rights, access) {
-            (_, Access::Nobody) => Err(AuthError::Forbidden(MissingPermission::Join)),
-            (Some(rights), _) if rights.allow.contains(topic) => Ok(()),
-            (Some(_), _) => Err(AuthError::Forbidden(MissingPermission::Join)),
-            (None, Access::Anyone) => Ok(()),
+            (_, Access::Anyone) => Ok(()),
             (None, Access::Token) => Err(AuthError::Unauthorized { needed: TOKEN }),
+            (Some(rights), Access::Token) if rights.allow.contains(topic) => self.check_limit(topic),
+            (Some(_), Access::Token) | (_, Access::Nobody) => Err(AuthError::Forbidden(MissingPermission::Join)),
         }
     }
 
@@ -375,17 +370,15 @@ impl Principal {
     ///
     /// A token is required, the token does not contain the topic, or no client may send there.
     pub fn may_send(&self, topic: &str, access: Access) -> Result<(), AuthError> {
-        if self.has_public_rights && access == Access::Anyone {
-            return Ok(());
-        }
-        self.check_limit(topic)?;
+        let is_granted = |rights: &Rights| {
+            rights.publish.contains(topic) || self.publish_of_roles().any(|pattern| pattern.matches(topic))
+        };
         match (&self.rights, access) {
+            (_, Access::Anyone) => Ok(()),
             (_, Access::Nobody) => Err(AuthError::Forbidden(MissingPermission::Closed)),
-            (Some(rights), _) if rights.publish.contains(topic) => Ok(()),
-            (Some(_), _) if self.publish_of_roles().any(|pattern| pattern.matches(topic)) => Ok(()),
-            (Some(_), _) => Err(AuthError::Forbidden(MissingPermission::Send)),
-            (None, Access::Anyone) => Ok(()),
             (None, Access::Token) => Err(AuthError::Unauthorized { needed: TOKEN }),
+            (Some(rights), Access::Token) if is_granted(rights) => self.check_limit(topic),
+            (Some(_), Access::Token) => Err(AuthError::Forbidden(MissingPermission::Send)),
         }
     }
 

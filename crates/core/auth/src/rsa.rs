@@ -16,7 +16,10 @@ static PARAMETERS: [(&str, &RsaParameters); 6] = [
 ];
 
 impl RsaAlgorithm {
-    /// The only one that is accepted by default.
+    /// Every one.
+    pub const ALL: [Self; 6] = [Self::RS256, Self("RS384"), Self("RS512"), Self("PS256"), Self("PS384"), Self("PS512")];
+
+    /// The usual one.
     pub const RS256: Self = Self("RS256");
 
     /// Finds an algorithm by the header `alg` of a token.

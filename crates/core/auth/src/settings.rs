@@ -43,7 +43,7 @@ pub struct ApiKeyConfig {
     pub name: String,
     /// The key that clients send.
     pub secret: Secret,
-    /// Permissions in addition to reading.
+    /// A key with any scope also reads all topics.
     pub scopes: Vec<Scope>,
     /// The expiry time in Unix seconds.
     pub expires: Option<u64>,
@@ -121,7 +121,7 @@ pub struct PemConfig {
 /// Who has a permission on a channel.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Access {
-    /// All clients. A client with a token needs a token that allows it.
+    /// All clients, with or without credentials.
     Anyone,
     /// Clients whose token allows it.
     Token,

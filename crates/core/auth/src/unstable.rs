@@ -1,6 +1,6 @@
 //! Items that only the crates of Tickwire use. They may change in any release.
 
-use std::{num::NonZeroU32, sync::Arc};
+use std::{collections::BTreeMap, num::NonZeroU32, sync::Arc};
 
 use http::HeaderMap;
 
@@ -26,23 +26,24 @@ impl Auth {
         self
     }
 
-    /// Sets `auth.additive`.
+    /// Sets whether limits or records apply to all users. Each token must then name its user.
     #[doc(hidden)]
-    pub fn with_additive_rights(self, is_additive: bool) -> Self {
-        Self { is_additive, ..self }
+    pub fn counting_users(mut self, counts_users: bool) -> Self {
+        self.claims.counts_users = counts_users;
+        self
+    }
+
+    /// Lets the API keys with these names, which have no scopes, read these topics.
+    #[doc(hidden)]
+    pub fn with_reader_keys(self, keys: &BTreeMap<String, Arc<[Pattern]>>) -> Self {
+        let reader_keys = keys.iter().map(|(name, allow)| (name.clone(), Arc::clone(allow).into())).collect();
+        Self { reader_keys, ..self }
     }
 
     /// Sets `auth.jwt.rsa_algorithms`.
     #[doc(hidden)]
     pub fn with_rsa_algorithms(self, rsa_algorithms: Vec<RsaAlgorithm>) -> Self {
         Self { rsa_algorithms, ..self }
-    }
-
-    /// With `auth.additive`, lets a user do what clients without credentials may do.
-    #[doc(hidden)]
-    pub fn with_public_rights(&self, mut principal: Principal) -> Principal {
-        principal.has_public_rights = self.is_additive && matches!(principal.identity(), Identity::User(_));
-        principal
     }
 
     /// The roles of a client as these settings define them, which may be newer than its login.
@@ -67,8 +68,8 @@ impl Auth {
         };
 
         matches!(client.identity(), Identity::User(_))
-            && ((client.is_allow_implied && self.claims.licence.grants_topics())
-                || (client.has_public_rights && !self.is_additive)
+            && ((client.is_allow_implied && !self.implies_allow())
+                || (client.user().is_none() && self.claims.needs_user(client.licence()))
                 || (self.has_limits && !client.is_limited())
                 || client.licence().is_some_and(|licence| licence.has_lost_claim(&self.claims.licence))
                 || client.roles().any(has_lost_publish))

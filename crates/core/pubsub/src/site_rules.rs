@@ -15,7 +15,7 @@ pub struct Rules {
     pub anonymous_write: bool,
     /// `auth.logic`
     pub rights_script: Option<String>,
-    /// `trades.topics`
+    /// Always true. Without it, sites of version 0.7.0 let a catch-all take the topics of trades.
     pub trade_topics: bool,
     /// The topics that the site may read.
     pub allow: Vec<Pattern>,

@@ -10,7 +10,7 @@ use tickwire_market::TICKER_PREFIX;
 
 use super::{gate::owner, topic_names::CLUSTER_EVENTS};
 use crate::{
-    auth::{AuthError, MissingPermission, Principal},
+    auth::{AuthError, Identity, MissingPermission, Principal},
     config::{
         Access, ChannelKind, ChannelRule,
         edge::{SiteKey, is_listed, rooms_in},
@@ -131,6 +131,13 @@ impl Gate {
         match self.owner_of(name) {
             Some(owner) if owner.admits(client) || client.may_send_to_user(name) => client.check_limit(name),
             Some(_) => Err(AuthError::Forbidden(MissingPermission::Send)),
+            // Whoever is in a closed topic by a grant also needs one to send there.
+            None if self.write == Access::Anyone
+                && self.join != Access::Anyone
+                && *client.identity() != Identity::Anonymous =>
+            {
+                client.may_send(name, Access::Token)
+            }
             None => client.may_send(name, self.write),
         }
     }

@@ -19,10 +19,7 @@ use tokio::sync::watch;
 
 pub(crate) use self::core_rules::CoreRules;
 pub(crate) use self::routes::{FamilyPattern, Precedence, Route};
-use self::{
-    entitlements::Groups,
-    routes::{Reserved, Routes},
-};
+use self::{entitlements::Groups, routes::Routes};
 use crate::{
     access::{
         authorizer::{Authorizer, GuardRefusal, GuardedClient},
@@ -34,8 +31,7 @@ use crate::{
     },
     auth::{Auth, AuthError, Identity, Principal, TokenError, is_credential},
     config::{
-        AnonymousRights, AuthConfig, ChannelKind, ChannelRule, Config, DevKey, DocConfig, Settings, StateConfig,
-        prefixes::PrefixRule,
+        Access, AnonymousRights, AuthConfig, ChannelKind, ChannelRule, Config, DevKey, DocConfig, Settings, StateConfig,
     },
 };
 
@@ -114,9 +110,8 @@ pub(crate) struct ActiveSettings {
     pub(crate) has_delays: bool,
     /// The groups that tokens can grant. `None` if entitlements are turned off.
     groups: Option<Groups>,
-    /// `auth.additive`
-    is_additive: bool,
-    prefixes: Vec<PrefixRule>,
+    /// `books.join`, as the core narrows it at an edge node.
+    books_join: Access,
     routes: Routes,
     /// The rule of the room with the events of the cluster.
     events: Arc<RoomRule>,
@@ -172,8 +167,6 @@ impl ActiveSettings {
             rule.cloned().unwrap_or_else(|| ChannelRule::of_own_channel(pattern))
         };
         let mut own_channels: Vec<_> = fixed.own_patterns.iter().cloned().map(rule).collect();
-        let at_site = core_rules.as_deref().map(|core| core_rules::prefixes(&settings, core));
-        let prefixes = at_site.unwrap_or_else(|| settings.prefixes.clone());
         let (channels, routes) = match core_rules.as_deref() {
             None => {
                 let guards = &settings.channel_guards;
@@ -187,8 +180,7 @@ impl ActiveSettings {
                 let (rules, guards): (Vec<_>, Vec<_>) =
                     core_rules::channels(&config, &settings, core).into_iter().unzip();
                 let absent = core_rules::narrow_own_channels(&mut own_channels, core);
-                let reserved = Reserved { trades: core_rules::has_trade_topics(core), prefixes: &prefixes };
-                let routes = Routes::at_edge(&rules, &fixed.families, &own_channels, absent, reserved);
+                let routes = Routes::at_edge(&rules, &fixed.families, &own_channels, absent);
                 (rules.iter().zip(guards).map(|(rule, guard)| ChannelSetting::new(rule, guard)).collect(), routes)
             }
         };
@@ -197,7 +189,9 @@ impl ActiveSettings {
         let claims = licence_claims(&settings, core_rules.as_deref());
         Self {
             groups: claims.grants_topics().then(|| Groups::of(&settings.instruments)),
-            is_additive: is_additive(&settings, core_rules.as_deref()),
+            books_join: core_rules
+                .as_deref()
+                .map_or(settings.books_join, |core| core_rules::books_join(&settings, core)),
             instruments: settings.instruments.with_copies(&delays),
             has_delays: !delays.is_empty() || settings.instruments.iter().any(|(_, it)| !it.feed_delay.is_zero()),
             delays,
@@ -211,7 +205,6 @@ impl ActiveSettings {
             mounts,
             channels,
             own_channels,
-            prefixes,
             routes,
             events: Arc::new(EVENTS_ROOM.clone()),
         }
@@ -240,11 +233,6 @@ impl ActiveSettings {
     /// The family that knows a name, even if an entry owns it.
     pub(crate) fn family_route(&self, name: &str) -> Option<Route> {
         self.fixed.families.iter().find(|names| names.pattern.matches(name)).map(|names| Route::Family(names.family))
-    }
-
-    /// The rule for the prefix of a topic, if its family has one.
-    pub(crate) fn prefix_of(&self, topic: &str) -> Option<&PrefixRule> {
-        self.prefixes.iter().find(|rule| rule.matches(topic))
     }
 
     /// The `[[channel]]` entry of a topic. Topics that the server or own code serves have none.
@@ -288,7 +276,7 @@ impl ActiveSettings {
         let entry = self.channel_of(name);
         let is_spelled_out = entry.is_some_and(|entry| entry.rule.pattern != Pattern::all());
         let route = match self.fixed.families.iter().find(|names| names.pattern.matches(plain)) {
-            Some(names) if is_spelled_out && names.precedence != Precedence::WithTrades => return None,
+            Some(names) if is_spelled_out && names.precedence != Precedence::Reserved => return None,
             Some(names) => Route::Family(names.family),
             None if is_spelled_out || entry.is_some_and(|entry| entry.room.is_some()) => return None,
             None if self.channel_of(plain).is_some_and(|it| matches!(it.rule.kind, ChannelKind::Topic { .. })) => {
@@ -299,9 +287,9 @@ impl ActiveSettings {
         Some((route, plain))
     }
 
-    /// Whether `limits.max_connection_age` applies to the sockets of the workers.
+    /// Whether `limits.max_connection_age` applies to the sockets of the workers. Rebalancing moves fewer of them.
     pub(crate) fn sockets_have_max_age(&self) -> bool {
-        !self.extra.balance.is_some_and(|balance| balance.replaces_max_age)
+        self.extra.balance.is_none()
     }
 
     /// The settings of a room. `None` if the topic is not a room.
@@ -469,12 +457,16 @@ fn rights_script(settings: &Settings, core_rules: Option<&CoreRules>) -> Option<
     core_rules.map_or(&settings.rights_script, |core| &core.rights_script).clone()
 }
 
-fn is_additive(settings: &Settings, core_rules: Option<&CoreRules>) -> bool {
-    core_rules.map_or(settings.is_additive, |core| core.is_additive)
+/// Whether a limit or a record applies to every user.
+pub(crate) fn counts_users(config: &Config, settings: &Settings) -> bool {
+    let limits = &config.limits;
+    settings.sessions.limit.is_some()
+        || settings.sessions.log.is_some()
+        || limits.connections_per_user.is_some()
+        || limits.joins_per_second_per_user.is_some()
 }
 
-/// An edge node has the core's roles and claim of entitlements, because it would otherwise take a token without `allow`
-/// for one that grants everything.
+/// An edge node has the core's roles and claim of entitlements.
 fn licence_claims(settings: &Settings, core_rules: Option<&CoreRules>) -> LicenceClaims {
     let own = LicenceClaims { reads_logins: settings.sessions.counts_logins, ..settings.licence_claims.clone() };
     let Some(core) = core_rules else { return own };
@@ -496,7 +488,8 @@ pub(crate) fn new_auth(
     let sites = settings.site_keys.iter().map(|(name, site)| (name.clone(), Arc::clone(&site.allow))).collect();
     let auth = before.map_or_else(|| Auth::new(&accepted), |before| before.with_config(&accepted));
     auth.with_licence_claims(licence_claims(settings, core_rules))
-        .with_additive_rights(is_additive(settings, core_rules))
+        .counting_users(counts_users(config, settings))
+        .with_reader_keys(&settings.reader_keys)
         .with_rsa_algorithms(settings.rsa_algorithms.clone())
         .with_limits(rights_script(settings, core_rules).is_some())
         .with_sites(sites)

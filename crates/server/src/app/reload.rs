@@ -253,7 +253,7 @@ impl Reloader {
             let is_news = files.record(file, refusal.cloned(), Instant::now());
             if let Some(cause) = refusal.filter(|_| is_news) {
                 count_reload(false);
-                tracing::error!("cannot reload {}; its previous content stays in force: {cause}", file.path.display());
+                tracing::error!("cannot reload {}; {cause}", file.path.display());
             }
         }
         if new.has_new_key_list {
@@ -283,7 +283,8 @@ impl Reloader {
             && settings.rights_script == old.rights_script
             && settings.sessions.counts_logins == old.extra.sessions.counts_logins
             && settings.licence_claims == old.extra.licence_claims
-            && settings.is_additive == old.extra.is_additive
+            && settings.reader_keys == old.extra.reader_keys
+            && settings::counts_users(&config, &settings) == settings::counts_users(&old.config, &old.extra)
             && settings.rsa_algorithms == old.extra.rsa_algorithms;
         let auth = match is_same && settings.site_keys == old.extra.site_keys && core_rules.is_none() {
             true => Arc::clone(&old.auth),
@@ -376,14 +377,6 @@ mod tests {
         let new = config(&["tick_log.path=ticks", "sink=[{kind='http', what='quotes', url='http://127.0.0.1:1'}]"]);
         let settings = Settings::of(&plan(&config(&[]), new).config).unwrap();
         assert_eq!((settings.tick_log, settings.sinks.len()), (None, 1));
-    }
-
-    #[test]
-    fn default_that_needs_a_restart_does_not_follow_a_reload() {
-        let coap = "listen.coap=127.0.0.1:1";
-        let new = config(&[coap, "channel=[{pattern='*', kind='topic'}]"]);
-        assert!(!Settings::of(&new).unwrap().reserves_trade_topics);
-        assert!(Settings::of(&plan(&config(&[coap]), new).config).unwrap().reserves_trade_topics);
     }
 
     #[test]

@@ -20,7 +20,7 @@ use ring::rand::{SecureRandom as _, SystemRandom};
 
 use super::{
     Config, JwtConfig,
-    sections::{ApiKeyConfig, AuthConfig, PublishMode, Scope, Secret},
+    sections::{ApiKeyConfig, AuthConfig, Scope, Secret},
 };
 
 /// The key and secret that a loopback server shares with the command line.
@@ -48,12 +48,11 @@ const PROCESS: &str = "process ";
 const FILE_BYTES_MAX: u64 = 4096;
 
 impl DevKey {
-    /// Whether a server with this configuration creates a development key: it listens on loopback only, and has no API key although publishing
-    /// needs one.
+    /// Whether a server with this configuration creates a development key: it listens on loopback only, and has no API key.
     pub fn is_wanted(config: &Config) -> bool {
         let listen = &config.listen;
         let local = [listen.http, listen.grpc, listen.admin].iter().all(|address| address.ip().is_loopback());
-        local && config.auth.keys.is_empty() && config.auth.publish == PublishMode::Key
+        local && config.auth.keys.is_empty()
     }
 
     /// Finds or creates the key of a server that listens on these ports. An existing key is looked up by the first port.
@@ -245,7 +244,7 @@ fn permission_error(path: &Path, why: &str) -> io::Error {
     io::Error::new(io::ErrorKind::PermissionDenied, format!("{} {why}", path.display()))
 }
 
-fn random(prefix: &str) -> io::Result<Secret> {
+pub(super) fn random(prefix: &str) -> io::Result<Secret> {
     let mut bytes = [0; 32];
     SystemRandom::new().fill(&mut bytes).map_err(|_| io::Error::other("the system has no random bytes"))?;
     Ok(Secret::new(format!("{prefix}{}", URL_SAFE_NO_PAD.encode(bytes))))

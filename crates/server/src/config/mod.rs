@@ -8,6 +8,7 @@ mod app;
 mod calendar;
 pub(crate) mod certificates;
 mod coap;
+mod data_home;
 mod dev_key;
 pub(crate) mod edge;
 mod entries;
@@ -22,7 +23,6 @@ mod otlp;
 mod overrides;
 pub(crate) mod own_ports;
 mod pre_shared_keys;
-pub(crate) mod prefixes;
 mod problem;
 mod read;
 mod reader;
@@ -31,6 +31,7 @@ mod restart;
 mod sections;
 mod settings;
 pub(crate) mod summary;
+pub(crate) mod topic_words;
 mod units;
 mod values;
 mod venues;
@@ -60,9 +61,11 @@ pub use self::{
 };
 
 use self::{
+    data_home::DataHome,
     file::parse_file,
     layers::{TreeNode, decode_text, merge},
     overrides::{from_env, from_set},
+    read::Host,
     reader::Reader,
 };
 
@@ -107,6 +110,8 @@ pub struct Config {
     pub mqtt: MqttConfig,
     /// Where last values are kept.
     pub store: StoreSettings,
+    /// The default place for the files of this node, even if its store is a database.
+    pub data_directory: Option<PathBuf>,
     /// How bars are kept.
     pub bars: BarsSettings,
     /// The number of threads.
@@ -129,7 +134,8 @@ pub struct Config {
 pub struct Sources {
     /// The TOML file, if there is one.
     pub file: Option<PathBuf>,
-    /// The environment variables. Only names that begin with `TICKWIRE_` are used.
+    /// The environment variables. Names that begin with `TICKWIRE_` are settings. `STATE_DIRECTORY`, `XDG_DATA_HOME`
+    /// and `HOME` decide the default data directory, and without them there is no default store.
     pub env: Vec<(String, String)>,
     /// The values of `--set`, in the form `KEY=VALUE`. Later ones override earlier ones.
     pub sets: Vec<String>,
@@ -156,8 +162,7 @@ impl Sources {
 impl Config {
     /// Whether `[auth.jwt]` has a key that verifies tokens.
     pub(crate) fn has_token_keys(&self) -> bool {
-        let jwt = &self.auth.jwt;
-        jwt.hs256_secret.is_some() || !jwt.pem.is_empty() || jwt.jwks_file.is_some() || jwt.jwks_url.is_some()
+        read::has_token_keys(&self.auth.jwt)
     }
 
     /// Whether MQTT clients can connect.
@@ -171,16 +176,20 @@ impl Config {
     ///
     /// All errors of all sources. Each one names the key, what was found, what was expected and what to change.
     pub fn load(sources: Sources) -> Result<Self, ConfigErrors> {
-        Self::load_with_app(sources).0.map(|(config, _)| config)
+        Self::load_with_app(sources, false).0.map(|(config, _)| config)
     }
 
     /// Reads all sources, and also returns the [`Settings`] and the table of a program's own settings.
-    pub(crate) fn load_with_app(sources: Sources) -> (Result<(Self, Settings), ConfigErrors>, AppTable) {
+    pub(crate) fn load_with_app(
+        sources: Sources,
+        has_connect_hook: bool,
+    ) -> (Result<(Self, Settings), ConfigErrors>, AppTable) {
         let mut problems = Vec::new();
         let mut warnings = Vec::new();
+        let host = Host { data_home: DataHome::of(&sources.env), has_connect_hook };
         let (mut tree, syntax) = sources.merged(&mut problems, &mut warnings);
         let app = AppTable::take(&mut tree);
-        (Self::read(&tree, &app, problems, &syntax, warnings), app)
+        (Self::read(&tree, &app, problems, &syntax, warnings, &host), app)
     }
 
     /// Reads the text of one file, without other sources. Error messages call the file `name`.
@@ -193,7 +202,7 @@ impl Config {
         let mut tree = parse_file(name, text, &mut problems);
         let app = AppTable::take(&mut tree);
         let syntax = problems.clone();
-        Self::read(&tree, &app, problems, &syntax, Vec::new()).map(|(config, _)| config)
+        Self::read(&tree, &app, problems, &syntax, Vec::new(), &Host::default()).map(|(config, _)| config)
     }
 
     fn read(
@@ -202,9 +211,10 @@ impl Config {
         mut problems: Vec<Problem>,
         syntax: &[Problem],
         warnings: Vec<String>,
+        host: &Host,
     ) -> Result<(Self, Settings), ConfigErrors> {
         let reader = Reader::default();
-        let (mut config, settings) = reader.root(tree, |root| read::config(root, warnings));
+        let (mut config, settings) = reader.root(tree, |root| read::config(root, warnings, host));
         let findings = reader.finish();
         problems.extend(findings.problems.into_iter().filter(|problem| !follows_from(syntax, problem)));
         if !problems.is_empty() {

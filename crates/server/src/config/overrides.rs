@@ -9,12 +9,13 @@ use super::{
 };
 
 /// Environment variables that the command line and the tests read. They are not settings.
-const RESERVED: [&str; 13] = [
+const RESERVED: [&str; 14] = [
     "TICKWIRE_CONFIG",
     "TICKWIRE_URL",
     "TICKWIRE_GRPC_URL",
     "TICKWIRE_ADMIN_URL",
     "TICKWIRE_CA",
+    "TICKWIRE_ADMIN_KEY",
     "TICKWIRE_KEY",
     "TICKWIRE_KEY_FILE",
     "TICKWIRE_TOKEN",
@@ -80,7 +81,7 @@ pub(super) fn from_env(
         let origin = Origin::Env(variable.name.as_str().into());
         let (path, from_file) = variable.path();
         if path.len() == 1 && !sections.contains(&path[0].as_str()) {
-            warnings.extend(unused_variable(&variable));
+            report_unused(&variable, sections, problems, warnings);
             continue;
         }
         if let Some((_, other)) = set.iter().find(|(earlier, _)| *earlier == path) {
@@ -111,19 +112,27 @@ pub(super) fn key_of_file_variable(name: &str) -> Option<String> {
     from_file.then(|| path.join("."))
 }
 
-/// Returns a warning for a variable that looks like a setting but is not one. Variables of Kubernetes and of other commands need no warning.
-fn unused_variable(variable: &Variable) -> Option<String> {
+/// Reports a variable that is no setting, unless it belongs to Kubernetes or to another command.
+fn report_unused(variable: &Variable, sections: &[&str], problems: &mut Vec<Problem>, warnings: &mut Vec<String>) {
     let name = &variable.name;
     let of_kubernetes = name.ends_with("_SERVICE_HOST")
         || name.ends_with("_PORT")
         || name.contains("_SERVICE_PORT")
         || name.contains("_PORT_");
-    if !variable.is_canonical() || of_kubernetes || RESERVED.contains(&name.as_str()) {
-        return None;
+    if of_kubernetes || RESERVED.contains(&name.as_str()) {
+        return;
     }
-    Some(format!(
-        "environment: {name} is not a setting and is ignored; write TICKWIRE_SECTION__KEY, with two underscores after the section"
-    ))
+
+    let cure = "write TICKWIRE_SECTION__KEY, with two underscores between the parts of the setting's name";
+    let key = variable.key.to_ascii_lowercase();
+    let is_in = |section: &&str| key.strip_prefix(section).is_some_and(|rest| rest.starts_with(['_', '.']));
+    if sections.iter().any(is_in) {
+        // It was meant as a setting, and the node might be open without it.
+        let origin = Origin::Env(name.as_str().into());
+        problems.push(Problem { key: String::new(), origin, message: format!("is not a setting; {cure}") });
+    } else if variable.is_canonical() {
+        warnings.push(format!("environment: {name} is not a setting and is ignored; {cure}"));
+    }
 }
 
 /// Reads one `--set KEY=VALUE`.

@@ -3,6 +3,7 @@
 mod auth;
 mod balance;
 mod bars;
+mod books;
 mod built_in;
 mod channel;
 mod client_tls;
@@ -11,7 +12,6 @@ mod coap;
 mod connection;
 mod delay;
 mod edge;
-mod edition;
 mod feed;
 mod limits;
 mod listen;
@@ -25,7 +25,7 @@ mod socket;
 mod source;
 mod store;
 mod tick_log;
-mod topics;
+mod upgrade;
 
 use std::{collections::BTreeMap, net::SocketAddr, num::NonZeroU32, sync::Arc, time::Duration};
 
@@ -33,10 +33,13 @@ use tickwire_presence::PresenceConfig;
 use tracing_subscriber::EnvFilter;
 
 pub(crate) use self::channel::{STATE as DEFAULT_STATE, default_access};
-pub(super) use self::edition::KEY as EDITION;
+pub(super) use self::{
+    auth::has_token_keys,
+    upgrade::{EDITION, Removed},
+};
 use tickwire_market::unstable::Instruments;
 
-use super::{Config, Settings, layers::TreeNode, reader::Section, sections::*, values::Setting};
+use super::{Config, Settings, data_home::DataHome, layers::TreeNode, reader::Section, sections::*, values::Setting};
 
 /// The sections of the file. An environment variable can set one of them as a whole, for example `TICKWIRE_FEED`.
 pub(super) const SECTIONS: [&str; 31] = [
@@ -56,15 +59,24 @@ fn millis(millis: u64) -> Duration {
     Duration::from_millis(millis)
 }
 
+/// What the defaults depend on, besides other settings.
+#[derive(Debug, Default)]
+pub(super) struct Host {
+    pub(super) data_home: Option<DataHome>,
+    /// Whether the program identifies clients itself.
+    pub(super) has_connect_hook: bool,
+}
+
 /// Reads all settings, in the order in which they depend on each other. `root` has the sources, or the entries for [`Settings::of`].
-pub(super) fn config(root: &Section<'_>, mut warnings: Vec<String>) -> (Config, Settings) {
-    edition::apply(root);
+pub(super) fn config(root: &Section<'_>, mut warnings: Vec<String>, host: &Host) -> (Config, Settings) {
+    let has_edition = upgrade::has_edition(root);
     let (listen, ports) = root.fixed_section("listen", listen::listen);
     let cluster =
         root.field(|it| &it.cluster, |root| root.fixed_section("cluster", |s| cluster::cluster(s, listen.mesh)));
     let in_cluster = cluster.discovery.is_some();
     let node = root.field(|it| &it.node, |root| root.fixed_section("node", |s| node(s, listen.mesh, in_cluster)));
-    let (auth, rights) = root.section("auth", auth::auth);
+    let has_delays = ["delay", "exchange_delay"].iter().any(|key| root.has_within("market", key));
+    let (auth, rights) = root.section("auth", |s| auth::auth(s, has_delays || host.has_connect_hook));
     let (limits, memory) = root.section("limits", limits::limits);
     let drain = root.field(|it| &it.drain, |root| root.section("drain", |s| drain(s, in_cluster)));
     let balance = root.section("balance", balance::balance);
@@ -87,9 +99,8 @@ pub(super) fn config(root: &Section<'_>, mut warnings: Vec<String>) -> (Config, 
     let example_channels = if examples.enabled { built_in::example_channels() } else { Vec::new() };
     let is_edge = root.has("edge");
     let edge = root.fixed_section("edge", |s| is_edge.then(|| edge::edge(s, gateways.has_devices())));
-    let (books, books_join) = root.section("books", |s| topics::books(s, auth.anonymous));
-    let (prefixes, built_in) =
-        root.section("topics", |s| (s.until_restart(|s| topics::prefixes(s, books_join)), built_in::groups(s)));
+    let (books, books_join) = root.section("books", |s| books::books(s, auth.anonymous));
+    let built_in = root.section("topics", built_in::groups);
     let channels = channel::channels(root, auth.anonymous, gateways, built_in);
     let presence = root.field(|it| &it.presence, |root| root.fixed_section("presence", presence));
     let (instruments, (attract_max, delays, field_names, market, delivery)) = root.section("market", |s| {
@@ -104,16 +115,20 @@ pub(super) fn config(root: &Section<'_>, mut warnings: Vec<String>) -> (Config, 
         });
         (market::instruments(s), fixed)
     });
-    let (reserves_trade_topics, trades) =
-        root.fixed_section("trades", |s| (market::reserves_trade_topics(s, gateways, &channels), market::trades(s)));
-    let store = root.field(|it| &it.store, |root| root.fixed_section("store", store::store));
+    let trades = root.fixed_section("trades", market::trades);
+    let data_home = host.data_home.as_ref().filter(|_| !is_edge);
+    let data_directory =
+        root.field(|it| &it.data_directory, |_| data_home.map(|home| home.directory_of(listen.http, &node.id)));
+    let store =
+        root.field(|it| &it.store, |root| root.fixed_section("store", |s| store::store(s, data_directory.clone())));
     let tick_log = root.fixed_section("tick_log", tick_log::tick_log);
     let sessions = root.section("sessions", |s| sessions::sessions(s, tick_log.as_ref()));
     let sinks = sink::sinks(root, tick_log.is_some(), &sessions);
     let (bars, bar_prices) = root.fixed_section("bars", |s| bars::bars(s, instruments.as_ref(), &delays, is_edge));
     let logic = root.fixed_section("logic", |s| logic::logic(s, limits.outbox_bytes));
     let (runtime, app_threads, app_request_timeout) = root.fixed_section("runtime", runtime);
-    let feeds = feed::feeds(root, source::Surroundings::new(tick_log.as_ref(), &sinks, &field_names));
+    let surroundings = source::Surroundings::new(tick_log.as_ref(), &sinks, &field_names);
+    let feeds = feed::feeds(root, surroundings.with_store(store.place.as_ref(), data_directory.as_deref()));
     let log = root.field(|it| &it.log, |root| root.section("log", log));
     let (otel, otel_tls) = root.fixed_section("otel", |s| {
         let otel = s.field(|it| &it.otel, otel);
@@ -121,7 +136,6 @@ pub(super) fn config(root: &Section<'_>, mut warnings: Vec<String>) -> (Config, 
         (otel, tls)
     });
     warnings.extend(security_warnings(&auth, &listen, is_edge));
-    root.on_load(|| warnings.extend(cluster::warnings(&cluster, listen.mesh)));
     warnings.extend(ports.coaps.and_then(|_| auth::dtls_warning(&auth, &rights)));
     let entries = Vec::new();
     let config = Config {
@@ -134,13 +148,14 @@ pub(super) fn config(root: &Section<'_>, mut warnings: Vec<String>) -> (Config, 
         demo,
         examples,
         sockets,
-        channels: example_channels.into_iter().chain(channels.rules).collect(),
+        channels: [example_channels, channels.rules.clone()].concat(),
         presence,
         feeds: feeds.local,
         market,
         delivery,
         mqtt,
         store,
+        data_directory,
         bars,
         runtime,
         log,
@@ -159,14 +174,14 @@ pub(super) fn config(root: &Section<'_>, mut warnings: Vec<String>) -> (Config, 
         otel_tls,
         rights_script: rights.script,
         licence_claims: rights.licence_claims,
-        is_additive: rights.is_additive,
+        reader_keys: rights.reader_keys,
         rsa_algorithms: rights.rsa_algorithms,
         is_anonymous_write_set: rights.is_anonymous_write_set,
         room_bounds: memory.rooms,
         memory_limit: memory.process_bytes,
         balance,
-        own_channels: channels.own,
-        channel_guards: channels.guards,
+        own_channels: channels.own.clone(),
+        channel_guards: channels.guards.clone(),
         has_channel_entries: channels.has_entries,
         sources: feeds.sources,
         feed_books: feeds.books,
@@ -181,9 +196,8 @@ pub(super) fn config(root: &Section<'_>, mut warnings: Vec<String>) -> (Config, 
         instruments_file: instruments.as_ref().map(|instruments| instruments.path.clone()),
         instruments: Arc::default(),
         trades,
-        reserves_trade_topics,
         books,
-        prefixes,
+        books_join,
         overruns_slow_clients,
         tick_log,
         sessions,
@@ -195,6 +209,9 @@ pub(super) fn config(root: &Section<'_>, mut warnings: Vec<String>) -> (Config, 
     };
     let listed = instruments.map(|instruments| instruments.file.instruments).unwrap_or_default();
     root.on_load(|| check_sections(root, &config, &settings, &listed));
+    if !has_edition {
+        root.on_load(|| upgrade::refuse_new_grants(root, &channels, &settings));
+    }
     (config, settings)
 }
 
@@ -245,15 +262,14 @@ fn security_warnings(auth: &AuthConfig, listen: &ListenConfig, is_edge: bool) ->
     }
     let can = |scope| auth.keys.iter().any(|key| key.scopes.contains(&scope));
     let loopback = listen.http.ip().is_loopback() && listen.grpc.ip().is_loopback();
+    let has_development_key = loopback && listen.admin.ip().is_loopback() && auth.keys.is_empty();
     if !loopback && !is_edge && auth.publish == PublishMode::Key && !can(Scope::Publish) {
         warnings
             .push("no [[auth.key]] has the scope \"publish\": nobody can publish quotes over HTTP or gRPC".to_owned());
     }
-    if !listen.admin.ip().is_loopback() && !can(Scope::Admin) {
-        warnings.push(
-            "no [[auth.key]] has the scope \"admin\": calls to listen.admin that change or debug the server are refused"
-                .to_owned(),
-        );
+    if !has_development_key && !can(Scope::Admin) {
+        warnings
+            .push("no [[auth.key]] has the scope \"admin\": listen.admin answers only probes and /metrics".to_owned());
     }
     warnings
 }

@@ -4,15 +4,15 @@
 mod secret;
 
 use std::{
-    cell::{Cell, OnceCell, RefCell},
+    cell::{Cell, RefCell},
     collections::HashSet,
 };
 
 use super::{
     Config, PROBLEMS_MAX,
     layers::{Item, TreeNode, excerpt},
-    overrides::raw_value,
     problem::{Origin, Problem},
+    read::Removed,
     values::Setting,
 };
 
@@ -34,8 +34,6 @@ pub struct Entry {
 pub(super) struct Reader<'c> {
     /// The configuration whose entries are read. `None` while the sources are loaded.
     loaded: Option<&'c Config>,
-    /// The values that the edition gives to keys that no source sets, by their paths.
-    defaults: OnceCell<Vec<(&'static str, TreeNode)>>,
     problems: RefCell<Vec<Problem>>,
     /// The keys of the problems.
     invalid: RefCell<HashSet<String>>,
@@ -258,9 +256,11 @@ impl<'r> Section<'r> {
         self.nodes.iter().any(|(name, node)| name == key && node.origin != Origin::Default)
     }
 
-    /// Whether this entry of a list is one that [`record_built_in`](Self::record_built_in) has added.
-    pub(super) fn is_built_in(&self) -> bool {
-        self.origin == Origin::Default
+    /// Whether any source sets a key of a nested table. This reads nothing.
+    pub(super) fn has_within(&self, table: &str, key: &str) -> bool {
+        let Some((_, node)) = self.nodes.iter().find(|(name, _)| name == table) else { return false };
+        let Item::Table(entries) = &node.as_structure().item else { return false };
+        entries.iter().any(|(name, node)| name == key && node.origin != Origin::Default)
     }
 
     /// Runs only while the sources are loaded, and not when the entries are read.
@@ -279,19 +279,12 @@ impl<'r> Section<'r> {
     fn lookup(&self, key: &str) -> Option<&'r TreeNode> {
         self.known_keys.borrow_mut().push(key.to_owned());
         let path = without_indices(&self.key(key));
-        let default = self.reader.defaults.get().into_iter().flatten().find(|(name, _)| *name == path);
         let mut known = self.reader.known.borrow_mut();
         // The entries of a list repeat the keys that were added last.
         if !known.iter().rev().any(|known| *known == path) {
             known.push(path);
         }
-        self.nodes.iter().find(|(name, _)| name == key).map(|(_, node)| node).or(default.map(|(_, node)| node))
-    }
-
-    /// Replaces the defaults of the settings with these paths by values in TOML.
-    pub(super) fn use_defaults(&self, defaults: &[(&'static str, &str)]) {
-        let nodes = defaults.iter().map(|(path, value)| (*path, raw_value(value, &Origin::Default)));
-        self.reader.defaults.get_or_init(|| nodes.collect());
+        self.nodes.iter().find(|(name, _)| name == key).map(|(_, node)| node)
     }
 
     /// Reads a setting only if it has a value, so that `config print` does not mention it otherwise.
@@ -314,6 +307,10 @@ impl<'r> Section<'r> {
         let unread = self.nodes.iter().filter(|(key, _)| !known_keys.contains(key)).take(wanted);
         // Without a kind, a key may be valid although it was not read. Then only misspellings are certain.
         for (key, node) in unread.filter(|(key, _)| !self.lacks_kind.get() || nearest(key, &known_keys).is_some()) {
+            if let Some(removed) = Removed::find(&self.key(key)) {
+                removed.report(self, key, node);
+                continue;
+            }
             unknown.push(Unknown {
                 section: self.path.clone(),
                 key: key.clone(),
@@ -376,21 +373,6 @@ impl<'r> Section<'r> {
     /// Reads an entry of a list that is not set, so that all its settings have their defaults.
     pub(super) fn default_section<T>(&self, key: &str, read: impl FnOnce(&Section<'_>) -> T) -> T {
         self.reader.within(self.key(key), None, read)
-    }
-
-    /// Records the built-in entries of a list, beginning with the index `first`.
-    pub(super) fn record_built_in<T>(
-        &self,
-        key: &str,
-        first: usize,
-        entries: &[T],
-        show: impl Fn(&T) -> Vec<(&'static str, String)>,
-    ) {
-        for (i, entry) in (first..).zip(entries) {
-            for (name, value) in show(entry) {
-                self.record(&format!("{key}[{i}].{name}"), Some(value), Origin::Default);
-            }
-        }
     }
 
     /// Reads a table with arbitrary keys and string values, in the order of the file.

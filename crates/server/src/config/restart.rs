@@ -19,6 +19,7 @@ impl Config {
             delivery,
             mqtt,
             store,
+            data_directory,
             bars,
             runtime,
             log,
@@ -45,6 +46,7 @@ impl Config {
         self.delivery.clone_from(delivery);
         self.mqtt.clone_from(mqtt);
         self.store.clone_from(store);
+        self.data_directory.clone_from(data_directory);
         self.bars.clone_from(bars);
         self.runtime.clone_from(runtime);
         self.otel.clone_from(otel);

@@ -13,6 +13,7 @@ use tickwire_market::{
     unstable::{BooksConfig, Delays, FieldNames, InstrumentColumns, Instruments},
 };
 use tickwire_presence::unstable::OnLimit;
+use tickwire_pubsub::Pattern;
 use tickwire_rooms::RoomBounds;
 use tickwire_sinks::{
     log::TickLogConfig,
@@ -22,14 +23,13 @@ use tickwire_sources::SourceConfig;
 use tickwire_trust::unstable::ClientTls;
 
 use super::{
-    ChannelRule, CoapConfig, Config, ConfigErrors, Origin, Problem,
+    Access, ChannelRule, CoapConfig, Config, ConfigErrors, Origin, Problem,
     edge::{EdgeConfig, SiteKey},
     entries,
     instruments::read_instruments,
     logic::LogicConfig,
     own_ports::OwnAddress,
     pre_shared_keys::PskEncodings,
-    prefixes::PrefixRule,
     read,
     reader::Reader,
     venues::{LiveSettings, VenueSettings},
@@ -46,6 +46,8 @@ pub(crate) struct Settings {
     pub(crate) edge: Option<EdgeConfig>,
     /// The keys of sites, by their names.
     pub(crate) site_keys: BTreeMap<String, SiteKey>,
+    /// The lists `allow` of the API keys without scopes, by their names.
+    pub(crate) reader_keys: BTreeMap<String, Arc<[Pattern]>>,
     /// Which API keys are binary keys for DTLS.
     pub(crate) psk_encodings: PskEncodings,
     /// `auth.jwt.tls`
@@ -55,8 +57,6 @@ pub(crate) struct Settings {
     /// `auth.logic`: the script that limits the topics of clients.
     pub(crate) rights_script: Option<Arc<str>>,
     pub(crate) licence_claims: LicenceClaims,
-    /// `auth.additive`
-    pub(crate) is_additive: bool,
     /// `auth.jwt.rsa_algorithms`
     pub(crate) rsa_algorithms: Vec<RsaAlgorithm>,
     /// Whether a source sets `auth.anonymous.write`.
@@ -88,7 +88,7 @@ pub(crate) struct Settings {
     pub(crate) attract_max: usize,
     /// `market.delay` and `market.exchange_delay`
     pub(crate) delays: Delays,
-    /// `market.fields` and `market.exchange_day`
+    /// `market.fields` and `market.signed`
     pub(crate) field_names: FieldNames,
     /// `market.instruments`
     pub(crate) instruments_file: Option<PathBuf>,
@@ -97,11 +97,9 @@ pub(crate) struct Settings {
     /// `market.instrument_columns`
     pub(crate) instrument_columns: InstrumentColumns,
     pub(crate) trades: TradesConfig,
-    /// `trades.topics`: whether `trades:SYMBOL` has trades even if a `[[channel]]` entry matches it.
-    pub(crate) reserves_trade_topics: bool,
     pub(crate) books: BooksConfig,
-    /// `topics.reserved` and `books.join`
-    pub(crate) prefixes: Vec<PrefixRule>,
+    /// `books.join`
+    pub(crate) books_join: Access,
     /// `mqtt.when_slow`: whether a slow subscriber loses messages at once.
     pub(crate) overruns_slow_clients: bool,
     /// `None` without a path.
@@ -138,8 +136,6 @@ pub(crate) struct BalanceConfig {
     pub(crate) rule: BalanceRule,
     /// The time between two rounds.
     pub(crate) interval: Duration,
-    /// Whether `limits.max_connection_age` spares the sockets that the balance can move.
-    pub(crate) replaces_max_age: bool,
 }
 
 impl Settings {
@@ -149,7 +145,8 @@ impl Settings {
     /// If a program has written an invalid entry.
     pub(crate) fn of(config: &Config) -> Result<Self, ConfigErrors> {
         let reader = Reader::of_entries(config);
-        let (_, settings) = reader.root(&entries::to_tree(&config.entries), |root| read::config(root, Vec::new()));
+        let (_, settings) = reader
+            .root(&entries::to_tree(&config.entries), |root| read::config(root, Vec::new(), &read::Host::default()));
         let problems = reader.finish().problems;
         if problems.is_empty() { Ok(settings) } else { Err(ConfigErrors(problems)) }
     }

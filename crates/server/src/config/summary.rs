@@ -45,6 +45,10 @@ impl Config {
         if self.demo.enabled {
             add("broadcast on any topic", "anyone, because demo.enabled is set".to_owned());
         }
+        for (name, allow) in settings.reader_keys.iter().take(NAMES_MAX) {
+            let topics: Vec<_> = allow.iter().map(ToString::to_string).collect();
+            add(&format!("key {name}"), format!("reads {}", topics.join(", ")));
+        }
         add("tokens", tokens(self, &settings));
         for role in settings.licence_claims.roles.iter() {
             add(&format!("role {}", role.name), grants_of(role));
@@ -83,10 +87,10 @@ fn market_data(rules: &[&ChannelRule], config: &Config, settings: &Settings) -> 
     }));
 
     let has_public_prices = exceptions.map(|rule| rule.join).chain([usual]).any(|join| join == Access::Anyone);
-    let has_public_books = has_public_prices && settings.prefixes.iter().all(|rule| rule.join == Access::Anyone);
+    let has_public_books = has_public_prices && settings.books_join == Access::Anyone;
     let readers = match has_public_books {
         true => "anyone, for symbols whose prices are public",
-        false => "tokens that also allow book:SYMBOL, and API keys",
+        false => "tokens and API keys that also grant book:SYMBOL",
     };
     lines.push(("read order books".to_owned(), readers.to_owned()));
     lines
@@ -118,7 +122,7 @@ fn grants_of(role: &Role) -> String {
 fn audience(access: Access) -> &'static str {
     match access {
         Access::Anyone => "anyone, without a token",
-        Access::Token => "tokens and API keys",
+        Access::Token => "tokens and API keys that grant it",
         Access::Nobody => "no client",
     }
 }
@@ -140,22 +144,21 @@ fn key_names(names: Vec<&str>) -> String {
 }
 
 fn tokens(config: &Config, settings: &Settings) -> String {
-    let script = settings.rights_script.as_ref().map(|script| format!("; the script {script} narrows that"));
-    let licence = &settings.licence_claims;
-    if licence.grants_topics() && config.has_token_keys() {
-        let claim = licence.entitlements.as_ref().map(|claim| format!(" and the instruments in {claim:?}"));
-        let roles = if licence.roles.is_empty() { "" } else { " and what their roles grant" };
-        let public = if settings.is_additive { ", besides what is public" } else { "" };
-        format!(
-            "grant only the topics in their claim \"allow\"{}{roles}{public}{}",
-            claim.unwrap_or_default(),
-            script.unwrap_or_default()
-        )
-    } else if config.has_token_keys() {
-        format!("grant the topics in their claim \"allow\", or all topics without it{}", script.unwrap_or_default())
-    } else if DevKey::is_wanted(config) {
-        "only those from `tickwire token` on this machine are accepted".to_owned()
-    } else {
-        "are refused, because [auth.jwt] has no key".to_owned()
+    if !config.has_token_keys() && DevKey::is_wanted(config) {
+        return "only those from `tickwire token` on this machine are accepted".to_owned();
     }
+    if !config.has_token_keys() {
+        return "are refused, because [auth.jwt] has no key".to_owned();
+    }
+
+    let licence = &settings.licence_claims;
+    let claim = licence.entitlements.as_ref().map(|claim| format!(" and the instruments in {claim:?}"));
+    let roles = if licence.roles.is_empty() { "" } else { " and what their roles grant" };
+    let script = match &settings.rights_script {
+        Some(script) if licence.grants_topics() => format!("; the script {script} narrows that"),
+        Some(script) => format!("; the script {script} narrows that, and decides alone without the claim"),
+        None => String::new(),
+    };
+    let claim = claim.unwrap_or_default();
+    format!("grant only the topics in their claim \"allow\"{claim}{roles}, besides what is public{script}")
 }

@@ -15,6 +15,10 @@ mod settings;
 mod sizes;
 mod spellings;
 mod store;
+mod upgrade;
+
+/// Lets the `[[channel]]` rules of a test leave the tickers out.
+const BUILT_IN: &str = "topics.built_in=market,devices";
 
 /// Loads a configuration from the text of a file, environment variables and values of `--set`. Checks that its entries give the same
 /// [`Settings`] as these sources.
@@ -23,7 +27,7 @@ fn load(text: &str, env: &[(&str, &str)], sets: &[&str]) -> Result<Config, Vec<S
     let env = env.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect();
     let sets = sets.iter().map(|set| (*set).to_owned()).collect();
     let path = file.path().display().to_string();
-    let (result, _) = Config::load_with_app(Sources { file: Some(PathBuf::from(&path)), env, sets });
+    let (result, _) = Config::load_with_app(Sources { file: Some(PathBuf::from(&path)), env, sets }, false);
     let result = result.map(|(config, of_sources)| {
         assert_eq!(format!("{:?}", Settings::of(&config).unwrap()), format!("{of_sources:?}"));
         config
@@ -405,7 +409,6 @@ fn mesh_on_other_than_loopback_needs_secret() {
     let open = ["listen.mesh=0.0.0.0:4100", secret];
     let config = load("", &[("TICKWIRE_CLUSTER__ADVERTISE", "10.0.0.5")], &with(&open)).unwrap();
     assert_eq!(config.cluster.advertise, Some("10.0.0.5:4100".parse().unwrap()));
-    assert!(config.warnings.iter().any(|warning| warning.starts_with("no cluster.tls")), "{:?}", config.warnings);
     check_problems("", &[], &with(&["listen.mesh=127.0.0.1:0"]), &["node.id: is missing; with port 0"]);
     load("", &[], &["cluster.discovery=static", "cluster.seeds=[]"]).unwrap();
 }
@@ -452,11 +455,11 @@ fn unrelated_environment_variables_are_ignored_and_typos_reported() {
         ("TICKWIRE_SERVICE_HOST", "10.0.0.1"),
         ("TICKWIRE_PORT", "tcp://10.0.0.1:4000"),
         ("TICKWIRE_DATA", "/data"),
-        ("TICKWIRE_LISTEN_HTTP", "0.0.0.0:4000"),
+        ("TICKWIRE_HTTP", "0.0.0.0:4000"),
     ];
     let config = load("", &env, &[]).unwrap();
     let [warning] = &config.warnings[..] else { panic!("{:?}", config.warnings) };
-    assert!(warning.contains("TICKWIRE_LISTEN_HTTP is not a setting"), "{warning}");
+    assert!(warning.contains("TICKWIRE_HTTP is not a setting"), "{warning}");
 }
 
 #[test]
@@ -592,7 +595,7 @@ fn read_all(text: &str) -> super::reader::Findings {
     let tree = parse_file("default.toml", text, &mut problems);
     assert_eq!(problems, [], "{text}");
     let reader = Reader::default();
-    reader.root(&tree, |root| read::config(root, Vec::new()));
+    reader.root(&tree, |root| read::config(root, Vec::new(), &read::Host::default()));
     reader.finish()
 }
 
@@ -726,7 +729,7 @@ fn issuer_is_one_text_or_a_list_in_every_source() {
 fn balance_is_on_by_default_and_follows_its_settings() {
     let balance = |sets: &[&str]| settings("", sets).balance;
     let default = balance(&[]).unwrap();
-    assert_eq!((default.rule, default.interval.as_secs(), default.replaces_max_age), (Default::default(), 30, false));
+    assert_eq!((default.rule, default.interval.as_secs()), (Default::default(), 30));
     let rule = balance(&["balance.delay=90s", "balance.step=1", "balance.tolerance=0"]).unwrap().rule;
     assert_eq!((rule.delay.as_secs(), rule.step, rule.tolerance), (90, 1.0, 0));
     assert_eq!(balance(&["balance.enabled=false"]), None);

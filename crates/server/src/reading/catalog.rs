@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use serde_json::json;
 use tickwire_market::{Answer, Market, Symbol, TICKER_PREFIX};
-use tickwire_pubsub::{Pattern, Topic};
+use tickwire_pubsub::Topic;
 
 use super::{
     Family, Form, Interrupt, OpenRequest, Opened, Opening, ReadError, ReadParams, Subject, error::shown,
@@ -17,7 +17,7 @@ use crate::{
         topic_names::{ALL_COPIES, ALL_TICKERS, DEVICE_PREFIX, INTERNAL_PREFIX, OWN_STATE_PREFIX},
     },
     auth::Principal,
-    config::ChannelKind,
+    config::{ChannelKind, topic_words::BOOK_PREFIX},
 };
 
 /// All families of a node.
@@ -123,16 +123,12 @@ impl Catalog {
 
     /// The same for own code. It also reads its own topics and states, and market data that no entry offers to clients.
     pub(crate) fn permit_program(&self, settings: &ActiveSettings, name: &str) -> Result<ReadPermit, ReadError> {
-        let named = settings.fixed.families.iter().find(|names| names.pattern.matches(name));
-        let permit = match (settings.route_of(name), named) {
+        let permit = match settings.route_of(name) {
             // The broadcasts of own channels follow the rules of local rooms.
-            (Some(Route::UserCode(_)), _) => ReadPermit::new(&self.entries.events, name)?,
+            Some(Route::UserCode(_)) => ReadPermit::new(&self.entries.events, name)?,
             _ if name.starts_with(TICKER_PREFIX) => ReadPermit::new(&self.entries.tickers, name)?,
             _ if name.starts_with(OWN_STATE_PREFIX) => ReadPermit::new(&self.entries.states, name)?,
-            (Some(Route::Family(index)), _) => ReadPermit::new(&self.named[index], name)?,
-            (Some(Route::Channel(index)), Some(names)) if settings.channels[index].rule.pattern == Pattern::all() => {
-                ReadPermit::new(&self.named[names.family], name)?.with_alias()?
-            }
+            Some(Route::Family(index)) => ReadPermit::new(&self.named[index], name)?,
             _ => return self.permit(settings, Actor::Server, name),
         };
         self.check_symbol(&permit)?;
@@ -232,7 +228,7 @@ fn check_subject(settings: &ActiveSettings, reader: Actor<'_>, subject: &Subject
         Subject::AllCopies => check_ticker(ALL_COPIES),
         Subject::Symbol(symbol) => {
             check_ticker(&symbol.ticker_topic())?;
-            settings.prefix_of(name).map_or(Ok(()), |prefix| check_grant(&format!("{}:{symbol}", prefix.word)))
+            if name.starts_with(BOOK_PREFIX) { check_grant(&format!("{BOOK_PREFIX}{symbol}")) } else { Ok(()) }
         }
     }
 }

@@ -14,6 +14,7 @@ use crate::{
         topic_names::OF_COPIES,
     },
     auth::{AuthError, Principal},
+    config::topic_words::BOOK_PREFIX,
 };
 
 /// The option with which a client asks for [`Version::Best`], in all protocols.
@@ -98,8 +99,8 @@ impl Catalog {
 
         let family = settings.route_of(name).map_or(Some(&self.entries.tickers), |it| self.family_of(settings, it))?;
         let copy = match family.resolve(name).ok()? {
-            // Order books, the only family with a rule of its own, have no copies.
-            Subject::Symbol(symbol) if settings.prefix_of(name).is_none() => {
+            // Order books have no copies.
+            Subject::Symbol(symbol) if !name.starts_with(BOOK_PREFIX) => {
                 let copy = settings.delays.copy_of(symbol.as_str())?;
                 name.replacen(&format!(":{symbol}"), &format!(":{copy}"), 1)
             }

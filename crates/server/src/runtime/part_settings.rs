@@ -3,8 +3,8 @@
 use std::{num::NonZeroU32, time::Duration};
 
 use rustix::process::{Resource, Rlimit};
-use tickwire_channels::{MountLimits, Pattern, WorkersConfig, websocket};
-use tickwire_market::{AttractionConfig, Market, TRADES_PREFIX, bars::BarsConfig, unstable::BooksConfig};
+use tickwire_channels::{MountLimits, WorkersConfig, websocket};
+use tickwire_market::{AttractionConfig, bars::BarsConfig, unstable::BooksConfig};
 use tickwire_store::{EmbeddedConfig, StoreConfig};
 
 use crate::{
@@ -41,38 +41,6 @@ pub(crate) fn attraction(config: &Config, settings: &Settings) -> AttractionConf
         symbols_fitting_memory(settings).unwrap_or(BarsConfig::default().symbols).min(config.market.symbols_max);
     attraction.symbols_max = settings.attract_max.min(fitting / 2);
     attraction
-}
-
-/// Gives the market the limits of `[trades]`, and logs the entry that keeps clients from the topics of trades.
-pub(crate) fn apply_trades(config: &Config, settings: &Settings, market: &Market) {
-    market.remember_trades(settings.trades);
-    let entry = entry_with_names_of(TRADES_PREFIX, config);
-    if let Some(pattern) = entry.filter(|_| !settings.reserves_trade_topics && market.upstream().is_none()) {
-        tracing::info!(
-            %pattern,
-            "a [[channel]] rule keeps the topics trades:SYMBOL for messages; set trades.topics = true to read trades there"
-        );
-    }
-}
-
-/// Logs the entries that keep clients from the topics of newer families.
-pub(crate) fn log_kept_prefixes(config: &Config, settings: &Settings) {
-    for prefix in settings.prefixes.iter().filter(|rule| !rule.is_reserved).map(|rule| rule.word) {
-        if let Some(pattern) = entry_with_names_of(&format!("{prefix}:"), config) {
-            tracing::info!(
-                %pattern,
-                prefix,
-                "a [[channel]] rule keeps the topics with this prefix, unless topics.reserved lists it"
-            );
-        }
-    }
-}
-
-fn entry_with_names_of<'c>(prefix: &str, config: &'c Config) -> Option<&'c Pattern> {
-    config.channels.iter().map(|rule| &rule.pattern).find(|pattern| {
-        let (Pattern::Exact(names) | Pattern::Prefix(names)) = pattern;
-        pattern.matches(prefix) || names.starts_with(prefix)
-    })
 }
 
 /// Books cannot shrink when the memory is short, so they get at most a quarter of it.

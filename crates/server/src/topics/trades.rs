@@ -20,7 +20,7 @@ pub(crate) struct TradesFamily(pub(crate) Market);
 
 impl Family for TradesFamily {
     fn patterns(&self) -> Vec<(Pattern, Precedence)> {
-        vec![(Pattern::Prefix(TRADES_PREFIX.into()), Precedence::WithTrades)]
+        vec![(Pattern::Prefix(TRADES_PREFIX.into()), Precedence::Reserved)]
     }
 
     fn resolve(&self, name: &str) -> Result<Subject, ReadError> {

@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use crate::node::{PATIENCE, Socket, TestNode};
+use crate::node::{ADMIN, PATIENCE, PUBLISHER, Socket, TestNode};
 
 #[tokio::test]
 async fn verbose_readiness_lists_all_checks() {
@@ -24,10 +24,9 @@ async fn verbose_readiness_lists_all_checks() {
 async fn empty_path_segments_are_ignored_on_the_admin_port() {
     let node = TestNode::start(&[]).await;
     for path in ["/readyz/", "//livez", "/metrics/", "/debug//memory/", "/cluster//"] {
-        assert_eq!(node.client.get(node.admin(path)).send().await.unwrap().status(), 200, "{path}");
+        assert_eq!(node.client.get(node.admin(path)).bearer_auth(ADMIN).send().await.unwrap().status(), 200, "{path}");
     }
-    let page = node.client.post(node.admin("//drain/")).header("origin", "https://evil.example");
-    assert_eq!(page.send().await.unwrap().status(), 403);
+    assert_eq!(node.client.post(node.admin("//drain/")).send().await.unwrap().status(), 401);
     assert_eq!(node.client.get(node.admin("/nosuch/")).send().await.unwrap().status(), 404);
     node.end().await;
 }
@@ -108,10 +107,30 @@ async fn missing_nodes_are_counted_without_making_node_unready() {
 }
 
 #[tokio::test]
+async fn only_probes_and_metrics_need_no_admin_key_even_on_loopback() {
+    let node = TestNode::start(&[]).await;
+    let status = async |path: &str, key: &str| {
+        let request = node.client.get(node.admin(path)).header("host", "prometheus.example").bearer_auth(key);
+        request.send().await.unwrap().status().as_u16()
+    };
+
+    for path in ["/startupz", "/livez", "/readyz", "/metrics"] {
+        assert_eq!(status(path, "").await, 200, "{path}");
+    }
+    for path in ["/cluster", "/debug/tasks", "/observe/sockets", "/observe/messages?topic=ticker:A", "//cluster/"] {
+        let found = [status(path, "").await, status(path, PUBLISHER).await, status(path, ADMIN).await];
+        assert_eq!(found, [401, 403, 200], "{path}");
+    }
+    assert_eq!(status("/store/export", "").await, 401);
+    node.end().await;
+}
+
+#[tokio::test]
 async fn debug_endpoints_describe_node() {
     let node = TestNode::start(&[r#"feed=[{"kind":"simulated"}]"#, "node.id=n1"]).await;
-    let get =
-        async |path: &str| -> Value { node.client.get(node.admin(path)).send().await.unwrap().json().await.unwrap() };
+    let get = async |path: &str| -> Value {
+        node.client.get(node.admin(path)).bearer_auth(ADMIN).send().await.unwrap().json().await.unwrap()
+    };
     let cluster = get("/cluster").await;
     assert_eq!(
         (&cluster["node"], &cluster["members"][0]["state"], &cluster["feeds"][0]["kind"]),
@@ -127,9 +146,7 @@ async fn debug_endpoints_describe_node() {
 #[tokio::test]
 async fn drain_request_makes_node_unready_first() {
     let node = TestNode::start(&["drain.delay=60s"]).await;
-    let foreign = node.client.post(node.admin("/drain")).header("origin", "http://evil.example").send().await.unwrap();
-    assert_eq!(foreign.status(), 403);
-    assert_eq!(node.client.post(node.admin("/drain")).send().await.unwrap().status(), 202);
+    assert_eq!(node.client.post(node.admin("/drain")).bearer_auth(ADMIN).send().await.unwrap().status(), 202);
     crate::node::eventually("the node is unready", async || {
         node.client.get(node.admin("/readyz")).send().await.unwrap().status() == 503
     })

@@ -43,7 +43,7 @@ pub(crate) async fn nodes_with(count: usize, setting: impl Fn(usize) -> String) 
 }
 
 async fn seen(node: &TestNode) -> Value {
-    node.client.get(node.admin("/cluster")).send().await.unwrap().json().await.unwrap()
+    node.client.get(node.admin("/cluster")).bearer_auth(crate::node::ADMIN).send().await.unwrap().json().await.unwrap()
 }
 
 /// The next message of a topic. The owner of a symbol confirms its status to new followers, which can take a while.

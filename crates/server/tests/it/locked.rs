@@ -10,6 +10,7 @@ use crate::{
 };
 
 const MINUTE: Duration = Duration::from_secs(60);
+const LOCKED: &str = "auth.anonymous.read=false";
 const ONLY_ROOMS: &str = "channel=[{pattern='room:*', kind='room'}]";
 
 async fn get(node: &TestNode, path: &str, token: &str) -> reqwest::Response {
@@ -18,7 +19,7 @@ async fn get(node: &TestNode, path: &str, token: &str) -> reqwest::Response {
 
 #[tokio::test]
 async fn token_limits_its_symbols_without_a_rule_for_tickers() {
-    let node = TestNode::start(&[ONLY_ROOMS]).await;
+    let node = TestNode::start(&[ONLY_ROOMS, LOCKED, "topics.built_in=[]"]).await;
     node.publish(json!([{"symbol": "FREE", "bid": "1"}, {"symbol": "PAID", "bid": "2"}])).await;
     let token = node.token("ann", &["ticker:FREE", "book:*"], MINUTE);
     assert_eq!(get(&node, "/v1/quotes/FREE", &token).await.status(), 200);
@@ -30,7 +31,7 @@ async fn token_limits_its_symbols_without_a_rule_for_tickers() {
 
 #[tokio::test]
 async fn pages_of_quotes_name_only_readable_symbols() {
-    let node = TestNode::start(&[]).await;
+    let node = TestNode::start(&[LOCKED]).await;
     node.publish(('A'..='J').map(|symbol| json!({"symbol": symbol, "bid": "1"})).collect()).await;
     let token = node.token("ann", &["ticker:C", "ticker:D", "ticker:H"], MINUTE);
     for limit in 1..=11 {
@@ -51,9 +52,9 @@ async fn pages_of_quotes_name_only_readable_symbols() {
 }
 
 #[tokio::test]
-async fn edition_serves_market_data_beside_devices_and_rooms_and_nothing_unnamed() {
+async fn node_serves_market_data_beside_devices_and_rooms_and_nothing_unnamed() {
     for set in ["log.level=info", "mqtt.websocket=true", ONLY_ROOMS] {
-        let node = TestNode::start(&["edition=2026", set]).await;
+        let node = TestNode::start(&["channel=[]", set]).await;
         let join = async |topic| Socket::open(&node, "").await.join(topic, json!({})).await.0;
         for topic in ["ticker:A", "trades:A", "book:A", "bars:A:1m", "stats:A", "top:active"] {
             assert_eq!(join(topic).await, "ok", "{topic} with {set}");
@@ -63,6 +64,18 @@ async fn edition_serves_market_data_beside_devices_and_rooms_and_nothing_unnamed
         }
         node.end().await;
     }
+}
+
+#[tokio::test]
+async fn reader_of_a_book_cannot_write_it_on_a_node_with_mqtt() {
+    let node = TestNode::start(&["mqtt.websocket=true", "channel=[]", LOCKED]).await;
+    let token = node.token("ann", &["ticker:A", "book:A"], MINUTE);
+    let mut socket = Socket::open(&node, &format!("&token={token}")).await;
+    assert_eq!(socket.join("book:A", json!({})).await.0, "ok");
+
+    socket.send(json!(["1", "2", "book:A", "message", {"bids": [["1", "1"]]}])).await;
+    assert_eq!(socket.reply().await.1["reason"], "unhandled event");
+    node.end().await;
 }
 
 #[tokio::test]

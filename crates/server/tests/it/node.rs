@@ -41,6 +41,11 @@ impl TestNode {
             {"name": "publisher", "secret": PUBLISHER, "scopes": ["publish"]},
             {"name": "admin", "secret": ADMIN, "scopes": ["publish", "admin"]},
         ]);
+        let channels = json!([
+            {"pattern": "room:*", "kind": "room", "broadcast": ["shout", "new_msg"], "echo": ["ping"]},
+            {"pattern": "state:*", "kind": "state"},
+            {"pattern": "doc:*", "kind": "doc"},
+        ]);
         let own = [
             "listen.http=127.0.0.1:0".to_owned(),
             "listen.grpc=127.0.0.1:0".to_owned(),
@@ -48,6 +53,9 @@ impl TestNode {
             "drain.spread=0s".to_owned(),
             format!("auth.key={keys}"),
             format!("auth.jwt.hs256_secret={TOKEN_SECRET}"),
+            "auth.anonymous.read=true".to_owned(),
+            "topics.built_in=market,devices".to_owned(),
+            format!("channel={channels}"),
         ];
         let sets = own.into_iter().chain(sets.iter().map(|set| (*set).to_owned())).collect();
         let config = Config::load(Sources { sets, ..Sources::default() }).unwrap_or_else(|errors| panic!("{errors}"));

@@ -1,6 +1,6 @@
 //! What operators see of a cluster.
 
-use reqwest::{Method, StatusCode};
+use reqwest::StatusCode;
 use serde_json::{Value, json};
 
 use crate::{
@@ -9,8 +9,16 @@ use crate::{
 };
 
 async fn rows(node: &TestNode, view: &str) -> Vec<Value> {
-    let shown: Value =
-        node.client.get(node.admin(&format!("/observe/{view}"))).send().await.unwrap().json().await.unwrap();
+    let shown: Value = node
+        .client
+        .get(node.admin(&format!("/observe/{view}")))
+        .bearer_auth(ADMIN)
+        .send()
+        .await
+        .unwrap()
+        .json()
+        .await
+        .unwrap();
     assert_eq!(shown["missing"], json!([]), "{shown}");
     shown["rows"].as_array().unwrap().clone()
 }
@@ -40,7 +48,7 @@ async fn any_node_lists_the_sockets_and_topics_of_all_nodes() {
     }
 
     let path = format!("/observe/sockets/n2/{}", listed[0]["socket"].as_str().unwrap());
-    let closed = nodes[0].client.delete(nodes[0].admin(&path)).send().await.unwrap();
+    let closed = nodes[0].client.delete(nodes[0].admin(&path)).bearer_auth(ADMIN).send().await.unwrap();
     assert_eq!(closed.status(), StatusCode::OK);
     sockets[2].closed().await;
     let closed = rows(&nodes[1], "closed").await;
@@ -59,36 +67,11 @@ async fn wrong_questions_are_explained() {
         ("/observe/topics?limit=0", 400, "expected 1 to 1000"),
         ("/observe/topics?limit=many", 400, "limit"),
     ] {
-        let answer = node.client.get(node.admin(path)).send().await.unwrap();
+        let answer = node.client.get(node.admin(path)).bearer_auth(ADMIN).send().await.unwrap();
         assert_eq!(answer.status(), status, "{path}");
         let problem = answer.text().await.unwrap();
         assert!(problem.contains(part), "{path}: {problem}");
     }
-    node.end().await;
-}
-
-/// A page of another host can give its name the address of this machine. The browser then takes the admin port for a part of that page.
-#[tokio::test]
-async fn lists_are_not_shown_to_pages_that_rename_this_machine() {
-    let node = TestNode::start(&[]).await;
-    let port = node.addresses.admin.port();
-    let ask = async |method: Method, path: &str, host: String, origin: Option<String>| {
-        let request = node.client.request(method, node.admin(path)).header("host", host);
-        let request = origin.into_iter().fold(request, |request, origin| request.header("origin", origin));
-        request.send().await.unwrap().status()
-    };
-    for (host, status) in [("evil.example", 403), ("localhost", 200), ("127.0.0.1", 200), ("[::1]", 200)] {
-        assert_eq!(ask(Method::GET, "/observe/sockets", format!("{host}:{port}"), None).await, status, "{host}");
-        assert_eq!(ask(Method::GET, "/observe/sockets", host.to_owned(), None).await, status, "{host}");
-    }
-    // Programs may call the older routes by any name, but no page may.
-    assert_eq!(ask(Method::GET, "/cluster", "node.example".to_owned(), None).await, 200);
-    let (own, renamed) = (format!("localhost:{port}"), format!("evil.example:{port}"));
-    assert_eq!(ask(Method::GET, "/cluster", renamed.clone(), Some(format!("http://{renamed}"))).await, 403);
-    let path = "/observe/sockets/nobody/0-1";
-    assert_eq!(ask(Method::DELETE, path, own.clone(), Some(format!("http://{own}"))).await, 404);
-    assert_eq!(ask(Method::DELETE, path, own, Some("http://localhost:1".to_owned())).await, 403);
-    assert_eq!(ask(Method::DELETE, path, renamed.clone(), Some(format!("http://{renamed}"))).await, 403);
     node.end().await;
 }
 
@@ -136,7 +119,16 @@ async fn slow_client_is_marked_and_its_event_has_its_address() {
             return false;
         }
         assert_eq!(state, "slow");
-        let listed: Value = node.client.get(node.admin("/observe/nodes")).send().await.unwrap().json().await.unwrap();
+        let listed: Value = node
+            .client
+            .get(node.admin("/observe/nodes"))
+            .bearer_auth(ADMIN)
+            .send()
+            .await
+            .unwrap()
+            .json()
+            .await
+            .unwrap();
         listed["rows"][0]["problems"].to_string().contains("1 client reads too slowly")
     })
     .await;

@@ -123,7 +123,7 @@ async fn cancellation_of_an_old_trade_reaches_bars_and_statistics_on_every_node(
 #[tokio::test]
 async fn grpc_has_volumes() {
     let channels = r#"channel=[{pattern="ticker:*",kind="ticker"},{pattern="*",kind="topic"}]"#;
-    let node = TestNode::start(&[channels, "trades.topics=true"]).await;
+    let node = TestNode::start(&[channels]).await;
     publish_trades(&node, "A", last_hour(), &["3"]).await;
     let topics = ["bars:A:1m:trade", "stats:A", "top:active"].map(str::to_owned);
     let subscribe = pb::SubscribeRequest { topics: topics.to_vec(), max_rate_ms: 0 };

@@ -36,7 +36,14 @@ async fn panicked_housekeeping_tasks_are_restarted() {
         watched.gets_next_quote().await;
     }
     eventually("all tasks run again", async || {
-        let tasks = watched.node.client.get(watched.node.admin("/debug/tasks")).send().await.unwrap();
+        let tasks = watched
+            .node
+            .client
+            .get(watched.node.admin("/debug/tasks"))
+            .bearer_auth(crate::node::ADMIN)
+            .send()
+            .await
+            .unwrap();
         let tasks = tasks.text().await.unwrap();
         assert!(tasks.contains("market sweep") && tasks.contains("housekeeping"), "{tasks}");
         watched.problems().await.is_empty()

@@ -38,7 +38,8 @@ pub async fn mesh(from: &Target, to: &[Target], load: &Load, owned: bool) -> Res
         let Some(admin) = &from.admin else {
             return Err(BenchError::Option("--owned needs the admin port of the first node".to_owned()));
         };
-        let numbers = Arc::new(OwnedSymbols::find(admin.trim_end_matches('/'), load.symbols).await?);
+        let numbers =
+            Arc::new(OwnedSymbols::find(admin.trim_end_matches('/'), from.key.as_deref(), load.symbols).await?);
         for node in &mut nodes {
             node.adapter = Arc::new(numbers.at(node.adapter.clone()));
         }

@@ -23,9 +23,9 @@ pub(crate) struct OwnedSymbols(Vec<usize>);
 
 impl OwnedSymbols {
     /// The first `symbols` symbols that the node with this admin port should own.
-    pub(crate) async fn find(admin: &str, symbols: usize) -> Result<Self, BenchError> {
+    pub(crate) async fn find(admin: &str, key: Option<&str>, symbols: usize) -> Result<Self, BenchError> {
         let refused = |problem: String| BenchError::Refused { address: admin.to_owned(), problem };
-        let view = fetch_cluster(admin).await.map_err(|error| refused(error.without_url().to_string()))?;
+        let view = fetch_cluster(admin, key).await.map_err(|error| refused(error.without_url().to_string()))?;
         let view = parse_view(&view).ok_or_else(|| refused("the response has no cluster members".to_owned()))?;
         let is_owned = |number: &usize| view.preferred_owner(&payload::name(*number)) == Some(view.local());
         let numbers: Vec<_> = (0..NUMBERS).filter(is_owned).take(symbols).collect();
@@ -41,9 +41,10 @@ impl OwnedSymbols {
     }
 }
 
-async fn fetch_cluster(admin: &str) -> Result<serde_json::Value, reqwest::Error> {
+async fn fetch_cluster(admin: &str, key: Option<&str>) -> Result<serde_json::Value, reqwest::Error> {
     let client = admin::http_client(admin)?;
-    let text = client.get(format!("{admin}/cluster")).send().await?.error_for_status()?.text().await?;
+    let request = client.get(format!("{admin}/cluster")).bearer_auth(key.unwrap_or_default());
+    let text = request.send().await?.error_for_status()?.text().await?;
     Ok(serde_json::from_str(&text).unwrap_or_default())
 }
 

@@ -43,6 +43,8 @@ pub struct Target {
     pub(crate) adapter: Arc<dyn ServerAdapter>,
     /// The URL of the admin port, such as `http://127.0.0.1:4040`, if the server is Tickwire.
     pub(crate) admin: Option<String>,
+    /// The API key, which only `--owned` needs for that port.
+    pub(crate) key: Option<String>,
     /// The process id, if the process is on this machine. With `None`, the process is found by its port.
     pub(crate) pid: Option<u32>,
     /// The addresses for sockets at further nodes of the same cluster.
@@ -57,6 +59,7 @@ impl Target {
         Self {
             adapter,
             admin: None,
+            key: None,
             pid: None,
             other_nodes: Vec::new(),
             full_batches: false,
@@ -69,7 +72,8 @@ impl Target {
     /// # Errors
     /// If the host name has no address, or the address uses TLS.
     pub fn tickwire(socket: Options, grpc: String, key: Option<String>, via: Via) -> Result<Self, BenchError> {
-        Ok(Self::new(Arc::new(Tickwire::new(socket, grpc, key, via)?)))
+        let adapter = Tickwire::new(socket, grpc, key.clone(), via)?;
+        Ok(Self { key, ..Self::new(Arc::new(adapter)) })
     }
 
     /// A server other than Tickwire.

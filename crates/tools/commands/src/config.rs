@@ -79,10 +79,22 @@ impl ConfigArgs {
         Ok(self.load_for(&Program::default())?.0)
     }
 
-    /// For commands that do not show the warnings of the configuration.
+    /// A user who forgets `-c` after `tickwire init` would run an open node. Reading the file unasked could open a
+    /// node that other sources configure.
+    pub(crate) fn refuse_unused_file(&self) -> Outcome {
+        if self.file.is_some() || !Path::new(USUAL_FILE).is_file() {
+            return Ok(());
+        }
+        Err(Failure::usage(format!(
+            "./{USUAL_FILE} would not be used; add `-c {USUAL_FILE}`, or `-c /dev/null` to run without a file"
+        )))
+    }
+
+    /// For commands that start no node.
     pub(crate) fn warn_about_unused_file(&self) {
-        if self.file.is_none() {
-            warning_if_unused().iter().for_each(output::print_warning);
+        if self.file.is_none() && Path::new(USUAL_FILE).is_file() {
+            let cure = format!("add `-c {USUAL_FILE}` to use it");
+            output::print_warning(format_args!("./{USUAL_FILE} is not used, so its settings have no effect; {cure}"));
         }
     }
 
@@ -105,7 +117,7 @@ impl ConfigArgs {
         }
         let sources = Sources { file: self.file.as_deref().map(crate::plain::path), env, sets: self.sets };
         let loaded = program.load(sources.clone()).map(|mut config| {
-            config.warnings.extend(sources.file.as_deref().map_or_else(warning_if_unused, warning_if_empty));
+            config.warnings.extend(sources.file.as_deref().and_then(warning_if_empty));
             (config, sources)
         });
         if unreadable.is_empty() {
@@ -121,14 +133,6 @@ impl ConfigArgs {
 fn warning_if_empty(file: &Path) -> Option<String> {
     let is_empty = file.metadata().is_ok_and(|metadata| metadata.is_file() && metadata.len() == 0);
     is_empty.then(|| format!("{} is empty, so it changes no setting", file.display()))
-}
-
-/// A user who forgets `-c` after `tickwire init` would run an open node without a store. The file is still not read,
-/// because that would change existing installations.
-fn warning_if_unused() -> Option<String> {
-    let warning =
-        format!("./{USUAL_FILE} is not used, so its settings have no effect; add `-c {USUAL_FILE}` to use it");
-    Path::new(USUAL_FILE).is_file().then_some(warning)
 }
 
 /// Names the sources of the settings, such as "tickwire.toml and --set".
@@ -180,6 +184,7 @@ pub fn run(args: Args, program: &Program) -> Outcome {
 }
 
 fn check(args: ConfigAndFormatArgs, program: &Program) -> Outcome {
+    args.layers.refuse_unused_file()?;
     let loaded = args.layers.load_for(program).and_then(|(config, sources)| match config.defects.is_empty() {
         true => Ok((describe_sources(&config, &sources), config.access_summary()?, config.warnings)),
         false => Err(ConfigErrors(config.defects)),

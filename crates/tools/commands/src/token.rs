@@ -27,16 +27,16 @@ const FILE_BYTES_MAX: u64 = 256 * 1024;
 /// development secret of the server at --url.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:
-  tickwire token --sub alice
+  tickwire token --sub alice --allow 'ticker:*'
   tickwire token --sub bob --allow 'ticker:*' --allow room:lobby --ttl 15m
-  tickwire watch EURUSD --token \"$(tickwire token --sub alice)\"
-  tickwire token --sub ci -c tickwire.toml
-  tickwire token --sub ci --key private.pem --kid 2030     the server has the public key")]
+  tickwire watch EURUSD --token \"$(tickwire token --sub alice --allow '*')\"
+  tickwire token --sub ci --claim roles=trader -c tickwire.toml
+  tickwire token --sub ci --allow '*' --key private.pem --kid 2030 -c tickwire.toml")]
 pub struct Args {
     /// The user name, which becomes the claim `sub`
     #[arg(long, value_name = "USER")]
     sub: String,
-    /// Allow joining topics that match this pattern, such as 'ticker:*'; may be repeated. By default all topics
+    /// Allow joining topics that match this pattern, such as 'ticker:*'; may be repeated. Without it, the token grants only what is public, and what its roles grant
     #[arg(long, value_name = "PATTERN", value_parser = Pattern::parse_strict)]
     allow: Vec<Pattern>,
     /// Allow sending to topics that match this pattern; may be repeated. By default the patterns of --allow
@@ -90,6 +90,12 @@ pub fn run(args: &Args) -> Outcome {
             "--allow takes topics; to grant the symbol {symbol}, write ticker:{symbol}"
         ));
     }
+    if args.allow.is_empty() && args.publish.is_none() && args.claim.is_empty() {
+        output::print_info(
+            "this token grants only public topics and the user's own; for prices, add --allow 'ticker:*'",
+        );
+    }
+
     if !args.json {
         return output::print(format_args!("{token}\n"));
     }

@@ -28,7 +28,7 @@ pub use balancer::Balancer;
 pub use node::Node;
 pub use place::{Place, free_port};
 
-use crate::{PUBLISH_KEY, TOKEN_SECRET, binary, eventually_or};
+use crate::{binary, eventually_or, process::with_common_sets};
 
 /// The cluster secret. A node that listens on other addresses than loopback does not start without one.
 const CLUSTER_SECRET: &str = "a-secret-of-thirty-two-bytes-or-more-for-nodes";
@@ -115,14 +115,11 @@ impl Cluster {
             let seeds: Vec<_> = plan.places.iter().map(|(place, _)| place.advertised).collect();
             discovery = vec!["cluster.discovery=static".to_owned(), format!("cluster.seeds={}", json!(seeds))];
         }
-        let keys = json!([{"name": "tests", "secret": PUBLISH_KEY, "scopes": ["publish", "admin"]}]);
         let own = [
             format!("cluster.secret={CLUSTER_SECRET}"),
             "cluster.poll_interval=1s".to_owned(),
             "drain.delay=500ms".to_owned(),
             "drain.spread=500ms".to_owned(),
-            format!("auth.key={keys}"),
-            format!("auth.jwt.hs256_secret={TOKEN_SECRET}"),
         ];
         let balancer = match plan.balancer {
             Some(address) => Some(Balancer::start(address, folder.path()).await),
@@ -151,7 +148,7 @@ impl Cluster {
     fn add_stopped(&mut self, place: Place, namespace: Option<String>, sets: Vec<String>) -> usize {
         let index = self.nodes.len();
         let name = format!("n{}", index + 1);
-        let sets = self.sets.iter().cloned().chain(sets).collect();
+        let sets = with_common_sets(self.sets.iter().cloned().chain(sets));
         let mut node = Node::new(&name, place, namespace, sets, self.folder.path());
         node.program.clone_from(&self.program);
         self.nodes.push(node);

@@ -93,6 +93,7 @@ impl Node {
             command(&self.program)
         };
         command.arg("serve").envs(self.runtime_folder.iter().map(|folder| ("XDG_RUNTIME_DIR", folder)));
+        command.env("XDG_DATA_HOME", self.folder.join(format!("{}-data", self.name)));
         command
     }
 

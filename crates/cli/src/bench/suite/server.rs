@@ -25,7 +25,7 @@ pub(super) struct Server {
 }
 
 impl Server {
-    /// Starts `serve` of this program with default settings on free ports, and waits until it is ready.
+    /// Starts `serve` of this program without a store on free ports, and waits until it is ready.
     pub(super) async fn start(cpu: Option<usize>, set: &[String]) -> Result<Self, Failure> {
         let mut server = Self::spawn(cpu, set)?;
         server.ready().await?;
@@ -58,9 +58,13 @@ impl Server {
         let (http, grpc, admin) = (ports[0], ports[1], ports[2]);
         let program = std::env::current_exe().map_err(|error| failed(error, "find this program"))?;
         let mut command = Command::new(program);
-        command.arg("serve").stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
+        command
+            .args(["serve", "--config", "/dev/null"])
+            .stdin(Stdio::null())
+            .stdout(Stdio::null())
+            .stderr(Stdio::null());
         let listen = [("http", http), ("grpc", grpc), ("admin", admin)].map(|(name, at)| format!("listen.{name}={at}"));
-        for setting in listen.iter().chain(&["log.level=warn".to_owned()]).chain(set) {
+        for setting in listen.iter().chain(&["log.level=warn", "store.kind=none"].map(str::to_owned)).chain(set) {
             command.args(["--set", setting]);
         }
         let child = tickwire_bench::spawn_on(command, cpu).map_err(failure)?;

@@ -174,9 +174,12 @@ fn roles_add_up_and_the_claim_of_sessions_overrides_their_highest_limit() {
     let auth = auth().with_licence_claims(LicenceClaims { roles, sessions: Some("max".into()), ..Default::default() });
     let limit_of = |claims| log_in(&auth, claims).unwrap().session_limit().map(u32::from);
 
-    assert_eq!(log_in(&auth, json!({"roles": ["B", "A"]})).unwrap().entitlements(), ["A".into(), "B".into()]);
-    assert_eq!(limit_of(json!({"roles": ["B", "A"]})), Some(3));
-    assert_eq!(limit_of(json!({"roles": ["C"], "max": 1})), Some(1));
+    assert_eq!(
+        log_in(&auth, json!({"sub": "ann", "roles": ["B", "A"]})).unwrap().entitlements(),
+        ["A".into(), "B".into()]
+    );
+    assert_eq!(limit_of(json!({"sub": "ann", "roles": ["B", "A"]})), Some(3));
+    assert_eq!(limit_of(json!({"sub": "ann", "roles": ["C"], "max": 1})), Some(1));
     assert_eq!(limit_of(json!({"roles": null})), None);
 }
 
@@ -196,17 +199,58 @@ fn token_is_outdated_only_if_its_login_has_settled_a_right_that_is_gone() {
         now.is_token_outdated(&user)
     };
 
-    assert!(is_outdated(auth(), with(&writer)));
+    assert!(is_outdated(auth().with_limits(true), with(&writer).with_limits(true)));
+    assert!(is_outdated(auth().with_limits(true), auth()));
     assert!(is_outdated(auth(), auth().with_limits(true)));
-    assert!(is_outdated(auth().with_additive_rights(true), auth()));
     assert!(is_outdated(with(&writer), with(&role("roles", "pro", "NYSE"))));
-    assert!(!is_outdated(auth(), auth().with_additive_rights(true)));
+    assert!(!is_outdated(auth(), with(&writer)));
     assert!(!is_outdated(with(&writer), with(&Role { entitlements: Vec::new(), ..writer.clone() })));
 
     assert!(is_outdated(with_claim("groups"), with_claim("licences")));
     assert!(is_outdated(with_claim("groups"), auth()));
     assert!(!is_outdated(with_claim("groups"), with_claim("groups")));
     assert!(!is_outdated(with_claim("licences"), with_claim("groups")));
+}
+
+#[test]
+fn token_without_a_grant_reads_only_what_is_public() {
+    for claims in [json!({}), json!({"allowed": ["ticker:*"]})] {
+        let user = log_in(&auth(), claims).unwrap();
+        assert!(user.may_join("ticker:A", Access::Token).is_err() && user.may_send("room:a", Access::Token).is_err());
+        assert!(user.may_join("ticker:A", Access::Anyone).is_ok());
+    }
+}
+
+#[test]
+fn script_for_rights_decides_alone_about_a_token_without_allow() {
+    let auth = auth().with_limits(true);
+    let user = auth.apply_limit(log_in(&auth, json!({})).unwrap(), vec!["ticker:A".parse().unwrap()]);
+    assert_eq!(["ticker:A", "ticker:B"].map(|topic| user.may_join(topic, Access::Token).is_ok()), [true, false]);
+}
+
+#[test]
+fn key_without_scopes_reads_only_its_list_and_ends_when_that_shrinks() {
+    let listing =
+        |topics: &str| auth().with_reader_keys(&[("soon-old".to_owned(), [topics.parse().unwrap()].into())].into());
+    let device = |auth: Auth| auth.api_key("the-secret-of-soon-old", NOW).unwrap();
+    assert!(device(auth()).may_join("ticker:A", Access::Token).is_err());
+
+    let reader = device(listing("ticker:A*"));
+    assert_eq!(["ticker:AB", "ticker:B"].map(|topic| reader.may_join(topic, Access::Token).is_ok()), [true, false]);
+    assert!(listing("ticker:AB").is_key_withdrawn(&reader) && !listing("ticker:*").is_key_withdrawn(&reader));
+}
+
+#[test]
+fn token_needs_a_user_wherever_users_are_limited_or_recorded() {
+    let lightweight = |auth: &Auth, role: &str| auth.token(&hs256(&json!({"exp": NOW + 60, "roles": role})), NOW);
+    let limited = Role { sessions: std::num::NonZeroU32::new(1), ..role("roles", "limited", "NYSE") };
+    let with_role = with_roles(&config(), [limited]);
+    let counting = auth().counting_users(true);
+
+    for refusal in [lightweight(&with_role, "limited"), lightweight(&counting, "other")] {
+        assert!(refusal.unwrap_err().to_string().contains("claim \"sub\" is missing"));
+    }
+    assert!(counting.is_token_outdated(&lightweight(&with_role, "other").unwrap()));
 }
 
 fn with_claim(name: &str) -> Auth {
@@ -219,11 +263,10 @@ fn saved_login_is_outdated_like_an_open_one() {
     let is_outdated = |saved: &[u8], now: Auth| now.is_token_outdated(&now.restore_login(saved, NOW).unwrap());
     let with_role = || with_roles(&config(), [role("roles", "pro", "NYSE")]);
 
-    let implied = save(auth(), json!({}));
-    assert!(is_outdated(&implied, with_role()));
-    assert!(!is_outdated(&implied, auth()));
+    // Version 0.7.0 gave all topics to a token without `allow`.
+    let implied = json!({"token": ["ann", NOW + 60, ["*", "\u{2}implied"], ["*"]]}).to_string();
+    assert!(auth().restore_login(implied.as_bytes(), NOW).is_none());
     assert!(!is_outdated(&save(auth(), json!({"allow": ["*"]})), with_role()));
-    assert_eq!(Auth::save_login(&auth().restore_login(&implied, NOW).unwrap()), implied);
 
     let entitled = save(with_claim("groups"), json!({"groups": ["CME"]}));
     assert!(is_outdated(&entitled, with_claim("licences")));
@@ -260,7 +303,8 @@ fn rsa_key_verifies_only_the_listed_algorithms() {
 
     for (alg, padding) in paddings {
         let token = signed_with_rsa(alg, padding);
-        let refusal = Auth::new(&config).token(&token, NOW).unwrap_err();
+        Auth::new(&config).token(&token, NOW).unwrap();
+        let refusal = Auth::new(&config).with_rsa_algorithms(vec![RsaAlgorithm::RS256]).token(&token, NOW).unwrap_err();
         assert!(refusal.to_string().contains("auth.jwt.rsa_algorithms"), "{refusal}");
 
         let listed = Auth::new(&config).with_rsa_algorithms(vec![RsaAlgorithm::from_name(alg).unwrap()]);

@@ -10,7 +10,7 @@ use tickwire_store::{EmbeddedConfig, StoreConfig, StoreError};
 
 use crate::behaviour::{delete, put, scan};
 
-const FOLDER: &str = "TICKWIRE_STORE_TEST_SMALL_DISK";
+const FOLDER: &str = "TEST_STORE_SMALL_DISK";
 
 #[test]
 #[ignore = "needs root"]

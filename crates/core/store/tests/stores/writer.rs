@@ -11,7 +11,7 @@ use tickwire_store::{EmbeddedConfig, Store, StoreConfig};
 
 use crate::behaviour::{put, scan, stamp};
 
-const FOLDER: &str = "TICKWIRE_STORE_TEST_FOLDER";
+const FOLDER: &str = "TEST_STORE_FOLDER";
 
 /// The number of keys that each batch of a writer changes.
 const KEYS: u64 = 200;

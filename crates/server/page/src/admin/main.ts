@@ -6,7 +6,7 @@ import { checkNodes, members } from "./health";
 import { Overview, readLists } from "./overview";
 import { AdminPort, PortError, ROWS_MAX, UNFILTERED, type Answer, type Column, type Question, type Row } from "./port";
 import { Table } from "./table";
-import { countNodes, formatClock, otherPages, summarize } from "./values";
+import { formatClock, otherPages, summarize } from "./values";
 import { HISTORY_COLUMNS, Navigation, SHORTCUTS, listOf, viewOf } from "./views";
 
 const PAUSE_MS = 700;
@@ -153,22 +153,20 @@ async function refresh(signal: AbortSignal): Promise<void> {
   else overview.show({ ...lists, nodes: answer });
 }
 
-/** Without a key, the page shows only the nodes. */
-async function showDenied(error: PortError, signal: AbortSignal): Promise<void> {
+/** Without a key, the page shows only the form that asks for one. */
+function showDenied(error: PortError): void {
+  endOutage();
   page.signIn.hidden = false;
   page.denied.textContent = port.key === null ? "" : error.message;
-  const nodes = await port.nodes(signal);
-  endOutage();
-  page.summary.textContent = countNodes(nodes);
-  const text = (key: string, title: string): Column => ({ key, title, unit: "text" });
-  columns = [text("node", "Node"), text("state", "State"), text("zone", "Zone"), text("version", "Version")];
-  table.show({ columns, rows: nodes, sort: "node", sortColumns: [], missing: [] }, false);
+  page.summary.textContent = "";
+  columns = [];
+  table.show({ columns, rows: [], sort: "node", sortColumns: [], missing: [] }, false);
 }
 
-async function showFailure(error: unknown, signal: AbortSignal): Promise<void> {
+function showFailure(error: unknown): void {
   overview.showUnknown(error instanceof PortError && error.isDenied ? "The checks need an API key" : "The state of the cluster is unknown");
   if (!(error instanceof PortError) || error.isOutage) return showOutage();
-  if (error.isDenied) return showDenied(error, signal).catch(() => {});
+  if (error.isDenied) return showDenied(error);
   isRefused = true;
   report(error.message);
 }
@@ -184,7 +182,7 @@ async function run(): Promise<void> {
       hasRows = true;
     } catch (error) {
       if (signal.aborted) return;
-      await showFailure(error, signal);
+      showFailure(error);
     }
     await new Promise((resolve) => setTimeout(resolve, PAUSE_MS));
   }

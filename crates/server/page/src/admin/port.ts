@@ -67,7 +67,7 @@ const ANSWER_TIMEOUT_MS = 5000;
 const withTimeout = (signal: AbortSignal): AbortSignal => AbortSignal.any([signal, AbortSignal.timeout(ANSWER_TIMEOUT_MS)]);
 
 export class AdminPort {
-  /** The API key. Without one, only nodes on loopback answer. */
+  /** The API key, without which the node answers no question. */
   key: string | null = null;
 
   async ask(question: Question, signal: AbortSignal, limit = ROWS_MAX): Promise<Answer> {
@@ -78,13 +78,6 @@ export class AdminPort {
     const response = await this.fetch(`observe/${view}?${params}`, { signal: withTimeout(signal) });
     const body = (await response.json()) as Answer & { sort_columns: string[] };
     return { ...body, sortColumns: body.sort_columns };
-  }
-
-  /** The names of all nodes. This needs no key. */
-  async nodes(signal: AbortSignal): Promise<Row[]> {
-    const body = (await (await this.fetch("cluster", { signal: withTimeout(signal) })).json()) as { members: Row[] };
-    // A node that does not answer has no load. Its last reported state may be wrong.
-    return body.members.map((member) => (member.uptime_s === null ? { ...member, state: "unreachable" } : member));
   }
 
   /** Calls `passed` for each message of the topics, until the node ends the list. */
@@ -109,8 +102,8 @@ export class AdminPort {
 
   /** `path` is relative to the page, which a proxy can serve below a path. */
   private async fetch(path: string, init: RequestInit): Promise<Response> {
-    const headers: HeadersInit = this.key === null ? {} : { authorization: `Bearer ${this.key}` };
-    const response = await fetch(path, { ...init, headers });
+    if (this.key === null) throw new PortError(401, "unauthorized", "This request needs an API key.");
+    const response = await fetch(path, { ...init, headers: { authorization: `Bearer ${this.key}` } });
     if (response.ok) return response;
     const body = (await response.json().catch(() => null)) as { detail?: string; code?: string } | null;
     throw new PortError(response.status, body?.code ?? "", body?.detail ?? `The node responded with status ${response.status}.`);

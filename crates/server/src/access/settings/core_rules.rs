@@ -5,14 +5,13 @@ mod wire;
 use std::{sync::Arc, time::Duration};
 
 use tickwire_auth::unstable::Roles;
-use tickwire_market::{TRADES_PREFIX, unstable::Delays};
+use tickwire_market::unstable::Delays;
 use tickwire_pubsub::Pattern;
 
 use super::ActiveSettings;
 use crate::config::{
     Access, AnonymousRights, ChannelKind, ChannelRule, Config, DEFAULT_STATE, Settings, StateConfig, default_access,
     edge::{SiteKey, is_listed, rooms_in},
-    prefixes::PrefixRule,
 };
 
 /// The settings that the core cluster sends to an edge node.
@@ -20,18 +19,15 @@ use crate::config::{
 pub(crate) struct CoreRules {
     /// The channels of custom code, and then the `[[channel]]` entries.
     channels: Vec<CoreChannel>,
-    prefixes: Vec<CorePrefix>,
+    /// `books.join`. `None` until the core has sent its rules.
+    books_join: Option<Access>,
     anonymous: AnonymousRights,
-    /// `trades.topics`
-    trade_topics: bool,
     /// `auth.logic`
     pub(super) rights_script: Option<Arc<str>>,
     /// `auth.jwt.entitlements_claim`
     pub(super) entitlements_claim: Option<String>,
     /// `[[auth.role]]`
     pub(super) roles: Roles,
-    /// `auth.additive`
-    pub(super) is_additive: bool,
     /// `market.delay`
     pub(super) delays: Delays,
     /// The topics that the site may read.
@@ -66,14 +62,6 @@ enum CoreKind {
     Own,
     /// A kind of a later version.
     Unknown,
-}
-
-/// A [`PrefixRule`] of the core, whose word the site may not know.
-#[derive(Debug, PartialEq, Eq)]
-struct CorePrefix {
-    word: String,
-    is_reserved: bool,
-    join: Access,
 }
 
 impl CoreChannel {
@@ -112,17 +100,14 @@ impl ActiveSettings {
         let own = self.own_channels.iter().chain(&self.extra.own_channels);
         let own = own.map(|rule| CoreChannel { kind: CoreKind::Own, ..CoreChannel::new(rule, None) });
         let entries = self.channels.iter().map(|it| CoreChannel::new(&it.rule, it.guard.clone()));
-        let prefix = |it: &PrefixRule| CorePrefix { word: it.word.into(), is_reserved: it.is_reserved, join: it.join };
 
         CoreRules {
             channels: own.chain(entries).collect(),
-            prefixes: self.prefixes.iter().map(prefix).collect(),
+            books_join: Some(self.books_join),
             anonymous: self.anonymous,
-            trade_topics: self.extra.reserves_trade_topics,
             rights_script: self.rights_script.clone(),
             entitlements_claim: self.extra.licence_claims.entitlements.clone(),
             roles: self.extra.licence_claims.roles.clone(),
-            is_additive: self.is_additive,
             delays: self.delays.clone(),
             allow: key.allow.to_vec(),
             publish: key.publish.to_vec(),
@@ -130,22 +115,14 @@ impl ActiveSettings {
     }
 }
 
-/// The rules of prefixes at a site. The core or the site can reserve one.
-pub(super) fn prefixes(settings: &Settings, core: &CoreRules) -> Vec<PrefixRule> {
-    let narrowed = |own: &PrefixRule| {
-        let entry = core.prefixes.iter().find(|entry| entry.word == own.word);
-        PrefixRule {
-            word: own.word,
-            is_reserved: own.is_reserved || entry.is_some_and(|entry| entry.is_reserved),
-            join: narrower(own.join, entry.map_or(Access::Token, |entry| entry.join)),
-        }
-    };
-    settings.prefixes.iter().map(narrowed).collect()
+/// Who may read order books at a site.
+pub(super) fn books_join(settings: &Settings, core: &CoreRules) -> Access {
+    narrower(settings.books_join, core.books_join.unwrap_or(Access::Token))
 }
 
 /// A core always has entries. A node that has never heard from it has none, and serves nothing.
 fn are_known(core: &CoreRules) -> bool {
-    !core.channels.is_empty() || !core.prefixes.is_empty()
+    !core.channels.is_empty() || core.books_join.is_some()
 }
 
 fn narrower(one: Access, other: Access) -> Access {
@@ -219,12 +196,6 @@ pub(super) fn channels(config: &Config, settings: &Settings, core: &CoreRules) -
     entries
 }
 
-/// Whether the core serves trades on their topics. Then no entry of the site takes these names.
-pub(super) fn has_trade_topics(core: &CoreRules) -> bool {
-    let trades = Pattern::Prefix(TRADES_PREFIX.into());
-    core.trade_topics || core.channels.iter().all(|channel| common(&channel.pattern, &trades).is_none())
-}
-
 /// Narrows the rights to the program's own channels. Returns the patterns of those that only the core has.
 pub(super) fn narrow_own_channels(own: &mut [ChannelRule], core: &CoreRules) -> Vec<Pattern> {
     for rule in own.iter_mut().filter(|_| !are_known(core)) {
@@ -268,8 +239,8 @@ mod tests {
 
     #[test]
     fn site_can_only_narrow_the_rules_of_the_core() {
-        let open = "channel = [{pattern='*', kind='topic', join='anyone'}]";
-        let one = "channel = [{pattern='ticker:EURUSD', kind='ticker', join='token'}]";
+        let open = "topics.built_in = []\nchannel = [{pattern='*', kind='topic', join='anyone'}]";
+        let one = "topics.built_in = []\nchannel = [{pattern='ticker:EURUSD', kind='ticker', join='token'}]";
         for (site, topic, expected) in [
             ("", "ticker:EURUSD", Some(Access::Anyone)),
             ("", "ticker:VIP", Some(Access::Token)),

@@ -45,7 +45,7 @@ impl ActiveSettings {
 
     /// The groups that together grant the rankings. The rankings then leave out what no entitlement grants.
     pub(super) fn ranked_groups(&self) -> Option<&Groups> {
-        self.groups.as_ref().filter(|groups| self.is_additive && !groups.names.is_empty())
+        self.groups.as_ref().filter(|groups| !groups.names.is_empty())
     }
 
     fn is_allowed_by_role(&self, client: &Principal, name: &str) -> bool {

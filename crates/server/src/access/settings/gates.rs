@@ -9,7 +9,7 @@ use crate::{
         topic_names::{ALL_COPIES, ALL_TICKERS, OWN_STATE_PREFIX},
     },
     auth::{AuthError, Principal},
-    config::{Access, ChannelKind, default_access},
+    config::{Access, ChannelKind, default_access, topic_words::BOOK_PREFIX},
 };
 
 impl ActiveSettings {
@@ -66,12 +66,23 @@ impl ActiveSettings {
         }
     }
 
-    /// The gate of market data that needs a grant of its own, such as `book:IBM`. It applies even if a catch-all has taken the topic.
+    /// The gate of market data that needs a grant of its own, such as `book:IBM`.
     pub(crate) fn family_gate(&self, name: &str) -> Gate {
         if self.is_closed_to_site(name) {
             return Gate::CLOSED;
         }
-        Gate::read_only(Content::MarketData, self.prefix_of(name).map_or(self.default_join(), |rule| rule.join))
+
+        let is_public = |symbol| {
+            let ticker = [TICKER_PREFIX, symbol].concat();
+            self.gate_on(self.route_of(&ticker), &ticker).join == Access::Anyone
+        };
+        let join = match name.strip_prefix(BOOK_PREFIX) {
+            Some(symbol) if is_public(symbol) => self.books_join,
+            // The grant of a ticker does not include its book.
+            Some(_) => Access::Token,
+            None => self.default_join(),
+        };
+        Gate::read_only(Content::MarketData, join)
     }
 
     /// Whether a symbol belongs in a list that all readers of the live tickers share, or with `of_copies` all readers of the delayed ones.
@@ -90,7 +101,7 @@ impl ActiveSettings {
     /// Checks that a client may list and search the symbols that it may read.
     pub(crate) fn may_list(&self, client: &Principal) -> Result<(), AuthError> {
         let is_public = |it: &ChannelSetting| it.rule.kind == ChannelKind::Ticker && it.rule.join == Access::Anyone;
-        if self.is_additive && self.channels.iter().any(is_public) { Ok(()) } else { client.may_read() }
+        if self.channels.iter().any(is_public) { Ok(()) } else { client.may_read() }
     }
 
     /// Whether a client may read a symbol. Lists ask this, because leaving a symbol out is no refusal to count or log.

@@ -5,10 +5,7 @@ use tickwire_presence::OCCUPANCY_PREFIX;
 
 use crate::{
     access::topic_names::{CLUSTER_EVENTS, DEVICE_EVENTS, INTERNAL_PREFIX, OWN_STATE_PREFIX, WATCHLIST_PREFIX},
-    config::{
-        ChannelKind, ChannelRule, Config, Settings,
-        prefixes::{PrefixRule, is_catch_all_for},
-    },
+    config::{ChannelKind, ChannelRule, Config, Settings, topic_words::is_catch_all_for},
 };
 
 /// The entry or the part of the server that serves a topic.
@@ -48,17 +45,8 @@ pub(crate) struct FamilyPattern {
 pub(crate) enum Precedence {
     /// Only an entry that spells out the first word takes the name.
     BeforeCatchAll,
-    /// Every entry takes the name, unless `trades.topics` is set.
-    WithTrades,
-    /// Every entry takes the name, unless `topics.reserved` lists its first word. Clients may have used it before the family existed.
-    AfterEntries,
-}
-
-/// The names that the settings take from all entries.
-#[derive(Debug, Clone, Copy, Default)]
-pub(super) struct Reserved<'a> {
-    pub(super) trades: bool,
-    pub(super) prefixes: &'a [PrefixRule],
+    /// No entry takes the name.
+    Reserved,
 }
 
 /// The routes of all topics. The first one that matches a topic applies.
@@ -68,13 +56,7 @@ pub(super) struct Routes(Vec<(Pattern, Route)>);
 impl Routes {
     pub(super) fn new(config: &Config, settings: &Settings, families: &[FamilyPattern], own: &[ChannelRule]) -> Self {
         let absent = settings.own_channels.iter().filter(|rule| own.iter().all(|it| it.pattern != rule.pattern));
-        Self::of(
-            &config.channels,
-            families,
-            own,
-            absent.map(|rule| rule.pattern.clone()).collect(),
-            Reserved { trades: settings.reserves_trade_topics, prefixes: &settings.prefixes },
-        )
+        Self::of(&config.channels, families, own, absent.map(|rule| rule.pattern.clone()).collect())
     }
 
     /// The routes of an edge node.
@@ -83,12 +65,11 @@ impl Routes {
         families: &[FamilyPattern],
         own: &[ChannelRule],
         absent: Vec<Pattern>,
-        reserved: Reserved<'_>,
     ) -> Self {
         let mut routes = Vec::new();
         // Each room is a part of the next entry. If that is a catch-all, built-in names must come before the room too.
         let mut rooms = Vec::new();
-        for (pattern, route) in Self::of(channels, families, own, absent, reserved).0 {
+        for (pattern, route) in Self::of(channels, families, own, absent).0 {
             let Route::Channel(index) = route else {
                 routes.push((pattern, route));
                 continue;
@@ -108,13 +89,7 @@ impl Routes {
     }
 
     /// `absent` has the own channels that this program lacks.
-    fn of(
-        channels: &[ChannelRule],
-        families: &[FamilyPattern],
-        own: &[ChannelRule],
-        absent: Vec<Pattern>,
-        reserved: Reserved<'_>,
-    ) -> Self {
+    fn of(channels: &[ChannelRule], families: &[FamilyPattern], own: &[ChannelRule], absent: Vec<Pattern>) -> Self {
         let mut routes = vec![
             (Pattern::Prefix(INTERNAL_PREFIX.into()), Route::Internal),
             (Pattern::Exact(CLUSTER_EVENTS.into()), Route::Operators),
@@ -127,9 +102,7 @@ impl Routes {
             let names = families.iter().filter(move |names| names.precedence == precedence);
             names.map(|names| (names.pattern.clone(), Route::Family(names.family)))
         };
-        routes.extend(named(Precedence::WithTrades).filter(|_| reserved.trades));
-        let is_listed = |names: &Pattern| reserved.prefixes.iter().any(|it| it.is_reserved && it.pattern() == *names);
-        routes.extend(named(Precedence::AfterEntries).filter(|(names, _)| is_listed(names)));
+        routes.extend(named(Precedence::Reserved));
         let mut built_in: Vec<_> = named(Precedence::BeforeCatchAll).collect();
         built_in.push((Pattern::Prefix(OWN_STATE_PREFIX.into()), Route::Internal));
         built_in.push((Pattern::Prefix(WATCHLIST_PREFIX.into()), Route::Watchlist));
@@ -142,7 +115,6 @@ impl Routes {
             routes.push((rule.pattern.clone(), Route::Channel(index)));
         }
         routes.extend(built_in);
-        routes.extend(named(Precedence::WithTrades).chain(named(Precedence::AfterEntries)));
         Self(routes)
     }
 
@@ -164,11 +136,11 @@ mod tests {
 
     fn families() -> [FamilyPattern; 5] {
         [
-            ("trades:*", Precedence::WithTrades, 0),
+            ("trades:*", Precedence::Reserved, 0),
             ("bars:*", Precedence::BeforeCatchAll, 1),
             ("stats:*", Precedence::BeforeCatchAll, 1),
             ("top:movers", Precedence::BeforeCatchAll, 1),
-            ("top:active", Precedence::WithTrades, 1),
+            ("top:active", Precedence::Reserved, 1),
         ]
         .map(|(pattern, precedence, family)| FamilyPattern {
             pattern: pattern.parse().unwrap(),
@@ -178,7 +150,7 @@ mod tests {
     }
 
     fn routes(channels: &str) -> Routes {
-        let config = Config::parse("t.toml", &format!("channel = [{channels}]")).unwrap();
+        let config = Config::parse("t.toml", &format!("topics.built_in = []\nchannel = [{channels}]")).unwrap();
         Routes::new(&config, &Settings::of(&config).unwrap(), &families(), &[])
     }
 
@@ -194,7 +166,7 @@ mod tests {
             ("\u{1}room:1", Route::Internal),
             ("stats", Route::Channel(0)),
             ("top:scores", Route::Channel(1)),
-            ("top:active", Route::Channel(1)),
+            ("top:active", DERIVED),
             ("occupancy:kitchen", Route::Channel(1)),
         ] {
             assert_eq!(routes.find(topic), Some(expected), "{topic}");
@@ -212,28 +184,15 @@ mod tests {
     }
 
     #[test]
-    fn entry_that_matches_the_topics_of_trades_keeps_them_until_they_are_reserved() {
-        assert_eq!(routes("{pattern = 'room:*', kind = 'room'}").find("trades:A"), Some(TRADES));
-        let catch_all = "channel = [{pattern = '*', kind = 'room'}]";
-        for (topics, expected) in [(false, Route::Channel(0)), (true, TRADES)] {
-            let config = Config::parse("t.toml", &format!("{catch_all}\ntrades.topics = {topics}")).unwrap();
-            assert_eq!(
-                Routes::new(&config, &Settings::of(&config).unwrap(), &families(), &[]).find("trades:A"),
-                Some(expected)
-            );
-        }
+    fn no_entry_takes_the_topics_of_trades() {
+        assert_eq!(routes("{pattern = 'trades*', kind = 'room'}").find("trades:A"), Some(TRADES));
     }
 
     #[test]
     fn room_of_a_catch_all_takes_no_built_in_name_at_a_site() {
-        let entries = "channel = [{pattern = 'bars*', kind = 'room'}, {pattern = '*', kind = 'doc'}]";
-        let routes = Routes::at_edge(
-            &Config::parse("t.toml", entries).unwrap().channels,
-            &families(),
-            &[],
-            Vec::new(),
-            Reserved::default(),
-        );
+        let entries =
+            "topics.built_in = []\nchannel = [{pattern = 'bars*', kind = 'room'}, {pattern = '*', kind = 'doc'}]";
+        let routes = Routes::at_edge(&Config::parse("t.toml", entries).unwrap().channels, &families(), &[], Vec::new());
         let found = ["bars:A:1m", "barstool", "other"].map(|topic| routes.find(topic).unwrap());
         assert_eq!(found, [DERIVED, Route::CoreRoom(0), Route::NotAtEdge]);
     }

@@ -117,7 +117,6 @@ impl Runtime {
         let catalog = Arc::new(families::catalog(&self, hooks, &quotes, &derived, &rooms, &presence));
 
         let settings = first_settings(plan, hooks, &catalog);
-        part_settings::log_kept_prefixes(config, &plan.settings);
         quotes.settings.get_or_init(|| settings.clone());
         occupancy::hide_from_catch_all(&presence, settings.clone());
         let connections = config.limits.connections_for(part_settings::open_files());
@@ -220,7 +219,7 @@ fn market(
         market.set_upstream(Arc::clone(site) as _);
     }
     market.attract_symbols(part_settings::attraction(config, settings));
-    part_settings::apply_trades(config, settings, &market);
+    market.remember_trades(settings.trades);
     market.book_budget().configure(part_settings::books(settings));
     market
 }

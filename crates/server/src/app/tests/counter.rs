@@ -104,7 +104,7 @@ impl Counters {
 
 impl Family for Counters {
     fn patterns(&self) -> Vec<(Pattern, Precedence)> {
-        vec![(Pattern::Prefix(PREFIX.into()), Precedence::AfterEntries)]
+        vec![(Pattern::Prefix(PREFIX.into()), Precedence::BeforeCatchAll)]
     }
 
     fn resolve(&self, name: &str) -> Result<Subject, ReadError> {

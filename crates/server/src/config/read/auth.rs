@@ -13,8 +13,10 @@ use tickwire_auth::{
     unstable::{LicenceClaims, RsaAlgorithm},
 };
 use tickwire_market::parse_ts;
+use tickwire_pubsub::Pattern;
 use tickwire_trust::unstable::ClientTls;
 
+pub(in crate::config) use self::jwt::has_token_keys;
 use crate::config::{
     edge::SiteKey,
     pre_shared_keys::{PskEncodings, decode_hex},
@@ -32,20 +34,17 @@ pub(super) struct Rights {
     pub(super) script: Option<Arc<str>>,
     pub(super) jwks_tls: ClientTls,
     pub(super) site_keys: BTreeMap<String, SiteKey>,
+    pub(super) reader_keys: BTreeMap<String, Arc<[Pattern]>>,
     pub(super) psk_encodings: PskEncodings,
     pub(super) is_anonymous_write_set: bool,
     pub(super) licence_claims: LicenceClaims,
-    pub(super) is_additive: bool,
     pub(super) rsa_algorithms: Vec<RsaAlgorithm>,
 }
 
-pub(super) fn auth(s: &Section<'_>) -> (AuthConfig, Rights) {
+/// `is_restricted` tells whether something outside this table, such as a delay, withholds prices from some clients.
+pub(super) fn auth(s: &Section<'_>, is_restricted: bool) -> (AuthConfig, Rights) {
     let publish = s.choice("publish", PublishMode::Key, &[("key", PublishMode::Key), ("open", PublishMode::Open)]);
-    let is_additive = s.value("additive", false);
     let script = super::logic::guard(s);
-    let (anonymous, is_anonymous_write_set) = s.section("anonymous", |a| {
-        (AnonymousRights { read: a.value("read", true), write: a.value("write", false) }, a.has("write"))
-    });
     let (mut licence_claims, rsa_algorithms, jwt, jwks_tls) = s.section("jwt", |s| {
         let licence_claims = jwt::licence_claims(s);
         let rsa_algorithms = jwt::rsa_algorithms(s);
@@ -54,13 +53,21 @@ pub(super) fn auth(s: &Section<'_>) -> (AuthConfig, Rights) {
         (licence_claims, rsa_algorithms, jwt, tls)
     });
     licence_claims.roles = roles::roles(s);
+
+    // Tokens and delays would restrict nothing if a visitor got the same prices without them.
+    let is_restricted = is_restricted || has_token_keys(&jwt) || licence_claims.grants_topics() || script.is_some();
+    let (anonymous, is_anonymous_write_set) = s.section("anonymous", |a| {
+        (AnonymousRights { read: a.value("read", !is_restricted), write: a.value("write", false) }, a.has("write"))
+    });
+
     let mut keys: Vec<ApiKeyConfig> = Vec::new();
     let mut names = HashSet::new();
     let mut secrets = HashSet::new();
     let mut site_keys = BTreeMap::new();
+    let mut reader_keys = BTreeMap::new();
     let mut psk_encodings = PskEncodings::default();
     s.sections("key", |k| {
-        let key = api_key(k, &mut site_keys, &mut psk_encodings)?;
+        let key = api_key(k, &mut site_keys, &mut reader_keys, &mut psk_encodings)?;
         if !names.insert(key.name.clone()) {
             k.problem("name", format!("{} is also the name of an earlier key; use a unique name", key.name.to_toml()));
         }
@@ -76,10 +83,10 @@ pub(super) fn auth(s: &Section<'_>) -> (AuthConfig, Rights) {
             script,
             jwks_tls,
             site_keys,
+            reader_keys,
             psk_encodings,
             is_anonymous_write_set,
             licence_claims,
-            is_additive,
             rsa_algorithms,
         },
     )
@@ -92,10 +99,11 @@ pub(super) fn dtls_warning(auth: &AuthConfig, rights: &Rights) -> Option<String>
     encodings.length_warning(auth.keys.iter().filter(|key| !has_scope(key) || encodings.hex.contains(&key.name)))
 }
 
-/// Adds the lists of a site's key to `site_keys`, and the encoding to `psk_encodings`, also if the secret is masked.
+/// Adds the key's lists to `site_keys` or `reader_keys`, and its encoding to `psk_encodings`, even if the secret is masked.
 fn api_key(
     s: &Section<'_>,
     site_keys: &mut BTreeMap<String, SiteKey>,
+    reader_keys: &mut BTreeMap<String, Arc<[Pattern]>>,
     psk_encodings: &mut PskEncodings,
 ) -> Option<ApiKeyConfig> {
     let name = s.option::<String>("name");
@@ -130,11 +138,15 @@ fn api_key(
     if scopes.as_ref().is_some_and(Vec::is_empty) {
         s.problem(
             "scopes",
-            "is empty; expected \"publish\", \"devices\" or \"admin\". Remove it for a key that can only read",
+            "is empty; expected \"publish\", \"devices\" or \"admin\". Remove it for a key that only reads its list `allow`",
         );
     }
     let expires = s.option_by("expires", |node| unix_seconds(&node.describe()), |seconds| show_time(*seconds));
-    site_keys.extend(name.clone().zip(super::edge::site_key(s, is_site)));
+    if is_site {
+        site_keys.extend(name.clone().zip(Some(super::edge::site_key(s))));
+    } else {
+        reader_keys.extend(name.clone().zip(reader_topics(s, scopes.is_some())));
+    }
     if !s.has("name") {
         s.problem("name", "is missing; set the name of the key for the logs");
     }
@@ -143,6 +155,20 @@ fn api_key(
     }
     let scopes = scopes.into_iter().flatten().flatten().collect();
     Some(ApiKeyConfig { name: name?, secret: secret?, scopes, expires })
+}
+
+/// The list `allow` of a key that belongs to no edge location.
+fn reader_topics(s: &Section<'_>, has_scopes: bool) -> Option<Arc<[Pattern]>> {
+    for list in ["publish", "devices"].into_iter().filter(|list| s.has(list)) {
+        s.option::<Vec<String>>(list);
+        s.problem(list, "applies only to the key of an edge location; add scopes = [\"edge\"], or remove it");
+    }
+
+    let allow = s.if_present("allow", || s.option_by("allow", super::edge::topics, Vec::to_toml))?;
+    if has_scopes {
+        s.problem("allow", "cannot limit a key with scopes, which reads all topics; remove one of the two");
+    }
+    Some(allow.into())
 }
 
 /// Reads the secret of an API key, and whether `psk_encoding` makes it a binary key.

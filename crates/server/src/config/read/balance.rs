@@ -13,6 +13,5 @@ pub(super) fn balance(s: &Section<'_>) -> Option<BalanceConfig> {
     let interval = s.between("interval", secs(30), millis(100), HOUR);
     rule.step = s.between("step", rule.step, 0.0001, 1.0);
     rule.tolerance = s.between("tolerance", rule.tolerance, 0, 10_000_000);
-    let replaces_max_age = s.value("replaces_max_age", false);
-    is_enabled.then_some(BalanceConfig { rule, interval, replaces_max_age })
+    is_enabled.then_some(BalanceConfig { rule, interval })
 }

@@ -6,13 +6,17 @@ use tickwire_pubsub::Pattern;
 use tickwire_rooms::HISTORY_KEEP;
 
 use super::{
+    DAY,
     channel::{DOC, Gateways, STATE, default_access},
     millis, secs,
 };
 use crate::config::{
-    Access, AnonymousRights, ChannelKind, ChannelRule, KeyAccess, KeyConfig, StateConfig, prefixes::is_catch_all_for,
-    reader::Section,
+    Access, AnonymousRights, ChannelKind, ChannelRule, KeyAccess, KeyConfig, StateConfig, reader::Section,
+    topic_words::is_catch_all_for,
 };
+
+/// The default number of messages that wait for a user who is not connected.
+pub(super) const OFFLINE_MESSAGES: usize = 100;
 
 /// `topics.built_in`: the groups of rules that apply in addition to those of the operator.
 #[derive(Debug, Clone, Copy)]
@@ -21,21 +25,27 @@ pub(super) struct Groups {
     has_devices: bool,
 }
 
-pub(super) fn groups(s: &Section<'_>) -> Option<Groups> {
+pub(super) fn groups(s: &Section<'_>) -> Groups {
     const KEY: &str = "built_in";
     const NAMES: [&str; 2] = ["market", "devices"];
-    let listed: Vec<String> = s.if_present(KEY, || s.option(KEY))?;
+    let listed: Vec<String> = s.value(KEY, NAMES.map(str::to_owned).into());
     if let Some(unknown) = listed.iter().find(|word| !NAMES.iter().any(|name| word.eq_ignore_ascii_case(name))) {
         s.problem(KEY, format!("contains {unknown:?}; expected only words of {NAMES:?}"));
     }
     let [has_market, has_devices] = NAMES.map(|name| listed.iter().any(|word| word.eq_ignore_ascii_case(name)));
-    Some(Groups { has_market, has_devices })
+    Groups { has_market, has_devices }
 }
 
 impl Groups {
-    /// Adds the rules for all names that the operator's rules leave out. A catch-all of another kind takes neither the tickers nor the private topics
-    /// of devices and users.
-    pub(super) fn add_to(self, rules: &mut Vec<ChannelRule>, rights: AnonymousRights, gateways: Gateways) {
+    /// Adds the rules for all names that the operator's rules leave out, and returns them. A catch-all of another kind
+    /// takes neither the tickers nor the private topics of devices and users.
+    pub(super) fn add_to(
+        self,
+        rules: &mut Vec<ChannelRule>,
+        rights: AnonymousRights,
+        gateways: Gateways,
+    ) -> Vec<ChannelRule> {
+        let mut all_added = Vec::new();
         let market = self.has_market.then(|| tickers(rights));
         for added in market.into_iter().chain(messages(gateways).filter(|_| self.has_devices)) {
             let hides = |rule: &ChannelRule| {
@@ -43,25 +53,12 @@ impl Groups {
             };
             let place = rules.iter().position(hides).unwrap_or(rules.len());
             if !added.is_hidden_by(&rules[..place]) {
-                rules.insert(place, added);
+                rules.insert(place, added.clone());
+                all_added.push(added);
             }
         }
+        all_added
     }
-}
-
-/// The rules of a configuration that has neither `topics.built_in` nor a `[[channel]]`. Its rooms have the events that the generators of Phoenix use.
-pub(super) fn without_entries(rights: AnonymousRights, gateways: Gateways) -> Vec<ChannelRule> {
-    let access = default_access(rights);
-    let broadcast = vec!["shout".to_owned(), "new_msg".to_owned()];
-    let room = ChannelKind::Room { broadcast, echo: vec!["ping".to_owned()], history: 0, history_keep: HISTORY_KEEP };
-    let mut rules = vec![tickers(rights), prefix_rule("room:", room, access)];
-    // MQTT clients have always been able to use names such as `state/kitchen` for messages.
-    if !gateways.has_mqtt {
-        rules.push(prefix_rule("state:", ChannelKind::State(STATE), access));
-        rules.push(prefix_rule("doc:", ChannelKind::Doc(DOC), access));
-    }
-    rules.extend(messages(gateways));
-    rules
 }
 
 fn tickers(rights: AnonymousRights) -> ChannelRule {
@@ -72,7 +69,9 @@ fn tickers(rights: AnonymousRights) -> ChannelRule {
 /// On a node with devices, topics of any other name are messages for clients with a token.
 fn messages(gateways: Gateways) -> impl Iterator<Item = ChannelRule> {
     let is_needed = gateways.has_devices() || gateways.has_site_messages;
-    let rule = |prefix| prefix_rule(prefix, ChannelKind::Topic { offline_messages: 0 }, (Access::Token, Access::Token));
+    let rule = |prefix| {
+        prefix_rule(prefix, ChannelKind::Topic { offline_messages: OFFLINE_MESSAGES }, (Access::Token, Access::Token))
+    };
     ["device:", "user:", ""].into_iter().filter(move |_| is_needed).map(rule)
 }
 
@@ -88,7 +87,7 @@ pub(super) fn example_channels() -> Vec<ChannelRule> {
         ends_with_client: true,
         ttl,
     };
-    let state = |keys| ChannelKind::State(StateConfig { tick: millis(50), keys, ..STATE.clone() });
+    let state = |keys| ChannelKind::State(StateConfig { tick: millis(50), keep: DAY, keys, ..STATE.clone() });
     let room = ChannelKind::Room {
         broadcast: vec!["vote".to_owned()],
         echo: Vec::new(),

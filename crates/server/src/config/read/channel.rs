@@ -13,7 +13,7 @@ use tickwire_rooms::HISTORY_KEEP;
 
 use super::{
     DAY,
-    built_in::{self, Groups},
+    built_in::{Groups, OFFLINE_MESSAGES},
     secs,
 };
 use crate::config::{
@@ -59,8 +59,8 @@ pub(super) struct Channels {
     pub(super) rules: Vec<ChannelRule>,
     /// The scripts, by the pattern of their entry.
     pub(super) guards: BTreeMap<String, Arc<str>>,
-    /// Whether a source sets the list, even an empty one.
-    pub(super) is_set: bool,
+    /// The built-in rules that join a list of the operator although no source sets `topics.built_in`.
+    pub(super) unrequested: Vec<ChannelRule>,
     /// Whether `rules` has entries of the operator.
     pub(super) has_entries: bool,
 }
@@ -86,18 +86,10 @@ pub(super) fn warn_if_opened(s: &Section<'_>, rights: AnonymousRights, topics: &
     }
 }
 
-pub(super) fn channels(
-    root: &Section<'_>,
-    rights: AnonymousRights,
-    gateways: Gateways,
-    groups: Option<Groups>,
-) -> Channels {
-    let mut channels = Channels { is_set: root.has("channel"), ..Channels::default() };
+pub(super) fn channels(root: &Section<'_>, rights: AnonymousRights, gateways: Gateways, groups: Groups) -> Channels {
+    let mut channels = Channels::default();
     let mut patterns = HashSet::new();
     root.sections("channel", |s| {
-        if s.is_built_in() {
-            return None;
-        }
         let pattern = pattern(s);
         let kind = s.kind();
         let is_own = kind.as_deref() == Some("app");
@@ -127,13 +119,12 @@ pub(super) fn channels(
         Some(())
     });
     channels.has_entries = !channels.rules.is_empty();
-    // Rights for an own channel must not take the tickers away.
-    let has_only_own = !channels.own.is_empty() && !channels.has_entries;
-    if let Some(groups) = groups {
-        groups.add_to(&mut channels.rules, rights, gateways);
-    } else if !channels.is_set || has_only_own {
-        channels.rules = built_in::without_entries(rights, gateways);
-        root.record_built_in("channel", channels.own.len(), &channels.rules, show_channel);
+
+    let added = groups.add_to(&mut channels.rules, rights, gateways);
+    // The entries of custom channels say nothing about other topics, but an empty list does.
+    let has_list = channels.has_entries || (root.has("channel") && channels.own.is_empty());
+    if has_list && !root.has_within("topics", "built_in") {
+        channels.unrequested = added;
     }
     channels
 }
@@ -150,7 +141,7 @@ const SHARED_BYTES_MAX: usize = 48 << 20;
 /// The default settings of states.
 pub(crate) const STATE: StateConfig = StateConfig {
     tick: Duration::ZERO,
-    keep: DAY,
+    keep: Duration::MAX,
     record_bytes: 64 << 10,
     records: 10_000,
     bytes: 4 << 20,
@@ -167,7 +158,7 @@ fn state(s: &Section<'_>) -> StateConfig {
     let bytes = |key, default, low, high| s.between(key, Size(default), Size(low), Size(high)).0;
     StateConfig {
         tick: s.between("tick", STATE.tick, Duration::ZERO, secs(60)),
-        keep: s.between("keep", STATE.keep, secs(1), 3_660 * DAY),
+        keep: keep(s).unwrap_or(STATE.keep),
         record_bytes: bytes("record_bytes", STATE.record_bytes, 1 << 10, 16 << 20),
         records: s.between("records", STATE.records, 1, 1_000_000),
         bytes: bytes("bytes", STATE.bytes, 1 << 10, SHARED_BYTES_MAX),
@@ -176,11 +167,14 @@ fn state(s: &Section<'_>) -> StateConfig {
 }
 
 fn doc(s: &Section<'_>) -> DocConfig {
+    let keep = keep(s);
+    DocConfig { bytes: s.between("bytes", Size(DOC.bytes), Size(1 << 10), Size(SHARED_BYTES_MAX)).0, keep }
+}
+
+/// How long a state or document stays without clients and changes. `None` is for ever.
+fn keep(s: &Section<'_>) -> Option<Duration> {
     let keep = s.between("keep", Duration::ZERO, Duration::ZERO, 3_660 * DAY);
-    DocConfig {
-        bytes: s.between("bytes", Size(DOC.bytes), Size(1 << 10), Size(SHARED_BYTES_MAX)).0,
-        keep: (!keep.is_zero()).then_some(keep),
-    }
+    (!keep.is_zero()).then_some(keep)
 }
 
 /// Reads the rules for the keys of states.
@@ -263,7 +257,9 @@ fn channel(
         Some("room") => room(s),
         Some("state") => ChannelKind::State(state(s)),
         Some("doc") => ChannelKind::Doc(doc(s)),
-        Some("topic") => ChannelKind::Topic { offline_messages: s.between("offline_messages", 0, 0, 1_000_000) },
+        Some("topic") => {
+            ChannelKind::Topic { offline_messages: s.between("offline_messages", OFFLINE_MESSAGES, 0, 1_000_000) }
+        }
         Some(built_in @ ("bars" | "stats" | "top" | "movers")) => {
             let cure =
                 "bars:, stats: and top:movers are built in, with the permissions of their ticker; remove this rule";
@@ -337,53 +333,4 @@ fn events(s: &Section<'_>, key: &str) -> Vec<String> {
         }
     };
     s.value_by(key, Vec::new(), read, Vec::to_toml)
-}
-
-/// The settings of a built-in rule, for `config print`.
-fn show_channel(rule: &ChannelRule) -> Vec<(&'static str, String)> {
-    let access =
-        |access| ACCESS.iter().find(|(_, value)| *value == access).map_or("", |(name, _)| name).to_owned().to_toml();
-    let mut shown = vec![("pattern", rule.pattern.to_toml())];
-    match &rule.kind {
-        ChannelKind::Ticker => shown.extend([("kind", "\"ticker\"".to_owned()), ("join", access(rule.join))]),
-        ChannelKind::Topic { offline_messages } => {
-            shown.extend([
-                ("kind", "\"topic\"".to_owned()),
-                ("join", access(rule.join)),
-                ("offline_messages", offline_messages.to_toml()),
-                ("write", access(rule.write)),
-            ]);
-        }
-        ChannelKind::State(state) => shown.extend([
-            ("kind", "\"state\"".to_owned()),
-            ("join", access(rule.join)),
-            ("tick", state.tick.to_toml()),
-            ("keep", state.keep.to_toml()),
-            ("record_bytes", Size(state.record_bytes).to_toml()),
-            ("records", state.records.to_toml()),
-            ("bytes", Size(state.bytes).to_toml()),
-            ("write", access(rule.write)),
-        ]),
-        ChannelKind::Doc(doc) => shown.extend([
-            ("kind", "\"doc\"".to_owned()),
-            ("join", access(rule.join)),
-            ("bytes", Size(doc.bytes).to_toml()),
-            ("keep", doc.keep.unwrap_or_default().to_toml()),
-            ("write", access(rule.write)),
-        ]),
-        ChannelKind::Occupancy => shown.extend([("kind", "\"occupancy\"".to_owned()), ("join", access(rule.join))]),
-        ChannelKind::Room { broadcast, echo, history, history_keep } => shown.extend([
-            ("kind", "\"room\"".to_owned()),
-            ("join", access(rule.join)),
-            ("broadcast", broadcast.to_toml()),
-            ("echo", echo.to_toml()),
-            ("history", history.to_toml()),
-            ("history_keep", history_keep.to_toml()),
-            ("write", access(rule.write)),
-        ]),
-    }
-    if rule.kind != ChannelKind::Occupancy {
-        shown.push(("presence", rule.presence.to_toml()));
-    }
-    shown
 }

@@ -64,9 +64,6 @@ pub(super) fn check(root: &Section<'_>, config: &Config, settings: &Settings, in
         }
         Some(_) => {}
     }
-    if config.has_token_keys() && !settings.licence_claims.grants_topics() && settings.rights_script.is_none() {
-        root.warn(key, "does not apply to tokens without the claim `allow`, which read all prices live; set auth.jwt.entitlements_claim, or add an [[auth.role]]");
-    }
     if let Some(symbols) = public_original(config, &settings.delays.for_instruments(instruments), instruments) {
         let cure = "give these tickers a [[channel]] rule with join = \"token\", or set their delay to \"off\"";
         root.problem(

@@ -5,14 +5,14 @@
 use std::{
     collections::HashMap,
     path::{Path, PathBuf},
-    sync::Arc,
+    sync::{Arc, LazyLock},
 };
 
 use tickwire_auth::STRONG_SECRET_BYTES;
 
 use super::{auth, bars, market};
 use crate::config::{
-    Config, Entry, Origin, Settings, Sources, entries,
+    ApiKeyConfig, AuthConfig, Config, Entry, Origin, Secret, Settings, Sources, dev_key, entries,
     layers::{Item, TreeNode, read_secret},
     overrides::{key_of_file_variable, raw_value},
     reader::{Reader, Section},
@@ -44,7 +44,7 @@ pub(crate) enum FileRole {
 pub(crate) struct Reread {
     pub(crate) config: Config,
     pub(crate) settings: Settings,
-    /// The files that changed nothing because they are invalid, each with the cause.
+    /// The files that are invalid, each with the cause and the effect.
     pub(crate) refused: HashMap<MountedFile, String>,
     pub(crate) warnings: Vec<String>,
     /// A new list has read the secrets of its keys, which may now be in other files.
@@ -106,7 +106,9 @@ pub(crate) fn reread(config: &Config, settings: &Settings, files: &[MountedFile]
             FileRole::ExpectedNodes => content_of(&file.path).and_then(|count| new.read_expected_nodes(count)),
             FileRole::ApiKey(_) => Ok(()),
         };
-        new.refused.extend(read.err().map(|cause| (file.clone(), cause)));
+        if let Err(cause) = read {
+            new.refuse(file, &cause);
+        }
     }
     if !new.has_new_key_list {
         new.read_key_secrets(config, files);
@@ -128,7 +130,44 @@ fn content_of(path: &Path) -> Result<TreeNode, String> {
     Ok(raw_value(&read_secret(&file)?, &Origin::File { file, line: 1, column: 1 }))
 }
 
+/// Stands in for a revoked secret until its file is valid again. It stays the same, because that file is read again and
+/// again.
+fn unknown_secret(owner: &str) -> Secret {
+    static RANDOM: LazyLock<Secret> =
+        LazyLock::new(|| dev_key::random("").expect("a node that has started has random bytes"));
+    Secret::new(format!("{}{owner}", String::from_utf8_lossy(RANDOM.expose())))
+}
+
 impl Reread {
+    /// Operators revoke a secret by emptying, overwriting or deleting its file, so it must not outlive that.
+    fn refuse(&mut self, file: &MountedFile, cause: &str) {
+        let content = read_secret(&file.path.to_string_lossy()).unwrap_or_default();
+        let is_gone =
+            |secret: &Secret| content.lines().all(|line| line.trim().as_bytes() != secret.expose().trim_ascii());
+        let revoke = |key: &mut ApiKeyConfig| key.secret = unknown_secret(&key.name);
+        let AuthConfig { keys, jwt, .. } = &mut self.config.auth;
+
+        let effect = match &file.role {
+            FileRole::ApiKey(name)
+                if let Some(key) = keys.iter_mut().find(|key| key.name == *name && is_gone(&key.secret)) =>
+            {
+                revoke(key);
+                "its API key is revoked"
+            }
+            FileRole::TokenSecret | FileRole::TokenSecretVariable => {
+                jwt.hs256_secret = Some(unknown_secret(""));
+                "its secret verifies no tokens"
+            }
+            // A typing error in a list must not lock all publishers out.
+            FileRole::KeyList if content.trim().is_empty() => {
+                keys.iter_mut().for_each(revoke);
+                "all API keys are revoked"
+            }
+            _ => "its previous content stays in force",
+        };
+        self.refused.insert(file.clone(), format!("{effect}: {cause}"));
+    }
+
     fn read_token_secret(&mut self, setting: (&str, TreeNode)) -> Result<(), String> {
         let (secret, _) = self.checked(&table([setting]), |s| s.secret("secret", STRONG_SECRET_BYTES))?;
         self.config.auth.jwt.hs256_secret = Some(secret);
@@ -146,13 +185,15 @@ impl Reread {
 
     fn read_key_list(&mut self, list: TreeNode) -> Result<(), String> {
         let tree = table([("auth", table([("key", list)]))]);
-        let ((auth, rights), entries) = self.checked(&tree, |root| Some(root.section("auth", auth::auth)))?;
+        let ((auth, rights), entries) =
+            self.checked(&tree, |root| Some(root.section("auth", |s| auth::auth(s, false))))?;
         let is_of_key = |entry: &Entry| entry.key.starts_with("auth.key[");
         self.config.entries.retain(|entry| !is_of_key(entry));
         self.config.entries.extend(entries.into_iter().filter(is_of_key));
         self.config.auth.keys = auth.keys;
         self.has_new_key_list = true;
         self.settings.site_keys = rights.site_keys;
+        self.settings.reader_keys = rights.reader_keys;
         self.settings.psk_encodings = rights.psk_encodings;
         Ok(())
     }
@@ -168,13 +209,13 @@ impl Reread {
             match self.checked(&tree, |s| auth::key_secret(s).0) {
                 Ok((secret, _)) if secret == old.auth.keys[place].secret => {}
                 Ok((secret, _)) if auth::has_several_lines(&secret) => {
-                    self.refused.insert(file.clone(), "it has several lines; keep only the new secret".to_owned());
+                    self.refuse(file, "it has several lines; keep only the new secret");
                 }
                 Ok((secret, _)) => {
                     self.config.auth.keys[place].secret = secret;
                     changed.push((place, file));
                 }
-                Err(cause) => _ = self.refused.insert(file.clone(), cause),
+                Err(cause) => self.refuse(file, &cause),
             }
         }
         self.refuse_shared_secrets(old, changed);
@@ -219,20 +260,14 @@ impl Reread {
 
     /// Two keys with one secret would get each other's scopes. This runs last, because a rotation can pass a secret from one key to another.
     fn refuse_shared_secrets(&mut self, old: &Config, mut changed: Vec<(usize, &MountedFile)>) {
-        loop {
-            let keys = &self.config.auth.keys;
-            let mut uses: HashMap<_, usize> = HashMap::new();
-            keys.iter().for_each(|key| *uses.entry(key.secret.expose().trim_ascii()).or_default() += 1);
-            let shared: Vec<_> =
-                changed.extract_if(.., |(place, _)| uses[keys[*place].secret.expose().trim_ascii()] > 1).collect();
-            if shared.is_empty() {
-                return;
-            }
-            for (place, file) in shared {
-                self.config.auth.keys[place].clone_from(&old.auth.keys[place]);
-                let cause = "another API key has the same secret; create a new one with: openssl rand -hex 32";
-                self.refused.insert(file.clone(), cause.to_owned());
-            }
+        let keys = &self.config.auth.keys;
+        let mut uses: HashMap<_, usize> = HashMap::new();
+        keys.iter().for_each(|key| *uses.entry(key.secret.expose().trim_ascii()).or_default() += 1);
+        changed.retain(|(place, _)| uses[keys[*place].secret.expose().trim_ascii()] > 1);
+
+        for (place, file) in changed {
+            self.config.auth.keys[place].clone_from(&old.auth.keys[place]);
+            self.refuse(file, "another API key has the same secret; create a new one with: openssl rand -hex 32");
         }
     }
 }

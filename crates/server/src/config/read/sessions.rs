@@ -7,17 +7,17 @@ use tickwire_sinks::{log::TickLogConfig, unstable::SessionLogConfig};
 use tickwire_store::segments::Retention;
 
 use super::{DAY, HOUR, Section};
-use crate::config::{settings::SessionsConfig, values::Size};
+use crate::config::settings::SessionsConfig;
 
 pub(super) fn sessions(s: &Section<'_>, tick_log: Option<&TickLogConfig>) -> SessionsConfig {
     let policies = [("close_oldest", OnLimit::CloseOldest), ("refuse_newest", OnLimit::RefuseNewest)];
     SessionsConfig {
         limit: s.optional_limit("limit", 1, 1_000_000).and_then(NonZeroU32::new),
         on_limit: s.choice("on_limit", OnLimit::CloseOldest, &policies),
-        counts_logins: s.choice("count", false, &[("connections", false), ("logins", true)]),
+        counts_logins: s.choice("count", true, &[("connections", false), ("logins", true)]),
         connections_per_login: NonZeroU32::new(s.between("connections_per_login", 8, 1, 1_000))
             .unwrap_or(NonZeroU32::MIN),
-        record_requests: s.value("record_requests", false),
+        record_requests: s.value("record_requests", true),
         log: s.until_restart(|s| log(s, tick_log)),
     }
 }
@@ -33,6 +33,6 @@ fn log(s: &Section<'_>, tick_log: Option<&TickLogConfig>) -> Option<SessionLogCo
         _ => {}
     });
     let age = s.between("keep", 30 * DAY, HOUR, 3_660 * DAY);
-    let bytes = s.between("bytes", Size(1 << 30), Size(1 << 20), Size(1 << 50));
-    Some(SessionLogConfig { path: path?, retention: Retention { age, bytes: bytes.0 as u64 } })
+    let bytes = super::store::size_limit(s, "bytes", 1 << 30);
+    Some(SessionLogConfig { path: path?, retention: Retention { age, bytes } })
 }

@@ -1,4 +1,4 @@
-//! The printed default file, and the defaults of the edition.
+//! The printed default file, and the built-in rules.
 
 use super::*;
 
@@ -17,7 +17,7 @@ fn assert_same(one: Option<String>, other: Option<String>, case: &str) {
 }
 
 fn rules(text: &str, sets: &[&str]) -> Vec<String> {
-    let config = load(&format!("edition = 2026\n{text}"), &[], sets).unwrap();
+    let config = load(text, &[], &[&[BUILT_IN], sets].concat()).unwrap();
     config.channels.iter().map(|rule| format!("{} {:?}", rule.pattern, rule.join)).collect()
 }
 
@@ -27,7 +27,8 @@ fn default_file_changes_nothing_beside_other_settings() {
     let edge = format!("edge={{core='http://127.0.0.1:1', key_file='{}'}}", key.path().display());
     for set in [
         "log.level=info",
-        "edition=2026",
+        "edition=2027",
+        "auth.jwt.hs256_secret=a-secret-of-thirty-two-bytes-or-more",
         "auth.anonymous.read=false",
         "auth.anonymous.write=true",
         MQTT,
@@ -66,12 +67,12 @@ fn editing_a_line_of_the_default_file_is_like_writing_only_that_line() {
 }
 
 #[test]
-fn edition_has_market_data_and_only_the_named_rooms() {
+fn market_data_needs_no_rule_but_rooms_do() {
     let room = "channel = [{pattern = 'room:*', kind = 'room'}]";
     assert_eq!(rules("", &[]), ["ticker:* Anyone"]);
     assert_eq!(rules(room, &["auth.anonymous.read=false"]), ["room:* Token", "ticker:* Token"]);
     assert_eq!(rules(room, &[MQTT]), ["room:* Anyone", "ticker:* Anyone", "device:* Token", "user:* Token", "* Token"]);
-    assert_eq!(rules("topics.built_in = ['market']", &[MQTT]), ["ticker:* Anyone"]);
+    assert_eq!(rules("", &[MQTT, "topics.built_in=market"]), ["ticker:* Anyone"]);
 }
 
 #[test]
@@ -85,42 +86,7 @@ fn only_a_rule_that_names_tickers_overrides_the_built_in_one() {
 }
 
 #[test]
-fn edition_is_only_a_layer_of_defaults() {
-    let sink =
-        "tick_log.path = 't'\n[[sink]]\nkind = 'http'\nwhat = 'quotes'\nurl = 'http://127.0.0.1:1'\nformat = 'line'";
-    let spelled_out = [
-        "topics={built_in=['market', 'devices'], reserved=['book']}",
-        "trades.topics=true",
-        "balance.replaces_max_age=true",
-    ];
-    let explicit = load(&format!("{sink}\ntime = 'ts'"), &[], &spelled_out).unwrap();
-    let config = load(sink, &[("TICKWIRE_EDITION", "2026")], &[]).unwrap();
-    let mut expected = values(&explicit);
-    expected.insert("edition", Some("2026"));
-    assert_eq!(values(&config), expected);
-    assert_eq!(values(&load(&config.to_toml(), &[], &[]).unwrap()), expected);
-    assert_eq!(entry(&config, "trades.topics").origin, Origin::Default);
-    assert!(!settings("edition = '2026'\ntrades.topics = false", &[]).reserves_trade_topics);
-}
-
-#[test]
-fn edition_2027_includes_the_defaults_of_2026() {
-    let earlier = load("edition = 2026", &[], &[]).unwrap();
-    let mut expected = values(&earlier);
-    expected.insert("edition", Some("2027"));
-    expected.insert("auth.additive", Some("true"));
-    expected.insert("auth.jwt.rsa_algorithms", Some(r#"["RS256", "RS384", "RS512", "PS256", "PS384", "PS512"]"#));
-    expected.insert("market.exchange_day", Some("true"));
-    expected.insert("sessions.count", Some("\"logins\""));
-    expected.insert("sessions.record_requests", Some("true"));
-    assert_eq!(values(&load("edition = 2027", &[], &[]).unwrap()), expected);
-}
-
-#[test]
-fn unknown_or_misplaced_edition_is_refused() {
-    let unknown = "2099 is not an edition that this version knows; expected 2026 or 2027";
-    check_problems("edition = 2099", &[], &[], &[unknown]);
-    check_problems("[log]\nedition = 2026", &[], &[], &["move it to the top of the file"]);
+fn unknown_group_of_built_in_rules_is_refused() {
     check_problems("topics.built_in = ['rooms']", &[], &[], &["contains \"rooms\""]);
 }
 

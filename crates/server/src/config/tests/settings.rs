@@ -38,11 +38,7 @@ async fn invalid_entry_stops_the_start_instead_of_turning_a_feature_off() {
 
 #[test]
 fn recorded_defaults_do_not_count_as_set() {
-    // A built-in entry has this pattern too.
     let own = settings("channel = [{pattern = 'room:*', kind = 'app'}]", &[]);
     assert_eq!((own.own_channels.len(), own.has_channel_entries, own.is_anonymous_write_set), (1, false, false));
     assert!(settings("auth.anonymous.write = false", &[]).is_anonymous_write_set);
-    let site = "auth.key = [{name = 'a', secret = 'sixteen-bytes-or-more', scopes = ['edge'], publish = ['a:*']}]";
-    assert!(settings(site, &[]).reserves_trade_topics);
-    assert!(!settings(site, &["trades.topics=false"]).reserves_trade_topics);
 }

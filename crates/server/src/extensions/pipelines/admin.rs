@@ -16,7 +16,7 @@ use super::{
     rewind::{Rewind, StreamKind},
 };
 use crate::{
-    operate::{admin::CalledByAddress, observe::Observer},
+    operate::observe::Observer,
     protocols::{http::body, problem::HttpProblem},
     runtime::telemetry,
 };
@@ -41,7 +41,6 @@ pub(super) fn routes(pipelines: Arc<Pipelines>) -> Router<Arc<Observer>> {
 async fn run(
     State(state): State<Arc<Observer>>,
     Extension(pipelines): Extension<Arc<Pipelines>>,
-    _: CalledByAddress,
     headers: HeaderMap,
     body: Body,
 ) -> Result<Json<Value>, HttpProblem> {

@@ -16,10 +16,7 @@ use tickwire_logic::{FILE_BYTES_MAX, Share, VersionId, is_name};
 
 use super::{Changed, Logic, LogicError};
 use crate::{
-    operate::{
-        admin::{CalledByAddress, no_store},
-        observe::Observer,
-    },
+    operate::{admin::no_store, observe::Observer},
     protocols::{http::body, problem::HttpProblem},
     runtime::{telemetry, telemetry::truncated},
 };
@@ -70,7 +67,7 @@ pub(super) fn routes(logic: Arc<Logic>) -> Router<Arc<Observer>> {
         .route_layer(Extension(logic))
 }
 
-async fn list(Extension(logic): Extension<Arc<Logic>>, _: CalledByAddress) -> Result<Response, HttpProblem> {
+async fn list(Extension(logic): Extension<Arc<Logic>>) -> Result<Response, HttpProblem> {
     Ok(no_store(json!({"versions": logic.list().await.map_err(problem)?})))
 }
 

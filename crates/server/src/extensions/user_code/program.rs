@@ -114,7 +114,7 @@ impl Program {
 
     /// Reads all sources. The own settings change when the returned function is called.
     pub(crate) fn prepare(&self, sources: Sources) -> Result<(Config, ApplySettings), ConfigErrors> {
-        let (config, table) = Config::load_with_app(sources);
+        let (config, table) = Config::load_with_app(sources, !self.connect_hooks.is_empty());
         let apply = self.settings.as_ref().map_or_else(|| Ok(Box::new(|| ()) as ApplySettings), |read| read(&table));
         let mounts = config.as_ref().map(|(config, _)| Mount::all(config)).unwrap_or_default();
         let mistakes = self.mistakes(&mounts);

@@ -10,7 +10,6 @@ use axum::{
 };
 use serde::Deserialize;
 
-use super::CalledByAddress;
 use crate::{operate::observe::Observer, protocols::problem::HttpProblem, storage::stored_data::export_stream};
 
 #[derive(Debug, Deserialize)]
@@ -22,7 +21,6 @@ pub(super) struct ExportParams {
 
 pub(super) async fn download(
     State(state): State<Arc<Observer>>,
-    _: CalledByAddress,
     params: Result<Query<ExportParams>, QueryRejection>,
 ) -> Result<Response, HttpProblem> {
     let Query(params) = params.map_err(|error| HttpProblem::bad_request("invalid_params", error.body_text()))?;

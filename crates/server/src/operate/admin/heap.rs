@@ -10,7 +10,6 @@ use axum::{
 use serde::Deserialize;
 use tokio::sync::Mutex;
 
-use super::CalledByAddress;
 use crate::protocols::problem::HttpProblem;
 
 const SECONDS: u64 = 10;
@@ -23,10 +22,7 @@ pub(super) struct HeapParams {
 }
 
 /// Records all allocations for some time. Returns the profile for the viewer of DHAT.
-pub(super) async fn profile(
-    _: CalledByAddress,
-    params: Result<Query<HeapParams>, QueryRejection>,
-) -> Result<Response, HttpProblem> {
+pub(super) async fn profile(params: Result<Query<HeapParams>, QueryRejection>) -> Result<Response, HttpProblem> {
     /// There can be only one profile at a time.
     static RECORDING: Mutex<()> = Mutex::const_new(());
     let invalid = |detail: String| HttpProblem::bad_request("invalid_params", detail);

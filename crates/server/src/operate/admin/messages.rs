@@ -3,6 +3,7 @@
 use std::{convert::Infallible, future::poll_fn, sync::Arc, time::Duration};
 
 use axum::{
+    Extension,
     body::Body,
     extract::{Query, State, rejection::QueryRejection},
     http::header,
@@ -15,9 +16,9 @@ use tickwire_market::Moment;
 use tickwire_pubsub::{Broadcast, Delivery, Payload};
 use tokio::time::{Instant, timeout_at};
 
-use super::{CalledByAddress, Operator};
 use crate::{
     access::permissions::Actor,
+    auth::Principal,
     operate::observe::Observer,
     protocols::{http::compression, problem::HttpProblem},
     reading::{Form, ReadError, streams::StreamSubscription},
@@ -36,7 +37,7 @@ const TOPICS_MAX: usize = 5;
 /// Sends a JSON object for each message, one on each line.
 pub(super) async fn follow(
     State(state): State<Arc<Observer>>,
-    CalledByAddress(Operator { key }): CalledByAddress,
+    Extension(operator): Extension<Principal>,
     params: Result<Query<Vec<(String, String)>>, QueryRejection>,
 ) -> Result<Response, HttpProblem> {
     let invalid = |detail: String| HttpProblem::bad_request("invalid_params", detail);
@@ -47,7 +48,7 @@ pub(super) async fn follow(
     }
     let refused = |error: ReadError| HttpProblem::not_found(error.code(), error.to_string());
     let settings = state.settings.load();
-    let subscription = StreamSubscription::new(&state.streams, key.as_ref(), "observe", None);
+    let subscription = StreamSubscription::new(&state.streams, Some(&operator), "observe", None);
     let mut subscription = subscription.map_err(refused)?.for_operator();
     let (mut read, mut problem) = (Vec::new(), None);
     for name in names {
@@ -65,7 +66,7 @@ pub(super) async fn follow(
         return Err(refused(error));
     }
     let topics = read.join(" ");
-    let key = key.as_ref().and_then(|key| key.name()).map_or("none", |name| name);
+    let key = operator.name().map(|name| &**name);
     tracing::info!(topics, key, "an operator reads the messages of clients");
     let now = Instant::now();
     let watching = Watching { subscription, ends_at: now + DURATION, second: now, shown: 0, left_out: 0 };

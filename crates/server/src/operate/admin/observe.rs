@@ -11,7 +11,7 @@ use serde::Deserialize;
 use serde_json::json;
 use tickwire_channels::survey::SocketNumber;
 
-use super::{CalledByAddress, no_store};
+use super::no_store;
 use crate::{
     operate::observe::{Observed, Observer, ViewQuery},
     protocols::{http::limit, problem::HttpProblem},
@@ -38,7 +38,6 @@ pub(super) struct ViewParams {
 
 pub(super) async fn show(
     State(state): State<Arc<Observer>>,
-    _: CalledByAddress,
     Path(view): Path<String>,
     params: Result<Query<ViewParams>, QueryRejection>,
 ) -> Result<Response, HttpProblem> {
@@ -66,7 +65,6 @@ pub(super) async fn show(
 /// Closes a socket, which the client may open again.
 pub(super) async fn disconnect(
     State(state): State<Arc<Observer>>,
-    _: CalledByAddress,
     Path((node, socket)): Path<(String, String)>,
 ) -> Result<Response, HttpProblem> {
     let unknown = || HttpProblem::not_found("no_such_socket", format!("There is no socket {:?}.", truncated(&socket)));

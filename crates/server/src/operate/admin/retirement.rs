@@ -9,7 +9,7 @@ use axum::{
 };
 use serde_json::json;
 
-use super::{CalledByAddress, no_store, store_problem};
+use super::{no_store, store_problem};
 use crate::{
     operate::observe::Observer,
     protocols::problem::HttpProblem,
@@ -17,7 +17,7 @@ use crate::{
 };
 
 /// Begins the retirement, unless it has begun, and says how far it has come.
-pub(super) async fn retire(State(state): State<Arc<Observer>>, _: CalledByAddress) -> Result<Response, HttpProblem> {
+pub(super) async fn retire(State(state): State<Arc<Observer>>) -> Result<Response, HttpProblem> {
     let departure = &state.lifecycle.departure;
     if !departure.is_retirement() {
         if let Some(reason) = obstacle(&state) {
@@ -30,7 +30,7 @@ pub(super) async fn retire(State(state): State<Arc<Observer>>, _: CalledByAddres
     Ok(show_progress(&state))
 }
 
-pub(super) async fn progress(State(state): State<Arc<Observer>>, _: CalledByAddress) -> Response {
+pub(super) async fn progress(State(state): State<Arc<Observer>>) -> Response {
     show_progress(&state)
 }
 
@@ -60,7 +60,6 @@ fn obstacle(state: &Observer) -> Option<&'static str> {
 
 pub(super) async fn forget(
     State(state): State<Arc<Observer>>,
-    _: CalledByAddress,
     Path(node): Path<String>,
 ) -> Result<Response, HttpProblem> {
     if state.persistence.forget_node(&node).await.map_err(|error| store_problem(&error))? {

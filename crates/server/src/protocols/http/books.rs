@@ -14,7 +14,7 @@ use super::{Client, PathText, not_at_edge, quotes::json_answer, symbol, topics::
 use crate::{
     access::permissions::{Action, Actor},
     auth::AuthError,
-    config::prefixes::BOOK,
+    config::topic_words::BOOK_PREFIX,
     node::Node,
     protocols::problem::HttpProblem,
     reading::{Form, ReadError, ReadParams},
@@ -42,7 +42,7 @@ pub(super) async fn read(
     let denied = |topic: &str, cause: AuthError| refusal(ReadError::denied(topic, cause));
     let ticker = symbol.ticker_topic();
     settings.authorize(reader, Action::Read, &ticker).map_err(|cause| denied(&ticker, cause))?;
-    let book = format!("{BOOK}:{symbol}");
+    let book = format!("{BOOK_PREFIX}{symbol}");
     let gate = settings.family_gate(&book);
     settings.authorize_at(gate, reader, Action::Read, &book).map_err(|cause| denied(&book, cause))?;
     let shape = params.map_err(|error| error.body_text()).and_then(|params| params.shape());

@@ -24,6 +24,7 @@ pub(crate) mod path;
 mod presence;
 pub(crate) mod quotes;
 mod ranges;
+mod rebinding;
 mod recorded;
 mod search;
 mod stream;
@@ -64,6 +65,7 @@ use self::{browser::PageRead, compression::ContentCoding, recorded::prices};
 use crate::{
     access::{admission::Connection, identity::Unidentified, mount::Transport},
     auth::Principal,
+    config::DevKey,
     node::Node,
     protocols::{phoenix::demo::DisconnectGuard, problem, problem::HttpProblem},
     runtime::{metrics, telemetry},
@@ -180,6 +182,12 @@ async fn serve(State(entrance): State<Arc<Entrance>>, request: Request, next: Ne
     let coding = ContentCoding::negotiate(&request);
     let (method, uri) = (request.method().clone(), request.uri().clone());
     let response = observed(&method, uri.path(), async {
+        if DevKey::is_wanted(&state.settings.load().config)
+            && let Err(refused) = rebinding::check_host(&request)
+        {
+            return refused.into_response();
+        }
+
         let built_in = |request| path::serve(state, tidied.clone(), request, next);
         match read.as_ref().and_then(|read| read.answer_preflight(request.headers())) {
             Some(response) => response,

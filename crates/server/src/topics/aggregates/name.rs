@@ -61,10 +61,10 @@ impl DerivedTopic {
     /// The patterns of all derived topics.
     pub(super) fn patterns() -> Vec<(Pattern, Precedence)> {
         let reserved = Self::reserved_patterns().map(|pattern| (pattern, Precedence::BeforeCatchAll));
-        let others = [ACTIVE, DAY_MOVERS, DAY_ACTIVE].map(|name| (Pattern::Exact(name.into()), Precedence::WithTrades));
+        let others = [ACTIVE, DAY_MOVERS, DAY_ACTIVE].map(|name| (Pattern::Exact(name.into()), Precedence::Reserved));
         let delayed =
             [MOVERS, ACTIVE, DAY_MOVERS, DAY_ACTIVE].map(|name| Pattern::Exact([name, OF_COPIES].concat().into()));
-        reserved.chain(others).chain(delayed.map(|pattern| (pattern, Precedence::WithTrades))).collect()
+        reserved.chain(others).chain(delayed.map(|pattern| (pattern, Precedence::Reserved))).collect()
     }
 
     /// Parses a topic. `None` if it is not a derived one.

@@ -10,7 +10,7 @@ use tickwire_pubsub::{Pattern, PubSub, Topic};
 use super::{EVENT, ViewName, board::TooManyViews, polling::Poller, wire};
 use crate::{
     access::settings::Precedence,
-    config::prefixes::BOOK,
+    config::topic_words::BOOK_PREFIX,
     reading::{Family, OpenRequest, Opened, Opening, ReadError, ReadPermit, Subject, Updates},
     runtime::{lifecycle::Lifecycle, telemetry},
 };
@@ -56,7 +56,7 @@ impl BookFamily {
 
 impl Family for BookFamily {
     fn patterns(&self) -> Vec<(Pattern, Precedence)> {
-        vec![(Pattern::Prefix(format!("{BOOK}:").into()), Precedence::AfterEntries)]
+        vec![(Pattern::Prefix(BOOK_PREFIX.into()), Precedence::Reserved)]
     }
 
     fn resolve(&self, name: &str) -> Result<Subject, ReadError> {

@@ -7,7 +7,7 @@ use tickwire_market::{
     unstable::{PriceStep, ViewShape},
 };
 
-use crate::{config::prefixes::BOOK, reading::ReadError, runtime::telemetry::truncated};
+use crate::{config::topic_words::BOOK_PREFIX, reading::ReadError, runtime::telemetry::truncated};
 
 /// The depths of topics. They are few, so that readers share them.
 pub(crate) const DEPTHS: [usize; 5] = [5, 10, 20, 50, 100];
@@ -34,7 +34,7 @@ impl ViewName {
 
 impl fmt::Display for ViewName {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{BOOK}:{}@{}", self.symbol, self.shape.depth)?;
+        write!(f, "{BOOK_PREFIX}{}@{}", self.symbol, self.shape.depth)?;
         self.shape.step.map_or(Ok(()), |step| write!(f, "@{}", step.get()))
     }
 }

@@ -12,7 +12,7 @@ use super::root;
 const GENERATED: [&str; 5] = [".git", "target", "node_modules", "dist", "corpus"];
 
 /// Places that alerts, dashboards, the chart and comments of released versions name. Installed copies of these cannot be changed.
-const RELEASED: [&str; 104] = [
+const RELEASED: [&str; 103] = [
     "docs/analytics.md",
     "docs/api.md",
     "docs/api.md#get-v1barssymbol",
@@ -110,7 +110,6 @@ const RELEASED: [&str; 104] = [
     "docs/topics.md#which-entry-owns-a-name",
     "docs/trades.md#repetitions",
     "docs/upgrades.md",
-    "docs/upgrades.md#configurations-without-an-edition",
     "docs/venues.md",
     "docs/wasm.md",
     "docs/watchlists.md#fields",

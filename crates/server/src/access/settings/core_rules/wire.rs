@@ -1,6 +1,6 @@
 //! The rules of the core on their way to an edge node, and in its directory.
 //!
-//! The released [`Rules`] cannot get further fields. So the rules of prefixes and newer settings travel as channel
+//! The released [`Rules`] cannot get further fields. So newer settings travel as channel
 //! entries with internal patterns, which sites of version 0.4.0 apply to no topic.
 
 use std::{num::NonZeroU32, sync::Arc, time::Duration};
@@ -13,10 +13,10 @@ use tickwire_pubsub::{
     unstable::{Channel, Rules},
 };
 
-use super::{CoreChannel, CoreKind, CorePrefix, CoreRules};
+use super::{CoreChannel, CoreKind, CoreRules};
 use crate::{
     access::topic_names::INTERNAL_PREFIX,
-    config::{Access, AnonymousRights},
+    config::{Access, AnonymousRights, topic_words::BOOK_PREFIX},
 };
 
 /// The kinds of these entries.
@@ -33,7 +33,7 @@ const NO_CLAIM: &str = "\u{1}";
 /// The name of the entries that have a [`WireRole`] in `join`.
 const ROLE: &str = "role";
 
-/// The name of an entry that exists if `auth.additive` is set.
+/// The name of an entry without which a login takes public topics away at sites of version 0.7.0.
 const ADDITIVE: &str = "additive";
 
 /// The name of the entries that have a pattern of symbols in `join`, and its delay in `tick`.
@@ -58,11 +58,12 @@ impl CoreRules {
         let delay = |(symbols, delay): &(Pattern, _)| Channel { tick: *delay, ..setting(DELAY, &symbols.to_string()) };
 
         let mut channels = Vec::from_iter(self.channels.iter().map(encode_channel));
-        channels.extend(self.prefixes.iter().map(encode_prefix));
+        channels
+            .extend(self.books_join.map(|join| internal_entry(books_pattern(), RESERVED_FAMILY, encode_access(join))));
         let claim = self.entitlements_claim.as_deref().or((!self.roles.is_empty()).then_some(NO_CLAIM));
         channels.extend(claim.map(|claim| setting(ENTITLEMENTS, claim)));
         channels.extend(self.roles.iter().map(|role| setting(ROLE, &encode_role(role))));
-        channels.extend(self.is_additive.then(|| setting(ADDITIVE, "")));
+        channels.push(setting(ADDITIVE, ""));
         channels.extend(self.delays.rules().iter().map(delay));
         let exchanges = self.delays.exchanges().iter();
         channels.extend(exchanges.map(|(name, delay)| Channel { tick: *delay, ..setting(EXCHANGE_DELAY, name) }));
@@ -72,7 +73,7 @@ impl CoreRules {
             anonymous_read: self.anonymous.read,
             anonymous_write: self.anonymous.write,
             rights_script: self.rights_script.as_deref().map(str::to_owned),
-            trade_topics: self.trade_topics,
+            trade_topics: true,
             allow: self.allow.clone(),
             publish: self.publish.clone(),
         }
@@ -87,13 +88,11 @@ impl CoreRules {
 
         Self {
             channels: channels.into_iter().map(decode_channel).collect(),
-            prefixes: internal.iter().copied().filter_map(decode_prefix).collect(),
+            books_join: internal.iter().find(|it| it.pattern == books_pattern()).map(|it| decode_access(&it.join)),
             anonymous: AnonymousRights { read: rules.anonymous_read, write: rules.anonymous_write },
-            trade_topics: rules.trade_topics,
             rights_script: rules.rights_script.as_deref().map(Arc::from),
             entitlements_claim: claim.filter(|claim| claim != NO_CLAIM || roles.is_empty()),
             roles,
-            is_additive: setting(ADDITIVE).next().is_some(),
             delays: Delays::new(setting(DELAY).filter_map(|entry| Some((entry.join.parse().ok()?, entry.tick))))
                 .with_exchanges(setting(EXCHANGE_DELAY).map(|entry| (entry.join.clone(), entry.tick))),
             allow: rules.allow.clone(),
@@ -159,15 +158,9 @@ fn decode_role(json: &str) -> Option<Role> {
     Some(Role { claim, name, entitlements, allow: patterns(allow), publish: patterns(publish), sessions })
 }
 
-fn encode_prefix(rule: &CorePrefix) -> Channel {
-    let pattern = Pattern::Prefix(format!("{INTERNAL_PREFIX}{}:", rule.word).into());
-    internal_entry(pattern, if rule.is_reserved { RESERVED_FAMILY } else { FAMILY }, encode_access(rule.join))
-}
-
-fn decode_prefix(entry: &Channel) -> Option<CorePrefix> {
-    let Pattern::Prefix(prefix) = &entry.pattern else { return None };
-    let word = prefix.strip_prefix(INTERNAL_PREFIX)?.strip_suffix(':')?.to_owned();
-    Some(CorePrefix { word, is_reserved: entry.kind == RESERVED_FAMILY, join: decode_access(&entry.join) })
+/// The entry with this pattern has `books.join`.
+fn books_pattern() -> Pattern {
+    Pattern::Prefix(format!("{INTERNAL_PREFIX}{BOOK_PREFIX}").into())
 }
 
 fn setting_pattern(name: &str) -> Pattern {
@@ -203,9 +196,9 @@ fn decode_access(name: &str) -> Access {
 }
 
 #[test]
-fn newer_settings_travel_as_the_entries_that_version_0_6_reads() {
+fn newer_settings_travel_as_the_entries_that_the_last_release_reads() {
     let rules = CoreRules {
-        prefixes: vec![CorePrefix { word: "book".into(), is_reserved: true, join: Access::Anyone }],
+        books_join: Some(Access::Anyone),
         entitlements_claim: Some("groups".into()),
         delays: Delays::new([("ES*".parse().unwrap(), Duration::from_secs(600))])
             .with_exchanges([("NYSE".to_owned(), Duration::from_secs(900))]),
@@ -219,6 +212,7 @@ fn newer_settings_travel_as_the_entries_that_version_0_6_reads() {
         [
             "\u{1}book:*, reserved family, anyone, token, 0ns",
             "\u{1}setting:entitlements, family, groups, token, 0ns",
+            "\u{1}setting:additive, family, , token, 0ns",
             "\u{1}setting:delay, family, ES*, token, 600s",
             "\u{1}setting:exchange delay, family, NYSE, token, 900s",
         ]
@@ -236,8 +230,7 @@ fn roles_travel_with_a_claim_that_keeps_older_sites_from_granting_everything() {
         publish: vec!["room:desk".parse().unwrap()],
         sessions: NonZeroU32::new(3),
     };
-    let rules =
-        CoreRules { roles: [role].into_iter().collect(), is_additive: true, ..CoreRules::decode(&Rules::default()) };
+    let rules = CoreRules { roles: [role].into_iter().collect(), ..CoreRules::decode(&Rules::default()) };
 
     let encoded = rules.encode();
     assert!(encoded.channels.iter().any(|entry| entry.pattern == setting_pattern(ENTITLEMENTS)));

@@ -7,6 +7,7 @@ use http::Uri;
 use tickwire_auth::{
     KeyError, STRONG_SECRET_BYTES, TokenAlgorithm, check_jwks_file, check_pem,
     files::read_key_file,
+    has_secrets,
     unstable::{LicenceClaims, Roles, RsaAlgorithm},
 };
 
@@ -51,7 +52,29 @@ pub(super) fn jwt(s: &Section<'_>) -> JwtConfig {
             format!("has {} files, expected at most {PEM_MAX}; put several keys into one file", config.pem.len()),
         );
     }
+    require_claims(s, &config);
     config
+}
+
+/// An identity provider signs the tokens of all its applications, and often of all its tenants, with the same keys.
+fn require_claims(s: &Section<'_>, config: &JwtConfig) {
+    // No provider publishes shared secrets, so such a key set is the operator's own.
+    let is_public = |file: &PathBuf| read_key_file(file).is_ok_and(|set| !has_secrets(&set));
+    if config.pem.is_empty() && config.jwks_url.is_none() && !config.jwks_file.as_ref().is_some_and(is_public) {
+        return;
+    }
+
+    for (key, claim, others) in [("issuer", "iss", "tenants"), ("audience", "aud", "applications")] {
+        if !s.has(key) {
+            let risk = format!("public keys could also verify the tokens of other {others}");
+            s.problem(key, format!("is missing, and {risk}; set it to the claim `{claim}` of your tokens"));
+        }
+    }
+}
+
+/// Whether there is a key that verifies tokens.
+pub(in crate::config) fn has_token_keys(jwt: &JwtConfig) -> bool {
+    jwt.hs256_secret.is_some() || !jwt.pem.is_empty() || jwt.jwks_file.is_some() || jwt.jwks_url.is_some()
 }
 
 pub(super) fn licence_claims(s: &Section<'_>) -> LicenceClaims {
@@ -84,7 +107,7 @@ pub(super) fn rsa_algorithms(s: &Section<'_>) -> Vec<RsaAlgorithm> {
     };
     let show = |all: &Vec<RsaAlgorithm>| Vec::from_iter(all.iter().map(|it| it.name().to_owned())).to_toml();
 
-    s.value_by("rsa_algorithms", vec![RsaAlgorithm::RS256], read, show)
+    s.value_by("rsa_algorithms", RsaAlgorithm::ALL.to_vec(), read, show)
 }
 
 /// Reads one value of a claim or a list of them, and returns them on one line each.

@@ -88,7 +88,7 @@ fn entries_give_the_settings_of_the_file_also_when_all_named_files_are_gone() {
     let (texts, folder) = examples();
     let loaded = texts.map(|text| {
         let file = written(&text);
-        Config::load_with_app(Sources { file: Some(file.path().into()), ..Sources::default() }).0.unwrap()
+        Config::load_with_app(Sources { file: Some(file.path().into()), ..Sources::default() }, false).0.unwrap()
     });
     folder.close().unwrap();
     for (config, of_file) in loaded {

@@ -58,7 +58,7 @@ impl TestCluster {
             "listen.admin=127.0.0.1:0".to_owned(),
             "drain.delay=0s".to_owned(),
             "drain.spread=0s".to_owned(),
-            "auth.anonymous.write=true".to_owned(),
+            "auth.anonymous={read=true,write=true}".to_owned(),
             format!("auth.jwt.hs256_secret={TOKEN_SECRET}"),
             format!("auth.key={}", json!([{"name": "admin", "secret": ADMIN, "scopes": ["publish", "admin"]}])),
             r#"channel=[{pattern="ticker:*",kind="ticker"},{pattern="room:*",kind="room",broadcast=["shout"],history=20},{pattern="hall:*",kind="room",broadcast=["shout"]},{pattern="state:*",kind="state",keys=[{pattern="player:*",write="owner",ends_with_client=true},{pattern="score",write="nobody"}]}]"#
@@ -128,7 +128,8 @@ impl TestNode {
     }
 
     pub(crate) async fn admin(&self, path: &str) -> (u16, String) {
-        let answer = reqwest::get(format!("http://{}{path}", self.addresses.admin)).await.unwrap();
+        let request = reqwest::Client::new().get(format!("http://{}{path}", self.addresses.admin));
+        let answer = request.bearer_auth(ADMIN).send().await.unwrap();
         (answer.status().as_u16(), answer.text().await.unwrap())
     }
 }
