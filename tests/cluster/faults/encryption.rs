@@ -6,7 +6,7 @@ use tickwire_tests::{
     binary,
     cluster::{Cluster, Plan},
     load::Seen,
-    versions::{LONG_JOIN_TIMEOUT, named},
+    versions::named,
 };
 
 use crate::scene::Scene;
@@ -15,7 +15,7 @@ use crate::scene::Scene;
 #[ignore = "make test-faults: needs version 0.7.0 and HAProxy"]
 async fn upgrade_encrypts_each_link_between_two_new_nodes() {
     let old = named("0.7.0").program;
-    let plan = Plan { program: old.clone(), ..Plan::new(3).balanced() }.with(&[LONG_JOIN_TIMEOUT]);
+    let plan = Plan { program: old.clone(), ..Plan::new(3).balanced() };
     let mut scene = Scene::start("encryption", plan).await;
     scene.publish_balanced();
     scene.watch_balanced().await;
