@@ -190,8 +190,8 @@ test("a message to a user reaches all connections of the user, and names its sen
   const ann = await signIn("ann", { publish: ["user:*"] }, []);
   const message = { topic: "user/bob", payload: JSON.stringify(received.payload), qos: 1 };
   const acknowledged = new Promise((resolve) => ann.connection.on("packetreceive", ({ cmd, reasonCode }) => cmd === "puback" && resolve(reasonCode)));
-  await ann.publish(message);
-  assert.equal(await acknowledged, 0x10, "bob is not connected");
+  await ann.publish({ ...message, topic: "user/nobody" });
+  assert.equal(await acknowledged, 0x10, "this user is not connected, and has no queue");
   const phoenix = new PhoenixClient(libraries["phoenix.js 1.8"](), { url: server.socket(), params: { token: mint({ sub: "bob", exp: Date.now() / 1000 + 600 }) } });
   const bob = await signIn("bob", {}, ["user/bob"]);
   const inbox = await phoenix.join("user:bob");

@@ -114,7 +114,7 @@ async function device(t, node, name, topics = []) {
 
 test("on three nodes with the channels of the examples", async (t) => {
   const example = readFileSync(join(EXAMPLES, "tickwire.toml"), "utf8");
-  const settings = `edition = 2026\n[logic]\ncall_time = "20ms"\ncpu = 2.0\nwait = "30s"\n${example.slice(example.indexOf("[[channel]]"))}`;
+  const settings = `[topics]\nbuilt_in = ["market", "devices"]\n[logic]\ncall_time = "20ms"\ncpu = 2.0\nwait = "30s"\n${example.slice(example.indexOf("[[channel]]"))}`;
   const nodes = await startNodes(t, 3, settings, { mqtt: true });
   const [n1, n2, n3] = nodes;
 
