@@ -23,8 +23,8 @@ const ACTION_KEYS: [&str; 10] =
     ["action", "tradeaction", "type", "tradetype", "msgtype", "event", "eventtype", "kind", "status", "tradestatus"];
 
 /// The words for a trade that is changed, as values of those keys or as the names of flags.
-const CHANGE_WORDS: [&str; 9] =
-    ["cancel", "canceled", "cancelled", "cancellation", "bust", "busted", "correct", "corrected", "correction"];
+const CANCEL_WORDS: [&str; 6] = ["cancel", "canceled", "cancelled", "cancellation", "bust", "busted"];
+const CORRECT_WORDS: [&str; 3] = ["correct", "corrected", "correction"];
 
 /// What a key can hold.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -41,17 +41,21 @@ pub(crate) enum Meant {
     },
     Action,
     /// A flag such as `is_cancelled`.
-    ChangeFlag,
+    CancelFlag,
+    /// A flag such as `is_correction`. With a number, it is the consolidated tape's code, which valid trades have too.
+    CorrectFlag,
     Effect,
 }
 
 impl Meant {
     /// The meaning of a name that can say that a price is not that of a new trade. It has only lower-case letters.
     pub(crate) fn of_change(name: &[u8]) -> Option<Self> {
+        let flag = name.strip_prefix(b"is").unwrap_or(name);
         match name {
             b"effect" => Some(Self::Effect),
             _ if is_one_of(name, &ACTION_KEYS) => Some(Self::Action),
-            _ => is_one_of(name.strip_prefix(b"is").unwrap_or(name), &CHANGE_WORDS).then_some(Self::ChangeFlag),
+            _ if is_one_of(flag, &CANCEL_WORDS) => Some(Self::CancelFlag),
+            _ => is_one_of(flag, &CORRECT_WORDS).then_some(Self::CorrectFlag),
         }
     }
 
@@ -63,7 +67,7 @@ impl Meant {
             Self::Size | Self::Volume => "last_size",
             Self::TradeId => "trade",
             Self::Time { .. } => "ts",
-            Self::Action | Self::ChangeFlag => "action",
+            Self::Action | Self::CancelFlag | Self::CorrectFlag => "action",
             Self::Effect => "effect",
         }
     }
@@ -105,8 +109,9 @@ impl<'a> Misnamed<'a> {
             Meant::Size => self.has_size |= is_number(),
             Meant::Volume => self.has_volume |= is_number(),
             Meant::TradeId => self.has_trade_id |= !is_absent(value) && !is_one_of(value, &["false", "0"]),
-            Meant::Action => self.has_change |= is_one_of(value, &CHANGE_WORDS),
-            Meant::ChangeFlag => self.has_change |= is_one_of(value, &["true", "yes", "y", "1"]),
+            Meant::Action => self.has_change |= is_one_of(value, &CANCEL_WORDS) || is_one_of(value, &CORRECT_WORDS),
+            Meant::CancelFlag => self.has_change |= is_one_of(value, &["true", "yes", "y", "1"]),
+            Meant::CorrectFlag => self.has_change |= is_one_of(value, &["true", "yes", "y"]),
             Meant::Effect => self.has_effect |= is_one_of(value, &["volume", "none"]),
             Meant::Time { .. } => {}
         }

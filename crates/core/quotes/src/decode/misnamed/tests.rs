@@ -37,6 +37,7 @@ fn record_is_refused_if_a_misnamed_field_would_change_its_meaning() {
         (r#""last":1,"trade":7,"type":"CORRECTION""#, ACTION),
         (r#""last":1,"trade":7,"status":"cancelled""#, ACTION),
         (r#""last":1,"trade":7,"is_cancelled":true"#, ACTION),
+        (r#""last":1,"trade":7,"isCorrection":true"#, ACTION),
         (r#""last":1,"effect":"volume""#, EFFECT),
         (r#""last":1,"trade":7,"Effect":"none""#, EFFECT),
         (r#""last":1,"last_size":5,"trade_id":7"#, TRADE_ID),
@@ -61,7 +62,7 @@ fn other_keys_are_ignored_where_they_change_nothing() {
         (r#""bid":1,"last":1,"action":"cancel","offer":0"#, "quote"),
         (r#""last":1,"trade":false,"trade_id":7"#, "quote"),
         (r#""last":1,"trade":7,"last_size":5,"volume":900,"trade_id":8,"cancelled":false"#, "new size 5"),
-        (r#""last":1,"trade":7,"size":null,"epoch":"Zk3""#, "new"),
+        (r#""last":1,"trade":7,"size":null,"epoch":"Zk3","correction":1"#, "new"),
         (r#""last":1,"trade":7,"action":"cancel","type":"cancel","size":5"#, "cancel"),
         (r#""last":1,"trade":7,"ts":1704187800,"time":"noon""#, "new at 1704187800"),
     ] {
