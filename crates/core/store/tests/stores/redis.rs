@@ -91,9 +91,11 @@ impl Valkey {
     }
 }
 
+const NEW_FORMAT: (u32, &str) = (2, "0.7.0");
+
 impl Fixture for Redis {
     fn format(&self) -> (u32, &'static str) {
-        (2, "0.7.0")
+        NEW_FORMAT
     }
 
     async fn open(&self) -> Arc<dyn Store> {
@@ -366,6 +368,10 @@ async fn unix_socket_works() {
 struct AtUrl(String);
 
 impl Fixture for AtUrl {
+    fn format(&self) -> (u32, &'static str) {
+        NEW_FORMAT
+    }
+
     async fn open(&self) -> Arc<dyn Store> {
         open(RedisConfig::new(&*self.0)).await.unwrap()
     }
