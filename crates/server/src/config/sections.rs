@@ -325,7 +325,7 @@ pub struct StoreSettings {
     pub cache: Option<RedisConfig>,
     /// How long the store keeps a symbol without quotes.
     pub keep: Duration,
-    /// The size above which the store takes no further bars and messages of rooms.
+    /// The size above which the store takes no further bars and messages of rooms. `u64::MAX` without a limit.
     pub bytes_max: u64,
     /// How long a starting node waits for the store before it becomes ready without it.
     pub load_timeout: Duration,

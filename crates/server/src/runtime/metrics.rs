@@ -195,7 +195,7 @@ pub(crate) fn describe() {
     describe_counter!(BARS_IMPORTED, Unit::Count, "Bars that imports have added or replaced");
     describe_counter!(IMPORTS_WITHOUT_COPY, Unit::Count, "Imports whose second copy no other node has saved");
     describe_gauge!(STORE_BYTES, Unit::Bytes, "Size of the store");
-    describe_gauge!(STORE_BYTES_MAX, Unit::Bytes, "The setting store.bytes");
+    describe_gauge!(STORE_BYTES_MAX, Unit::Bytes, "The size at which the store is full");
     describe_gauge!(STORE_DISK, Unit::Bytes, "Size of the disk of the embedded store");
     describe_gauge!(STORE_DISK_FREE, Unit::Bytes, "Free space on the disk of the embedded store");
     describe_gauge!(HISTORY_FAULT, "Whether bars are missing or at risk for this reason");
