@@ -1,8 +1,8 @@
 //! Links in clear text with nodes of 0.7.0, which encrypt only with `cluster.tls`. This module goes when rolling
 //! upgrades from that version end.
 //!
-//! Anyone on the path can make TLS fail, so a failure only leads to a second attempt. Whether that becomes a link depends
-//! on what the peer has said about itself under the protection of the secret.
+//! Anyone on the path can make TLS fail, so a failure only leads to a second attempt. Whether that becomes a link
+//! depends on what the peer has said about itself under the protection of the secret.
 
 use tickwire_faults::{mutated, mutations};
 use tokio::io::{AsyncBufReadExt as _, BufReader};

@@ -344,8 +344,8 @@ fn fix_for(reason: &str) -> &'static str {
     match reason {
         "cluster" => "cluster.name must be the same on both nodes",
         "secret" => {
-            "cluster.secret must be the same on both nodes; during a rotation, set cluster.secret_previous too; no proxy \
-             between the nodes may terminate TLS"
+            "cluster.secret must be the same on both nodes; during a rotation, set cluster.secret_previous too; no \
+             proxy between the nodes may terminate TLS"
         }
         "unencrypted" => "a firewall, proxy or service mesh between the nodes must pass TLS on listen.mesh unchanged",
         "name" => "node.id must be unique: another running node has the same one",
