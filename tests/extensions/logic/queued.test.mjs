@@ -1,7 +1,7 @@
 // Messages for absent users wait on nodes without gateways, and reach the user at any node and over any protocol.
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { channel, formCluster, restartAll, startNode, startNodes, tokenOf, until } from "../../support/js/harness.mjs";
+import { channel, formCluster, launchCluster, restartAll, startNode, startNodes, tokenOf, until } from "../../support/js/harness.mjs";
 import { connect } from "../../support/js/phoenix.mjs";
 import { openMqtt, request, user } from "../../support/js/protocols.mjs";
 import { READERS } from "../../support/js/readers.mjs";
@@ -69,6 +69,23 @@ test("beside a node of the last release, a node that stops hands its queued mess
   assert.equal(await first.down(), 0);
   await formCluster([older, second]);
   await Promise.all(DOORS.map((door) => assertInbox(t, second, door, nameAt(door), ["alert-1", "alert-2"])));
+});
+
+test("a node without gateways leaves the sessions of devices to the nodes that have them", async (t) => {
+  const start = (member, index) => startNode(t, '[topics]\nbuilt_in = ["market", "devices"]\n', { ...member, mqtt: index > 0 });
+  const [, leaving, staying] = await launchCluster(3, start);
+  const ann = user("ann", { publish: ["hall:*"] });
+  const open = async (node, id) => {
+    const client = await openMqtt(node, ann, { id, protocolVersion: 4, clean: false });
+    t.after(() => client.connection.end(true));
+    return client;
+  };
+  const displays = ["first", "second"];
+  for (const id of displays) await (await open(leaving, id)).connection.subscribeAsync("hall/1", { qos: 1 });
+
+  assert.equal(await leaving.down(), 0);
+  await (await open(staying, "sensor")).publish({ topic: "hall/1", payload: "21", qos: 1 });
+  for (const id of displays) assert.equal((await (await open(staying, id)).get("hall/1"))[0].payload, "21");
 });
 
 test("a client of MQTT 3.1.1 gets no acknowledgement for a message that the node does not keep", async (t) => {

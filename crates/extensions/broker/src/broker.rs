@@ -67,6 +67,8 @@ pub struct BrokerParts {
     pub peers: PeerClient,
     /// Its bounds.
     pub limits: Limits,
+    /// Whether clients with sessions can connect. If not, the node holds only the messages for absent users.
+    pub has_gateways: bool,
     /// `None` without a store.
     pub store: Option<StoreKind>,
 }
@@ -103,6 +105,7 @@ pub struct Broker {
     pub(crate) host: Arc<dyn Host>,
     pub(crate) peers: PeerClient,
     pub(crate) limits: Limits,
+    pub(crate) has_gateways: bool,
     /// `None` on a single node.
     pub(crate) cluster: Option<Cluster>,
     /// `None` without a store.
@@ -139,7 +142,7 @@ impl Broker {
     /// [`join`](Self::join) the cluster.
     #[must_use]
     pub fn new(parts: BrokerParts) -> Arc<Self> {
-        let BrokerParts { host, peers, limits, store } = parts;
+        let BrokerParts { host, peers, limits, has_gateways, store } = parts;
         Arc::new(Self {
             cluster: (!peers.is_single_node()).then(|| Cluster::new(limits.missed_bytes)),
             saver: store.map(|kind| Saver::new(kind, Arc::clone(&host))),
@@ -148,6 +151,7 @@ impl Broker {
             host,
             peers,
             limits,
+            has_gateways,
             sessions: Mutex::default(),
             subscribers: RwLock::default(),
             retained: RwLock::default(),

@@ -73,6 +73,7 @@ impl Node {
             host: Arc::new(host),
             peers: PeerClient::new(Arc::clone(&links) as _, Arc::clone(&links) as _),
             limits: setup.limits.clone(),
+            has_gateways: true,
             store: setup.store,
         });
         let mut handlers = Handlers::default();

@@ -273,6 +273,7 @@ impl Broker {
         let mut pending = Pending::new(true);
         let merged = match self.is_leaving.load(Ordering::Relaxed) {
             true => Err(Refusal::Leaving),
+            false if !self.may_hold(&copy.id) => Err(Refusal::NoRoom),
             false => self.merge(Box::new(copy.arrived(self.now())), &mut pending).map_err(|_| Refusal::NoRoom),
         };
         let announced = merged.as_ref().ok().and_then(|session| {

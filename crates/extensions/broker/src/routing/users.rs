@@ -45,6 +45,12 @@ fn session_of_absent(user: &str) -> SessionId {
 }
 
 impl Broker {
+    /// Whether this node may continue a session. Without gateways it lacks the channel rules of devices, so their
+    /// sessions would lose their subscriptions here.
+    pub(crate) fn may_hold(&self, id: &SessionId) -> bool {
+        self.has_gateways || id.client_id.is_empty()
+    }
+
     /// Sends a message of a client without a session to all connections of a user. If there are none, it is kept if the host says so. The order of the
     /// calls is the order of the messages.
     pub fn send_to_user(

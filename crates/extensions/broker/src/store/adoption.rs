@@ -221,7 +221,7 @@ impl Broker {
         Ok(sessions.remove(&key))
     }
 
-    /// Reads all sessions without their messages. Returns how many rows are unreadable, too.
+    /// Reads the sessions that this node may hold, without their messages. Returns how many rows are unreadable, too.
     async fn read_sessions(
         &self,
         store: &dyn Storage,
@@ -234,7 +234,9 @@ impl Broker {
             let now = Now::of(&*self.host);
             for row in &page {
                 match (RowKey::from_bytes(&row.key), wire::decode_session(&row.value, now)) {
-                    (Some(RowKey::Session(key)), Some(saved)) if is_meant(&key, &saved) => {
+                    (Some(RowKey::Session(key)), Some(saved))
+                        if self.may_hold(&saved.copy.id) && is_meant(&key, &saved) =>
+                    {
                         drop(sessions.insert(key, saved))
                     }
                     (Some(_), Some(_)) => {}

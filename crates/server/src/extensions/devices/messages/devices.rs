@@ -63,6 +63,7 @@ impl Devices {
             }),
             peers: core.peers.clone(),
             limits: broker_limits(&limits),
+            has_gateways,
             store: store.map(|store| if store.is_shared() { StoreKind::Shared } else { StoreKind::Own }),
         });
         if settings.extra.overruns_slow_clients {
