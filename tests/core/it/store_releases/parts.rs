@@ -161,18 +161,18 @@ async fn expect_each_alone(folder: &Path, alone: &Value) {
     cluster.assert_no_errors();
 }
 
-/// Publishes a quote and a trade of each symbol, and waits until they are in the bars. The sizes are powers of two, so
-/// a volume tells which trades its bar has.
+/// Publishes a trade and quotes of each symbol, and waits until they are in the bars.
+///
+/// The sizes are powers of two, so a volume tells which trades its bar has. The number of quotes grows, because of two
+/// parts with as many quotes, 0.7.0 shows the open and close of whichever it happens to read last.
 async fn publish_tick(node: &Node, number: usize) {
     let price = PRICES[number];
     let ts = time_us(10) + TIMES_MS[number] * 1_000;
-    let records = SYMBOLS.map(|symbol| {
-        [
-            json!({"symbol": symbol, "bid": price - 1, "ask": price + 1, "ts": ts}),
-            json!({"symbol": symbol, "trade": number, "last": price, "last_size": 1 << number, "ts": ts}),
-        ]
-    });
-    publish(node, records.as_flattened()).await;
+    for symbol in SYMBOLS {
+        let mut records = vec![json!({"symbol": symbol, "bid": price - 1, "ask": price + 1, "ts": ts}); number + 1];
+        records.push(json!({"symbol": symbol, "trade": number, "last": price, "last_size": 1 << number, "ts": ts}));
+        publish(node, &records).await;
+    }
 
     for symbol in SYMBOLS {
         for series in ["mid", "trade"] {
