@@ -7,7 +7,7 @@ use tickwire_tests::{
     cluster::{Cluster, Plan, free_port},
     databases::{Database, Kind},
     network::Network,
-    versions::{named, newest_release},
+    versions::newest_release,
 };
 
 use crate::{
@@ -112,27 +112,12 @@ async fn rolling_restart_loses_no_message() {
     fleet.conclude("rolling restart").await;
 }
 
+/// Sessions and their messages move between both versions in both directions, with and without a connection. Publishing pauses during a restart.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "needs the last release"]
 async fn sessions_survive_an_upgrade_and_a_rollback() {
-    upgrade_and_roll_back(newest_release().program).await;
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "make test-faults: needs version 0.4.0"]
-async fn sessions_survive_an_upgrade_from_0_4_0_and_a_rollback() {
-    upgrade_and_roll_back(named("0.4.0").program).await;
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "make test-faults: needs version 0.5.0"]
-async fn sessions_survive_an_upgrade_from_0_5_0_and_a_rollback() {
-    upgrade_and_roll_back(named("0.5.0").program).await;
-}
-
-/// Sessions and their messages move between both versions in both directions, with and without a connection. Publishing pauses during a restart.
-async fn upgrade_and_roll_back(old: PathBuf) {
     const DEVICES: usize = 18;
+    let old = newest_release().program;
     let (plan, nodes) = with_mqtt(Plan::new(3));
     let mut cluster = Cluster::start(plan).await;
     replace(&mut cluster, 2, old.clone()).await;

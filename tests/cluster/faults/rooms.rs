@@ -7,7 +7,7 @@ use tickwire_tests::{
     Signal,
     cluster::{Cluster, Node, Place, Plan},
     eventually, eventually_or,
-    versions::{Version, named, newest_release},
+    versions::newest_release,
 };
 
 const CHANNELS: &str = r#"channel=[{pattern="room:*",kind="room",write="anyone",broadcast=["say"],history=100},{pattern="hall",kind="room",write="anyone",broadcast=["say"]}]"#;
@@ -139,28 +139,12 @@ async fn drain_keeps_histories_and_interrupts_nobody() {
     cluster.assert_no_errors();
 }
 
+/// Members at the older node keep its faults, so only the others must catch up.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "needs the last release"]
 async fn rooms_span_nodes_of_two_versions() {
-    rooms_span_nodes_with(newest_release()).await;
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "make test-faults: needs version 0.4.0"]
-async fn rooms_span_a_node_of_0_4_0() {
-    rooms_span_nodes_with(named("0.4.0")).await;
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "make test-faults: needs version 0.5.0"]
-async fn rooms_span_a_node_of_0_5_0() {
-    rooms_span_nodes_with(named("0.5.0")).await;
-}
-
-/// Members at the older node keep its faults, so only the others must catch up.
-async fn rooms_span_nodes_with(release: Version) {
     let mut cluster = Cluster::start(Plan::new(2).with(&[CHANNELS])).await;
-    cluster.program = release.program;
+    cluster.program = newest_release().program;
     let old = cluster.add(Place::free(), None);
     cluster.ready(old).await;
     cluster.agree().await;

@@ -2,13 +2,12 @@
 
 use std::{process::Command, time::Duration};
 
-use serde_json::{Value, json};
+use serde_json::json;
 use tickwire_tests::{
-    PUBLISH_KEY, binary,
-    cluster::{Cluster, Node, Place, Plan},
-    eventually,
+    binary,
+    cluster::{Place, Plan},
     load::Seen,
-    versions::{LONG_JOIN_TIMEOUT, Version, all_releases, named, newest_release},
+    versions::{Version, newest_release},
 };
 
 use crate::scene::Scene;
@@ -20,68 +19,18 @@ async fn previous_version_is_upgraded_and_rolled_back() {
     upgrade_and_roll_back(&newest_release(), &current()).await;
 }
 
-/// This version still accepts peers of 0.5.0, and sends them quotes in the format that they know.
+/// `echo` leaves a newline at the end of a secret. Tokens stay valid, and nodes with such a secret find each other,
+/// during an upgrade and while the newline is removed.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "make test-faults: needs version 0.5.0"]
-async fn version_0_5_0_is_upgraded_and_rolled_back() {
-    upgrade_and_roll_back(&named("0.5.0"), &current()).await;
-}
-
-/// Each pair of neighbouring releases works together, so any version can be reached step by step.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "make test-faults: needs all releases"]
-async fn older_versions_are_upgraded_and_rolled_back() {
-    for pair in all_releases().windows(2) {
-        upgrade_and_roll_back(&pair[0], &pair[1]).await;
-    }
-}
-
-/// A node refuses the peers that it dials, and those that dial it. It serves all symbols although it hears their gossip.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "make test-faults: needs all releases"]
-async fn nodes_before_0_4_0_are_refused() {
-    for old in ["0.1.0", "0.2.0", "0.3.0"].map(named) {
-        // Only the second node has the address of the other one at its start.
-        for (new, [first, second]) in [[binary(), old.program.clone()], [old.program, binary()]].into_iter().enumerate()
-        {
-            let mut cluster = Cluster::start(Plan { program: first, ..Plan::new(1) }).await;
-            cluster.program = second;
-            cluster.add(Place::free(), None);
-            cluster.ready(new).await;
-            let node = &cluster.nodes[new];
-            let cause = format!("node {} runs version {}", cluster.nodes[1 - new].name, old.name);
-            eventually("the refusal is logged", async || node.log().contains(&cause).then_some(())).await;
-            assert!(node.log().contains("upgrade one version at a time"), "{}", node.log_tail());
-            let refusals = async || node.metric("tickwire_mesh_refused_total", "reason=\"version\"").await;
-            eventually("gossip has led to further attempts", async || (refusals().await > 2.0).then_some(())).await;
-            assert_serves_alone(node).await;
-        }
-    }
-}
-
-async fn assert_serves_alone(node: &Node) {
-    assert_eq!(node.readiness().await, Ok(()));
-    let view = node.admin("/cluster").await.unwrap();
-    assert_eq!(view["members"].as_array().unwrap().len(), 1, "{view}");
-    let quotes: Value = (0..30).map(|number| json!({"symbol": format!("S{number}"), "bid": "1", "ask": "2"})).collect();
-    let request = reqwest::Client::new().post(node.url("/v1/quotes")).bearer_auth(PUBLISH_KEY).json(&quotes);
-    let report: Value = request.send().await.unwrap().json().await.unwrap();
-    assert_eq!(report["accepted"], 30, "{report}");
-}
-
-/// `echo` leaves a newline at the end of a secret, which version 0.2.0 took as a part of it. Its tokens stay valid, and nodes with such a secret find
-/// each other during an upgrade and while the newline is removed.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "make test-faults: needs all releases and HAProxy"]
+#[ignore = "make test-faults: slow"]
 async fn secrets_that_end_in_a_newline_survive_an_upgrade() {
     const SECRET: &str = "a-secret-of-thirty-two-bytes-or-more-with-a-newline";
     /// Longer than the time after which a silent node is declared dead.
     const HALFWAY: Duration = Duration::from_secs(8);
-    let old = named("0.2.0");
+    let old = newest_release();
     let [cluster_secret, token_secret] =
         ["cluster.secret", "auth.jwt.hs256_secret"].map(|setting| format!("{setting}={SECRET}\n"));
-    let plan =
-        Plan { program: newest_release().program, ..Plan::new(3).balanced() }.with(&[&cluster_secret, &token_secret]);
+    let plan = Plan { program: old.program.clone(), ..Plan::new(3).balanced() }.with(&[&cluster_secret, &token_secret]);
     let mut scene = Scene::start("newline", plan).await;
     scene.publish_balanced();
     scene.watch_balanced().await;
@@ -115,7 +64,7 @@ fn current() -> Version {
 
 /// Upgrades and rolls back. Clients of the load balancer must miss no update, whichever version they are connected to.
 async fn upgrade_and_roll_back(old: &Version, new: &Version) {
-    let mut plan = Plan { program: old.program.clone(), ..Plan::new(3).balanced() }.with(&[LONG_JOIN_TIMEOUT]);
+    let mut plan = Plan { program: old.program.clone(), ..Plan::new(3).balanced() };
     let here: Vec<_> = plan.places.iter().map(|(place, _)| *place).collect();
     let there: Vec<_> = here.iter().map(|_| Place::free()).collect();
     let seeds: Vec<_> = here.iter().chain(&there).map(|place| place.mesh).collect();

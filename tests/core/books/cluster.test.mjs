@@ -4,7 +4,7 @@ import { test } from "node:test";
 import { BIDS, PATIENT, bookOfEach, delta, newestOf, offer, publish, read, shows, snapshot } from "../../support/js/books.mjs";
 import { formCluster, metric, startNodes, until } from "../../support/js/harness.mjs";
 import { connect } from "../../support/js/phoenix.mjs";
-import { LAST_RELEASE, needsRelease, startMixedCluster } from "../../support/js/releases.mjs";
+import { LAST_RELEASE, startMixedCluster } from "../../support/js/releases.mjs";
 
 async function timed(t, what, promise) {
   const began = performance.now();
@@ -67,8 +67,8 @@ test("a silent book is stale at all nodes until a heartbeat comes", async (t) =>
   for (const view of views) await shows(() => heartbeat().then(view), { status: "ok", book_seq: 1 });
 });
 
-async function shareBooksWith(t, release) {
-  const nodes = await startMixedCluster(t, release, PATIENT);
+test(`books cross between ${LAST_RELEASE} and this version, and survive the old node's drain`, async (t) => {
+  const nodes = await startMixedCluster(t, LAST_RELEASE, PATIENT);
   const [old, ...upgraded] = nodes;
   const symbols = await bookOfEach(nodes);
   const clients = nodes.map((node) => connect(t, node));
@@ -85,34 +85,4 @@ async function shareBooksWith(t, release) {
   await old.down();
   await formCluster(upgraded);
   for (const node of upgraded) await shows(() => read(node, ownedByOld), { status: "ok", book_seq: 4, bids, asks });
-}
-
-for (const release of ["0.5.0", LAST_RELEASE]) {
-  const name = `books cross between ${release} and this version, and survive the old node's drain`;
-  test(name, needsRelease(release), (t) => shareBooksWith(t, release));
-}
-
-test("a node of 0.4.0 takes the quotes of its symbols, and no books", needsRelease("0.4.0"), async (t) => {
-  const [old, writer, reader] = await startMixedCluster(t, "0.4.0", PATIENT);
-  assert.deepEqual(await offer(old, snapshot("A", 1)), ["missing_field"]);
-
-  const symbolOf = {};
-  for (let number = 0; number < 30; number++) {
-    const symbol = `S${number}`;
-    const [book, quote] = await offer(writer, snapshot(symbol, 1), { symbol, bid: "1", ask: "2" });
-    assert.equal(quote, "ok");
-    symbolOf[book] = symbol;
-  }
-  assert.deepEqual(Object.keys(symbolOf).sort(), ["books_unsupported", "ok"]);
-  const client = connect(t, reader);
-  await shows(newestOf(await client.join(`book:${symbolOf.ok}`)), { status: "ok", bids: BIDS });
-  const symbol = symbolOf.books_unsupported;
-  const view = newestOf(await client.join(`book:${symbol}`));
-  await shows(view, { status: "stale", reason: "no_book" });
-  assert.equal((await read(reader, symbol)).reason, "no_book");
-
-  await old.down();
-  await formCluster([writer, reader]);
-  await publish(writer, snapshot(symbol, 2));
-  await shows(view, { status: "ok", book_seq: 2 });
 });

@@ -1,8 +1,8 @@
 // Single prices, the figures that an exchange states, and the marks of uncertain ones.
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { fileWith, launchCluster, metric, reloadAll, same, startNode } from "../../support/js/harness.mjs";
-import { LAST_RELEASE, binaryOf } from "../../support/js/releases.mjs";
+import { fileWith, metric, reloadAll, same } from "../../support/js/harness.mjs";
+import { LAST_RELEASE, startMixedCluster } from "../../support/js/releases.mjs";
 import { NEW_YORK, calendar, get, send } from "../shares/market.mjs";
 import { names } from "../watchlists/table.mjs";
 import { FAULTS, post, settings, shows, startCluster } from "./cluster.mjs";
@@ -83,11 +83,9 @@ test("the day with the default settings", async (t) => {
   });
 
   await t.test("a publisher learns that a well-known key or column is ignored", async () => {
-    const cure = /previous_close is not read; set market.exchange_day = true/;
-    assert.match(String((await post(node, [trade("BANK", "19", at(4), { previous_close: "19" })])).warnings), cure);
     assert.match(
-      String((await post(node, "symbol,last,previous_close,OpenInterest\nBANK,1,2,3")).warnings),
-      /exchange_day.*add open_interest to market.fields/,
+      String((await post(node, "symbol,last,OpenInterest\nBANK,1,3")).warnings),
+      /add open_interest to market.fields/,
     );
     assert.match(
       String((await post(node, [{ symbol: "BANK", last: "1", fields: { delta: 1 } }])).warnings),
@@ -144,7 +142,7 @@ test("the day with the default settings", async (t) => {
 });
 
 test("the figures that a publisher states", async (t) => {
-  const nodes = await startCluster(t, `exchange_day = true\n${HOURS}`);
+  const nodes = await startCluster(t, HOURS);
   const [node] = nodes;
   const stated = { previous_close: "19", day_open: "19.1", day_high: "19.5", day_low: "18.9", day_volume: "313119" };
   const day = { previous_close: "19", previous_date: null, open: "19.1", high: "19.6", low: "18.9", volume: "313129" };
@@ -210,7 +208,7 @@ test("the figures that a publisher states", async (t) => {
     await shows(each, nodes, { "US.FUTURE": { previous_close: "71.2" } });
   });
 
-  await t.test("an invalid figure is rejected, and changes nothing", async (each) => {
+  await t.test("an invalid figure is rejected, and only makes the ticker stale", async (each) => {
     const invalid = [{ day_high: "1", day_low: "2" }, { previous_close: "-1" }, { day_volume: "many" }];
     const { rejected } = await post(
       node,
@@ -220,7 +218,7 @@ test("the figures that a publisher states", async (t) => {
       rejected.map(({ code }) => code),
       invalid.map(() => "invalid_field"),
     );
-    await shows(each, nodes, { "US.BANK": { ...day, last: "19.6", status: "ok" } });
+    await shows(each, nodes, { "US.BANK": { ...day, last: "19.6", status: "stale" } });
   });
 
   await t.test("a rolling figure and the volume of a trade are not those of the day", async (each) => {
@@ -240,33 +238,23 @@ test("the figures that a publisher states", async (t) => {
   });
 });
 
-test("days beside a node of the last release", async (t) => {
-  const programs = [{ path: binaryOf(LAST_RELEASE) }];
-  const own = (index) => settings(index ? 'fields = ["open_interest"]' : "");
-  const nodes = await launchCluster(3, (member, index) =>
-    startNode(t, own(index), { ...member, program: programs[index] }),
-  );
+test("days, stated figures, named fields and signs beside a node of the last release", async (t) => {
+  const nodes = await startMixedCluster(t, LAST_RELEASE, settings('fields = ["open_interest"]\nsigned = ["S*"]'));
+  const [old, ...current] = nodes;
   const symbols = names(30);
   const all = (row) => Object.fromEntries(symbols.map((symbol) => [symbol, row]));
 
-  await nodes[1].publish(...symbols.flatMap((symbol) => [trade(symbol, "100", at(4)), trade(symbol, "90", at(5))]));
+  await current[0].publish(...symbols.flatMap((symbol) => [trade(symbol, "100", at(4)), trade(symbol, "90", at(5))]));
   await shows(t, nodes, all({ last: "90", change: "-10", volume: "10", status: "ok" }));
-  const { rejected, warnings } = await post(
-    nodes[2],
-    symbols.map((symbol) => ({ symbol, open_interest: "5" })),
-  );
-  assert.deepEqual([...new Set(rejected.map(({ code }) => code))], ["fields_unsupported"]);
-  assert.match(String(warnings), /older version/);
-  assert.equal(await metric(nodes[0], "tickwire_mesh_skipped_total", { kind: "message" }), 0);
+  await current[1].publish(...symbols.map((symbol) => ({ symbol, previous_close: "99", open_interest: "5", ts: at(5) })));
+  await shows(t, nodes, all({ change: "-9", open_interest: "5" }));
+  assert.equal(await metric(old, "tickwire_mesh_skipped_total", { kind: "message" }), 0);
 
   // The symbols of a new node move to the old one and back, and then the old one leaves.
   await FAULTS["a drain"](nodes);
-  await nodes[0].publish(...symbols.map((symbol) => trade(symbol, "95", at(5, "10:00"))));
-  await nodes[0].down();
-  await nodes[1].publish(...symbols.map((symbol) => trade(symbol, "92", at(5, "11:00"), { open_interest: "6" })));
-  await shows(
-    t,
-    nodes.slice(1),
-    all({ last: "92", high: "95", change: "-8", volume: "30", open_interest: "6", gap: null, status: "ok" }),
-  );
+  await old.publish(...symbols.map((symbol) => trade(symbol, "-5", at(5, "10:00"))));
+  await old.down();
+  await current[0].publish(...symbols.map((symbol) => trade(symbol, "92", at(5, "11:00"))));
+  const day = { last: "92", low: "-5", change: "-7", volume: "30", open_interest: "5", gap: null, status: "ok" };
+  await shows(t, current, all(day));
 });

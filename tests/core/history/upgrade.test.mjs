@@ -1,4 +1,5 @@
-// Bars stay exact through a rolling upgrade from 0.6.0 with a crash, and through the rollback, with each kind of store.
+// Bars stay exact through a rolling upgrade from the last release with a crash, and through the rollback, with each
+// kind of store.
 import assert from "node:assert/strict";
 import { once } from "node:events";
 import { request } from "node:https";
@@ -10,11 +11,11 @@ import {
 } from "../../support/js/harness.mjs";
 import { startPostgres } from "../../support/js/postgres.mjs";
 import { Random } from "../../support/js/random.mjs";
-import { binaryOf } from "../../support/js/releases.mjs";
+import { LAST_RELEASE, binaryOf } from "../../support/js/releases.mjs";
 import { launchValkey } from "../../support/js/valkey.mjs";
 import { Tape } from "./tape.mjs";
 
-const OLD = { path: binaryOf("0.6.0") };
+const OLD = { path: binaryOf(LAST_RELEASE) };
 const NEW = { path: TICKWIRE };
 const SYMBOLS = Array.from({ length: 8 }, (_, index) => `S${index}`);
 const CERTIFICATE = certificate("127.0.0.1");
@@ -42,7 +43,7 @@ const STORES = {
 function startOldCluster(t, store) {
   const file = (name) => fileWith(name, CERTIFICATE[name]);
   const identity = `cert = "${file("tls.crt")}"\nkey = "${file("tls.key")}"`;
-  const settings = (data) => `edition = 2026
+  const settings = (data) => `edition = 2027
 [listen.tls]
 ${identity}
 [cluster.tls]
@@ -75,22 +76,12 @@ function publish(tape, node) {
   });
 }
 
-/** When a symbol moves, 0.6.0 can count quotes twice in a mid-price bar with `gap`, even without any newer node. */
-function excuseDoubleCounts(series, bars) {
-  for (const { served, expected } of series.compare(bars).wrong) {
-    if (served.gap && served.count > expected?.count) served.count = expected.count;
-  }
-}
-
 /** Waits until each series is exact. The nodes take turns to answer. */
 async function hasAllBars(tape, nodes, when) {
-  const isRolledBack = nodes.some((node) => node.isRolledBack);
   for (const [index, series] of tape.series.entries()) {
     const node = nodes[index % nodes.length];
     await until(`exact bars at ${node.name} ${when}`, async () => {
-      const response = await call(node, series.path);
-      if (isRolledBack && series.price === "mid") excuseDoubleCounts(series, response.bars);
-      series.assertComplete(response);
+      series.assertComplete(await call(node, series.path));
       return true;
     }, nodes);
   }
@@ -140,7 +131,6 @@ for (const [name, startStore] of Object.entries(STORES)) {
 
     for (const node of nodes) {
       await replace(node, OLD);
-      node.isRolledBack = true;
       await checkAndPublish(`the rollback of ${node.name}`);
     }
 

@@ -17,7 +17,6 @@ use tickwire_tests::{
     eventually,
     load::{Numbers, Pace, Publisher, Watcher},
     soon,
-    versions::named,
 };
 
 /// The field that the next version adds to all values.
@@ -172,99 +171,16 @@ async fn refuse_newer_data(store: &[String], known: u32) {
     upgrade.stop_all().await;
     set_oldest_reader(store, 4).await;
 
-    upgrade.cluster.nodes[0].spawn();
-    upgrade.cluster.ready(0).await;
-    let node = &upgrade.cluster.nodes[0];
+    let node = &mut upgrade.cluster.nodes[0];
+    node.spawn();
+    assert_eq!(node.ended().await.code(), Some(1));
     let message = &format!(
         "has format 4, which needs Tickwire 99.0.0 or newer. This version knows format {known}, and has changed nothing"
     );
-    let checks = reqwest::get(node.admin_url("/readyz?verbose")).await.unwrap().text().await.unwrap();
-    assert!(checks.contains(message), "{checks}");
     assert!(node.errors().iter().any(|line| line.contains(message)), "{}", node.log_tail());
-    assert_eq!(node.get("/v1/quotes/QUIET0").await, None);
-    // Without the store, the node serves its clients. None of this reaches the store.
-    publish(node, "QUIET0", 9).await;
-    assert_eq!(node.get("/v1/quotes/QUIET0").await.unwrap()["bid"], "9");
-    node.signal(Signal::TERM);
-    assert_eq!(upgrade.cluster.nodes[0].ended().await.code(), Some(1));
+
     set_oldest_reader(store, 1).await;
     upgrade.start_all().await;
-}
-
-#[tokio::test]
-#[ignore = "make test-faults: needs version 0.5.0"]
-async fn version_without_a_journal_opens_a_folder_after_a_stop_and_refuses_it_after_a_crash() {
-    let folder = tempfile::tempdir().unwrap();
-    let old = named("0.5.0").program;
-    let mut upgrade = Upgrade::start(1, &folder_settings(folder.path())).await;
-    for program in [old.clone(), binary()] {
-        upgrade.quote_once(0).await;
-        upgrade.stop_all().await;
-        convert(folder.path(), 1).await;
-        upgrade.cluster.nodes[0].program = program;
-        upgrade.start_all().await;
-    }
-    upgrade.quote_once(0).await;
-    let node = &mut upgrade.cluster.nodes[0];
-    let export = node.admin_url("/store/export");
-    eventually("the quote is saved", async || {
-        let response = reqwest::Client::new().get(&export).bearer_auth(PUBLISH_KEY).send().await.ok()?;
-        response.text().await.ok()?.contains("quote/QUIET2").then_some(())
-    })
-    .await;
-    node.kill().await;
-
-    node.program.clone_from(&old);
-    node.spawn();
-    node.ready().await;
-    let message = "has format 2, which needs Tickwire 0.6.0 or newer";
-    assert!(node.errors().iter().any(|line| line.contains(message)), "{}", node.log_tail());
-    assert_eq!(node.get("/v1/quotes/QUIET0").await, None);
-    for program in [binary(), old] {
-        upgrade.stop_all().await;
-        upgrade.cluster.nodes[0].program = program;
-        upgrade.start_all().await;
-    }
-}
-
-#[tokio::test]
-#[ignore = "needs version 0.6.0"]
-async fn version_without_compression_opens_a_folder_only_in_the_plain_format() {
-    let folder = tempfile::tempdir().unwrap();
-    let old = named("0.6.0").program;
-    let mut upgrade = Upgrade::start(1, &folder_settings(folder.path())).await;
-    upgrade.quote_once(0).await;
-    upgrade.stop_all().await;
-
-    let node = &mut upgrade.cluster.nodes[0];
-    node.program.clone_from(&old);
-    node.spawn();
-    node.ready().await;
-    let message = "has format 3, which needs Tickwire 0.7.0 or newer";
-    assert!(node.errors().iter().any(|line| line.contains(message)), "{}", node.log_tail());
-    node.kill().await;
-
-    // The new version leaves a plain file plain, so the old one can return without a further step.
-    convert(folder.path(), 1).await;
-    for program in [old.clone(), binary(), old] {
-        upgrade.cluster.nodes[0].program = program;
-        upgrade.start_all().await;
-        upgrade.quote_once(0).await;
-        upgrade.stop_all().await;
-    }
-
-    convert(folder.path(), 3).await;
-    upgrade.cluster.nodes[0].program = binary();
-    upgrade.start_all().await;
-}
-
-pub(crate) async fn convert(folder: &Path, format: u32) {
-    let [kind, path] = &folder_settings(folder);
-    let mut command = tickwire_tests::command(binary());
-    command.args(["store", "compact", "--format", &format.to_string(), "--set", kind, "--set", path]);
-
-    let output = command.output().await.unwrap();
-    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
 }
 
 async fn set_oldest_reader(store: &[String], format: u32) {

@@ -6,11 +6,8 @@ import { json } from "node:stream/consumers";
 import { test } from "node:test";
 import { PUBLISH_KEY, mint, startNode } from "../../support/js/harness.mjs";
 import { Hop } from "../../support/js/hop.mjs";
-import { binaryOf, needsRelease } from "../../support/js/releases.mjs";
 import { python, script } from "./project.mjs";
 import { serve } from "./proxies.mjs";
-
-const WITHOUT_WATCHLISTS = "0.5.0";
 
 /** It refuses upgrades if `blocksUpgrades` is set, and breaks the connection in place of the next response that contains `loses`. */
 async function startProxy(t, port, state) {
@@ -39,14 +36,13 @@ async function run(t, name) {
   const hop = new Hop();
   const proxyState = { sockets: 0 };
   const exp = Math.floor(Date.now() / 1000) + 3600;
-  const programOf = (version) => (version === "old" ? { path: binaryOf(WITHOUT_WATCHLISTS) } : undefined);
   let node;
   const commands = {
-    async start(settings = "", version = "new") {
-      node = await startNode(t, `[market]\nstale_after = "10m"\n${settings}`, { program: programOf(version) });
+    async start(settings = "") {
+      node = await startNode(t, `[market]\nstale_after = "10m"\n${settings}`);
       return `http://127.0.0.1:${await startProxy(t, await hop.relay(t, node.http), proxyState)}`;
     },
-    restart: (version) => Object.assign(node, { program: programOf(version) }).restart("SIGKILL"),
+    restart: () => node.restart("SIGKILL"),
     publish: (symbols, bid) => node.publish(...symbols.map((symbol) => ({ symbol, bid, ask: "9" }))),
     listed: async () => Number(/^tickwire_watchlist_rows(?:\{.*\})? (\d+)/m.exec(await (await fetch(`http://127.0.0.1:${node.admin}/metrics`)).text())[1]),
     // Its `iat` makes the client renew it each second.
@@ -65,6 +61,5 @@ async function run(t, name) {
 
 test("watchlists in Python", { concurrency: 3 }, async (t) => {
   const names = [...readFileSync(script("watchlists"), "utf8").matchAll(/^async def check_(\w+)/gm)].map((match) => match[1]);
-  const optionsOf = (name) => (name.includes("old_server") ? needsRelease(WITHOUT_WATCHLISTS) : {});
-  await Promise.all(names.map((name) => t.test(name.replaceAll("_", " "), optionsOf(name), (t) => run(t, name))));
+  await Promise.all(names.map((name) => t.test(name.replaceAll("_", " "), (t) => run(t, name))));
 });

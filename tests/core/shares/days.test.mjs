@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { fileWith, launchCluster, logged, metric, restartAll, same, startNode, until } from "../../support/js/harness.mjs";
 import { connect } from "../../support/js/phoenix.mjs";
-import { LAST_RELEASE, binaryOf, needsRelease } from "../../support/js/releases.mjs";
+import { LAST_RELEASE, binaryOf } from "../../support/js/releases.mjs";
 import { SYMBOLS, flat, post, request } from "./imports.mjs";
 import { KEY, NEW_YORK, calendar, get, send, startCluster } from "./market.mjs";
 
@@ -160,10 +160,9 @@ test("daily files on three nodes", async (t) => {
   });
 });
 
-/** Returns the node of the release, and the warnings of an import with an invalid row through it. */
-async function importBeside(t, release) {
+test("daily files and marks work beside a node of the last release", async (t) => {
   const store = (data) => `[store]\nkind = "embedded"\npath = "${data}/state"\n`;
-  const [old, current] = await launchCluster(2, (member, index) => startNode(t, store, { ...member, program: index === 0 ? { path: binaryOf(release) } : undefined }));
+  const [old, current] = await launchCluster(2, (member, index) => startNode(t, store, { ...member, program: index === 0 ? { path: binaryOf(LAST_RELEASE) } : undefined }));
   await importAndReplace(old, ["X", "Y"]);
   await importAndReplace(current, SYMBOLS);
   await importDays(current, "--skip-invalid", table(...SYMBOLS.flatMap((symbol) => [row(symbol, 11, 11), row(symbol, 10, -1)])));
@@ -172,16 +171,6 @@ async function importBeside(t, release) {
   const withInvalidRow = table(row("X", 10, 1), row("X", 11, -1), row("X", 12, 1));
   const { stderr } = await send(old, "import", "--skip-invalid", withInvalidRow);
   assert.equal(await metric(old, "tickwire_mesh_skipped_total", { kind: "message" }), 0);
-  return { old, stderr };
-}
-
-test("daily files and marks work beside a node of 0.5.0", needsRelease("0.5.0"), async (t) => {
-  const { stderr } = await importBeside(t, "0.5.0");
-  assert.match(stderr, /cannot mark skipped bars/);
-});
-
-test("daily files and marks work beside a node of the last release", async (t) => {
-  const { old, stderr } = await importBeside(t, LAST_RELEASE);
   assert.doesNotMatch(stderr, /cannot mark skipped bars/);
   await same("the mark", () => closes(old, "X", "&limit=3"), "1 1? 1");
 });

@@ -3,9 +3,9 @@ import assert from "node:assert/strict";
 import { once } from "node:events";
 import { createServer } from "node:http";
 import { test } from "node:test";
-import { fileWith, startNode, tickwire } from "../../support/js/harness.mjs";
+import { fileWith, startNode, temporaryFolder, tickwire } from "../../support/js/harness.mjs";
 import { get } from "../shares/market.mjs";
-import { settings } from "./cluster.mjs";
+import { embedded, settings } from "./cluster.mjs";
 
 const ADMIN_KEY = "a-key-that-only-administers-this-node";
 const DAYS = fileWith("WTI.csv", "date,open,high,low,close\n2020-01-02,2,3,0,1\n2020-01-03,0,0,0,0\n2020-01-06,1,1,-2,-2\n");
@@ -58,4 +58,20 @@ fields = { bid = "b", bid_size = "B", ask = "a", ask_size = "A" }
   const { stdout, stderr } = await tickwire(["feed", "try", profile, "--recording", recording, "--signed", "WTI"]);
   const sizes = stdout.trim().split("\n").map((line) => JSON.parse(line).bid_size);
   assert.deepEqual(sizes, ["0", undefined], stderr);
+});
+
+test("a backup keeps signed prices, and its store refuses the format without signs", async (t) => {
+  const node = await startNode(t, settings(["WTI"]));
+  await node.publish({ symbol: "WTI", last: "-36.98" });
+  await node.down();
+  const backup = fileWith("backup.ndjson", (await tickwire(["store", "export", "--offline", "-c", node.config])).stdout);
+
+  const folder = temporaryFolder();
+  const config = fileWith("restored.toml", embedded(folder));
+  const { code, stderr } = await tickwire(["store", "import", backup, "-c", config]);
+  assert.equal(code, 0, stderr);
+  assert.match((await tickwire(["store", "compact", "--format", "1", "-c", config])).stderr, /zero or negative prices/);
+
+  const restored = await startNode(t, settings(["WTI"], "", () => embedded(folder)));
+  assert.equal((await get(restored, "/v1/quotes/WTI")).last, "-36.98");
 });

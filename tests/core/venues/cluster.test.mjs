@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { feedsOf, metric, requestReload, startNodes, until } from "../../support/js/harness.mjs";
-import { LAST_RELEASE, needsRelease, startMixedCluster } from "../../support/js/releases.mjs";
+import { LAST_RELEASE, startMixedCluster } from "../../support/js/releases.mjs";
 import { freshPrices, get, quoteOf, runnerFirst, streamRows } from "./feeds.mjs";
 import { MockVenue } from "./mock.mjs";
 import { OLD_CLOCK, WITH_DATA, received } from "./recordings.mjs";
@@ -70,37 +70,35 @@ for (const [ending, signal] of [["drained", "SIGTERM"], ["killed", "SIGKILL"]]) 
   });
 }
 
-for (const release of ["0.4.0", "0.5.0", LAST_RELEASE]) {
-  test(`reloads add, change and remove a feed beside a node of ${release}`, needsRelease(release), async (t) => {
-    const venue = await MockVenue.start(t);
-    venue.generate(SYMBOLS);
-    const nodes = await startMixedCluster(t, release, "");
-    const [old, first, second] = nodes;
-    const add = (text) => text + venue.feed('["A"]');
-    const remove = (text) => text.slice(0, text.indexOf("[[feed]]"));
-
-    requestReload(first, add);
-    await freshPrices(venue, old, ["A"]);
-    requestReload(second, add);
-    assert.equal((await runnerFirst([first, second]))[0], first);
-
-    requestReload(first, (text) => text.replace('["A"]', '["A", "B"]'));
-    await freshPrices(venue, old, ["B"]);
-
-    requestReload(first, remove);
-    await until("the other node runs the feed", async () => (await feedsOf(second))[0].state === "up", nodes);
-    assert.deepEqual(await feedsOf(first), []);
-    assert.equal(await metric(first, "tickwire_feed_last_message_age_seconds"), NaN);
-    requestReload(second, remove);
-    await until("no connection", () => venue.open.length === 0);
-    assert.deepEqual([venue.connections.length, venue.openMax], [3, 1]);
-  });
-}
-
-async function takeFeedOver(t, release) {
+test(`reloads add, change and remove a feed beside a node of ${LAST_RELEASE}`, async (t) => {
   const venue = await MockVenue.start(t);
   venue.generate(SYMBOLS);
-  const [old, upgraded] = await startMixedCluster(t, release, "");
+  const nodes = await startMixedCluster(t, LAST_RELEASE, "");
+  const [old, first, second] = nodes;
+  const add = (text) => text + venue.feed('["A"]');
+  const remove = (text) => text.slice(0, text.indexOf("[[feed]]"));
+
+  requestReload(first, add);
+  await freshPrices(venue, old, ["A"]);
+  requestReload(second, add);
+  assert.equal((await runnerFirst([first, second]))[0], first);
+
+  requestReload(first, (text) => text.replace('["A"]', '["A", "B"]'));
+  await freshPrices(venue, old, ["B"]);
+
+  requestReload(first, remove);
+  await until("the other node runs the feed", async () => (await feedsOf(second))[0].state === "up", nodes);
+  assert.deepEqual(await feedsOf(first), []);
+  assert.equal(await metric(first, "tickwire_feed_last_message_age_seconds"), NaN);
+  requestReload(second, remove);
+  await until("no connection", () => venue.open.length === 0);
+  assert.deepEqual([venue.connections.length, venue.openMax], [3, 1]);
+});
+
+test(`this version takes a feed over from ${LAST_RELEASE}`, async (t) => {
+  const venue = await MockVenue.start(t);
+  venue.generate(SYMBOLS);
+  const [old, upgraded] = await startMixedCluster(t, LAST_RELEASE, "");
   const add = (text) => text + venue.feed('["A"]');
   requestReload(old, add);
   await freshPrices(venue, upgraded, ["A"]);
@@ -110,8 +108,4 @@ async function takeFeedOver(t, release) {
   await old.down();
   await freshPrices(venue, upgraded, ["A"]);
   assert.deepEqual([venue.connections.length, venue.openMax], [2, 1]);
-}
-
-for (const release of ["0.5.0", LAST_RELEASE]) {
-  test(`this version takes a feed over from ${release}`, needsRelease(release), (t) => takeFeedOver(t, release));
-}
+});

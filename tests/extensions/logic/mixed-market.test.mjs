@@ -44,7 +44,7 @@ test(`halts, copies and computed symbols pass between this version and ${LAST_RE
   await allShow(nodes, 1, "ok");
   await until("the old node owns symbols", async () => (await metric(old, "tickwire_symbols")) > 0, nodes);
 
-  // The old node would take these labels for those of a copy and of a stale computed quote.
+  // No node may take these labels for those of a copy and of a stale computed quote.
   const labels = { publisher: "\u0001delay/desk", pseq: 1, id: "tickwire-inputs/2/0/true/true/a" };
   await send(current[0], { bid: 2, ask: 9, ...labels });
   await allShow(nodes, 2, "ok");

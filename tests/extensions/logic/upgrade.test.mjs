@@ -1,19 +1,18 @@
-// Two nodes of this version join a node of a release, which runs a timer.
+// Two nodes of this version join a node of the last release, which runs a timer.
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { GENEROUS, formCluster, freePorts, logged, metric, push, startNode, temporaryFolder, until } from "../../support/js/harness.mjs";
-import { LAST_RELEASE, binaryOf, needsRelease } from "../../support/js/releases.mjs";
+import { LAST_RELEASE, binaryOf } from "../../support/js/releases.mjs";
 
 const CLOCK = 'return { every = "1s", timer = function() print("called") end }';
 const calls = (node) => node.log.split("called").length - 1;
 const hasSkipped = (node) => logged(node, "the timer of a script has skipped times").length > 0;
 
-/** Returns the two new nodes, once one of them runs the timer. */
-async function takeTimerOver(t, release) {
+test(`a timer moves from a frozen node of ${LAST_RELEASE}, and skips no times`, async (t) => {
   const seeds = (await freePorts(3)).map((port) => `127.0.0.1:${port}`);
   const settings = () => `${GENEROUS}[store]\nkind = "embedded"\npath = "${temporaryFolder()}/state"\n`;
   const start = (index, program) => startNode(t, settings(), { name: `n${index + 1}`, mesh: seeds[index], seeds, program });
-  const old = await start(0, { path: binaryOf(release) });
+  const old = await start(0, { path: binaryOf(LAST_RELEASE) });
   await push(old, "clock", CLOCK);
   await until("the first call", () => calls(old) > 0, [old]);
   const others = await Promise.all([start(1), start(2)]);
@@ -25,15 +24,5 @@ async function takeTimerOver(t, release) {
 
   old.process.kill("SIGSTOP");
   await until("a call on another node", () => others.some(calls), others).finally(() => old.process.kill("SIGKILL"));
-  return others;
-}
-
-for (const release of ["0.5.0", LAST_RELEASE]) {
-  test(`a timer moves from a frozen node of ${release}, and skips no times`, needsRelease(release), async (t) => {
-    assert.ok(!(await takeTimerOver(t, release)).some(hasSkipped));
-  });
-}
-
-test("the node that takes a timer over from 0.4.0 reports the missed times", needsRelease("0.4.0"), async (t) => {
-  assert.ok((await takeTimerOver(t, "0.4.0")).some(hasSkipped));
+  assert.ok(!others.some(hasSkipped));
 });

@@ -11,20 +11,17 @@ const LIST = readFileSync(new URL("../../compat/versions.toml", import.meta.url)
 export const RELEASES = [...LIST.matchAll(/^name = "(.+)"\ncommit = "(.+)"/gm)].map(([, name, commit]) => ({ name, commit }));
 export const LAST_RELEASE = RELEASES.at(-1).name;
 
-/** The options for a test that runs a release. CI builds only the last one, so the others are left to `make test-faults`. */
-export function needsRelease(name) {
-  return { skip: name !== LAST_RELEASE && !process.env.TEST_OLD_RELEASES && `make test-faults: needs version ${name}` };
-}
-
 /** The path of a release's binary. */
 export function binaryOf(name) {
   const path = join(TOOLS, "../versions", name, "tickwire");
-  assert.ok(existsSync(path), `${path} is missing; make all-releases builds it`);
+  assert.ok(existsSync(path), `${path} is missing; make last-release builds it`);
   return path;
 }
 
 /** Starts a cluster of three nodes. The first runs the release, and the others the current version. */
 export function startMixedCluster(t, release, settings) {
   const programs = [{ path: binaryOf(release) }];
-  return launchCluster(3, (member, index) => startNode(t, settings, { ...member, program: programs[index] }));
+  // With the edition, the release has the defaults of this version.
+  const withEdition = (data) => `edition = 2027\n${typeof settings === "function" ? settings(data) : settings}`;
+  return launchCluster(3, (member, index) => startNode(t, withEdition, { ...member, program: programs[index] }));
 }

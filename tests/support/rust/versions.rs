@@ -4,10 +4,6 @@ use std::{env, path::PathBuf};
 
 use serde::Deserialize;
 
-/// The setting that docs/upgrades.md asks for before a node of 0.3.0 or older starts. Otherwise it waits only half a second for living peers, and on a
-/// busy machine it opens their symbols in new epochs.
-pub const LONG_JOIN_TIMEOUT: &str = "cluster.join_timeout=10s";
-
 /// A released version.
 #[derive(Debug, Clone)]
 pub struct Version {
@@ -26,19 +22,10 @@ pub fn newest_release() -> Version {
     built(names().pop().expect("versions.toml lists a release"))
 }
 
-/// All versions in `tests/compat/versions.toml`, oldest first.
-///
-/// # Panics
-/// If one of them is not built. `make test-faults` builds all.
-#[must_use]
-pub fn all_releases() -> Vec<Version> {
-    names().into_iter().map(built).collect()
-}
-
 /// The released version with this name.
 ///
 /// # Panics
-/// If it is not built.
+/// If it is not built. `make all-releases` builds all.
 #[must_use]
 pub fn named(name: &str) -> Version {
     built(name.to_owned())

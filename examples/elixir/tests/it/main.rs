@@ -10,7 +10,6 @@ mod creation;
 mod examples;
 mod folder;
 mod guide;
-mod old_node;
 mod ports;
 mod probe;
 mod processes;

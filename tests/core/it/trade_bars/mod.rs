@@ -1,4 +1,4 @@
-//! Bars of trades in clusters of real processes: drains, crashes, restarts and released versions.
+//! Bars of trades in clusters of real processes: drains, crashes and restarts.
 
 mod databases;
 mod recorded;
@@ -7,20 +7,17 @@ use std::{path::Path, time::SystemTime};
 
 use serde_json::{Value, json};
 use tickwire_tests::{
-    PUBLISH_KEY, binary,
+    PUBLISH_KEY,
     cluster::{Cluster, Node, Plan},
     eventually, eventually_or,
-    versions::named,
 };
-
-use crate::store_versions::convert;
 
 const MINUTE_US: i64 = 60_000_000;
 
 /// Enough symbols to have owners on all nodes.
 const SYMBOLS: usize = 12;
 
-/// Nodes with a store in a folder of their own. Version 0.3.0 knows all these settings.
+/// Nodes with a store in a folder of their own.
 fn plan_with_stores(nodes: usize, folder: &Path) -> Plan {
     let store = |index: usize| vec![format!("store.path={}", folder.join(index.to_string()).display())];
     let plan = Plan { sets_of_each: (0..nodes).map(store).collect(), ..Plan::new(nodes) };
@@ -140,102 +137,6 @@ async fn busiest_owner(cluster: &Cluster) -> usize {
         trades.push(node.metric("tickwire_bars_updates_total", "").await);
     }
     (0..trades.len()).max_by(|one, other| trades[*one].total_cmp(&trades[*other])).unwrap()
-}
-
-#[tokio::test]
-#[ignore = "make test-faults: needs version 0.3.0"]
-async fn store_keeps_its_volumes_while_version_0_3_0_runs_on_it() {
-    let folder = tempfile::tempdir().unwrap();
-    // The release takes the acceptance of the last trade for the time of the value, and would refuse an earlier quote.
-    let mut cluster = Cluster::start(plan_with_stores(1, folder.path()).with(&["market.out_of_order=accept"])).await;
-    let minute = first_minute();
-    for (id, size) in [(0, "0.1"), (1, "20")] {
-        let ts = minute + id * MINUTE_US;
-        trade(&cluster.nodes[0], json!({"trade": id, "last": "2", "last_size": size, "ts": ts})).await;
-    }
-    expect_bars(&cluster.nodes[0], "1m", &["2 0.1 0.2", "2 20 40"]).await;
-    cluster.nodes[0].drain().await;
-
-    convert(&folder.path().join("0"), 1).await;
-    cluster.nodes[0].program = named("0.3.0").program;
-    cluster.start_again(0).await;
-    trade(&cluster.nodes[0], json!({"bid": "7", "ask": "7", "ts": minute + MINUTE_US + 1})).await;
-    eventually("the release has bars of its own", async || cluster.nodes[0].get("/v1/bars/S0").await).await;
-    cluster.nodes[0].drain().await;
-
-    cluster.nodes[0].program = binary();
-    cluster.start_again(0).await;
-    let node = &cluster.nodes[0];
-    expect_bars(node, "1m", &["2 0.1 0.2", "2 20 40"]).await;
-    let repeated = json!({"symbol": "S0", "trade": 1, "last": "2", "last_size": "20", "ts": minute + MINUTE_US});
-    assert_eq!(publish(node, &repeated.to_string()).await["rejected"][0]["code"], "too_late");
-    trade(node, json!({"trade": 2, "last": "3", "last_size": "300", "ts": minute + MINUTE_US + 1_000_000})).await;
-    expect_bars(node, "1m", &["2 0.1 0.2", "3 320 940"]).await;
-    expect_bars(node, "1d", &["3 320.1 940.2"]).await;
-    assert_eq!(node.metric("tickwire_store_unreadable_total", "").await, 0.0);
-    cluster.assert_no_errors();
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "make test-faults: needs version 0.4.0"]
-async fn version_0_4_0_takes_no_bars_of_trades_for_those_of_the_mid_price() {
-    let folder = tempfile::tempdir().unwrap();
-    let mut cluster = Cluster::start(plan_with_stores(2, folder.path())).await;
-    let minute = first_minute();
-    cluster.nodes[1].drain().await;
-    trade(&cluster.nodes[0], json!({"bid": "7", "ask": "7", "ts": minute})).await;
-    trade(&cluster.nodes[0], json!({"trade": 1, "last": "2", "last_size": "5", "ts": minute + 1})).await;
-    expect_bars(&cluster.nodes[0], "1m", &["2 5 10"]).await;
-
-    // The release takes over some symbols.
-    convert(&folder.path().join("1"), 1).await;
-    cluster.nodes[1].program = named("0.4.0").program;
-    cluster.start_again(1).await;
-    cluster.agree().await;
-    for index in 0..SYMBOLS {
-        for node in &cluster.nodes {
-            let read = async || node.get(&format!("/v1/bars/S{index}")).await.filter(|it| it["bars"][0].is_object());
-            let mid = eventually("the bars of the mid price have moved", read).await;
-            assert_eq!((&mid["bars"][0]["low"], &mid["bars"][0]["count"]), (&json!("7"), &json!(1)), "{mid}");
-        }
-        let trades = bars(&cluster.nodes[0], &format!("S{index}"), "1m").await;
-        assert!(trades.iter().all(|bar| bar["high"] == "2" && bar["volume"] == "5"), "{trades:?}");
-    }
-
-    // The volumes come back with their symbols.
-    cluster.nodes[1].drain().await;
-    expect_bars(&cluster.nodes[0], "1d", &["2 5 10"]).await;
-    cluster.assert_no_errors();
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "make test-faults: needs version 0.4.0"]
-async fn version_0_4_0_in_the_cluster_shows_no_wrong_last_price() {
-    let folder = tempfile::tempdir().unwrap();
-    let mut cluster = Cluster::start(plan_with_stores(2, folder.path())).await;
-    cluster.nodes[1].drain().await;
-    convert(&folder.path().join("1"), 1).await;
-    cluster.nodes[1].program = named("0.4.0").program;
-    cluster.start_again(1).await;
-    cluster.agree().await;
-    let minute = first_minute();
-    // With so many symbols, each node owns some.
-    for symbol in (0..32).map(|index| format!("S{index}")) {
-        let records = [
-            json!({"symbol": symbol, "trade": 1, "last": "2", "ts": minute}),
-            json!({"symbol": symbol, "trade": 2, "last": "3", "ts": minute + 1}),
-            json!({"symbol": symbol, "trade": 1, "action": "correct", "last": "9"}),
-            json!({"symbol": symbol, "trade": 3, "effect": "volume", "last": "8", "ts": minute + 2}),
-            json!({"symbol": symbol, "trade": 2, "action": "cancel"}),
-        ];
-        let report = publish(&cluster.nodes[0], &records.map(|record| format!("{record}\n")).concat()).await;
-        assert_eq!(report["rejected"], json!([]));
-        for node in &cluster.nodes {
-            let quote = node.get(&format!("/v1/quotes/{symbol}")).await.unwrap();
-            assert_eq!(quote["last"], "9", "{symbol} at {}", node.name);
-        }
-    }
-    cluster.assert_no_errors();
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
