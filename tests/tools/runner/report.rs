@@ -13,7 +13,8 @@ use crate::{
 };
 
 /// Reasons for which even a strict run may skip a test: `make test-all` cannot provide these things.
-const ALLOWED_SKIPS: [&str; 3] = ["bench/install-peers", "only root", "podman does not work"];
+const ALLOWED_SKIPS: [&str; 4] =
+    ["bench/install-peers", "only root", "podman does not work", "a server that is no longer supported"];
 
 pub(crate) fn start(suite: &Suite) {
     println!("running {}: {} (up to {} min)", suite.name, suite.about, suite.minutes);

@@ -1,10 +1,10 @@
 // Extracts the releases from the project's history into a folder, and prints the paths of the test files to run.
 //
-// A test file that is unchanged since its release, with all its programs, is left to the suite that already runs it.
-// TEST_OLD_RELEASES=1 selects all files.
+// These are the files of the last release. One that is unchanged since then, with all its programs, is left to the
+// suite that already runs it. TEST_OLD_RELEASES=1 selects all files of all releases.
 import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
-import { cpSync, existsSync, mkdirSync, readFileSync, symlinkSync, writeFileSync } from "node:fs";
+import { appendFileSync, cpSync, existsSync, mkdirSync, readFileSync, symlinkSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { ROOT } from "../../../support/js/harness.mjs";
 import { LAST_RELEASE, RELEASES } from "../../../support/js/releases.mjs";
@@ -12,6 +12,7 @@ import { EXCEPTIONS } from "./exceptions.mjs";
 import { RELEASED_TESTS } from "./releases.mjs";
 
 const HARNESS = "tests/support/js";
+const UPGRADE = "tests/core/packages/released/upgrade.mjs";
 const git = (...args) => execFileSync("git", args, { cwd: ROOT, maxBuffer: Infinity });
 
 function extract(commit, checkout) {
@@ -26,9 +27,12 @@ function extract(commit, checkout) {
 
 /** Only the current harness knows how to wait for the current server, and which releases have been built. */
 function replaceHarness(checkout, modules) {
-  for (const path of [HARNESS, "tests/compat/versions.toml"]) {
+  for (const path of [HARNESS, UPGRADE, "tests/compat/versions.toml"]) {
     cpSync(join(ROOT, path), join(checkout, path), { recursive: true });
   }
+  appendFileSync(join(checkout, HARNESS, "harness.mjs"), `export { mint } from "../../../${UPGRADE}";\n`);
+  appendFileSync(join(checkout, HARNESS, "releases.mjs"), `export { needsRelease } from "../../../${UPGRADE}";\n`);
+
   for (const [old, current] of Object.entries(modules)) {
     writeFileSync(join(checkout, old), `export * from ${JSON.stringify(join(checkout, HARNESS, current))};\n`);
   }
@@ -53,14 +57,18 @@ function selectFiles(commit, { folder, tests, long }) {
   const locate = (path) => (path.startsWith("/") ? path.slice(1) : join(folder, path));
   if (process.env.TEST_OLD_RELEASES) return [...Object.keys(tests), ...long].map(locate);
   const isDue = (file) => [file, ...tests[file]].some((path) => hasChanged(commit, locate(path)));
-  return Object.keys(tests).filter(isDue).map(locate);
+  const due = Object.keys(tests).filter(isDue);
+  // A suite without any test fails.
+  return (due.length > 0 ? due : ["cases.test.mjs"]).map(locate);
 }
 
 assert.ok(LAST_RELEASE in RELEASED_TESTS, `add ${LAST_RELEASE} to tests/core/packages/released/releases.mjs`);
 const checkouts = process.argv[2];
+const releases = process.env.TEST_OLD_RELEASES ? Object.keys(RELEASED_TESTS) : [LAST_RELEASE];
 const files = new Set();
 
-for (const [release, entry] of Object.entries(RELEASED_TESTS)) {
+for (const release of releases) {
+  const entry = RELEASED_TESTS[release];
   const { commit } = RELEASES.find(({ name }) => name === release);
   const checkout = join(checkouts, release);
   extract(commit, checkout);
@@ -68,7 +76,7 @@ for (const [release, entry] of Object.entries(RELEASED_TESTS)) {
   for (const file of selectFiles(commit, entry)) files.add(join(checkout, file));
 }
 
-for (const { release, file, assertion } of EXCEPTIONS) {
+for (const { release, file, assertion } of EXCEPTIONS.filter(({ release }) => releases.includes(release))) {
   const path = join(checkouts, release, file);
   expectFailure(path, assertion);
   files.add(path);
