@@ -4,18 +4,18 @@ use std::process::Command;
 
 use crate::{markdown, sources};
 
-/// The file of each back end that says which format it writes.
+/// The file of each back end that says which formats it writes.
 const BACK_ENDS: [(&str, &str); 3] = [
     ("embedded", "crates/core/store/src/embedded/versions.rs"),
     ("postgres", "crates/core/store/src/postgres/table.rs"),
     ("redis", "crates/core/store/src/redis/session.rs"),
 ];
 
-/// The number in `const WRITTEN: FormatVersions = FormatVersions { format: 1, …`.
+/// The highest number in the constants like `FormatVersions { format: 1, …`.
 fn written(source: &str) -> u32 {
-    let constant = source.split("const WRITTEN: FormatVersions").nth(1).expect("the back end names its format");
-    let number = constant.split("format: ").nth(1).unwrap().split(|letter: char| !letter.is_ascii_digit()).next();
-    number.unwrap().parse().unwrap()
+    let numbers =
+        source.split("FormatVersions { format: ").skip(1).filter_map(|rest| rest.split(',').next()?.parse().ok());
+    numbers.max().expect("the back end names its format")
 }
 
 /// The output of git, or `None` if it fails.
@@ -43,7 +43,7 @@ fn documented_commits_wrote_the_formats() {
             let commit = text(row, "commit");
             // The constant may have been in another file of the back end.
             let files = format!("crates/*store/src/{kind}*");
-            let source = git(&["grep", "-h", "-A1", "const WRITTEN: FormatVersions", &commit, "--", &files]);
+            let source = git(&["grep", "-h", "-A1", "const [A-Z]*: FormatVersions", &commit, "--", &files]);
             let source = source.unwrap_or_else(|| panic!("there is no commit {commit} with a format of {kind}"));
             assert_eq!(written(&source), format, "{kind}: commit {commit} wrote another format");
         }
