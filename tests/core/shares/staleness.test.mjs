@@ -1,10 +1,11 @@
-// A value is not live after a newer one was refused, and a ranking is not live without quotes.
+// A value is not live if it came late or a newer one was refused, and a ranking is not live without quotes.
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { PATIENT, delta, offer, publish, read, shows, snapshot } from "../../support/js/books.mjs";
-import { startNodes } from "../../support/js/harness.mjs";
+import { fileWith, startNodes } from "../../support/js/harness.mjs";
 import { SERVER, request, startWithDoors } from "../../support/js/protocols.mjs";
 import { READERS, gets } from "../../support/js/readers.mjs";
+import { send } from "./market.mjs";
 
 /** Enough symbols that some have another owner. */
 const SYMBOLS = ["S0", "S1", "S2", "S3", "S4", "S5"];
@@ -24,6 +25,23 @@ test("refused records on three nodes", async (t) => {
     }
   });
 
+  await t.test("so does a row that `publish` cannot read, which it reports once", async () => {
+    const rows = SYMBOLS.flatMap((symbol) => [`${symbol},3`, `${symbol},x`]);
+    const { stdout } = await send(writer, "publish", "--file", fileWith("quotes.csv", ["symbol,bid", ...rows].join("\n")));
+
+    assert.equal(stdout, "accepted 6, rejected 6\n");
+    for (const symbol of SYMBOLS) await shows(get(reader, `/v1/quotes/${symbol}`), { bid: "3", status: "stale" });
+  });
+
+  await t.test("`publish` stops at old trades without a time zone", async () => {
+    const file = fileWith("OLD.csv", "time,price,size\n2024-01-02 09:30:00,10,5\n");
+    const { code, stderr } = await send(writer, "publish", "--file", file);
+
+    assert.equal(code, 1);
+    assert.match(stderr, /line 2: .* has no time zone/);
+    assert.equal((await request(reader, SERVER, "/v1/quotes/OLD")).status, 404);
+  });
+
   await t.test("a malformed delta makes the book stale until a valid one follows", async () => {
     for (const symbol of SYMBOLS) {
       await publish(writer, snapshot(symbol, 1));
@@ -33,6 +51,20 @@ test("refused records on three nodes", async (t) => {
       await shows(() => read(reader, symbol), { book_seq: 2, status: "ok" });
     }
   });
+});
+
+test("a backlog is stale although it arrives at another node, after an owner has left", async (t) => {
+  const [first, second, third] = await startNodes(t, 3, '[market]\nstale_after = "2s"\n');
+  const ts = Date.now();
+  await publish(first, ...SYMBOLS.map((symbol) => ({ symbol, bid: "1", ts })));
+  for (const symbol of SYMBOLS) await shows(get(third, `/v1/quotes/${symbol}`), { bid: "1", status: "stale" });
+  await first.stop();
+
+  for (const symbol of SYMBOLS) {
+    await publish(second, { symbol, bid: "2", ts: ts + 1 });
+    const { bid, status } = await get(third, `/v1/quotes/${symbol}`)();
+    assert.deepEqual({ bid, status }, { bid: "2", status: "stale" });
+  }
 });
 
 test("each protocol with status events tells its readers about a refused price", async (t) => {

@@ -114,9 +114,9 @@ impl SymbolState {
         let accepted = self.liveness.accepted();
         let known_delay = self.liveness.recency().delay;
         let known_delay_us = i64::try_from(known_delay.as_micros()).unwrap_or(i64::MAX);
-        let (shown_ts, shown_us) = match series {
-            Series::Quotes => (self.value.ts, self.liveness.sides_us().unwrap_or(accepted.unix_us)),
-            Series::Trades => (self.value.last_ts(), accepted.unix_us),
+        let shown_ts = match series {
+            Series::Quotes => self.value.ts,
+            Series::Trades => self.value.last_ts(),
         };
 
         if shown_ts.is_some_and(|shown| ts < shown) {
@@ -134,7 +134,8 @@ impl SymbolState {
         if has_clock_changed {
             self.punctuality.restart(series, arrival.offset.saturating_sub(known_delay_us), now);
         } else if self.punctuality.of(series).is_none() {
-            let of_value = shown_ts.map(|ts| Arrival::new(ts, shown_us).offset.saturating_sub(known_delay_us));
+            // A later record of the other series can only make this offset too large, which the next records correct.
+            let of_value = shown_ts.map(|ts| Arrival::new(ts, accepted.unix_us).offset.saturating_sub(known_delay_us));
             self.punctuality.restart(series, of_value.unwrap_or(arrival.offset), now);
         }
 

@@ -24,6 +24,16 @@ impl Publisher {
         self.market.sweep();
     }
 
+    /// Continues with a new market, which has the saved values, after so many seconds.
+    fn restart_node(&mut self, seconds: u64) {
+        let saved = self.market.all_values().encode().into_iter().filter_map(|saved| saved.value);
+        let until_us = self.clock.now().after(Duration::from_secs(seconds)).unix_us;
+
+        *self = Self { price: self.price, ..Self::new(OutOfOrder::Reject) };
+        self.clock.advance(super::duration(until_us - self.clock.now().unix_us));
+        assert_eq!(self.market.restore(saved, false), 0);
+    }
+
     /// Sends a record that is so many seconds old. Returns whether the ticker is live, and its age.
     fn send(&self, mut record: Value, age: u64) -> (bool, u64) {
         record["symbol"] = "A".into();
@@ -38,6 +48,11 @@ impl Publisher {
     fn quote(&mut self, age: u64) -> (bool, u64) {
         self.price += 1;
         self.send(json!({"bid": self.price}), age)
+    }
+
+    fn index(&mut self, age: u64) -> (bool, u64) {
+        self.price += 1;
+        self.send(json!({"last": self.price}), age)
     }
 
     fn trade(&mut self, age: u64) -> (bool, u64) {
@@ -74,17 +89,14 @@ fn publisher_that_falls_behind_slowly_is_noticed() {
 
 #[test]
 fn new_owner_learns_the_usual_delay_from_the_value() {
-    let mut publisher = Publisher::new(OutOfOrder::Reject);
-    publisher.quote(60);
+    for send in [Publisher::quote, Publisher::index, Publisher::trade] {
+        let mut publisher = Publisher::new(OutOfOrder::Reject);
+        send(&mut publisher, 60);
 
-    for late in [20, 30] {
-        let saved = publisher.market.all_values().encode().into_iter().filter_map(|saved| saved.value);
-        let until_us = publisher.clock.now().unix_us + 21_000_000;
-        publisher = Publisher { price: publisher.price, ..Publisher::new(OutOfOrder::Reject) };
-        publisher.clock.advance(super::duration(until_us - publisher.clock.now().unix_us));
-        assert_eq!(publisher.market.restore(saved, false), 0);
-
-        assert_eq!(publisher.quote(60 + late), (false, late));
+        for late in [0, 20, 30] {
+            publisher.restart_node(21);
+            assert_eq!(send(&mut publisher, 60 + late), (late == 0, late));
+        }
     }
 }
 
