@@ -4,8 +4,14 @@ import { Server, mint as mintExactly } from "../../../support/js/server.mjs";
 
 const REMOVED_SETTINGS = /^exchange_day = .*$/gm;
 
+/** Without an edition, a session limit used to count connections. The operator now says so. */
+const SESSION_COUNT = ["--set", "sessions.count=connections"];
+
 const start = Server.start;
-Server.start = (settings = "", ...rest) => start(settings.replace(REMOVED_SETTINGS, ""), ...rest);
+Server.start = (settings = "", args = [], ...rest) => {
+  const hasCount = /edition = 2027|\bcount\s*=/.test([settings, ...args].join("\n"));
+  return start(settings.replace(REMOVED_SETTINGS, ""), hasCount ? args : [...SESSION_COUNT, ...args], ...rest);
+};
 
 /** The issuer of tokens now states what a token without `allow` used to get. */
 export const mint = (claims, secret) => mintExactly({ allow: ["*"], ...claims }, secret);
