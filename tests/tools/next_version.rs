@@ -39,7 +39,7 @@ async fn main() {
         // This version creates the store if it is missing.
         drop(tickwire_store::open(config.store.place.clone().unwrap()).await.unwrap());
     }
-    let set = |key: &str| sets.iter().find_map(|set| set.strip_prefix(key)?.strip_prefix('='));
+    let set = |key: &str| sets.iter().rev().find_map(|set| set.strip_prefix(key)?.strip_prefix('='));
     match set("store.kind") {
         Some("embedded") => extend_file(&Path::new(set("store.path").unwrap()).join("state.redb"), versions),
         Some("postgres") => extend_table(set("store.url").unwrap(), versions).await,
