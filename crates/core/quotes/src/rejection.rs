@@ -166,6 +166,7 @@ impl Rejection {
                 b"memory_full" => "memory_full",
                 b"not_at_edge" => "not_at_edge",
                 b"store_not_loaded" => "store_not_loaded",
+                b"store_not_open" => "store_not_open",
                 b"unknown_trade" => "unknown_trade",
                 b"trades_unsupported" => "trades_unsupported",
                 b"invalid_book" => "invalid_book",
@@ -223,10 +224,11 @@ impl Rejection {
         Self::of_trade("too_late", message)
     }
 
-    /// The rejection of a trade that the node cannot save yet, or that may be among saved ones which are not loaded.
+    /// The rejection of a trade that may be among the saved ones, which are not loaded yet.
     #[must_use]
     pub fn store_not_loaded() -> Self {
-        let message = "the node has not loaded its store yet, so it cannot save the trade or check it for duplicates";
+        let message =
+            "the trade may be from before the start of the node, and cannot be checked until the store is loaded";
         Self::Remote { code: "store_not_loaded".to_owned(), message: message.to_owned(), retryable: true }
     }
 

@@ -27,6 +27,7 @@ use crate::{
     mapping::message::JsonMessage,
     named::{FieldNames, NamedFields},
     parse_whole,
+    recency::Recency,
     rejection::excerpt,
     text::{to_utf8, without_padding},
     timestamp::parse_quote_ts,
@@ -55,7 +56,7 @@ const KEYS: [&str; 18] = [
 ];
 
 /// A record with the original text of each value, so that no number is converted to a float. Unknown keys are ignored. Values that are `null`
-/// are absent, except for bid and ask.
+/// are absent, except for prices.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default)]
 struct Record<'a> {
@@ -69,7 +70,7 @@ struct Record<'a> {
     bid_size: Option<&'a str>,
     #[serde(borrow, deserialize_with = "raw")]
     ask_size: Option<&'a str>,
-    #[serde(borrow, deserialize_with = "raw")]
+    #[serde(borrow, deserialize_with = "raw_or_null")]
     last: Option<&'a str>,
     #[serde(borrow, deserialize_with = "raw")]
     last_size: Option<&'a str>,
@@ -327,13 +328,21 @@ fn quote(record: &Record<'_>, mut named: NamedFields, keys: &mut OtherKeys) -> R
     }
     let is_null = |value: Option<&str>| value.is_some_and(|text| text == "null" || is_nan(unquoted(text).as_bytes()));
     let has_no_numbers = || Field::ALL.iter().all(|field| fields.number(*field).is_none());
-    if has_no_numbers() && is_null(record.bid) && is_null(record.ask) && !is_trade(record) {
+    let has_no_orders = has_no_numbers() && is_null(record.bid) && is_null(record.ask) && !is_trade(record);
+    if has_no_orders {
         // A publisher that writes a missing side as `null` or `NaN` writes a market without orders like this.
         (fields.bid, fields.ask) = (Some(Decimal::ZERO), Some(Decimal::ZERO));
     }
     fields.ts = ts(record.ts)?;
     identify(record, &mut fields, keys)?;
-    Quote::with_named_fields(fields, named, |fields| validate(record, fields))
+
+    let has_no_values = has_no_orders && is_null(record.last) && named.is_empty();
+    let mut quote = Quote::with_named_fields(fields, named, |fields| validate(record, fields))?;
+    if has_no_values {
+        // This is also what a publisher writes whose source has failed, so it must not keep an old last price live.
+        quote.set_recency(Recency { is_stale: true, ..Recency::default() });
+    }
+    Ok(quote)
 }
 
 fn ts(value: Option<&str>) -> Result<Option<i64>, Rejection> {
@@ -344,7 +353,7 @@ fn ts(value: Option<&str>) -> Result<Option<i64>, Rejection> {
 /// Adds the ids of a record to its numbers.
 #[inline(always)]
 fn identify(record: &Record<'_>, fields: &mut QuoteFields, keys: &mut OtherKeys) -> Result<(), Rejection> {
-    keys.size |= record.misnamed.has_size && fields.last_size.is_none();
+    keys.size |= record.misnamed.has_size() && fields.last_size.is_none();
     keys.trade_id |= record.misnamed.has_trade_id && record.trade.is_none();
     fields.id = record.id.map(|id| string("id", id)).transpose()?.map(|id| id.as_ref().into());
     let publisher = record.publisher.map(|publisher| string("publisher", publisher)).transpose()?;
@@ -371,8 +380,8 @@ fn quote_or_trade(record: &Record<'_>, fields: QuoteFields) -> Result<Quote, Rej
 #[inline(never)]
 fn unusual_record(record: &Record<'_>, mut fields: QuoteFields) -> Result<Quote, Rejection> {
     let misnamed = unread_values(record);
-    if fields.ts.is_none() && is_trade(record) {
-        fields.ts = misnamed.trade_time()?;
+    if fields.ts.is_none() {
+        fields.ts = misnamed.time(is_trade(record))?;
     }
 
     let built =
@@ -383,8 +392,8 @@ fn unusual_record(record: &Record<'_>, mut fields: QuoteFields) -> Result<Quote,
 /// The misnamed fields of a record, and what its own keys say that only a trade with other keys would read.
 fn unread_values<'a>(record: &Record<'a>) -> Misnamed<'a> {
     let mut misnamed = record.misnamed;
-    misnamed.note(Meant::Action, text_of(record.action));
-    misnamed.note(Meant::Action, text_of(record.status));
+    misnamed.note(Meant::Event, text_of(record.action));
+    misnamed.note(Meant::Event, text_of(record.status));
     misnamed.note(Meant::Effect, text_of(record.effect));
     misnamed.has_trade_id &= !text_of(record.trade).eq_ignore_ascii_case(b"false");
     misnamed

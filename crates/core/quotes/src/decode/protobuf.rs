@@ -14,8 +14,10 @@ use serde::Deserialize;
 use tickwire_proto::v1 as pb;
 
 use super::{
-    BodyError, number, push,
-    refused::{RefusedBook, price_notice, refused_field},
+    BodyError,
+    misnamed::{Meant, Misnamed},
+    number, push,
+    refused::{RefusedBook, price_notice, refused_field, undated_notice},
     trade::TradeTexts,
 };
 use crate::{
@@ -181,7 +183,11 @@ impl<'a> Fields<'a> {
         let [status, reason] = self.status.unwrap_or_default();
         match TradingStatus::parse(status, &String::from_utf8_lossy(reason)) {
             Some(status) => self.build(|fields| status.record(fields, |_| self.record(message))),
-            None => self.record(message),
+            None => {
+                let mut misnamed = Misnamed::default();
+                misnamed.note(Meant::Event, status);
+                misnamed.check(self.record(message)?)
+            }
         }
     }
 
@@ -218,10 +224,17 @@ impl<'a> Fields<'a> {
             return book::notice(message, RefusedBook { symbol, ts: ts.ok().flatten(), seq: None, publisher, pseq });
         }
         let mark = publisher.map(|publisher| PublisherMark { publisher, pseq: self.pseq });
-        let fields = QuoteFields { ts: ts.ok()?, id: text(ID).map(Into::into), mark, ..QuoteFields::new(symbol) };
+        let fields = QuoteFields {
+            ts: ts.clone().ok().flatten(),
+            id: text(ID).map(Into::into),
+            mark,
+            ..QuoteFields::new(symbol)
+        };
         let numbers = Field::ALL.into_iter().zip(self.texts[FIRST_NUMBER..TS].iter().copied());
         let trade = self.trade.unwrap_or_default();
-        price_notice(fields, numbers, trade.parse_refused().ok()?, trade.misnamed(), refused_field(rejection))
+        let notice =
+            price_notice(fields, numbers, trade.parse_refused().ok()?, trade.misnamed(), refused_field(rejection))?;
+        Some(if ts.is_ok() { notice } else { undated_notice(&notice, &[]) })
     }
 
     /// Checks that every text is UTF-8, as protobuf requires. Symbol and numbers of an accepted quote are ASCII and need no check.

@@ -9,6 +9,7 @@ use super::{
 use crate::{
     Decimal, Field, PublisherMark, Quote, QuoteFields, Rejection, Symbol,
     book::record::{BookFields, BookKind, BookRecord},
+    parse_ts,
     recency::Notice,
 };
 
@@ -45,12 +46,20 @@ pub(crate) fn price_notice<'a>(
     misnamed: Misnamed<'_>,
     refused: Option<Field>,
 ) -> Option<Quote> {
-    let is_price = |(field, text): &(Field, &[u8])| {
-        field.is_price() && !is_absent(text) && !Decimal::parse(text).is_ok_and(Decimal::is_zero)
-    };
+    let is_price = |(_, text): &(Field, &[u8])| !is_absent(text) && !Decimal::parse(text).is_ok_and(Decimal::is_zero);
+    let numbers: Vec<_> = numbers.into_iter().filter(|(field, text)| field.is_price() && !text.is_empty()).collect();
+    let mut lost: Vec<_> = numbers.iter().copied().filter(is_price).map(|(field, _)| field).chain(refused).collect();
+    if lost.is_empty() && trade.is_none() && !misnamed.denies_last() {
+        // Prices such as `NaN` and 0 are omitted ones only beside a real price.
+        lost.extend(numbers.iter().map(|(field, _)| *field));
+    }
+    if trade.is_none() {
+        lost.extend(misnamed.prices(numbers.is_empty()));
+    }
+
     let mut has_sides = false;
     let mut has_last = false;
-    for field in numbers.into_iter().filter(is_price).map(|(field, _)| field).chain(refused) {
+    for field in lost {
         match field {
             Field::Last | Field::LastSize => has_last = true,
             _ => has_sides = true,
@@ -63,6 +72,14 @@ pub(crate) fn price_notice<'a>(
     has_last &= !misnamed.denies_last();
 
     (has_sides || has_last).then(|| Quote::new_identified_notice(fields, Notice::Refused { has_sides, has_last }, None))
+}
+
+/// The notice about a record whose time is invalid. It marks no bars, because the minute is unknown. A time that only
+/// lacks its zone can still show that the record is older than the value.
+pub(crate) fn undated_notice(refusal: &Quote, time: &[u8]) -> Quote {
+    const ZONE_BEHIND_US_MAX: i64 = 12 * 3_600_000_000;
+    let latest = parse_ts(&[time, b"Z"].concat()).ok().map(|ts| ts.saturating_add(ZONE_BEHIND_US_MAX));
+    Quote::new_notice(refusal.symbol().clone(), latest, Notice::Stale)
 }
 
 /// What is readable of a malformed book record.

@@ -61,7 +61,7 @@ impl TradeTexts<'_> {
     pub(crate) fn misnamed(&self) -> Misnamed<'static> {
         let mut misnamed = Misnamed::default();
         misnamed.note_value(Meant::Effect, self.effect);
-        misnamed.note_value(Meant::Action, self.action);
+        misnamed.note_value(Meant::Event, self.action);
         misnamed
     }
 

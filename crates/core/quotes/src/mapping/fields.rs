@@ -188,12 +188,13 @@ impl Fields {
 
     /// Whether a key that is not read may hold a field about which the settings say nothing. The decoder must see it.
     fn may_be_misnamed(&self, key: &str) -> bool {
-        // Venues name their keys with one letter, and these say nothing.
-        key.len() > 1
+        // A feed with paths reads a venue's own messages, whose keys of one letter can mean anything.
+        (key.len() > 1 || self.paths.is_empty())
             && !NAMES.contains(&key)
             && !self.named.contains(key)
             && self.paths.values().all(|path| path != key)
-            && meant_by(key.as_bytes()).is_some_and(|meant| !self.paths.contains_key(meant.field()))
+            && meant_by(key.as_bytes())
+                .is_some_and(|meant| meant.fields().iter().all(|field| !self.paths.contains_key(*field)))
     }
 
     /// A record with a price stays a quote or a trade, whatever else it has.

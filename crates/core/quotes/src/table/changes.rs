@@ -1,6 +1,6 @@
-//! The columns that can say that the price in a row is not that of a new trade.
+//! The columns that can say that the prices in a row are not new and live.
 
-use super::{TableRow, TradeFields, cells::Cells, columns::Column, header::normalized};
+use super::{TableRecord, cells::Cells, columns::Column, header::normalized};
 use crate::{
     Field, Rejection,
     decode::misnamed::{Meant, Misnamed},
@@ -40,18 +40,12 @@ impl ChangeColumns {
         misnamed
     }
 
-    /// Refuses a row that would set the last price against the meaning of these cells.
-    pub(super) fn check(
-        &self,
-        cells: &Cells<'_>,
-        row: &TableRow,
-        trade: Option<&TradeFields>,
-    ) -> Result<(), Rejection> {
-        if row.number(Field::Last).is_none() {
-            return Ok(());
+    /// Refuses a row whose prices would count against the meaning of these cells.
+    pub(super) fn check(&self, cells: &Cells<'_>, record: &TableRecord) -> Result<(), Rejection> {
+        let misnamed = self.unread(cells, record.trade.is_some());
+        if record.row.number(Field::Last).is_some() {
+            misnamed.check_last(record.trade.as_ref().map(|trade| trade.terms))?;
         }
-
-        let has_sides = row.number(Field::Bid).or(row.number(Field::Ask)).is_some();
-        self.unread(cells, trade.is_some()).check_last(trade.map(|trade| trade.terms), has_sides)
+        misnamed.check_halt(record.status.is_some())
     }
 }

@@ -14,7 +14,12 @@ use super::{
     times,
     trades::{self, TradeLayout, TradeRows},
 };
-use crate::{Field, decode::misnamed::Meant, named::FieldNames, rejection::excerpt};
+use crate::{
+    Field,
+    decode::misnamed::{Meant, TimeKey},
+    named::FieldNames,
+    rejection::excerpt,
+};
 
 /// The meaning of a name.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -248,19 +253,21 @@ pub(super) fn column(name: &str) -> Option<Column> {
 
 /// The field that a name stands for in tables, if the meaning of a record depends on that field.
 pub(crate) fn meant_by(name: &[u8]) -> Option<Meant> {
+    let letters = normalized(name);
     match Meaning::of(name) {
-        Meaning::Column(Column::Number(field)) | Meaning::FirstLevel(field) => match field {
-            Field::Bid => Some(Meant::Bid),
-            Field::Ask => Some(Meant::Ask),
-            Field::LastSize => Some(Meant::Size),
-            Field::BidSize | Field::AskSize | Field::Last => None,
-        },
-        Meaning::Size if is_volume(name) => Some(Meant::Volume),
+        Meaning::Column(Column::Number(Field::LastSize)) => Some(Meant::Size),
+        Meaning::Column(Column::Number(field)) | Meaning::FirstLevel(field) => {
+            field.is_price().then_some(Meant::Price(field))
+        }
+        Meaning::Price => Some(Meant::PossiblePrice(Field::Last)),
+        Meaning::Size if is_volume(name) => Some(Meant::PossibleSize),
         Meaning::Size => Some(Meant::Size),
         // In the messages of this server, `epoch` is no time.
-        Meaning::Time(rank) if name != b"epoch" => Some(Meant::Time { rank }),
+        Meaning::Time(rank) if name != b"epoch" => {
+            Some(Meant::Time(TimeKey { rank, is_of_trade: letters.starts_with(b"trade") }))
+        }
         _ if trades::is_trade_id(name) => Some(Meant::TradeId),
-        _ => Meant::of_change(&normalized(name)),
+        _ => Meant::of_change(&letters).or_else(|| Meant::of_short(&letters)),
     }
 }
 

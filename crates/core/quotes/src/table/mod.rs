@@ -438,7 +438,7 @@ impl Table {
     /// Adds what depends on the rows before this one.
     fn complete(&mut self, line: &[u8], record: &mut TableRecord) -> Result<(), Rejection> {
         if !self.changes.is_empty() {
-            self.changes.check(&Cells::new(line, self.delimiter), &record.row, record.trade.as_ref())?;
+            self.changes.check(&Cells::new(line, self.delimiter), record)?;
         }
         if let Some(kept) = &mut self.kept {
             kept.complete(&mut record.row)?;

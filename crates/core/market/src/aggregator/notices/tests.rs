@@ -164,6 +164,13 @@ fn refused_price_makes_a_ticker_stale_in_every_format() {
         decode_json(br#"{"symbol":"A","last":2,"trade":7,"size":5}"#, 9),
         decode_json(br#"{"symbol":"A","price":2,"trade":7}"#, 9),
         decode_json(br#"{"symbol":"A","bid":2,"ask_size":5}"#, 9),
+        decode_json(br#"{"symbol":"A","last":NaN}"#, 9),
+        decode_json(br#"{"symbol":"A","last":0}"#, 9),
+        decode_json(br#"{"symbol":"A","price":2}"#, 9),
+        decode_json(br#"{"symbol":"A","b":2,"a":3}"#, 9),
+        decode_json(br#"{"symbol":"A","bidPrice":2}"#, 9),
+        decode_json(br#"{"symbol":"A","bid":2,"ts":"soon"}"#, 9),
+        decode_csv(b"symbol,last\nA,NaN", 9),
         decode_ndjson(br#"{"symbol":"A","bid":2,"pseq":"x"}"#, 9),
         decode_csv(b"symbol,last,day_high\nA,2,high", 9),
         decode_csv(b"symbol,last,trade,side\nA,2,7,bid", 9),
@@ -197,6 +204,13 @@ fn price_with_an_undeclared_field_makes_a_ticker_stale() {
 }
 
 #[test]
+fn record_without_any_value_keeps_no_last_price_live() {
+    let mut bench = Bench::new();
+    assert_eq!(bench.send(json!({"bid": null, "ask": null, "last": null})), "stale update stale");
+    assert_eq!(bench.send(json!({"bid": null, "ask": null})), "update ok");
+}
+
+#[test]
 fn only_a_later_price_for_the_same_part_ends_a_refusal() {
     let mut bench = Bench::new();
     assert_eq!(bench.send(json!([{"bid": -1}, {"bid": 2}])), "update ok");
@@ -217,7 +231,8 @@ fn old_repeated_and_routinely_rejected_records_change_no_status() {
         json!({"last": -1, "trade": 7, "ts": earlier}),
         json!({"last": -1, "trade": 8, "action": "correct"}),
         json!({"bid": -1, "publisher": "p", "pseq": 4}),
-        json!({"bid": 2, "ts": "soon"}),
+        json!({"bid": 2, "ts": "2001-01-02 09:30:00"}),
+        json!({"bid": 2, "timestamp": earlier}),
         json!({"day_high": "x"}),
         json!({"last": 2, "trade_id": 7, "action": "cancel"}),
         json!({"last": 2, "trade": 7, "size": 5, "timestamp": earlier}),

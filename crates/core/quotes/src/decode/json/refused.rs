@@ -10,7 +10,7 @@ use crate::{
     Field, Quote, QuoteFields, Rejection, Symbol,
     decode::{
         mark,
-        refused::{RefusedBook, price_notice, refused_field},
+        refused::{RefusedBook, price_notice, refused_field, undated_notice},
         trade::TradeTexts,
     },
 };
@@ -40,16 +40,17 @@ pub(in crate::decode) fn notice(text: &str, rejection: &Rejection) -> Option<Quo
         TradeTexts { trade: text_of(trade), effect: text_of(effect), action: text_of(action), ..TradeTexts::default() };
     let trade = trade.parse_refused().ok()?;
 
-    // A record whose time cannot be read may be old, so it says nothing about the current value.
-    let ts = match ts.ok()? {
-        None if trade.is_some() || misnamed.has_trade_id => misnamed.trade_time().ok()?,
+    let ts = match ts {
+        Ok(None) => misnamed.time(trade.is_some()),
         ts => ts,
     };
     let fields = QuoteFields {
-        ts,
+        ts: ts.clone().ok().flatten(),
         id: record.id.and_then(|id| string("id", id).ok()).map(SmolStr::new),
         mark: mark(publisher, pseq).ok().flatten(),
         ..QuoteFields::new(symbol)
     };
-    price_notice(fields, prices, trade, misnamed, refused_field(rejection))
+    let notice = price_notice(fields, prices, trade, misnamed, refused_field(rejection))?;
+    let time = record.ts.map_or(misnamed.time_text(), |_| text_of(record.ts));
+    Some(if ts.is_ok() { notice } else { undated_notice(&notice, time) })
 }

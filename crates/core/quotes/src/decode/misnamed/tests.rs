@@ -49,6 +49,19 @@ fn record_is_refused_if_a_misnamed_field_would_change_its_meaning() {
         (r#""last":1,"trade":7,"time":93000"#, TIME),
         (r#""bid":1,"offer":2"#, ASK),
         (r#""ask":2,"bidPrice":1"#, BID),
+        (r#""bid":1,"ap":2"#, ASK),
+        (r#""last":1,"bid_price":1,"ask_price":2"#, BID),
+        (r#""bid":1,"ask":2,"lastPrice":1"#, LAST),
+        (r#""last":1,"trade":7,"q":"3""#, SIZE),
+        (r#""last":1,"bid":1,"ask":2,"id":"7","action":"cancel""#, ACTION),
+        (r#""last":1,"id":"7","action":"delete""#, ACTION),
+        (r#""last":1,"trade":7,"isTradeBreak":true"#, ACTION),
+        (r#""last":1,"trade":7,"correction":8"#, ACTION),
+        (r#""last":1,"trade":7,"ExecType":"H""#, ACTION),
+        (r#""last":1,"trade":7,"T":"x""#, ACTION),
+        (r#""bid":1,"halted":true"#, HALT),
+        (r#""bid":1,"status":"suspended""#, HALT),
+        (r#""last":1,"securityStatus":"Halted""#, HALT),
     ] {
         check_json(members, expected);
     }
@@ -59,7 +72,9 @@ fn other_keys_are_ignored_where_they_change_nothing() {
     for (members, expected) in [
         (r#""last":1,"size":5,"timestamp":"noon","action":"update","type":"ticker""#, "quote"),
         (r#""bid":1,"ask":2,"last":1,"trade_id":7,"best_ask":3"#, "quote"),
-        (r#""bid":1,"last":1,"action":"cancel","offer":0"#, "quote"),
+        (r#""bid":1,"action":"cancel","offer":0,"price":1,"halted":false"#, "quote"),
+        (r#""bid":1,"status":"halted","halted":true,"tradeTime":1704187800"#, "quote"),
+        (r#""last":1,"last_size":5,"trade":7,"t":1704187800,"a":8,"b":9,"best_bid":1"#, "new size 5"),
         (r#""last":1,"trade":false,"trade_id":7"#, "quote"),
         (r#""last":1,"trade":7,"last_size":5,"volume":900,"trade_id":8,"cancelled":false"#, "new size 5"),
         (r#""last":1,"trade":7,"size":null,"epoch":"Zk3","correction":1"#, "new"),
@@ -71,7 +86,9 @@ fn other_keys_are_ignored_where_they_change_nothing() {
 }
 
 #[test]
-fn trade_keeps_the_time_that_it_has_under_another_name() {
+fn record_keeps_the_time_that_it_has_under_another_name() {
+    check_json(r#""bid":1,"time":"2024-01-02T09:30:00Z""#, "quote at 1704187800");
+    check_json(r#""last":1,"trade":7,"t":1704187800000"#, "new at 1704187800");
     check_json(r#""last":1,"trade":7,"received_at":1704187809,"timestamp":1704187800000"#, "new at 1704187800");
 }
 
@@ -98,6 +115,7 @@ fn table_reads_the_size_of_a_trade_and_refuses_a_change_that_it_cannot_apply() {
         ("symbol,bid,ask,last,trade_id,action\nA,,,1,7,cancel", ACTION),
         ("symbol,trade_id,price,size,status\nA,7,1,5,Cancelled", ACTION),
         ("symbol,trade,last,cancelled\nA,7,1,true", ACTION),
+        ("symbol,bid,halted\nA,1,true", HALT),
         ("symbol,last,effect\nA,1,none", EFFECT),
         ("symbol,last,size,action\nA,1,5,update", "quote"),
     ] {
