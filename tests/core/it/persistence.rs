@@ -140,6 +140,17 @@ impl PlainNode {
 }
 
 #[tokio::test]
+async fn quotes_of_a_feed_do_not_wait_behind_trades_that_cannot_be_saved() {
+    let silent = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let url = format!("store.url=redis://{}", silent.local_addr().unwrap());
+    let server = Process::start(&["store.kind=redis", &url, "feed=[{kind='simulated', count=1, rate=200}]"]).await;
+
+    let has_many = |quotes: Value| quotes["quotes"][0]["seq"].as_u64().filter(|seq| *seq > 100);
+    eventually("many quotes", async || has_many(server.get("/v1/quotes").await.1)).await;
+    assert!(server.admin("/metrics").await.1.contains("store_not_open"), "the feed has no trades");
+}
+
+#[tokio::test]
 #[ignore = "needs Redis"]
 async fn node_takes_quotes_but_no_trades_until_its_database_is_there() {
     let mut database = Database::start(Kind::Redis).await;
@@ -153,7 +164,7 @@ async fn node_takes_quotes_but_no_trades_until_its_database_is_there() {
     let second = Process::start(&[&kind, &url]).await;
     let trade = json!({"symbol": "NEW", "trade": 1, "last": "10", "last_size": "5"});
     let report = second.publish(json!([{"symbol": "BOTH", "bid": "2", "ask": "2", "ts": 2}, trade])).await;
-    assert!(report["accepted"] == 1 && report.to_string().contains("store_not_loaded"), "{report}");
+    assert!(report["accepted"] == 1 && report.to_string().contains("store_not_open"), "{report}");
     assert_eq!(second.get("/v1/quotes/OLD").await.0, 404);
     let (status, checks) = second.admin("/readyz?verbose").await;
     assert!(status == 200 && checks.contains("trades are refused"), "{checks}");

@@ -168,3 +168,6 @@ tickwire_faults::mutations! {
     /// A node that starts later does not learn that the cluster has signed prices.
     NewPeerUntold,
 }
+
+/// The code for a trade whose owner has not opened its store.
+pub const STORE_NOT_OPEN: &str = "store_not_open";

@@ -31,7 +31,7 @@ async fn volumes_survive_a_start_without_the_database(kind: Kind) {
     first["symbol"] = json!("S0");
     let request = reqwest::Client::new().post(cluster.nodes[0].url("/v1/quotes")).bearer_auth(PUBLISH_KEY);
     let refusal = request.json(&first).send().await.unwrap().text().await.unwrap();
-    assert!(refusal.contains("store_not_loaded"), "{refusal}");
+    assert!(refusal.contains("store_not_open"), "{refusal}");
     database.start_again(&[]).await;
     cluster.agree().await;
     assert_eq!(publish(&cluster.nodes[0], &first.to_string()).await["duplicates"], 1);

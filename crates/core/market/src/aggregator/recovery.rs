@@ -7,11 +7,11 @@ use tickwire_pubsub::View;
 
 use super::{Aggregator, SymbolState};
 use crate::{
-    Moment, Quote, Sides, Symbol, TradeTerms,
+    Moment, Quote, Rejection, Sides, Symbol, TradeTerms,
     ownership::SymbolReplica,
     publication::Publications,
     trades::{Ledger, Tenure},
-    unstable::RecoveryMutation,
+    unstable::{RecoveryMutation, STORE_NOT_OPEN},
     value::Value,
 };
 
@@ -88,13 +88,23 @@ impl Recovery {
         lost.map(|since| since.unix_us).or(self.unformed_before)
     }
 
-    /// Whether a trade must be sent again later.
+    /// Why a trade must be sent again later, if it must.
     #[cold]
-    pub(super) fn must_wait(&self, state: &SymbolState, ledger: &Ledger, quote: &Quote, terms: TradeTerms) -> bool {
+    pub(super) fn refusal(
+        &self,
+        state: &SymbolState,
+        ledger: &Ledger,
+        quote: &Quote,
+        terms: TradeTerms,
+    ) -> Option<Rejection> {
         if self.cannot_save {
-            return true;
+            let message = "the node has not opened its store, so it cannot save the trade".to_owned();
+            return Some(Rejection::Remote { code: STORE_NOT_OPEN.to_owned(), message, retryable: true });
         }
+        self.may_be_duplicate(state, ledger, quote, terms).then(Rejection::store_not_loaded)
+    }
 
+    fn may_be_duplicate(&self, state: &SymbolState, ledger: &Ledger, quote: &Quote, terms: TradeTerms) -> bool {
         // A handover has brought the trades of a running owner.
         let unknown = self.unknown_before(&state.symbol).filter(|_| state.ownership.handovers == 0);
         let is_elsewhere = unknown.is_some_and(|before_us| ledger.may_be_elsewhere(quote, terms, before_us));

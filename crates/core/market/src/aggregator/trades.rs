@@ -55,8 +55,10 @@ impl Aggregator {
         let key = self.trades.open_slot(slot as usize, quote.symbol());
         let state = &mut self.symbols[slot as usize];
         let trades = enter(self.trades.at(key), state);
-        if !self.recovery.is_complete() && self.recovery.must_wait(state, &trades.ledger, quote, terms) {
-            return Err(Rejection::store_not_loaded());
+        if !self.recovery.is_complete()
+            && let Some(refusal) = self.recovery.refusal(state, &trades.ledger, quote, terms)
+        {
+            return Err(refusal);
         }
         let newest_ts = trades.ledger.newest_ts();
         let Some(booking) = trades.ledger.book(quote, terms, now.unix_us)? else { return Ok(Applied::Duplicate) };

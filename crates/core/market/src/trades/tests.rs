@@ -305,7 +305,7 @@ async fn node_that_cannot_save_takes_quotes_but_no_trades() {
     bench.market.set_can_save(false);
     let report = bench.market.ingest(vec![live(), quote_with("A", 7, |_| {})].into()).await;
     let refused = &report.rejected[0].rejection;
-    assert_eq!((report.accepted, refused.code(), refused.retryable()), (1, "store_not_loaded", true));
+    assert_eq!((report.accepted, refused.code(), refused.retryable()), (1, "store_not_open", true));
 
     bench.market.set_can_save(true);
     assert_eq!((bench.send([live()]).await, bench.volume()), ((0, Vec::new()), 1.0));

@@ -8,7 +8,7 @@ use std::{
 use tickwire_market::{
     Batch, Market, Quote, Symbol,
     feed::{Offered, QuoteSink, SinkError, unstable::Refusal},
-    unstable::BookBudget,
+    unstable::{BookBudget, STORE_NOT_OPEN},
 };
 use tickwire_timing::unstable::Throttle;
 
@@ -76,7 +76,10 @@ impl QuoteSink for FeedSink {
         let mut refusals = Vec::new();
         for rejected in report.rejected {
             match quotes.get_mut(rejected.index as usize).and_then(Option::take) {
-                Some(quote) if rejected.rejection.retryable() => offered.rest.push(quote),
+                // A store can stay away for hours, and the quotes of the feed must not wait behind its trades.
+                Some(quote) if rejected.rejection.retryable() && rejected.rejection.code() != STORE_NOT_OPEN => {
+                    offered.rest.push(quote);
+                }
                 Some(quote) => {
                     let code = rejected.rejection.code();
                     let refusal = quote.book().map(|_| Refusal::of_code(code));
