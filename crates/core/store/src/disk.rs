@@ -7,6 +7,7 @@ const RESERVE_BYTES_MAX: u64 = 256 << 20;
 
 /// The size of a file system, and the part of it that this user can still fill.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct DiskSpace {
     /// The whole size.
     pub bytes: u64,
@@ -50,6 +51,7 @@ impl DiskSpace {
 
 /// How large a log or a queue on disk may be.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
 pub enum SizeLimit {
     /// The operator has chosen this size, so it applies to all records.
     Fixed(u64),
@@ -76,11 +78,33 @@ impl SizeLimit {
             _ => self.bytes(),
         }
     }
+
+    /// The limit for records that somebody has refused. A wrong format makes that all of them, so they leave half of the
+    /// room to the store and the tick log.
+    #[must_use]
+    pub fn refused_bytes(self, used: u64, disk: Option<DiskSpace>) -> u64 {
+        match self {
+            Self::WhileRoom(_) if disk.is_some() => Self::WhileRoom(0).undelivered_bytes(used, disk) / 2,
+            _ => self.bytes(),
+        }
+    }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn refused_records_take_half_of_the_room_unless_the_limit_is_fixed() {
+        let disk = |free_bytes| Some(DiskSpace { bytes: 1_000, free_bytes });
+        let limit = SizeLimit::WhileRoom(200);
+
+        assert_eq!(limit.refused_bytes(0, disk(900)), 400);
+        assert_eq!(limit.refused_bytes(400, disk(500)), 400);
+        assert_eq!(limit.refused_bytes(0, disk(50)), 0);
+        assert_eq!(limit.refused_bytes(0, None), 200);
+        assert_eq!(SizeLimit::Fixed(200).refused_bytes(0, disk(900)), 200);
+    }
 
     #[test]
     fn undelivered_records_take_the_room_of_the_disk_unless_the_limit_is_fixed() {

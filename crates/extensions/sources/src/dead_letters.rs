@@ -173,22 +173,13 @@ async fn send(connection: &dyn Connection, topic: &str, records: Vec<OutgoingRec
     Ok(())
 }
 
-/// A feed with a wrong format turns all its records into letters. They leave half of the room to the store and the
-/// tick log.
-fn bytes_max(limit: SizeLimit, used: u64, disk: Option<DiskSpace>) -> u64 {
-    match limit {
-        SizeLimit::WhileRoom(_) if disk.is_some() => SizeLimit::WhileRoom(0).undelivered_bytes(used, disk) / 2,
-        _ => limit.bytes(),
-    }
-}
-
 /// Opens the file each time, so that an operator can move it away.
 fn append(path: &Path, limit: SizeLimit, lines: &[u8]) -> io::Result<()> {
     let folder = path.parent().unwrap_or(path);
     fs::create_dir_all(folder)?;
     let mut file = OpenOptions::new().append(true).create(true).open(path)?;
     let size = file.metadata()?.len();
-    if size >= bytes_max(limit, size, DiskSpace::of(folder)) {
+    if size >= limit.refused_bytes(size, DiskSpace::of(folder)) {
         let message = format!("the file has no room beyond its {size} bytes; move it away");
         return Err(io::Error::new(io::ErrorKind::FileTooLarge, message));
     }
@@ -197,20 +188,4 @@ fn append(path: &Path, limit: SizeLimit, lines: &[u8]) -> io::Result<()> {
     file.write_all(lines).inspect_err(|_| drop(file.set_len(size)))?;
     file.sync_data()?;
     if size == 0 { fs::File::open(folder)?.sync_all() } else { Ok(()) }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn letters_take_half_of_the_room_unless_their_limit_is_fixed() {
-        let disk = |free_bytes| Some(DiskSpace { bytes: 1_000, free_bytes });
-
-        assert_eq!(bytes_max(SizeLimit::WhileRoom(200), 0, disk(900)), 400);
-        assert_eq!(bytes_max(SizeLimit::WhileRoom(200), 400, disk(500)), 400);
-        assert_eq!(bytes_max(SizeLimit::WhileRoom(200), 0, disk(50)), 0);
-        assert_eq!(bytes_max(SizeLimit::WhileRoom(200), 0, None), 200);
-        assert_eq!(bytes_max(SizeLimit::Fixed(200), 0, disk(900)), 200);
-    }
 }

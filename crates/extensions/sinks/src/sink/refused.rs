@@ -29,8 +29,8 @@ impl RefusedFile {
     /// Appends and syncs, because the cursor then moves beyond these rows.
     pub(super) fn append(&self, lines: &str) -> io::Result<()> {
         self.path.parent().map_or(Ok(()), fs::create_dir_all)?;
-        let is_full =
-            |bytes| bytes + lines.len() as u64 > self.limit.undelivered_bytes(bytes, DiskSpace::of(&self.path));
+        let bytes_max = |used| self.limit.refused_bytes(used, DiskSpace::of(&self.path)).max(self.limit.bytes());
+        let is_full = |used| used + lines.len() as u64 > bytes_max(used);
         if fs::metadata(&self.path).is_ok_and(|file| is_full(file.len())) {
             fs::rename(&self.path, self.path.with_extension("old.ndjson"))?;
         }

@@ -67,7 +67,7 @@ impl<'a> Surroundings<'a> {
 
         let limit = match self.tick_log.map(|log| log.bytes) {
             Some(SizeLimit::Fixed(_)) => SizeLimit::Fixed(DEAD_LETTER_BYTES),
-            Some(SizeLimit::WhileRoom(_)) | None => SizeLimit::WhileRoom(DEAD_LETTER_BYTES),
+            _ => SizeLimit::WhileRoom(DEAD_LETTER_BYTES),
         };
         DeadLetterPlace::Folder { path: directory.join("dead-letters"), limit }
     }

@@ -47,7 +47,9 @@ fn data_bytes_max(disk: DiskSpace, data_bytes: u64) -> u64 {
 
 #[test]
 fn disk_takes_more_data_the_better_that_is_compressed() {
-    let disk = DiskSpace { bytes: 1_000, free_bytes: 800 };
+    let mut disk = DiskSpace::of(&std::env::temp_dir()).unwrap();
+    (disk.bytes, disk.free_bytes) = (1_000, 800);
     assert_eq!([0, 200, 800].map(|data_bytes| data_bytes_max(disk, data_bytes)), [750, 750, 3_000]);
-    assert_eq!(data_bytes_max(DiskSpace { free_bytes: 250, ..disk }, 3_000), 3_000);
+    disk.free_bytes = 250;
+    assert_eq!(data_bytes_max(disk, 3_000), 3_000);
 }
