@@ -17,10 +17,14 @@ pub fn read_bounded(path: &Path, bytes_max: u64) -> io::Result<Vec<u8>> {
 /// # Errors
 /// If the file cannot be read, or is too large. The message is meant to follow the name of a setting.
 pub fn read_file_of(path: &Path, bytes_max: u64, expected: &str) -> Result<Vec<u8>, String> {
-    read_bounded(path, bytes_max).map_err(|error| match error.kind() {
+    read_bounded(path, bytes_max).map_err(|error| describe(path, &error, bytes_max, expected))
+}
+
+fn describe(path: &Path, error: &io::Error, bytes_max: u64, expected: &str) -> String {
+    match error.kind() {
         io::ErrorKind::FileTooLarge => format!("{} has more than {bytes_max} bytes; name {expected}", path.display()),
-        _ => unreadable(path, &error),
-    })
+        _ => unreadable(path, error),
+    }
 }
 
 /// Reads a file with public keys, as UTF-8. It may be as large as a key set from a URL.
@@ -28,7 +32,28 @@ pub fn read_file_of(path: &Path, bytes_max: u64, expected: &str) -> Result<Vec<u
 /// # Errors
 /// Those of [`read_file_of`].
 pub fn read_key_file(path: &Path) -> Result<Vec<u8>, String> {
-    Ok(to_utf8(&read_file_of(path, JWKS_BYTES_MAX as u64, "a file with keys")?))
+    reread_key_file(path).map_err(|(message, _)| message)
+}
+
+/// Like [`read_key_file`], and also returns the cause of a failure.
+pub(crate) fn reread_key_file(path: &Path) -> Result<Vec<u8>, (String, io::Error)> {
+    let bytes_max = JWKS_BYTES_MAX as u64;
+    let bytes = read_bounded(path, bytes_max);
+    Ok(to_utf8(&bytes.map_err(|error| (describe(path, &error, bytes_max, "a file with keys"), error))?))
+}
+
+/// Whether an error is a fault of the machine, such as too many open files, which says nothing about the file.
+#[must_use]
+pub fn is_transient(error: &io::Error) -> bool {
+    use io::ErrorKind::{FileTooLarge, IsADirectory, NotADirectory, NotFound, PermissionDenied};
+    !matches!(error.kind(), NotFound | PermissionDenied | IsADirectory | NotADirectory | FileTooLarge)
+}
+
+#[test]
+fn only_faults_of_the_machine_are_transient() {
+    let (too_many_open_files, input_output, no_such_file, permission_denied) = (24, 5, 2, 13);
+    let codes = [too_many_open_files, input_output, no_such_file, permission_denied];
+    assert_eq!(codes.map(|code| is_transient(&io::Error::from_raw_os_error(code))), [true, true, false, false]);
 }
 
 /// Describes why a file cannot be read, and what to do.

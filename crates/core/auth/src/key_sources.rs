@@ -15,7 +15,7 @@ use super::keyring::{KeyRing, RemoteKeys};
 use super::pem;
 use super::refresh::{FetchRequest, Refresh};
 use super::unix_now;
-use crate::files::read_key_file;
+use crate::files::{is_transient, reread_key_file};
 use crate::{JwtConfig, digest_of, metrics};
 
 /// How long the verification of a token waits for a newer key set.
@@ -135,7 +135,14 @@ impl TokenKeys {
         let mut changed = false;
         let paths = self.config.pem.iter().map(|pem| pem.file.as_path()).chain(self.config.jwks_file.as_deref());
         for (index, (path, file)) in paths.zip(files.iter_mut()).enumerate() {
-            let contents = read_key_file(path);
+            let contents = match reread_key_file(path) {
+                Err((error, cause)) if is_transient(&cause) => {
+                    counter!(metrics::TOKEN_KEY_LOADS, "source" => "file", "outcome" => "error").increment(1);
+                    tracing::warn!(error, "a token key file cannot be read now, so its keys stay in force");
+                    continue;
+                }
+                contents => contents.map_err(|(error, _)| error),
+            };
             let seen = Some(contents.as_ref().map(|contents| digest_of(contents)).map_err(Clone::clone));
             if file.seen == seen {
                 continue;

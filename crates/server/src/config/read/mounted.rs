@@ -4,11 +4,13 @@
 
 use std::{
     collections::HashMap,
+    fs::File,
+    io::Read as _,
     path::{Path, PathBuf},
     sync::{Arc, LazyLock},
 };
 
-use tickwire_auth::STRONG_SECRET_BYTES;
+use tickwire_auth::{STRONG_SECRET_BYTES, files::is_transient};
 
 use super::{auth, bars, market};
 use crate::config::{
@@ -141,6 +143,11 @@ fn unknown_secret(owner: &str) -> Secret {
 impl Reread {
     /// Operators revoke a secret by emptying, overwriting or deleting its file, so it must not outlive that.
     fn refuse(&mut self, file: &MountedFile, cause: &str) {
+        if File::open(&file.path).and_then(|mut it| it.read(&mut [0])).is_err_and(|error| is_transient(&error)) {
+            self.refused.insert(file.clone(), format!("its previous content stays in force: {cause}"));
+            return;
+        }
+
         let content = read_secret(&file.path.to_string_lossy()).unwrap_or_default();
         let is_gone =
             |secret: &Secret| content.lines().all(|line| line.trim().as_bytes() != secret.expose().trim_ascii());
