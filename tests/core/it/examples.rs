@@ -62,6 +62,18 @@ async fn only_a_node_with_the_development_key_refuses_the_name_of_another_host()
     let trial = Process::start_bare(Vec::new()).await;
     assert_eq!([status(&trial, "rebound.example:4000").await, status(&trial, "localhost:4000").await], [403, 200]);
     assert_eq!(status(&Process::start(&[]).await, "prices.example").await, 200);
+
+    for (host, expected) in [("rebound.example:4000", 403), ("localhost:4000", 101)] {
+        let mut upgrade = trial.client.get(trial.url("/socket/websocket?vsn=2.0.0")).header("host", host);
+        let key = ("sec-websocket-key", "AAAAAAAAAAAAAAAAAAAAAA==");
+        for (name, value) in [("connection", "upgrade"), ("upgrade", "websocket"), ("sec-websocket-version", "13"), key]
+        {
+            upgrade = upgrade.header(name, value);
+        }
+        // The listener reads an upgrade by itself only if it is the first request of its connection.
+        let answer = reqwest::Client::new().execute(upgrade.build().unwrap()).await.unwrap();
+        assert_eq!(answer.status(), expected, "{host}");
+    }
 }
 
 /// Replaces the addresses and paths in an example with those of this server.

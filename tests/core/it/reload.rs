@@ -174,3 +174,24 @@ async fn empty_file_causes_a_warning() {
     let log = Reloaded::start("").await.server.log();
     assert!(log.contains("tickwire.toml is empty"), "{log}");
 }
+
+#[tokio::test]
+async fn removing_the_secret_of_tokens_does_not_publish_the_prices() {
+    let mut node = Reloaded::start(&file(
+        "[auth.jwt]
+hs256_secret = 'a-leaked-secret-of-thirty-two-bytes'",
+    ))
+    .await;
+    for (text, status) in [
+        ("", 401),
+        ("", 401),
+        (
+            "[auth.anonymous]
+read = true",
+            200,
+        ),
+    ] {
+        node.reload(&file(text), "ok").await;
+        assert_eq!(node.server.get("/v1/quotes").await.0, status);
+    }
+}

@@ -218,7 +218,7 @@ function push(socket, { name, kind, text }) {
   return socket.push(name, { room: "shout", state: "change" }[kind] ?? "message", { put: { [text]: 1 } });
 }
 
-const unlimited = ({ who }) => token("the first token", {}, who.name);
+const unlimited = ({ who }) => token("the first token", { allow: ["*"] }, who.name);
 const canRenew = (it) => it.who.claims && ["ticker", "room", "state", "topic"].includes(it.kind) && mayRead({ ...it, who: unlimited(it) });
 
 /** Joins with an unlimited token of the same user, and then switches to the token of the case. */

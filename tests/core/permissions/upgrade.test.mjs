@@ -5,6 +5,7 @@ import { PUBLISH_KEY, Server, TOKEN_SECRET, fileWith, freePorts, run, temporaryF
 import { TICKWIRE } from "../../support/js/programs.mjs";
 import { Random } from "../../support/js/random.mjs";
 import { LAST_RELEASE, binaryOf } from "../../support/js/releases.mjs";
+import { push } from "../../support/js/scripts.mjs";
 import { Attempt, openPhoenix } from "./clients.mjs";
 import { assignments } from "./deployment.mjs";
 
@@ -56,9 +57,20 @@ function generateSettings(random) {
     "sessions.limit": rarely(1),
     "mqtt.websocket": random.flip(),
     channel: rules.length > 0 ? rules : rarely([]),
-    "auth.key": [{ name: "pricing", secret: PUBLISH_KEY, scopes: ["publish"] }, { name: "meter", secret: DEVICE_KEY }],
+    "auth.key": [{ name: "pricing", secret: PUBLISH_KEY, scopes: ["publish", "admin"] }, { name: "meter", secret: DEVICE_KEY }],
   };
 }
+
+/** A room that the rules open to everybody, but whose guard turns visitors away. */
+const GUARDED = {
+  edition: undefined,
+  "auth.anonymous.read": true,
+  "auth.anonymous.write": true,
+  "auth.jwt.hs256_secret": TOKEN_SECRET,
+  "auth.additive": undefined,
+  channel: [{ pattern: "room:*", kind: "room", broadcast: ["shout"], logic: "members" }],
+};
+const MEMBERS = "return { join = function(client) return client.user ~= nil end }";
 
 const fileOf = (settings) => fileWith("tickwire.toml", assignments(settings).join("\n"));
 
@@ -94,6 +106,7 @@ async function grantsOf(path, settings) {
   const node = Object.assign(new Server(), { http, admin, config, folder: temporaryFolder(), program: { path } });
   await node.up();
   try {
+    if (settings.channel?.some((rule) => rule.logic)) await push(node, "members", MEMBERS);
     for (const symbol of ["EURUSD", "IBM"]) {
       await node.publish({ symbol, last: "71.25", last_size: "1", trade: true }, { symbol, book: "snapshot", bids: [["86.5", "1"]], asks: [] });
     }
@@ -119,7 +132,7 @@ test("no configuration of the last release grants more, and each refusal has a r
   const released = binaryOf(LAST_RELEASE);
   const counts = { unchanged: 0, remedied: 0, grants: 0 };
   for (let index = 0; index < CONFIGURATIONS; index++) {
-    const original = generateSettings(new Random(`${SEED} ${index}`));
+    const original = { ...generateSettings(new Random(`${SEED} ${index}`)), ...(index % 20 === 0 && GUARDED) };
     const story = `TICKWIRE_SEED=${SEED}\n${assignments(original).join("\n")}`;
 
     // A remedy can bring the next refusal, as removing the edition does.

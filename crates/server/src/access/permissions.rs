@@ -50,6 +50,9 @@ pub(crate) struct Gate {
     pub(super) write: Access,
     /// Whether a script guards the topic or relies on its content.
     pub(super) has_script: bool,
+    /// Whether code decides by the client's identity who gets in. It may turn visitors away, so the topic is not simply
+    /// public, and credentials need a grant.
+    pub(super) is_screened: bool,
     /// Whether the entitlements or roles of the present reader cover the name.
     pub(super) is_granted: bool,
 }
@@ -83,15 +86,22 @@ impl Gate {
             ChannelKind::Topic { .. } => Content::Messages,
             ChannelKind::Doc(_) => Content::Local,
         };
-        Self { content, join: rule.join, write: rule.write, has_script: has_guard, is_granted: false }
+        Self {
+            content,
+            join: rule.join,
+            write: rule.write,
+            has_script: has_guard,
+            is_screened: has_guard,
+            is_granted: false,
+        }
     }
 
     pub(crate) fn of_own_channel(rule: &ChannelRule) -> Self {
-        Self { content: Content::Local, ..Self::of_rule(rule, false) }
+        Self { content: Content::Local, is_screened: true, ..Self::of_rule(rule, false) }
     }
 
     pub(super) const fn read_only(content: Content, join: Access) -> Self {
-        Self { content, join, write: Access::Nobody, has_script: false, is_granted: false }
+        Self { content, join, write: Access::Nobody, has_script: false, is_screened: false, is_granted: false }
     }
 
     /// Decides whether the actor may use the name in this way.
@@ -123,7 +133,7 @@ impl Gate {
             None if self.content == Content::Events => client.may_use_devices(),
             None if self.join == Access::Nobody && client.is_server() => Ok(()),
             None if self.is_granted && self.join != Access::Nobody && client.check_limit(name).is_ok() => Ok(()),
-            None => client.may_join(name, self.join),
+            None => client.may_join(name, self.access_for(client, self.join)),
         }
     }
 
@@ -131,14 +141,17 @@ impl Gate {
         match self.owner_of(name) {
             Some(owner) if owner.admits(client) || client.may_send_to_user(name) => client.check_limit(name),
             Some(_) => Err(AuthError::Forbidden(MissingPermission::Send)),
-            // Whoever is in a closed topic by a grant also needs one to send there.
-            None if self.write == Access::Anyone
-                && self.join != Access::Anyone
-                && *client.identity() != Identity::Anonymous =>
-            {
-                client.may_send(name, Access::Token)
-            }
-            None => client.may_send(name, self.write),
+            None => client.may_send(name, self.access_for(client, self.write)),
+        }
+    }
+
+    /// Credentials need a grant for all that they do in a topic that is not simply public.
+    fn access_for(self, client: &Principal, access: Access) -> Access {
+        let is_public = self.join == Access::Anyone && !self.is_screened;
+        if access == Access::Anyone && !is_public && *client.identity() != Identity::Anonymous {
+            Access::Token
+        } else {
+            access
         }
     }
 

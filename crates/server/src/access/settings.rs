@@ -122,6 +122,7 @@ pub(crate) struct ActiveSettings {
 pub(crate) struct FixedParts {
     /// The patterns of the program's own channels.
     pub(crate) own_patterns: Vec<Pattern>,
+    pub(crate) has_connect_hook: bool,
     pub(crate) families: Vec<FamilyPattern>,
     pub(crate) revocations: Arc<Revocations>,
     pub(crate) authorizer: Arc<dyn Authorizer>,
@@ -466,11 +467,12 @@ pub(crate) fn counts_users(config: &Config, settings: &Settings) -> bool {
         || limits.joins_per_second_per_user.is_some()
 }
 
-/// An edge node has the core's roles and claim of entitlements.
+/// An edge node has the core's roles and claim of entitlements, and counts their sessions no more generously.
 fn licence_claims(settings: &Settings, core_rules: Option<&CoreRules>) -> LicenceClaims {
     let own = LicenceClaims { reads_logins: settings.sessions.counts_logins, ..settings.licence_claims.clone() };
     let Some(core) = core_rules else { return own };
-    LicenceClaims { entitlements: core.entitlements_claim.clone(), roles: core.roles.clone(), ..own }
+    let reads_logins = own.reads_logins && !core.limits_connections;
+    LicenceClaims { entitlements: core.entitlements_claim.clone(), roles: core.roles.clone(), reads_logins, ..own }
 }
 
 /// Verifies the credentials that the node accepts. If no API key is configured, the development key is one of them.

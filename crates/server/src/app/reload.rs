@@ -68,6 +68,13 @@ pub(crate) fn plan(old: &Config, mut new: Config) -> Plan {
     Plan { config: new, applied, waiting }
 }
 
+const ANONYMOUS_READ: &str = "auth.anonymous.read";
+
+fn is_public_by_default(config: &Config) -> bool {
+    let is_default = |entry: &Entry| entry.key == ANONYMOUS_READ && entry.origin == Origin::Default;
+    config.auth.anonymous.read && config.entries.iter().any(is_default)
+}
+
 /// A setting with its entries in the old and in the new configuration. At least one of them exists.
 struct Setting<'a> {
     old: Option<&'a Entry>,
@@ -221,8 +228,17 @@ impl Reloader {
     /// Does everything that can fail, before anything is changed.
     fn read_sources(&self) -> Result<(Prepared, ApplySettings), ConfigErrors> {
         check_rereadable(&self.sources)?;
-        let (new, apply_own) = self.node.program.prepare(self.sources.clone())?;
-        let plan = plan(&self.node.settings.load().config, new);
+        let old = self.node.settings.load();
+        let mut sources = self.sources.clone();
+        let (mut new, mut apply_own) = self.node.program.prepare(sources.clone())?;
+        // Whoever removes a leaked secret does not mean to publish the prices. Refusing the reload would keep that secret.
+        if !old.config.auth.anonymous.read && is_public_by_default(&new) {
+            tracing::warn!("prices stay closed to visitors until a restart; set {ANONYMOUS_READ} to true or false");
+            sources.sets.push(format!("{ANONYMOUS_READ}=false"));
+            (new, apply_own) = self.node.program.prepare(sources)?;
+        }
+
+        let plan = plan(&old.config, new);
         let settings = Settings::of(&plan.config)?.with_files()?;
         for warning in &plan.config.warnings {
             tracing::warn!("{warning}");
@@ -406,9 +422,10 @@ mod tests {
     fn added_or_removed_secret_file_is_one_change() {
         let file = std::env::temp_dir().join(format!("tickwire-reload-{}", std::process::id()));
         std::fs::write(&file, "a".repeat(32)).unwrap();
-        let with = config(&[&format!("auth.jwt.hs256_secret_file={}", file.display())]);
+        let closed = "auth.anonymous.read=false";
+        let with = config(&[closed, &format!("auth.jwt.hs256_secret_file={}", file.display())]);
         std::fs::remove_file(&file).unwrap();
-        let without = || config(&[]);
+        let without = || config(&[closed]);
         assert_eq!(plan(&with, without()).applied, ["auth.jwt.hs256_secret_file: \"***\" -> unset"]);
         assert_eq!(plan(&without(), with).applied, ["auth.jwt.hs256_secret_file: unset -> \"***\""]);
     }

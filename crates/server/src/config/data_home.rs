@@ -68,6 +68,7 @@ fn is_this_machine(ip: IpAddr) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::config::{Config, Sources};
 
     fn directory(env: &[(&str, &str)], http: &str) -> Option<PathBuf> {
         let env = Vec::from_iter(env.iter().map(|&(name, value)| (name.to_owned(), value.to_owned())));
@@ -83,6 +84,20 @@ mod tests {
         assert_eq!(found[..3], expected.map(|path| Some(PathBuf::from(path))));
         assert_eq!(found[3], None);
         assert_eq!(directory(&[("STATE_DIRECTORY", ""), ("XDG_DATA_HOME", "data"), ("HOME", "")], "[::]:1"), None);
+    }
+
+    #[test]
+    fn invented_prices_have_their_own_directory() {
+        let directory = |feeds: &str| {
+            let env = vec![("STATE_DIRECTORY".to_owned(), "/state".to_owned())];
+            let sources = Sources { env, sets: vec![format!("feed=[{feeds}]")], ..Sources::default() };
+            Config::load(sources).unwrap().store.directory().unwrap().to_owned()
+        };
+
+        assert_eq!(directory("{kind='simulated'}"), Path::new("/state/demo"));
+        for feeds in ["", "{kind='simulated'}, {kind='binance', symbols=['BTCUSDT']}"] {
+            assert_eq!(directory(feeds), Path::new("/state"), "{feeds}");
+        }
     }
 
     #[test]

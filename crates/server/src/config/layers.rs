@@ -69,6 +69,12 @@ impl TreeNode {
         }
     }
 
+    /// The value of a key, if this is a table.
+    pub(super) fn get(&self, key: &str) -> Option<&Self> {
+        let Item::Table(entries) = &self.item else { return None };
+        entries.iter().find(|(name, _)| name == key).map(|(_, value)| value)
+    }
+
     /// Whether the value is this word, such as `auto`. Capital letters do not matter.
     pub(super) fn is_word(&self, word: &str) -> bool {
         matches!(&self.item, Item::Text(text) | Item::Raw(text) if text.trim().eq_ignore_ascii_case(word))

@@ -117,8 +117,14 @@ pub(super) fn config(root: &Section<'_>, mut warnings: Vec<String>, host: &Host)
     });
     let trades = root.fixed_section("trades", market::trades);
     let data_home = host.data_home.as_ref().filter(|_| !is_edge);
-    let data_directory =
-        root.field(|it| &it.data_directory, |_| data_home.map(|home| home.directory_of(listen.http, &node.id)));
+    let data_directory = root.field(
+        |it| &it.data_directory,
+        |root| {
+            let directory = data_home?.directory_of(listen.http, &node.id);
+            // Invented prices must not become the history of the real ones that this port serves on another day.
+            Some(if store::has_only_invented_feeds(root) { directory.join("demo") } else { directory })
+        },
+    );
     let store =
         root.field(|it| &it.store, |root| root.fixed_section("store", |s| store::store(s, data_directory.clone())));
     let tick_log = root.fixed_section("tick_log", tick_log::tick_log);
@@ -209,7 +215,8 @@ pub(super) fn config(root: &Section<'_>, mut warnings: Vec<String>, host: &Host)
     };
     let listed = instruments.map(|instruments| instruments.file.instruments).unwrap_or_default();
     root.on_load(|| check_sections(root, &config, &settings, &listed));
-    if !has_edition {
+    // A rule with a mistake is left out, so it would look like a missing one.
+    if !has_edition && !root.has_problems() {
         root.on_load(|| upgrade::refuse_new_grants(root, &channels, &settings));
     }
     (config, settings)

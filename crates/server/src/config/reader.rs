@@ -244,6 +244,17 @@ impl<'r> Section<'r> {
         !self.reader.invalid.borrow().contains(&self.key(key))
     }
 
+    /// The entries of a list, for a default that depends on a later part of the file. This reads nothing.
+    pub(super) fn peek_list(&self, key: &str) -> Vec<TreeNode> {
+        let node = self.nodes.iter().find(|(name, _)| name == key).map(|(_, node)| node.as_structure().into_owned());
+        if let Some(Item::List(entries)) = node.map(|node| node.item) { entries } else { Vec::new() }
+    }
+
+    /// Whether any problem has been reported so far, in any section.
+    pub(super) fn has_problems(&self) -> bool {
+        !self.reader.problems.borrow().is_empty()
+    }
+
     /// Whether the value of a key is a table.
     pub(super) fn is_table(&self, key: &str) -> bool {
         self.nodes.iter().any(|(name, node)| name == key && matches!(node.as_structure().item, Item::Table(_)))

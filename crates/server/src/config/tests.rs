@@ -20,6 +20,8 @@ mod upgrade;
 /// Lets the `[[channel]]` rules of a test leave the tickers out.
 const BUILT_IN: &str = "topics.built_in=market,devices";
 
+const ISSUER_AND_AUDIENCE: [&str; 2] = ["auth.jwt.issuer=id", "auth.jwt.audience=prices"];
+
 /// Loads a configuration from the text of a file, environment variables and values of `--set`. Checks that its entries give the same
 /// [`Settings`] as these sources.
 fn load(text: &str, env: &[(&str, &str)], sets: &[&str]) -> Result<Config, Vec<String>> {
@@ -75,10 +77,7 @@ fn empty_configuration_is_valid() {
     assert_eq!(config.listen.http.to_string(), "127.0.0.1:4000");
     assert_eq!(config.sockets.len(), 1);
     assert_eq!(config.sockets[0].path, "/socket");
-    assert_eq!(
-        config.channels.iter().map(|rule| rule.pattern.to_string()).collect::<Vec<_>>(),
-        ["ticker:*", "room:*", "state:*", "doc:*"]
-    );
+    assert_eq!(config.channels.iter().map(|rule| rule.pattern.to_string()).collect::<Vec<_>>(), ["ticker:*"]);
     assert!(config.feeds.is_empty());
     assert!(config.node.id.ends_with(":4100"), "{}", config.node.id);
     assert_eq!(config.warnings, Vec::<String>::new());
@@ -584,7 +583,8 @@ fn default_file_documents_every_key() {
         let inside = [format!("{key}."), format!("{key}[]")];
         written.iter().any(|name| name == key || inside.iter().any(|inside| name.starts_with(inside)))
     };
-    let missing: Vec<_> = findings.known.iter().chain(&findings.asked).filter(|key| !is_written(key)).collect();
+    let settings = findings.known.iter().chain(&findings.asked).filter(|key| *key != "edition");
+    let missing: Vec<_> = settings.filter(|key| !is_written(key)).collect();
     assert!(missing.is_empty(), "not in default.toml: {missing:?}");
     let unknown: Vec<_> = findings.problems.iter().filter(|problem| problem.message.contains("unknown key")).collect();
     assert!(unknown.is_empty(), "{unknown:#?}");
@@ -609,7 +609,7 @@ fn token_keys_are_validated() {
          [[auth.jwt.pem]]\nalgorithm = 'HS256'\nkid = ''\n[[auth.jwt.pem]]\nfile = '{0}/rsa-1024.pub.pem'\n",
         keys.display()
     );
-    let problems = load(&text, &[], &[]).expect_err("all of them are wrong");
+    let problems = load(&text, &[], &ISSUER_AND_AUDIENCE).expect_err("all of them are wrong");
     let expected = [
         ("auth.jwt.pem_file", "openssl pkey -in private.pem -pubout"),
         ("auth.jwt.jwks_file", "not a JSON Web Key Set"),
@@ -630,7 +630,7 @@ fn token_keys_are_validated() {
          [[auth.jwt.pem]]\nfile = '{0}/p256.pub.pem'\nalgorithm = 'ES256'\nkid = 'a'\n",
         keys.display()
     );
-    let config = load(&text, &[], &[]).unwrap();
+    let config = load(&text, &[], &ISSUER_AND_AUDIENCE).unwrap();
     assert_eq!(config.auth.jwt.pem.len(), 2);
     assert_eq!(load(&config.to_toml(), &[], &[]).unwrap().auth, config.auth, "the printed configuration is equivalent");
 }
@@ -706,7 +706,7 @@ fn only_a_server_on_loopback_accepts_other_loopback_pages_by_default() {
 #[test]
 fn channel_behind_a_wider_one_causes_a_warning() {
     let channels = "channel = [{pattern = 'ticker:A', kind = 'ticker'}, {pattern = '*', kind = 'room'}, {pattern = 'ticker:*', kind = 'ticker'}]";
-    let warnings = load(channels, &[], &[]).unwrap().warnings;
+    let warnings = load(channels, &[], &["topics.built_in=[]"]).unwrap().warnings;
     let [warning] = &warnings[..] else { panic!("{warnings:?}") };
     assert!(warning.contains(r#"channel[2].pattern: "ticker:*" has no effect, because the earlier "*""#), "{warning}");
 }

@@ -34,6 +34,7 @@ Prices are private: clients need a token or an API key.
 {{/* The value of `auth.anonymous.read`. By default, it is false once the nodes check tokens, grant topics or delay prices. */}}
 {{- define "tickwire.anonymousRead" -}}
 {{- $isRestricted := .root.Values.auth.tokens.existingSecret }}
+{{- range .root.Values.auth.keys }}{{ if and .allow (not .scopes) }}{{ $isRestricted = true }}{{ end }}{{ end }}
 {{- $tokenKeys := list "auth.jwt.hs256_secret" "auth.jwt.hs256_secret_file" "auth.jwt.pem" "auth.jwt.pem_file" "auth.jwt.jwks_file" "auth.jwt.jwks_url" }}
 {{- range $key := concat $tokenKeys (list "auth.role" "auth.jwt.entitlements_claim" "auth.logic" "market.delay" "market.exchange_delay") }}
 {{- $value := include "tickwire.setting" (dict "root" $.root "config" $.config "key" $key) }}

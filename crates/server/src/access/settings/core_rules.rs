@@ -28,6 +28,8 @@ pub(crate) struct CoreRules {
     pub(super) entitlements_claim: Option<String>,
     /// `[[auth.role]]`
     pub(super) roles: Roles,
+    /// Whether roles limit sessions, and the core has not said that it counts logins.
+    pub(super) limits_connections: bool,
     /// `market.delay`
     pub(super) delays: Delays,
     /// The topics that the site may read.
@@ -108,6 +110,7 @@ impl ActiveSettings {
             rights_script: self.rights_script.clone(),
             entitlements_claim: self.extra.licence_claims.entitlements.clone(),
             roles: self.extra.licence_claims.roles.clone(),
+            limits_connections: limit_sessions(&self.extra.licence_claims.roles) && !self.extra.sessions.counts_logins,
             delays: self.delays.clone(),
             allow: key.allow.to_vec(),
             publish: key.publish.to_vec(),
@@ -118,6 +121,10 @@ impl ActiveSettings {
 /// Who may read order books at a site.
 pub(super) fn books_join(settings: &Settings, core: &CoreRules) -> Access {
     narrower(settings.books_join, core.books_join.unwrap_or(Access::Token))
+}
+
+fn limit_sessions(roles: &Roles) -> bool {
+    roles.iter().any(|role| role.sessions.is_some())
 }
 
 /// A core always has entries. A node that has never heard from it has none, and serves nothing.

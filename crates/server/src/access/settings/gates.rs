@@ -27,7 +27,7 @@ impl ActiveSettings {
         name: &str,
     ) -> Result<(), AuthError> {
         let is_granted = matches!(actor, Actor::Client(client) if self.is_granted(client, name));
-        Gate { is_granted, ..gate }.authorize(actor, action, name)
+        Gate { is_granted, ..self.screened(gate) }.authorize(actor, action, name)
     }
 
     /// The edge node that has the key with this name.
@@ -55,7 +55,7 @@ impl ActiveSettings {
 
     /// The gate of a name that belongs to a `[[channel]]` rule.
     pub(crate) fn entry_gate(&self, entry: &ChannelSetting, name: &str) -> Gate {
-        let gate = entry.gate;
+        let gate = self.screened(entry.gate);
         let scripts = &self.fixed.authorizer;
         match gate.content {
             Content::MarketData | Content::State if self.is_closed_to_site(name) => Gate::CLOSED,
@@ -113,6 +113,11 @@ impl ActiveSettings {
     pub(crate) fn is_listed_for(&self, client: &Principal, symbol: &Symbol) -> bool {
         self.is_readable(client, symbol.as_str())
             && !self.delays.original_of(symbol).is_some_and(|original| self.is_readable(client, original))
+    }
+
+    /// A connect hook screens the clients of all topics.
+    fn screened(&self, gate: Gate) -> Gate {
+        Gate { is_screened: gate.is_screened || self.fixed.has_connect_hook, ..gate }
     }
 
     fn default_join(&self) -> Access {

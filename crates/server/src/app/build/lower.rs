@@ -241,6 +241,7 @@ fn first_settings(plan: &Plan<'_>, hooks: &Hooks, catalog: &Catalog) -> Settings
     let auth = Arc::new(if program.has_own_code() { auth.keeping_claims() } else { auth });
     let fixed = FixedParts {
         own_patterns: program.patterns(),
+        has_connect_hook: !program.connect_hooks.is_empty(),
         families: catalog.patterns(),
         revocations: Arc::default(),
         authorizer: Arc::clone(&hooks.authorizer),

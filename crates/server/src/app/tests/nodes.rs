@@ -29,6 +29,7 @@ const SITE_KEY: &str = "site-key-0123456789abcdef";
 pub(super) const ALL_NODES: &str = r#"
 listen = {http = "127.0.0.1:0", grpc = "127.0.0.1:0", admin = "127.0.0.1:0", mqtt = "127.0.0.1:0", coap = "127.0.0.1:0"}
 drain = {delay = "0s", spread = "0s"}
+topics.built_in = []
 channel = [
   {pattern = "ticker:*", kind = "ticker"},
   {pattern = "state:*", kind = "state"},
@@ -69,10 +70,10 @@ impl Nodes {
         };
         let pair = rcgen::KeyPair::generate().unwrap();
         let common = format!(
-            "{ALL_NODES}auth.jwt.pem_file = {:?}",
+            "{ALL_NODES}auth.anonymous.read = true\nauth.jwt = {{issuer = 'id', audience = 'prices', pem_file = {:?}}}",
             write("tokens.pem", &pair.public_key_pem()).to_str().unwrap()
         );
-        let reader = format!("{{name = 'reader', secret = '{READER_KEY}'}}");
+        let reader = format!("{{name = 'reader', secret = '{READER_KEY}', allow = ['*']}}");
         let admin = format!("{{name = 'admin', secret = '{ADMIN}', scopes = ['publish', 'admin']}}");
         let site = format!(
             "{{name = 'paris', secret = '{SITE_KEY}', scopes = ['edge'], allow = ['*', 'room:a', 'occupancy:*']}}"

@@ -54,8 +54,10 @@ pub(super) fn auth(s: &Section<'_>, is_restricted: bool) -> (AuthConfig, Rights)
     });
     licence_claims.roles = roles::roles(s);
 
-    // Tokens and delays would restrict nothing if a visitor got the same prices without them.
-    let is_restricted = is_restricted || has_token_keys(&jwt) || licence_claims.grants_topics() || script.is_some();
+    // Grants and delays would restrict nothing if a visitor got the same prices without them.
+    let has_readers = s.peek_list("key").iter().any(|key| key.get("allow").is_some() && key.get("scopes").is_none());
+    let is_restricted =
+        is_restricted || has_readers || has_token_keys(&jwt) || licence_claims.grants_topics() || script.is_some();
     let (anonymous, is_anonymous_write_set) = s.section("anonymous", |a| {
         (AnonymousRights { read: a.value("read", !is_restricted), write: a.value("write", false) }, a.has("write"))
     });

@@ -165,3 +165,10 @@ fn servers(urls: &[Secret], server: impl Fn(String) -> StoreConfig) -> Option<St
         _ => Some(StoreConfig::Sharded(shards)),
     }
 }
+
+/// Whether there are feeds, and each of them simulates a market or replays a recording.
+pub(super) fn has_only_invented_feeds(root: &Section<'_>) -> bool {
+    let feeds = root.peek_list("feed");
+    let mut kinds = feeds.iter().map(|feed| feed.get("kind"));
+    !feeds.is_empty() && kinds.all(|kind| kind.is_some_and(|kind| kind.is_word("simulated") || kind.is_word("replay")))
+}

@@ -79,7 +79,7 @@ pub(super) fn refuse_new_grants(root: &Section<'_>, channels: &Channels, setting
             "topics.built_in",
             format!(
                 "is missing, and your [[channel]] rules leave out {rules}. To serve these topics too, add rules \
-                 for them or set topics.built_in = [\"market\", \"devices\"]. To keep them closed, set \
+                 for them or set topics.built_in = [\"market\", \"devices\"]. To serve only yours, set \
                  topics.built_in = []"
             ),
         );

@@ -36,11 +36,13 @@ fn visitors_read_by_default_only_while_nothing_restricts_prices() {
         "auth.jwt = {jwks_url = 'https://id.example/keys', issuer = 'id', audience = 'prices'}",
         "auth.jwt.entitlements_claim = 'groups'",
         "auth.role = [{name = 'pro'}]",
-        "tick_log.path = 'ticks'\nmarket.delay = {'*' = '15m'}",
+        "auth.key = [{name = 'desk', secret = 'sixteen-bytes-or-more', allow = ['ticker:EUR*']}]",
     ] {
         assert!(!reads(restricted, &[]), "{restricted}");
         assert!(reads(restricted, &["auth.anonymous.read=true"]), "{restricted}");
     }
+
+    assert!(!reads("tick_log.path = 'ticks'\nmarket.delay = {'*' = '15m'}", &[]));
 
     let (with_connect_hook, _) = Config::load_with_app(Sources::default(), true).0.unwrap();
     assert!(!with_connect_hook.auth.anonymous.read);

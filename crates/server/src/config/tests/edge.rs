@@ -26,7 +26,7 @@ fn edge_settings_that_can_never_work_are_errors() {
 fn only_the_key_of_a_site_has_lists() {
     let key = |lines: &str| format!("[[auth.key]]\nname = 'paris'\nsecret = '{SECRET}'\n{lines}");
     check_problems(
-        &key("scopes = ['publish']\nallow = ['*']"),
+        &key("scopes = ['publish']\npublish = ['*']"),
         &[],
         &[],
         &["applies only to the key of an edge location"],

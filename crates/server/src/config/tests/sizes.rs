@@ -68,7 +68,8 @@ fn file_without_an_end_is_refused() {
     let error = Config::load(endless).unwrap_err().to_string();
     assert_eq!(error, "/dev/zero has more than 8388608 bytes; name a configuration file");
     for key in ["auth.jwt.hs256_secret_file", "auth.jwt.pem_file", "auth.jwt.jwks_file", "bars.calendar"] {
-        check_problems("", &[], &[&format!("{key}=/dev/zero")], &[&format!("{key}: /dev/zero has more than")]);
+        let file = "auth.jwt = {issuer = 'id', audience = 'prices'}";
+        check_problems(file, &[], &[&format!("{key}=/dev/zero")], &[&format!("{key}: /dev/zero has more than")]);
     }
     check_problems("", &[("TICKWIRE_NODE__ZONE_FILE", "/dev/zero")], &[], &["/dev/zero has more than"]);
     check_problems("", &[], &["listen.tls={cert='/dev/zero', key='/dev/zero'}"], &["has more than"]);

@@ -162,7 +162,7 @@ fn keys_whose_name_ends_in_file_can_be_set_by_variables() {
         ("TICKWIRE_AUTH__JWT__PEM_FILE", pem.to_str().unwrap()),
         ("TICKWIRE_AUTH__JWT__JWKS_FILE", jwks.to_str().unwrap()),
     ];
-    let config = load("", &env, &[]).unwrap();
+    let config = load("", &env, &ISSUER_AND_AUDIENCE).unwrap();
     assert_eq!((&config.auth.jwt.pem[0].file, config.auth.jwt.jwks_file.as_ref()), (&pem, Some(&jwks)));
 }
 
@@ -179,7 +179,7 @@ fn all_keys_whose_name_ends_in_file_are_known_to_the_environment() {
 #[test]
 fn secret_with_newline_is_accepted_with_and_without_it() {
     let with_newline = format!("{SECRET}\n");
-    let json = format!("[{{\"name\": \"a\", \"secret\": \"{SECRET}\\n\"}}]");
+    let json = format!("[{{\"name\": \"a\", \"scopes\": [\"admin\"], \"secret\": \"{SECRET}\\n\"}}]");
     let env = [
         ("TICKWIRE_CLUSTER__SECRET", with_newline.as_str()),
         ("TICKWIRE_AUTH__JWT__HS256_SECRET", &with_newline),
@@ -241,7 +241,9 @@ fn unreachable_advertised_address_is_a_defect_or_a_warning() {
 
 #[test]
 fn kind_can_have_capital_letters() {
-    let config = load("feed = [{kind = 'Simulated'}]\nchannel = [{pattern = 'a', kind = 'ROOM'}]", &[], &[]).unwrap();
+    let text =
+        "feed = [{kind = 'Simulated'}]\nchannel = [{pattern = 'a', kind = 'ROOM'}]\ntopics.built_in = ['market']";
+    let config = load(text, &[], &[]).unwrap();
     assert_eq!(config.feeds[0].name, "simulated");
     assert!(matches!(config.channels[0].kind, ChannelKind::Room { .. }));
 }

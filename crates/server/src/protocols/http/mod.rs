@@ -65,7 +65,6 @@ use self::{browser::PageRead, compression::ContentCoding, recorded::prices};
 use crate::{
     access::{admission::Connection, identity::Unidentified, mount::Transport},
     auth::Principal,
-    config::DevKey,
     node::Node,
     protocols::{phoenix::demo::DisconnectGuard, problem, problem::HttpProblem},
     runtime::{metrics, telemetry},
@@ -182,10 +181,8 @@ async fn serve(State(entrance): State<Arc<Entrance>>, request: Request, next: Ne
     let coding = ContentCoding::negotiate(&request);
     let (method, uri) = (request.method().clone(), request.uri().clone());
     let response = observed(&method, uri.path(), async {
-        if DevKey::is_wanted(&state.settings.load().config)
-            && let Err(refused) = rebinding::check_host(&request)
-        {
-            return refused.into_response();
+        if let Some(host) = rebinding::foreign_host(&state.settings.load().config, request.headers(), &uri) {
+            return rebinding::refusal(&host).into_response();
         }
 
         let built_in = |request| path::serve(state, tidied.clone(), request, next);

@@ -5,23 +5,26 @@
 
 use std::net::IpAddr;
 
-use axum::{extract::Request, http::uri::Authority};
+use axum::http::{HeaderMap, Uri, uri::Authority};
 
 use super::host;
 use crate::{
+    config::{Config, DevKey},
     protocols::problem::HttpProblem,
     runtime::telemetry::{self, truncated},
 };
 
-/// Refuses a request that names a host other than this machine.
-pub(super) fn check_host(request: &Request) -> Result<(), HttpProblem> {
-    let Some(host) = host(request.headers(), request.uri()).filter(|host| !is_local(host)) else { return Ok(()) };
+/// The host of a request that must be refused.
+pub(super) fn foreign_host(config: &Config, headers: &HeaderMap, uri: &Uri) -> Option<Vec<u8>> {
+    DevKey::is_wanted(config).then(|| host(headers, uri)).flatten().filter(|host| !is_local(host))
+}
 
-    let host = String::from_utf8_lossy(&host);
+pub(super) fn refusal(host: &[u8]) -> HttpProblem {
+    let host = String::from_utf8_lossy(host);
     telemetry::refused("host_not_allowed", "request refused", &truncated(&host));
     let detail = "A node without an API key answers only to its IP address and to localhost. To run it behind a proxy, \
                   add an [[auth.key]].";
-    Err(HttpProblem::forbidden("host_not_allowed", detail))
+    HttpProblem::forbidden("host_not_allowed", detail)
 }
 
 /// Whether no name server can decide where a host leads. RFC 6761 reserves `localhost` and the names below it.

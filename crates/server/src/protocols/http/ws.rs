@@ -19,6 +19,7 @@ use super::{
     SocketGateway,
     gateway::{self, ConnectRequest},
     observed,
+    rebinding::foreign_host,
 };
 use crate::{
     access::{
@@ -40,8 +41,9 @@ impl SocketGateway {
     /// Decides about a request that no HTTP server has seen. `None` if it is not a valid upgrade or exceeds a limit. Nothing has been counted or
     /// logged then, because the HTTP server answers the request.
     fn accept_upgrade(self: &Arc<Self>, head: Parts, connection: &Connection) -> Option<PendingUpgrade> {
-        let (mount, transport) = self.node.settings.load().transport(head.uri.path())?;
-        if transport != Transport::WebSocket {
+        let settings = self.node.settings.load();
+        let (mount, transport) = settings.transport(head.uri.path())?;
+        if transport != Transport::WebSocket || foreign_host(&settings.config, &head.headers, &head.uri).is_some() {
             return None;
         }
         let upgrade = check(&head, &mount).ok()?;

@@ -13,7 +13,7 @@ use tickwire_pubsub::{
     unstable::{Channel, Rules},
 };
 
-use super::{CoreChannel, CoreKind, CoreRules};
+use super::{CoreChannel, CoreKind, CoreRules, limit_sessions};
 use crate::{
     access::topic_names::INTERNAL_PREFIX,
     config::{Access, AnonymousRights, topic_words::BOOK_PREFIX},
@@ -32,6 +32,9 @@ const NO_CLAIM: &str = "\u{1}";
 
 /// The name of the entries that have a [`WireRole`] in `join`.
 const ROLE: &str = "role";
+
+/// The name of an entry which says that the session limits of the roles count logins.
+const LOGINS: &str = "logins";
 
 /// The name of an entry without which a login takes public topics away at sites of version 0.7.0.
 const ADDITIVE: &str = "additive";
@@ -63,6 +66,7 @@ impl CoreRules {
         let claim = self.entitlements_claim.as_deref().or((!self.roles.is_empty()).then_some(NO_CLAIM));
         channels.extend(claim.map(|claim| setting(ENTITLEMENTS, claim)));
         channels.extend(self.roles.iter().map(|role| setting(ROLE, &encode_role(role))));
+        channels.extend((limit_sessions(&self.roles) && !self.limits_connections).then(|| setting(LOGINS, "")));
         channels.push(setting(ADDITIVE, ""));
         channels.extend(self.delays.rules().iter().map(delay));
         let exchanges = self.delays.exchanges().iter();
@@ -92,6 +96,7 @@ impl CoreRules {
             anonymous: AnonymousRights { read: rules.anonymous_read, write: rules.anonymous_write },
             rights_script: rules.rights_script.as_deref().map(Arc::from),
             entitlements_claim: claim.filter(|claim| claim != NO_CLAIM || roles.is_empty()),
+            limits_connections: limit_sessions(&roles) && setting(LOGINS).next().is_none(),
             roles,
             delays: Delays::new(setting(DELAY).filter_map(|entry| Some((entry.join.parse().ok()?, entry.tick))))
                 .with_exchanges(setting(EXCHANGE_DELAY).map(|entry| (entry.join.clone(), entry.tick))),
@@ -193,6 +198,17 @@ fn decode_access(name: &str) -> Access {
         "token" => Access::Token,
         _ => Access::Nobody,
     }
+}
+
+#[test]
+fn limits_of_roles_count_connections_unless_the_core_says_otherwise() {
+    let role = r#"{"claim": "roles", "name": "pro", "entitlements": [], "allow": [], "publish": [], "sessions": 1}"#;
+    let released = Rules { channels: vec![internal_entry(setting_pattern(ROLE), FAMILY, role)], ..Rules::default() };
+    let by_connections = CoreRules::decode(&released);
+    assert!(by_connections.limits_connections);
+
+    let by_logins = CoreRules { limits_connections: false, ..by_connections };
+    assert_eq!(CoreRules::decode(&by_logins.encode()), by_logins);
 }
 
 #[test]

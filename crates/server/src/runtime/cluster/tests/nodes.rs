@@ -59,6 +59,7 @@ impl TestCluster {
             "drain.delay=0s".to_owned(),
             "drain.spread=0s".to_owned(),
             "auth.anonymous={read=true,write=true}".to_owned(),
+            "topics.built_in=[]".to_owned(),
             format!("auth.jwt.hs256_secret={TOKEN_SECRET}"),
             format!("auth.key={}", json!([{"name": "admin", "secret": ADMIN, "scopes": ["publish", "admin"]}])),
             r#"channel=[{pattern="ticker:*",kind="ticker"},{pattern="room:*",kind="room",broadcast=["shout"],history=20},{pattern="hall:*",kind="room",broadcast=["shout"]},{pattern="state:*",kind="state",keys=[{pattern="player:*",write="owner",ends_with_client=true},{pattern="score",write="nobody"}]}]"#
