@@ -44,12 +44,11 @@ impl Surface {
 
     /// The structs and enums that can never get a member, and that no release has under any path or former name.
     pub(crate) fn new_closed_types(&self, released: &List) -> Vec<&str> {
-        let without_module = |line: &str| renamed(line.rsplit("::").next().unwrap_or(line), &self.renamed);
-        let is_new = |line: &&String| {
-            let mut closed = released.iter().filter(|old| old.contains(" has only "));
-            !released.contains(*line) && !closed.any(|old| without_module(old) == without_module(line))
-        };
-        let paths = self.items.iter().filter(is_new).filter_map(|line| Some(line.split_once(" has only ")?.0));
+        let name = |path: &str| renamed(path.rsplit("::").next().unwrap_or(path), &self.renamed);
+        let old_names =
+            List::from_iter(released.iter().filter_map(|line| Some(name(line.split_once(" has only ")?.0))));
+        let paths = self.items.iter().filter_map(|line| Some(line.split_once(" has only ")?.0));
+        let paths = paths.filter(|path| !old_names.contains(&name(path)));
         paths.filter(|path| !self.items.contains(&format!("{path} variant"))).collect()
     }
 }
