@@ -1,9 +1,9 @@
-// Books have a right of their own, and their prefix is not reserved by default.
+// Books have a right of their own.
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { PATIENT, delta, publish, shows, snapshot } from "../../support/js/books.mjs";
 import { PUBLIC_KEY, finalCode, openLine, signedToken, siteKey, startEdge } from "../../support/js/edge.mjs";
-import { GENEROUS, push, reload, startNode, tokenOf, until } from "../../support/js/harness.mjs";
+import { GENEROUS, channel, push, reload, startNode, tokenOf, until } from "../../support/js/harness.mjs";
 import { connect } from "../../support/js/phoenix.mjs";
 import {
   ANONYMOUS, UDP, coap, eventStream, getTopic, grpcSubscribe, http, mqttSubscribe, openMqtt, phoenix, request, startWithDoors, user,
@@ -19,18 +19,18 @@ const DOORS = [
 ];
 
 test("the right to a book", async (t) => {
-  const settings = `[topics]\nreserved = ["book"]\n[books]\njoin = "token"\n${siteKey("paris", { allow: ["ticker:*", "book:A"] })}`;
+  const settings = `[books]\njoin = "token"\n${channel("ticker:L", "ticker", 'join = "token"')}${siteKey("paris", { allow: ["ticker:*", "book:A"] })}`;
   const nodes = await startWithDoors(t, settings, settings, settings);
   const [node] = nodes;
   const site = await startEdge(t, await openLine(t, [node], 1), { settings: PUBLIC_KEY });
 
   await t.test("a token must cover the ticker and the book", async () => {
     for (const [door, refusal] of [...DOORS, [observe, "4.03"]]) {
-      const codeWith = (...allow) => finalCode(door, node, user("ann", { allow }), "book:A@5");
-      assert.deepEqual([await codeWith("ticker:A", "book:A"), await codeWith("ticker:*", "book:B"), await codeWith("book:*")], ["ok", refusal, refusal]);
+      const codeWith = (...allow) => finalCode(door, node, user("ann", { allow }), "book:L@5");
+      assert.deepEqual([await codeWith("ticker:L", "book:L"), await codeWith("ticker:*", "book:B"), await codeWith("book:*")], ["ok", refusal, refusal]);
     }
-    const answer = await request(node, user("ann", { allow: ["book:*"] }), "/v1/books/A");
-    assert.match((await answer.json()).detail, /ticker:A/);
+    const answer = await request(node, user("ann", { allow: ["book:*"] }), "/v1/books/L");
+    assert.match((await answer.json()).detail, /ticker:L/);
   });
 
   await t.test("a renewed token without the book closes only that topic", async (t) => {
@@ -59,18 +59,17 @@ test("the right to a book", async (t) => {
 });
 
 test("the answer of the hook `rights` must cover the book", async (t) => {
-  const node = await startNode(t, `${GENEROUS}[auth]\nlogic = "plans"\n`, { mqtt: true });
+  const node = await startNode(t, `${GENEROUS}[auth]\nlogic = "plans"\nanonymous.read = false\n`, { mqtt: true });
   await push(node, "plans", 'return { rights = function() return { "ticker:*", "book:A" } end }');
   for (const [door, refusal] of DOORS) {
     assert.deepEqual([await finalCode(door, node, user("ann"), "book:A@5"), await finalCode(door, node, user("ann"), "book:B@5")], ["ok", refusal]);
   }
 });
 
-test("a catch-all keeps the prefix, while devices and HTTP read books", async (t) => {
-  const node = await startNode(t, `${PATIENT}[trades]\ntopics = true\n${siteKey("paris", { allow: ["*"] })}`, { mqtt: true });
+test("the rule for all topics of devices leaves the prefix to books", async (t) => {
+  const node = await startNode(t, `${PATIENT}${siteKey("paris", { allow: ["*"] })}`, { mqtt: true });
   const site = await startEdge(t, await openLine(t, [node], 1));
-  assert.match(node.log, /topics\.reserved/);
-  const messages = await connect(t, node, "ann").join("book:42");
+  const views = await connect(t, node, "ann").join("book:42");
   for (const place of [node, site]) {
     await publish(node, snapshot("42", 1));
     const device = await openMqtt(place, ANONYMOUS);
@@ -82,13 +81,5 @@ test("a catch-all keeps the prefix, while devices and HTTP read books", async (t
     await shows(view, { book_seq: 2 });
     assert.equal(await finalCode(getBook, place, ANONYMOUS, "book:42"), "ok");
   }
-  assert.deepEqual([messages.first.bids, messages.messages], [undefined, []]);
-});
-
-test("a reload that gives the prefix to rooms takes the views from their readers", async (t) => {
-  const node = await startNode(t, '[[channel]]\npattern = "ticker:*"\nkind = "ticker"\n[[channel]]\npattern = "room:*"\nkind = "room"\n');
-  const topic = await connect(t, node).join("book:42");
-  await reload(node, "room:*", "book:*");
-  await until("a second join", () => topic.joins.length === 2);
-  assert.deepEqual(topic.joins.map((reply) => reply.symbol), ["42", undefined]);
+  assert.equal(views.first.symbol, "42");
 });

@@ -7,7 +7,7 @@ import { metric, until } from "../../support/js/harness.mjs";
 import { connect } from "../../support/js/phoenix.mjs";
 import { ANONYMOUS, follow, getTopic, openCoap, openGrpc, openMqtt, phoenix, startWithDoors } from "../../support/js/protocols.mjs";
 
-const SETTINGS = `${PATIENT}[topics]\nreserved = ["book"]\n[books]\nlevels = 150\nmemory = "1MiB"\n${siteKey("paris", { allow: ["*"] })}`;
+const SETTINGS = `${PATIENT}[books]\nlevels = 150\nmemory = "1MiB"\n${siteKey("paris", { allow: ["*"] })}`;
 
 async function overGrpc(t, node, topic) {
   const { client, metadata } = await openGrpc(node, ANONYMOUS, "MarketService");

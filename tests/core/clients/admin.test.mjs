@@ -15,6 +15,11 @@ async function openView(page, section, view) {
 /** Opens the page, and enters the key. @param {import("playwright-core").Page} page @param {Server} server */
 async function signIn(page, server) {
   await page.goto(`http://127.0.0.1:${server.admin}/`);
+  await enterKey(page);
+}
+
+/** @param {import("playwright-core").Page} page */
+async function enterKey(page) {
   await page.getByTestId("key").fill(PUBLISH_KEY);
   await page.getByRole("button", { name: "Show the lists" }).click();
   await page.getByTestId("sign-in").waitFor({ state: "hidden" });
@@ -249,6 +254,7 @@ describe("the admin page of a cluster in Chromium", () => {
     await nodes[0].down("SIGKILL");
     await shows("outage", /does not answer/);
     await page.getByTestId("outage").getByRole("link", { name: "n2" }).click();
+    await enterKey(page);
     await shows("table", /n1\s+lost/);
     assert.ok(await page.getByTestId("outage").isHidden());
   });

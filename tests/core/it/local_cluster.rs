@@ -57,7 +57,7 @@ impl Launcher {
 
     /// The process and the URL of the next node in the table.
     async fn next_node(&mut self) -> (Pid, String) {
-        let row = self.line_with("/cluster").await;
+        let row = self.line_with("http://").await;
         let cells: Vec<_> = row.split_whitespace().collect();
         (Pid::from_raw(cells[1].parse().unwrap()).unwrap(), cells[2].to_owned())
     }
@@ -86,6 +86,7 @@ async fn nodes_accept_quotes_after_make_run_and_end_with_the_terminal() {
 
     let mut launcher = Launcher::start("{kind=\"simulated\"}", ports.first, folder.path());
     launcher.line_with("is in use, so n3 listens on").await;
+    launcher.line_with("public port").await;
     let nodes = [launcher.next_node().await, launcher.next_node().await, launcher.next_node().await];
     assert_eq!(nodes[0].1, format!("http://127.0.0.1:{}/", ports.first));
     let mut publish = command(binary());

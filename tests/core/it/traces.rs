@@ -149,7 +149,7 @@ impl TracedNode {
         let mut node = command(binary());
         node.arg("serve").env("XDG_RUNTIME_DIR", folder.path()).envs(variables.iter().copied());
         node.arg("--set=listen={http='127.0.0.1:0', grpc='127.0.0.1:0', admin='127.0.0.1:0'}");
-        node.args(["--set=auth.publish=open", "--set=otel.sample=1", "--set=log.format=json"]);
+        node.args(["--set=store.kind=none", "--set=auth.publish=open", "--set=otel.sample=1", "--set=log.format=json"]);
         node.arg(format!("--set=otel.endpoint=http://127.0.0.1:{port}"));
         let mut node = node.stderr(Stdio::piped()).spawn().unwrap();
         let mut log = BufReader::new(node.stderr.take().unwrap()).lines();

@@ -130,7 +130,7 @@ test("a row without a quote shows the start and the end of a halt", async (t) =>
 
 for (const transport of ["WebSockets", "long polling"]) {
   test(`with a limit of one session, two clients on ${transport} change places only when asked`, async (t) => {
-    const node = await startNode(t, `[market]\n${PATIENT}[sessions]\nlimit = 1\n`);
+    const node = await startNode(t, `[market]\n${PATIENT}[sessions]\nlimit = 1\ncount = "connections"\n`);
     const url = transport === "WebSockets" ? node.url() : (await blockWebSockets(t, node)).url;
     await node.publish(quote("1"));
     const first = inTypeScript(t, url, tokenOf("ann"), "AAPL");

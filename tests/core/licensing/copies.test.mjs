@@ -19,7 +19,7 @@ const SYMBOLS = Array.from({ length: 24 }, (_, index) => `S${index}`);
 
 describe("delayed copies", { concurrency: 3 }, () => {
   test("a delay that cannot work or protects nothing is refused with its cause", async () => {
-    const log = `[tick_log]\npath = "${temporaryFolder()}"\n`;
+    const log = `[auth.anonymous]\nread = true\n[tick_log]\npath = "${temporaryFolder()}"\n`;
     const listed = `instruments = "${fileWith("instruments.csv", INSTRUMENTS)}"`;
     for (const [delay, more, message] of [
       ['{ "*" = "15m" }', RULES, /needs tick_log.path/],
@@ -57,7 +57,7 @@ describe("delayed copies", { concurrency: 3 }, () => {
     assert.deepEqual((await get(node, "/udf/allow_delayed/search?query=apple")).map(({ ticker }) => ticker), ["AAPL"]);
     const ranked = async (list) => (await call(node, PUBLISH_KEY, `/v1/topics/${list}`)).symbols.map(({ symbol }) => symbol).sort();
     await same("the delayed ranking", () => ranked("top:active:delayed"), ["DELAYED.AAPL", "DELAYED.IBM", "DELAYED.SAP"]);
-    await same("the live ranking", () => ranked("top:active"), ["AAPL", "BTCUSD", "IBM", "SAP"]);
+    await same("the live ranking", () => ranked("top:active"), ["AAPL", "IBM", "SAP"]);
 
     const screen = visit(t, node, customer("NASDAQ"));
     const socket = await openPhoenix(screen);
@@ -154,6 +154,7 @@ describe("delayed copies", { concurrency: 3 }, () => {
     await (await openMqtt(readers[2])).subscribe("ticker/IBM");
     await until("the live price", () => readers.every(({ received }) => received.includes("101.125")), [edge]);
     writeFileSync(core.config, readFileSync(core.config, "utf8") + brokerSettings(core.data, "1s"));
+    core.args.push("--set", "store.kind=embedded");
     await core.restart();
     for (const last of ["102.375", "103.625"]) {
       await core.publish(trade("IBM", last));

@@ -42,7 +42,8 @@ test("a symbol that moves to another group no longer reaches the readers of its 
 });
 
 test("a refusal names the delayed copy only if the client may read that", async (t) => {
-  const node = await startNode(t, (data) => brokerSettings(data, "15m"), ENTITLEMENTS);
+  const locked = (data) => brokerSettings(data, "15m").replace('join = "anyone"', 'join = "token"');
+  const node = await startNode(t, locked, ENTITLEMENTS);
   node.http2 = connect(`http://127.0.0.1:${node.grpc}`).on("error", () => {});
   const get = (path) => (it) => request(it, "GET", path);
   for (const [read, copy] of [
@@ -53,7 +54,7 @@ test("a refusal names the delayed copy only if the client may read that", async 
     [get("/udf/symbols?symbol=AAPL"), '"copy":"DELAYED.AAPL"'],
     [get("/v1/topics/top:movers"), '"copy":"top:movers:delayed"'],
   ]) {
-    for (const [token, isNamed] of [[undefined, true], [tokenOf("ann", { allow: [] }), false]]) {
+    for (const [token, isNamed] of [[customer(), true], [tokenOf("ann", { allow: [] }), false]]) {
       const reader = visit(t, node, token);
       await assert.rejects(read(reader), /unauthorized|forbidden/);
       assert.equal(reader.received.includes(copy), isNamed, reader.received);
@@ -84,7 +85,8 @@ test("a nested claim can be one string, and the symbols that a list leaves out a
   assert.equal(await metric(node, "tickwire_refused_total"), 0);
 });
 
-test("a delay without entitlements warns that tokens can still read everything", async (t) => {
+test("a delay without entitlements keeps live prices from a token without a grant", async (t) => {
   const node = await startNode(t, (data) => brokerSettings(data, "15m"));
-  await until("the warning", () => node.log.includes("set auth.jwt.entitlements_claim"), [node]);
+  await node.publish({ symbol: "AAPL", last: "7" });
+  await assert.rejects(call(node, tokenOf("ann", { allow: undefined }), "/v1/quotes/AAPL"), /forbidden/);
 });

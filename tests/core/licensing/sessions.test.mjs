@@ -20,7 +20,7 @@ const sinkTo = (url) => `[[sink]]\nkind = "http"\nwhat = "sessions"\nevery = "50
 async function start(t, count, policy, set = {}) {
   const receiver = Object.assign(await startReceiver(t), { isUp: true });
   const settings = (data) => `${SETTINGS}\n[sessions]\nlimit = 1\non_limit = "${policy}"\npath = "${data}/sessions"\n${sinkTo(receiver.url)}`;
-  const options = { mqtt: true, coap: true, set: { ...CLAIMS, ...set } };
+  const options = { mqtt: true, coap: true, set: { ...CLAIMS, "sessions.count": "connections", ...set } };
   const nodes = count === 1 ? [await startNode(t, settings, options)] : await startNodes(t, count, settings, options);
   const records = (event, name) => receiver.rows.filter((row) => row.event === event && (!name || row.user === name));
   return { nodes, receiver, records };
@@ -202,7 +202,7 @@ test("all protocols share the session of their login, and end with it", async (t
 });
 
 test("single requests for prices leave one pair of records for each user, and displace nobody", async (t) => {
-  const { nodes: [node], records } = await start(t, 1, "close_oldest", { "sessions.record_requests": true });
+  const { nodes: [node], records } = await start(t, 1, "close_oldest", { "auth.anonymous.read": false });
   await node.publish({ symbol: "IBM", bid: "1", ask: "2" });
   const read = async (name, path, claims) => (await request(node, user(name, claims), path)).status;
   const history = "history?symbol=IBM&resolution=1&from=0&to=4000000000&countback=1";
@@ -274,7 +274,7 @@ test("the log and the sink have the same records, and follow a renewed token and
 });
 
 test("sessions are neither limited nor recorded by default, and a reload sets a limit for new connections", async (t) => {
-  const node = await startNode(t, "[sessions]\n");
+  const node = await startNode(t, '[sessions]\ncount = "connections"\n');
   const earlier = [await open(t, node, "ann"), await open(t, node, "ann")];
   assert.equal(await metric(node, "tickwire_user_sessions"), 0);
   await reload(node, "[sessions]", "[sessions]\nlimit = 1");

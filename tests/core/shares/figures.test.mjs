@@ -42,7 +42,7 @@ async function movers(node) {
 
 test("the figures of the trading day", async (t) => {
   const instruments = fileWith("instruments.csv", `symbol,name,exchange,splits\nUS.FELL,Fell Inc.,NYSE,\nUS.SPLIT,,,${MONDAY} 4:1\n`);
-  const settings = `${calendar({ "US.*": NEW_YORK })}[market]\ninstruments = "${instruments}"\n[trades]\ntopics = true\n${SITE}`;
+  const settings = `${calendar({ "US.*": NEW_YORK })}[market]\ninstruments = "${instruments}"\n${SITE}`;
   const nodes = await startCluster(t, settings, { mqtt: true });
   const all = [...nodes, await startSite(t, nodes)];
   const others = Array.from({ length: 6 }, (_, number) => `US.S${number}`);

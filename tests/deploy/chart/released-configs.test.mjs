@@ -42,7 +42,7 @@ function settingsOf(binary, name, command) {
   return JSON.parse(stdout);
 }
 
-const STEPS = `docs/upgrades.md#from-${release.replaceAll(".", "")}`;
+const STEPS = ["docs/upgrades.md", `from-${release.replaceAll(".", "")}`].join("#");
 const CHANGES = readFileSync(join(ROOT, "CHANGELOG.md"), "utf8").split(`\n## ${release}`)[0];
 
 /** A refusal either links to the steps, or names the setting that the file must now state. */

@@ -53,8 +53,9 @@ let peer;
 before(async () => {
   authority = await issue("authority");
   const own = await issue("127.0.0.1", "authority");
-  const keys = keysOf(...CASES.filter(({ proof }) => proof !== "certificate").map(({ device }) => device));
-  node = await startNode({ "listen.tls.cert": own, "listen.tls.key": own, "listen.tls.client_ca": authority }, keys);
+  const keys = CASES.filter(({ proof }) => proof !== "certificate").map(({ device }) => `${keysOf(device)}allow = ["ticker:*"]\n`);
+  const tls = { "listen.tls.cert": own, "listen.tls.key": own, "listen.tls.client_ca": authority };
+  node = await startNode({ ...tls, "auth.anonymous.read": false }, keys.join(""));
   node.authority = readFileSync(authority);
   peer = await openMqtt(node, "peer", ["device/+/out/#"]);
 });

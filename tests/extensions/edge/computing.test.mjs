@@ -17,7 +17,7 @@ const keyOf = (site) => siteKey(site, { allow: ["*"], publish: [`plant/${site}/*
 
 const SCRIPT_SETTINGS = [
   GENEROUS,
-  '[auth]\nlogic = "plans"\n',
+  '[auth]\nlogic = "plans"\nanonymous.read = false\n',
   channel("ticker:*", "ticker", 'join = "token"'),
   channel("state:plans", "state", 'join = "nobody"\nwrite = "nobody"'),
   channel("state:limits", "state", 'write = "nobody"'),

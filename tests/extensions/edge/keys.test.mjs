@@ -195,7 +195,7 @@ const RULES = [
   channel("state:*", "state"),
 ].join("");
 const OPEN = `[auth.anonymous]\nread = true\n${channel("ticker:*", "ticker", 'join = "anyone"')}${channel("state:*", "state", 'join = "anyone"')}`;
-const NARROW = channel("ticker:EURUSD", "ticker", 'join = "token"') + channel("ticker:VIP", "ticker");
+const NARROW = "[topics]\nbuilt_in = []\n" + channel("ticker:EURUSD", "ticker", 'join = "token"') + channel("ticker:VIP", "ticker");
 const guard = (isAtEdge) => `return { edge = ${isAtEdge}, join = function(client) return client.user == "ann", "only_ann" end }`;
 const RIGHTS = 'return { edge = true, rights = function(client) return if client.user == "ann" then { "*" } else { "ticker:GBPUSD" } end }';
 
@@ -207,9 +207,11 @@ describe("the core", { concurrency: true }, () => {
       t.test("a wrong key and a key without the scope get no link, and the right one needs no restart", (t) => refusesKeys(t, core)),
       t.test("a site reads only the topics of allow", async (t) => readsOnlyAllowed(await startSite(t, core, "paris"), ANONYMOUS)),
       t.test("a site without allow reads nothing", async (t) => readsNothing(await startSite(t, core, "oslo"), ANONYMOUS)),
-      t.test("allow also limits the key on the other ports of the core", async () => {
-        await readsOnlyAllowed(core[1], keyOf("paris"));
-        await readsNothing(core[1], keyOf("oslo"));
+      t.test("allow also limits the key on the other ports of the core", async (t) => {
+        const [locked] = await startCore(t, 1, `[auth.anonymous]\nread = false\n${MARKET}${sites("paris", "oslo")}`);
+        await locked.publish(...quotes("1", "EURUSD", "GBPUSD"));
+        await readsOnlyAllowed(locked, keyOf("paris"));
+        await readsNothing(locked, keyOf("oslo"));
       }),
       t.test("the key cannot write on the other ports of the core", async () => {
         const writes = [http("POST", () => "/v1/quotes", () => quotes("9", "EURUSD")), doors.patchState, doors.grpcChangeState, phoenix("websocket", "change")];
@@ -224,7 +226,7 @@ describe("the core", { concurrency: true }, () => {
   });
 
   test("gives its rules to the sites", { concurrency: 1 }, async (t) => {
-    const core = await startCore(t, 3, `${GENEROUS}${MARKET}[auth]\n# rights\n${RULES}${siteKey("paris", { allow: ["*"] })}`);
+    const core = await startCore(t, 3, `${GENEROUS}${MARKET}[auth]\nanonymous.read = true\n# rights\n${RULES}${siteKey("paris", { allow: ["*"] })}`);
     await core[0].publish(...quotes("1", "EURUSD", "GBPUSD", "VIP"));
     await Promise.all([push(core[0], "near", guard(true)), push(core[1], "far", guard(false)), push(core[2], "plans", RIGHTS)]);
     const start = ([name, settings]) => startSite(t, core, "paris", { name, settings: GENEROUS + PUBLIC_KEY + settings });
@@ -257,20 +259,20 @@ describe("the core", { concurrency: true }, () => {
     await t.test("the script for rights, after a reload", async () => {
       await reloadAll(core, "# rights", 'logic = "plans"');
       await atBoth(async (edge) => {
-        await doorBecomes(edge, bob, "ticker:EURUSD", "forbidden");
-        await assertDoors(edge, bob, "ticker:EURUSD", ...DENIED);
-        await assertDoors(edge, bob, "ticker:GBPUSD", "ok");
-        await assertDoors(edge, ann, "ticker:EURUSD", "ok");
+        await doorBecomes(edge, bob, "ticker:VIP", "forbidden");
+        await assertDoors(edge, bob, "ticker:VIP", ...DENIED);
+        await assertDoors(edge, ann, "ticker:VIP", "ok");
       });
     });
 
     await t.test("those for anonymous clients, after a reload", async () => {
-      await reloadAll(core, "[auth]\n", "[auth]\nanonymous.read = false\n");
+      await reloadAll(core, "anonymous.read = true", "anonymous.read = false");
       await atBoth(async (edge) => {
         await doorBecomes(edge, ANONYMOUS, "ticker:EURUSD", ...DENIED);
         for (const topic of ["ticker:EURUSD", "state:board"]) await assertDoors(edge, ANONYMOUS, topic, ...DENIED, "no socket: 403");
         assert.deepEqual(await listed(edge), []);
         await assertDoors(edge, ann, "ticker:EURUSD", "ok");
+        await assertDoors(edge, bob, "ticker:GBPUSD", "ok");
       });
     });
   });

@@ -9,7 +9,7 @@ import { ANONYMOUS, phoenix } from "../../support/js/protocols.mjs";
 
 test("a narrowed key of a site ends the readers of trades and bars that it no longer covers", async (t) => {
   const key = siteKey("paris", { allow: ["ticker:KEPT", "ticker:LOST"] });
-  const core = await startNode(t, `[trades]\ntopics = true\n${key}`);
+  const core = await startNode(t, key);
   const edge = await startPlant(t, [core], "paris");
   const client = connect(t, edge);
   const names = ["trades:LOST", "bars:LOST:1m"];

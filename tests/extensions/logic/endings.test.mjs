@@ -159,6 +159,7 @@ async function narrowsCoap(t, before, after, area) {
 test("three nodes", { concurrency: true }, async (t) => {
   const nodes = await startWithDoors(t, ...Array(3).fill(`[auth]\n# rights\n${BEFORE}${keysOf("meter", "pump", "valve")}${SETTINGS}`));
   const [first, second, third] = nodes;
+  const locked = await startWithDoors(t, ...Array(2).fill(`[auth.anonymous]\nread = false\n${SETTINGS}`));
   await Promise.all([
     t.test("a disconnect ends all that a user has open", (t) => disconnects(t, nodes, user("ann"), TOKEN_DOORS, { user: "ann" })),
     t.test("a disconnect by id does the same", (t) => disconnects(t, [second, third, first], user("bob"), TOKEN_DOORS, { id: "users_socket:bob" })),
@@ -166,8 +167,8 @@ test("three nodes", { concurrency: true }, async (t) => {
   ]);
 
   await Promise.all([
-    t.test("a narrower token closes the other channels of a socket", (t) => narrowsSocket(t, nodes)),
-    t.test("a narrower token ends a document of Hocuspocus", (t) => narrowsHocuspocus(t, nodes)),
+    t.test("a narrower token closes the other channels of a socket", (t) => narrowsSocket(t, locked)),
+    t.test("a narrower token ends a document of Hocuspocus", (t) => narrowsHocuspocus(t, locked)),
     ...Object.entries({ "its node": first, "another node": second }).flatMap(([place, node]) => [
       t.test(`an MQTT session with a narrower token at ${place} loses queued messages`, (t) => narrowsMqtt(t, first, node, `hall${node.name}`, ["lost", "kept"])),
       t.test(`an MQTT session with a narrower token at ${place} loses those of a wildcard`, (t) => narrowsMqtt(t, first, node, `yard${node.name}`, ["#"])),

@@ -19,9 +19,6 @@ process.setMaxListeners(0);
 export const SETTINGS = `[market]
 stale_after = "1h"
 
-[trades]
-topics = true
-
 [[socket]]
 path = "/socket"
 y_websocket = "/yjs"

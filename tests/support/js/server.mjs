@@ -53,7 +53,9 @@ export class Server extends LoggedProcess {
   static async start(extra = "", args = [], withMqtt = false, program = undefined) {
     const server = new Server();
     const [http, grpc, admin, mqtt] = await freePorts(4);
-    const settings = [extra, ...args].join("\n");
+    // Commands that get only the file must accept it too.
+    const builtIn = extra.includes("built_in") ? "" : '[topics]\nbuilt_in = ["market", "devices"]\n';
+    const settings = [builtIn, extra, ...args].join("\n");
     const hasRules = /channel/.test(settings);
     Object.assign(server, { http, grpc, admin, mqtt, args: [...usualArgs(settings), ...args], program, folder: temporaryFolder() });
     server.config = join(server.folder, "tickwire.toml");
@@ -78,7 +80,7 @@ scopes = ["publish", "admin"]
 [auth.jwt]
 hs256_secret = "${TOKEN_SECRET}"
 
-${hasRules ? "" : SHARED_TOPICS}
+${builtIn}${hasRules ? "" : SHARED_TOPICS}
 ${extra.replace(edition, "")}`,
     );
     await server.up();

@@ -331,7 +331,8 @@ impl Drop for Server {
 
 #[test]
 fn watch_shows_published_quotes() {
-    let server = Server::start();
+    let rules = "--set=channel=[{pattern='ticker:*', kind='ticker'}, {pattern='room:*', kind='room'}]";
+    let server = Server::start_with(tempfile::tempdir().unwrap(), "127.0.0.1:0", &[rules]);
     let mut watch =
         server.command(&["watch", "EURUSD", "room:lobby", "--for", "60s"]).stdout(Stdio::piped()).spawn().unwrap();
     let mut lines = BufReader::new(watch.stdout.take().unwrap()).lines();
@@ -369,7 +370,7 @@ fn check_reports_each_step_and_stops_at_a_failure() {
     let steps = stdout(&good);
     assert!(good.status.success(), "{}", stderr(&good));
     let names: Vec<_> = steps.lines().map(|line| line.split_whitespace().nth(1).unwrap()).collect();
-    assert_eq!(names, ["cluster", "join", "publish", "update"]);
+    assert_eq!(names, ["cluster", "join", "publish", "update", "store", "history"]);
 
     let few = server.run(&["check", "--admin", &server.admin, "--expect", "2", "--within", "2s"]);
     assert_eq!((few.status.code(), stdout(&few).as_str()), (Some(1), ""));
@@ -457,7 +458,7 @@ fn publish_reads_files_as_programs_and_people_write_them() {
         assert_eq!(publish(name, content, &[]), (Some(0), two.to_owned(), String::new()), "{name}");
     }
     let ticks = b"2024-05-08 12:00:00.000,1.1,1.2\n2024-05-08 12:00:01.000,1.1,1.2\n";
-    let (code, out, _) = publish("ticks.csv", ticks, &["EUR/USD", "--columns", "time,bid,ask"]);
+    let (code, out, _) = publish("ticks.csv", ticks, &["EUR/USD", "--columns", "time,bid,ask,zone=UTC"]);
     assert_eq!((code, out.as_str()), (Some(0), two));
 
     let (code, out, notes) = publish("crossed.csv", b"symbol,bid,ask\nA,2,1\n", &[]);

@@ -7,10 +7,15 @@ use serde_json::{Value, json};
 use super::{Server, answering, fails, run, stderr, stdout};
 
 pub(super) fn with_instruments(table: &str) -> Server {
+    with_instruments_and(table, &[])
+}
+
+fn with_instruments_and(table: &str, further: &[&str]) -> Server {
     let home = tempfile::tempdir().unwrap();
     let file = home.path().join("instruments.csv");
     std::fs::write(&file, table).unwrap();
-    Server::start_with(home, "127.0.0.1:0", &[&format!("--set=market.instruments={}", file.display())])
+    let instruments = format!("--set=market.instruments={}", file.display());
+    Server::start_with(home, "127.0.0.1:0", &[&[instruments.as_str()], further].concat())
 }
 
 #[test]
@@ -63,7 +68,7 @@ fn commas_separate_patterns_except_in_a_name() {
 
 #[test]
 fn token_lists_only_the_symbols_that_it_may_read() {
-    let server = with_instruments("symbol,name\nA1,Share\nB1,Share\n");
+    let server = with_instruments_and("symbol,name\nA1,Share\nB1,Share\n", &["--set=auth.anonymous.read=false"]);
     for symbol in ["A2", "B2"] {
         server.succeeds(&["publish", symbol, "--bid", "1"]);
     }

@@ -250,20 +250,19 @@ fn token_limits_topics_of_its_owner() {
     let rights = |claims: Value| auth().token(&hs256(&claims), NOW).unwrap();
     let narrow = rights(json!({"exp": NOW + 60, "sub": "ada", "allow": ["ticker:EUR*", "lobby"]}));
     for (topic, may) in [("ticker:EURUSD", true), ("lobby", true), ("ticker:GBPUSD", false), ("lobby2", false)] {
-        for access in [Access::Anyone, Access::Token] {
-            let expected = if may { Ok(()) } else { Err(AuthError::Forbidden(MissingPermission::Join)) };
-            assert_eq!(narrow.may_join(topic, access), expected, "{topic}");
-            assert_eq!(narrow.may_send(topic, access).is_ok(), may, "{topic}: publish follows allow");
-        }
+        let expected = if may { Ok(()) } else { Err(AuthError::Forbidden(MissingPermission::Join)) };
+        assert_eq!(narrow.may_join(topic, Access::Token), expected, "{topic}");
+        assert_eq!(narrow.may_send(topic, Access::Token).is_ok(), may, "{topic}: publish follows allow");
+        assert_eq!(narrow.may_join(topic, Access::Anyone), Ok(()), "{topic}: a login keeps what is public");
     }
     assert_eq!(narrow.user().map(AsRef::as_ref), Some("ada"));
     assert_eq!(narrow.expires_at(), Some(NOW + 60));
     assert_eq!(narrow.may_publish().map_err(|error| error.code()), Err("unauthorized"));
     assert_eq!(narrow.may_send("lobby", Access::Nobody), Err(AuthError::Forbidden(MissingPermission::Closed)));
 
-    let listener = rights(json!({"exp": NOW + 60, "publish": []}));
+    let listener = rights(json!({"exp": NOW + 60, "allow": ["room:*"], "publish": []}));
     assert_eq!(listener.may_join("room:1", Access::Token), Ok(()));
-    assert_eq!(listener.may_send("room:1", Access::Anyone), Err(AuthError::Forbidden(MissingPermission::Send)));
+    assert_eq!(listener.may_send("room:1", Access::Token), Err(AuthError::Forbidden(MissingPermission::Send)));
     assert_eq!(listener.user(), None);
 }
 

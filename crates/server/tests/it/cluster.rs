@@ -16,7 +16,7 @@ pub(crate) async fn nodes(count: usize) -> Vec<TestNode> {
     nodes_with(count, |_| "demo.enabled=false".to_owned()).await
 }
 
-/// Starts nodes with a setting that depends on their number.
+/// Starts nodes with settings, one on each line, that depend on their number.
 pub(crate) async fn nodes_with(count: usize, setting: impl Fn(usize) -> String) -> Vec<TestNode> {
     let mut nodes: Vec<TestNode> = Vec::new();
     for number in 0..count {
@@ -30,7 +30,7 @@ pub(crate) async fn nodes_with(count: usize, setting: impl Fn(usize) -> String) 
             "drain.delay=0s".to_owned(),
             setting(number),
         ];
-        nodes.push(TestNode::start(&sets.each_ref().map(String::as_str)).await);
+        nodes.push(TestNode::start(&Vec::from_iter(sets.iter().flat_map(|set| set.lines()))).await);
     }
     for node in &nodes {
         eventually("the cluster has settled", async || {

@@ -176,7 +176,7 @@ async fn invalid_upgrades_are_refused_like_phoenix() {
 
 #[tokio::test]
 async fn token_limits_topics_of_socket() {
-    let node = TestNode::start(&[]).await;
+    let node = TestNode::start(&["auth.anonymous.read=false"]).await;
     let day = Duration::from_secs(86_400);
     assert_eq!(refused(Socket::try_open(&node, "&token=nonsense").await), (403, "key_invalid".to_owned()));
     assert_eq!(refused(Socket::try_open(&node, "&token=a.b.c").await), (403, "token_invalid".to_owned()));

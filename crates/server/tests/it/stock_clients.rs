@@ -134,7 +134,7 @@ async fn password_for_a_proxy_is_not_a_credential() {
 
 #[tokio::test]
 async fn token_of_a_visitor_without_login_is_no_token() {
-    let node = TestNode::start(&[]).await;
+    let node = TestNode::start(&[r#"channel=[{pattern="ticker:A", kind="ticker", join="token"}]"#]).await;
     for token in ["undefined", "null", ""] {
         let path = format!("/socket/websocket?vsn=2.0.0&token={token}");
         assert!(open(&node, &path, &[]).await.is_ok(), "{token:?}");
@@ -150,7 +150,7 @@ async fn token_of_a_visitor_without_login_is_no_token() {
     assert!(open(&node, "/socket/websocket?vsn=2.0.0", &[protocols]).await.is_ok());
     let user = node.token("ann", &["ticker:A"], Duration::from_secs(60));
     let mut socket = open(&node, &format!("/socket/websocket?vsn=2.0.0&token={user}"), &[protocols]).await.unwrap();
-    assert_eq!(socket.join("ticker:B", json!({})).await.1["reason"], "unauthorized", "the other token must count");
+    assert_eq!(socket.join("ticker:A", json!({})).await.0, "ok", "the other token must count");
     assert_eq!(
         open(&node, "/socket/websocket?vsn=2.0.0&token=undefined1", &[]).await.err(),
         Some((403, "key_invalid".to_owned()))

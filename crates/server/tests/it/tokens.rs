@@ -17,7 +17,7 @@ use serde_json::{Value, json};
 use tickwire_proto::v1::{self as pb, market_service_client::MarketServiceClient};
 use tickwire_server::{
     auth::{Grant, Signer, SigningKey, mint_with, unix_now},
-    config::Config,
+    config::{Config, Sources},
 };
 use tokio_tungstenite::tungstenite::client::IntoClientRequest as _;
 use tokio_util::task::TaskTracker;
@@ -81,7 +81,7 @@ async fn new_token_with_earlier_expiry_closes_socket_earlier() {
 
 #[tokio::test]
 async fn permissions_of_new_token_apply_immediately() {
-    let node = TestNode::start(&[]).await;
+    let node = TestNode::start(&["auth.anonymous.read=false"]).await;
     let token = node.token("ann", &["ticker:*", "room:a", "room:b"], MINUTE);
     let mut socket = Socket::open(&node, &format!("&token={token}")).await;
     for topic in ["ticker:A", "room:a", "room:b"] {
@@ -223,12 +223,16 @@ fn key_file(name: &str) -> String {
     std::fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join("../core/auth/tests/keys").join(name)).unwrap()
 }
 
+const ISSUER: &str = "auth.jwt.issuer=https://id.example";
+const AUDIENCE: &str = "auth.jwt.audience=prices";
+
 /// A token for `ann`, signed with a private key of the tests.
 fn signed(name: &str) -> String {
     let key = SigningKey::from_pem(key_file(&format!("{name}.pem")).as_bytes()).unwrap();
     let grant = Grant { user: "ann".to_owned(), allow: vec![], publish: None, ttl: MINUTE };
     let signer = Signer::Key { key: &key, kid: Some(name) };
-    mint_with(signer, &Config::default().auth.jwt, &grant, unix_now()).unwrap()
+    let config = Config::load(Sources { sets: vec![ISSUER.to_owned(), AUDIENCE.to_owned()], ..Sources::default() });
+    mint_with(signer, &config.unwrap().auth.jwt, &grant, unix_now()).unwrap()
 }
 
 /// A server whose key set grows: each response contains one more key of `jwks.json`.
@@ -250,7 +254,8 @@ async fn growing_signer() -> String {
 #[tokio::test]
 async fn unknown_kid_triggers_fetch_of_key_set() {
     let url = growing_signer().await;
-    let node = TestNode::start(&[&format!("auth.jwt.jwks_url={url}"), "auth.jwt.jwks_cooldown=0s"]).await;
+    let node =
+        TestNode::start(&[&format!("auth.jwt.jwks_url={url}"), ISSUER, AUDIENCE, "auth.jwt.jwks_cooldown=0s"]).await;
     let mut socket = None;
     eventually("the first key is known", async || {
         socket = Socket::try_open(&node, &format!("&token={}", signed("rsa"))).await.ok();
@@ -271,7 +276,7 @@ async fn unknown_kid_triggers_fetch_of_key_set() {
 async fn unreachable_key_url_is_reported_but_node_serves() {
     // The listener is closed, so nothing accepts connections on its port.
     let address = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap().local_addr().unwrap();
-    let node = TestNode::start(&[&format!("auth.jwt.jwks_url=http://{address}/keys")]).await;
+    let node = TestNode::start(&[&format!("auth.jwt.jwks_url=http://{address}/keys"), ISSUER, AUDIENCE]).await;
     let answer = node.client.get(node.http("/v1/quotes")).bearer_auth(signed("rsa")).send().await.unwrap();
     assert_eq!((answer.status().as_u16(), answer.headers()["retry-after"].as_bytes()), (503, &b"1"[..]));
     assert_eq!(answer.json::<Value>().await.unwrap()["code"], "keys_unavailable");
@@ -319,9 +324,9 @@ async fn writes_from_pages_of_other_hosts_are_refused() {
 }
 
 /// A token with a list of groups, as Microsoft Entra writes it.
-fn token_with_groups(groups: usize) -> String {
-    let claims =
-        json!({"sub": "ann", "exp": unix_now() + 600, "groups": vec!["11111111-2222-3333-4444-555555555555"; groups]});
+fn token_with_groups(count: usize) -> String {
+    let groups = vec!["11111111-2222-3333-4444-555555555555"; count];
+    let claims = json!({"sub": "ann", "exp": unix_now() + 600, "allow": ["*"], "groups": groups});
     let parts = [json!({"alg": "HS256"}), claims].map(|part| URL_SAFE_NO_PAD.encode(part.to_string()));
     let message = parts.join(".");
     let key = ring::hmac::Key::new(ring::hmac::HMAC_SHA256, TOKEN_SECRET.as_bytes());

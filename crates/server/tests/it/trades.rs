@@ -148,7 +148,8 @@ async fn socket_that_reads_nothing_of_many_busy_symbols_stays_open_and_counts_ev
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn all_protocols_have_the_same_trades_on_every_node() {
-    let nodes = nodes_with(3, |_| "mqtt.websocket=true".to_owned()).await;
+    let sets = "mqtt.websocket=true\nchannel=[{pattern='ticker:B', kind='ticker', join='token'}]";
+    let nodes = nodes_with(3, |_| sets.to_owned()).await;
     publish(&nodes[0], trades(&["A"], 1..=1)).await;
     let mqtt_payload = |packet: Vec<u8>| {
         let start = packet.windows(9).position(|topic| topic == b"$trades/A").unwrap() + 9;

@@ -61,13 +61,15 @@ async fn join(desk: Arc<Desk>, client: Client, _params: Payload) -> Result<Joine
     Ok(Joined::new_async(Waiter(desk)))
 }
 
+const ROOMS: &str = "channel=[{pattern='room:*', kind='room'}]";
+
 fn app() -> App<Desk> {
     App::new(async |node| Ok(Desk { node, notes: Mutex::default(), released: Notify::new() })).channel("own:*", join)
 }
 
 #[tokio::test]
 async fn waiting_events_are_limited_and_handled_in_order_after_their_client_has_left() {
-    let cluster = start(1, app).await;
+    let cluster = start_with(1, &[ROOMS], app).await;
     let desk = cluster.value(0);
     let client = cluster.join(0, "own:a").await;
     client.push("subscribe", json!("room:a")).await.unwrap();
@@ -103,7 +105,7 @@ async fn waiting_events_of_many_clients_share_the_memory_of_the_node() {
 
 #[tokio::test]
 async fn close_drops_the_later_events_of_a_client_that_has_left() {
-    let cluster = start(1, app).await;
+    let cluster = start_with(1, &[ROOMS], app).await;
     let desk = cluster.value(0);
     let without_channel = Arc::strong_count(&desk);
     let client = cluster.join(0, "own:a").await;

@@ -38,7 +38,7 @@ impl Folder {
     pub(crate) fn command_of(&self, program: &Path) -> Command {
         let mut command = Command::new(program);
         command.env_clear().env("EXAMPLE", "orders").env("TICKWIRE_CONFIG", "tickwire.toml").env("TICKWIRE_KEY", KEY);
-        command.current_dir(self.0.path()).kill_on_drop(true);
+        command.env("XDG_DATA_HOME", self.0.path().join("data")).current_dir(self.0.path()).kill_on_drop(true);
         command
     }
 

@@ -45,7 +45,8 @@ async fn token_has_the_claims_that_a_channel_asks_for() {
     folder.configure("");
     let cluster = start_with(1, &[secret], orders::app).await;
     for (claim, is_accepted) in [("role=trader", true), ("role=7", false)] {
-        let (_, token) = folder.run(&["token", "--sub=ann", "--claim", claim, "--set", secret]).await;
+        let (_, token) =
+            folder.run(&["token", "--sub=ann", "--allow=orders:*", "--claim", claim, "--set", secret]).await;
         let options =
             Options::new(&format!("ws://{}", cluster.address(0))).unwrap().token(Some(token.trim().to_owned()));
         let joined = Client::connect(options).await.unwrap().join("orders:fx", json!({})).await;

@@ -63,7 +63,8 @@ fn each_key_type_accepts_only_its_own_algorithm() {
         check(&jwks, foreign[algorithm].as_str().unwrap(), Ok(()));
         check(&jwks, &minted(&format!("{name}.pem"), None), Ok(()));
         for (other, other_algorithm, _) in PAIRS.iter().filter(|(other, ..)| *other != name) {
-            let expected = format!("signed with {other_algorithm:?}, expected {algorithm}");
+            let family = if name == "rsa" { "PS256 or PS384 or PS512 or " } else { "" };
+            let expected = format!("signed with {other_algorithm:?}, expected {family}{algorithm}");
             check(&auth, &minted(&format!("{other}.pem"), None), Err(&expected));
         }
     }

@@ -219,13 +219,13 @@ async fn changed_key_files_are_read_again() {
     let kept = Arc::clone(&auth);
     tasks.spawn(update_token_keys(move || Arc::clone(&kept), cancel.clone()));
     assert!(auth.token(&minted("rsa.pem", None), NOW).is_ok());
-    // While an editor writes the file, it can be incomplete. The old keys stay in force.
-    std::fs::write(&path, &text("p256.pub.pem")[..40]).unwrap();
+    // An operator who empties or deletes the file wants to revoke its keys.
+    std::fs::write(&path, "").unwrap();
     auth.keys().read_files();
-    assert!(auth.token(&minted("rsa.pem", None), NOW).is_ok());
+    assert!(auth.token(&minted("rsa.pem", None), NOW).is_err());
     std::fs::remove_file(&path).unwrap();
     auth.keys().read_files();
-    assert!(auth.token(&minted("rsa.pem", None), NOW).is_ok());
+    assert!(auth.token(&minted("rsa.pem", None), NOW).is_err());
     std::fs::copy(file("p256.pub.pem"), &path).unwrap();
     eventually("the changed file is read", async || auth.token(&minted("p256.pem", None), NOW).is_ok()).await;
     assert!(auth.token(&minted("rsa.pem", None), NOW).is_err());

@@ -103,7 +103,8 @@ fn signed_token_is_verified() {
 #[test]
 fn ticker_socket_reads_token_from_subprotocol() {
     let secret = format!("auth.jwt.hs256_secret={TOKEN_SECRET}");
-    let product = Product::start(&[&secret, r#"channel=[{pattern="room:*",kind="room",join="token"}]"#]);
+    let product =
+        Product::start(&[&secret, r#"channel=[{pattern="room:*",kind="room",join="token"}]"#, "topics.built_in=[]"]);
     let connect = |token: &str| {
         let mut client = Raw::connect(product.address);
         let protocol = bearer(token);
