@@ -357,7 +357,7 @@ turmoil: runner ## Run the real mesh over a simulated network with faults: RUNS=
 	@$(if $(SEED),$(STORY) TICKWIRE_TURMOIL_SEED=$(SEED),TICKWIRE_TURMOIL_RUNS=$(RUNS)) $(RUNNER) turmoil
 
 .PHONY: test-faults
-test-faults: runner ## Kill, freeze, cut off, upgrade and restart clusters of real processes, also with all released versions (ONLY=pattern)
+test-faults: runner ## Kill, freeze, cut off, upgrade and restart clusters of real processes (ONLY=pattern)
 	@$(CPLUSPLUS)
 	@JOBS=1 RUST_TEST_THREADS=1 $(RUNNER) $(or $(SUITES),faults)
 

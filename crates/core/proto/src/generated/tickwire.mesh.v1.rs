@@ -1978,12 +1978,12 @@ pub mod edge_server {
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Packet {
     /// The handshake has these packets, in this order: the hello of the dialling node; the hello and the proofs of the dialled node; the
-    /// proofs of the dialling node; the welcome.
+    /// proofs of the dialling node; the welcome, with the proofs of the dialled node again.
     ///
     /// an encoded Hello; encoded, because the proofs cover its exact bytes
     #[prost(bytes = "bytes", tag = "1")]
     pub hello: ::prost::bytes::Bytes,
-    /// HMAC-SHA256 over the hash of both hellos, one for each key of the sender
+    /// HMAC-SHA256 over the hash of both hellos and the TLS channel binding, one for each key of the sender
     #[prost(bytes = "bytes", repeated, tag = "2")]
     pub proofs: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
     /// on the second stream, with proofs and instead of a hello: the SHA-256 of the hellos of its link

@@ -271,8 +271,8 @@ pub struct Quote {
     /// the reason for a halt, such as "LUDP"
     #[prost(string, tag = "25")]
     pub reason: ::prost::alloc::string::String,
-    /// Numbers beside the price: those in `market.fields`, and with `market.exchange_day` also previous_close, day_open, day_high, day_low and
-    /// day_volume. An empty value clears its field. A record with such fields needs no price.
+    /// Numbers beside the price: those in `market.fields`, and previous_close, day_open, day_high, day_low and day_volume.
+    /// An empty value clears its field. A record with such fields needs no price.
     #[prost(map = "string, string", tag = "26")]
     pub fields: ::std::collections::HashMap<
         ::prost::alloc::string::String,
