@@ -33,6 +33,11 @@ describe("a page of another origin in Chromium", () => {
 path = "/socket"
 origins = ["//localhost"]
 
+[[channel]]
+pattern = "ticker:B"
+kind = "ticker"
+join = "token"
+
 [limits]
 trusted_proxies = ["127.0.0.0/8"]
 connections_per_address = 1

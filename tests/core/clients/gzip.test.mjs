@@ -6,7 +6,7 @@ import { connect } from "node:http2";
 import { buffer } from "node:stream/consumers";
 import { after, before, describe, test } from "node:test";
 import { gunzipSync } from "node:zlib";
-import { Server, eventually, tokenOf } from "../../support/js/harness.mjs";
+import { PUBLISH_KEY, Server, eventually, tokenOf } from "../../support/js/harness.mjs";
 
 const GZIP = { "accept-encoding": "gzip" };
 const SYMBOLS = 1_000;
@@ -85,7 +85,7 @@ describe("gzip for HTTP responses", () => {
   test("live streams stay uncompressed, and hold nothing back", async (t) => {
     let bid = 7_000;
     for (const url of [server.url("/v1/stream?topics=ticker:S1"), server.url("/v1/watchlist?symbols=S1&fields=bid"), admin("/observe/messages?topic=ticker:S1")]) {
-      const stream = await open(url, GZIP);
+      const stream = await open(url, { ...GZIP, authorization: `Bearer ${PUBLISH_KEY}` });
       t.after(() => stream.destroy());
       let text = "";
       stream.on("data", (data) => (text += data));

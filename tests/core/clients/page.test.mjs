@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { after, before, describe, test } from "node:test";
 import { chromium } from "playwright-core";
 import { CHROMIUM } from "../../support/js/browser.mjs";
-import { Server, eventually, mint } from "../../support/js/harness.mjs";
+import { Server, eventually, mint, tokenOf } from "../../support/js/harness.mjs";
 import { startNginx } from "./nginx.mjs";
 
 describe("the page in Chromium", () => {
@@ -366,9 +366,14 @@ describe("the page in Chromium, with published quotes", () => {
     assert.deepEqual(requests.filter((path) => path === "/v1/quotes"), ["/v1/quotes"]);
     await server.publish(quote("B"));
     await hasRows(page, ["A", "B"]);
-    const count = (allow) => fetch(server.url("/v1/topics/$symbols:count"), { headers: { authorization: `Bearer ${mint({ sub: "ann", allow, exp: Date.now() / 1000 + 600 })}` } });
-    assert.deepEqual(await (await count(["ticker:*"])).json(), { count: 2 });
-    assert.equal((await count(["ticker:A"])).status, 403);
+    assert.deepEqual(await (await fetch(server.url("/v1/topics/$symbols:count"))).json(), { count: 2 });
+  });
+
+  test("the number of symbols needs a grant for all tickers", async (t) => {
+    const server = await Server.start("[auth.anonymous]\nread = false");
+    t.after(() => server.stop());
+    const count = (allow) => fetch(server.url("/v1/topics/$symbols:count"), { headers: { authorization: `Bearer ${tokenOf("ann", { allow })}` } });
+    assert.deepEqual([(await count(["ticker:*"])).status, (await count(["ticker:A"])).status], [200, 403]);
   });
 
   test("the keyboard sorts by a column, and rows out of view move up", async (t) => {

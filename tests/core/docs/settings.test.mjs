@@ -33,7 +33,8 @@ const OPTIONAL_TABLES = [
 
 /** The defaults that the program prints for a configuration, by "NAME" and by "NAME KIND". */
 async function defaultsOf(text) {
-  const { code, stdout, stderr } = await tickwire(["config", "print", "-c", fileWith("tickwire.toml", text)]);
+  const ticker = text.includes("[[channel]]") && !text.includes("ticker") ? '\n[[channel]]\npattern = "ticker:*"\nkind = "ticker"' : "";
+  const { code, stdout, stderr } = await tickwire(["config", "print", "-c", fileWith("tickwire.toml", text + ticker)]);
   assert.equal(code, 0, stderr);
 
   const isBuiltInRule = (table) => /^pattern = .* # default$/m.test(table);
