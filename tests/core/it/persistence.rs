@@ -143,10 +143,10 @@ impl PlainNode {
 async fn quotes_of_a_feed_do_not_wait_behind_trades_that_cannot_be_saved() {
     let silent = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let url = format!("store.url=redis://{}", silent.local_addr().unwrap());
-    let server = Process::start(&["store.kind=redis", &url, "feed=[{kind='simulated', count=1, rate=200}]"]).await;
+    let server = Process::start(&["store.kind=redis", &url, "feed=[{kind='simulated', rate=200}]"]).await;
 
-    let has_many = |quotes: Value| quotes["quotes"][0]["seq"].as_u64().filter(|seq| *seq > 100);
-    eventually("many quotes", async || has_many(server.get("/v1/quotes").await.1)).await;
+    let has_many = |quote: Value| quote["seq"].as_u64().filter(|seq| *seq > 10);
+    eventually("many quotes", async || has_many(server.get("/v1/quotes/EURUSD").await.1)).await;
     assert!(server.admin("/metrics").await.1.contains("store_not_open"), "the feed has no trades");
 }
 

@@ -167,7 +167,7 @@ test("at an edge node, rows are stale while the line is cut", async (t) => {
 });
 
 test("channel rules keep their names", async (t) => {
-  const node = await startNode(t, channel("$watchlist:own*", "room") + channel("ticker:A", "ticker") + channel("*", "room"));
+  const node = await startNode(t, "[topics]\nbuilt_in = []\n" + channel("$watchlist:own*", "room") + channel("ticker:A", "ticker") + channel("*", "room"));
   const client = connect(t, node);
   const fieldsOf = async (topic) => (await client.join(topic, FAST)).first.fields;
   assert.deepEqual(await Promise.all(["watchlist:1", "$watchlist:own", TOPIC].map(fieldsOf)), [undefined, undefined, ["bid", "status"]]);

@@ -376,7 +376,7 @@ fn check_reports_each_step_and_stops_at_a_failure() {
     assert_eq!((few.status.code(), stdout(&few).as_str()), (Some(1), ""));
     assert!(stderr(&few).contains("1 node is ready, 2 expected"), "{}", stderr(&few));
     let read_only = check(&["--expect", "1", "--read-only", "--json"]);
-    assert_eq!(stdout(&read_only).lines().count(), 2);
+    assert_eq!(stdout(&read_only).lines().count(), 4);
     let refused = check(&["--expect", "1", "--key", "not the key"]);
     assert_eq!(refused.status.code(), Some(1));
     assert!(stdout(&refused).ends_with(&format!("at {}\n", server.http)), "the join succeeded: {}", stdout(&refused));

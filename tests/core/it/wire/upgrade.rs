@@ -165,7 +165,7 @@ fn header_names_and_tokens_are_case_insensitive_and_connection_is_a_list() {
             ("foo,uPgRaDe,bar", "websocket"),
         ] {
             let head = format!(
-                "GET /socket/websocket HTTP/1.1\r\nHOST: x\r\nconnection: {connection}\r\nUPGRADE: {upgrade}\r\nsec-websocket-VERSION: 13\r\nsEc-wEbSoCkEt-kEy:{KEY}\r\n\r\n"
+                "GET /socket/websocket HTTP/1.1\r\nHOST: localhost\r\nconnection: {connection}\r\nUPGRADE: {upgrade}\r\nsec-websocket-VERSION: 13\r\nsEc-wEbSoCkEt-kEy:{KEY}\r\n\r\n"
             );
             assert_eq!(ask(address, &head).status, 101, "{connection}; {upgrade}");
         }

@@ -70,7 +70,7 @@ impl Nodes {
         };
         let pair = rcgen::KeyPair::generate().unwrap();
         let common = format!(
-            "{ALL_NODES}auth.anonymous.read = true\nauth.jwt = {{issuer = 'id', audience = 'prices', pem_file = {:?}}}",
+            "{ALL_NODES}auth.jwt = {{issuer = 'id', audience = 'prices', pem_file = {:?}}}",
             write("tokens.pem", &pair.public_key_pem()).to_str().unwrap()
         );
         let reader = format!("{{name = 'reader', secret = '{READER_KEY}', allow = ['*']}}");
