@@ -79,6 +79,8 @@ pub(super) struct Liveness {
     accepted: Moment,
     /// When bid and ask were accepted, if later updates have changed only the last price.
     sides_us: Option<i64>,
+    /// Whether a running owner has handed the value over as live, so that no saved bid and ask can be newer.
+    are_sides_confirmed: bool,
     /// The `ts` of the quote that was accepted last. The times of the value can be from earlier records.
     quote_ts: Option<i64>,
     caveats: Caveats,
@@ -99,6 +101,7 @@ impl Liveness {
         Self {
             accepted: now,
             sides_us: Some(0),
+            are_sides_confirmed: false,
             quote_ts: None,
             caveats: Caveats::default(),
             status: Status { state: State::Stale, since_us },
@@ -112,6 +115,7 @@ impl Liveness {
     pub(super) fn handed_over(newest: &SymbolReplica, status: Status, sides_us: Option<i64>) -> Self {
         Self {
             sides_us: sides_us.or((status.state == State::Stale).then_some(status.since_us)),
+            are_sides_confirmed: status.state == State::Ok,
             caveats: newest.caveats.clone(),
             status,
             sweeps_until_repeat: SWEEPS_AFTER_HANDOVER,
@@ -134,7 +138,8 @@ impl Liveness {
         if let Some(sides_us) = self.sides_us
             && has_sides()
         {
-            if provenance.is_of_this_epoch && forming_since_us.is_some_and(|start_us| sides_us < start_us) {
+            let is_before_start = forming_since_us.is_some_and(|start_us| sides_us < start_us);
+            if provenance.is_of_this_epoch && is_before_start && !self.are_sides_confirmed {
                 return stale(StaleCause::UnconfirmedSides, sides_us);
             }
             if is_old(sides_us) {

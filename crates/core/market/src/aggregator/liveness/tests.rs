@@ -29,6 +29,7 @@ enum Fact {
     TradingResumed,
     FromPartition,
     Inherited,
+    HandedOverLive,
     FormingSince(u64),
 }
 
@@ -47,6 +48,8 @@ const CASES: &[(&[Fact], Staleness)] = &[
     (&[SidesAccepted(5), FormingSince(3)], Some((UnconfirmedSides, 5))),
     (&[SidesAccepted(2), FormingSince(3)], None),
     (&[SidesAccepted(5), Inherited, FormingSince(3)], None),
+    (&[SidesAccepted(5), HandedOverLive, FormingSince(3)], None),
+    (&[SidesAccepted(15), HandedOverLive, FormingSince(3)], Some((OldSides, 15))),
     (&[SidesAccepted(5), Accepted(4), FormingSince(3)], Some((UnconfirmedSides, 5))),
     (&[TradingHalted, Accepted(2)], Some((Halted, 2))),
     (&[TradingResumed], None),
@@ -102,6 +105,7 @@ fn staleness(facts: &[Fact]) -> Staleness {
             TradingResumed => liveness.caveats.trading = Some(Arc::default()),
             FromPartition => provenance.is_from_partition = true,
             Inherited => provenance.is_of_this_epoch = false,
+            HandedOverLive => liveness.are_sides_confirmed = true,
             FormingSince(seconds) => context.forming_since_us = Some(ago(seconds).unix_us),
         }
     }
