@@ -91,7 +91,8 @@ async fn cluster_scales_up_and_down() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "needs HAProxy and Node.js"]
 async fn new_node_gets_its_share_of_connections() {
-    let mut scene = Scene::start("share", Plan::new(1).balanced().with(&["limits.max_connection_age=4s"])).await;
+    let by_age = ["limits.max_connection_age=4s", "balance.enabled=false"];
+    let mut scene = Scene::start("share", Plan::new(1).balanced().with(&by_age)).await;
     scene.publish_balanced();
     for _ in 0..4 {
         scene.watch_balanced().await;

@@ -5,7 +5,7 @@ use std::{env, fs, path::Path};
 use serde_json::json;
 use tempfile::TempDir;
 use tickwire_tests::{
-    Process, binary, command,
+    PUBLISH_KEY, Process, binary, command,
     databases::{Database, Kind},
     eventually, soon,
 };
@@ -60,7 +60,7 @@ async fn values_move_from_a_folder_to_postgres() {
     let folder = tempfile::tempdir().unwrap();
     let mut node = start(&["store.kind=embedded".to_owned(), format!("store.path={}", folder.path().display())]).await;
     publish(&node, "1").await;
-    let shell = Shell::new(vec![("ADMIN", node.admin.to_string())]);
+    let shell = Shell::new(vec![("ADMIN", node.admin.to_string()), ("TICKWIRE_KEY", PUBLISH_KEY.to_owned())]);
     shell.run("Any store", 1).await;
     node.drain().await;
     let database = Database::start(Kind::Postgres).await;
