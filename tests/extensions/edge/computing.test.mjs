@@ -12,6 +12,7 @@ import {
 } from "../../support/js/harness.mjs";
 import { attempt, connect, enter } from "../../support/js/phoenix.mjs";
 import { CREDENTIALS, command, cut, hasSentAll, mqttAt, mqttDevice, payloadsOf, send, startPlant, tokenOf } from "../../support/js/plant.mjs";
+import { usualArgs } from "../../support/js/server.mjs";
 
 const keyOf = (site) => siteKey(site, { allow: ["*"], publish: [`plant/${site}/*`], devices: [`${site}-*`] });
 
@@ -113,7 +114,7 @@ path = "${temporaryFolder()}"
 ${edge}
 ${CREDENTIALS}${settings}`);
   const isReady = async () => (await fetch(`http://127.0.0.1:${admin}/readyz`)).ok;
-  const args = ["serve", "-c", config, "--set", `node.id=${example}-1`];
+  const args = ["serve", "-c", config, ...usualArgs(`[edge]\n${CREDENTIALS}`), "--set", `node.id=${example}-1`];
   const program = new Daemon(join(dirname(TICKWIRE), "example"), args, isReady, { env: { ...process.env, EXAMPLE: example } });
   t.after(() => program.kill());
   const restart = (signal = "SIGTERM") => program.kill(signal).then(() => program.up());

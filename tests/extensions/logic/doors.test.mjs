@@ -22,7 +22,7 @@ const SCRIPTS = {
 };
 const GUARDS = ["join", "message", "missing"];
 
-const SETTINGS = `${keysOf("ann", "eve", "bug")}
+const SETTINGS = `${["ann", "eve", "bug"].map((name) => `${keysOf(name)}allow = ["room:*"]\n`).join("")}
 ${GUARDS.map((guard) => `
 [[channel]]
 pattern = "room:${guard}"
