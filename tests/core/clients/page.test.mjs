@@ -431,6 +431,9 @@ describe("the page in Chromium, with published quotes", () => {
     await server.publish(quote("ACME"), snapshot);
     await page.locator('#book[data-live="true"]').waitFor();
 
+    server.args.push("--set", "books.join=token");
+    await server.restart();
+    await server.publish(quote("ACME"), snapshot);
     await page.goto(server.url(`/?symbol=ACME&token=${mint({ sub: "ann", allow: ["ticker:ACME"], exp: Date.now() / 1000 + 600 })}`));
     await isHiddenAfter("unauthorized");
   });

@@ -24,7 +24,7 @@ pub(crate) const PATIENCE: Duration = Duration::from_secs(120);
 
 /// Settings that make runs reproducible. With one worker, the distribution of sockets is not random. The time limits are
 /// so long that no update is late, no symbol becomes stale, and the server exits before the drain begins to close sockets.
-const SETS: [&str; 12] = [
+const SETS: [&str; 13] = [
     "runtime.workers=1",
     "market.conflate_after=60s",
     "market.stale_after=1h",
@@ -35,6 +35,7 @@ const SETS: [&str; 12] = [
     "auth.anonymous.write=true",
     "log.format=json",
     "store.kind=none",
+    "topics.built_in=market,devices",
     r#"auth.key=[{name="guard",secret="the-admin-key-of-the-guard",scopes=["admin"]}]"#,
     r#"channel=[{pattern="ticker:*",kind="ticker"},{pattern="room:*",kind="room",broadcast=["shout"]}]"#,
 ];
