@@ -408,7 +408,7 @@ mod tests {
 
     #[tokio::test]
     async fn unreadable_rows_are_passed_on_in_small_batches() {
-        let text = format!("symbol,bid\n{}", "A B!,1\n".repeat(10 * BATCH_ITEMS));
+        let text = format!("symbol,bid,ts\n{}", "A,,x\n".repeat(10 * BATCH_ITEMS));
         let sizes: Vec<_> =
             batches(&text, ReadOptions::default()).await.iter().map(|batch| batch.unreadable.len()).collect();
         assert_eq!(sizes, [BATCH_ITEMS; 10]);
