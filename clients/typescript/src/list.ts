@@ -1,4 +1,4 @@
-/** One watchlist on the server, with the symbols of all tables that share it. If the server has no watchlists, each symbol uses its own topics. */
+/** One watchlist on the server, with the symbols of all tables that share it. */
 
 import { backoffMs } from "./backoff.js";
 import { soon } from "./clock.js";
@@ -12,7 +12,8 @@ export type Cells = Record<string, unknown>;
 export type RowFormat<R> = readonly [
   fields: readonly string[],
   toValue: (cells: Cells, before: R | undefined) => R | undefined,
-  fallback: (symbol: string) => Live<R>,
+  /** Builds a row from the symbol's ticker. Only for fields that a ticker has. */
+  fallback: ((symbol: string) => Live<R>) | undefined,
 ];
 
 interface Message {
@@ -93,9 +94,9 @@ export class ListTopic<R> extends Topic<never> {
     return this.#isStale ? ["stale", LATE] : ["live"];
   }
 
-  /** An older server refuses the topic, or treats it by a rule for all topics. Each new socket tries the watchlist again. */
+  /** A channel rule can take the topics of watchlists. Each new socket tries the watchlist again. */
   protected override onRefusal(code: string): void {
-    if (code !== "invalid_params") this.fallbacks ??= new Map();
+    if (code !== "invalid_params" && this.#format[2]) this.fallbacks ??= new Map();
     this.scheduleUpdate();
   }
 
@@ -152,7 +153,7 @@ export class ListTopic<R> extends Topic<never> {
     for (const [symbol, [, stop]] of fallbacks) if (!wanted.has(symbol) && fallbacks.delete(symbol)) stop();
     for (const symbol of wanted) {
       if (fallbacks.has(symbol)) continue;
-      const live = this.#format[2](symbol);
+      const live = this.#format[2]!(symbol);
       fallbacks.set(symbol, [live, live.subscribe(this.scheduleUpdate)]);
     }
   }

@@ -1,12 +1,11 @@
 /** A table of symbols in one subscription, with only the fields that a screen shows. */
 
-import { refusal } from "./error.js";
 import { pick, QUOTE_FIELDS } from "./fields.js";
 import type { Cells } from "./list.js";
-import { CONNECTING, LIVE, updated, worse, type Live, type LiveState } from "./live.js";
+import { CONNECTING, updated, type Live, type LiveState } from "./live.js";
 import { table } from "./table.js";
 import { parseRate, type RateOptions, type Tickwire } from "./tickwire.js";
-import type { Stats } from "./wire.js";
+import type { Quote } from "./wire.js";
 
 /**
  * All fields that a row can have. Those from `date` to `market_open` describe the trading day.
@@ -54,8 +53,7 @@ export interface Watchlist<Row> extends Live<Readonly<Record<string, LiveState<R
   set(symbols: readonly string[]): void;
 }
 
-const OTHER_FIELDS = ["date", "open", "high", "low", "close", "volume", "previous_close", "change", "change_percent", "gap", "market_open", "status"];
-const TICKER_FIELDS = [...QUOTE_FIELDS, "halt", "delay"];
+const TICKER_FIELDS = [...QUOTE_FIELDS, "halt", "delay", "status"];
 
 /** Creates a new list, which connects with its first subscriber. The default `maxRate` is 250 ms. */
 export function watchlist<Field extends keyof WatchlistRow>(
@@ -66,10 +64,11 @@ export function watchlist<Field extends keyof WatchlistRow>(
 ): Watchlist<Pick<WatchlistRow, Field | "delay">> {
   const rate = { maxRate: options.maxRate ?? "250ms" };
   const names = toNames(fields);
+  const hasOnlyTickerFields = names.every((name) => TICKER_FIELDS.includes(name));
   const list = tw.list<Cells>(Symbol(), [
     names,
     (cells, before) => toRow(cells, names, before),
-    (symbol) => fromTopics(tw, symbol, names, rate),
+    hasOnlyTickerFields ? (symbol) => fromTicker(tw.ticker(symbol, rate), names) : undefined,
   ]);
   let wanted = toNames(symbols);
   const set = (symbols: readonly string[]): void => {
@@ -99,30 +98,12 @@ function toRow(cells: Cells, fields: readonly string[], before: Cells | undefine
   return before && row.delay === before.delay && fields.every((field) => row[field] === before[field]) ? before : row;
 }
 
-/** Builds a row from the ticker and the statistics, for a server without watchlists. */
-function fromTopics(tw: Tickwire, symbol: string, fields: readonly string[], rate: RateOptions): Live<Cells> {
-  const ticker = tw.ticker(symbol, rate);
-  const stats = fields.every((field) => TICKER_FIELDS.includes(field)) ? undefined : tw.stats(symbol);
+function fromTicker(ticker: Live<Quote>, fields: readonly string[]): Live<Cells> {
   let state: LiveState<Cells> = CONNECTING;
-  // The next version of the server would refuse it too.
-  const unknown = fields.find((field) => !TICKER_FIELDS.includes(field) && !OTHER_FIELDS.includes(field));
-  if (unknown) state = { value: undefined, status: "refused", error: refusal(`the field ${unknown}`, "invalid_params") };
   const get = (): typeof state => {
-    if (unknown) return state;
     const quote = ticker.get();
-    const day = stats?.get() ?? LIVE;
-    const value = toRow({ ...dayCells(day.value), ...quote.value, halt: quote.value?.halt?.reason }, fields, state.value);
-    return (state = updated(state, { ...worse(quote, day), value }));
+    const value = toRow({ ...quote.value, halt: quote.value?.halt?.reason }, fields, state.value);
+    return (state = updated(state, { ...quote, value }));
   };
-  return {
-    get,
-    subscribe(listener) {
-      const stops = [ticker, stats].map((live) => live?.subscribe(() => listener(get())));
-      return () => stops.forEach((stop) => stop?.());
-    },
-  };
-}
-
-function dayCells({ day, session, missing }: Stats = {}): Cells {
-  return { ...day, last: undefined, close: day?.last, gap: missing ? true : day?.gap, market_open: session?.open };
+  return { get, subscribe: (listener) => ticker.subscribe(() => listener(get())) };
 }

@@ -221,7 +221,7 @@ test("Python: a denied ticker is refused even if it has a delayed copy, as in al
 });
 
 for (const [language, follow] of Object.entries(READERS)) {
-  test(`${language}: a denied ticker is refused on a server without watchlists`, async (t) => {
+  test(`${language}: a denied ticker is refused if a channel rule takes the topics of watchlists`, async (t) => {
     const { node } = await start(t, ["FREE", "PAID"], NO_WATCHLISTS);
     let allow = ["ticker:FREE"];
     const read = follow(t, node.url(), await serveTokens(t, () => allow), ["FREE", "PAID"]);
@@ -231,11 +231,12 @@ for (const [language, follow] of Object.entries(READERS)) {
   });
 }
 
-test("lists use tickers on a server without watchlists", async (t) => {
+test("lists of quotes use tickers if a channel rule takes the topics of watchlists", async (t) => {
   const { node } = await start(t, ["A", "B"], NO_WATCHLISTS);
   const tw = client(t, node.url(), { token: tokenOf("ann") });
   await reaches(tw.tickers(["A"], { maxRate: "20ms" }), "live");
   await reaches(watchlist(tw, ["B"], ["bid"]), "live");
+  await reaches(watchlist(tw, ["C"], ["bid", "change"]), "refused");
   assert.deepEqual(topicsOf(tw), ["ticker:A", "ticker:B"]);
 });
 

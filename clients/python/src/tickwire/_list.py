@@ -25,9 +25,11 @@ class Member(Listener, Protocol):
     symbol: str
     has_topics: bool
 
-    def join_topics(self) -> None: ...
+    def leave_list(self, refusal: TickwireError) -> None:
+        """The server has refused the whole list."""
 
-    def leave_topics(self) -> None: ...
+    def return_to_list(self) -> None:
+        """The list is about to send the symbol's row."""
 
     def refuse(self, error: TickwireError) -> None: ...
 
@@ -43,8 +45,8 @@ class ListChannel:
         self._fields = list(fields)
         self._rate_ms = max(rate_ms, RATE_MS_MIN)
         self._channel: Channel | None = None
-        # Whether the members use their own topics, because the list is not open or the server has no watchlists.
-        self._is_bypassed = True
+        # Why the server has refused the whole list, until it accepts a join.
+        self._refusal: TickwireError | None = None
         self._refused: set[str] = set()
         self._edited = asyncio.Event()
         # The rest belongs to one join. `_listed` has the members for which the server has accepted a symbol.
@@ -61,7 +63,7 @@ class ListChannel:
         return self._recovery is not None
 
     def open(self) -> None:
-        self._end_bypass()
+        self._recall_members()
         self._channel = self._connection.listen(f"$watchlist:{next(_numbers)}", "fields", {"fields": self._fields}, self, self._rate_ms)
 
     def close(self) -> None:
@@ -73,17 +75,18 @@ class ListChannel:
     def add(self, member: Member) -> None:
         self.members[member.symbol] = member
         self._edited.set()
-        if self._is_bypassed:
-            member.join_topics()
+        if self._refusal:
+            member.leave_list(self._refusal)
 
     def remove(self, symbol: str) -> None:
-        self.members.pop(symbol).leave_topics()
+        del self.members[symbol]
         self._refused.discard(symbol)
         self._edited.set()
 
     def receive(self, event: str, payload: Fields) -> None:
         if event == "reply":
-            self._end_bypass()
+            if self._refusal:
+                self._recall_members()
             self._listed = {}
             self._decoder = RowDecoder(payload["fields"])
             self._editor = self._connection.spawn(self._keep_editing())
@@ -98,10 +101,10 @@ class ListChannel:
 
     def interrupt(self, status: Status, error: TickwireError | None) -> None:
         self._end_join()
-        if self._channel and self._channel.refusal:
+        if error and self._channel and self._channel.refusal:
             # A list needs no permission, so only another server can accept it. Until then, it must still learn of outages.
             self._channel.refusal = None
-            return self._bypass()
+            return self._release_members(error)
         if status != "offline":
             self._refused.clear()
         for member in self.members.values():
@@ -125,18 +128,16 @@ class ListChannel:
             self._recovery = asyncio.get_running_loop().create_future()
             self._connection.heartbeat.hold_readers(self._recovery)
 
-    def _bypass(self) -> None:
-        self._is_bypassed = True
+    def _release_members(self, refusal: TickwireError) -> None:
+        self._refusal = refusal
         for member in self.members.values():
-            member.join_topics()
+            member.leave_list(refusal)
         self.on_link(None, None)
 
-    def _end_bypass(self) -> None:
-        if self._is_bypassed:
-            self._is_bypassed = False
-            for member in self.members.values():
-                member.leave_topics()
-                member.interrupt("connecting", None)
+    def _recall_members(self) -> None:
+        self._refusal = None
+        for member in self.members.values():
+            member.return_to_list()
 
     def _end_join(self) -> None:
         self._set_behind(False)
@@ -150,7 +151,6 @@ class ListChannel:
             member.interrupt("connecting", None)
         elif row["status"] in ("ok", "stale"):
             self._refused.discard(member.symbol)
-            member.leave_topics()
             member.receive("row", row)
         else:
             self._refuse(member, row["status"])

@@ -27,10 +27,21 @@ class _ListedTicker(TickerSource):
 
     def start(self) -> None:
         self._list.add(self)
+        if not self._list.is_open:
+            self.join_topics()
 
     def stop(self) -> None:
+        self.leave_topics()
         self._list.remove(self.symbol)
         self._list.close()
+
+    def leave_list(self, refusal: TickwireError) -> None:
+        # The ticker may still work, as when a channel rule has taken the topics of watchlists.
+        self.join_topics()
+
+    def return_to_list(self) -> None:
+        self.leave_topics()
+        self.interrupt("connecting", None)
 
     def join_topics(self) -> None:
         if not self.has_topics:
@@ -50,6 +61,11 @@ class _ListedTicker(TickerSource):
             # The ticker may work all the same, as when the list is full. If not, it explains why.
             self.interrupt("connecting", None)
             self.join_topics()
+
+    def receive(self, event: str, payload: Fields) -> None:
+        if event == "row":
+            self.leave_topics()
+        super().receive(event, payload)
 
     def interrupt(self, status: Status, error: TickwireError | None) -> None:
         self._has_row = False

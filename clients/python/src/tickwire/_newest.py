@@ -17,10 +17,6 @@ class _Newest(Source[T]):
         self._n = 0
         self._shown: Status | None = "connecting"
 
-    @property
-    def raw(self) -> Fields:
-        return self._value
-
     def withhold(self) -> None:
         self._value = {}
         self._n = 0
@@ -50,10 +46,6 @@ class TickerSource(_Newest[Quote]):
     _is_age_in_doubt = False
     _delay: int | None = None
     _halt: str | None = None
-
-    @property
-    def raw(self) -> Fields:
-        return self._value | {"delay": self._delay, "halt": self._halt}
 
     def withhold(self) -> None:
         super().withhold()

@@ -2,7 +2,6 @@
 
 from collections import Counter
 from collections.abc import Iterable
-from itertools import islice
 from typing import Any
 
 from ._connection import Connection
@@ -72,8 +71,6 @@ class _TableSource(Source[Table]):
 
     def stop(self) -> None:
         self._list.close()
-        for source in self._sources.values():
-            source.leave_topics()
         self._list.interrupt("refused", TickwireError("closed", "the watchlist is closed"))
 
     def table(self) -> Table:
@@ -102,12 +99,6 @@ class _TableSource(Source[Table]):
                 self._statuses[self._table.pop(symbol).status] -= 1
                 self._is_unread = True
                 self.wake(self)
-        self._use_freed_topics(len(symbols))
-
-    def _use_freed_topics(self, rows: int) -> None:
-        for source in islice((source for source in self._sources.values() if source.has_topics and source.lacks_room), rows):
-            source.leave_topics()
-            source.join_topics()
 
     def _check_open(self) -> None:
         if self.error and self.error.code == "closed":
