@@ -6,14 +6,13 @@ MAKEFLAGS += --no-builtin-rules
 
 CARGO ?= cargo
 TARGET := $(or $(CARGO_TARGET_DIR),target)
-PAGE := crates/server/page
+PAGE := crates/node/node/page
 MONITORING := tests/deploy/monitoring
 STREAMS := tests/extensions/streams
 LINT := tests/tools/lint
 SITE := site
 TYPESCRIPT := clients/typescript
 CLIENT_TOOLS := $(TARGET)/client-tools
-PEERS := $(TARGET)/peers
 # The optional parts of the program. Released binaries have all of them.
 FEATURES := kafka,nats,rabbitmq,parquet,logic
 # With these arguments, all tests and checks share one build of each library.
@@ -31,7 +30,6 @@ NETWORK_TOOLS := $(DEBIAN) "nft ip" "nftables iproute2" "10 s" optional
 HAPROXY := $(DEBIAN) haproxy haproxy "10 s"
 CPLUSPLUS := $(DEBIAN) c++ g++ "30 s"
 MOSQUITTO := $(DEBIAN) "mosquitto mosquitto_pub mosquitto_sub" "mosquitto mosquitto-clients" "10 s" optional
-VALGRIND := $(DEBIAN) valgrind valgrind "20 s"
 PODMAN := $(DEBIAN) "podman runc" "podman runc iproute2" "30 s" optional
 
 # The compiler is about a tenth faster if its allocator asks for huge pages.
@@ -81,7 +79,7 @@ edge: ## Start a core node with quotes playing, and an edge node behind a slow n
 
 # The crate whose tests run, without `tickwire-`.
 CRATE ?=
-CRATES = $(sort $(notdir $(patsubst %/Cargo.toml,%,$(wildcard crates/*/Cargo.toml crates/*/*/Cargo.toml))))
+CRATES = $(sort $(notdir $(patsubst %/Cargo.toml,%,$(wildcard crates/*/Cargo.toml crates/*/*/Cargo.toml crates/*/*/*/Cargo.toml))))
 PACKAGE = $(patsubst tickwire-tickwire,tickwire,tickwire-$(CRATE))
 
 .PHONY: check
@@ -103,9 +101,9 @@ heap-profile: ## Build a program whose admin port has a heap profile at /debug/h
 
 .PHONY: dist
 dist: ## Build the binary that ships: the release build with all features. Needs a C++ compiler
-	$(CARGO) build --profile dist --bin tickwire --features $(FEATURES)
-	@if grep -q "a fault on purpose" "$(TARGET)/dist/tickwire"; then echo "the binary contains the fault injection of the tests" >&2; exit 1; fi
-	@ls -l "$(TARGET)/dist/tickwire"
+	$(CARGO) build --release --bin tickwire --features $(FEATURES)
+	@if grep -q "a fault on purpose" "$(TARGET)/release/tickwire"; then echo "the binary contains the fault injection of the tests" >&2; exit 1; fi
+	@ls -l "$(TARGET)/release/tickwire"
 
 # The architecture of the image (ARCH=arm64), by default that of this machine, and its name (IMAGE=name:tag).
 ARCH ?= $(shell uname -m | sed 's/x86_64/amd64/; s/aarch64/arm64/')
@@ -151,8 +149,9 @@ proto: ## Regenerate the protobuf code
 	TICKWIRE_REGENERATE=1 $(CARGO) test --quiet $(TEST_FEATURES) --package tickwire-proto --test generated
 
 .PHONY: compat
-compat: runner ## List new public items in tests/compat/next, or all items of RELEASE=1.2.3 in its own folder
-	@TICKWIRE_COMPAT_WRITE=$(or $(RELEASE),next) $(RUNNER) compat
+compat: runner ## At a release, add all that it offers to the lists in tests/compat/released
+	@TICKWIRE_COMPAT_WRITE=1 $(RUNNER) compat
+	@TICKWIRE_COMPAT_WRITE=1 ONLY=surface $(RUNNER) packages
 
 .PHONY: fmt
 fmt: ## Format the code
@@ -176,7 +175,7 @@ lint: $(PAGE)/$(NODE_MODULES) $(TYPESCRIPT)/$(NODE_MODULES) $(LINT)/$(NODE_MODUL
 SUITES ?=
 
 .PHONY: test
-test: runner ## Run the Rust tests that need no other program, no root and no older version (SUITES="sim compat", CRATE=server, ONLY=name for some)
+test: runner ## Run the Rust tests that need no other program, no root and no older version (SUITES="sim compat", CRATE=market, ONLY=name for some)
 	@$(RUNNER) $(or $(SUITES),without-tools)
 
 .PHONY: test-all
@@ -212,10 +211,6 @@ broker-contract:
 last-release:
 	@$(CPLUSPLUS)
 	@tests/tools/install/versions "$(TARGET)/versions"
-
-.PHONY: all-releases
-all-releases: last-release
-	@tests/tools/install/versions "$(TARGET)/versions" all
 
 .PHONY: guard-program
 guard-program:
@@ -320,7 +315,7 @@ tools-image: tools-harness
 
 .PHONY: tools-guard
 tools-guard:
-	@$(VALGRIND)
+	@$(DEBIAN) valgrind valgrind "20 s"
 
 .PHONY: test-tools
 test-tools: $(addprefix tools-,programs page packages grpc-examples streams coap logic own edge chart monitoring docs tutorial image guard clients) ## Install the other programs that `make test-all` needs
@@ -373,10 +368,6 @@ ONLY ?=
 fuzz: ## Fuzz every decoder for MINUTES=5 each, and fail on a finding (ONLY=target)
 	fuzz/run "$(or $(MINUTES),5)" "$(ONLY)"
 
-.PHONY: test-clients
-test-clients: runner ## Test client libraries and the browser against a debug build (ONLY=pattern)
-	@$(RUNNER) clients
-
 .PHONY: test-books
 test-books: build tools-harness ## Compare the books of the whole recordings of Binance and Kraken with their own statements, on three nodes (DATA=path)
 	TICKWIRE_WHOLE_RECORDINGS=1 TICKWIRE_DATA="$(DATA)" TICKWIRE_BIN="$$(realpath "$(TARGET)/release/tickwire")" \
@@ -385,16 +376,8 @@ test-books: build tools-harness ## Compare the books of the whole recordings of 
 .PHONY: test-streams
 test-streams: dist broker-contract $(STREAMS)/$(NODE_MODULES) ## Test the binary that ships with real message brokers at 10,000 quotes/s, and with QuestDB and Flink (DATA=path; ONLY=pattern)
 	@tests/tools/install/streams "$(TARGET)/tools" all
-	TICKWIRE_STREAMS=all TICKWIRE_DATA="$(DATA)" TICKWIRE_TOOLS="$$(realpath "$(TARGET)/tools")" TICKWIRE_BIN="$$(realpath "$(TARGET)/dist/tickwire")" \
+	TICKWIRE_STREAMS=all TICKWIRE_DATA="$(DATA)" TICKWIRE_TOOLS="$$(realpath "$(TARGET)/tools")" TICKWIRE_BIN="$$(realpath "$(TARGET)/release/tickwire")" \
 	  node --test --test-concurrency=1 --test-force-exit $(if $(ONLY),--test-name-pattern='$(ONLY)') $(STREAMS)/*.test.mjs $(STREAMS)/engines/*.test.mjs
-
-.PHONY: test-openapi
-test-openapi: debug-binary ## Test the HTTP API of a debug build against its OpenAPI document (EXAMPLES=500 for a long random run)
-	tests/core/openapi/run $(EXAMPLES)
-
-.PHONY: test-chart
-test-chart: runner ## Test the Helm chart and the plain manifests: schemas, rules, running pods (ONLY=pattern)
-	@$(RUNNER) chart
 
 .PHONY: test-kubernetes
 test-kubernetes: debug-binary last-release tools-harness tools-libcoap ## Test the chart and k8s/ in a real Kubernetes: twenty minutes (as root; ONLY=pattern)
@@ -408,7 +391,7 @@ test-kubernetes: debug-binary last-release tools-harness tools-libcoap ## Test t
 INSTALL_TARGET ?= $(TARGET)/install
 
 .PHONY: test-install
-test-install: ## Build tickwire and the template from a git URL and from packages of the last commit, and run them, also the templates of releases (INSTALL_TARGET=folder of the builds)
+test-install: ## Build tickwire and the template from a git URL and from packages of the last commit, and run them, also the template and the examples of the last release (INSTALL_TARGET=folder of the builds)
 	tests/deploy/run-install "$(INSTALL_TARGET)"
 
 CHART := deploy/helm/tickwire
@@ -421,31 +404,8 @@ chart: ## Regenerate the schema of the chart's `config`, its README and the snap
 	"$(TARGET)/tools/helm-unittest" --strict --update-snapshot --file='tests/*_test.yaml' $(CHART)
 
 .PHONY: bench
-bench: dist tools-openssl ## Measure fan-out, ingest, links and a broker's day on this machine: half an hour (ONLY=fan-out, RUNS=5)
-	bench/bench-local "$(TARGET)/dist/tickwire" "$(TARGET)/bench"
-
-.PHONY: bench-day
-bench-day: $(if $(TICKWIRE_BIN),,build) tools-openssl ## Measure a broker's day on three nodes with TLS, tokens and persistence (3 minutes; SCREENS=2000; SECONDS_EACH=60; TICKWIRE_BIN=path skips the build)
-	ulimit -n "$$(ulimit -Hn)"; python3 bench/bench_day.py "$(or $(TICKWIRE_BIN),$(TARGET)/release/tickwire)" \
-	  $(if $(SCREENS),--screens $(SCREENS)) $(if $(SECONDS_EACH),--seconds $(SECONDS_EACH))
-
-.PHONY: bench-market
-bench-market: $(if $(TICKWIRE_BIN),,build) tools-openssl ## Measure the memory, disk and CPU time of a whole market, also with PostgreSQL (10 minutes; DATA=path; ONLY="wide shares"; TICKWIRE_BIN=path)
-	@$(DEBIAN) pg_ctlcluster postgresql "20 s"
-	@deploy/install-python "$(TARGET)/tools/parquet" pyarrow==27.0.0
-	TICKWIRE_DATA="$(DATA)" "$(TARGET)/tools/parquet/bin/python" bench/bench_market.py "$(or $(TICKWIRE_BIN),$(TARGET)/release/tickwire)" $(ONLY)
-
-.PHONY: bench-connections
-bench-connections: build tools-openssl ## Measure the memory and CPU time of a connection, with and without TLS (1 minute)
-	ulimit -n "$$(ulimit -Hn)"; python3 bench/bench_connections.py "$(TARGET)/release/tickwire"
-
-.PHONY: bench-micro
-bench-micro: ## Run small benchmarks of codec, registry, outbox, aggregator, decimals, decoders and links (ONLY=pattern)
-	$(CARGO) bench --quiet --package tickwire-pubsub --bench registry -- $(ONLY)
-	$(CARGO) bench --quiet --package tickwire-channels --features testing --bench codec --bench outbox -- $(ONLY)
-	$(CARGO) bench --quiet --package tickwire-market --bench quotes -- $(ONLY)
-	$(CARGO) bench --quiet --package tickwire-presence --bench presence -- $(ONLY)
-	$(CARGO) bench --quiet --package tickwire-cluster --bench link -- $(ONLY)
+bench: ## Run the benchmark NAME=day, or list all of them
+	@bench/run "$(if $(filter command line,$(origin NAME)),$(NAME))"
 
 .PHONY: guard
 guard: guard-binary guard-program tools-guard ## Compare instructions per delivery, join and quote with their budget (ONLY=name; REPEAT=5 shows the spread; REWRITE=1 writes a new budget)
@@ -457,90 +417,6 @@ hot-functions: ## Profile a release, and list the functions that the next one li
 	@$(DEBIAN) perf linux-perf "20 s"
 	CARGO_PROFILE_RELEASE_STRIP=debuginfo $(CARGO) build --release --bin tickwire
 	python3 bench/hot_functions.py "$(TARGET)/release/tickwire"
-
-.PHONY: bench-peers
-bench-peers: dist ## Compare with NATS, Centrifugo and Socket.IO under the same load, as ratios (90 minutes)
-	bench/install-peers "$(PEERS)"
-	bench/bench-peers "$(TARGET)/dist/tickwire" "$(PEERS)" "$(TARGET)/bench"
-
-SCALE := $(TARGET)/profiling/examples/scale
-
-.PHONY: bench-bars
-bench-bars: build ## Compare with DuckDB and PostgreSQL how long it takes to read a year of bars, and how much space it needs (3 minutes)
-	bench/bench-bars "$(TARGET)/release/tickwire" "$(TARGET)/tools/bench-bars"
-
-.PHONY: bench-mqtt
-bench-mqtt: build ## Compare the memory of devices and the CPU time of their messages with Mosquitto, and time a change of nodes (3 minutes)
-	@$(MOSQUITTO)
-	ulimit -n "$$(ulimit -Hn)"; python3 bench/peers/mqtt.py "$(TARGET)/release/tickwire"
-
-.PHONY: bench-coap
-bench-coap: build ## Measure CoAP: forwarded messages and their CPU time beside a bare UDP loop, idle clients, and commands (1 minute)
-	python3 bench/bench_coap.py "$(TARGET)/release/tickwire"
-
-.PHONY: bench-trades
-bench-trades: build ## Measure the latency of trades on 100 sockets, and check a reader that stalls (1 minute)
-	python3 bench/bench_trades.py "$(TARGET)/release/tickwire"
-
-.PHONY: bench-books
-bench-books: build ## Measure the cost of order books, and the age of their views on 1,000 sockets (2 minutes)
-	python3 bench/bench_books.py "$(TARGET)/release/tickwire"
-
-.PHONY: bench-packages
-bench-packages: build ## Compare the package for Python with bare loops of aiohttp, and time a year of minutes as a DataFrame (1 minute)
-	@deploy/install-python "$(TARGET)/tools/pandas" aiohttp==3.14.5 pandas==3.1.2
-	PYTHONPATH=clients/python/src "$(TARGET)/tools/pandas/bin/python" bench/bench_packages.py "$(TARGET)/release/tickwire"
-
-.PHONY: bench-import
-bench-import: build ## Measure imports of one and ten years of minutes, and a start with many instruments (2 minutes)
-	python3 bench/bench_import.py "$(TARGET)/release/tickwire"
-
-.PHONY: bench-memory
-bench-memory: build ## Play two market days of 10,000 symbols through three nodes with 1 GiB each, and kill one (10 minutes)
-	python3 bench/bench_memory.py "$(TARGET)/release/tickwire"
-
-.PHONY: bench-kafka
-bench-kafka: dist $(STREAMS)/$(NODE_MODULES) ## Compare the CPU time of a feed from Kafka with kcat, which only reads the same topic (2 minutes)
-	@$(DEBIAN) kcat kcat "10 s"
-	@tests/tools/install/maven "$(TARGET)/tools/kafka" $(STREAMS)/java/kafka.xml
-	TICKWIRE_TOOLS="$$(realpath "$(TARGET)/tools")" TICKWIRE_BIN="$$(realpath "$(TARGET)/dist/tickwire")" node $(STREAMS)/bench-kafka.mjs
-
-.PHONY: bench-tick-log
-bench-tick-log: build ## Measure the CPU time and the size of a tick in the log, the latency beside it, and the start with a large log (needs TICKWIRE_DATA)
-	python3 bench/bench_tick_log.py "$(TARGET)/release/tickwire" "$(TICKWIRE_DATA)"
-
-.PHONY: bench-sinks
-bench-sinks: build ## Measure the memory of a sink that is down, its time to catch up, and its CPU time beside ClickHouse's (ROWS=36000000 for an hour)
-	@tests/tools/install/streams "$(TARGET)/tools"
-	"$(TARGET)/tools/analytics/bin/python" bench/bench_sinks.py "$(TARGET)/release/tickwire"
-
-.PHONY: bench-own
-bench-own: tools-guard ## Measure custom code: an endless loop beside tickers, calls, idle sockets, an update, and the start of a test (3 minutes after the builds)
-	$(CARGO) build --release --bin tickwire --bin example
-	ulimit -n "$$(ulimit -Hn)"; python3 bench/bench_own.py "$(TARGET)/release/tickwire" "$(TARGET)/release/example"
-	$(CARGO) test --quiet --workspace --all-features --bench start
-
-.PHONY: bench-logic
-bench-logic: dist ## Measure scripts: an endless loop beside tickers, the cost of a guard, quotes with a hook, and the time of a push (3 minutes)
-	ulimit -n "$$(ulimit -Hn)"; python3 bench/bench_logic.py "$(TARGET)/dist/tickwire"
-
-.PHONY: bench-edge
-bench-edge: build ## Measure edge nodes: joins, delay, cuts, bytes beside a NATS leaf node, and the cost of edge locations (3 minutes; DATA=path; ONLY="join bytes")
-	bench/install-peers "$(PEERS)" nats
-	TICKWIRE_DATA="$(DATA)" python3 bench/bench_edge.py "$(TARGET)/release/tickwire" "$(PEERS)/nats" $(ONLY)
-
-.PHONY: scale
-scale: ## Write the report on clusters of 3 to 200 nodes by a model with measured costs (some minutes)
-	$(CARGO) build --profile profiling --quiet --package tickwire-tests --example scale
-	@"$(SCALE)" page tests/performance/scale/measured.toml tests/performance/scale
-
-.PHONY: scale-measure
-scale-measure: build ## Measure real clusters of 2 to 20 processes for the model, then write its report (ten more minutes, best as root)
-	@$(NETWORK_TOOLS)
-	$(CARGO) build --profile profiling --quiet --package tickwire-tests --example scale
-	@first=$$(chrt --rr 1 true 2>/dev/null && echo "chrt --rr 1" || true); \
-	  TICKWIRE_BIN="$$(realpath "$(TARGET)/release/tickwire")" $$first "$(SCALE)" measure tests/performance/scale/measured.toml
-	@"$(SCALE)" page tests/performance/scale/measured.toml tests/performance/scale
 
 .PHONY: docs
 docs: tools-docs ## Build the manual as a site with a sidebar and search, in target/docs. Needs Node.js, but no Rust

@@ -1,4 +1,4 @@
-"""Starts a core and the edge node of a site, for `make edge` and `make bench-edge`."""
+"""Starts a core and the edge node of a site, for `make edge` and `make bench NAME=edge`."""
 
 import contextlib
 import json

@@ -110,8 +110,7 @@ class Cluster:
         def knows_all(node: Node) -> bool:
             view = json.loads(request(node.url("admin", "/cluster")))
             ready = sum(member["state"] == "ready" for member in view["members"])
-            # 0.6.0 does not say whether it has settled.
-            return ready == self.layout.nodes and view.get("settled", True)
+            return ready == self.layout.nodes and view["settled"]
 
         wait_until("the cluster", lambda: all(map(knows_all, self.nodes.values())))
 
