@@ -1,42 +1,21 @@
-// Compares the public interface of both installed packages with the lists in tests/compat, by the rules of tests/compat/release.rs.
-// TICKWIRE_COMPAT_WRITE=next lists the new items, and TICKWIRE_COMPAT_WRITE=1.2.3 all items of that release.
+// Both installed packages still have all that the lists in tests/compat/released name. `make compat` adds the rest to them.
 import assert from "node:assert/strict";
-import { existsSync, mkdirSync, readFileSync, readdirSync, rmSync, writeFileSync } from "node:fs";
+import { readFileSync, readdirSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
 import { ROOT } from "../../support/js/harness.mjs";
 import { PROJECT, python, script } from "./project.mjs";
 
-const COMPAT = join(ROOT, "tests/compat");
 const PACKAGE = join(PROJECT, "node_modules/@tickwire/client");
 const MANIFEST = JSON.parse(readFileSync(join(PACKAGE, "package.json"), "utf8"));
-const WRITTEN = process.env.TICKWIRE_COMPAT_WRITE;
-
-function read(folder, file) {
-  const path = join(COMPAT, folder, file);
-  return existsSync(path) ? readFileSync(path, "utf8").trimEnd().split("\n") : [];
-}
-
-/** An empty list has no file. */
-function write(folder, file, lines) {
-  const path = join(COMPAT, folder, file);
-  if (lines.length === 0) return rmSync(path, { force: true });
-  mkdirSync(join(COMPAT, folder), { recursive: true });
-  writeFileSync(path, `${lines.join("\n")}\n`);
-}
 
 function check(file, lines) {
-  const present = [...new Set(lines)].sort();
-  if (WRITTEN && WRITTEN !== "next") {
-    assert.equal(WRITTEN, MANIFEST.version, "write the lists of a release at its commit");
-    write(WRITTEN, file, present);
-  }
-  const released = readdirSync(COMPAT).filter((name) => /^\d/.test(name)).flatMap((release) => read(release, file));
-  const gone = released.filter((line) => !present.includes(line));
-  const added = present.filter((line) => !released.includes(line));
-  if (WRITTEN) write("next", file, added);
+  const path = join(ROOT, "tests/compat/released", file);
+  const present = new Set(lines);
+  const gone = readFileSync(path, "utf8").trimEnd().split("\n").filter((line) => !present.has(line));
   assert.deepEqual(gone, [], "released items are gone or have changed");
-  assert.deepEqual(added, read("next", file), `next/${file} does not list the new items; see CONTRIBUTING.md#making-a-release`);
+
+  if (process.env.TICKWIRE_COMPAT_WRITE) writeFileSync(path, `${[...present].sort().join("\n")}\n`);
 }
 
 /** Splits TypeScript at the separators that are outside of all brackets. */
@@ -89,7 +68,7 @@ function exportedNames(statement) {
   return split(list ?? name, ",").map((item) => item.replace("type ", ""));
 }
 
-test("the public surface of the package for TypeScript is listed", () => {
+test("the package for TypeScript keeps its released surface", () => {
   const statements = readdirSync(join(PACKAGE, "dist")).filter((name) => name.endsWith(".d.ts")).flatMap((name) => statementsOf(`dist/${name}`));
   const lines = Object.entries(MANIFEST.exports).flatMap(([entry, { default: path }]) => {
     const names = statementsOf(path.replace(/js$/, "d.ts")).flatMap(exportedNames);
@@ -98,6 +77,6 @@ test("the public surface of the package for TypeScript is listed", () => {
   check("typescript.txt", lines);
 });
 
-test("the public surface of the package for Python is listed", async (t) => {
+test("the package for Python keeps its released surface", async (t) => {
   check("python.txt", await python(t, script("surface")).ended());
 });

@@ -7,13 +7,15 @@ import { TOOLS } from "./programs.mjs";
 
 const LIST = readFileSync(new URL("../../compat/versions.toml", import.meta.url), "utf8");
 
-/** All releases as `{ name, commit }`, oldest first. */
-export const RELEASES = [...LIST.matchAll(/^name = "(.+)"\ncommit = "(.+)"/gm)].map(([, name, commit]) => ({ name, commit }));
-export const LAST_RELEASE = RELEASES.at(-1).name;
+const [, name, commit] = [...LIST.matchAll(/^name = "(.+)"\ncommit = "(.+)"/gm)].at(-1);
+
+/** The name and the commit of the last release. */
+export const LAST_RELEASE = name;
+export const LAST_COMMIT = commit;
 
 /** The path of a release's binary. */
-export function binaryOf(name) {
-  const path = join(TOOLS, "../versions", name, "tickwire");
+export function binaryOf(release) {
+  const path = join(TOOLS, "../versions", release, "tickwire");
   assert.ok(existsSync(path), `${path} is missing; make last-release builds it`);
   return path;
 }
