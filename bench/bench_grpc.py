@@ -10,6 +10,9 @@ END_HEADERS = 4
 INITIAL_WINDOW_SIZE = 4
 # No run fills this window, so it needs no updates.
 WINDOW = (1 << 30).to_bytes(4, "big")
+# Numbers of fields in edge.proto.
+CORE_FRAMES, CORE_MARK, EDGE_RECEIVED = 1, 11, 9
+CONFIRM_BYTES = 2048
 
 
 def varint(number: int) -> bytes:
@@ -56,8 +59,11 @@ class Call:
             elif kind in (SETTINGS, PING) and not flags & ACK:
                 self._write(kind, ACK, 0, frame[9:] if kind == PING else b"")
         while len(self._body) >= (end := 5 + int.from_bytes(self._body[1:5], "big")):
-            self._body = self._body[end:]
-            self.messages += 1
+            message, self._body = self._body[5:end], self._body[end:]
+            self.take(message)
+
+    def take(self, message: bytes) -> None:
+        self.messages += 1
 
 
 class Subscription(Call):
@@ -67,14 +73,28 @@ class Subscription(Call):
 
 
 class Uplink(Call):
-    """Sends a hello, its interest and heartbeats, as edge.proto describes them."""
+    """Sends a hello, its interest, heartbeats and confirmations, as edge.proto describes them."""
 
     def __init__(self, address: str, symbols: list[str], secret: str) -> None:
         super().__init__(address, "/tickwire.mesh.v1.Edge/Uplink", {"authorization": f"Bearer {secret}"})
         self._heartbeat_at = time.monotonic()
+        self._received = self._confirmed = 0
         self.send(field(1, field(1, b"bench")))
         follows = (field(1, number_field(1, number) + field(2, f"ticker:{symbol}".encode())) for number, symbol in enumerate(symbols, 1))
         self.send(field(3, b"".join(follows)))
+
+    def take(self, message: bytes) -> None:
+        number = message[0] >> 3
+        if number != CORE_MARK:
+            super().take(message)
+        if number != CORE_FRAMES:
+            return
+
+        length_end = next(index for index in range(1, len(message)) if message[index] < 0x80) + 1
+        self._received += len(message) - length_end
+        if self._received >= self._confirmed + CONFIRM_BYTES:
+            self._confirmed = self._received
+            self.send(number_field(EDGE_RECEIVED, self._received))
 
     def read(self, now: float) -> None:
         super().read(now)
