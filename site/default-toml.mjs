@@ -2,7 +2,7 @@
 // Reads the settings of default.toml with their comments, including the settings that are commented out.
 import { readFileSync } from "node:fs";
 
-export const SOURCE = "crates/server/src/config/default.toml";
+export const SOURCE = "crates/node/config/src/default.toml";
 
 const HEADER = /^(?:# )?(\[\[?([a-z_.]+)\]\]?)$/;
 /** The value must fill the line, because a sentence can also begin with `key = value`. */

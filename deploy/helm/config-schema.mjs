@@ -6,7 +6,7 @@ import { readFileSync, writeFileSync } from "node:fs";
 import { fileURLToPath } from "node:url";
 
 export const SCHEMA = new URL("tickwire/values.schema.json", import.meta.url);
-export const DEFAULTS = new URL("../../crates/server/src/config/default.toml", import.meta.url);
+export const DEFAULTS = new URL("../../crates/node/config/src/default.toml", import.meta.url);
 export const REMOVED = new URL("tickwire/files/removed-settings.json", import.meta.url);
 
 /** @typedef {{type: string[], additionalProperties: false, properties: Record<string, Schema>}} Table */

@@ -5,9 +5,7 @@ use std::path::Path;
 
 use libfuzzer_sys::fuzz_target;
 use tickwire_quotes::{
-    Interval,
-    text::split_lines,
-    unstable::{BarFile, BarOptions, BarRow, BarTable, BarTimes, NoCalendar, TableBar, read_bar_body},
+    BarFile, BarOptions, BarRow, BarTable, BarTimes, Interval, NoCalendar, TableBar, read_bar_body, text::split_lines,
 };
 
 fuzz_target!(|data: &[u8]| {

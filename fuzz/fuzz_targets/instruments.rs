@@ -2,10 +2,7 @@
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;
-use tickwire_market::{
-    Decimal,
-    unstable::{InstrumentColumns, InstrumentsFile},
-};
+use tickwire_market::{Decimal, InstrumentColumns, InstrumentsFile};
 
 fuzz_target!(|data: &[u8]| {
     let numbers = [("symbol".into(), "2".into()), ("name".into(), "1".into())];

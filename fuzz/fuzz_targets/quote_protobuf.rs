@@ -43,7 +43,7 @@ fuzz_target!(|data: &[u8]| {
             check_batch(&batch, data, data.len().is_multiple_of(8));
         }
         // The released bindings skip newer fields, such as `auction`, without checking them.
-        (Err(_), Ok(_)) if tickwire_proto::unstable::v1::PublishRequest::decode(data).is_err() => {}
+        (Err(_), Ok(_)) if tickwire_proto::v1::PublishRequest::decode(data).is_err() => {}
         (Err(error), Ok(request)) => assert!(error.code() == "too_large" && request.quotes.len() > QUOTES_MAX),
         (Err(error), Err(_)) => assert!(error.to_string().len() < 400),
         (Ok(batch), Err(error)) => panic!("decoded {} quotes from an invalid message: {error}", batch.len()),

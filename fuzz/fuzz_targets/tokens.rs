@@ -8,10 +8,8 @@ use libfuzzer_sys::fuzz_target;
 use ring::hmac;
 use serde::de::IgnoredAny;
 use serde_json::Value;
-use tickwire_server::{
-    auth::{Auth, AuthError, Principal},
-    config::{Access, Config},
-};
+use tickwire_auth::{Auth, AuthError, Principal};
+use tickwire_config::{Access, Config};
 
 const SECRET: &str = "0123456789abcdef0123456789abcdef";
 const NOW: u64 = 1_700_000_000;

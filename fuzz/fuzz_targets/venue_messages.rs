@@ -6,7 +6,7 @@
 use std::sync::{Arc, LazyLock};
 
 use libfuzzer_sys::fuzz_target;
-use tickwire_feeds::unstable::{BUILT_IN, Event, FeedBooks, Profile, Reader};
+use tickwire_feeds::{BUILT_IN, Event, FeedBooks, Profile, Reader};
 use tickwire_fuzz::{books::CheckedBook, quotes::check_quote};
 use tickwire_quotes::{Quote, Symbol};
 

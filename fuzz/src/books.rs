@@ -4,8 +4,7 @@ use std::collections::BTreeMap;
 
 use serde::Deserialize;
 use tickwire_quotes::{
-    Amount, Decimal,
-    unstable::{Book, BookFields, BookKind, BookRecord, DeltaPlace, Level, PriceStep, ViewShape},
+    Amount, Book, BookFields, BookKind, BookRecord, Decimal, DeltaPlace, Level, PriceStep, ViewShape,
 };
 
 /// The limit of the second book. Short inputs must reach it.

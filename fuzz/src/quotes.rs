@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use prost::Message as _;
 use serde_json::json;
-use tickwire_proto::unstable::v1 as pb;
+use tickwire_proto::v1 as pb;
 use tickwire_quotes::{
     Batch, Decimal, Quote, TradeAction, TradeEffect, TradeSide,
     decode::{decode_csv, decode_json, decode_ndjson, decode_publish},

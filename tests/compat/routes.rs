@@ -28,7 +28,7 @@ pub(crate) fn json_fields() -> List {
 }
 
 fn document() -> Value {
-    serde_json::from_str(&sources::read("crates/server/src/protocols/http/openapi.json")).unwrap()
+    serde_json::from_str(&sources::read("crates/node/node/src/protocols/http/openapi.json")).unwrap()
 }
 
 fn object(value: &Value) -> &Map<String, Value> {

@@ -8,11 +8,8 @@
 
 use std::path::Path;
 
-use tickwire_server::{
-    App,
-    config::{Config, Sources},
-    telemetry,
-};
+use tickwire_config::{Config, Sources};
+use tickwire_server::{App, telemetry};
 use tickwire_store::testing;
 use tokio_postgres::NoTls;
 

@@ -9,7 +9,7 @@ mod range;
 use std::num::NonZeroU64;
 
 use jiff::Timestamp;
-use tickwire_quotes::{Symbol, unstable::BarColumns};
+use tickwire_quotes::{BarColumns, Symbol};
 
 use self::{
     bar::Layout,

@@ -14,9 +14,7 @@ use std::{
 };
 
 use tickwire_bench::{
-    BenchError, LimitServer, Load, Peer, Rate, Report, Stall, Target, Via,
-    plot::{self, Curve},
-    unstable::Traffic,
+    BenchError, LimitServer, Load, Peer, Rate, Report, Stall, Target, Traffic, Via, plot, plot::Curve,
 };
 use tickwire_client::Options;
 

@@ -5,7 +5,7 @@ mod report;
 
 use std::{collections::BTreeMap, path::PathBuf, sync::Arc, time::Duration};
 
-use tickwire_feeds::unstable::{BUILT_IN, FeedBooks, Profile, Proxy, Reader, Secrets, Venue, listen};
+use tickwire_feeds::{BUILT_IN, FeedBooks, Profile, Proxy, Reader, Secrets, Venue, listen};
 use tickwire_quotes::Symbol;
 use tokio_util::sync::CancellationToken;
 

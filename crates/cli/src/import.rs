@@ -11,10 +11,7 @@ mod upload;
 
 use std::{path::PathBuf, time::Instant};
 
-use tickwire_quotes::{
-    Interval, Symbol,
-    unstable::{BarColumns, BarTimes},
-};
+use tickwire_quotes::{BarColumns, BarTimes, Interval, Symbol};
 
 pub(crate) use self::series::Price;
 use self::{

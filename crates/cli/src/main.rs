@@ -31,7 +31,7 @@ use tickwire_commands::{
     failure::{self, Outcome},
     output, plain, remote, run_async, serve, store, token, version,
 };
-use tickwire_server::own::Program;
+use tickwire_custom::Program;
 
 #[cfg(not(heap_profile))]
 #[global_allocator]

@@ -10,12 +10,9 @@ use std::{
     time::{Duration, Instant},
 };
 
+use input::{Batch, Form, Format, InputQuote, ReadOptions};
 use serde_json::{Value, json};
-use tickwire_quotes::{
-    Decimal,
-    table::Columns,
-    unstable::{FieldNames, SignedSymbols},
-};
+use tickwire_quotes::{Decimal, FieldNames, SignedSymbols, table::Columns};
 
 use crate::{
     connection::{PublicPort, Remote, Scope},
@@ -25,7 +22,6 @@ use crate::{
     progress::Progress,
     remote::{HttpPublisher, Notices, RejectedQuote},
 };
-use input::{Batch, Form, Format, InputQuote, ReadOptions};
 
 /// Largest number of rejections that are listed. More are only counted.
 const REPORTED_MAX: usize = 1000;

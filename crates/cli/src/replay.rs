@@ -9,11 +9,10 @@ use std::{
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 use serde_json::json;
 use tickwire_feeds::{
-    Speed,
+    Speed, Warnings,
     replay::{MapOrigin, Observer, Problem, Progress, Replay, ReplayConfig, ReplayError, SymbolMap},
-    unstable::Warnings,
 };
-use tickwire_quotes::{Symbol, table::Columns, unstable::SignedSymbols};
+use tickwire_quotes::{SignedSymbols, Symbol, table::Columns};
 use tickwire_sinks::{log::LogFolder, playback::replay_logs};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 

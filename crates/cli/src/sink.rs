@@ -10,12 +10,9 @@ use std::{
 
 use bytes::Bytes;
 use futures_util::stream;
-use tickwire_feeds::{
-    Offered, QuoteSink, SinkError,
-    unstable::{BookOptions, Refusal},
-};
-use tickwire_proto::unstable::v1::{PublishRequest, PublishResponse, market_service_client::MarketServiceClient};
-use tickwire_quotes::{Quote, Symbol, unstable::PriceRange};
+use tickwire_feeds::{BookOptions, Offered, QuoteSink, Refusal, SinkError};
+use tickwire_proto::v1::{PublishRequest, PublishResponse, market_service_client::MarketServiceClient};
+use tickwire_quotes::{PriceRange, Quote, Symbol};
 use tokio::sync::mpsc;
 use tonic::{Code, Request, Streaming, metadata::MetadataValue, transport::Endpoint};
 

@@ -1,6 +1,6 @@
 //! Symbols in CSV.
 
-use tickwire_quotes::unstable::text_cell;
+use tickwire_quotes::text_cell;
 
 /// A symbol as a cell. One that a spreadsheet would change, such as `005930` or `=A1`, begins with an apostrophe, which
 /// `tickwire import` removes.

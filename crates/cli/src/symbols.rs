@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 
 use serde::Deserialize;
 use serde_json::value::RawValue;
-use tickwire_quotes::unstable::match_pattern;
+use tickwire_quotes::match_pattern;
 
 use self::listing::{Layout, Listing};
 use crate::{

@@ -1,7 +1,7 @@
 //! The values of `--from` and `--until` that no table contains: `yesterday`, `1y`, `2024` or `2024-05`.
 
 use jiff::{Span, Timestamp, civil::Date, tz::TimeZone};
-use tickwire_quotes::unstable::BarTimes;
+use tickwire_quotes::BarTimes;
 
 /// The date or time that such a value stands for at this side of a range. Any other text is returned as it is.
 pub(crate) fn spelled_out(text: &str, side: BarTimes, now: Timestamp) -> String {

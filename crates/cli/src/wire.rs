@@ -1,10 +1,13 @@
 //! Converts quotes to JSON and to gRPC messages.
 
 use serde_json::{Value, json};
-use tickwire_proto::unstable::v1::{self, PublishRequest, PublishResponse};
+use tickwire_proto::{
+    v1,
+    v1::{PublishRequest, PublishResponse},
+};
 use tickwire_quotes::{
-    Auction, Decimal, Quote, Sides, TradeEffect, TradeSide,
-    unstable::{BookFields, BookKind, BookRecord, Level, NamedFields, PriceRange, TradingStatus},
+    Auction, BookFields, BookKind, BookRecord, Decimal, Level, NamedFields, PriceRange, Quote, Sides, TradeEffect,
+    TradeSide, TradingStatus,
 };
 
 use crate::remote::{Notices, PublishResult, RejectedQuote};
@@ -204,7 +207,7 @@ mod tests {
     fn snapshot_of_a_copy_is_known_as_far_as_the_copy() {
         let record = |json: &str| decoded(json).book().unwrap().clone();
         let first = record(r#"{"symbol":"A","book":"snapshot","partial":true,"bids":[[5,1]],"asks":[[6,1],[7,1]]}"#);
-        let mut copy = tickwire_quotes::unstable::Book::new(&first, 10);
+        let mut copy = tickwire_quotes::Book::new(&first, 10);
         copy.apply(&record(r#"{"symbol":"A","book":"delta","book_seq":1,"bids":[[5,0],[3,1]],"asks":[[9,1]]}"#));
         let mut repair = json!({"symbol": "A"});
         add_book(&mut repair, &copy.snapshot(None));

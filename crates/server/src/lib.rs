@@ -1,41 +1,24 @@
-//! The server: configuration, HTTP, gRPC, topics, telemetry and lifecycle of a node.
+//! Composes a node from the core and the extensions, runs it, reloads it and drains it.
 //!
-//! Start from [`App`]: [`App::build`] creates all parts from a [`config::Config`] and binds the ports, [`App::run`] serves until the node is
-//! drained. The folders are layers, which ARCHITECTURE.md lists in their order.
-//!
-//! This crate connects the other crates, which do not know each other.
+//! Start from [`App`]: [`App::build`] creates all parts from a [`Config`](tickwire_config::Config) and binds the ports,
+//! and [`App::run`] serves until the node is drained.
 
-mod access;
 mod app;
-pub mod auth;
-pub mod config;
-mod extension;
-mod extensions;
-mod node;
-mod operate;
-mod protocols;
-#[doc(hidden)]
-pub mod own {
-    pub use crate::extensions::user_code::*;
-}
-
-mod reading;
-mod runtime;
-mod storage;
-mod topics;
-#[doc(hidden)]
-pub mod unstable;
+#[cfg(test)]
+mod tests;
 
 #[cfg(feature = "testing")]
 pub use app::testing;
-pub use app::{Addresses, App, BuildError};
-pub use config::{certificates::IdentityError, network::Network};
-pub use protocols::listener::BindError;
-pub use runtime::{
+pub use app::{Addresses, App, BuildError, is_damaged_row};
+pub use tickwire_config::{certificates::IdentityError, network::Network};
+pub use tickwire_node::protocols::listener::BindError;
+pub use tickwire_runtime::{
     layout::Layout,
     lifecycle::{Failed, Stop},
     part_settings::raise_open_files,
     telemetry,
 };
-pub use storage::stored_data::{StoredData, StoredDataError};
+pub use tickwire_storage::stored_data::{
+    ExportSummary, StoredData, StoredDataError, check_export_syntax, verify_export,
+};
 pub use tickwire_store::StoreError;

@@ -15,7 +15,9 @@ use tickwire::{
     axum::http::{HeaderName, Request, Response},
 };
 use tickwire_client::{ConnectError, Options};
-use tickwire_server::{Addresses, Failed, Stop, config::Sources, own::SimulatedCluster};
+use tickwire_config::Sources;
+use tickwire_runtime::cluster::SimulatedCluster;
+use tickwire_server::{Addresses, Failed, Stop};
 use tokio::task::JoinHandle;
 use tokio_util::task::TaskTracker;
 

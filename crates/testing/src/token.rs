@@ -3,7 +3,7 @@
 use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
 use ring::hmac;
 use serde_json::{Value, json};
-use tickwire_server::auth::unix_now;
+use tickwire_auth::unix_now;
 
 /// The setting `auth.jwt.hs256_secret` of all nodes.
 pub(crate) const SECRET: &str = "secret-of-the-test-cluster-0123456789";

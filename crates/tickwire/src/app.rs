@@ -3,7 +3,7 @@
 use std::{fmt, marker::PhantomData, process::ExitCode, sync::Arc};
 
 use serde::de::DeserializeOwned;
-use tickwire_server::own::{CallEntry, ChannelEntry, OwnFuture, Program, TaskEntry, Value};
+use tickwire_custom::{CallEntry, ChannelEntry, OwnFuture, Program, TaskEntry, Value};
 
 use crate::{Call, Client, Error, Joined, Live, Node, Payload, commands};
 
@@ -173,7 +173,6 @@ impl<T: Send + Sync + 'static> App<T> {
     }
 
     /// For `tickwire-testing`.
-    #[doc(hidden)]
     #[must_use]
     pub fn into_program(self) -> Program {
         self.program

@@ -6,7 +6,7 @@ use clap::{Parser, Subcommand};
 use tickwire_commands::{
     EXIT_CODES, call, check, cluster, config, failure::Failure, run_async, serve, store, token, version,
 };
-use tickwire_server::own::Program;
+use tickwire_custom::Program;
 
 /// A Tickwire node with custom code. In the examples below each command, write the name of this program in place of `tickwire`.
 #[derive(Debug, Parser)]

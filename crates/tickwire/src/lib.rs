@@ -30,14 +30,59 @@ mod quotes;
 mod web;
 
 pub use serde_json::json;
+#[doc(inline)]
+pub use tickwire_custom::Answer;
+#[doc(inline)]
+pub use tickwire_custom::AsyncChannel;
+#[doc(inline)]
+pub use tickwire_custom::Call;
+#[doc(inline)]
+pub use tickwire_custom::Caller;
+#[doc(inline)]
+pub use tickwire_custom::Channel;
+#[doc(inline)]
+pub use tickwire_custom::Client;
+#[doc(inline)]
+pub use tickwire_custom::Connection;
+#[doc(inline)]
+pub use tickwire_custom::Counter;
+#[doc(inline)]
+pub use tickwire_custom::Credentials;
+#[doc(inline)]
+pub use tickwire_custom::Decimal;
+#[doc(inline)]
+pub use tickwire_custom::Error;
+#[doc(inline)]
+pub use tickwire_custom::Event;
+#[doc(inline)]
+pub use tickwire_custom::Gauge;
+#[doc(inline)]
+pub use tickwire_custom::Histogram;
+#[doc(inline)]
+pub use tickwire_custom::Joined;
+#[doc(inline)]
+pub use tickwire_custom::Live;
+#[doc(inline)]
+pub use tickwire_custom::Login;
+#[doc(inline)]
+pub use tickwire_custom::Message;
+#[doc(inline)]
+pub use tickwire_custom::Node;
+#[doc(inline)]
+pub use tickwire_custom::Payload;
+#[doc(inline)]
+pub use tickwire_custom::Quote;
+#[doc(inline)]
+pub use tickwire_custom::Reply;
+#[doc(inline)]
+pub use tickwire_custom::Session;
+#[doc(inline)]
+pub use tickwire_custom::Subscriber;
+#[doc(inline)]
+pub use tickwire_custom::Trade;
+#[doc(inline)]
+pub use tickwire_custom::Update;
 /// The version of axum that [`App::routes`] takes.
-pub use tickwire_server::own::axum;
-#[doc(inline)]
-pub use tickwire_server::own::{
-    Answer, AsyncChannel, Call, Channel, Client, Connection, Counter, Decimal, Error, Event, Gauge, Histogram, Joined,
-    Live, Message, Node, Payload, Quote, Reply, Session, Subscriber, Trade, Update,
-};
-#[doc(inline)]
-pub use tickwire_server::own::{Caller, Credentials, Login};
+pub use tickwire_custom::axum;
 
 pub use self::app::App;

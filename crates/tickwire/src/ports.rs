@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use tickwire_server::own::{OwnFuture, PortEntry};
+use tickwire_custom::{OwnFuture, PortEntry};
 
 use crate::{App, Connection, Error, app::typed};
 

@@ -1,7 +1,7 @@
 //! Adds work on quotes to a program.
 
 use serde::{Serialize, de::DeserializeOwned};
-use tickwire_server::own::QuotesEntry;
+use tickwire_custom::QuotesEntry;
 
 use crate::{App, Error, Update, app::typed};
 

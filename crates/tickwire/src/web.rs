@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use tickwire_server::own::{ConnectEntry, RouteAccess, RoutesEntry};
+use tickwire_custom::{ConnectEntry, RouteAccess, RoutesEntry};
 
 use crate::{App, Credentials, Error, Login, app::typed, axum::Router};
 

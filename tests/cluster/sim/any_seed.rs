@@ -1,12 +1,10 @@
 //! Scenarios that must succeed with every seed. The test suite runs a few seeds, `make sim` many, and `make sim-long` new ones for hours.
 
 use tickwire_faults::{AttractionMutation, Mutation};
+use tickwire_feeds::FeedBookMutation;
 use tickwire_market::{
-    PartitionMutation, TakeoverMutation, TradeMutation,
-    feed::unstable::FeedBookMutation,
-    unstable::{
-        BookMutation, HaltMutation, HistoryMutation, OwnerMutation, RecencyMutation, RecoveryMutation, SummaryMutation,
-    },
+    BookMutation, HaltMutation, HistoryMutation, OwnerMutation, PartitionMutation, RecencyMutation, RecoveryMutation,
+    SummaryMutation, TakeoverMutation, TradeMutation,
 };
 use tickwire_sources::SourceMutation;
 use tickwire_state::StateMutation;

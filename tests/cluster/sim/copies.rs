@@ -8,18 +8,14 @@ use parking_lot::Mutex;
 use serde_json::{Value, json};
 use tickwire_faults::mutate;
 use tickwire_market::{
-    Batch, Clock, Decimal, Market, MarketConfig, MarketSeams, Quote, State, Symbol, Tick, TickRecorder,
+    Auction, Batch, Clock, ClosedBars, CopyMutation, DayRules, Decimal, Delays, Market, MarketConfig, MarketSeams,
+    Notice, Quote, Recency, Splits, State, Symbol, Tick, TickRecorder, TradingDay,
     bars::{AnyBar, Bar, BarPrice, Bars, BarsConfig, BarsQuery, CompactBars, Interval, TradeBar},
     decode::decode_json,
-    unstable::{
-        Auction, ClosedBars, CopyMutation, DayRules, Delays, Notice, Recency, Splits, TradingDay, stepped_bars,
-    },
+    stepped_bars,
 };
 use tickwire_pubsub::{LoneNode, NodeId, PubSub};
-use tickwire_sinks::{
-    log::LogId,
-    unstable::{CopyRecords, DelayQueue, LoggedTick, Losses},
-};
+use tickwire_sinks::{CopyRecords, DelayQueue, LoggedTick, Losses, log::LogId};
 
 use crate::seeds::{mutate_named, try_seeds};
 

@@ -3,7 +3,7 @@
 use std::{collections::BTreeSet, time::Duration};
 
 use tickwire_faults::mutate;
-use tickwire_pubsub::unstable::{DISCONNECTS_KEPT, DisconnectLog, DisconnectMutation};
+use tickwire_pubsub::{DISCONNECTS_KEPT, DisconnectLog, DisconnectMutation};
 
 use crate::seeds::{mutate_named, try_seeds};
 

@@ -9,9 +9,9 @@ use std::{
 };
 
 use bytes::Bytes;
-use tickwire_edge::{
-    Action, CoreHeartbeat, EdgeMutation, FrameCodec, HEARTBEAT_INTERVAL, Lookup, Mirror, Uplinks,
-    unstable::{FrameSender, Lag, Mark, Next, ReceivedBytes},
+use tickwire_edge_rules::{
+    Action, CoreHeartbeat, EdgeMutation, FrameCodec, FrameSender, HEARTBEAT_INTERVAL, Lag, Lookup, Mark, Mirror, Next,
+    ReceivedBytes, Uplinks,
 };
 use tickwire_faults::mutate;
 use tickwire_market::{JoinSnapshot, MarketConfig, Moment, Resume, Since, State, Status};

@@ -5,7 +5,7 @@
 use std::collections::BTreeSet;
 
 use fastrand::Rng;
-use tickwire_cluster::unstable::{FolderMutation, FolderRecords, FolderRegister, MARK_INTERVAL_US};
+use tickwire_cluster::{FolderMutation, FolderRecords, FolderRegister, MARK_INTERVAL_US};
 use tickwire_faults::mutate;
 
 use crate::seeds::{mutate_named, tells_story, try_seeds};

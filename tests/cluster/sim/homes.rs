@@ -2,7 +2,7 @@
 
 use std::{ops::Range, sync::Arc, time::Duration};
 
-use tickwire_market::{AttractionConfig, Batch, Symbol, unstable::HomeMutation};
+use tickwire_market::{AttractionConfig, Batch, HomeMutation, Symbol};
 use tickwire_pubsub::Members as _;
 
 use crate::{

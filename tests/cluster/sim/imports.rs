@@ -5,9 +5,8 @@ use std::collections::BTreeMap;
 use fastrand::Rng;
 use tickwire_faults::mutate;
 use tickwire_market::{
-    Decimal,
+    BarImport, Decimal, ImportLevel, ImportMutation, ImportedRow, ImportedSeries,
     bars::{AnyBar, Bar, Interval},
-    unstable::{BarImport, ImportLevel, ImportMutation, ImportedRow, ImportedSeries},
 };
 
 use crate::seeds::{mutate_named, try_seeds};

@@ -3,8 +3,8 @@
 use std::fmt::Debug;
 
 use tickwire_faults::{Mutation, MutationKind, mutate};
-use tickwire_market::unstable::OwnerMutation;
-use tickwire_pubsub::unstable::BatchMutation;
+use tickwire_market::OwnerMutation;
+use tickwire_pubsub::BatchMutation;
 
 use crate::{
     attraction::{faults_while_symbols_move, room_for_one},

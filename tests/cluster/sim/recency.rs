@@ -6,11 +6,8 @@ mod halts;
 use std::{sync::Arc, time::Duration};
 
 use tickwire_market::{
-    PublisherMark, Quote, QuoteFields, State, Symbol,
-    decode::decode_json,
-    unstable::{
-        BookFields, BookRecord, ComputedKind, ComputedTerms, InputAge, Notice, Recency, RecencyMutation, ViewShape,
-    },
+    BookFields, BookRecord, ComputedKind, ComputedTerms, InputAge, Notice, PublisherMark, Quote, QuoteFields, Recency,
+    RecencyMutation, State, Symbol, ViewShape, decode::decode_json,
 };
 use tokio::time::sleep;
 

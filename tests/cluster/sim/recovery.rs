@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use tickwire_market::{LatestError, Quote, QuoteFields, State, Symbol, TradeTerms, unstable::RecoveryMutation};
+use tickwire_market::{LatestError, Quote, QuoteFields, RecoveryMutation, State, Symbol, TradeTerms};
 use tickwire_pubsub::{MemberState, Members as _};
 use tokio::time::{Instant, sleep, timeout};
 

@@ -9,7 +9,7 @@ mod logins;
 use std::{num::NonZeroU32, sync::Arc, time::Duration};
 
 use tickwire_faults::mutate;
-use tickwire_presence::unstable::{
+use tickwire_presence::{
     Allowance, ConnectionId, OnLimit, Precedence, SESSION_OVERLAP, SessionAnswer, SessionCheck, SessionLimit,
     SessionMutation, UserConnection,
 };

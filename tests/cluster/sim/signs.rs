@@ -1,9 +1,6 @@
 //! Zero and negative prices never meet an older edge node, whichever node it is linked to.
 
-use tickwire_market::{
-    Batch, Quote, QuoteFields,
-    unstable::{PriceRange, SignMutation},
-};
+use tickwire_market::{Batch, PriceRange, Quote, QuoteFields, SignMutation};
 
 use crate::{
     any_seed::try_all,

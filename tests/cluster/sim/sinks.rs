@@ -2,10 +2,7 @@
 //! size of a row.
 
 use tickwire_faults::mutate;
-use tickwire_sinks::{
-    sink::AllRefused,
-    unstable::{Delivery, SinkMutation},
-};
+use tickwire_sinks::{Delivery, SinkMutation, sink::AllRefused};
 
 use crate::seeds::{mutate_named, try_seeds};
 

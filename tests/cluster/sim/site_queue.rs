@@ -8,7 +8,7 @@ use std::{
     time::Duration,
 };
 
-use tickwire_edge::{EdgeMutation, Receipt, Step, unstable::queue_of};
+use tickwire_edge_rules::{EdgeMutation, Receipt, Step, queue_of};
 
 use crate::seeds::{mutate_named, try_seeds};
 

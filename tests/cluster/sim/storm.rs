@@ -1,6 +1,6 @@
 //! Very many clients resume at once.
 
-use tickwire_market::{Batch, JoinRequest, Since, State, unstable::StormMutation};
+use tickwire_market::{Batch, JoinRequest, Since, State, StormMutation};
 use tickwire_pubsub::{Lane, Part, Peers as _};
 
 use crate::{

@@ -11,8 +11,7 @@ use std::{
 
 use serde_json::Value;
 use tickwire_market::{
-    AttractionConfig, Clock, Market, MarketConfig, MarketSeams, State, Symbol,
-    unstable::{DayRules, FieldNames, SignedSymbols},
+    AttractionConfig, Clock, DayRules, FieldNames, Market, MarketConfig, MarketSeams, SignedSymbols, State, Symbol,
 };
 use tickwire_presence::{Presence, PresenceConfig};
 use tickwire_pubsub::{

@@ -8,7 +8,7 @@ use std::{
     time::Duration,
 };
 
-use tickwire_cluster::unstable::EncryptionMutation;
+use tickwire_cluster::EncryptionMutation;
 use tickwire_faults::mutate;
 use tokio::{
     io::{AsyncReadExt as _, AsyncWriteExt as _, copy_bidirectional},

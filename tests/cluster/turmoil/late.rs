@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use tickwire_cluster::unstable::LinkMutation;
+use tickwire_cluster::LinkMutation;
 use tickwire_faults::mutate;
 use tickwire_market::{Quote, QuoteFields, Symbol};
 

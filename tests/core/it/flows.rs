@@ -152,7 +152,7 @@ async fn grpc_acknowledges_and_delivers_ten_thousand_quotes() {
         tonic::transport::Endpoint::from_shared(format!("http://{}", server.grpc)).unwrap().connect().await.unwrap();
     let mut client = MarketServiceClient::new(channel);
     let topics = ["G0", "G1", "G2", "G3"].map(|symbol| format!("ticker:{symbol}"));
-    let wish = pb::SubscribeRequest { topics: topics.to_vec(), max_rate_ms: 0 };
+    let wish = pb::SubscribeRequest { topics: topics.to_vec(), max_rate_ms: 0, ..Default::default() };
     let mut updates = client.subscribe(wish).await.unwrap().into_inner();
     for _ in &topics {
         let first = soon("a snapshot", updates.message()).await.unwrap().unwrap();
@@ -195,7 +195,11 @@ async fn grpc_acknowledges_and_delivers_ten_thousand_quotes() {
     };
     let (at, ()) = tokio::join!(watch, publish);
     assert!(topics.iter().all(|topic| at[topic] == BATCHES * ROWS / 4), "{at:?}");
-    let latest = client.get_quote(pb::GetQuoteRequest { symbol: "G3".to_owned() }).await.unwrap().into_inner();
+    let latest = client
+        .get_quote(pb::GetQuoteRequest { symbol: "G3".to_owned(), ..Default::default() })
+        .await
+        .unwrap()
+        .into_inner();
     assert_eq!(latest.quote.unwrap().bid, (BATCHES * ROWS / 4).to_string());
     #[expect(clippy::cast_precision_loss, reason = "ten thousand")]
     let accepted = (BATCHES * ROWS) as f64;

@@ -4,11 +4,9 @@ use std::time::Duration;
 
 use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
 use serde_json::{Value, json};
+use tickwire_auth::{Grant, mint, unix_now};
+use tickwire_config::{Config, Secret};
 use tickwire_proto::v1::{self as pb, market_service_client::MarketServiceClient};
-use tickwire_server::{
-    auth::{Grant, mint, unix_now},
-    config::{Config, Secret},
-};
 use tickwire_tests::{PUBLISH_KEY, Process, TOKEN_SECRET, eventually};
 
 /// Valid and invalid tokens.
@@ -111,7 +109,7 @@ async fn send_everywhere(server: &Process, token: &str) -> Vec<String> {
 
 async fn subscribe(server: &Process, bearer: &str) -> String {
     let mut client = MarketServiceClient::connect(format!("http://{}", server.grpc)).await.unwrap();
-    let mut request = tonic::Request::new(pb::GetQuoteRequest { symbol: "A".to_owned() });
+    let mut request = tonic::Request::new(pb::GetQuoteRequest { symbol: "A".to_owned(), ..Default::default() });
     let Ok(value) = bearer.parse() else { return String::new() };
     request.metadata_mut().insert("authorization", value);
     match client.get_quote(request).await {

@@ -67,7 +67,7 @@ async fn symbols_with_signs_reach_subscribers_of_every_protocol() {
         assert_eq!(grpc.publish(request).await.unwrap().into_inner().accepted, 1);
 
         let topic = format!("ticker:{symbol}");
-        let wish = pb::SubscribeRequest { topics: vec![topic.clone()], max_rate_ms: 0 };
+        let wish = pb::SubscribeRequest { topics: vec![topic.clone()], max_rate_ms: 0, ..Default::default() };
         let first = grpc.subscribe(wish).await.unwrap().into_inner().message().await.unwrap().unwrap();
         let Some(Message::Snapshot(snapshot)) = first.message else { panic!("{first:?}") };
         assert_eq!(snapshot.quote.unwrap().symbol, symbol);
@@ -133,7 +133,10 @@ async fn refusal_of_a_name_with_blanks_proposes_the_name_without_them() {
         server.get(&format!("/udf/symbols?symbol={name}")).await.1.to_string(),
         socket.join(&format!("ticker:{name}"), &json!({})).await.unwrap_err().to_string(),
         socket.join(&format!("stats:{name}"), &json!({})).await.unwrap_err().to_string(),
-        grpc.get_quote(pb::GetQuoteRequest { symbol: name.to_owned() }).await.unwrap_err().to_string(),
+        grpc.get_quote(pb::GetQuoteRequest { symbol: name.to_owned(), ..Default::default() })
+            .await
+            .unwrap_err()
+            .to_string(),
     ] {
         assert!(refusal.contains("write it without spaces: AAPL240119C00190000"), "{refusal}");
     }

@@ -223,7 +223,7 @@ fn only_one_module_reads_the_topics_of_credentials() {
     let calls = [".may_join(", ".check_limit(", ".may_send_to_user(", "principal.may_send(", "principal().may_send("];
     let mut callers = files(&root().join("crates/server/src"), ".rs");
     callers.retain(|path| fs::read_to_string(path).is_ok_and(|text| calls.iter().any(|call| text.contains(call))));
-    assert_eq!(callers, [root().join("crates/server/src/access/permissions.rs")]);
+    assert_eq!(callers, [root().join("crates/node/access/src/permissions.rs")]);
 }
 
 /// Unfinished work belongs in an issue.

@@ -246,7 +246,7 @@ describe("tickwire.d.luau", () => {
 
   test("it declares the globals that the sandbox adds to Luau, and no others", async () => {
     // A script cannot list its globals. So it tries each word that the definitions or the code of the sandbox contain.
-    const library = readFileSync(new URL("../../../crates/extensions/logic/src/luau/library.rs", import.meta.url), "utf8");
+    const library = readFileSync(new URL("../../../crates/extensions/scripts/logic/src/luau/library.rs", import.meta.url), "utf8");
     const declared = namesIn(definitions, /^declare (?:function )?(\w+)[(:]/gm);
     const words = new Set([...declared, ...namesIn(library, /"(\w+)"/g)]);
     const present = await evaluate(`keys({ ${[...words].map((word) => `${word} = ${word}`).join(", ")} })`);
@@ -259,7 +259,7 @@ describe("tickwire.d.luau", () => {
   });
 
   test("it declares the methods of decimals, and no others", () => {
-    const source = readFileSync(new URL("../../../crates/extensions/logic/src/luau/decimal.rs", import.meta.url), "utf8");
+    const source = readFileSync(new URL("../../../crates/extensions/scripts/logic/src/luau/decimal.rs", import.meta.url), "utf8");
     assert.deepEqual(namesIn(blockAfter("type Decimal with"), /function ([a-z]\w*)/g), namesIn(source, /add_method\("(\w+)"/g));
   });
 

@@ -3,7 +3,7 @@
 use std::fmt::{self, Write as _};
 
 use serde::{Deserialize, Deserializer, de::Error as _};
-use tickwire_quotes::{Amount, Decimal, unstable::TableBar};
+use tickwire_quotes::{Amount, Decimal, TableBar};
 
 use super::period::Period;
 use crate::{import::Price, spreadsheet::symbol_cell};

@@ -1,10 +1,7 @@
 //! Turns `--from` and `--until` into the parameters of a request.
 
 use jiff::Timestamp;
-use tickwire_quotes::{
-    Interval,
-    unstable::{BarColumns, BarTimes, TableBar},
-};
+use tickwire_quotes::{BarColumns, BarTimes, Interval, TableBar};
 
 use super::{
     Args,

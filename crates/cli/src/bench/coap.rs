@@ -7,11 +7,11 @@ use std::{
     time::Duration,
 };
 
+use tickwire_auth::{Grant, Pattern, mint, unix_now};
 use tickwire_bench::{
     BenchError,
     coap::{self, CommandPort, Cores, Gateway, Traffic},
 };
-use tickwire_server::auth::{Grant, Pattern, mint, unix_now};
 
 use super::failure;
 use crate::{

@@ -1,6 +1,6 @@
 //! `tickwire bench mesh`
 
-use tickwire_bench::{Rate, Via, unstable::Traffic};
+use tickwire_bench::{Rate, Traffic, Via};
 use tickwire_client::Options;
 
 use super::{Measure, Ports, ScenarioLoad, failure};

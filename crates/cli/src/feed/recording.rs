@@ -6,7 +6,7 @@ use std::{
     path::Path,
 };
 
-use tickwire_feeds::unstable::Reader;
+use tickwire_feeds::Reader;
 use tickwire_quotes::text::{ReadError, Text, split_lines, without_padding};
 
 use super::report::Report;

@@ -2,11 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use tickwire_feeds::unstable::{Event, Profile, Reader, Secrets};
-use tickwire_quotes::{
-    Quote,
-    unstable::{BookRecord, Level, SignedSymbols},
-};
+use tickwire_feeds::{Event, Profile, Reader, Secrets};
+use tickwire_quotes::{BookRecord, Level, Quote, SignedSymbols};
 
 use super::TryArgs;
 use crate::{

@@ -6,10 +6,7 @@ use std::{
     rc::Rc,
 };
 
-use tickwire_quotes::{
-    Interval, Symbol,
-    unstable::{BarCalendar, PriceRange, SignedSymbols},
-};
+use tickwire_quotes::{BarCalendar, Interval, PriceRange, SignedSymbols, Symbol};
 use tokio::runtime::Handle;
 
 use super::{

@@ -7,8 +7,8 @@ use std::{
 };
 
 use tickwire_quotes::{
+    BarFile, BarOptions, BarTable, Records,
     text::{LINE_MAX, Line, Lines},
-    unstable::{BarFile, BarOptions, BarTable, Records},
 };
 
 use crate::{

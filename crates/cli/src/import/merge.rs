@@ -6,7 +6,7 @@ use std::{
 };
 
 use bytes::Bytes;
-use tickwire_quotes::{Decimal, Interval, unstable::TableBar};
+use tickwire_quotes::{Decimal, Interval, TableBar};
 
 use super::{
     Args,

@@ -8,7 +8,7 @@ use std::{
 use bytes::Bytes;
 use reqwest::{RequestBuilder, StatusCode, header};
 use serde::{Deserialize, Serialize};
-use tickwire_quotes::{Interval, Symbol, unstable::TableBar};
+use tickwire_quotes::{Interval, Symbol, TableBar};
 
 use super::series::{Limits, Price, Target};
 use crate::{

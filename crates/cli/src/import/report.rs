@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use serde_json::{Value, json};
-use tickwire_quotes::unstable::TableBar;
+use tickwire_quotes::TableBar;
 
 use super::{
     Args,

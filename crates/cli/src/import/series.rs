@@ -11,9 +11,8 @@ use std::{
 
 use jiff::Timestamp;
 use tickwire_quotes::{
-    Interval, Symbol,
+    BarOptions, BarRow, BarTable, BarTableError, BarTimes, Interval, Likeness, Symbol, TableBar, Verdict, Verdicts,
     text::Line,
-    unstable::{BarOptions, BarRow, BarTable, BarTableError, BarTimes, Likeness, TableBar, Verdict, Verdicts},
 };
 
 use super::{

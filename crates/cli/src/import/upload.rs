@@ -7,7 +7,7 @@ use std::{
 };
 
 use futures_util::{StreamExt as _, future::LocalBoxFuture, stream::FuturesOrdered};
-use tickwire_quotes::{Interval, unstable::TableBar};
+use tickwire_quotes::{Interval, TableBar};
 
 use super::{
     Args,

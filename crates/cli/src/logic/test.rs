@@ -11,16 +11,14 @@ use std::{
 };
 
 use serde_json::Value;
+use tickwire_channels::json::canonical as canonical_json;
+use tickwire_config::{parse_duration, parse_size};
 use tickwire_feeds::{
     Offered, QuoteSink, SinkError, Speed,
     replay::{Observer, Problem, Replay},
 };
 use tickwire_logic::{Compiled, Limits, NO_ENGINES, Runner, STACK_BYTES};
 use tickwire_quotes::{Quote, text::Lines};
-use tickwire_server::{
-    config::{parse_duration, parse_size},
-    unstable::canonical_json,
-};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 use super::read_script;

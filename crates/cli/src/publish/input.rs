@@ -13,10 +13,9 @@ use std::{
 
 use bytes::Bytes;
 use tickwire_quotes::{
-    Decimal,
+    Decimal, FieldNames,
     table::{CSV_HEADER, CSV_TRADE_COLUMNS, Columns, FIRST_LINES, Table},
     text::{ReadError, Text},
-    unstable::FieldNames,
 };
 use tokio::sync::mpsc;
 

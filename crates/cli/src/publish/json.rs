@@ -8,9 +8,8 @@ use std::io::{self, BufRead};
 use serde::Deserialize;
 use serde_json::value::RawValue;
 use tickwire_quotes::{
-    Decimal,
+    Decimal, JsonScanner, Quoting, ScanStep,
     text::{LINE_MAX, Text, is_padding},
-    unstable::{JsonScanner, Quoting, ScanStep},
 };
 
 use super::input::{Form, Found, InputQuote, ReadOptions, Receiver, is_crossed, shown};

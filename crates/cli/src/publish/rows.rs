@@ -2,12 +2,11 @@
 
 use std::{sync::mpsc, time::Duration};
 
-use tickwire_feeds::unstable::describe_file;
+use tickwire_feeds::describe_file;
 use tickwire_quotes::{
-    Field, Quote, Rejection,
+    Field, FieldNames, FileOptions, Notice, Quote, Records, RefusedRows, Rejection, TableReader,
     table::{FIRST_LINES, Table, TableRecord},
     text::{LINE_MAX, Lines, ReadError, Text},
-    unstable::{FieldNames, FileOptions, Notice, Records, RefusedRows, TableReader},
 };
 
 use super::input::{Form, Found, InputQuote, ReadOptions, Receiver, is_crossed, shown};

@@ -3,7 +3,7 @@
 use std::{io::IsTerminal as _, time::Duration};
 
 use jiff::Timestamp;
-use tickwire_quotes::unstable::text_cell;
+use tickwire_quotes::text_cell;
 
 use super::{Args, Entry, Instrument};
 use crate::{

@@ -1,13 +1,14 @@
 //! Keeps the keys of tokens up to date. This is the only part of this crate that uses the network.
 
-use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::{
+    sync::Arc,
+    time::{Duration, Instant},
+};
 
-use tickwire_trust::unstable::{ClientTls, is_this_machine};
+use tickwire_trust::{ClientTls, is_this_machine};
 use tokio_util::sync::CancellationToken;
 
-use super::Auth;
-use super::jwks::JWKS_BYTES_MAX;
+use super::{Auth, jwks::JWKS_BYTES_MAX};
 
 /// How often key files are checked.
 const FILES_EVERY: Duration = Duration::from_secs(2);

@@ -9,7 +9,7 @@ use crate::jwks::JWKS_BYTES_MAX;
 /// # Errors
 /// If the file cannot be read. A file that is too large has the kind [`io::ErrorKind::FileTooLarge`].
 pub fn read_bounded(path: &Path, bytes_max: u64) -> io::Result<Vec<u8>> {
-    tickwire_trust::unstable::read_bounded(path, bytes_max)
+    tickwire_trust::read_bounded(path, bytes_max)
 }
 
 /// Like [`read_bounded`], with a message for operators. `expected` describes the right file in the message for a larger one.

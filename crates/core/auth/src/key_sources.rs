@@ -1,22 +1,29 @@
 //! The sources of token keys: the configuration, files that are read again when they change, and a URL that is fetched regularly.
 
-use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::{
+    sync::Arc,
+    time::{Duration, Instant},
+};
 
 use ::metrics::{counter, gauge};
 use arc_swap::ArcSwap;
 use parking_lot::Mutex;
-use tickwire_timing::unstable::Throttle;
+use tickwire_timing::Throttle;
 use tokio::sync::{Notify, watch};
 
-use super::jwks::{Jwks, JwksOrigin};
-use super::key::{KeyError, TokenAlgorithm, VerifyKey};
-use super::keyring::{KeyRing, RemoteKeys};
-use super::pem;
-use super::refresh::{FetchRequest, Refresh};
-use super::unix_now;
-use crate::files::{is_transient, reread_key_file};
-use crate::{JwtConfig, digest_of, metrics};
+use super::{
+    jwks::{Jwks, JwksOrigin},
+    key::{KeyError, TokenAlgorithm, VerifyKey},
+    keyring::{KeyRing, RemoteKeys},
+    pem,
+    refresh::{FetchRequest, Refresh},
+    unix_now,
+};
+use crate::{
+    JwtConfig, digest_of,
+    files::{is_transient, reread_key_file},
+    metrics,
+};
 
 /// How long the verification of a token waits for a newer key set.
 const REFRESH_WAIT_MAX: Duration = Duration::from_secs(2);

@@ -1,7 +1,5 @@
 //! Authentication and permissions: API keys for publishers and operators, tokens for clients, and the permissions of clients without credentials.
 //!
-//! This crate is internal to the server. Programs use `tickwire_server::auth`.
-//!
 //! [`Auth`] verifies the credentials of a request or socket and returns a [`Principal`], which knows its permissions. Verification is pure: the
 //! time is an argument, in Unix seconds. Only `key_sources` and `fetch` read files and a URL. A token passes `jws` (parsing), `keyring` (signature) and `claims` (expiry and permissions). The `identify_…` methods can wait a moment for newer keys.
 
@@ -28,33 +26,26 @@ mod rsa;
 mod secret;
 mod settings;
 mod signing;
-#[doc(hidden)]
-pub mod unstable;
+mod unstable;
+use std::{collections::HashMap, sync::Arc};
 
-use std::collections::HashMap;
-use std::sync::Arc;
-
-use http::HeaderMap;
-use http::header::AUTHORIZATION;
+use http::{HeaderMap, header::AUTHORIZATION};
 pub use tickwire_pubsub::Pattern;
 
-pub use self::certificate::common_name;
-pub use self::error::{AuthError, MissingPermission, TokenError};
-pub use self::fetch::update_token_keys;
-pub use self::key::{KeyError, TokenAlgorithm};
-pub use self::key_sources::{check_jwks_file, check_pem, has_secrets};
-pub use self::pem::SigningKey;
-pub use self::principal::{Identity, Principal, SavedRights};
-pub use self::secret::{STRONG_SECRET_BYTES, Secret, digest_of, digests_equal};
-pub use self::settings::{Access, AnonymousRights, ApiKeyConfig, AuthConfig, JwtConfig, PemConfig, PublishMode, Scope};
-pub use self::signing::{Grant, MintError, Signer, mint, mint_with, mint_with_claims};
-
-use self::claims::ClaimRules;
-use self::jws::Jws;
-use self::key_sources::TokenKeys;
-use self::keyring::VerifyError;
-use self::pattern_set::PatternSet;
-use self::rsa::RsaAlgorithm;
+pub use self::{
+    certificate::common_name,
+    error::{AuthError, MissingPermission, TokenError},
+    fetch::update_token_keys,
+    key::{KeyError, TokenAlgorithm},
+    key_sources::{check_jwks_file, check_pem, has_secrets},
+    pem::SigningKey,
+    principal::{Identity, Principal, SavedRights},
+    secret::{STRONG_SECRET_BYTES, Secret, digest_of, digests_equal},
+    settings::{Access, AnonymousRights, ApiKeyConfig, AuthConfig, JwtConfig, PemConfig, PublishMode, Scope},
+    signing::{Grant, MintError, Signer, mint, mint_with, mint_with_claims},
+    unstable::*,
+};
+use self::{claims::ClaimRules, jws::Jws, key_sources::TokenKeys, keyring::VerifyError, pattern_set::PatternSet};
 
 /// The header for clients that cannot set `Authorization`.
 const API_KEY_HEADER: &str = "x-api-key";

@@ -4,7 +4,6 @@ use std::{collections::BTreeMap, num::NonZeroU32, sync::Arc};
 
 use http::HeaderMap;
 
-pub use crate::fetch::update_token_keys_with_tls;
 use crate::{
     API_KEY_HEADER, Auth, Identity, Pattern, Principal, bearer_of,
     claims::{TokenRights, USER_BYTES_MAX},
@@ -12,6 +11,7 @@ use crate::{
     licence::all_entitlements,
 };
 pub use crate::{
+    fetch::update_token_keys_with_tls,
     licence::LicenceClaims,
     login_claim::short_digest,
     roles::{Role, Roles},
@@ -20,47 +20,40 @@ pub use crate::{
 
 impl Auth {
     /// Has the claims with these names read from each token.
-    #[doc(hidden)]
     pub fn with_licence_claims(mut self, claims: LicenceClaims) -> Self {
         self.claims.licence = claims;
         self
     }
 
     /// Sets whether limits or records apply to all users. Each token must then name its user.
-    #[doc(hidden)]
     pub fn counting_users(mut self, counts_users: bool) -> Self {
         self.claims.counts_users = counts_users;
         self
     }
 
     /// Lets the API keys with these names, which have no scopes, read these topics.
-    #[doc(hidden)]
     pub fn with_reader_keys(self, keys: &BTreeMap<String, Arc<[Pattern]>>) -> Self {
         let reader_keys = keys.iter().map(|(name, allow)| (name.clone(), Arc::clone(allow).into())).collect();
         Self { reader_keys, ..self }
     }
 
     /// Sets `auth.jwt.rsa_algorithms`.
-    #[doc(hidden)]
     pub fn with_rsa_algorithms(self, rsa_algorithms: Vec<RsaAlgorithm>) -> Self {
         Self { rsa_algorithms, ..self }
     }
 
     /// The roles of a client as these settings define them, which may be newer than its login.
-    #[doc(hidden)]
     pub fn roles_of<'a>(&'a self, client: &'a Principal) -> impl Iterator<Item = &'a Role> {
         client.roles().filter_map(|role| self.present_version(role))
     }
 
     /// The entitlements that a client has under these settings.
-    #[doc(hidden)]
     pub fn entitlements_of(&self, client: &Principal) -> Vec<Box<str>> {
         all_entitlements(client.claimed_entitlements(), self.roles_of(client))
     }
 
     /// Whether a login has settled a right that these settings would not give its token. The client must then present
     /// the token again.
-    #[doc(hidden)]
     pub fn is_token_outdated(&self, client: &Principal) -> bool {
         let has_lost_publish = |role: &Role| {
             let is_kept = |pattern| self.present_version(role).is_some_and(|now| now.publish.contains(pattern));
@@ -80,7 +73,6 @@ impl Auth {
     }
 
     /// Whether the settings no longer have the API key of a client, or give it fewer rights or less time.
-    #[doc(hidden)]
     pub fn is_key_withdrawn(&self, principal: &Principal) -> bool {
         // The client ends at its expiry in any case, with another reason.
         const BEFORE_ANY_EXPIRY: u64 = 0;
@@ -93,7 +85,6 @@ impl Auth {
     /// # Errors
     ///
     /// The name is empty or too long, or a claim cannot be read.
-    #[doc(hidden)]
     pub fn principal_of_user(&self, grant: UserGrant) -> Result<Principal, String> {
         let UserGrant { user, allow, publish, claims, expires_at } = grant;
         if !(1..=USER_BYTES_MAX).contains(&user.len()) {
@@ -115,46 +106,39 @@ impl Auth {
 
 impl Principal {
     /// The groups of instruments that a client's token and its roles granted at its login.
-    #[doc(hidden)]
     #[inline]
     pub fn entitlements(&self) -> &[Box<str>] {
         self.licence().map_or(&[], |licence| &licence.entitlements)
     }
 
     /// Those of them that the token names itself.
-    #[doc(hidden)]
     #[inline]
     pub fn claimed_entitlements(&self) -> &[Box<str>] {
         self.licence().map_or(&[], |licence| licence.claimed())
     }
 
     /// Whether a client has entitlements or roles.
-    #[doc(hidden)]
     #[inline]
     pub fn has_licence(&self) -> bool {
         self.licence().is_some()
     }
 
     /// The number of simultaneous sessions that a client's token allows, if it sets one.
-    #[doc(hidden)]
     pub fn session_limit(&self) -> Option<NonZeroU32> {
         self.licence()?.session_limit()
     }
 
     /// A digest of the login that a client's token comes from, if logins are counted.
-    #[doc(hidden)]
     pub fn login(&self) -> Option<u64> {
         self.licence()?.login
     }
 
     /// A number with which the server notes when it has identified a client. 0 if it has set none.
-    #[doc(hidden)]
     pub fn generation(&self) -> u64 {
         self.generation
     }
 
     /// Sets [that number](Principal::generation).
-    #[doc(hidden)]
     pub fn with_generation(mut self, generation: u64) -> Self {
         self.generation = generation;
         self

@@ -4,7 +4,7 @@ use std::{borrow::Cow, cell::RefCell, io::Write as _};
 
 use bytes::{Bytes, BytesMut};
 use tickwire_pubsub::{Broadcast, FrameSlot, Payload, RARE_FRAME_SLOTS};
-use tickwire_workers::{ENCODINGS, Encoding, unstable::BATCH_ENCODING};
+use tickwire_workers::{BATCH_ENCODING, ENCODINGS, Encoding};
 
 use crate::{
     deflate::Window,
@@ -123,7 +123,7 @@ pub(crate) fn shared_frame(wire: Wire, message: &Broadcast) -> Option<&Bytes> {
 mod tests {
     use std::{collections::HashSet, time::Instant};
 
-    use tickwire_pubsub::{Epoch, Role, Stamp, Topic, unstable::batch_of};
+    use tickwire_pubsub::{Epoch, Role, Stamp, Topic, batch_of};
 
     use super::*;
 

@@ -35,7 +35,7 @@ struct Inner {
     worker: Arc<Shared>,
     address: ChannelAddress,
     topic: Topic,
-    /// `None` unless the join has let the server [choose](crate::unstable::Redirect).
+    /// `None` unless the join has let the server [choose](crate::Redirect).
     source: Option<Topic>,
     queued: AtomicU32,
     deferred: AtomicU32,
@@ -108,7 +108,6 @@ impl ChannelHandle {
     }
 
     /// The topic whose messages the channel receives, if the server was allowed to choose it.
-    #[doc(hidden)]
     #[must_use]
     pub fn chosen_source(&self) -> Option<&Topic> {
         self.0.source.as_ref()

@@ -38,8 +38,8 @@ mod socket;
 pub mod survey;
 #[cfg(feature = "testing")]
 pub mod testing;
-#[doc(hidden)]
-pub mod unstable;
+mod unstable;
+pub use self::unstable::*;
 pub mod websocket;
 mod worker;
 

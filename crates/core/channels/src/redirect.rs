@@ -25,7 +25,6 @@ pub trait Redirect: Send + Sync + 'static {
 
 impl Router {
     /// Sets who chooses the sources of joins.
-    #[doc(hidden)]
     #[must_use]
     pub fn with_redirect(mut self, redirect: Arc<dyn Redirect>) -> Self {
         self.redirect = Some(redirect);

@@ -5,7 +5,6 @@ use std::sync::atomic::Ordering;
 use tokio::sync::oneshot;
 
 use crate::{ChannelHandle, Joined, handle::ChannelCommand};
-
 pub use crate::{
     read_window::{AfterMessage, PingWindow, ReadWindow},
     redirect::Redirect,
@@ -14,7 +13,6 @@ pub use crate::{
 
 impl Joined {
     /// Keeps the broadcasts of a topic from the client, because its channel reads and pushes them itself.
-    #[doc(hidden)]
     #[must_use]
     pub fn without_broadcasts(self) -> Self {
         Self { gets_broadcasts: false, ..self }
@@ -24,7 +22,6 @@ impl Joined {
 impl ChannelHandle {
     /// Whether the channel should [`ChannelHandle::flush`] before it pushes more. The other channels of its socket can
     /// be the cause.
-    #[doc(hidden)]
     #[must_use]
     pub fn is_behind(&self) -> bool {
         self.behind().load(Ordering::Relaxed)
@@ -32,7 +29,6 @@ impl ChannelHandle {
 
     /// Completes when the socket has taken most of the earlier pushes, or the channel has ended. A channel must wait
     /// for one flush at a time.
-    #[doc(hidden)]
     #[must_use]
     pub fn flush(&self) -> oneshot::Receiver<()> {
         let (sender, flushed) = oneshot::channel();

@@ -6,7 +6,7 @@ use hyper_util::rt::TokioIo;
 use parking_lot::Mutex;
 use tickwire_proto::mesh::v1::{Refusal, link_client::LinkClient};
 use tickwire_pubsub::NodeId;
-use tickwire_trust::unstable::is_this_machine;
+use tickwire_trust::is_this_machine;
 use tokio::{sync::SemaphorePermit, time::Instant};
 use tonic::transport::Endpoint;
 use tower::service_fn;

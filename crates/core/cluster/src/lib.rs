@@ -44,8 +44,8 @@ mod start_wait;
 #[cfg(feature = "testing")]
 pub mod testing;
 mod tls;
-#[doc(hidden)]
-pub mod unstable;
+mod unstable;
+pub use self::unstable::*;
 mod validity;
 mod wire;
 

@@ -13,7 +13,7 @@ use bytes::Bytes;
 use hashbrown::HashMap;
 use tickwire_faults::{Mutation, mutated};
 use tickwire_proto::mesh::v1::{Notice, Refusal};
-use tickwire_pubsub::{Lane, MemberState, NodeId, View, metrics::QUEUE_DEPTH, unstable::ticks_every};
+use tickwire_pubsub::{Lane, MemberState, NodeId, View, metrics::QUEUE_DEPTH, ticks_every};
 use tickwire_timing::PauseDetector;
 use tokio::{
     sync::{mpsc, oneshot, watch},

@@ -17,7 +17,7 @@ use hashbrown::HashMap;
 use parking_lot::Mutex;
 use tickwire_proto::mesh::v1::Refusal;
 use tickwire_pubsub::{Inbound, Member, MemberState, NodeId, View};
-use tickwire_timing::unstable::ThrottleByCode;
+use tickwire_timing::ThrottleByCode;
 use tokio::{
     sync::{Semaphore, mpsc, oneshot, watch},
     time::Instant,

@@ -1,6 +1,11 @@
 //! The public handle of a node's cluster membership.
 
-use std::{fmt, io, net::SocketAddr, sync::Arc, sync::atomic::Ordering, time::Duration};
+use std::{
+    fmt, io,
+    net::SocketAddr,
+    sync::{Arc, atomic::Ordering},
+    time::Duration,
+};
 
 use bytes::Bytes;
 use futures_util::future::{BoxFuture, join_all};
@@ -8,7 +13,7 @@ use parking_lot::Mutex;
 use prost::Message as _;
 use tickwire_proto::mesh::v1::Notice;
 use tickwire_pubsub::{
-    Inbound, Lane, MemberState, Members, NodeId, Part, Peers, RequestError, SendError, View, unstable::BatchPeers,
+    BatchPeers, Inbound, Lane, MemberState, Members, NodeId, Part, Peers, RequestError, SendError, View,
 };
 use tokio::sync::mpsc;
 use tokio_util::{sync::CancellationToken, task::TaskTracker};

@@ -12,7 +12,7 @@ use futures_util::{
 };
 use parking_lot::Mutex;
 use tickwire_proto::mesh::v1::Packet;
-use tickwire_pubsub::unstable::ticks_every;
+use tickwire_pubsub::ticks_every;
 use tokio::{
     sync::{mpsc, oneshot},
     time::Instant,

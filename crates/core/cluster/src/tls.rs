@@ -3,7 +3,6 @@
 use std::{io, net::IpAddr, path::Path, sync::Arc, time::Duration};
 
 use ::metrics::gauge;
-
 use arc_swap::ArcSwap;
 use ring::digest::{Context, SHA256};
 use rustls::{
@@ -11,7 +10,7 @@ use rustls::{
     pki_types::{PrivateKeyDer, ServerName, pem::PemObject as _},
     server::{ParsedCertificate, WebPkiClientVerifier},
 };
-use tickwire_trust::unstable::{BadAuthority, PEM_BYTES_MAX, parse_authorities, parse_certificates, read_bounded};
+use tickwire_trust::{BadAuthority, PEM_BYTES_MAX, parse_authorities, parse_certificates, read_bounded};
 use tokio::time::MissedTickBehavior;
 use tokio_rustls::{TlsAcceptor, TlsConnector, client, server};
 

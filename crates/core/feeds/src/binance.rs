@@ -9,28 +9,32 @@
 pub(crate) mod address;
 mod books;
 
-use std::collections::BTreeMap;
-use std::time::Duration;
+use std::{collections::BTreeMap, time::Duration};
 
-use tickwire_quotes::unstable::{JsonMessage, json_text, refusal_notice};
-use tickwire_quotes::{Field, Quote, QuoteFields, Rejection, Symbol, internal::excerpt, parse_ts};
-use tickwire_timing::{Backoff, unstable::Throttle};
-use tokio::sync::mpsc;
-use tokio::time::Instant;
+use tickwire_quotes::{
+    Field, JsonMessage, Quote, QuoteFields, Rejection, Symbol, internal::excerpt, json_text, parse_ts, refusal_notice,
+};
+use tickwire_timing::{Backoff, Throttle};
+use tokio::{sync::mpsc, time::Instant};
 use tokio_util::sync::CancellationToken;
 
-use self::address::{connection_urls, streams_of, with_depth};
-use self::books::{DepthApi, StreamBooks};
-use super::book_ticker::{self, MessageError};
-use super::books::{FeedBooks, Numbering};
-use super::connection::{Burst, Connections, Endpoint, LiveOptions, Policy, Protocol, Resubscribed, Turns, origin};
-use super::snapshots::SnapshotClient;
-use super::subscriptions::{Channel, Observation, Origin, Retry};
-use super::supervisor::{FEED_BACK_OFF, Reporter, RunError};
-use super::venue_depth;
-use super::venue_message::VenueMessage;
-use super::venue_trade::TradeStream;
-use super::{QuoteSink, metrics::count_bad_input, unix_us};
+use self::{
+    address::{connection_urls, streams_of, with_depth},
+    books::{DepthApi, StreamBooks},
+};
+use super::{
+    QuoteSink,
+    book_ticker::{self, MessageError},
+    books::{FeedBooks, Numbering},
+    connection::{Burst, Connections, Endpoint, LiveOptions, Policy, Protocol, Resubscribed, Turns, origin},
+    metrics::count_bad_input,
+    snapshots::SnapshotClient,
+    subscriptions::{Channel, Observation, Origin, Retry},
+    supervisor::{FEED_BACK_OFF, Reporter, RunError},
+    unix_us, venue_depth,
+    venue_message::VenueMessage,
+    venue_trade::TradeStream,
+};
 
 /// The settings of the stream.
 #[derive(Debug, Clone, PartialEq)]

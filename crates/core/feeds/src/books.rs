@@ -6,14 +6,10 @@ mod copy;
 #[cfg(test)]
 mod tests;
 
-use std::collections::BTreeMap;
-use std::num::NonZeroU32;
-use std::sync::Arc;
-use std::time::Duration;
+use std::{collections::BTreeMap, num::NonZeroU32, sync::Arc, time::Duration};
 
 use smol_str::SmolStr;
-use tickwire_quotes::unstable::{Book, BookBudget, BookFields, BookRecord, Reservation};
-use tickwire_quotes::{Quote, QuoteFields, Rejection, Symbol};
+use tickwire_quotes::{Book, BookBudget, BookFields, BookRecord, Quote, QuoteFields, Rejection, Reservation, Symbol};
 
 use self::copy::BookCopy;
 

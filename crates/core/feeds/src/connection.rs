@@ -7,8 +7,7 @@ mod states;
 mod turns;
 mod upkeep;
 
-use std::convert::Infallible;
-use std::time::Duration;
+use std::{convert::Infallible, time::Duration};
 
 use bytes::Bytes;
 use futures_util::{
@@ -16,27 +15,35 @@ use futures_util::{
     future::{join_all, try_join_all},
 };
 use parking_lot::Mutex;
-use tickwire_quotes::{Quote, Symbol, unstable::add_delay};
-use tickwire_timing::{Backoff, unstable::ThrottleByCode};
-use tickwire_trust::unstable::ClientTls;
+use tickwire_quotes::{Quote, Symbol, add_delay};
+use tickwire_timing::{Backoff, ThrottleByCode};
+use tickwire_trust::ClientTls;
 use tokio::time::Instant;
 use tokio_tungstenite::tungstenite::{self, Message, http::StatusCode};
 use tokio_util::sync::CancellationToken;
 
-use self::gaps::GapMarks;
-use self::liveness::{Due, Liveness};
-pub(crate) use self::socket::{Disconnect, Endpoint, origin};
-use self::socket::{Socket, close};
-use self::states::ConnectionStates;
-use self::turns::Outbox;
-pub(crate) use self::turns::Turns;
-use crate::books::{FeedBooks, POLL_EVERY};
-use crate::delivery::{CLOSE_TIMEOUT, Delivery, RetryLimit, offer_size};
-use crate::proxy::Proxy;
-use crate::subscriptions::{Channel, Observation, Retry, SeparateTrades, Subscriptions, Tolerances, VenueClock};
-use crate::supervisor::Reporter;
-use crate::websocket::IsOpen;
-use crate::{QuoteSink, SinkError, metrics as names, unix_us};
+use self::{
+    gaps::GapMarks,
+    liveness::{Due, Liveness},
+    socket::{Socket, close},
+    states::ConnectionStates,
+    turns::Outbox,
+};
+pub(crate) use self::{
+    socket::{Disconnect, Endpoint, origin},
+    turns::Turns,
+};
+use crate::{
+    QuoteSink, SinkError,
+    books::{FeedBooks, POLL_EVERY},
+    delivery::{CLOSE_TIMEOUT, Delivery, RetryLimit, offer_size},
+    metrics as names,
+    proxy::Proxy,
+    subscriptions::{Channel, Observation, Retry, SeparateTrades, Subscriptions, Tolerances, VenueClock},
+    supervisor::Reporter,
+    unix_us,
+    websocket::IsOpen,
+};
 
 /// The most messages that are read at once.
 const BURST_MAX: usize = 256;

@@ -2,13 +2,15 @@
 //!
 //! They are read each time, so that a rotation needs no reload.
 
-use std::collections::BTreeMap;
-use std::panic::resume_unwind;
-use std::path::{Path, PathBuf};
+use std::{
+    collections::BTreeMap,
+    panic::resume_unwind,
+    path::{Path, PathBuf},
+};
 
 use parking_lot::Mutex;
 use rustls::{ClientConfig, RootCertStore};
-use tickwire_trust::unstable::{BadAuthority, ClientTls, TlsContents, TlsError, offering_http2, system_authorities};
+use tickwire_trust::{BadAuthority, ClientTls, TlsContents, TlsError, offering_http2, system_authorities};
 
 use crate::profile::{ProfileError, Secrets};
 

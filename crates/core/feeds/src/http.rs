@@ -2,14 +2,18 @@
 
 use std::time::Duration;
 
-use reqwest::header::{HeaderMap, RETRY_AFTER};
-use reqwest::{Client, Method, Response, StatusCode};
+use reqwest::{
+    Client, Method, Response, StatusCode,
+    header::{HeaderMap, RETRY_AFTER},
+};
 use tickwire_quotes::internal::excerpt;
-use tickwire_trust::unstable::{TlsContents, TlsError};
+use tickwire_trust::{TlsContents, TlsError};
 
-use crate::connection::LiveOptions;
-use crate::credentials::{blocking, request_tls};
-use crate::proxy::{LOGIN_REQUIRED, Proxy, ProxyError, Route, root_cause};
+use crate::{
+    connection::LiveOptions,
+    credentials::{blocking, request_tls},
+    proxy::{LOGIN_REQUIRED, Proxy, ProxyError, Route, root_cause},
+};
 
 /// A snapshot of 1,000 levels on each side has about 64 KiB.
 const BODY_MAX: usize = 4 << 20;

@@ -55,26 +55,22 @@ mod subscriptions;
 mod supervisor;
 #[cfg(feature = "testing")]
 pub mod testing;
-#[doc(hidden)]
-pub mod unstable;
+mod unstable;
+pub use self::unstable::*;
 mod venue_depth;
 mod venue_message;
 mod venue_trade;
 mod websocket;
 
-use std::sync::Arc;
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
-
-use tickwire_quotes::{
-    Decimal, Quote, Symbol,
-    unstable::{BookBudget, SignedSymbols},
+use std::{
+    sync::Arc,
+    time::{Duration, SystemTime, UNIX_EPOCH},
 };
 
 pub use pace::{Speed, SpeedError};
 pub use supervisor::{FeedConfig, FeedKind, FeedState, FeedStatus, Feeds, RestartPolicy};
+use tickwire_quotes::{BookBudget, Decimal, Quote, SignedSymbols, Symbol};
 
-use self::books::{BookOptions, Refusal};
-use self::connection::LiveOptions;
 use self::simulated::SimulatedPast;
 
 /// A quote or a trade with its time in a playback.
@@ -122,7 +118,6 @@ pub trait QuoteSink: Send + Sync + 'static {
     }
 
     /// Like [`offer`](Self::offer), and names the books of the rejected book records.
-    #[doc(hidden)]
     fn offer_with_books(
         &self,
         quotes: Vec<Quote>,
@@ -131,43 +126,36 @@ pub trait QuoteSink: Send + Sync + 'static {
     }
 
     /// Takes notices about the status of tickers, in order with the offers. A lost one only makes a status change later.
-    #[doc(hidden)]
     fn notify(&self, _notices: Vec<Quote>) -> impl Future<Output = ()> + Send {
         async {}
     }
 
     /// `None` if the feed shall publish no order books.
-    #[doc(hidden)]
     fn books(&self) -> Option<&BookOptions> {
         None
     }
 
     /// Whether the sink may remember the trades of an earlier run of this feed, while no other node plays them.
-    #[doc(hidden)]
     fn has_earlier_run(&self) -> bool {
         false
     }
 
     /// The symbols whose prices can be zero or negative.
-    #[doc(hidden)]
     fn signed_symbols(&self) -> SignedSymbols {
         SignedSymbols::default()
     }
 
     /// The further settings of a feed from Binance.
-    #[doc(hidden)]
     fn live_options(&self) -> LiveOptions {
         LiveOptions::default()
     }
 
     /// The memory for the feed's copies of books.
-    #[doc(hidden)]
     fn book_budget(&self) -> Arc<BookBudget> {
         Arc::default()
     }
 
     /// The publisher in the book records of a feed that can run on several nodes at once.
-    #[doc(hidden)]
     fn book_publisher(&self, feed: &str) -> String {
         feed.to_owned()
     }

@@ -1,14 +1,15 @@
 //! The books of a feed that sets its own pace: a replay or the simulated market.
 
-use tickwire_quotes::{
-    Quote, QuoteFields, Symbol,
-    unstable::{Book, BookFields},
-};
+use tickwire_quotes::{Book, BookFields, Quote, QuoteFields, Symbol};
 use tokio::time::Instant;
 
-use crate::books::{BookFault, FeedBooks, Numbering, POLL_EVERY};
-use crate::delivery::{Delivered, Delivery};
-use crate::{QuoteSink, SinkError, metrics::count_bad_input, unix_us};
+use crate::{
+    QuoteSink, SinkError,
+    books::{BookFault, FeedBooks, Numbering, POLL_EVERY},
+    delivery::{Delivered, Delivery},
+    metrics::count_bad_input,
+    unix_us,
+};
 
 /// The feed's copies, and the time of their next heartbeats and repairs.
 pub(crate) struct PlayedBooks {

@@ -3,25 +3,33 @@
 mod backlog;
 mod sync;
 
-use std::collections::BTreeMap;
-use std::num::NonZeroU32;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::Duration;
+use std::{
+    collections::BTreeMap,
+    num::NonZeroU32,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
+    time::Duration,
+};
 
 use parking_lot::Mutex;
 use reqwest::StatusCode;
-use tickwire_timing::{RateLimit, unstable::Throttle};
-use tokio::sync::{mpsc, oneshot};
-use tokio::time::Instant;
+use tickwire_timing::{RateLimit, Throttle};
+use tokio::{
+    sync::{mpsc, oneshot},
+    time::Instant,
+};
 
 pub(crate) use self::sync::DepthSync;
-use crate::connection::{LiveOptions, origin};
-use crate::credentials::SecretFiles;
-use crate::http::{FetchError, HttpClient, HttpRequest};
-use crate::metrics as names;
-use crate::supervisor::Reporter;
-use crate::venue_depth::Depth;
+use crate::{
+    connection::{LiveOptions, origin},
+    credentials::SecretFiles,
+    http::{FetchError, HttpClient, HttpRequest},
+    metrics as names,
+    supervisor::Reporter,
+    venue_depth::Depth,
+};
 
 const MINUTE: Duration = Duration::from_secs(60);
 

@@ -10,19 +10,21 @@ mod subscription;
 #[cfg(test)]
 mod tests;
 
-use std::collections::HashMap;
-use std::time::Duration;
+use std::{collections::HashMap, time::Duration};
 
-use tickwire_quotes::unstable::DELAY_MIN;
-use tickwire_quotes::{Quote, Symbol};
+use tickwire_quotes::{DELAY_MIN, Quote, Symbol};
 use tokio::time::Instant;
 
-pub(crate) use self::clock::VenueClock;
-pub(crate) use self::instrument::sets_last;
-use self::instrument::{Instrument, TradeHealth};
-use self::pauses::Retries;
-pub(crate) use self::subscription::{ANSWER_TIMEOUT, Retry, State};
-use self::subscription::{Arrival, DOUBT_MAX};
+pub(crate) use self::{
+    clock::VenueClock,
+    instrument::sets_last,
+    subscription::{ANSWER_TIMEOUT, Retry, State},
+};
+use self::{
+    instrument::{Instrument, TradeHealth},
+    pauses::Retries,
+    subscription::{Arrival, DOUBT_MAX},
+};
 use crate::books::FeedBooks;
 
 /// A kind of data that a feed subscribes to.

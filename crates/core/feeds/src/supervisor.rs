@@ -1,23 +1,22 @@
 //! Supervises feeds: starts them, restarts them after failures, and stops restarting when this does not help.
 
-use std::any::Any;
-use std::convert::Infallible;
-use std::panic::AssertUnwindSafe;
-use std::sync::Arc;
-use std::time::Duration;
+use std::{any::Any, convert::Infallible, panic::AssertUnwindSafe, sync::Arc, time::Duration};
 
 use futures_util::FutureExt;
 use parking_lot::Mutex;
 use tickwire_timing::Backoff;
 use tokio::time::Instant;
-use tokio_util::sync::CancellationToken;
-use tokio_util::task::TaskTracker;
+use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
-use super::binance::{self, BinanceConfig, BinanceError};
-use super::health::FeedHealth;
-use super::replay::{Observer, Problem, Progress, Replay, ReplayConfig, ReplayError};
-use super::simulated::{self, SimulatedConfig};
-use super::{QuoteSink, SinkError, metrics as names, unix_us};
+use super::{
+    QuoteSink, SinkError,
+    binance::{self, BinanceConfig, BinanceError},
+    health::FeedHealth,
+    metrics as names,
+    replay::{Observer, Problem, Progress, Replay, ReplayConfig, ReplayError},
+    simulated::{self, SimulatedConfig},
+    unix_us,
+};
 
 /// The configuration of a feed.
 #[derive(Debug, Clone, PartialEq)]
@@ -253,7 +252,6 @@ impl Feeds {
     }
 
     /// The health of each feed, in the order of [`Feeds::status`].
-    #[doc(hidden)]
     #[must_use]
     pub fn health(&self) -> Vec<FeedHealth> {
         self.reporters.iter().map(|reporter| reporter.health.lock().clone()).collect()

@@ -4,8 +4,7 @@ use memchr::memmem;
 use serde::Deserialize;
 use serde_json::value::RawValue;
 use smol_str::SmolStr;
-use tickwire_quotes::Decimal;
-use tickwire_quotes::unstable::{BookFields, BookKind, Level};
+use tickwire_quotes::{BookFields, BookKind, Decimal, Level};
 
 use crate::book_ticker::{MessageError, unix_ns, whole};
 

@@ -10,9 +10,8 @@ use futures_util::{StreamExt as _, future::BoxFuture, stream::FuturesUnordered};
 use parking_lot::{Mutex, MutexGuard};
 use tickwire_faults::mutated;
 use tickwire_market::{
-    Market, Symbol, UpdateTap as _,
+    HistoryMutation, Market, ReadAt, RowOrigin, StoresRead, Symbol, UpdateTap as _,
     bars::{Bars, BarsQuery, SeriesAnswer, SeriesBar, TradeBar, UnsavedBars, metrics::QUEUE_DEPTH},
-    unstable::{HistoryMutation, ReadAt, RowOrigin, StoresRead},
 };
 use tickwire_pubsub::{
     NodeId,

@@ -5,7 +5,7 @@
 use tickwire_market::{
     Market, Symbol, UpdateTap as _,
     bars::{BarPrice, Bars, Interval, SeriesBar},
-    unstable::saved_second,
+    saved_second,
 };
 
 use crate::{keys::newest_key, recent_rows::Row};

@@ -14,7 +14,7 @@ use futures_util::TryStreamExt as _;
 use tickwire_market::{
     Symbol,
     bars::{Bar, BarAges, BarPrice, CompactBars, Interval, TradeBar, expired_row_keys},
-    unstable::without_expired,
+    without_expired,
 };
 use tickwire_store::{Change, Entry, KeyRange, Store, StoreError, StoreStamp};
 

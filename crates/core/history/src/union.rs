@@ -8,8 +8,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 use tickwire_faults::mutated;
 use tickwire_market::{
+    ArchivedRow, HistoryMutation,
     bars::{Bar, BarPrice, SavedBars, TradeBar, UnsavedBars},
-    unstable::{ArchivedRow, HistoryMutation},
 };
 use tickwire_store::{Change, Committed, Entry, Store, StoreError, StoreStamp};
 

@@ -10,11 +10,8 @@ use std::{
 
 use slab::Slab;
 use smallvec::SmallVec;
-use tickwire_pubsub::{
-    Epoch, EpochTag, NodeId,
-    unstable::{DenseMap, places_of, preload},
-};
-use tickwire_quotes::unstable::{RecordKind, RecordOrigin};
+use tickwire_pubsub::{DenseMap, Epoch, EpochTag, NodeId, places_of, preload};
+use tickwire_quotes::{RecordKind, RecordOrigin};
 
 pub use self::summaries::SymbolSummary;
 pub(crate) use self::{budget::SymbolBudget, days::RefusedPrice};

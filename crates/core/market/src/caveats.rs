@@ -2,7 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use tickwire_quotes::unstable::InputAge;
+use tickwire_quotes::InputAge;
 
 use crate::halt::{Halt, TradingState};
 

@@ -9,7 +9,7 @@ use hashbrown::HashSet;
 use smallvec::SmallVec;
 use smol_str::SmolStr;
 use tickwire_faults::mutated;
-use tickwire_quotes::unstable::RecordOrigin;
+use tickwire_quotes::RecordOrigin;
 
 use crate::{PartitionMutation, PublisherMark};
 

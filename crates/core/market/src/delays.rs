@@ -15,7 +15,7 @@ use hashbrown::HashMap;
 use parking_lot::RwLock;
 use smol_str::format_smolstr;
 use tickwire_pubsub::Pattern;
-use tickwire_quotes::unstable::RecordOrigin;
+use tickwire_quotes::RecordOrigin;
 
 use crate::{
     Symbol, Tick,
@@ -146,7 +146,7 @@ impl Delays {
             Some((_, delay)) => *delay,
             None => of_exchange()?,
         };
-        let is_instrument = !symbol.starts_with(COPY_PREFIX) && symbol != crate::unstable::CHECK_SYMBOL;
+        let is_instrument = !symbol.starts_with(COPY_PREFIX) && symbol != crate::CHECK_SYMBOL;
         (is_instrument && !delay.is_zero()).then_some(delay)
     }
 
@@ -185,21 +185,18 @@ pub fn names_copies((Pattern::Exact(text) | Pattern::Prefix(text)): &Pattern) ->
 
 impl Tick {
     /// Whether a tick belongs to a copy. Readers of a tick log can tell this without the settings.
-    #[doc(hidden)]
     #[must_use]
     pub fn is_copy(&self) -> bool {
         self.origin() == RecordOrigin::Copy
     }
 
     /// The time that puts the copy of a tick into the same bar as the tick itself.
-    #[doc(hidden)]
     #[must_use]
     pub fn bar_time(&self) -> i64 {
         self.ts.map_or(self.accepted_us, |ts| event_us(ts, self.accepted_us))
     }
 
     /// How long a tick had waited in a message broker before it was accepted.
-    #[doc(hidden)]
     #[must_use]
     pub fn backlog(&self) -> Duration {
         let waited_us = if self.origin() == RecordOrigin::Partition { self.accepted_us - self.bar_time() } else { 0 };

@@ -2,7 +2,7 @@
 //!
 //! Start with [`Quote`], the input of a publisher, and [`Market`], which accepts quotes, stamps and publishes them, and answers joins.
 //!
-//! Quotes and their formats come from `tickwire-quotes`, and [`feed`] is `tickwire-feeds`. Both are re-exported here.
+//! Quotes and their formats come from `tickwire-quotes`, and are re-exported here.
 //!
 //! This crate does not depend on sockets of clients, HTTP or configuration files.
 
@@ -40,8 +40,8 @@ mod tap;
 pub mod testing;
 mod tick;
 mod trades;
-#[doc(hidden)]
-pub mod unstable;
+mod unstable;
+pub use self::unstable::*;
 mod update_ring;
 mod value;
 mod varint;
@@ -60,11 +60,10 @@ pub use partitions::{PartitionMutation, is_overtaken};
 pub use snapshot::{JoinSnapshot, Latest, Resume, Since, SinceError, State, Status};
 pub use tap::{TapTrade, TapTrades, TapUpdate, TradeChange, UpdateTap};
 pub use tick::{Tick, TickKind, TickRecorder, TradeTick};
-pub use tickwire_feeds as feed;
 pub use tickwire_quotes::{
     Batch, Decimal, DecimalError, Field, LastTrade, PublisherMark, Quote, QuoteFields, Rejected, Rejection, Sides,
     Source, Symbol, SymbolError, TICKER_PREFIX, TimeUnit, TradeAction, TradeEffect, TradeSide, TradeTerms, decode,
-    parse_ts, parse_whole, table, text, unix_us_of, unstable::partition_publisher,
+    parse_ts, parse_whole, partition_publisher, table, text, unix_us_of,
 };
 pub use trades::{
     TRADES_EVENT, TRADES_PER_MESSAGE, TRADES_PREFIX, TradeMutation, TradePage, TradesConfig, symbol_of_internal_topic,

@@ -36,16 +36,12 @@ use std::{
 };
 
 use futures_util::future::join_all;
-use tickwire_pubsub::{EpochClock, HeldWakeups, Members, Peers, PubSub, unstable::ShardBatches};
+use tickwire_pubsub::{EpochClock, HeldWakeups, Members, Peers, PubSub, ShardBatches};
 use tickwire_quotes::{
+    RecordOrigin,
     internal::{BatchParts, Indexed},
-    unstable::RecordOrigin,
 };
 
-pub use self::partitions::Receivers;
-pub use self::saved::{SavedSymbol, UnsavedValues, saved_at, saved_to_json};
-pub use self::trade_readers::{JoinedTrades, TradeJoin, TradeReader};
-pub use self::upstream::Upstream;
 use self::{
     attraction::Attraction,
     cluster::PeerState,
@@ -58,6 +54,12 @@ use self::{
     signs::Signs,
     snapshot_window::SnapshotWindows,
     trade_readers::TradeReaders,
+};
+pub use self::{
+    partitions::Receivers,
+    saved::{SavedSymbol, UnsavedValues, saved_at, saved_to_json},
+    trade_readers::{JoinedTrades, TradeJoin, TradeReader},
+    upstream::Upstream,
 };
 use crate::{
     Answer, Batch, Clock, IngestReport, JoinSnapshot, Latest, MarketConfig, Rejected, Rejection, Since, Symbol,
@@ -244,7 +246,6 @@ impl Market {
     }
 
     /// Like [`Market::offer`], for records from outside. Also counts those that reach no bar.
-    #[doc(hidden)]
     #[inline]
     pub fn offer_from_client(&self, batch: Batch) -> Answer<FullReport> {
         self.offer_as(batch, Submitter::Client)
@@ -345,7 +346,6 @@ impl Market {
     }
 
     /// [`Market::join`] with the halt of the symbol.
-    #[doc(hidden)]
     pub fn full_snapshot(&self, request: JoinRequest) -> Answer<Result<FullSnapshot, JoinRefusal>> {
         let JoinRequest { symbol, since, merge_missed } = request;
         if !self.0.config.symbols.take(&symbol) {
@@ -387,7 +387,6 @@ impl Market {
     }
 
     /// [`Market::latest`] with the halt of the symbol.
-    #[doc(hidden)]
     pub fn full_latest(&self, symbol: &Symbol) -> Answer<Result<WithHalt<Latest>, LatestError>> {
         if let Some(upstream) = self.upstream() {
             return Self::latest_of(upstream, symbol);

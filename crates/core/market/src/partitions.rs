@@ -5,7 +5,7 @@
 
 use tickwire_faults::mutated;
 use tickwire_pubsub::Stamp;
-use tickwire_quotes::unstable::RecordOrigin;
+use tickwire_quotes::RecordOrigin;
 
 use crate::{Decimal, Moment, Quote, Rejection, Tick, TickKind, TradeTick};
 

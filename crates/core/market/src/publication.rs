@@ -6,10 +6,7 @@ use std::{
 };
 
 use bytes::Bytes;
-use tickwire_pubsub::{
-    Broadcast, Payload, PubSub, Role, Stamp, Topic, TraceContext,
-    unstable::{PublicationList, Recipients},
-};
+use tickwire_pubsub::{Broadcast, Payload, PubSub, PublicationList, Recipients, Role, Stamp, Topic, TraceContext};
 
 /// The messages that the caller must publish before it unlocks the shard.
 pub(crate) struct Publications<'a> {

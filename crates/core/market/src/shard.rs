@@ -13,8 +13,8 @@ use std::{
 use parking_lot::{Mutex, MutexGuard};
 use tickwire_faults::{Unit, point};
 use tickwire_pubsub::{
-    Broadcast, CrashBudget, EpochClock, Lane, NodeId, Part, Payload, Peers, PubSub, Role, SendError, Stamp, Topic,
-    unstable::Checkpoint,
+    Broadcast, Checkpoint, CrashBudget, EpochClock, Lane, NodeId, Part, Payload, Peers, PubSub, Role, SendError, Stamp,
+    Topic,
 };
 use tickwire_quotes::internal::Indexed;
 use tokio::sync::Notify;

@@ -10,8 +10,6 @@ mod wire;
 
 use std::cmp::Ordering;
 
-use crate::{Decimal, bars::Bar};
-
 pub use self::{
     activity::Activity,
     reader::StatisticsReader,
@@ -20,6 +18,7 @@ pub use self::{
         encode_traded,
     },
 };
+use crate::{Decimal, bars::Bar};
 
 /// Open, high, low and close of the mid price over the last 24 hours.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -75,7 +74,6 @@ impl Statistics {
     }
 
     /// The same if it has a meaning, which needs a first price above zero.
-    #[doc(hidden)]
     #[must_use]
     pub fn known_change_percent(&self) -> Option<String> {
         self.open.is_positive().then(|| self.change_percent())

@@ -18,7 +18,7 @@ pub(crate) mod wire;
 
 use std::sync::Arc;
 
-use tickwire_quotes::unstable::{DayFigure, FieldNames, NamedFields};
+use tickwire_quotes::{DayFigure, FieldNames, NamedFields};
 
 pub(crate) use self::{
     checkpoint::CheckpointTimes,

@@ -137,7 +137,6 @@ pub trait UpdateTap: Send + Sync + Debug {
     fn revise_trades(&self, _symbol: &Symbol, _accepted_us: i64, _changes: &[TradeChange]) {}
 
     /// The tap as bars, if it builds them.
-    #[doc(hidden)]
     fn as_bars(&self) -> Option<BarsTap<'_>> {
         None
     }

@@ -79,7 +79,6 @@ pub trait TickRecorder: Send + Sync + Debug {
 
     /// The same if some ticks are from auctions. `auctions` has their indexes, in order. Only a recorder that overrides
     /// this gets trading halts, named fields and the notes for delayed copies.
-    #[doc(hidden)]
     fn record_with_auctions(&self, mut ticks: Vec<Tick>, _auctions: &[(usize, Auction)]) {
         ticks.retain(|tick| !tick.is_without_prices());
         self.record(ticks);
@@ -100,7 +99,6 @@ pub trait TickRecorder: Send + Sync + Debug {
 
 impl Tick {
     /// Whether a price is zero or negative.
-    #[doc(hidden)]
     #[inline]
     #[must_use]
     pub fn has_sign(&self) -> bool {

@@ -1,54 +1,63 @@
 //! Items that only the crates of Tickwire use. They may change in any release.
 
-pub use tickwire_feeds::unstable::describe_file;
-pub use tickwire_quotes::unstable::{
-    BarBody, BarCalendar, BarRow, BarTimes, BodyNotes, Book, BookBudget, BookFields, BookKind, BookRecord, BooksConfig,
-    CUSTOM_CODE_PREFIX, ComputedKind, ComputedTerms, DELAY_MIN, DayFigure, FieldNames, FileOptions, InputAge, Level,
-    NamedFields, Notice, PriceRange, PriceStep, Recency, RecordOrigin, SignedSymbols, TableBar, TradingStatus,
-    ViewShape, add_delay, copy_publisher, decode_body, decode_file, decode_signed_publish, read_bar_body,
-    rename_reserved_publishers,
+pub use tickwire_quotes::{
+    Auction, BarBody, BarCalendar, BarRow, BarTimes, BodyNotes, Book, BookBudget, BookFields, BookKind, BookRecord,
+    BooksConfig, CUSTOM_CODE_PREFIX, ComputedKind, ComputedTerms, DELAY_MIN, DayFigure, FieldNames, FileOptions,
+    InputAge, Level, NamedFields, Notice, PriceRange, PriceStep, Recency, RecordOrigin, SignedSymbols, TableBar,
+    TradingStatus, ViewShape, add_delay, copy_publisher, decode_body, decode_file, decode_signed_publish,
+    describe_file, internal::write_integer, read_bar_body, rename_reserved_publishers,
 };
-pub use tickwire_quotes::{Auction, internal::write_integer};
 
 #[cfg(feature = "testing")]
 pub use crate::bars::worker::stepped::stepped_bars;
 pub use crate::{
     acquired::{AcquiredSymbols, ReadAt},
     aggregator::SymbolSummary,
-    bars::acquiring::{RowOrigin, StoresRead, saved_second},
-    bars::age::without_expired,
-    bars::imported::{BarImport, ImportCounts, ImportLevel, ImportedRow, ImportedSeries, RecentImports},
-    bars::prices::BuiltSeries,
-    bars::row_union::ArchivedRow,
-    bars::shortage::{BarsMemory, Shortage, is_overflow_full},
+    bars::{
+        acquiring::{RowOrigin, StoresRead, saved_second},
+        age::without_expired,
+        imported::{BarImport, ImportCounts, ImportLevel, ImportedRow, ImportedSeries, RecentImports},
+        prices::BuiltSeries,
+        row_union::ArchivedRow,
+        shortage::{BarsMemory, Shortage, is_overflow_full},
+    },
+    batch::FullReport,
     books::{
         BookMutation,
         follower::BookFollower,
         reading::{BookAnswer, BookQuery, BookReading, StaleReason},
     },
     calendar::dates::{first_bar_of_day, parse_day, start_of_day},
-    delays::closed_bars::{ClosedBars, OpenBar, Progress, SeriesProgress},
-    delays::notes::{NoteReader, Noted},
-    delays::{COPY_PREFIX, CopyMutation, Delays, names_copies},
+    delays::{
+        COPY_PREFIX, CopyMutation, Delays,
+        closed_bars::{ClosedBars, OpenBar, Progress, SeriesProgress},
+        names_copies,
+        notes::{NoteReader, Noted},
+    },
     halt::{Halt, HaltMutation, WithHalt, add_halt, status_json, wire::halt_from_wire},
     history_share::HistoryShare,
     instruments::{
         Contract, Expiry, ExpiryError, Instrument, InstrumentColumns, Instruments, InstrumentsError, InstrumentsFile,
         Right, SplitRatio, Splits,
     },
-    market::listing::{CHECK_SYMBOL, is_discoverable},
-    market::signs::OlderEdge,
-    market::summaries::ChangeInterest,
+    market::{
+        listing::{CHECK_SYMBOL, is_discoverable},
+        signs::OlderEdge,
+        summaries::ChangeInterest,
+        trade_log::UnloggedTrades,
+    },
     recency::RecencyMutation,
     statistics::{
         day::{TradingDay, TradingDays},
         session::{SessionState, end_of_bar},
     },
     summary::{DayRules, SummaryMutation, due::DueSummaries},
-    trades::prices::{trade_batch_prices, trade_batch_topic},
-    trades::range::{TradeRange, TradeRangeQuery},
+    tap::BarsTap,
+    trades::{
+        prices::{trade_batch_prices, trade_batch_topic},
+        range::{TradeRange, TradeRangeQuery},
+    },
 };
-pub use crate::{batch::FullReport, market::trade_log::UnloggedTrades, tap::BarsTap};
 
 tickwire_faults::mutations! {
     /// A deliberate bug of a node that has only a part of what was saved. The simulator must find each of them.

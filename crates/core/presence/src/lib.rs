@@ -42,14 +42,10 @@ pub use occupancy::PREFIX as OCCUPANCY_PREFIX;
 pub use roster::{Count, Roster};
 pub use tracker::{Presence, PresenceConfig, PresenceGuard};
 
-/// For the other crates of Tickwire. It can change in any release.
-#[doc(hidden)]
-pub mod unstable {
-    pub use crate::{
-        session_limit::{
-            Allowance, ConnectionId, Excess, OnLimit, Precedence, SESSION_OVERLAP, SessionAnswer, SessionCheck,
-            SessionLimit, SessionMutation, SessionQuery, SessionRank, UserConnection,
-        },
-        tracker::filter_occupancy,
-    };
-}
+pub use crate::{
+    session_limit::{
+        Allowance, ConnectionId, Excess, OnLimit, Precedence, SESSION_OVERLAP, SessionAnswer, SessionCheck,
+        SessionLimit, SessionMutation, SessionQuery, SessionRank, UserConnection,
+    },
+    tracker::filter_occupancy,
+};

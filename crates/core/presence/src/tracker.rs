@@ -15,7 +15,7 @@ use bytes::Bytes;
 use hashbrown::{DefaultHashBuilder, HashMap, hash_map::EntryRef};
 use parking_lot::{Mutex, RwLock};
 use serde::Serialize;
-use tickwire_pubsub::{Broadcast, Lane, Members, NodeId, Part, Payload, Peers, PubSub, Topic, unstable::ticks_every};
+use tickwire_pubsub::{Broadcast, Lane, Members, NodeId, Part, Payload, Peers, PubSub, Topic, ticks_every};
 use tokio::{sync::Notify, time::Instant};
 use tokio_util::sync::CancellationToken;
 

@@ -15,9 +15,6 @@ mod generated {
     pub mod market {
         include!("generated/tickwire.v1.rs");
     }
-    pub mod complete {
-        include!("generated/tickwire.v1.complete.rs");
-    }
     pub mod mesh {
         include!("generated/tickwire.mesh.v1.rs");
     }
@@ -35,15 +32,8 @@ pub mod v1 {
 
     /// The same for the service that changes states.
     pub const STATE_SERVICE_NAME: &str = "tickwire.v1.StateService";
-}
 
-/// Items that only the crates of Tickwire use. They may change in any release.
-#[doc(hidden)]
-pub mod unstable {
-    /// The public gRPC API, also with the fields that the released types lack.
-    pub use crate::generated::complete as v1;
-
-    /// The full name of the service with watchlists.
+    /// The same for the service with watchlists.
     pub const WATCHLIST_SERVICE_NAME: &str = "tickwire.v1.WatchlistService";
 }
 

@@ -261,7 +261,6 @@ impl Broadcast {
 
     /// The frame of an update that stands for `n` updates, built by the first caller that needs it in this encoding. A
     /// [merged payload](Broadcast::merged_payload) changes with later updates, so its frame is never shared.
-    #[doc(hidden)]
     pub fn shared_conflated_frame(
         &self,
         encoding: usize,

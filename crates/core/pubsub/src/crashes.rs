@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
-use tickwire_timing::unstable::Throttle;
+use tickwire_timing::Throttle;
 
 /// Counts the crashes of one unit, or of several units of a kind. It limits the log lines about them, and reports when there were so many that the
 /// node should take no new clients.

@@ -16,9 +16,11 @@ use smallvec::SmallVec;
 use tickwire_faults::{Mutation, mutated};
 
 use crate::{
-    Broadcast, Class, DroppedTopics, Drops, InterestTable, Lane, NodeId, Part, Peers, Role, SendError, Topic,
+    BatchMutation, Broadcast, Class, DroppedTopics, Drops, InterestTable, Lane, NodeId, Part, Peers, Role, SendError,
+    Topic,
     backlog::Backlog,
-    batch::{self, UpdateBatch},
+    batch,
+    batch::UpdateBatch,
     interest::InterestChange,
     metrics,
     peers::BatchPeers,
@@ -26,8 +28,8 @@ use crate::{
     relay::now,
     relay_tree::Branch,
     routes::Routes,
-    unstable::BatchMutation,
-    wire::{self, BroadcastEncoder, ReceivedBroadcast},
+    wire,
+    wire::{BroadcastEncoder, ReceivedBroadcast},
 };
 
 /// The number of interested nodes from which a publisher uses relays. With fewer nodes, the second step takes longer than it saves.

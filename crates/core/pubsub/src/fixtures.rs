@@ -6,8 +6,8 @@ use std::{
 };
 
 use crate::{
-    Broadcast, LoneNode, NodeId, PubSub, Sink, Stamp, Topic,
-    unstable::{BatchSink, KeyedUpdate, PublicationList, Recipients, UpdateBatch},
+    BatchSink, Broadcast, KeyedUpdate, LoneNode, NodeId, PubSub, PublicationList, Recipients, Sink, Stamp, Topic,
+    UpdateBatch,
 };
 
 #[derive(Debug, Default)]

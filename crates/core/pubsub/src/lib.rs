@@ -45,8 +45,8 @@ pub mod testing;
 mod ticks;
 mod topic;
 mod trace;
-#[doc(hidden)]
-pub mod unstable;
+mod unstable;
+pub use self::unstable::*;
 mod wakeups;
 pub mod wire;
 

@@ -107,7 +107,6 @@ impl View {
     }
 
     /// Whether this node is still joining, and should own a key as soon as it is ready.
-    #[doc(hidden)]
     #[must_use]
     pub fn is_own_once_ready(&self, key: &str) -> bool {
         let is_joining = |member: &Member| member.node == self.local && member.state == MemberState::Joining;

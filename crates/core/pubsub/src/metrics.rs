@@ -6,7 +6,7 @@ use std::{
 };
 
 use metrics::{Unit, counter, describe_counter, describe_gauge};
-use tickwire_timing::unstable::Throttle;
+use tickwire_timing::Throttle;
 
 use crate::{NodeId, Part};
 

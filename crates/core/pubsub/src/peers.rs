@@ -163,37 +163,31 @@ pub trait Peers: Send + Sync + Debug {
     }
 
     /// Whether a linked node reads records that change only the status of a symbol.
-    #[doc(hidden)]
     fn reads_notices(&self, node: &NodeId) -> bool {
         let _ = node;
         false
     }
 
     /// Whether a linked node reads packed quotes, and merges the missed updates of a join if asked to.
-    #[doc(hidden)]
     fn reads_compact_requests(&self, node: &NodeId) -> bool {
         let _ = node;
         false
     }
 
     /// Whether a node keeps summaries of days, and reads named fields. `None` without a link.
-    #[doc(hidden)]
     fn keeps_days(&self, node: &NodeId) -> Option<bool> {
         self.nodes().contains(node).then_some(false)
     }
 
     /// Whether a node reads zero and negative prices. `None` without a link.
-    #[doc(hidden)]
     fn reads_signs(&self, node: &NodeId) -> Option<bool> {
         self.nodes().contains(node).then_some(false)
     }
 
     /// Ends the links to nodes that do not, and refuses new ones.
-    #[doc(hidden)]
     fn require_signs(&self) {}
 
     /// How much longer than usual the messages of a node are on their way now.
-    #[doc(hidden)]
     fn delay_from(&self, node: &NodeId) -> Duration {
         let _ = node;
         Duration::ZERO
@@ -206,7 +200,6 @@ pub trait Peers: Send + Sync + Debug {
     }
 
     /// Whether a linked node is known to lack the request with this [number](crate::requests::Request::NUMBER).
-    #[doc(hidden)]
     fn lacks_request(&self, node: &NodeId, number: u32) -> bool {
         let _ = (node, number);
         false
@@ -260,7 +253,6 @@ pub trait Inbound: Send + Sync {
     }
 
     /// The age from which a price is not live. A link ends before it delivers one that is so late.
-    #[doc(hidden)]
     fn stale_after(&self) -> Duration {
         Duration::MAX
     }

@@ -14,7 +14,6 @@ use crate::Topic;
 const ENTRIES_MAX: usize = 256;
 
 /// Only programs of earlier versions call this. Reads the entries of these topics. `read` returns some fields that are spread over an entry.
-#[doc(hidden)]
 pub fn prefetch<'a, V, F>(table: &HashMap<Topic, V>, topics: impl Iterator<Item = &'a Topic>, read: impl Fn(&V) -> F) {
     // A comparison of the names would have to wait for the entry. It does no harm if this finds another one.
     let find = |topic| table.raw_entry().from_hash(table.hasher().hash_one(topic), |_| true);

@@ -8,7 +8,7 @@ use std::sync::{
 use smallvec::SmallVec;
 use tickwire_faults::mutated;
 
-use crate::{NodeId, PubSub, SinkId, Topic, members::fingerprint, unstable::BatchMutation};
+use crate::{BatchMutation, NodeId, PubSub, SinkId, Topic, members::fingerprint};
 
 /// A join makes the recipients of one in so many topics out of date.
 const BUCKETS: usize = 1_024;

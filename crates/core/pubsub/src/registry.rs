@@ -16,7 +16,7 @@ use smallvec::SmallVec;
 use tickwire_faults::{Mutation, mutated};
 
 use crate::{
-    Broadcast, DroppedTopics, NodeId, Peers, Topic,
+    BatchMutation, Broadcast, DroppedTopics, NodeId, Peers, Topic,
     announcements::Announcements,
     batch::UpdateBatch,
     fanout::Fanout,
@@ -25,7 +25,6 @@ use crate::{
     recipients::{KeyedUpdate, SubscribedSinks, SubscriptionKey, Versions},
     relay::Relay,
     trace::Tracer,
-    unstable::BatchMutation,
 };
 
 /// Receives the messages of the topics that it is subscribed to.
@@ -406,14 +405,12 @@ impl PubSub {
     }
 
     /// See [`BatchPeers::reads_batches`].
-    #[doc(hidden)]
     #[must_use]
     pub fn reads_packed_replicas(&self, node: &NodeId) -> bool {
         self.0.fanout.reads_batches(node) || mutated(BatchMutation::PackedForOlderNode)
     }
 
     /// Like [`PubSub::attach`].
-    #[doc(hidden)]
     pub fn attach_batch_sink(&self, sink: Arc<dyn BatchSink>) -> SinkId {
         let mut sinks = self.0.sinks.write().unwrap_or_else(PoisonError::into_inner);
         let id = SinkId(sinks.next);
@@ -423,7 +420,6 @@ impl PubSub {
     }
 
     /// Like [`PubSub::subscribe`]. The sink gets the key with each update of a batch.
-    #[doc(hidden)]
     pub fn subscribe_with_key(&self, topic: &Topic, sink: SinkId, key: SubscriptionKey) -> Subscription {
         let first = {
             let mut topics = self.shard(topic).write();
@@ -446,7 +442,6 @@ impl PubSub {
     }
 
     /// Like [`Self::new`], for a hub that sends batches. It divides the topics of other nodes among so many locks.
-    #[doc(hidden)]
     #[must_use]
     pub fn with_batches(peers: Arc<impl Peers + BatchPeers + 'static>, shards: usize) -> Self {
         Self::build(Arc::clone(&peers) as _, Some(peers), shards)

@@ -230,7 +230,6 @@ impl PubSub {
 
     /// Delivers a fetched status, unless the publisher has sent one for the same or a later update. That one may be
     /// newer.
-    #[doc(hidden)]
     pub fn fill_status(&self, status: Arc<Broadcast>) {
         let mut ready = Vec::new();
         let mut streams = self.relay().streams_of(&status.topic);
@@ -242,7 +241,6 @@ impl PubSub {
     }
 
     /// Calls `act` with the newest status of a topic from another node. No further one is delivered until it returns.
-    #[doc(hidden)]
     pub fn with_last_status<T>(&self, topic: &Topic, act: impl FnOnce(&mut LastStatus) -> T) -> T {
         let mut streams = self.relay().streams_of(topic);
         act(streams.last_status(topic).unwrap_or(&mut LastStatus::default()))

@@ -17,13 +17,12 @@ use smallvec::SmallVec;
 use tickwire_faults::{Mutation, mutated};
 
 use crate::{
-    Broadcast, Class, Epoch, PubSub, Role, Stamp, Topic,
+    BatchMutation, Broadcast, Class, Epoch, PubSub, Role, Stamp, Topic,
     batch::UpdateBatch,
     dense_map::{DenseMap, places_of},
     kept_value::KeptValue,
     recipients::Recipients,
     status::LastStatus,
-    unstable::BatchMutation,
 };
 
 /// Messages of one topic that may wait for an earlier one. If more are missing, the owner's ring no longer has them.

@@ -77,7 +77,6 @@ impl EpochTag {
     }
 
     /// The text of a tag, without a check for UTF-8.
-    #[doc(hidden)]
     #[inline]
     #[must_use]
     pub fn bytes(&self) -> &[u8; 11] {

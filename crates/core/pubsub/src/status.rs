@@ -35,7 +35,6 @@ impl LastStatus {
 impl Broadcast {
     /// Whether a message says that the value of its topic is stale. Conflation must not move a later update in front of
     /// it.
-    #[doc(hidden)]
     #[must_use]
     pub fn is_stale_status(&self) -> bool {
         self.class == Class::Latest(Role::Status) && self.payload.bytes().starts_with(br#"{"state":"stale""#)

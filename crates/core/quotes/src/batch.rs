@@ -25,7 +25,6 @@ pub struct BatchParts {
     /// The name from [`Batch::published_by`].
     pub publisher: Option<SmolStr>,
     /// The notices in order. One about an invalid record has the index of that record.
-    #[doc(hidden)]
     pub notices: Vec<Indexed>,
 }
 

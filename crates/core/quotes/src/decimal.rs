@@ -267,7 +267,6 @@ impl Decimal {
 
     /// The digits before and after the point, each as a number. A sign is bit 61 of the first one, which releases up to
     /// 0.6.0 refuse as too large.
-    #[doc(hidden)]
     #[inline]
     #[must_use]
     pub fn split(self) -> [u64; 2] {
@@ -275,7 +274,6 @@ impl Decimal {
     }
 
     /// The reverse of [`Self::split`]. `None` if a part has too many digits.
-    #[doc(hidden)]
     #[inline]
     #[must_use]
     pub fn join([whole, fraction]: [u64; 2], scale: u8) -> Option<Self> {

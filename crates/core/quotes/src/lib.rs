@@ -26,9 +26,7 @@ pub mod text;
 mod timestamp;
 mod trade;
 mod trade_bar;
-#[doc(hidden)]
-pub mod unstable;
-
+mod unstable;
 pub use amount::Amount;
 pub use bar::{Bar, Interval, IntervalError};
 pub use batch::{Batch, Rejected};
@@ -39,6 +37,8 @@ pub use symbol::{Symbol, SymbolError, TICKER_PREFIX};
 pub use timestamp::{TimeUnit, parse_ts, unix_us_of};
 pub use trade::{Auction, TradeAction, TradeEffect, TradeSide, TradeTerms};
 pub use trade_bar::{AcceptedPeriod, TradeBar, TradeTotals};
+
+pub use self::unstable::*;
 
 /// Parts that `tickwire-market`, `tickwire-feeds` and `tickwire-sources` share with this crate. Other programs have no use for them.
 pub mod internal {

@@ -10,10 +10,12 @@ use smol_str::{SmolStr, format_smolstr};
 use tickwire_pubsub::TraceContext;
 
 use self::computed::ComputedTerms;
-use crate::recency::{Notice, Recency};
 use crate::{
-    Decimal, Field, Rejection, Symbol, TradeAction, TradeTerms, book::record::BookRecord, halt::TradingStatus,
+    Decimal, Field, Rejection, Symbol, TradeAction, TradeTerms,
+    book::record::BookRecord,
+    halt::TradingStatus,
     named::NamedFields,
+    recency::{Notice, Recency},
 };
 
 const TRADE_WITHOUT_PRICE: &str = "a trade needs its price in last";
@@ -291,7 +293,6 @@ impl Quote {
     }
 
     /// What the record says.
-    #[doc(hidden)]
     #[inline(always)]
     #[must_use]
     pub fn kind(&self) -> RecordKind<'_> {
@@ -312,7 +313,6 @@ impl Quote {
     }
 
     /// Where the record comes from.
-    #[doc(hidden)]
     #[inline]
     #[must_use]
     pub fn origin(&self) -> RecordOrigin {
@@ -407,7 +407,6 @@ impl Quote {
     ///
     /// # Errors
     /// If the time or the mark is out of range.
-    #[doc(hidden)]
     pub fn new_book(fields: QuoteFields, book: BookRecord) -> Result<Self, Rejection> {
         let QuoteFields { symbol, ts, mark, source, .. } = fields;
         check_ts(ts)?;
@@ -428,7 +427,6 @@ impl Quote {
     }
 
     /// The book record, if this is one.
-    #[doc(hidden)]
     #[inline]
     #[must_use]
     pub fn book(&self) -> Option<&BookRecord> {
@@ -436,14 +434,12 @@ impl Quote {
     }
 
     /// A notice in the form in which it travels among quotes.
-    #[doc(hidden)]
     #[must_use]
     pub fn new_notice(symbol: Symbol, ts: Option<i64>, notice: Notice) -> Self {
         Self::new_identified_notice(QuoteFields { ts, ..QuoteFields::new(symbol) }, notice, None)
     }
 
     /// A notice with the symbol, time, id and mark of a record, by which the owner recognises an old or repeated one.
-    #[doc(hidden)]
     #[must_use]
     pub fn new_identified_notice(fields: QuoteFields, notice: Notice, book: Option<BookRecord>) -> Self {
         let QuoteFields { symbol, ts, id, mark, .. } = fields;
@@ -465,7 +461,6 @@ impl Quote {
     }
 
     /// The notice, if this record is one.
-    #[doc(hidden)]
     #[inline]
     #[must_use]
     pub fn notice(&self) -> Option<&Notice> {
@@ -476,7 +471,6 @@ impl Quote {
     ///
     /// # Errors
     /// If the time, the id or the mark is out of range.
-    #[doc(hidden)]
     pub fn new_status(fields: QuoteFields, status: TradingStatus) -> Result<Self, Rejection> {
         Ok(Self::without_prices(fields)?.with_trading_status(Some(status)))
     }
@@ -485,7 +479,6 @@ impl Quote {
     ///
     /// # Errors
     /// If the time or the mark is out of range.
-    #[doc(hidden)]
     pub fn new_checkpoint(fields: QuoteFields, state: &[u8]) -> Result<Self, Rejection> {
         let mut record = Self::without_prices(fields)?;
         record.extras_mut().checkpoint = Some(state.into());
@@ -493,7 +486,6 @@ impl Quote {
     }
 
     /// The state in a checkpoint.
-    #[doc(hidden)]
     #[inline]
     #[must_use]
     pub fn checkpoint(&self) -> Option<&[u8]> {
@@ -501,7 +493,6 @@ impl Quote {
     }
 
     /// For an overdue trade of a delayed copy: when its original was accepted.
-    #[doc(hidden)]
     #[inline]
     #[must_use]
     pub fn original_us(&self) -> Option<i64> {
@@ -509,7 +500,6 @@ impl Quote {
     }
 
     /// Sets that time.
-    #[doc(hidden)]
     pub fn set_original_us(&mut self, accepted_us: i64) {
         self.extras_mut().original_us = Some(accepted_us);
     }
@@ -525,7 +515,6 @@ impl Quote {
     ///
     /// # Errors
     /// If the record has an invalid field.
-    #[doc(hidden)]
     #[cold]
     pub fn with_named_fields(
         fields: QuoteFields,
@@ -549,7 +538,6 @@ impl Quote {
     }
 
     /// The named fields of a quote as a record without its prices.
-    #[doc(hidden)]
     #[must_use]
     pub fn into_named_fields(self) -> Option<Self> {
         self.named_fields()?;
@@ -557,7 +545,6 @@ impl Quote {
     }
 
     /// The named fields, if the record has any.
-    #[doc(hidden)]
     #[inline]
     #[must_use]
     pub fn named_fields(&self) -> Option<&NamedFields> {
@@ -565,7 +552,6 @@ impl Quote {
     }
 
     /// Replaces the trading status of a quote, a trade or a book record.
-    #[doc(hidden)]
     #[must_use]
     pub fn with_trading_status(mut self, status: Option<TradingStatus>) -> Self {
         if status.as_ref() != self.trading_status() {
@@ -575,7 +561,6 @@ impl Quote {
     }
 
     /// The trading status, if the record halts or resumes its symbol.
-    #[doc(hidden)]
     #[inline]
     #[must_use]
     pub fn trading_status(&self) -> Option<&TradingStatus> {
@@ -583,7 +568,6 @@ impl Quote {
     }
 
     /// Whether a record has a trading status and no market data.
-    #[doc(hidden)]
     #[inline]
     #[must_use]
     pub fn is_only_status(&self) -> bool {
@@ -591,7 +575,6 @@ impl Quote {
     }
 
     /// Whether a record is a quote or a trade.
-    #[doc(hidden)]
     #[inline]
     #[must_use]
     pub fn is_quote_or_trade(&self) -> bool {
@@ -599,7 +582,6 @@ impl Quote {
     }
 
     /// How far a record is behind its market.
-    #[doc(hidden)]
     #[inline]
     #[must_use]
     pub fn recency(&self) -> Recency {
@@ -607,7 +589,6 @@ impl Quote {
     }
 
     /// Sets how far a record is behind its market. A punctual record needs no memory for this.
-    #[doc(hidden)]
     pub fn set_recency(&mut self, recency: Recency) {
         if recency != self.recency() {
             self.extras_mut().recency = recency;
@@ -615,7 +596,6 @@ impl Quote {
     }
 
     /// Notes that the trades before this one may be missing.
-    #[doc(hidden)]
     pub fn mark_gap(&mut self) {
         if let Some(terms) = &mut self.trade {
             terms.follows_gap = true;

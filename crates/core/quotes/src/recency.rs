@@ -99,7 +99,6 @@ pub fn add_delay<'a>(records: impl IntoIterator<Item = &'a mut Quote>, waited: D
 
 impl Batch {
     /// Adds the time that the batch has waited to the delay of its quotes.
-    #[doc(hidden)]
     #[must_use]
     pub fn delayed_by(mut self, waited: Duration) -> Self {
         add_delay(self.quotes.iter_mut().map(|record| &mut record.quote), waited);

@@ -46,15 +46,10 @@ mod store;
 pub mod testing;
 mod tls;
 
-/// Items that only the crates of Tickwire use. They may change in any release.
-#[doc(hidden)]
-pub mod unstable {
-    pub use crate::format::SIGNED_KEY;
-}
-
 pub use config::{EmbeddedConfig, PostgresConfig, RedisConfig, ShardConfig, StoreConfig, open};
 pub use disk::{DiskSpace, SizeLimit};
 pub use error::StoreError;
+pub use format::SIGNED_KEY;
 pub use pages::KeyRange;
 pub use redis::{CachedValue, RedisCache};
 pub use secret::SecretUrl;

@@ -5,7 +5,7 @@ use std::{
     path::PathBuf,
 };
 
-use tickwire_trust::unstable::{ClientTls, read_bounded};
+use tickwire_trust::{ClientTls, read_bounded};
 
 use crate::blocking::blocking;
 
@@ -28,7 +28,6 @@ impl SecretUrl {
     }
 
     /// Names the files of TLS, which each new connection reads.
-    #[doc(hidden)]
     #[must_use]
     pub fn with_tls(self, tls: ClientTls) -> Self {
         Self { tls: Box::new(tls), ..self }

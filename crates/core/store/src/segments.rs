@@ -12,8 +12,8 @@ mod reader;
 mod recovery;
 #[cfg(test)]
 mod tests;
-#[doc(hidden)]
-pub mod unstable;
+mod unstable;
+pub use self::unstable::*;
 mod writer;
 
 use std::{

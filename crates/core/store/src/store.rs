@@ -47,14 +47,12 @@ pub trait Store: Send + Sync + Debug {
 
     /// The same from the greatest key to the smallest. The caller expects to need about so many entries. The back ends
     /// of this crate read these first, so the time does not depend on the size of the range.
-    #[doc(hidden)]
     fn scan_back(&self, range: KeyRange, _entries: usize) -> BoxStream<'_, Result<Vec<Entry>, StoreError>> {
         let reversed = |entries: Vec<Entry>| entries.into_iter().rev().collect();
         self.scan_range(range).try_concat().map_ok(reversed).into_stream().boxed()
     }
 
     /// Reads one key together with the first entries of such a scan.
-    #[doc(hidden)]
     fn read_and_scan_back(
         &self,
         key: Bytes,
@@ -70,7 +68,6 @@ pub trait Store: Send + Sync + Debug {
     }
 
     /// The entries of several ranges, one range after the other, up to a number for all of them.
-    #[doc(hidden)]
     fn read_ranges(&self, ranges: Vec<KeyRange>, entries_max: usize) -> BoxFuture<'_, Result<Vec<Entry>, StoreError>> {
         let pages = stream::iter(ranges).flat_map(|range| self.scan_range(range));
         let entries = pages.map_ok(|page| stream::iter(page).map(Ok)).try_flatten();
@@ -78,7 +75,6 @@ pub trait Store: Send + Sync + Debug {
     }
 
     /// Reads single keys. Those of a database that does not work are left out of the result.
-    #[doc(hidden)]
     fn read_keys(&self, keys: BTreeSet<Bytes>) -> BoxFuture<'_, Result<ReadKeys, StoreError>> {
         async {
             let mut entries = Vec::new();
@@ -117,44 +113,37 @@ pub trait Store: Send + Sync + Debug {
     fn compact(&self) -> BoxFuture<'_, Result<(), StoreError>>;
 
     /// Rewrites an embedded store in another format. Scans and commits wait until this has ended.
-    #[doc(hidden)]
     fn convert(&self, _format: u32) -> BoxFuture<'_, Result<(), StoreError>> {
         async { Err(StoreError::Config("only an embedded store has several formats".to_owned())) }.boxed()
     }
 
     /// Turns the journal of an embedded store on or off. Turning it off folds it, so that older versions can open the file. Dropping the store does too.
-    #[doc(hidden)]
     fn use_journal(&self, _is_used: bool) -> BoxFuture<'_, Result<(), StoreError>> {
         async { Ok(()) }.boxed()
     }
 
     /// Lets [`Status::resets`] also count the times that a server has lost commits of this process. The name must be
     /// unique to the process. `None` ends this, and deletes the two rows that it needs in each database.
-    #[doc(hidden)]
     fn count_commits(&self, _writer: Option<String>) -> BoxFuture<'_, Result<(), StoreError>> {
         async { Ok(()) }.boxed()
     }
 
     /// Whether the [status](Self::status) certainly has no [`Warning::DamagedFile`]. This does not wait for the disk.
-    #[doc(hidden)]
     fn is_known_intact(&self) -> bool {
         false
     }
 
     /// The number in [`Warning::DamagedRows`], without a request to the database.
-    #[doc(hidden)]
     fn damaged_rows(&self) -> u64 {
         0
     }
 
     /// The number of scans that wait for their turn at the disk.
-    #[doc(hidden)]
     fn waiting_scans(&self) -> usize {
         0
     }
 
     /// The memory that the changes in the journal take.
-    #[doc(hidden)]
     fn unfolded_bytes(&self) -> usize {
         0
     }

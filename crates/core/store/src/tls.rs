@@ -1,6 +1,6 @@
 //! The errors of the files of TLS.
 
-use tickwire_trust::unstable::TlsError;
+use tickwire_trust::TlsError;
 
 use crate::StoreError;
 

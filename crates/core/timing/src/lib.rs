@@ -8,9 +8,9 @@ mod pause;
 mod rate_limit;
 mod throttle;
 mod units;
-#[doc(hidden)]
-pub mod unstable;
-
+mod unstable;
 pub use backoff::Backoff;
 pub use pause::PauseDetector;
 pub use rate_limit::RateLimit;
+
+pub use self::unstable::*;

@@ -4,5 +4,5 @@ mod authorities;
 mod client;
 mod files;
 mod hosts;
-#[doc(hidden)]
-pub mod unstable;
+mod unstable;
+pub use self::unstable::*;

@@ -3,10 +3,7 @@
 use std::{sync::Arc, time::Instant};
 
 use tickwire_faults::{Unit, point};
-use tickwire_pubsub::{
-    Broadcast, Class, Role, TracedDelivery,
-    unstable::{KeyedUpdate, SubscriptionKey, UpdateBatch},
-};
+use tickwire_pubsub::{Broadcast, Class, KeyedUpdate, Role, SubscriptionKey, TracedDelivery, UpdateBatch};
 
 use crate::{
     close::CloseReason,

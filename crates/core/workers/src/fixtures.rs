@@ -2,10 +2,7 @@
 
 use std::sync::Arc;
 
-use tickwire_pubsub::{
-    Stamp, Topic,
-    unstable::{UpdateBatch, batch_of},
-};
+use tickwire_pubsub::{Stamp, Topic, UpdateBatch, batch_of};
 
 /// Updates with the payload `{"q":SEQ}`.
 pub(crate) fn batch(topic: &str, stamps: impl IntoIterator<Item = Stamp>) -> Arc<UpdateBatch> {

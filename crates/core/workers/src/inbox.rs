@@ -3,11 +3,7 @@
 use std::{fmt, ops::Range, sync::Arc, task::Waker, time::Instant};
 
 use parking_lot::Mutex;
-use tickwire_pubsub::{
-    Broadcast, Pressure, Sink,
-    unstable::{BatchSink, KeyedUpdate, SubscriptionKey, UpdateBatch},
-    wake_sink,
-};
+use tickwire_pubsub::{BatchSink, Broadcast, KeyedUpdate, Pressure, Sink, SubscriptionKey, UpdateBatch, wake_sink};
 
 use crate::wakeup::{BatchWakeup, WakeupFlag};
 

@@ -48,8 +48,8 @@ mod topics;
 mod traffic;
 mod transport;
 mod turn;
-#[doc(hidden)]
-pub mod unstable;
+mod unstable;
+pub use self::unstable::*;
 mod wakeup;
 mod worker;
 

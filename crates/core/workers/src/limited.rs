@@ -7,7 +7,7 @@ use std::{sync::Arc, time::Duration};
 
 use slab::Slab;
 use smallvec::SmallVec;
-use tickwire_pubsub::{Broadcast, unstable::Cadence};
+use tickwire_pubsub::{Broadcast, Cadence};
 
 use crate::{
     rate_limits::{RateLimit, RateLimits},

@@ -118,7 +118,6 @@ impl Pool {
     }
 
     /// The backlogs of blocked sockets. Other ways of delivery add theirs.
-    #[doc(hidden)]
     #[must_use]
     pub fn backlogs(&self) -> &Arc<Backlogs> {
         &self.0.node.backlogs

@@ -11,7 +11,7 @@ use std::{
 };
 
 use parking_lot::Mutex;
-use tickwire_pubsub::unstable::KeyedUpdate;
+use tickwire_pubsub::KeyedUpdate;
 
 use crate::{Pool, panics::catch_panic, turn::EventLoop, wakeup::WakeupFlag, worker::Worker};
 
@@ -24,7 +24,6 @@ pub(crate) type SharedLoop = Mutex<Option<EventLoop>>;
 
 impl Pool {
     /// Delivers the batches of the first worker until this future is dropped.
-    #[doc(hidden)]
     pub async fn deliver_on_runtime(self) {
         let shortcut =
             Shortcut { event_loop: Weak::clone(&self.0.event_loops[0]), wakeup: Arc::clone(&self.0.workers[0].wakeup) };

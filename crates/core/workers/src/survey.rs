@@ -5,7 +5,7 @@ use std::{cmp::Reverse, net::SocketAddr, time::Duration};
 use hashbrown::{HashMap, HashSet};
 use tickwire_pubsub::Topic;
 
-use crate::{close::CloseReason, pool::Pool, unstable::TopicLoad};
+use crate::{TopicLoad, close::CloseReason, pool::Pool};
 
 /// What sockets are sorted by. The largest value comes first.
 #[derive(Debug, Default, Clone, Copy, PartialEq, Eq)]
@@ -331,7 +331,6 @@ impl Pool {
     }
 
     /// The same topics as [`Pool::topics`] returns, with their load.
-    #[doc(hidden)]
     pub async fn topic_loads(&self, query: TopicQuery) -> Vec<TopicLoad> {
         let TopicQuery { order, reverse, limit, .. } = query;
         let mut topics = unite(self.survey_topics(query.clone()).await);

@@ -8,6 +8,7 @@ use tickwire_pubsub::Topic;
 use tokio::sync::oneshot;
 
 use crate::{
+    TopicLoad,
     command::Command,
     pool::Pool,
     shared::Shared,
@@ -18,7 +19,6 @@ use crate::{
     },
     topics::LocalTopic,
     traffic::Period,
-    unstable::TopicLoad,
     worker::Worker,
 };
 

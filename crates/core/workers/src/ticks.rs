@@ -6,7 +6,7 @@
 use std::{collections::BTreeSet, time::Instant};
 
 use hashbrown::HashMap;
-use tickwire_pubsub::unstable::{Cadence, SubscriptionKey, TickTime};
+use tickwire_pubsub::{Cadence, SubscriptionKey, TickTime};
 
 use crate::{
     limited::LimitedJoin,

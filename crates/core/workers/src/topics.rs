@@ -5,10 +5,7 @@ use std::{sync::Arc, time::Instant};
 use hashbrown::HashMap;
 use slab::Slab;
 use smallvec::SmallVec;
-use tickwire_pubsub::{
-    PubSub, SinkId, Subscription, Topic, Track,
-    unstable::{KeyedUpdate, SubscriptionKey},
-};
+use tickwire_pubsub::{KeyedUpdate, PubSub, SinkId, Subscription, SubscriptionKey, Topic, Track};
 
 use crate::{inbox::Inbox, limited::LimitedJoins, outbox::BurstId, traffic::Traffic};
 

@@ -17,7 +17,6 @@ pub struct TopicLoad {
 
 impl Worker {
     /// Delivers no messages of a subscription. Operators still see the socket on its topic.
-    #[doc(hidden)]
     pub fn mute(&mut self, key: usize, slot: u32) {
         self.sockets.close_slots(key, &[slot]);
     }

@@ -11,8 +11,8 @@ use bytes::Bytes;
 use metrics::{Counter, Gauge, counter, gauge};
 use mio::Registry;
 use smallvec::SmallVec;
-use tickwire_pubsub::{Broadcast, OriginId, PubSub, Stamp, Topic, unstable::SubscriptionKey};
-use tickwire_timing::unstable::{Throttle, ThrottleByCode};
+use tickwire_pubsub::{Broadcast, OriginId, PubSub, Stamp, SubscriptionKey, Topic};
+use tickwire_timing::{Throttle, ThrottleByCode};
 
 use crate::{
     client::Client,

@@ -1,36 +1,41 @@
-//! The rules and messages between edge nodes and the core.
+//! An edge node serves the clients of a remote location, a *site*, over one slow or unreliable link to the core cluster.
 //!
-//! This crate is internal. It has no sockets, no runtime and no clock: `server` and the simulator give it events and the time.
+//! [`EdgeNode`] is this node at a site, and [`SiteLinks`] serves the edge nodes that have dialled this node of the core cluster. The crate `edge` has
+//! their rules and messages, without sockets or a clock.
 //!
-//! A node of the core has an [`Outbox`] for each link, which merges updates and writes them as [`Frame`]s. The edge node reads these into its
-//! [`Mirror`], from which it serves its clients. [`Uplinks`] decides which link carries the updates. A [`Receipt`] lets the core publish each message
-//! of a site once.
+//! - The core cluster conflates updates for each link, and sends only what the link can carry in time. The site keeps them in a mirror, from which it
+//!   answers during an outage.
+//! - For topics without a mirror, [`relay`] has the core cluster open the topic type.
+//! - Messages of devices wait in a queue on the site's disk. Receipts let the core cluster drop duplicates.
+//!
+//! Being an edge node is also a mode of the ticker itself: its market has an `Upstream`, and the rules of the core cluster narrow its permissions.
 
-mod frame;
-mod lag;
-mod message;
-mod mirror;
-mod mutation;
-mod notice;
-mod outbox;
-mod patch;
-mod receipt;
-mod sender;
-#[doc(hidden)]
-pub mod unstable;
-mod uplinks;
-mod wire;
+#![allow(missing_docs, missing_debug_implementations, reason = "only the crates of a node use these items")]
 
-pub use frame::{Frame, FrameCodec, Malformed};
-pub use message::{
-    Batch, Call, Confirmation, CoreHeartbeat, Follow, FromCore, FromSite, Hello, QueuedMessage, SiteHeartbeat,
-    SymbolChanges,
-};
-pub use mirror::{Lookup, Mirror, Swept};
-pub use mutation::EdgeMutation;
-pub use outbox::{Outbox, Overflow};
-pub use receipt::{Receipt, Step};
-#[doc(inline)]
-pub use tickwire_pubsub::unstable::{Channel, Rules};
-pub use uplinks::{Action, HEARTBEAT_INTERVAL, SILENCE_MAX, Uplinks};
-pub use wire::{CorePacket, MESSAGE_BYTES_MAX, Parts, SitePacket};
+mod calls;
+pub mod extension;
+mod grpc;
+mod links;
+pub mod metrics;
+pub mod relay;
+mod site;
+pub mod wire;
+
+use std::sync::Arc;
+
+use tickwire_devices::messages::Devices;
+use tickwire_node::Node;
+use tickwire_scripts::Logic;
+use tickwire_shared::state::States;
+
+pub(crate) use self::links::{Arrival, LinkEnd, SiteLinks};
+pub use self::site::EdgeNode;
+
+/// The parts whose data crosses a link, at either end.
+#[derive(Debug, Clone)]
+pub struct EdgeParts {
+    pub node: Arc<Node>,
+    pub devices: Arc<Devices>,
+    pub states: Arc<States>,
+    pub logic: Arc<Logic>,
+}

@@ -1,428 +1,137 @@
-//! Converts the messages between an edge node and the core to protobuf and back.
+//! The requests about the devices at sites, and the runs and times of queued messages, in protobuf.
 
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use prost::Message as _;
-use tickwire_market::Symbol;
-use tickwire_proto::mesh::v1::{self as pb, from_core::Body as CoreBody, from_site::Body as SiteBody};
+use tickwire_broker::CommandOutcome;
+use tickwire_devices::messages::COMMAND_DEADLINE_MAX;
+use tickwire_proto::mesh::{
+    v1 as pb,
+    v1::server_site_request::{Body, Command},
+};
 use tickwire_pubsub::{
-    Pattern, Stamp, Topic,
-    wire::{stamp_from_wire, stamp_to_wire},
+    Lane,
+    requests::{Request, write_message},
 };
 
-use crate::{
-    Batch, Call, Channel, Confirmation, CoreHeartbeat, Follow, FromCore, FromSite, Hello, Malformed, QueuedMessage,
-    Rules, SiteHeartbeat, SymbolChanges,
-    notice::{CoreNotice, Mark, SendLimits, SiteNotice},
-};
-
-/// A message of an edge node in protobuf.
-pub type SitePacket = pb::FromSite;
-
-/// A message of the core in protobuf, or a part of one.
-pub type CorePacket = pb::FromCore;
-
-/// The largest message of the core. A state has up to 48 MiB.
-pub const MESSAGE_BYTES_MAX: usize = 128 << 20;
-
-const SITE_MESSAGE_BYTES_MAX: usize = 4 << 20;
-
-/// A line with 64 kbit/s carries a part in two seconds.
-const PART_BYTES: usize = 16 << 10;
-
-/// The capability of edge nodes that take commands.
-const DEVICES: &str = "devices";
-
-/// The capability of edge nodes that read zero and negative prices.
-const SIGNED: &str = "signed";
-
-/// Whether a packet is the hello of an edge node that cannot read zero and negative prices.
-#[must_use]
-pub fn is_hello_without_signs(packet: &SitePacket) -> bool {
-    matches!(&packet.body, Some(SiteBody::Hello(hello)) if !hello.capabilities.iter().any(|name| name == SIGNED))
+/// To a node with links of sites, and from there to an edge node.
+#[derive(Debug, Clone)]
+pub enum SiteRequest {
+    /// Has the node the link of a site that may have this device?
+    Find(String),
+    Command {
+        device: String,
+        payload: Bytes,
+        wants_reply: bool,
+        deadline: Duration,
+        /// To an edge node: by the clock in its heartbeats.
+        expires_at: Option<Duration>,
+        /// To a node of the core: its latest end, in microseconds since the Unix epoch.
+        awaited_until_us: Option<i64>,
+    },
+    List,
 }
 
-fn micros(time: Duration) -> u64 {
-    u64::try_from(time.as_micros()).unwrap_or(u64::MAX)
+/// Each request fills one field.
+#[derive(Debug, Default)]
+pub struct SiteAnswer {
+    /// The age of the newest such link.
+    pub(super) linked_for: Option<Duration>,
+    pub(super) outcome: Option<CommandOutcome>,
+    pub(super) devices: Vec<String>,
 }
 
-fn unless_empty(text: String) -> Option<String> {
-    (!text.is_empty()).then_some(text)
+const OUTCOMES: [(&str, CommandOutcome); 6] = [
+    ("sent", CommandOutcome::Sent),
+    ("delivered", CommandOutcome::Delivered),
+    ("timeout", CommandOutcome::Timeout),
+    ("offline", CommandOutcome::Offline),
+    ("queue_full", CommandOutcome::QueueFull),
+    ("unreachable", CommandOutcome::Unreachable),
+];
+
+const REPLIED: &str = "replied";
+
+fn millis(time: Duration) -> u64 {
+    u64::try_from(time.as_millis()).unwrap_or(u64::MAX)
 }
 
-fn call_to_wire(Call { number, is_for_trades, body }: Call) -> pb::EdgeCall {
-    pb::EdgeCall { number, trades: is_for_trades, body }
-}
+impl Request for SiteRequest {
+    type Answer = SiteAnswer;
+    const NUMBER: u32 = 23;
+    const ANSWER_NUMBER: u32 = 22;
 
-fn call_from_wire(pb::EdgeCall { number, trades, body }: pb::EdgeCall) -> Call {
-    Call { number, is_for_trades: trades, body }
-}
-
-impl FromSite {
-    /// The message for the link.
-    #[must_use]
-    pub fn into_packet(self) -> SitePacket {
-        let body = match self {
-            Self::Hello(Hello { node, release, has_devices, interval }) => {
-                let capabilities =
-                    has_devices.then_some(DEVICES).into_iter().chain([SIGNED]).map(str::to_owned).collect();
-                SiteBody::Hello(pb::SiteHello { node, release, capabilities, interval_us: micros(interval) })
-            }
-            Self::Heartbeat(SiteHeartbeat { sent, round_trip, clock_ahead_us, sockets, queued }) => {
-                let (sent_us, round_trip_us) = (micros(sent).max(1), micros(round_trip));
-                SiteBody::Heartbeat(pb::SiteHeartbeat { sent_us, round_trip_us, clock_ahead_us, sockets, queued })
-            }
-            Self::Interest(follow, leave) => {
-                let to_wire = |Follow { id, topic, have }| {
-                    let have = (have != Stamp::default()).then(|| stamp_to_wire(have));
-                    pb::site_interest::Follow { id, topic, have }
-                };
-                SiteBody::Interest(pb::SiteInterest { follow: follow.into_iter().map(to_wire).collect(), leave })
-            }
-            Self::Call(call) => SiteBody::Call(call_to_wire(call)),
-            Self::Answer(call) => SiteBody::Answer(call_to_wire(call)),
-            Self::Messages(Batch { queue, first, messages }) => {
-                SiteBody::Messages(pb::SiteMessages { queue, first, messages })
-            }
-        };
-        SitePacket { body: Some(body) }
+    fn lane(&self) -> Lane {
+        if matches!(self, Self::List) { Lane::Bulk } else { Lane::Ingest }
     }
 
-    /// `None` for a part, and for a message of a later version.
-    #[must_use]
-    pub fn from_packet(packet: SitePacket) -> Option<Self> {
-        Some(match packet.body? {
-            SiteBody::Hello(pb::SiteHello { node, release, capabilities, interval_us }) => {
-                let has_devices = capabilities.iter().any(|capability| capability == DEVICES);
-                Self::Hello(Hello { node, release, has_devices, interval: Duration::from_micros(interval_us) })
-            }
-            SiteBody::Heartbeat(pb::SiteHeartbeat { sent_us, round_trip_us, clock_ahead_us, sockets, queued }) => {
-                let (sent, round_trip) = (Duration::from_micros(sent_us), Duration::from_micros(round_trip_us));
-                Self::Heartbeat(SiteHeartbeat { sent, round_trip, clock_ahead_us, sockets, queued })
-            }
-            SiteBody::Interest(pb::SiteInterest { follow, leave }) => {
-                let from_wire = |pb::site_interest::Follow { id, topic, have }| Follow {
-                    id,
-                    topic,
-                    have: have.and_then(|have| stamp_from_wire(&have).ok()).unwrap_or_default(),
-                };
-                Self::Interest(follow.into_iter().map(from_wire).collect(), leave)
-            }
-            SiteBody::Call(call) => Self::Call(call_from_wire(call)),
-            SiteBody::Answer(call) => Self::Answer(call_from_wire(call)),
-            SiteBody::Messages(pb::SiteMessages { queue, first, messages }) => {
-                Self::Messages(Batch { queue, first, messages })
-            }
-            SiteBody::Part(_) | SiteBody::Terms(_) | SiteBody::Received(_) => return None,
-        })
-    }
-}
-
-impl FromCore {
-    /// The message for the link. A large one has several parts.
-    #[must_use]
-    pub fn into_packets(self) -> Vec<CorePacket> {
-        split(self.into_packet(), |part| CorePacket { body: Some(CoreBody::Part(part)) })
-    }
-
-    /// Appends the message with its length, for a file.
-    pub fn save(self, out: &mut Vec<u8>) {
-        out.extend(self.into_packet().encode_length_delimited_to_vec());
-    }
-
-    /// Reads the messages of a file.
-    ///
-    /// # Errors
-    /// If it is damaged.
-    pub fn load(mut file: Bytes) -> Result<Vec<Self>, Malformed> {
-        let mut messages = Vec::new();
-        while !file.is_empty() {
-            messages.extend(Self::from_packet(CorePacket::decode_length_delimited(&mut file).map_err(|_| Malformed)?)?);
-        }
-        Ok(messages)
-    }
-
-    fn into_packet(self) -> CorePacket {
-        let names = |symbols: Vec<Symbol>| symbols.iter().map(ToString::to_string).collect();
-        let body = match self {
-            Self::Frames(frames) => CoreBody::Frames(frames),
-            Self::Heartbeat(CoreHeartbeat { node, nodes, is_draining, echo, unix_us }) => {
-                let (echo_us, held_us) = echo.map_or((0, 0), |(sent, held)| (micros(sent), micros(held)));
-                let (draining, capabilities) = (is_draining, Vec::new());
-                CoreBody::Heartbeat(pb::CoreHeartbeat {
-                    node,
-                    nodes,
-                    draining,
-                    echo_us,
-                    held_us,
-                    unix_us,
-                    capabilities,
+    fn encode(&self, body: &mut BytesMut) {
+        let request = match self.clone() {
+            Self::Find(device) => Body::Find(device),
+            Self::Command { device, payload, wants_reply, deadline, expires_at, awaited_until_us } => {
+                Body::Command(Command {
+                    device,
+                    payload,
+                    wants_reply,
+                    deadline_ms: millis(deadline),
+                    expires_ms: expires_at.map(millis),
+                    awaited_until_us,
                 })
             }
-            Self::Rules(rules) => CoreBody::Rules(rules_to_wire(rules)),
-            Self::Symbols(SymbolChanges { is_reset, added, removed }) => {
-                CoreBody::Symbols(pb::CoreSymbols { reset: is_reset, added: names(added), removed: names(removed) })
-            }
-            Self::State(topic, update) => CoreBody::State(pb::CoreState { topic: topic.to_string(), update }),
-            Self::Refusal(id, code) => CoreBody::Refusal(pb::CoreRefusal { id, code }),
-            Self::Call(call) => CoreBody::Call(call_to_wire(call)),
-            Self::Answer(call) => CoreBody::Answer(call_to_wire(call)),
-            Self::Confirmation(Confirmation { next, refused, code, topic }) => {
-                CoreBody::Receipt(pb::CoreReceipt { next, refused, code, topic })
-            }
+            Self::List => Body::List(true),
         };
-        CorePacket { body: Some(body) }
+        write_message(&pb::ServerSiteRequest { body: Some(request) }, body);
     }
 
-    fn from_packet(packet: CorePacket) -> Result<Option<Self>, Malformed> {
-        // A later version of the core may allow more characters.
-        let symbols = |names: Vec<String>| names.iter().filter_map(|name| Symbol::new(name).ok()).collect();
-        let Some(body) = packet.body else { return Ok(None) };
-        Ok(Some(match body {
-            CoreBody::Frames(frames) => Self::Frames(frames),
-            CoreBody::Heartbeat(pb::CoreHeartbeat { node, nodes, draining, echo_us, held_us, unix_us, .. }) => {
-                let echo = (echo_us > 0).then(|| (Duration::from_micros(echo_us), Duration::from_micros(held_us)));
-                Self::Heartbeat(CoreHeartbeat { node, nodes, is_draining: draining, echo, unix_us })
+    fn decode(body: Bytes) -> Option<Self> {
+        Some(match pb::ServerSiteRequest::decode(body).ok()?.body? {
+            Body::Find(device) => Self::Find(device),
+            Body::Command(Command { device, payload, wants_reply, deadline_ms, expires_ms, awaited_until_us }) => {
+                let deadline = Duration::from_millis(deadline_ms).min(COMMAND_DEADLINE_MAX);
+                Self::Command {
+                    device,
+                    payload,
+                    wants_reply,
+                    deadline,
+                    expires_at: expires_ms.map(Duration::from_millis),
+                    awaited_until_us,
+                }
             }
-            CoreBody::Rules(rules) => Self::Rules(rules_from_wire(rules).ok_or(Malformed)?),
-            CoreBody::Symbols(pb::CoreSymbols { reset, added, removed }) => {
-                Self::Symbols(SymbolChanges { is_reset: reset, added: symbols(added), removed: symbols(removed) })
-            }
-            CoreBody::State(state) => Self::State(Topic::new(&state.topic).map_err(|_| Malformed)?, state.update),
-            CoreBody::Refusal(pb::CoreRefusal { id, code }) => Self::Refusal(id, code),
-            CoreBody::Call(call) => Self::Call(call_from_wire(call)),
-            CoreBody::Answer(call) => Self::Answer(call_from_wire(call)),
-            CoreBody::Receipt(pb::CoreReceipt { next, refused, code, topic }) => {
-                Self::Confirmation(Confirmation { next, refused, code, topic })
-            }
-            CoreBody::Mark(_) | CoreBody::Limits(_) => return Ok(None),
-            CoreBody::Part(_) => return Err(Malformed),
-        }))
-    }
-}
-
-impl SiteNotice {
-    /// The notice for the link.
-    #[must_use]
-    pub fn into_packet(self) -> SitePacket {
-        let body = match self {
-            Self::Terms(heartbeat) => SiteBody::Terms(pb::SiteTerms { heartbeat_ms: micros(heartbeat) / 1_000 }),
-            Self::Received(bytes) => SiteBody::Received(bytes),
-        };
-        SitePacket { body: Some(body) }
-    }
-
-    /// `None` for other packets.
-    #[must_use]
-    pub fn of(packet: &SitePacket) -> Option<Self> {
-        match packet.body.as_ref()? {
-            SiteBody::Terms(terms) => Some(Self::Terms(Duration::from_millis(terms.heartbeat_ms))),
-            SiteBody::Received(bytes) => Some(Self::Received(*bytes)),
-            _ => None,
-        }
-    }
-}
-
-impl CoreNotice {
-    /// The notice for the link. It has no parts.
-    #[must_use]
-    pub fn into_packet(self) -> CorePacket {
-        let body = match self {
-            Self::Mark(Mark { sent, behind }) => {
-                CoreBody::Mark(pb::CoreMark { sent_ms: micros(sent) / 1_000, behind_ms: micros(behind) / 1_000 })
-            }
-            Self::Limits(SendLimits { devices, message_bytes }) => CoreBody::Limits(pb::CoreLimits {
-                devices: devices.iter().map(ToString::to_string).collect(),
-                message_bytes: message_bytes as u64,
-            }),
-        };
-        CorePacket { body: Some(body) }
-    }
-
-    /// `None` for other packets.
-    #[must_use]
-    pub fn of(packet: &CorePacket) -> Option<Self> {
-        match packet.body.as_ref()? {
-            CoreBody::Mark(mark) => Some(Self::Mark(Mark {
-                sent: Duration::from_millis(mark.sent_ms),
-                behind: Duration::from_millis(mark.behind_ms),
-            })),
-            CoreBody::Limits(limits) => Some(Self::Limits(SendLimits {
-                devices: limits.devices.iter().map(|text| text.parse().ok()).collect::<Option<_>>()?,
-                message_bytes: limits.message_bytes.try_into().unwrap_or(usize::MAX),
-            })),
-            _ => None,
-        }
-    }
-}
-
-impl SendLimits {
-    /// The content of their file.
-    #[must_use]
-    pub fn save(self) -> Vec<u8> {
-        CoreNotice::Limits(self).into_packet().encode_length_delimited_to_vec()
-    }
-
-    /// `None` if the file is damaged.
-    #[must_use]
-    pub fn load(file: &[u8]) -> Option<Self> {
-        match CoreNotice::of(&CorePacket::decode_length_delimited(file).ok()?)? {
-            CoreNotice::Limits(limits) => Some(limits),
-            CoreNotice::Mark(_) => None,
-        }
-    }
-}
-
-/// Joins the parts of large messages.
-#[derive(Debug, Default)]
-pub struct Parts(BytesMut);
-
-impl Parts {
-    /// `None` if the message is not complete yet, or is one of a later version.
-    ///
-    /// # Errors
-    /// If the message is malformed or too large.
-    pub fn read(&mut self, packet: CorePacket) -> Result<Option<FromCore>, Malformed> {
-        let Some(CoreBody::Part(part)) = &packet.body else { return FromCore::from_packet(packet) };
-        self.join(part, MESSAGE_BYTES_MAX)?.map_or(Ok(None), FromCore::from_packet)
-    }
-
-    /// The same for a packet of an edge node.
-    ///
-    /// # Errors
-    /// If the message is malformed or has more than 4 MiB.
-    pub fn read_of_site(&mut self, packet: SitePacket) -> Result<Option<FromSite>, Malformed> {
-        let Some(SiteBody::Part(part)) = &packet.body else { return Ok(FromSite::from_packet(packet)) };
-        Ok(self.join(part, SITE_MESSAGE_BYTES_MAX)?.and_then(FromSite::from_packet))
-    }
-
-    fn join<P: prost::Message + Default>(&mut self, part: &pb::EdgePart, limit: usize) -> Result<Option<P>, Malformed> {
-        if self.0.len() + part.bytes.len() > limit {
-            return Err(Malformed);
-        }
-        self.0.extend_from_slice(&part.bytes);
-        part.last.then(|| P::decode(std::mem::take(&mut self.0).freeze()).map_err(|_| Malformed)).transpose()
-    }
-
-    /// The parts of a packet of an edge node. A small one stays as it is.
-    #[must_use]
-    pub fn of_site(packet: SitePacket) -> Vec<SitePacket> {
-        split(packet, |part| SitePacket { body: Some(SiteBody::Part(part)) })
-    }
-}
-
-fn split<P: prost::Message>(packet: P, wrap: impl Fn(pb::EdgePart) -> P) -> Vec<P> {
-    if packet.encoded_len() <= PART_BYTES {
-        return vec![packet];
-    }
-    let mut rest = Bytes::from(packet.encode_to_vec());
-    let mut parts = Vec::new();
-    while !rest.is_empty() {
-        let bytes = rest.split_to(rest.len().min(PART_BYTES));
-        parts.push(wrap(pb::EdgePart { bytes, last: rest.is_empty() }));
-    }
-    parts
-}
-
-fn rules_to_wire(rules: Rules) -> pb::CoreRules {
-    let texts = |patterns: &[Pattern]| patterns.iter().map(ToString::to_string).collect();
-    let channel = |channel: Channel| pb::core_rules::Channel {
-        pattern: channel.pattern.to_string(),
-        kind: channel.kind,
-        join: channel.join,
-        write: channel.write,
-        guard: channel.guard.unwrap_or_default(),
-        tick_us: micros(channel.tick),
-        offline_messages: channel.offline_messages as u64,
-    };
-    pb::CoreRules {
-        channels: rules.channels.into_iter().map(channel).collect(),
-        anonymous_read: rules.anonymous_read,
-        anonymous_write: rules.anonymous_write,
-        rights_script: rules.rights_script.unwrap_or_default(),
-        trade_topics: rules.trade_topics,
-        allow: texts(&rules.allow),
-        publish: texts(&rules.publish),
-    }
-}
-
-/// No rule is skipped, because a later one might allow more.
-fn rules_from_wire(rules: pb::CoreRules) -> Option<Rules> {
-    let patterns = |texts: &[String]| texts.iter().map(|text| text.parse().ok()).collect::<Option<_>>();
-    let channel = |channel: pb::core_rules::Channel| {
-        Some(Channel {
-            pattern: channel.pattern.parse().ok()?,
-            kind: channel.kind,
-            join: channel.join,
-            write: channel.write,
-            guard: unless_empty(channel.guard),
-            tick: Duration::from_micros(channel.tick_us),
-            offline_messages: channel.offline_messages.try_into().ok()?,
+            Body::List(_) => Self::List,
         })
-    };
-    Some(Rules {
-        channels: rules.channels.into_iter().map(channel).collect::<Option<_>>()?,
-        anonymous_read: rules.anonymous_read,
-        anonymous_write: rules.anonymous_write,
-        rights_script: unless_empty(rules.rights_script),
-        trade_topics: rules.trade_topics,
-        allow: patterns(&rules.allow)?,
-        publish: patterns(&rules.publish)?,
-    })
-}
-
-impl QueuedMessage {
-    /// Its bytes on disk and on the line.
-    #[must_use]
-    pub fn encode(self) -> Vec<u8> {
-        let Self { topic, payload, properties, qos, retain, expires_us } = self;
-        let expires_us = expires_us.unwrap_or(0);
-        pb::SiteMessage { topic, payload, properties, qos, retain, expires_us, run: 0, queued_us: 0 }.encode_to_vec()
     }
 
-    /// `None` if the bytes are malformed.
-    #[must_use]
-    pub fn decode(bytes: Bytes) -> Option<Self> {
-        let pb::SiteMessage { topic, payload, properties, qos, retain, expires_us, .. } =
-            pb::SiteMessage::decode(bytes).ok()?;
-        Some(Self { topic, payload, properties, qos, retain, expires_us: (expires_us != 0).then_some(expires_us) })
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn large_message_arrives_in_parts() {
-        let message = FromCore::State(Topic::new("state:a").unwrap(), vec![7; 3 * PART_BYTES].into());
-        let mut parts = Parts::default();
-        let read: Vec<_> = message.clone().into_packets().into_iter().map(|part| parts.read(part).unwrap()).collect();
-        assert_eq!(read, [None, None, None, Some(message)]);
-    }
-
-    #[test]
-    fn large_message_of_a_site_arrives_in_parts_up_to_the_limit() {
-        let batch = |bytes| FromSite::Messages(Batch { queue: 1, first: 2, messages: vec![vec![7; bytes].into()] });
-        let read = |message: FromSite| {
-            let mut parts = Parts::default();
-            let read = Parts::of_site(message.into_packet()).into_iter().map(|part| parts.read_of_site(part));
-            read.collect::<Result<Vec<_>, _>>()
+    fn encode_answer(answer: &SiteAnswer, body: &mut BytesMut) {
+        let name = |outcome| OUTCOMES.into_iter().find(|(_, known)| known == outcome).map_or("", |(name, _)| name);
+        let (outcome, reply) = match &answer.outcome {
+            Some(CommandOutcome::Replied(reply)) => (REPLIED, reply.clone()),
+            outcome => (outcome.as_ref().map_or("", name), Bytes::new()),
         };
-        assert_eq!(read(batch(PART_BYTES)), Ok(vec![None, Some(batch(PART_BYTES))]));
-        assert_eq!(read(batch(SITE_MESSAGE_BYTES_MAX)), Err(Malformed));
+        let (linked_ms, devices) = (answer.linked_for.map(millis), answer.devices.clone());
+        write_message(&pb::ServerSiteAnswer { linked_ms, outcome: outcome.to_owned(), reply, devices }, body);
     }
 
-    /// Later versions must read the files and queues of this one.
-    #[test]
-    fn saved_bytes_of_the_first_format_are_read() {
-        let file = b"\x23\x1a\x21\x0a\x14\x0a\x02t*\x12\x06ticker\x1a\x06anyone\x10\x01\x32\x03ta*\x3a\x02p*";
-        let [FromCore::Rules(rules)] = &FromCore::load(Bytes::from_static(file)).unwrap()[..] else { panic!() };
-        assert_eq!((&*rules.channels[0].kind, &*rules.channels[0].join), ("ticker", "anyone"));
-        assert!(rules.anonymous_read && rules.allow[0].matches("tax") && rules.publish[0].matches("p:1"));
-        assert_eq!(FromCore::load(Bytes::from_static(&file[..20])), Err(Malformed));
-        let message = QueuedMessage::decode(Bytes::from_static(b"\x0a\x03a/b\x12\x0221\x20\x01")).unwrap();
-        assert_eq!((&*message.topic, &message.payload[..], message.qos), ("a/b", &b"21"[..], 1));
+    fn decode_answer(body: Bytes) -> Option<SiteAnswer> {
+        let pb::ServerSiteAnswer { linked_ms, outcome, reply, devices } = pb::ServerSiteAnswer::decode(body).ok()?;
+        let known = OUTCOMES.into_iter().find(|(name, _)| *name == outcome).map(|(_, known)| known);
+        let outcome = if outcome == REPLIED { Some(CommandOutcome::Replied(reply)) } else { known };
+        Some(SiteAnswer { linked_for: linked_ms.map(Duration::from_millis), outcome, devices })
     }
+}
+
+/// Adds the run of the edge node and the time to an encoded message.
+pub(super) fn with_origin(mut message: Vec<u8>, run: u64, queued_us: i64) -> Vec<u8> {
+    message.extend(pb::SiteMessage { run, queued_us, ..pb::SiteMessage::default() }.encode_to_vec());
+    message
+}
+
+/// `None` for a message that version 0.4.0 has queued.
+pub(super) fn run_of(message: &Bytes) -> Option<u64> {
+    Some(pb::SiteMessage::decode(message.clone()).ok()?.run).filter(|run| *run != 0)
+}
+
+/// When a message was queued, by the clock of its site. `None` if version 0.4.0 has done it.
+pub(super) fn queued_us_of(message: &Bytes) -> Option<i64> {
+    Some(pb::SiteMessage::decode(message.clone()).ok()?.queued_us).filter(|at| *at != 0)
 }

@@ -7,9 +7,11 @@ use std::{
 };
 
 use tickwire_cluster::balance::{Settling, SocketLoad};
+use tickwire_config::BalanceConfig;
 use tickwire_pubsub::{NodeId, View};
+use tickwire_runtime::metrics;
 
-use crate::{app::Server, config::BalanceConfig, runtime::metrics};
+use crate::app::Server;
 
 /// How long a node may take to report its load.
 const DEADLINE: Duration = Duration::from_secs(2);

@@ -7,32 +7,27 @@ use std::sync::Arc;
 
 use axum::Router;
 use opentelemetry_otlp::ExporterBuildError;
+use tickwire_config::{Config, Settings, certificates::IdentityError};
+use tickwire_custom::{Program, extension::bind_ports};
+use tickwire_devices::extension::DevicePorts;
 use tickwire_market::Moment;
-use tickwire_pubsub::{NodeId, requests::PeerClient};
-
-use self::lower::Plan;
-use super::{
-    Addresses, App, DevelopmentKey, Server,
-    extensions::{self, Addition},
-};
-use crate::{
-    config::{Config, Settings, certificates::IdentityError},
+use tickwire_node::{
     extension::Registry,
-    extensions::{
-        devices::extension::DevicePorts,
-        user_code::{Program, extension::bind_ports},
-    },
     operate::{admin, observe::is_ready},
     protocols::{
-        grpc,
-        http::{self, SocketGateway, longpoll::SessionTokens},
+        grpc, http,
+        http::{SocketGateway, longpoll::SessionTokens},
         listener::{BindError, Bound, Port, PortKind, PortParts, bind},
     },
-    runtime::{
-        cluster::{ClusterMode, SimulatedCluster, SimulatedNode, secrets},
-        lifecycle::Tasks,
-    },
 };
+use tickwire_pubsub::{NodeId, requests::PeerClient};
+use tickwire_runtime::{
+    cluster::{ClusterMode, SimulatedCluster, SimulatedNode, secrets},
+    lifecycle::Tasks,
+};
+
+use self::lower::Plan;
+use super::{Addresses, App, DevelopmentKey, Server, extensions, extensions::Addition};
 
 /// A node could not be built.
 #[derive(Debug, thiserror::Error)]
@@ -82,7 +77,6 @@ impl App {
     ///
     /// # Errors
     /// Like [`build`](Self::build).
-    #[doc(hidden)]
     pub async fn build_program(
         config: Config,
         program: Program,

@@ -2,21 +2,18 @@
 
 use std::sync::Arc;
 
+use tickwire_access::{
+    gate,
+    permissions::Gate,
+    settings::{ActiveSettings, Route},
+};
 use tickwire_channels::{Kind, Router};
+use tickwire_node::protocols::phoenix::{
+    demo, reading::TopicTypeKind, renewal::Renewer, versions::BestVersion, watchlist::WatchlistKind,
+};
+use tickwire_topics::{presence::TrackedKind, reading::Reload, room::RoomKind};
 
 use super::Server;
-use crate::{
-    access::{
-        gate,
-        permissions::Gate,
-        settings::{ActiveSettings, Route},
-    },
-    protocols::phoenix::{
-        demo, reading::FamilyKind, renewal::Renewer, versions::BestVersion, watchlist::WatchlistKind,
-    },
-    reading::Reload,
-    topics::{presence::TrackedKind, room::RoomKind},
-};
 
 impl Server {
     /// Replaces the settings and their routes, and authorizes all open subscriptions again. Watchlists, documents,
@@ -57,7 +54,7 @@ impl Server {
 
     /// The kind of channel for a route, with its presence and its guard.
     fn kind(&self, settings: &Arc<ActiveSettings>, route: Route) -> Arc<dyn Kind> {
-        let family = FamilyKind { catalog: Arc::clone(&self.catalog), settings: Arc::clone(settings), route };
+        let topic_type = TopicTypeKind { catalog: Arc::clone(&self.catalog), settings: Arc::clone(settings), route };
         let entry = settings.entry_on(route);
         let (rule, gate) = match (entry, route) {
             (Some(entry), _) => (&entry.rule, entry.gate),
@@ -66,9 +63,9 @@ impl Server {
             }
             (None, Route::Watchlist) => {
                 let backlogs = Arc::clone(self.workers.pool().backlogs());
-                return family.check_for(Arc::new(WatchlistKind { lists: Arc::clone(&self.watchlists), backlogs }));
+                return topic_type.check_for(Arc::new(WatchlistKind { lists: Arc::clone(&self.watchlists), backlogs }));
             }
-            _ => return Arc::new(family),
+            _ => return Arc::new(topic_type),
         };
         let writable = match entry.and_then(|entry| entry.room.clone()) {
             Some(rule) => Some(Arc::new(RoomKind { rooms: Arc::clone(&self.rooms), rule, gate }) as _),
@@ -77,13 +74,13 @@ impl Server {
         let guarded = entry.filter(|entry| entry.guard.is_some());
         // A guard has effects, so it must not run for a client that is refused anyway.
         let needs_check = writable.is_some() || guarded.is_some();
-        let mut kind = writable.unwrap_or_else(|| Arc::new(family.clone()));
+        let mut kind = writable.unwrap_or_else(|| Arc::new(topic_type.clone()));
         if rule.presence {
             kind = Arc::new(TrackedKind::new(kind, self.presence.clone(), gate));
         }
         if let Some(entry) = guarded {
             kind = self.extensions.iter().fold(kind, |kind, extension| extension.guard(entry, kind));
         }
-        if needs_check { family.check_for(kind) } else { kind }
+        if needs_check { topic_type.check_for(kind) } else { kind }
     }
 }

@@ -1,7 +1,8 @@
 //! The development key: on loopback without a configured API key, every process that can read the user's files may publish and administer.
 
+use tickwire_config::{Config, DevKey, DevPort};
+
 use super::Addresses;
-use crate::config::{Config, DevKey, DevPort};
 
 /// The development key of a node, if it has one, and the ports under which its file is found.
 #[derive(Debug)]

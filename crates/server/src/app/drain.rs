@@ -2,21 +2,19 @@
 
 use std::time::Duration;
 
+use tickwire_config::DrainConfig;
+use tickwire_node::extension::Phase;
 use tickwire_pubsub::MemberState;
+use tickwire_runtime::lifecycle::{
+    Tasks,
+    deadline::{Deadline, in_order},
+};
 use tokio::{
     task::spawn_blocking,
     time::{Instant, timeout_at},
 };
 
-use crate::{
-    app::Server,
-    config::DrainConfig,
-    extension::Phase,
-    runtime::lifecycle::{
-        Tasks,
-        deadline::{Deadline, in_order},
-    },
-};
+use crate::app::Server;
 
 impl Server {
     /// Drains the node within `drain.deadline`, or until it is asked to stop at once.

@@ -3,16 +3,14 @@
 use std::{sync::Arc, time::Duration};
 
 use futures_util::FutureExt as _;
-use tickwire_pubsub::unstable::Rules;
+use tickwire_access::{
+    settings,
+    settings::{ActiveSettings, CoreRules},
+};
+use tickwire_pubsub::Rules;
 use tokio::sync::watch;
 
-use crate::{
-    access::{
-        settings,
-        settings::{ActiveSettings, CoreRules},
-    },
-    app::Server,
-};
+use crate::app::Server;
 
 /// How long the first clients of a new edge node wait for the rules. Without these, they are refused.
 const RULES_TIMEOUT: Duration = Duration::from_secs(5);

@@ -2,9 +2,32 @@
 
 use std::sync::{Arc, Once};
 
+use tickwire_config::own_ports::OwnAddress;
+use tickwire_custom as user_code;
+use tickwire_custom::{QuoteTap, UserCode};
+use tickwire_delayed as delayed;
+use tickwire_devices as devices;
+use tickwire_devices::{
+    extension::{DevicePorts, Gateways},
+    messages::{Devices, MessagesTopicType},
+};
+use tickwire_edge as edge;
+use tickwire_edge::{EdgeNode, EdgeParts};
 use tickwire_logic::NO_ENGINES;
 use tickwire_market::UpdateTap;
-use tickwire_sinks::{log::TickLog, unstable::SessionLog};
+use tickwire_node::{Node, extension::Registry, protocols::listener::Bound};
+use tickwire_pipelines as pipelines;
+use tickwire_runtime::{compute::Compute, telemetry};
+use tickwire_scripts as scripts;
+use tickwire_scripts::{Logic, ScriptTap, keep_of_receipts, runner::Scripts};
+use tickwire_shared as shared;
+use tickwire_shared::{
+    doc::Documents,
+    extension::Shared,
+    state::{StateTopicType, States},
+};
+use tickwire_sinks::{SessionLog, log::TickLog};
+use tickwire_store::Entry;
 
 use super::{
     BuildError, Server,
@@ -12,32 +35,6 @@ use super::{
         lower::{Hooks, Plan, Runtime},
         upper::build_node,
     },
-};
-use crate::{
-    config::own_ports::OwnAddress,
-    extension::Registry,
-    extensions::{
-        delayed,
-        devices::{
-            self,
-            extension::{DevicePorts, Gateways},
-            messages::{Devices, MessagesFamily},
-        },
-        edge::{self, EdgeParts, Site},
-        pipelines,
-        scripts::{self, Logic, ScriptTap, keep_of_receipts, runner::Scripts},
-        shared::{
-            self,
-            doc::Documents,
-            extension::Shared,
-            state::{StateFamily, States},
-        },
-        user_code::{self, QuoteTap, UserCode},
-    },
-    node::Node,
-    protocols::listener::Bound,
-    runtime::{compute::Compute, telemetry},
-    storage::stored_data::{StoredData, StoredDataError},
 };
 
 /// An extension that is not part of the product, in the same two steps: it adds its hooks, and registers itself when the node exists.
@@ -60,11 +57,11 @@ pub(super) fn build(
     let session_log = settings.sessions.log.as_ref().map(SessionLog::open).transpose();
     let session_log =
         session_log.map_err(std::io::Error::other).map_err(BuildError::of("the records in sessions.path"))?;
-    let open_site = |edge| Site::open(edge, &config.market, peers.local().clone(), pubsub.clone());
+    let open_site = |edge| EdgeNode::open(edge, &config.market, peers.local().clone(), pubsub.clone());
     let site = settings.edge.clone().map(open_site).transpose().map_err(BuildError::of("the queue in edge.path"))?;
     let shared = shared_topics(&runtime, config.store.place.is_some() && site.is_none())?;
     let states = Arc::clone(&shared.states);
-    let messages = Arc::<MessagesFamily>::default();
+    let messages = Arc::<MessagesTopicType>::default();
     let runner = Arc::new(Scripts::new(settings.logic, settings.field_names.signed().clone()));
     let script_tap = Arc::new(ScriptTap::new(settings.delays.clone()));
     let quote_taps = QuoteTap::all(program, &settings.delays);
@@ -73,9 +70,9 @@ pub(super) fn build(
         taps: taps.chain(NO_ENGINES.is_none().then(|| Arc::clone(&script_tap) as _)).collect(),
         recorder: tick_log.clone().map(|log| Arc::new(log) as _),
         site: site.clone(),
-        states: Arc::new(StateFamily(Arc::clone(&states))),
+        states: Arc::new(StateTopicType(Arc::clone(&states))),
         messages: Arc::clone(&messages) as _,
-        families: Vec::new(),
+        topic_types: Vec::new(),
         authorizer: Arc::clone(&runner) as _,
     };
     let additions: Vec<_> = plan.additions.iter().map(|add| add(&runtime, &mut hooks)).collect();
@@ -131,12 +128,7 @@ pub(super) fn describe_metrics() {
     });
 }
 
-impl StoredData {
-    /// Reads everything. Returns the number of entries, and what is damaged or unreadable.
-    ///
-    /// # Errors
-    /// If the store cannot be read to the end.
-    pub async fn check(&self) -> Result<(u64, Vec<String>), StoredDataError> {
-        self.check_with(|row| shared::extension::is_damaged(row) || devices::extension::is_damaged(row)).await
-    }
+/// Whether a stored row belongs to an extension that cannot read it.
+pub fn is_damaged_row(row: &Entry) -> bool {
+    shared::extension::is_damaged(row) || devices::extension::is_damaged(row)
 }

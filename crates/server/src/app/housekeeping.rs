@@ -6,24 +6,22 @@ use std::{
 };
 
 use futures_util::FutureExt as _;
+use tickwire_access::{disconnect::Disconnects, sessions::UserSessions};
+use tickwire_auth::update_token_keys_with_tls;
 use tickwire_faults::{Unit, point};
 use tickwire_market::{Market, Symbol};
 use tickwire_presence::Presence;
-use tickwire_pubsub::{Topic, unstable::ticks_every};
+use tickwire_pubsub::{Topic, ticks_every};
+use tickwire_runtime::{
+    cluster::{ClusterHealthMonitor, HealthChange},
+    memory_budget::{Histories, MemoryBudget},
+    metrics, telemetry,
+};
+use tickwire_storage::persistence::Persistence;
+use tickwire_topics::events;
 use tokio_util::sync::CancellationToken;
 
-use crate::{
-    access::{disconnect::Disconnects, sessions::UserSessions},
-    app::Server,
-    auth::update_token_keys_with_tls,
-    runtime::{
-        cluster::{ClusterHealthMonitor, HealthChange},
-        memory_budget::{Histories, MemoryBudget},
-        metrics, telemetry,
-    },
-    storage::persistence::Persistence,
-    topics::events,
-};
+use crate::app::Server;
 
 const INTERVAL: Duration = Duration::from_secs(5);
 

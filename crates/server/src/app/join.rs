@@ -9,16 +9,14 @@ use std::{
 };
 
 use futures_util::FutureExt as _;
+use tickwire_node::extension::{AwaitsFolders, Phase};
 use tickwire_pubsub::{MemberState, NodeId};
+use tickwire_runtime::cluster::ExpectedNodes;
 use tickwire_store::StoreError;
+use tickwire_topics::room::Rooms;
 
 use super::inbound::PeerMessageHandler;
-use crate::{
-    app::Server,
-    extension::{AwaitsFolders, Phase},
-    runtime::cluster::ExpectedNodes,
-    topics::room::Rooms,
-};
+use crate::app::Server;
 
 /// How long a state waits for nodes that have crashed together. A supervisor starts them again sooner.
 const LOST_FOLDERS_WAIT: Duration = Duration::from_secs(15);

@@ -9,7 +9,6 @@ mod development_key;
 mod drain;
 mod edge;
 mod extensions;
-mod families;
 mod housekeeping;
 mod inbound;
 mod join;
@@ -20,19 +19,21 @@ mod server;
 pub mod testing;
 #[cfg(test)]
 mod tests;
+mod topic_types;
 
 use std::{net::SocketAddr, sync::Arc};
 
-pub use self::build::BuildError;
-pub(crate) use self::server::Server;
-use self::{development_key::DevelopmentKey, reload::Reloader};
-use crate::{
-    config::Sources,
+use tickwire_config::Sources;
+use tickwire_custom as user_code;
+use tickwire_node::{
     extension::Phase,
-    extensions::user_code,
     protocols::{listener, listener::Port},
-    runtime::lifecycle::{Failed, Stop, Tasks},
 };
+use tickwire_runtime::lifecycle::{Failed, Stop, Tasks};
+
+pub(crate) use self::server::Server;
+pub use self::{build::BuildError, extensions::is_damaged_row};
+use self::{development_key::DevelopmentKey, reload::Reloader};
 
 /// The addresses on which a node listens.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -78,14 +79,12 @@ impl App {
     }
 
     /// The addresses of the ports of own code, with the keys of their settings.
-    #[doc(hidden)]
     #[must_use]
     pub fn own_addresses(&self) -> &[(String, SocketAddr)] {
         &self.own_addresses
     }
 
     /// The value of a program that has [started](Self::start_program).
-    #[doc(hidden)]
     #[must_use]
     pub fn program_value(&self) -> Option<user_code::Value> {
         self.node.user_code.as_ref()?.value().ok()
@@ -116,7 +115,6 @@ impl App {
     ///
     /// # Errors
     /// If the program fails, or the node is asked to stop before it has finished.
-    #[doc(hidden)]
     pub async fn start_program(self) -> Result<Self, user_code::Error> {
         let Some(user_code) = &self.node.user_code else { return Ok(self) };
         let created = tokio::select! {

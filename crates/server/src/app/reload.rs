@@ -17,20 +17,18 @@ use std::{
 
 use ::metrics::{counter, gauge};
 use parking_lot::Mutex;
+use tickwire_access::{settings, settings::ActiveSettings};
 use tickwire_channels::Router;
-use tickwire_pubsub::unstable::ticks_every;
+use tickwire_config as config;
+use tickwire_config::{Config, ConfigErrors, Entry, FileRole, MountedFile, Origin, Problem, Settings, Sources};
+use tickwire_custom::ApplySettings;
+use tickwire_node::extension::Phase;
+use tickwire_pubsub::ticks_every;
+use tickwire_runtime::{metrics, part_settings, telemetry};
 use tokio_util::sync::CancellationToken;
 
 use self::watch::FileWatch;
 use super::Server;
-use crate::{
-    access::{settings, settings::ActiveSettings},
-    config,
-    config::{Config, ConfigErrors, Entry, FileRole, MountedFile, Origin, Problem, Settings, Sources},
-    extension::Phase,
-    extensions::user_code::ApplySettings,
-    runtime::{metrics, part_settings, telemetry},
-};
 
 /// How a new configuration changes a running node.
 #[derive(Debug)]
@@ -393,6 +391,16 @@ mod tests {
         let new = config(&["tick_log.path=ticks", "sink=[{kind='http', what='quotes', url='http://127.0.0.1:1'}]"]);
         let settings = Settings::of(&plan(&config(&[]), new).config).unwrap();
         assert_eq!((settings.tick_log, settings.sinks.len()), (None, 1));
+    }
+
+    #[test]
+    fn thirty_thousand_unchanged_keys_are_no_change() {
+        let key = |i| format!("{{name = 'publisher-{i}', secret = '{i:064}', scopes = ['publish']}}");
+        let keys: Vec<_> = (0..30_000).map(key).collect();
+        let config = config(&[&format!("auth.key=[{}]", keys.join(","))]);
+
+        assert_eq!(config.auth.keys.len(), 30_000);
+        assert_eq!(plan(&config, config.clone()).applied, [""; 0]);
     }
 
     #[test]

@@ -2,9 +2,10 @@
 
 use std::time::{Duration, Instant};
 
+use tickwire_node::extension::Phase;
 use tickwire_rooms::RoomGuard;
 
-use crate::{app::Server, extension::Phase};
+use crate::app::Server;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 

@@ -4,22 +4,22 @@ use std::{mem::take, ops::Deref, sync::Arc};
 
 use futures_util::future::join_all;
 use parking_lot::Mutex;
+use tickwire_config::DevKey;
+use tickwire_custom::{Program, UserCode};
 use tickwire_market::bars::BarsWorkers;
-use tickwire_pubsub::unstable::Rules;
+use tickwire_node::{
+    Node,
+    extension::{Extension, Phase, Registry},
+    operate::observe::{Departures, MemoryHistory, Observer},
+    protocols::{feeds::RunningFeeds, http::longpoll::RemotePolls},
+};
+use tickwire_pubsub::Rules;
+use tickwire_runtime::opaque::Opaque;
 use tokio::sync::watch;
 
 use super::build::{
     lower::{Hooks, Plan},
     upper::saved_rows,
-};
-use crate::{
-    config::DevKey,
-    extension::{Extension, Phase, Registry},
-    extensions::user_code::{Program, UserCode},
-    node::Node,
-    operate::observe::{Departures, MemoryHistory, Observer},
-    protocols::{feeds::RunningFeeds, http::longpoll::RemotePolls},
-    runtime::opaque::Opaque,
 };
 
 #[derive(Debug)]

@@ -3,14 +3,11 @@
 use std::{net::SocketAddr, sync::LazyLock, time::Duration};
 
 use bytes::Bytes;
+use tickwire_access::admission;
 use tickwire_channels::PollId;
+use tickwire_node::protocols::{grpc, http::longpoll::SessionTokens};
 use tickwire_pubsub::NodeId;
-
-use crate::{
-    access::admission,
-    protocols::{grpc, http::longpoll::SessionTokens},
-    reading::params::read_max_rate,
-};
+use tickwire_topics::reading::params::read_max_rate;
 
 static SESSION_TOKENS: LazyLock<SessionTokens> =
     LazyLock::new(|| SessionTokens::new([[7; 32]], NodeId::new("fuzz", 1)));

@@ -41,7 +41,7 @@ async fn join_by_polling(node: &TestNode, topic: &str) -> Value {
 }
 
 async fn subscribe(node: &TestNode, topic: &str) -> Result<Option<pb::subscribe_response::Message>, tonic::Code> {
-    let request = pb::SubscribeRequest { topics: vec![topic.to_owned()], max_rate_ms: 0 };
+    let request = pb::SubscribeRequest { topics: vec![topic.to_owned()], max_rate_ms: 0, ..Default::default() };
     let answer = crate::grpc::client(node).await.subscribe(request).await.map_err(|status| status.code())?;
     Ok(answer.into_inner().message().await.map_err(|status| status.code())?.unwrap().message)
 }

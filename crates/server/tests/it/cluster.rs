@@ -144,7 +144,7 @@ async fn all_reads_return_same_data_on_every_node() {
 
         let mut events = Events::open(node, &format!("topics={}", topics.join(",")), None).await;
         let mut client = grpc::client(node).await;
-        let wish = pb::SubscribeRequest { topics: topics.clone(), max_rate_ms: 0 };
+        let wish = pb::SubscribeRequest { topics: topics.clone(), max_rate_ms: 0, ..Default::default() };
         let mut updates = client.subscribe(wish).await.unwrap().into_inner();
         for symbol in &symbols {
             let event = events.next().await.unwrap();
@@ -153,7 +153,11 @@ async fn all_reads_return_same_data_on_every_node() {
                 panic!("expected a snapshot first")
             };
             assert_eq!(snapshot.quote.unwrap().symbol, *symbol);
-            let quote = client.get_quote(pb::GetQuoteRequest { symbol: symbol.clone() }).await.unwrap().into_inner();
+            let quote = client
+                .get_quote(pb::GetQuoteRequest { symbol: symbol.clone(), ..Default::default() })
+                .await
+                .unwrap()
+                .into_inner();
             assert_eq!((quote.quote.unwrap().bid.as_str(), quote.state.as_str()), ("1", "ok"));
             let path = format!("/v1/bars/{symbol}");
             eventually("it has a bar", async || node.get(&path).await.1["bars"][0]["close"] == "2").await;

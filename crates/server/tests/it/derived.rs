@@ -182,7 +182,8 @@ async fn rate_spread_and_volatility_are_on_all_protocols_of_every_node() {
     for node in &nodes {
         assert_eq!(figures(&Socket::open(node, "").await.join("stats:A", json!({})).await.1), expected);
         assert_eq!(figures(&Events::open(node, "topics=stats:A", None).await.next().await.unwrap().data), expected);
-        let subscribe = pb::SubscribeRequest { topics: vec!["stats:A".to_owned()], max_rate_ms: 0 };
+        let subscribe =
+            pb::SubscribeRequest { topics: vec!["stats:A".to_owned()], max_rate_ms: 0, ..Default::default() };
         let mut messages = grpc::client(node).await.subscribe(subscribe).await.unwrap().into_inner();
         let Some(Message::Statistics(stats)) = messages.message().await.unwrap().unwrap().message else {
             panic!("expected statistics")
@@ -201,7 +202,7 @@ async fn event_streams_and_grpc_have_the_same_topics() {
     has_bars(&node, "A", 1).await;
     let mut events = Events::open(&node, "topics=bars:A:1m,stats:B,top:movers", None).await;
     let topics = ["bars:A:1m", "stats:B", "top:movers"].map(str::to_owned);
-    let subscribe = pb::SubscribeRequest { topics: topics.to_vec(), max_rate_ms: 0 };
+    let subscribe = pb::SubscribeRequest { topics: topics.to_vec(), max_rate_ms: 0, ..Default::default() };
     let mut messages = grpc::client(&node).await.subscribe(subscribe).await.unwrap().into_inner();
     let mut snapshots = BTreeMap::new();
     for topic in &topics {

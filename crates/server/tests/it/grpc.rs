@@ -25,7 +25,7 @@ fn quote(symbol: &str, bid: &str) -> pb::Quote {
 async fn quotes_can_be_published_subscribed_and_read() {
     let node = TestNode::start(&[]).await;
     let mut client = client(&node).await;
-    let wish = pb::SubscribeRequest { topics: vec!["ticker:A".to_owned()], max_rate_ms: 0 };
+    let wish = pb::SubscribeRequest { topics: vec!["ticker:A".to_owned()], max_rate_ms: 0, ..Default::default() };
     let mut updates = client.subscribe(wish).await.unwrap().into_inner();
     let first = updates.message().await.unwrap().unwrap();
     assert!(matches!(first.message, Some(Message::Snapshot(pb::Snapshot { quote: None, .. }))));
@@ -53,7 +53,11 @@ async fn quotes_can_be_published_subscribed_and_read() {
     }
     assert!(acked.message().await.unwrap().is_none());
 
-    let answer = client.get_quote(pb::GetQuoteRequest { symbol: "A".to_owned() }).await.unwrap().into_inner();
+    let answer = client
+        .get_quote(pb::GetQuoteRequest { symbol: "A".to_owned(), ..Default::default() })
+        .await
+        .unwrap()
+        .into_inner();
     assert_eq!((answer.quote.unwrap().bid.as_str(), answer.state.as_str()), ("1.60", "ok"));
     node.end().await;
 }
@@ -65,7 +69,11 @@ async fn errors_have_documented_status_codes() {
     let publish = client.publish(stream::iter([pb::PublishRequest::default()])).await;
     assert_eq!(publish.unwrap_err().code(), Code::Unauthenticated);
     let get = async |client: &mut MarketServiceClient<Channel>, symbol: &str| {
-        client.get_quote(pb::GetQuoteRequest { symbol: symbol.to_owned() }).await.unwrap_err().code()
+        client
+            .get_quote(pb::GetQuoteRequest { symbol: symbol.to_owned(), ..Default::default() })
+            .await
+            .unwrap_err()
+            .code()
     };
     assert_eq!(get(&mut client, "NOSUCH").await, Code::NotFound);
     assert_eq!(get(&mut client, "no symbol").await, Code::InvalidArgument);
@@ -74,7 +82,11 @@ async fn errors_have_documented_status_codes() {
         (vec!["nosuch:a"], 0, Code::NotFound),
         (vec!["ticker:A"], 3_600_000, Code::InvalidArgument),
     ] {
-        let wish = pb::SubscribeRequest { topics: topics.into_iter().map(str::to_owned).collect(), max_rate_ms: rate };
+        let wish = pb::SubscribeRequest {
+            topics: topics.into_iter().map(str::to_owned).collect(),
+            max_rate_ms: rate,
+            ..Default::default()
+        };
         assert_eq!(client.subscribe(wish).await.unwrap_err().code(), code);
     }
     node.end().await;
@@ -85,7 +97,7 @@ async fn open_streams_do_not_delay_drain() {
     let node = TestNode::start(&[]).await;
     let mut client = client(&node).await;
     node.publish(json!({"symbol": "A", "bid": "1"})).await;
-    let wish = pb::SubscribeRequest { topics: vec!["ticker:A".to_owned()], max_rate_ms: 0 };
+    let wish = pb::SubscribeRequest { topics: vec!["ticker:A".to_owned()], max_rate_ms: 0, ..Default::default() };
     let mut updates = client.subscribe(wish).await.unwrap().into_inner();
     updates.message().await.unwrap().unwrap();
     let mut other = client.clone();

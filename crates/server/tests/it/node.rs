@@ -4,11 +4,9 @@ use std::time::Duration;
 
 use futures_util::{SinkExt as _, StreamExt as _};
 use serde_json::{Value, json};
-use tickwire_server::{
-    Addresses, App, Failed, Stop,
-    auth::{Grant, mint, unix_now},
-    config::{Config, Sources},
-};
+use tickwire_auth::{Grant, mint, unix_now};
+use tickwire_config::{Config, Sources};
+use tickwire_server::{Addresses, App, Failed, Stop};
 use tokio::{io::AsyncReadExt as _, net::TcpStream, task::JoinHandle};
 use tokio_tungstenite::{
     MaybeTlsStream, WebSocketStream,

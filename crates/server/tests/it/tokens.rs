@@ -14,11 +14,9 @@ use base64::{
     engine::general_purpose::{STANDARD_NO_PAD, URL_SAFE_NO_PAD},
 };
 use serde_json::{Value, json};
+use tickwire_auth::{Grant, Signer, SigningKey, mint_with, unix_now};
+use tickwire_config::{Config, Sources};
 use tickwire_proto::v1::{self as pb, market_service_client::MarketServiceClient};
-use tickwire_server::{
-    auth::{Grant, Signer, SigningKey, mint_with, unix_now},
-    config::{Config, Sources},
-};
 use tokio_tungstenite::tungstenite::client::IntoClientRequest as _;
 use tokio_util::task::TaskTracker;
 
@@ -357,8 +355,11 @@ async fn token_with_many_groups_is_accepted_at_every_entry_point() {
         for path in ["/v1/quotes", "/v1/stream?topics=ticker:A"] {
             assert_eq!(node.client.get(node.http(path)).bearer_auth(&token).send().await.unwrap().status(), 200);
         }
-        let mut request =
-            tonic::Request::new(pb::SubscribeRequest { topics: vec!["ticker:A".to_owned()], max_rate_ms: 0 });
+        let mut request = tonic::Request::new(pb::SubscribeRequest {
+            topics: vec!["ticker:A".to_owned()],
+            max_rate_ms: 0,
+            ..Default::default()
+        });
         request.metadata_mut().insert("authorization", format!("Bearer {token}").parse().unwrap());
         let mut updates = crate::grpc::client(&node).await.subscribe(request).await.unwrap().into_inner();
         assert!(updates.message().await.unwrap().is_some());

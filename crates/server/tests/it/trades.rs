@@ -157,7 +157,8 @@ async fn all_protocols_have_the_same_trades_on_every_node() {
     };
     for (node, id) in nodes.iter().zip(2..) {
         let mut events = Events::open(node, "topics=trades:A", None).await;
-        let request = pb::SubscribeRequest { topics: vec!["trades:A".to_owned()], max_rate_ms: 0 };
+        let request =
+            pb::SubscribeRequest { topics: vec!["trades:A".to_owned()], max_rate_ms: 0, ..Default::default() };
         let mut calls = grpc::client(node).await.subscribe(request).await.unwrap().into_inner();
         let mut mqtt = MqttClient::connect(node, &node.token(&id.to_string(), &["ticker:A"], PATIENCE * 6)).await;
         assert!(mqtt.subscribe("$trades/A").await);

@@ -126,7 +126,7 @@ async fn grpc_has_volumes() {
     let node = TestNode::start(&[channels]).await;
     publish_trades(&node, "A", last_hour(), &["3"]).await;
     let topics = ["bars:A:1m:trade", "stats:A", "top:active"].map(str::to_owned);
-    let subscribe = pb::SubscribeRequest { topics: topics.to_vec(), max_rate_ms: 0 };
+    let subscribe = pb::SubscribeRequest { topics: topics.to_vec(), max_rate_ms: 0, ..Default::default() };
     let mut messages = grpc::client(&node).await.subscribe(subscribe).await.unwrap().into_inner();
     for _ in topics {
         let traded = match messages.message().await.unwrap().unwrap().message.unwrap() {

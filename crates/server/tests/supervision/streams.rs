@@ -5,7 +5,7 @@ use std::sync::Arc;
 use serde_json::json;
 use tickwire_faults::{Unit, arm};
 use tickwire_proto::v1::{GetQuoteRequest, SubscribeRequest, market_service_client::MarketServiceClient};
-use tokio::{io::AsyncReadExt as _, io::AsyncWriteExt as _};
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
 use crate::{
     node::TestNode,
@@ -92,7 +92,7 @@ async fn panic_in_grpc_call_keeps_connection() {
     let client = MarketServiceClient::new(channel.connect().await.unwrap());
     let armed = arm(Unit::Call, "GetQuote", *CRASHES);
     let get = async |symbol: &str| {
-        let request = GetQuoteRequest { symbol: symbol.to_owned() };
+        let request = GetQuoteRequest { symbol: symbol.to_owned(), ..Default::default() };
         client.clone().get_quote(request).await
     };
     many(*CRASHES, async |_| {

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use reqwest::{Client, ClientBuilder, Url, redirect::Policy};
-use tickwire_trust::unstable::is_this_machine;
+use tickwire_trust::is_this_machine;
 
 const TIMEOUT: Duration = Duration::from_secs(5);
 

@@ -37,8 +37,8 @@ mod system;
 mod tally;
 mod tickwire;
 mod traffic;
-#[doc(hidden)]
-pub mod unstable;
+mod unstable;
+pub use self::unstable::*;
 mod wire;
 
 pub use admin::plain_http_client;

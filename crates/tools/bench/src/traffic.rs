@@ -7,7 +7,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use tickwire_pubsub::unstable::mix;
+use tickwire_pubsub::mix;
 
 use crate::{
     BenchError, Target,

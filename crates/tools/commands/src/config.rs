@@ -4,10 +4,8 @@ use std::path::{Path, PathBuf};
 
 use clap::builder::{OsStringValueParser, TypedValueParser as _};
 use serde_json::json;
-use tickwire_server::{
-    config::{Config, ConfigErrors, Origin, Problem, Sources, default_text},
-    own::Program,
-};
+use tickwire_config::{Config, ConfigErrors, Origin, Problem, Sources, default_text};
+use tickwire_custom::Program;
 
 use crate::{
     failure::{Failure, Outcome},

@@ -16,7 +16,7 @@ use clap::{
 use reqwest::{Method, header::AUTHORIZATION};
 use serde_json::Value;
 use tickwire_client::Options;
-pub use tickwire_server::config::Scope;
+pub use tickwire_config::Scope;
 
 pub use self::credentials::{Login, development_key};
 use self::{

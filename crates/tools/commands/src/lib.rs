@@ -2,31 +2,18 @@
 //!
 //! This crate is an internal part of both. Its interface can change in any version.
 
-#[doc(hidden)]
 pub mod call;
-#[doc(hidden)]
 pub mod check;
-#[doc(hidden)]
 pub mod cluster;
-#[doc(hidden)]
 pub mod config;
-#[doc(hidden)]
 pub mod connection;
-#[doc(hidden)]
 pub mod failure;
-#[doc(hidden)]
 pub mod output;
-#[doc(hidden)]
 pub mod plain;
-#[doc(hidden)]
 pub mod remote;
-#[doc(hidden)]
 pub mod serve;
-#[doc(hidden)]
 pub mod store;
-#[doc(hidden)]
 pub mod token;
-#[doc(hidden)]
 pub mod version;
 
 use std::process::ExitCode;
@@ -34,12 +21,10 @@ use std::process::ExitCode;
 use crate::failure::{Failure, Outcome};
 
 /// The last line of the help of a program.
-#[doc(hidden)]
 pub const EXIT_CODES: &str =
     "Exit codes: 0 success, 1 failed, 2 wrong usage or configuration, 3 server cannot be reached.";
 
 /// Runs a command, prints its error, and returns its exit code.
-#[doc(hidden)]
 pub fn run(command: impl FnOnce() -> Outcome) -> ExitCode {
     // A program may have chosen another provider, which works as well.
     let _ = rustls::crypto::ring::default_provider().install_default();
@@ -51,7 +36,6 @@ pub fn run(command: impl FnOnce() -> Outcome) -> ExitCode {
 }
 
 /// Runs a command on a single thread, because commands only wait for the network.
-#[doc(hidden)]
 pub fn run_async(command: impl Future<Output = Outcome>) -> Outcome {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let runtime = runtime.map_err(|error| Failure::Failed(anyhow::Error::from(error).context("start the runtime")))?;

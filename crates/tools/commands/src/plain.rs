@@ -6,7 +6,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use tickwire_server::config::inside_quotes;
+use tickwire_config::inside_quotes;
 
 /// Removes line ends and one pair of quotes around a text.
 pub fn plain(text: &str) -> &str {

@@ -15,8 +15,8 @@ use bytes::Bytes;
 use reqwest::{StatusCode, header, redirect::Policy};
 use rustls::ClientConfig;
 use serde::Deserialize;
-use tickwire_server::config::parse_duration;
-use tickwire_trust::unstable::{BadAuthority, ClientIdentity, ClientTls, TlsError, is_this_machine};
+use tickwire_config::parse_duration;
+use tickwire_trust::{BadAuthority, ClientIdentity, ClientTls, TlsError, is_this_machine};
 
 pub(crate) use self::base::USUAL_SOCKET;
 use crate::{

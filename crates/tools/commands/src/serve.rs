@@ -6,12 +6,9 @@ mod ports;
 
 use std::time::Duration;
 
-use tickwire_server::{
-    App, BuildError, Layout,
-    config::{Config, Sources},
-    own::Program,
-    telemetry::{self, TelemetryError},
-};
+use tickwire_config::{Config, Sources};
+use tickwire_custom::Program;
+use tickwire_server::{App, BuildError, Layout, telemetry, telemetry::TelemetryError};
 use tokio::runtime::Builder;
 
 use crate::{
@@ -74,7 +71,7 @@ pub fn run(args: Args, program: Program) -> Outcome {
 }
 
 async fn serve(config: Config, sources: Sources, program: Program) -> Outcome {
-    tickwire_server::unstable::align_ticks();
+    tickwire_pubsub::align_ticks();
     let tls = config.listen.tls.is_some();
     let ports = ports::Ports::of(&config);
     let built = App::build_program(config, program, None).await;

@@ -213,7 +213,7 @@ fn describe(status: &Value) -> String {
 }
 
 async fn check(Direct { config }: Direct) -> Outcome {
-    let (entries, findings) = open_for_reading(config).await?.check().await?;
+    let (entries, findings) = open_for_reading(config).await?.check(tickwire_server::is_damaged_row).await?;
     for finding in &findings {
         output::print_warning(finding);
     }

@@ -6,10 +6,8 @@ use std::{
 };
 
 use serde_json::{Value, json};
-use tickwire_server::{
-    auth::{Grant, Pattern, Signer, SigningKey, TokenAlgorithm, mint_with_claims, unix_now},
-    config::{DevKey, JwtConfig, Secret, read_bounded},
-};
+use tickwire_auth::{Grant, Pattern, Signer, SigningKey, TokenAlgorithm, mint_with_claims, unix_now};
+use tickwire_config::{DevKey, JwtConfig, Secret, read_bounded};
 
 use crate::{
     config::ConfigArgs,

@@ -2,11 +2,8 @@
 
 use std::{sync::Arc, time::Duration};
 
-use tickwire_market::{
-    Quote, QuoteFields, Symbol,
-    feed::unstable::{FeedBooks, Numbering, Refusal},
-    unstable::{Book, BookFields},
-};
+use tickwire_feeds::{FeedBooks, Numbering, Refusal};
+use tickwire_market::{Book, BookFields, Quote, QuoteFields, Symbol};
 use tokio::time::{Instant, sleep};
 
 use super::venue;

@@ -6,11 +6,8 @@ mod venue;
 
 use std::sync::Arc;
 
-use tickwire_market::{
-    Quote, QuoteFields, Symbol,
-    feed::unstable::FeedBookMutation,
-    unstable::{BookFields, BookMutation, BookRecord, StaleReason},
-};
+use tickwire_feeds::FeedBookMutation;
+use tickwire_market::{BookFields, BookMutation, BookRecord, Quote, QuoteFields, StaleReason, Symbol};
 use tickwire_pubsub::Members as _;
 
 use self::{

@@ -5,10 +5,7 @@ use std::{
     time::Duration,
 };
 
-use tickwire_market::{
-    Symbol,
-    unstable::{BookFollower, StaleReason, ViewShape},
-};
+use tickwire_market::{BookFollower, StaleReason, Symbol, ViewShape};
 use tokio::time::{Instant, sleep};
 
 use super::venue;

@@ -1,10 +1,7 @@
 //! A venue whose book follows from its number of steps. The size of its only ask is that number, so each view says what it must contain.
 
 use serde_json::{Value, json};
-use tickwire_market::{
-    Decimal,
-    unstable::{BookFields, BookKind, Level},
-};
+use tickwire_market::{BookFields, BookKind, Decimal, Level};
 
 const BID_PRICES: u64 = 7;
 const ASK_PRICE: u64 = 100;

@@ -12,10 +12,8 @@ use parking_lot::Mutex;
 use serde_json::value::to_raw_value;
 use tickwire_faults::mutate;
 use tickwire_logic::{
-    StateReader as _,
-    unstable::{
-        CommitError, CommitMutation, Read, Receipt, StateHost as _, TIMER_KEY, TURNS_STATE, Ticket, Timer, Turn, Write,
-    },
+    CommitError, CommitMutation, Read, Receipt, StateHost as _, StateReader as _, TIMER_KEY, TURNS_STATE, Ticket,
+    Timer, Turn, Write,
 };
 
 use self::node::{LIMITS, Node, World};

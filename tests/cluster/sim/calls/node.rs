@@ -3,10 +3,7 @@
 use std::{collections::BTreeMap, ops::Range, sync::Arc, time::Duration};
 
 use parking_lot::Mutex;
-use tickwire_logic::{
-    Record, StateReader,
-    unstable::{CommitError, Draft, Position, StateHost, TURNS_STATE, Write},
-};
+use tickwire_logic::{CommitError, Draft, Position, Record, StateHost, StateReader, TURNS_STATE, Write};
 use tickwire_state::{Accepted, Change, ChangeRequest, Fold as _, KeyRule, Limits, Operation, Records, Refusal};
 use tokio::time::{Instant, sleep, sleep_until};
 

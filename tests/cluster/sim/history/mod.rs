@@ -7,7 +7,7 @@ mod retention;
 
 use std::sync::Arc;
 
-use tickwire_market::{Quote, QuoteFields, Symbol, TradeTerms, bars::Interval, unstable::HistoryMutation};
+use tickwire_market::{HistoryMutation, Quote, QuoteFields, Symbol, TradeTerms, bars::Interval};
 use tickwire_pubsub::Members as _;
 
 use self::checks::Checks;

@@ -10,7 +10,7 @@ use tickwire_history::{Acquisition, BarChanges, Extent, Host, query_for_stores, 
 use tickwire_market::{
     Clock, Market, MarketSeams, Symbol,
     bars::{BarPrice, Bars, BarsConfig, BarsQuery, CompactBars, TradeBar},
-    unstable::stepped_bars,
+    stepped_bars,
 };
 use tickwire_pubsub::requests::{Handlers, PeerClient};
 use tickwire_store::Store;

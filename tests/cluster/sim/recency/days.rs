@@ -2,10 +2,7 @@
 
 use std::time::Duration;
 
-use tickwire_market::{
-    Quote, QuoteFields, Symbol,
-    unstable::{NamedFields, SummaryMutation, SymbolSummary},
-};
+use tickwire_market::{NamedFields, Quote, QuoteFields, SummaryMutation, Symbol, SymbolSummary};
 
 use super::start;
 use crate::{

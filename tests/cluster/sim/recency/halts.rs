@@ -1,9 +1,6 @@
 //! A trading halt lasts until it is resumed, whatever happens to prices, links and owners.
 
-use tickwire_market::{
-    PublisherMark, Quote, QuoteFields, State, Symbol,
-    unstable::{HaltMutation, TradingStatus},
-};
+use tickwire_market::{HaltMutation, PublisherMark, Quote, QuoteFields, State, Symbol, TradingStatus};
 
 use super::{expect, offer, start};
 use crate::{

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
-use tickwire_presence::unstable::{ConnectionId, SessionQuery};
+use tickwire_presence::{ConnectionId, SessionQuery};
 
 use super::{Connection, HONEST_USERS, NODES, USERS, World, name};
 

@@ -2,10 +2,8 @@
 
 use std::net::SocketAddr;
 
-use tickwire_server::{
-    App, Stop,
-    config::{Config, Sources},
-};
+use tickwire_config::{Config, Sources};
+use tickwire_server::{App, Stop};
 use tokio::runtime::Runtime;
 use tokio_util::task::TaskTracker;
 

@@ -6,7 +6,7 @@ use super::{
     asymmetric::{pem_config, text},
     *,
 };
-use crate::unstable::{LicenceClaims, Role};
+use crate::{LicenceClaims, Role};
 
 const TENANT: &str = "11111111-2222-3333-4444-555555555555";
 

@@ -148,7 +148,6 @@ impl Workers {
     }
 
     /// The same with a function that also sees the socket.
-    #[doc(hidden)]
     pub fn interrupt_joins_where(&self, picks: impl Fn(&SocketInfo, &str) -> bool + Send + Sync + 'static) {
         let picks = Arc::new(picks);
         for worker in &*self.workers {

@@ -1,4 +1,4 @@
-//! The pings with which a [`ReadWindow`](crate::unstable::ReadWindow) learns how far a client has read.
+//! The pings with which a [`ReadWindow`](crate::ReadWindow) learns how far a client has read.
 
 use tokio::sync::oneshot;
 

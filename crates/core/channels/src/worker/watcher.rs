@@ -42,7 +42,6 @@ impl fmt::Debug for SocketCloser {
 
 impl Workers {
     /// Sets the watcher of all later sockets. The first watcher stays.
-    #[doc(hidden)]
     pub fn watch_sockets(&self, watcher: Box<dyn SocketWatcher>) {
         if let Some(worker) = self.workers.first() {
             worker.node.watcher.get_or_init(|| watcher);

@@ -7,10 +7,7 @@ use std::{
 };
 
 use tickwire_channels::{MountLimits, WorkersConfig};
-use tickwire_pubsub::{
-    Topic,
-    unstable::{PublicationList, Recipients},
-};
+use tickwire_pubsub::{PublicationList, Recipients, Topic};
 
 use crate::{
     delivery::seq_and_n,

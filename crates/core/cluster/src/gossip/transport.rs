@@ -17,7 +17,7 @@ use chitchat::{
     transport::{self, RecvOutcome, SendOutcome, Socket, Transport},
 };
 use parking_lot::Mutex;
-use tickwire_timing::unstable::ThrottleByCode;
+use tickwire_timing::ThrottleByCode;
 use tokio::{net::UdpSocket, time::timeout};
 use tracing::{debug, warn};
 

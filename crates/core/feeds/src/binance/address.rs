@@ -2,17 +2,14 @@
 //!
 //! The rules are from the venue's documentation of July 2026.
 
-use std::collections::BTreeMap;
-use std::fmt::Write;
+use std::{collections::BTreeMap, fmt::Write};
 
 use reqwest::Url;
 use tickwire_quotes::Symbol;
 use tokio_tungstenite::tungstenite::http::Uri;
 
 use super::{BinanceConfig, BinanceError};
-use crate::books::BookOptions;
-use crate::connection::origin;
-use crate::subscriptions::Channel;
+use crate::{books::BookOptions, connection::origin, subscriptions::Channel};
 
 /// The most streams of a connection. The spot market allows 1,024, COIN-M futures allow 200.
 const STREAMS_MAX: usize = 200;
@@ -93,7 +90,6 @@ impl BinanceConfig {
     ///
     /// # Errors
     /// What the books need.
-    #[doc(hidden)]
     pub fn snapshot_url(&self, options: &BookOptions) -> Result<Url, &'static str> {
         if names_streams(&self.url) && with_depth(&self.url, &self.symbols).is_empty() {
             return Err("needs a stream such as btcusdt@depth@100ms, because url names its streams");

@@ -1,23 +1,27 @@
 //! The order books of one connection.
 
-use std::collections::BTreeMap;
-use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::{
+    collections::BTreeMap,
+    sync::Arc,
+    time::{Duration, Instant},
+};
 
 use memchr::memmem;
 use reqwest::Url;
 use tickwire_quotes::{Quote, Symbol};
-use tickwire_timing::unstable::Throttle;
+use tickwire_timing::Throttle;
 use tokio::sync::mpsc;
 
-use crate::book_ticker::MessageError;
-use crate::books::{BookFault, FeedBooks};
-use crate::connection::Burst;
-use crate::http::HttpRequest;
-use crate::metrics::count_bad_input;
-use crate::snapshots::{DepthSync, Request, SnapshotApi};
-use crate::subscriptions::Observation;
-use crate::venue_depth::{Depth, parse_delta, parse_snapshot};
+use crate::{
+    book_ticker::MessageError,
+    books::{BookFault, FeedBooks},
+    connection::Burst,
+    http::HttpRequest,
+    metrics::count_bad_input,
+    snapshots::{DepthSync, Request, SnapshotApi},
+    subscriptions::Observation,
+    venue_depth::{Depth, parse_delta, parse_snapshot},
+};
 
 /// The levels on a side of a snapshot. Futures allow no more, and a deeper one of the spot market counts five times.
 const LEVELS: usize = 1_000;

@@ -2,8 +2,7 @@
 
 use smol_str::SmolStr;
 use tickwire_faults::mutated;
-use tickwire_quotes::unstable::{Book, BookFields, BookKind, BookRecord, DeltaPlace};
-use tickwire_quotes::{Quote, QuoteFields, Rejection, Symbol};
+use tickwire_quotes::{Book, BookFields, BookKind, BookRecord, DeltaPlace, Quote, QuoteFields, Rejection, Symbol};
 
 use super::{BookFault, FeedBookMutation, Numbering, Refusal};
 

@@ -1,6 +1,6 @@
 //! The records that a feed sends for one book.
 
-use tickwire_quotes::unstable::{BookKind, BookKind::*, BooksConfig, Level};
+use tickwire_quotes::{BookKind, BookKind::*, BooksConfig, Level};
 
 use super::*;
 

@@ -1,23 +1,22 @@
 //! Opens, writes and closes the socket of a live feed.
 
-use std::sync::Arc;
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
 use futures_util::{FutureExt, SinkExt};
-use tickwire_trust::unstable::TlsError;
+use tickwire_trust::TlsError;
 use tokio::net::TcpStream;
-use tokio_tungstenite::tungstenite::{
-    self, Message,
-    client::IntoClientRequest,
-    http::{HeaderMap, StatusCode},
-    protocol::{CloseFrame, WebSocketConfig},
+use tokio_tungstenite::{
+    Connector, MaybeTlsStream, WebSocketStream,
+    tungstenite::{
+        self, Message,
+        client::IntoClientRequest,
+        http::{HeaderMap, StatusCode},
+        protocol::{CloseFrame, WebSocketConfig},
+    },
 };
-use tokio_tungstenite::{Connector, MaybeTlsStream, WebSocketStream};
 
 use super::Policy;
-use crate::credentials::stream_tls;
-use crate::http::FetchError;
-use crate::proxy::ProxyError;
+use crate::{credentials::stream_tls, http::FetchError, proxy::ProxyError};
 
 /// The pause of all dials after a refusal. Venues ban an address that repeats a wrong login.
 const REFUSAL_PAUSE: Duration = Duration::from_secs(60);

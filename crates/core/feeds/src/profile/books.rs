@@ -3,10 +3,8 @@
 use std::collections::HashMap;
 
 use tickwire_quotes::{
-    Quote, QuoteFields, Rejection, Symbol,
-    internal::excerpt,
+    Book, BookFields, BookKind, JsonMessage, Quote, QuoteFields, Rejection, Symbol, internal::excerpt, invalid_book,
     parse_ts, parse_whole,
-    unstable::{Book, BookFields, BookKind, JsonMessage, invalid_book},
 };
 
 use super::{
@@ -16,9 +14,11 @@ use super::{
     rule::Rule,
     scale::Scale,
 };
-use crate::books::{BookFault, FeedBooks};
-use crate::snapshots::DepthSync;
-use crate::venue_depth::Depth;
+use crate::{
+    books::{BookFault, FeedBooks},
+    snapshots::DepthSync,
+    venue_depth::Depth,
+};
 
 /// The books of one connection.
 #[derive(Debug)]

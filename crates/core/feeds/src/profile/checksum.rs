@@ -1,7 +1,7 @@
 //! The checksums with which venues state their best levels. Both use the venue's own digits.
 
 use serde::Deserialize;
-use tickwire_quotes::unstable::Book;
+use tickwire_quotes::Book;
 
 use super::scale::Scale;
 

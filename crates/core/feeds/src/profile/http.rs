@@ -4,8 +4,7 @@ use std::collections::BTreeMap;
 
 use reqwest::header::{CONTENT_TYPE, HeaderValue};
 use serde::Deserialize;
-use tickwire_quotes::Rejection;
-use tickwire_quotes::unstable::{JsonMessage, invalid_book, json_text, match_pattern};
+use tickwire_quotes::{JsonMessage, Rejection, invalid_book, json_text, match_pattern};
 
 use super::{
     Profile, Secrets,

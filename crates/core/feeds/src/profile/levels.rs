@@ -4,11 +4,8 @@ use std::{borrow::Cow, collections::HashMap};
 
 use smol_str::SmolStr;
 use tickwire_quotes::{
-    Decimal, Rejection,
-    internal::excerpt,
-    unstable::{
-        BookFields, BookKind, BookRecord, JsonMessage, Level, PriceRange, invalid_book, json_elements, json_text,
-    },
+    BookFields, BookKind, BookRecord, Decimal, JsonMessage, Level, PriceRange, Rejection, internal::excerpt,
+    invalid_book, json_elements, json_text,
 };
 
 use super::{

@@ -24,8 +24,10 @@ mod tests;
 use std::{collections::BTreeMap, num::NonZeroU32, path::Path, time::Duration};
 
 use serde::Deserialize;
-use tickwire_quotes::text::{ReadError, Text, split_lines, without_padding};
-use tickwire_quotes::unstable::{BookKind, FieldNames};
+use tickwire_quotes::{
+    BookKind, FieldNames,
+    text::{ReadError, Text, split_lines, without_padding},
+};
 
 pub use self::{event::Event, reader::Reader, scale::Scaled, secrets::Secrets};
 use self::{
@@ -35,8 +37,10 @@ use self::{
     syntax::List,
     template::Template,
 };
-use crate::books::{BookOptions, Numbering};
-use crate::subscriptions::Channel;
+use crate::{
+    books::{BookOptions, Numbering},
+    subscriptions::Channel,
+};
 
 /// The names and texts of the built-in profiles.
 pub const BUILT_IN: [(&str, &str); 5] = [

@@ -1,6 +1,6 @@
 //! The named fields of a profile, of which a node reads only those that its operator has declared.
 
-use tickwire_quotes::unstable::{DayFigure, FieldNames, SignedSymbols};
+use tickwire_quotes::{DayFigure, FieldNames, SignedSymbols};
 
 use super::{Profile, ProfileError, rule::Rule};
 
@@ -20,7 +20,6 @@ impl Profile {
     }
 
     /// Reads zero and negative prices for these symbols.
-    #[doc(hidden)]
     #[must_use]
     pub fn with_signed(mut self, signed: SignedSymbols) -> Self {
         self.field_names = self.field_names.with_signed(signed);

@@ -7,12 +7,7 @@ mod snapshots;
 use std::{collections::HashMap, io::Cursor, sync::Arc};
 
 use serde::de::IgnoredAny;
-use tickwire_quotes::{
-    Rejection, Symbol,
-    internal::quote_numbers,
-    text::Text,
-    unstable::{JsonMessage, json_elements, json_text},
-};
+use tickwire_quotes::{JsonMessage, Rejection, Symbol, internal::quote_numbers, json_elements, json_text, text::Text};
 
 use self::instrument::Instrument;
 use super::{Profile, books::Books, event::Event, order::TradeOrder, record::Record, rule::Rule};

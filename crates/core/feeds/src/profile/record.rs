@@ -3,12 +3,9 @@
 use std::{borrow::Cow, collections::BTreeMap};
 
 use tickwire_quotes::{
-    Decimal, Field, Quote, Rejection, Sides, Symbol, TradeEffect,
+    DayFigure, Decimal, Field, FieldNames, JsonMessage, PriceRange, Quote, Rejection, Sides, Symbol, TradeEffect,
     internal::{BatchParts, excerpt},
-    parse_ts,
-    unstable::{
-        DayFigure, FieldNames, JsonMessage, PriceRange, json_elements, json_text, match_pattern, refusal_notice,
-    },
+    json_elements, json_text, match_pattern, parse_ts, refusal_notice,
 };
 
 use super::{

@@ -1,10 +1,12 @@
 //! A `[[read]]` of a profile: which messages it reads, and where their fields are.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::num::{NonZeroU32, NonZeroUsize};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    num::{NonZeroU32, NonZeroUsize},
+};
 
 use serde::Deserialize;
-use tickwire_quotes::unstable::{BookKind, Fields, Filter, JsonMessage, check_paths, json_text, match_pattern};
+use tickwire_quotes::{BookKind, Fields, Filter, JsonMessage, check_paths, json_text, match_pattern};
 
 use super::{
     checksum::Checksum,

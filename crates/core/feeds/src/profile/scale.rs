@@ -1,7 +1,7 @@
 //! Exact factors for venues that send prices as whole numbers, or sizes in contracts.
 
 use serde::Deserialize;
-use tickwire_quotes::{Decimal, DecimalError, Symbol, unstable::PriceRange};
+use tickwire_quotes::{Decimal, DecimalError, PriceRange, Symbol};
 
 use super::{Profile, ProfileError, record::translate, syntax::Texts};
 

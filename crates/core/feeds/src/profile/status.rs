@@ -1,6 +1,6 @@
 //! The field `status` of a profile, with which a venue halts and resumes trading.
 
-use tickwire_quotes::unstable::TradingStatus;
+use tickwire_quotes::TradingStatus;
 
 use super::Profile;
 

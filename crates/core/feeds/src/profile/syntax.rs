@@ -9,7 +9,7 @@ use serde::{
         value::{MapAccessDeserializer, SeqAccessDeserializer, StrDeserializer},
     },
 };
-use tickwire_timing::unstable::parse_duration;
+use tickwire_timing::parse_duration;
 
 /// Longer times could overflow a clock.
 const DURATION_MAX: Duration = Duration::from_secs(1_000 * 3_600);

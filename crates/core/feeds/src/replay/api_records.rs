@@ -2,10 +2,8 @@
 
 use smol_str::SmolStr;
 use tickwire_quotes::{
-    Quote, QuoteFields, Rejection, Symbol,
-    internal::BatchParts,
+    FieldNames, PriceRange, Quote, QuoteFields, Rejection, SignedSymbols, Symbol, internal::BatchParts,
     text::without_padding,
-    unstable::{FieldNames, PriceRange, SignedSymbols},
 };
 
 /// Parses one record with its signs, because its symbol can still change. `None` for a blank line.

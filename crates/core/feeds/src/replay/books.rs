@@ -1,13 +1,12 @@
 //! Joins the recorded snapshots and deltas of a track, so that each played delta continues its book. Pure.
 
-use std::collections::{BTreeMap, VecDeque};
-use std::time::Duration;
+use std::{
+    collections::{BTreeMap, VecDeque},
+    time::Duration,
+};
 
 use smol_str::SmolStr;
-use tickwire_quotes::{
-    Quote, QuoteFields, Symbol,
-    unstable::{Book, BookFields, BookKind, BookRecord, DeltaPlace},
-};
+use tickwire_quotes::{Book, BookFields, BookKind, BookRecord, DeltaPlace, Quote, QuoteFields, Symbol};
 
 use crate::books::level_count;
 

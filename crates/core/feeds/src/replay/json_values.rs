@@ -1,7 +1,9 @@
 //! Splits JSON that is not one message a line: a list of messages, or messages that are spread over several lines.
 
-use tickwire_quotes::text::{LINE_MAX, Line, ReadError, Text, is_padding};
-use tickwire_quotes::unstable::{JsonScanner, Quoting, ScanStep};
+use tickwire_quotes::{
+    JsonScanner, Quoting, ScanStep,
+    text::{LINE_MAX, Line, ReadError, Text, is_padding},
+};
 
 /// Reads the elements of lists and the objects between them, one after the other, in constant memory.
 ///

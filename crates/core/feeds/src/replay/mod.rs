@@ -37,33 +37,36 @@ mod timeline;
 mod track;
 pub(crate) mod warnings;
 
-use std::collections::BTreeMap;
-use std::path::PathBuf;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::Duration;
-
-use tickwire_quotes::{Quote, Symbol, table::Columns, text::Usage, unstable::SignedSymbols};
-use tokio::sync::mpsc;
-use tokio::time::Instant;
-use tokio_util::sync::CancellationToken;
-use tokio_util::task::TaskTracker;
-
-use super::books::{Numbering, level_count};
-use super::delivery::{Delivery, RetryLimit};
-use super::pace::{Pacer, Speed};
-use super::played_books::PlayedBooks;
-use super::{QuoteSink, SinkError, Tick, unix_us};
+use std::{
+    collections::BTreeMap,
+    path::PathBuf,
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering},
+    },
+    time::Duration,
+};
 
 pub use naming::{MapOrigin, SymbolMap, UnnamedSource};
 pub use recording::RecordingError;
-pub use source::TickSource;
-pub use track::Problems;
-
 use recording::{Found, Recording, TableOptions};
+pub use source::TickSource;
+use tickwire_quotes::{Quote, SignedSymbols, Symbol, table::Columns, text::Usage};
 use timeline::Timeline;
+use tokio::{sync::mpsc, time::Instant};
+use tokio_util::{sync::CancellationToken, task::TaskTracker};
+pub use track::Problems;
 use track::{Track, TrackOptions};
 use warnings::Warnings;
+
+use super::{
+    QuoteSink, SinkError, Tick,
+    books::{Numbering, level_count},
+    delivery::{Delivery, RetryLimit},
+    pace::{Pacer, Speed},
+    played_books::PlayedBooks,
+    unix_us,
+};
 
 /// The kinds of recordings, for the fuzz targets.
 #[cfg(feature = "testing")]
@@ -284,7 +287,6 @@ impl Replay {
     ///
     /// # Errors
     /// As [`open`](Self::open).
-    #[doc(hidden)]
     pub fn open_signed(config: ReplayConfig, signed: SignedSymbols) -> Result<Self, ReplayError> {
         Self::open_at_pass(config, signed, 0)
     }

@@ -2,10 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use tickwire_quotes::{
-    Symbol,
-    unstable::{FileName, Venue, symbol_of_source},
-};
+use tickwire_quotes::{FileName, Symbol, Venue, symbol_of_source};
 
 /// The time zone of local midnight in the files of this source, in hours from UTC.
 pub(super) fn utc_offset_hours(source: &str) -> i64 {

@@ -1,24 +1,23 @@
 //! Reads the quotes, trades and book records of one recorded file.
 
-use std::sync::Arc;
-use std::sync::atomic::AtomicU64;
+use std::sync::{Arc, atomic::AtomicU64};
 
 use smol_str::{SmolStr, format_smolstr};
 use tickwire_quotes::{
-    Decimal, Field, Quote, QuoteFields, Rejection, Symbol, TradeAction,
+    BookRecord, Decimal, Field, Quote, QuoteFields, Records, Rejection, SignedSymbols, Symbol, TableReader,
+    TradeAction,
     table::{RowTime, Table, TableRecord, TableRow},
     text::{LINE_MAX, Line, Lines, ReadError, Text, Usage},
-    unstable::{BookRecord, Records, SignedSymbols, TableReader},
 };
 
-use crate::venue_message::VenueMessage;
-use crate::venue_trade::TradeStream;
-
-use super::api_records;
-use super::json_values::JsonValues;
-use super::message::{Content, Message};
-use super::recording::{Layout, Recording};
-use super::stream::{NO_TIME, StreamError, StreamParser, StreamQuote};
+use super::{
+    api_records,
+    json_values::JsonValues,
+    message::{Content, Message},
+    recording::{Layout, Recording},
+    stream::{NO_TIME, StreamError, StreamParser, StreamQuote},
+};
+use crate::{venue_message::VenueMessage, venue_trade::TradeStream};
 
 /// A recorded quote, trade or book record with its times in nanoseconds.
 #[derive(Debug, Clone)]
@@ -338,8 +337,9 @@ fn table_row(reader: &mut TableReader, record: TableRecord) -> Result<Row<'stati
 
 #[cfg(test)]
 mod tests {
-    use super::*;
     use tickwire_quotes::table::Columns;
+
+    use super::*;
 
     fn parsed(line: &str, ended: bool) -> Result<Option<Row<'_>>, String> {
         parsed_as("time,bid,ask", line, ended)

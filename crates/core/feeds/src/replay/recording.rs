@@ -1,24 +1,29 @@
 //! Finds recorded files and detects their layouts.
 
-use std::collections::HashSet;
-use std::io;
-use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::{
+    collections::HashSet,
+    io,
+    path::{Path, PathBuf},
+    sync::Arc,
+};
 
 use tickwire_quotes::{
+    FileName, FileOptions, Records, TableReader,
     decode::{decode_json, decode_ndjson},
+    describe_file,
     internal::excerpt,
     table::{Columns, FIRST_LINES},
     text::{Lines, ReadError, Text},
-    unstable::{FileName, FileOptions, Records, TableReader, describe_file},
 };
 
-use super::api_records;
-use super::json_values::JsonValues;
-use super::message::Content;
-use super::naming::{MapOrigin, SymbolMap};
-use super::reader::Reader;
-use super::stream;
+use super::{
+    api_records,
+    json_values::JsonValues,
+    message::Content,
+    naming::{MapOrigin, SymbolMap},
+    reader::Reader,
+    stream,
+};
 
 /// The deepest level of folders that is searched. Each level is a call on the stack.
 const DEPTH_MAX: usize = 16;

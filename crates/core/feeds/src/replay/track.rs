@@ -2,30 +2,30 @@
 
 mod depth;
 
-use std::collections::{HashMap, VecDeque};
-use std::sync::atomic::AtomicU64;
-use std::sync::{Arc, OnceLock};
-use std::time::Duration;
+use std::{
+    collections::{HashMap, VecDeque},
+    sync::{Arc, OnceLock, atomic::AtomicU64},
+    time::Duration,
+};
 
 use parking_lot::Mutex;
 use smol_str::SmolStr;
 use tickwire_quotes::{
-    Symbol,
+    SignedSymbols, Symbol,
     table::RowTime,
     text::{ReadError, Usage},
-    unstable::SignedSymbols,
 };
 
-use crate::Tick;
-use crate::venue_trade::TradeStream;
-
-use super::books::BookJoin;
-use super::clock::{PAUSE_SHORTENED, TrackClock};
-use super::message::Content;
-use super::naming::{self, SymbolMap, UnnamedSource};
-use super::reader::{Instrument, Reader, Row};
-use super::recording::{Layout, Recording};
-use super::{BadInput, Problem, Warnings};
+use super::{
+    BadInput, Problem, Warnings,
+    books::BookJoin,
+    clock::{PAUSE_SHORTENED, TrackClock},
+    message::Content,
+    naming::{self, SymbolMap, UnnamedSource},
+    reader::{Instrument, Reader, Row},
+    recording::{Layout, Recording},
+};
+use crate::{Tick, venue_trade::TradeStream};
 
 /// The most problems of a file that are reported. Further ones are only counted.
 const PROBLEMS_REPORTED_MAX: u64 = 20;

@@ -1,9 +1,6 @@
 //! The order books of a simulated market. The best levels are the bid and ask of the newest quote, and the others rest on a grid of prices.
 
-use tickwire_quotes::{
-    Decimal, Quote,
-    unstable::{Book, BookFields, BookKind, BookSide, Level},
-};
+use tickwire_quotes::{Book, BookFields, BookKind, BookSide, Decimal, Level, Quote};
 
 use super::{Listing, whole};
 
@@ -95,7 +92,7 @@ fn spans(prices: &[u128], price: u128) -> bool {
 mod tests {
     use std::collections::HashMap;
 
-    use tickwire_quotes::unstable::BookRecord;
+    use tickwire_quotes::BookRecord;
 
     use super::*;
     use crate::simulated::{SimulatedConfig, Simulation};

@@ -5,8 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use tickwire_quotes::Decimal;
-use tickwire_quotes::unstable::{BookFields, BookKind, Level};
+use tickwire_quotes::{BookFields, BookKind, Decimal, Level};
 
 /// An unbroken run of deltas.
 #[derive(Debug)]
@@ -76,7 +75,7 @@ impl Backlog {
 #[cfg(test)]
 mod tests {
     use proptest::prelude::*;
-    use tickwire_quotes::unstable::{Book, BookRecord};
+    use tickwire_quotes::{Book, BookRecord};
 
     use super::*;
 

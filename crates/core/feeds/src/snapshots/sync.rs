@@ -1,20 +1,26 @@
 //! Joins the deltas of an instrument with snapshots from the REST API, and decides when it needs another snapshot.
 
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::Duration;
+use std::{
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
+    time::Duration,
+};
 
-use tickwire_quotes::unstable::{Book, BookFields, BookRecord};
-use tickwire_quotes::{Quote, QuoteFields, Symbol};
+use tickwire_quotes::{Book, BookFields, BookRecord, Quote, QuoteFields, Symbol};
 use tickwire_timing::Backoff;
-use tokio::sync::{mpsc, oneshot, oneshot::error::TryRecvError};
-use tokio::time::Instant;
+use tokio::{
+    sync::{mpsc, oneshot, oneshot::error::TryRecvError},
+    time::Instant,
+};
 
-use super::Request;
-use super::backlog::Backlog;
-use crate::books::{BookFault, FeedBooks};
-use crate::unix_us;
-use crate::venue_depth::Depth;
+use super::{Request, backlog::Backlog};
+use crate::{
+    books::{BookFault, FeedBooks},
+    unix_us,
+    venue_depth::Depth,
+};
 
 /// The most levels whose changes wait for a snapshot, which is about a megabyte.
 const BACKLOG_LEVELS_MAX: usize = 8_192;
@@ -193,7 +199,7 @@ impl DepthSync {
 
 #[cfg(test)]
 mod tests {
-    use tickwire_quotes::unstable::{BookKind, Level};
+    use tickwire_quotes::{BookKind, Level};
 
     use super::*;
     use crate::books::Numbering;

@@ -3,10 +3,9 @@
 //! The *offset* of a record is its time of arrival minus the venue's time. The smallest offset is taken for the difference between the
 //! clocks, and the rest is delay. Our side uses the monotonic clock, so a correction of the system time does not look like a delay.
 
-use std::collections::HashMap;
-use std::time::Duration;
+use std::{collections::HashMap, time::Duration};
 
-use tickwire_quotes::{Quote, Symbol, unstable::UsualOffset};
+use tickwire_quotes::{Quote, Symbol, UsualOffset};
 use tokio::time::Instant;
 
 use super::DELAY_MIN;

@@ -2,12 +2,16 @@
 
 use std::time::Duration;
 
-use tickwire_quotes::unstable::{Book, Notice, Recency, TradingStatus};
-use tickwire_quotes::{Decimal, Quote, Sides, Symbol, TradeAction, TradeEffect, TradeSide, TradeTerms};
+use tickwire_quotes::{
+    Book, Decimal, Notice, Quote, Recency, Sides, Symbol, TradeAction, TradeEffect, TradeSide, TradeTerms,
+    TradingStatus,
+};
 use tokio::time::Instant;
 
-use super::subscription::{Arrival, DOUBT_MAX, Retry, State, Subscription};
-use super::{Channel, Context, DELAY_MIN, Findings, Origin, SeparateTrades};
+use super::{
+    Channel, Context, DELAY_MIN, Findings, Origin, SeparateTrades,
+    subscription::{Arrival, DOUBT_MAX, Retry, State, Subscription},
+};
 use crate::books::FeedBooks;
 
 const CONFIRM_EVERY: Duration = Duration::from_secs(1);

@@ -1,7 +1,6 @@
 //! The rules of subscriptions, second by second.
 
-use tickwire_quotes::unstable::{BookFields, Level, Notice, Recency, TradingStatus};
-use tickwire_quotes::{Decimal, QuoteFields, TradeTerms};
+use tickwire_quotes::{BookFields, Decimal, Level, Notice, QuoteFields, Recency, TradeTerms, TradingStatus};
 
 use super::*;
 use crate::books::Numbering;

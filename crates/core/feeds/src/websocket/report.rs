@@ -1,18 +1,14 @@
 //! Counts and logs bad input, wrong books and errors of the venue.
 
-use std::fmt::Display;
-use std::time::Duration;
+use std::{fmt::Display, time::Duration};
 
 use parking_lot::Mutex;
 use tickwire_quotes::{Rejection, Symbol};
-use tickwire_timing::unstable::ThrottleByCode;
+use tickwire_timing::ThrottleByCode;
 use tokio::time::Instant;
 
-use super::activity::Activity;
-use super::venue::Venue;
-use crate::metrics::count_bad_input;
-use crate::profile::Secrets;
-use crate::supervisor::Reporter;
+use super::{activity::Activity, venue::Venue};
+use crate::{metrics::count_bad_input, profile::Secrets, supervisor::Reporter};
 
 /// The most characters of a venue's text in the log and the status.
 const SHOWN_CHARS_MAX: usize = 200;

@@ -1,24 +1,21 @@
 //! A profile with its symbols and secrets, divided over connections.
 
-use std::collections::BTreeMap;
-use std::fmt;
-use std::path::PathBuf;
-use std::sync::Arc;
-use std::time::Duration;
+use std::{collections::BTreeMap, fmt, path::PathBuf, sync::Arc, time::Duration};
 
 use reqwest::Url;
-use tickwire_quotes::Symbol;
-use tickwire_quotes::unstable::{BookBudget, match_pattern};
+use tickwire_quotes::{BookBudget, Symbol, match_pattern};
 use tokio_tungstenite::tungstenite::client::IntoClientRequest;
 
-use crate::books::FeedBooks;
-use crate::connection::{Endpoint, LiveOptions, Policy};
-use crate::credentials::SecretFiles;
-use crate::http::{FetchError, HttpClient, HttpRequest};
-use crate::profile::{Profile, ProfileError, Reader, Secrets};
-use crate::snapshots::{SnapshotApi, SnapshotClient};
-use crate::supervisor::{FEED_BACK_OFF, Reporter};
-use crate::venue_depth::Depth;
+use crate::{
+    books::FeedBooks,
+    connection::{Endpoint, LiveOptions, Policy},
+    credentials::SecretFiles,
+    http::{FetchError, HttpClient, HttpRequest},
+    profile::{Profile, ProfileError, Reader, Secrets},
+    snapshots::{SnapshotApi, SnapshotClient},
+    supervisor::{FEED_BACK_OFF, Reporter},
+    venue_depth::Depth,
+};
 
 /// Some venues begin with a message of several megabytes.
 const MESSAGE_BYTES_MAX: usize = 32 << 20;

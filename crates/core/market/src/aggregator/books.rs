@@ -1,6 +1,6 @@
 //! The books of a shard's symbols.
 
-use tickwire_quotes::unstable::BookRecord;
+use tickwire_quotes::BookRecord;
 
 use super::{Aggregator, Applied, Slot};
 use crate::{

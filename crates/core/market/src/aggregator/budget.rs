@@ -5,7 +5,7 @@ use std::sync::{
     atomic::{AtomicBool, AtomicUsize, Ordering},
 };
 
-use tickwire_quotes::unstable::BookBudget;
+use tickwire_quotes::BookBudget;
 use tokio::sync::Notify;
 
 use crate::{Rejection, acquired::AcquiredSymbols, summary::due::DueSummaries};

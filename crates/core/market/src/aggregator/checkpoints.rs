@@ -3,7 +3,7 @@
 use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
-use tickwire_quotes::unstable::{InputAge, RecordOrigin};
+use tickwire_quotes::{InputAge, RecordOrigin};
 
 use super::{Aggregator, Applied, RefusedPrice};
 use crate::{

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use tickwire_quotes::unstable::{ComputedKind, ComputedTerms, InputAge};
+use tickwire_quotes::{ComputedKind, ComputedTerms, InputAge};
 
 use super::{Aggregator, Applied, Slot};
 use crate::{Moment, Quote, publication::Publications};

@@ -2,7 +2,7 @@
 
 use std::ops::RangeInclusive;
 
-use tickwire_quotes::{Auction, unstable::NamedFields};
+use tickwire_quotes::{Auction, NamedFields};
 
 use super::{Aggregator, Applied, liveness::Parts, originals::ChangedMinutes};
 use crate::{

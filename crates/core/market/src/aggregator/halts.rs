@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use tickwire_faults::mutated;
-use tickwire_quotes::unstable::{RecordOrigin, TradingStatus};
+use tickwire_quotes::{RecordOrigin, TradingStatus};
 
 use super::{Aggregator, Applied};
 use crate::{

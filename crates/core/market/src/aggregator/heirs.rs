@@ -9,7 +9,7 @@ use tickwire_faults::mutated;
 use tickwire_pubsub::{NodeId, View};
 
 use super::Aggregator;
-use crate::{Symbol, ownership::SymbolReplica, unstable::RecoveryMutation};
+use crate::{RecoveryMutation, Symbol, ownership::SymbolReplica};
 
 impl Aggregator {
     /// The replicas with trades that this shard has of these symbols, by the other nodes that would take them over.

@@ -7,7 +7,7 @@ mod tests;
 use std::{sync::Arc, time::Duration};
 
 use tickwire_faults::mutated;
-use tickwire_quotes::unstable::InputAge;
+use tickwire_quotes::InputAge;
 
 pub(super) use self::recency::Parts;
 use crate::{

@@ -1,7 +1,7 @@
 //! Applies notices. They change the status and the age of a value, but never the value.
 
 use tickwire_faults::mutated;
-use tickwire_quotes::unstable::Notice;
+use tickwire_quotes::Notice;
 
 use super::{Aggregator, Applied, SymbolState, liveness::Parts};
 use crate::{Moment, Quote, Sides, dedupe::IdOutcome, publication::Publications, recency::RecencyMutation};

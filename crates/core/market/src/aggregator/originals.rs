@@ -8,7 +8,7 @@ use std::{
 
 use tickwire_faults::mutated;
 use tickwire_pubsub::Stamp;
-use tickwire_quotes::unstable::{DELAY_MIN, InputAge, Notice, Recency, RecordKind};
+use tickwire_quotes::{DELAY_MIN, InputAge, Notice, Recency, RecordKind};
 
 use super::{Aggregator, SymbolState};
 use crate::{

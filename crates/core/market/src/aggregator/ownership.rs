@@ -12,12 +12,11 @@ use tickwire_pubsub::{Epoch, NodeId, Stamp, View};
 
 use super::{Aggregator, SymbolState, liveness::StatusContext};
 use crate::{
-    Moment, Symbol,
+    Moment, RecoveryMutation, Symbol,
     ownership::{Claim, ClaimMessage, ClaimOutcome, Directory, Freshness, Owner, SymbolReplica},
     publication::Publications,
     summary::wire::EncodedSummary,
     trades::{Ledger, Tenure},
-    unstable::RecoveryMutation,
 };
 
 /// After this many earlier trades of all shards for new replica nodes, further symbols wait for the next round.

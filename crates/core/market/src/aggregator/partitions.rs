@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use tickwire_faults::mutated;
-use tickwire_quotes::unstable::RecordOrigin;
+use tickwire_quotes::RecordOrigin;
 
 use super::{Aggregator, Applied, SymbolState};
 use crate::{Moment, PartitionMutation, Quote, Rejection, Symbol, publication::Publications};

@@ -6,7 +6,7 @@
 
 use std::time::Duration;
 
-use tickwire_quotes::unstable::{DELAY_MIN, Recency, RecordKind, RecordOrigin, UsualOffset};
+use tickwire_quotes::{DELAY_MIN, Recency, RecordKind, RecordOrigin, UsualOffset};
 
 use super::{Aggregator, Applied, Slot, SymbolState};
 use crate::{MarketConfig, Moment, OutOfOrder, Quote, Rejection, publication::Publications};

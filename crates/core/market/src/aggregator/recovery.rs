@@ -7,11 +7,10 @@ use tickwire_pubsub::View;
 
 use super::{Aggregator, SymbolState};
 use crate::{
-    Moment, Quote, Rejection, Sides, Symbol, TradeTerms,
+    Moment, Quote, RecoveryMutation, Rejection, STORE_NOT_OPEN, Sides, Symbol, TradeTerms,
     ownership::SymbolReplica,
     publication::Publications,
     trades::{Ledger, Tenure},
-    unstable::{RecoveryMutation, STORE_NOT_OPEN},
     value::Value,
 };
 

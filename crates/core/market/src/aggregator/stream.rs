@@ -6,7 +6,7 @@ use std::{
 };
 
 use bytes::Bytes;
-use tickwire_pubsub::{Epoch, EpochTag, Stamp, Topic, unstable::Recipients};
+use tickwire_pubsub::{Epoch, EpochTag, Recipients, Stamp, Topic};
 
 use crate::{MarketConfig, Symbol, publication::Publications, update_ring::Ring, value::Value};
 

@@ -5,7 +5,7 @@ use std::{sync::Arc, time::Duration};
 use bytes::Bytes;
 use tickwire_faults::mutated;
 use tickwire_pubsub::Stamp;
-use tickwire_quotes::unstable::NamedFields;
+use tickwire_quotes::NamedFields;
 
 use super::{Aggregator, days::OwnDay};
 use crate::{

@@ -8,7 +8,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use tickwire_quotes::unstable::RecordOrigin;
+use tickwire_quotes::RecordOrigin;
 
 use super::Aggregator;
 use crate::{Moment, publication::Publications};

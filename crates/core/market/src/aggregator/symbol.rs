@@ -4,7 +4,7 @@ use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use tickwire_pubsub::{Epoch, NodeId, Role, Stamp};
-use tickwire_quotes::unstable::RecordOrigin;
+use tickwire_quotes::RecordOrigin;
 
 use super::{
     SymbolBudget,

@@ -1,6 +1,6 @@
 //! The ticks of a quote or trade.
 
-use tickwire_quotes::{Auction, unstable::RecordKind};
+use tickwire_quotes::{Auction, RecordKind};
 
 use super::{Aggregator, Applied};
 use crate::{

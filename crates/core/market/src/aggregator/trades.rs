@@ -6,13 +6,12 @@ use tickwire_pubsub::Topic;
 
 use super::{Aggregator, Applied, Slot, SymbolState};
 use crate::{
-    Moment, Quote, Rejection, Sides, Symbol, TapTrades, TapUpdate, TradeAction, TradeChange, TradeMutation, TradePage,
-    TradeTerms, TradesConfig,
+    CopyMutation, Moment, Quote, RecoveryMutation, Rejection, Sides, Symbol, TapTrades, TapUpdate, TradeAction,
+    TradeChange, TradeMutation, TradePage, TradeTerms, TradesConfig,
     ownership::SymbolReplica,
     publication::Publications,
     tap::{ChangedAuction, TapAuctions},
     trades::{Booking, SymbolTrades, Tenure, TradeQuery, TradeRun},
-    unstable::{CopyMutation, RecoveryMutation},
     value::Value,
 };
 

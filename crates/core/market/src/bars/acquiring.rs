@@ -16,19 +16,16 @@ pub enum RowOrigin {
 
 impl<B: SeriesBar> Bars<B> {
     /// Like [`Bars::restore`], for the rows of any store. Returns how many are unreadable.
-    #[doc(hidden)]
     pub fn restore_rows(&self, rows: Vec<(String, Bytes)>, origin: RowOrigin) -> usize {
         self.restore_from(rows, origin).unreadable
     }
 
     /// Gives up the bars in memory up to this second, which a store has from before their symbol expired.
-    #[doc(hidden)]
     pub fn yield_to_saved(&self, symbol: &Symbol, second: i64) {
         self.with_builder(symbol, |builder| builder.bars_of(symbol).into_iter().for_each(|it| it.yield_until(second)));
     }
 
     /// Like [`Bars::take_unsaved`], for a node that reads the stores symbol by symbol.
-    #[doc(hidden)]
     #[must_use]
     pub fn take_unsaved_if(&self, now: i64, is_last: bool, stores: StoresRead<'_>) -> UnsavedBars {
         let mut unsaved = UnsavedBars::default();
@@ -37,21 +34,18 @@ impl<B: SeriesBar> Bars<B> {
     }
 
     /// The start of the oldest bar in memory that does not come from a store.
-    #[doc(hidden)]
     #[must_use]
     pub fn built_from(&self, symbol: &Symbol, interval: Interval) -> Option<i64> {
         self.with_builder(symbol, |builder| builder.built_from(symbol, interval))
     }
 
     /// Whether this node has bars of a symbol in memory, or on their way to its next owner.
-    #[doc(hidden)]
     #[must_use]
     pub fn holds_bars(&self, symbol: &Symbol) -> bool {
         self.has(symbol) || self.is_unconfirmed(symbol)
     }
 
     /// Whether the memory has bars of a symbol that were not imported.
-    #[doc(hidden)]
     #[must_use]
     pub fn has_live_bars(&self, symbol: &Symbol) -> bool {
         self.read_live(symbol, BarsQuery { interval: Interval::Day, from: None, to: None, limit: 0 })

@@ -31,7 +31,6 @@ pub fn expired_before(newest: Bytes, days: Vec<Bytes>, ages: &BarAges) -> PerInt
 
 impl CompactBars {
     /// The same for the daily bars of a symbol and the end of its newest second.
-    #[doc(hidden)]
     #[must_use]
     pub fn expired_in_days(&self, end: i64, ages: &BarAges) -> PerInterval<Option<i64>> {
         ages.map(|age| before(self, end, i64::try_from(age?.as_micros()).ok()?))
@@ -63,8 +62,7 @@ fn before(days: &CompactBars, end: i64, mut age: i64) -> Option<i64> {
 
 #[cfg(test)]
 mod tests {
-    use super::super::Bar;
-    use super::*;
+    use super::{super::Bar, *};
 
     const HOUR: i64 = Interval::Hour.micros();
 

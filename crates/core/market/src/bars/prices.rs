@@ -30,7 +30,6 @@ impl BarPrices {
     }
 
     /// The same if some symbols may get no bars.
-    #[doc(hidden)]
     #[must_use]
     pub fn of<'a>(rules: impl IntoIterator<Item = (&'a str, BuiltSeries)>) -> Self {
         let mut rules: Vec<_> = rules.into_iter().map(|(symbols, series)| (Pattern::new(symbols), series)).collect();
@@ -55,7 +54,6 @@ impl BarPrices {
     }
 
     /// Gives delayed copies the series of their originals.
-    #[doc(hidden)]
     pub fn share_prices_with_copies(&mut self, delays: &Delays) {
         self.delays = delays.clone();
     }

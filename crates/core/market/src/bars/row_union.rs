@@ -92,7 +92,6 @@ fn take_news(stored: &mut [Bar], later: &[Bar]) {
 
 impl UnsavedBars {
     /// The keys of those unsaved rows whose stored versions may have further bars.
-    #[doc(hidden)]
     #[must_use]
     pub fn unread_rows(&self) -> &[String] {
         &self.unread

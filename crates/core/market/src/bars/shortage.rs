@@ -40,20 +40,17 @@ impl Shortage {
 impl<B: SeriesBar> Bars<B> {
     /// Pauses or resumes archiving. During a pause, only the newest bars of each symbol are saved, and the others wait
     /// in memory.
-    #[doc(hidden)]
     pub fn set_archive_paused(&self, is_paused: bool) {
         self.for_each_builder(|builder| builder.set_archive_paused(is_paused));
     }
 
     /// Keeps the bars within their memory. Call it once a second while that is exhausted.
-    #[doc(hidden)]
     pub fn limit_memory(&self, memory: BarsMemory) {
         let of_thread = BarsMemory { reserved: memory.reserved / self.threads(), ..memory };
         self.for_each_builder(|builder| builder.limit_memory(of_thread, Moment::now().unix_us));
     }
 
     /// Whether no symbol lacks its bars, and any further one would get some.
-    #[doc(hidden)]
     #[must_use]
     pub fn has_room(&self) -> bool {
         let mut has_room = true;
@@ -62,7 +59,6 @@ impl<B: SeriesBar> Bars<B> {
     }
 
     /// The number of symbols whose live or imported bars have found no room in memory.
-    #[doc(hidden)]
     #[must_use]
     pub fn refused_symbols(&self) -> usize {
         let mut symbols = 0;
@@ -71,13 +67,11 @@ impl<B: SeriesBar> Bars<B> {
     }
 
     /// Marks the current and the next bars of a symbol with a gap, if this node has its bars.
-    #[doc(hidden)]
     pub fn mark_gap(&self, symbol: &Symbol) {
         self.with_builder(symbol, |builder| builder.mark_gap_of(symbol));
     }
 
     /// Whether complete bars wait in memory because the store had no room for them.
-    #[doc(hidden)]
     #[must_use]
     pub fn has_backlog(&self) -> bool {
         let mut has_backlog = false;
@@ -87,7 +81,6 @@ impl<B: SeriesBar> Bars<B> {
 
     /// Says that the store has lost changes. The bars in memory are saved again, with a gap where earlier ones are
     /// lost.
-    #[doc(hidden)]
     pub fn mark_lost_past(&self) {
         self.for_each_builder(super::builder::BarBuilder::mark_lost_past);
     }

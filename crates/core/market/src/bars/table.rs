@@ -4,7 +4,7 @@ mod resting_symbols;
 
 use std::collections::VecDeque;
 
-use tickwire_pubsub::unstable::DenseMap;
+use tickwire_pubsub::DenseMap;
 
 use self::resting_symbols::RestingSymbols;
 use super::{
@@ -408,8 +408,10 @@ impl<B: SeriesBar> SymbolEntry<B> {
 
 #[cfg(test)]
 mod tests {
-    use super::super::{UnsavedBars, saved::Budget};
-    use super::*;
+    use super::{
+        super::{UnsavedBars, saved::Budget},
+        *,
+    };
     use crate::Decimal;
 
     const SECOND: i64 = Interval::Second.micros();

@@ -6,37 +6,38 @@ mod probes;
 #[cfg(feature = "testing")]
 pub(crate) mod stepped;
 
-use std::any::Any;
-use std::collections::hash_map::{HashMap, RandomState};
-use std::hash::BuildHasher;
-use std::panic::AssertUnwindSafe;
-use std::sync::Arc;
-use std::thread::JoinHandle;
-use std::time::{Duration, Instant};
+use std::{
+    any::Any,
+    collections::hash_map::{HashMap, RandomState},
+    hash::BuildHasher,
+    panic::AssertUnwindSafe,
+    sync::Arc,
+    thread::JoinHandle,
+    time::{Duration, Instant},
+};
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use tickwire_pubsub::CrashBudget;
-use tickwire_timing::Backoff;
-use tickwire_timing::unstable::Throttle;
-
-use crate::metrics::gauge_value;
-use crate::{
-    Moment, Symbol, TapTrades, TapUpdate, TradeChange, UpdateTap, calendar::Calendar, history_share::HistoryShare,
-    panic_message::panic_message, statistics::Activity, tap::BarsTap,
-};
+use tickwire_timing::{Backoff, Throttle};
 
 use self::{inputs::Counts, leaving::Leaving, probes::Probe};
-use super::builder::{BarBuilder, Bounds};
-use super::metrics as names;
-use super::query::{BarsAnswer, BarsQuery, SeriesAnswer};
-use super::queue::{Queue, Received};
-use super::saved::SavedSymbolBars;
-use super::sessions::Sessions;
-use super::symbol::PerInterval;
-use super::wire::{decode_symbol, encode_symbol};
-use super::{Bar, BarPrices, Interval, Revised, SeriesBar, TradeBar};
+use super::{
+    Bar, BarPrices, Interval, Revised, SeriesBar, TradeBar,
+    builder::{BarBuilder, Bounds},
+    metrics as names,
+    query::{BarsAnswer, BarsQuery, SeriesAnswer},
+    queue::{Queue, Received},
+    saved::SavedSymbolBars,
+    sessions::Sessions,
+    symbol::PerInterval,
+    wire::{decode_symbol, encode_symbol},
+};
+use crate::{
+    Moment, Symbol, TapTrades, TapUpdate, TradeChange, UpdateTap, calendar::Calendar, history_share::HistoryShare,
+    metrics::gauge_value, panic_message::panic_message, statistics::Activity, tap::BarsTap,
+};
 
 /// The number of threads and the limits for bars.
 #[derive(Debug, Clone)]
@@ -235,7 +236,6 @@ impl<B: SeriesBar> Bars<B> {
     }
 
     /// Like [`read`](Self::read), but only the day has imported bars, and a store can have further bars up to `oldest`.
-    #[doc(hidden)]
     #[must_use]
     pub fn read_live(&self, symbol: &Symbol, query: BarsQuery) -> SeriesAnswer {
         let (from, to) = (query.from.unwrap_or(i64::MIN), query.to.unwrap_or(i64::MAX));
@@ -291,7 +291,6 @@ impl<B: SeriesBar> Bars<B> {
     }
 
     /// Removes the oldest bars beyond a share from the memory. A store still gets them.
-    #[doc(hidden)]
     pub fn shorten(&self, share: HistoryShare) {
         for lane in &*self.lanes {
             let resting = lane.builder.lock().shorten_awake(share);

@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use tickwire_faults::mutated;
-use tickwire_quotes::unstable::ViewShape;
+use tickwire_quotes::ViewShape;
 
 use super::{
     BookMutation,

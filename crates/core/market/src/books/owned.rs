@@ -6,7 +6,7 @@ use bytes::Bytes;
 use smol_str::SmolStr;
 use tickwire_faults::mutated;
 use tickwire_pubsub::{Epoch, Stamp};
-use tickwire_quotes::unstable::{
+use tickwire_quotes::{
     Book, BookBudget, BookKind, BookRecord, DeltaPlace, Level, Recency, RecordOrigin, Reservation, ViewShape,
 };
 

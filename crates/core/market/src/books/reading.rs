@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use tickwire_pubsub::Stamp;
-use tickwire_quotes::unstable::ViewShape;
+use tickwire_quotes::ViewShape;
 
 use crate::Symbol;
 

@@ -1,7 +1,7 @@
 use std::time::Duration;
 
 use serde_json::{Value, json};
-use tickwire_quotes::unstable::{BooksConfig, ViewShape};
+use tickwire_quotes::{BooksConfig, ViewShape};
 
 use crate::{
     LatestError, Market, MarketConfig,

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use prost::Message as _;
 use tickwire_proto::mesh::v1 as pb;
 use tickwire_pubsub::wire::{WireError, stamp_from_wire, stamp_to_wire};
-use tickwire_quotes::unstable::{BookFields, BookKind, BookRecord, Level, PriceStep, ViewShape, invalid_book};
+use tickwire_quotes::{BookFields, BookKind, BookRecord, Level, PriceStep, ViewShape, invalid_book};
 
 use super::{
     owned::HandedBook,

@@ -8,7 +8,6 @@ impl Calendar {
     ///
     /// # Errors
     /// A market for which the calendar has no entry, after its line.
-    #[doc(hidden)]
     pub fn list_instruments(&mut self, file: &InstrumentsFile) -> Result<(), (usize, UnknownMarket)> {
         let mut entries = std::collections::HashMap::new();
         for (market, line) in &file.markets {
@@ -28,14 +27,12 @@ impl Calendar {
     }
 
     /// Whether all instruments have the same markets in two calendars.
-    #[doc(hidden)]
     #[must_use]
     pub fn lists_same_markets(&self, other: &Self) -> bool {
         self.listed == other.listed
     }
 
     /// Gives delayed copies the hours of their originals.
-    #[doc(hidden)]
     pub fn share_hours_with_copies(&mut self) {
         self.has_copies = true;
     }

@@ -6,7 +6,7 @@
 use std::fmt::Write as _;
 
 use tickwire_pubsub::Stamp;
-use tickwire_quotes::unstable::{Notice, Recency};
+use tickwire_quotes::{Notice, Recency};
 
 use super::wire::{decode_note, encode_note, encode_preface};
 use crate::{Quote, Tick, tick::wire::tick_with_text};

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use prost::Message as _;
 use tickwire_proto::mesh::v1 as pb;
-use tickwire_quotes::unstable::Recency;
+use tickwire_quotes::Recency;
 
 use super::notes::Noted;
 use crate::{

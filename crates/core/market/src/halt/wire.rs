@@ -5,7 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use prost::Message as _;
 use tickwire_faults::mutated;
-use tickwire_proto::{mesh::v1 as pb, unstable::v1 as public};
+use tickwire_proto::{mesh::v1 as pb, v1 as public};
 use tickwire_pubsub::wire::WireError;
 
 use super::{Halt, HaltMutation, TradingState};

@@ -4,8 +4,8 @@ use std::{borrow::Cow, time::Duration};
 
 use csv::ByteRecord;
 use smol_str::SmolStr;
-use tickwire_quotes::{internal::excerpt, unstable::Verdict};
-use tickwire_timing::unstable::parse_duration;
+use tickwire_quotes::{Verdict, internal::excerpt};
+use tickwire_timing::parse_duration;
 
 use super::{
     Instrument,

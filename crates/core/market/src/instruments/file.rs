@@ -5,10 +5,7 @@ use std::{collections::BTreeMap, sync::Arc};
 use csv::ByteRecord;
 use hashbrown::{HashMap, HashSet};
 use smol_str::SmolStr;
-use tickwire_quotes::{
-    internal::excerpt,
-    unstable::{Verdict, Verdicts},
-};
+use tickwire_quotes::{Verdict, Verdicts, internal::excerpt};
 
 use super::{
     Instrument, Instruments,

@@ -3,7 +3,7 @@
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 
 use csv::ByteRecord;
-use tickwire_quotes::unstable::Verdict;
+use tickwire_quotes::Verdict;
 
 use super::{
     Instrument,

@@ -18,10 +18,9 @@ use tickwire_quotes::internal::Indexed;
 
 use super::Market;
 use crate::{
-    AttractionConfig, Symbol,
+    AttractionConfig, HomeMutation, OwnerMutation, Symbol,
     ownership::{ArrivalNotes, Entrance, Origin, Pattern, QuoteRate, Steadiness, wire::encode_moving},
     shard::Way,
-    unstable::{HomeMutation, OwnerMutation},
 };
 
 /// The most symbols that begin to move to one node at once. Their quotes wait during the move.

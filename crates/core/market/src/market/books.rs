@@ -4,10 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use tickwire_pubsub::{Lane, NodeId, Part, RequestError};
-use tickwire_quotes::{
-    internal::Indexed,
-    unstable::{BookBudget, ViewShape},
-};
+use tickwire_quotes::{BookBudget, ViewShape, internal::Indexed};
 
 use super::{Market, count_rejected, trades::RETRY_PAUSE};
 use crate::{
@@ -85,7 +82,6 @@ impl Market {
     }
 
     /// The memory for books. Configure it before the first record arrives.
-    #[doc(hidden)]
     #[must_use]
     pub fn book_budget(&self) -> Arc<BookBudget> {
         Arc::clone(&self.0.budget.books)
@@ -93,7 +89,6 @@ impl Market {
 
     /// Asks another node, or else this one. Returns one answer for each query. [`Market::owner_elsewhere`] names the
     /// node.
-    #[doc(hidden)]
     pub async fn read_books(&self, owner: Option<&NodeId>, queries: &[BookQuery]) -> Vec<BookAnswer> {
         let Some(owner) = owner else { return self.read_own_books(queries) };
         let depth = queries.iter().map(BookQuery::depth).fold(1, usize::max);
@@ -114,7 +109,6 @@ impl Market {
     ///
     /// # Errors
     /// If the symbol is not accepted, or its owner does not answer in time.
-    #[doc(hidden)]
     pub async fn read_book(&self, symbol: Symbol, shape: ViewShape) -> Result<Bytes, LatestError> {
         self.check_accepted(&symbol)?;
         let asked = self.0.publisher.clock.now().instant;

@@ -17,15 +17,12 @@ use tickwire_pubsub::{
     Epoch, Lane, MemberState, NodeId, Part, RequestError, Role, SendError, Stamp, Topic, View,
     metrics::skipped_message, wire::WireError,
 };
-use tickwire_quotes::{
-    internal::BatchParts,
-    unstable::{add_delay, insert_notices},
-};
+use tickwire_quotes::{add_delay, insert_notices, internal::BatchParts};
 use tokio::sync::Notify;
 
 use super::{Market, derived::DerivedTransfer, listing::MovedSymbols};
 use crate::{
-    Batch, Quote, Rejection, State, Status, Symbol,
+    Batch, OwnerMutation, Quote, Rejection, State, Status, Symbol,
     aggregator::Aggregator,
     bars::Receipt,
     batch::FullReport,
@@ -40,8 +37,8 @@ use crate::{
     publication::Publications,
     shard::Outcome,
     trades::wire::encode_pages,
-    unstable::OwnerMutation,
-    wire::{self, Request},
+    wire,
+    wire::Request,
 };
 
 /// The most claims or replicas in one message, about 60 KiB.

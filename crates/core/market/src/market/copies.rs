@@ -16,7 +16,6 @@ const CHECKPOINTS_MAX: usize = 2_048;
 
 impl Market {
     /// Reserves the names of copies. Call it before the first quote.
-    #[doc(hidden)]
     pub fn set_delays(&self, delays: &Delays) {
         if !delays.is_empty() {
             let delays = self.0.delays.get_or_init(|| delays.clone());
@@ -25,27 +24,23 @@ impl Market {
     }
 
     /// Whether a symbol of this market is a delayed copy.
-    #[doc(hidden)]
     #[must_use]
     pub fn is_copy(&self, symbol: &Symbol) -> bool {
         self.0.delays.get().is_some_and(|delays| delays.is_copy(symbol))
     }
 
     /// Like [`Market::offer`], for the records of copies.
-    #[doc(hidden)]
     pub fn offer_copies(&self, batch: Batch) -> Answer<IngestReport> {
         self.offer_as(batch, Submitter::TickLog)
     }
 
     /// Whether the symbol of a tick was removed after the tick was accepted.
-    #[doc(hidden)]
     #[must_use]
     pub fn was_removed_after(&self, tick: &Tick) -> bool {
         self.0.removals.removed_us(&tick.symbol).is_some_and(|removed_us| tick.accepted_us <= removed_us)
     }
 
     /// The original of a copy, and its delay.
-    #[doc(hidden)]
     #[must_use]
     pub fn original_of(&self, copy: &Symbol) -> Option<(Symbol, Duration)> {
         let delays = self.0.delays.get()?;
@@ -54,7 +49,6 @@ impl Market {
     }
 
     /// The time by which data with a delay becomes due. It does not follow a jump of the clock until the delay is over.
-    #[doc(hidden)]
     #[must_use]
     pub fn release_time(&self, delay: Duration) -> i64 {
         let mut release_clock = self.0.release_clock.lock();
@@ -66,14 +60,12 @@ impl Market {
     }
 
     /// The time that copies with a delay show now.
-    #[doc(hidden)]
     #[must_use]
     pub fn shown_time(&self, delay: Duration) -> i64 {
         self.release_time(delay).saturating_sub_unsigned(micros(delay))
     }
 
     /// For a symbol of this node. `None` if another node owns it, or its state may still arrive.
-    #[doc(hidden)]
     #[must_use]
     pub fn progress(&self, symbol: &Symbol, delay: Duration) -> Option<Progress> {
         let shown_us = self.shown_time(delay);
@@ -81,7 +73,6 @@ impl Market {
     }
 
     /// Has checkpoints logged for those of these copies whose originals this node owns.
-    #[doc(hidden)]
     pub fn request_checkpoints(&self, copies: &[Symbol]) {
         for (original, _) in copies.iter().filter_map(|copy| self.original_of(copy)) {
             self.shard(&original).lock().request_checkpoint(&original);
@@ -89,20 +80,17 @@ impl Market {
     }
 
     /// The same for all originals of this node.
-    #[doc(hidden)]
     pub fn request_all_checkpoints(&self) {
         self.0.shards.iter().for_each(|shard| shard.lock().request_all_checkpoints());
     }
 
     /// The copies of this node that have come to need a checkpoint since the last call.
-    #[doc(hidden)]
     #[must_use]
     pub fn take_disturbed_copies(&self) -> Vec<Symbol> {
         self.0.shards.iter().flat_map(|shard| shard.lock().take_disturbed_copies()).collect()
     }
 
     /// Writes some of the due checkpoints to the tick log.
-    #[doc(hidden)]
     pub fn log_checkpoints(&self) {
         let Some(recorder) = self.recorder() else { return };
         for shard in &self.0.shards {

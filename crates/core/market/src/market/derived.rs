@@ -320,7 +320,6 @@ impl Market {
 
     /// Whether this node can answer for the bars and statistics of a symbol: no other node owns it, and the previous
     /// owner's bars are not on their way.
-    #[doc(hidden)]
     #[must_use]
     pub fn has_derived_state(&self, symbol: &Symbol) -> bool {
         self.owner_elsewhere(symbol).is_none() && !self.0.peer_state.derived_transfer.is_expected(symbol)

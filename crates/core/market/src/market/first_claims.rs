@@ -12,10 +12,9 @@ use tickwire_pubsub::{MemberState, NodeId, View};
 
 use super::Market;
 use crate::{
-    Symbol,
+    OwnerMutation, Symbol,
     ownership::{ClaimMessage, Owner, wire::encode_ready_seen},
     shard::Shard,
-    unstable::OwnerMutation,
 };
 
 /// The wait of a new node until all peers have seen that it is ready.

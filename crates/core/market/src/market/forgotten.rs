@@ -242,33 +242,28 @@ impl Market {
     }
 
     /// Says that the store has already applied the removal of a symbol, whose epoch has this clock.
-    #[doc(hidden)]
     pub fn set_removed(&self, symbol: Symbol, clock: u64) {
         self.0.removals.note_saved(symbol, clock);
     }
 
     /// Says whether a symbol stays, however long it has no quote.
-    #[doc(hidden)]
     pub fn set_kept(&self, symbol: &Symbol, is_kept: bool) {
         self.0.removals.set_kept(symbol, is_kept);
     }
 
     /// Whether it does.
-    #[doc(hidden)]
     #[must_use]
     pub fn is_kept(&self, symbol: &Symbol) -> bool {
         self.0.removals.is_kept(symbol)
     }
 
     /// When a command has removed a symbol with its bars, if that was in the last hour.
-    #[doc(hidden)]
     #[must_use]
     pub fn deleted_us(&self, symbol: &Symbol) -> Option<i64> {
         self.0.removals.deleted_us(symbol)
     }
 
     /// Whether a symbol whose last price has this time can have expired since.
-    #[doc(hidden)]
     #[must_use]
     pub fn is_beyond_expiry(&self, ts: i64) -> bool {
         let now = self.0.publisher.clock.now();

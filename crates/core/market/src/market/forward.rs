@@ -17,7 +17,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::{Market, count_rejected, partitions::OpenBatches, recency::is_notice, sorted};
 use crate::{
-    Moment, Rejected, Rejection, Symbol,
+    Moment, OwnerMutation, Rejected, Rejection, Symbol,
     aggregator::Aggregator,
     bars::Receipt,
     batch::FullReport,
@@ -25,8 +25,8 @@ use crate::{
     ownership::{BufferedQuote, ForwardBuffer, InFlight, Origin, Owner},
     publication::Publications,
     shard::{Outcome, RemoteQuotes, Shard},
-    unstable::OwnerMutation,
-    wire::{self, EncodedForward},
+    wire,
+    wire::EncodedForward,
 };
 
 /// The pause before quotes are sent again to a node that did not know yet that it owns their symbol.

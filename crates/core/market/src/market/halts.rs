@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use tickwire_faults::mutated;
 use tickwire_pubsub::{NodeId, Stamp, Topic};
-use tickwire_quotes::{internal::Indexed, unstable::TradingStatus};
+use tickwire_quotes::{TradingStatus, internal::Indexed};
 
 use super::{Market, count_rejected};
 use crate::{
@@ -52,7 +52,6 @@ impl Market {
     }
 
     /// The halt of a symbol that this node owns, or follows as an edge node.
-    #[doc(hidden)]
     #[must_use]
     pub fn own_halt(&self, symbol: &Symbol) -> Option<Arc<Halt>> {
         match self.upstream() {
@@ -62,7 +61,6 @@ impl Market {
     }
 
     /// The halted symbols that this node owns.
-    #[doc(hidden)]
     #[must_use]
     pub fn halted_symbols(&self) -> Vec<Symbol> {
         let mut symbols = Vec::new();

@@ -116,7 +116,6 @@ impl Market {
     }
 
     /// Whether a node of the cluster owns a symbol, or an edge node has a value of it.
-    #[doc(hidden)]
     #[must_use]
     pub fn is_known(&self, symbol: &Symbol) -> bool {
         if let Some(upstream) = self.upstream() {

@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, ops::Range, sync::atomic::Ordering, time::Durat
 
 use futures_util::{StreamExt as _, future::join, stream};
 use tickwire_faults::{Unit, point};
-use tickwire_pubsub::{NodeId, unstable::ticks_every};
+use tickwire_pubsub::{NodeId, ticks_every};
 use tokio::time::MissedTickBehavior;
 use tokio_util::sync::CancellationToken;
 
@@ -268,7 +268,6 @@ impl Market {
 
     /// Sets the share of its updates and trades that the market keeps, and whether it refuses new symbols and books.
     /// The newest trades of all symbols can take `trade_bytes` whatever the share is.
-    #[doc(hidden)]
     pub fn limit_memory(&self, share: HistoryShare, trade_bytes: usize, is_full: bool) {
         self.0.budget.is_memory_full.store(is_full, Ordering::Relaxed);
         self.0.budget.books.set_node_full(is_full);
@@ -276,7 +275,6 @@ impl Market {
     }
 
     /// Sends the new trades to the replica nodes now, ahead of the next round.
-    #[doc(hidden)]
     pub fn replicate_trades(&self) {
         self.send_replicas_from(Aggregator::take_replicas_with_trades);
     }

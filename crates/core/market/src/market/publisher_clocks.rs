@@ -8,7 +8,7 @@ use std::{
 use parking_lot::Mutex;
 use smol_str::SmolStr;
 use tickwire_quotes::internal::Indexed;
-use tickwire_timing::unstable::Throttle;
+use tickwire_timing::Throttle;
 
 use crate::metrics;
 

@@ -5,7 +5,7 @@
 
 use tickwire_faults::mutated;
 use tickwire_pubsub::NodeId;
-use tickwire_quotes::{internal::Indexed, unstable::insert_notices};
+use tickwire_quotes::{insert_notices, internal::Indexed};
 
 use super::Market;
 use crate::{Rejected, Rejection, batch::FullReport, recency::RecencyMutation};

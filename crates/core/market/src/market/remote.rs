@@ -3,18 +3,18 @@
 use std::{sync::Arc, time::Duration};
 
 use tickwire_faults::{Mutation, mutated};
-use tickwire_pubsub::{Broadcast, Epoch, Lane, NodeId, Part, Role, Stamp, unstable::LastStatus};
+use tickwire_pubsub::{Broadcast, Epoch, Lane, LastStatus, NodeId, Part, Role, Stamp};
 use tokio::time::{Instant, timeout_at};
 
 use super::Market;
 use crate::{
-    JoinSnapshot, Resume, Since, State, Status, Symbol,
+    JoinSnapshot, OwnerMutation, RecencyMutation, Resume, Since, State, Status, Symbol,
     halt::{FullSnapshot, Halt, WithHalt},
     metrics,
     ownership::{Owner, SymbolReplica, wire::encode_replicas},
     snapshot::Resumption,
-    unstable::{OwnerMutation, RecencyMutation},
-    wire::{self, SnapshotResponse},
+    wire,
+    wire::SnapshotResponse,
 };
 
 /// The pause before the next request, if the owner is not known yet or the node does not know that it owns the symbol.

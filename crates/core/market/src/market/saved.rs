@@ -9,7 +9,7 @@ use tickwire_quotes::internal::write_integer;
 
 use super::Market;
 use crate::{
-    Moment, Symbol,
+    Moment, RecoveryMutation, Symbol,
     acquired::AcquiredSymbols,
     aggregator::Aggregator,
     ownership::{
@@ -17,7 +17,6 @@ use crate::{
         wire::{decode_stored, encode_stored},
     },
     trades::TradeRun,
-    unstable::RecoveryMutation,
 };
 
 /// The most remembered trades that a node saves when it stops, which are about 25 MB.
@@ -47,7 +46,6 @@ pub struct UnsavedValues {
 
 impl UnsavedValues {
     /// The symbols that these values remove only because they had no quotes for too long.
-    #[doc(hidden)]
     #[must_use]
     pub fn expired(&self) -> BTreeSet<Symbol> {
         let removed_by = |cause| -> BTreeSet<_> {
@@ -106,7 +104,6 @@ impl Market {
     }
 
     /// The same for a node that stops: symbols with trades follow once more, with their remembered trades.
-    #[doc(hidden)]
     #[must_use]
     pub fn take_final(&self) -> UnsavedValues {
         let mut unsaved = self.take_unsaved();
@@ -213,14 +210,12 @@ impl Market {
 
     /// Says whether nodes that have not started yet may have newer values in their folders. In this time, saved values
     /// are not shown, and trades from before it are refused for a later attempt.
-    #[doc(hidden)]
     pub fn await_folders(&self, are_awaited: bool) {
         let start_us = are_awaited.then(|| self.0.publisher.clock.now().unix_us);
         self.0.shards.iter().for_each(|shard| shard.lock().set_unformed_before(start_us));
     }
 
     /// Says which nodes were in the cluster before this one stopped. Only those wait for its folder.
-    #[doc(hidden)]
     pub fn set_former_peers(&self, names: Vec<String>) {
         self.0.peer_state.former_peers.get_or_init(|| names);
     }
@@ -232,41 +227,35 @@ impl Market {
 
     /// Says that new values may have replaced saved ones before these were loaded. Trades that had to wait for them are
     /// refused for good.
-    #[doc(hidden)]
     pub fn give_up_unloaded(&self) {
         self.0.shards.iter().for_each(|shard| shard.lock().give_up_unloaded());
     }
 
     /// The symbols of lost owners, whose values must be [restored](Market::restore) from the shared store. The first
     /// call says that there is such a store.
-    #[doc(hidden)]
     #[must_use]
     pub fn unread_symbols(&self) -> Vec<Symbol> {
         self.0.shards.iter().flat_map(|shard| Vec::from_iter(shard.lock().unread_symbols().cloned())).collect()
     }
 
     /// Says that the value of such a symbol is restored, or that the store has none.
-    #[doc(hidden)]
     pub fn mark_restored(&self, symbol: &Symbol) {
         self.shard(symbol).lock().set_read(symbol);
     }
 
     /// The symbols that come to this node.
-    #[doc(hidden)]
     #[must_use]
     pub fn acquired_symbols(&self) -> &AcquiredSymbols {
         &self.0.budget.acquired
     }
 
     /// The event time of a symbol's value. `None` unless this node owns the symbol.
-    #[doc(hidden)]
     #[must_use]
     pub fn own_event_us(&self, symbol: &Symbol) -> Option<i64> {
         self.shard(symbol).lock().event_us(symbol)
     }
 
     /// Says that the bars of a symbol had been saved up to a time before it expired. Earlier trades are refused.
-    #[doc(hidden)]
     pub fn refuse_trades_until(&self, symbol: &Symbol, ts: i64) {
         self.shard(symbol).lock().refuse_trades_until(symbol, ts);
     }

@@ -5,14 +5,12 @@ use super::Market;
 impl Market {
     /// Whether saved values may still arrive from a store or a peer. Until then, old trades can be refused with
     /// `store_not_loaded`.
-    #[doc(hidden)]
     #[must_use]
     pub fn awaits_saved_values(&self) -> bool {
         self.0.shards.iter().any(|shard| shard.lock().awaits_saved_values())
     }
 
     /// Whether this node has yet to learn the owners of symbols, take symbols over, or hand them over with their bars.
-    #[doc(hidden)]
     #[must_use]
     pub fn has_pending_handovers(&self) -> bool {
         if self.0.members.is_lone() {

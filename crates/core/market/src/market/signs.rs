@@ -9,16 +9,15 @@ use parking_lot::Mutex;
 use tickwire_faults::mutated;
 use tickwire_pubsub::NodeId;
 use tickwire_quotes::{
+    PriceRange,
     internal::{BatchParts, Indexed},
-    unstable::PriceRange,
 };
 use tokio_util::sync::CancellationToken;
 
 use super::{Market, Submitter, first_claims::is_joining};
 use crate::{
-    Rejected, Rejection, Symbol,
+    Rejected, Rejection, SignMutation, Symbol,
     ownership::wire::{SignReport, encode_sign_report},
-    unstable::SignMutation,
 };
 
 #[derive(Debug, Default)]
@@ -63,7 +62,6 @@ impl Drop for OlderEdge {
 
 impl Market {
     /// Whether the cluster has had a price that is zero or negative.
-    #[doc(hidden)]
     #[must_use]
     pub fn has_signs(&self) -> bool {
         self.0.signs.used.is_cancelled()
@@ -73,7 +71,6 @@ impl Market {
     ///
     /// # Errors
     /// If a node or an edge node could not read it.
-    #[doc(hidden)]
     pub fn allow_signs(&self) -> Result<(), Rejection> {
         if !self.has_signs() {
             self.check_sign_readers()?;
@@ -83,7 +80,6 @@ impl Market {
     }
 
     /// Notes that a store or a peer has such prices, and shuts older readers out.
-    #[doc(hidden)]
     pub fn note_signs(&self) {
         let edges = self.0.signs.older_edges.lock();
         if self.has_signs() {
@@ -97,7 +93,6 @@ impl Market {
     }
 
     /// Registers the link of an edge node that cannot read signs. `None` if it must be refused.
-    #[doc(hidden)]
     #[must_use]
     pub fn admit_older_edge(&self, name: &str) -> Option<OlderEdge> {
         let mut edges = self.0.signs.older_edges.lock();
@@ -144,7 +139,6 @@ impl Market {
     ///
     /// # Errors
     /// The same.
-    #[doc(hidden)]
     pub fn check_sign_readers(&self) -> Result<(), Rejection> {
         if self.has_signs() {
             return Ok(());

@@ -14,7 +14,7 @@ use tokio::{
     time::{Instant, timeout_at},
 };
 
-use crate::unstable::StormMutation;
+use crate::StormMutation;
 
 /// The most requests without an answer. This is an eighth of the lane, which also carries the interest for them and the answers to the peer.
 const REQUESTS_MAX: usize = 2_048;

@@ -5,8 +5,8 @@ use std::{sync::Arc, time::Duration};
 use futures_util::future::join;
 use tickwire_pubsub::NodeId;
 use tickwire_quotes::{
+    FieldNames, RecordKind,
     internal::{BatchParts, Indexed},
-    unstable::{FieldNames, RecordKind},
 };
 
 use super::{Market, count_rejected};
@@ -42,7 +42,6 @@ impl Drop for ChangeInterest {
 
 impl Market {
     /// Sets the calendar and the named fields, and has the bars report their revisions. Call it before the first quote.
-    #[doc(hidden)]
     pub fn keep_days(&self, rules: DayRules, mid: &Bars, trades: &Bars<TradeBar>) {
         let due = &self.0.budget.due_summaries;
         due.start();
@@ -52,28 +51,24 @@ impl Market {
     }
 
     /// The same without bars.
-    #[doc(hidden)]
     pub fn set_day_rules(&self, rules: DayRules) {
         let rules = self.0.day_rules.get_or_init(|| Arc::new(rules));
         self.0.shards.iter().for_each(|shard| shard.lock().set_day_rules(Arc::clone(rules)));
     }
 
     /// The named fields that publishers can send.
-    #[doc(hidden)]
     #[must_use]
     pub fn field_names(&self) -> &FieldNames {
         &self.0.day_rules.get_or_init(Arc::default).fields
     }
 
     /// The value, the day and the named fields of a symbol. `None` unless this node owns it.
-    #[doc(hidden)]
     #[must_use]
     pub fn summary(&self, symbol: &Symbol, splits: &Splits) -> Option<SymbolSummary> {
         self.shard(symbol).lock().summary(symbol, splits)
     }
 
     /// The days of a symbol without a summary, such as one that has only imported bars.
-    #[doc(hidden)]
     #[must_use]
     pub fn days_from_bars(&self, symbol: &Symbol, splits: &Splits, mid: &Bars, trades: &Bars<TradeBar>) -> TradingDays {
         let mut summary = Summary::default();
@@ -84,27 +79,23 @@ impl Market {
     }
 
     /// Whether the mid prices of an own symbol have all come without a bid or without an ask.
-    #[doc(hidden)]
     #[must_use]
     pub fn has_only_single_prices(&self, symbol: &Symbol) -> bool {
         self.shard(symbol).lock().has_only_single_prices(symbol)
     }
 
     /// Marks the day of a symbol as incomplete, if this node owns it.
-    #[doc(hidden)]
     pub fn mark_day(&self, symbol: &Symbol) {
         self.shard(symbol).lock().note_lost_records(symbol, self.0.publisher.clock.now());
     }
 
     /// The symbols that wait for [`check_summaries`](Self::check_summaries).
-    #[doc(hidden)]
     #[must_use]
     pub fn due_summaries(&self) -> &DueSummaries {
         &self.0.budget.due_summaries
     }
 
     /// Has the changes of symbols [reported](Self::report_changes) until the last such interest is dropped.
-    #[doc(hidden)]
     #[must_use]
     pub fn watch_changes(&self) -> ChangeInterest {
         self.count_interest(|count| count + 1);
@@ -121,7 +112,6 @@ impl Market {
     }
 
     /// Calls `report` with the symbols that have changed on this node, come to it or left it. Never returns.
-    #[doc(hidden)]
     pub async fn report_changes(&self, report: impl Fn(&[Symbol])) {
         loop {
             self.0.budget.changed.notified().await;
@@ -138,7 +128,6 @@ impl Market {
 
     /// Compares summaries with the daily bars whenever these may know more, and never returns. `has_bars` says whether
     /// the earlier bars of a symbol have arrived.
-    #[doc(hidden)]
     pub async fn check_summaries(&self, mid: &Bars, trades: &Bars<TradeBar>, has_bars: impl Fn(&Symbol) -> bool) {
         loop {
             let mut due = self.due_summaries().all().await;
@@ -227,7 +216,6 @@ impl Market {
     }
 
     /// Whether a batch has named fields, and a linked node would take its prices without them.
-    #[doc(hidden)]
     #[must_use]
     pub fn may_drop_fields(&self, batch: &Batch) -> bool {
         let peers = &self.0.publisher.peers;

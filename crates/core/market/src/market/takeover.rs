@@ -11,12 +11,11 @@ use tickwire_pubsub::{Epoch, Lane, Member, MemberState, NodeId, Part, Stamp};
 
 use super::{Market, cluster::CLAIMS_PER_MESSAGE};
 use crate::{
-    JoinSnapshot, Moment, Symbol, TakeoverMutation, metrics,
+    JoinSnapshot, Moment, RecoveryMutation, Symbol, TakeoverMutation, metrics,
     ownership::{
         ClaimMessage, Freshness, SymbolReplica,
         wire::{encode_claims, encode_replicas},
     },
-    unstable::RecoveryMutation,
     value::Value,
     wire,
 };
@@ -57,7 +56,6 @@ impl Market {
     ///
     /// A joining node keeps those of its own symbols. Once it is ready, this node opens none of them, and needs only
     /// the answers for those that quotes have opened here in the meantime.
-    #[doc(hidden)]
     pub async fn joins_ended(&self) {
         if mutated(RecoveryMutation::JoiningNodeNotAwaited) {
             return;

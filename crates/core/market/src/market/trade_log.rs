@@ -58,7 +58,6 @@ impl UnloggedTrades {
 impl Market {
     /// Completes the ledgers of restored values from the rows of the log, oldest first. Returns how many rows are
     /// unreadable.
-    #[doc(hidden)]
     pub fn restore_trade_log(&self, rows: impl IntoIterator<Item = Bytes>) -> usize {
         let mut logged = BTreeMap::<Symbol, TradeRun>::new();
         let mut unreadable = 0;

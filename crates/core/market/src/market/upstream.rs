@@ -35,7 +35,6 @@ pub trait Upstream: Send + Sync + Debug {
     fn list(&self, after: Option<&str>, limit: usize) -> Vec<Latest>;
 
     /// The trading halt of a followed symbol.
-    #[doc(hidden)]
     fn halt(&self, _symbol: &Symbol) -> Option<Arc<Halt>> {
         None
     }

@@ -7,7 +7,7 @@ use std::{
 
 use tickwire_faults::{AttractionMutation, mutated};
 
-use crate::unstable::HomeMutation;
+use crate::HomeMutation;
 
 /// In a larger cluster one node would have too many times its share of the symbols, and too many nodes to send their updates to.
 const NODES_MAX: usize = 8;

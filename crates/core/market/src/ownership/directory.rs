@@ -8,13 +8,10 @@ use std::{
 
 use hashbrown::HashSet;
 use tickwire_faults::{Mutation, mutated};
-use tickwire_pubsub::{
-    Epoch, EpochClock, MemberState, NodeId, View,
-    unstable::{DenseMap, preload},
-};
+use tickwire_pubsub::{DenseMap, Epoch, EpochClock, MemberState, NodeId, View, preload};
 
 use super::{Claim, ClaimMessage, Forgotten, SymbolReplica};
-use crate::{Moment, Symbol, recency::RecencyMutation, unstable::RecoveryMutation};
+use crate::{Moment, RecoveryMutation, Symbol, recency::RecencyMutation};
 
 /// How long a node keeps its replicas after another node should have them. That node may end before the owner learns about it, and then the owner would
 /// send no new replica.

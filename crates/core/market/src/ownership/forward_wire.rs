@@ -1,7 +1,7 @@
 //! Forwarded quotes in a fixed layout: the field `packed` of `ForwardRequest` in `mesh.proto`. Behind a load balancer, most quotes are forwarded.
 
 use tickwire_proto::mesh::v1 as pb;
-use tickwire_quotes::unstable::{Recency, RecordKind};
+use tickwire_quotes::{Recency, RecordKind};
 
 use super::packed_wire::{Reader, write_decimal, write_text};
 use crate::{

@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use smol_str::format_smolstr;
-use tickwire_quotes::unstable::{INPUTS_PREFIX, InputAge, RecordOrigin};
+use tickwire_quotes::{INPUTS_PREFIX, InputAge, RecordOrigin};
 
 use super::wire::micros;
 use crate::{

@@ -161,7 +161,7 @@ impl<'a> Reader<'a> {
 #[cfg(test)]
 mod tests {
     use proptest::prelude::*;
-    use tickwire_quotes::unstable::RecordOrigin;
+    use tickwire_quotes::RecordOrigin;
 
     use super::*;
     use crate::{

@@ -4,7 +4,7 @@ use tickwire_faults::mutated;
 use tickwire_pubsub::{Broadcast, Epoch, Stamp};
 
 use crate::{
-    Latest, Moment, Status, Symbol,
+    Latest, Moment, RecoveryMutation, Status, Symbol,
     books::owned::HandedBook,
     caveats::{Caveats, Lateness},
     clock::event_us,
@@ -13,7 +13,6 @@ use crate::{
     recency::RecencyMutation,
     summary::wire::EncodedSummary,
     trades::TradeRun,
-    unstable::RecoveryMutation,
     value::Value,
 };
 

@@ -11,7 +11,7 @@ use tickwire_pubsub::{
     NodeId,
     wire::{WireError, epoch_from_wire, epoch_to_wire, stamp_from_wire, stamp_to_wire},
 };
-use tickwire_quotes::unstable::REFUSED_PREFIX;
+use tickwire_quotes::REFUSED_PREFIX;
 
 use super::{
     Claim, ClaimMessage, Forgotten, Freshness, HandoverState, RemovalCause, SymbolReplica,

@@ -9,7 +9,7 @@ use tickwire_proto::mesh::v1::{
     self as pb,
     recency::{Confirmed, Notice as WireNotice, Refused},
 };
-use tickwire_quotes::unstable::{NamedFields, Notice, Recency, TradingStatus};
+use tickwire_quotes::{NamedFields, Notice, Recency, TradingStatus};
 
 use super::RecencyMutation;
 use crate::{

@@ -24,7 +24,6 @@ impl Activity {
     }
 
     /// Whether the last minute has had quotes.
-    #[doc(hidden)]
     #[must_use]
     pub fn has_quotes(&self) -> bool {
         self.quotes > 0

@@ -84,7 +84,6 @@ impl<B: SeriesBar> StatisticsReader<B> {
     }
 
     /// Merges the bars of the last 24 hours. The result starts with the first of them.
-    #[doc(hidden)]
     pub fn last_day(&self, symbol: &Symbol, now_us: i64) -> Option<B> {
         let from = day_from(now_us);
         let mut period = self.period.lock();

@@ -1,7 +1,7 @@
 //! The newest value of each declared field.
 
 use smol_str::SmolStr;
-use tickwire_quotes::unstable::FieldNames;
+use tickwire_quotes::FieldNames;
 
 use super::Summary;
 use crate::Decimal;

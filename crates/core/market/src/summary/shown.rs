@@ -1,6 +1,6 @@
 //! The trading days that readers see.
 
-use tickwire_quotes::unstable::DayFigure;
+use tickwire_quotes::DayFigure;
 
 use super::{
     DAY_US, Summary,

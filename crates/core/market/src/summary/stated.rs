@@ -1,6 +1,6 @@
 //! The figures that a publisher has stated for a trading day. Later prices and trades continue them.
 
-use tickwire_quotes::unstable::DayFigure;
+use tickwire_quotes::DayFigure;
 
 use super::{Addition, StatedAt};
 use crate::{Decimal, bars::Amount};

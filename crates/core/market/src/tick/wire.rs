@@ -2,7 +2,7 @@
 
 use smol_str::SmolStr;
 use tickwire_pubsub::Stamp;
-use tickwire_quotes::unstable::{NamedFields, RecordOrigin, TradingStatus};
+use tickwire_quotes::{NamedFields, RecordOrigin, TradingStatus};
 
 use super::{Tick, TickKind};
 use crate::{Quote, partitions::quote_tick};
@@ -33,7 +33,6 @@ pub(crate) fn field_ticks(record: &Quote, fields: &NamedFields, accepted_us: i64
 
 impl Tick {
     /// Whether a tick is a halt or a resumption, or has a named field or a note for a delayed copy.
-    #[doc(hidden)]
     #[inline]
     #[must_use]
     pub fn is_without_prices(&self) -> bool {
@@ -41,7 +40,6 @@ impl Tick {
     }
 
     /// The named field, if a tick has one.
-    #[doc(hidden)]
     #[must_use]
     pub fn logged_fields(&self) -> Option<NamedFields> {
         if !self.is_without_prices() {
@@ -59,7 +57,6 @@ impl Tick {
     }
 
     /// The trading status, if a tick is a halt or a resumption.
-    #[doc(hidden)]
     #[inline]
     #[must_use]
     pub fn logged_status(&self) -> Option<TradingStatus> {

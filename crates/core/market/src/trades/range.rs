@@ -4,7 +4,7 @@ use std::{io::Write as _, ops::Range};
 
 use jiff::Timestamp;
 use tickwire_pubsub::Stamp;
-use tickwire_quotes::unstable::text_cell;
+use tickwire_quotes::text_cell;
 
 use super::{TradePage, TradeRecord, page::message_json};
 use crate::{Since, TradeAction};

@@ -9,9 +9,8 @@ use tokio_util::sync::CancellationToken;
 
 use crate::{
     Clock, Market, MarketConfig, MarketSeams, Quote, QuoteFields, Since, TapTrades, TapUpdate, TradeAction,
-    TradeEffect, TradeJoin, TradeTerms, TradesConfig, UpdateTap,
+    TradeEffect, TradeJoin, TradeTerms, TradesConfig, UnloggedTrades, UpdateTap,
     fixtures::{quote_with, symbol},
-    unstable::UnloggedTrades,
 };
 
 /// Adds up the sizes as bars do, and counts the updates by quotes.

@@ -199,7 +199,7 @@ pub mod state_service_client {
 }
 /// A quote from a publisher. An empty string means that the field is absent. `bid`, `ask` and their sizes are replaced together: if a quote
 /// contains one of them, the missing ones become unknown. The same applies to `last` and `last_size`.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Quote {
     /// \[A-Za-z0-9._:/^=&-\]{1,64}
     #[prost(string, tag = "1")]
@@ -243,6 +243,41 @@ pub struct Quote {
     /// "new" (default), "correct" or "cancel"
     #[prost(string, tag = "15")]
     pub action: ::prost::alloc::string::String,
+    /// "open" or "close", if the trade is the result of an auction
+    #[prost(string, tag = "16")]
+    pub auction: ::prost::alloc::string::String,
+    /// Makes a record without `bid`, `ask`, `last` and `trade` a part of an order book: "snapshot", "delta" or "stale".
+    #[prost(string, tag = "17")]
+    pub book: ::prost::alloc::string::String,
+    #[prost(message, repeated, tag = "18")]
+    pub bids: ::prost::alloc::vec::Vec<Level>,
+    #[prost(message, repeated, tag = "19")]
+    pub asks: ::prost::alloc::vec::Vec<Level>,
+    /// the number of the book after this record
+    #[prost(uint64, optional, tag = "20")]
+    pub book_seq: ::core::option::Option<u64>,
+    /// the number before this delta; by default one less
+    #[prost(uint64, optional, tag = "21")]
+    pub book_prev: ::core::option::Option<u64>,
+    /// whether a snapshot has only the best levels
+    #[prost(bool, tag = "22")]
+    pub partial: bool,
+    /// of a snapshot: the levels of a side that stay after each record; 0 means all
+    #[prost(uint32, tag = "23")]
+    pub window: u32,
+    /// "halted" halts trading in the symbol, and "trading" resumes it. Such a record needs no price. Other values are ignored.
+    #[prost(string, tag = "24")]
+    pub status: ::prost::alloc::string::String,
+    /// the reason for a halt, such as "LUDP"
+    #[prost(string, tag = "25")]
+    pub reason: ::prost::alloc::string::String,
+    /// Numbers beside the price: those in `market.fields`, and previous_close, day_open, day_high, day_low and day_volume.
+    /// An empty value clears its field. A record with such fields needs no price.
+    #[prost(map = "string, string", tag = "26")]
+    pub fields: ::std::collections::HashMap<
+        ::prost::alloc::string::String,
+        ::prost::alloc::string::String,
+    >,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct PublishRequest {
@@ -260,6 +295,9 @@ pub struct PublishResponse {
     /// the number of all rejected quotes
     #[prost(uint64, tag = "3")]
     pub rejected_total: u64,
+    /// the number of accepted quotes that are in no bar
+    #[prost(uint64, tag = "4")]
+    pub without_bar: u64,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Rejection {
@@ -284,6 +322,12 @@ pub struct SubscribeRequest {
     /// the shortest time between two updates of a topic, in milliseconds; 0 means no limit
     #[prost(uint32, tag = "2")]
     pub max_rate_ms: u32,
+    /// Replaces a topic that the client may not read with its delayed copy. The responses then have the topic of the copy.
+    #[prost(bool, tag = "3")]
+    pub allow_delayed: bool,
+    /// asks for responses with `clock_ms`
+    #[prost(bool, tag = "4")]
+    pub clock: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct SubscribeResponse {
@@ -291,7 +335,7 @@ pub struct SubscribeResponse {
     pub topic: ::prost::alloc::string::String,
     #[prost(
         oneof = "subscribe_response::Message",
-        tags = "2, 3, 4, 5, 6, 7, 8, 10, 11, 9, 12, 15"
+        tags = "2, 3, 4, 5, 6, 7, 8, 10, 11, 9, 12, 15, 16, 17, 18"
     )]
     pub message: ::core::option::Option<subscribe_response::Message>,
 }
@@ -332,6 +376,15 @@ pub mod subscribe_response {
         /// first the current list, then each change
         #[prost(message, tag = "15")]
         Active(super::Active),
+        /// a message of a topic without a type of its own, such as a room
+        #[prost(message, tag = "16")]
+        Event(super::Event),
+        /// first the current view of an order book, then each changed one
+        #[prost(message, tag = "17")]
+        Book(super::Book),
+        /// without a topic; the same as in a `WatchResponse`
+        #[prost(uint32, tag = "18")]
+        ClockMs(u32),
     }
 }
 /// A message as sockets get it.
@@ -418,6 +471,9 @@ pub struct Trade {
     /// the time of the trade in microseconds since the Unix epoch
     #[prost(int64, tag = "7")]
     pub ts: i64,
+    /// "open", "close" or empty
+    #[prost(string, tag = "8")]
+    pub auction: ::prost::alloc::string::String,
 }
 /// Trades of a symbol in the order of their arrival.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -447,6 +503,12 @@ pub struct Snapshot {
     /// "ok", or "stale" if quotes are missing or the node that owns the symbol cannot be reached
     #[prost(string, tag = "4")]
     pub state: ::prost::alloc::string::String,
+    /// absent unless trading is halted
+    #[prost(message, optional, tag = "5")]
+    pub halt: ::core::option::Option<Halt>,
+    /// The seconds by which the prices of this symbol are delayed, or 0 if they are live
+    #[prost(uint32, tag = "6")]
+    pub delay: u32,
 }
 /// A change of a symbol's state.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -457,6 +519,9 @@ pub struct Status {
     /// when the state began, in microseconds since the Unix epoch
     #[prost(int64, tag = "2")]
     pub since_us: i64,
+    /// absent unless trading is halted
+    #[prost(message, optional, tag = "3")]
+    pub halt: ::core::option::Option<Halt>,
 }
 /// Open, high, low and close of the mid price in one interval.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -505,9 +570,12 @@ pub struct Bars {
     /// "mid" or "trade"
     #[prost(string, tag = "4")]
     pub price: ::prost::alloc::string::String,
+    /// the time or the session of the last bar is over
+    #[prost(bool, tag = "5")]
+    pub complete: bool,
 }
 /// The last 24 hours of a symbol. The strings are empty if it had no quotes in this time.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Statistics {
     #[prost(string, tag = "1")]
     pub open: ::prost::alloc::string::String,
@@ -541,6 +609,18 @@ pub struct Statistics {
     /// the realized volatility from the returns of minutes, in percent
     #[prost(string, tag = "11")]
     pub volatility: ::prost::alloc::string::String,
+    /// absent until the first price
+    #[prost(message, optional, tag = "12")]
+    pub day: ::core::option::Option<TradingDay>,
+    /// absent without a calendar
+    #[prost(message, optional, tag = "13")]
+    pub session: ::core::option::Option<MarketSession>,
+    /// the values of the fields in `market.fields`
+    #[prost(map = "string, string", tag = "14")]
+    pub fields: ::std::collections::HashMap<
+        ::prost::alloc::string::String,
+        ::prost::alloc::string::String,
+    >,
 }
 /// The trades of a symbol in the last 24 hours.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -574,6 +654,12 @@ pub struct Traded {
 pub struct Active {
     #[prost(message, repeated, tag = "1")]
     pub symbols: ::prost::alloc::vec::Vec<active::Entry>,
+    /// the listed symbols whose tickers are not live
+    #[prost(string, repeated, tag = "2")]
+    pub stale: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// "stale" if that applies to all of them; otherwise empty
+    #[prost(string, tag = "3")]
+    pub status: ::prost::alloc::string::String,
 }
 /// Nested message and enum types in `Active`.
 pub mod active {
@@ -592,6 +678,12 @@ pub struct Movers {
     pub up: ::prost::alloc::vec::Vec<movers::Mover>,
     #[prost(message, repeated, tag = "2")]
     pub down: ::prost::alloc::vec::Vec<movers::Mover>,
+    /// the listed symbols whose tickers are not live
+    #[prost(string, repeated, tag = "3")]
+    pub stale: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// "stale" if that applies to all of them; otherwise empty
+    #[prost(string, tag = "4")]
+    pub status: ::prost::alloc::string::String,
 }
 /// Nested message and enum types in `Movers`.
 pub mod movers {
@@ -611,6 +703,9 @@ pub mod movers {
 pub struct GetQuoteRequest {
     #[prost(string, tag = "1")]
     pub symbol: ::prost::alloc::string::String,
+    /// returns the delayed copy if the client may only read that
+    #[prost(bool, tag = "2")]
+    pub allow_delayed: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct GetQuoteResponse {
@@ -622,6 +717,12 @@ pub struct GetQuoteResponse {
     /// microseconds since the quote was accepted
     #[prost(uint64, tag = "3")]
     pub age_us: u64,
+    /// absent unless trading is halted
+    #[prost(message, optional, tag = "4")]
+    pub halt: ::core::option::Option<Halt>,
+    /// The seconds by which the prices of this symbol are delayed, or 0 if they are live
+    #[prost(uint32, tag = "5")]
+    pub delay: u32,
 }
 /// A row of a sink with `what = "quotes"` or `"latest"`. It can also be read as an `Update`. An empty string means that the field is absent.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -732,6 +833,120 @@ pub struct BarRow {
     /// when the bar was read; of two rows for one bar, the later one counts
     #[prost(int64, tag = "15")]
     pub as_of_us: i64,
+}
+/// The newest trading day on which a symbol had prices.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct TradingDay {
+    /// such as "2026-12-24"
+    #[prost(string, tag = "1")]
+    pub date: ::prost::alloc::string::String,
+    /// "trade", or "mid" for a day with only quotes
+    #[prost(string, tag = "2")]
+    pub price: ::prost::alloc::string::String,
+    #[prost(string, tag = "3")]
+    pub open: ::prost::alloc::string::String,
+    #[prost(string, tag = "4")]
+    pub high: ::prost::alloc::string::String,
+    #[prost(string, tag = "5")]
+    pub low: ::prost::alloc::string::String,
+    #[prost(string, tag = "6")]
+    pub last: ::prost::alloc::string::String,
+    /// empty without trades, unless the publisher has stated it
+    #[prost(string, tag = "7")]
+    pub volume: ::prost::alloc::string::String,
+    /// adjusted for splits. It is empty on the first day, and so are the changes
+    #[prost(string, tag = "8")]
+    pub previous_close: ::prost::alloc::string::String,
+    #[prost(string, tag = "9")]
+    pub change: ::prost::alloc::string::String,
+    #[prost(string, tag = "10")]
+    pub change_percent: ::prost::alloc::string::String,
+    /// whether a figure is uncertain
+    #[prost(bool, tag = "11")]
+    pub gap: bool,
+    /// the date of `previous_close`; empty if the publisher has stated that price
+    #[prost(string, tag = "12")]
+    pub previous_date: ::prost::alloc::string::String,
+}
+/// The state of a market by its calendar.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct MarketSession {
+    #[prost(bool, tag = "1")]
+    pub open: bool,
+    /// when it opens or closes, in microseconds since the Unix epoch; 0 if it never does
+    #[prost(int64, tag = "2")]
+    pub next: i64,
+    /// such as "America/New_York"
+    #[prost(string, tag = "3")]
+    pub zone: ::prost::alloc::string::String,
+    /// absent unless trading in the symbol is halted
+    #[prost(message, optional, tag = "4")]
+    pub halt: ::core::option::Option<Halt>,
+}
+/// All orders at one price.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Level {
+    #[prost(string, tag = "1")]
+    pub price: ::prost::alloc::string::String,
+    /// in a delta, 0 removes the level
+    #[prost(string, tag = "2")]
+    pub size: ::prost::alloc::string::String,
+}
+/// A whole view of an order book.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Book {
+    #[prost(string, tag = "1")]
+    pub symbol: ::prost::alloc::string::String,
+    /// the best first
+    #[prost(message, repeated, tag = "2")]
+    pub bids: ::prost::alloc::vec::Vec<Level>,
+    #[prost(message, repeated, tag = "3")]
+    pub asks: ::prost::alloc::vec::Vec<Level>,
+    #[prost(uint64, optional, tag = "4")]
+    pub book_seq: ::core::option::Option<u64>,
+    /// microseconds since the Unix epoch; 0 without a book
+    #[prost(int64, tag = "5")]
+    pub ts: i64,
+    /// "ok" or "stale"
+    #[prost(string, tag = "6")]
+    pub status: ::prost::alloc::string::String,
+    /// if it is stale: "gap", "source", "silent", "late", "no_book" or "unreachable"
+    #[prost(string, tag = "7")]
+    pub reason: ::prost::alloc::string::String,
+    /// whether the best bid is above the best ask
+    #[prost(bool, tag = "8")]
+    pub crossed: bool,
+    /// whether the view reaches prices at which levels may be missing
+    #[prost(bool, tag = "9")]
+    pub incomplete: bool,
+    /// "simulated", or empty
+    #[prost(string, tag = "10")]
+    pub source: ::prost::alloc::string::String,
+}
+/// A trading halt. While it lasts, the state of the symbol is "stale".
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Halt {
+    /// empty if the publisher gave none
+    #[prost(string, tag = "1")]
+    pub reason: ::prost::alloc::string::String,
+    /// when the halt began, in microseconds since the Unix epoch
+    #[prost(int64, tag = "2")]
+    pub since_us: i64,
+}
+/// A row of a sink with `what = "fields"`: a new value of a field beside the price.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct FieldRow {
+    #[prost(string, tag = "1")]
+    pub symbol: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub field: ::prost::alloc::string::String,
+    /// empty if the field was cleared
+    #[prost(string, tag = "3")]
+    pub value: ::prost::alloc::string::String,
+    #[prost(int64, tag = "8")]
+    pub ts: i64,
+    #[prost(int64, tag = "20")]
+    pub accepted_us: i64,
 }
 /// Generated client implementations.
 pub mod market_service_client {
@@ -1154,6 +1369,239 @@ pub mod device_service_client {
             req.extensions_mut()
                 .insert(GrpcMethod::new("tickwire.v1.DeviceService", "ListDevices"));
             self.inner.unary(req, path, codec).await
+        }
+    }
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct WatchRequest {
+    /// The symbols to add. A list holds up to 5,000. An invalid or forbidden symbol gets a row whose status says so.
+    #[prost(string, repeated, tag = "1")]
+    pub add: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The symbols to remove, before those in `add` are added.
+    #[prost(string, repeated, tag = "2")]
+    pub remove: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Only in the first request: the fields to send, by their names in `WatchRow` or in the setting `market.fields`.
+    #[prost(string, repeated, tag = "3")]
+    pub fields: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Only in the first request: the shortest time between two changes of a row. 0 means the default of 250.
+    #[prost(uint32, tag = "4")]
+    pub max_rate_ms: u32,
+    /// The `ping` of a response that you have processed.
+    #[prost(uint64, tag = "5")]
+    pub pong: u64,
+}
+/// Apply the fields in the order in which they are listed.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct WatchResponse {
+    /// The numbers of the rows that have left the table.
+    #[prost(uint32, repeated, tag = "1")]
+    pub removed: ::prost::alloc::vec::Vec<u32>,
+    #[prost(message, repeated, tag = "2")]
+    pub rows: ::prost::alloc::vec::Vec<WatchRow>,
+    /// Present in the first response, and then about once a second: by how much your table has advanced in time. Keep the
+    /// time `current`, set it to now at the first response, and afterwards to min(now, current + clock_ms). No row is live
+    /// while `current` is more than five seconds ago.
+    #[prost(uint32, optional, tag = "3")]
+    pub clock_ms: ::core::option::Option<u32>,
+    /// Unless it is 0, send it back as `pong`. The server then sends no more than you can read, always with the newest
+    /// values. Without pongs, old values can fill the buffers between the server and your program.
+    #[prost(uint64, tag = "4")]
+    pub ping: u64,
+}
+/// A whole row if it has a `symbol`: it adds or replaces the row with its number. Otherwise it has only the changed
+/// fields, so merge it into that row. In the merged row, an absent field has no value.
+///
+/// Prices and sizes are decimals with their exact digits. Times are microseconds since the Unix epoch.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct WatchRow {
+    #[prost(uint32, tag = "1")]
+    pub number: u32,
+    #[prost(string, optional, tag = "2")]
+    pub symbol: ::core::option::Option<::prost::alloc::string::String>,
+    /// "ok", "stale", or the reason for a refusal, such as "unauthorized" or "unknown_symbol". Only "ok" is live.
+    #[prost(string, optional, tag = "3")]
+    pub status: ::core::option::Option<::prost::alloc::string::String>,
+    /// The same as in a ticker's `Update`.
+    #[prost(string, optional, tag = "4")]
+    pub bid: ::core::option::Option<::prost::alloc::string::String>,
+    #[prost(string, optional, tag = "5")]
+    pub ask: ::core::option::Option<::prost::alloc::string::String>,
+    #[prost(string, optional, tag = "6")]
+    pub bid_size: ::core::option::Option<::prost::alloc::string::String>,
+    #[prost(string, optional, tag = "7")]
+    pub ask_size: ::core::option::Option<::prost::alloc::string::String>,
+    #[prost(string, optional, tag = "8")]
+    pub last: ::core::option::Option<::prost::alloc::string::String>,
+    #[prost(string, optional, tag = "9")]
+    pub last_size: ::core::option::Option<::prost::alloc::string::String>,
+    #[prost(int64, optional, tag = "10")]
+    pub last_ts: ::core::option::Option<i64>,
+    #[prost(int64, optional, tag = "11")]
+    pub ts: ::core::option::Option<i64>,
+    #[prost(bool, optional, tag = "12")]
+    pub crossed: ::core::option::Option<bool>,
+    #[prost(string, optional, tag = "13")]
+    pub source: ::core::option::Option<::prost::alloc::string::String>,
+    #[prost(string, optional, tag = "14")]
+    pub epoch: ::core::option::Option<::prost::alloc::string::String>,
+    #[prost(uint64, optional, tag = "15")]
+    pub seq: ::core::option::Option<u64>,
+    /// The same as in a `TradingDay`.
+    #[prost(string, optional, tag = "16")]
+    pub date: ::core::option::Option<::prost::alloc::string::String>,
+    #[prost(string, optional, tag = "17")]
+    pub open: ::core::option::Option<::prost::alloc::string::String>,
+    #[prost(string, optional, tag = "18")]
+    pub high: ::core::option::Option<::prost::alloc::string::String>,
+    #[prost(string, optional, tag = "19")]
+    pub low: ::core::option::Option<::prost::alloc::string::String>,
+    /// the day's latest price
+    #[prost(string, optional, tag = "20")]
+    pub close: ::core::option::Option<::prost::alloc::string::String>,
+    #[prost(string, optional, tag = "21")]
+    pub volume: ::core::option::Option<::prost::alloc::string::String>,
+    #[prost(string, optional, tag = "22")]
+    pub previous_close: ::core::option::Option<::prost::alloc::string::String>,
+    #[prost(string, optional, tag = "23")]
+    pub previous_date: ::core::option::Option<::prost::alloc::string::String>,
+    #[prost(string, optional, tag = "24")]
+    pub change: ::core::option::Option<::prost::alloc::string::String>,
+    #[prost(string, optional, tag = "25")]
+    pub change_percent: ::core::option::Option<::prost::alloc::string::String>,
+    #[prost(bool, optional, tag = "26")]
+    pub gap: ::core::option::Option<bool>,
+    /// absent without a trading calendar
+    #[prost(bool, optional, tag = "27")]
+    pub market_open: ::core::option::Option<bool>,
+    /// the reason for a trading halt, which may be empty
+    #[prost(string, optional, tag = "28")]
+    pub halt: ::core::option::Option<::prost::alloc::string::String>,
+    /// the seconds by which the row is delayed; absent for live prices
+    #[prost(uint32, optional, tag = "29")]
+    pub delay: ::core::option::Option<u32>,
+    /// the fields of `market.fields`
+    #[prost(map = "string, string", tag = "30")]
+    pub fields: ::std::collections::HashMap<
+        ::prost::alloc::string::String,
+        ::prost::alloc::string::String,
+    >,
+}
+/// Generated client implementations.
+pub mod watchlist_service_client {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
+    #[derive(Debug, Clone)]
+    pub struct WatchlistServiceClient<T> {
+        inner: tonic::client::Grpc<T>,
+    }
+    impl WatchlistServiceClient<tonic::transport::Channel> {
+        /// Attempt to create a new client by connecting to a given endpoint.
+        pub async fn connect<D>(dst: D) -> Result<Self, tonic::transport::Error>
+        where
+            D: TryInto<tonic::transport::Endpoint>,
+            D::Error: Into<StdError>,
+        {
+            let conn = tonic::transport::Endpoint::new(dst)?.connect().await?;
+            Ok(Self::new(conn))
+        }
+    }
+    impl<T> WatchlistServiceClient<T>
+    where
+        T: tonic::client::GrpcService<tonic::body::Body>,
+        T::Error: Into<StdError>,
+        T::ResponseBody: Body<Data = Bytes> + std::marker::Send + 'static,
+        <T::ResponseBody as Body>::Error: Into<StdError> + std::marker::Send,
+    {
+        pub fn new(inner: T) -> Self {
+            let inner = tonic::client::Grpc::new(inner);
+            Self { inner }
+        }
+        pub fn with_origin(inner: T, origin: Uri) -> Self {
+            let inner = tonic::client::Grpc::with_origin(inner, origin);
+            Self { inner }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> WatchlistServiceClient<InterceptedService<T, F>>
+        where
+            F: tonic::service::Interceptor,
+            T::ResponseBody: Default,
+            T: tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
+                >,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
+        {
+            WatchlistServiceClient::new(InterceptedService::new(inner, interceptor))
+        }
+        /// Compress requests with the given encoding.
+        ///
+        /// This requires the server to support it otherwise it might respond with an
+        /// error.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.send_compressed(encoding);
+            self
+        }
+        /// Enable decompressing responses.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.accept_compressed(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_decoding_message_size(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_encoding_message_size(limit);
+            self
+        }
+        /// Serves one watchlist. The first request opens it, and later ones edit it or answer pings. Each call starts with an
+        /// empty table. When a call ends, no row is live until you have called again.
+        pub async fn watch(
+            &mut self,
+            request: impl tonic::IntoStreamingRequest<Message = super::WatchRequest>,
+        ) -> std::result::Result<
+            tonic::Response<tonic::codec::Streaming<super::WatchResponse>>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/tickwire.v1.WatchlistService/Watch",
+            );
+            let mut req = request.into_streaming_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("tickwire.v1.WatchlistService", "Watch"));
+            self.inner.streaming(req, path, codec).await
         }
     }
 }

@@ -6,9 +6,8 @@ use proptest::prelude::*;
 
 use super::{Update, UpdateBatch, frame, wire};
 use crate::{
-    Broadcast, Lane, LoneNode, NodeId, Payload, PubSub, Role, Sink, Stamp, Subscription, Topic,
-    unstable::{PublicationList, Recipients},
-    wire::ReceivedBroadcast,
+    Broadcast, Lane, LoneNode, NodeId, Payload, PubSub, PublicationList, Recipients, Role, Sink, Stamp, Subscription,
+    Topic, wire::ReceivedBroadcast,
 };
 
 fn at(seq: u64) -> Stamp {

@@ -51,7 +51,6 @@ impl ReaderHub {
     }
 
     /// Wakes the tasks of all readers, although they may have no message.
-    #[doc(hidden)]
     pub fn wake_all(&self) {
         self.shards.iter().for_each(|shard| shard.wake_all());
     }

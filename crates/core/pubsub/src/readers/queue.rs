@@ -1,6 +1,11 @@
 //! The interface of one reader.
 
-use std::{fmt, future::poll_fn, sync::Arc, task::Poll, task::Waker};
+use std::{
+    fmt,
+    future::poll_fn,
+    sync::Arc,
+    task::{Poll, Waker},
+};
 
 use tokio::time::{Duration, Instant, Sleep};
 
@@ -107,7 +112,6 @@ impl ReaderQueue {
 
     /// Lets a reader continue that was [too slow](ReaderEnd::SlowReader). Takes its waiting messages, and returns how
     /// many were dropped after them.
-    #[doc(hidden)]
     pub fn resume(&mut self, into: &mut Vec<Delivery>) -> u64 {
         self.shard.resume(self.reader_id, into)
     }

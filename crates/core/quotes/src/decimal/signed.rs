@@ -16,7 +16,6 @@ impl Decimal {
     ///
     /// # Errors
     /// If the text is not a number, or the number is too large or too small.
-    #[doc(hidden)]
     pub fn parse_signed(text: &[u8]) -> Result<Self, DecimalError> {
         match Self::parse(text) {
             Err(DecimalError::Negative) => Self::parse(&text.trim_ascii()[1..]).map(Self::negated),
@@ -25,7 +24,6 @@ impl Decimal {
     }
 
     /// Whether it is below zero.
-    #[doc(hidden)]
     #[inline]
     #[must_use]
     pub fn is_negative(self) -> bool {
@@ -37,7 +35,6 @@ impl Decimal {
     }
 
     /// Whether it is above zero.
-    #[doc(hidden)]
     #[inline]
     #[must_use]
     pub fn is_positive(self) -> bool {
@@ -45,7 +42,6 @@ impl Decimal {
     }
 
     /// Whether it is below zero, or a [price](Self::as_price) of zero.
-    #[doc(hidden)]
     #[inline]
     #[must_use]
     pub const fn has_sign(self) -> bool {
@@ -53,7 +49,6 @@ impl Decimal {
     }
 
     /// Whether a quote takes it for a price.
-    #[doc(hidden)]
     #[inline]
     #[must_use]
     pub fn is_price(self) -> bool {
@@ -61,7 +56,6 @@ impl Decimal {
     }
 
     /// The same number, which a quote takes for a price even if it is zero.
-    #[doc(hidden)]
     #[inline]
     #[must_use]
     pub fn as_price(self) -> Self {
@@ -69,7 +63,6 @@ impl Decimal {
     }
 
     /// The number without its sign.
-    #[doc(hidden)]
     #[inline]
     #[must_use]
     pub fn magnitude(self) -> Self {
@@ -77,7 +70,6 @@ impl Decimal {
     }
 
     /// The number on the other side of zero.
-    #[doc(hidden)]
     #[must_use]
     pub fn negated(self) -> Self {
         self.with_sign(self.is_positive())
@@ -89,7 +81,6 @@ impl Decimal {
     }
 
     /// The value times `10^scale`.
-    #[doc(hidden)]
     #[inline]
     #[must_use]
     pub fn signed_mantissa(self) -> i128 {
@@ -98,7 +89,6 @@ impl Decimal {
     }
 
     /// The reverse of [`Self::signed_mantissa`]. `None` if the number has too many digits.
-    #[doc(hidden)]
     #[inline]
     #[must_use]
     pub fn from_signed_parts(mantissa: i128, scale: u8) -> Option<Self> {
@@ -106,7 +96,6 @@ impl Decimal {
     }
 
     /// The scale, plus 64 for a sign. Releases up to 0.6.0 refuse such a scale, whereas they would skip a new field.
-    #[doc(hidden)]
     #[inline]
     #[must_use]
     pub fn scale_with_sign(self) -> u8 {
@@ -114,7 +103,6 @@ impl Decimal {
     }
 
     /// The number with this [mantissa](Self::mantissa) and [scale](Self::scale_with_sign). `None` if there is none.
-    #[doc(hidden)]
     #[inline]
     #[must_use]
     pub fn from_parts_with_sign(mantissa: u128, scale: u8) -> Option<Self> {
@@ -122,7 +110,6 @@ impl Decimal {
     }
 
     /// The value times `10^scale`. The scale must not be smaller than the number's own.
-    #[doc(hidden)]
     #[must_use]
     pub fn mantissa_at(self, scale: u8) -> i128 {
         self.signed_mantissa() * i128::from(POWERS_OF_TEN[usize::from(scale - self.scale())])

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use tickwire_timing::unstable::Throttle;
+use tickwire_timing::Throttle;
 
 use super::{BodyError, notes::BodyNotes, push};
 use crate::{

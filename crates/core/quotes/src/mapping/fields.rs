@@ -63,7 +63,6 @@ impl Fields {
     }
 
     /// The same for a node that also reads these fields.
-    #[doc(hidden)]
     pub fn with_named(
         paths: impl IntoIterator<Item = (String, String)>,
         named: &FieldNames,
@@ -78,36 +77,30 @@ impl Fields {
     }
 
     /// Reads the records at this path of each message.
-    #[doc(hidden)]
     pub fn with_each(self, each: Option<String>) -> Result<Self, FieldError> {
         check_paths(each.iter())?;
         Ok(Self { each, ..self })
     }
 
-    #[doc(hidden)]
     pub fn has_each(&self) -> bool {
         self.each.is_some()
     }
 
     /// The fields that have a path, each with that path.
-    #[doc(hidden)]
     pub fn paths(&self) -> impl Iterator<Item = (&String, &String)> {
         self.paths.iter().filter(|(_, path)| !path.is_empty())
     }
 
-    #[doc(hidden)]
     pub fn is_empty(&self) -> bool {
         self.paths.is_empty() && self.each.is_none()
     }
 
     /// Whether a path is configured for a field.
-    #[doc(hidden)]
     pub fn has_path(&self, name: &str) -> bool {
         self.paths.get(name).is_some_and(|path| !path.is_empty())
     }
 
     /// Whether a field is configured as not to be read.
-    #[doc(hidden)]
     pub fn ignores(&self, name: &str) -> bool {
         self.paths.get(name).is_some_and(String::is_empty)
     }

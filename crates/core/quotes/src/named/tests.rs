@@ -1,8 +1,8 @@
 use prost::Message as _;
-use tickwire_proto::unstable::v1 as pb;
+use tickwire_proto::v1 as pb;
 
 use super::*;
-use crate::{Batch, Quote, decode::decode_publish, unstable::BodyNotes};
+use crate::{Batch, BodyNotes, Quote, decode::decode_publish};
 
 fn names() -> FieldNames {
     FieldNames::new(&["delta".to_owned(), "open_interest".to_owned()]).unwrap()

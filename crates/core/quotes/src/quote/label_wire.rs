@@ -71,7 +71,6 @@ impl RecordOrigin {
 
 impl Quote {
     /// Sets the origin, and renames the labels that another node would misread. A second call renames nothing more.
-    #[doc(hidden)]
     #[inline]
     pub fn set_origin(&mut self, origin: RecordOrigin) {
         self.origin = origin;
@@ -99,7 +98,6 @@ impl Quote {
     }
 
     /// The id that another node gets. It is empty if there is none.
-    #[doc(hidden)]
     #[inline]
     #[must_use]
     pub fn encode_id(&self) -> String {
@@ -110,7 +108,6 @@ impl Quote {
     }
 
     /// Reads the origin and the terms from the labels of a record that another node has sent.
-    #[doc(hidden)]
     #[inline]
     pub fn decode_labels(&mut self) {
         if self.mark.is_some()

@@ -8,7 +8,6 @@ use crate::{
 
 impl QuoteFields {
     /// The fields that give the values of an accepted quote again.
-    #[doc(hidden)]
     #[must_use]
     pub fn of_values(symbol: Symbol, sides: Option<Sides>, last: Option<LastTrade>) -> Self {
         let Sides { bid, ask, bid_size, ask_size } = sides.unwrap_or_default();
@@ -28,7 +27,6 @@ impl QuoteFields {
     ///
     /// # Errors
     /// If one is below it.
-    #[doc(hidden)]
     #[cold]
     pub fn admit(&mut self, range: PriceRange) -> Result<(), Rejection> {
         Field::PRICES.into_iter().try_for_each(|field| range.admit_field(field, self.number_mut(field)))
@@ -37,7 +35,6 @@ impl QuoteFields {
 
 impl Quote {
     /// Whether the record has a price that is zero or negative.
-    #[doc(hidden)]
     #[inline]
     #[must_use]
     pub fn has_sign(&self) -> bool {
@@ -52,7 +49,6 @@ impl Quote {
     }
 
     /// The notice that this record is refused, if it should have replaced a value.
-    #[doc(hidden)]
     #[must_use]
     pub fn refusal(&self) -> Option<Self> {
         let has_last = match self.kind() {

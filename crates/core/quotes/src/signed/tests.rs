@@ -1,5 +1,5 @@
 use prost::Message as _;
-use tickwire_proto::unstable::v1 as pb;
+use tickwire_proto::v1 as pb;
 
 use super::*;
 use crate::{

@@ -39,14 +39,12 @@ impl NamedColumns {
 
 impl TableRecord {
     /// Whether the row has named fields.
-    #[doc(hidden)]
     #[must_use]
     pub fn has_named_fields(&self) -> bool {
         !self.named.is_empty()
     }
 
     /// Continues [`TableRecord::write_csv`] up to the column `reason`, and then with a column for each of these names.
-    #[doc(hidden)]
     pub fn write_named_row(&self, names: &FieldNames, out: &mut Vec<u8>) {
         self.write_status_row(out);
         if self.status.is_none() {

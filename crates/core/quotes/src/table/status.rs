@@ -28,7 +28,6 @@ impl StatusColumns {
 
 impl TableRecord {
     /// The trading status, if the row halts or resumes its symbol.
-    #[doc(hidden)]
     #[must_use]
     pub fn trading_status(&self) -> Option<&TradingStatus> {
         self.status.as_ref()
@@ -36,7 +35,6 @@ impl TableRecord {
 
     /// Continues [`TableRecord::write_csv`] up to the columns `auction`, `status` and `reason`, which follow those of a
     /// trade.
-    #[doc(hidden)]
     pub fn write_status_row(&self, out: &mut Vec<u8>) {
         if self.trade.is_none() {
             out.extend_from_slice(b",,,,");

@@ -2,7 +2,7 @@
 
 use std::{path::Path, time::Duration};
 
-use tickwire_trust::unstable::{ClientIdentity, ClientTls, is_this_machine};
+use tickwire_trust::{ClientIdentity, ClientTls, is_this_machine};
 use tokio_postgres::{
     Config,
     config::{Host, SslMode, TargetSessionAttrs},

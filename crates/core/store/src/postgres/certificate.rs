@@ -13,7 +13,7 @@ use rustls::{
     pki_types::{CertificateDer, ServerName, UnixTime},
     server::ParsedCertificate,
 };
-use tickwire_trust::unstable::{BadAuthority, TlsContents, TlsError};
+use tickwire_trust::{BadAuthority, TlsContents, TlsError};
 use tokio_postgres::config::SslNegotiation;
 
 use super::address::{Address, CertificateCheck};

@@ -3,7 +3,7 @@
 use std::{error::Error, iter, sync::Arc};
 
 use futures_util::FutureExt;
-use tickwire_trust::unstable::TlsError;
+use tickwire_trust::TlsError;
 use tokio::task::JoinSet;
 use tokio_postgres::{Client, Config, error::SqlState, types::Type};
 

@@ -11,7 +11,7 @@ use redis::{
     AsyncConnectionConfig, Client, ClientTlsConfig, Cmd, ConnectionAddr, ConnectionInfo, ErrorKind, FromRedisValue,
     RedisError, ServerErrorKind, TlsCertificates, aio::MultiplexedConnection,
 };
-use tickwire_trust::unstable::{ClientTls, TlsContents};
+use tickwire_trust::{ClientTls, TlsContents};
 
 use super::{cluster, parse, scripts};
 use crate::{

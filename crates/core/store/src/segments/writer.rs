@@ -123,7 +123,6 @@ impl SegmentWriter {
     }
 
     /// Puts further blocks into segments that releases up to 0.6.0 refuse, because they cannot read signed prices.
-    #[doc(hidden)]
     pub fn require_signs(&mut self) {
         self.format = super::SIGNED_FORMAT;
     }

@@ -13,7 +13,7 @@ use std::{
 
 use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair};
 use tickwire_store::SecretUrl;
-use tickwire_trust::unstable::{ClientIdentity, ClientTls};
+use tickwire_trust::{ClientIdentity, ClientTls};
 use tokio::{sync::Mutex, time::sleep};
 
 use crate::{

@@ -10,7 +10,7 @@ use std::{cell::OnceCell, sync::Arc, time::Instant};
 
 use bytes::Bytes;
 use smallvec::SmallVec;
-use tickwire_pubsub::{Broadcast, OriginId, Stamp, unstable::UpdateBatch};
+use tickwire_pubsub::{Broadcast, OriginId, Stamp, UpdateBatch};
 
 use self::message::Batches;
 pub(crate) use self::message::Message;

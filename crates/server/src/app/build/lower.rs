@@ -6,49 +6,47 @@ use std::{
 };
 
 use parking_lot::Mutex;
+use tickwire_access::{
+    admission::ConnectionLimiter,
+    authorizer::Authorizer,
+    sessions::UserSessions,
+    settings,
+    settings::{ActiveSettings, FixedParts, SettingsHandle},
+    singletons::Singletons,
+};
+use tickwire_config::{Config, DevKey, Settings};
+use tickwire_custom::Program;
+use tickwire_edge::EdgeNode;
 use tickwire_history::Acquisition;
 use tickwire_market::{
-    Clock, Market, MarketConfig, MarketSeams, Symbols, TickRecorder, UpdateTap,
+    Clock, DayRules, Market, MarketConfig, MarketSeams, Symbols, TickRecorder, UpdateTap,
     bars::{Bars, BarsWorkers},
     statistics::StatisticsReader,
-    unstable::DayRules,
 };
+use tickwire_node::{Core, CoreParts};
 use tickwire_presence::Presence;
 use tickwire_pubsub::{PubSub, Tracer, requests::PeerClient};
 use tickwire_rooms::SavedIn;
+use tickwire_runtime::{
+    cluster::{ClusterMode, Formation},
+    idempotency::IdempotencyKeys,
+    layout::Layout,
+    lifecycle::{Lifecycle, Tasks},
+    part_settings,
+    tls::Tls,
+    traces::Traces,
+};
+use tickwire_topics::{
+    aggregates::DerivedTopics,
+    occupancy,
+    quotes::{ImportedList, Quotes, Sessions},
+    reading::{Catalog, TopicType, streams::StreamRegistry},
+    room::Rooms,
+};
 use tokio::runtime::Handle;
 
 use super::BuildError;
-use crate::{
-    access::{
-        admission::ConnectionLimiter,
-        authorizer::Authorizer,
-        sessions::UserSessions,
-        settings,
-        settings::{ActiveSettings, FixedParts, SettingsHandle},
-        singletons::Singletons,
-    },
-    app::{extensions::Addition, families},
-    config::{Config, DevKey, Settings},
-    extensions::{edge::Site, user_code::Program},
-    node::{Core, CoreParts},
-    reading::{Catalog, Family, streams::StreamRegistry},
-    runtime::{
-        cluster::{ClusterMode, Formation},
-        idempotency::IdempotencyKeys,
-        layout::Layout,
-        lifecycle::{Lifecycle, Tasks},
-        part_settings,
-        tls::Tls,
-        traces::Traces,
-    },
-    topics::{
-        aggregates::DerivedTopics,
-        occupancy,
-        quotes::{ImportedList, Quotes, Sessions},
-        room::Rooms,
-    },
-};
+use crate::app::{extensions::Addition, topic_types};
 
 /// Everything that is decided before a node is built.
 pub(crate) struct Plan<'a> {
@@ -68,12 +66,12 @@ pub(crate) struct Hooks {
     pub(crate) taps: Vec<Arc<dyn UpdateTap>>,
     pub(crate) recorder: Option<Arc<dyn TickRecorder>>,
     /// At an edge node, the source of all market data and permissions.
-    pub(crate) site: Option<Arc<Site>>,
-    /// The families of the `[[channel]]` kinds `state` and `topic`.
-    pub(crate) states: Arc<dyn Family>,
-    pub(crate) messages: Arc<dyn Family>,
-    /// Families with names of their own.
-    pub(crate) families: Vec<Arc<dyn Family>>,
+    pub(crate) site: Option<Arc<EdgeNode>>,
+    /// The topic types of the `[[channel]]` kinds `state` and `topic`.
+    pub(crate) states: Arc<dyn TopicType>,
+    pub(crate) messages: Arc<dyn TopicType>,
+    /// Topic types with names of their own.
+    pub(crate) topic_types: Vec<Arc<dyn TopicType>>,
     pub(crate) authorizer: Arc<dyn Authorizer>,
 }
 
@@ -114,7 +112,7 @@ impl Runtime {
         let rooms = rooms(&self.pubsub, &self.peers, config, &plan.settings);
         rooms.wait_for(Arc::clone(&self.formation));
         let presence = Presence::new(mode.members(), mode.peers(), self.pubsub.clone(), config.presence.clone());
-        let catalog = Arc::new(families::catalog(&self, hooks, &quotes, &derived, &rooms, &presence));
+        let catalog = Arc::new(topic_types::catalog(&self, hooks, &quotes, &derived, &rooms, &presence));
 
         let settings = first_settings(plan, hooks, &catalog);
         quotes.settings.get_or_init(|| settings.clone());
@@ -242,7 +240,7 @@ fn first_settings(plan: &Plan<'_>, hooks: &Hooks, catalog: &Catalog) -> Settings
     let fixed = FixedParts {
         own_patterns: program.patterns(),
         has_connect_hook: !program.connect_hooks.is_empty(),
-        families: catalog.patterns(),
+        topic_types: catalog.patterns(),
         revocations: Arc::default(),
         authorizer: Arc::clone(&hooks.authorizer),
     };

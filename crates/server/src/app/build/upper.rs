@@ -2,30 +2,31 @@
 
 use std::{collections::BTreeSet, sync::Arc};
 
+use tickwire_access::{
+    disconnect::{Disconnects, Sessions},
+    identity::ConnectHook,
+};
 use tickwire_channels::{Router, Workers};
+use tickwire_config::Config;
+use tickwire_node::{Core, Node, NodeParts};
+use tickwire_runtime::{part_settings, saved_rows::SavedRows};
+use tickwire_storage::{
+    bar_history::{
+        BarArchive,
+        imports::{Imports, saved::ImportRows},
+    },
+    persistence::{BarRows, Persistence, RemovedSymbols, RoomRows},
+    trade_log::TradeLog,
+};
+use tickwire_topics::{
+    aggregates::{AbsentNodes, DerivedSource},
+    rows::Rows,
+    watchlist::Watchlists,
+};
 use tickwire_workers::{Protocol, WorkerHandle};
 use tokio::runtime::Handle;
 
 use super::BuildError;
-use crate::{
-    access::{
-        disconnect::{Disconnects, Sessions},
-        identity::ConnectHook,
-    },
-    config::Config,
-    node::{Core, Node, NodeParts},
-    runtime::{part_settings, saved_rows::SavedRows},
-    storage::{
-        bar_history::{BarArchive, imports::Imports},
-        persistence::{BarRows, Persistence, RemovedSymbols, RoomRows},
-        trade_log::TradeLog,
-    },
-    topics::{
-        aggregates::{AbsentNodes, DerivedSource},
-        rows::Rows,
-        watchlist::Watchlists,
-    },
-};
 
 /// The workers have no routes yet, and the store has no rows, because extensions add to both.
 pub(crate) fn build_node(
@@ -88,7 +89,7 @@ pub(crate) fn saved_rows(node: &Node) -> Vec<Box<dyn SavedRows>> {
         Box::new(TradeLog::new(unreplicated, node.settings.load().config.store.bytes_max)),
         Box::new(BarRows::new(node.quotes.bars.clone(), Arc::clone(&node.quotes.acquisition))),
         Box::new(BarRows::new(node.quotes.trade_bars.clone(), Arc::clone(&node.quotes.acquisition))),
-        Box::new(Arc::clone(&node.bars.imports)),
+        Box::new(ImportRows(Arc::clone(&node.bars.imports))),
         Box::new(RoomRows::new(Arc::clone(&node.rooms), node.settings.clone())),
     ];
     if !node.peers.is_single_node() {

@@ -6,59 +6,56 @@ use std::fmt::Debug;
 
 use futures_util::FutureExt as _;
 use prost::Message as _;
+use tickwire_access::{
+    disconnect::{Disconnect, wire::ReadDisconnects},
+    sessions::wire::{IsPollLimited, ListSessions},
+    singletons::wire::AskForSingleton,
+};
+use tickwire_custom::calls::CallRequest;
+use tickwire_delayed::wire::{DelayRequest, HandedTicks};
+use tickwire_edge::{
+    relay::wire::{LeaveTopic, OpenTopic, TopicMessages},
+    wire::SiteRequest,
+};
 use tickwire_market::{
     Decimal,
     bars::{BarsAnswer, encode_answer as encode_bars},
     statistics::{Statistics, encode_statistics},
 };
-use tickwire_proto::mesh::v1::{
-    self as pb, server_notice::Body as NoticeBody, server_request::Body as Asked, server_response::Body as Answered,
+use tickwire_node::{
+    operate::observe::ViewQuery,
+    protocols::http::longpoll::wire::{Poll, PollLeft, PollPublish},
+};
+use tickwire_pipelines::rewind::Rewind;
+use tickwire_proto::mesh::{
+    v1 as pb,
+    v1::{server_notice::Body as NoticeBody, server_request::Body as Asked, server_response::Body as Answered},
 };
 use tickwire_pubsub::{
     Stamp,
     requests::{Notice, Request, decode_answer, encode_notice, encode_request},
     wire::stamp_to_wire,
 };
+use tickwire_runtime::{
+    cluster::wire::{ReadLoad, ReadProgress},
+    idempotency::wire::{ClaimKey, KeyDone},
+};
+use tickwire_scripts::wire::ScriptRequest;
+use tickwire_shared::replication::wire::SharedRequest;
+use tickwire_storage::{
+    bar_history::{
+        imports::wire::{ImportRequest, ReplacePeriods},
+        wire::ReadHistory,
+    },
+    persistence::wire::{AwaitSaved, ReadBarRows, ShareFolders},
+};
+use tickwire_topics::{
+    aggregates::wire::ReadDerived,
+    quotes::wire::{ListQuotes, ReadBars, Refresh},
+};
 
 use super::*;
-use crate::{
-    access::{
-        disconnect::{Disconnect, wire::ReadDisconnects},
-        sessions::wire::{IsPollLimited, ListSessions},
-        singletons::wire::AskForSingleton,
-    },
-    extensions::{
-        delayed::wire::{DelayRequest, HandedTicks},
-        edge::{
-            relay::wire::{LeaveTopic, OpenTopic, TopicMessages},
-            wire::SiteRequest,
-        },
-        pipelines::rewind::Rewind,
-        scripts::wire::ScriptRequest,
-        shared::replication::wire::SharedRequest,
-        user_code::calls::CallRequest,
-    },
-    operate::observe::ViewQuery,
-    protocols::http::longpoll::wire::{Poll, PollLeft, PollPublish},
-    runtime::{
-        cluster::{
-            tests::TestCluster,
-            wire::{ReadLoad, ReadProgress},
-        },
-        idempotency::wire::{ClaimKey, KeyDone},
-    },
-    storage::{
-        bar_history::{
-            imports::wire::{ImportRequest, ReplacePeriods},
-            wire::ReadHistory,
-        },
-        persistence::wire::{AwaitSaved, ReadBarRows, ShareFolders},
-    },
-    topics::{
-        aggregates::wire::ReadDerived,
-        quotes::wire::{ListQuotes, ReadBars, Refresh},
-    },
-};
+use crate::tests::cluster::TestCluster;
 
 /// A request and an answer in the generated types, and the lane of the request.
 #[derive(Debug)]
@@ -467,14 +464,14 @@ fn messages_have_the_bytes_of_the_generated_types() {
             Asked::Derived(_) => exchange.check::<ReadDerived>(),
             Asked::BarRows(_) => exchange.check::<ReadBarRows>(),
             Asked::RecentRows(_) => exchange.check::<tickwire_history::ReadRecentRows>(),
-            Asked::FollowRows(_) => exchange.check::<crate::topics::rows::wire::FollowRows>(),
+            Asked::FollowRows(_) => exchange.check::<tickwire_topics::rows::wire::FollowRows>(),
             Asked::Observe(_) => exchange.check::<ViewQuery>(),
             // The broker compares its own messages.
             Asked::Mqtt(_) => {}
             Asked::Shared(_) => exchange.check::<SharedRequest>(),
             Asked::Delay(_) => exchange.check::<DelayRequest>(),
             Asked::DelayedTicks(_) => exchange.check::<HandedTicks>(),
-            Asked::CopyProgress(_) => exchange.check::<crate::topics::quotes::ReadCopyProgress>(),
+            Asked::CopyProgress(_) => exchange.check::<tickwire_topics::quotes::ReadCopyProgress>(),
             Asked::Rewind(_) => exchange.check::<Rewind>(),
             Asked::Call(_) => exchange.check::<CallRequest>(),
             Asked::Singleton(_) => exchange.check::<AskForSingleton>(),

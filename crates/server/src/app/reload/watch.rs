@@ -9,7 +9,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use crate::config::{FileRole, MountedFile};
+use tickwire_config::{FileRole, MountedFile};
 
 /// How often the files are compared.
 pub(super) const INTERVAL: Duration = Duration::from_millis(500);

@@ -3,13 +3,11 @@
 use std::{future::ready, time::Duration};
 
 use coap_lite::{CoapOption, MessageClass, MessageType, Packet, RequestType};
-use futures_util::{
-    SinkExt as _, StreamExt as _,
-    stream::{self, BoxStream},
-};
+use futures_util::{SinkExt as _, StreamExt as _, stream, stream::BoxStream};
 use http_body_util::BodyExt as _;
 use prost::Message as _;
 use serde_json::{Value, json};
+use tickwire_devices::messages::topic_of;
 use tickwire_proto::v1 as pb;
 use tokio::{
     io::{AsyncReadExt as _, AsyncWriteExt as _},
@@ -18,7 +16,6 @@ use tokio::{
 use tokio_tungstenite::tungstenite::Message;
 
 use super::nodes::RunningNode;
-use crate::extensions::devices::messages::topic_of;
 
 /// The texts that a reader gets. An error is the answer with which the server ends them.
 pub(super) type Received = BoxStream<'static, Result<String, String>>;
@@ -142,7 +139,8 @@ async fn event_stream(node: &RunningNode, secret: &str, name: &str) -> Result<Re
 async fn grpc(node: &RunningNode, secret: &str, name: &str) -> Result<Received, String> {
     let status =
         |headers: &_| tonic::Status::from_header_map(headers).map(|it| format!("{:?} {}", it.code(), it.message()));
-    let request = pb::SubscribeRequest { topics: vec![name.to_owned()], max_rate_ms: 0 }.encode_to_vec();
+    let request =
+        pb::SubscribeRequest { topics: vec![name.to_owned()], max_rate_ms: 0, ..Default::default() }.encode_to_vec();
     let body = [&[0, 0, 0, 0, u8::try_from(request.len()).unwrap()], &*request].concat();
     let call = node.http2_client.post(format!("http://{}/{}/Subscribe", node.addresses.grpc, pb::SERVICE_NAME));
     let answer = call.bearer_auth(secret).header("content-type", "application/grpc").body(body).send().await.unwrap();
@@ -247,7 +245,7 @@ async fn coap_answer(socket: &UdpSocket, request: &Packet) -> Result<String, Str
 }
 
 async fn own_port(node: &RunningNode, secret: &str, filter: &str) -> Result<Received, String> {
-    let code = |error: crate::own::Error| error.code().to_owned();
+    let code = |error: tickwire_custom::Error| error.code().to_owned();
     let mut session = node.own.login(secret, node.addresses.http).await.map_err(code)?;
     session.subscribe(filter).await.map_err(code)?;
     let messages = stream::unfold(session, async |mut session| Some((session.receive().await, session)));

@@ -16,23 +16,26 @@ use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use serde_json::json;
+use tickwire_access::settings::Precedence;
 use tickwire_market::Answer;
+use tickwire_node::{
+    Node,
+    extension::{Extension, Phase},
+    operate::observe::Observable,
+};
 use tickwire_pubsub::{Broadcast, Epoch, Pattern, Payload, PubSub, Role, Stamp, Topic};
+use tickwire_runtime::{lifecycle::Check, saved_rows::SavedRows};
 use tickwire_store::{Change, Entry, StoreStamp};
+use tickwire_topics::reading::{OpenRequest, Opened, Opening, ReadError, Subject, TopicType};
 use tokio_util::sync::CancellationToken;
 
 use super::nodes::{ALL_NODES, READER_KEY, RunningNode};
 use crate::{
-    access::settings::Precedence,
     app::{
         build::lower::{Hooks, Runtime},
         extensions::Registration,
     },
-    extension::{Extension, Phase},
-    node::Node,
-    operate::observe::Observable,
-    reading::{Family, OpenRequest, Opened, Opening, ReadError, Subject},
-    runtime::{cluster::tests::eventually, lifecycle::Check, saved_rows::SavedRows},
+    tests::cluster::eventually,
 };
 
 const PREFIX: &str = "count:";
@@ -61,12 +64,12 @@ impl Counters {
             topics: Mutex::default(),
             drains: AtomicU64::new(0),
         });
-        hooks.families.push(Arc::clone(&counters) as _);
+        hooks.topic_types.push(Arc::clone(&counters) as _);
         Box::new(|node, registry| {
             node.supervise("counters", &counters, Self::run);
             let drains = async |State(counters): State<Arc<Self>>| counters.drains.load(Relaxed).to_string();
             registry.http.routers.push(Router::new().route("/drains", get(drains)).with_state(Arc::clone(&counters)));
-            registry.rows.push(Box::new(Arc::clone(&counters)));
+            registry.rows.push(Box::new(CounterRows(Arc::clone(&counters))));
             registry.extensions.push(counters);
         })
     }
@@ -102,7 +105,7 @@ impl Counters {
     }
 }
 
-impl Family for Counters {
+impl TopicType for Counters {
     fn patterns(&self) -> Vec<(Pattern, Precedence)> {
         vec![(Pattern::Prefix(PREFIX.into()), Precedence::BeforeCatchAll)]
     }
@@ -142,18 +145,21 @@ impl Observable for Counters {
     }
 }
 
-impl SavedRows for Arc<Counters> {
+#[derive(Debug)]
+struct CounterRows(Arc<Counters>);
+
+impl SavedRows for CounterRows {
     fn prefix(&self) -> &'static [u8] {
         b"counter/"
     }
 
     fn restore(&self, saved: Vec<Entry>) -> usize {
-        saved.iter().for_each(|row| self.drains.store(row.stamp.seq, Relaxed));
+        saved.iter().for_each(|row| self.0.drains.store(row.stamp.seq, Relaxed));
         0
     }
 
     fn take_unsaved(&self, is_last: bool) -> Vec<Change> {
-        let stamp = StoreStamp { seq: self.drains.load(Relaxed), ..StoreStamp::default() };
+        let stamp = StoreStamp { seq: self.0.drains.load(Relaxed), ..StoreStamp::default() };
         Vec::from_iter(is_last.then(|| Change::Put { key: DRAINS_KEY.into(), stamp, value: Bytes::new() }))
     }
 }

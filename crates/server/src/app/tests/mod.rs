@@ -15,7 +15,7 @@ use self::{
     clients::{Door, Received, device_name},
     nodes::{Nodes, READER_KEY, RunningNode},
 };
-use crate::runtime::cluster::tests::{PATIENCE, eventually};
+use crate::tests::cluster::{PATIENCE, eventually};
 
 const HOUR: Duration = Duration::from_hours(1);
 
@@ -163,7 +163,7 @@ async fn publish(nodes: &Nodes, value: &'static str) -> Received {
     // The messages of devices do not go from the core to a site.
     for node in [&nodes.core[0], &nodes.site] {
         let message = Message::new("plant/a".into(), value.into(), "".into(), Qos::AtLeastOnce, true);
-        node.own.broker().publish(message).result().await.unwrap();
+        node.broker().publish(message).result().await.unwrap();
     }
     let hall = format!("hall:{value}-{}", fastrand::u32(..));
     Door::WebSocket.read(&nodes.core[0], READER_KEY, &hall).await.unwrap()
@@ -254,7 +254,7 @@ async fn retained_message_of_a_device_is_hidden_under_both_of_its_names() {
     let nodes = Nodes::start().await;
     let node = &nodes.core[0];
     let message = Message::new("device/7/config".into(), FIRST.into(), "".into(), Qos::AtLeastOnce, true);
-    node.own.broker().publish(message).result().await.unwrap();
+    node.broker().publish(message).result().await.unwrap();
     for (name, code) in [("device:7/config", "forbidden"), ("device/7/config", "unmatched_topic")] {
         assert!(Door::Http.read(node, READER_KEY, name).await.err().is_some_and(|it| it.contains(code)), "{name}");
     }

@@ -1,10 +1,15 @@
-//! A core of three nodes and one site, with all doors and the family of counters.
+//! A core of three nodes and one site, with all doors and the topic type of counters.
 
 use std::{fs, net::SocketAddr, path::PathBuf, sync::Arc, time::Duration};
 
 use serde_json::Value;
 use tempfile::TempDir;
+use tickwire_auth::{Grant, Signer, SigningKey, mint_with, unix_now};
+use tickwire_config::Sources;
+use tickwire_custom as own;
+use tickwire_custom::Program;
 use tickwire_pubsub::{NodeId, testing::Network};
+use tickwire_runtime::cluster::{ClusterMode, SimulatedNode};
 use tokio::task::JoinHandle;
 use tokio_util::task::TaskTracker;
 
@@ -12,14 +17,7 @@ use super::counter::Counters;
 use crate::{
     Addresses, App, Failed,
     app::Server,
-    auth::{Grant, Signer, SigningKey, mint_with, unix_now},
-    config::Sources,
-    extensions::user_code::Program,
-    own,
-    runtime::cluster::{
-        ClusterMode, SimulatedNode,
-        tests::{ADMIN, eventually},
-    },
+    tests::cluster::{ADMIN, eventually},
 };
 
 /// An API key without scopes.
@@ -124,6 +122,10 @@ impl Nodes {
 }
 
 impl RunningNode {
+    pub(super) fn broker(&self) -> &Arc<tickwire_broker::Broker> {
+        &self.node.user_code.as_ref().unwrap().devices().broker
+    }
+
     pub(super) async fn start(file: PathBuf, simulated: Option<SimulatedNode>) -> Self {
         let program = Program::new(|node| Box::pin(async move { Ok(Arc::new(node) as own::Value) }));
         let sources = Sources { file: Some(file.clone()), ..Sources::default() };

@@ -2,10 +2,8 @@
 
 use std::path::Path;
 
-use tickwire_server::{
-    auth::unix_now,
-    config::{ApiKeyConfig, Config, ListenConfig, Scope},
-};
+use tickwire_auth::unix_now;
+use tickwire_config::{ApiKeyConfig, Config, ListenConfig, Scope};
 
 use super::Port;
 use crate::{

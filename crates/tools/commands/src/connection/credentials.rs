@@ -7,8 +7,8 @@ use std::{
 
 use clap::builder::{OsStringValueParser, TypedValueParser as _};
 use reqwest::header::HeaderValue;
-use tickwire_server::config::{DevKey, Scope};
-use tickwire_trust::unstable::{PEM_BYTES_MAX, read_bounded};
+use tickwire_config::{DevKey, Scope};
+use tickwire_trust::{PEM_BYTES_MAX, read_bounded};
 
 use super::{GivenFlags, HEADING};
 use crate::{failure::Failure, plain, remote::Url};

@@ -10,7 +10,7 @@ use rustls::{
     },
     pki_types::{CertificateDer, ServerName, UnixTime},
 };
-use tickwire_trust::unstable::{BadAuthority, TlsContents, TlsError, parse_certificates};
+use tickwire_trust::{BadAuthority, TlsContents, TlsError, parse_certificates};
 
 /// The configuration of a client whose `ca` is the certificate chain of the server itself.
 pub(super) fn client_config(contents: &TlsContents) -> Result<ClientConfig, TlsError> {

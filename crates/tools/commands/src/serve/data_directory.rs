@@ -7,10 +7,8 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use tickwire_server::{
-    config::{Config, Origin, Sources},
-    own::Program,
-};
+use tickwire_config::{Config, Origin, Sources};
+use tickwire_custom::Program;
 
 use crate::failure::Failure;
 

@@ -5,7 +5,8 @@ use std::{
     net::{SocketAddr, TcpListener, UdpSocket},
 };
 
-use tickwire_server::{BuildError, config::Config};
+use tickwire_config::Config;
+use tickwire_server::BuildError;
 
 use crate::failure::Failure;
 

@@ -4,10 +4,8 @@ use std::time::Duration;
 
 use base64::{Engine as _, engine::general_purpose::STANDARD_NO_PAD};
 use serde_json::{Value, json};
-use tickwire_server::{
-    auth::{Grant, mint, unix_now},
-    config::{Config, Sources},
-};
+use tickwire_auth::{Grant, mint, unix_now};
+use tickwire_config::{Config, Sources};
 use tickwire_tests::TOKEN_SECRET;
 
 use super::{Playground, Raw};

@@ -2,7 +2,7 @@
 
 use std::collections::HashSet;
 
-use tickwire_quotes::{Quote, Symbol, unstable::JsonMessage};
+use tickwire_quotes::{JsonMessage, Quote, Symbol};
 
 use super::{NAME_BYTES_MAX, Reader, Unread, find_in_any_case};
 use crate::{

@@ -1,10 +1,13 @@
 //! What the reader remembers about one instrument, to complete its quotes and to notice lost trades.
 
-use tickwire_quotes::unstable::{Book, FieldNames};
-use tickwire_quotes::{Decimal, Quote, QuoteFields, Rejection, Sides, Symbol, TradeAction, parse_whole};
+use tickwire_quotes::{
+    Book, Decimal, FieldNames, Quote, QuoteFields, Rejection, Sides, Symbol, TradeAction, parse_whole,
+};
 
-use crate::profile::{record::Record, rule::Rule, scale::Scale};
-use crate::subscriptions::sets_last;
+use crate::{
+    profile::{record::Record, rule::Rule, scale::Scale},
+    subscriptions::sets_last,
+};
 
 /// How far the quotes and the book of a symbol overtake each other. A larger difference can be a wrong time, which must not mute either.
 const OVERTAKING_MAX_US: i64 = 5_000_000;

@@ -1,7 +1,7 @@
 //! Asks for the snapshots that a profile fetches over HTTP, and applies them.
 
 use percent_encoding::percent_decode_str;
-use tickwire_quotes::{Quote, unstable::invalid_book};
+use tickwire_quotes::{Quote, invalid_book};
 use tokio::sync::mpsc;
 
 use super::Reader;

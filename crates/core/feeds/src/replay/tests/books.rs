@@ -2,7 +2,7 @@
 
 use std::collections::HashMap;
 
-use tickwire_quotes::unstable::{Book, BookKind};
+use tickwire_quotes::{Book, BookKind};
 
 use super::*;
 

@@ -1,6 +1,6 @@
 //! What records, notices and replicas say about how recent a value is. None of this changes the status by itself.
 
-use tickwire_quotes::unstable::{InputAge, Recency};
+use tickwire_quotes::{InputAge, Recency};
 
 use super::Liveness;
 use crate::{

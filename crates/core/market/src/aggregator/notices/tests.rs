@@ -4,9 +4,9 @@ use std::{task::Waker, time::Duration};
 
 use prost::Message as _;
 use serde_json::{Value, json};
-use tickwire_proto::unstable::v1 as pb;
+use tickwire_proto::v1 as pb;
 use tickwire_pubsub::ReaderQueue;
-use tickwire_quotes::unstable::{Recency, ViewShape};
+use tickwire_quotes::{Recency, ViewShape};
 
 use super::*;
 use crate::{

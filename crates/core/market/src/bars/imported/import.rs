@@ -10,9 +10,9 @@ use super::{
     series::{Entry, ImportedSeries},
 };
 use crate::{
+    ImportMutation,
     bars::{AnyBar, Bar, Interval, TradeBar, TradeTotals},
     calendar::{MarketHours, Period},
-    unstable::ImportMutation,
 };
 
 /// More than lies between a session and its trading day, also with holidays between them.

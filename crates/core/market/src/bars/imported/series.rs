@@ -11,8 +11,8 @@ use tickwire_pubsub::wire::WireError;
 
 use super::wire::{decode_row, encode_row};
 use crate::{
+    ImportMutation,
     bars::{AcceptedPeriod, AnyBar, Interval, packed::PackedBars},
-    unstable::ImportMutation,
 };
 
 /// The number of intervals in a row. It is a part of the stored format.

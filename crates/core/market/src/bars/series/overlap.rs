@@ -8,8 +8,8 @@ use tickwire_faults::mutated;
 
 use super::{SavedAt, Series};
 use crate::{
+    HistoryMutation,
     bars::{Bar, BarPrice, Interval, SeriesBar, symbol::PerInterval},
-    unstable::HistoryMutation,
 };
 
 /// The quotes in the first bar of a series that a saved version of it may have too.

@@ -4,6 +4,7 @@ use tickwire_faults::mutated;
 
 use super::SymbolBars;
 use crate::{
+    HistoryMutation,
     bars::{
         Interval, SeriesBar,
         acquiring::RowOrigin,
@@ -11,7 +12,6 @@ use crate::{
         saved::RowBars,
         series::{Overlap, SavedAt, Series},
     },
-    unstable::HistoryMutation,
 };
 
 impl<B: SeriesBar> SymbolBars<B> {

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use tickwire_pubsub::unstable::DenseMap;
+use tickwire_pubsub::DenseMap;
 
 use super::exceeds;
 use crate::{

@@ -3,14 +3,14 @@
 use std::{collections::BTreeMap, io::Read as _, path::Path};
 
 use flate2::read::MultiGzDecoder;
+use tickwire_feeds::{
+    Offered, QuoteSink, SinkError, Speed,
+    replay::{Replay, ReplayConfig},
+};
 use tokio::time::{Duration, advance};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 use super::*;
-use crate::feed::{
-    Offered, QuoteSink, SinkError, Speed,
-    replay::{Replay, ReplayConfig},
-};
 use crate::fixtures::recorded_data;
 
 /// The day of both recordings, 2014-05-08, in microseconds since the Unix epoch.

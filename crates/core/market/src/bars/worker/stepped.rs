@@ -20,7 +20,6 @@ fn series<B: SeriesBar>(config: &BarsConfig, apply: Apply<B>) -> Bars<B> {
 
 impl<B: SeriesBar> Bars<B> {
     /// Adds the waiting updates to the bars.
-    #[doc(hidden)]
     pub fn step(&self) {
         self.lanes.iter().for_each(Lane::work);
     }

@@ -13,7 +13,7 @@ use crate::{
     decode::decode_json,
     fixtures::{json_field, symbol},
     ownership::forward_wire,
-    unstable::rename_reserved_publishers,
+    rename_reserved_publishers,
 };
 
 /// What a record has besides its labels. The last two are refused, and become notices.

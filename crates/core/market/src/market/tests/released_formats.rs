@@ -5,11 +5,12 @@ use std::{sync::Arc, time::Duration};
 use prost::Message as _;
 use tickwire_proto::mesh::v1 as pb;
 use tickwire_pubsub::{EpochClock, Member, MemberState, NodeId, View};
-use tickwire_quotes::unstable::{Notice, Recency};
+use tickwire_quotes::{Notice, Recency};
 
 use crate::{
-    Market, MarketConfig, Moment, Quote, QuoteFields, State,
+    CUSTOM_CODE_PREFIX, ComputedKind, ComputedTerms, InputAge, Market, MarketConfig, Moment, Quote, QuoteFields, State,
     aggregator::{Aggregator, SymbolBudget},
+    copy_publisher,
     decode::decode_json,
     fixtures::{epoch, lone_market, mark, published, quote, quote_with, symbol},
     ownership::{
@@ -17,7 +18,6 @@ use crate::{
         wire::{Message, decode_message, decode_stored, encode_stored, handover_from_wire, handover_to_wire},
     },
     partition_publisher,
-    unstable::{CUSTOM_CODE_PREFIX, ComputedKind, ComputedTerms, InputAge, copy_publisher},
     wire::{quote_from_wire, quote_to_wire},
 };
 

@@ -5,7 +5,7 @@ use prost::{
     Message as _,
     encoding::{encode_key, encode_varint},
 };
-use tickwire_proto::unstable::v1 as pb;
+use tickwire_proto::v1 as pb;
 
 use super::*;
 

@@ -2,7 +2,7 @@
 
 use std::{sync::Arc, time::Instant};
 
-use tickwire_pubsub::{Broadcast, Class, Stamp, unstable::UpdateBatch};
+use tickwire_pubsub::{Broadcast, Class, Stamp, UpdateBatch};
 
 /// The batches of a turn.
 pub(super) type Batches = [Arc<UpdateBatch>];

@@ -3,9 +3,9 @@
 use metrics_exporter_prometheus::PrometheusBuilder;
 use parking_lot::Mutex;
 use tickwire_pubsub::{Broadcast, Sink, Topic, metrics::SKIPPED};
+use tickwire_runtime::telemetry::Counters;
 
 use super::*;
-use crate::runtime::telemetry::Counters;
 
 const GARBAGE: Bytes = Bytes::from_static(b"\xff\xff");
 

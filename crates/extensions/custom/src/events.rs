@@ -1,0 +1,61 @@
+//! Publishes the events of own code as events of the cluster.
+
+use std::{
+    collections::BTreeMap,
+    fmt::Display,
+    sync::Arc,
+    time::{Duration, Instant},
+};
+
+use parking_lot::Mutex;
+use tickwire_node::Core;
+use tickwire_runtime::{lifecycle::Tasks, telemetry::Throttle};
+use tickwire_topics::{events, room::Rooms};
+use tokio::runtime::Handle;
+
+use super::Node;
+
+const DETAIL_BYTES_MAX: usize = 1_000;
+
+pub(super) struct Events {
+    node: Arc<str>,
+    rooms: Arc<Rooms>,
+    tasks: Tasks,
+    /// The node's runtime. Events also come from threads that have none, or a blocked one.
+    runtime: Handle,
+    throttles: Mutex<BTreeMap<&'static str, Throttle>>,
+}
+
+impl Events {
+    pub(super) fn new(core: &Core) -> Self {
+        Self {
+            node: Arc::clone(&core.peers.local().name),
+            rooms: Arc::clone(&core.rooms),
+            tasks: core.lifecycle.backend.clone(),
+            runtime: Handle::current(),
+            throttles: Mutex::default(),
+        }
+    }
+
+    /// Publishes an event that stands for `count` cases. The caller limits the rate.
+    pub(super) fn publish(&self, name: &'static str, detail: &str, count: u64) {
+        let detail = &detail[..detail.floor_char_boundary(DETAIL_BYTES_MAX)];
+        let publish = events::publish_one(Arc::clone(&self.rooms), name, &self.node, detail, count);
+        let _runtime = self.runtime.enter();
+        self.tasks.spawn("app event", publish);
+    }
+}
+
+impl Node {
+    /// Publishes an event for operators, on the topic `events:cluster` and in `tickwire observe events`.
+    ///
+    /// Each name is published at most once a second. The `count` of the next event includes the skipped ones.
+    pub fn event(&self, name: &'static str, detail: impl Display) {
+        let events = &self.0.events;
+        let throttle = || Throttle::new(Duration::from_secs(1));
+        let passed = events.throttles.lock().entry(name).or_insert_with(throttle).pass(Instant::now());
+        if let Some(held_back) = passed {
+            events.publish(name, &detail.to_string(), held_back + 1);
+        }
+    }
+}

@@ -1,0 +1,127 @@
+//! Binds the ports of a program, starts and drains its code, and shows it to operators.
+
+use std::sync::Arc;
+
+use futures_util::future::BoxFuture;
+use serde_json::json;
+use tickwire_access::{
+    permissions::Gate,
+    settings::{ActiveSettings, Route},
+};
+use tickwire_channels::Kind;
+use tickwire_config::{Settings, own_ports::OwnAddress};
+use tickwire_node::{
+    Node,
+    extension::{Extension, Phase, Registry},
+    operate::observe::{
+        Observable, Row, View, ViewQuery,
+        columns::{Unit, column},
+        rows::{row, seconds},
+    },
+    protocols::listener::{BindError, Bound, Port, PortKind, bind},
+};
+use tickwire_pubsub::requests::Handlers;
+use tickwire_runtime::tls::Alpn;
+
+use super::{ConnectionReport, OwnPort, Program, UserCode, UserCodeKind, admin, calls};
+
+const TASKS: View = View {
+    name: "tasks",
+    sort_columns: &["task", "failures", "restarts", "running", "state"],
+    columns: &[
+        column("task", "Task", Unit::Text),
+        column("kind", "Kind", Unit::Text),
+        column("node", "Node", Unit::Text),
+        column("state", "State", Unit::Text),
+        column("running", "Running", Unit::Count),
+        column("restarts", "Restarts", Unit::Count),
+        column("failures", "Failures", Unit::Count),
+        column("last_error", "Last error", Unit::Text),
+    ],
+};
+
+/// A node without user code has this extension too, because operators and other nodes may send it calls.
+#[derive(Debug)]
+struct OptionalCode(Option<Arc<UserCode>>);
+
+/// Binds the configured ports that the program has.
+pub fn bind_ports(program: &Program, settings: &Settings) -> Result<Vec<(OwnAddress, Bound)>, BindError> {
+    let used = settings.own_ports.iter().filter(|set| program.ports.iter().any(|port| port.name == set.name));
+    used.map(|set| Ok((set.clone(), bind(&set.key(), set.address)?))).collect()
+}
+
+pub fn register(code: Option<Arc<UserCode>>, ports: Vec<(OwnAddress, Bound)>, node: &Node, registry: &mut Registry) {
+    if let Some(code) = &code {
+        code.set_disconnects(&node.disconnects);
+        if !code.program.routes.is_empty() {
+            registry.http.before.push(Arc::clone(code) as _);
+        }
+        for (set, bound) in ports {
+            let kind = if set.has_tls { PortKind::with_tls("app_tls", Alpn::None) } else { PortKind::plain("app") };
+            tracing::info!(port = set.key(), address = %bound.address, "listening for a custom protocol");
+            let port = OwnPort::find(code, &set.name);
+            registry.ports.extend(port.map(|port| Port::of_protocol(kind, bound, Arc::new(port), node)));
+        }
+    }
+    registry.admin.push(admin::routes(code.clone()));
+    registry.extensions.push(Arc::new(OptionalCode(code)));
+}
+
+impl Extension for OptionalCode {
+    fn enter<'a>(&'a self, phase: Phase<'a>, node: &'a Arc<Node>) -> BoxFuture<'a, ()> {
+        Box::pin(async move {
+            let Some(code) = &self.0 else { return };
+            match phase {
+                Phase::Running => code.start(),
+                // The singletons move to other nodes.
+                Phase::Draining => code.draining.cancel(),
+                Phase::EndingPrograms(deadline) => {
+                    node.lifecycle.departure.step("own code", code.drain(deadline.left())).await
+                }
+                Phase::Ended => code.end(),
+                _ => {}
+            }
+        })
+    }
+
+    fn serve_peers(&self, handlers: &mut Handlers) {
+        calls::register(self.0.clone(), handlers);
+    }
+
+    fn channel(&self, settings: &ActiveSettings, route: Route) -> Option<Arc<dyn Kind>> {
+        let Route::UserCode(index) = route else { return None };
+        let code = self.0.as_ref().expect("a program with channels has user code");
+        Some(Arc::new(UserCodeKind::new(code, index, Gate::of_own_channel(&settings.own_channels[index]))))
+    }
+}
+
+impl Observable for OptionalCode {
+    fn metrics(&self, out: &mut String) {
+        out.extend(self.0.as_ref().map(|code| code.render_metrics()));
+    }
+
+    fn connections(&self) -> usize {
+        self.0.as_ref().map_or(0, |code| code.connection_count())
+    }
+
+    fn view(&self) -> Option<&'static View> {
+        Some(&TASKS)
+    }
+
+    fn rows<'a>(&'a self, query: &'a ViewQuery) -> BoxFuture<'a, Vec<Row>> {
+        Box::pin(async move {
+            let Some(code) = &self.0 else { return Vec::new() };
+            match query.view.as_str() {
+                "tasks" => code.rows().into_iter().map(row).collect(),
+                "sockets" => code.connection_reports(&query.for_sockets()).into_iter().map(connection_row).collect(),
+                _ => Vec::new(),
+            }
+        })
+    }
+}
+
+/// A connection of an own port. No worker has it, so it has no number by which it could be disconnected.
+fn connection_row(ConnectionReport { port, peer, user, idle, age }: ConnectionReport) -> Row {
+    let client = format!("app.{port}");
+    row(json!({"address": peer, "user": user, "client": client, "idle_s": seconds(idle), "age_s": seconds(age)}))
+}

@@ -1,0 +1,117 @@
+//! The way of messages from a site to the core, and of commands from the core to the devices at sites.
+
+use std::{
+    fmt::Debug,
+    sync::{Arc, Weak},
+    time::Duration,
+};
+
+use bytes::Bytes;
+use futures_util::future::BoxFuture;
+use tickwire_faults::mutated;
+
+use crate::{Broker, BrokerMutation, CommandOutcome, Message, Published, Qos, Refusal, routing::Origin};
+
+/// Keeps chosen messages of an edge node for the core.
+pub trait CoreQueue: Send + Sync + Debug {
+    /// Whether the message is for the core.
+    ///
+    /// # Errors
+    /// If it is, and there is no room for it. Then nobody gets it.
+    fn wants(&self, message: &Message) -> Result<bool, Refusal>;
+
+    /// Appends a message that expires after this time. The future resolves when it would survive a crash.
+    fn append(&self, message: &Message, expires_in: Option<Duration>) -> BoxFuture<'static, ()>;
+}
+
+/// The devices that are connected to edge nodes.
+pub trait SiteDevices: Send + Sync + Debug {
+    /// Like [`Broker::send_command`].
+    fn command(
+        self: Arc<Self>,
+        device: String,
+        payload: Bytes,
+        wants_reply: bool,
+        deadline: Duration,
+    ) -> BoxFuture<'static, CommandOutcome>;
+
+    /// Their names.
+    fn list(self: Arc<Self>) -> BoxFuture<'static, Vec<String>>;
+}
+
+impl Broker {
+    /// Makes this the broker of an edge node. Only the first call has an effect.
+    pub fn set_core_queue(&self, queue: Arc<dyn CoreQueue>) {
+        let _ = self.core_queue.set(queue);
+    }
+
+    /// Lets commands reach the devices at sites. Only the first call has an effect.
+    pub fn set_site_devices(&self, sites: Weak<dyn SiteDevices>) {
+        let _ = self.site_devices.set(sites);
+    }
+
+    pub(crate) fn sites(&self) -> Option<Arc<dyn SiteDevices>> {
+        self.site_devices.get()?.upgrade()
+    }
+
+    /// Publishes a message at the site, and queues it for the core. The core counts as one receiver.
+    pub(crate) fn publish_and_queue(
+        &self,
+        queue: &dyn CoreQueue,
+        message: &Message,
+        publish: impl FnOnce() -> Published,
+    ) -> Published {
+        match queue.wants(message) {
+            Ok(true) => {}
+            Ok(false) => return publish(),
+            Err(refusal) => return Published::Now(Err(refusal)),
+        }
+        let published = publish();
+        if matches!(published, Published::Now(Err(_))) {
+            return published;
+        }
+        let expires_in = message.expires_at.map(|at| Duration::from_millis(at.saturating_sub(self.now())));
+        let saved = queue.append(message, expires_in);
+        match published {
+            Published::Now(result) if message.qos == Qos::AtMostOnce => Published::Now(result.map(|count| count + 1)),
+            published => Published::Later(Box::pin(async move {
+                let receivers = published.result().await?;
+                saved.await;
+                Ok(receivers + 1)
+            })),
+        }
+    }
+
+    /// Gives a message from a site its id, by which sessions recognise a repeat.
+    #[must_use]
+    pub fn admit_of_site(&self, message: Message) -> Message {
+        let published_us = self.publication_time(&message);
+        message.published_at(published_us)
+    }
+
+    /// Publishes an [admitted](Self::admit_of_site) message that expires after this time.
+    pub fn publish_of_site(
+        self: &Arc<Self>,
+        mut message: Message,
+        expires_in: Option<Duration>,
+        is_repeat: bool,
+    ) -> Published {
+        message.is_from_site = true;
+        let expires_at = expires_in.map(|left| self.now().saturating_add(crate::broker::millis(left)));
+        self.publish_of_client(
+            message.expiring(expires_at),
+            Origin { is_repeat, is_awaited: true, ..Origin::default() },
+        )
+    }
+
+    /// Like [`Broker::admit_of_site`], for a message that its device has sent at this time. It is not retained if its
+    /// topic has changed since then.
+    #[must_use]
+    pub fn admit_sent_at(&self, mut message: Message, sent_us: i64) -> Message {
+        if mutated(BrokerMutation::SiteMessageIsNew) {
+            return self.admit_of_site(message);
+        }
+        message.retain = message.retain && self.retained.read().changed_at(&message.topic) <= Some(sent_us);
+        message.published_at(sent_us)
+    }
+}

@@ -1,0 +1,94 @@
+//! Shows the core as one other node, so that the readers of lists, bars and trades can ask it like an owner.
+
+use std::{
+    sync::Arc,
+    time::{Duration, Instant},
+};
+
+use bytes::Bytes;
+use futures_util::{
+    FutureExt as _,
+    future::{BoxFuture, Shared, ready},
+};
+use hashbrown::HashMap;
+use tickwire_edge_rules::{Call, FromSite};
+use tickwire_market::Upstream as _;
+use tickwire_pubsub::{
+    Lane, Members, NodeId, Part, Peers, RequestError, SendError, View,
+    requests::{CallError, Request, decode_answer, encode_request},
+};
+
+use super::EdgeNode;
+use crate::calls::unanswered;
+
+/// For this long, clients that read the same share one request. So the traffic on the line does not grow with their number.
+const SHARED_FOR: Duration = Duration::from_millis(200);
+
+type Answered = BoxFuture<'static, Result<Bytes, RequestError>>;
+
+/// The last requests, by their bytes.
+#[derive(Debug, Default)]
+pub(super) struct RecentReads(HashMap<Bytes, (Instant, Shared<Answered>)>);
+
+impl RecentReads {
+    pub(super) fn expire(&mut self) {
+        self.0.retain(|_, (asked_at, _)| asked_at.elapsed() < SHARED_FOR);
+    }
+}
+
+impl EdgeNode {
+    /// Sends a request to the core at once. No other caller shares its answer.
+    pub fn ask<R: Request>(&self, request: &R, deadline: Duration) -> BoxFuture<'static, Result<R::Answer, CallError>> {
+        let call =
+            |number| self.send(FromSite::Call(Call { number, is_for_trades: false, body: encode_request(request) }));
+        let answer = self.calls.ask(deadline + self.round_trip(), call);
+        Box::pin(async move { decode_answer::<R>(answer.await?).ok_or(CallError::NotUnderstood) })
+    }
+
+    /// Sends a request that needs no answer, if the link has room.
+    pub(crate) fn tell(&self, request: &impl Request<Answer = ()>) {
+        self.send(FromSite::Call(unanswered(request)));
+    }
+}
+
+impl Members for EdgeNode {
+    fn local(&self) -> &NodeId {
+        self.view.local()
+    }
+
+    fn view(&self) -> Arc<View> {
+        Arc::clone(&self.view)
+    }
+}
+
+impl Peers for EdgeNode {
+    fn nodes(&self) -> Vec<NodeId> {
+        Vec::new()
+    }
+
+    fn send(&self, _: &NodeId, _: Lane, _: Part, _: Bytes) -> Result<(), SendError> {
+        Err(SendError::Unknown)
+    }
+
+    fn request(&self, _: &NodeId, _: Lane, part: Part, body: Bytes, deadline: Duration) -> Answered {
+        if !self.is_linked() {
+            return Box::pin(ready(Err(RequestError::Unreachable)));
+        }
+        let is_for_trades = part == Part::Market;
+        let deadline = deadline + self.round_trip();
+        let call = |number| EdgeNode::send(self, FromSite::Call(Call { number, is_for_trades, body: body.clone() }));
+        // A client that is ahead needs an answer from after its arrival.
+        if is_for_trades {
+            return self.calls.ask(deadline, call);
+        }
+        let mut recent = self.recent_reads.lock();
+        if let Some((_, answer)) = recent.0.get(&body).filter(|(asked_at, _)| asked_at.elapsed() < SHARED_FOR) {
+            return Box::pin(answer.clone());
+        }
+        let answer = self.calls.ask(deadline, call).shared();
+        recent.0.insert(body, (Instant::now(), answer.clone()));
+        Box::pin(answer)
+    }
+
+    fn relink(&self, _: &NodeId) {}
+}

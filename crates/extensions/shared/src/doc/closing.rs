@@ -1,0 +1,134 @@
+//! Ends the sockets of `y-websocket` and `@hocuspocus/provider` so that their clients do not come back in a storm.
+//!
+//! Hocuspocus and `y-websocket` before 3.1 connect again after almost every close code, some of them at once, and are refused again. They
+//! wait only for the end of their socket. So the server delays this end if a client is refused often. Other clients at its address are not delayed.
+
+use std::{
+    net::IpAddr,
+    time::{Duration, Instant},
+};
+
+use futures_util::SinkExt as _;
+use tickwire_access::{admission::Admission, mount::Library};
+use tickwire_timing::RateLimit;
+use tickwire_yjs::Message;
+use tokio::{
+    io,
+    io::{AsyncRead, AsyncWrite, AsyncWriteExt as _},
+    time::{sleep, timeout},
+};
+use tokio_tungstenite::{
+    WebSocketStream,
+    tungstenite::{
+        Message as WebSocketMessage,
+        protocol::{CloseFrame, frame::coding::CloseCode},
+    },
+};
+use tokio_util::sync::CancellationToken;
+
+use super::DocProblem;
+
+/// How often a client is refused without a delay. The interval is the longest delay, and well below the 30 s after which the libraries give up.
+const REFUSALS: RateLimit = RateLimit::every(Duration::from_secs(5), 3);
+
+/// How long a client may take to accept the last messages.
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// How long the server discards further data from a refused client.
+const LINGER: Duration = Duration::from_secs(2);
+
+/// How a socket ends.
+#[derive(Debug)]
+pub(crate) struct End {
+    code: u16,
+    pub(super) reason: String,
+    /// Whether the next socket of the client may end in the same way at once.
+    is_refusal: bool,
+    /// The cause for people. `y-websocket` writes it to the console.
+    message: Option<String>,
+}
+
+/// The client of a socket, as far as the server can recognize it when it comes back.
+#[derive(Debug, Hash)]
+pub(crate) struct Visitor {
+    pub(crate) address: IpAddr,
+    pub(crate) user: Option<String>,
+    pub(crate) library: Library,
+}
+
+impl End {
+    /// An end after which the client should connect again at once.
+    pub(super) fn new(code: u16, reason: impl Into<String>) -> Self {
+        Self { code, reason: reason.into(), is_refusal: false, message: None }
+    }
+
+    /// An end that the client has caused, and may cause again.
+    pub(super) fn refusal(code: u16, reason: impl Into<String>) -> Self {
+        Self { is_refusal: true, ..Self::new(code, reason) }
+    }
+
+    /// The token or key with which a client connects is refused. `may_pass`: a later attempt can succeed.
+    pub(crate) fn credential_refused(code: &str, message: String, may_pass: bool) -> Self {
+        // After 4401, `y-websocket` 3.1 and Hocuspocus 2 stop for good. After 1012, they come back with the newest token of the application.
+        let number = if may_pass { 1012 } else { 4401 };
+        Self { message: Some(message), ..Self::refusal(number, code) }
+    }
+}
+
+/// From version 3.1, `y-websocket` does not reconnect after codes from 4400 to 4499. So they are for errors that would come again.
+impl From<DocProblem> for End {
+    fn from(problem: DocProblem) -> Self {
+        let number = match problem.code.as_str() {
+            _ if problem.is_temporary() => 1013,
+            "read_only" | "unauthorized" => 4403,
+            "unmatched_topic" => 4404,
+            "document_full" => 4413,
+            _ => 4400,
+        };
+        Self { message: Some(problem.message), ..Self::refusal(number, problem.code) }
+    }
+}
+
+impl Visitor {
+    /// Closes the socket of the client. Without an end, the client has closed it or is gone.
+    pub(crate) async fn close<S: AsyncRead + AsyncWrite + Unpin>(
+        &self,
+        socket: &mut WebSocketStream<S>,
+        end: Option<End>,
+        admission: &Admission,
+        cancelled: &CancellationToken,
+    ) {
+        // The client may be gone, so the results of writing do not matter.
+        let Some(End { code, reason, is_refusal, message }) = end.filter(|end| end.code != 1006) else {
+            let _ = timeout(CLOSE_TIMEOUT, socket.close(None)).await;
+            return;
+        };
+        if let (Library::YWebsocket(_), Some(message)) = (&self.library, message) {
+            let denied = Message::PermissionDenied(&format!("{reason}: {message}")).encode();
+            let _ = timeout(CLOSE_TIMEOUT, socket.send(WebSocketMessage::binary(denied))).await;
+        }
+        if is_refusal {
+            cancelled.run_until_cancelled(self.wait_for_turn(admission)).await;
+        }
+        tracing::debug!(code, reason, "document socket closed");
+        let frame = CloseFrame { code: CloseCode::from(code), reason: reason.into() };
+        let _ = timeout(CLOSE_TIMEOUT, socket.close(Some(frame))).await;
+        if is_refusal {
+            cancelled.run_until_cancelled(timeout(LINGER, discard_rest(socket.get_mut()))).await;
+        }
+    }
+
+    async fn wait_for_turn(&self, admission: &Admission) {
+        if let Some(delay) = admission.refusal_delay(self, REFUSALS, Instant::now()) {
+            sleep(delay).await;
+            // Only now does this refusal fit into the rate. Uncounted, it would let the next one pass at once.
+            admission.refusal_delay(self, REFUSALS, Instant::now());
+        }
+    }
+}
+
+/// Closing a connection with unread bytes resets it, and the client may then lose the close code.
+async fn discard_rest(stream: &mut (impl AsyncRead + AsyncWrite + Unpin)) -> io::Result<u64> {
+    stream.shutdown().await?;
+    io::copy(stream, &mut io::sink()).await
+}

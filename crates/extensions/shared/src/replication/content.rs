@@ -1,0 +1,131 @@
+//! The differences between the kinds of shared topics.
+
+use std::{
+    fmt::Debug,
+    sync::Arc,
+    time::{Duration, Instant},
+};
+
+use bytes::Bytes;
+use tickwire_pubsub::{Broadcast, EpochClock};
+use tickwire_state::{Accepted, Fold, Log};
+use tickwire_store::StoreStamp;
+
+use super::SharedTopic;
+
+/// The content of a shared topic, with its encoding between nodes and the way to the clients.
+pub trait Content: Fold {
+    /// The messages to the clients of this node.
+    type Sent: News<Self>;
+
+    /// The approximate memory in bytes.
+    fn memory(&self) -> usize;
+
+    /// Whether something has expired.
+    fn is_due(&self, now_us: i64) -> bool;
+
+    /// Removes expired content, and if nodes were lost, the content that belongs to their clients. Returns whether the content counts as changed.
+    fn expire(&mut self, accepted: Accepted, is_alive: Option<&dyn Fn((u64, u64)) -> bool>) -> bool;
+
+    /// Removes everything, because nobody has used the topic for a long time. Returns whether there was anything.
+    fn clear(&mut self, accepted: Accepted) -> bool;
+
+    /// The beginning of the keys of all rows in the store. It ends with a slash.
+    const ROWS: &'static [u8];
+
+    /// What [`encode_unsaved`](Self::encode_unsaved) needs.
+    type Unsaved: Debug + Send + 'static;
+
+    /// How other nodes know this kind.
+    const KIND: SharedKind;
+
+    /// Work for the compute threads, if some is due. `idle` is the time since the last change.
+    fn job(&mut self, idle: Duration, now: Instant) -> Option<Job<Self>> {
+        let _ = (idle, now);
+        None
+    }
+
+    /// Notes which rows the store has from an earlier run or another node, each with the rest of its key.
+    fn found_in_store(&mut self, rows: &[Bytes]) {
+        let _ = rows;
+    }
+
+    /// The changes after this position, for the store. With 0, it needs everything.
+    fn take_unsaved(&mut self, after: u64) -> Self::Unsaved;
+
+    /// The rows of the store that must change. `newest` is the stamp of the newest change of the topic.
+    fn encode_unsaved(unsaved: &Self::Unsaved, newest: StoreStamp) -> Vec<Row>;
+
+    /// Reads the rows of a topic, each with the rest of its key. `None` if one of them cannot be read.
+    fn decode_rows(rows: Vec<(Bytes, Bytes)>) -> Option<Self::Part>;
+
+    fn encode_change(change: &Self::Change) -> Bytes;
+
+    fn decode_change(bytes: Bytes) -> Option<Self::Change>;
+
+    fn encode_part(part: &Self::Part) -> Bytes;
+
+    fn decode_part(bytes: Bytes) -> Option<Self::Part>;
+
+    fn encode_refusal(refusal: &Self::Refusal) -> Bytes;
+
+    fn decode_refusal(bytes: Bytes) -> Option<Self::Refusal>;
+}
+
+/// A kind of shared topics.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum SharedKind {
+    State,
+    Document,
+}
+
+impl SharedKind {
+    /// The name as a metric label.
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::State => "state",
+            Self::Document => "doc",
+        }
+    }
+}
+
+/// Computes without the content, and then changes how the content is kept.
+pub(crate) type Job<C> = Box<dyn FnOnce() -> Finish<C> + Send>;
+pub(crate) type Finish<C> = Box<dyn FnOnce(&mut C) + Send>;
+
+/// A row of the store.
+#[derive(Debug)]
+pub struct Row {
+    /// The rest of the key after the topic. It is not empty.
+    pub key: Bytes,
+    pub stamp: StoreStamp,
+    /// `None`: the row is deleted.
+    pub value: Option<Bytes>,
+}
+
+/// Finds the news for the clients of this node.
+pub trait News<C: Content>: Debug + Send + 'static {
+    fn new(epochs: &EpochClock) -> Self;
+
+    /// The shortest time between two messages that the settings of the topic ask for.
+    fn tick(&self) -> Duration {
+        Duration::ZERO
+    }
+
+    /// The messages to send now, or the time at which to ask again. Without clients, there is nothing to send.
+    fn take(
+        &mut self,
+        topic: &Arc<SharedTopic<C>>,
+        log: &Log<C>,
+        has_clients: bool,
+        now: Instant,
+    ) -> Result<Vec<Arc<Broadcast>>, Instant>;
+
+    /// Sends the replies that have waited for the messages which [`take`](Self::take) has returned.
+    fn send_replies(&mut self) {}
+
+    /// The size of the replies that wait for the next message.
+    fn waiting_bytes(&self) -> usize {
+        0
+    }
+}

@@ -1,0 +1,490 @@
+//! The settings that a reload can change, with everything derived from them.
+
+mod core_rules;
+mod entitlements;
+mod gates;
+mod routes;
+
+use std::{net::IpAddr, num::NonZeroU32, sync::Arc, time::Duration};
+
+use arc_swap::ArcSwap;
+use http::HeaderMap;
+use tickwire_auth::{Auth, AuthError, Identity, LicenceClaims, Principal, TokenError, is_credential};
+use tickwire_config::{
+    Access, AnonymousRights, AuthConfig, ChannelKind, ChannelRule, Config, DevKey, DocConfig, Settings, StateConfig,
+};
+use tickwire_market::{Delays, Instruments, Symbol};
+use tickwire_pubsub::Pattern;
+use tokio::sync::watch;
+
+pub use self::{
+    core_rules::CoreRules,
+    routes::{Precedence, Route, TopicTypePattern},
+};
+use self::{entitlements::Groups, routes::Routes};
+use crate::{
+    authorizer::{Authorizer, GuardRefusal, GuardedClient},
+    gate::Denied,
+    mount::{Mount, Transport},
+    permissions::Gate,
+    revocations::{Revocations, RightsEnd, RightsWatch},
+    topic_names::DEVICE_PREFIX,
+};
+
+/// The settings of the room with the events of the cluster. Its history is kept for a week after the end of all nodes.
+pub static EVENTS_ROOM: RoomRule =
+    RoomRule { broadcast: Vec::new(), echo: Vec::new(), history: 1_000, history_keep: Duration::from_hours(7 * 24) };
+
+/// The settings in force. A reload replaces them as a whole. Clones share them.
+#[derive(Debug, Clone)]
+pub struct SettingsHandle {
+    current: Arc<ArcSwap<ActiveSettings>>,
+    reloads: watch::Sender<()>,
+    /// Held from the reading of the settings in force until they are replaced.
+    pub changing: Arc<tokio::sync::Mutex<()>>,
+}
+
+impl SettingsHandle {
+    pub fn new(snapshot: ActiveSettings) -> Self {
+        Self {
+            current: Arc::new(ArcSwap::from_pointee(snapshot)),
+            reloads: watch::Sender::new(()),
+            changing: Arc::default(),
+        }
+    }
+
+    /// The current settings. Load them once for each request, so that the request sees one consistent state.
+    pub fn load(&self) -> Arc<ActiveSettings> {
+        self.current.load_full()
+    }
+
+    /// Whether these are the current settings. This costs less than loading them.
+    pub fn is_current(&self, settings: &Arc<ActiveSettings>) -> bool {
+        Arc::ptr_eq(&self.current.load(), settings)
+    }
+
+    pub fn replace(&self, snapshot: Arc<ActiveSettings>) {
+        self.current.store(snapshot);
+        self.reloads.send_replace(());
+    }
+
+    /// Reports the end of a client's rights, also one that has happened since its login.
+    pub fn watch_rights(&self, principal: &Principal) -> Option<RightsWatch> {
+        self.load().fixed.revocations.watch(principal, |principal| self.load().end_of(principal))
+    }
+
+    /// Changes with each later reload.
+    pub fn reloads(&self) -> watch::Receiver<()> {
+        self.reloads.subscribe()
+    }
+}
+
+/// One consistent state of all settings that a reload can change.
+#[derive(Debug)]
+pub struct ActiveSettings {
+    pub config: Config,
+    /// The settings that the released struct [`Config`] has no fields for.
+    pub extra: Settings,
+    pub auth: Arc<Auth>,
+    /// The rights of clients without a token.
+    pub anonymous: AnonymousRights,
+    /// At an edge node, the rules of the core. They allow nothing until the core has sent them.
+    pub core_rules: Option<Arc<CoreRules>>,
+    /// `auth.logic`
+    pub rights_script: Option<Arc<str>>,
+    pub mounts: Vec<Arc<Mount>>,
+    /// All `[[channel]]` entries. [`channel_of`](Self::channel_of) finds the entry of a topic.
+    pub channels: Vec<ChannelSetting>,
+    /// The rules of the program's own channels, in their order. Only Phoenix clients can use their topics.
+    pub own_channels: Vec<ChannelRule>,
+    pub fixed: FixedParts,
+    /// The instruments of the file, and those of their delayed copies.
+    pub instruments: Arc<Instruments>,
+    /// `market.delay`. An edge node has that of the core.
+    pub delays: Delays,
+    /// Whether any symbol is delayed, by this cluster or by its vendor.
+    pub has_delays: bool,
+    /// The groups that tokens can grant. `None` if entitlements are turned off.
+    groups: Option<Groups>,
+    /// `books.join`, as the core narrows it at an edge node.
+    books_join: Access,
+    routes: Routes,
+    /// The rule of the room with the events of the cluster.
+    events: Arc<RoomRule>,
+}
+
+/// The parts of a snapshot that no reload changes.
+#[derive(Debug, Clone)]
+pub struct FixedParts {
+    /// The patterns of the program's own channels.
+    pub own_patterns: Vec<Pattern>,
+    pub has_connect_hook: bool,
+    pub topic_types: Vec<TopicTypePattern>,
+    pub revocations: Arc<Revocations>,
+    pub authorizer: Arc<dyn Authorizer>,
+}
+
+/// A `[[channel]]` entry, ready for use.
+#[derive(Debug)]
+pub struct ChannelSetting {
+    pub rule: ChannelRule,
+    /// Decides which clients may join and send.
+    pub gate: Gate,
+    /// The settings of the rooms, if the kind is `room`.
+    pub room: Option<Arc<RoomRule>>,
+    /// The script that each way into its topics must ask.
+    pub guard: Option<Arc<str>>,
+}
+
+/// The settings of a `[[channel]]` entry for its rooms.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct RoomRule {
+    /// Events that are sent to everyone else in the room.
+    pub broadcast: Vec<String>,
+    /// Events whose payload is returned in the reply.
+    pub echo: Vec<String>,
+    /// Number of recent messages that a client gets when it joins.
+    pub history: usize,
+    /// An empty room is forgotten when its newest message has this age.
+    pub history_keep: Duration,
+}
+
+impl ActiveSettings {
+    pub fn new(
+        config: Config,
+        settings: Settings,
+        core_rules: Option<Arc<CoreRules>>,
+        auth: Arc<Auth>,
+        fixed: FixedParts,
+    ) -> Self {
+        let mounts = Mount::all(&config);
+        let configured = &settings.own_channels;
+        let rule = |pattern| {
+            let rule = configured.iter().find(|rule| rule.pattern == pattern);
+            rule.cloned().unwrap_or_else(|| ChannelRule::of_own_channel(pattern))
+        };
+        let mut own_channels: Vec<_> = fixed.own_patterns.iter().cloned().map(rule).collect();
+        let (channels, routes) = match core_rules.as_deref() {
+            None => {
+                let guards = &settings.channel_guards;
+                let setting = |rule| ChannelSetting::new(rule, guards.get(&rule.pattern.to_string()).cloned());
+                (
+                    config.channels.iter().map(setting).collect(),
+                    Routes::new(&config, &settings, &fixed.topic_types, &own_channels),
+                )
+            }
+            Some(core) => {
+                let (rules, guards): (Vec<_>, Vec<_>) =
+                    core_rules::channels(&config, &settings, core).into_iter().unzip();
+                let absent = core_rules::narrow_own_channels(&mut own_channels, core);
+                let routes = Routes::at_edge(&rules, &fixed.topic_types, &own_channels, absent);
+                (rules.iter().zip(guards).map(|(rule, guard)| ChannelSetting::new(rule, guard)).collect(), routes)
+            }
+        };
+        let delays = core_rules.as_deref().map_or(&settings.delays, |core| &core.delays);
+        let delays = delays.for_instruments(&settings.instruments);
+        let claims = licence_claims(&settings, core_rules.as_deref());
+        Self {
+            groups: claims.grants_topics().then(|| Groups::of(&settings.instruments)),
+            books_join: core_rules
+                .as_deref()
+                .map_or(settings.books_join, |core| core_rules::books_join(&settings, core)),
+            instruments: settings.instruments.with_copies(&delays),
+            has_delays: !delays.is_empty() || settings.instruments.iter().any(|(_, it)| !it.feed_delay.is_zero()),
+            delays,
+            anonymous: anonymous(&config, &settings, core_rules.as_deref()),
+            rights_script: rights_script(&settings, core_rules.as_deref()),
+            core_rules,
+            fixed,
+            config,
+            extra: settings,
+            auth,
+            mounts,
+            channels,
+            own_channels,
+            routes,
+            events: Arc::new(EVENTS_ROOM.clone()),
+        }
+    }
+
+    /// The seconds by which the prices of a symbol are delayed. `None` if they are live.
+    #[inline]
+    pub fn delay_of(&self, symbol: &Symbol) -> Option<NonZeroU32> {
+        if !self.has_delays {
+            return None;
+        }
+        let of_feed = self.instruments.get(symbol).map(|instrument| instrument.feed_delay).unwrap_or_default();
+        NonZeroU32::new((of_feed + self.delays.of_copy(symbol)).as_secs().try_into().ok()?)
+    }
+
+    /// Whether this is an edge node.
+    pub fn is_edge(&self) -> bool {
+        self.core_rules.is_some()
+    }
+
+    /// The entry or the part of the server that serves a topic.
+    pub fn route_of(&self, topic: &str) -> Option<Route> {
+        self.routes.find(topic)
+    }
+
+    /// The topic type that knows a name, even if an entry owns it.
+    pub fn topic_type_route(&self, name: &str) -> Option<Route> {
+        self.fixed
+            .topic_types
+            .iter()
+            .find(|names| names.pattern.matches(name))
+            .map(|names| Route::TopicType(names.topic_type))
+    }
+
+    /// The `[[channel]]` entry of a topic. Topics that the server or own code serves have none.
+    pub fn channel_of(&self, topic: &str) -> Option<&ChannelSetting> {
+        self.entry_on(self.routes.find(topic)?)
+    }
+
+    /// The `[[channel]]` entry of a route.
+    pub fn entry_on(&self, route: Route) -> Option<&ChannelSetting> {
+        match route {
+            Route::Channel(index) => Some(&self.channels[index]),
+            Route::UserCode(_)
+            | Route::TopicType(_)
+            | Route::Watchlist
+            | Route::Occupancy
+            | Route::Operators
+            | Route::Internal
+            | Route::CoreRoom(_)
+            | Route::NotAtEdge => None,
+        }
+    }
+
+    /// The `[[channel]]` entry of a topic for MQTT clients.
+    ///
+    /// Devices use names such as `stats/cpu` for their messages. So a catch-all of the kind `topic`
+    /// covers these names here. Their messages must stay among MQTT clients.
+    pub fn mqtt_channel_of(&self, topic: &str) -> Option<&ChannelSetting> {
+        match self.routes.find(topic)? {
+            Route::Channel(index) => Some(&self.channels[index]),
+            Route::TopicType(_) | Route::Watchlist | Route::Occupancy => {
+                let catch_all = self.channels.iter().find(|setting| setting.rule.pattern.matches(topic));
+                catch_all.filter(|setting| matches!(setting.rule.kind, ChannelKind::Topic { .. }))
+            }
+            Route::UserCode(_) | Route::Operators | Route::Internal | Route::CoreRoom(_) | Route::NotAtEdge => None,
+        }
+    }
+
+    /// The route and the plain name of a topic that a device names as `$PREFIX:REST`. `None` if an entry gives that name another meaning.
+    pub fn device_route<'n>(&self, name: &'n str) -> Option<(Route, &'n str)> {
+        let plain = name.strip_prefix(DEVICE_PREFIX)?;
+        let entry = self.channel_of(name);
+        let is_spelled_out = entry.is_some_and(|entry| entry.rule.pattern != Pattern::all());
+        let route = match self.fixed.topic_types.iter().find(|names| names.pattern.matches(plain)) {
+            Some(names) if is_spelled_out && names.precedence != Precedence::Reserved => return None,
+            Some(names) => Route::TopicType(names.topic_type),
+            None if is_spelled_out || entry.is_some_and(|entry| entry.room.is_some()) => return None,
+            None if self.channel_of(plain).is_some_and(|it| matches!(it.rule.kind, ChannelKind::Topic { .. })) => {
+                return None;
+            }
+            None => self.route_of(plain)?,
+        };
+        Some((route, plain))
+    }
+
+    /// Whether `limits.max_connection_age` applies to the sockets of the workers. Rebalancing moves fewer of them.
+    pub fn sockets_have_max_age(&self) -> bool {
+        self.extra.balance.is_none()
+    }
+
+    /// The settings of a room. `None` if the topic is not a room.
+    pub fn room_rule(&self, topic: &str) -> Option<&Arc<RoomRule>> {
+        match self.routes.find(topic)? {
+            Route::Channel(index) => self.channels[index].room.as_ref(),
+            Route::Operators => Some(&self.events),
+            Route::UserCode(_)
+            | Route::TopicType(_)
+            | Route::Watchlist
+            | Route::Occupancy
+            | Route::Internal
+            | Route::CoreRoom(_)
+            | Route::NotAtEdge => None,
+        }
+    }
+
+    /// The settings of a state. `None` if the topic is not a state.
+    pub fn state_rule(&self, topic: &str) -> Option<&StateConfig> {
+        match &self.channel_of(topic)?.rule.kind {
+            ChannelKind::State(rule) => Some(rule),
+            _ => None,
+        }
+    }
+
+    /// The settings of a document. `None` if the topic is not a document.
+    pub fn doc_rule(&self, topic: &str) -> Option<DocConfig> {
+        match self.channel_of(topic)?.rule.kind {
+            ChannelKind::Doc(rule) => Some(rule),
+            _ => None,
+        }
+    }
+
+    /// The mount and transport of a path.
+    pub fn transport(&self, path: &str) -> Option<(Arc<Mount>, Transport)> {
+        Mount::find(&self.mounts, path)
+    }
+
+    /// The routes of all topics. The first one that matches a topic applies.
+    pub fn routes(&self) -> impl Iterator<Item = (Pattern, Route)> {
+        self.routes.iter()
+    }
+
+    /// Identifies the user of a socket by a token or API key.
+    pub async fn identify_token(&self, token: &str, address: IpAddr) -> Result<Principal, Denied> {
+        match self.auth.identify_bearer(token).await {
+            // The demo endpoint accepts any text as a token. A text that is not a credential gives the rights of an anonymous client.
+            Err(error) if self.config.demo.enabled && self.is_not_a_credential(&error) => Ok(self.auth.anonymous()),
+            outcome => self.apply_rights(outcome?, Some(address)).await,
+        }
+    }
+
+    /// Identifies a device by its API key or token. Without one, its certificate names it. `None` for an anonymous client without any right.
+    pub async fn identify_device(
+        &self,
+        token: Option<&str>,
+        certificate: Option<String>,
+        address: IpAddr,
+    ) -> Result<Option<Principal>, Denied> {
+        let principal = match (token.filter(|token| is_credential(token)), certificate) {
+            (Some(token), _) => Box::pin(self.identify_token(token, address)).await?,
+            (None, Some(name)) => self.fixed.revocations.identified(Principal::of_certificate(name.into())),
+            (None, None) => self.auth.anonymous(),
+        };
+        Ok(self.admits_device(&principal).then_some(principal))
+    }
+
+    /// Whether a device may be connected at all.
+    pub fn admits_device(&self, device: &Principal) -> bool {
+        *device.identity() != Identity::Anonymous || self.anonymous.read || self.anonymous.write
+    }
+
+    /// Identifies the sender of a request that reads or joins topics.
+    pub async fn identify_request(&self, headers: &HeaderMap, address: Option<IpAddr>) -> Result<Principal, Denied> {
+        self.apply_rights(self.auth.identify_request(headers).await?, address).await
+    }
+
+    /// Asks the script of `auth.logic` for the topics of a client. Until then, the client may use none.
+    pub async fn apply_rights(&self, principal: Principal, address: Option<IpAddr>) -> Result<Principal, Denied> {
+        self.report_unknown_groups(&principal);
+        let principal = self.fixed.revocations.identified(principal);
+        let Some(script) = self.rights_script.as_ref().filter(|_| principal.awaits_limit()) else {
+            return Ok(principal);
+        };
+        let patterns = self.fixed.authorizer.rights(script, &principal, address).await?;
+        if self.fixed.revocations.is_disconnected(&principal) {
+            // The script may have read the rights that have just ended. The client tries again.
+            return Err(GuardRefusal::Busy.into());
+        }
+        Ok(self.auth.apply_limit(principal, patterns))
+    }
+
+    /// Why the rights of a client have ended since its login.
+    pub fn end_of(&self, principal: &Principal) -> Option<RightsEnd> {
+        if self.auth.is_key_withdrawn(principal) {
+            return Some(RightsEnd::KeyWithdrawn);
+        }
+        if self.auth.is_token_outdated(principal) {
+            return Some(RightsEnd::TokenOutdated);
+        }
+        self.fixed.revocations.is_disconnected(principal).then_some(RightsEnd::Disconnected)
+    }
+
+    /// The guard of a topic.
+    pub fn guard_of(&self, topic: &str) -> Option<&Arc<str>> {
+        self.channel_of(topic)?.guard.as_ref()
+    }
+
+    /// Asks the guard of a topic whether a client of the HTTP API may read it once. To the script, the client joins and leaves.
+    pub async fn pass_guard(
+        &self,
+        principal: &Principal,
+        address: Option<IpAddr>,
+        topic: &str,
+    ) -> Result<(), GuardRefusal> {
+        let Some(guard) = self.guard_of(topic).filter(|_| !principal.is_server()) else { return Ok(()) };
+        Arc::clone(&self.fixed.authorizer).pass(guard, &GuardedClient::new(principal, address), topic).await
+    }
+
+    /// Whether a refused token cannot be a credential of this node. If keys for tokens are configured, everything with the form of a token counts as
+    /// a credential.
+    fn is_not_a_credential(&self, error: &AuthError) -> bool {
+        match error {
+            AuthError::KeyUnknown
+            | AuthError::TokensOff
+            | AuthError::TokenInvalid(TokenError::Malformed | TokenError::TooLong { .. }) => true,
+            AuthError::TokenInvalid(_) => !self.config.has_token_keys(),
+            _ => false,
+        }
+    }
+}
+
+impl ChannelSetting {
+    fn new(rule: &ChannelRule, guard: Option<Arc<str>>) -> Self {
+        let room = match &rule.kind {
+            ChannelKind::Ticker
+            | ChannelKind::Occupancy
+            | ChannelKind::State(_)
+            | ChannelKind::Doc(_)
+            | ChannelKind::Topic { .. } => None,
+            ChannelKind::Room { broadcast, echo, history, history_keep } => Some(Arc::new(RoomRule {
+                broadcast: broadcast.clone(),
+                echo: echo.clone(),
+                history: *history,
+                history_keep: *history_keep,
+            })),
+        };
+        Self { gate: Gate::of_rule(rule, guard.is_some()), rule: rule.clone(), room, guard }
+    }
+}
+
+fn anonymous(config: &Config, settings: &Settings, core_rules: Option<&CoreRules>) -> AnonymousRights {
+    core_rules.map_or(config.auth.anonymous, |core| core_rules::anonymous(config, settings, core))
+}
+
+fn rights_script(settings: &Settings, core_rules: Option<&CoreRules>) -> Option<Arc<str>> {
+    core_rules.map_or(&settings.rights_script, |core| &core.rights_script).clone()
+}
+
+/// Whether a limit or a record applies to every user.
+pub fn counts_users(config: &Config, settings: &Settings) -> bool {
+    let limits = &config.limits;
+    settings.sessions.limit.is_some()
+        || settings.sessions.log.is_some()
+        || limits.connections_per_user.is_some()
+        || limits.joins_per_second_per_user.is_some()
+}
+
+/// An edge node has the core's roles and claim of entitlements, and counts their sessions no more generously.
+fn licence_claims(settings: &Settings, core_rules: Option<&CoreRules>) -> LicenceClaims {
+    let own = LicenceClaims { reads_logins: settings.sessions.counts_logins, ..settings.licence_claims.clone() };
+    let Some(core) = core_rules else { return own };
+    let reads_logins = own.reads_logins && !core.limits_connections;
+    LicenceClaims { entitlements: core.entitlements_claim.clone(), roles: core.roles.clone(), reads_logins, ..own }
+}
+
+/// Verifies the credentials that the node accepts. If no API key is configured, the development key is one of them.
+pub fn new_auth(
+    config: &Config,
+    settings: &Settings,
+    core_rules: Option<&CoreRules>,
+    development_key: Option<&DevKey>,
+    before: Option<&Auth>,
+) -> Auth {
+    let mut accepted = AuthConfig { anonymous: anonymous(config, settings, core_rules), ..config.auth.clone() };
+    if let Some(key) = development_key.filter(|_| DevKey::is_wanted(config)) {
+        key.allow(&mut accepted);
+    }
+    let sites = settings.site_keys.iter().map(|(name, site)| (name.clone(), Arc::clone(&site.allow))).collect();
+    let auth = before.map_or_else(|| Auth::new(&accepted), |before| before.with_config(&accepted));
+    auth.with_licence_claims(licence_claims(settings, core_rules))
+        .counting_users(counts_users(config, settings))
+        .with_reader_keys(&settings.reader_keys)
+        .with_rsa_algorithms(settings.rsa_algorithms.clone())
+        .with_limits(rights_script(settings, core_rules).is_some())
+        .with_sites(sites)
+}

@@ -1,0 +1,224 @@
+//! Finds the route of a topic: a `[[channel]]` entry or a part of the server. All transports use this one table, so they cannot disagree.
+
+use tickwire_channels::Pattern;
+use tickwire_config::{ChannelKind, ChannelRule, Config, Settings, topic_words::is_catch_all_for};
+use tickwire_presence::OCCUPANCY_PREFIX;
+
+use crate::topic_names::{CLUSTER_EVENTS, DEVICE_EVENTS, INTERNAL_PREFIX, OWN_STATE_PREFIX, WATCHLIST_PREFIX};
+
+/// The entry or the part of the server that serves a topic.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Route {
+    /// The `[[channel]]` entry with this index.
+    Channel(usize),
+    /// The own channel with this index in the program.
+    UserCode(usize),
+    /// The topic type with this index in the catalog.
+    TopicType(usize),
+    /// A watchlist. It belongs to one join, so nothing is published on its topic.
+    Watchlist,
+    /// Events of presence that no entry of the kind `occupancy` offers to clients.
+    Occupancy,
+    /// Events that only API keys can follow.
+    Operators,
+    /// Messages of the server that no client may read or send.
+    Internal,
+    /// At an edge node, the entry with this index, whose rooms clients can only read.
+    CoreRoom(usize),
+    /// All other rooms, documents and occupancy at an edge node.
+    NotAtEdge,
+}
+
+/// Names that a topic type serves without a `[[channel]]` entry.
+#[derive(Debug, Clone)]
+pub struct TopicTypePattern {
+    pub pattern: Pattern,
+    pub precedence: Precedence,
+    /// The index of the topic type in the catalog.
+    pub topic_type: usize,
+}
+
+/// Decides between a topic type and an entry that match the same name.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Precedence {
+    /// Only an entry that spells out the first word takes the name.
+    BeforeCatchAll,
+    /// No entry takes the name.
+    Reserved,
+}
+
+/// The routes of all topics. The first one that matches a topic applies.
+#[derive(Debug)]
+pub(super) struct Routes(Vec<(Pattern, Route)>);
+
+impl Routes {
+    pub(super) fn new(
+        config: &Config,
+        settings: &Settings,
+        topic_types: &[TopicTypePattern],
+        own: &[ChannelRule],
+    ) -> Self {
+        let absent = settings.own_channels.iter().filter(|rule| own.iter().all(|it| it.pattern != rule.pattern));
+        Self::of(&config.channels, topic_types, own, absent.map(|rule| rule.pattern.clone()).collect())
+    }
+
+    /// The routes of an edge node.
+    pub(super) fn at_edge(
+        channels: &[ChannelRule],
+        topic_types: &[TopicTypePattern],
+        own: &[ChannelRule],
+        absent: Vec<Pattern>,
+    ) -> Self {
+        let mut routes = Vec::new();
+        // Each room is a part of the next entry. If that is a catch-all, built-in names must come before the room too.
+        let mut rooms = Vec::new();
+        for (pattern, route) in Self::of(channels, topic_types, own, absent).0 {
+            let Route::Channel(index) = route else {
+                routes.push((pattern, route));
+                continue;
+            };
+            match channels[index].kind {
+                ChannelKind::Ticker | ChannelKind::State(_) | ChannelKind::Topic { .. } => {
+                    routes.push((pattern, route))
+                }
+                ChannelKind::Room { .. } => rooms.push((pattern, Route::CoreRoom(index))),
+                ChannelKind::Doc(_) | ChannelKind::Occupancy => {
+                    routes.append(&mut rooms);
+                    routes.push((pattern, Route::NotAtEdge));
+                }
+            }
+        }
+        Self(routes)
+    }
+
+    /// `absent` has the own channels that this program lacks.
+    fn of(
+        channels: &[ChannelRule],
+        topic_types: &[TopicTypePattern],
+        own: &[ChannelRule],
+        absent: Vec<Pattern>,
+    ) -> Self {
+        let mut routes = vec![
+            (Pattern::Prefix(INTERNAL_PREFIX.into()), Route::Internal),
+            (Pattern::Exact(CLUSTER_EVENTS.into()), Route::Operators),
+            (Pattern::Exact(DEVICE_EVENTS.into()), Route::Operators),
+        ];
+        routes.extend(own.iter().enumerate().map(|(index, rule)| (rule.pattern.clone(), Route::UserCode(index))));
+        // Other nodes may have these channels, so a catch-all must not open their topics.
+        routes.extend(absent.into_iter().map(|pattern| (pattern, Route::Internal)));
+        let named = |precedence| {
+            let names = topic_types.iter().filter(move |names| names.precedence == precedence);
+            names.map(|names| (names.pattern.clone(), Route::TopicType(names.topic_type)))
+        };
+        routes.extend(named(Precedence::Reserved));
+        let mut built_in: Vec<_> = named(Precedence::BeforeCatchAll).collect();
+        built_in.push((Pattern::Prefix(OWN_STATE_PREFIX.into()), Route::Internal));
+        built_in.push((Pattern::Prefix(WATCHLIST_PREFIX.into()), Route::Watchlist));
+        // Presence publishes the names of occupied topics there. Without presence, applications can use these names.
+        if channels.iter().chain(own).any(|rule| rule.presence) {
+            built_in.push((Pattern::Prefix(OCCUPANCY_PREFIX.into()), Route::Occupancy));
+        }
+        for (index, rule) in channels.iter().enumerate() {
+            routes.extend(built_in.extract_if(.., |(names, _)| is_catch_all_for(&rule.pattern, names)));
+            routes.push((rule.pattern.clone(), Route::Channel(index)));
+        }
+        routes.extend(built_in);
+        Self(routes)
+    }
+
+    pub(super) fn find(&self, topic: &str) -> Option<Route> {
+        self.0.iter().find(|(pattern, _)| pattern.matches(topic)).map(|(_, route)| *route)
+    }
+
+    pub(super) fn iter(&self) -> impl Iterator<Item = (Pattern, Route)> {
+        self.0.iter().cloned()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const TRADES: Route = Route::TopicType(0);
+    const DERIVED: Route = Route::TopicType(1);
+
+    fn topic_types() -> [TopicTypePattern; 5] {
+        [
+            ("trades:*", Precedence::Reserved, 0),
+            ("bars:*", Precedence::BeforeCatchAll, 1),
+            ("stats:*", Precedence::BeforeCatchAll, 1),
+            ("top:movers", Precedence::BeforeCatchAll, 1),
+            ("top:active", Precedence::Reserved, 1),
+        ]
+        .map(|(pattern, precedence, topic_type)| TopicTypePattern {
+            pattern: pattern.parse().unwrap(),
+            precedence,
+            topic_type,
+        })
+    }
+
+    fn routes(channels: &str) -> Routes {
+        let config = Config::parse("t.toml", &format!("topics.built_in = []\nchannel = [{channels}]")).unwrap();
+        Routes::new(&config, &Settings::of(&config).unwrap(), &topic_types(), &[])
+    }
+
+    #[test]
+    fn built_in_names_match_before_a_catch_all() {
+        let routes = routes("{pattern = 's*', kind = 'room'}, {pattern = '*', kind = 'state'}");
+        for (topic, expected) in [
+            ("stats:EURUSD", DERIVED),
+            ("bars:EURUSD:1m", DERIVED),
+            ("top:movers", DERIVED),
+            ("events:cluster", Route::Operators),
+            ("events:devices", Route::Operators),
+            ("\u{1}room:1", Route::Internal),
+            ("stats", Route::Channel(0)),
+            ("top:scores", Route::Channel(1)),
+            ("top:active", DERIVED),
+            ("occupancy:kitchen", Route::Channel(1)),
+        ] {
+            assert_eq!(routes.find(topic), Some(expected), "{topic}");
+        }
+    }
+
+    #[test]
+    fn entry_that_names_a_built_in_topic_keeps_it() {
+        let routes = routes(
+            "{pattern = 'stats:cpu*', kind = 'room'}, {pattern = 'top*', kind = 'room'}, {pattern = '*', kind = 'doc'}",
+        );
+        assert_eq!(routes.find("stats:cpu0"), Some(Route::Channel(0)));
+        assert_eq!(routes.find("top:movers"), Some(Route::Channel(1)));
+        assert_eq!(routes.find("stats:EURUSD"), Some(DERIVED));
+    }
+
+    #[test]
+    fn no_entry_takes_the_topics_of_trades() {
+        assert_eq!(routes("{pattern = 'trades*', kind = 'room'}").find("trades:A"), Some(TRADES));
+    }
+
+    #[test]
+    fn room_of_a_catch_all_takes_no_built_in_name_at_a_site() {
+        let entries =
+            "topics.built_in = []\nchannel = [{pattern = 'bars*', kind = 'room'}, {pattern = '*', kind = 'doc'}]";
+        let routes =
+            Routes::at_edge(&Config::parse("t.toml", entries).unwrap().channels, &topic_types(), &[], Vec::new());
+        let found = ["bars:A:1m", "barstool", "other"].map(|topic| routes.find(topic).unwrap());
+        assert_eq!(found, [DERIVED, Route::CoreRoom(0), Route::NotAtEdge]);
+    }
+
+    #[test]
+    fn occupancy_needs_its_own_entry() {
+        let catch_all = "{pattern = '*', kind = 'room', presence = true}";
+        assert_eq!(routes(catch_all).find("occupancy:room:*"), Some(Route::Occupancy));
+        let both = routes(&format!("{{pattern = 'occupancy:room:*', kind = 'occupancy'}}, {catch_all}"));
+        assert_eq!(both.find("occupancy:room:1"), Some(Route::Channel(0)));
+        assert_eq!(both.find("occupancy:*"), Some(Route::Occupancy));
+    }
+
+    #[test]
+    fn no_entry_opens_internal_topics() {
+        let routes = routes(r#"{pattern = "\u0001*", kind = 'state'}, {pattern = 'events:*', kind = 'room'}"#);
+        assert_eq!(routes.find("\u{1}mqtt"), Some(Route::Internal));
+        assert_eq!(routes.find("events:cluster"), Some(Route::Operators));
+    }
+}

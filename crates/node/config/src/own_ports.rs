@@ -1,0 +1,23 @@
+//! The addresses of the ports of own code.
+
+use std::net::SocketAddr;
+
+/// An entry of `listen.app` or `listen.app_tls`.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct OwnAddress {
+    pub name: String,
+    pub address: SocketAddr,
+    pub has_tls: bool,
+}
+
+impl OwnAddress {
+    /// The key of its setting.
+    pub fn key(&self) -> String {
+        format!("listen.{}.{}", table(self.has_tls), self.name)
+    }
+}
+
+/// The key of the table in `[listen]`.
+pub(super) fn table(has_tls: bool) -> &'static str {
+    if has_tls { "app_tls" } else { "app" }
+}

@@ -1,0 +1,112 @@
+//! The `[[channel]]` rules that a node has although its configuration does not list them.
+
+use std::mem::discriminant;
+
+use tickwire_pubsub::Pattern;
+use tickwire_rooms::HISTORY_KEEP;
+
+use super::{
+    DAY,
+    channel::{DOC, Gateways, STATE, default_access},
+    millis, secs,
+};
+use crate::{
+    Access, AnonymousRights, ChannelKind, ChannelRule, KeyAccess, KeyConfig, StateConfig, reader::Section,
+    topic_words::is_catch_all_for,
+};
+
+/// The default number of messages that wait for a user who is not connected.
+pub(super) const OFFLINE_MESSAGES: usize = 100;
+
+/// `topics.built_in`: the groups of rules that apply in addition to those of the operator.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Groups {
+    has_market: bool,
+    has_devices: bool,
+}
+
+pub(super) fn groups(s: &Section<'_>) -> Groups {
+    const KEY: &str = "built_in";
+    const NAMES: [&str; 2] = ["market", "devices"];
+    let listed: Vec<String> = s.value(KEY, NAMES.map(str::to_owned).into());
+    if let Some(unknown) = listed.iter().find(|word| !NAMES.iter().any(|name| word.eq_ignore_ascii_case(name))) {
+        s.problem(KEY, format!("contains {unknown:?}; expected only words of {NAMES:?}"));
+    }
+    let [has_market, has_devices] = NAMES.map(|name| listed.iter().any(|word| word.eq_ignore_ascii_case(name)));
+    Groups { has_market, has_devices }
+}
+
+impl Groups {
+    /// Adds the rules for all names that the operator's rules leave out, and returns them. A catch-all of another kind
+    /// takes neither the tickers nor the private topics of devices and users.
+    pub(super) fn add_to(
+        self,
+        rules: &mut Vec<ChannelRule>,
+        rights: AnonymousRights,
+        gateways: Gateways,
+    ) -> Vec<ChannelRule> {
+        let mut all_added = Vec::new();
+        let market = self.has_market.then(|| tickers(rights));
+        for added in market.into_iter().chain(messages(gateways).filter(|_| self.has_devices)) {
+            let hides = |rule: &ChannelRule| {
+                discriminant(&rule.kind) != discriminant(&added.kind) && is_catch_all_for(&rule.pattern, &added.pattern)
+            };
+            let place = rules.iter().position(hides).unwrap_or(rules.len());
+            if !added.is_hidden_by(&rules[..place]) {
+                rules.insert(place, added.clone());
+                all_added.push(added);
+            }
+        }
+        all_added
+    }
+}
+
+fn tickers(rights: AnonymousRights) -> ChannelRule {
+    let (join, _) = default_access(rights);
+    prefix_rule("ticker:", ChannelKind::Ticker, (join, Access::Nobody))
+}
+
+/// On a node with devices, topics of any other name are messages for clients with a token.
+fn messages(gateways: Gateways) -> impl Iterator<Item = ChannelRule> {
+    let is_needed = gateways.has_devices() || gateways.has_site_messages;
+    let rule = |prefix| {
+        prefix_rule(prefix, ChannelKind::Topic { offline_messages: OFFLINE_MESSAGES }, (Access::Token, Access::Token))
+    };
+    ["device:", "user:", ""].into_iter().filter(move |_| is_needed).map(rule)
+}
+
+fn prefix_rule(prefix: &str, kind: ChannelKind, (join, write): (Access, Access)) -> ChannelRule {
+    ChannelRule { pattern: Pattern::Prefix(prefix.into()), kind, join, write, presence: false }
+}
+
+/// The topics of the example pages. Everybody may use them, and other entries do not apply to them.
+pub(super) fn example_channels() -> Vec<ChannelRule> {
+    let key = |pattern: &str, write, ttl| KeyConfig {
+        pattern: pattern.parse().expect("a prefix with a `*` at its end is a valid pattern"),
+        write,
+        ends_with_client: true,
+        ttl,
+    };
+    let state = |keys| ChannelKind::State(StateConfig { tick: millis(50), keep: DAY, keys, ..STATE.clone() });
+    let room = ChannelKind::Room {
+        broadcast: vec!["vote".to_owned()],
+        echo: Vec::new(),
+        history: 0,
+        history_keep: HISTORY_KEEP,
+    };
+    let rule = |(topic, kind, write): (&str, ChannelKind, Access)| ChannelRule {
+        pattern: topic.parse().expect("a name is a valid pattern"),
+        kind,
+        join: Access::Anyone,
+        write,
+        presence: false,
+    };
+    let rules = [
+        ("state:example-board", state(vec![key("pointer:*", KeyAccess::Anyone, Some(secs(10)))]), Access::Anyone),
+        ("state:example-game", state(vec![key("player:*", KeyAccess::Owner, None)]), Access::Anyone),
+        ("state:example-poll", state(Vec::new()), Access::Nobody),
+        ("room:example-poll", room, Access::Anyone),
+        ("doc:example-editor", ChannelKind::Doc(DOC), Access::Anyone),
+    ];
+    rules.into_iter().map(rule).collect()
+}

@@ -1,0 +1,336 @@
+//! `[[channel]]`: which channel serves which topics.
+
+use std::{
+    collections::{BTreeMap, HashSet},
+    sync::Arc,
+    time::Duration,
+};
+
+use tickwire_channels::Pattern;
+use tickwire_market::{COPY_PREFIX, TICKER_PREFIX};
+use tickwire_presence::OCCUPANCY_PREFIX;
+use tickwire_rooms::HISTORY_KEEP;
+
+use super::{
+    DAY,
+    built_in::{Groups, OFFLINE_MESSAGES},
+    secs,
+};
+use crate::{
+    layers::TreeNode,
+    reader::Section,
+    sections::{Access, AnonymousRights, ChannelKind, ChannelRule, DocConfig, KeyAccess, KeyConfig, StateConfig},
+    values::{Setting, Size},
+};
+
+impl Setting for Pattern {
+    fn read(node: &TreeNode) -> Result<Self, String> {
+        Self::parse_strict(&String::read(node)?).map_err(|error| error.to_string())
+    }
+
+    fn to_toml(&self) -> String {
+        self.to_string().to_toml()
+    }
+}
+
+/// The protocols of devices that the node serves.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Gateways {
+    pub(super) has_mqtt: bool,
+    pub(super) has_coap: bool,
+    pub(super) has_own_ports: bool,
+    /// Whether a site may send the messages of its devices.
+    pub(super) has_site_messages: bool,
+}
+
+impl Gateways {
+    /// Whether devices connect to this node.
+    pub(super) fn has_devices(self) -> bool {
+        self.has_mqtt || self.has_coap || self.has_own_ports
+    }
+}
+
+/// All `[[channel]]` entries.
+#[derive(Default)]
+pub(super) struct Channels {
+    /// The entries of the kind `app`.
+    pub(super) own: Vec<ChannelRule>,
+    /// The other entries, and the built-in ones that apply.
+    pub(super) rules: Vec<ChannelRule>,
+    /// The scripts, by the pattern of their entry.
+    pub(super) guards: BTreeMap<String, Arc<str>>,
+    /// The built-in rules that join a list of the operator although no source sets `topics.built_in`.
+    pub(super) unrequested: Vec<ChannelRule>,
+    /// Whether `rules` has entries of the operator.
+    pub(super) has_entries: bool,
+}
+
+/// Who may join and who may write, unless a rule says otherwise.
+pub fn default_access(rights: AnonymousRights) -> (Access, Access) {
+    let access = |anyone| if anyone { Access::Anyone } else { Access::Token };
+    (access(rights.read), access(rights.write))
+}
+
+/// Warns if the key `join` or `write` gives anonymous clients a permission that `auth.anonymous` denies them.
+pub(super) fn warn_if_opened(s: &Section<'_>, rights: AnonymousRights, topics: &str, join: Access, write: Access) {
+    // Public copies on a locked server are the purpose of delayed data.
+    let are_copies = topics.strip_prefix(TICKER_PREFIX).is_some_and(|symbols| symbols.starts_with(COPY_PREFIX));
+    let may_read = rights.read || are_copies;
+
+    for (key, access, verb, is_open) in [("join", join, "read", may_read), ("write", write, "write", rights.write)] {
+        if access == Access::Anyone && !is_open {
+            let effect =
+                format!("lets clients without a token {verb} {topics}, although auth.anonymous.{verb} is false");
+            s.warn(key, format!("\"anyone\" {effect}; remove this setting unless you want that"));
+        }
+    }
+}
+
+pub(super) fn channels(root: &Section<'_>, rights: AnonymousRights, gateways: Gateways, groups: Groups) -> Channels {
+    let mut channels = Channels::default();
+    let mut patterns = HashSet::new();
+    root.sections("channel", |s| {
+        let pattern = pattern(s);
+        let kind = s.kind();
+        let is_own = kind.as_deref() == Some("app");
+        let (rule, guard) =
+            if is_own { (own_channel(s, pattern)?, None) } else { channel(s, pattern, kind.as_deref(), rights)? };
+        let pattern = rule.pattern.to_string();
+        warn_if_opened(s, rights, &pattern, rule.join, rule.write);
+        if patterns.contains(&pattern) {
+            s.problem(
+                "pattern",
+                format!(
+                    "{} is also the pattern of an earlier [[channel]], which applies; remove one of the two",
+                    rule.pattern.to_toml()
+                ),
+            );
+        } else if let Some(wider) = wider_patterns(&pattern).find(|wider| !is_own && patterns.contains(wider)) {
+            let cure = "move this rule above that one";
+            s.warn(
+                "pattern",
+                format!("{pattern:?} has no effect, because the earlier {wider:?} matches all its topics; {cure}"),
+            );
+        }
+        channels.guards.extend(guard.map(|script| (pattern.clone(), script)));
+        patterns.insert(pattern);
+        let list = if is_own { &mut channels.own } else { &mut channels.rules };
+        list.push(rule);
+        Some(())
+    });
+    channels.has_entries = !channels.rules.is_empty();
+
+    let added = groups.add_to(&mut channels.rules, rights, gateways);
+    // The entries of custom channels say nothing about other topics, but an empty list does.
+    let has_list = channels.has_entries || (root.has("channel") && channels.own.is_empty());
+    if has_list && !root.has_within("topics", "built_in") {
+        channels.unrequested = added;
+    }
+    channels
+}
+
+/// The patterns that match all topics of a pattern: `*`, `a*` and `ab*` for `ab`.
+fn wider_patterns(pattern: &str) -> impl Iterator<Item = String> {
+    let text = pattern.trim_end_matches('*');
+    (0..=text.len()).filter_map(|end| text.get(..end)).map(|prefix| format!("{prefix}*"))
+}
+
+/// The largest state or document. Nodes send it to each other in one message, which can have 64 MiB.
+const SHARED_BYTES_MAX: usize = 48 << 20;
+
+/// The default settings of states.
+pub const STATE: StateConfig = StateConfig {
+    tick: Duration::ZERO,
+    keep: Duration::MAX,
+    record_bytes: 64 << 10,
+    records: 10_000,
+    bytes: 4 << 20,
+    keys: Vec::new(),
+};
+
+/// The default settings of documents.
+pub(super) const DOC: DocConfig = DocConfig { bytes: 10 << 20, keep: None };
+
+const KEY_ACCESS: [(&str, KeyAccess); 3] =
+    [("anyone", KeyAccess::Anyone), ("owner", KeyAccess::Owner), ("nobody", KeyAccess::Nobody)];
+
+fn state(s: &Section<'_>) -> StateConfig {
+    let bytes = |key, default, low, high| s.between(key, Size(default), Size(low), Size(high)).0;
+    StateConfig {
+        tick: s.between("tick", STATE.tick, Duration::ZERO, secs(60)),
+        keep: keep(s).unwrap_or(STATE.keep),
+        record_bytes: bytes("record_bytes", STATE.record_bytes, 1 << 10, 16 << 20),
+        records: s.between("records", STATE.records, 1, 1_000_000),
+        bytes: bytes("bytes", STATE.bytes, 1 << 10, SHARED_BYTES_MAX),
+        keys: Vec::new(),
+    }
+}
+
+fn doc(s: &Section<'_>) -> DocConfig {
+    let keep = keep(s);
+    DocConfig { bytes: s.between("bytes", Size(DOC.bytes), Size(1 << 10), Size(SHARED_BYTES_MAX)).0, keep }
+}
+
+/// How long a state or document stays without clients and changes. `None` is for ever.
+fn keep(s: &Section<'_>) -> Option<Duration> {
+    let keep = s.between("keep", Duration::ZERO, Duration::ZERO, 3_660 * DAY);
+    (!keep.is_zero()).then_some(keep)
+}
+
+/// Reads the rules for the keys of states.
+fn keys(s: &Section<'_>) -> Vec<KeyConfig> {
+    let key = |s: &Section<'_>| {
+        let pattern = s.option::<Pattern>("pattern");
+        if !s.has("pattern") {
+            s.problem("pattern", "is missing, for example \"player:*\"");
+        }
+        let write = s.choice("write", KeyAccess::Anyone, &KEY_ACCESS);
+        let ends_with_client = s.value("ends_with_client", false);
+        let ttl = s.between("ttl", Duration::ZERO, Duration::ZERO, 366 * DAY);
+        Some(KeyConfig { pattern: pattern?, write, ends_with_client, ttl: (!ttl.is_zero()).then_some(ttl) })
+    };
+    s.sections("keys", key).into_iter().flatten().flatten().collect()
+}
+
+const ACCESS: [(&str, Access); 3] = [("anyone", Access::Anyone), ("token", Access::Token), ("nobody", Access::Nobody)];
+
+fn pattern(s: &Section<'_>) -> Option<Pattern> {
+    let pattern = s.option::<Pattern>("pattern");
+    if !s.has("pattern") {
+        s.problem("pattern", "is missing, for example \"room:*\"");
+    }
+    pattern
+}
+
+/// An entry of the kind `app`. [`ChannelKind`] cannot get another variant, so these entries have their own list.
+fn own_channel(s: &Section<'_>, pattern: Option<Pattern>) -> Option<ChannelRule> {
+    let join = s.choice("join", Access::Token, &ACCESS[..2]);
+    let write = s.choice("write", Access::Token, &ACCESS);
+    let presence = s.value("presence", false);
+    Some(ChannelRule { join, write, presence, ..ChannelRule::of_own_channel(pattern?) })
+}
+
+impl ChannelRule {
+    /// Whether one of the earlier rules matches all its topics.
+    pub(crate) fn is_hidden_by(&self, earlier: &[Self]) -> bool {
+        let names = self.pattern.to_string();
+        earlier.iter().any(|rule| rule.pattern.matches(&names))
+    }
+
+    /// The rule of an own channel without an entry. Its broadcasts follow the rules of a room without a history.
+    pub fn of_own_channel(pattern: Pattern) -> Self {
+        let kind =
+            ChannelKind::Room { broadcast: Vec::new(), echo: Vec::new(), history: 0, history_keep: HISTORY_KEEP };
+        Self { pattern, kind, join: Access::Token, write: Access::Token, presence: false }
+    }
+}
+
+/// Returns the rule and its guard.
+fn channel(
+    s: &Section<'_>,
+    pattern: Option<Pattern>,
+    kind: Option<&str>,
+    rights: AnonymousRights,
+) -> Option<(ChannelRule, Option<Arc<str>>)> {
+    let (join, write) = default_access(rights);
+    // Occupancy reveals the names of topics, so it needs a token by default.
+    let join = if kind == Some("occupancy") { Access::Token } else { join };
+    // A state can belong to servers and scripts alone.
+    let join = s.choice("join", join, if kind == Some("state") { &ACCESS } else { &ACCESS[..2] });
+    let kind = match kind {
+        Some("ticker") => {
+            let is_unrelated = |it: &&Pattern| !it.matches(TICKER_PREFIX) && !it.to_string().starts_with(TICKER_PREFIX);
+            if let Some(pattern) = pattern.as_ref().filter(is_unrelated) {
+                s.warn("pattern", format!("matches no ticker; did you mean \"{TICKER_PREFIX}{pattern}\"?"));
+            }
+            ChannelKind::Ticker
+        }
+        Some("occupancy") => {
+            if pattern.as_ref().is_some_and(|pattern| !pattern.to_string().starts_with(OCCUPANCY_PREFIX)) {
+                s.problem(
+                    "pattern",
+                    format!("must begin with {OCCUPANCY_PREFIX:?}, because the kind is \"occupancy\""),
+                );
+            }
+            ChannelKind::Occupancy
+        }
+        Some("room") => room(s),
+        Some("state") => ChannelKind::State(state(s)),
+        Some("doc") => ChannelKind::Doc(doc(s)),
+        Some("topic") => {
+            ChannelKind::Topic { offline_messages: s.between("offline_messages", OFFLINE_MESSAGES, 0, 1_000_000) }
+        }
+        Some(built_in @ ("bars" | "stats" | "top" | "movers")) => {
+            let cure =
+                "bars:, stats: and top:movers are built in, with the permissions of their ticker; remove this rule";
+            s.problem("kind", format!("{built_in:?} needs no [[channel]]: {cure}"));
+            return s.without_kind();
+        }
+        Some(other) => {
+            s.problem(
+                "kind",
+                format!("{other:?} is not one of \"ticker\", \"room\", \"state\", \"doc\", \"topic\", \"occupancy\", \"app\""),
+            );
+            return s.without_kind();
+        }
+        None => {
+            if !s.has("kind") {
+                s.problem(
+                    "kind",
+                    "is missing; set it to \"ticker\", \"room\", \"state\", \"doc\", \"topic\" or \"occupancy\"",
+                );
+            }
+            return s.without_kind();
+        }
+    };
+    let can_send = matches!(
+        kind,
+        ChannelKind::Room { .. } | ChannelKind::State(_) | ChannelKind::Doc(_) | ChannelKind::Topic { .. }
+    );
+    let write = if can_send { s.choice("write", write, &ACCESS) } else { Access::Nobody };
+    let presence = kind != ChannelKind::Occupancy && s.value("presence", false);
+    let mut guard = None;
+    if s.has("logic") && matches!(kind, ChannelKind::Room { .. } | ChannelKind::State(_)) {
+        guard = super::logic::guard(s);
+    } else if s.has("logic") {
+        s.option::<String>("logic");
+        s.problem(
+            "logic",
+            "only rooms and states can have a guard; the script of auth.logic can protect all other topics",
+        );
+    }
+    // These tables come last, so that the settings can be printed as a valid file.
+    let kind = match kind {
+        ChannelKind::State(state) => ChannelKind::State(StateConfig { keys: keys(s), ..state }),
+        kind => kind,
+    };
+    Some((ChannelRule { pattern: pattern?, kind, join, write, presence }, guard))
+}
+
+fn room(s: &Section<'_>) -> ChannelKind {
+    let broadcast = events(s, "broadcast");
+    let echo = events(s, "echo");
+    let history = s.between("history", 0, 0, 1_000);
+    let history_keep = s.between("history_keep", HISTORY_KEEP, secs(1), 366 * DAY);
+    if history == 0 && s.is_valid("history") && history_keep != HISTORY_KEEP {
+        let message = "is not used while {} is 0; set that to the number of messages to keep, or remove this setting";
+        s.problem("history_keep", message.replace("{}", &s.key("history")));
+    }
+    ChannelKind::Room { broadcast, echo, history, history_keep }
+}
+
+/// Reads names of client events. Names of protocol events are reserved.
+fn events(s: &Section<'_>, key: &str) -> Vec<String> {
+    let read = |node: &TreeNode| {
+        let names = Vec::<String>::read(node)?;
+        match names.iter().find(|name| {
+            name.is_empty() || name.starts_with("phx_") || name.starts_with("presence_") || name.len() > 64
+        }) {
+            Some(wrong) => Err(format!(
+                "contains {wrong:?}, which is not a valid event name: expected 1 to 64 bytes that do not begin with \"phx_\" or \"presence_\""
+            )),
+            None => Ok(names),
+        }
+    };
+    s.value_by(key, Vec::new(), read, Vec::to_toml)
+}

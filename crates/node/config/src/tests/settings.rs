@@ -1,0 +1,10 @@
+//! [`Settings`]: what the entries of a configuration carry to the node.
+
+use super::*;
+
+#[test]
+fn recorded_defaults_do_not_count_as_set() {
+    let own = settings("channel = [{pattern = 'room:*', kind = 'app'}]", &[]);
+    assert_eq!((own.own_channels.len(), own.has_channel_entries, own.is_anonymous_write_set), (1, false, false));
+    assert!(settings("auth.anonymous.write = false", &[]).is_anonymous_write_set);
+}

@@ -1,0 +1,9 @@
+//! The protocols by which clients, devices, sites and feeds reach a node.
+
+pub mod feeds;
+pub mod grpc;
+pub mod http;
+pub mod listener;
+pub mod phoenix;
+pub mod problem;
+mod publish;

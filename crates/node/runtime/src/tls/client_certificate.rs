@@ -1,0 +1,35 @@
+//! The certificates of clients.
+
+use std::{fmt::Display, path::Path, sync::Arc};
+
+use ring::digest::{SHA256, digest};
+use rustls::server::{WebPkiClientVerifier, danger::ClientCertVerifier};
+use tickwire_config::certificates::{IdentityError, check_authority, provider, read};
+use tickwire_trust::{BadAuthority, parse_authorities};
+
+const SETTING: &str = "client_ca";
+
+/// Checks the certificates of clients. A client may also connect without one.
+pub(super) struct ClientAuthority {
+    pub(super) verifier: Arc<dyn ClientCertVerifier>,
+    /// The digest of the file.
+    pub(super) digest: Vec<u8>,
+}
+
+impl ClientAuthority {
+    /// Reads the certificates of the authority.
+    pub(super) fn read(file: &Path) -> Result<Self, IdentityError> {
+        check_authority(SETTING, file)?;
+        let text = read(SETTING, file)?;
+        let unusable = |error: &dyn Display| IdentityError::WrongContent {
+            setting: SETTING,
+            file: file.to_owned(),
+            seen: format!("no usable CA certificate ({error})"),
+            expected: "the certificates of the CAs that sign client certificates",
+        };
+        let roots = parse_authorities(&text, BadAuthority::Skip).map_err(|error| unusable(&error))?;
+        let verifier = WebPkiClientVerifier::builder_with_provider(Arc::new(roots), provider());
+        let verifier = verifier.allow_unauthenticated().build().map_err(|error| unusable(&error))?;
+        Ok(Self { verifier, digest: digest(&SHA256, &text).as_ref().to_vec() })
+    }
+}
