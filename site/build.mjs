@@ -8,7 +8,7 @@ import { basename, dirname, extname, join, relative, resolve } from "node:path";
 
 const ROOT = dirname(import.meta.dirname);
 const CONTENTS = "docs/README.md";
-const DECISIONS = "docs/adr/README.md";
+const DESIGN = "docs/design/README.md";
 /** Matches code blocks and code spans too, so that nothing in them is taken for a link. */
 const CODE_OR_LINK = /^ *(`{3,})[^]*?^ *\1|(`+).+?\2|\]\((?![a-z]+:)([^)#\s]+)/gm;
 /** The closest relatives of languages that mdBook cannot highlight. */
@@ -84,7 +84,7 @@ function summaryOf(paths) {
       }
       const path = join(dirname(index), link);
       if (unlisted.delete(path)) lines.push(`${depth}${indent}- [${title}](${path})`);
-      if (path === DECISIONS) addIndex(path, "  ");
+      if (path === DESIGN) addIndex(path, "  ");
     }
   };
   addIndex(CONTENTS, "");

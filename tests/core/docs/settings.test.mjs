@@ -64,7 +64,7 @@ test("each default is shown, or stated in its setting's text", async () => {
 });
 
 test("each setting that the manual names has its anchor", () => {
-  const pages = readdirSync(join(ROOT, "docs"), { recursive: true }).filter((page) => page.endsWith(".md") && !page.startsWith("adr"));
+  const pages = readdirSync(join(ROOT, "docs"), { recursive: true }).filter((page) => page.endsWith(".md"));
   const text = pages.map((page) => readFileSync(join(ROOT, "docs", page), "utf8")).join();
   const paths = new Set(TABLES.map(({ path }) => path));
   const names = [...text.matchAll(/`(([a-z_.]+)\.[a-z0-9_]+)`/g)].filter(([, name, path]) => paths.has(path) && path !== "app" && !paths.has(name));
