@@ -17,9 +17,7 @@ fn template_has_the_compiler_allocator_and_release_profile_of_the_workspace() {
     assert_eq!(template["dev-dependencies"]["tickwire-testing"], *source);
     assert_eq!(template["package"]["rust-version"], ours["workspace"]["package"]["rust-version"]);
     assert_eq!(template["dependencies"]["mimalloc"], ours["workspace"]["dependencies"]["mimalloc"]);
-    let mut release = ours["profile"]["release"].as_table().unwrap().clone();
-    release.remove("package").expect("the list that keeps the image small");
-    assert_eq!(template["profile"]["release"].as_table(), Some(&release));
+    assert_eq!(template["profile"]["release"], ours["profile"]["release"]);
 }
 
 /// Errors advise `cargo build --features NAME`.

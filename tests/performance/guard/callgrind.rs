@@ -87,13 +87,13 @@ const CALIBRATION: &str = "quanta::Calibration::calibrate";
 pub(crate) const PERIODIC: [&str; 10] = [
     "tickwire_cluster::membership_task::MembershipTask::tick",
     "tickwire_market::market::maintenance::<impl tickwire_market::market::Market>::sweep",
-    "tickwire_server::runtime::freed_memory::tidy_heap",
-    "tickwire_server::runtime::memory::resident",
-    "tickwire_server::runtime::memory::socket_buffers",
-    "tickwire_server::runtime::telemetry::counters::Counters::sum",
+    "tickwire_runtime::freed_memory::tidy_heap",
+    "tickwire_runtime::memory::resident",
+    "tickwire_runtime::memory::socket_buffers",
+    "tickwire_runtime::telemetry::counters::Counters::sum",
     "metrics_exporter_prometheus::recorder::PrometheusHandle::render",
-    "tickwire_server::topics::events::Watch::count",
-    "tickwire_server::topics::events::Watch::follow",
+    "tickwire_topics::events::Watch::count",
+    "tickwire_topics::events::Watch::follow",
     "chitchat::server::spawn_chitchat::{{closure}}::{{closure}}",
 ];
 
@@ -229,7 +229,7 @@ calls=1 0
 cfn=(8) mio::waker::Waker::wake
 calls=2 0
 * 12
-cfn=(7) tickwire_server::topics::events::Watch::count
+cfn=(7) tickwire_topics::events::Watch::count
 calls=1 0
 * 66
 totals: 1300

@@ -1,4 +1,4 @@
-//! The main costs of `make bench-day`. A node does much of this work on timers, so each step waits until its work is complete.
+//! The main costs of `make bench NAME=day`. A node does much of this work on timers, so each step waits until its work is complete.
 
 use std::{path::Path, time::Duration};
 

@@ -1,4 +1,4 @@
-//! Predicts the behaviour of clusters with 3 to 200 nodes: `make scale` and `make scale-measure`.
+//! Predicts the behaviour of clusters with 3 to 200 nodes: `make bench NAME=scale` and `NAME=scale-report`.
 //!
 //! `measure` starts real clusters on this machine and writes the results to a file. `page` fits the parameters of a model to these results, checks
 //! the model against other measured clusters, predicts larger clusters, and writes report.md. The model runs the real market and
