@@ -7,8 +7,10 @@ use crate::{release::List, sources};
 const METHODS: [&str; 6] = ["get", "post", "put", "patch", "delete", "any"];
 
 /// `admin GET /livez`, `public GET /v1/quotes`, `public GET /v1/quotes query limit`.
+///
+/// A route counts as one of the admin port if the name of its file or of a folder begins with `admin`.
 pub(crate) fn list() -> List {
-    let files = sources::rust_files("crates/server/src");
+    let files = sources::rust_files();
     let routes = files.iter().flat_map(|(path, text)| {
         let is_admin = path.components().any(|part| part.as_os_str().to_string_lossy().starts_with("admin"));
         let port = if is_admin { "admin" } else { "public" };

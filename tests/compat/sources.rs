@@ -18,10 +18,11 @@ pub(crate) fn read(path: &str) -> String {
     fs::read_to_string(root().join(path)).unwrap_or_else(|error| panic!("{path}: {error}"))
 }
 
-/// The Rust files below a folder of the work tree, except tests, each with its text.
-pub(crate) fn rust_files(folder: &str) -> Vec<(PathBuf, String)> {
+/// The Rust files of all crates, except tests. Each has its path within `crates`, and its text.
+pub(crate) fn rust_files() -> Vec<(PathBuf, String)> {
+    let crates = root().join("crates");
     let mut found = Vec::new();
-    let mut open = vec![root().join(folder)];
+    let mut open: Vec<_> = CRATES.values().map(|folder| folder.join("src")).collect();
     while let Some(folder) = open.pop() {
         for path in fs::read_dir(&folder).unwrap().map(|entry| entry.unwrap().path()) {
             let name = path.file_name().unwrap().to_string_lossy().into_owned();
@@ -29,7 +30,8 @@ pub(crate) fn rust_files(folder: &str) -> Vec<(PathBuf, String)> {
                 open.push(path);
             } else if name.ends_with(".rs") && name != "tests.rs" {
                 let text = fs::read_to_string(&path).unwrap();
-                found.push((path, text.split("#[cfg(test)]\nmod tests {").next().unwrap().to_owned()));
+                let code = text.split("#[cfg(test)]\nmod tests {").next().unwrap();
+                found.push((path.strip_prefix(&crates).unwrap().to_owned(), code.to_owned()));
             }
         }
     }
@@ -38,9 +40,6 @@ pub(crate) fn rust_files(folder: &str) -> Vec<(PathBuf, String)> {
 
 /// Whether the code of the server contains this name as a text literal.
 pub(crate) fn is_in_code(name: &str) -> bool {
-    static CODE: LazyLock<String> = LazyLock::new(|| {
-        let folders = CRATES.values().map(|folder| folder.join("src").display().to_string());
-        folders.flat_map(|folder| rust_files(&folder)).map(|(_, text)| text).collect()
-    });
+    static CODE: LazyLock<String> = LazyLock::new(|| rust_files().into_iter().map(|(_, text)| text).collect());
     CODE.contains(&format!("\"{name}\""))
 }
