@@ -6,15 +6,15 @@ use tickwire_tests::{
     binary,
     cluster::{Cluster, Plan},
     load::Seen,
-    versions::named,
+    versions::newest_release,
 };
 
 use crate::scene::Scene;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "make test-faults: needs version 0.7.0 and HAProxy"]
+#[ignore = "make test-faults: needs the last release and HAProxy"]
 async fn upgrade_encrypts_each_link_between_two_new_nodes() {
-    let old = named("0.7.0").program;
+    let old = newest_release().program;
     let plan = Plan { program: old.clone(), ..Plan::new(3).balanced() };
     let mut scene = Scene::start("encryption", plan).await;
     scene.publish_balanced();

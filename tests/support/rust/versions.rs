@@ -1,4 +1,4 @@
-//! Released versions, each built from its commit by `tests/tools/install/versions`.
+//! Released versions. `tests/tools/install/versions` builds the last one from its commit.
 
 use std::{env, path::PathBuf};
 
@@ -19,16 +19,12 @@ pub struct Version {
 /// If it is not built.
 #[must_use]
 pub fn newest_release() -> Version {
-    built(names().pop().expect("versions.toml lists a release"))
-}
-
-/// The released version with this name.
-///
-/// # Panics
-/// If it is not built. `make all-releases` builds all.
-#[must_use]
-pub fn named(name: &str) -> Version {
-    built(name.to_owned())
+    let name = names().pop().expect("versions.toml lists a release");
+    // …/target/debug/deps/faults-0123
+    let target = env::current_exe().unwrap().ancestors().nth(3).unwrap().join("versions");
+    let program = target.join(&name).join("tickwire");
+    assert!(program.is_file(), "{} is missing: `make last-release` builds it", program.display());
+    Version { name, program }
 }
 
 /// The names in `tests/compat/versions.toml`, oldest first.
@@ -44,12 +40,4 @@ pub fn names() -> Vec<String> {
     }
     let Released { version } = toml::from_str(include_str!("../../compat/versions.toml")).unwrap();
     version.into_iter().map(|entry| entry.name).collect()
-}
-
-fn built(name: String) -> Version {
-    // …/target/debug/deps/faults-0123
-    let target = env::current_exe().unwrap().ancestors().nth(3).unwrap().join("versions");
-    let program = target.join(&name).join("tickwire");
-    assert!(program.is_file(), "{} is missing: tests/tools/install/versions builds it", program.display());
-    Version { name, program }
 }

@@ -26,8 +26,8 @@ pub(crate) struct Program {
 }
 
 #[derive(Deserialize)]
-struct Package {
-    name: String,
+pub(crate) struct Package {
+    pub(crate) name: String,
     manifest_path: PathBuf,
     targets: Vec<Target>,
 }
@@ -53,14 +53,19 @@ impl Program {
     }
 }
 
-/// All test programs.
-pub(crate) fn all() -> Result<Vec<Program>> {
+/// The packages of the workspace.
+pub(crate) fn packages() -> Result<Vec<Package>> {
     #[derive(Deserialize)]
     struct Workspace {
         packages: Vec<Package>,
     }
     let json = stdout_of(Command::new("cargo").args(["metadata", "--no-deps", "--format-version=1"]))?;
-    let Workspace { packages } = serde_json::from_str(&json)?;
+    Ok(serde_json::from_str::<Workspace>(&json)?.packages)
+}
+
+/// All test programs.
+pub(crate) fn all() -> Result<Vec<Program>> {
+    let packages = packages()?;
     let targets = packages.iter().flat_map(|package| package.targets.iter().map(move |target| (package, target)));
     Ok(targets.filter(|(_, target)| target.test).map(|(package, target)| Program::new(package, target)).collect())
 }

@@ -98,16 +98,18 @@ mod tests {
     fn listed_crates_and_make_targets_exist() {
         let table = Table::read();
         let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../..");
+        let packages: BTreeSet<_> =
+            crate::programs::packages().unwrap().into_iter().map(|package| package.name).collect();
         for name in table.suites.iter().flat_map(|suite| &suite.crates) {
-            let groups = ["crates", "crates/core", "crates/extensions", "crates/tools"];
-            assert!(groups.iter().any(|group| root.join(group).join(name).is_dir()), "{name}");
+            assert!(packages.contains(&crate::options::package_of(name)), "{name}");
         }
         let makefile = std::fs::read_to_string(root.join("Makefile")).unwrap();
         for target in table.suites.iter().flat_map(|suite| &suite.needs) {
             assert!(makefile.contains(&format!(".PHONY: {target}\n")), "{target}");
         }
         for run in &table.long_runs {
-            assert!(makefile.contains(&run.command.replace("make ", ".PHONY: ")), "{}", run.command);
+            let target = run.command.split(' ').nth(1).unwrap();
+            assert!(makefile.contains(&format!(".PHONY: {target}\n")), "{}", run.command);
         }
     }
 }

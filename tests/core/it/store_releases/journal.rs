@@ -30,18 +30,11 @@ const UNQUOTED: &str = "IPO";
 
 const CHANNELS: &str = r#"channel=[{pattern="ticker:*",kind="ticker"},{pattern="state:*",kind="state",keep="3660d"}]"#;
 
-/// The formats of a file with a journal, and without one.
-struct Formats {
-    unfolded: u32,
-    folded: u32,
-}
+/// The format of a compressed file. A node converts each plain file that it opens.
+const COMPRESSED: u32 = 3;
 
-impl Formats {
-    fn of(release: &Release) -> Self {
-        let is_compressed = release.is_at_least("0.7.0");
-        if is_compressed { Self { unfolded: 3, folded: 3 } } else { Self { unfolded: 2, folded: 1 } }
-    }
-}
+/// The format of a plain file with a journal.
+const PLAIN_WITH_JOURNAL: u32 = 2;
 
 async fn start(program: &Path, store: &Store) -> Cluster {
     let mut plan = Plan { program: program.to_owned(), ..Plan::new(1) };
@@ -49,12 +42,12 @@ async fn start(program: &Path, store: &Store) -> Cluster {
     Cluster::start(plan.with(&[CHANNELS, "drain.delay=0s", "store.load_timeout=60s", "store.keep=3660d"])).await
 }
 
-pub(super) async fn write(release: &Release, program: &Path, folder: &Path) {
+pub(super) async fn write(program: &Path, folder: &Path) {
     let store = Store::empty(StoreKind::Embedded).await;
     let mut cluster = start(program, &store).await;
     publish(&cluster.nodes[0], &[UNTOUCHED, REPLACED, market::REMOVED].map(|symbol| quote(symbol, 9))).await;
     cluster.nodes[0].drain().await;
-    assert_eq!(store.format().await, Formats::of(release).folded);
+    assert_eq!(store.format().await, COMPRESSED);
 
     cluster.start_again(0).await;
     let node = &cluster.nodes[0];
@@ -88,8 +81,8 @@ pub(super) async fn write(release: &Release, program: &Path, folder: &Path) {
 /// The first node replays the journal and folds it at its shutdown. The second one reads the result.
 pub(super) async fn expect(release: &Release, folder: &Path) {
     let store = Store::restore(StoreKind::Embedded, folder).await;
-    let formats = Formats::of(release);
-    for format in [formats.unfolded, formats.folded] {
+    let written = if release.is_at_least("0.7.0") { COMPRESSED } else { PLAIN_WITH_JOURNAL };
+    for format in [written, COMPRESSED] {
         store.expect_readable().await;
         assert_eq!(store.format().await, format);
 

@@ -6,7 +6,6 @@ use std::{
 };
 
 use tickwire_tests::{
-    binary,
     cluster::{Cluster, Plan},
     versions,
 };
@@ -40,14 +39,7 @@ impl Release {
         if self.is_at_least("0.7.0") {
             plan = plan.with(&["edition=2027", signs::SETTING, summaries::FIELDS, summaries::WITHOUT_BARS]);
         }
-        let knows_built_in_rules = plan.program == binary() || self.is_at_least("0.6.0");
-
-        let mut cluster = Cluster::stopped(plan).await;
-        for node in &mut cluster.nodes {
-            node.sets.retain(|set| knows_built_in_rules || !set.starts_with("topics.built_in"));
-        }
-        cluster.start_all_again().await;
-        cluster
+        Cluster::start(plan).await
     }
 
     /// Whether this run keeps the data that the release writes.

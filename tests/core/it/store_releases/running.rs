@@ -1,4 +1,4 @@
-//! Tests in which a released binary writes the data. With `TICKWIRE_STORED_WRITE=VERSION`, they keep that of this release in `tests/compat/stored`.
+//! Tests in which the binary of the last release writes the data. With `TICKWIRE_STORED_WRITE=VERSION`, they keep that of this release in `tests/compat/stored`.
 
 use std::{
     fs,
@@ -7,10 +7,7 @@ use std::{
 };
 
 use tempfile::TempDir;
-use tickwire_tests::{
-    folders::copy_folder,
-    versions::{named, newest_release},
-};
+use tickwire_tests::{folders::copy_folder, versions::newest_release};
 
 use super::{
     delayed, journal, parts,
@@ -43,7 +40,7 @@ impl Run {
     /// a bar are ordered by the times at which their trades were accepted.
     fn with_true_clock(release: &Release, part: &str) -> Self {
         Self {
-            program: named(&release.name).program,
+            program: newest_release().program,
             data: tempfile::tempdir().unwrap(),
             target: release.is_being_saved().then(|| release.saved(part)),
             links: tempfile::tempdir().unwrap(),
@@ -71,22 +68,13 @@ fn last_release() -> Release {
     Release { name: newest_release().name }
 }
 
-fn earlier_releases() -> Vec<Release> {
-    let mut releases = Release::with_store();
-    releases.pop();
-    assert!(!releases.is_empty(), "versions.toml lists only one release with a store");
-    releases
-}
-
 async fn store_opens_whole(release: &Release, kind: StoreKind) {
     let run = Run::new(release, kind.name());
     store_contents::write(release, &run.program, kind, run.data.path()).await;
     Opened::start(release, kind, run.data.path()).await.expect_all(release).await;
     run.keep_if_asked();
 
-    if release.is_at_least("0.6.0") {
-        delayed_copies_open_whole(release, kind).await;
-    }
+    delayed_copies_open_whole(release, kind).await;
 }
 
 async fn delayed_copies_open_whole(release: &Release, kind: StoreKind) {
@@ -98,7 +86,7 @@ async fn delayed_copies_open_whole(release: &Release, kind: StoreKind) {
 
 async fn journal_opens_whole(release: &Release) {
     let run = Run::new(release, journal::FOLDER);
-    journal::write(release, &run.program, run.data.path()).await;
+    journal::write(&run.program, run.data.path()).await;
     journal::expect(release, run.data.path()).await;
     run.keep_if_asked();
 }
@@ -159,38 +147,4 @@ async fn last_release_writes_a_postgres_table_that_opens_whole() {
 #[ignore = "needs the last release and Redis"]
 async fn last_release_writes_redis_keys_that_open_whole() {
     store_opens_whole(&last_release(), StoreKind::Redis).await;
-}
-
-#[tokio::test]
-#[ignore = "make test-faults: needs all releases"]
-async fn earlier_releases_write_folders_that_open_whole() {
-    for release in earlier_releases() {
-        store_opens_whole(&release, StoreKind::Embedded).await;
-        if release.is_at_least("0.4.0") {
-            tick_log_opens_whole(&release).await;
-        }
-        if release.is_at_least("0.6.0") {
-            journal_opens_whole(&release).await;
-            session_records_open_whole(&release).await;
-        }
-        if release.is_at_least("0.7.0") {
-            parts_of_bars_open_whole(&release).await;
-        }
-    }
-}
-
-#[tokio::test]
-#[ignore = "make test-faults: needs all releases and PostgreSQL"]
-async fn earlier_releases_write_postgres_tables_that_open_whole() {
-    for release in earlier_releases() {
-        store_opens_whole(&release, StoreKind::Postgres).await;
-    }
-}
-
-#[tokio::test]
-#[ignore = "make test-faults: needs all releases and Redis"]
-async fn earlier_releases_write_redis_keys_that_open_whole() {
-    for release in earlier_releases() {
-        store_opens_whole(&release, StoreKind::Redis).await;
-    }
 }

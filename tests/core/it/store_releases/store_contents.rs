@@ -34,7 +34,6 @@ const SETTINGS: [&str; 5] = [
 /// What the program of a node understands.
 #[derive(Clone, Copy)]
 struct Features {
-    has_coap_and_sites: bool,
     has_scripts: bool,
 }
 
@@ -52,14 +51,12 @@ impl Core {
         let mut plan = Plan { program: program.to_owned(), ..Plan::new(1) }.with(&SETTINGS);
         plan.sets.extend(store.settings());
         plan.sets.extend([format!("listen.mqtt={mqtt}"), format!("channel={}", channels(features))]);
-        if features.has_coap_and_sites {
-            let operator = json!({"name": "tests", "secret": PUBLISH_KEY, "scopes": ["publish", "admin"]});
-            plan.sets.push(format!("auth.key={}", json!([operator, site::key(), coap::key()])));
-            plan.sets.push(format!("listen.coap={coap}"));
-            plan.sets.push(format!("mqtt.packet_bytes={}", site::CORE_PACKET_BYTES));
-            // Otherwise the site would wait for the former node that the folder names.
-            plan.sets.push("cluster.expect=1".to_owned());
-        }
+        let operator = json!({"name": "tests", "secret": PUBLISH_KEY, "scopes": ["publish", "admin"]});
+        plan.sets.push(format!("auth.key={}", json!([operator, site::key(), coap::key()])));
+        plan.sets.push(format!("listen.coap={coap}"));
+        plan.sets.push(format!("mqtt.packet_bytes={}", site::CORE_PACKET_BYTES));
+        // Otherwise the edge node would wait for the former node that the data directory names.
+        plan.sets.push("cluster.expect=1".to_owned());
         plan.sets.extend(features.has_scripts.then(|| scripts::LONG_CALL_TIME.to_owned()));
         Self { cluster: release.start(plan).await, mqtt, coap }
     }
@@ -81,43 +78,32 @@ fn channels(features: Features) -> Value {
 /// Lets a release fill a store, and puts the backup and its answers into a folder.
 pub(super) async fn write(release: &Release, program: &Path, kind: StoreKind, folder: &Path) {
     let store = Store::empty(kind).await;
-    let is_since_0_4 = release.is_at_least("0.4.0");
-    let features = Features { has_coap_and_sites: is_since_0_4, has_scripts: is_since_0_4 };
-    let mut core = Core::start(release, program, &store, features).await;
+    let mut core = Core::start(release, program, &store, Features { has_scripts: true }).await;
     let node = &core.cluster.nodes[0];
     let mut seen = json!({});
+
     // Imports come first, because a cluster refuses them while a node is absent.
-    if release.is_at_least("0.7.0") {
-        seen["signs"] = signs::write(node).await;
-    }
-    if release.is_at_least("0.5.0") {
-        seen["imports"] = imports::write(node).await;
-        market::write_removal(node).await;
-        auctions::write(node).await;
-        if kind == StoreKind::Embedded {
-            seen["inherited"] = nodes::write_departures(&core.cluster).await;
-        }
-    }
+    seen["signs"] = signs::write(node).await;
+    seen["imports"] = imports::write(node).await;
+    market::write_removal(node).await;
+    auctions::write(node).await;
     if kind == StoreKind::Embedded {
+        seen["inherited"] = nodes::write_departures(&core.cluster).await;
         nodes::write(&core.cluster).await;
     }
+
     seen["market"] = market::write(node).await;
     seen["room"] = topics::write_room(node).await;
     topics::write_state(node).await;
     topics::write_document(node).await;
     mqtt::write(core.mqtt).await;
-    if is_since_0_4 {
-        seen["trades"] = trades::write(node).await;
-        seen["scripts"] = scripts::write(node).await;
-        site::write(node, &folder.join(SITE_FOLDER)).await;
-        seen["coap_token"] = coap::write(core.coap).await.into();
-    }
-    if release.is_at_least("0.6.0") {
-        halts::write(node).await;
-    }
-    if release.is_at_least("0.7.0") {
-        seen["summaries"] = summaries::write(node).await;
-    }
+    seen["trades"] = trades::write(node).await;
+    seen["scripts"] = scripts::write(node).await;
+    site::write(node, &folder.join(SITE_FOLDER)).await;
+    seen["coap_token"] = coap::write(core.coap).await.into();
+    halts::write(node).await;
+    seen["summaries"] = summaries::write(node).await;
+
     core.cluster.nodes[0].drain().await;
     core.cluster.assert_no_errors();
     store.back_up(folder).await;
@@ -140,7 +126,7 @@ impl Opened {
             assert_eq!(store.format().await, signs::format(kind));
         }
 
-        let features = Features { has_coap_and_sites: true, has_scripts: scripts::can_run().await };
+        let features = Features { has_scripts: scripts::can_run().await };
         let core = Core::start(release, &binary(), &store, features).await;
         Self { core, store, site_folder: folder.join(SITE_FOLDER), seen: seen::load(folder) }
     }

@@ -57,39 +57,40 @@ pub(super) async fn write(release: &Release, program: &Path, folder: &Path) {
     let trades = Receiver::start().await;
     let behind = Receiver::start().await;
     let fields = Receiver::start().await;
-    let mut sinks =
-        vec![quotes.sink("quotes", "quotes"), trades.sink("trades", "trades"), behind.sink("behind", "quotes")];
-    sinks.extend(release.is_at_least("0.7.0").then(|| fields.sink("fields", "fields")));
+    let sinks = [
+        quotes.sink("quotes", "quotes"),
+        trades.sink("trades", "trades"),
+        behind.sink("behind", "quotes"),
+        fields.sink("fields", "fields"),
+    ];
     let mut cluster = start(release, program, &folder.join(LOG), &sinks).await;
     publish(&cluster.nodes[0], &[quote(1), quote(2)]).await;
     let mut sent_quotes = quotes.take(2).await;
     behind.take(2).await;
-    let mut first_trade = trade(1, "new");
-    if release.is_at_least("0.5.0") {
-        first_trade["auction"] = "open".into();
-        // A restart begins a new run of the log, whose id is part of the token of the unconfirmed batch.
-        cluster.nodes[0].drain().await;
-        cluster.start_again(0).await;
-    }
+
+    // A restart begins a new run of the log, whose id is part of the token of the unconfirmed batch.
+    cluster.nodes[0].drain().await;
+    cluster.start_again(0).await;
     let node = &mut cluster.nodes[0];
+    let mut first_trade = trade(1, "new");
+    first_trade["auction"] = "open".into();
     publish(node, &[first_trade, trade(2, "new"), quote(3)]).await;
     let unconfirmed = behind.next_batch().await.token;
     drop(behind);
-    if release.is_at_least("0.6.0") {
-        // These take positions in the log, but no sink may send them as quotes.
-        publish(node, &[halt("EURUSD"), resumption("EURUSD")]).await;
-    }
+
+    // These take positions in the log, but no sink may send them as quotes.
+    publish(node, &[halt("EURUSD"), resumption("EURUSD")]).await;
     publish(node, &[quote(4), trade(1, "correct"), trade(2, "cancel"), quote(5)]).await;
     sent_quotes.extend(quotes.take(3).await);
     let mut sent_trades = trades.take(4).await;
+
+    // The first sign begins a segment of format 2, after those of format 1.
+    publish(node, &[signs::quote(), signs::trade(1, "0"), summaries::named_fields()]).await;
+    sent_quotes.extend(quotes.take(1).await);
+    sent_trades.extend(trades.take(1).await);
+
     let mut seen = json!({"unconfirmed": unconfirmed});
-    if release.is_at_least("0.7.0") {
-        // The first sign begins a segment of format 2, after those of format 1.
-        publish(node, &[signs::quote(), signs::trade(1, "0"), summaries::named_fields()]).await;
-        sent_quotes.extend(quotes.take(1).await);
-        sent_trades.extend(trades.take(1).await);
-        seen["fields"] = fields.take(2).await.into();
-    }
+    seen["fields"] = fields.take(2).await.into();
     seen["quotes"] = sent_quotes.into();
     seen["trades"] = sent_trades.into();
     node.drain().await;
