@@ -39,7 +39,7 @@ it.each<[string, string, Partial<Cluster>]>([
 
 it.each<[string, Partial<Cluster>]>([
   ["no nodes", { nodes: list() }],
-  ["an older node", node({ has_store: undefined, symbols_live: undefined })],
+  ["a node that has not reported", node({ has_store: undefined, symbols_live: undefined })],
   ["a list that failed", { streams: null }],
   ["a list that lacks a node", { streams: { rows: [], missing: [{ node: "n2", reason: "timeout" }] } }],
   ["a truncated list", { streams: list(...Array.from({ length: 1000 }, () => ({}))) }],

@@ -13,7 +13,7 @@ export class MockNode {
   constructor() {
     this.symbols = new Map();
     this.joins = new Set();
-    /** The bars of each topic `bars:SYMBOL:INTERVAL`. Other topics of this kind are refused, as by an older server. */
+    /** The bars of each topic `bars:SYMBOL:INTERVAL`. Other topics of this kind are refused. */
     this.bars = new Map();
     /** The parameters of all joins in order, as `{symbol, params}`. */
     this.seen = [];

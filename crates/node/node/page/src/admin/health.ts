@@ -67,7 +67,7 @@ export function members(nodes: readonly Row[]): Row[] {
   return nodes.filter(({ left_s }) => left_s === undefined);
 }
 
-/** Whether a node has responded, and is new enough to report its prices and its store. */
+/** Whether a node has responded with the state of its prices and its store. */
 export function reportsAll(node: Row): boolean {
   return node.has_store !== undefined;
 }
@@ -142,7 +142,7 @@ function* checkCoverage(cluster: Cluster): Generator<Finding> {
   const nodes = members(cluster.nodes.rows);
   if (nodes.length === 0) yield unknown(NODES, "No node has reported its state");
   for (const node of nodes) {
-    if (!reportsAll(node) && !needsAttention(node)) yield unknown(NODES, onNode(node, "its version does not report the state of prices and history"));
+    if (!reportsAll(node) && !needsAttention(node)) yield unknown(NODES, onNode(node, "has not reported the state of prices and history"));
   }
   const reported = new Set(cluster.nodes.missing.map(({ node }) => node));
   for (const view of LISTS) {
