@@ -15,7 +15,7 @@ pub(crate) enum Kind {
     Plain,
     /// It needs another program, root or the last release.
     Tools,
-    /// It is slow, or needs an earlier release.
+    /// It is slow.
     Faults,
     /// It is the body of a process that a test starts.
     Subprocess,
