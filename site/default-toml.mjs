@@ -1,8 +1,8 @@
 // @ts-check
-// Reads the settings of default.toml with their comments, including the settings that are commented out.
-import { readFileSync } from "node:fs";
+// Reads the settings of the default.toml files with their comments, including those that are commented out.
+import { existsSync, readFileSync, readdirSync } from "node:fs";
 
-export const SOURCE = "crates/node/config/src/default.toml";
+const CRATES = new URL("../crates/", import.meta.url);
 
 const HEADER = /^(?:# )?(\[\[?([a-z_.]+)\]\]?)$/;
 /** The value must fill the line, because a sentence can also begin with `key = value`. */
@@ -12,12 +12,20 @@ const SETTING = /^(# )?([a-z0-9_]+) = ("(?:[^"\\]|\\.)*"|'[^']*'|\[.*\]|\{.*\}|t
 /** @typedef {{ comment: string[], settings: Setting[] }} Group The settings below one comment. */
 /** @typedef {{ header: string, path: string, kind?: string, comment: string[], groups: Group[] }} Table */
 
+/** Returns what `tickwire config default` prints: the file of the core, and then those of the extensions. */
+export function readDefaults() {
+  const extensions = readdirSync(new URL("extensions", CRATES)).sort().map((name) => `extensions/${name}`);
+  const files = ["node/config", ...extensions].map((folder) => new URL(`${folder}/default.toml`, CRATES));
+
+  return files.filter(existsSync).map((file) => readFileSync(file, "utf8")).join("\n");
+}
+
 /**
  * The first table has the settings above all headers. `kind` tells the entries of a list such as `[[feed]]` apart.
  * @returns {Table[]}
  */
 export function readTables() {
-  const text = readFileSync(new URL(`../${SOURCE}`, import.meta.url), "utf8");
+  const text = readDefaults();
   /** @type {Table[]} */
   const tables = [{ header: "", path: "", comment: [], groups: [] }];
   /** @type {string[]} */
@@ -31,7 +39,7 @@ export function readTables() {
     else if (setting) addSetting(tables[tables.length - 1], setting, comment.splice(0));
     else if (line.length > 2) comment.push(line.slice(2));
   }
-  return [...tables, { header: "[app]", path: "app", comment, groups: [] }];
+  return tables;
 }
 
 /**

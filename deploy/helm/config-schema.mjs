@@ -4,9 +4,9 @@
 // unknown keys, and values of a type that cannot be right. The server checks the rest, and it accepts many spellings.
 import { readFileSync, writeFileSync } from "node:fs";
 import { fileURLToPath } from "node:url";
+import { readDefaults } from "../../site/default-toml.mjs";
 
 export const SCHEMA = new URL("tickwire/values.schema.json", import.meta.url);
-export const DEFAULTS = new URL("../../crates/node/config/src/default.toml", import.meta.url);
 export const REMOVED = new URL("tickwire/files/removed-settings.json", import.meta.url);
 
 /** @typedef {{type: string[], additionalProperties: false, properties: Record<string, Schema>}} Table */
@@ -107,7 +107,7 @@ function format(value, indent) {
  * @returns {string}
  */
 export function currentSchema() {
-  const definition = format(withRemovedSettings(configSchema(readFileSync(DEFAULTS, "utf8"))), "    ");
+  const definition = format(withRemovedSettings(configSchema(readDefaults())), "    ");
   return readFileSync(SCHEMA, "utf8").replace(/^ {4}"config": \{\n.*?^ {4}\}/ms, () => `    "config": ${definition}`);
 }
 

@@ -47,7 +47,7 @@ async function defaultsOf(text) {
 
 test("the reference of settings is current", () => {
   const generated = execFileSync(process.execPath, [join(ROOT, "site/settings.mjs")], { encoding: "utf8" });
-  assert.ok(PAGE === generated, "default.toml has changed: run `make settings`");
+  assert.ok(PAGE === generated, "a default.toml has changed: run `make settings`");
 });
 
 test("each default is shown, or stated in its setting's text", async () => {
