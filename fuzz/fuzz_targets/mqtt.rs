@@ -4,10 +4,9 @@
 
 use bytes::Bytes;
 use libfuzzer_sys::fuzz_target;
+use tickwire_broker::{Filter, FilterTree, is_valid_topic};
 use tickwire_fuzz::peak_of;
-use tickwire_mqtt::{
-    Dialect, Filter, FilterTree, Message, Packet, PacketLength, Publish, Qos, Version, is_valid_topic, write,
-};
+use tickwire_mqtt::{Dialect, Message, Packet, PacketLength, Publish, Qos, Version, write};
 
 fuzz_target!(|data: &[u8]| {
     let bridge_of_3_1 = Dialect::of_connect(b"\x10\x0c\0\x06MQIsdp\x83\x02");

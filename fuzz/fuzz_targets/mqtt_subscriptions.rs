@@ -3,7 +3,7 @@
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;
-use tickwire_mqtt::{Filter, FilterTree, LEVELS_MAX, is_valid_topic};
+use tickwire_broker::{Filter, FilterTree, LEVELS_MAX, is_valid_topic};
 
 fuzz_target!(|data: &[u8]| {
     let mut subscriptions = Subscriptions::default();

@@ -1,21 +1,19 @@
-//! The checks and messages for what own code and scripts do: broadcasts, messages to users, commands and quotes.
+//! Checks and builds what custom code and scripts send: broadcasts, messages to users and commands.
 
 use bytes::Bytes;
-use parking_lot::Mutex;
 use tickwire_access::{
     permissions::TopicOwner,
     settings::{ActiveSettings, Route},
 };
 use tickwire_broker::{CommandOutcome, Message, Qos, Refusal, UserDelivery, is_device_name, is_valid_topic};
 use tickwire_config::ChannelKind;
-use tickwire_market::{Answer, IngestReport, Market};
-use tickwire_pubsub::{Payload, TraceContext, json::append_members};
+use tickwire_pubsub::Payload;
 use tickwire_runtime::telemetry::truncated;
 use tickwire_topics::room::RoomMessage;
 
 use crate::messages::{Devices, name_of, topic_of};
 
-/// The size of a broadcast. A far larger message would break the links to other nodes.
+/// The size limit of a broadcast. A far larger message would break the links to other nodes.
 const BROADCAST_BYTES_MAX: usize = 8 << 20;
 
 /// Binary messages of Phoenix have one byte for the length of an event.
@@ -43,7 +41,8 @@ impl From<Refusal> for EffectError {
     }
 }
 
-/// Clients would take an event with the prefix of the protocol for the end of their channel.
+/// Checks the name of an event. Clients would mistake one with the prefix `phx_` for an event of the protocol, such as
+/// the end of their channel.
 pub fn check_event(event: &str) -> Result<(), EffectError> {
     if event.starts_with("phx_") || event.len() > EVENT_BYTES_MAX {
         let message = format!("the event {:?} begins with phx_, or exceeds {EVENT_BYTES_MAX} bytes", truncated(event));
@@ -55,7 +54,7 @@ pub fn check_event(event: &str) -> Result<(), EffectError> {
 /// A message for all members of a room.
 pub fn room_message(settings: &ActiveSettings, event: &str, payload: Payload) -> Result<RoomMessage, EffectError> {
     check_event(event)?;
-    // A message that fits into no outbox would close the sockets of all members.
+    // A message that exceeds the send queue of a socket would disconnect all members of the room.
     let bytes_max = BROADCAST_BYTES_MAX.min(settings.config.limits.outbox_bytes);
     if payload.bytes().len() > bytes_max {
         return Err(EffectError::new("message_too_big", format!("a broadcast exceeds {bytes_max} bytes")));
@@ -68,7 +67,8 @@ pub fn message(topic: &str, payload: Bytes) -> Message {
     Message::new(topic.into(), payload, Bytes::new(), Qos::AtLeastOnce, false)
 }
 
-/// A message on a topic of devices that belongs to nobody. The topics of a device would call the hook `device`.
+/// A message on a topic of the kind `topic`. The topics of devices and users are refused, because a message on a
+/// device's topic would call the hook `device` again.
 pub fn topic_message(devices: &Devices, name: &str, payload: &[u8]) -> Result<Message, EffectError> {
     let settings = devices.settings();
     let name = name_of(name).unwrap_or(name.into());
@@ -80,7 +80,7 @@ pub fn topic_message(devices: &Devices, name: &str, payload: &[u8]) -> Result<Me
     Ok(message(&topic, within(payload, devices.limits.packet_bytes)?))
 }
 
-/// A topic takes no messages from the server.
+/// The error for a topic on which the server cannot broadcast.
 pub fn unmatched(settings: &ActiveSettings, name: &str) -> EffectError {
     let name_shown = truncated(name);
     if matches!(settings.route_of(name), Some(Route::CoreRoom(_) | Route::NotAtEdge)) {
@@ -101,7 +101,7 @@ pub fn user_message(devices: &Devices, user: &str, json: &[u8]) -> Result<Messag
     Ok(message(&format!("user/{user}"), within(&payload, devices.limits.packet_bytes)?))
 }
 
-/// Whether a message to a user has arrived or is kept.
+/// Succeeds if a message to a user was delivered or queued.
 pub fn delivered(delivery: UserDelivery) -> Result<(), EffectError> {
     match delivery {
         UserDelivery::Delivered | UserDelivery::Kept => Ok(()),
@@ -144,57 +144,4 @@ fn check_name(name: &str) -> Result<(), EffectError> {
         return Err(EffectError::new("invalid_topic", detail));
     }
     Ok(())
-}
-
-/// Publishes quotes with a publisher and a `pseq`, so that they can be repeated safely. The name travels with a quote to its owner.
-#[derive(Debug)]
-pub struct Publisher {
-    /// It is new after each start, because `pseq` begins again.
-    name: String,
-    /// It stays locked until the quote is on its way. A quote that another one overtakes would count as a duplicate.
-    pseq: Mutex<u64>,
-}
-
-impl Publisher {
-    pub fn new(prefix: &str) -> Self {
-        Self { name: format!("{prefix}{:016x}", fastrand::u64(..)), pseq: Mutex::new(0) }
-    }
-
-    /// Offers a quote in JSON. Call it within the runtime, and give the report to [`accepted`].
-    pub fn publish(
-        &self,
-        market: &Market,
-        quote: &[u8],
-        cause: Option<TraceContext>,
-    ) -> Result<Answer<IngestReport>, EffectError> {
-        let fields = quote.trim_ascii();
-        if !fields.starts_with(b"{") || !fields.ends_with(b"}") {
-            return Err(EffectError::new("malformed", "a quote must be a JSON object"));
-        }
-        let mut pseq = self.pseq.lock();
-        *pseq += 1;
-        let mark = format!(r#""publisher":"{}","pseq":{pseq}"#, self.name);
-        let mut json = Vec::new();
-        append_members(&mut json, fields, |json| json.extend_from_slice(mark.as_bytes()));
-        let mut batch = market
-            .field_names()
-            .decode_json(&json, 1)
-            .map_err(|error| EffectError::new("malformed", error.to_string()))?;
-
-        // The market trusts the names that a program gives it.
-        if batch.quotes().filter_map(|quote| quote.mark()).any(|mark| mark.publisher != self.name) {
-            return Err(EffectError::new("malformed", "a quote must not have its own publisher"));
-        }
-
-        if let Some(cause) = cause {
-            batch = batch.traced(cause);
-        }
-        Ok(market.offer(batch))
-    }
-}
-
-/// Whether the market has taken a quote.
-pub fn accepted(report: &IngestReport) -> Result<(), EffectError> {
-    let Some(rejected) = report.rejected.first() else { return Ok(()) };
-    Err(EffectError::new(rejected.rejection.label(), rejected.rejection.to_string()))
 }

@@ -10,7 +10,7 @@ use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use tickwire_access::settings::{ActiveSettings, Route};
 use tickwire_channels::Kind;
-use tickwire_config::{ChannelKind, Config, Settings};
+use tickwire_config::{ChannelKind, Config};
 use tickwire_node::{
     Node,
     extension::{Extension, Phase, Registry},
@@ -25,13 +25,14 @@ use super::{
     grpc, http,
     messages::{BrokerRows, Devices, MessagesKind},
     mqtt::{AllTickers, Gateway, MqttWorker},
+    settings::DeviceSettings,
 };
 
 const MQTT_PORTS: [PortKind; 2] = [PortKind::plain("mqtt"), PortKind::with_tls("mqtts", Alpn::None)];
 const COAP_PORTS: [PortKind; 2] = [PortKind::plain("coap"), PortKind::with_tls("coaps", Alpn::Coap)];
 
 /// The ports of devices before they are served. Each pair has the plain port first, and then the encrypted one.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub struct DevicePorts {
     mqtt: [Option<Bound>; 2],
     coap_udp: [Option<UdpSocket>; 2],
@@ -39,13 +40,16 @@ pub struct DevicePorts {
 }
 
 impl DevicePorts {
-    pub fn bind(Config { listen, .. }: &Config, settings: &Settings) -> Result<Self, BindError> {
-        let mqtt = |key, address: Option<_>| address.map(|address| bind(key, address)).transpose();
-        let mqtt = [mqtt("listen.mqtt", listen.mqtt)?, mqtt("listen.mqtts", listen.mqtts)?];
-        let Some(config) = &settings.coap else { return Ok(Self { mqtt, ..Self::default() }) };
-        let coap = |key, address: Option<_>, has_tcp| address.map(|it| bind_datagrams(key, it, has_tcp)).transpose();
-        let (udp, tcp) = coap("listen.coap", config.plain, true)?.unzip();
-        let (dtls, tls) = coap("listen.coaps", config.secure, listen.tls.is_some())?.unzip();
+    pub fn bind(config: &Config) -> Result<Self, BindError> {
+        let listen = &config.listen;
+        let bind_mqtt = |key, address: Option<_>| address.map(|address| bind(key, address)).transpose();
+        let mqtt = [bind_mqtt("listen.mqtt", listen.mqtt)?, bind_mqtt("listen.mqtts", listen.mqtts)?];
+
+        let bind_coap =
+            |key, address: Option<_>, has_tcp| address.map(|it| bind_datagrams(key, it, has_tcp)).transpose();
+        let (udp, tcp) = bind_coap("listen.coap", listen.coap, true)?.unzip();
+        let (dtls, tls) = bind_coap("listen.coaps", listen.coaps, listen.tls.is_some())?.unzip();
+
         Ok(Self { mqtt, coap_udp: [udp, dtls], coap_tcp: [tcp.flatten(), tls.flatten()] })
     }
 
@@ -58,28 +62,31 @@ impl DevicePorts {
     }
 }
 
+/// The extension for devices on a running node.
 #[derive(Debug)]
 pub struct Gateways {
     pub(super) devices: Arc<Devices>,
     tickers: Arc<AllTickers>,
     /// `None` without `listen.coap` and `listen.coaps`.
     pub(super) coap: Option<CoapGateway>,
-    /// It waits here until the node has joined its cluster.
+    /// The task is built with the node, but starts only when the node has joined its cluster.
     coap_task: Mutex<Option<Box<CoapTask>>>,
 }
 
 impl Gateways {
     pub fn new(devices: Arc<Devices>) -> Self {
-        let coap = devices.settings().extra.coap.clone().map(|config| CoapGateway::new(Arc::clone(&devices), config));
+        let coap_config = devices.settings().config.extension::<DeviceSettings>().coap.clone();
+        let coap = coap_config.map(|config| CoapGateway::new(Arc::clone(&devices), config));
         Self { devices, tickers: Arc::default(), coap, coap_task: Mutex::default() }
     }
 
     /// MQTT runs on the socket workers, beside Phoenix Channels.
     pub fn worker_protocols(&self, worker: &WorkerHandle) -> Vec<Box<dyn Protocol>> {
         let mqtt = || Box::new(MqttWorker::new(Arc::clone(&self.devices), Arc::clone(&self.tickers), worker)) as _;
-        Vec::from_iter(self.devices.settings().config.has_mqtt().then(mqtt))
+        Vec::from_iter(self.devices.settings().config.has_mqtt.then(mqtt))
     }
 
+    /// Adds the ports, routes and stored rows of devices to a node.
     pub fn register(self, ports: DevicePorts, node: &Arc<Node>, registry: &mut Registry) -> io::Result<()> {
         let mqtt = Arc::new(Gateway { devices: Arc::clone(&self.devices), workers: node.workers.clone() });
         for (kind, bound) in MQTT_PORTS.into_iter().zip(ports.mqtt) {
@@ -88,6 +95,7 @@ impl Gateways {
         if self.devices.limits.websocket {
             registry.http.after.push(mqtt);
         }
+
         if let Some(coap) = &self.coap {
             for (kind, bound) in COAP_PORTS.into_iter().zip(ports.coap_tcp) {
                 registry.ports.extend(bound.map(|bound| Port::of_protocol(kind, bound, Arc::new(coap.clone()), node)));
@@ -95,6 +103,7 @@ impl Gateways {
             let [udp, dtls] = ports.coap_udp;
             *self.coap_task.lock() = Some(Box::new(CoapTask::new(coap, udp, dtls)?));
         }
+
         registry.http.routers.push(http::routes(Arc::clone(&self.devices)));
         registry.grpc.push(grpc::routes(&self.devices));
         registry.rows.push(Box::new(BrokerRows(Arc::clone(&self.devices.broker))));
@@ -107,14 +116,14 @@ impl Extension for Gateways {
     fn enter<'a>(&'a self, phase: Phase<'a>, node: &'a Arc<Node>) -> BoxFuture<'a, ()> {
         Box::pin(async move {
             match phase {
-                // Also without gateways, because the broker keeps the messages for absent users.
+                // The broker also runs without MQTT and CoAP, because it queues the messages for offline users.
                 Phase::Serving => {
                     let parts = (Arc::clone(&self.devices), Arc::clone(&self.tickers));
                     node.supervise("mqtt", &parts, async |(devices, tickers), cancel| {
                         let broker = Arc::clone(&devices.broker).run(Box::pin(cancel.clone().cancelled_owned()));
                         let reloads = cancel.run_until_cancelled(devices.reauthorize_after_reloads());
                         let symbols = async {
-                            if devices.settings().config.has_mqtt() {
+                            if devices.settings().config.has_mqtt {
                                 tickers.run(&devices, &cancel).await;
                             }
                         };
@@ -122,9 +131,10 @@ impl Extension for Gateways {
                     });
                 }
                 Phase::Joined => {
-                    // Also before a drain: connecting devices wait for it, and it takes at most one round of answers.
+                    // This is not skipped if a drain has begun: connecting devices wait for it, and it takes only one
+                    // round trip.
                     self.devices.broker.join().await;
-                    // Only now the node knows the logins of the other nodes.
+                    // CoAP starts only now, because it needs the logins that the other nodes have.
                     if let Some(coap) = self.coap_task.lock().take() {
                         let tasks = &node.lifecycle.frontend;
                         tasks.spawn("coap", coap.run(tasks.cancelled().clone()));

@@ -92,7 +92,7 @@ async fn send_once(
     match claimed.claim {
         Claim::First => {
             let sent = send(devices, request).await;
-            // After a timeout the device may have done it, so a repetition must not send it again.
+            // After a timeout the device may have run the command, so a retry must not send it again.
             let is_done = sent.as_ref().map_or_else(|error| error.code() == Code::DeadlineExceeded, |_| true);
             devices.core.idempotency.finish(claimed, is_done);
             sent

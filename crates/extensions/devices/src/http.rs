@@ -109,7 +109,7 @@ fn answer(device: &str, outcome: CommandOutcome) -> Result<Response, HttpProblem
         CommandOutcome::Sent => done(json!({"status": "sent"})),
         CommandOutcome::Delivered => done(json!({"status": "delivered"})),
         CommandOutcome::Replied(reply) => done(replied(&reply)),
-        // The device may have done it, so a repetition must not send it again.
+        // The device may have run the command. This counts as a result, so that a retry does not send it again.
         CommandOutcome::Timeout => Ok(HttpProblem::new(
             StatusCode::GATEWAY_TIMEOUT,
             "timeout",

@@ -17,22 +17,22 @@ use tickwire_store::{Entry, StoreConfig};
 
 use super::{
     doc::{DocKind, DocSockets, Documents},
-    replication,
-    replication::Content,
+    replication::{self, Content},
     rows::{SharedRows, is_readable},
-    state,
-    state::{StateKind, States},
+    state::{self, StateKind, States},
 };
 
+/// The extension for states and documents on a running node.
 #[derive(Debug)]
 pub struct Shared {
     pub states: Arc<States>,
     pub documents: Arc<Documents>,
-    /// How long the unused states of other extensions are kept, which have no `[[channel]]` entry.
+    /// How long to keep an unused state that belongs to another extension, and so has no channel rule.
     pub keep_internal: fn(&str) -> Option<Duration>,
 }
 
 impl Shared {
+    /// Adds the stored rows and the routes of states and documents to a node.
     pub fn register(self, node: &Arc<Node>, registry: &mut Registry) {
         let settings = node.settings.load();
         if !settings.is_edge() {
@@ -41,6 +41,7 @@ impl Shared {
             registry.rows.push(Box::new(SharedRows::new(Arc::clone(&self.states), has_other_writers)));
             registry.rows.push(Box::new(SharedRows::new(Arc::clone(&self.documents), has_other_writers)));
         }
+
         registry.http.routers.push(state::http::routes(Arc::clone(&self.states)));
         registry.grpc.push(state::grpc::routes(node, Arc::clone(&self.states)));
         registry.http.after.push(Arc::new(DocSockets {
@@ -59,8 +60,8 @@ impl Extension for Shared {
             let Self { ref states, ref documents, keep_internal } = *self;
             match phase {
                 Phase::Loading(Some(awaits)) => {
-                    states.await_folders(Arc::clone(awaits));
-                    documents.await_folders(Arc::clone(awaits));
+                    states.await_data_directories(Arc::clone(awaits));
+                    documents.await_data_directories(Arc::clone(awaits));
                 }
                 Phase::Serving => {
                     let settings = node.settings.clone();

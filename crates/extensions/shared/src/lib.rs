@@ -1,19 +1,39 @@
-//! Shared states and documents are topics that several clients change at the same time: records in [`state`], and Yjs documents in [`doc`].
+//! Lets several clients edit the same data. A *state* maps keys to JSON records, and a *document* is edited with Yjs.
+//! `docs/shared.md` describes both for users.
 //!
-//! The crate `state` has the replicated log, and the crate `yjs` handles documents as bytes. Neither does I/O; [`replication`] runs them. Each topic
-//! has a *home*, the node that orders its changes, and *backups*, one of which becomes the home after a failure. A change takes this way:
+//! # Where things are
 //!
-//! 1. A channel checks it, and submits it to the log of its topic. On other nodes than the home, the log forwards it.
-//! 2. The home applies it, and sends it to the backups and to all nodes with clients. It replies when the backups have it.
-//! 3. Each node sends its clients the changes since its last message. A slow client gets one message for everything that it has missed.
-//! 4. A reply that names a position leaves after the events up to that position.
+//! The two crates inside this folder do no I/O, so the simulator can run them under faults. `state` has the replicated
+//! log, and `yjs` handles documents as bytes. This crate connects them with a node:
 //!
-//! The ADRs *shared-topics* and *replies-to-conditions* have the rules for failures and splits.
+//! | Module | Job |
+//! | --- | --- |
+//! | [`extension`] | Registers everything below with the node. Start here. |
+//! | [`replication`] | Runs the logs of both kinds, and carries their requests between nodes. |
+//! | [`state`] | The Phoenix channel and the HTTP and gRPC routes of states. |
+//! | [`doc`] | The Phoenix channel of documents, and the sockets of `y-websocket` and Hocuspocus. |
+//! | `rows` | Saves both kinds in the store. |
+//! | [`metrics`] | What operators see. |
+//!
+//! # The way of a change
+//!
+//! Each topic has a *leader*, the node that orders its changes, and *backups*, one of which takes over if it fails.
+//!
+//! 1. A channel checks the change and submits it to its topic's log, which forwards it to the leader.
+//! 2. The leader applies it, and sends it to the backups and to all nodes with clients. It replies once the backups
+//!    have the change.
+//! 3. Each node sends its clients the changes since its last message. A slow client gets one conflated message for
+//!    everything that it has missed.
+//! 4. The sender gets its reply only after the events up to the position in that reply, because it may use this
+//!    position in its next condition.
+//!
+//! After a network partition, the copies of both sides are merged.
 
 #![allow(missing_docs, missing_debug_implementations, reason = "only the crates of a node use these items")]
 
 pub mod doc;
 pub mod extension;
+pub mod metrics;
 pub mod replication;
-pub(crate) mod rows;
+mod rows;
 pub mod state;

@@ -1,4 +1,5 @@
-//! Saves the shared topics, with rows that the content of each kind defines, and one row for the position of each topic.
+//! Saves the shared topics, with rows that the content of each kind defines, and one row for the position of each
+//! topic.
 
 use std::sync::Arc;
 
@@ -13,18 +14,19 @@ use tickwire_store::{Change, Entry, Store, StoreError, StoreStamp};
 
 use super::replication::{Content, Row, SavedTopic, SharedTopics, UnsavedTopic, decode_update, encode_position};
 
-/// A byte that no topic contains, because it does not occur in UTF-8. It is between the topic and the rest of a key.
+/// Separates the topic's name from the suffix in a key. This byte never occurs in UTF-8.
 const TOPIC_END: u8 = 0xff;
 
-/// The rest of the key for the position of a topic. It comes after all other rows, because rows are saved in the order of their keys: a saved position
-/// must not promise rows that are missing.
+/// The key suffix of the row with a topic's position. Rows are saved in the order of their keys, and this one sorts
+/// last, so that a saved position never refers to rows that are missing.
 const POSITION: &[u8] = &[0xff];
 
 /// The shared topics of one kind.
 #[derive(Debug)]
 pub(crate) struct SharedRows<C: Content> {
     topics: Arc<SharedTopics<C>>,
-    /// Whether all nodes use the same store. Then the home of a topic saves it, and the next home reads it when it needs it.
+    /// Whether all nodes use the same store. Then the leader of a topic saves it, and the next leader reads it when it
+    /// needs it.
     is_shared: bool,
     /// The changes that wait to be encoded.
     collected: Mutex<Vec<UnsavedTopic<C>>>,

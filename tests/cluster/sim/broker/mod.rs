@@ -83,7 +83,6 @@ fn finder(mutation: BrokerMutation) -> (Scenario, &'static str) {
         ExpiredCommandRepeated | DeadlineRestarted => (waiting::late_commands, "an expired command"),
         RemovalForgotten | ExpiryForgotten => (waiting::old_folder, "is back"),
         SiteMessageIsNew => (waiting::retained_at_sites, "an older message"),
-        other => panic!("no scenario finds {other:?}"),
     }
 }
 
@@ -97,9 +96,7 @@ fn each_mutation_breaks_its_invariant() {
         println!("{mutation:?}: {invariant:?} with the seed {seed:?}");
         seed.is_none()
     };
-    let without_effect = [BrokerMutation::GivenSessionReturns, BrokerMutation::RemainderTakenForSession];
-    let missed: Vec<_> =
-        BrokerMutation::ALL.iter().filter(|it| !without_effect.contains(it)).filter(is_missed).collect();
+    let missed: Vec<_> = BrokerMutation::ALL.iter().filter(is_missed).collect();
     assert!(missed.is_empty(), "these mutations are not found: {missed:?}");
 }
 

@@ -74,6 +74,7 @@ impl Node {
             peers: PeerClient::new(Arc::clone(&links) as _, Arc::clone(&links) as _),
             limits: setup.limits.clone(),
             has_gateways: true,
+            overruns_slow_clients: false,
             store: setup.store,
         });
         let mut handlers = Handlers::default();

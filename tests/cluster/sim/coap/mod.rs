@@ -68,8 +68,6 @@ fn each_mutation_of_the_gateway_is_found() {
         WakingIgnored => (devices::waking_at_the_holder, "reader has"),
         OverdueSessionHeld => (devices::waking_at_other_nodes, "reader has"),
         UsedIdsNotSaved => (devices::ids_after_losses, "the ids are new"),
-
-        other => panic!("no scenario finds {other:?}"),
     });
 }
 
@@ -78,7 +76,6 @@ fn each_mutation_of_the_broker_is_found() {
     assert_found(GatewayMutation::ALL, |mutation| match mutation {
         GatewayMutation::UnwantedDelivered => (cases::one_of_two_filters, "reader has"),
         GatewayMutation::ReplyOnlyAtHolder => (cases::replies, "the reply counts"),
-        other => panic!("no scenario finds {other:?}"),
     });
 }
 

@@ -63,8 +63,8 @@ impl Scene {
         self.answer_reads();
     }
 
-    fn home(&self) -> &'static str {
-        self.world.nodes.iter().find(|(_, node)| node.log.is_home()).map(|(name, _)| *name).unwrap()
+    fn leader(&self) -> &'static str {
+        self.world.nodes.iter().find(|(_, node)| node.log.is_leader()).map(|(name, _)| *name).unwrap()
     }
 
     fn run(&mut self, ms: u64) {
@@ -124,12 +124,13 @@ impl Scene {
     }
 }
 
-/// One node after the other crashes or freezes, most often the home. Each repeated change is recognised.
+/// One node after the other crashes or freezes, most often the leader. Each repeated change is recognised.
 pub(crate) fn single_failures(seed: u64) -> u64 {
     let mut scene = Scene::new(seed, [Stores::Own, Stores::Shared, Stores::None][(seed % 3) as usize]);
     scene.run(2_000);
     for _ in 0..4 {
-        let name = if scene.world.random.u8(0..4) == 0 { NAMES[scene.world.random.usize(0..4)] } else { scene.home() };
+        let name =
+            if scene.world.random.u8(0..4) == 0 { NAMES[scene.world.random.usize(0..4)] } else { scene.leader() };
         if scene.world.random.bool() {
             scene.world.crash(name);
             scene.run_for(100..5_000);
@@ -146,15 +147,15 @@ pub(crate) fn single_failures(seed: u64) -> u64 {
     scene.check()
 }
 
-/// The home of a quiet state restarts from a store that has the newest position. It gets the older ids from the other nodes.
+/// The leader of a quiet state restarts from a store that has the newest position. It gets the older ids from the other nodes.
 fn restart_of_the_home(seed: u64) -> u64 {
     let mut scene = Scene::new(seed, [Stores::Own, Stores::Shared][(seed % 2) as usize]);
     scene.run(5_000);
     scene.rest();
-    let home = scene.home();
-    scene.world.crash(home);
+    let leader = scene.leader();
+    scene.world.crash(leader);
     scene.run(100);
-    scene.start(home);
+    scene.start(leader);
     scene.run(2_500);
     let applied = scene.editors.applied();
     scene.editors.repeat(&mut scene.world, &applied);
@@ -183,52 +184,52 @@ fn restart_of_all_nodes(seed: u64) -> u64 {
     scene.check()
 }
 
-/// The home crashes with a change that no other node has. A rival wins at the next home, so the change must not return with the store.
+/// The leader crashes with a change that no other node has. A rival wins at the next leader, so the change must not return with the store.
 fn crash_before_the_confirmation(seed: u64) -> u64 {
-    let (mut scene, home, other) = with_busy_links(seed);
-    let number = scene.editors.change_at(&mut scene.world, home);
-    let node = &scene.world.nodes[home];
+    let (mut scene, leader, other) = with_busy_links(seed);
+    let number = scene.editors.change_at(&mut scene.world, leader);
+    let node = &scene.world.nodes[leader];
     let saver = scene.savers.get_mut(&node.id).unwrap();
     saver.save(&node.log, false);
-    saver.sent.drain(..).for_each(|changes| scene.stores.get_mut(home).unwrap().commit(changes));
-    scene.world.crash(home);
+    saver.sent.drain(..).for_each(|changes| scene.stores.get_mut(leader).unwrap().commit(changes));
+    scene.world.crash(leader);
     scene.run(3_000);
     scene.editors.change_at(&mut scene.world, other);
     scene.run(500);
     scene.editors.attempt(&mut scene.world, other, number);
     scene.run(500);
-    scene.start(home);
+    scene.start(leader);
     scene.check()
 }
 
-/// The home freezes after a client has used a position that no other node has. The next home refuses the change, and the former one returns with it.
+/// The leader freezes after a client has used a position that no other node has. The next leader refuses the change, and the former one returns with it.
 fn freeze_before_the_confirmation(seed: u64) -> u64 {
-    let (mut scene, home, other) = with_busy_links(seed);
-    scene.world.create(home);
-    let number = scene.editors.change_at(&mut scene.world, home);
-    scene.world.freeze(home);
+    let (mut scene, leader, other) = with_busy_links(seed);
+    scene.world.create(leader);
+    let number = scene.editors.change_at(&mut scene.world, leader);
+    scene.world.freeze(leader);
     scene.run(3_000);
     scene.editors.attempt(&mut scene.world, other, number);
     scene.run(500);
-    scene.world.thaw(home);
+    scene.world.thaw(leader);
     scene.check()
 }
 
-/// A quiet scene whose home has an open request to each node, so that its next changes stay with it. Returns the home and another node too.
+/// A quiet scene whose leader has an open request to each node, so that its next changes stay with it. Returns the leader and another node too.
 fn with_busy_links(seed: u64) -> (Scene, &'static str, &'static str) {
     let mut scene = Scene::new(seed, Stores::Own);
     scene.run(1_500);
     scene.rest();
-    let home = scene.home();
-    scene.world.create(home);
-    (scene, home, NAMES.into_iter().find(|other| *other != home).unwrap())
+    let leader = scene.leader();
+    scene.world.create(leader);
+    (scene, leader, NAMES.into_iter().find(|other| *other != leader).unwrap())
 }
 
-/// Followers take themselves for the home for a moment, while replies to their clients wait for a late update.
+/// Followers take themselves for the leader for a moment, while replies to their clients wait for a late update.
 fn mistaken_homes(seed: u64) -> u64 {
     let mut scene = Scene::new(seed, Stores::None);
-    let home = scene.home();
-    for name in NAMES.into_iter().filter(|name| *name != home) {
+    let leader = scene.leader();
+    for name in NAMES.into_iter().filter(|name| *name != leader) {
         scene.run(1_000);
         scene.world.lagging = Some(name);
         scene.run_for(500..1_000);
@@ -236,39 +237,39 @@ fn mistaken_homes(seed: u64) -> u64 {
         world.lagging = None;
         let node = world.nodes.get_mut(name).unwrap();
         let id = node.id.clone();
-        let placement = Placement { home: id.clone(), ..node.log.placement().clone() };
+        let placement = Placement { leader: id.clone(), ..node.log.placement().clone() };
         node.log.place(placement, Clock { now_us: world.now_us as i64, now: world.start, epochs: &node.epochs });
         world.handle_outputs(name);
         world.schedule(50_000, &id, Event::NodesChanged);
     }
     scene.run(500);
     let later = scene.world.start + Duration::from_secs(10);
-    scene.world.nodes.get_mut(home).unwrap().log.answer_late_successors(later);
-    scene.world.handle_outputs(home);
+    scene.world.nodes.get_mut(leader).unwrap().log.answer_late_successors(later);
+    scene.world.handle_outputs(leader);
     scene.check()
 }
 
-/// A frozen home saves a record that the next home has dropped. The record must not return when a node starts from the store.
+/// A frozen leader saves a record that the next leader has dropped. The record must not return when a node starts from the store.
 fn late_row(seed: u64) -> u64 {
     let mut scene = Scene::new(seed, Stores::Shared);
     scene.run(2_000);
     scene.rest();
-    let home = scene.home();
-    let id = scene.world.nodes[home].id.clone();
-    scene.world.submit(home, 0, change(&json!({"put": {"late": 1}})));
+    let leader = scene.leader();
+    let id = scene.world.nodes[leader].id.clone();
+    scene.world.submit(leader, 0, change(&json!({"put": {"late": 1}})));
     while scene.savers[&id].sent.is_empty() {
         scene.run(STEP_MS);
     }
-    scene.world.freeze(home);
+    scene.world.freeze(leader);
     scene.run(2_500);
-    let other = NAMES.into_iter().find(|other| *other != home).unwrap();
+    let other = NAMES.into_iter().find(|other| *other != leader).unwrap();
     scene.world.submit(other, 0, change(&json!({"drop": ["late"]})));
     scene.run(1_000);
     // Its last commit arrives, and it crashes before it learns of the drop.
     let late = std::mem::take(&mut scene.savers.get_mut(&id).unwrap().sent);
     late.into_iter().for_each(|changes| scene.stores.get_mut("").unwrap().commit(changes));
-    scene.world.crash(home);
-    scene.start(home);
+    scene.world.crash(leader);
+    scene.start(leader);
     scene.check()
 }
 

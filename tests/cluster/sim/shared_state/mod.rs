@@ -39,7 +39,7 @@ const DETECTION_US: u64 = 1_500_000;
 /// The longest time that changes gather before they leave a node.
 const GATHERING_US: u64 = 20_000;
 
-/// The home asks the shared store like a node with this name.
+/// The leader asks the shared store like a node with this name.
 fn store_node() -> NodeId {
     NodeId::new("", 1)
 }
@@ -351,7 +351,7 @@ impl<F: Subject> World<F> {
             None => Log::new(id.clone(), placement, clock),
             Some(saved) => {
                 // The node reads its store while it waits for the others.
-                let alone = Placement { home: id.clone(), backups: Vec::new(), others: vec![NodeId::new(" ", 1)] };
+                let alone = Placement { leader: id.clone(), backups: Vec::new(), others: vec![NodeId::new(" ", 1)] };
                 let mut log = Log::new(id.clone(), alone, clock);
                 log.restore(saved, clock);
                 drop(log.take_outputs());
@@ -743,26 +743,26 @@ pub(crate) fn long_absence(seed: u64) -> u64 {
     world.check().1
 }
 
-/// A node without clients asks to follow. The request for its first client overtakes this one, which arrives while a change gathers at the home.
+/// A node without clients asks to follow. The request for its first client overtakes this one, which arrives while a change gathers at the leader.
 fn overtaken_request(seed: u64) -> u64 {
     let mut world = World::<Records>::gathering(seed);
     world.load(100..500);
     world.run(500);
-    let Placement { home, backups, .. } = world.nodes[NAMES[0]].log.placement().clone();
-    let name = NAMES.into_iter().find(|name| backups.iter().chain([&home]).all(|it| *it.name != **name)).unwrap();
+    let Placement { leader, backups, .. } = world.nodes[NAMES[0]].log.placement().clone();
+    let name = NAMES.into_iter().find(|name| backups.iter().chain([&leader]).all(|it| *it.name != **name)).unwrap();
     let node = world.nodes.get_mut(name).unwrap();
     node.seen = None;
     node.log.set_clients(false, world.start);
     node.log.resumed(Clock { now_us: world.now_us as i64, now: world.start, epochs: &node.epochs });
-    world.lagging = NAMES.into_iter().find(|name| *home.name == **name);
+    world.lagging = NAMES.into_iter().find(|name| *leader.name == **name);
     world.handle_outputs(name);
     world.lagging = None;
     world.join(name);
     world.run(TIMEOUT_US / 2 / 1_000 - 1);
-    world.create(&home.name);
+    world.create(&leader.name);
     if world.random.bool() {
         world.run(100);
-        world.create(&home.name);
+        world.create(&leader.name);
     }
     world.check().1
 }

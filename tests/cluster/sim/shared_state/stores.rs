@@ -56,9 +56,9 @@ pub(super) struct Saver {
 }
 
 impl Saver {
-    /// Sends the changes that the store may have. In a shared store, only the home saves a topic.
+    /// Sends the changes that the store may have. In a shared store, only the leader saves a topic.
     pub(super) fn save(&mut self, log: &Log<Records>, is_shared: bool) {
-        if is_shared && !log.is_home() {
+        if is_shared && !log.is_leader() {
             self.saved_seq = 0;
             self.unconfirmed = None;
             return;

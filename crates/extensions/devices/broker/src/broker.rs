@@ -30,7 +30,8 @@ use crate::{
 /// How often expired messages are removed, and sessions of lost nodes looked for.
 const UPKEEP_INTERVAL: Duration = Duration::from_secs(5);
 
-/// How long sessions are gathered that need messages from other nodes. After the loss of a node, many clients return within a short time.
+/// How long to collect the sessions that need messages from other nodes. After the loss of a node, many clients
+/// reconnect at almost the same time, and one request serves them all.
 const GATHER_TIME: Duration = Duration::from_millis(300);
 
 /// The bounds of a broker.
@@ -46,7 +47,8 @@ pub struct Limits {
     pub session_bytes: usize,
     /// Messages that wait for all clients.
     pub queued_messages: usize,
-    /// The memory of the messages that wait for all clients. The messages on their way to other nodes may have as much again.
+    /// The memory of the messages that wait for all clients. The messages on their way to other nodes may have as much
+    /// again.
     pub queued_bytes: usize,
     /// The memory of the messages that wait for nodes that cannot be reached.
     pub missed_bytes: usize,
@@ -69,6 +71,8 @@ pub struct BrokerParts {
     pub limits: Limits,
     /// Whether clients with sessions can connect. If not, the node holds only the messages for absent users.
     pub has_gateways: bool,
+    /// Whether a connected client with a full queue loses its oldest messages, instead of slowing its publishers down.
+    pub overruns_slow_clients: bool,
     /// `None` without a store.
     pub store: Option<StoreKind>,
 }
@@ -80,6 +84,8 @@ pub struct Usage {
     pub sessions: usize,
     /// Subscriptions whose messages go through sessions.
     pub subscriptions: usize,
+    /// Connected clients that are behind their publishers.
+    pub slow_clients: usize,
     /// Messages that wait for their clients.
     pub queued_messages: usize,
     /// Their memory.
@@ -88,7 +94,7 @@ pub struct Usage {
     pub sending_bytes: usize,
     /// The memory of the messages that wait for nodes that cannot be reached.
     pub missed_bytes: usize,
-    /// The memory of the ids by which sessions recognise repeated messages.
+    /// The memory of the message ids with which sessions recognise duplicates.
     pub known_bytes: usize,
     /// The keys of all nodes in the directory.
     pub directory_keys: usize,
@@ -106,6 +112,7 @@ pub struct Broker {
     pub(crate) peers: PeerClient,
     pub(crate) limits: Limits,
     pub(crate) has_gateways: bool,
+    pub(crate) overruns_slow_clients: bool,
     /// `None` on a single node.
     pub(crate) cluster: Option<Cluster>,
     /// `None` without a store.
@@ -118,10 +125,10 @@ pub struct Broker {
     pub(crate) devices: Devices,
     /// Set at an edge node.
     pub(crate) core_queue: OnceLock<Arc<dyn CoreQueue>>,
-    pub(crate) site_devices: OnceLock<Weak<dyn SiteDevices>>,
+    pub(crate) edge_devices: OnceLock<Weak<dyn SiteDevices>>,
     pub(crate) timers: Timers,
     pub(crate) slow_sessions: SlowSessions,
-    /// Sessions need messages from other nodes or from the store soon.
+    /// Wakes the background task when sessions need messages from other nodes or from the store.
     pub(crate) upkeep: Wakeup,
     /// The node stops, and accepts no more sessions.
     pub(crate) is_leaving: AtomicBool,
@@ -138,11 +145,11 @@ pub struct Broker {
 }
 
 impl Broker {
-    /// A broker without sessions. Its host must [`register`](Self::register) it, [`load`](Self::load) the store, [`run`](Self::run) it, and let it
-    /// [`join`](Self::join) the cluster.
+    /// A broker without sessions. Its host must [`register`](Self::register) it, [`load`](Self::load) the store,
+    /// [`run`](Self::run) it, and let it [`join`](Self::join) the cluster.
     #[must_use]
     pub fn new(parts: BrokerParts) -> Arc<Self> {
-        let BrokerParts { host, peers, limits, has_gateways, store } = parts;
+        let BrokerParts { host, peers, limits, has_gateways, overruns_slow_clients, store } = parts;
         Arc::new(Self {
             cluster: (!peers.is_single_node()).then(|| Cluster::new(limits.missed_bytes)),
             saver: store.map(|kind| Saver::new(kind, Arc::clone(&host))),
@@ -152,13 +159,14 @@ impl Broker {
             peers,
             limits,
             has_gateways,
+            overruns_slow_clients,
             sessions: Mutex::default(),
             subscribers: RwLock::default(),
             retained: RwLock::default(),
             retained_readers: Arc::default(),
             devices: Devices::default(),
             core_queue: OnceLock::new(),
-            site_devices: OnceLock::new(),
+            edge_devices: OnceLock::new(),
             upkeep: Wakeup::default(),
             is_leaving: AtomicBool::new(false),
             last_number: AtomicU64::new(0),
@@ -171,8 +179,8 @@ impl Broker {
         })
     }
 
-    /// Handles timers, and keeps the sessions and retained messages of all nodes and of the store in order, until `stop` resolves. Then it saves the
-    /// last changes.
+    /// Handles timers, and keeps the sessions and retained messages of all nodes and of the store in order, until
+    /// `stop` resolves. Then it saves the last changes.
     pub async fn run(self: Arc<Self>, stop: BoxFuture<'static, ()>) {
         let stop = stop.shared();
         let cluster = async {
@@ -208,11 +216,13 @@ impl Broker {
     pub fn usage(&self) -> Usage {
         let sessions = self.sessions.lock().len();
         let subscriptions = self.subscribers.read().len();
+        let slow_clients = self.slow_sessions.lock().len();
         let retained = self.retained.read().len();
         let retained_bytes = self.retained.read().bytes();
         Usage {
             sessions,
             subscriptions,
+            slow_clients,
             queued_messages: self.queued_messages.load(Ordering::Relaxed),
             queued_bytes: self.queued_bytes.load(Ordering::Relaxed),
             sending_bytes: self.sending_bytes.load(Ordering::Relaxed),

@@ -1,4 +1,4 @@
-//! The way of messages from a site to the core, and of commands from the core to the devices at sites.
+//! Passes messages from an edge location to the core cluster, and commands in the other direction.
 
 use std::{
     fmt::Debug,
@@ -12,12 +12,12 @@ use tickwire_faults::mutated;
 
 use crate::{Broker, BrokerMutation, CommandOutcome, Message, Published, Qos, Refusal, routing::Origin};
 
-/// Keeps chosen messages of an edge node for the core.
+/// The queue in which an edge node keeps messages for the core cluster.
 pub trait CoreQueue: Send + Sync + Debug {
-    /// Whether the message is for the core.
+    /// Whether the message must go to the core cluster.
     ///
     /// # Errors
-    /// If it is, and there is no room for it. Then nobody gets it.
+    /// If it must, but the queue is full. Local subscribers then do not get it either.
     fn wants(&self, message: &Message) -> Result<bool, Refusal>;
 
     /// Appends a message that expires after this time. The future resolves when it would survive a crash.
@@ -45,16 +45,17 @@ impl Broker {
         let _ = self.core_queue.set(queue);
     }
 
-    /// Lets commands reach the devices at sites. Only the first call has an effect.
-    pub fn set_site_devices(&self, sites: Weak<dyn SiteDevices>) {
-        let _ = self.site_devices.set(sites);
+    /// Lets commands reach the devices at edge locations. Only the first call has an effect.
+    pub fn set_site_devices(&self, edge_devices: Weak<dyn SiteDevices>) {
+        let _ = self.edge_devices.set(edge_devices);
     }
 
-    pub(crate) fn sites(&self) -> Option<Arc<dyn SiteDevices>> {
-        self.site_devices.get()?.upgrade()
+    pub(crate) fn edge_devices(&self) -> Option<Arc<dyn SiteDevices>> {
+        self.edge_devices.get()?.upgrade()
     }
 
-    /// Publishes a message at the site, and queues it for the core. The core counts as one receiver.
+    /// Publishes a message at the edge location, and queues it for the core cluster. The core cluster counts as one
+    /// receiver.
     pub(crate) fn publish_and_queue(
         &self,
         queue: &dyn CoreQueue,
@@ -82,14 +83,7 @@ impl Broker {
         }
     }
 
-    /// Gives a message from a site its id, by which sessions recognise a repeat.
-    #[must_use]
-    pub fn admit_of_site(&self, message: Message) -> Message {
-        let published_us = self.publication_time(&message);
-        message.published_at(published_us)
-    }
-
-    /// Publishes an [admitted](Self::admit_of_site) message that expires after this time.
+    /// Publishes an [admitted](Self::admit_sent_at) message that expires after this time.
     pub fn publish_of_site(
         self: &Arc<Self>,
         mut message: Message,
@@ -104,12 +98,13 @@ impl Broker {
         )
     }
 
-    /// Like [`Broker::admit_of_site`], for a message that its device has sent at this time. It is not retained if its
-    /// topic has changed since then.
+    /// Gives a message from an edge location its id, from the time at which its device sent it. It loses its retain
+    /// flag if the topic's retained message has changed since then.
     #[must_use]
     pub fn admit_sent_at(&self, mut message: Message, sent_us: i64) -> Message {
         if mutated(BrokerMutation::SiteMessageIsNew) {
-            return self.admit_of_site(message);
+            let now_us = self.publication_time(&message);
+            return message.published_at(now_us);
         }
         message.retain = message.retain && self.retained.read().changed_at(&message.topic) <= Some(sent_us);
         message.published_at(sent_us)

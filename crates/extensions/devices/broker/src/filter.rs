@@ -2,10 +2,12 @@
 
 use std::{fmt, sync::Arc};
 
-/// How many levels the topics and filters of clients may have. Each level of a filter costs memory, and time for each message.
+/// How many levels the topics and filters of clients may have. Each level of a filter costs memory, and time for each
+/// message.
 pub const LEVELS_MAX: usize = 128;
 
-/// A valid filter, such as `device/7/#`, `+/state`, or `$share/workers/jobs/#` for a shared subscription. Cloning is cheap.
+/// A valid filter, such as `device/7/#`, `+/state`, or `$share/workers/jobs/#` for a shared subscription. Cloning is
+/// cheap.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct Filter(Arc<str>);
 
@@ -24,8 +26,8 @@ pub enum FilterError {
 }
 
 impl Filter {
-    /// Checks a filter (MQTT-4.7.1-1, MQTT-4.7.1-2, MQTT-4.8.2-1, MQTT-4.8.2-2). It may have any number of levels, because sessions that version 0.3.0
-    /// has stored may have such filters. Servers check new ones with [`has_too_many_levels`].
+    /// Checks a filter (MQTT-4.7.1-1, MQTT-4.7.1-2, MQTT-4.8.2-1, MQTT-4.8.2-2). It accepts any number of levels,
+    /// because sessions stored by 0.3.0 can have such filters. Check new ones with [`has_too_many_levels`].
     ///
     /// # Errors
     /// If the text is not a valid filter.

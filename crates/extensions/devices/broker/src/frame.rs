@@ -33,7 +33,7 @@ pub struct Publishing<'a> {
     pub expiry: Option<u32>,
     /// The numbers of the subscriptions that it belongs to.
     pub subscription_ids: &'a [u32],
-    /// A number that stands for the topic, and whether the client knows it.
+    /// The topic alias, and whether the client already knows it.
     pub alias: Option<(u16, bool)>,
 }
 

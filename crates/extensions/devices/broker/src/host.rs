@@ -7,10 +7,10 @@ use tickwire_pubsub::Topic;
 
 use crate::{Filter, Message};
 
-/// The owner of a session, with its rights. Only the [`Host`] knows its type.
+/// The owner of a session, with its permissions. Only the [`Host`] knows its type.
 pub type Credential = Arc<dyn Any + Send + Sync>;
 
-/// The rights that another node must know to deliver messages to a client that is offline.
+/// The permissions that another node must know to deliver messages to a client that is offline.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct SavedRights {
     /// Whether it may read the topics of all devices.
@@ -118,20 +118,21 @@ pub trait Host: Send + Sync + Debug {
     /// Whether a client may receive the messages of a topic.
     fn may_read(&self, credential: &Credential, topic: &str) -> bool;
 
-    /// The rights of a client, for another node or the store.
+    /// The permissions of a client, for another node or the store.
     fn save_rights(&self, credential: &Credential) -> SavedRights;
 
     /// The credential of a client that is offline. `owner` is that of its [`SessionId`](crate::SessionId).
-    fn restore_rights(&self, owner: &str, rights: SavedRights) -> Credential;
+    fn restore_rights(&self, owner: &str, permissions: SavedRights) -> Credential;
 
     /// How many messages on a topic are kept for a user who is not connected.
     fn offline_messages(&self, topic: &str) -> usize;
 
-    /// Sends a message to the clients without sessions, on all nodes. `channel` is its topic there, if the caller knows it. Returns whether there
-    /// may be any.
+    /// Sends a message to the clients without sessions, on all nodes. `channel` is its topic there, if the caller knows
+    /// it. Returns whether there may be any.
     fn broadcast(&self, message: &Message, channel: Option<&Topic>) -> bool;
 
-    /// The symbols that this node owns, for the wildcards of other nodes. Empty if `known` is the fingerprint of their list.
+    /// The symbols that this node owns, for the wildcards of other nodes. Empty if `known` is the fingerprint of their
+    /// list.
     fn symbols(&self, known: u64) -> Vec<String>;
 
     /// Counts, logs or publishes an event.

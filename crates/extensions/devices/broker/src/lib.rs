@@ -1,9 +1,11 @@
-//! The rules for sessions and messages in a cluster.
+//! The MQTT broker that MQTT, CoAP and custom listeners share: sessions, subscriptions and retained messages in a
+//! cluster.
 //!
-//! This crate is internal. It has no sockets, no runtime and no clock: `server` and the simulator give it events and the time.
+//! It has no sockets, no runtime and no clock, so the simulator can run it under faults.
 //!
-//! A [`Broker`] has the sessions, subscriptions and retained messages of one node. A [`Gateway`] turns the packets of one protocol into calls of a
-//! [`Connection`]. The [`Host`] provides the time, timers, tasks and rights, and a [`Storage`] keeps rows. Other nodes are reached through `Peers`.
+//! A [`Broker`] has the sessions of one node. The node that has a session is its *holder*, and a session moves to the
+//! node of its client's newest connection. A [`Gateway`] turns the packets of one protocol into calls of a
+//! [`Connection`]. The [`Host`] provides the time, tasks and permissions, and a [`Storage`] keeps rows.
 //!
 //! Locks are taken in this order: the tree of subscribers, one session, and then any other.
 
@@ -21,8 +23,6 @@ mod routing;
 mod session;
 mod store;
 mod tree;
-mod unstable;
-pub use self::unstable::*;
 mod wait;
 
 pub use broker::{Broker, BrokerParts, Limits, Usage};
@@ -36,10 +36,12 @@ pub use frame::Version;
 pub use host::{Credential, DeviceEvent, DropReason, Event, Host, Route, SavedRights};
 pub use message::{Message, MessageId, Qos, Will, fingerprint};
 pub use mutation::{BrokerMutation, GatewayMutation};
-pub use retained::{Found, Retained};
-pub use routing::{CommandOutcome, Published, Refusal, UserDelivery, is_device_name};
-pub use session::{Delivery, Queued, SavedSession, Session, SessionLimits};
+pub use routing::{CommandOutcome, Published, Refusal, UserDelivery, is_device_name, time_left};
+pub use session::Queued;
 pub use store::{ROWS, Row, RowChange, Storage, StorageError, StoreKind, is_readable_row};
-#[doc(inline)]
-pub use tickwire_rooms as rooms;
 pub use tree::FilterTree;
+
+use self::{
+    retained::{Found, Retained},
+    session::{Delivery, SavedSession, Session, SessionLimits},
+};

@@ -32,7 +32,8 @@ impl Qos {
     }
 }
 
-/// Tells messages apart: when a message was published, and a fingerprint of its topic and payload. It is the same on every node and in every version.
+/// Tells messages apart: when a message was published, and a fingerprint of its topic and payload. It is the same on
+/// every node and in every version.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct MessageId {
     /// In microseconds since the Unix epoch.
@@ -87,7 +88,7 @@ impl Message {
         copy.published_at(self.published_us)
     }
 
-    /// Whether this node has got it from the queue of a site.
+    /// Whether this node has got it from the queue of an edge location.
     #[must_use]
     pub fn is_from_site(&self) -> bool {
         self.is_from_site
@@ -110,7 +111,7 @@ impl Message {
     /// Tells it apart from other messages.
     #[must_use]
     pub fn id(&self) -> MessageId {
-        /// Long messages with the same beginning and length that were published on one topic in the same microsecond do not occur.
+        /// Only the start of the payload is hashed. Topic, length and microsecond already make a collision implausible.
         const PAYLOAD_BYTES: usize = 1024;
         let payload = &self.payload[..self.payload.len().min(PAYLOAD_BYTES)];
         let fingerprint = fingerprint(&[self.topic.as_bytes(), &self.payload.len().to_le_bytes(), payload]);
@@ -160,7 +161,8 @@ impl Clone for Will {
     }
 }
 
-/// The same message with another expiry time. Between nodes it is the time that is left, because each node has its own clock.
+/// The same message with another expiry time. Between nodes it is the time that is left, because each node has its own
+/// clock.
 fn with_expiry(message: Arc<Message>, change: impl FnOnce(u64) -> u64) -> Arc<Message> {
     match message.expires_at {
         Some(at) => Arc::new(message.copy().expiring(Some(change(at)))),
@@ -168,12 +170,12 @@ fn with_expiry(message: Arc<Message>, change: impl FnOnce(u64) -> u64) -> Arc<Me
     }
 }
 
-/// A message for another node.
+/// Converts the expiry of a message for another node, to the time that is left.
 pub(crate) fn leaving(message: Arc<Message>, now: u64) -> Arc<Message> {
     with_expiry(message, |at| at.saturating_sub(now).max(1))
 }
 
-/// A message from another node.
+/// Converts the expiry of a message from another node, to this node's clock.
 pub(crate) fn arrived(message: Arc<Message>, now: u64) -> Arc<Message> {
     with_expiry(message, |left| now.saturating_add(left))
 }
@@ -182,7 +184,7 @@ pub(crate) fn arrived(message: Arc<Message>, now: u64) -> Arc<Message> {
 mod tests {
     use super::*;
 
-    /// The store has rows that older versions have named so.
+    /// Fingerprints are part of the keys of stored rows, so they must never change.
     #[test]
     fn fingerprint_stays_the_same() {
         let message =

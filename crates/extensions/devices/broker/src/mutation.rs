@@ -2,7 +2,6 @@
 
 tickwire_faults::mutations! {
     /// A deliberate bug in the rules of sessions. The simulator must find each of them.
-    #[non_exhaustive]
     BrokerMutation:
 
     /// A node acknowledges a message for a session that it has given away, and does not forward it.
@@ -49,10 +48,6 @@ tickwire_faults::mutations! {
     RepeatsUnlimited,
     /// A session that should end with its connection continues if a new connection takes it over.
     EndedSessionContinues,
-    /// Has no effect. It remains for programs that name it.
-    GivenSessionReturns,
-    /// Has no effect. It remains for programs that name it.
-    RemainderTakenForSession,
     /// A node that stops does not count the messages that it keeps for absent nodes.
     MissedEndUncounted,
     /// The row of a new session replaces the unsaved deletion of the one before, whose clock may be later.
@@ -89,13 +84,12 @@ tickwire_faults::mutations! {
     RemovalForgotten,
     /// A retained message that expires leaves no removal, so the one before it can return.
     ExpiryForgotten,
-    /// A message that has waited at a site gets the time of its arrival.
+    /// A message that has waited at an edge location gets the time of its arrival.
     SiteMessageIsNew,
 }
 
 tickwire_faults::mutations! {
-    /// A deliberate bug in the rules that only clients without one connection need, as with CoAP. The simulator must find each of them.
-    #[non_exhaustive]
+    /// A deliberate bug in the rules that only connectionless gateways such as CoAP need. The simulator must find each.
     GatewayMutation:
 
     /// A session gives its gateway a message that the client cannot take now.

@@ -15,16 +15,17 @@ const PAGE_BYTES: usize = 1024 * 1024;
 
 /// The retained messages, sorted by topic.
 #[derive(Debug, Default)]
-pub struct Retained {
+pub(crate) struct Retained {
     messages: BTreeMap<Arc<str>, Arc<Message>>,
-    /// Topics whose message was removed, and when, in microseconds. Another node may still have the message.
+    /// The topics whose message was removed, and when, in microseconds. They keep another node's copy from bringing it
+    /// back.
     removed: BTreeMap<Arc<str>, i64>,
     bytes: usize,
 }
 
 /// The result of a search.
 #[derive(Debug)]
-pub enum Found {
+pub(crate) enum Found {
     /// The next message.
     Message(Arc<Message>),
     /// None so far. Continue after this topic.
@@ -36,25 +37,19 @@ pub enum Found {
 impl Retained {
     /// The number of messages.
     #[must_use]
-    pub fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.messages.len()
-    }
-
-    /// Whether there are none.
-    #[must_use]
-    pub fn is_empty(&self) -> bool {
-        self.messages.is_empty()
     }
 
     /// The memory of all messages.
     #[must_use]
-    pub fn bytes(&self) -> usize {
+    pub(crate) fn bytes(&self) -> usize {
         self.bytes
     }
 
     /// The message of a topic.
     #[must_use]
-    pub fn get(&self, topic: &str) -> Option<&Arc<Message>> {
+    pub(crate) fn get(&self, topic: &str) -> Option<&Arc<Message>> {
         self.messages.get(topic)
     }
 
@@ -66,28 +61,21 @@ impl Retained {
 
     /// When the newest message of a topic was published or removed. `None` if the topic is unknown.
     #[must_use]
-    pub fn changed_at(&self, topic: &str) -> Option<i64> {
+    pub(crate) fn changed_at(&self, topic: &str) -> Option<i64> {
         let known = self.messages.get(topic).map(|known| known.published_us);
         known.or_else(|| self.removed.get(topic).copied())
     }
 
     /// How many topics are remembered whose message was removed.
     #[must_use]
-    pub fn removed_len(&self) -> usize {
+    pub(crate) fn removed_len(&self) -> usize {
         self.removed.len()
     }
 
-    /// Replaces the message of its topic, unless that is newer. An empty one only removes the message before. Returns whether the message is new.
-    pub fn set(&mut self, message: Arc<Message>) -> bool {
-        let known = self.changed_at(&message.topic);
-        let new = Some(message.published_us);
-        if known <= new {
-            self.replace(message);
-        }
-        known < new
-    }
-
-    /// Like [`set`](Self::set), but of two messages of the same microsecond, the payload decides. So all nodes keep the same one.
+    /// Replaces the message of its topic, unless that is newer. An empty message only removes the one before. Returns
+    /// whether the message is new.
+    ///
+    /// Of two messages of the same microsecond, the payload decides, so that all nodes keep the same one.
     pub(crate) fn merge(&mut self, message: Arc<Message>) -> bool {
         let payload = self.messages.get(&*message.topic).map_or(&[][..], |known| &known.payload);
         let known = self.changed_at(&message.topic).map(|at| (at, payload));
@@ -117,7 +105,7 @@ impl Retained {
 
     /// The next message that a filter selects, after a topic.
     #[must_use]
-    pub fn next(&self, filter: &Filter, after: Option<&str>) -> Found {
+    pub(crate) fn next(&self, filter: &Filter, after: Option<&str>) -> Found {
         let prefix = filter.prefix();
         if !filter.has_wildcard() {
             let message = self.messages.get(prefix).filter(|_| after.is_none());
@@ -141,7 +129,7 @@ impl Retained {
     }
 
     /// The messages after a topic, sorted by topic, with empty ones for those that were removed.
-    pub fn page(&self, after: &str, count: usize) -> Vec<Arc<Message>> {
+    pub(crate) fn page(&self, after: &str, count: usize) -> Vec<Arc<Message>> {
         let start = (Bound::Excluded(after), Bound::Unbounded);
         let kept = self.messages.range::<str, _>(start).map(|(_, message)| Arc::clone(message)).take(count);
         let removed = self.removed.range::<str, _>(start).take(count).map(|(topic, at)| {
@@ -161,17 +149,19 @@ impl Retained {
         page
     }
 
-    /// Forgets which messages were removed before a time in microseconds. All nodes know it by then. Returns their topics, and when they were removed.
-    pub fn forget_removed(&mut self, before: i64) -> Vec<(Arc<str>, i64)> {
+    /// Forgets which messages were removed before a time in microseconds. All nodes know it by then. Returns their
+    /// topics, and when they were removed.
+    pub(crate) fn forget_removed(&mut self, before: i64) -> Vec<(Arc<str>, i64)> {
         self.removed.extract_if(.., |_, at| *at < before).collect()
     }
 
     /// Forgets the older half of the removals. Returns their topics, and when they were removed.
-    pub fn forget_older_removals(&mut self) -> Vec<(Arc<str>, i64)> {
+    pub(crate) fn forget_older_removals(&mut self) -> Vec<(Arc<str>, i64)> {
         self.limit_removals(i64::MAX, 0)
     }
 
-    /// If more than `count_max` removals are from before a time, forgets the older half of them. Returns their topics and times.
+    /// If more than `count_max` removals are from before a time, forgets the older half of them. Returns their topics
+    /// and times.
     pub(crate) fn limit_removals(&mut self, before: i64, count_max: usize) -> Vec<(Arc<str>, i64)> {
         let old = || self.removed.values().copied().filter(|at| *at < before);
         if self.removed.len() <= count_max || old().count() <= count_max {
@@ -184,7 +174,7 @@ impl Retained {
     }
 
     /// Removes the messages that have expired. Returns their topics, and when they were published.
-    pub fn remove_expired(&mut self, now: u64) -> Vec<(Arc<str>, i64)> {
+    pub(crate) fn remove_expired(&mut self, now: u64) -> Vec<(Arc<str>, i64)> {
         let expired = self.messages.extract_if(.., |_, message| message.is_expired(now));
         let expired: Vec<_> = expired.collect();
         self.bytes -= expired.iter().map(|(_, message)| message.len()).sum::<usize>();
@@ -225,16 +215,16 @@ mod tests {
     fn messages_are_selected_by_filter_and_removed_by_an_empty_one() {
         let mut retained = Retained::default();
         for topic in ["a", "a/b", "a/c/d", "ab/c", "b", "$x/a"] {
-            retained.set(message(topic, "1"));
+            retained.merge(message(topic, "1"));
         }
         assert_eq!(selected(&retained, "a/#"), ["a", "a/b", "a/c/d"]);
         assert_eq!(selected(&retained, "+/c"), ["ab/c"]);
         assert_eq!(selected(&retained, "#"), ["a", "a/b", "a/c/d", "ab/c", "b"]);
         assert_eq!(selected(&retained, "b"), ["b"]);
-        retained.set(message("a/b", "2"));
+        retained.merge(message("a/b", "2"));
         assert_eq!(&retained.get("a/b").unwrap().payload[..], b"2");
         for topic in ["a", "a/b", "a/c/d", "ab/c", "b", "$x/a", "unknown"] {
-            retained.set(message(topic, ""));
+            retained.merge(Arc::new(message(topic, "").copy().published_at(1)));
         }
         assert_eq!((retained.len(), retained.bytes()), (0, 0));
     }
@@ -252,15 +242,15 @@ mod tests {
         for order in [[&old, &new, &removal], [&removal, &old, &new], [&new, &removal, &old]] {
             let mut retained = Retained::default();
             for message in order {
-                retained.set(Arc::clone(message));
+                retained.merge(Arc::clone(message));
             }
             assert_eq!(&retained.get("a").unwrap().payload[..], b"new");
         }
         let mut retained = Retained::default();
         for message in [&removal, &old] {
-            retained.set(Arc::clone(message));
+            retained.merge(Arc::clone(message));
         }
-        assert!(retained.is_empty());
+        assert_eq!(retained.len(), 0);
         assert_eq!(retained.page("", 9).iter().map(|message| message.published_us).collect::<Vec<_>>(), [2]);
         retained.forget_removed(3);
         assert!(retained.page("", 9).is_empty());
@@ -281,7 +271,7 @@ mod tests {
     fn long_searches_continue_where_they_stopped() {
         let mut retained = Retained::default();
         for number in 0..5_000 {
-            retained.set(message(&format!("a/{number}/{}", if number % 2_500 == 1 { "x" } else { "y" }), "1"));
+            retained.merge(message(&format!("a/{number}/{}", if number % 2_500 == 1 { "x" } else { "y" }), "1"));
         }
         assert_eq!(selected(&retained, "a/+/x"), ["a/1/x", "a/2501/x"]);
     }

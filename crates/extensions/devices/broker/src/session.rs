@@ -16,11 +16,11 @@ const UNACKNOWLEDGED_MAX: usize = 100;
 
 /// The bounds of a session's queue.
 #[derive(Debug, Clone, Copy)]
-pub struct SessionLimits {
+pub(crate) struct SessionLimits {
     /// Waiting messages.
-    pub messages: usize,
+    pub(crate) messages: usize,
     /// The memory of the waiting messages.
-    pub bytes: usize,
+    pub(crate) bytes: usize,
 }
 
 impl SessionLimits {
@@ -43,7 +43,7 @@ pub struct Queued {
 
 /// The next packet for the client.
 #[derive(Debug)]
-pub enum Delivery {
+pub(crate) enum Delivery {
     /// A message, with its packet identifier if it must be acknowledged.
     Publish {
         /// The message.
@@ -70,7 +70,7 @@ struct Sent {
 /// A message with QoS 2 that its client has not released.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Receipt {
-    /// `None` if version 0.3.0 has received it.
+    /// `None` if the receipt came without an id, as in the rows of 0.3.0.
     pub(crate) id: Option<MessageId>,
     pub(crate) stage: ReceiptStage,
 }
@@ -92,35 +92,36 @@ impl Receipt {
 
 /// The messages of a session on their way to another node.
 #[derive(Debug, Default, Clone)]
-pub struct SavedSession {
+pub(crate) struct SavedSession {
     /// Deliveries that have not ended, with their packet identifiers. Without a message, only the end is missing.
-    pub sent: Vec<(u16, Option<Queued>)>,
+    pub(crate) sent: Vec<(u16, Option<Queued>)>,
     /// Messages that were not sent yet.
-    pub waiting: Vec<Queued>,
+    pub(crate) waiting: Vec<Queued>,
     /// The packet identifiers of the client's messages with QoS 2 that it has not released.
-    pub received: Vec<u16>,
+    pub(crate) received: Vec<u16>,
 }
 
 impl SavedSession {
     /// The messages that the client may not have.
-    pub fn undelivered(&self) -> impl Iterator<Item = &Queued> {
+    pub(crate) fn undelivered(&self) -> impl Iterator<Item = &Queued> {
         self.sent.iter().filter_map(|(_, queued)| queued.as_ref()).chain(&self.waiting)
     }
 }
 
 /// The messages of one client that it has not received yet, and those that it has sent with QoS 2.
 #[derive(Debug, Default)]
-pub struct Session {
-    /// With QoS 0. They are dropped when the connection ends.
+pub(crate) struct Session {
+    /// The messages with QoS 0, which are dropped when the connection ends.
     fleeting: VecDeque<Queued>,
-    /// With QoS 1 and 2.
+    /// The messages with QoS 1 and 2.
     waiting: VecDeque<Queued>,
     bytes: usize,
     sent: VecDeque<Sent>,
     /// How many of the deliveries in `sent` must be repeated on a new connection, the last ones of the list.
     to_repeat: usize,
     last_id: u16,
-    /// How many messages at the front of `waiting` the client does not take. They are not offered with each further message.
+    /// How many messages at the front of `waiting` the client cannot take now. They are skipped, so that each new
+    /// message does not scan them again.
     passed: u32,
     /// The client's messages with QoS 2 that it has not released, by their packet identifiers.
     pub(crate) received: BTreeMap<u16, Receipt>,
@@ -129,9 +130,9 @@ pub struct Session {
 impl Session {
     /// Everything that another node needs to continue the session.
     #[must_use]
-    pub fn save(&self) -> SavedSession {
+    pub(crate) fn save(&self) -> SavedSession {
         let sent = self.sent.iter().map(|sent| (sent.packet_id, sent.queued.clone())).collect();
-        // The client must repeat the others.
+        // The other receipts are left out, because the client must resend those messages.
         let published = self.received.iter().filter(|(_, receipt)| receipt.stage == ReceiptStage::Published);
         let received = published.map(|(packet_id, _)| *packet_id).collect();
         SavedSession { sent, waiting: self.waiting.iter().cloned().collect(), received }
@@ -139,7 +140,7 @@ impl Session {
 
     /// Continues a session.
     #[must_use]
-    pub fn restore(saved: SavedSession) -> Self {
+    pub(crate) fn restore(saved: SavedSession) -> Self {
         let SavedSession { sent, waiting, received } = saved;
         let last_id = sent.last().map_or(0, |(packet_id, _)| *packet_id);
         Self {
@@ -153,9 +154,9 @@ impl Session {
         }
     }
 
-    /// Adds the messages of an older copy of the session that this one does not have. Afterwards they are in the order in which they were published.
-    /// The packet identifiers that the older copy has received do not count: the client may have released them since.
-    pub fn merge(&mut self, other: SavedSession) {
+    /// Adds the messages of an older copy that this session lacks, in the order of publication. The older copy's
+    /// receipts are ignored, because the client may have released them since.
+    pub(crate) fn merge(&mut self, other: SavedSession) {
         let known: HashSet<_> = self.undelivered().map(|(queued, _)| queued.message.id()).collect();
         let sent = other.sent.into_iter().filter_map(|(_, queued)| queued);
         let before = self.waiting.len();
@@ -169,8 +170,8 @@ impl Session {
         }
     }
 
-    /// Continues the deliveries with QoS 2 that another copy has begun, under their packet identifiers. The client may be in the middle of them.
-    /// Deliveries whose identifier is in use here stay in the other copy.
+    /// Continues the deliveries with QoS 2 that another copy has begun, under their packet identifiers. The client may
+    /// be in the middle of them. Deliveries whose identifier is in use here stay in the other copy.
     pub(crate) fn continue_deliveries(&mut self, other: &mut SavedSession) {
         other.sent.retain_mut(|(packet_id, queued)| {
             let is_exactly_once = queued.as_ref().is_none_or(|queued| queued.qos == Qos::ExactlyOnce);
@@ -183,7 +184,8 @@ impl Session {
         });
     }
 
-    /// Removes waiting messages with QoS 1 and 2, the oldest first, and returns them. `is_meant` also gets the memory of all that are left.
+    /// Removes waiting messages with QoS 1 and 2, the oldest first, and returns them. `is_meant` also gets the memory
+    /// of all that are left.
     pub(crate) fn remove_waiting(&mut self, mut is_meant: impl FnMut(&Queued, usize) -> bool) -> Vec<Queued> {
         let mut removed = Vec::new();
         self.offer_again();
@@ -204,19 +206,14 @@ impl Session {
     }
 
     /// The messages with QoS 1 and 2 that the client may not have, and their packet identifiers if they were sent.
-    pub fn undelivered(&self) -> impl Iterator<Item = (&Queued, Option<u16>)> {
+    pub(crate) fn undelivered(&self) -> impl Iterator<Item = (&Queued, Option<u16>)> {
         let sent = self.sent.iter().filter_map(|sent| Some((sent.queued.as_ref()?, Some(sent.packet_id))));
         sent.chain(self.waiting.iter().map(|queued| (queued, None)))
     }
 
-    /// The number of the client's messages with QoS 2 that it has not released.
-    #[must_use]
-    pub fn receiving(&self) -> usize {
-        self.received.len()
-    }
-
-    /// Adds a message. Returns the messages that had to be dropped for it, the oldest first. A message that is larger than the limit waits alone.
-    pub fn push(&mut self, queued: Queued, limits: SessionLimits) -> SmallVec<[Queued; 1]> {
+    /// Adds a message. Returns the messages that had to be dropped for it, the oldest first. A message that is larger
+    /// than the limit waits alone.
+    pub(crate) fn push(&mut self, queued: Queued, limits: SessionLimits) -> SmallVec<[Queued; 1]> {
         let mut dropped = SmallVec::new();
         let len = queued.message.len();
         while self.waiting_messages() >= limits.messages || self.bytes + len > limits.bytes {
@@ -250,41 +247,32 @@ impl Session {
 
     /// The number of messages that wait to be sent.
     #[must_use]
-    pub fn waiting_messages(&self) -> usize {
+    pub(crate) fn waiting_messages(&self) -> usize {
         self.fleeting.len() + self.waiting.len()
     }
 
     /// The memory of the messages that wait to be sent.
     #[must_use]
-    pub fn waiting_bytes(&self) -> usize {
+    pub(crate) fn waiting_bytes(&self) -> usize {
         self.bytes
     }
 
     /// Begins to deliver on a new connection. Deliveries that have not ended are repeated.
-    pub fn connected(&mut self) {
+    pub(crate) fn connected(&mut self) {
         self.offer_again();
         self.to_repeat = self.sent.len();
     }
 
     /// The connection has ended. Messages with QoS 0 are not kept.
-    pub fn disconnected(&mut self) {
+    pub(crate) fn disconnected(&mut self) {
         let dropped: usize = self.fleeting.drain(..).map(|queued| queued.message.len()).sum();
         self.bytes -= dropped;
         self.fleeting.shrink_to_fit();
     }
 
-    /// The next packet for the client. `None`: there is none, or it must acknowledge something first. `now` is in milliseconds.
-    pub fn next(&mut self, receive_maximum: u16, now: u64) -> Option<Delivery> {
-        self.next_taken(receive_maximum, now, |_| true)
-    }
-
-    /// The same among the messages that the client `takes` now. The others keep their order.
-    pub(crate) fn next_taken(
-        &mut self,
-        receive_maximum: u16,
-        now: u64,
-        takes: impl Fn(&Queued) -> bool,
-    ) -> Option<Delivery> {
+    /// The next packet for the client, among the messages that it `takes` now. The others keep their order. `None` if
+    /// there is none, or if the client must first acknowledge something. `now` is in milliseconds.
+    pub(crate) fn next(&mut self, receive_maximum: u16, now: u64, takes: impl Fn(&Queued) -> bool) -> Option<Delivery> {
         while let Some(Sent { packet_id, queued: Some(queued) }) = self.sent.get(self.sent.len() - self.to_repeat)
             && !takes(queued)
         {
@@ -337,9 +325,9 @@ impl Session {
         }
     }
 
-    /// The client has received a message with QoS 1, or refused one, or ended the delivery of one with QoS 2. Returns the delivery, if there was one, with
-    /// its message if that is still known.
-    pub fn finish(&mut self, packet_id: u16) -> Option<Option<Queued>> {
+    /// The client has received a message with QoS 1, or refused one, or ended the delivery of one with QoS 2. Returns
+    /// the delivery, if there was one, with its message if that is still known.
+    pub(crate) fn finish(&mut self, packet_id: u16) -> Option<Option<Queued>> {
         let index = self.sent.iter().position(|sent| sent.packet_id == packet_id)?;
         if index >= self.sent.len() - self.to_repeat {
             self.to_repeat -= 1;
@@ -367,23 +355,24 @@ impl Session {
         true
     }
 
-    /// The client has received a message with QoS 2. Returns the delivery, if there was one, with its message if that is still known.
-    pub fn release(&mut self, packet_id: u16) -> Option<Option<Queued>> {
+    /// The client has received a message with QoS 2. Returns the delivery, if there was one, with its message if that
+    /// is still known.
+    pub(crate) fn release(&mut self, packet_id: u16) -> Option<Option<Queued>> {
         Some(self.sent.iter_mut().find(|sent| sent.packet_id == packet_id)?.queued.take())
     }
 
     /// The client has sent a message with QoS 2. Returns whether it is new.
-    pub fn receive(&mut self, packet_id: u16) -> bool {
+    pub(crate) fn receive(&mut self, packet_id: u16) -> bool {
         self.received.insert(packet_id, Receipt::WITHOUT_ID).is_none()
     }
 
     /// The client will not send this message with QoS 2 again. Returns whether it was known.
-    pub fn released(&mut self, packet_id: u16) -> bool {
+    pub(crate) fn released(&mut self, packet_id: u16) -> bool {
         self.received.remove(&packet_id).is_some()
     }
 }
 
-/// A message that has expired at another node arrives with one millisecond left.
+/// Whether a command is past its deadline. One that expired at another node arrives with one millisecond left.
 #[inline]
 fn is_expired_command(message: &Message, now: u64) -> bool {
     message.command_end().is_some_and(|end| end <= now + 1) && !mutated(BrokerMutation::ExpiredCommandRepeated)

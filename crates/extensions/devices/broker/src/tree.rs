@@ -6,14 +6,16 @@ use crate::{Filter, filter::selects, has_too_many_levels};
 
 /// Subscribers by their filters. The time to find those of a topic depends on its levels, not on the number of filters.
 ///
-/// The subscribers of a filter are a list. The caller remembers the position of each, so that one of many is removed without a search.
+/// The subscribers of a filter are a list. The caller remembers the position of each, so that one of many is removed
+/// without a search.
 #[derive(Debug)]
 pub struct FilterTree<T> {
     /// Filters without a wildcard.
     names: HashMap<Box<str>, Vec<T>>,
-    /// Filters whose only wildcard is a `#` after other levels, without their end.
+    /// Filters of the form `PREFIX/#`, by their prefix.
     beginnings: HashMap<Box<str>, Vec<T>>,
-    /// Other filters with too many levels. They are compared one by one, so that the depth of the tree and of its recursions has a limit.
+    /// Other filters with too many levels. They are compared one by one, so that the depth of the tree and of its
+    /// recursions has a limit.
     deep: HashMap<Box<str>, Vec<T>>,
     /// All other filters.
     root: Node<T>,
@@ -220,7 +222,8 @@ impl<T> Node<T> {
         }
     }
 
-    /// `topic` is the rest of the topic below this node. Wildcards at the beginning do not select topics that begin with `$`.
+    /// `topic` is the rest of the topic below this node. Wildcards at the beginning do not select topics that begin
+    /// with `$`.
     fn find<'t>(&'t self, topic: Option<&str>, wildcards: bool, found: &mut dyn FnMut(&'t [T])) {
         if wildcards && !self.below.is_empty() {
             found(&self.below);

@@ -13,10 +13,10 @@ use futures_channel::oneshot;
 use futures_util::task::AtomicWaker;
 use parking_lot::RwLock;
 
-/// Ends a wait when it is dropped.
-pub(crate) type Hold = oneshot::Sender<()>;
+/// A guard for unfinished work. Dropping it wakes whoever waits for that work.
+pub(crate) type WaitGuard = oneshot::Sender<()>;
 
-/// Resolves when its [`Hold`] is dropped.
+/// Resolves when its [`WaitGuard`] is dropped.
 pub(crate) type Released = oneshot::Receiver<()>;
 
 /// Wakes one task. A call before the task waits is not lost.
@@ -42,11 +42,12 @@ impl Wakeup {
     }
 }
 
-/// The work that an acknowledgement waits for: rows on their way to the store, messages on their way to the new holder of a session, and slow clients.
+/// The work that an acknowledgement waits for: rows on their way to the store, messages on their way to the new holder
+/// of a session, and slow clients.
 #[derive(Debug, Default)]
 pub(crate) struct Pending {
     is_awaited: bool,
-    shared: Option<(Arc<Hold>, Released)>,
+    shared: Option<(Arc<WaitGuard>, Released)>,
 }
 
 impl Pending {
@@ -59,15 +60,15 @@ impl Pending {
     }
 
     /// Adds work, which ends when the result is dropped. `None` if nobody waits for it.
-    pub(crate) fn hold(&mut self) -> Option<Arc<Hold>> {
+    pub(crate) fn guard(&mut self) -> Option<Arc<WaitGuard>> {
         if !self.is_awaited {
             return None;
         }
-        let (hold, _) = self.shared.get_or_insert_with(|| {
-            let (hold, released) = oneshot::channel();
-            (Arc::new(hold), released)
+        let (guard, _) = self.shared.get_or_insert_with(|| {
+            let (guard, released) = oneshot::channel();
+            (Arc::new(guard), released)
         });
-        Some(Arc::clone(hold))
+        Some(Arc::clone(guard))
     }
 
     /// `None` if there is nothing to wait for.
@@ -79,12 +80,12 @@ impl Pending {
 /// Waits for the end of work, if there is any.
 pub(crate) async fn done(work: Option<Released>) {
     if let Some(work) = work {
-        // Nothing is ever sent.
+        // The sender is only ever dropped, so there is no value.
         let _ = work.await;
     }
 }
 
-/// The messages and sessions that this node has sent to others, until they have arrived or are kept for later.
+/// Tracks the messages and sessions that are in flight to other nodes, so that a barrier can wait for them.
 #[derive(Debug)]
 pub(crate) struct Flights(RwLock<(Arc<Flight>, Released)>);
 
@@ -93,13 +94,13 @@ pub(crate) struct Flights(RwLock<(Arc<Flight>, Released)>);
 pub(crate) struct Flight {
     /// The next barrier waits for this flight too.
     next: OnceLock<Arc<Flight>>,
-    _hold: Hold,
+    _guard: WaitGuard,
 }
 
 impl Flight {
     fn new() -> (Arc<Self>, Released) {
-        let (hold, released) = oneshot::channel();
-        (Arc::new(Self { next: OnceLock::new(), _hold: hold }), released)
+        let (guard, released) = oneshot::channel();
+        (Arc::new(Self { next: OnceLock::new(), _guard: guard }), released)
     }
 }
 

@@ -19,7 +19,7 @@ pub type Permit = Box<dyn Any + Send + Sync>;
 
 /// A ticker or a room that a client follows.
 pub trait LiveTopic: Send {
-    /// Takes the next payload. The updates of a ticker are merged until then.
+    /// Takes the next payload. The updates of a ticker are conflated until then.
     fn poll_next(&mut self, context: &mut Context<'_>) -> Poll<Result<Bytes, Refusal>>;
 }
 
@@ -51,7 +51,7 @@ pub trait Host: Send + Sync {
     /// Checks an API key or a token.
     fn identify(&self, secret: &str, from: SocketAddr) -> BoxFuture<'static, Result<Credential, Refusal>>;
 
-    /// The credential of a client that has not logged in. `None` if such clients have no rights.
+    /// The credential of a client that has not logged in. `None` if such clients have no permissions.
     fn anonymous(&self) -> Option<Credential>;
 
     /// The session of a client with this credential and identifier.
@@ -84,7 +84,8 @@ pub trait Host: Send + Sync {
     /// How many requests a client may send in a second.
     fn requests_per_second(&self) -> Option<NonZeroU32>;
 
-    /// How the messages of a filter reach a client. [`Route::Gateway`] means that they come from [`follow`](Self::follow).
+    /// How the messages of a filter reach a client. [`Route::Gateway`] means that they come from
+    /// [`follow`](Self::follow).
     ///
     /// # Errors
     /// If the client may not read them.
@@ -96,13 +97,14 @@ pub trait Host: Send + Sync {
     /// Subscribes to a ticker or a room.
     fn follow(&self, credential: &Credential, filter: &Filter) -> BoxFuture<'static, Result<Followed, Refusal>>;
 
-    /// Checks the right to publish, before the blocks of a message are kept.
+    /// Checks the permission to publish, before the blocks of a message are kept.
     ///
     /// # Errors
     /// If the client may not publish on the topic.
     fn may_publish(&self, credential: &Credential, topic: &str) -> Result<(), Refusal>;
 
-    /// Publishes a message if the client may. `event` is for rooms. The order of the calls is the order of the messages.
+    /// Publishes a message if the client may. `event` is for rooms. The order of the calls is the order of the
+    /// messages.
     fn publish(
         &self,
         credential: &Credential,

@@ -1,7 +1,8 @@
-//! CoAP without input and output (RFC 7252, 7641, 7959, 7967, 8323 and 9175).
+//! CoAP without I/O (RFC 7252, 7641, 7959, 7967, 8323 and 9175).
 //!
-//! This crate is internal. [`packet`] reads and writes messages, and [`dtls`] protects datagrams. A [`Server`] is the gateway to the broker: it takes
-//! the messages of all clients of a node, and returns those to send. Its [`Host`] knows credentials, rights, tickers and rooms.
+//! [`packet`] reads and writes messages, and [`dtls`] encrypts datagrams. A [`Server`] is the gateway to the broker: it
+//! takes the messages of all clients of a node, and returns those to send. Its [`Host`] provides credentials,
+//! permissions, tickers and rooms.
 
 pub mod dtls;
 mod host;

@@ -14,13 +14,13 @@ pub const TRANSFER_BYTES: &str = "tickwire_coap_transfer_bytes";
 pub const DTLS_CONNECTIONS: &str = "tickwire_coap_dtls_connections";
 /// DTLS handshakes that have not ended.
 pub const DTLS_HANDSHAKES: &str = "tickwire_coap_dtls_handshakes";
-/// Requests of clients, with their repeats.
+/// Requests of clients, with their retransmissions.
 pub const REQUESTS: &str = "tickwire_coap_requests_total";
-/// Requests that were recognised as repeats.
+/// Requests that were recognised as retransmissions.
 pub const REPEATED: &str = "tickwire_coap_repeated_total";
 /// Messages that clients have published.
 pub const PUBLISHED: &str = "tickwire_coap_published_total";
-/// Notifications, without their repeats.
+/// Notifications, without their retransmissions.
 pub const NOTIFICATIONS: &str = "tickwire_coap_notifications_total";
 /// Notifications and pings that were sent again.
 pub const RETRANSMITTED: &str = "tickwire_coap_retransmitted_total";

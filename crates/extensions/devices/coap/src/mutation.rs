@@ -2,10 +2,9 @@
 
 tickwire_faults::mutations! {
     /// A deliberate bug in the rules of the CoAP gateway. The simulator must find each of them.
-    #[non_exhaustive]
     CoapMutation:
 
-    /// A repeated request is published again.
+    /// A retransmitted request is published again.
     RepeatPublished,
     /// The message that an observer has not acknowledged leaves the session when the observation ends.
     UnacknowledgedDropped,
@@ -13,7 +12,7 @@ tickwire_faults::mutations! {
     FirstBlockFinishes,
     /// Each address counts as verified.
     AddressTrusted,
-    /// A notification is not repeated to the address at which the client was heard last.
+    /// A notification is not retransmitted to the address at which the client was heard last.
     NewAddressIgnored,
     /// Each request moves the session to the node that gets it.
     RequestMovesSession,

@@ -24,7 +24,7 @@ pub struct Peer {
     pub transport: Transport,
     /// The number of the connection. 0 with UDP.
     pub link: u32,
-    /// Stands for the address of this node to which the client sends its datagrams. Answers must come from that address.
+    /// Identifies the local address to which the client sends its datagrams. Responses must come from that address.
     pub local: u8,
 }
 

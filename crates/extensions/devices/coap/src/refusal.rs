@@ -31,7 +31,7 @@ pub enum RefusalKind {
     Unverified,
     /// The credential would travel without encryption.
     Insecure,
-    /// The client has no right to the topic.
+    /// The client has no permission to the topic.
     Forbidden,
     /// There is no such resource.
     NotFound,

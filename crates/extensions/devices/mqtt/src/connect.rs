@@ -3,10 +3,11 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use tickwire_broker::is_valid_topic;
 
 use crate::{
-    DecodeError, Dialect, ErrorKind, Message, Properties, Qos, Version, Will, is_valid_topic, packet::forwarded,
-    properties::id, reader::Reader,
+    DecodeError, Dialect, ErrorKind, Message, Properties, Qos, Version, Will, packet::forwarded, properties::id,
+    reader::Reader,
 };
 
 /// A client asks for a connection (section 3.1).
@@ -20,7 +21,8 @@ pub struct Connect<'a> {
     pub clean_start: bool,
     /// How many seconds the session must be kept without a connection. `u32::MAX` means that it never ends.
     pub session_expiry: u32,
-    /// A client that sends nothing for this many seconds must be closed after half as many again. 0 means that it may be silent.
+    /// A client that sends nothing for this many seconds must be closed after half as many again. 0 means that it may
+    /// be silent.
     pub keep_alive: u16,
     /// The user name.
     pub user_name: Option<&'a str>,

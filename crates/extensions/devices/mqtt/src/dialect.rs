@@ -2,12 +2,14 @@
 
 use crate::{ConnectStart, Version};
 
-/// Brokers add this bit to the protocol level when they connect as a bridge. It is a convention of Mosquitto, not part of a specification.
+/// MQTT servers add this bit to the protocol level when they connect as a bridge. It is a convention of Mosquitto, not
+/// part of a specification.
 const BRIDGE_BIT: u8 = 0x80;
 
 /// The protocol level that a client has named in its CONNECT.
 ///
-/// Versions 3.1 and 3.1.1 have the same packets, so both are [`Version::V3`]. But 3.1 leaves bits unused that later versions prescribe.
+/// Versions 3.1 and 3.1.1 have the same packets, so both are [`Version::V3`]. But 3.1 leaves bits unused that later
+/// versions prescribe.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Dialect(u8);
 

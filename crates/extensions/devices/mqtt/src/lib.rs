@@ -1,10 +1,8 @@
-//! MQTT 3.1.1 and 5 without input and output.
+//! Reads and writes the packets of MQTT 3.1, 3.1.1 and 5, without I/O.
 //!
-//! [`Packet::read`] reads what clients send, and [`write`](mod@write) creates what a server answers. Names in parentheses such as `MQTT-3.1.2-1` are the
-//! statements of the specifications.
-//!
-//! Messages, filters and sessions are the same for all protocols of devices, and come from `tickwire-broker`. A [`Session`] keeps the messages of one
-//! client until it has them. [`FilterTree`] finds the subscribers of a topic, and [`Retained`] the newest message of each topic.
+//! [`Packet::read`] reads what clients send, and [`write`](mod@write) creates the server's packets. References such as
+//! `MQTT-3.1.2-1` name statements of the specifications. Sessions, filters and retained messages are in
+//! `tickwire-broker`, because CoAP uses them too.
 
 mod connect;
 mod dialect;
@@ -21,7 +19,4 @@ pub use error::{DecodeError, ErrorKind};
 pub use packet::{Ack, Disconnect, Packet, PacketLength, Publish, Subscribe, SubscribeOptions};
 pub use properties::{Properties, Property, with_user_properties};
 pub use reason::{Reason, ReturnCode};
-pub use tickwire_broker::{
-    Delivery, Filter, FilterError, FilterTree, Found, LEVELS_MAX, Message, MessageId, Qos, Queued, RetainHandling,
-    Retained, SavedSession, Session, SessionLimits, Version, Will, fingerprint, has_too_many_levels, is_valid_topic,
-};
+pub use tickwire_broker::{Message, Qos, RetainHandling, Version, Will};

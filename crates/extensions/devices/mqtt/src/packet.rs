@@ -2,9 +2,10 @@
 
 use bytes::Bytes;
 use smallvec::SmallVec;
+use tickwire_broker::is_valid_topic;
 
 use crate::{
-    Connect, DecodeError, Dialect, ErrorKind, Properties, Qos, RetainHandling, Version, is_valid_topic,
+    Connect, DecodeError, Dialect, ErrorKind, Properties, Qos, RetainHandling, Version,
     properties::id,
     reader::{Reader, variable},
 };
@@ -28,7 +29,7 @@ pub enum Packet<'a> {
     Subscribe(Subscribe<'a>),
     /// Ends subscriptions.
     Unsubscribe {
-        /// For the answer.
+        /// For the response.
         packet_id: u16,
         /// The filters of the subscriptions.
         filters: SmallVec<[&'a str; 4]>,
@@ -86,7 +87,7 @@ pub struct Ack {
 /// A request for subscriptions.
 #[derive(Debug)]
 pub struct Subscribe<'a> {
-    /// For the answer.
+    /// For the response.
     pub packet_id: u16,
     /// A number that the messages of these subscriptions carry.
     pub subscription_id: Option<u32>,
@@ -274,19 +275,8 @@ impl<'a> Subscribe<'a> {
 }
 
 impl SubscribeOptions {
-    /// The options as a byte of version 5.
-    #[must_use]
-    pub const fn to_byte(self) -> u8 {
-        let handling = match self.retain_handling {
-            RetainHandling::Always => 0,
-            RetainHandling::IfNew => 1,
-            RetainHandling::Never => 2,
-        };
-        self.qos as u8 | (self.no_local as u8) << 2 | (self.retain_as_published as u8) << 3 | handling << 4
-    }
-
-    /// Bridges before version 5 cannot name the options that they need: their own messages must not return, or they would circle for ever, and the
-    /// other broker must learn which messages to retain.
+    /// Bridges before version 5 cannot name the options that they need: their own messages must not return, or they
+    /// would circle for ever, and the other broker must learn which messages to retain.
     fn read_dialect(dialect: Dialect, filter: &str, byte: u8) -> Result<Self, DecodeError> {
         // Version 3.1 uses only the bits of the QoS.
         let byte = if dialect.is_3_1() { byte & 3 } else { byte };

@@ -104,7 +104,8 @@ impl<'a> Properties<'a> {
     }
 }
 
-/// Checks the encoded properties of a message that another node has received, and sets user properties. `None` if they are not valid.
+/// Checks the encoded properties of a message that another node has received, and sets user properties. `None` if they
+/// are not valid.
 #[must_use]
 pub fn with_user_properties(encoded: &[u8], pairs: &[(&str, &str)]) -> Option<Bytes> {
     let allowed = [id::PAYLOAD_FORMAT, id::CONTENT_TYPE, id::RESPONSE_TOPIC, id::CORRELATION_DATA, id::USER_PROPERTY];

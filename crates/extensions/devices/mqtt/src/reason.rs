@@ -26,7 +26,7 @@ pub enum Reason {
     InvalidClientId = 0x85,
     /// The credential is wrong.
     BadCredentials = 0x86,
-    /// The client has no right to do this.
+    /// The client has no permission to do this.
     NotAuthorized = 0x87,
     /// The server cannot be used now.
     ServerUnavailable = 0x88,
@@ -83,7 +83,8 @@ impl Reason {
         self.code() >= 0x80
     }
 
-    /// The code for a packet. Clients take a code that the packet may not carry for a malformed packet, so the nearest allowed one replaces it.
+    /// The code for a packet. Clients take a code that the packet may not carry for a malformed packet, so the nearest
+    /// allowed one replaces it.
     pub(crate) fn code_in(self, packet: ReasonPacket) -> u8 {
         let similar = match self {
             Self::InvalidTopic => Self::InvalidFilter,
@@ -126,7 +127,7 @@ impl ReasonPacket {
     }
 }
 
-/// The answer to a CONNECT of version 3.1.1.
+/// The response to a CONNECT of version 3.1.1.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[repr(u8)]
 pub enum ReturnCode {

@@ -6,7 +6,7 @@ use tickwire_broker::frame::{put_text, put_variable, variable_len};
 
 use crate::{Qos, Reason, ReturnCode, Version, properties::id, reason::ReasonPacket};
 
-/// The answer to a CONNECT that was accepted.
+/// The response to a CONNECT that was accepted.
 #[derive(Debug, Default, Clone, Copy)]
 pub struct Accepted<'a> {
     /// Whether the server has continued an earlier session.
@@ -25,7 +25,7 @@ pub struct Accepted<'a> {
     pub alias_max: u16,
 }
 
-/// An answer to a client's packet.
+/// A response to a client's packet.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[repr(u8)]
 pub enum AckKind {
@@ -39,7 +39,7 @@ pub enum AckKind {
     PubComp = 0x70,
 }
 
-/// The answer to a PINGREQ.
+/// The response to a PINGREQ.
 pub const PINGRESP: Bytes = Bytes::from_static(&[0xd0, 0]);
 
 /// Accepts a connection.

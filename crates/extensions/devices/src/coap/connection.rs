@@ -1,4 +1,4 @@
-//! A TCP or TLS connection: cuts its data into frames for the gateway, and writes the gateway's frames.
+//! A TCP or TLS connection. It cuts the incoming bytes into frames for the gateway, and writes the gateway's frames.
 
 use std::sync::{Arc, atomic::Ordering};
 
@@ -20,10 +20,10 @@ use super::{CoapGateway, Command};
 /// How many frames are written together.
 const FRAMES_PER_WRITE: usize = 256;
 
-/// The least room for one read.
+/// The buffer has room for at least this many bytes before each read.
 const READ_BYTES: usize = 512;
 
-/// The first bytes of a TLS connection. As a frame, they would be a request with the method PUT.
+/// The first bytes of a TLS handshake. Read as a CoAP frame, they would look like a PUT request.
 const TLS_HANDSHAKE: [u8; 2] = [22, 3];
 
 impl PortProtocol for CoapGateway {

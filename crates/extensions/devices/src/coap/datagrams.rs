@@ -26,7 +26,8 @@ pub(super) struct DatagramSocket {
     socket: UdpSocket,
     state: UdpSocketState,
     pub(super) address: SocketAddr,
-    /// The addresses of this node to which clients have sent, if the socket listens on all. A client takes no answer from another one.
+    /// For a socket that listens on all interfaces, the local addresses to which clients have sent. A client ignores a
+    /// response that comes from another address.
     local_addresses: Vec<IpAddr>,
     buffers: Vec<u8>,
     overflow: Overflow,
@@ -44,7 +45,7 @@ impl DatagramSocket {
         })
     }
 
-    /// Calls `each` with some datagrams, their senders, and the numbers of their local addresses.
+    /// Calls `each` for a batch of datagrams, with the sender and the index of the local address.
     pub(super) fn poll_receive(
         &mut self,
         context: &mut Context<'_>,
@@ -58,7 +59,7 @@ impl DatagramSocket {
         let mut buffers: [_; BATCH] = std::array::from_fn(|_| IoSliceMut::new(chunks.next().unwrap_or_default()));
         let mut metas = [RecvMeta::default(); BATCH];
         let mut count = 0;
-        // An error belongs to one datagram.
+        // An error concerns only one datagram, so the socket stays in use.
         let _ = self.socket.try_io(Interest::READABLE, || {
             count = self.state.recv((&self.socket).into(), &mut buffers, &mut metas)?;
             // A batch that is not full has emptied the socket, so no further call is needed to learn that.
@@ -76,10 +77,10 @@ impl DatagramSocket {
         Poll::Ready(())
     }
 
-    /// Sends a datagram, or drops it if the kernel does not take it. Confirmable messages are repeated.
+    /// Sends a datagram, or drops it if the kernel does not take it. Confirmable messages are retransmitted.
     pub(super) fn send(&self, peer: Peer, datagram: &[u8]) {
         let sent = match self.local_addresses.get(usize::from(peer.local)) {
-            // Without the runtime, which would wait until it has seen that the socket is writable.
+            // This bypasses Tokio, which would refuse to send until it has seen that the socket is writable.
             None => socket2::SockRef::from(&self.socket).send_to(datagram, &peer.address.into()).map(drop),
             Some(&local) => {
                 let transmit = Transmit {
@@ -103,7 +104,8 @@ impl DatagramSocket {
     }
 }
 
-/// The position of a local address in the list. `None` if there are too many: the kernel chooses the address of the answer then.
+/// The index of a local address, which is added if it is new. `None` if the list is full, in which case the kernel
+/// chooses the source address of the response.
 fn number_of(known: &mut Vec<IpAddr>, address: IpAddr) -> Option<u8> {
     let position = known.iter().position(|other| *other == address).unwrap_or(known.len());
     let number = u8::try_from(position).ok().filter(|number| *number < u8::MAX)?;

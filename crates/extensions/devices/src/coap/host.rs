@@ -1,4 +1,4 @@
-//! Gives the gateway credentials, rights, and the topics of topic types.
+//! Gives the CoAP gateway access to credentials, permissions and topics such as tickers and rooms.
 
 use std::{
     future::ready,
@@ -34,7 +34,7 @@ use tickwire_topics::reading::{
 };
 
 use crate::messages::{
-    Devices, FollowedTopic, GUARD_MISSING, RoomSender, ShownTopic, Topics, is_to_user, principal_of, room_event,
+    Devices, FollowedTopic, GUARD_MISSING, RoomSender, ShownTopic, TopicRules, is_to_user, principal_of, room_event,
     route_of, session_id, with_sender,
 };
 
@@ -49,7 +49,7 @@ pub(super) struct CoapHost {
 
 type Answer<T> = BoxFuture<'static, Result<T, Refusal>>;
 
-/// A node that has restarted has none of its former clients.
+/// Identifies one run of a node. The number changes with a restart, because the node then has none of its clients.
 fn number_of(node: &NodeId) -> u64 {
     (node.fingerprint() ^ node.incarnation).max(1)
 }
@@ -106,30 +106,31 @@ impl CoapHost {
     pub(super) fn pre_shared_key(&self, name: &str) -> Option<(Vec<u8>, Credential)> {
         let settings = self.devices.settings();
         let (secret, principal) = settings.auth.pre_shared_key(name, unix_now())?;
-        Some((settings.extra.psk_encodings.decode(name, secret)?, Arc::new(principal)))
+        Some((settings.config.psk_encodings.decode(name, secret)?, Arc::new(principal)))
     }
 
-    /// Asks the script for the rights of a pre-shared key. `None` if no script limits it.
-    pub(super) fn apply_rights(&self, credential: &Credential, peer: Peer) -> Option<Answer<Credential>> {
+    /// Asks the script for the permissions of a pre-shared key. `None` if no script limits them.
+    pub(super) fn ask_for_permissions(&self, credential: &Credential, peer: Peer) -> Option<Answer<Credential>> {
         let principal = Some(principal_of(credential)).filter(|principal| principal.awaits_limit())?.clone();
         let settings = self.devices.settings();
         Some(Box::pin(async move { credential_of(settings.apply_rights(principal, Some(peer.address.ip())).await) }))
     }
 
-    /// Reports when the script must be asked again for the rights of a pre-shared key.
-    pub(super) fn watch_rights(&self, credential: &Credential) -> Option<RightsWatch> {
+    /// Reports when the script must be asked again for the permissions of a pre-shared key.
+    pub(super) fn watch_permissions(&self, credential: &Credential) -> Option<RightsWatch> {
         self.devices.core.settings.watch_rights(principal_of(credential))
     }
 
-    /// Asks the script again after a disconnect. A withdrawn key gets no new rights.
-    pub(super) fn renew_rights(&self, rights: &RightsWatch, peer: Peer) -> Option<Answer<Credential>> {
-        let before = rights.end().map(|_| rights.principal())?;
+    /// Asks the script again after an operator has disconnected the client. A revoked key gets no new permissions.
+    pub(super) fn renew_permissions(&self, permissions: &RightsWatch, peer: Peer) -> Option<Answer<Credential>> {
+        let before = permissions.end().map(|_| permissions.principal())?;
         let is_valid = self.devices.settings().end_of(before) != Some(RightsEnd::KeyWithdrawn);
         let (_, key) = self.pre_shared_key(before.name().filter(|_| is_valid)?)?;
-        Some(self.apply_rights(&key, peer).unwrap_or_else(|| Box::pin(ready(Ok(key)))))
+        Some(self.ask_for_permissions(&key, peer).unwrap_or_else(|| Box::pin(ready(Ok(key)))))
     }
 
-    /// A client whose session is on another node has no connection here that a reload could close.
+    /// Checks that a credential is still valid. Each request needs this, because a client whose session is on another
+    /// node has no connection here that a reload could close.
     fn client_of<'c>(&self, credential: &'c Credential) -> Result<&'c Principal, Refusal> {
         let principal = principal_of(credential);
         match self.devices.settings().end_of(principal) {
@@ -138,7 +139,7 @@ impl CoapHost {
         }
     }
 
-    /// `None` if the messages come from the broker.
+    /// Checks that a client may read a filter. There is no permit if the messages come from the broker.
     fn permit(&self, credential: &Credential, filter: &Filter) -> Result<Option<ReadPermit>, Refusal> {
         let permit = self.devices.may_subscribe(self.client_of(credential)?, filter);
         let permit = permit.map_err(|reason| denied(reason, filter.as_str()))?;
@@ -146,7 +147,7 @@ impl CoapHost {
         if is_live && (filter.has_wildcard() || filter.group().is_some()) {
             return Err(RefusalKind::BadRequest.because("observe each ticker and room by its name"));
         }
-        if Topics(&self.devices.settings()).is_topic_type_wildcard(filter) {
+        if TopicRules(&self.devices.settings()).is_topic_type_wildcard(filter) {
             return Err(RefusalKind::NotFound.because("wildcards select no topic with $; observe each by its name"));
         }
         Ok(permit)
@@ -194,7 +195,8 @@ impl CoapHost {
         let principal = self.client_of(credential)?;
         let topic = Arc::clone(&message.topic);
         let settings = self.devices.settings();
-        let (name, room) = Topics(&settings).may_publish(principal, &topic).map_err(|reason| denied(reason, &topic))?;
+        let (name, room) =
+            TopicRules(&settings).may_publish(principal, &topic).map_err(|reason| denied(reason, &topic))?;
         if let Some(rule) = room {
             return self.send_in_room(&rule, &name, &message, event, RoomSender { principal, address, origin: None });
         }
@@ -261,8 +263,8 @@ impl Host for CoapHost {
 
     fn anonymous(&self) -> Option<Credential> {
         let settings = self.devices.settings();
-        let rights = settings.anonymous;
-        (rights.read || rights.write).then(|| Arc::new(settings.auth.anonymous()) as _)
+        let permissions = settings.anonymous;
+        (permissions.read || permissions.write).then(|| Arc::new(settings.auth.anonymous()) as _)
     }
 
     fn session_id(&self, credential: &Credential, client_id: &str) -> SessionId {
@@ -297,7 +299,7 @@ impl Host for CoapHost {
 
     fn admit(&self, credential: &Credential, peer: Peer) -> Result<Option<Permit>, Refusal> {
         let admission = &self.devices.core.limiter.admission;
-        // The listener has counted a connection for its address.
+        // The listener has already counted a TCP connection towards the limit of its address.
         let is_counted = peer.transport.is_reliable() || !admission.is_direct(peer.address.ip());
         let address = if is_counted { None } else { admission.request(peer.address.ip()).map_err(over_limit)? };
         let user = match principal_of(credential).identity() {
@@ -346,7 +348,10 @@ impl Host for CoapHost {
 
     fn may_publish(&self, credential: &Credential, topic: &str) -> Result<(), Refusal> {
         let settings = self.devices.settings();
-        Topics(&settings).may_publish(principal_of(credential), topic).map(drop).map_err(|reason| denied(reason, topic))
+        TopicRules(&settings)
+            .may_publish(principal_of(credential), topic)
+            .map(drop)
+            .map_err(|reason| denied(reason, topic))
     }
 
     fn publish(&self, credential: &Credential, message: Message, event: Option<&str>, from: SocketAddr) -> Answer<()> {

@@ -1,7 +1,8 @@
 //! CoAP over UDP, DTLS, TCP and TLS.
 //!
-//! One [task](CoapTask) of the node owns the gateway of `tickwire-coap` and the two UDP sockets. Each [connection](connection) has a task of its own,
-//! which passes frames on. [`host`] gives the gateway credentials, rights, tickers and rooms.
+//! One [task](CoapTask) owns the gateway of `tickwire-coap` and the two UDP sockets. Each TCP or TLS
+//! [connection](connection) has its own task, which passes frames to it. [`host`] connects the gateway with the rest of
+//! the node.
 
 mod connection;
 mod datagrams;
@@ -19,16 +20,16 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use tickwire_broker::Credential;
 use tickwire_coap::{Peer, Refusal, Server};
-use tickwire_config::CoapConfig;
 use tokio::sync::{mpsc, oneshot};
 
 pub(crate) use self::task::CoapTask;
 use super::messages::Devices;
+use crate::settings::CoapConfig;
 
 /// How many commands may wait for the task. Connections stop reading while there are more.
 const COMMANDS_MAX: usize = 64;
 
-/// The way to the task of the gateway. Clones share it.
+/// A handle for sending commands to the gateway's task.
 #[derive(Debug, Clone)]
 pub(crate) struct CoapGateway(Arc<Shared>);
 
@@ -37,7 +38,7 @@ struct Shared {
     devices: Arc<Devices>,
     config: CoapConfig,
     commands: mpsc::Sender<Command>,
-    /// The task takes it.
+    /// Waits here until the task is created.
     receiver: Mutex<Option<mpsc::Receiver<Command>>>,
     last_link: AtomicU32,
     clients: AtomicUsize,
@@ -55,7 +56,7 @@ enum Command {
     Written(Peer, usize),
     Abort(Peer, Refusal),
     Closed(Peer),
-    /// Answers a question of an operator.
+    /// Reads the gateway's state for `tickwire observe`.
     Inspect(Box<dyn FnOnce(&Server) + Send>),
 }
 
@@ -82,7 +83,7 @@ impl CoapGateway {
         let (answer, answered) = oneshot::channel();
         // The operator may have given up.
         let command = Command::Inspect(Box::new(|server| drop(answer.send(read(server)))));
-        // A node that starts has no task yet that could answer.
+        // While the node starts, no task runs that could answer. It has no clients then either.
         if self.client_count() == 0 || self.0.commands.send(command).await.is_err() {
             return T::default();
         }

@@ -10,7 +10,7 @@ use std::{
 use tickwire_coap::metrics::dropped;
 use tickwire_runtime::telemetry;
 
-/// The kernel lists all UDP sockets to answer, so a busy socket asks no more often than this.
+/// Reading the counter makes the kernel list all UDP sockets, so it is read at most this often.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The drops of one socket. Only Linux reports them.

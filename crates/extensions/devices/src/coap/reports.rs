@@ -16,7 +16,7 @@ use super::CoapGateway;
 use crate::messages::name_of;
 
 impl CoapGateway {
-    /// The clients that come first in the order of the query. They have only their observations, an idle time and an age to be sorted by.
+    /// The rows of the view `sockets`. CoAP clients can be sorted only by their observations, idle time or age.
     pub(crate) async fn reports(&self, query: SocketQuery) -> Vec<Row> {
         self.inspect(move |server| reports(server, &query)).await
     }

@@ -26,17 +26,17 @@ use tokio_util::sync::CancellationToken;
 
 use super::{COMMANDS_MAX, CoapGateway, Command, datagrams::DatagramSocket, host::CoapHost};
 
-/// How many batches of datagrams are read before other tasks have their turn.
+/// How many batches of datagrams are read before the task yields to others.
 const BATCHES_PER_TURN: usize = 8;
 
-/// How often DTLS handshakes are looked at.
+/// How often the timeouts of DTLS handshakes are checked.
 const DTLS_TICK: Duration = Duration::from_millis(250);
 
-/// How many clients a drain ends in one turn, and the pause between the turns. Their last datagrams must fit into the socket.
+/// A drain ends this many clients at a time and then pauses, so that their last datagrams fit into the send buffer.
 const DRAINED_PER_TURN: usize = 256;
 const DRAIN_PAUSE: Duration = Duration::from_millis(2);
 
-/// How many messages of a DTLS connection wait for its rights.
+/// How many messages of a DTLS connection are buffered until its permissions are known.
 const UNCHECKED_MESSAGES_MAX: usize = 64;
 
 /// The gateway with its sockets.
@@ -56,24 +56,26 @@ struct SecurePort {
     socket: DatagramSocket,
     dtls: DtlsListener,
     tick_at: Instant,
-    /// The connections whose rights a script decides at the moment, with their first messages.
+    /// The connections that wait for a script to decide their permissions, with the messages that they have sent so
+    /// far.
     unchecked: HashMap<Peer, Vec<Vec<u8>>>,
-    /// The connections that have their rights from the script.
+    /// The connections that have their permissions from the script.
     limited: HashMap<Peer, RightsWatch>,
     checks: FuturesUnordered<BoxFuture<'static, (Peer, Result<Credential, Refusal>)>>,
 }
 
-/// Runs a part of a turn. A panic is a bug, but it must not end the other clients.
+/// Runs one step of the task. A panic is a bug, but it must not affect the other clients.
 fn guarded<T>(work: impl FnOnce() -> T) -> Option<T> {
     catch_panic(work).map_err(|panic| telemetry::warn("internal_error", "panic in the CoAP gateway", &panic)).ok()
 }
 
 impl CoapTask {
-    /// Call it within the runtime, once for a gateway.
+    /// Must be called within the Tokio runtime, and only once for each gateway.
     pub(crate) fn new(gateway: &CoapGateway, plain: Option<UdpSocket>, secure: Option<UdpSocket>) -> io::Result<Self> {
         let shared = &gateway.0;
         let mut settings = shared.config.settings.clone();
-        // Each ticker and room is a stream, and forged addresses must leave most streams to others.
+        // Each observed ticker or room counts towards `limits.connections`. Requests with forged addresses must not be
+        // able to use up that limit.
         settings.unverified_observations =
             settings.unverified_observations.min(shared.devices.core.limiter.open_max() / 4);
         let host = Arc::new(CoapHost::new(Arc::clone(&shared.devices)));
@@ -101,7 +103,8 @@ impl CoapTask {
         })
     }
 
-    /// Serves the clients until `drain` is cancelled. Then it tells the observers, and answers the requests that have begun.
+    /// Serves the clients until `drain` is cancelled. Then it tells the observers, and answers the requests that have
+    /// begun.
     pub(crate) async fn run(mut self: Box<Self>, drain: CancellationToken) {
         let mut timer = pin!(tokio::time::sleep(Duration::ZERO));
         let mut drain_begun = pin!(drain.cancelled());
@@ -124,7 +127,7 @@ impl CoapTask {
         self.gateway.0.clients.store(0, Ordering::Relaxed);
     }
 
-    /// Handles some input. Returns when the next turn is due without more input.
+    /// Handles the waiting input. Returns how long the task may sleep if no more arrives.
     fn turn(&mut self, context: &mut Context<'_>) -> Duration {
         let mut wait = Duration::ZERO;
         for _ in 0..BATCHES_PER_TURN {
@@ -164,7 +167,7 @@ impl CoapTask {
         self.handle_dtls_events() | self.open_checked(context) || has_read
     }
 
-    /// Gives the gateway the connections that have their rights now. Returns whether there were any.
+    /// Passes on the connections whose permissions a script has decided. Returns whether there were any.
     fn open_checked(&mut self, context: &mut Context<'_>) -> bool {
         let Some(SecurePort { dtls, unchecked, checks, limited, .. }) = &mut self.secure else { return false };
         let mut has_input = false;
@@ -173,7 +176,7 @@ impl CoapTask {
             has_input = true;
             guarded(|| match checked {
                 Ok(identity) => {
-                    limited.extend(self.host.watch_rights(&identity).map(|rights| (peer, rights)));
+                    limited.extend(self.host.watch_permissions(&identity).map(|permissions| (peer, permissions)));
                     self.server.link_opened(peer, Some(identity));
                     messages.iter().for_each(|message| self.server.receive(peer, message));
                 }
@@ -186,7 +189,7 @@ impl CoapTask {
         has_input
     }
 
-    /// Returns whether the gateway has got anything.
+    /// Returns whether any event was passed to the gateway.
     fn handle_dtls_events(&mut self) -> bool {
         let Some(SecurePort { socket, dtls, unchecked, checks, limited, .. }) = &mut self.secure else { return false };
         let mut has_input = false;
@@ -194,7 +197,7 @@ impl CoapTask {
             has_input |= !matches!(event, DtlsEvent::Send(..));
             guarded(|| match event {
                 DtlsEvent::Send(peer, datagram) => socket.send(peer, &datagram),
-                DtlsEvent::Opened(peer, identity) => match self.host.apply_rights(&identity, peer) {
+                DtlsEvent::Opened(peer, identity) => match self.host.ask_for_permissions(&identity, peer) {
                     Some(checked) => {
                         unchecked.insert(peer, Vec::new());
                         checks.push(checked.map(move |checked| (peer, checked)).boxed());
@@ -207,7 +210,9 @@ impl CoapTask {
                         peer.address,
                         &RefusalKind::Busy.because("the permissions of the key are not known yet"),
                     ),
-                    None if let Some(checked) = limited.get(&peer).and_then(|it| self.host.renew_rights(it, peer)) => {
+                    None if let Some(checked) =
+                        limited.get(&peer).and_then(|it| self.host.renew_permissions(it, peer)) =>
+                    {
                         self.server.link_closed(peer);
                         unchecked.insert(peer, vec![message]);
                         checks.push(checked.map(move |checked| (peer, checked)).boxed());
@@ -251,7 +256,8 @@ impl CoapTask {
         }
     }
 
-    /// Returns whether the gateway has got new input.
+    /// Sends the gateway's output. Returns whether this has produced new input for it, such as a closed DTLS
+    /// connection.
     fn send_output(&mut self) -> bool {
         self.server.take_output(|output| match output {
             Output::Send(peer, message) => match peer.transport {
@@ -270,7 +276,7 @@ impl CoapTask {
     }
 }
 
-/// Has the task woken within this time. A timer that is early costs less than moving it for each datagram.
+/// Wakes the task after `wait` at the latest. Waking early costs less than moving the timer for each datagram.
 fn wake_after(mut timer: Pin<&mut Sleep>, wait: Duration, context: &mut Context<'_>) {
     if wait.is_zero() {
         return context.waker().wake_by_ref();

@@ -1,5 +1,5 @@
-//! The `topic` kind: messages of any form, shared with MQTT clients. It has no events of its own and no history, but each topic can have a retained
-//! message.
+//! The Phoenix channel for the kind `topic`, whose messages are shared with MQTT and CoAP clients. Unlike a room, such
+//! a topic has no named events and no history, but it can have a retained message.
 
 use std::{sync::Arc, time::Instant};
 
@@ -18,7 +18,7 @@ use tickwire_pubsub::{Broadcast, Payload, Topic};
 
 use super::{
     devices::Devices,
-    rights::{Topics, is_name, topic_of},
+    permissions::{TopicRules, is_name, topic_of},
     users::{is_to_user, with_sender},
 };
 
@@ -31,7 +31,6 @@ const SEND: &str = "send";
 /// A channel of the kind `topic`.
 #[derive(Debug)]
 pub(crate) struct MessagesKind {
-    /// The messages of this node.
     pub(crate) devices: Arc<Devices>,
 }
 
@@ -57,7 +56,7 @@ impl Kind for MessagesKind {
     }
 }
 
-/// A message for the clients without sessions.
+/// Converts a message for the clients without a broker session, such as Phoenix channels and HTTP streams.
 pub(super) fn to_broadcast(topic: Topic, message: &Message) -> Arc<Broadcast> {
     Arc::new(Broadcast::lossless(topic, EVENT.into(), to_payload(&message.payload), Instant::now()))
 }
@@ -81,13 +80,14 @@ type Sending = Result<BoxFuture<'static, Result<UserDelivery, MessageRefusal>>, 
 /// Sends a message on the topic of a user.
 fn send_to_user(devices: &Arc<Devices>, sender: Option<&Arc<Principal>>, name: &str, payload: &[u8]) -> Sending {
     let sender =
-        sender.filter(|sender| Topics(&devices.settings()).may_send(sender, name).is_ok()).ok_or("unauthorized")?;
+        sender.filter(|sender| TopicRules(&devices.settings()).may_send(sender, name).is_ok()).ok_or("unauthorized")?;
     let payload = with_sender(payload, sender).ok_or("invalid payload")?;
     let message = Message::new(topic_of(name).into(), payload, Bytes::new(), Qos::AtLeastOnce, false);
     Ok(Box::pin(devices.broker.send_to_user(message)))
 }
 
-/// Sends a message to another user. Phoenix clients only send on topics that they have joined, and nobody joins the topic of somebody else.
+/// Handles the event `send`. It exists because a Phoenix client can only push to topics that it has joined, and may not
+/// join another user's topic.
 fn send_to_another(devices: &Arc<Devices>, sender: Option<&Arc<Principal>>, payload: &[u8]) -> Sending {
     let message: ToUser<'_> = serde_json::from_slice(payload).map_err(|_| "invalid payload")?;
     if message.to.is_empty() {
@@ -127,7 +127,8 @@ impl Channel for MessagesChannel {
             return Flow::Continue;
         }
         let settings = self.devices.settings();
-        let may_send = owner.as_ref().is_some_and(|owner| Topics(&settings).may_send(owner, context.topic()).is_ok());
+        let may_send =
+            owner.as_ref().is_some_and(|owner| TopicRules(&settings).may_send(owner, context.topic()).is_ok());
         let (status, answer) = match (event, may_send) {
             (EVENT, true) => {
                 let topic = topic_of(context.topic()).into();

@@ -14,20 +14,22 @@ use tickwire_access::{
     settings::ActiveSettings,
 };
 use tickwire_auth::Principal;
-use tickwire_broker::{Broker, BrokerParts, Limits, Message, Published, SessionId, StoreKind};
-use tickwire_config::MqttConfig;
-use tickwire_mqtt::{Filter, Reason};
+use tickwire_broker::{Broker, BrokerParts, Filter, Limits, Message, Published, SessionId, StoreKind};
+use tickwire_mqtt::Reason;
 use tickwire_node::Core;
 use tickwire_pubsub::Topic;
 use tickwire_topics::reading::ReadPermit;
 
 use super::{
     host::{NodeHost, principal_of},
+    permissions::{TopicRules, name_of},
+};
+use crate::{
     metrics,
-    rights::{Topics, name_of},
+    settings::{DeviceSettings, MqttConfig},
 };
 
-/// How long a command may take, if the sender says nothing else.
+/// The default deadline of a command.
 pub const COMMAND_DEADLINE: Duration = Duration::from_secs(10);
 pub const COMMAND_DEADLINE_MAX: Duration = Duration::from_secs(300);
 
@@ -47,10 +49,10 @@ pub struct Devices {
 }
 
 impl Devices {
-    /// Call it within the runtime. A reload does not change the settings that it reads.
+    /// Must be called within the Tokio runtime. The settings that it reads change only with a restart.
     pub fn new(core: Arc<Core>, has_gateways: bool, tap: Arc<dyn MessageTap>) -> Self {
         let settings = core.settings.load();
-        let limits = settings.config.mqtt.clone();
+        let limits = settings.config.extension::<DeviceSettings>().mqtt.clone();
         let store = settings.config.store.place.as_ref();
         let broker = Broker::new(BrokerParts {
             host: Arc::new(NodeHost {
@@ -62,15 +64,13 @@ impl Devices {
             peers: core.peers.clone(),
             limits: broker_limits(&limits),
             has_gateways,
+            overruns_slow_clients: limits.overruns_slow_clients,
             store: store.map(|store| if store.is_shared() { StoreKind::Shared } else { StoreKind::Own }),
         });
-        if settings.extra.overruns_slow_clients {
-            broker.overrun_slow_clients();
-        }
         Self { broker, core, limits, has_gateways }
     }
 
-    /// The longest command to a device. Its packet also has a topic.
+    /// The size limit of a command's payload. It leaves room in the packet for the topic and the properties.
     pub(crate) fn command_bytes(&self) -> usize {
         self.limits.packet_bytes / 2
     }
@@ -82,10 +82,11 @@ impl Devices {
 
     /// Checks whether a device may subscribe to a filter. There is no permit if the messages come from the broker.
     pub fn may_subscribe(&self, principal: &Principal, filter: &Filter) -> Result<Option<ReadPermit>, Reason> {
-        Topics(&self.settings()).may_subscribe(&self.core.catalog, principal, filter)
+        TopicRules(&self.settings()).may_subscribe(&self.core.catalog, principal, filter)
     }
 
-    /// Closes the connections that each reload no longer admits, or whose subscriptions at the broker it refuses.
+    /// After each reload, closes the connections that may no longer connect, or no longer have one of their
+    /// subscriptions.
     pub(crate) async fn reauthorize_after_reloads(&self) {
         let mut reloads = self.core.settings.reloads();
         while reloads.changed().await.is_ok() {
@@ -95,7 +96,8 @@ impl Devices {
         }
     }
 
-    /// The topics with subscribers by name, by their names elsewhere, and how many there are. Those with most subscribers come first.
+    /// The topics that clients have subscribed to without a wildcard, with their numbers of subscribers, the highest
+    /// first.
     pub fn topics(&self, filter: &str, only: Option<&HashSet<Topic>>, limit: usize) -> Vec<(Topic, usize)> {
         let mut topics = Vec::new();
         self.broker.subscribed_topics(|topic, subscribers| {
@@ -115,7 +117,7 @@ impl Devices {
         for (name, value) in [
             (metrics::SESSIONS, usage.sessions),
             (metrics::SUBSCRIPTIONS, usage.subscriptions),
-            (metrics::SLOW, self.broker.slow_clients()),
+            (metrics::SLOW, usage.slow_clients),
             (metrics::QUEUED, usage.queued_messages),
             (metrics::QUEUED_BYTES, usage.queued_bytes),
             (metrics::SENDING_BYTES, usage.sending_bytes),
@@ -142,7 +144,7 @@ impl Sessions for Devices {
         };
         let removals = tickwire_coap::end_logins(&self.broker, has_login);
         if !removals.is_empty() {
-            // Each node removes the same logins, also one that it has just renewed. So a failure needs no repeat.
+            // Every node removes these logins, even one that it has just renewed, so a failure needs no retry.
             self.core.lifecycle.backend.spawn("disconnect", async move {
                 join_all(removals.into_iter().map(Published::result)).await;
             });

@@ -1,4 +1,5 @@
-//! A topic of a topic type for a device that no worker serves. Its messages do not go through the broker, and updates are merged until they are taken.
+//! Follows a topic such as a ticker or a room for a client that no socket worker serves, as with CoAP. The messages
+//! bypass the broker, and updates are conflated until the client takes them.
 
 use std::{
     collections::VecDeque,
@@ -15,7 +16,7 @@ use tickwire_topics::reading::{
 
 use super::payload::merged_content;
 
-/// One topic. It has its own stream, because a stream cannot end one of several topics.
+/// Each topic has its own stream, because a stream cannot unsubscribe from just one of its topics.
 #[derive(Debug)]
 pub struct FollowedTopic {
     stream: Box<StreamSubscription>,
@@ -24,7 +25,7 @@ pub struct FollowedTopic {
 }
 
 impl FollowedTopic {
-    /// Subscribes a stream without topics.
+    /// Subscribes to the permit's topic. `stream` must not have a topic yet.
     pub async fn open(stream: StreamSubscription, permit: ReadPermit) -> Result<Self, ReadError> {
         let mut stream = Box::new(stream.for_device());
         let opened = wait_for(permit.name(), stream.add(&permit, Form::Observation, None)).await?;

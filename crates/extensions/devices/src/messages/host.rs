@@ -1,4 +1,4 @@
-//! Gives the broker the time, tasks and rights, and reports its events.
+//! Gives the broker its clock, tasks and permission checks, and turns its events into metrics and logs.
 
 use std::{
     sync::Arc,
@@ -24,9 +24,9 @@ use tickwire_topics::room::RoomMessage;
 use super::{
     MessageTap,
     channel::to_broadcast,
-    metrics::dropped,
-    rights::{Topics, name_of, route_of},
+    permissions::{TopicRules, name_of, route_of},
 };
+use crate::metrics::dropped;
 
 /// The node, as its broker sees it.
 #[derive(Debug)]
@@ -41,14 +41,14 @@ pub(super) struct NodeHost {
 /// The session of a client with this credential and identifier.
 pub fn session_id(principal: &Principal, client_id: &str) -> SessionId {
     let owner = match principal.identity() {
-        // Nobody can prove later that the session is theirs.
+        // A token without a user cannot prove later that a session is its own, so it gets a new one each time.
         Identity::User(None) => format!("token:{:032x}", fastrand::u128(..)),
         identity => identity.credential(),
     };
     SessionId { owner: owner.into(), client_id: client_id.into() }
 }
 
-/// The credential that owns a session.
+/// The identity behind the `owner` of a session id.
 fn identity_of(owner: &str) -> Identity {
     match owner.split_once(':') {
         Some(("key", name)) => Identity::ApiKey(name.into()),
@@ -105,9 +105,9 @@ impl Host for NodeHost {
 
     fn route(&self, credential: &Credential, filter: &Filter) -> Option<Route> {
         let principal = principal_of(credential);
-        match Topics(&self.core.settings.load()).may_subscribe(&self.core.catalog, principal, filter) {
+        match TopicRules(&self.core.settings.load()).may_subscribe(&self.core.catalog, principal, filter) {
             Ok(permit) => Some(route_of(principal, filter, permit.as_ref())),
-            // The session keeps the room. Its gateway checks again before it follows it.
+            // The session keeps its subscription to the room. The gateway checks the guard again before it delivers.
             Err(super::GUARD_MISSING) => Some(Route::Gateway),
             Err(_) => None,
         }
@@ -115,8 +115,10 @@ impl Host for NodeHost {
 
     fn may_read(&self, credential: &Credential, topic: &str) -> bool {
         let settings = self.core.settings.load();
-        let topics = Topics(&settings);
-        topics.name_for_rights(topic).is_some_and(|name| topics.may_receive(principal_of(credential), &name).is_ok())
+        let topics = TopicRules(&settings);
+        topics
+            .name_for_permissions(topic)
+            .is_some_and(|name| topics.may_receive(principal_of(credential), &name).is_ok())
     }
 
     fn save_rights(&self, credential: &Credential) -> SavedRights {
@@ -126,7 +128,7 @@ impl Host for NodeHost {
 
     fn restore_rights(&self, owner: &str, SavedRights { may_use_devices, allow }: SavedRights) -> Credential {
         let principal = match identity_of(owner) {
-            // Its rights are in the settings.
+            // The permissions of anonymous clients come from the current settings.
             Identity::Anonymous if owner.is_empty() => self.core.settings.load().auth.anonymous(),
             identity => Principal::restore(identity, auth::SavedRights { may_use_devices, allow }),
         };
@@ -145,7 +147,7 @@ impl Host for NodeHost {
         self.tap.offer(message);
         let named = || name_of(&message.topic).and_then(|name| Topic::new(&name).ok());
         let Some(topic) = channel.cloned().or_else(named) else { return false };
-        // The subscribers of a name such as `stats:EURUSD` get only the values of the server.
+        // A device may publish on `stats/EURUSD`, but the subscribers of `stats:EURUSD` must get only market data.
         if !self.core.pubsub.wants(&topic) || self.core.settings.load().channel_of(&topic).is_none() {
             return false;
         }
@@ -171,7 +173,7 @@ impl Host for NodeHost {
 }
 
 impl NodeHost {
-    /// Publishes an event of a device. Operators can resume the topic after a pause.
+    /// Publishes an event on `events:devices`. That is a room with a history, so its readers can resume after a pause.
     fn report_device(&self, event: DeviceEvent, device: &str, client_id: &str) {
         let event = match event {
             DeviceEvent::Connected => "connected",
@@ -183,7 +185,7 @@ impl NodeHost {
         let history = self.core.settings.load().room_rule(DEVICE_EVENTS).map_or(0, |rule| rule.history);
         let payload = json!({"device": device, "client_id": client_id, "at": Moment::now().unix_us}).to_string();
         let message = RoomMessage { event: event.into(), payload: Payload::Json(payload.into()) };
-        // It is sent already, or waits for the node that keeps the history.
+        // The message is sent or queued even if nobody awaits the result.
         drop(self.core.rooms.publish(history, &topic, message, None, Moment::now()));
     }
 }
@@ -206,7 +208,7 @@ fn report_dropped(reason: DropReason, messages: usize, subject: &str) {
         DropReason::Offline => {
             telemetry::refused(label, "a message was not delivered", &format_args!("{subject:?} has no connection"));
         }
-        // Their publishers have asked for that.
+        // The publisher has set the expiry, so this is not worth a log line.
         DropReason::Expired => {}
         DropReason::Refused | DropReason::TooManySessions => {
             telemetry::refused(

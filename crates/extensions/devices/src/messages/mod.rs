@@ -1,25 +1,26 @@
-//! Messages of devices and users. This module connects the broker with rights, Phoenix clients, rooms, metrics and the store.
+//! Connects the broker with the rest of the node: permissions, Phoenix clients, rooms and the store.
 //!
-//! `ticker/EURUSD` is the topic `ticker:EURUSD` of all other protocols. Its `[[channel]]` sets its kind. Only topics of the kind `topic` have sessions and
-//! retained messages. All other topics send their messages to the socket directly, as they do to Phoenix clients.
+//! The MQTT topic `ticker/EURUSD` is the one that all other protocols call `ticker:EURUSD`, and its channel rule sets
+//! its kind. Only topics of the kind `topic` go through the broker, with its sessions and retained messages. All others
+//! are delivered directly to the socket, as they are to Phoenix clients.
 
 mod channel;
 mod devices;
 mod followed;
 mod host;
-pub mod metrics;
 mod payload;
-mod rights;
+mod permissions;
 mod rooms;
 mod rows;
 mod topic_type;
 mod users;
 
+pub use self::permissions::TopicRules as Topics;
 pub(crate) use self::{
     channel::MessagesKind,
     host::principal_of,
     payload::{content, merged_content},
-    rights::Place,
+    permissions::TopicKind,
     rooms::{RoomSender, room_event},
     rows::BrokerRows,
 };
@@ -28,7 +29,8 @@ pub use self::{
     followed::FollowedTopic,
     host::{fingerprint_of_symbols, session_id},
     payload::with_n,
-    rights::{GUARD_MISSING, ShownTopic, Topics, name_of, route_of, topic_of},
+    permissions::{GUARD_MISSING, ShownTopic, TopicRules, name_of, route_of, topic_of},
     topic_type::MessagesTopicType,
     users::{is_to_user, with_sender},
 };
+pub use crate::metrics;

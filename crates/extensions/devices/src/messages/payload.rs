@@ -1,4 +1,4 @@
-//! The payloads that devices get from the topics of topic types.
+//! The payloads that devices get from tickers, rooms and the other topics that bypass the broker.
 
 use bytes::Bytes;
 use serde::Deserialize;
@@ -8,7 +8,7 @@ use tickwire_presence::OCCUPANCY_PREFIX;
 use tickwire_pubsub::{Broadcast, Class, Payload, Role, json::append_members};
 use tickwire_topics::ticker::{with_member, with_status};
 
-/// The payload of a message that stands for `n` updates.
+/// The payload of a message into which `n` updates were conflated.
 pub(crate) fn merged_content(message: &Broadcast, n: u64) -> Option<Bytes> {
     match message.merged_payload(n) {
         Some(merged) => Some(merged.bytes().clone()),
@@ -16,7 +16,7 @@ pub(crate) fn merged_content(message: &Broadcast, n: u64) -> Option<Bytes> {
     }
 }
 
-/// An update with the number of updates that it stands for.
+/// Adds the field `n` to an update, unless it is 1.
 pub fn with_n(payload: Bytes, n: u64) -> Bytes {
     if n == 1 {
         return payload;
@@ -26,9 +26,11 @@ pub fn with_n(payload: Bytes, n: u64) -> Bytes {
     merged.into()
 }
 
-/// The payload of a message. `None` if devices do not get it: a status without a value, and the presence of a room, would look like its messages.
+/// The payload of a message for a device. `None` for a status without a value and for a room's presence events, because
+/// a device could not tell them from the topic's ordinary messages.
 pub(crate) fn content(message: &Broadcast) -> Option<Bytes> {
-    /// A ticker that begins again sends its value with other fields around it. So does the status of a trading halt, or of an edge node whose line fails or returns.
+    /// The messages that wrap a ticker's value in other fields: a new snapshot, a trading halt, and the status that an
+    /// edge node sends when its link to the core cluster fails or returns.
     #[derive(Deserialize)]
     struct Snapshot<'a> {
         #[serde(borrow)]
@@ -43,7 +45,8 @@ pub(crate) fn content(message: &Broadcast) -> Option<Bytes> {
     match message.class {
         Class::Latest(Role::Update) => Some(payload.clone()),
         Class::Latest(_) if !message.topic.starts_with(TICKER_PREFIX) => match payload.strip_prefix(b"{\"state\"") {
-            // Most devices get no names of events, and in a first value `state` has the records.
+            // Most devices cannot see event names, and `state` holds the records in a state's first value. So the field
+            // is renamed to `status`.
             Some(rest) if &*message.event == "status" => Some([b"{\"status\"", rest].concat().into()),
             _ => Some(payload.clone()),
         },

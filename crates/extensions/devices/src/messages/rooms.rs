@@ -16,7 +16,8 @@ use tokio::sync::oneshot;
 
 use super::{Devices, channel::to_payload};
 
-/// The event that a device names in its message, or else the first event that the room broadcasts. `None` if the room has no such event.
+/// The event that a device names in its message, or else the first event that the room broadcasts. `None` if the room
+/// has no such event.
 pub(crate) fn room_event<'a>(rule: &'a RoomRule, named: Option<&str>) -> Option<&'a str> {
     rule.broadcast.iter().map(String::as_str).find(|allowed| named.is_none_or(|named| named == *allowed))
 }
@@ -51,7 +52,7 @@ impl Devices {
         let rooms = Arc::clone(&self.core.rooms);
         let history = rule.history;
         let room = room.clone();
-        // Futures of several messages would overtake each other, so the task of the script publishes them.
+        // The script's task publishes the message, because separate futures could reorder a client's messages.
         let decided = move |decision| {
             drop(sender.send(match decision {
                 Ok(payload) => publish(&rooms, history, &room, RoomMessage { payload, ..message }, from.origin),
@@ -66,7 +67,7 @@ impl Devices {
 }
 
 fn publish(rooms: &Rooms, history: usize, room: &Topic, message: RoomMessage, from: Option<OriginId>) -> Published {
-    // The room may accept it later.
+    // Every error of a room is temporary.
     let sent = |sent: Result<(), PublishError>| sent.map(|()| 1).map_err(|_| Refusal::NodeFull);
     match rooms.publish(history, room, message, from, Moment::now()) {
         Answer::Ready(answer) => Published::Now(sent(answer)),

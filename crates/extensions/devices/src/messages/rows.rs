@@ -9,7 +9,8 @@ use tickwire_broker::{Broker, ROWS, Row, RowChange, Storage, StorageError, is_re
 use tickwire_runtime::{metrics, saved_rows::SavedRows};
 use tickwire_store::{Change, Entry, Store, StoreError, StoreStamp};
 
-/// The sessions and retained messages, for the store. The broker saves them itself, because publishers wait for that.
+/// Loads the sessions and retained messages. The broker saves them itself instead of using the node's periodic save,
+/// because acknowledgements wait for them.
 #[derive(Debug)]
 pub(crate) struct BrokerRows(pub(crate) Arc<Broker>);
 

@@ -1,4 +1,4 @@
-//! The topic type of the kind `topic`, for clients that only read. Devices get these messages from the broker.
+//! Lets HTTP streams and gRPC read topics of the kind `topic`. Devices get these messages from the broker instead.
 
 use std::sync::{Arc, OnceLock, Weak};
 
@@ -12,11 +12,11 @@ use tickwire_topics::reading::{Form, OpenRequest, Opened, Opening, ReadError, To
 use super::{
     channel::{to_broadcast, to_payload},
     is_to_user,
-    rights::is_name,
+    permissions::is_name,
     topic_of,
 };
 
-/// The broker needs the topic types to check subscriptions, so this topic type gets the broker later.
+/// The broker needs the catalog of topic types to check subscriptions, so it is built later than this value.
 #[derive(Debug, Default)]
 pub struct MessagesTopicType(OnceLock<Weak<Broker>>);
 
@@ -39,7 +39,7 @@ impl TopicType for MessagesTopicType {
     fn open(&self, OpenRequest { permit, form, .. }: OpenRequest<'_>) -> Opening {
         let name = permit.name();
         let first = match form {
-            // `device/7` has the MQTT topic of `device:7`, but not its owner.
+            // `device/7` would map to the same MQTT topic as `device:7`, but escape the check of its owner.
             Form::Reply if !is_name(name) => {
                 let cause = "write the first slash as a colon, as in plant:7/temperature";
                 return Answer::Ready(Err(ReadError::invalid_name(name, "unmatched_topic", cause)));

@@ -18,7 +18,8 @@ pub fn is_to_user(name: &str) -> bool {
     matches!(TopicOwner::of(name), Some(TopicOwner::User(_)))
 }
 
-/// Adds the name of the sender to a message for a user. `None` if the message is neither JSON nor text, or if the sender has no name.
+/// Adds the name of the sender to a message for a user. `None` if the message is neither JSON nor text, or if the
+/// sender has no name.
 pub fn with_sender(payload: &[u8], sender: &Principal) -> Option<Bytes> {
     let text = std::str::from_utf8(payload).ok()?;
     let quoted;

@@ -1,4 +1,5 @@
-//! Accepts connections: reads the first packet, identifies the client, finds its session, and gives the connection to a worker.
+//! Accepts connections: reads the first packet, identifies the client, finds its session, and gives the connection to a
+//! worker.
 
 use std::{io, net::IpAddr, num::NonZeroU32, sync::Arc, time::Duration};
 
@@ -13,12 +14,9 @@ use tickwire_access::{
     gate::Denied,
 };
 use tickwire_auth::{AuthError, Identity, Principal};
-use tickwire_broker::{ConnectRefusal, Connecting};
+use tickwire_broker::{ConnectRefusal, Connecting, has_too_many_levels};
 use tickwire_channels::{CloseCode, Workers, websocket::close_frame};
-use tickwire_mqtt::{
-    Connect, ConnectStart, DecodeError, Dialect, Packet, PacketLength, Reason, Version, Will, has_too_many_levels,
-    write,
-};
+use tickwire_mqtt::{Connect, ConnectStart, DecodeError, Dialect, Packet, PacketLength, Reason, Version, Will, write};
 use tickwire_node::protocols::listener::{AcceptedStream, PortProtocol, Takeover};
 use tickwire_runtime::telemetry;
 use tickwire_workers::{Adopting, Pool, Transport};
@@ -35,13 +33,16 @@ use super::{
     websocket,
     websocket::FramedStart,
 };
-use crate::messages::{Devices, Place, ShownTopic, Topics, is_to_user, metrics, session_id};
+use crate::{
+    messages::{Devices, ShownTopic, TopicKind, TopicRules, is_to_user, session_id},
+    metrics,
+};
 
 /// The longest first packet. It has at most a will, a user name and a password, each shorter than 64 KiB.
 const CONNECT_BYTES_MAX: usize = 512 * 1024;
 
-/// Bridges of Mosquitto report their state below this topic unless they are told not to, with a will among others. Clients cannot publish there, so
-/// the will is ignored. To refuse it would keep the bridge out.
+/// By default, a Mosquitto bridge has a will below this topic. Clients cannot publish there, so the will is ignored.
+/// Refusing it would lock the bridge out.
 const BRIDGE_STATES: &str = "$SYS/broker/connection/";
 
 /// How long a refused client may take to read why.
@@ -59,7 +60,7 @@ struct Arrival {
     connection: Connection,
     /// The name in its certificate.
     certificate: Option<String>,
-    /// The bytes after its first packet, if it uses WebSocket.
+    /// For a WebSocket, the decoder and the bytes that followed the first packet.
     framed: Option<Box<FramedStart>>,
 }
 
@@ -143,7 +144,7 @@ impl PortProtocol for Gateway {
         let how = Arrival { connection: connection.clone(), certificate: None, framed: None };
         let gateway = Arc::clone(&self);
         let mut opening = Box::pin(async move { gateway.open(&packet, how).await });
-        // To verify a signature takes long.
+        // Verifying a token's signature is too slow for the thread that accepts connections.
         let is_costly = ConnectStart::read(read).is_some_and(|start| start.has_password);
         let opened = if is_costly { None } else { opening.as_mut().now_or_never() };
         if let Some(Ok(client)) = opened {
@@ -165,7 +166,7 @@ impl PortProtocol for Gateway {
         Box::pin(async move {
             let mut stream = stream.into_bytes().await;
             let mut bytes = Vec::new();
-            // Closing a connection with unread bytes resets it, and the client loses the answer.
+            // Closing a connection with unread bytes resets it, and the client loses the response.
             read_packet(&mut stream, &mut bytes).await?;
             refuse(&mut stream, &write::refused(Dialect::of_connect(&bytes).version(), Reason::QuotaExceeded)).await
         })
@@ -183,8 +184,8 @@ impl Gateway {
         }
     }
 
-    /// Serves a connection whose packets are in WebSocket messages. `into_transport` takes the connection from the HTTP server, with the bytes that were
-    /// already read.
+    /// Serves a connection whose packets are in WebSocket messages. `into_transport` takes the connection from the HTTP
+    /// server, with the bytes that were already read.
     pub(crate) async fn serve_websocket(
         &self,
         upgraded: Upgraded,
@@ -218,7 +219,8 @@ impl Gateway {
         }
     }
 
-    /// Opens a session for the first packet of a connection. The error is the answer to the client, which may be empty.
+    /// Opens a session for the first packet of a connection. The error holds the bytes to send to a refused client, if
+    /// any.
     async fn open(&self, packet: &[u8], how: Arrival) -> Result<MqttClient, Bytes> {
         /// The first byte of a TLS connection.
         const TLS: u8 = 0x16;
@@ -239,7 +241,7 @@ impl Gateway {
         };
         let code = metrics::refused(reason);
         telemetry::refused(code, "MQTT connection refused", &format_args!("{peer}: {cause}"));
-        // Clients that do not speak MQTT would not understand an answer.
+        // Clients that do not speak MQTT would not understand a response.
         let is_understood = !matches!(reason, Reason::MalformedPacket | Reason::ProtocolError);
         Err(if is_understood { write::refused(dialect.version(), reason) } else { Bytes::new() })
     }
@@ -275,7 +277,7 @@ impl Gateway {
             id: session_id(&principal, chosen.as_deref().unwrap_or(connect.client_id)),
             credential: Arc::clone(&principal) as _,
             is_clean: connect.clean_start,
-            // Nobody could continue the session of a token without a user.
+            // A token without a user can never resume its session, so keeping it would only waste memory.
             expiry: if *principal.identity() == Identity::User(None) { 0 } else { connect.session_expiry },
             will,
             window: connect.receive_maximum,
@@ -286,7 +288,7 @@ impl Gateway {
         let keep_alive = if connect.keep_alive == 0 { keep_alive_max } else { connect.keep_alive.min(keep_alive_max) };
         let expiry = session.expiry();
         let accepted = write::Accepted {
-            // Version 3.1 reserves this byte, and its clients may take any value for an error.
+            // Version 3.1 reserves this byte, and its clients may treat any value but 0 as an error.
             session_present: is_present && !dialect.is_3_1(),
             session_expiry: (expiry != connect.session_expiry).then_some(expiry),
             keep_alive: (keep_alive != connect.keep_alive).then_some(keep_alive),
@@ -323,12 +325,12 @@ impl Gateway {
     /// A client may only have a will that it could also publish itself.
     fn check_will(&self, principal: &Principal, will: &Will) -> Result<(), Reason> {
         let settings = self.devices.settings();
-        let name = Topics(&settings)
-            .name_for_rights(&will.message.topic)
+        let name = TopicRules(&settings)
+            .name_for_permissions(&will.message.topic)
             .filter(|_| !has_too_many_levels(&will.message.topic));
         let name = name.ok_or(Reason::InvalidTopic)?;
-        match Topics(&settings).may_send(principal, &name) {
-            Ok(Place::Messages) if !is_to_user(&name) => Ok(()),
+        match TopicRules(&settings).may_send(principal, &name) {
+            Ok(TopicKind::Messages) if !is_to_user(&name) => Ok(()),
             Ok(_) => Err(Reason::InvalidTopic),
             Err(reason) => Err(reason),
         }
@@ -377,7 +379,7 @@ async fn read_packet(stream: &mut (impl AsyncRead + Unpin), bytes: &mut Vec<u8>)
         match PacketLength::read(bytes, CONNECT_BYTES_MAX) {
             Ok(PacketLength::Known(len)) if len <= bytes.len() => return Ok(Some(len)),
             Ok(_) => {}
-            // The caller reads the error again.
+            // The caller reports the error when it decodes the packet.
             Err(_) => return Ok(Some(bytes.len())),
         }
         if stream.read_buf(bytes).await? == 0 {
@@ -386,8 +388,8 @@ async fn read_packet(stream: &mut (impl AsyncRead + Unpin), bytes: &mut Vec<u8>)
     }
 }
 
-/// The length of the first packet. `None` if there is none: the client has closed the connection, as health checks of load balancers do, or was too
-/// slow.
+/// The length of the first packet. `None` if there is none: the client has closed the connection, as health checks of
+/// load balancers do, or was too slow.
 fn first_packet(read: Result<io::Result<Option<usize>>, Elapsed>) -> Option<usize> {
     match read {
         Ok(read) => read.ok().flatten(),

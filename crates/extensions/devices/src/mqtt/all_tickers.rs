@@ -1,12 +1,12 @@
-//! Subscriptions with wildcards that select tickers, such as `ticker/#`. The client follows all symbols that exist, and new ones within a second.
+//! Subscriptions with wildcards that select tickers, such as `ticker/#`. The client follows all symbols that exist, and
+//! new ones within a second.
 
 use std::{sync::Arc, time::Duration};
 
 use hashbrown::{HashMap, HashSet};
 use parking_lot::Mutex;
-use tickwire_broker::{Address, Subscribed};
+use tickwire_broker::{Address, Filter, Subscribed};
 use tickwire_market::{Symbol, TICKER_PREFIX, is_discoverable};
-use tickwire_mqtt::Filter;
 use tickwire_pubsub::{NodeId, ticks_every};
 use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
@@ -17,15 +17,15 @@ use super::{
     live_topics::LiveSubscription,
     protocol::Turn,
 };
-use crate::messages::{Devices, Topics, fingerprint_of_symbols, topic_of};
+use crate::messages::{Devices, TopicRules, fingerprint_of_symbols, topic_of};
 
 /// How often new symbols are looked for.
 const INTERVAL: Duration = Duration::from_secs(1);
-/// How many symbols a client begins to follow in one go. Other clients have their turn in between, and other nodes get no more requests than
-/// they can answer in time.
+/// How many symbols a client starts to follow at a time. The limit lets the worker serve other clients in between, and
+/// keeps other nodes from getting more requests than they can answer in time.
 const SYMBOLS_AT_ONCE: usize = 500;
 
-/// The symbols that the wildcards of a connection may select, until it follows them.
+/// The symbols that a connection has yet to compare with its wildcards and follow.
 #[derive(Debug, Default)]
 pub(super) struct SymbolQueue {
     symbols: HashSet<Symbol>,
@@ -35,7 +35,7 @@ pub(super) struct SymbolQueue {
     is_due: bool,
 }
 
-/// The symbols of all nodes, while a client wants to know them.
+/// The symbols of all nodes. They are only tracked while a client has such a wildcard.
 #[derive(Debug, Default)]
 pub(crate) struct AllTickers {
     state: Mutex<KnownSymbols>,
@@ -47,7 +47,7 @@ struct KnownSymbols {
     known: HashSet<Symbol>,
     /// The fingerprint of the last list of each node.
     lists: HashMap<NodeId, u64>,
-    /// By the numbers of their connections.
+    /// The clients with such a wildcard, by the numbers of their connections.
     clients: HashMap<u64, (Arc<WorkerQueue>, Address)>,
 }
 
@@ -124,7 +124,7 @@ impl AllTickers {
 }
 
 impl Turn<'_> {
-    /// The client has a subscription that may select tickers.
+    /// Tells a client about all symbols from now on, if its filter can select tickers.
     pub(super) fn watch_tickers(&mut self, key: usize, filter: &Filter) {
         let Some(socket) = self.mqtt.socket(key).filter(|_| selects_tickers(filter)) else { return };
         let address = socket.client.address(key);
@@ -143,13 +143,13 @@ impl Turn<'_> {
         self.schedule_symbols(key);
     }
 
-    /// Another node was asked for the first value of a ticker.
+    /// Counts a request to another node for the first value of a topic.
     pub(super) fn owner_asked(&mut self, key: usize) {
         let Some(socket) = self.mqtt.socket(key) else { return };
         socket.followed.symbols().unanswered += 1;
     }
 
-    /// That node has answered, or its time is over.
+    /// Counts the response to such a request, or its timeout.
     pub(super) fn owner_answered(&mut self, key: usize) {
         let Some(socket) = self.mqtt.socket(key) else { return };
         socket.followed.symbols().unanswered -= 1;
@@ -184,7 +184,7 @@ impl Turn<'_> {
             if selecting().next().is_some()
                 && let Ok(filter) = Filter::new(&topic)
                 && let Ok(Some(permit)) =
-                    Topics(&settings).may_read(&self.mqtt.devices.core.catalog, &client.principal, &name)
+                    TopicRules(&settings).may_read(&self.mqtt.devices.core.catalog, &client.principal, &name)
             {
                 let subscription = LiveSubscription {
                     filter,

@@ -27,11 +27,11 @@ pub(crate) struct MqttClient {
     pub(super) is_websocket: bool,
     pub(super) principal: Arc<Principal>,
     pub(super) connection: Connection,
-    /// The answer to the first packet.
+    /// The CONNACK packet.
     pub(super) accepted: Bytes,
-    /// The bytes after its first packet over WebSocket, until a worker takes them.
+    /// For a WebSocket, the decoder and the bytes that followed the first packet, until a worker takes them.
     pub(super) framed: Mutex<Option<Box<FramedStart>>>,
-    /// How many topics may be replaced by numbers.
+    /// How many topic aliases the client accepts.
     pub(super) alias_max: u16,
     /// The longest packet that the client accepts.
     pub(super) packet_max: usize,

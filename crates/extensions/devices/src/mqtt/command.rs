@@ -19,7 +19,7 @@ pub(super) enum Command {
     Signal(Signal),
     /// Close the connection and tell the client why.
     Close(Reason),
-    /// All nodes know the new subscriptions of the client.
+    /// All nodes know the client's new subscriptions, so its SUBACK can be sent.
     Subscribed { answer: Bytes, added: Vec<NewSubscription> },
     /// These symbols exist. Wildcards of the client may select them.
     Symbols(Vec<Symbol>),
@@ -27,7 +27,7 @@ pub(super) enum Command {
     FollowSymbols,
     /// For all connections: the settings have changed, so a room may have a new guard.
     Reloaded,
-    /// A topic type has answered.
+    /// The first value of a topic has arrived, or could not be read.
     Opened { slot: u32, opened: Box<(LiveSubscription, Result<Opened, ReadError>)> },
     /// A topic was interrupted, or could not be read.
     OpenAgain { slot: u32, subscription: Box<LiveSubscription> },

@@ -2,17 +2,17 @@
 
 use std::sync::Arc;
 
-use tickwire_broker::{Flushed, Outlet};
-use tickwire_mqtt::{Queued, Reason, Version, write};
+use tickwire_broker::{Flushed, Outlet, Queued};
+use tickwire_mqtt::{Reason, Version, write};
 use tickwire_workers::Worker;
 
 use super::{client::MqttClient, protocol::Turn};
-use crate::messages::metrics::{COUNTERS, dropped};
+use crate::metrics::{COUNTERS, dropped};
 
-/// How much is given to the socket at once.
+/// No more messages are written while the socket's send queue has this many bytes.
 const WAITING_BYTES: usize = 64 * 1024;
 
-/// How many topics of a client get numbers. They are compared one by one.
+/// The most topic aliases for one client. The limit is low because they are searched linearly.
 const ALIASES_MAX: u16 = 16;
 
 /// The socket of a client.
@@ -20,7 +20,7 @@ struct SocketOutlet<'a> {
     worker: &'a mut Worker,
     key: usize,
     client: &'a MqttClient,
-    /// The topics that the client knows by their numbers, which begin with 1.
+    /// The topics for which the client knows an alias. The first one has the alias 1.
     aliases: &'a mut Vec<Arc<str>>,
 }
 
@@ -37,7 +37,7 @@ impl Turn<'_> {
 }
 
 impl SocketOutlet<'_> {
-    /// The number for a topic, and whether the client knows it. The first topics of a connection get numbers, if the client allows it.
+    /// The alias for a topic, and whether the client already knows it. Only the first topics of a connection get one.
     fn alias(&self, topic: &str) -> Option<(u16, bool)> {
         let known = self.aliases.iter().position(|known| **known == *topic);
         let number = u16::try_from(known.unwrap_or(self.aliases.len()) + 1).ok()?;

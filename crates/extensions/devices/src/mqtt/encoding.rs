@@ -1,4 +1,5 @@
-//! Messages of topic types as MQTT packets. All sockets with the same version share them.
+//! Encodes the messages of tickers, rooms and similar topics as MQTT packets. All sockets with the same version and
+//! transport share one packet.
 
 use std::sync::Arc;
 
@@ -11,7 +12,7 @@ use tickwire_workers::{ENCODINGS, Encoding};
 use super::websocket;
 use crate::messages::{content, merged_content, topic_of};
 
-/// The encodings and slots before these belong to the Phoenix protocol.
+/// The lower numbers of encodings and frame slots belong to the Phoenix protocol.
 const FIRST: usize = 6;
 const FIRST_SLOT: usize = 4;
 const COUNT: usize = 4;
@@ -50,7 +51,7 @@ fn encode(number: usize, message: &Broadcast, payload: Bytes) -> Option<Bytes> {
     Some(if is_websocket { websocket::frame(packet) } else { packet.clone() })
 }
 
-/// A shared frame with the topic and the subscription identifiers of one client.
+/// Copies a shared frame, with the topic name and the subscription identifiers that one client expects.
 pub(super) fn rewritten(frame: &[u8], version: Version, is_websocket: bool, topic: &str, numbers: &[u32]) -> Bytes {
     let packet = if is_websocket { websocket::content(frame) } else { frame };
     let Ok(Packet::Publish(publish)) = Packet::read(version, packet) else { return Bytes::copy_from_slice(frame) };

@@ -1,4 +1,5 @@
-//! The topics of topic types. The worker delivers their messages to the socket directly, and merges updates for slow clients.
+//! Topics that bypass the broker, such as tickers and rooms. The worker writes their messages directly to the socket,
+//! and conflates updates for slow clients.
 
 use std::{sync::Arc, time::Duration};
 
@@ -6,26 +7,27 @@ use bytes::Bytes;
 use hashbrown::{HashMap, HashSet};
 use smallvec::SmallVec;
 use tickwire_access::topic_names::DEVICE_PREFIX;
-use tickwire_broker::Subscribed;
+use tickwire_broker::{Filter, Subscribed};
 use tickwire_market::Answer;
-use tickwire_mqtt::{Filter, Message, Qos, Reason, write};
+use tickwire_mqtt::{Message, Qos, Reason, write};
 use tickwire_pubsub::OriginId;
 use tickwire_runtime::telemetry;
 use tickwire_topics::reading::{Form, Hold, Interrupt, Opened, ReadError, ReadParams, ReadPermit, wait_for};
 
 use super::{all_tickers::SymbolQueue, client::MqttClient, command::Command, encoding, protocol::Turn};
-use crate::messages::{GUARD_MISSING, metrics::dropped};
+use crate::{messages::GUARD_MISSING, metrics::dropped};
 
 /// The pause before a topic is opened again after a failure.
 const RETRY_PAUSE: Duration = Duration::from_millis(500);
 
-/// The same after a refusal by the core, which only an upgrade or a reload can end.
+/// The pause after a refusal by the core cluster. It is longer, because only an upgrade or a reload can end that.
 const REFUSED_PAUSE: Duration = Duration::from_secs(30);
 
-/// No message excludes this receiver.
+/// The origin of a subscriber that also wants its own messages. No message is sent with it.
 const NOBODY: OriginId = OriginId(0);
 
-/// The sender of a client's messages in rooms. Phoenix channels count from the other end of the numbers.
+/// Identifies a client as the sender of messages in rooms. It counts down, so that it cannot collide with Phoenix
+/// channels, which count up.
 pub(super) fn origin_of(client: &MqttClient) -> OriginId {
     OriginId(u64::MAX - client.connection.number())
 }
@@ -64,7 +66,7 @@ struct Slots {
     filters: Vec<Option<Filter>>,
     free: Vec<u32>,
     symbols: SymbolQueue,
-    /// By slot.
+    /// Keeps the topic in each slot published.
     holds: HashMap<u32, Hold>,
 }
 
@@ -154,7 +156,7 @@ impl Turn<'_> {
         }
     }
 
-    /// Has the worker keep the messages of a topic for a socket.
+    /// Subscribes the socket in its worker, which buffers the messages until the first value is sent.
     fn subscribe_slot(&mut self, key: usize, subscription: &LiveSubscription, permit: &ReadPermit) -> Option<u32> {
         let socket = self.mqtt.socket(key)?;
         // A client that subscribes again wants the newest value again.
@@ -180,7 +182,8 @@ impl Turn<'_> {
         Some(slot)
     }
 
-    /// Begins to send a topic. The client has its acknowledgement and would not subscribe again, so the node repeats a failed read.
+    /// Starts to deliver a topic, or retries a failed read. The node has to retry, because the client already has its
+    /// SUBACK and would not subscribe again.
     pub(super) fn topic_opened(
         &mut self,
         key: usize,
@@ -210,7 +213,8 @@ impl Turn<'_> {
 
     /// Opens a topic after a failure or an interruption.
     pub(super) fn open_again(&mut self, key: usize, slot: u32, subscription: LiveSubscription) {
-        // With a new filter, late answers to the earlier attempt are ignored.
+        // `still_follows` compares filters by identity, so a new one makes it ignore late results of the earlier
+        // attempt.
         let Ok(filter) = Filter::new(subscription.filter.as_str()) else { return };
         let Some(client) = self.mqtt.socket(key).map(|socket| Arc::clone(&socket.client)) else { return };
         if self.still_follows(key, slot, &subscription) {
@@ -221,13 +225,13 @@ impl Turn<'_> {
         }
     }
 
-    /// The client may have ended a subscription while its owner was asked, and begun another one.
+    /// Whether a slot still has this subscription. The client may have replaced it while the first value was requested.
     fn still_follows(&mut self, key: usize, slot: u32, subscription: &LiveSubscription) -> bool {
         let Some(socket) = self.mqtt.socket(key) else { return false };
         socket.followed.at(slot).is_some_and(|followed| followed.is_clone_of(&subscription.filter))
     }
 
-    /// Sends the first value of a topic as its retained message, and then the messages after `floor`.
+    /// Sends the first value of a topic as its retained message, and then the messages that are newer than it.
     fn start_with(
         &mut self,
         key: usize,
@@ -261,8 +265,9 @@ impl Turn<'_> {
         self.worker.unsubscribe_slots(key, &slots);
     }
 
-    /// Authorizes the followed topics again. A wildcard then selects what the client may read now. MQTT cannot tell a
-    /// client that any other subscription has ended, so its connection is closed.
+    /// Checks the permissions for the followed topics after a reload. A wildcard simply selects what the client may
+    /// read now. If any other subscription is refused, the connection is closed, because MQTT cannot tell a client that
+    /// a subscription has ended.
     pub(super) fn reauthorize(&mut self, key: usize) {
         let devices = Arc::clone(&self.mqtt.devices);
         let Some(socket) = self.mqtt.socket(key).filter(|socket| socket.followed.is_used()) else { return };

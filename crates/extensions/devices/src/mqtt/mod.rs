@@ -1,7 +1,8 @@
 //! MQTT 3.1, 3.1.1 and 5.
 //!
-//! [`accept`] reads the first packet of a connection, and gets its session from the broker. Then a worker owns the connection, and [`protocol`] handles
-//! its packets. A message for a client waits in its session until the worker takes it.
+//! [`accept`] reads the first packet of a connection, and gets its session from the broker. Then a worker owns the
+//! connection, and [`protocol`] handles its packets. A message for a client waits in its session until the worker takes
+//! it.
 
 mod accept;
 mod all_tickers;

@@ -21,7 +21,10 @@ use super::{
     publish::{PendingAck, SentTopic},
     websocket,
 };
-use crate::messages::{Devices, ShownTopic, metrics};
+use crate::{
+    messages::{Devices, ShownTopic},
+    metrics,
+};
 
 /// The MQTT connections of one worker.
 pub(crate) struct MqttWorker {
@@ -37,20 +40,20 @@ pub(crate) struct MqttWorker {
 /// The protocol's state of one connection.
 pub(super) struct Socket {
     pub(super) client: Arc<MqttClient>,
-    /// Reads WebSocket messages, if the packets are in some.
+    /// The WebSocket decoder, for MQTT over WebSocket.
     messages: Option<Box<Decoder>>,
     /// The beginning of a packet whose end has not arrived.
     buffer: Vec<u8>,
     /// The last topic that the client has published on.
     pub(super) sent_topic: Option<Box<SentTopic>>,
-    /// The topics that numbers of the client stand for.
+    /// The topic aliases that the client has defined.
     pub(super) aliases: Vec<Option<Box<str>>>,
     /// Messages of the client that are not acknowledged yet, in their order.
     pub(super) acks: VecDeque<PendingAck>,
-    /// The topics that the client knows by their numbers, which begin with 1.
+    /// The topic aliases that the server has defined. The first one is 1.
     pub(super) own_aliases: Vec<Arc<str>>,
     pub(super) followed: FollowedTopics,
-    /// Why the server closes the connection, if the general reason is not enough.
+    /// The MQTT reason code for closing the connection, if it is more precise than the worker's `CloseReason`.
     end: Option<Reason>,
     user_session: Option<Box<UserSession>>,
 }
@@ -87,7 +90,7 @@ impl MqttWorker {
     }
 }
 
-/// The protocol and its worker, while it handles something.
+/// The MQTT state together with its worker, borrowed for handling one event.
 pub(super) struct Turn<'a> {
     pub(super) worker: &'a mut Worker,
     pub(super) mqtt: &'a mut MqttWorker,
@@ -170,14 +173,14 @@ impl Turn<'_> {
         }
     }
 
-    /// The client has ended the delivery of a message.
+    /// Handles PUBACK and PUBCOMP, which complete a delivery.
     fn finished(&mut self, key: usize, client: &MqttClient, ack: Ack) {
         if client.connection.finish(ack.packet_id, ack.code < 0x80) {
             self.flush(key);
         }
     }
 
-    /// The client has received a message with QoS 2.
+    /// Handles PUBREC, with which the client confirms a message with QoS 2.
     fn received(&mut self, key: usize, client: &MqttClient, ack: Ack) {
         if ack.code >= 0x80 {
             return self.finished(key, client, ack);
@@ -247,7 +250,7 @@ impl Turn<'_> {
             Command::Reloaded => (0..self.mqtt.sockets.len()).for_each(|key| self.reauthorize(key)),
             _ if !is_current || !self.worker.is_open(key) => {}
             Command::Signal(Signal::Flush) => self.flush(key),
-            // The packets that the client has sent before its new connection are read first.
+            // Queuing the close lets the worker first read the packets that the client sent before it reconnected.
             Command::Signal(Signal::Close(CloseCause::TakenOver)) => {
                 self.mqtt.queue.send(address, Command::Close(Reason::SessionTakenOver));
             }
@@ -299,7 +302,7 @@ impl Protocol for MqttWorker {
         if !is_current {
             return turn.close(key, Reason::SessionTakenOver);
         }
-        // The rights can have ended before the connection reached its worker.
+        // The credential may have been revoked before the connection reached its worker.
         if turn.mqtt.devices.settings().end_of(&client.principal).is_some() {
             return turn.close(key, Reason::AdministrativeAction);
         }
@@ -335,7 +338,7 @@ impl Protocol for MqttWorker {
         }
         let code = reason.code()?;
         let packet = match (reason, client.version) {
-            // A text is not MQTT, and neither is the answer.
+            // A client that sends text does not speak MQTT, and versions before 5 have no DISCONNECT from the server.
             (CloseReason::ClientClose | CloseReason::InvalidUtf8, _) | (_, Version::V3) => Bytes::new(),
             (reason, Version::V5) => {
                 client.frame(write::disconnect(client.version, socket.end.unwrap_or(reason_of(reason))))

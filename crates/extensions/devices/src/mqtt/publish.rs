@@ -10,22 +10,22 @@ use tickwire_pubsub::Topic;
 use tickwire_runtime::telemetry;
 
 use super::{client::MqttClient, live_topics::origin_of, protocol::Turn};
-use crate::messages::{
-    RoomSender, Topics, is_to_user,
+use crate::{
+    messages::{RoomSender, TopicRules, is_to_user, name_of, room_event, with_sender},
     metrics::{COUNTERS, dropped, refused},
-    name_of, room_event, with_sender,
 };
 
 /// How many messages with QoS 1 and 2 a client may send before they are acknowledged.
 pub(super) const RECEIVE_MAXIMUM: u16 = 1_000;
-/// How many topics a client may replace by numbers.
+/// How many topic aliases a client may define.
 pub(super) const ALIAS_MAX: u16 = 100;
 
-/// Bridges of Mosquitto report on their own server below this topic, unless they are told not to. Clients cannot
-/// publish there, but to disconnect them for it would keep the bridges out.
+/// By default, a Mosquitto bridge publishes its status below this topic. Clients cannot publish there, but
+/// disconnecting a bridge for it would lock the bridge out.
 const BRIDGE_REPORTS: &str = "$SYS/";
 
-/// A topic that a client has published on. Most clients use the same one again, so its rights are checked once for each version of the settings.
+/// The last topic on which a client has published. Most clients reuse it, so its permission check is cached until the
+/// settings change.
 pub(super) struct SentTopic {
     topic: Arc<str>,
     /// The same topic for Phoenix clients, if they have a name for it.
@@ -33,7 +33,8 @@ pub(super) struct SentTopic {
     checked_with: Arc<ActiveSettings>,
 }
 
-/// A message that is not acknowledged yet. Acknowledgements keep the order of the messages (MQTT-4.6.0-2, MQTT-4.6.0-3).
+/// A message that is not acknowledged yet. Acknowledgements keep the order of the messages (MQTT-4.6.0-2,
+/// MQTT-4.6.0-3).
 #[derive(Debug)]
 pub(super) struct PendingAck {
     packet_id: u16,
@@ -44,7 +45,7 @@ pub(super) struct PendingAck {
     reason: Option<Reason>,
 }
 
-/// The answer to a message.
+/// The outcome of a PUBLISH.
 #[derive(Debug, Clone, Copy)]
 struct Verdict {
     reason: Reason,
@@ -85,7 +86,8 @@ impl Turn<'_> {
         };
         if let Some(packet_id) = publish.packet_id {
             let is_exactly_once = publish.qos == Qos::ExactlyOnce;
-            // Some libraries ignore the limit with QoS 1. They must not be disconnected when a slow subscriber delays their acknowledgements.
+            // Some libraries ignore the limit with QoS 1. They must not be disconnected when a slow subscriber delays
+            // their acknowledgements.
             let unanswered = if is_exactly_once { client.connection.unreleased_besides(packet_id) + 1 } else { 0 };
             // Clients of version 3.1.1 do not know the limit.
             let max = usize::from(if client.version == Version::V5 { RECEIVE_MAXIMUM } else { u16::MAX });
@@ -122,7 +124,7 @@ impl Turn<'_> {
         }
     }
 
-    /// Publishes a message if the client may. `None`: the answer follows as a signal, or the connection has ended.
+    /// Publishes a message if the client may. `None`: the response follows as a signal, or the connection has ended.
     fn publish_to(
         &mut self,
         key: usize,
@@ -138,7 +140,7 @@ impl Turn<'_> {
         if let Some(channel) = sent.map(|sent| sent.channel.clone()) {
             return self.pass_on(client, message, publish, Destination::Subscribers(channel.as_ref()));
         }
-        match Topics(&settings).may_publish(&client.principal, &topic) {
+        match TopicRules(&settings).may_publish(&client.principal, &topic) {
             Err(reason) => Some(reason.into()),
             Ok((name, Some(rule))) => self.publish_to_room(client, &name, &rule, message, publish),
             Ok((name, None)) if is_to_user(&name) => {
@@ -175,7 +177,8 @@ impl Turn<'_> {
         None
     }
 
-    /// Sends a message in a room. Its event is the user property `event`, or else the first one that the room sends to everyone.
+    /// Sends a message in a room. Its event is the user property `event`, or else the first one that the room sends to
+    /// everyone.
     fn publish_to_room(
         &self,
         client: &MqttClient,
@@ -197,7 +200,7 @@ impl Turn<'_> {
         self.pass_on(client, message, publish, Destination::Gateway(&to_room))
     }
 
-    /// A message was published, or refused, after a while.
+    /// Handles the result of a message that had to wait for other nodes or the store.
     pub(super) fn published_later(&mut self, key: usize, packet_id: u16, result: Result<usize, Refusal>) {
         let verdict = Verdict::from(result);
         if let (Err(refusal), Some(socket)) = (result, self.mqtt.socket(key)) {
@@ -212,12 +215,12 @@ impl Turn<'_> {
         self.published(key, packet_id, verdict.reason);
     }
 
-    /// Acknowledges a message, and those after it that were published before.
+    /// Records the result of a message, and sends all acknowledgements that no earlier message holds up.
     fn published(&mut self, key: usize, packet_id: u16, reason: Reason) {
         let Some(socket) = self.mqtt.socket(key) else { return };
         for ack in socket.acks.iter_mut().filter(|ack| ack.packet_id == packet_id && ack.reason.is_none()) {
             ack.reason = Some(reason);
-            // The repeats of a message with QoS 2 share its result.
+            // The duplicates of a message with QoS 2 share its result.
             if ack.kind == write::AckKind::PubAck {
                 break;
             }
@@ -231,14 +234,14 @@ impl Turn<'_> {
                 return self.close(key, reason);
             }
             if kind == write::AckKind::PubRec && reason.is_error() && client.version == Version::V5 {
-                // The client will not release it.
+                // A client sends no PUBREL for a refused message.
                 client.connection.release(packet_id);
             }
             self.worker.push(key, client.frame(write::ack(client.version, kind, packet_id, reason)));
         }
     }
 
-    /// The client knows that its message with QoS 2 has arrived.
+    /// Handles PUBREL, after which the client will not resend its message with QoS 2.
     pub(super) fn released(&mut self, key: usize, client: &MqttClient, ack: Ack) {
         let Some(was_known) = client.connection.release(ack.packet_id) else { return };
         let reason = if was_known { Reason::Success } else { Reason::PacketIdNotFound };
@@ -247,7 +250,7 @@ impl Turn<'_> {
     }
 }
 
-/// The topic of a message. `None` if its number stands for nothing.
+/// The topic of a message. `None` if its alias is invalid or undefined.
 fn resolve_alias(aliases: &mut Vec<Option<Box<str>>>, publish: &Publish<'_>) -> Option<String> {
     let Some(alias) = publish.alias else { return Some(publish.topic.to_owned()) };
     if alias == 0 || alias > ALIAS_MAX {

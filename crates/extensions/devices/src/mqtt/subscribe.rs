@@ -4,13 +4,13 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use smallvec::SmallVec;
-use tickwire_broker::{Added, SubscribeRefusal, Subscribed};
-use tickwire_mqtt::{Filter, Qos, Reason, Subscribe, SubscribeOptions, has_too_many_levels, write};
+use tickwire_broker::{Added, Filter, SubscribeRefusal, Subscribed, has_too_many_levels};
+use tickwire_mqtt::{Qos, Reason, Subscribe, SubscribeOptions, write};
 use tickwire_runtime::telemetry;
 use tickwire_topics::reading::ReadPermit;
 
 use super::{client::MqttClient, command::Command, live_topics::LiveSubscription, protocol::Turn};
-use crate::messages::{ShownTopic, Topics, route_of};
+use crate::messages::{ShownTopic, TopicRules, route_of};
 
 /// An accepted subscription whose messages have not begun.
 pub(super) struct NewSubscription {
@@ -36,7 +36,7 @@ impl Turn<'_> {
                     results.push(Ok(new.granted_qos()));
                     added.push(new);
                 }
-                // The client would not repeat a subscription that it has an answer for.
+                // No SUBACK is sent, so that the client subscribes again on its new connection.
                 Err(Reason::SessionTakenOver) => return self.close(key, Reason::SessionTakenOver),
                 Err(reason) => {
                     self.refused(key, reason, "an MQTT subscription is refused", filter);
@@ -88,7 +88,7 @@ impl Turn<'_> {
         if is_shared && (permit.is_some() || filter.levels().starts_with("ticker/")) {
             return Err(Reason::SharedSubscriptionsNotSupported);
         }
-        if Topics(&self.mqtt.devices.settings()).is_topic_type_wildcard(&filter) {
+        if TopicRules(&self.mqtt.devices.settings()).is_topic_type_wildcard(&filter) {
             // A refusal would break clients that have such a filter in their list.
             telemetry::warn(
                 "empty_filter",

@@ -25,7 +25,8 @@ use tickwire_node::{
 
 use super::Gateway;
 
-/// The subprotocols in the order of preference. Clients name the first (MQTT-6.0.0-3), and clients of version 3.1 the second.
+/// The subprotocols in the order of preference. Clients name the first (MQTT-6.0.0-3), and clients of version 3.1 the
+/// second.
 const SUBPROTOCOLS: [&str; 2] = ["mqtt", "mqttv3.1"];
 
 impl Endpoint for Gateway {

@@ -7,18 +7,18 @@ use tickwire_channels::websocket::{Decoder, Header, Incoming, Limits, Opcode, Pr
 use tickwire_mqtt::PacketLength;
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 
-/// The beginning of a connection.
+/// A WebSocket connection while its first packet is read.
 #[derive(Default)]
 pub(super) struct FramedStart {
-    /// It may be in the middle of a message.
+    /// The decoder may stop in the middle of a message, so the worker continues with it.
     pub(super) decoder: Decoder,
     /// The content of the messages so far.
     pub(super) packets: Vec<u8>,
 }
 
 impl FramedStart {
-    /// Reads until the first packet is complete or longer than `max`. Returns its length, or `None` if the client does something else. `unread` keeps
-    /// the data that was not decoded.
+    /// Reads until the first packet is complete or longer than `max`. Returns its length, or `None` if the client does
+    /// something else. `unread` keeps the data that was not decoded.
     pub(super) async fn read(
         &mut self,
         stream: &mut (impl AsyncRead + AsyncWrite + Unpin),
@@ -39,7 +39,7 @@ impl FramedStart {
             match PacketLength::read(&self.packets, max) {
                 Ok(PacketLength::Known(len)) if len <= self.packets.len() => return Ok(Some(len)),
                 Ok(_) => {}
-                // The caller reads the error again.
+                // The caller reports the error when it decodes the packet.
                 Err(_) => return Ok(Some(self.packets.len())),
             }
         }
@@ -48,7 +48,8 @@ impl FramedStart {
 
 /// The next message, or the part of it that has arrived. `None` if `input` is used up.
 ///
-/// A message may contain any number of packets and parts of packets (MQTT-6.0.0-2). So messages are never collected, and only packets have a limit.
+/// A message may contain any number of packets and parts of packets (MQTT-6.0.0-2). So messages are never collected,
+/// and only packets have a limit.
 pub(super) fn decode(decoder: &mut Decoder, input: &mut &[u8]) -> Result<Option<Incoming>, ProtocolError> {
     const UNLIMITED: Limits = Limits { frame_max: usize::MAX / 2, message_max: usize::MAX / 2 };
     Ok(decoder.decode(input, &UNLIMITED)?.or_else(|| decoder.take_partial()))

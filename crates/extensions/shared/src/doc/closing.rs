@@ -1,7 +1,8 @@
-//! Ends the sockets of `y-websocket` and `@hocuspocus/provider` so that their clients do not come back in a storm.
+//! Closes the sockets of `y-websocket` and `@hocuspocus/provider` without causing a storm of reconnects.
 //!
-//! Hocuspocus and `y-websocket` before 3.1 connect again after almost every close code, some of them at once, and are refused again. They
-//! wait only for the end of their socket. So the server delays this end if a client is refused often. Other clients at its address are not delayed.
+//! Hocuspocus and `y-websocket` before 3.1 reconnect after almost every close code, sometimes at once, and are refused
+//! again. They do wait until their socket has closed. So the server delays the close for a client that is refused
+//! often, without affecting other clients at its address.
 
 use std::{
     net::IpAddr,
@@ -9,7 +10,7 @@ use std::{
 };
 
 use futures_util::SinkExt as _;
-use tickwire_access::{admission::Admission, mount::Library};
+use tickwire_access::admission::Admission;
 use tickwire_timing::RateLimit;
 use tickwire_yjs::Message;
 use tokio::{
@@ -26,9 +27,10 @@ use tokio_tungstenite::{
 };
 use tokio_util::sync::CancellationToken;
 
-use super::DocProblem;
+use super::{DocProblem, library::Library};
 
-/// How often a client is refused without a delay. The interval is the longest delay, and well below the 30 s after which the libraries give up.
+/// How often a client can be refused without a delay. The interval is also the longest delay, and stays well below the
+/// 30 s after which the libraries give up.
 const REFUSALS: RateLimit = RateLimit::every(Duration::from_secs(5), 3);
 
 /// How long a client may take to accept the last messages.
@@ -39,24 +41,24 @@ const LINGER: Duration = Duration::from_secs(2);
 
 /// How a socket ends.
 #[derive(Debug)]
-pub(crate) struct End {
+pub(crate) struct SocketEnd {
     code: u16,
     pub(super) reason: String,
-    /// Whether the next socket of the client may end in the same way at once.
+    /// Whether the client's next socket would probably be closed for the same reason.
     is_refusal: bool,
-    /// The cause for people. `y-websocket` writes it to the console.
+    /// A description for humans, which `y-websocket` writes to the console.
     message: Option<String>,
 }
 
-/// The client of a socket, as far as the server can recognize it when it comes back.
+/// What the server knows to recognise a client when it reconnects.
 #[derive(Debug, Hash)]
-pub(crate) struct Visitor {
+pub(crate) struct ReturningClient {
     pub(crate) address: IpAddr,
     pub(crate) user: Option<String>,
     pub(crate) library: Library,
 }
 
-impl End {
+impl SocketEnd {
     /// An end after which the client should connect again at once.
     pub(super) fn new(code: u16, reason: impl Into<String>) -> Self {
         Self { code, reason: reason.into(), is_refusal: false, message: None }
@@ -67,16 +69,18 @@ impl End {
         Self { is_refusal: true, ..Self::new(code, reason) }
     }
 
-    /// The token or key with which a client connects is refused. `may_pass`: a later attempt can succeed.
+    /// The client's token or API key is refused. `may_pass` says whether a later attempt can succeed.
     pub(crate) fn credential_refused(code: &str, message: String, may_pass: bool) -> Self {
-        // After 4401, `y-websocket` 3.1 and Hocuspocus 2 stop for good. After 1012, they come back with the newest token of the application.
+        // After 4401, `y-websocket` 3.1 and Hocuspocus 2 stop for good. After 1012, they come back with the newest
+        // token of the application.
         let number = if may_pass { 1012 } else { 4401 };
         Self { message: Some(message), ..Self::refusal(number, code) }
     }
 }
 
-/// From version 3.1, `y-websocket` does not reconnect after codes from 4400 to 4499. So they are for errors that would come again.
-impl From<DocProblem> for End {
+/// From version 3.1, `y-websocket` does not reconnect after codes from 4400 to 4499. So they are for errors that would
+/// come again.
+impl From<DocProblem> for SocketEnd {
     fn from(problem: DocProblem) -> Self {
         let number = match problem.code.as_str() {
             _ if problem.is_temporary() => 1013,
@@ -89,17 +93,17 @@ impl From<DocProblem> for End {
     }
 }
 
-impl Visitor {
+impl ReturningClient {
     /// Closes the socket of the client. Without an end, the client has closed it or is gone.
     pub(crate) async fn close<S: AsyncRead + AsyncWrite + Unpin>(
         &self,
         socket: &mut WebSocketStream<S>,
-        end: Option<End>,
+        end: Option<SocketEnd>,
         admission: &Admission,
         cancelled: &CancellationToken,
     ) {
         // The client may be gone, so the results of writing do not matter.
-        let Some(End { code, reason, is_refusal, message }) = end.filter(|end| end.code != 1006) else {
+        let Some(SocketEnd { code, reason, is_refusal, message }) = end.filter(|end| end.code != 1006) else {
             let _ = timeout(CLOSE_TIMEOUT, socket.close(None)).await;
             return;
         };
@@ -121,7 +125,7 @@ impl Visitor {
     async fn wait_for_turn(&self, admission: &Admission) {
         if let Some(delay) = admission.refusal_delay(self, REFUSALS, Instant::now()) {
             sleep(delay).await;
-            // Only now does this refusal fit into the rate. Uncounted, it would let the next one pass at once.
+            // Count the refusal now that it fits into the rate. Otherwise, the next one would pass without a delay.
             admission.refusal_delay(self, REFUSALS, Instant::now());
         }
     }

@@ -3,7 +3,9 @@
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use tickwire_state::{Accepted, DocumentChange, DocumentPart, DocumentRefusal, SharedDocument, UnsavedDocument, Whole};
+use tickwire_state::{
+    Accepted, DocumentChange, DocumentPart, DocumentRefusal, SharedDocument, UnsavedDocument, WholeDocument,
+};
 use tickwire_store::StoreStamp;
 
 use super::{sent::SentEdits, wire};
@@ -12,7 +14,7 @@ use crate::replication::{Content, Job, Row, SharedKind};
 /// After this time without a change, a document is compacted, and changes for slow clients are forgotten.
 const IDLE: Duration = Duration::from_secs(5);
 
-/// The rest of the key: for the compacted part, and the first byte for later updates.
+/// The key suffixes of a document's rows: one for the compacted part, and a prefix for each later update.
 const COMPACTED: &[u8] = b"c";
 const UPDATE: u8 = b'u';
 
@@ -49,7 +51,7 @@ impl Content for SharedDocument {
         Some(Box::new(move || {
             let compacted = snapshot.compact();
             Box::new(move |document: &mut Self| {
-                // Another copy may have arrived in the meantime.
+                // If the document was replaced in the meantime, the result is simply discarded.
                 document.document_mut().replace(compacted);
             })
         }))
@@ -75,7 +77,7 @@ impl Content for SharedDocument {
     }
 
     fn decode_rows(rows: Vec<(Bytes, Bytes)>) -> Option<DocumentPart> {
-        let mut whole = Whole { compacted: (0, Bytes::from_static(&[0, 0])), ..Whole::default() };
+        let mut whole = WholeDocument { compacted: (0, Bytes::from_static(&[0, 0])), ..WholeDocument::default() };
         for (key, value) in rows {
             if key == COMPACTED {
                 let seq = u64::from_be_bytes(*value.first_chunk()?);

@@ -2,6 +2,7 @@
 
 mod closing;
 mod content;
+mod library;
 mod sent;
 mod session;
 mod socket;
@@ -22,8 +23,9 @@ use tickwire_state::SharedDocument;
 use tickwire_topics::reading::refuse;
 use tickwire_yjs::Message;
 
+pub use self::library::is_document_path;
 pub(crate) use self::{
-    closing::{End, Visitor},
+    closing::{ReturningClient, SocketEnd},
     session::{DocProblem, DocSession, Reaction},
     socket::DocSockets,
 };
@@ -46,7 +48,7 @@ pub(crate) type DocGuard = TopicGuard<SharedDocument>;
 pub(crate) struct DocKind {
     pub(crate) documents: Arc<Documents>,
     pub(crate) rule: Arc<DocConfig>,
-    /// The rights of clients.
+    /// The permissions of clients.
     pub(crate) gate: Gate,
 }
 

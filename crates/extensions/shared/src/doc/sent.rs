@@ -1,23 +1,23 @@
-//! The messages to the clients of this node: each change in the form of `y-protocols`.
+//! Turns the changes of a document into `y-protocols` messages for the clients of this node.
 
 use std::{sync::Arc, time::Instant};
 
 use tickwire_pubsub::{Broadcast, EpochClock, OriginId, Payload};
-use tickwire_state::{Edit, Log, Recorded, SharedDocument};
+use tickwire_state::{Edit, Log, RecordedEdit, SharedDocument};
 use tickwire_yjs::{Message, StateVector, SyncMessage};
 
 use super::EVENT;
-use crate::replication::{News, SharedTopic};
+use crate::replication::{ClientUpdates, SharedTopic};
 
 /// The position up to which the clients of this node have been sent everything.
 #[derive(Debug)]
 pub struct SentEdits {
     sent: u64,
-    /// The local node, whose clients do not get their own changes.
+    /// This node. It is needed so that a client does not get its own changes back.
     node: (u64, u64),
 }
 
-impl News<SharedDocument> for SentEdits {
+impl ClientUpdates<SharedDocument> for SentEdits {
     fn new(epochs: &EpochClock) -> Self {
         let epoch = epochs.open(0);
         Self { sent: 0, node: (epoch.node, epoch.incarnation) }
@@ -38,10 +38,11 @@ impl News<SharedDocument> for SentEdits {
             |bytes: Vec<u8>| Broadcast::lossless(topic.name.clone(), EVENT.into(), Payload::Binary(bytes.into()), now);
         let document = log.content();
         let Some(changes) = document.changes_after(before) else {
-            // After a split, each client may lack any part. Known parts change nothing.
+            // After a merge, any client may lack any part, so all get the whole document. Yjs ignores what it already
+            // has.
             return Ok(whole(document).into_iter().map(|bytes| Arc::new(message(bytes))).collect());
         };
-        let message = |Recorded { edit, writer, .. }: &Recorded| {
+        let message = |RecordedEdit { edit, writer, .. }: &RecordedEdit| {
             let bytes = match edit {
                 Edit::Update(update) | Edit::Offline(update) => {
                     Message::Sync(SyncMessage::Update(update.bytes())).encode()

@@ -23,7 +23,8 @@ pub(crate) struct DocSession {
     pub(crate) rule: Arc<DocConfig>,
     pub(crate) writer: Arc<Writer>,
     pub(crate) has_cursors: bool,
-    /// Whether the document was too full for an edit. Others would not see later edits that build on it, so the server asks for both.
+    /// Whether an edit was refused because the document was full. Later edits build on it and would be invisible to
+    /// others, so the server asks the client for everything that it lacks.
     pub(crate) lacks_edits: Arc<AtomicBool>,
 }
 
@@ -31,11 +32,12 @@ pub(crate) struct DocSession {
 pub(crate) enum Reaction {
     /// Messages for the client.
     Send(Vec<Vec<u8>>),
-    /// The same after a computation.
+    /// Messages for the client that a compute thread has yet to produce.
     SendLater(BoxFuture<'static, Vec<Vec<u8>>>),
     /// The result of a change.
     Changed(Answer<Result<(), DocProblem>>),
-    /// The client may only read, and has sent a document that the server does not have. Clients do so without a reason when they connect.
+    /// A read-only client has sent content that the server lacks. That is no error, because the libraries send their
+    /// whole copy whenever they connect.
     Ignored,
 }
 
@@ -98,7 +100,7 @@ impl DocSession {
             Message::Sync(SyncMessage::Step1(known)) => return self.missing(known),
             Message::Sync(SyncMessage::Step2(update)) => {
                 let update = Update::check(Bytes::copy_from_slice(update))?;
-                // Clients send all that they have, also if they may only read.
+                // The libraries send all that they have, even if the user may only read.
                 if update.is_empty() || (!may_write && self.knows(&update)) {
                     return Ok(Reaction::Changed(Answer::Ready(Ok(()))));
                 }
@@ -153,7 +155,7 @@ impl DocSession {
         }
     }
 
-    /// Asks the client for everything that the server does not have.
+    /// A sync step 1, which asks the client for everything that the server lacks.
     pub(super) fn question(&self) -> Vec<u8> {
         let known = self.guard.read(|state| state.log.content().document().state_vector().encode());
         Message::Sync(SyncMessage::Step1(&known)).encode()
@@ -164,7 +166,7 @@ impl DocSession {
         cursors.map(|cursors| Message::Awareness(&cursors).encode())
     }
 
-    /// The missing part for a client with this state vector, and a question for the part that the server lacks.
+    /// Responds to a client's sync step 1 with what the client lacks, and sends the server's own step 1.
     fn missing(&self, known: &[u8]) -> Result<Reaction, DocProblem> {
         let known = StateVector::decode(known)?;
         let (updates, snapshot) = self.guard.read(|state| {
@@ -186,7 +188,7 @@ impl DocSession {
     }
 }
 
-/// The first update answers the question of the client. The others follow as later changes.
+/// Sends the first update as the sync step 2 that the client waits for, and the others as ordinary updates.
 fn answer(updates: &[Bytes]) -> impl Iterator<Item = Vec<u8>> {
     let nothing = Bytes::from_static(&[0, 0]);
     let (first, later) = updates.split_first().unwrap_or((&nothing, &[]));

@@ -16,7 +16,6 @@ use futures_util::{
 };
 use tickwire_access::{
     gate,
-    mount::Library,
     permissions::{Action, Actor},
     revocations::{RightsEnd, RightsWatch},
     sessions::{SESSION_LIMIT, SESSION_LIMIT_CLOSE, SessionOrigin, UserSession, UserSessions},
@@ -44,18 +43,19 @@ use tokio_tungstenite::{
 };
 use tokio_util::sync::{CancellationToken, DropGuard};
 
-use super::{DocProblem, DocSession, Documents, End, Reaction};
+use super::{DocProblem, DocSession, Documents, Reaction, SocketEnd, library::Library};
 
-/// The topics of documents begin with it. The clients name only the rest.
+/// The prefix of a document's topic. The libraries send only the rest of the name.
 const PREFIX: &str = "doc:";
 
 /// The number of messages that may wait for a client.
 const MESSAGES_MAX: usize = 4_096;
 
-/// The longest name of a document. Hocuspocus adds the id of a session to the name, which is otherwise a part of a topic.
+/// The size limit of a document's name, including the session id that Hocuspocus may append.
 const NAME_BYTES_MAX: usize = 1_024;
 
-/// The most changes that are confirmed for one edit. Refused changes add up without a limit, and each needs a message.
+/// The most confirmations for one edit. Hocuspocus needs one message for each change that it has counted, and refused
+/// changes would add up without a limit.
 const CONFIRMATIONS_MAX: usize = 100_000;
 
 /// How long a client may take to accept a message.
@@ -64,13 +64,14 @@ const WRITE_TIMEOUT: Duration = Duration::from_secs(30);
 /// Both libraries reconnect after 30 seconds without a message.
 const KEEP_ALIVE: Duration = Duration::from_secs(15);
 
-/// How long a client waits for its document. The nodes may not agree about its home at first.
+/// How long a client waits for its document. The nodes may not agree about its leader at first.
 const OPEN_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// The pause before Hocuspocus is asked for the edits that a document lacks. It sends them all each time, so it is not asked at every keystroke.
+/// The pause before a Hocuspocus client is asked for the edits that a document lacks. It sends all of them each time,
+/// so it must not be asked at every keystroke.
 const QUESTION_DELAY: Duration = Duration::from_secs(1);
 
-/// The parts that the sockets use.
+/// Serves the document sockets of a node.
 #[derive(Debug)]
 pub(crate) struct DocSockets {
     pub(crate) documents: Arc<Documents>,
@@ -91,13 +92,13 @@ struct SentEdit {
 type Changed = BoxFuture<'static, (SentEdit, Result<(), DocProblem>)>;
 
 /// An event that is rare in comparison with messages.
-enum Rare {
+enum RareEvent {
     /// This time has come.
     Timer(Instant),
     /// It is time to ask for the edits that this document lacks.
     Question(String),
-    /// The client has lost its rights. `None` if they are no longer watched.
-    Rights(Option<RightsEnd>),
+    /// The client's credential was revoked. `None` if it is no longer watched.
+    Revoked(Option<RightsEnd>),
     /// The settings have been replaced.
     Reloaded(watch::Receiver<()>),
     /// The user has too many sessions.
@@ -107,22 +108,23 @@ enum Rare {
 }
 
 /// A document that a client has opened.
-struct Open {
+struct OpenDocument {
     session: DocSession,
     principal: Principal,
-    rights: Option<DropGuard>,
+    permissions: Option<DropGuard>,
     /// When the token for this document expires.
     expires_at: Option<std::time::Instant>,
-    /// The changes that Hocuspocus counts as unsaved, except changes that are being applied. Its next answer to a question contains them all.
+    /// How many changes Hocuspocus counts as unsaved, without those that are being applied. Its next sync step 2
+    /// contains them all.
     unsaved: usize,
 }
 
-impl Open {
-    /// Follows the count of Hocuspocus. Returns how many of its changes a message contains.
+impl OpenDocument {
+    /// Mirrors the count of unsaved changes that Hocuspocus keeps. Returns how many of them a message contains.
     fn count(&mut self, message: &SyncMessage<'_>) -> usize {
         match message {
             SyncMessage::Step1(_) => {
-                // The client begins again, and counts the answer that it will give.
+                // With a step 1, the client resets its count to 1, for the step 2 that it will send.
                 self.unsaved = 1;
                 0
             }
@@ -141,15 +143,15 @@ struct DocSocket<'a, S> {
     /// Begins with the first document that a user opens, because Hocuspocus sends its token only then.
     user_session: Option<UserSession>,
     queue: ReaderQueue,
-    /// They cost time only when they happen. Without this set, each message would register all of them again.
-    rare: FuturesUnordered<BoxFuture<'static, Rare>>,
-    /// The next [`Rare::Timer`].
+    /// The rare events share one set, because `select!` would otherwise register each of them again for every message.
+    rare: FuturesUnordered<BoxFuture<'static, RareEvent>>,
+    /// The next [`RareEvent::Timer`].
     timer_at: Option<Instant>,
     /// The documents by their names as the client writes them.
-    sessions: HashMap<String, Open>,
-    /// Documents that were refused. Their other messages do not open them without a token.
+    sessions: HashMap<String, OpenDocument>,
+    /// Documents that were refused. Only a new token can open them, not their other messages.
     refused: HashSet<String>,
-    /// Documents with a [`Rare::Question`].
+    /// Documents with a [`RareEvent::Question`].
     questions: HashSet<String>,
     changes: FuturesOrdered<Changed>,
     sent_at: Instant,
@@ -176,12 +178,12 @@ impl DocSockets {
         library: Library,
         client: SocketInfo,
         cancelled: CancellationToken,
-    ) -> Option<End> {
+    ) -> Option<SocketEnd> {
         let queue = self.readers.queue(MESSAGES_MAX, None);
         let rare = FuturesUnordered::new();
-        let rights = gate::owner(&client).and_then(|owner| self.settings.watch_rights(&owner.principal()));
+        let permissions = gate::owner(&client).and_then(|owner| self.settings.watch_rights(&owner.principal()));
         rare.push(next_reload(self.settings.reloads()));
-        rare.push(cancelled.cancelled_owned().map(|()| Rare::Shutdown).boxed());
+        rare.push(cancelled.cancelled_owned().map(|()| RareEvent::Shutdown).boxed());
         let (sessions, changes) = (HashMap::new(), FuturesOrdered::new());
         let now = Instant::now();
         let mut socket = DocSocket {
@@ -201,7 +203,7 @@ impl DocSockets {
             received_at: now,
             rate_used_until: now.into_std(),
         };
-        let _rights = rights.map(|rights| socket.watch(rights));
+        let _permissions = permissions.map(|permissions| socket.watch(permissions));
         let end = socket.run().await;
         if let Some((session, end)) = socket.user_session.as_ref().zip(end.as_ref()) {
             session.end(&end.reason);
@@ -211,7 +213,7 @@ impl DocSockets {
 }
 
 impl<S: AsyncRead + AsyncWrite + Unpin> DocSocket<'_, S> {
-    async fn run(&mut self) -> Option<End> {
+    async fn run(&mut self) -> Option<SocketEnd> {
         if let Library::YWebsocket(name) = self.library.clone()
             && let Err(problem) = self.open(&name, None).await
         {
@@ -232,10 +234,10 @@ impl<S: AsyncRead + AsyncWrite + Unpin> DocSocket<'_, S> {
                 Some((edit, result)) = self.changes.next() => self.answer_edit(edit, result).await,
                 news = self.queue.next() => match news {
                     Ok(news) => self.forward(news).await,
-                    Err(ReaderEnd::SlowReader) => Err(End::refusal(1013, "slow_consumer")),
-                    Err(ReaderEnd::Closed) => Err(End::new(1012, "shutdown")),
+                    Err(ReaderEnd::SlowReader) => Err(SocketEnd::refusal(1013, "slow_consumer")),
+                    Err(ReaderEnd::Closed) => Err(SocketEnd::new(1012, "shutdown")),
                 },
-                Some(event) = self.rare.next() => self.handle_rare(event).await,
+                Some(event) = self.rare.next() => self.handle_rare_event(event).await,
             };
             if let Err(end) = step {
                 return Some(end);
@@ -243,40 +245,40 @@ impl<S: AsyncRead + AsyncWrite + Unpin> DocSocket<'_, S> {
         }
     }
 
-    async fn handle_rare(&mut self, event: Rare) -> Result<(), End> {
+    async fn handle_rare_event(&mut self, event: RareEvent) -> Result<(), SocketEnd> {
         match event {
-            Rare::Timer(at) if self.timer_at != Some(at) => Ok(()),
-            Rare::Timer(at) => {
+            RareEvent::Timer(at) if self.timer_at != Some(at) => Ok(()),
+            RareEvent::Timer(at) => {
                 self.timer_at = None;
                 let result = match self.next_due() {
-                    // Messages have moved it.
+                    // Messages have postponed the deadline since the timer was set.
                     (due_at, _) if due_at > at => Ok(()),
                     (_, None) => self.keep_alive().await,
-                    (_, Some((code, reason))) => Err(End::new(code, reason)),
+                    (_, Some((code, reason))) => Err(SocketEnd::new(code, reason)),
                 };
                 self.set_timer();
                 result
             }
-            Rare::Question(name) => {
+            RareEvent::Question(name) => {
                 self.questions.remove(&name);
                 let question = self.sessions.get(&name).map(|open| open.session.question());
                 self.send_about(&name, question.into_iter().collect()).await
             }
-            Rare::Rights(Some(RightsEnd::TokenOutdated)) => Err(End::new(1012, "token_expired")),
-            Rare::Rights(end) => end.map_or(Ok(()), |_| Err(End::new(1001, "disconnected"))),
-            Rare::Reloaded(reloads) => {
+            RareEvent::Revoked(Some(RightsEnd::TokenOutdated)) => Err(SocketEnd::new(1012, "token_expired")),
+            RareEvent::Revoked(end) => end.map_or(Ok(()), |_| Err(SocketEnd::new(1001, "disconnected"))),
+            RareEvent::Reloaded(reloads) => {
                 self.rare.push(next_reload(reloads));
                 self.reauthorize().await
             }
-            Rare::SessionLimit => Err(End::refusal(SESSION_LIMIT_CLOSE, SESSION_LIMIT)),
-            Rare::Shutdown => Err(End::new(1012, "shutdown")),
+            RareEvent::SessionLimit => Err(SocketEnd::refusal(SESSION_LIMIT_CLOSE, SESSION_LIMIT)),
+            RareEvent::Shutdown => Err(SocketEnd::new(1012, "shutdown")),
         }
     }
 
     /// Closes the documents that the client could not open now.
-    async fn reauthorize(&mut self) -> Result<(), End> {
+    async fn reauthorize(&mut self) -> Result<(), SocketEnd> {
         let settings = self.parts.settings.load();
-        let is_refused = |open: &Open| {
+        let is_refused = |open: &OpenDocument| {
             let topic = &open.session.guard.topic().name;
             settings.doc_rule(topic).is_none()
                 || settings.authorize(Actor::Client(&open.principal), Action::Read, topic).is_err()
@@ -289,29 +291,29 @@ impl<S: AsyncRead + AsyncWrite + Unpin> DocSocket<'_, S> {
         Ok(())
     }
 
-    /// Ends the socket with these rights, unless the guard is dropped before.
-    fn watch(&self, rights: RightsWatch) -> DropGuard {
+    /// Closes the socket if this credential is revoked, until the returned guard is dropped.
+    fn watch(&self, permissions: RightsWatch) -> DropGuard {
         let dropped = CancellationToken::new();
-        let ended = dropped.clone().run_until_cancelled_owned(poll_fn(move |context| rights.poll_end(context)));
-        self.rare.push(ended.map(Rare::Rights).boxed());
+        let ended = dropped.clone().run_until_cancelled_owned(poll_fn(move |context| permissions.poll_end(context)));
+        self.rare.push(ended.map(RareEvent::Revoked).boxed());
         dropped.drop_guard()
     }
 
-    /// Makes sure that [`Self::next_due`] is noticed. Messages only move it to a later time, so they do not call this.
+    /// Sets a timer for [`Self::next_due`]. Messages can only postpone that time, so they need not call this.
     fn set_timer(&mut self) {
         let (at, _) = self.next_due();
         if self.timer_at.is_none_or(|earlier| at < earlier) {
             self.timer_at = Some(at);
-            self.rare.push(tokio::time::sleep_until(at).map(move |()| Rare::Timer(at)).boxed());
+            self.rare.push(tokio::time::sleep_until(at).map(move |()| RareEvent::Timer(at)).boxed());
         }
     }
 
-    /// When the next keep-alive is due, or the end of the socket with its number and reason.
+    /// The next deadline. It comes with a close code and a reason, or with `None` if only a keep-alive is due.
     fn next_due(&self) -> (Instant, Option<(u16, &'static str)>) {
         let idle_at = self.received_at + self.client.limits.idle_timeout;
         let document_expires_at = self.sessions.values().filter_map(|open| open.expires_at).min();
         let ends = [
-            // After this number, the libraries connect again with the newest token of the application.
+            // After the code 1012, the libraries reconnect with the application's newest token.
             (self.client.expires_at, 1012, "token_expired"),
             (document_expires_at, 1012, "token_expired"),
             (self.client.retires_at, 1012, "max_connection_age"),
@@ -323,22 +325,22 @@ impl<S: AsyncRead + AsyncWrite + Unpin> DocSocket<'_, S> {
     }
 
     /// Applies the limits of the mount to a message.
-    fn count_message(&mut self) -> Result<(), End> {
+    fn count_message(&mut self) -> Result<(), SocketEnd> {
         self.received_at = Instant::now();
         let Some(rate) = self.client.limits.messages_per_second else { return Ok(()) };
         let now = self.received_at.into_std();
         self.rate_used_until = RateLimit::per_second(rate).take(self.rate_used_until, now, 1).map_err(|_| {
             telemetry::refused("message_rate", "document socket closed", &"the client sends too many messages");
-            End::refusal(1008, "message_rate")
+            SocketEnd::refusal(1008, "message_rate")
         })?;
         Ok(())
     }
 
     /// A message is larger than any document may be. The rest of the connection cannot be read.
-    fn too_big(&self, cause: &dyn std::fmt::Display) -> End {
+    fn too_big(&self, cause: &dyn std::fmt::Display) -> SocketEnd {
         telemetry::refused("message_too_big", "document socket closed", cause);
-        // Each library has another number after which it does not send the message again.
-        End::refusal(if self.library == Library::Hocuspocus { 1009 } else { 4413 }, "message_too_big")
+        // The two libraries need different close codes to stop resending the message.
+        SocketEnd::refusal(if self.library == Library::Hocuspocus { 1009 } else { 4413 }, "message_too_big")
     }
 
     /// Opens a document for the client.
@@ -373,14 +375,14 @@ impl<S: AsyncRead + AsyncWrite + Unpin> DocSocket<'_, S> {
             Err(_) => Scope::ReadOnly,
         };
         let expires_at = gate::expiry(&principal);
-        let rights = self.parts.settings.watch_rights(&principal).map(|rights| self.watch(rights));
+        let permissions = self.parts.settings.watch_rights(&principal).map(|permissions| self.watch(permissions));
         let user = principal.user().map(|user| user.to_string());
         if let Some(open) =
             self.sessions.get_mut(name).filter(|open| open.session.writer.user.as_deref() == user.as_deref())
         {
             // The client has a newer token.
             open.principal = principal;
-            open.rights = rights;
+            open.permissions = permissions;
             open.expires_at = expires_at;
             self.set_timer();
             return Ok(scope);
@@ -399,9 +401,9 @@ impl<S: AsyncRead + AsyncWrite + Unpin> DocSocket<'_, S> {
             let origin = SessionOrigin::connection("yjs", Some(self.client.peer.ip()));
             self.user_session = self.parts.user_sessions.start(&principal, origin);
             let limited = self.user_session.as_ref().map(|session| session.limited.clone().cancelled_owned());
-            self.rare.extend(limited.map(|limited| limited.map(|()| Rare::SessionLimit).boxed()));
+            self.rare.extend(limited.map(|limited| limited.map(|()| RareEvent::SessionLimit).boxed()));
         }
-        // Channels count from zero.
+        // The high bit keeps this from colliding with Phoenix channels, which count from zero.
         let number = fastrand::u64(..) | 1 << 63;
         let writer = self.parts.documents.writer(number, user.as_deref());
         if let Library::YWebsocket(_) = self.library {
@@ -409,12 +411,12 @@ impl<S: AsyncRead + AsyncWrite + Unpin> DocSocket<'_, S> {
         }
         let session =
             DocSession { guard, rule: Arc::new(rule), writer, has_cursors: false, lacks_edits: Arc::default() };
-        self.sessions.insert(name.to_owned(), Open { session, principal, rights, expires_at, unsaved: 1 });
+        self.sessions.insert(name.to_owned(), OpenDocument { session, principal, permissions, expires_at, unsaved: 1 });
         self.set_timer();
         Ok(scope)
     }
 
-    async fn receive(&mut self, bytes: &Bytes) -> Result<(), End> {
+    async fn receive(&mut self, bytes: &Bytes) -> Result<(), SocketEnd> {
         if let Library::YWebsocket(name) = &self.library {
             let name = name.clone();
             let message = Message::decode(bytes).map_err(DocProblem::from)?;
@@ -439,7 +441,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> DocSocket<'_, S> {
             };
         }
         let is_new = !self.sessions.contains_key(name) && !self.refused.contains(name);
-        // Clients without a token do not ask for permission.
+        // A client without a token sends no authentication message, so its first message opens the document.
         if is_new
             && matches!(message, hocuspocus::Message::Shared(_))
             && let Err(problem) = self.open(name, None).await
@@ -456,7 +458,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> DocSocket<'_, S> {
         }
     }
 
-    async fn handle(&mut self, name: &str, message: Message<'_>) -> Result<(), End> {
+    async fn handle(&mut self, name: &str, message: Message<'_>) -> Result<(), SocketEnd> {
         let Some(open) = self.sessions.get_mut(name) else { return Ok(()) };
         let topic = &open.session.guard.topic().name;
         let settings = self.parts.settings.load();
@@ -493,10 +495,10 @@ impl<S: AsyncRead + AsyncWrite + Unpin> DocSocket<'_, S> {
         }
     }
 
-    /// Hocuspocus counts the changes that the server has. `y-websocket` only learns that one was refused.
-    async fn answer_edit(&mut self, edit: SentEdit, result: Result<(), DocProblem>) -> Result<(), End> {
+    /// Reports the result of an edit. Hocuspocus needs a confirmation for each change, and `y-websocket` only refusals.
+    async fn answer_edit(&mut self, edit: SentEdit, result: Result<(), DocProblem>) -> Result<(), SocketEnd> {
         match (&self.library, result) {
-            (Library::YWebsocket(_), result) => result.map_err(End::from),
+            (Library::YWebsocket(_), result) => result.map_err(SocketEnd::from),
             (Library::Hocuspocus, Ok(())) => {
                 let saved = Frame::Message { name: &edit.name, message: hocuspocus::Message::SyncStatus(true) };
                 self.send(vec![saved.encode().into(); edit.changes.min(CONFIRMATIONS_MAX)]).await
@@ -505,8 +507,13 @@ impl<S: AsyncRead + AsyncWrite + Unpin> DocSocket<'_, S> {
         }
     }
 
-    /// Refuses an edit of Hocuspocus. Its document stays open unless the edit is malformed: the client still reads, and the edit may fit later.
-    async fn refuse_edit(&mut self, SentEdit { name, changes }: SentEdit, problem: DocProblem) -> Result<(), End> {
+    /// Refuses an edit of Hocuspocus. Its document stays open unless the edit is malformed: the client still reads, and
+    /// the edit may fit later.
+    async fn refuse_edit(
+        &mut self,
+        SentEdit { name, changes }: SentEdit,
+        problem: DocProblem,
+    ) -> Result<(), SocketEnd> {
         let Some(open) = self.sessions.get_mut(&name) else { return Ok(()) };
         open.unsaved += changes;
         if problem.is_temporary() {
@@ -520,9 +527,10 @@ impl<S: AsyncRead + AsyncWrite + Unpin> DocSocket<'_, S> {
     }
 
     /// Ends one document. The other documents of a Hocuspocus socket continue.
-    async fn refuse_document(&mut self, name: &str, problem: DocProblem) -> Result<(), End> {
+    async fn refuse_document(&mut self, name: &str, problem: DocProblem) -> Result<(), SocketEnd> {
         self.sessions.remove(name);
-        // The libraries ask for a document again only on a new connection. That does not help a client with too many documents.
+        // The libraries retry a document only on a new connection, so a temporary refusal closes the socket. That would
+        // not help a client that has too many documents open.
         if problem.is_temporary() && self.sessions.len() < self.client.limits.channels_max {
             return Err(problem.into());
         }
@@ -537,22 +545,22 @@ impl<S: AsyncRead + AsyncWrite + Unpin> DocSocket<'_, S> {
     /// Asks the client for the edits that a document lacks, after [`QUESTION_DELAY`].
     fn ask_later(&mut self, name: &str) {
         if self.questions.insert(name.to_owned()) {
-            let question = Rare::Question(name.to_owned());
+            let question = RareEvent::Question(name.to_owned());
             self.rare.push(tokio::time::sleep(QUESTION_DELAY).map(|()| question).boxed());
         }
     }
 
     /// Sends a message that only Hocuspocus knows.
-    async fn send_frame(&mut self, name: &str, message: hocuspocus::Message<'_>) -> Result<(), End> {
+    async fn send_frame(&mut self, name: &str, message: hocuspocus::Message<'_>) -> Result<(), SocketEnd> {
         self.send(vec![Frame::Message { name, message }.encode().into()]).await
     }
 
     /// Sends the changes of others.
-    async fn forward(&mut self, news: Vec<Delivery>) -> Result<(), End> {
+    async fn forward(&mut self, news: Vec<Delivery>) -> Result<(), SocketEnd> {
         let mut messages = Vec::with_capacity(news.len());
         for Delivery { message, .. } in &news {
             let Payload::Binary(bytes) = &message.payload else { continue };
-            for (name, Open { session, .. }) in &self.sessions {
+            for (name, OpenDocument { session, .. }) in &self.sessions {
                 // Clients of Hocuspocus can open a document several times on one socket.
                 let is_own = message.except == Some(OriginId(session.writer.channel));
                 if is_own || session.guard.topic().name != message.topic {
@@ -567,7 +575,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> DocSocket<'_, S> {
         self.send(messages).await
     }
 
-    async fn keep_alive(&mut self) -> Result<(), End> {
+    async fn keep_alive(&mut self) -> Result<(), SocketEnd> {
         let names: Vec<_> = self.sessions.keys().cloned().collect();
         self.sent_at = Instant::now();
         for name in names {
@@ -576,7 +584,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> DocSocket<'_, S> {
         Ok(())
     }
 
-    async fn send_about(&mut self, name: &str, messages: Vec<Vec<u8>>) -> Result<(), End> {
+    async fn send_about(&mut self, name: &str, messages: Vec<Vec<u8>>) -> Result<(), SocketEnd> {
         let messages = messages.into_iter().map(|message| match self.library {
             Library::YWebsocket(_) => message.into(),
             Library::Hocuspocus => hocuspocus::with_name(name, &message).into(),
@@ -585,7 +593,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> DocSocket<'_, S> {
         self.send(messages).await
     }
 
-    async fn send(&mut self, messages: Vec<Bytes>) -> Result<(), End> {
+    async fn send(&mut self, messages: Vec<Bytes>) -> Result<(), SocketEnd> {
         if messages.is_empty() {
             return Ok(());
         }
@@ -599,14 +607,14 @@ impl<S: AsyncRead + AsyncWrite + Unpin> DocSocket<'_, S> {
         self.sent_at = Instant::now();
         match sent {
             Ok(Ok(())) => Ok(()),
-            Ok(Err(error)) => Err(End::new(1006, io::Error::other(error).to_string())),
-            Err(_) => Err(End::new(1013, "write_timeout")),
+            Ok(Err(error)) => Err(SocketEnd::new(1006, io::Error::other(error).to_string())),
+            Err(_) => Err(SocketEnd::new(1013, "write_timeout")),
         }
     }
 }
 
-fn next_reload(mut reloads: watch::Receiver<()>) -> BoxFuture<'static, Rare> {
-    Box::pin(async move { reloads.changed().await.map_or(Rare::Shutdown, |()| Rare::Reloaded(reloads)) })
+fn next_reload(mut reloads: watch::Receiver<()>) -> BoxFuture<'static, RareEvent> {
+    Box::pin(async move { reloads.changed().await.map_or(RareEvent::Shutdown, |()| RareEvent::Reloaded(reloads)) })
 }
 
 fn unauthorized(cause: &dyn std::fmt::Display) -> DocProblem {

@@ -6,11 +6,7 @@ use axum::{extract::Request, http::StatusCode, response::Response};
 use futures_util::future::BoxFuture;
 use hyper::upgrade::OnUpgrade;
 use hyper_util::rt::TokioIo;
-use tickwire_access::{
-    admission::Connection,
-    gate::Denied,
-    mount::{Library, Mount},
-};
+use tickwire_access::{admission::Connection, gate::Denied, mount::Mount};
 use tickwire_auth::{AuthError, TokenError};
 use tickwire_channels::{
     SocketInfo, WireFormat, handshake,
@@ -29,7 +25,7 @@ use tokio_tungstenite::{
     tungstenite::protocol::{Role, WebSocketConfig},
 };
 
-use super::{DocSockets, End, Visitor};
+use super::{DocSockets, ReturningClient, SocketEnd, library::Library};
 
 /// The read buffer that a connection keeps.
 const READ_BUFFER: usize = 4 << 10;
@@ -37,7 +33,7 @@ const READ_BUFFER: usize = 4 << 10;
 impl Endpoint for DocSockets {
     fn serve(self: Arc<Self>, node: &Arc<Node>, request: Request) -> BoxFuture<'_, ControlFlow<Response, Request>> {
         Box::pin(async move {
-            match Mount::find_documents(&node.settings.load().mounts, request.uri().path()) {
+            match Library::find(&node.settings.load().mounts, request.uri().path()) {
                 Some((mount, library)) => ControlFlow::Break(upgrade(self, node, mount, library, request).await),
                 None => ControlFlow::Continue(request),
             }
@@ -45,7 +41,7 @@ impl Endpoint for DocSockets {
     }
 }
 
-/// Answers a request to one of the two addresses of a mount. Its origins, tokens and limits apply.
+/// Handles a request to a mount's `y_websocket` or `hocuspocus` path, with the mount's origins, tokens and limits.
 async fn upgrade(
     documents: Arc<DocSockets>,
     state: &Arc<Node>,
@@ -115,15 +111,16 @@ async fn serve(documents: Arc<DocSockets>, state: Arc<Node>, mount: Arc<Mount>, 
     let mut socket = WebSocketStream::from_raw_socket(TokioIo::new(upgraded), Role::Server, Some(config)).await;
     let cancelled = state.lifecycle.frontend.cancelled();
     let user = client.as_ref().ok().and_then(|client| client.user.clone());
-    let visitor = Visitor { address: connection.peer.ip(), user, library: library.clone() };
+    let returning_client = ReturningClient { address: connection.peer.ip(), user, library: library.clone() };
     let end = match client {
         Ok(client) => documents.serve(&mut socket, library, client, cancelled.clone()).await,
-        Err(error) => Some(End::credential_refused(error.code(), error.to_string(), may_pass(&error))),
+        Err(error) => Some(SocketEnd::credential_refused(error.code(), error.to_string(), may_pass(&error))),
     };
-    visitor.close(&mut socket, end, &state.limiter.admission, cancelled).await;
+    returning_client.close(&mut socket, end, &state.limiter.admission, cancelled).await;
 }
 
-/// Whether a refusal ends without a person: the application renews its token, the server fetches a new key, or the time of the token comes.
+/// Whether a refusal can end by itself, because the application renews its token, the server fetches a new signing key,
+/// or the token becomes valid.
 fn may_pass(error: &ConnectError) -> bool {
     let ConnectError::Credential(Denied::Credential(error)) = error else { return false };
     matches!(

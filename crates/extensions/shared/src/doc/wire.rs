@@ -5,7 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use prost::Message as _;
 use tickwire_proto::mesh::{v1 as pb, v1::document_change};
-use tickwire_state::{DocumentChange, DocumentPart, DocumentRefusal, Edit, Recorded, Whole, Writer};
+use tickwire_state::{DocumentChange, DocumentPart, DocumentRefusal, Edit, RecordedEdit, WholeDocument, Writer};
 use tickwire_yjs::Update;
 
 use crate::state::{writer_from_wire, writer_to_wire};
@@ -30,7 +30,7 @@ pub(super) fn encode_part(part: &DocumentPart) -> Bytes {
     let cursors =
         |(writer, state): &(Arc<Writer>, Bytes)| Cursors { writer: Some(writer_to_wire(writer)), state: state.clone() };
     let recent =
-        |change: &Recorded| pb::DocumentChange { seq: change.seq, ..edit_to_wire(&change.edit, &change.writer) };
+        |change: &RecordedEdit| pb::DocumentChange { seq: change.seq, ..edit_to_wire(&change.edit, &change.writer) };
     let part = pb::DocumentPart {
         is_whole: whole.is_some(),
         compacted: whole.map(|whole| update(&whole.compacted)),
@@ -47,7 +47,7 @@ pub(super) fn decode_part(bytes: Bytes) -> Option<DocumentPart> {
     let update = |Update { seq, update }: Update| (seq, update);
     let cursors = |Cursors { writer, state }: Cursors| Some((writer_from_wire(writer?), state));
     let whole = || {
-        Some(Whole {
+        Some(WholeDocument {
             compacted: update(part.compacted?),
             updates: part.updates.into_iter().map(update).collect(),
             cursors: part.cursors.into_iter().map(cursors).collect::<Option<_>>()?,
@@ -57,13 +57,13 @@ pub(super) fn decode_part(bytes: Bytes) -> Option<DocumentPart> {
     let recent = part.recent.into_iter().map(|change| {
         let seq = change.seq;
         let (edit, writer) = edit_from_wire(change)?;
-        Some(Recorded { seq, edit, writer })
+        Some(RecordedEdit { seq, edit, writer })
     });
     Some(DocumentPart { whole, recent: recent.collect::<Option<_>>()? })
 }
 
 pub(super) fn encode_refusal(refusal: &DocumentRefusal) -> Bytes {
-    // A refusal without any field would have no bytes, like a missing one.
+    // The message must not be empty, because empty bytes mean that there was no refusal.
     let (code, message) = match refusal {
         DocumentRefusal::Full => (String::new(), refusal.code().to_owned()),
         DocumentRefusal::Cursors(code, message) => (code.clone(), message.clone()),
@@ -89,7 +89,7 @@ fn edit_to_wire(edit: &Edit, writer: &Writer) -> pb::DocumentChange {
 
 fn edit_from_wire(change: pb::DocumentChange) -> Option<(Edit, Arc<Writer>)> {
     use document_change::Edit as Wire;
-    // A document keeps its newest edits. A slice would keep the whole message, with all other edits in it.
+    // A document keeps its newest edits. A slice would keep the whole request in memory, with all other edits in it.
     let own = |bytes: Bytes| Bytes::copy_from_slice(&bytes);
     let edit = match change.edit? {
         Wire::Update(update) => Edit::Update(Update::check(own(update)).ok()?),
@@ -108,7 +108,7 @@ mod tests {
     fn edits_of_another_node_do_not_keep_their_message() {
         let update = Update::check(Bytes::from_static(&[1, 1, 1, 0, 4, 1, 1, b't', 1, b'a', 0])).unwrap();
         let writer = Arc::new(Writer { node: (1, 1), channel: 1, user: None });
-        let recent = vec![Recorded { seq: 1, edit: Edit::Update(update), writer }];
+        let recent = vec![RecordedEdit { seq: 1, edit: Edit::Update(update), writer }];
         let message = encode_part(&DocumentPart { whole: None, recent });
         let part = decode_part(message.clone()).unwrap();
         assert!(message.is_unique() && part.recent.len() == 1);

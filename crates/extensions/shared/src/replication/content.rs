@@ -1,4 +1,4 @@
-//! The differences between the kinds of shared topics.
+//! What differs between states and documents.
 
 use std::{
     fmt::Debug,
@@ -13,10 +13,10 @@ use tickwire_store::StoreStamp;
 
 use super::SharedTopic;
 
-/// The content of a shared topic, with its encoding between nodes and the way to the clients.
+/// The content of a shared topic, with its encodings for other nodes, the store and clients.
 pub trait Content: Fold {
-    /// The messages to the clients of this node.
-    type Sent: News<Self>;
+    /// Turns changes into messages for the clients of this node.
+    type Sent: ClientUpdates<Self>;
 
     /// The approximate memory in bytes.
     fn memory(&self) -> usize;
@@ -24,7 +24,8 @@ pub trait Content: Fold {
     /// Whether something has expired.
     fn is_due(&self, now_us: i64) -> bool;
 
-    /// Removes expired content, and if nodes were lost, the content that belongs to their clients. Returns whether the content counts as changed.
+    /// Removes expired content, and if nodes were lost, the content that belongs to their clients. Returns whether the
+    /// content counts as changed.
     fn expire(&mut self, accepted: Accepted, is_alive: Option<&dyn Fn((u64, u64)) -> bool>) -> bool;
 
     /// Removes everything, because nobody has used the topic for a long time. Returns whether there was anything.
@@ -36,7 +37,7 @@ pub trait Content: Fold {
     /// What [`encode_unsaved`](Self::encode_unsaved) needs.
     type Unsaved: Debug + Send + 'static;
 
-    /// How other nodes know this kind.
+    /// Names this kind in requests between nodes, and in metrics.
     const KIND: SharedKind;
 
     /// Work for the compute threads, if some is due. `idle` is the time since the last change.
@@ -45,18 +46,18 @@ pub trait Content: Fold {
         None
     }
 
-    /// Notes which rows the store has from an earlier run or another node, each with the rest of its key.
+    /// Notes the rows that the store has from an earlier run or another node, by their key suffixes.
     fn found_in_store(&mut self, rows: &[Bytes]) {
         let _ = rows;
     }
 
-    /// The changes after this position, for the store. With 0, it needs everything.
+    /// The changes after a position, for the store. The position 0 means everything.
     fn take_unsaved(&mut self, after: u64) -> Self::Unsaved;
 
     /// The rows of the store that must change. `newest` is the stamp of the newest change of the topic.
     fn encode_unsaved(unsaved: &Self::Unsaved, newest: StoreStamp) -> Vec<Row>;
 
-    /// Reads the rows of a topic, each with the rest of its key. `None` if one of them cannot be read.
+    /// Reads the rows of a topic, given as key suffixes and values. `None` if any of them is unreadable.
     fn decode_rows(rows: Vec<(Bytes, Bytes)>) -> Option<Self::Part>;
 
     fn encode_change(change: &Self::Change) -> Bytes;
@@ -89,25 +90,25 @@ impl SharedKind {
     }
 }
 
-/// Computes without the content, and then changes how the content is kept.
+/// Work that runs without the topic's lock, such as a compaction. Its result is then applied under the lock.
 pub(crate) type Job<C> = Box<dyn FnOnce() -> Finish<C> + Send>;
 pub(crate) type Finish<C> = Box<dyn FnOnce(&mut C) + Send>;
 
 /// A row of the store.
 #[derive(Debug)]
 pub struct Row {
-    /// The rest of the key after the topic. It is not empty.
+    /// The key suffix, which follows the topic's name. It is not empty.
     pub key: Bytes,
     pub stamp: StoreStamp,
     /// `None`: the row is deleted.
     pub value: Option<Bytes>,
 }
 
-/// Finds the news for the clients of this node.
-pub trait News<C: Content>: Debug + Send + 'static {
+/// Tracks what the clients of this node have been sent, and builds their next messages.
+pub trait ClientUpdates<C: Content>: Debug + Send + 'static {
     fn new(epochs: &EpochClock) -> Self;
 
-    /// The shortest time between two messages that the settings of the topic ask for.
+    /// The `tick` of the topic's channel rule: the shortest time between two messages.
     fn tick(&self) -> Duration {
         Duration::ZERO
     }

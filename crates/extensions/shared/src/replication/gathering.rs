@@ -1,13 +1,14 @@
-//! Decides when changes leave for other nodes. Pure: time is an argument.
+//! Batches the changes that go to other nodes. It does no I/O, and takes the time as an argument.
 //!
-//! A packet between nodes costs more than the change in it. So a busy node sends the changes of all topics together, once in a period.
+//! Sending a packet between nodes costs more than handling the change in it. So a busy node sends the changes of all
+//! topics together, once in each period.
 
 use std::time::{Duration, Instant};
 
-/// How long a change may wait on one node. It can wait on the node of its client, and again on the home.
+/// How long a change may wait on one node. It can wait on the node of its client, and again on the leader.
 const PERIOD: Duration = Duration::from_millis(10);
 
-/// Only topics with at least this tick gather changes. Their clients wait for the tick anyway.
+/// Only topics with at least this `tick` are batched, because their clients wait for the tick anyway.
 pub(super) const TICK_MIN: Duration = PERIOD.saturating_mul(2);
 
 /// A node is busy if its topics want to send more often than this in one period.

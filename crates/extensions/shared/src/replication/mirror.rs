@@ -1,4 +1,4 @@
-//! The copies of the core's topics at an edge node.
+//! The read-only copies that an edge node has of the core cluster's topics.
 
 use std::{sync::Arc, time::Duration};
 
@@ -8,14 +8,15 @@ use tickwire_state::Update;
 
 use super::{Content, SharedTopics, TopicGuard};
 
-/// How long a client that comes from the core waits for the changes that it has seen there.
+/// How long a client that has moved here from the core cluster waits for the changes that it has already seen there.
 const CATCH_UP_MAX: Duration = Duration::from_secs(3);
 
-/// Asks the core for a topic.
+/// Asks the core cluster for a topic.
 pub(super) type FollowCore = Box<dyn Fn(&Topic) + Send + Sync>;
 
 impl<C: Content> SharedTopics<C> {
-    /// Makes all topics copies that accept no changes. `follow` is called for each client. This must be called before there are topics.
+    /// Makes all topics copies that accept no changes. `follow` is called for each client. This must be called before
+    /// there are topics.
     pub fn mirror_core(&self, follow: impl Fn(&Topic) + Send + Sync + 'static) {
         let _ = self.follow_core.set(Box::new(follow));
     }
@@ -24,12 +25,13 @@ impl<C: Content> SharedTopics<C> {
         self.follow_core.get().is_some()
     }
 
-    /// Takes an update from the core. Returns `false` if earlier ones are missing, or if the node has too many topics.
+    /// Takes an update from the core cluster. Returns `false` if earlier ones are missing, or if the node has too many
+    /// topics.
     pub fn copy(self: &Arc<Self>, name: &Topic, update: Update<C>) -> bool {
         self.topic(name).is_some_and(|topic| self.update(&topic, |state, clock| state.log.copy(update, clock)))
     }
 
-    /// The core no longer sends a topic. It is removed when it has no clients.
+    /// The core cluster no longer sends a topic. It is removed when it has no clients.
     pub fn end_copy(&self, name: &Topic) {
         if let Some(topic) = self.find(name) {
             topic.read(|state| state.log.pause_mirror());
@@ -62,7 +64,7 @@ impl<C: Content> TopicGuard<C> {
         };
         must_wait.then_some(async move {
             let caught_up = positions.wait_for(|has| *has != Stamp::default() && !is_behind(has));
-            // During a cut, the client gets the older content.
+            // If the link to the core cluster is down, the client gets the older content.
             let _ = tokio::time::timeout(CATCH_UP_MAX, caught_up).await;
         })
     }

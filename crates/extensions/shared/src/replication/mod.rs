@@ -1,6 +1,7 @@
-//! Topics that several clients change at the same time.
+//! Replicates states and documents between nodes.
 //!
-//! [`SharedTopics`] runs the [`Log`](tickwire_state::Log)s of this node: it sends their requests to other nodes, and news to the clients of this node.
+//! [`SharedTopics`] does the I/O for the [`Log`](tickwire_state::Log)s of this node. It sends their requests to other
+//! nodes, and their changes to the local clients.
 
 mod content;
 mod gathering;
@@ -14,7 +15,7 @@ mod upkeep;
 pub mod wire;
 
 pub(crate) use self::{
-    content::{Content, Job, News, Row, SharedKind},
+    content::{ClientUpdates, Content, Job, Row, SharedKind},
     requests::register,
     saved::{SavedTopic, UnsavedTopic},
     topic::{SharedTopic, TopicGuard},

@@ -1,4 +1,5 @@
-//! Notices that this node did not run for a while, before it handles anything that has waited. Pure: time is an argument.
+//! Notices that the process was paused, before it handles the input that arrived meanwhile. Another node may have
+//! become the leader of its topics by then. This does no I/O, and takes the time as an argument.
 
 use std::time::Instant;
 
@@ -9,7 +10,7 @@ use tickwire_timing::PauseDetector;
 pub(super) struct Pauses {
     count: u64,
     detector: PauseDetector,
-    /// Whether the ticks rest until [`wake`](Self::wake).
+    /// Whether ticks are suspended until [`wake`](Self::wake).
     is_asleep: bool,
 }
 

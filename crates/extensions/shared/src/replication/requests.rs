@@ -25,16 +25,17 @@ use super::{
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
 const RETRY: Duration = Duration::from_millis(100);
 
-/// The same for the copy of a node, which is asked again after that. A former home answers within about two seconds.
+/// The timeout for reading a node's copy, which is then retried. A former leader responds within about two seconds.
 const READ_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// The same for updates that can contain a whole copy.
+/// The timeout for an update that can contain a whole copy.
 const COPY_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Larger messages do not travel together with the changes of clients.
+/// Larger messages use the bulk lane, so that they do not delay the changes of clients.
 const SMALL_BYTES_MAX: usize = 64 << 10;
 
-/// Answers the requests of other nodes, and follows the members of the cluster. States and documents share one kind of request.
+/// Answers the requests of other nodes, and follows the members of the cluster. States and documents share one kind of
+/// request.
 pub(crate) fn register(
     states: &Arc<SharedTopics<Records>>,
     documents: &Arc<SharedTopics<SharedDocument>>,
@@ -50,8 +51,8 @@ pub(crate) fn register(
     });
 }
 
-/// A node that never returns must not block a topic.
-const FOLDERS_WAIT_MAX: Duration = Duration::from_secs(60);
+/// How long a topic waits for the data directories of absent nodes. A node that never returns must not block it.
+const DATA_DIRECTORIES_WAIT_MAX: Duration = Duration::from_secs(60);
 
 impl<C: Content> SharedTopics<C> {
     fn follow_members(self: &Arc<Self>, handlers: &mut Handlers) {
@@ -77,7 +78,7 @@ impl<C: Content> SharedTopics<C> {
         let placement = is_read.then(|| self.placement(name));
         self.update(&topic, |state, clock| {
             state.waiting.insert(ticket, Waiting::Node(sender));
-            // The other node may be the home now, and this topic not placed again yet.
+            // The other node may have become the leader before this one has recomputed the topic's placement.
             if let Some(placement) = placement.filter(|placement| placement != state.log.placement()) {
                 state.log.place(placement, clock);
             }
@@ -95,7 +96,7 @@ impl<C: Content> SharedTopics<C> {
         });
     }
 
-    /// The returned future handles all answers. A panic in one topic must not leave the others waiting.
+    /// The returned future handles all responses. A panic in one topic must not leave the others waiting.
     fn send_gathered(self: &Arc<Self>) -> BoxFuture<'static, ()> {
         let topics = self.gathering.lock().take();
         // All requests are built before the first one is queued, so that a link finds many for one packet.
@@ -119,7 +120,7 @@ impl<C: Content> SharedTopics<C> {
         asks
     }
 
-    /// Queues a request. The caller has to run the returned future, which handles the answer of the other node.
+    /// Queues a request. The caller has to run the returned future, which handles the response of the other node.
     pub(super) fn ask(
         self: &Arc<Self>,
         topic: &Arc<SharedTopic<C>>,
@@ -156,8 +157,9 @@ impl<C: Content> SharedTopics<C> {
         }))
     }
 
-    /// Reads a topic from the shared store. An unreachable store is not an empty one, so clients wait until it answers, unless another node has the
-    /// content. With folders, they wait while absent ones may have it.
+    /// Reads a topic from the shared database. An unreachable store must not count as empty, so clients wait until it
+    /// responds, unless another node has the content. With data directories, they wait while an absent node may have
+    /// it.
     fn ask_store(self: &Arc<Self>, topic: &Arc<SharedTopic<C>>, number: u64) {
         let (this, topic) = (Arc::clone(self), Arc::clone(topic));
         self.spawn(async move {
@@ -179,12 +181,9 @@ impl<C: Content> SharedTopics<C> {
                 }
                 let (has_content, others) = topic
                     .read(|state| (state.log.position() != Stamp::default(), state.log.placement().others.clone()));
-                if this
-                    .saved
-                    .awaits_folders
-                    .get()
-                    .map_or(has_content, |awaits| began.elapsed() >= FOLDERS_WAIT_MAX || !awaits(&others, has_content))
-                {
+                if this.saved.awaits_data_directories.get().map_or(has_content, |awaits| {
+                    began.elapsed() >= DATA_DIRECTORIES_WAIT_MAX || !awaits(&others, has_content)
+                }) {
                     return this.update(&topic, |state, clock| state.log.leave_out(&store_node(), number, clock));
                 }
                 tokio::time::sleep(RETRY).await;

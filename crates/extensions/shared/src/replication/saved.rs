@@ -23,7 +23,7 @@ use super::{Content, SharedTopic, SharedTopics, topic::TopicState};
 pub(crate) struct UnsavedTopic<C: Content> {
     pub(crate) name: Topic,
     pub(crate) content: C::Unsaved,
-    /// The position of the topic, without its content.
+    /// The topic's position, as an update without content.
     pub(crate) position: Update<C>,
     /// Whether the store forgets the topic.
     pub(crate) is_removed: bool,
@@ -33,7 +33,7 @@ pub(crate) struct UnsavedTopic<C: Content> {
 #[derive(Debug)]
 pub struct SavedTopic<C: Content> {
     pub update: Update<C>,
-    /// The rests of the keys of its rows.
+    /// The key suffixes of its rows.
     pub rows: Vec<Bytes>,
 }
 
@@ -48,8 +48,8 @@ pub(super) struct Saved<C: Content> {
     is_shared: AtomicBool,
     /// `None` until the node has reached the shared store.
     pub(super) read: Mutex<Option<ReadSaved<C>>>,
-    /// Only set in a cluster with folders.
-    pub(super) awaits_folders: OnceLock<AwaitsFolders>,
+    /// Only set in a cluster whose nodes have data directories.
+    pub(super) awaits_data_directories: OnceLock<AwaitsFolders>,
     /// Topics that have changed since the last save.
     unsaved: Mutex<Vec<Arc<SharedTopic<C>>>>,
     /// Topics that this node has forgotten, because other nodes have them.
@@ -62,7 +62,7 @@ impl<C: Content> Saved<C> {
         Self {
             is_on,
             is_shared,
-            awaits_folders: OnceLock::new(),
+            awaits_data_directories: OnceLock::new(),
             read: Mutex::default(),
             unsaved: Mutex::default(),
             removed: Mutex::default(),
@@ -80,20 +80,22 @@ impl<C: Content> fmt::Debug for Saved<C> {
     }
 }
 
-/// The home asks the shared store, or the absent folders, like another node for its copy. No node has an empty name.
+/// A placeholder node for the shared database, or for the data directories of absent nodes. A new leader asks it for a
+/// copy like any other node. No real node has an empty name.
 pub(super) fn store_node() -> NodeId {
     NodeId::new("", 1)
 }
 
 impl<C: Content> SharedTopics<C> {
-    /// Has the home of a topic wait for the shared store before it accepts changes. This must be called before there are topics.
+    /// Has the leader of a topic wait for the shared store before it accepts changes. This must be called before there
+    /// are topics.
     pub(crate) fn share_store(&self) {
         self.saved.is_shared.store(true, Ordering::Relaxed);
     }
 
-    /// The same for the folders of absent nodes.
-    pub fn await_folders(&self, awaits: AwaitsFolders) {
-        self.saved.awaits_folders.get_or_init(|| awaits);
+    /// Makes a new leader wait for the data directories of absent nodes before it accepts changes.
+    pub(crate) fn await_data_directories(&self, awaits: AwaitsFolders) {
+        self.saved.awaits_data_directories.get_or_init(|| awaits);
     }
 
     /// The shared store can be read now.
@@ -113,15 +115,17 @@ impl<C: Content> SharedTopics<C> {
         }
     }
 
-    /// The changes since the last call that the backups have, or all if the node stops. In a shared store, only the home saves a topic.
+    /// Takes the unsaved changes that the backups have confirmed, or all of them if the node stops. In a shared
+    /// database, only the leader saves a topic.
     pub(crate) fn take_unsaved(&self, is_last: bool) -> Vec<UnsavedTopic<C>> {
         let mut unsaved = std::mem::take(&mut *self.saved.removed.lock());
         let changed = std::mem::take(&mut *self.saved.unsaved.lock());
         for topic in changed {
             let mut state = topic.state.lock();
             state.is_unsaved = false;
-            if self.saved.is_shared() && !state.log.is_home() {
-                // The next home saves everything, because it does not know the content of the store.
+            if self.saved.is_shared() && !state.log.is_leader() {
+                // If this node becomes the leader, it must save everything, because it does not know what the store
+                // has.
                 state.saved_seq = 0;
                 state.unconfirmed = None;
                 state.log.saved(u64::MAX);

@@ -25,9 +25,9 @@ pub struct TopicState<C: Content> {
     pub(super) waiting_bytes: usize,
     /// The number of channels and streams of clients.
     pub(super) clients: usize,
-    /// Whether one of them has seen the content. Others get all of it when their join is complete.
+    /// Whether any client has completed its join. Until then no messages are needed, because a join gets everything.
     pub(super) is_joined: bool,
-    /// The position of the content that the store has, or gets next.
+    /// The position up to which the store has the content, or will have it after the next save.
     pub(super) saved_seq: u64,
     /// Changes for the store that wait until the backups have them.
     pub(super) unconfirmed: Option<UnsavedTopic<C>>,
@@ -35,22 +35,22 @@ pub struct TopicState<C: Content> {
     pub(super) is_unsaved: bool,
     /// Whether the compute threads have a job for this topic.
     pub(super) is_computing: bool,
-    /// Whether nodes have left, whose clients may have content that ends with them.
+    /// Whether nodes have left, so that the records and cursors of their clients may have to be removed.
     pub(super) has_lost_nodes: bool,
-    /// How often this node had been paused when the topic was last used.
+    /// The node's count of pauses when the topic was last used.
     pub(super) pauses: u64,
     /// When the clients get the next message, if a task waits for this time.
     pub(super) wakes_at: Option<Instant>,
     /// Whether the topic is in the list of topics whose changes leave together.
     pub(super) is_gathered: bool,
-    /// Tells the position to the parts of the node that keep their own copy.
+    /// Announces each new position to watchers, such as scripts and the links to edge nodes.
     pub(super) positions: Option<watch::Sender<Stamp>>,
 }
 
 /// The position of a change, or why it has none.
 type SubmitResult<C> = Result<Stamp, SubmitError<<C as Fold>::Refusal>>;
 
-/// A request that waits for an answer of the log.
+/// A request that waits for a response of the log.
 pub(super) enum Waiting<C: Content> {
     Node(oneshot::Sender<Answer<C>>),
     Client(WaitingChange<C>),
@@ -79,7 +79,7 @@ impl<C: Content> SharedTopic<C> {
 }
 
 impl<C: Content> TopicState<C> {
-    /// Answers everybody who has waited. Returns the requests to other nodes.
+    /// Passes the log's results to those who wait for them. Returns the requests that must go to other nodes.
     pub(super) fn handle_outputs(&mut self, now_us: i64) -> Vec<Ask<C>> {
         let mut asks = Vec::new();
         for output in self.log.take_outputs() {
@@ -125,7 +125,8 @@ impl<C: Content> TopicState<C> {
         Some(waiting)
     }
 
-    /// Forgets the joins that have timed out. Their clients try it again and again while the home or the store does not answer.
+    /// Forgets the joins that have timed out. They would pile up, because clients keep retrying while the leader or the
+    /// store does not respond.
     pub(super) fn forget_cancelled_joins(&mut self) {
         let before = self.waiting.len();
         self.waiting.retain(|_, waiting| !matches!(waiting, Waiting::Join(sender) if sender.is_closed()));

@@ -12,7 +12,6 @@ use std::{
 use futures_util::FutureExt as _;
 use hashbrown::HashMap;
 use parking_lot::Mutex;
-use tickwire_access::topic_names::{CALLS_PREFIX, SCRIPTS_STATE, SITES_STATE};
 use tickwire_channels::{Joined, Joining};
 use tickwire_market::{Answer, Moment};
 use tickwire_pubsub::{EpochClock, MemberState, NodeId, PubSub, Stamp, Topic, View, requests::PeerClient};
@@ -24,7 +23,7 @@ use tokio::{
 };
 
 use super::{
-    Content, News as _, SharedTopic, TopicGuard, gathering,
+    ClientUpdates as _, Content, SharedTopic, TopicGuard, gathering,
     gathering::{Departure, Gathering},
     mirror::FollowCore,
     pauses::Pauses,
@@ -38,15 +37,16 @@ const CHANGE_TIMEOUT: Duration = Duration::from_secs(9);
 /// The size of all changes of one topic that may wait for a reply. A change that waits alone can be larger.
 const WAITING_BYTES_MAX: usize = 64 << 20;
 
-/// The number of topics on one node. Those of the server itself may exceed it, because unused topics stay.
+/// The most topics of one kind on a node. Internal topics are exempt, so that clients cannot crowd them out.
 const TOPICS_MAX: usize = 100_000;
 
-/// Whether the server itself needs a topic, for its scripts or its edge locations.
+/// Whether the server itself needs a topic, as for scripts and edge locations. No client can use such a name.
 fn is_internal(name: &Topic) -> bool {
-    [SCRIPTS_STATE, SITES_STATE].contains(&name.as_str()) || name.starts_with(CALLS_PREFIX)
+    name.starts_with("\u{1}\u{1}")
 }
 
-/// Stands for the nodes that this one has not found yet. It never answers, so topics wait until the node has joined its cluster. No node has this name.
+/// A placeholder for the nodes that this one has not discovered yet. It never responds, so topics wait until the node
+/// has joined its cluster. No real node has this name.
 pub(super) fn unknown_nodes() -> NodeId {
     NodeId::new(" ", 1)
 }
@@ -72,11 +72,11 @@ pub struct SharedTopics<C: Content> {
     pub(super) follow_core: OnceLock<FollowCore>,
 }
 
-/// The nodes as they were when the topics were placed.
+/// The cluster as it was when the leaders and backups were last chosen.
 #[derive(Debug, PartialEq, Eq)]
 struct Nodes {
-    /// The nodes that can keep these topics. A node without a link stays until membership decides that it is gone. Otherwise this node would
-    /// continue alone, and accept changes that contradict the changes of the others.
+    /// The nodes that can have copies. A node counts from its first link until membership declares it gone, even if the
+    /// link breaks. Otherwise, this node would continue alone, and accept changes that contradict those of the others.
     able: Arc<View>,
     members: Vec<NodeId>,
 }
@@ -84,7 +84,7 @@ struct Nodes {
 impl Nodes {
     fn new(peers: &PeerClient, view: &View, before: Option<&Self>) -> Self {
         let is_able = |node: &NodeId| {
-            node == view.local() || peers.links().shares_topics(node) || before.is_some_and(|it| it.able.is_alive(node))
+            node == view.local() || peers.links().is_linked(node) || before.is_some_and(|it| it.able.is_alive(node))
         };
         let able = view.members().iter().filter(|member| is_able(&member.node)).cloned();
         Self {
@@ -103,7 +103,7 @@ pub enum SubmitError<R> {
     Unknown(R, Stamp),
     /// Too many changes are waiting. It was not applied.
     Busy,
-    /// The home has not answered. It may have applied the change.
+    /// The leader has not answered. It may have applied the change.
     Timeout,
     /// This is an edge node.
     NotAtEdge,
@@ -227,7 +227,7 @@ impl<C: Content> SharedTopics<C> {
         }))
     }
 
-    /// Finds the homes and backups again, because nodes or links have changed.
+    /// Finds the leaders and backups again, because nodes or links have changed.
     pub fn view_changed(self: &Arc<Self>, view: &View) {
         {
             let mut known = self.nodes.lock();
@@ -240,7 +240,7 @@ impl<C: Content> SharedTopics<C> {
         let this = Arc::clone(self);
         self.spawn(async move {
             for topic in this.all() {
-                // Another change may have come in the meantime.
+                // The nodes may change again during this loop, so each topic gets the current placement.
                 let placement = this.placement(&topic.name);
                 this.update(&topic, |state, clock| {
                     state.has_lost_nodes = true;
@@ -258,7 +258,7 @@ impl<C: Content> SharedTopics<C> {
 
     /// Waits until other nodes have everything that this one has.
     pub(crate) async fn handed_over(&self) {
-        /// A topic without content can wait for a store that does not answer. Its first change gets this time.
+        /// An empty topic may be waiting for a store that does not respond. It delays a drain only for this long.
         const EMPTY_WAIT: Duration = Duration::from_secs(3);
         let began = Instant::now();
         let is_done = |state: &mut TopicState<C>| {
@@ -305,7 +305,7 @@ impl<C: Content> SharedTopics<C> {
         let has_listeners = state.is_joined;
         let pauses = self.pauses.lock().check(now.instant);
         if std::mem::replace(&mut state.pauses, pauses) != pauses {
-            // Others may have continued without this node, so their copies come first.
+            // The cluster may have continued during the pause, so the log must read the other copies first.
             state.log.resumed(clock);
         }
         let is_gathering = state.sent.tick() >= gathering::TICK_MIN;
@@ -313,8 +313,8 @@ impl<C: Content> SharedTopics<C> {
         let result = act(&mut state, clock);
         self.gather(topic, &mut state, now.instant);
         let asks = state.handle_outputs(now.unix_us);
-        // The topic stays locked, so that the clients get everything in its order.
-        let wakes_at = self.send_news(topic, &mut state, has_listeners, now.instant);
+        // The topic stays locked, so that clients get its messages in order.
+        let wakes_at = self.send_to_clients(topic, &mut state, has_listeners, now.instant);
         self.note_unsaved(topic, &mut state);
         if let Some(positions) = &state.positions {
             let position = state.log.position();
@@ -327,7 +327,7 @@ impl<C: Content> SharedTopics<C> {
         (result, asks)
     }
 
-    /// Lets new changes leave for other nodes, unless this node is busy.
+    /// Sends new changes to other nodes now, or adds them to the next batch if this node is busy.
     fn gather(self: &Arc<Self>, topic: &Arc<SharedTopic<C>>, state: &mut TopicState<C>, now: Instant) {
         if state.is_gathered || !state.log.has_gathered() {
             return;
@@ -341,7 +341,7 @@ impl<C: Content> SharedTopics<C> {
         }
     }
 
-    /// Sends the clients the news at this time.
+    /// Sends the clients their next message at this time.
     fn wake_at(self: &Arc<Self>, topic: &Arc<SharedTopic<C>>, at: Instant) {
         let (this, topic) = (Arc::clone(self), Arc::clone(topic));
         self.spawn(async move {
@@ -350,8 +350,8 @@ impl<C: Content> SharedTopics<C> {
         });
     }
 
-    /// Returns the time at which a task has to call this again.
-    fn send_news(
+    /// Sends the clients the messages and replies that are due. Returns a time if the caller must set a timer.
+    fn send_to_clients(
         &self,
         topic: &Arc<SharedTopic<C>>,
         state: &mut TopicState<C>,
@@ -365,7 +365,7 @@ impl<C: Content> SharedTopics<C> {
                 }
                 None
             }
-            // A reply that waits can move the time forward.
+            // A timer is already set. It is only replaced by an earlier one, which a waiting reply can need.
             Err(at) if state.wakes_at.is_some_and(|wakes_at| wakes_at <= at) => None,
             Err(at) => Some(*state.wakes_at.insert(at)),
         };
@@ -373,7 +373,7 @@ impl<C: Content> SharedTopics<C> {
         wakes_at
     }
 
-    /// The nodes of a topic.
+    /// Chooses the leader and the backups of a topic.
     pub(super) fn placement(&self, name: &Topic) -> Placement {
         let (mut placement, is_joining) = {
             let nodes = self.nodes.lock();
@@ -384,8 +384,8 @@ impl<C: Content> SharedTopics<C> {
         if is_joining {
             placement.others.push(unknown_nodes());
         }
-        // The start of a node needs its scripts.
-        if self.saved.is_shared() || (self.saved.awaits_folders.get().is_some() && !is_internal(name)) {
+        // Internal topics do not wait for absent nodes, because a node cannot start without its scripts.
+        if self.saved.is_shared() || (self.saved.awaits_data_directories.get().is_some() && !is_internal(name)) {
             placement.others.push(store_node());
         }
         placement
@@ -408,7 +408,7 @@ impl<C: Content> SharedTopics<C> {
         let now = Moment::now();
         let clock = Clock { now_us: now.unix_us, now: now.instant, epochs: &self.epochs };
         if topics.is_empty() {
-            // The tasks look at the table only after it is unlocked, so they find the new topic.
+            // The woken tasks need the table's lock, so they will see the new topic.
             self.pauses.lock().wake(now.instant);
             self.first_topic.notify_waiters();
         }

@@ -8,11 +8,11 @@ use std::{
 use ::metrics::gauge;
 use tickwire_market::Moment;
 use tickwire_pubsub::{Stamp, Topic, ticks_every};
-use tickwire_runtime::metrics;
 
-use super::{Content, News as _, SharedTopic, SharedTopics, saved::unsaved_part, topic::TopicState};
+use super::{ClientUpdates as _, Content, SharedTopic, SharedTopics, saved::unsaved_part, topic::TopicState};
+use crate::metrics;
 
-/// How often a node makes sure that the home still sends it new changes.
+/// How often a node makes sure that the leader still sends it new changes.
 const REFRESH: Duration = Duration::from_secs(10);
 
 /// How often expired content is looked for, and in how many topics. With more topics, it takes several rounds.
@@ -32,7 +32,7 @@ impl<C: Content> SharedTopics<C> {
             let was_paused = std::mem::replace(&mut pauses, self.pauses.lock().check(Instant::now())) != pauses;
             if was_paused || refreshed_at.elapsed() >= REFRESH {
                 refreshed_at = Instant::now();
-                // Topics with other references are in use.
+                // `refresh` keeps every topic that has other references, so these must go first.
                 next.clear();
                 self.refresh();
                 self.report();
@@ -59,11 +59,11 @@ impl<C: Content> SharedTopics<C> {
         let topics = self.all();
         let waiting = |state: &mut TopicState<C>| state.waiting_bytes + state.sent.waiting_bytes();
         let bytes: usize = topics.iter().map(|topic| topic.read(waiting)).sum();
-        gauge!(metrics::SHARED_TOPICS, "kind" => C::KIND.as_str()).set(topics.len() as f64);
-        gauge!(metrics::SHARED_WAITING_BYTES, "kind" => C::KIND.as_str()).set(bytes as f64);
+        gauge!(metrics::TOPICS, "kind" => C::KIND.as_str()).set(topics.len() as f64);
+        gauge!(metrics::WAITING_BYTES, "kind" => C::KIND.as_str()).set(bytes as f64);
     }
 
-    /// Has a task of its own, because the other work can take long.
+    /// Ticks the pause detector. It has its own task, because slow upkeep would look like a pause.
     async fn notice_pauses(&self) {
         let mut ticks = ticks_every(UPKEEP);
         while self.tasks.cancelled().run_until_cancelled(ticks.tick()).await.is_some() {
@@ -115,7 +115,7 @@ impl<C: Content> SharedTopics<C> {
     fn tidy(self: &Arc<Self>, topic: &Arc<SharedTopic<C>>, keep: &impl Fn(&Topic) -> Option<Duration>) {
         let now = Moment::now();
         let unused_for = |state: &TopicState<C>| {
-            let is_unused = state.clients == 0 && state.log.is_home() && !state.log.content().is_empty();
+            let is_unused = state.clients == 0 && state.log.is_leader() && !state.log.content().is_empty();
             is_unused.then(|| state.log.unused_for(now.instant)).flatten()
         };
         let (is_due, unused_for, has_late_successor) = {
@@ -144,7 +144,7 @@ impl<C: Content> SharedTopics<C> {
         }
     }
 
-    /// Asks the homes for missed changes, and forgets topics that this node does not need.
+    /// Asks the leaders for missed changes, and forgets topics that this node does not need.
     pub(super) fn refresh(self: &Arc<Self>) {
         for topic in self.all() {
             self.update(&topic, |state, clock| {
@@ -152,15 +152,15 @@ impl<C: Content> SharedTopics<C> {
                 state.log.refresh(clock);
             });
         }
-        // While the store does not take removals, topics stay in the table, which has a limit.
+        // While the store has not taken the earlier removals, topics stay in the table, whose size is limited.
         let is_store_late = !self.saved.removed.lock().is_empty();
         // New references are created only while the table is locked.
         self.topics.lock().retain(|name, topic| {
-            // Nobody may wait for the table because one topic is busy.
+            // Skip a busy topic, because waiting for it would block everyone who needs the table.
             let Some(mut state) = topic.state.try_lock() else { return true };
             let is_kept = Arc::strong_count(topic) > 1 || state.clients > 0 || !state.log.is_removable();
             let has_rows = self.saved.is_on && state.log.position() != Stamp::default();
-            if is_kept || !has_rows || (self.saved.is_shared() && !state.log.is_home()) {
+            if is_kept || !has_rows || (self.saved.is_shared() && !state.log.is_leader()) {
                 return is_kept;
             }
             if !is_store_late {

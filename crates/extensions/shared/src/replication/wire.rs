@@ -21,7 +21,7 @@ pub struct SharedRequest {
     pub(super) topic: Topic,
     /// The result of [`encode_request`].
     pub(super) message: Bytes,
-    /// Whether the request or its answer can be as large as the whole topic.
+    /// Whether the request or its response can be as large as the whole topic.
     pub(super) has_copy: bool,
 }
 

@@ -105,7 +105,7 @@ pub fn read_change(
     Ok((Change { operations, conditions, epoch, writer, limits: limits(rule) }, id))
 }
 
-/// The identity of a change that its sender can repeat. The same name in another change is another change.
+/// The id of a change that its sender may retry. It covers the content, so a reused name does not hide a new change.
 pub(crate) fn change_id(name: &str, json: &Bytes) -> ChangeId {
     let digest = fingerprint(name, json);
     let first = digest.first_chunk().expect("a digest has 32 bytes");

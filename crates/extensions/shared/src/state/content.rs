@@ -39,7 +39,7 @@ impl Content for Records {
         self.unsaved_records(after)
     }
 
-    /// Each record has its own version, so that a former home cannot replace later ones.
+    /// Each row is saved with its record's version, so that a former leader cannot overwrite a later one.
     fn encode_unsaved(part: &RecordsPart, _: StoreStamp) -> Vec<Row> {
         let row = |(key, record): &(Key, Arc<Record>)| {
             let Version { at_us, node } = record.version;
@@ -54,7 +54,7 @@ impl Content for Records {
         let mut records: Vec<_> =
             rows.into_iter().map(|(_, value)| wire::decode_record(value)).collect::<Option<_>>()?;
         records.sort_unstable_by_key(|(_, record)| record.seq);
-        // The store has no dropped records.
+        // The store does not keep dropped records, so all of them count as forgotten.
         Some(RecordsPart { records, forgotten: u64::MAX })
     }
 

@@ -7,19 +7,21 @@ use tickwire_state::{Action, Change, Key};
 
 use super::StateGuard;
 
-/// Up to this number, keys of missing records take too little memory to look for them.
+/// Up to this many keys take so little memory that unused ones are not worth removing.
 const KEYS_MIN: usize = 256;
 
-/// The keys of records that may end with a channel. A refused change adds keys too, so they are checked from time to time.
+/// The keys of the records that must be removed when a channel ends. Refused changes add keys too, so the unused ones
+/// are removed from time to time.
 #[derive(Debug, Default)]
 pub(super) struct EndingRecords {
-    /// Each key with its last change, which exists until it is answered.
+    /// Each key with a token that is alive while its last change is unanswered.
     keys: HashMap<Key, Weak<()>>,
     checked_len: usize,
 }
 
 impl EndingRecords {
-    /// Notes the keys of a change. Keep the result until the change is answered: until then, its records may begin to exist.
+    /// Notes the keys of a change. Keep the result until the change is answered, because its records may not exist
+    /// before then.
     pub(super) fn add(&mut self, change: &Change, guard: &StateGuard) -> Arc<()> {
         if self.keys.len() > KEYS_MIN.max(2 * self.checked_len) {
             guard.read(|state| {
@@ -40,7 +42,7 @@ impl EndingRecords {
         unanswered
     }
 
-    /// All keys. None of them are left.
+    /// Removes and returns all keys.
     pub(super) fn take(&mut self) -> Vec<Key> {
         self.keys.drain().map(|(key, _)| key).collect()
     }

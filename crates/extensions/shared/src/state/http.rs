@@ -80,7 +80,7 @@ async fn change(
     let json = canonical(&body).map_err(|error| HttpProblem::bad_request("invalid_json", format!("{error}.")))?;
     let fingerprint = fingerprint(&topic, &json);
     let guard = open(&states, &topic).await?;
-    // If the home does not answer in time, it may have applied the change. A repetition has the same key and content.
+    // If the leader does not answer in time, it may have applied the change. A retry has the same key and content.
     let repeated = idempotency_key(&headers, &writer.principal)?;
     let repeated = repeated.map(|Key { owner, key }| change_id(&format!("{owner}/{key}"), &json));
     let apply = async || {
@@ -98,8 +98,8 @@ async fn change(
     })
 }
 
-/// The position of a change that was applied before, or the lowest one if it is forgotten. With a later position in `if`, its sender would overwrite
-/// the changes in between.
+/// The position of a change that was applied before, or the lowest one if it is forgotten. With a later position in
+/// `if`, its sender would overwrite the changes in between.
 fn first_position(guard: &StateGuard, id: Option<ChangeId>) -> Stamp {
     guard.read(|state| {
         let last = state.log.position();

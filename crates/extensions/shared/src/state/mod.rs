@@ -1,4 +1,5 @@
-//! The `state` kind: records by key that clients and servers change. Clients get the whole state when they join, and then each change.
+//! The `state` kind: records by key that clients and servers change. Clients get the whole state when they join, and
+//! then each change.
 
 mod change;
 mod content;
@@ -51,7 +52,7 @@ pub type StateGuard = TopicGuard<Records>;
 pub(crate) struct StateKind {
     pub(crate) states: Arc<States>,
     pub(crate) rule: Arc<StateConfig>,
-    /// The rights of clients.
+    /// The permissions of clients.
     pub(crate) gate: Gate,
     pub(crate) authorizer: Arc<dyn Authorizer>,
 }

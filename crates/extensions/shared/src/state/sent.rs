@@ -13,17 +13,18 @@ use tickwire_pubsub::{Broadcast, Epoch, EpochClock, MergedUpdates, Payload, Role
 use tickwire_state::{EventSchedule, Log, Records};
 
 use super::{CHANGE, StateGuard};
-use crate::replication::{News, SharedTopic};
+use crate::replication::{ClientUpdates, SharedTopic};
 
 /// The number of messages whose positions are remembered. Slower clients get the whole state.
 const POSITIONS_MAX: usize = 4_096;
 
-/// Stands for a position before the copy of an edge node was replaced. Its clients need the whole state.
+/// Marks a position from before an edge node's copy was replaced. Clients at this position need the whole state.
 const REPLACED: u64 = u64::MAX;
 
-/// The changes that the clients of this node have been sent.
+/// Tracks which changes the clients of this node have been sent.
 ///
-/// The home numbers changes. Messages to clients have numbers of their own without gaps, because one message can contain several changes.
+/// The leader numbers the changes, but one message to clients can contain several of them. So the messages have their
+/// own numbers, without gaps.
 #[derive(Debug)]
 pub struct SentChanges {
     /// The epoch of the numbers of messages.
@@ -33,12 +34,12 @@ pub struct SentChanges {
     /// The position of the state after each of the last messages, the newest one last.
     positions: VecDeque<u64>,
     schedule: EventSchedule<Reply>,
-    /// The last merged message, because many slow clients can need the same.
+    /// The last conflated message with its range of positions. It is cached, because many slow clients can need it.
     merged: Option<(u64, u64, Payload)>,
     replacements: u64,
     /// Only the copy of an edge node becomes stale.
     status: CopyStatus,
-    /// The state that the clients have got.
+    /// The status that the clients were last told.
     shown: State,
 }
 
@@ -58,7 +59,7 @@ impl SentChanges {
 
     /// Lets a reply follow the message with the position that it names.
     pub(super) fn add_reply(&mut self, reply: Reply, seq: u64) {
-        // A client that sends many changes in one tick must not run out of replies.
+        // A client can have only a limited number of replies outstanding, so one with many does not wait for the tick.
         let is_urgent = reply.reserved.is_one_of_many();
         let bytes = reply.response.bytes().len();
         self.schedule.add_reply(reply, seq, bytes);
@@ -115,7 +116,7 @@ impl SentChanges {
     }
 }
 
-impl News<Records> for SentChanges {
+impl ClientUpdates<Records> for SentChanges {
     fn new(epochs: &EpochClock) -> Self {
         let epoch = epochs.open(0);
         let positions = VecDeque::from([0]);
@@ -174,7 +175,7 @@ impl MergedUpdates for SharedTopic<Records> {
         self.read(|state| state.sent.number)
     }
 
-    /// Everything that the client has missed until now.
+    /// One change that contains everything that a slow client has missed.
     fn payload(&self, number: u64, n: u64) -> Payload {
         self.read(|state| {
             let sent = &mut state.sent;
@@ -194,12 +195,12 @@ impl MergedUpdates for SharedTopic<Records> {
     }
 }
 
-/// The answer to a client that joins.
+/// The response to a client that joins.
 #[derive(Debug)]
 pub struct StateSnapshot {
     /// The reply to the join.
     pub reply: Bytes,
-    /// The newest message that the reply includes.
+    /// The position of the newest message that the reply already includes.
     pub floor: Stamp,
     /// The status of a stale copy.
     pub stale: Option<CopyStatus>,
@@ -211,7 +212,7 @@ impl StateSnapshot {
         guard.read(|state| {
             let log = &state.log;
             let position = since.and_then(|since| log.numbering().find(since.epoch(), since.seq()));
-            // A client that has an empty state needs all of it.
+            // A client at the position 0 has nothing to resume from, so it gets the whole state.
             let recovered = position.filter(|position| position.seq > 0).map(|position| change_json(log, position.seq));
             let mut reply = b"{\"state\":".to_vec();
             match &recovered {

@@ -1,4 +1,4 @@
-//! Marks the copy of a state at an edge node while the core may have newer records.
+//! Marks the copy of a state at an edge node while the core cluster may have newer records.
 
 use std::sync::Arc;
 

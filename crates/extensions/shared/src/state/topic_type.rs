@@ -1,4 +1,4 @@
-//! The topic type of states, for clients that only read.
+//! Lets every protocol read states.
 
 use std::{sync::Arc, time::Duration};
 
@@ -17,7 +17,7 @@ pub struct StateTopicType(pub Arc<States>);
 impl TopicType for StateTopicType {
     fn open(&self, OpenRequest { settings, permit, params, .. }: OpenRequest<'_>) -> Opening {
         let name = permit.name();
-        // Without an entry, only own code gets a permit for its state.
+        // The states of custom code have no channel rule, and nobody else gets a permit for them.
         let own_tick = || name.starts_with(OWN_STATE_PREFIX).then_some(DEFAULT_STATE.tick);
         let tick = settings.state_rule(name).map(|rule| rule.tick).or_else(own_tick);
         let Some(tick) = tick.filter(|_| !settings.is_closed_to_site(name)) else {

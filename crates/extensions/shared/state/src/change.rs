@@ -20,7 +20,8 @@ const KEY_BYTES_MAX: usize = 256;
 /// No server sends a longer epoch.
 const EPOCH_BYTES_MAX: usize = 64;
 
-/// The deepest nesting inside a record. Some JSON parsers read at most 64 levels, and the message around a record has up to 5.
+/// The deepest nesting inside a record. Some JSON parsers read at most 64 levels, and the message around a record has
+/// up to 5.
 const DEPTH_MAX: usize = 56;
 
 /// Fields with their new values. Those without a value are removed.
@@ -33,7 +34,7 @@ pub struct Change {
     pub operations: Vec<Operation>,
     /// Records that must not have changed after these positions. With 0, the record must not exist.
     pub conditions: Vec<(Key, u64)>,
-    /// The tag of the epoch in which the client has seen these positions, if it knows that.
+    /// The epoch in which the client saw these positions, if it has sent one.
     pub epoch: Option<Arc<str>>,
     /// The client. `None` for servers, which may change everything.
     pub writer: Option<Arc<Writer>>,
@@ -61,7 +62,8 @@ pub enum Action {
     Patch(Patch),
     /// Removes the record.
     Drop,
-    /// Removes the record if it ends with the channel of the writer. It may belong to a newer connection of the same user by now.
+    /// Removes the record if it still ends with the writer's channel. A newer connection of the same user may have
+    /// taken it over.
     End,
 }
 
@@ -79,7 +81,7 @@ pub struct KeyRule {
 /// The channel of a client.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Writer {
-    /// The fingerprint and the incarnation of the node that the client is connected to.
+    /// The node to which the client is connected, as the fingerprint of its name and its start time.
     pub node: (u64, u64),
     /// The number of the channel on that node.
     pub channel: u64,
@@ -158,7 +160,7 @@ impl ChangeRequest {
 }
 
 impl ChangeError {
-    /// The error repeats a value of the wrong type, however long it is.
+    /// Shortens the parser's message, which quotes a value of the wrong type in full.
     fn new(error: &serde_json::Error) -> Self {
         let error: String = error.to_string().chars().take(200).collect();
         Self(format!(

@@ -10,15 +10,15 @@ use crate::{
     fold::{Accepted, Fold},
 };
 
-/// The memory of the changes that are kept for nodes and clients that are slightly behind. Others get the whole document, so the changes may take as much
-/// memory as the document, within these limits.
+/// The memory for recent changes, which serve nodes and clients that are slightly behind. Those further behind get the
+/// whole document, so the recent changes may take as much memory as the document, within these limits.
 const RECENT_BYTES_MIN: usize = 16 << 10;
 const RECENT_BYTES_MAX: usize = 256 << 10;
 
 /// The memory of a change without its text, approximately.
-const AROUND_CHANGE: usize = size_of::<Recorded>() + 64;
+const AROUND_CHANGE: usize = size_of::<RecordedEdit>() + 64;
 
-/// A connection in the whole cluster: node, incarnation and channel.
+/// Identifies a connection in the cluster: the fingerprint and the start time of its node, and its channel.
 type Connection = (u64, u64, u64);
 
 /// A change that a client asks for.
@@ -37,11 +37,11 @@ pub struct DocumentChange {
 pub enum Edit {
     /// The text changes.
     Update(Update),
-    /// The document of a client that has connected. Most of it is known.
+    /// The whole copy of a client that has just connected. The server usually has most of it.
     Offline(Update),
     /// Cursors have moved: an awareness update.
     Cursors(Bytes),
-    /// The client has left. After that, it has the awareness update that removes its cursors.
+    /// The client has left. Once applied, this holds the awareness update that removes its cursors.
     Leave(Bytes),
 }
 
@@ -67,10 +67,10 @@ impl DocumentRefusal {
 
 /// A change with its position.
 #[derive(Debug, Clone)]
-pub struct Recorded {
+pub struct RecordedEdit {
     /// The position.
     pub seq: u64,
-    /// What has happened. An awareness update has only new states.
+    /// The edit. An awareness update is reduced to the states that were new.
     pub edit: Edit,
     /// The client.
     pub writer: Arc<Writer>,
@@ -79,15 +79,15 @@ pub struct Recorded {
 /// Content that one node sends to another.
 #[derive(Debug, Clone, Default)]
 pub struct DocumentPart {
-    /// The whole document. `None`: the receiver has the rest.
-    pub whole: Option<Whole>,
+    /// The whole document. `None` if the receiver needs only the recent changes.
+    pub whole: Option<WholeDocument>,
     /// The newest changes, without those in `whole`.
-    pub recent: Vec<Recorded>,
+    pub recent: Vec<RecordedEdit>,
 }
 
 /// A whole document.
 #[derive(Debug, Clone, Default)]
-pub struct Whole {
+pub struct WholeDocument {
     /// The compacted part, and the highest position in it.
     pub compacted: (u64, Bytes),
     /// The later updates, with their positions.
@@ -101,7 +101,7 @@ pub struct Whole {
 pub struct SharedDocument {
     document: Document,
     cursors: Awareness<Connection, Option<Arc<str>>>,
-    recent: VecDeque<Recorded>,
+    recent: VecDeque<RecordedEdit>,
     recent_bytes: usize,
     /// `recent` has all changes after this position.
     forgotten: u64,
@@ -110,10 +110,10 @@ pub struct SharedDocument {
     lacks_room: bool,
 }
 
-/// The rows in the store.
+/// What the store has of a document.
 #[derive(Debug, Default)]
 struct Stored {
-    /// The highest position in the compacted part. `None` if the store has none, or another one.
+    /// The highest position in the stored compacted part. `None` if that part is missing or outdated.
     compacted: Option<u64>,
     /// The positions of later updates, in their order.
     updates: Vec<u64>,
@@ -122,7 +122,7 @@ struct Stored {
 }
 
 impl Stored {
-    /// The document is another one now, so the store needs all of it.
+    /// Notes that the document was replaced, so that all of it is saved again.
     fn replace(&mut self) {
         self.compacted = None;
         self.outdated.append(&mut self.updates);
@@ -173,7 +173,8 @@ impl SharedDocument {
         self.document.needs_compaction() || ((is_idle || lacks_room) && self.document.updates_len() > 0)
     }
 
-    /// Everything that the store lacks. It counts as stored after that. `is_all`: the store may have lost something.
+    /// Takes everything that the store lacks, and from then on counts it as stored. With `is_all`, it takes the whole
+    /// document, because the store may have lost rows.
     pub fn take_unsaved(&mut self, is_all: bool) -> UnsavedDocument {
         if is_all {
             self.stored.replace();
@@ -204,12 +205,13 @@ impl SharedDocument {
 
     /// The changes after a position. `None` if only the whole document has them.
     #[must_use]
-    pub fn changes_after(&self, after: u64) -> Option<impl Iterator<Item = &Recorded>> {
+    pub fn changes_after(&self, after: u64) -> Option<impl Iterator<Item = &RecordedEdit>> {
         let newer = self.recent.partition_point(|change| change.seq <= after);
         (after >= self.forgotten).then(|| self.recent.range(newer..))
     }
 
-    /// Whether an awareness update of a client can contain something new. Clients send back all cursors that they receive.
+    /// Whether an awareness update of a client can contain something new. Clients send back all cursors that they
+    /// receive.
     #[must_use]
     pub fn has_news(&self, writer: &Writer, update: &[u8]) -> bool {
         self.cursors.has_news_from(connection(writer), update)
@@ -227,7 +229,8 @@ impl SharedDocument {
         let _ = self.cursors.expire(now);
     }
 
-    /// Forgets the changes that only slow nodes and clients need. A document that nobody changes takes little more memory than its bytes.
+    /// Forgets the changes that only slow nodes and clients need. A document that nobody changes takes little more
+    /// memory than its bytes.
     pub fn rest(&mut self) {
         self.forgotten = self.recent.back().map_or(self.forgotten, |newest| newest.seq);
         (self.recent, self.recent_bytes) = (VecDeque::new(), 0);
@@ -260,16 +263,16 @@ impl SharedDocument {
 
     fn leave(&mut self, writer: &Arc<Writer>, seq: u64) -> bool {
         let Some(removed) = self.cursors.remove_connection(connection(writer)) else { return false };
-        self.record(Recorded { seq, edit: Edit::Leave(removed.into()), writer: Arc::clone(writer) });
+        self.record(RecordedEdit { seq, edit: Edit::Leave(removed.into()), writer: Arc::clone(writer) });
         true
     }
 
     fn edit(&mut self, update: Update, seq: u64, writer: &Arc<Writer>) {
         self.document.append(seq, &update);
-        self.record(Recorded { seq, edit: Edit::Update(update), writer: Arc::clone(writer) });
+        self.record(RecordedEdit { seq, edit: Edit::Update(update), writer: Arc::clone(writer) });
     }
 
-    fn record(&mut self, change: Recorded) {
+    fn record(&mut self, change: RecordedEdit) {
         self.recent_bytes += change.memory();
         self.recent.push_back(change);
         let bytes_max = self.document.size().clamp(RECENT_BYTES_MIN, RECENT_BYTES_MAX);
@@ -291,11 +294,11 @@ impl SharedDocument {
         let change = self.cursors.apply(update, connection(writer), &writer.user, now)?;
         let Some(change) = change else { return Ok(false) };
         let edit = Edit::Cursors(change.into());
-        self.record(Recorded { seq, edit, writer: Arc::clone(writer) });
+        self.record(RecordedEdit { seq, edit, writer: Arc::clone(writer) });
         Ok(true)
     }
 
-    fn add_whole(&mut self, whole: Whole, seq: Option<u64>, now: Instant) {
+    fn add_whole(&mut self, whole: WholeDocument, seq: Option<u64>, now: Instant) {
         let (compacted_seq, compacted) = whole.compacted;
         let updates = [(compacted_seq, compacted)].into_iter().chain(whole.updates);
         for (own_seq, update) in updates {
@@ -307,7 +310,7 @@ impl SharedDocument {
             }
         }
         for (writer, state) in whole.cursors {
-            // A cursor that is not valid here any more is not important.
+            // A cursor is short-lived, so one that is no longer valid can be ignored.
             let _ = self.cursors.apply(&state, connection(&writer), &writer.user, now);
         }
     }
@@ -351,7 +354,7 @@ impl Fold for SharedDocument {
             (Arc::new(writer), state.into())
         };
         let updates = self.document.updates().map(|(seq, update)| (seq, Bytes::copy_from_slice(update)));
-        let whole = Whole {
+        let whole = WholeDocument {
             compacted: (self.document.compacted_seq(), self.document.compacted().clone()),
             updates: updates.collect(),
             cursors: self.cursors.states().map(cursor).collect(),
@@ -365,11 +368,11 @@ impl Fold for SharedDocument {
             self.add_whole(whole, None, now);
         }
         let known = self.recent.back().map_or(self.forgotten, |newest| newest.seq);
-        for Recorded { seq, edit, writer } in part.recent.into_iter().filter(|change| change.seq > known) {
+        for RecordedEdit { seq, edit, writer } in part.recent.into_iter().filter(|change| change.seq > known) {
             match edit {
                 Edit::Update(update) | Edit::Offline(update) => self.edit(update, seq, &writer),
                 Edit::Cursors(update) => {
-                    // The home has accepted it. A copy that knows a newer cursor keeps that one.
+                    // The leader has accepted it. A copy that knows a newer cursor keeps that one.
                     let _ = self.move_cursors(&update, seq, &writer, now);
                 }
                 Edit::Leave(_) => {
@@ -382,7 +385,8 @@ impl Fold for SharedDocument {
     fn merge(&mut self, other: DocumentPart, seq: u64, now: Instant) {
         let DocumentPart { whole, .. } = other;
         self.add_whole(whole.unwrap_or_default(), Some(seq), now);
-        // Nodes and clients of both sides lack something, so all of them get the whole document.
+        // Clients on both sides of the partition lack something. Forgetting the recent changes gives them all the whole
+        // document.
         let compacted = self.document.snapshot().compact();
         self.document.replace(compacted);
         (self.recent, self.recent_bytes, self.forgotten) = (VecDeque::new(), 0, seq);
@@ -400,7 +404,7 @@ impl Fold for SharedDocument {
     }
 }
 
-impl Recorded {
+impl RecordedEdit {
     fn memory(&self) -> usize {
         let text = match &self.edit {
             Edit::Update(update) | Edit::Offline(update) => update.bytes(),

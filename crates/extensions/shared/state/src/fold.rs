@@ -1,4 +1,4 @@
-//! The content of a topic.
+//! What a replicated log needs from its content.
 
 use std::{fmt::Debug, time::Instant};
 
@@ -11,13 +11,14 @@ pub trait Fold: Debug + Default + Send + 'static {
     /// Why a change is refused.
     type Refusal: Clone + Debug + Send + Sync;
 
-    /// Applies a change at the home. Returns whether there was something to do.
+    /// Applies a change at the leader. Returns whether there was something to do.
     ///
     /// # Errors
     /// If the change is refused. Nothing has changed then.
     fn apply(&mut self, change: &Self::Change, accepted: Accepted) -> Result<bool, Self::Refusal>;
 
-    /// Checks the positions that a change refers to. `is_known` tells whether the content includes a position of an epoch.
+    /// Checks the positions that a change refers to. `is_known` tells whether the content includes a position of an
+    /// epoch.
     ///
     /// # Errors
     /// If the client has seen changes that are lost.
@@ -48,13 +49,15 @@ pub trait Fold: Debug + Default + Send + 'static {
     /// The whole content.
     fn everything(&self) -> Self::Part;
 
-    /// Continues with content from the home. `is_complete` means that the part is the whole content. `seq` is its position.
+    /// Continues with content from the leader. `is_complete` means that the part is the whole content. `seq` is its
+    /// position.
     fn receive(&mut self, part: Self::Part, is_complete: bool, seq: u64, now: Instant);
 
-    /// Adds the content of a copy that was changed independently during a split. Everything in which the two differ counts as changed at `seq`.
+    /// Adds the content of a copy that was changed independently during a network partition. Everything in which the
+    /// two differ counts as changed at `seq`.
     fn merge(&mut self, other: Self::Part, seq: u64, now: Instant);
 
-    /// Continues with the content of another home. Everything in which the two differ counts as changed at `seq`.
+    /// Replaces the content with that of another leader. Everything in which the two differ counts as changed at `seq`.
     fn replace(&mut self, other: Self::Part, seq: u64, now: Instant) {
         self.merge(other, seq, now);
     }
@@ -71,14 +74,14 @@ pub trait Fold: Debug + Default + Send + 'static {
     fn size(change: &Self::Change) -> usize;
 }
 
-/// The position and the time that the home has given a change.
+/// The position and the time that the leader has given a change.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Accepted {
     /// The number of the change.
     pub seq: u64,
     /// Microseconds since the Unix epoch. It is later for each change of a topic.
     pub at_us: i64,
-    /// The fingerprint of the home's name.
+    /// The fingerprint of the leader's name.
     pub node: u64,
     /// The monotonic time.
     pub now: Instant,

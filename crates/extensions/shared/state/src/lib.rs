@@ -1,8 +1,8 @@
-//! State that several clients change at the same time, without I/O.
+//! The rules for shared states and documents, without I/O.
 //!
-//! A [`Log`] is one topic on one node. The home node gives changes their order, and the other nodes follow it. Its content is a [`Fold`]:
-//! [`Records`] keeps JSON values by key, and [`SharedDocument`] a document of Yjs with its cursors. An [`EventSchedule`] puts the events
-//! and replies for the clients of a node in order.
+//! A [`Log`] is one topic on one node. The topic's *leader* orders its changes, and the other nodes follow it. The
+//! content of a log is a [`Fold`]: [`Records`] keeps JSON values by key, and [`SharedDocument`] a Yjs document with its
+//! cursors. An [`EventSchedule`] orders the events and replies for the clients of a node.
 
 mod change;
 mod document;
@@ -14,10 +14,10 @@ mod recent;
 mod record;
 mod records;
 mod schedule;
-mod unstable;
+
 pub use change::{Action, Change, ChangeError, ChangeRequest, Key, KeyRule, Limits, Operation, Patch, Writer};
 pub use document::{
-    DocumentChange, DocumentPart, DocumentRefusal, Edit, Recorded, SharedDocument, UnsavedDocument, Whole,
+    DocumentChange, DocumentPart, DocumentRefusal, Edit, RecordedEdit, SharedDocument, UnsavedDocument, WholeDocument,
 };
 pub use fold::{Accepted, Fold};
 pub use log::{Answer, Clock, Confirmation, Log, Output, Placement, Request, Submission, Ticket, Update};

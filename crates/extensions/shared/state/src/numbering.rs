@@ -4,13 +4,15 @@ use std::collections::VecDeque;
 
 use tickwire_pubsub::{Epoch, Stamp};
 
-/// The number of former epochs that are remembered. A copy that is older than that is merged as if it came from the other side of a split.
+/// The number of former epochs that are remembered. A copy that is older than that is merged as if it came from the
+/// other side of a network partition.
 const PAST_MAX: usize = 64;
 
 /// The position of a topic's content, and the positions of earlier epochs that it includes.
 ///
-/// Each home numbers changes in an epoch of its own. After a failure, the next home continues from the last number that it knows. A copy that has later
-/// changes of the former home is then not included, although its number may be lower.
+/// Each leader numbers changes in an epoch of its own. After a failure, the next leader continues from the last number
+/// that it knows. A copy that has later changes of the former leader is then not included, although its number may be
+/// lower.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Numbering {
     /// The position of the newest change.
@@ -28,7 +30,8 @@ impl Numbering {
             || self.past.iter().any(|past| past.epoch == position.epoch && position.seq <= past.seq)
     }
 
-    /// Finds the position of a client, which knows only the tag of the epoch. `None` if the content does not include it.
+    /// Finds the position of a client, which knows only the tag of the epoch. `None` if the content does not include
+    /// it.
     #[must_use]
     pub fn find(&self, tag: &str, seq: u64) -> Option<Stamp> {
         let mut known = std::iter::once(&self.last).chain(&self.past);
@@ -71,7 +74,7 @@ mod tests {
     }
 
     #[test]
-    fn later_changes_of_a_former_home_are_not_included() {
+    fn later_changes_of_a_former_leader_are_not_included() {
         let mut numbering = Numbering { last: at(1, 5), ..Numbering::default() };
         numbering.open(at(2, 0).epoch);
         numbering.last.seq = 9;

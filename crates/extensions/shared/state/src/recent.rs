@@ -1,7 +1,7 @@
-//! Recent changes by their ids, so that a repeated change is applied once.
+//! Remembers the ids of recent changes, so that a retried change is applied only once.
 //!
-//! A copy can lack ids that clients still repeat, because the store keeps only the newest ones. It then has a [`Gap`], and cannot tell a conflict from
-//! a change that was applied before.
+//! A copy can lack ids that clients still retry, because the store keeps only the newest ones. It then has a [`Gap`],
+//! and cannot tell a conflict from a change that was already applied.
 
 use std::collections::VecDeque;
 
@@ -42,15 +42,17 @@ impl ChangeId {
 const CLIENT_KEEP_US: i64 = 60_000_000;
 const NODE_KEEP_US: i64 = 20_000_000;
 
-/// The number of ids of clients, and of nodes. At a higher rate of changes, the time is shorter: the memory for one topic must not grow without a limit.
+/// The most ids of each kind, to bound the memory of a topic. At a high rate of changes, ids are forgotten earlier.
 const CHANGES_MAX: usize = 20_000;
 
-/// The number of ids in the store. They are written with each save. Changes whose replies are lost in a crash are usually among the newest ones.
+/// The number of ids in the store. They are written with each save. Changes whose replies are lost in a crash are
+/// usually among the newest ones.
 const SAVED_MAX: usize = 64;
 
-/// The ids that a copy lacks: some of the changes up to a position. Nobody repeats them after a time. The default means that none are missing.
+/// Says that a copy may lack the ids of changes up to `seq`, which can be retried until `until_us`. The default means
+/// that none are missing.
 ///
-/// A list that has all ids of a copy ends with its gap, in the form of an id that no change has. Nodes of 0.3.0 treat it like any other id.
+/// In updates and in the store, a complete list of ids ends with its gap, encoded as an id that no change can have.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct Gap {
     seq: u64,
@@ -61,7 +63,7 @@ impl Gap {
     /// The upper half of the id. The lower half is the time.
     const MARK: u128 = (u64::MAX >> 1) as u128;
 
-    /// The gap that a list names. `None` if the list has only the newest ids, or comes from version 0.3.0.
+    /// The gap that a list of ids contains. `None` for a partial list, and for a row written by 0.3.0.
     pub(crate) fn of(ids: &[(ChangeId, u64)]) -> Option<Self> {
         ids.iter().filter_map(|entry| Self::from_entry(*entry)).reduce(Self::union)
     }
@@ -105,7 +107,7 @@ impl Kept {
 #[derive(Debug, Default)]
 pub(crate) struct RecentChanges {
     seqs: HashMap<ChangeId, u64>,
-    /// Apart from the ids of nodes, so that many changes without a name do not push them out.
+    /// The ids from clients have their own queue, so that many changes without an id cannot push them out.
     of_clients: VecDeque<Kept>,
     of_nodes: VecDeque<Kept>,
     gap: Gap,
@@ -133,8 +135,8 @@ impl RecentChanges {
         }
     }
 
-    /// Adds a change of another copy, which was merged at a later position. The change keeps its own position: a client that got the later one as
-    /// its reply would take the changes in between for seen, and overwrite them in spite of its condition.
+    /// Adds a change that this copy has from `merged_at` on. The change keeps its original position. If a retry got the
+    /// later one as its reply, the client would use it in a condition and overwrite changes that it has never seen.
     fn add_merged(&mut self, id: ChangeId, seq: u64, merged_at: u64, at_us: i64) {
         let order = if id.is_of_client() { &mut self.of_clients } else { &mut self.of_nodes };
         if let Entry::Vacant(unknown) = self.seqs.entry(id) {
@@ -146,7 +148,7 @@ impl RecentChanges {
             && let Some(old) = order.pop_front()
         {
             self.seqs.remove(&old.id);
-            // A node repeats its changes within seconds, so it does not need the oldest of so many.
+            // A node retries within seconds, so forgetting its oldest ids leaves no gap that matters.
             if old.id.is_of_client() {
                 self.gap = self.gap.union(old.gap());
             }

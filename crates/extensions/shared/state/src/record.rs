@@ -7,25 +7,27 @@ use crate::change::Writer;
 /// A JSON text.
 pub type Json = Arc<str>;
 
-/// Which of two versions of a record is later. The time comes first, because the two sides of a split number their changes independently.
+/// Which of two versions of a record is later. The time comes first, because the two sides of a network partition
+/// number their changes independently.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Version {
     /// Microseconds since the Unix epoch.
     pub at_us: i64,
-    /// The fingerprint of the home that has accepted it.
+    /// The fingerprint of the leader that has accepted it.
     pub node: u64,
 }
 
-/// A value by key, or the memory of one that was dropped.
+/// The value of a key, or a tombstone if it was dropped.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Record {
     /// The value.
     pub content: Content,
     /// The position of the newest change.
     pub seq: u64,
-    /// The position at which the record was created, replaced or dropped as a whole. 0 if it is gone only because the home lacks it.
+    /// The position at which the record was created, replaced or dropped as a whole. 0 if it was withdrawn, which means
+    /// that it is gone only because the leader lacks it.
     pub put_seq: u64,
-    /// Decides between two sides of a split.
+    /// Decides between two sides of a network partition.
     pub version: Version,
     /// The client that it belongs to, if the rule for its key needs one.
     pub owner: Option<Arc<Writer>>,

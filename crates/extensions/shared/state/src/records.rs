@@ -16,7 +16,8 @@ use crate::{
     record::{Content, Json, Record, Version, write_fields, write_text},
 };
 
-/// The number of dropped records that are remembered. Nodes and clients that have missed more than that get the whole state.
+/// The number of dropped records that are remembered. Nodes and clients that have missed more than that get the whole
+/// state.
 const DROPPED_MAX: usize = 4_096;
 
 /// The number of dropped records that are remembered because the store still has them.
@@ -78,7 +79,8 @@ pub struct Records {
     forgotten: u64,
     /// The position that the store has. `None` without a store.
     saved: Option<u64>,
-    /// The removals of versions that an older one has replaced. A store keeps the later version until it gets the removal.
+    /// Deletions for the store, of records that went back to an older version. A store keeps the later version of a row
+    /// until it is deleted.
     reverted: HashMap<Key, Arc<Record>>,
     live: usize,
     bytes: usize,
@@ -117,8 +119,9 @@ impl Records {
         out.push(b'}');
     }
 
-    /// Writes the changes after a position as the members `put`, `patch` and `drop`. Applying a change twice, or an older one after a newer one that
-    /// includes it, leads to the same state in the end. `false`: too much was forgotten, and the whole state is necessary.
+    /// Writes the changes after a position as the members `put`, `patch` and `drop`. Applying a change twice, or an
+    /// older one after a newer one that includes it, leads to the same state in the end. `false`: too much was
+    /// forgotten, and the whole state is necessary.
     #[must_use]
     pub fn write_changes(&self, after: u64, out: &mut Vec<u8>) -> bool {
         let Some(RecordsPart { records: changed, .. }) = self.since(after) else { return false };
@@ -159,11 +162,13 @@ impl Records {
         any
     }
 
-    /// Drops the records that end with a client whose node is gone. The node may still exist on the other side of a split, so these records get no
-    /// later version: they return if the other side has them.
+    /// Drops the records that end with a client whose node is gone.
     ///
-    /// Returns whether the state counts as changed. That is also so if only records of present clients exist: the other side drops those, and gets them
-    /// back only if it has to merge this copy.
+    /// That node may only be on the other side of a network partition. So these records keep their version, and return
+    /// in a merge if the other side still has them.
+    ///
+    /// Returns whether the state counts as changed. It also does if it only has records of clients that are still here,
+    /// because the other side drops those, and gets them back only if the two copies have to be merged.
     pub fn drop_lost(&mut self, is_alive: impl Fn((u64, u64)) -> bool, accepted: Accepted) -> bool {
         let is_lost = |record: &Record| record.owner.as_ref().is_some_and(|owner| !is_alive(owner.node));
         let mut ending =
@@ -249,7 +254,8 @@ impl Records {
         }
     }
 
-    /// Adds the records of another home. Of two versions of a record, the later one stays, or always theirs.
+    /// Adds the records of another leader. Of two versions of a record, the later one wins, or with `is_replaced`
+    /// theirs.
     fn add_copy(&mut self, other: RecordsPart, seq: u64, is_replaced: bool) {
         // Clients of the other side may have seen records that it has dropped and forgotten.
         self.forgotten = self.forgotten.max(other.forgotten.min(seq));
@@ -257,7 +263,8 @@ impl Records {
         for (key, theirs) in other.records {
             let ours = self.records.get(&key);
             let is_theirs_later = |ours: &Record| is_replaced || theirs.rank() > ours.rank();
-            // If one side got a record only with a later merge, some of its followers still lack it.
+            // If the positions differ, one side got the record only in a later merge, and some of its followers still
+            // lack it.
             let is_known_to_all = |ours: &Record| {
                 let has_two_positions = theirs.seq != ours.seq && !mutated(StateMutation::MergeKeepsEarlierPosition);
                 ours.rank() == theirs.rank() && !has_two_positions
@@ -290,7 +297,7 @@ impl Records {
     fn check_condition(&self, key: &Key, seq: u64, accepted: Accepted) -> Result<(), Refusal> {
         let known = self.records.get(key);
         let has_changed = match known {
-            // The client has seen a state that is lost, and its positions with it.
+            // The client has seen positions that this state never reached, so its changes were lost in a fault.
             _ if seq >= accepted.seq => true,
             None => false,
             Some(record) if seq == 0 => record.is_live(),
@@ -491,7 +498,8 @@ impl Record {
         Self { content, seq, put_seq: seq, version, owner: None, ends_with_owner: false, expires_us: None }
     }
 
-    /// Replaces a record that the home does not have, although nobody is known to have dropped it. A store needs the version to delete the row.
+    /// A tombstone for a record that the leader lacks, although nobody is known to have dropped it. It has the version
+    /// because a store needs that to delete the row.
     fn withdrawn(seq: u64, version: Version) -> Self {
         Self { put_seq: 0, ..Self::dropped(seq, version) }
     }
@@ -500,8 +508,8 @@ impl Record {
         !self.is_live() && self.put_seq == 0
     }
 
-    /// The higher rank stays in a merge, so a withdrawn record always loses. With equal versions, one side has only dropped the record because it
-    /// lost the node of the record's owner.
+    /// The record with the higher rank wins a merge. A withdrawn record always loses. With equal versions the live one
+    /// wins, because the other side dropped it only for having lost the node of its owner.
     fn rank(&self) -> (bool, Version, bool) {
         (!self.is_withdrawn(), self.version, self.is_live())
     }
@@ -516,7 +524,7 @@ fn version_of(accepted: Accepted) -> Version {
     Version { at_us: accepted.at_us, node: accepted.node }
 }
 
-/// The size that counts for the limits. The tables need about as much memory as a short record.
+/// The size of a record for the limits. It includes the indexes, which take about as much memory as a short record.
 fn cost(key: &Key, record: &Record) -> usize {
     const AROUND: usize = 128;
     if record.is_live() { AROUND + key.len() + record.content.len() } else { 0 }

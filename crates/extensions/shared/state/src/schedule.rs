@@ -14,8 +14,8 @@ const REPLY_BYTES_MAX: usize = 1 << 20;
 
 /// The events and replies of one topic on one node.
 ///
-/// A reply names a position, and its client may use that in the condition of its next change. So the client must have all changes up to this position
-/// first. Otherwise it would overwrite records that it has never seen.
+/// A reply names a position, and its client may use that in the condition of its next change. So the client must have
+/// all changes up to this position first. Otherwise it would overwrite records that it has never seen.
 #[derive(Debug)]
 pub struct EventSchedule<R> {
     /// The shortest time between two events.

@@ -22,17 +22,20 @@ const REMOVED_MAX: usize = 256;
 
 /// The states of all clients of a document.
 ///
-/// `C` identifies a connection in the whole cluster, and `U` its user. All anonymous connections should have the same user.
+/// `C` identifies a connection in the whole cluster, and `U` its user. All anonymous connections should have the same
+/// user.
 ///
 /// # Which connection a state belongs to
 ///
-/// A message may contain states of several clients: `y-websocket` sends back all states that it receives, from the server and from other browser
-/// tabs. So a state belongs to the connection that has sent it first. Messages of other connections about the same client are ignored, with one
-/// exception: after the network has failed, a client comes back with the same id, and the server may not have noticed the end of the old connection.
-/// The new connection takes the state over if it has no other yet, if its user is the same, and if its clock is not older. The end of the old
+/// A message may contain states of several clients: `y-websocket` sends back all states that it receives, from the
+/// server and from other browser tabs. So a state belongs to the connection that has sent it first. Messages of other
+/// connections about the same client are ignored, with one exception: after the network has failed, a client comes back
+/// with the same id, and the server may not have noticed the end of the old connection. The new connection takes the
+/// state over if it has no other yet, if its user is the same, and if its clock is not older. The end of the old
 /// connection then changes nothing.
 ///
-/// If a state is removed by mistake, its client notices it and sends the state again. If one is kept by mistake, it expires.
+/// If a state is removed by mistake, its client notices it and sends the state again. If one is kept by mistake, it
+/// expires.
 #[derive(Debug)]
 pub struct Awareness<C, U> {
     limits: AwarenessLimits,
@@ -48,7 +51,8 @@ pub struct Awareness<C, U> {
 pub struct AwarenessLimits {
     /// The length of one state. A cursor with a name and a colour has about 200 bytes.
     pub state_bytes_max: usize,
-    /// For how many client ids a connection may send states. Normally it is one, and a browser tab may speak for others that are offline.
+    /// For how many client ids a connection may send states. Normally it is one, and a browser tab may speak for others
+    /// that are offline.
     pub clients_per_connection_max: usize,
 }
 
@@ -158,8 +162,8 @@ impl<C: Copy + Eq + Hash, U: Clone + Eq> Awareness<C, U> {
         self.remove_where(|state| state.connection == connection)
     }
 
-    /// Removes the states that were not renewed for 30 seconds. Returns the update for all clients. Call it every few seconds on each node, and send
-    /// the result only to clients of that node.
+    /// Removes the states that were not renewed for 30 seconds. Returns the update for all clients. Call it every few
+    /// seconds on each node, and send the result only to clients of that node.
     #[must_use]
     pub fn expire(&mut self, now: Instant) -> Option<Vec<u8>> {
         self.remove_where(|state| now.saturating_duration_since(state.renewed_at) >= RENEWED_WITHIN)
@@ -190,8 +194,8 @@ impl<C: Copy + Eq + Hash, U: Clone + Eq> Awareness<C, U> {
         if added > 0 && known + added > max { Err(AwarenessError::TooManyClients { max }) } else { Ok(()) }
     }
 
-    /// The clock with which a state is accepted, or `None` if it is old or belongs to another connection. `reconnected` is the user of a connection
-    /// that may take over a state.
+    /// The clock with which a state is accepted, or `None` if it is old or belongs to another connection. `reconnected`
+    /// is the user of a connection that may take over a state.
     fn accepted_clock(&self, entry: &Entry<'_>, connection: C, reconnected: Option<&U>) -> Option<Clock> {
         if let Some(State { clock, connection: owner, user, .. }) = self.states.get(&entry.client) {
             let is_accepted = if *owner == connection {
@@ -248,7 +252,8 @@ impl<C: Copy + Eq + Hash, U: Clone + Eq> Awareness<C, U> {
         for Removed { client, clock } in &removed {
             self.remove(*client, *clock);
         }
-        // A removal has the clock of the state. With a higher one, others would also ignore the next state of a client that comes back.
+        // A removal has the clock of the state. With a higher one, others would also ignore the next state of a client
+        // that comes back.
         let entry = |removed: &Removed| Entry { client: removed.client, clock: removed.clock.number, json: GONE };
         let entries: Vec<_> = removed.iter().map(entry).collect();
         (!entries.is_empty()).then(|| encode(&entries))

@@ -168,7 +168,8 @@ impl<'a> Parent<'a> {
     }
 }
 
-/// Reads a reference to an insertion. If it refers to a later one of the same client, Yjs fails each time it loads the document, so it is refused.
+/// Reads a reference to an insertion. If it refers to a later one of the same client, Yjs fails each time it loads the
+/// document, so it is refused.
 fn read_earlier(id: Id, reader: &mut Reader<'_>) -> Result<Id, UpdateError> {
     let client = reader.var_uint()?;
     let earlier = Id { client, clock: clock(reader.var_uint()?)? };

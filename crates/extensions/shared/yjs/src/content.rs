@@ -9,7 +9,8 @@ pub(crate) enum Content<'a> {
     Deleted,
     /// Each UTF-16 code unit counts.
     Text(&'a str),
-    /// A text whose first character has two UTF-16 code units, without the first of them. Clients show U+FFFD for the other.
+    /// A text whose first character has two UTF-16 code units, without the first of them. Clients show U+FFFD for the
+    /// other.
     HalfText(&'a str),
     /// Values, encoded one after the other. Each counts.
     Values {
@@ -72,7 +73,8 @@ impl<'a> Content<'a> {
 }
 
 impl Content<'_> {
-    /// Removes the first insertions and returns them with their number: at least one, and at most `len`, which must be less than all.
+    /// Removes the first insertions and returns them with their number: at least one, and at most `len`, which must be
+    /// less than all.
     pub(crate) fn take(&mut self, len: u32) -> (Self, u32) {
         match self {
             Self::Deleted | Self::Single { .. } => (*self, len),
@@ -106,8 +108,8 @@ impl Content<'_> {
 /// Half of a character with two UTF-16 code units.
 pub(crate) const HALF: &str = "\u{fffd}";
 
-/// Splits a text after some UTF-16 code units, or after one less to keep a character whole. Returns both parts, and the length of the first. `None`
-/// if that would be empty.
+/// Splits a text after some UTF-16 code units, or after one less to keep a character whole. Returns both parts, and the
+/// length of the first. `None` if that would be empty.
 fn split_text(text: &str, len: u32) -> Option<(&str, &str, u32)> {
     let (mut end, mut units) = (0, 0);
     if text.as_bytes().get(..len as usize).is_some_and(<[u8]>::is_ascii) {
@@ -159,7 +161,8 @@ fn skip_json(reader: &mut Reader<'_>, may_be_undefined: bool) -> Result<(), Upda
     if is_json(text) || may_be_undefined && text == UNDEFINED { Ok(()) } else { Err(UpdateError::InvalidJson) }
 }
 
-/// Array, map, text, XML element (with a name), XML fragment, XML hook (with a name), XML text, and the weak links of `yrs`.
+/// Array, map, text, XML element (with a name), XML fragment, XML hook (with a name), XML text, and the weak links of
+/// `yrs`.
 fn skip_type(reader: &mut Reader<'_>) -> Result<(), UpdateError> {
     match reader.u8()? {
         0 | 1 | 2 | 4 | 6 => {}

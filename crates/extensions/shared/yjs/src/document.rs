@@ -12,15 +12,16 @@ use crate::{
 /// After this many updates a document needs compaction, so that clients that join do not wait for more.
 const UPDATES_MIN: usize = 256;
 
-/// Compaction reads the whole document. So a long one waits until its updates have a 32nd of its length, or until there are this many.
+/// Compaction reads the whole document. So a long one waits until its updates have a 32nd of its length, or until there
+/// are this many.
 const UPDATES_MAX: usize = 4_096;
 
 /// A document of Yjs as bytes. As a live document of `yrs` it would take 2 to 11 times as much memory.
 #[derive(Debug, Clone, Default)]
 pub struct Document {
     base: Base,
-    /// The updates since the last compaction, one after the other. An update of one letter has 20 to 30 bytes, and a buffer for each would need twice
-    /// as much again.
+    /// The updates since the last compaction, one after the other. An update of one letter has 20 to 30 bytes, and a
+    /// buffer for each would need twice as much again.
     tail: Vec<u8>,
     entries: Vec<Entry>,
 }
@@ -38,7 +39,8 @@ struct Base {
     bytes: Bytes,
     /// Where the deletions begin in `bytes`.
     deletions_at: usize,
-    /// The state vector of `bytes`, encoded. Documents with many clients that have written little would take too much memory otherwise.
+    /// The state vector of `bytes`, encoded. Documents with many clients that have written little would take too much
+    /// memory otherwise.
     state: Box<[u8]>,
     /// The insertions in `bytes` after the first gap of a client.
     pending: Vec<ClockRange>,
@@ -75,7 +77,8 @@ impl Base {
 }
 
 impl Document {
-    /// Appends an update. `seq` is its number in the order of the cluster. After a split, append the other copy in the same way.
+    /// Appends an update. `seq` is its position in the topic. After a network partition, append the other copy in the
+    /// same way.
     pub fn append(&mut self, seq: u64, update: &Update) {
         self.tail.extend_from_slice(update.bytes());
         self.entries.push(Entry { seq, end: self.tail.len() });
@@ -83,8 +86,8 @@ impl Document {
 
     /// The part of an update that the document does not contain, or `None` if it contains all of it.
     ///
-    /// Use it for step 2 of a client, which repeats all deletions each time the client connects. Other updates are new, and the check costs more than
-    /// it saves.
+    /// Use it for step 2 of a client, which repeats all deletions each time the client connects. Other updates are new,
+    /// and the check costs more than it saves.
     #[must_use]
     pub fn unknown_part(&self, update: &Update) -> Option<Update> {
         if update.is_empty() {
@@ -129,7 +132,8 @@ impl Document {
         self.base.bytes.len() + self.tail.len()
     }
 
-    /// Whether the document should be compacted now. Documents with updates that nobody changes any more should be compacted too.
+    /// Whether the document should be compacted now. Documents with updates that nobody changes any more should be
+    /// compacted too.
     #[must_use]
     pub fn needs_compaction(&self) -> bool {
         let is_worth_it = self.tail.len() >= self.base.bytes.len() / 32 || self.entries.len() >= UPDATES_MAX;
@@ -151,11 +155,12 @@ impl Document {
         (state, pending)
     }
 
-    /// Updates that bring a client up to date without reading the compacted part, if the client has nothing or all of it. Send the first as step 2
-    /// and the second as an update.
+    /// Updates that bring a client up to date without reading the compacted part, if the client has nothing or all of
+    /// it. Send the first as step 2 and the second as an update.
     #[must_use]
     pub fn quick_answer(&self, known: &StateVector) -> Option<Vec<Bytes>> {
-        // Clients with `yrs` 0.28 lose insertions that arrive before the ones they depend on, so the two parts must be joined then.
+        // Clients with `yrs` 0.28 lose insertions that arrive before the ones they depend on, so the two parts must be
+        // joined then.
         if !self.base.pending.is_empty() {
             return None;
         }
@@ -168,15 +173,16 @@ impl Document {
         known.covers(&self.base.state_vector()).then(|| vec![merge(&[&deletions(), &self.tail], known).bytes])
     }
 
-    /// The content for [`Snapshot::compact`] and [`Snapshot::missing`]. Only the updates since the last compaction are copied.
+    /// The content for [`Snapshot::compact`] and [`Snapshot::missing`]. Only the updates since the last compaction are
+    /// copied.
     #[must_use]
     pub fn snapshot(&self) -> Snapshot {
         let seq = self.entries.iter().map(|entry| entry.seq).fold(self.base.seq, u64::max);
         Snapshot { base: self.base.bytes.clone(), tail: self.tail.clone(), seq }
     }
 
-    /// Replaces the part that was compacted, and keeps later updates. Returns whether the document still contained this part: another compaction may
-    /// have been faster.
+    /// Replaces the part that was compacted, and keeps later updates. Returns whether the document still contained this
+    /// part: another compaction may have been faster.
     pub fn replace(&mut self, compacted: Compacted) -> bool {
         let Compacted { base, from } = compacted;
         let is_same_base = std::ptr::eq(&*self.base.bytes, &*from.base);

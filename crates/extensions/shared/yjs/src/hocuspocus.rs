@@ -1,19 +1,22 @@
 //! The messages of `@hocuspocus/provider`, version 2 to 4.
 //!
-//! One connection carries many documents, so each message begins with the name of its document. The rest of types 0, 1 and 3 is the same as in
-//! `y-protocols`.
+//! One connection carries many documents, so each message begins with the name of its document. The rest of types 0, 1
+//! and 3 is the same as in `y-protocols`.
 //!
 //! # Order of messages
 //!
-//! 1. For each document, the client sends [`Message::Token`], [`SyncMessage::Step1`] and its awareness state. It does not wait between them, so the
-//!    server must keep the later ones until it has checked the token. Version 2 sends no token if it has none.
-//! 2. The server answers with [`Message::Authenticated`] or [`Message::PermissionDenied`]. After a refusal the connection stays open for other
-//!    documents.
-//! 3. The server sends [`SyncMessage::Step2`] and its own [`SyncMessage::Step1`], which the client answers with a `Step2`.
-//! 4. The server answers each `Step2` and each `Update` of the client with [`Message::SyncStatus`]: `true` once it has the change, `false` if the
-//!    client may only read. The client counts its unsaved changes with it, and begins at 1 for the `Step2`. It does not count a `Step2` that answers a
-//!    later `Step1`.
-//! 5. Either side ends a document with [`Message::Close`]. Version 2 throws an error when it gets one, so a server uses [`Message::PermissionDenied`].
+//! 1. For each document, the client sends [`Message::Token`], [`SyncMessage::Step1`] and its awareness state. It does
+//!    not wait between them, so the server must keep the later ones until it has checked the token. Version 2 sends no
+//!    token if it has none.
+//! 2. The server answers with [`Message::Authenticated`] or [`Message::PermissionDenied`]. After a refusal the
+//!    connection stays open for other documents.
+//! 3. The server sends [`SyncMessage::Step2`] and its own [`SyncMessage::Step1`], which the client answers with a
+//!    `Step2`.
+//! 4. The server answers each `Step2` and each `Update` of the client with [`Message::SyncStatus`]: `true` once it has
+//!    the change, `false` if the client may only read. The client counts its unsaved changes with it, and begins at 1
+//!    for the `Step2`. It does not count a `Step2` that answers a later `Step1`.
+//! 5. Either side ends a document with [`Message::Close`]. Version 2 throws an error when it gets one, so a server uses
+//!    [`Message::PermissionDenied`].
 
 #[cfg(doc)]
 use crate::SyncMessage;
@@ -22,9 +25,10 @@ use crate::{DecodeError, read::Reader, write};
 /// A WebSocket message.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Frame<'a> {
-    /// Asks whether the connection works. Only version 4 answers, and older ones fail to read it. [`crate::Message::KEEP_ALIVE`] works with all.
+    /// Asks whether the connection works. Only version 4 answers, and older ones fail to read it.
+    /// [`crate::Message::KEEP_ALIVE`] works with all.
     Ping,
-    /// The answer to a ping.
+    /// The response to a ping.
     Pong,
     /// A message of a document.
     Message {
@@ -58,7 +62,7 @@ pub enum Message<'a> {
     Unknown(u64),
 }
 
-/// The rights of a client for a document.
+/// The permissions of a client for a document.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Scope {
     /// Read and change it.
@@ -83,7 +87,8 @@ pub fn document_name(name: &str) -> &str {
 }
 
 impl<'a> Frame<'a> {
-    /// Reads a WebSocket message. Bytes after its end are ignored, because newer clients add fields, such as their version after the token.
+    /// Reads a WebSocket message. Bytes after its end are ignored, because newer clients add fields, such as their
+    /// version after the token.
     pub fn decode(bytes: &'a [u8]) -> Result<Self, DecodeError> {
         match bytes {
             [PING] => return Ok(Self::Ping),
@@ -112,7 +117,8 @@ impl<'a> Frame<'a> {
     }
 }
 
-/// Turns an encoded [`crate::Message`] into a WebSocket message of Hocuspocus. So a change is encoded once for all clients.
+/// Turns an encoded [`crate::Message`] into a WebSocket message of Hocuspocus. So a change is encoded once for all
+/// clients.
 #[must_use]
 pub fn with_name(name: &str, message: &[u8]) -> Vec<u8> {
     let mut to = Vec::with_capacity(name.len() + message.len() + 4);

@@ -1,7 +1,8 @@
 //! Documents of Yjs as bytes, without I/O.
 //!
-//! [`Update::check`] reads updates of clients. A [`Document`] keeps the bytes of all updates and compacts them, and [`Awareness`] keeps the cursors.
-//! [`Message`] is a message of `y-websocket` and `y-phoenix-channel`, and [`hocuspocus`] has the messages of `@hocuspocus/provider`.
+//! [`Update::check`] reads updates of clients. A [`Document`] keeps the bytes of all updates and compacts them, and
+//! [`Awareness`] keeps the cursors. [`Message`] is a message of `y-websocket` and `y-phoenix-channel`, and
+//! [`hocuspocus`] has the messages of `@hocuspocus/provider`.
 
 mod awareness;
 mod block;

@@ -1,11 +1,12 @@
 //! Joins updates without building a document.
 //!
-//! A live document of `yrs` could do it too, but it loses edits. Version 0.28 forgets insertions that arrive before the ones they depend on. It also
-//! refuses some updates that Yjs accepts, and panics on others, so one client could make a document unreadable for the server.
+//! A live document of `yrs` could do it too, but it loses edits. Version 0.28 forgets insertions that arrive before the
+//! ones they depend on. It also refuses some updates that Yjs accepts, and panics on others, so one client could make a
+//! document unreadable for the server.
 //!
-//! Here the blocks of all updates are sorted by client and clock. Those that exist twice are dropped, deleted content is removed, and neighbours are
-//! joined. All this takes time and memory in proportion to the length of the updates, whatever they contain. An insertion that waits for others is
-//! treated like all others, so it cannot be lost.
+//! Here the blocks of all updates are sorted by client and clock. Those that exist twice are dropped, deleted content
+//! is removed, and neighbours are joined. All this takes time and memory in proportion to the length of the updates,
+//! whatever they contain. An insertion that waits for others is treated like all others, so it cannot be lost.
 
 mod encode;
 mod orphans;
@@ -53,12 +54,14 @@ pub(crate) fn subtract(update: &[u8], known: &StateVector, known_deleted: &[Cloc
     encode::encode(&blocks, &difference(&deleted, known_deleted), known)
 }
 
-/// All blocks without overlaps, and the ranges of deleted insertions. Both are sorted by client, the highest first, and by clock.
+/// All blocks without overlaps, and the ranges of deleted insertions. Both are sorted by client, the highest first, and
+/// by clock.
 fn join<'a>(parts: &[&'a [u8]]) -> (Vec<Layered<'a>>, Vec<ClockRange>) {
     let (mut blocks, mut deleted) = read(parts);
     blocks.sort_unstable_by_key(|next| (Reverse(next.block.id.client), next.block.id.clock, next.update));
     let mut blocks = overlaps::remove(blocks);
-    // Only now, because a client could claim that insertions of others were collected. Clients ignore this if they know the insertions.
+    // Only now, because a client could claim that insertions of others were collected. Clients ignore this if they know
+    // the insertions.
     add_deleted(&mut deleted, &blocks);
     if orphans::collect(&mut blocks, &deleted) {
         add_deleted(&mut deleted, &blocks);

@@ -4,22 +4,23 @@ use crate::{DecodeError, read::Reader, write};
 
 /// One message, which borrows its parts.
 ///
-/// `y-websocket` sends each as one binary WebSocket message, `y-phoenix-channel` as the payload of a binary push, and Hocuspocus after the name of
-/// the document (see [`hocuspocus`](crate::hocuspocus)).
+/// `y-websocket` sends each as one binary WebSocket message, `y-phoenix-channel` as the payload of a binary push, and
+/// Hocuspocus after the name of the document (see [`hocuspocus`](crate::hocuspocus)).
 ///
 /// # Order of messages
 ///
-/// 1. After it has connected, a client sends [`SyncMessage::Step1`] with its state vector, and [`Message::Awareness`] with its own state.
+/// 1. After it has connected, a client sends [`SyncMessage::Step1`] with its state vector, and [`Message::Awareness`]
+///    with its own state.
 /// 2. The server answers with [`SyncMessage::Step2`]. The client regards itself as synchronised from then on.
-/// 3. The server sends a [`SyncMessage::Step1`] too. The client answers with [`SyncMessage::Step2`], which contains the changes it has made while it
-///    was offline.
+/// 3. The server sends a [`SyncMessage::Step1`] too. The client answers with [`SyncMessage::Step2`], which contains the
+///    changes it has made while it was offline.
 /// 4. Later changes are [`SyncMessage::Update`] in both directions.
 ///
-/// `y-phoenix-channel` joins a channel first. It sends step 1 as the event `yjs_sync` and everything else as `yjs`, awaits no reply to either, and
-/// reads only pushes of the event `yjs`.
+/// `y-phoenix-channel` joins a channel first. It sends step 1 as the event `yjs_sync` and everything else as `yjs`,
+/// awaits no reply to either, and reads only pushes of the event `yjs`.
 ///
-/// `y-websocket` and Hocuspocus reconnect if they have received no message for 30 seconds. Pings of WebSocket do not count. Send
-/// [`KEEP_ALIVE`](Self::KEEP_ALIVE) to clients that have received nothing else for 15 seconds.
+/// `y-websocket` and Hocuspocus reconnect if they have received no message for 30 seconds. Pings of WebSocket do not
+/// count. Send [`KEEP_ALIVE`](Self::KEEP_ALIVE) to clients that have received nothing else for 15 seconds.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Message<'a> {
     /// Changes of the document.
@@ -39,7 +40,7 @@ pub enum Message<'a> {
 pub enum SyncMessage<'a> {
     /// Asks for everything that is not covered by this state vector.
     Step1(&'a [u8]),
-    /// The answer, an update.
+    /// The response, an update.
     Step2(&'a [u8]),
     /// A new update.
     Update(&'a [u8]),

@@ -38,7 +38,8 @@ impl<'a> Reader<'a> {
         Err(DecodeError::NumberTooLarge)
     }
 
-    /// The number of entries that follow, of which each has at least `size_min` bytes. So no count is larger than its input.
+    /// The number of entries that follow, of which each has at least `size_min` bytes. So no count is larger than its
+    /// input.
     pub(crate) fn count(&mut self, size_min: usize) -> Result<usize, DecodeError> {
         let claimed = self.var_uint()?;
         match usize::try_from(claimed) {

@@ -9,7 +9,8 @@ use crate::{
     read::Reader,
 };
 
-/// The maximum of a clock, which counts the insertions of a client: two billion letters. `yrs` calculates with 32 bits and a sign.
+/// The maximum of a clock, which counts the insertions of a client: two billion letters. `yrs` calculates with 32 bits
+/// and a sign.
 pub const CLOCK_MAX: u32 = i32::MAX as u32;
 
 /// How deep values may be nested. Clients decode them with recursion.
@@ -17,11 +18,11 @@ pub const ANY_DEPTH_MAX: u32 = 64;
 
 /// An update in version 1 of the encoding that every client can read.
 ///
-/// Reading needs no memory, and time in proportion to the length. Counts, lengths and clocks are checked before they are used, because an update of 8
-/// bytes that claims 400 million clients makes other implementations allocate 526 MB.
+/// Reading needs no memory, and time in proportion to the length. Counts, lengths and clocks are checked before they
+/// are used, because an update of 8 bytes that claims 400 million clients makes other implementations allocate 526 MB.
 ///
-/// Some updates would make clients fail each time they load the document. They are refused too: texts that should be JSON and are not, and references
-/// to later insertions.
+/// Some updates would make clients fail each time they load the document. They are refused too: texts that should be
+/// JSON and are not, and references to later insertions.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Update {
     bytes: Bytes,

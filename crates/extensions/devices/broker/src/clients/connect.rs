@@ -1,7 +1,7 @@
-//! Gives a client that connects its session.
+//! Gives a connecting client its session.
 //!
-//! The node gathers the copies of the session from other nodes and from the store. It closes the connection before, and publishes its will. Only
-//! then is the client accepted.
+//! The node first collects the session's copies from other nodes and from the store, closes the previous connection,
+//! and publishes its will. Only then is the client accepted.
 
 use std::sync::{Arc, atomic::Ordering};
 
@@ -19,13 +19,13 @@ use crate::{
 pub struct Connecting {
     /// The session.
     pub id: SessionId,
-    /// The owner, with its present rights.
+    /// The owner, with its present permissions.
     pub credential: Credential,
     /// Whether an earlier session must be forgotten.
     pub is_clean: bool,
     /// How many seconds the session should be kept without a connection.
     pub expiry: u32,
-    /// The message that is published if the connection breaks. The gateway has checked the right to it.
+    /// The message that is published if the connection breaks. The gateway has checked the permission for it.
     pub will: Option<Will>,
     /// How many messages with QoS 1 and 2 the client accepts before it acknowledges one.
     pub window: u16,
@@ -42,7 +42,7 @@ pub enum ConnectRefusal {
     Unavailable,
 }
 
-/// The right to gather the copies of a session. Only one task of a node has it at a time.
+/// A lock on collecting the copies of a session, so that only one task of a node does it at a time.
 #[derive(Debug)]
 pub(crate) struct Opening {
     broker: Arc<Broker>,
@@ -66,8 +66,8 @@ impl Drop for Opening {
 }
 
 impl Broker {
-    /// Begins or continues the session of a client. An earlier connection of the same session is closed, on any node. Returns the connection, and
-    /// whether the session existed before.
+    /// Begins or continues the session of a client. An earlier connection of the same session is closed, on any node.
+    /// Returns the connection, and whether the session existed before.
     ///
     /// # Errors
     /// If the client gets no session.
@@ -81,7 +81,7 @@ impl Broker {
             Some(_) => Box::pin(self.gather(&session, opening.since_us, client.is_clean)).await?,
             None => Gathered::default(),
         };
-        // A node that stops would save an empty session, which outranks the real one when the node starts again.
+        // A stopping node would save an empty session, which would outrank the real one after its restart.
         if self.is_leaving.load(Ordering::Relaxed) && !mutated(BrokerMutation::StoppingNodeBeginsSession) {
             return Err(ConnectRefusal::Unavailable);
         }
@@ -94,11 +94,12 @@ impl Broker {
         };
         let connection = Connection::new(Arc::clone(self), Arc::clone(&session), number, &client);
         drop(opening);
-        // The client may connect to another node as soon as it has the answer. That node must find the session, here or through its former holder.
-        // If the client has just connected to another node too, the two nodes find each other now.
+        // Once accepted, the client may reconnect to another node at once. That node must find the session, either in
+        // the directory or through its former holder. This also finds a node to which the client is connecting right
+        // now.
         let may_have_rivals = is_lasting && !gathered.has_forwarder && self.cluster.is_some();
         let has_rival = may_have_rivals && Box::pin(self.settle_connection(&session)).await != Settled::Alone;
-        // A node that stops claims no session, so its client may have another connection too.
+        // A stopping node claims no sessions, so it cannot rule out that the client has another connection.
         if has_rival || self.is_leaving.load(Ordering::Relaxed) {
             connection.discard_will();
             return Err(ConnectRefusal::Unavailable);
@@ -135,7 +136,8 @@ impl Broker {
         }
     }
 
-    /// Gives a session its new connection. Returns its number, and whether the session existed. `None` if the connection before has not ended yet.
+    /// Gives a session its new connection. Returns the connection's number, and whether the session existed. `None` if
+    /// the previous connection has not ended yet.
     fn attach(&self, session: &Arc<ClientSession>, client: &mut Connecting, gathered: Gathered) -> Option<(u64, bool)> {
         let (mut tree, mut state) = self.lock_with_tree(session);
         let state = &mut *state;
@@ -152,7 +154,7 @@ impl Broker {
         state.will = client.will.take().map(|will| Box::new(LastWill::new(will, state.lineage.connected_us)));
         state.messages.connected();
         if let Some(tree) = &mut tree {
-            // The new credential may have other rights.
+            // The new credential may have other permissions.
             let subscriptions = state.subscriptions.to_subscribed();
             self.set_subscriptions(tree, session, state, subscriptions);
         }
@@ -164,7 +166,8 @@ impl Broker {
         Some((state.connection, is_present))
     }
 
-    /// Whether a session can get a new connection, here or on another node. `is_clean` means that the session must have ended by then.
+    /// Whether a session can get a new connection, here or on another node. `is_clean` means that the session must have
+    /// ended by then.
     pub(crate) fn is_ready(&self, state: &SessionState, is_clean: bool) -> bool {
         let awaits_will = state.is_publishing_will && !mutated(BrokerMutation::WillAfterAccept);
         !state.has_connection() && !awaits_will && !self.must_end(state, is_clean)
@@ -175,7 +178,7 @@ impl Broker {
         state.is_held() && (is_clean || state.ends_at <= self.now() && !mutated(BrokerMutation::EndedSessionContinues))
     }
 
-    /// Makes a new connection the newest one of its session, although the clocks of nodes differ.
+    /// Dates a new connection later than all known ones of its session, even if the clocks of the nodes differ.
     fn begin_lineage(&self, state: &mut SessionState, is_clean: bool, ended_us: i64) {
         let connected_us = self.host.unix_us().max(state.lineage.connected_us.max(ended_us) + 1);
         state.lineage.connected_us = connected_us;
@@ -188,8 +191,8 @@ impl Broker {
         }
     }
 
-    /// A client may be in the middle of deliveries that this copy of its session does not know. It would take a new message with one of their
-    /// packet identifiers for a repeat. So the identifiers continue at a random place.
+    /// Continues the packet identifiers at a random number. The client may be in the middle of deliveries that this
+    /// copy of its session does not know, and would drop a new message with one of their identifiers as a duplicate.
     pub(crate) fn skip_packet_ids(&self, state: &mut SessionState) {
         if self.cluster.is_some() {
             let [high, low, ..] = self.host.random().to_be_bytes();

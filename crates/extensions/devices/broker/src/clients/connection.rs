@@ -7,7 +7,8 @@ use crate::{Broker, Credential, Refusal};
 
 /// Serves the connections of one protocol.
 pub trait Gateway: Send + Sync + fmt::Debug {
-    /// Passes a signal to a connection later, if it still exists. The caller holds locks, so this must not call the broker.
+    /// Passes a signal to a connection later, if it still exists. The caller holds locks, so this must not call the
+    /// broker.
     fn signal(&self, address: Address, signal: Signal);
 }
 
@@ -47,8 +48,8 @@ pub enum CloseCause {
     Operator,
 }
 
-/// One connection of a client to its session. It ends when it is closed or dropped. After that, and after a newer connection has replaced it, its
-/// calls have no effect.
+/// One connection of a client to its session. It ends when it is closed or dropped. After that, and after a newer
+/// connection has replaced it, its calls have no effect.
 #[derive(Debug)]
 pub struct Connection {
     pub(super) broker: Arc<Broker>,
@@ -56,7 +57,7 @@ pub struct Connection {
     number: u64,
     /// How many messages with QoS 1 and 2 the client accepts before it acknowledges one.
     pub(super) window: u16,
-    /// Whether the session can have messages that were queued for a credential with more rights.
+    /// Whether the session may hold messages that were queued under wider permissions, which must be checked again.
     pub(super) is_resumed: bool,
 }
 
@@ -86,7 +87,8 @@ impl Connection {
         state.connection == self.number && state.has_connection()
     }
 
-    /// The gateway serves the connection from now on, and gets its signals. `false` if a newer connection has replaced it already.
+    /// The gateway serves the connection from now on, and gets its signals. `false` if a newer connection has replaced
+    /// it already.
     #[must_use]
     pub fn open(&self, gateway: Arc<dyn Gateway>, key: usize) -> bool {
         let Some(mut state) = self.state() else { return false };
@@ -102,7 +104,8 @@ impl Connection {
         self.session.state.lock().expiry
     }
 
-    /// Changes how long the session is kept. `false`: the session was to end with its connection, which cannot be changed.
+    /// Changes how long the session is kept. Returns `false` if it was to end with its connection, because MQTT forbids
+    /// extending it then.
     #[must_use]
     pub fn set_expiry(&self, seconds: u32) -> bool {
         let Some(mut state) = self.state() else { return true };

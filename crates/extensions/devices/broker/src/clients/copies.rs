@@ -1,7 +1,7 @@
-//! Makes one session of its copies.
+//! Merges the copies of a session.
 //!
-//! The copy with the newest connection continues, with its subscriptions and its table of received messages. It gets the undelivered messages of the
-//! other copy, except those that it has had.
+//! The copy with the newest connection wins, with its subscriptions and its receipts for QoS 2. It takes over the
+//! undelivered messages of the other copy, except those that it has already had.
 
 use std::sync::Arc;
 
@@ -18,12 +18,12 @@ use crate::{
     wait::Pending,
 };
 
-/// A session outside of a node: on its way, or in the store.
+/// A session in the form in which it travels to another node or to the store.
 #[derive(Debug, Clone)]
 pub(crate) struct SessionCopy {
     pub(crate) id: SessionId,
     pub(crate) lineage: Lineage,
-    pub(crate) rights: SavedRights,
+    pub(crate) permissions: SavedRights,
     pub(crate) subscriptions: Vec<Subscribed>,
     pub(crate) messages: SavedSession,
     pub(crate) receipts: Vec<(u16, Receipt)>,
@@ -34,7 +34,7 @@ pub(crate) struct SessionCopy {
     /// How much of this time is left.
     pub(crate) expires_in_ms: u64,
     pub(crate) offline_ms: u64,
-    /// Its time counts from now.
+    /// Its `due_at` is the time that is left, because each node has its own clock.
     pub(crate) will: Option<Box<LastWill>>,
     pub(crate) is_restored: bool,
     pub(crate) is_unread: bool,
@@ -47,12 +47,12 @@ impl SessionCopy {
         Rank { connected_us: self.lineage.connected_us, is_connected: false, is_original: !self.is_restored }
     }
 
-    /// The copy for another node.
+    /// Converts the expiry times for another node, to the time that is left.
     pub(crate) fn leaving(self, now: u64) -> Self {
         self.with_messages(|message| message::leaving(message, now))
     }
 
-    /// The copy from another node.
+    /// Converts the expiry times from another node, to this node's clock.
     pub(crate) fn arrived(self, now: u64) -> Self {
         self.with_messages(|message| message::arrived(message, now))
     }
@@ -80,14 +80,14 @@ impl Broker {
         });
         let mut will = state.will.clone();
         if let Some(will) = &mut will {
-            // A doubtful will has no time while it is checked.
+            // `u64::MAX` marks a will for which the other nodes are being asked whether its client has returned.
             will.due_at = if will.due_at == u64::MAX { 0 } else { will.due_at.saturating_sub(now) };
         }
         let offline_us = if state.has_connection() { 0 } else { self.host.unix_us() - state.disconnected_us };
         SessionCopy {
             id: session.id.clone(),
             lineage: state.lineage,
-            rights: self.host.save_rights(&state.credential),
+            permissions: self.host.save_rights(&state.credential),
             subscriptions: state.subscriptions.to_subscribed(),
             messages: state.messages.save(),
             receipts: receipts.collect(),
@@ -115,14 +115,15 @@ impl Broker {
         copy
     }
 
-    /// Adds a copy to the session of its client, which is created if there is none. The error returns the copy: there are too many sessions.
+    /// Adds a copy to the session of its client, which is created if there is none. The error returns the copy: there
+    /// are too many sessions.
     pub(crate) fn merge(
         self: &Arc<Self>,
         copy: Box<SessionCopy>,
         pending: &mut Pending,
     ) -> Result<Arc<ClientSession>, Box<SessionCopy>> {
         loop {
-            let credential = || self.host.restore_rights(&copy.id.owner, copy.rights.clone());
+            let credential = || self.host.restore_rights(&copy.id.owner, copy.permissions.clone());
             let Some(session) = self.session_or_insert(&copy.id, credential) else { return Err(copy) };
             let mut tree = self.subscribers.write();
             let mut state = session.state.lock();
@@ -153,7 +154,7 @@ impl Broker {
         pending: &mut Pending,
     ) {
         if state.departure().is_some() && copy.lineage.connected_us < state.lineage.connected_us {
-            // The subscriptions that have stayed here are newer.
+            // The session had left, but the subscriptions that it left behind are newer than this copy.
             self.hold_again(session, state);
         }
         let is_saved = copy.is_saved;
@@ -194,7 +195,8 @@ impl Broker {
         match state.enter(Phase::Held) {
             Phase::Held => {}
             Phase::Left(_) => {
-                // A copy of another branch may never have had them, and missed messages for them may still arrive here.
+                // Keep the subscriptions if the copy has diverged from this session. It may never have had them, and
+                // missed messages for them may still arrive here.
                 if copy.lineage.gap_us == own.lineage.gap_us || mutated(BrokerMutation::BranchEndsSubscriptions) {
                     own.subscriptions.clear();
                 }
@@ -232,7 +234,7 @@ impl Broker {
         state.will.iter_mut().for_each(|will| will.due_at = now.saturating_add(will.due_at));
         state.is_restored = copy.is_restored;
         if state.opening_us.is_none() {
-            state.credential = self.host.restore_rights(&session.id.owner, copy.rights);
+            state.credential = self.host.restore_rights(&session.id.owner, copy.permissions);
         }
         self.set_subscriptions(tree, session, state, copy.subscriptions);
         self.inherit(session, state, &copy.former_nodes, copy.is_unread);
@@ -248,13 +250,15 @@ impl Broker {
     ) {
         let connected_us = older.lineage.connected_us;
         if connected_us < state.lineage.clean_us || older.expiry == 0 && connected_us < state.lineage.connected_us {
-            // That session has ended.
+            // The older copy belongs to a session that has since ended.
             return self.pass_to_other_members(&older);
         }
-        // Both copies may have had connections since they parted, so the time of the older one says nothing.
+        // If the copies have diverged, both may have had connections since, so the older one may have newer
+        // subscriptions.
         let is_other_branch = state.is_restored || older.lineage.gap_us != state.lineage.gap_us;
         if is_other_branch && self.add_missing_subscriptions(tree, session, state, &older.subscriptions) {
-            // A third copy may lack these subscriptions although its client has not ended them. So this one begins a branch too.
+            // A third copy may lack these subscriptions without the client having ended them, so mark this one as
+            // diverged too.
             state.lineage.gap_us = state.lineage.gap_us.max(older.lineage.gap_us).saturating_add(1);
             state.signal(Signal::Subscribed);
         }
@@ -275,14 +279,14 @@ impl Broker {
             if self.cluster.is_some() {
                 state.known.extend(older.known.into_iter().chain(undelivered));
             }
-            // A retained message is sent again for each new subscription.
+            // Retained messages are exempt, because each new subscription gets them again.
             state.messages.remove_waiting(|queued, _| !queued.retain && finished.contains(&queued.message.id()))
         });
         delivered.iter().for_each(|queued| self.forget_message(session, state, queued));
         self.inherit(session, state, &older.former_nodes, older.is_unread);
     }
 
-    /// Continues the searches of a copy for its messages.
+    /// Takes over a copy's unfinished searches for messages, at other nodes and in the store.
     fn inherit(&self, session: &Arc<ClientSession>, state: &mut SessionState, nodes: &[FormerNode], is_unread: bool) {
         for former in nodes.iter().filter(|former| !former.has_all) {
             self.follow_former_node(session, state, &former.node);
@@ -292,7 +296,7 @@ impl Broker {
         }
     }
 
-    /// Drops the oldest messages of a session that has more than two full copies could have.
+    /// Drops the oldest messages if a merge has left the session with more than twice its limit.
     fn shed(&self, session: &ClientSession, state: &mut SessionState) {
         let max = self.limits.session_bytes.saturating_mul(2);
         if state.messages.waiting_bytes() > max {

@@ -11,10 +11,10 @@ use crate::{
     SessionLimits, wait::Pending,
 };
 
-/// How many searches without a result for retained messages run before other clients have their turn.
+/// How many fruitless searches for retained messages one flush may run before other clients are served.
 const SEARCHES_PER_TURN: usize = 4;
 
-/// The memory of the known ids of all sessions. Beyond it, each session remembers only a few.
+/// The memory for the known message ids of all sessions. Above it, each session remembers only a few.
 const KNOWN_BYTES_MAX: usize = 64 << 20;
 
 /// Writes the packets of one connection. The session is locked meanwhile, so these methods must not call the broker.
@@ -22,13 +22,15 @@ pub trait Outlet {
     /// Whether it takes another packet. The rest stays in the session, where it can be kept for the next connection.
     fn has_room(&mut self) -> bool;
 
-    /// Whether it takes this message now. Otherwise the message waits, and later ones pass it. It is not offered again before [`Connection::offer_again`].
+    /// Whether it takes this message now. Otherwise the message waits, and later ones pass it. It is not offered again
+    /// before [`Connection::offer_again`].
     fn takes(&self, queued: &Queued) -> bool {
         let _ = queued;
         true
     }
 
-    /// Writes a message. `now` is the time to which its expiry refers. `false`: the client cannot get it, and it counts as delivered.
+    /// Writes a message. `now` is the time to which its expiry refers. `false`: the client cannot get it, and it counts
+    /// as delivered.
     fn send(&mut self, queued: &Queued, packet_id: Option<u16>, is_repeat: bool, now: u64) -> bool;
 
     /// Tells the client again that the server will not repeat a message with QoS 2.
@@ -56,7 +58,7 @@ impl Connection {
         let mut searches = 0;
         while outlet.has_room() {
             let takes = |queued: &Queued| outlet.takes(queued) || mutated(GatewayMutation::UnwantedDelivered);
-            match broker.counted(&mut state, |state| state.messages.next_taken(window, now, takes)) {
+            match broker.counted(&mut state, |state| state.messages.next(window, now, takes)) {
                 Some(Delivery::Release(packet_id)) => outlet.release(packet_id),
                 Some(Delivery::Expired(queued)) => {
                     broker.forget_message(&self.session, &state, &queued);
@@ -67,7 +69,8 @@ impl Connection {
                         pacing.take(queued.message.len());
                     }
                     if queued.qos == Qos::ExactlyOnce && !dup {
-                        // With another packet identifier, the client would take a repeat for a new message.
+                        // Save the packet identifier. If the message were resent with another one, the client would
+                        // take it for new.
                         broker.save_delivery(&self.session, &mut state, &queued, packet_id);
                     }
                     let is_allowed = !self.is_resumed || broker.host.may_read(&state.credential, &queued.message.topic);
@@ -95,8 +98,8 @@ impl Connection {
         Flushed::Full
     }
 
-    /// The client has ended the delivery of a message: it has the message with QoS 1, has completed it with QoS 2, or has refused it. Returns whether
-    /// there was such a delivery. The client may then get more.
+    /// The client has ended the delivery of a message: it has the message with QoS 1, has completed it with QoS 2, or
+    /// has refused it. Returns whether there was such a delivery. The client may then get more.
     pub fn finish(&self, packet_id: u16, is_accepted: bool) -> bool {
         let Some(mut state) = self.state() else { return false };
         let Some(finished) = state.messages.finish(packet_id) else { return false };
@@ -120,14 +123,16 @@ impl Connection {
         }
     }
 
-    /// The client could not get a message that was sent. It waits again, in front of later ones. Returns whether there was such a delivery.
+    /// The client could not get a message that was sent. It waits again, in front of later ones. Returns whether there
+    /// was such a delivery.
     pub fn put_back(&self, packet_id: u16) -> bool {
         let Some(mut state) = self.state() else { return false };
         self.broker.counted(&mut state, |state| state.messages.put_back(packet_id))
     }
 
-    /// The client has a message with QoS 2, and waits for its release. Returns whether there is such a delivery. `None` if the connection has ended:
-    /// the client must get no release then, because the next connection repeats the message.
+    /// The client has a message with QoS 2, and waits for its release. Returns whether there is such a delivery. `None`
+    /// if the connection has ended: the client must get no release then, because the next connection repeats the
+    /// message.
     #[must_use]
     pub fn confirm(&self, packet_id: u16) -> Option<bool> {
         let mut state = self.state()?;
@@ -141,7 +146,8 @@ impl Connection {
 }
 
 impl Broker {
-    /// Gives a session one message, once for each subscription that needs its own packet. Returns whether the session exists.
+    /// Gives a session one message, once for each subscription that needs its own packet. Returns whether the session
+    /// exists.
     pub(crate) fn deliver(
         self: &Arc<Self>,
         session: &Arc<ClientSession>,
@@ -157,7 +163,8 @@ impl Broker {
         true
     }
 
-    /// Adds one message to the queue of a session, unless the session has had it. A full queue drops its oldest messages.
+    /// Adds one message to the queue of a session, unless the session has had it. A full queue drops its oldest
+    /// messages.
     pub(crate) fn enqueue(
         &self,
         session: &Arc<ClientSession>,
@@ -191,8 +198,8 @@ impl Broker {
         self.dropped(DropReason::QueueFull, lost.len(), &session.id.client_id);
     }
 
-    /// Bytes limit the queue of a connected client, and the number of messages too that of an offline one. A queue that is longer after a
-    /// disconnect or a merge does not grow, but it is not cut either.
+    /// The limits of a session's queue: bytes while the client is connected, and also the number of messages while it
+    /// is offline. A queue that exceeds them after a disconnect or a merge stops growing, but is not cut.
     fn queue_limits(&self, state: &SessionState) -> SessionLimits {
         let is_connected = state.has_connection() || state.opening_us.is_some();
         let messages = match is_connected && !mutated(BrokerMutation::CountLimitsConnected) {
@@ -202,14 +209,15 @@ impl Broker {
         SessionLimits { messages, bytes: self.limits.session_bytes.max(state.messages.waiting_bytes()) }
     }
 
-    /// Whether a message that must not replace another one has no room in the queue of a client.
+    /// Whether the queue has no room for a command or a message to a user, which never displace other messages.
     pub(crate) fn is_full(&self, session: &ClientSession) -> bool {
         let state = session.state.lock();
         state.messages.waiting_messages() >= self.limits.session_messages
             || state.messages.waiting_bytes() >= self.limits.session_bytes
     }
 
-    /// Whether a session has had a message before. If not, it remembers the message from now on, if that may arrive again.
+    /// Whether a session has had a message before. If not, it remembers the message from now on, if that may arrive
+    /// again.
     pub(crate) fn has_had(&self, session: &Arc<ClientSession>, state: &mut SessionState, message: &Message) -> bool {
         let Some(id) = self.id_to_remember(state, message) else { return false };
         let has_had = state.known.contains(&id);
@@ -219,7 +227,8 @@ impl Broker {
         has_had
     }
 
-    /// Messages with QoS 1 may arrive twice, so their ids are only worth their cost while repeats are likely.
+    /// The id of a message, if it is worth remembering. QoS 1 allows duplicates, so its ids are kept only while
+    /// duplicates are likely.
     fn id_to_remember(&self, state: &SessionState, message: &Message) -> Option<MessageId> {
         let cluster = self.cluster.as_ref()?;
         let is_needed = match message.qos {
@@ -238,7 +247,8 @@ impl Broker {
         }
     }
 
-    /// The client has a message. It may have waited for long, and an older copy of the session may still have it.
+    /// Notes that the client has a message. Its id is remembered again, because it may have waited for long, and an
+    /// older copy of the session may still hold it.
     fn delivered(&self, session: &Arc<ClientSession>, state: &mut SessionState, queued: &Queued) {
         self.forget_message(session, state, queued);
         match self.id_to_remember(state, &queued.message) {
@@ -248,7 +258,8 @@ impl Broker {
         }
     }
 
-    /// Queues the next retained message of a new subscription, if the client may read it. Returns whether the search has found one.
+    /// Queues the next retained message of a new subscription, if the client may read it. Returns whether the search
+    /// has found one.
     fn replay_one(&self, state: &mut SessionState) -> bool {
         let Some(replay) = state.replays.front_mut() else { return false };
         let found = self.retained.read().next(&replay.subscribed.filter, replay.after.as_deref());

@@ -1,10 +1,11 @@
-//! The ids of the messages that a session has got lately. A message can arrive twice while its session or its publisher moves, and after faults.
+//! The ids of a session's recent messages, for dropping duplicates. A message can arrive twice while its session or its
+//! publisher moves to another node, and after faults.
 
 use crate::MessageId;
 
 /// The most ids in a generation. It covers a full queue of the default size.
 const GENERATION_MAX: usize = 8_192;
-/// The same while all sessions together have too many ids.
+/// The lower limit that applies while the node is short of memory for ids.
 const SHORT_GENERATION_MAX: usize = 64;
 
 /// Two generations of ids. When a new generation begins, the older one is forgotten.

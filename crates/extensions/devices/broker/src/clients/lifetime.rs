@@ -1,7 +1,7 @@
-//! The ends of connections and sessions, and wills.
+//! Ends connections and sessions, and publishes wills.
 //!
-//! A will is published when its delay or its session ends. The session stays until all subscribers have the will, and a new connection waits for
-//! that. So a will comes before the next connection is accepted, or never.
+//! A will is published when its delay or its session ends. The session stays until all subscribers have the will, and a
+//! new connection waits for that. So a will is published before the next connection is accepted, or never.
 
 use std::{
     collections::BTreeMap,
@@ -32,36 +32,39 @@ pub(crate) const RETURN_TIME_MS: u64 = 5_000;
 /// How long a gateway may take to close a connection. Then the session continues without it.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// The longest time between two looks at the timers. Timers are set for whole seconds, so none is late.
+/// The longest time between two checks of the timers. Expiries and delays are whole seconds, so this is precise enough.
 const TICK_MS: u64 = 500;
 
-/// The node counts as paused if it has not looked at its timers for so long. Links break after a longer silence.
+/// If the timers were not checked for this long, the process was paused. Links break only after a longer silence.
 const PAUSE_MS: u64 = 1_500;
 
-/// During a longer pause, a client may have left its unread messages here and continued at another node.
+/// During a pause of this length, a client may have given up and continued at another node, while its earlier packets
+/// still wait in the socket here.
 const LONG_PAUSE_MS: u64 = 3_000;
 
 /// How long gateways may take to read the packets that arrived during a pause.
 const BACKLOG_MS: u64 = 1_000;
 
-/// How long a known id is remembered at least. A client repeats its unacknowledged messages within this time after a move.
+/// How long a known id is remembered at least. A client repeats its unacknowledged messages within this time after a
+/// move.
 const SWEEP_MS: u64 = 15_000;
 
 /// The will of a connection.
 #[derive(Debug, Clone)]
 pub(crate) struct LastWill {
     pub(crate) will: Will,
-    /// When the client connected, or last published a retained message on the topic of the will. 0 if that is not known.
+    /// When the client connected, or last published a retained message on the topic of the will. 0 if that is not
+    /// known.
     pub(crate) heard_us: i64,
     /// When it is published, in milliseconds. It has no meaning while the client is connected.
     pub(crate) due_at: u64,
     pub(crate) doubt: WillDoubt,
 }
 
-/// Whether the client of a will may have a newer connection that this node does not know.
+/// Whether the client of a will may have reconnected at a node that this one has not heard from.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum WillDoubt {
-    /// The node was in its cluster when the connection ended, and has not been paused when the will is due.
+    /// No doubt: the node was in its cluster when the connection ended, and has not been paused since.
     None,
     /// The node of the connection was lost or paused.
     Unchecked,
@@ -82,14 +85,14 @@ pub(crate) struct Timers {
     due: Mutex<BTreeMap<(u64, u64), Arc<ClientSession>>>,
     /// When they were last looked at. 0 before the first time.
     ticked_at: AtomicU64,
-    /// Until this time, the node may not know what has happened during a pause.
+    /// After a pause, the node may not know until this time what has happened in the cluster.
     waking_until: AtomicU64,
-    /// From the latest possible beginning of the last long pause until its backlog is read.
+    /// The last long pause, from its latest possible start until the packets that waited during it are read.
     long_pause: Mutex<Range<u64>>,
 }
 
 impl Timers {
-    /// Whether the node did not run for a while, a short time ago.
+    /// Whether the process has just resumed from a pause.
     pub(crate) fn is_waking(&self, now: u64) -> bool {
         let ticked_at = self.ticked_at.load(Ordering::Acquire);
         ticked_at > 0 && now > ticked_at + PAUSE_MS || now < self.waking_until.load(Ordering::Relaxed)
@@ -145,7 +148,7 @@ impl Broker {
                 self.advance(&session);
             }
             let next = self.timers.next_at().map_or(TICK_MS, |at| at.saturating_sub(self.now()));
-            // Timers of one tenth of a second are handled together.
+            // Sleeping at least 100 ms lets one pass handle many timers.
             let pause_ms = next.clamp(100, TICK_MS);
             self.host.sleep(Duration::from_millis(pause_ms)).await;
             self.check_slow_sessions(pause_ms);
@@ -233,7 +236,8 @@ impl Broker {
         self.advance(session);
     }
 
-    /// A node that has just been paused may not know yet that its links have broken, and that the client of a will has returned elsewhere.
+    /// A node that has just been paused may not know yet that its links have broken, and that the client of a will has
+    /// returned elsewhere.
     fn doubt_after_pause(&self, will: &mut LastWill, now: u64) {
         if self.cluster.is_some() && self.timers.is_waking(now) && !mutated(BrokerMutation::WillOfLivingSession) {
             will.doubt = WillDoubt::Unchecked;
@@ -254,7 +258,8 @@ impl Broker {
         state.changed();
     }
 
-    /// Takes one step to make a session [ready](Self::is_ready) for a new connection: closes the one before, waits for its will, or ends the session.
+    /// Takes one step towards making a session [ready](Self::is_ready) for a new connection: closes the previous one,
+    /// waits for its will, or ends the session.
     pub(crate) async fn silence(self: &Arc<Self>, session: &Arc<ClientSession>, is_clean: bool) {
         let mut change = None;
         let connection = {
@@ -264,7 +269,7 @@ impl Broker {
                     state.signal(Signal::Close(CloseCause::TakenOver));
                     change = Some(state.next_change());
                 }
-                // Its client was never accepted.
+                // That client never got its CONNACK, so its will does not count.
                 ConnectionPlace::Accepted => state.will = None,
                 ConnectionPlace::Nowhere if state.is_publishing_will => change = Some(state.next_change()),
                 ConnectionPlace::Nowhere if self.must_end(&state, is_clean) => {
@@ -281,7 +286,7 @@ impl Broker {
             done(change).await;
             return self.advance(session);
         };
-        // The gateway first handles the packets that have arrived.
+        // Give the gateway time to handle the packets that have arrived, and to close the connection itself.
         if change.is_none() || self.within(CLOSE_TIMEOUT, done(change)).await.is_none() {
             self.disconnect(session, number);
         }
@@ -316,7 +321,7 @@ impl Broker {
         let message = Arc::new(message.published_at(published_us));
         let mut published = self.publish_everywhere(Arc::clone(&message), origin);
         if message.retain && matches!(published, Published::Now(Err(Refusal::NoRoom))) {
-            // Nobody can repeat a will, so the present subscribers get it anyway.
+            // The limit of retained messages is reached. Nobody can resend a will, so deliver it without retaining it.
             self.dropped(DropReason::Refused, 1, &session.id.client_id);
             let mut unretained = message.copy().expiring(message.expires_at);
             unretained.retain = false;
@@ -332,8 +337,8 @@ impl Broker {
         }
     }
 
-    /// The time of a will whose client may be connected to a node that this one could not ask. It is earlier than that connection, so a newer retained
-    /// message of the client remains. `None` if the will gets the present time.
+    /// Backdates a will whose client may have reconnected at a node that this one cannot ask, so that it does not
+    /// replace a retained message from that new connection. `None` if the will gets the current time.
     fn time_of_will(&self, will: &LastWill) -> Option<i64> {
         if will.heard_us == 0 || self.cluster.is_none() || mutated(BrokerMutation::WillOfLivingSession) {
             return None;
@@ -352,7 +357,7 @@ impl Broker {
         self.advance(session);
     }
 
-    /// Forgets a session with everything in it. If its client connects here, an empty one remains.
+    /// Ends a session and forgets everything in it. If its client is just connecting here, an empty session remains.
     pub(crate) fn end(
         self: &Arc<Self>,
         tree: &mut LockedTree<'_>,

@@ -1,7 +1,7 @@
 //! The sessions of the clients of one node.
 //!
-//! [`connect`] gives a client its session, and [`connection`] has the calls of gateways. [`lifetime`] publishes wills and ends sessions. [`copies`]
-//! makes one session of the copies that come from other nodes and from the store.
+//! [`connect`] gives a client its session, and [`connection`] has the calls of gateways. [`lifetime`] publishes wills
+//! and ends sessions. [`copies`] makes one session of the copies that come from other nodes and from the store.
 
 mod connect;
 mod connection;

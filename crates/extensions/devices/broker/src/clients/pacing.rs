@@ -1,11 +1,9 @@
-//! Slows publishers down to the speed of a connected client whose queue fills. Their acknowledgements wait until it has taken as much as they have added.
+//! Backpressure from slow subscribers. While a connected client's queue is more than half full, the acknowledgements to
+//! its publishers wait until it has read as much as they have added.
 
 use std::{
     collections::{BTreeMap, VecDeque},
-    sync::{
-        Arc,
-        atomic::{AtomicBool, Ordering},
-    },
+    sync::{Arc, atomic::Ordering},
 };
 
 use parking_lot::Mutex;
@@ -14,25 +12,22 @@ use tickwire_faults::mutated;
 use super::{ClientSession, SessionState};
 use crate::{
     Broker, BrokerMutation,
-    wait::{Hold, Pending},
+    wait::{Pending, WaitGuard},
 };
 
-/// The longest delay of an acknowledgement. Another node waits 10 s for it, and a site's second link 5 s.
-const HOLD_MS_MAX: u64 = 4_000;
+/// The longest delay of an acknowledgement. It must stay below the 10 s that another node waits for one, and the 5 s
+/// that an edge node's second link waits.
+const DELAY_MS_MAX: u64 = 4_000;
 
-/// A client that takes nothing for this long delays nobody.
+/// A client that reads nothing for this long has stalled, and no longer delays publishers.
 const STALL_MS: u64 = 2_000;
 
-/// Publishers send many messages before they wait. So the queue that slows them down may have this many times its size.
+/// Publishers send many messages before they wait for an acknowledgement, so the queue may grow to this many times its
+/// usual limit.
 const QUEUE_GROWTH_MAX: usize = 8;
 
-/// The sessions of a node that are behind.
-#[derive(Debug, Default)]
-pub(crate) struct SlowSessions {
-    pub(crate) by_number: Mutex<BTreeMap<u64, Arc<ClientSession>>>,
-    /// Whether they lose messages at once, and delay nobody.
-    pub(crate) are_overrun: AtomicBool,
-}
+/// The sessions of a node that are behind, by their numbers.
+pub(crate) type SlowSessions = Mutex<BTreeMap<u64, Arc<ClientSession>>>;
 
 /// The progress of a client whose queue is more than half full.
 #[derive(Debug, Default)]
@@ -41,19 +36,20 @@ pub(crate) struct Pacing {
     age_ms: u64,
     idle_ms: u64,
     taken_bytes: usize,
-    /// After a stall, the client must first take this much. It may itself wait for a delayed acknowledgement.
+    /// After a stall, publishers wait for the client again only when `taken_bytes` reaches this. The client may have
+    /// stalled because it waits for a delayed acknowledgement itself.
     resumes_at_bytes: usize,
     /// The limit of the queue before it could grow.
     usual_bytes: usize,
-    /// The oldest first. Each belongs to a message that was queued in the last seconds.
-    held: VecDeque<HeldAck>,
+    /// The delayed acknowledgements, the oldest first.
+    delayed: VecDeque<DelayedAck>,
 }
 
 #[derive(Debug)]
-struct HeldAck {
+struct DelayedAck {
     until_bytes: usize,
     until_ms: u64,
-    _hold: Arc<Hold>,
+    _guard: Arc<WaitGuard>,
 }
 
 impl Pacing {
@@ -61,10 +57,10 @@ impl Pacing {
         self.taken_bytes < self.resumes_at_bytes
     }
 
-    fn hold(&mut self, bytes: usize, pending: &mut Pending) {
-        let until_bytes = self.held.back().map_or(self.taken_bytes, |last| last.until_bytes) + bytes;
-        let until_ms = self.age_ms + HOLD_MS_MAX;
-        self.held.extend(pending.hold().map(|hold| HeldAck { until_bytes, until_ms, _hold: hold }));
+    fn delay_ack(&mut self, bytes: usize, pending: &mut Pending) {
+        let until_bytes = self.delayed.back().map_or(self.taken_bytes, |last| last.until_bytes) + bytes;
+        let until_ms = self.age_ms + DELAY_MS_MAX;
+        self.delayed.extend(pending.guard().map(|guard| DelayedAck { until_bytes, until_ms, _guard: guard }));
     }
 
     /// A message has left the queue for the client.
@@ -82,14 +78,14 @@ impl Pacing {
         let stalls = self.idle_ms > STALL_MS && !self.is_stalled() && !mutated(BrokerMutation::StalledClientAwaited);
         if stalls {
             self.resumes_at_bytes = self.taken_bytes + self.usual_bytes / 8;
-            self.held = VecDeque::new();
+            self.delayed = VecDeque::new();
         }
         stalls
     }
 
     fn release(&mut self) {
-        let is_due = |ack: &mut HeldAck| ack.until_bytes <= self.taken_bytes || ack.until_ms <= self.age_ms;
-        while self.held.pop_front_if(is_due).is_some() {}
+        let is_due = |ack: &mut DelayedAck| ack.until_bytes <= self.taken_bytes || ack.until_ms <= self.age_ms;
+        while self.delayed.pop_front_if(is_due).is_some() {}
     }
 }
 
@@ -99,7 +95,8 @@ impl Broker {
         state.messages.waiting_bytes() > self.limits.session_bytes / 2
     }
 
-    /// Delays the acknowledgement of a message for a client that is behind. Returns the size that its queue may have, or 0 for the usual one.
+    /// Delays the acknowledgement of a message for a client that is behind. Returns the raised limit of its queue, or 0
+    /// if the usual one applies.
     #[cold]
     pub(super) fn pace(
         &self,
@@ -110,15 +107,15 @@ impl Broker {
     ) -> usize {
         let may_begin = pending.is_awaited()
             && state.has_connection()
-            && !self.slow_sessions.are_overrun.load(Ordering::Relaxed)
+            && !self.overruns_slow_clients
             && !mutated(BrokerMutation::SlowClientOverrun);
         if state.pacing.is_none() && may_begin {
             let usual_bytes = self.limits.session_bytes.max(state.messages.waiting_bytes());
             state.pacing = Some(Box::new(Pacing { usual_bytes, ..Pacing::default() }));
-            self.slow_sessions.by_number.lock().insert(session.number, Arc::clone(session));
+            self.slow_sessions.lock().insert(session.number, Arc::clone(session));
         }
         let Some(pacing) = state.pacing.as_mut().filter(|pacing| !pacing.is_stalled()) else { return 0 };
-        pacing.hold(bytes, pending);
+        pacing.delay_ack(bytes, pending);
         let node_has_room = self.queued_bytes.load(Ordering::Relaxed) < self.limits.queued_bytes / 2
             && self.queued_messages.load(Ordering::Relaxed) < self.limits.queued_messages / 2;
         if node_has_room { self.limits.session_bytes.saturating_mul(QUEUE_GROWTH_MAX) } else { 0 }
@@ -127,13 +124,13 @@ impl Broker {
     /// Releases the acknowledgements that wait for a client.
     pub(super) fn end_pacing(&self, session: &ClientSession, state: &mut SessionState) {
         if state.pacing.take().is_some() {
-            self.slow_sessions.by_number.lock().remove(&session.number);
+            self.slow_sessions.lock().remove(&session.number);
         }
     }
 
-    /// Ends the waits that have become too long in these milliseconds.
+    /// Advances the clocks of the slow clients, which releases overdue acknowledgements and detects stalls.
     pub(super) fn check_slow_sessions(&self, passed_ms: u64) {
-        let sessions: Vec<_> = self.slow_sessions.by_number.lock().values().cloned().collect();
+        let sessions: Vec<_> = self.slow_sessions.lock().values().cloned().collect();
         for session in sessions {
             let mut state = session.state.lock();
             if !self.is_behind(&state) {

@@ -1,7 +1,8 @@
-//! Receives the messages that clients publish, and recognises repeats of those with QoS 2.
+//! Receives the messages that clients publish, and recognises duplicates of those with QoS 2.
 //!
-//! The first packet gives a message its id. The id stays in the session's table of receipts until the client releases the message, and moves with the
-//! session. So a repeat at another node has the same id, and the sessions that have had the message drop it.
+//! The first PUBLISH gives a message its id. The session keeps that id in a *receipt* until the client's PUBREL, and
+//! receipts move with the session. So a duplicate at another node gets the same id, and subscribers that have had the
+//! message drop it.
 
 use std::{fmt, sync::Arc};
 
@@ -16,10 +17,11 @@ use crate::{
     wait::Pending,
 };
 
-/// Where a message of a client goes. The gateway has checked the right to it.
+/// Where a client's message goes. The gateway has checked the permission for it.
 #[derive(Clone, Copy)]
 pub enum Destination<'a> {
-    /// To the subscribers of its topic. With its topic for clients without sessions, if the gateway knows it.
+    /// To the subscribers of its topic. The gateway can add the topic's name in the other protocols, to save converting
+    /// it.
     Subscribers(Option<&'a Topic>),
     /// To the user of its topic.
     User,
@@ -35,13 +37,13 @@ pub enum Receiving<F> {
     Done(Result<usize, Refusal>),
     /// Run this future. If the message has a packet identifier, [`Signal::Published`] follows.
     Running(F),
-    /// The message is a repeat, and the first attempt has not ended. [`Signal::Published`] follows.
+    /// The message is a duplicate, and the first attempt has not ended. [`Signal::Published`] follows.
     Repeated,
-    /// The connection has ended. The client must get no answer.
+    /// The connection has ended. The client must get no response.
     Closed,
 }
 
-/// What a message with QoS 2 is for its session.
+/// Whether a session has seen a message with QoS 2 before.
 enum Attempt {
     First(MessageId),
     /// The first attempt may not have reached all subscribers.
@@ -95,7 +97,7 @@ impl Connection {
                 if let Some((packet_id, id)) = receipt {
                     let mut state = self.session.state.lock();
                     if result.is_err() && !is_repeat {
-                        // Nobody has the message.
+                        // No subscriber got the message, so a retry can count as new.
                         state.messages.released(packet_id);
                     }
                     broker.end_attempt(&self.session, &mut state, packet_id, id, result.is_ok());
@@ -129,8 +131,9 @@ impl Connection {
         received.len() - usize::from(received.contains_key(&packet_id))
     }
 
-    /// The client will not repeat a message with QoS 2: it has released it, or was told of its refusal. Returns whether the message was known. `None`
-    /// if the connection has ended: the client must get no answer then, because it would reuse an identifier that its session still has.
+    /// The client will not repeat a message with QoS 2: it has released it, or was told of its refusal. Returns whether
+    /// the message was known. `None` if the connection has ended: the client must get no response then, because it
+    /// would reuse an identifier that its session still has.
     pub fn release(&self, packet_id: u16) -> Option<bool> {
         let mut state = self.state()?;
         let was_known = state.messages.released(packet_id);
@@ -144,7 +147,7 @@ impl Connection {
 
 /// Notes a message with QoS 2 in the table of receipts. `new` is its id if it is new.
 fn receive(state: &mut SessionState, packet_id: u16, new: MessageId) -> Attempt {
-    // A copy from the store may not know that the client has released an identifier. Another message with it is not a repeat.
+    // A copy from the store may not know that the client has released and reused an identifier, so compare the content.
     let is_same = |receipt: &&mut Receipt| receipt.id.is_none_or(|id| id.fingerprint == new.fingerprint);
     if let Some(receipt) = state.messages.received.get_mut(&packet_id).filter(is_same) {
         match (receipt.stage, receipt.id) {
@@ -162,7 +165,8 @@ fn receive(state: &mut SessionState, packet_id: u16, new: MessageId) -> Attempt 
 }
 
 impl Broker {
-    /// An attempt to publish a message with QoS 2 has ended. Returns whether the client may wait for the result at this node.
+    /// An attempt to publish a message with QoS 2 has ended. Returns whether the client may wait for the result at this
+    /// node.
     fn end_attempt(
         self: &Arc<Self>,
         session: &Arc<ClientSession>,
@@ -186,8 +190,8 @@ impl Broker {
         true
     }
 
-    /// The time of a retained message that may have waited in its socket during a pause: the beginning of that pause. Its client may have retained
-    /// newer ones at another node since then. `None` if the message gets the present time.
+    /// Backdates a retained message that may have waited in its socket while the process was paused. Its client may
+    /// have retained newer ones at another node since then. `None` if the message gets the current time.
     fn time_in_backlog(&self, state: &SessionState) -> Option<i64> {
         if self.cluster.is_none() || mutated(BrokerMutation::BacklogIsNew) {
             return None;
@@ -198,7 +202,8 @@ impl Broker {
         (state.lineage.connected_us < paused_us).then(|| paused_us.max(state.retained_us + 1))
     }
 
-    /// The will of a client must be newer than its own retained message on the same topic, whatever time the will gets.
+    /// Notes a retained message on the topic of the client's will. The will must replace it, even if the will is
+    /// backdated.
     fn note_status(&self, session: &Arc<ClientSession>, state: &mut SessionState, message: &Message) {
         if let Some(will) =
             state.will.as_mut().filter(|will| message.retain && will.will.message.topic == message.topic)

@@ -21,10 +21,11 @@ use crate::{
     cluster::DirectoryKey,
     routing::GroupRole,
     store::{SessionKey, session_key},
-    wait::{Hold, Released},
+    wait::{Released, WaitGuard},
 };
 
-/// Identifies a session. It belongs to a credential and a client identifier together, so nobody can take over the session of somebody else.
+/// Identifies a session. It belongs to a credential and a client identifier together, so nobody can take over the
+/// session of somebody else.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct SessionId {
     /// The credential as text. It is the same on every node.
@@ -45,7 +46,7 @@ pub(crate) struct ClientSession {
     pub(crate) state: Mutex<SessionState>,
 }
 
-/// The part that this node plays for a session.
+/// The role of this node for a session.
 #[derive(Debug)]
 pub(crate) enum Phase {
     /// A client connects, and has no session here yet.
@@ -83,11 +84,12 @@ pub(crate) struct Lineage {
     pub(crate) connected_us: i64,
     /// When the client last asked for a new session. Earlier copies are of no use.
     pub(crate) clean_us: i64,
-    /// When the session last continued without its newest copy. Copies with another time may have other subscriptions and deliveries.
+    /// When the session last continued without its newest copy. Two copies with different values have diverged, and may
+    /// have different subscriptions and deliveries.
     pub(crate) gap_us: i64,
 }
 
-/// Of two copies of a session, the one with the higher rank continues.
+/// Orders the copies of a session. The one with the higher rank wins a merge.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Rank {
     pub(crate) connected_us: i64,
@@ -108,7 +110,7 @@ pub(crate) struct FormerNode {
 pub(crate) enum ConnectionPlace {
     /// There is none.
     Nowhere,
-    /// It is on its way to its gateway. The client has no answer yet.
+    /// The connection is on its way to its gateway, and the client has no CONNACK yet.
     Accepted,
     /// This gateway has it, under this key.
     Open(Arc<dyn Gateway>, usize),
@@ -125,14 +127,15 @@ pub(crate) struct SessionState {
     /// `None` while the client keeps up.
     pub(super) pacing: Option<Box<Pacing>>,
     pub(crate) subscriptions: Subscriptions,
-    /// How the other nodes know the session in its shared subscriptions.
+    /// How the other nodes see this session in its shared subscriptions.
     pub(crate) group_role: GroupRole,
     /// Subscriptions whose retained messages must still be sent.
     pub(crate) replays: VecDeque<Replay>,
     /// The number of the newest connection.
     pub(crate) connection: u64,
     pub(crate) place: ConnectionPlace,
-    /// Since when a client connects here and gathers the copies of its session, in microseconds since the Unix epoch.
+    /// Set while a connecting client collects the session's copies: when that began, in microseconds since the Unix
+    /// epoch.
     pub(crate) opening_us: Option<i64>,
     pub(crate) lineage: Lineage,
     /// When the newest connection ended, in microseconds since the Unix epoch. 0 before that.
@@ -152,7 +155,7 @@ pub(crate) struct SessionState {
     /// The lost nodes that had the session. Other nodes may have messages for it.
     pub(crate) former_nodes: Vec<FormerNode>,
     /// Tasks that wait for a change of the connection, the will or the phase.
-    waiters: Vec<Hold>,
+    waiters: Vec<WaitGuard>,
     /// Whether the gateway will take messages soon.
     pub(crate) is_flush_due: bool,
     /// Whether the directory has the key of the session.
@@ -251,8 +254,8 @@ impl SessionState {
 
     /// Resolves at the next change of the connection, the will or the phase.
     pub(crate) fn next_change(&mut self) -> Released {
-        let (hold, released) = oneshot::channel();
-        self.waiters.push(hold);
+        let (guard, released) = oneshot::channel();
+        self.waiters.push(guard);
         released
     }
 
@@ -286,7 +289,8 @@ impl Broker {
         sessions
     }
 
-    /// The session of a client. An empty one is created if there is none. `None` if there are too many. It may end before the caller has locked it.
+    /// The session of a client. An empty one is created if there is none. `None` if there are too many. It may end
+    /// before the caller has locked it.
     pub(crate) fn session_or_insert(
         &self,
         id: &SessionId,
@@ -306,7 +310,8 @@ impl Broker {
         (sessions.len() < self.limits.sessions).then(|| Arc::clone(sessions.entry(id.clone()).or_insert(session)))
     }
 
-    /// Locks a session, and before it the tree if the session has subscriptions. Most sessions that begin or end have none, and delay no message.
+    /// Locks a session, and first the tree if it has subscriptions. Most sessions have none when they begin or end, and
+    /// so do not block the routing of messages.
     pub(crate) fn lock_with_tree<'a>(
         &'a self,
         session: &'a ClientSession,
@@ -320,7 +325,7 @@ impl Broker {
         (Some(tree), session.state.lock())
     }
 
-    /// Changes the messages or the known ids of a session, and counts those of the node.
+    /// Changes the messages or the known ids of a session, and updates the node's totals.
     pub(crate) fn counted<T>(&self, state: &mut SessionState, change: impl FnOnce(&mut SessionState) -> T) -> T {
         let sizes = |state: &SessionState| {
             [state.messages.waiting_messages(), state.messages.waiting_bytes(), state.known.bytes()]

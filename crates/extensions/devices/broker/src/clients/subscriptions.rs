@@ -65,9 +65,9 @@ pub enum SubscribeRefusal {
 #[derive(Debug)]
 pub(crate) struct Subscription {
     pub(crate) subscribed: Subscribed,
-    /// The rights that are checked for each topic, if the filter may select topics that the client may not read.
+    /// The credential to check for each message, if the filter can select topics that the client may not read.
     checked_with: Option<Credential>,
-    /// Of a shared subscription.
+    /// Set for a shared subscription.
     pub(crate) group: Option<Box<Group>>,
     /// Its position among the subscribers of the filter. It only changes while the tree of filters is locked.
     position: AtomicU32,
@@ -153,8 +153,8 @@ impl Subscriptions {
 }
 
 impl Connection {
-    /// Adds a subscription, or replaces the one with the same filter. Wait for [`subscriptions_confirmed`](Self::subscriptions_confirmed), answer the
-    /// client, and [`start`](Self::start) it.
+    /// Adds a subscription, or replaces the one with the same filter. Wait for
+    /// [`subscriptions_confirmed`](Self::subscriptions_confirmed), answer the client, and [`start`](Self::start) it.
     ///
     /// # Errors
     /// If the session does not get it.
@@ -164,7 +164,8 @@ impl Connection {
         self.broker.add_subscription(&mut tree, &self.session, &mut state, subscribed, route)
     }
 
-    /// Resolves when the client can rely on its subscriptions: the store has them, and with `is_unknown` all nodes know them. `None` if it can now.
+    /// Resolves when the client can rely on its subscriptions: the store has them, and with `is_unknown` all nodes know
+    /// them. `None` if it can now.
     #[must_use]
     pub fn subscriptions_confirmed(&self, is_unknown: bool) -> Option<impl Future<Output = ()> + Send + use<>> {
         let mut pending = Pending::new(true);
@@ -201,7 +202,8 @@ impl Connection {
         Some(was_there)
     }
 
-    /// Calls `each` with the subscriptions of the session, and whether their messages go through it. It must not call the broker.
+    /// Calls `each` with the subscriptions of the session, and whether their messages go through it. It must not call
+    /// the broker.
     pub fn subscriptions(&self, mut each: impl FnMut(&Subscribed, bool)) {
         let state = self.session.state.lock();
         state.subscriptions.iter().for_each(|known| each(&known.subscribed, known.position() != NOT_ROUTED));
@@ -209,7 +211,7 @@ impl Connection {
 }
 
 impl Broker {
-    /// Closes the connections that the broker serves a subscription which the host would now refuse.
+    /// Closes the connections with a subscription at the broker that the host would now refuse.
     pub fn close_unauthorized(&self) {
         for session in self.sessions_where(|_| true) {
             let state = session.state.lock();
@@ -222,7 +224,8 @@ impl Broker {
         }
     }
 
-    /// Calls `each` with the topics that clients have subscribed to by name, and how many they are. It must not call the broker.
+    /// Calls `each` with the topics that clients have subscribed to by name, and how many they are. It must not call
+    /// the broker.
     pub fn subscribed_topics(&self, mut each: impl FnMut(&str, usize)) {
         self.subscribers.read().names().for_each(|(topic, subscribers)| each(topic, subscribers.len()));
     }
@@ -246,7 +249,7 @@ impl Broker {
             position: AtomicU32::new(NOT_ROUTED),
             subscribed,
         });
-        // The new one comes first, so that the keys of one that it replaces stay in the directory.
+        // Add the new subscription before removing the one that it replaces, so that their keys stay in the directory.
         let is_unknown = is_routed && self.add_subscriber(tree, session, state, &subscription);
         match place {
             Ok(index) => {
@@ -255,7 +258,7 @@ impl Broker {
             }
             Err(index) => {
                 if state.subscriptions.is_empty() {
-                    // Most devices have one.
+                    // Most devices have only one subscription.
                     state.subscriptions.0.reserve_exact(1);
                 }
                 state.subscriptions.0.insert(index, subscription);
@@ -305,7 +308,7 @@ impl Broker {
         }
     }
 
-    /// Replaces all subscriptions of a session, as far as its client has the rights.
+    /// Replaces all subscriptions of a session, leaving out those that its client may not have.
     pub(crate) fn set_subscriptions(
         &self,
         tree: &mut FilterTree<Subscriber>,
@@ -318,7 +321,7 @@ impl Broker {
         replaced.iter().for_each(|subscription| self.remove_subscriber(tree, state, subscription));
     }
 
-    /// Adds the subscriptions whose filters a session does not have, as far as its client has the rights. Returns whether there were any.
+    /// Adds the permitted subscriptions that a session lacks. Returns whether there were any.
     pub(crate) fn add_missing_subscriptions(
         &self,
         tree: &mut FilterTree<Subscriber>,

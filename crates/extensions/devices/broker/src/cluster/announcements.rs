@@ -1,4 +1,4 @@
-//! Tells the other nodes the keys of this one. Each node confirms an announcement, or loses its link.
+//! Announces this node's directory keys to the others. Each node must confirm an announcement, or its link is reset.
 
 use std::{sync::Arc, time::Duration};
 
@@ -19,7 +19,8 @@ const INTERVAL: Duration = Duration::from_millis(2);
 const KEYS_PER_MESSAGE: usize = 50_000;
 
 impl Cluster {
-    /// Announces a key until [`unfollow`](Self::unfollow) is called as often. Returns whether the other nodes may not know it yet.
+    /// Announces a key until [`unfollow`](Self::unfollow) is called as often. Returns whether the other nodes may not
+    /// know it yet.
     pub(crate) fn follow(&self, key: DirectoryKey) -> bool {
         let mut own = self.directory.own.lock();
         if own.follow(key) {
@@ -77,7 +78,7 @@ impl Broker {
         if is_unconfirmed { self.confirmation() } else { None }
     }
 
-    /// Announces changes. A round does not wait for the one before, so a slow node delays only the confirmations.
+    /// Announces changes until the node stops. Rounds overlap, so a slow node delays only the confirmations.
     pub(crate) async fn run_announcements(self: &Arc<Self>, cluster: &Cluster) {
         loop {
             cluster.announcement.woken().await;

@@ -1,7 +1,8 @@
-//! Gets messages that were published while a node was away: for this node itself, and for sessions that were on a lost node.
+//! Fetches the messages that were published while a node was unreachable, both for this node itself and for sessions
+//! that it has taken over from a lost node.
 //!
-//! A session that comes from a lost node first gets everything that the other nodes have kept since. Later it can only miss messages that were on their
-//! way to the lost node when it was lost.
+//! Such a session first gets everything that the other nodes have kept since the loss. After that, it only needs the
+//! messages that were still in flight to the lost node.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -57,8 +58,8 @@ impl Broker {
         let Some(cluster) = self.cluster.as_ref().filter(|_| state.is_held() || state.departure().is_some()) else {
             return;
         };
-        // A session can return to the node that others had lost. That node reads its missed messages once, for all sessions. The others forget them
-        // when it asks for the end of them, so a second reader would take them from the first.
+        // A session can return to the very node that the others had lost. That node fetches its missed messages once
+        // for all sessions, and the others then forget them, so a second reader would take them away from the first.
         if node == self.peers.local() && !mutated(BrokerMutation::OwnAbsenceFollowed) {
             return;
         }
@@ -87,7 +88,7 @@ impl Broker {
             return;
         }
         let mut nodes = cluster.directory.nodes();
-        // Later messages of these nodes come here directly.
+        // Once the other nodes know the subscriptions, they send new messages here directly.
         done(self.confirmation()).await;
         let is_complete = !nodes.is_empty() && !self.is_incomplete();
         nodes.push(self.peers.local().clone());
@@ -145,7 +146,7 @@ impl Broker {
             && self.read_missed(cluster, node, former, Kept::All, 0, is_meant).await.is_some()
             && let Some(known) = cluster.former_nodes.0.lock().get_mut(former)
         {
-            // No batch was closed in the meantime.
+            // Only this task closes batches, so `is_new` still selects the same ones.
             for batch in known.batches.iter_mut().filter(|batch| is_new(batch)) {
                 batch.asked.insert(node.clone());
             }
@@ -160,7 +161,7 @@ impl Broker {
                 batch.is_complete = others.iter().all(|node| batch.asked.contains(*node));
                 match batch.is_complete {
                     true => complete.extend(batch.sessions.clone()),
-                    // The session has begun to follow the node again.
+                    // The session is also in a later batch, which is not complete yet.
                     false => complete.retain(|number, _| !batch.sessions.contains_key(number)),
                 }
             }
@@ -177,8 +178,8 @@ impl Broker {
         self.read_missed(cluster, from, self.peers.local(), Kept::All, 0, |_| true).await.is_some()
     }
 
-    /// Reads the messages that a node has kept for a missing one, and gives them to the sessions that `is_meant` selects. Returns the position of the
-    /// last message.
+    /// Reads the messages that a node has kept for a missing one, and gives them to the sessions that `is_meant`
+    /// selects. Returns the position of the last message.
     async fn read_missed(
         self: &Arc<Self>,
         cluster: &Cluster,
@@ -207,10 +208,10 @@ impl Broker {
             let mut pending = Pending::new(true);
             for WireMessage { message, only_group, served } in page {
                 let choice = only_group.map_or(GroupChoice::Except(&served), GroupChoice::Only);
-                // The publisher has its answer.
+                // The publisher was acknowledged long ago, so nobody needs the result.
                 let _ = self.route(&message, None, choice, &mut pending, &is_meant);
             }
-            // The other node may forget these messages at the next request.
+            // Wait until the messages are saved, because the other node may forget them at the next request.
             done(pending.finish()).await;
         }
     }

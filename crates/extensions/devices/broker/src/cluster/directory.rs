@@ -1,8 +1,9 @@
-//! The directory of the clients of all nodes.
+//! Tells each node which other nodes have a session or a subscriber.
 //!
-//! Every node announces keys, and the others remember them. One key stands for all subscriptions that begin with the same two levels, one for those with a
-//! wildcard there, and one for each session. So a message goes only to nodes that may have a subscriber, and a client's session is found at once. A key has
-//! eight bytes, because a fleet has a million devices and each of them is known to all nodes.
+//! Every node announces *keys*, and the others remember them. There is one key for each session, one for all
+//! subscriptions that begin with the same two levels, and one for those with a wildcard in these levels. So a message
+//! goes only to nodes that may have a subscriber, and a session is found without asking every node. A key is a hash of
+//! only eight bytes, because every node keeps the keys of up to a million devices.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -17,17 +18,17 @@ use tickwire_pubsub::NodeId;
 
 use crate::{
     Filter, Message, SessionId,
-    wait::{Hold, Released},
+    wait::{Released, WaitGuard},
 };
 
-/// Stands for something that nodes can have. If two things had the same key, a node would only get messages that it does not need.
+/// The hash of a session, a topic prefix or a shared subscription. A collision only causes unnecessary messages.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub(crate) struct DirectoryKey(pub(crate) u64);
 
 /// The keys of all nodes.
 #[derive(Debug, Default)]
 pub(crate) struct Directory {
-    /// Announcements are queued while this is locked, so that the last one is right.
+    /// Announcements are queued under this lock, so that they are sent in the order of the changes.
     pub(super) own: Mutex<OwnKeys>,
     /// The linked nodes that have announced their keys.
     others: RwLock<BTreeMap<NodeId, HashSet<DirectoryKey>>>,
@@ -44,7 +45,7 @@ pub(super) struct OwnKeys {
     on_their_way: HashMap<DirectoryKey, u64>,
     last_round: u64,
     /// Tasks that wait for the next round.
-    waiting: Vec<Hold>,
+    waiting: Vec<WaitGuard>,
     /// The linked nodes. They were told everything when they were linked.
     pub(super) told: BTreeSet<NodeId>,
 }
@@ -55,7 +56,7 @@ pub(super) struct Round {
     number: u64,
     pub(super) added: Vec<DirectoryKey>,
     pub(super) removed: Vec<DirectoryKey>,
-    _waiting: Vec<Hold>,
+    _waiting: Vec<WaitGuard>,
 }
 
 impl DirectoryKey {
@@ -70,12 +71,12 @@ impl DirectoryKey {
         Self(context.finish().as_ref().iter().take(8).fold(0, |key, byte| key << 8 | u64::from(*byte)))
     }
 
-    /// Nodes with this session have it.
+    /// The key of a session.
     pub(crate) fn session(id: &SessionId) -> Self {
         Self::new(b's', &[&id.owner, &id.client_id])
     }
 
-    /// For subscriptions that select topics with these first levels.
+    /// The key of the subscriptions with the same first two levels as this topic.
     fn interest(topic: &str) -> Self {
         let mut levels = topic.splitn(3, '/');
         let (first, second) = (levels.next().unwrap_or_default(), levels.next());
@@ -85,12 +86,12 @@ impl DirectoryKey {
         }
     }
 
-    /// For subscriptions with a wildcard in the first two levels.
+    /// The key of all subscriptions with a wildcard in the first two levels.
     fn wildcard() -> Self {
         Self::new(b'w', &[])
     }
 
-    /// For a subscription.
+    /// The key of a subscription.
     pub(crate) fn filter(filter: &Filter) -> Self {
         let mut levels = filter.levels().splitn(3, '/').take(2);
         // `a/#` also selects `a`.
@@ -134,8 +135,8 @@ impl OwnKeys {
 
     /// Resolves when the next round is confirmed.
     pub(super) fn next_confirmation(&mut self) -> Released {
-        let (hold, released) = oneshot::channel();
-        self.waiting.push(hold);
+        let (guard, released) = oneshot::channel();
+        self.waiting.push(guard);
         released
     }
 
@@ -151,7 +152,7 @@ impl OwnKeys {
         Some(Round { number: self.last_round, added, removed, _waiting: std::mem::take(&mut self.waiting) })
     }
 
-    /// Each node has confirmed a round, or has lost its link.
+    /// Ends a round, after each node has confirmed it or lost its link.
     pub(super) fn end_round(&mut self, round: &Round) {
         for key in &round.added {
             if self.on_their_way.get(key) == Some(&round.number) {

@@ -1,4 +1,4 @@
-//! Gives the sessions of a node that stops to other nodes. Clients that are online have taken theirs along.
+//! Hands the sessions of a draining node to other nodes. Clients that have already reconnected took theirs along.
 
 use std::{
     sync::{Arc, atomic::Ordering},
@@ -20,7 +20,8 @@ const ROUNDS: usize = 20;
 const ROUND_PAUSE: Duration = Duration::from_millis(50);
 
 impl Broker {
-    /// Sends all sessions to the nodes that continue. Call it when the gateways have closed their connections. Returns how many could not be sent.
+    /// Sends all sessions to the nodes that continue. Call it when the gateways have closed their connections. Returns
+    /// how many could not be sent.
     pub async fn hand_over_sessions(self: &Arc<Self>) -> usize {
         // A session ends, and leaves the store, only when its will is published.
         while !self.sessions_where(|session| session.state.lock().is_publishing_will).is_empty() {
@@ -29,7 +30,7 @@ impl Broker {
         let Some(cluster) = &self.cluster else { return 0 };
         self.count_missed_as_lost(cluster);
         if self.successors(cluster).is_empty() && self.saver.is_some() {
-            // The node continues them when it starts again.
+            // The sessions are in the store, and continue when the node starts again.
             return 0;
         }
         self.is_leaving.store(true, Ordering::Relaxed);
@@ -56,7 +57,8 @@ impl Broker {
         left
     }
 
-    /// The messages for absent nodes end with this one. A node that has started again has fetched the messages for its earlier run.
+    /// Counts the messages that this node keeps for absent nodes as dropped, because they end with it. A node that has
+    /// restarted and is linked again has already fetched its messages.
     fn count_missed_as_lost(&self, cluster: &Cluster) {
         let linked = cluster.directory.nodes();
         for (node, messages) in cluster.missed.waiting() {
@@ -66,7 +68,13 @@ impl Broker {
         }
     }
 
-    pub(crate) fn held_sessions(&self) -> Vec<Arc<ClientSession>> {
+    /// The number of sessions that this node still has.
+    #[must_use]
+    pub fn held_session_count(&self) -> usize {
+        self.held_sessions().len()
+    }
+
+    fn held_sessions(&self) -> Vec<Arc<ClientSession>> {
         self.sessions_where(|session| session.state.lock().is_held())
     }
 
@@ -89,8 +97,8 @@ impl Broker {
         giving.await;
     }
 
-    /// Tells the other nodes that nothing is left here, so that they keep no messages for this node. Without it, they treat the node as lost, and the new
-    /// holders ask for these messages.
+    /// Tells the other nodes that no session is left here, so that they keep no messages for this node. Without it,
+    /// they treat the node as lost, and the new holders fetch those messages.
     async fn say_goodbye(&self, cluster: &Cluster) {
         let nodes = cluster.directory.nodes();
         let needs_messages =
@@ -102,7 +110,7 @@ impl Broker {
             let request = Request::Barrier { is_last: true };
             join_all(nodes.iter().map(|node| self.peers.ask(node, &request, ANSWER_TIMEOUT))).await;
         }
-        // Messages that this node still forwards or passes on.
+        // Wait for the messages that this node is still forwarding.
         cluster.flights.barrier().await;
     }
 }

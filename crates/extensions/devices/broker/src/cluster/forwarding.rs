@@ -1,8 +1,9 @@
-//! The duties of a node after it has given a session away.
+//! What a node does after it has handed a session over.
 //!
-//! Other nodes send it messages for the session until they know the new holder. It forwards them, and acknowledges them when the new holder has them.
-//! Then it asks all nodes for a barrier: each answers when the messages that it has sent so far have arrived. After that, and when no node keeps missed
-//! messages for it, it forgets the session.
+//! Other nodes keep sending it the session's messages until they know the new holder. It forwards these, and
+//! acknowledges each when the new holder has it. Then it asks all nodes for a *barrier*, to which each responds once
+//! all messages that it has sent so far have arrived. After that, and once no node keeps missed messages for this one,
+//! it forgets the session.
 
 use std::{sync::Arc, time::Duration};
 
@@ -52,14 +53,15 @@ impl Broker {
             return;
         }
         let forwarding = self.forward(session, state, Forward { messages, ..forward_of(session, state) });
-        let hold = pending.hold();
+        let guard = pending.guard();
         self.spawn("mqtt forward", async move {
             forwarding.await;
-            drop(hold);
+            drop(guard);
         });
     }
 
-    /// Tells the holder of a session that has left that a message of its client is published. The client may repeat it much later.
+    /// Tells the holder of a session that has left that a message of its client is published. The client may repeat it
+    /// much later.
     pub(crate) fn forward_receipt(
         self: &Arc<Self>,
         session: &Arc<ClientSession>,
@@ -76,7 +78,8 @@ impl Broker {
         }
     }
 
-    /// The first request is queued now. Resolves to whether any node has the session.
+    /// Forwards messages to the new holder. The first request is queued before this returns, to keep the order.
+    /// Resolves to whether any node has the session.
     fn forward(
         self: &Arc<Self>,
         session: &Arc<ClientSession>,
@@ -128,7 +131,7 @@ impl Broker {
     ) -> Detour {
         let mut state = session.state.lock();
         let was_forwarding = state.is_forwarding();
-        // The forwarder may have ended while its request was on its way.
+        // This node may have forgotten the session while the request was in flight.
         let has_left =
             matches!(state.phase, Phase::Empty | Phase::Ended) && !mutated(BrokerMutation::EndedForwarderGivesUp);
         if (was_forwarding || has_left) && is_unknown_there {
@@ -156,8 +159,8 @@ impl Broker {
         Detour::Kept(saved)
     }
 
-    /// Keeps a forwarded message for a holder that was lost before it answered. That node may have acknowledged the same message from its publisher
-    /// as a repeat, without having saved it. Returns whether the message is kept.
+    /// Keeps a forwarded message for a holder that was lost before it responded. That holder may have acknowledged the
+    /// publisher's own copy as a duplicate, without having saved this one. Returns whether the message is kept.
     fn keep_for_lost(&self, node: &NodeId, forward: &Forward) -> bool {
         let (Some(cluster), Some(queued)) = (&self.cluster, forward.messages.first()) else { return false };
         let is_kept = !mutated(BrokerMutation::UnconfirmedForwardDropped)
@@ -208,7 +211,7 @@ impl Broker {
         // A session that has continued without its newest copy may not have its subscriptions yet.
         let lacks_subscriptions =
             state.lineage.gap_us > forward.connected_us && !mutated(BrokerMutation::LostSubscriptionRefuses);
-        // Otherwise the client may have unsubscribed here. It may also have fewer rights than at its former node.
+        // Otherwise, the message needs a subscription: the client may have unsubscribed here, or lost a permission.
         let is_wanted = |queued: &Queued| {
             let topic = &*queued.message.topic;
             let mut subscriptions = state.subscriptions.iter();
@@ -296,7 +299,8 @@ impl Broker {
         has_all_ended
     }
 
-    /// Returns whether every message has arrived that any node has sent so far, and whether all nodes know the keys of each other.
+    /// Waits for a barrier from all nodes. Returns whether all messages sent so far have arrived, and all nodes know
+    /// each other's keys.
     pub(super) async fn pass_barrier(&self, cluster: &Cluster) -> bool {
         let losses = cluster.losses();
         let nodes = cluster.directory.nodes();

@@ -1,10 +1,13 @@
 //! Moves a session to the node of its newest connection.
 //!
 //! 1. That node claims the session from each node that has its key.
-//! 2. A holder closes its connection and publishes the will. Only then does it copy the session, and give it to the claiming node.
-//! 3. The new holder confirms when it has saved the session, and all nodes know its subscriptions. Without a confirmation, the copy comes back.
+//! 2. A holder closes its connection and publishes the will. Only then does it copy the session, and give it to the
+//!    claiming node.
+//! 3. The new holder confirms when it has saved the session, and all nodes know its subscriptions. Without a
+//!    confirmation, the copy comes back.
 //!
-//! Two nodes can have the same session, for example after a partition. They claim it from each other, and the copy with the lower rank moves.
+//! Two nodes can have the same session, for example after a partition. They claim it from each other, and the copy with
+//! the lower rank moves.
 
 use std::{
     sync::{Arc, atomic::Ordering},
@@ -31,7 +34,7 @@ use crate::{
 /// How many sessions are compared with copies on another node at once.
 const AT_ONCE: usize = 64;
 
-/// The pauses before a session that is on its way between two other nodes is claimed again. They double from 1 ms on.
+/// The backoff for claiming a session that is moving between two other nodes. The first pause is 1 ms.
 const PAUSES: Backoff = Backoff { first: Duration::from_micros(500), cap: Duration::from_millis(100) };
 
 /// What a node has learned while it gathered the copies of a session.
@@ -45,7 +48,7 @@ pub(crate) struct Gathered {
     pub(crate) is_unread: bool,
 }
 
-/// The answers to one round of claims.
+/// The responses to one round of claims.
 #[derive(Debug, Default)]
 struct ClaimRound {
     /// The session is on its way, or another client is connecting to it.
@@ -61,12 +64,13 @@ pub(crate) enum Settled {
     Alone,
     /// A client connects to another node, or that node gives its copy away. It compares the copies after that.
     Undecided,
-    /// Another node or another connection gets the session.
+    /// Another node has a better copy, or a newer connection.
     Outdone,
 }
 
 impl Broker {
-    /// Brings the copies of a session to this node, for a client that connects since `since_us`. If it wants a clean session, they end instead.
+    /// Brings the copies of a session to this node, for a client that connects since `since_us`. If it wants a clean
+    /// session, they end instead.
     pub(crate) async fn gather(
         self: &Arc<Self>,
         session: &Arc<ClientSession>,
@@ -90,11 +94,12 @@ impl Broker {
                 break;
             }
             let is_empty = !round.is_busy && receiver.is_none();
-            // The session may have moved between the answers of two nodes, in each round. Then the next round finds it, or other traces.
+            // The session may have moved between two nodes' responses, so that neither had it. It counts as absent only
+            // if two rounds in a row find the same traces.
             if is_empty && (nodes.is_empty() || last_traces.as_ref() == Some(&round.traces)) {
                 break;
             }
-            // A silent node can use up the time. The first empty round is still checked by a second one.
+            // A silent node can use up the deadline, but an empty round still gets a second one to confirm it.
             if self.now() >= deadline && (!is_empty || last_traces.is_some()) {
                 return Err(ConnectRefusal::Unavailable);
             }
@@ -127,7 +132,8 @@ impl Broker {
         let answers = join_all(nodes.iter().map(|node| self.claim_from(node, claim.clone()))).await;
         for (node, answer) in nodes.iter().zip(answers) {
             match answer {
-                // The copy has come before this answer, in the same lane. If it did not fit there, the node has it again.
+                // The copy was sent before this response, in the same lane. If this node had no room for it, it has
+                // gone back.
                 Ok(Answer::Confirmed) => {
                     gathered.has_forwarder = true;
                     round.is_busy = true;
@@ -166,7 +172,7 @@ impl Broker {
                 }
                 was_held = true;
                 if !claim.is_connecting {
-                    // The newer connection was accepted long ago.
+                    // The newer connection was accepted long ago, so it is too late for this one's will.
                     state.will = None;
                 }
                 if mutated(BrokerMutation::SnapshotBeforeClose) {
@@ -184,11 +190,11 @@ impl Broker {
         }
     }
 
-    /// The answer to a claim if this node gives nothing.
+    /// The response to a claim if the session stays here. `None` if it must be handed over.
     fn reason_to_stay(&self, state: &SessionState, to: &NodeId, claim: &Claim, was_held: bool) -> Option<Answer> {
         let own = self.peers.local().fingerprint();
         if let Some(since_us) = state.opening_us {
-            // Two nodes that both wait for the session must not wait for each other.
+            // Clients are connecting at both nodes. The later one wins, so that the nodes do not wait for each other.
             let is_later = (since_us, own) > (claim.rank.connected_us, to.fingerprint());
             return Some(if claim.is_connecting && is_later && !state.is_original() {
                 Answer::Newer
@@ -212,8 +218,8 @@ impl Broker {
         }
     }
 
-    /// Gives a session without a connection to another node. The request is queued now, so that forwarded messages follow it. The future must run: it
-    /// takes the session back if the other node does not confirm.
+    /// Gives a session without a connection to another node. The request is queued now, so that forwarded messages
+    /// follow it. The future must run: it takes the session back if the other node does not confirm.
     pub(super) fn depart(
         self: &Arc<Self>,
         session: &Arc<ClientSession>,
@@ -300,7 +306,8 @@ impl Broker {
         }
     }
 
-    /// Waits until a new connection is the only one of its session. If it were accepted earlier, the will of another one could follow.
+    /// Waits until a new connection is the only one of its session. If it were accepted earlier, the will of another
+    /// one could follow.
     pub(crate) async fn settle_connection(self: &Arc<Self>, session: &Arc<ClientSession>) -> Settled {
         let deadline = self.now() + millis(ANSWER_TIMEOUT);
         let mut pauses = 0;
@@ -313,8 +320,8 @@ impl Broker {
         }
     }
 
-    /// Makes one session of the copies on all linked nodes. Each holder looks for the others after they know of it, so at least one of two holders finds
-    /// the other.
+    /// Merges the copies of a session on all linked nodes. A holder searches only after the others know of its own
+    /// copy, so at least one of two holders finds the other.
     pub(crate) async fn settle(self: &Arc<Self>, session: &Arc<ClientSession>) -> Settled {
         let mut settled = Settled::Alone;
         let Some(cluster) = &self.cluster else { return settled };
@@ -325,7 +332,7 @@ impl Broker {
             let Some(claim) = self.claim_of(session) else { return Settled::Outdone };
             let rank = claim.rank;
             match self.claim_from(node, claim).await {
-                // That node claims the session now.
+                // That node has the better copy, and will claim this one.
                 Ok(Answer::Newer) => {
                     let mut state = session.state.lock();
                     if state.rank() == rank {
@@ -346,7 +353,8 @@ impl Broker {
         settled
     }
 
-    /// `None` if this node need not claim the session: it does not hold it, will compare it later, or gives it away itself.
+    /// `None` if this node need not claim the session: it does not hold it, will compare it later, or gives it away
+    /// itself.
     fn claim_of(&self, session: &ClientSession) -> Option<Claim> {
         let state = session.state.lock();
         let has_claim = state.is_held() && state.opening_us.is_none() && !self.is_leaving.load(Ordering::Relaxed);

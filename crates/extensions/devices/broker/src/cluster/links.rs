@@ -1,4 +1,4 @@
-//! Links that begin and break, and what this node may not know because of them.
+//! Handles links that come up and break, and tracks what this node may have missed because of them.
 
 use std::{
     collections::BTreeMap,
@@ -27,16 +27,18 @@ use crate::{
     Broker, Message,
     clients::ClientSession,
     routing::RecentlyRetained,
-    wait::{Flights, Hold, Released, Wakeup, done},
+    wait::{Flights, Released, WaitGuard, Wakeup, done},
 };
 
-/// How long a linked node may take to answer. The link to a node that hangs breaks earlier. Shorter pauses of both nodes can add up, and must fit.
+/// How long a linked node may take to respond. The link to a node that hangs breaks sooner, but shorter pauses of both
+/// nodes can add up to almost this.
 pub(crate) const ANSWER_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The pause before a node is asked again.
 pub(super) const RETRY: Duration = Duration::from_millis(200);
 
-/// How long after the loss of a node its sessions may only be in the store. The others need some seconds to notice that it is gone.
+/// For this long after the loss of a node, its sessions may exist only in the store. The others need a few seconds to
+/// notice the loss and take them over.
 const LOST_NODES_MS: u64 = 60_000;
 
 /// The two ends of a broken link notice it within this time.
@@ -61,7 +63,7 @@ pub(crate) struct Cluster {
     /// From how many nodes this one gets the messages that it has missed.
     catching_up: AtomicUsize,
     has_joined: AtomicBool,
-    joining: (Mutex<Option<Hold>>, Shared<Released>),
+    joining: (Mutex<Option<WaitGuard>>, Shared<Released>),
 }
 
 #[derive(Debug, Default)]
@@ -78,7 +80,7 @@ struct LinkHistory {
 
 impl Cluster {
     pub(crate) fn new(missed_bytes: usize) -> Self {
-        let (hold, joined) = oneshot::channel();
+        let (guard, joined) = oneshot::channel();
         Self {
             directory: Directory::default(),
             missed: MissedMessages::new(missed_bytes),
@@ -91,25 +93,26 @@ impl Cluster {
             links: Mutex::default(),
             catching_up: AtomicUsize::new(0),
             has_joined: AtomicBool::new(false),
-            joining: (Mutex::new(Some(hold)), joined.shared()),
+            joining: (Mutex::new(Some(guard)), joined.shared()),
         }
     }
 
     /// Resolves when the node knows the others. Before that, messages could not reach their subscribers.
     pub(crate) async fn joined(&self) {
         if !self.has_joined.load(Ordering::Acquire) {
-            // Nothing is ever sent.
+            // The sender is only ever dropped, so there is no value.
             let _ = self.joining.1.clone().await;
         }
     }
 
-    /// The nodes that need a message now. If it `is_lasting`, it is kept for the nodes that are away, and the result has its position.
+    /// The nodes that need a message now. If it `is_lasting`, it is kept for the nodes that are away, and the result
+    /// has its position.
     pub(crate) fn choose_nodes(&self, message: &Arc<Message>, is_lasting: bool) -> (Vec<NodeId>, Option<u64>) {
         let version = self.missed.version();
         let mut nodes = self.directory.nodes_for(message);
         let position = if is_lasting { self.missed.add(message) } else { None };
         if self.missed.version() != version {
-            // A node has left or returned in this moment.
+            // A node has left or returned just now. Look again, so that it gets the message in one way or the other.
             nodes.extend(self.directory.nodes_for(message));
             nodes.sort();
             nodes.dedup();
@@ -147,7 +150,7 @@ impl Broker {
     /// Waits until the linked nodes and this one know the keys of each other. Clients can connect after that.
     pub async fn join(&self) {
         let Some(cluster) = &self.cluster else { return };
-        // A node announces its keys before it answers anything in the same lane.
+        // A node announces its keys before it responds in the same lane, so this round trip also brings theirs.
         done(self.confirmation()).await;
         cluster.has_joined.store(true, Ordering::Release);
         cluster.joining.0.lock().take();
@@ -175,7 +178,7 @@ impl Broker {
         is_none_absent && self.is_linked_with_all()
     }
 
-    /// Whether each living node has got the announcements of this one, or knows that it has not.
+    /// Whether every running node either has this node's announcements, or has noticed that its link is broken.
     pub(super) fn is_heard_by_all(&self, cluster: &Cluster) -> bool {
         let links = cluster.links.lock();
         let is_noticed = links.absent.is_empty() || links.lost_at.is_none_or(|at| at + NOTICE_MS <= self.now());
@@ -183,7 +186,8 @@ impl Broker {
         is_noticed && self.is_linked_with_all()
     }
 
-    /// A time until which this node knew all connections, in microseconds since the Unix epoch. `None` if it still does.
+    /// Until when this node knew of all connections in the cluster, in microseconds since the Unix epoch. `None` if it
+    /// still does.
     pub(crate) fn whole_until_us(&self) -> Option<i64> {
         let lost_at = self.cluster.as_ref()?.links.lock().absent.values().copied().min();
         let Some(lost_at) = lost_at else { return self.is_incomplete().then_some(0) };
@@ -217,7 +221,7 @@ impl Broker {
         let node = node.clone();
         self.spawn("mqtt link", async move {
             let Some(cluster) = &broker.cluster else { return };
-            // The other node must know the subscriptions of this one before it stops to keep messages for it.
+            // The other node must know this node's subscriptions before it stops keeping messages for it.
             announced.await;
             join(broker.get_missed(cluster, &node, number), broker.settle_with(&node)).await;
         });
@@ -243,7 +247,7 @@ impl Broker {
         cluster.directory.own.lock().told.remove(node);
         let mut links = cluster.links.lock();
         links.numbers.remove(node);
-        // It has announced nothing, or has said goodbye.
+        // A node that has announced nothing, or has drained, has no sessions that could miss messages.
         if !cluster.directory.nodes().contains(node) {
             return;
         }

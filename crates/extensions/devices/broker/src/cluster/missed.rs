@@ -1,7 +1,7 @@
-//! Messages for nodes that cannot be reached: they are lost, hang, or are on the other side of a partition.
+//! Keeps messages for nodes that are *away*: crashed, hanging, or on the other side of a network partition.
 //!
-//! While a node is away, the others keep the messages that their clients publish with QoS 1 and 2. The node asks for them when it returns. If it does
-//! not return, the nodes that continue its sessions ask.
+//! While a node is away, the others keep the messages that their clients publish with QoS 1 and 2. The node fetches
+//! them when it returns. If it does not, the nodes that take over its sessions fetch them.
 
 use std::{
     collections::{BTreeMap, VecDeque},
@@ -22,7 +22,7 @@ use crate::{BrokerMutation, Message};
 /// How long messages are kept for a node.
 pub(crate) const KEPT_MS: u64 = 10 * 60 * 1_000;
 
-/// An answer ends with the message that exceeds this many bytes.
+/// A response ends with the message that exceeds this many bytes.
 const PAGE_BYTES: usize = 1024 * 1024;
 
 /// The messages that other nodes have missed.
@@ -36,7 +36,7 @@ pub(crate) struct MissedMessages {
     lost: AtomicUsize,
 }
 
-/// Which messages are meant.
+/// Selects among the messages that are kept for a node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Kept {
     /// All since the node has left.
@@ -108,7 +108,8 @@ impl MissedMessages {
         self.version() > 0 && !self.log.lock().away.is_empty()
     }
 
-    /// Rises when a node leaves or returns. A publisher that sees another version than before looks again for nodes with subscribers.
+    /// Rises when a node leaves or returns. A publisher that sees another version than before looks again for nodes
+    /// with subscribers.
     pub(crate) fn version(&self) -> u64 {
         self.version.load(Ordering::Acquire)
     }
@@ -176,7 +177,8 @@ impl MissedMessages {
         }
     }
 
-    /// The next messages that a node has missed, after a position, and the position of the last one. If the node itself asks and has all, it is back.
+    /// The next page of the messages that a node has missed, and the position of the last one. When the node itself has
+    /// fetched them all, it no longer counts as away.
     pub(crate) fn page(&self, node: &NodeId, kept: Kept, after: u64, is_itself: bool) -> (Vec<WireMessage>, u64) {
         let mut log = self.log.lock();
         let Some(away) = log.away.get(node) else { return (Vec::new(), after) };

@@ -1,8 +1,8 @@
-//! The rules between nodes.
+//! The protocol between the brokers of a cluster.
 //!
-//! The [`directory`] knows where sessions and subscriptions are. [`handover`] moves a session to the node of its newest connection, and its former
-//! holder keeps [`forwarding`] messages until a barrier shows that nothing more is on its way there. Messages for nodes that are away wait in [`missed`], and
-//! [`catch_up`] gets them.
+//! The [`directory`] knows where sessions and subscriptions are. [`handover`] moves a session to the node of its newest
+//! connection, and its former holder keeps [`forwarding`] messages until none is in flight to it. Messages for
+//! unreachable nodes wait in [`missed`], and [`catch_up`] fetches them.
 
 mod announcements;
 mod catch_up;

@@ -33,7 +33,8 @@ pub(crate) enum Request {
     Give(Box<SessionCopy>),
     /// Take messages for a session that was given to the node.
     Forward(Box<Forward>),
-    /// Answer when all messages that the node has sent so far have arrived. With `is_last`, the asking node stops and needs no more messages.
+    /// Answer when all messages that the node has sent so far have arrived. With `is_last`, the asking node stops and
+    /// needs no more messages.
     Barrier { is_last: bool },
     /// Read the messages that a node has missed, after a position.
     Missed { node: NodeId, kept: Kept, after: u64 },
@@ -53,7 +54,7 @@ pub(crate) enum Request {
     KeepForUser { user: String, message: Arc<Message>, messages_max: usize },
 }
 
-/// The answer to a [`Request`].
+/// The response to a [`Request`].
 #[derive(Debug)]
 pub(crate) enum Answer {
     Routed(Routed),
@@ -78,7 +79,7 @@ pub(crate) enum Answer {
     Symbols(Vec<String>),
 }
 
-/// A message between nodes. With QoS 0, it is a notice.
+/// A message between nodes. With QoS 0, it is sent without waiting for a response.
 #[derive(Debug, Clone)]
 pub(crate) struct WireMessage {
     pub(crate) message: Arc<Message>,
@@ -100,7 +101,7 @@ pub(crate) struct Claim {
     pub(super) is_clean: bool,
 }
 
-/// Things that reached a node after it gave their session away.
+/// Messages and receipts that reached a node after it had handed their session over.
 #[derive(Debug, Clone)]
 pub(crate) struct Forward {
     pub(super) id: SessionId,
@@ -164,7 +165,8 @@ impl Broker {
         handlers.on_unlinked(move |node| broker.unlinked(node));
     }
 
-    /// The symbols that another node owns. Empty if `known` is the fingerprint of their list, or if the node does not answer.
+    /// The symbols that another node owns. Empty if `known` is the fingerprint of their list, or if the node does not
+    /// answer.
     pub async fn symbols_of(&self, node: &NodeId, known: u64) -> Vec<String> {
         match self.peers.ask(node, &Request::Symbols { known }, SYMBOLS_TIMEOUT).await {
             Ok(Answer::Symbols(symbols)) => symbols,

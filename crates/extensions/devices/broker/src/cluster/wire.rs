@@ -36,7 +36,7 @@ impl requests::Request for Request {
     fn lane(&self) -> Lane {
         match self {
             Self::Announce { .. } | Self::NewestConnection(_) => Lane::Control,
-            // A session arrives before the answer to its claim, and before the messages that are forwarded to it.
+            // A session arrives before the response to its claim, and before the messages that are forwarded to it.
             Self::Claim(_) | Self::Give(_) | Self::Forward(_) | Self::Barrier { .. } => Lane::Ingest,
             Self::Publish(_) | Self::Command(_) | Self::KeepForUser { .. } => Lane::Ingest,
             Self::Retained { .. } | Self::Retain(_) | Self::Missed { .. } => Lane::Bulk,
@@ -139,7 +139,7 @@ fn from_request(body: server_mqtt_request::Body) -> Option<Request> {
             hops: forward.hops,
         })),
         Body::Barrier(barrier) => Request::Barrier { is_last: barrier.is_last },
-        // Only for nodes up to 0.3.0.
+        // The protobuf message still has these fields, but no supported release sends them.
         Body::Take(_) | Body::Keep(_) => return None,
         Body::Missed(pb::ServerMqttMissedRequest { node, only_on_their_way, after }) => Request::Missed {
             node: from_node(&node?),
@@ -298,7 +298,7 @@ pub(crate) fn to_message(message: &Message) -> pb::ServerMqttMessage {
     }
 }
 
-/// A message that may stay for long gets its own memory. Otherwise it would keep the whole packet or page in which it has arrived.
+/// Copies the payload, because a slice would keep its whole packet or page in memory while the message is queued.
 pub(crate) fn from_message(mut message: pb::ServerMqttMessage) -> Option<Message> {
     message.payload = Bytes::copy_from_slice(&message.payload);
     message.properties = Bytes::copy_from_slice(&message.properties);
@@ -345,8 +345,8 @@ pub(crate) fn to_copy(copy: &SessionCopy) -> pb::ServerMqttKeep {
         session: Some(to_session(copy)),
         expires_in_ms: copy.expires_in_ms,
         connected_us: copy.lineage.connected_us,
-        may_use_devices: copy.rights.may_use_devices,
-        allow: copy.rights.allow.clone(),
+        may_use_devices: copy.permissions.may_use_devices,
+        allow: copy.permissions.allow.clone(),
         will: copy.will.as_deref().map(to_will),
         expiry_s: copy.expiry,
         offline_ms: copy.offline_ms,
@@ -362,7 +362,7 @@ fn from_copy(copy: pb::ServerMqttKeep) -> Option<SessionCopy> {
     let doubt = if copy.is_will_doubtful { WillDoubt::Unchecked } else { WillDoubt::None };
     Some(SessionCopy {
         id: SessionId { owner: copy.owner.into(), client_id: copy.client_id.into() },
-        rights: SavedRights { may_use_devices: copy.may_use_devices, allow: copy.allow },
+        permissions: SavedRights { may_use_devices: copy.may_use_devices, allow: copy.allow },
         known: copy.known.iter().map(from_id).collect(),
         expiry: copy.expiry_s,
         expires_in_ms: copy.expires_in_ms,
@@ -409,23 +409,20 @@ fn to_session(copy: &SessionCopy) -> pb::ServerMqttSession {
         Some(queued) => to_queued(*packet_id, queued),
         None => server_mqtt_session::Queued { packet_id: u32::from(*packet_id), ..Default::default() },
     });
-    let former_nodes: Vec<_> = copy.former_nodes.iter().map(|former| to_node(&former.node)).collect();
     pb::ServerMqttSession {
         subscriptions: copy.subscriptions.iter().map(to_subscription).collect(),
         queued: sent.chain(waiting.iter().map(|queued| to_queued(0, queued))).collect(),
         received: received.iter().map(|packet_id| u32::from(*packet_id)).collect(),
-        exists: true,
         connected_us: copy.lineage.connected_us,
-        former_node: former_nodes.last().cloned(),
-        has_all_of_former_node: false,
         receipts: to_receipts(&copy.receipts),
-        former_nodes,
+        former_nodes: copy.former_nodes.iter().map(|former| to_node(&former.node)).collect(),
         clean_us: copy.lineage.clean_us,
         gap_us: copy.lineage.gap_us,
+        ..Default::default()
     }
 }
 
-/// A copy without a name, rights and times.
+/// Reads the messages and subscriptions of a session. The caller adds its id, permissions and expiry.
 fn from_session(session: pb::ServerMqttSession) -> Option<SessionCopy> {
     let mut messages = SavedSession::default();
     for queued in session.queued {
@@ -435,16 +432,18 @@ fn from_session(session: pb::ServerMqttSession) -> Option<SessionCopy> {
         }
     }
     messages.received = session.received.into_iter().map(u16::try_from).collect::<Result<_, _>>().ok()?;
+
+    // Rows written by 0.3.0 name at most one lost node, in other fields.
     let mut former_nodes = session.former_nodes;
     if former_nodes.is_empty() && !session.has_all_of_former_node {
         former_nodes.extend(session.former_node);
     }
-    // Version 0.3.0 does not know whether a session has continued from its newest copy.
+    // Rows written by 0.3.0 do not say whether the session has diverged, so assume that it did at its last connection.
     let gap_us = if session.gap_us == 0 { session.connected_us } else { session.gap_us };
     Some(SessionCopy {
         id: SessionId { owner: "".into(), client_id: "".into() },
         lineage: Lineage { connected_us: session.connected_us, clean_us: session.clean_us, gap_us },
-        rights: SavedRights::default(),
+        permissions: SavedRights::default(),
         subscriptions: session.subscriptions.iter().map(from_subscription).collect::<Option<_>>()?,
         messages,
         receipts: from_receipts(session.receipts)?,
@@ -546,7 +545,7 @@ mod tests {
     use super::*;
 
     /// A session as version 0.3.0 writes it, with a will and a lost node.
-    fn kept_by_older_version() -> pb::ServerMqttKeep {
+    fn stored_by_0_3_0() -> pb::ServerMqttKeep {
         let message = to_message(&Message::new("a/b".into(), "x".into(), Bytes::new(), Qos::ExactlyOnce, true));
         // A delivery that only waits for its end has neither a message nor a QoS.
         let queued = |packet_id, message: Option<_>| server_mqtt_session::Queued {
@@ -569,8 +568,8 @@ mod tests {
     }
 
     #[test]
-    fn session_of_the_older_version_is_read_whole() {
-        let copy = from_kept(kept_by_older_version(), 10_000).unwrap();
+    fn session_stored_by_0_3_0_is_read_whole() {
+        let copy = from_kept(stored_by_0_3_0(), 10_000).unwrap();
         let subscribed = Subscribed {
             filter: Filter::new("a/#").unwrap(),
             qos: Qos::ExactlyOnce,
@@ -589,18 +588,13 @@ mod tests {
     }
 
     #[test]
-    fn session_arrives_as_it_was_sent_and_has_the_fields_of_the_older_version() {
+    fn session_arrives_as_it_was_sent() {
         let id = MessageId { published_us: 7, fingerprint: 8 };
-        let mut copy = from_kept(kept_by_older_version(), 0).unwrap();
+        let mut copy = from_kept(stored_by_0_3_0(), 0).unwrap();
         copy.known = vec![id];
         copy.receipts = vec![(2, Receipt { id: Some(id), stage: ReceiptStage::Unconfirmed })];
         copy.lineage.clean_us = 3;
-        let sent = to_copy(&copy);
-        assert_eq!(format!("{:?}", from_copy(sent.clone()).unwrap()), format!("{copy:?}"));
-        let new = sent.session.unwrap();
-        let older =
-            pb::ServerMqttSession { receipts: Vec::new(), former_nodes: Vec::new(), clean_us: 0, gap_us: 0, ..new };
-        assert_eq!(Some(older), kept_by_older_version().session);
+        assert_eq!(format!("{:?}", from_copy(to_copy(&copy)).unwrap()), format!("{copy:?}"));
     }
 
     #[test]

@@ -1,7 +1,8 @@
 //! Commands to devices.
 //!
-//! A device is a client whose credential has a name. A command arrives on `device/ID/commands/NUMBER`, at the newest connection that has subscribed to
-//! it. The device replies on the response topic of the message, which is `device/ID/replies/NUMBER`.
+//! A device is a client whose credential has a name. A command arrives on `device/ID/commands/NUMBER`, at the newest
+//! connection that has subscribed to it. The device replies on the response topic of the message, which is
+//! `device/ID/replies/NUMBER`.
 
 use std::{cmp::Reverse, sync::Arc, time::Duration};
 
@@ -24,7 +25,8 @@ use crate::{
     wait::Pending,
 };
 
-/// How long another node may take to answer a question, and how much longer than its deadline to report the timeout of a command.
+/// How long another node may take to respond to a query, and how much later than a command's deadline it may report the
+/// timeout.
 const GRACE: Duration = Duration::from_secs(1);
 
 /// Whether a device can have this name. It is one level of a topic.
@@ -34,7 +36,8 @@ pub fn is_device_name(name: &str) -> bool {
 }
 
 impl Message {
-    /// When a command expires. `None` for other messages, whose delivery MQTT completes once it has begun.
+    /// When a command expires. `None` for other messages, because MQTT completes a delivery that has begun even after
+    /// its expiry.
     #[inline]
     #[must_use]
     pub fn command_end(&self) -> Option<u64> {
@@ -42,7 +45,8 @@ impl Message {
     }
 }
 
-/// The rest of the deadline of a command from another node. A link or a frozen node can hold a request for any time.
+/// What is left of the deadline of a command from another node. A slow link or a frozen node can delay a request for
+/// any time.
 #[must_use]
 pub fn time_left(deadline: Duration, awaited_until_us: Option<i64>, unix_us: i64) -> Duration {
     let Some(until_us) = awaited_until_us.filter(|_| !mutated(BrokerMutation::DeadlineRestarted)) else {
@@ -166,7 +170,7 @@ impl Broker {
             connected.remove(&device);
         }
         drop(connected);
-        // A device whose next connection is here already was never gone.
+        // A device that is already reconnecting here does not count as disconnected.
         if state.opening_us.is_none() {
             self.report_device(DeviceEvent::Disconnected, &device, &session.id.client_id);
         }
@@ -201,8 +205,8 @@ impl Broker {
                 devices.extend(others);
             }
         }
-        if let Some(sites) = self.sites() {
-            devices.extend(sites.list().await);
+        if let Some(edge_devices) = self.edge_devices() {
+            devices.extend(edge_devices.list().await);
         }
         devices.sort_unstable();
         devices.dedup();
@@ -236,8 +240,8 @@ impl Broker {
                 Ok(_) | Err(_) => is_unknown = true,
             }
         }
-        if let Some(sites) = self.sites() {
-            match sites.command(command.device, command.payload, wants_reply, deadline).await {
+        if let Some(edge_devices) = self.edge_devices() {
+            match edge_devices.command(command.device, command.payload, wants_reply, deadline).await {
                 CommandOutcome::Offline => {}
                 CommandOutcome::Unreachable => is_unknown = true,
                 outcome => return outcome,
@@ -251,7 +255,8 @@ impl Broker {
         outcome
     }
 
-    /// The nodes where a device may take commands, the one with its newest connection first. Those that do not say when it connected come last.
+    /// The nodes at which a device may take commands, ordered by its newest connection. Nodes that do not respond come
+    /// last.
     async fn nodes_of_device(&self, device: &str) -> Vec<NodeId> {
         let here = self.newest_connection(device).map(|connected_us| (connected_us, self.peers.local().clone()));
         let others = self.cluster.as_ref().map(|cluster| cluster.directory.subscribed(&format!("device/{device}")));
@@ -305,8 +310,8 @@ impl Broker {
         self.within(deadline, answered).await.and_then(Result::ok).unwrap_or(CommandOutcome::Timeout)
     }
 
-    /// The newest connection of a device that has subscribed to its commands, and the QoS of its subscription. An older connection may be dead
-    /// without anybody knowing it.
+    /// The newest connection of a device that has subscribed to its commands, and the QoS of its subscription. An older
+    /// connection may be dead without anybody knowing it.
     fn command_subscriber(&self, device: &str, topic: &str) -> Option<(Arc<ClientSession>, Qos)> {
         let mut sessions = self.devices.connected.lock().get(device)?.clone();
         if !mutated(BrokerMutation::OldestConnectionCommanded) {

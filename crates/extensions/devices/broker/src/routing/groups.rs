@@ -1,7 +1,8 @@
-//! Shared subscriptions (`$share/GROUP/FILTER`). Of all nodes with members, one delivers each message.
+//! Shared subscriptions (`$share/GROUP/FILTER`), which deliver each message to one member in the cluster.
 //!
-//! Every node with a member gets the message, and all of them choose the same node among those whose members have connections. While members come or
-//! go, nodes may disagree for some milliseconds. Two members may get a message then. If none gets it, the node of the publisher chooses.
+//! Every node with a member gets the message, and each computes which of them delivers it, preferring nodes with
+//! connected members. While members come or go, the nodes may disagree for a few milliseconds, and two members may get
+//! the message. If none does, the publisher's node picks one.
 
 use std::sync::{Arc, atomic::Ordering};
 
@@ -22,13 +23,13 @@ pub(crate) type GroupKeys = SmallVec<[DirectoryKey; 2]>;
 /// The keys by which nodes know the members of a shared subscription.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Group {
-    /// Nodes with members have it.
+    /// Announced by nodes that have members.
     pub(crate) members: DirectoryKey,
-    /// Nodes with connected members have it.
+    /// Announced by nodes that have connected members.
     connected: DirectoryKey,
 }
 
-/// The part of a session in its shared subscriptions. The higher one is preferred.
+/// The state of a session in its shared subscriptions. Members with a later variant are preferred.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum GroupRole {
     /// The node does not hold the session.
@@ -79,7 +80,8 @@ impl Broker {
         }
     }
 
-    /// The members that get a message: one of each group in which this node delivers it. The other groups are added to `declined`.
+    /// The members that get a message: one of each group in which this node delivers it. The other groups are added to
+    /// `declined`.
     pub(super) fn chosen_members<'t>(
         &self,
         mut members: Vec<&'t Subscriber>,
@@ -90,7 +92,7 @@ impl Broker {
         let key_of = |member: &Subscriber| member.subscription.group.as_ref().map(|group| group.members);
         members.sort_by_key(|member| key_of(member));
         let turn = match message.qos {
-            // A repeat must reach the member that can recognise it.
+            // A duplicate must reach the same member, because only that one can recognise it.
             Qos::ExactlyOnce if self.cluster.is_some() => (mix(message.published_us.cast_unsigned()) >> 32) as usize,
             _ => self.next_member.fetch_add(1, Ordering::Relaxed),
         };
@@ -122,8 +124,8 @@ impl Broker {
         comes_first(self.peers.local(), &others, message.published_us)
     }
 
-    /// Gives the undelivered messages of a session that has ended to other members of its shared subscriptions. The client may have those with QoS 2
-    /// that were sent, so they are not passed on (MQTT-4.8.2-5).
+    /// Gives the undelivered messages of a session that has ended to other members of its shared subscriptions. The
+    /// client may have those with QoS 2 that were sent, so they are not passed on (MQTT-4.8.2-5).
     pub(crate) fn pass_to_other_members(self: &Arc<Self>, ended: &SessionCopy) {
         let sent = ended.messages.sent.iter().filter_map(|(_, queued)| queued.as_ref());
         let unfinished = sent.filter(|queued| queued.qos < Qos::ExactlyOnce).chain(&ended.messages.waiting);
@@ -183,7 +185,8 @@ fn best_member<'t>(members: &[&'t Subscriber], turn: usize) -> (&'t Subscriber, 
     best
 }
 
-/// Whether this node is the first one in the order for a message (Thaler and Ravishankar, Using name-based mappings to increase hit rates, 1998).
+/// Whether this node ranks first for a message, by rendezvous hashing (Thaler and Ravishankar, Using name-based
+/// mappings to increase hit rates, 1998).
 fn comes_first(own: &NodeId, others: &[NodeId], published_us: i64) -> bool {
     let rank = |node: &NodeId| (mix(node.fingerprint() ^ mix(published_us.cast_unsigned())), node.clone());
     let own = rank(own);

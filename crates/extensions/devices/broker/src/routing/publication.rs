@@ -1,5 +1,5 @@
-//! Publishes a message on all nodes. Its publisher gets the result when every node with a subscriber has the message, or when the message is kept
-//! for a node that is away.
+//! Publishes a message on all nodes. Its publisher gets the result when every node with a subscriber has the message,
+//! or when the message is kept for a node that is away.
 
 use std::{
     fmt,
@@ -38,7 +38,7 @@ pub enum Refusal {
     /// The node stops.
     #[error("the node stops")]
     Leaving,
-    /// The script of its room, or the key of its site, does not accept it.
+    /// The room's guard, or the key of the edge location, does not accept it.
     #[error("the room's guard or the edge location's key refuses the message")]
     Guard,
 }
@@ -95,7 +95,8 @@ pub(crate) struct Origin<'a> {
     pub(crate) from: Option<&'a Arc<ClientSession>>,
     /// Its topic for clients without sessions, if that is known.
     pub(crate) channel: Option<&'a Topic>,
-    /// It was published before. Clients without sessions have it, and would not recognise it.
+    /// Whether it was published before. Clients without sessions then do not get it, because they cannot drop
+    /// duplicates.
     pub(crate) is_repeat: bool,
     /// The result must mean that all nodes have it, also with QoS 0.
     pub(crate) is_awaited: bool,
@@ -121,7 +122,7 @@ impl Drop for Sending {
     }
 }
 
-/// The answers of all nodes to one message.
+/// The responses of all nodes to one message.
 #[derive(Debug, Default)]
 struct Tally {
     receivers: usize,
@@ -166,8 +167,8 @@ impl Broker {
         self.publish_of_client(message.published_at(published_us), Origin::default())
     }
 
-    /// The time of a message that is published now, in microseconds since the Unix epoch. No other message of this node has the same, and the newest
-    /// retained message of a topic remains, also if the clock was set back since the one before.
+    /// The time for a message that is published now, in microseconds since the Unix epoch. It is unique on this node,
+    /// and later than the topic's retained message, even if the clock was set back.
     pub(crate) fn publication_time(&self, message: &Message) -> i64 {
         let changed_at = if message.retain { self.retained.read().changed_at(&message.topic) } else { None };
         let now = self.host.unix_us().max(changed_at.map_or(0, |before| before.saturating_add(1)));
@@ -178,7 +179,7 @@ impl Broker {
 
     /// Publishes a message to the subscribers of all nodes.
     pub(crate) fn publish_everywhere(self: &Arc<Self>, message: Arc<Message>, origin: Origin<'_>) -> Published {
-        // Also a repeat: a crash may have come before its first attempt was in the queue.
+        // A duplicate is queued too, because a crash may have kept its first attempt out of the queue.
         match self.core_queue.get() {
             None => self.publish_in_cluster(message, origin),
             Some(queue) => {
@@ -191,7 +192,8 @@ impl Broker {
         // The sender of a message to a user wants to know whether anybody has it.
         let is_to_user = is_user_topic(&message.topic);
         let is_answered = message.qos > Qos::AtMostOnce || is_to_user || origin.is_awaited;
-        // It begins before any node is chosen, so that a barrier covers each message that was routed by older knowledge.
+        // The flight begins before the nodes are chosen, so that a barrier covers every message routed by an older
+        // directory.
         let flight = self.cluster.as_ref().filter(|_| is_answered).map(|cluster| cluster.flights.begin());
         let mut pending = Pending::new(message.qos > Qos::AtMostOnce || origin.is_awaited);
         let mut tally = Tally::default();
@@ -252,7 +254,8 @@ impl Broker {
         pending: Option<Released>,
     ) -> Published {
         let is_to_user = is_user_topic(&message.topic);
-        // The sender of a message to a user learns that the user is not there, so it is not kept for nodes that are away.
+        // The sender of a message to a user learns that the user is not there, so it is not kept for nodes that are
+        // away.
         let (nodes, kept_at) = cluster.choose_nodes(&message, !is_to_user && message.qos > Qos::AtMostOnce);
         self.count_lost_missed(cluster);
         if nodes.is_empty() && tally.declined.is_empty() {
@@ -274,13 +277,14 @@ impl Broker {
             }
             done(pending).await;
             let result = tally.conclude(&sending.broker, &message);
-            // The whole guard must live until here.
+            // Dropping it explicitly makes the future capture the whole guard, not only the fields that it uses.
             drop(sending);
             result
         }))
     }
 
-    /// While members come and go, each node may leave a shared subscription to the others. One of them must then deliver.
+    /// While members come and go, each node may leave a shared subscription to the others. One of them must then
+    /// deliver.
     async fn serve_declined_groups(self: &Arc<Self>, message: &Arc<Message>, tally: &mut Tally) {
         for (group, node) in std::mem::take(&mut tally.declined) {
             if !tally.served.contains(&group) && !mutated(BrokerMutation::GroupUnserved) {
@@ -306,7 +310,8 @@ impl Broker {
         routed
     }
 
-    /// Sends a message to another node until that node has it. If the node cannot be reached, it gets the message later.
+    /// Sends a message to another node until that node has it. If the node cannot be reached, it gets the message
+    /// later.
     fn send(
         self: &Arc<Self>,
         node: NodeId,
@@ -345,7 +350,7 @@ impl Broker {
         self.dropped(DropReason::NodeUnreachable, cluster.missed.take_lost(), "nodes that are away");
     }
 
-    /// Takes a message of another node. Returns the answer, and the work that it must wait for.
+    /// Takes a message of another node. Returns the response, and the work that it must wait for.
     pub(crate) fn receive(
         self: &Arc<Self>,
         from: &NodeId,
@@ -355,7 +360,8 @@ impl Broker {
         let now = self.now();
         let WireMessage { message, only_group, .. } = message.arrived(now);
         if !mutated(GatewayMutation::ReplyOnlyAtHolder) {
-            // The node of a device gets all messages on its topics, because the device has subscribed to its commands.
+            // This lets a device reply through any node. The node that waits for the reply gets all messages on the
+            // device's topics, because the device has subscribed to its commands there.
             self.devices.replied(&message);
         }
         let choice = only_group.map_or(GroupChoice::Agreed, GroupChoice::Only);

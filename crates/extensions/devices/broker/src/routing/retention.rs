@@ -1,4 +1,5 @@
-//! Keeps the retained messages of all nodes equal. Every node gets each of them, and nodes read those of each other when they are linked.
+//! Keeps the retained messages of all nodes equal. Every node gets each of them, and nodes read those of each other
+//! when they are linked.
 
 use std::{collections::VecDeque, sync::Arc};
 
@@ -21,7 +22,8 @@ const PAGE: usize = 500;
 /// How long a node remembers each removal of a retained message, within the limit of retained messages.
 const REMOVED_KEPT_US: i64 = 24 * 3_600 * 1_000_000;
 
-/// How many older removals it remembers. Without its removal, a message returns with an old folder or from the queue of a site.
+/// How many older removals are remembered. Once a removal is forgotten, an outdated data directory or an edge node's
+/// queue can bring its message back.
 const OLD_REMOVALS_MAX: usize = 100_000;
 
 /// How long a message may be on its way from a node that is lost.
@@ -31,7 +33,8 @@ const RECENT_BYTES_MAX: usize = 1 << 20;
 /// How many recent messages are sent in one request.
 const RECENT_AT_ONCE: usize = 16;
 
-/// The topics of the last retained messages from other nodes. A node that is lost may have sent them to only some of the others.
+/// The topics of the last retained messages from other nodes. A node that is lost may have sent them to only some of
+/// the others.
 #[derive(Debug, Default)]
 pub(crate) struct RecentlyRetained(Mutex<RecentTopics>);
 
@@ -171,8 +174,9 @@ impl Broker {
     pub(crate) fn tidy_retained(&self) {
         let mut retained = self.retained.write();
         let mut expired = retained.remove_expired(self.now());
-        if self.has_own_folder() && !mutated(BrokerMutation::ExpiryForgotten) {
-            // An old folder can have the message before this one. The server's own records all expire.
+        if self.has_data_directory() && !mutated(BrokerMutation::ExpiryForgotten) {
+            // An outdated data directory may have the topic's previous message, so the expiry is remembered as a
+            // removal. The server's own `$` topics need none, because all their messages expire.
             for (topic, published_us) in expired.extract_if(.., |(topic, _)| !topic.starts_with('$')) {
                 let removal = removal(topic, published_us);
                 self.save_retained(&removal, &mut Pending::default());
@@ -185,12 +189,12 @@ impl Broker {
     }
 
     /// Whether each node of a cluster saves its own copy of the retained messages.
-    fn has_own_folder(&self) -> bool {
+    fn has_data_directory(&self) -> bool {
         self.cluster.is_some() && self.saver.is_some() && !self.has_shared_store()
     }
 
     fn forget_removals(&self, removals: Vec<(Arc<str>, i64)>) {
-        if let Some(until_us) = removals.iter().map(|(_, at)| *at).max().filter(|_| self.has_own_folder()) {
+        if let Some(until_us) = removals.iter().map(|(_, at)| *at).max().filter(|_| self.has_data_directory()) {
             tracing::warn!(
                 until_us,
                 "removals of retained messages are no longer tracked; an older data directory would restore the messages"

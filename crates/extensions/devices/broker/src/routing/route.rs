@@ -29,10 +29,12 @@ impl Routed {
 }
 
 impl Broker {
-    /// Gives a message to the sessions that have subscribed to its topic, if `is_meant` selects them. `from` is the session of its publisher.
+    /// Gives a message to the sessions that have subscribed to its topic, if `is_meant` selects them. `from` is the
+    /// session of its publisher.
     ///
     /// # Errors
-    /// If it is for a user, and the queues of all sessions of the user are full. Or if the node refuses all messages because it stops.
+    /// If it is for a user, and the queues of all sessions of the user are full. Or if the node refuses all messages
+    /// because it stops.
     pub(crate) fn route(
         self: &Arc<Self>,
         message: &Arc<Message>,
@@ -42,7 +44,7 @@ impl Broker {
         is_meant: impl Fn(&ClientSession) -> bool,
     ) -> Result<Routed, Refusal> {
         let tree = self.subscribers.read();
-        // Messages to users are refused if there is no room. Of all others, a full queue drops the oldest.
+        // A full queue refuses a message to a user. For any other message, it drops its oldest ones.
         let must_fit = is_user_topic(&message.topic);
         let is_own = |subscriber: &Subscriber| from.is_some_and(|from| Arc::ptr_eq(from, &subscriber.session));
         let wants = |subscriber: &Subscriber| {
@@ -85,7 +87,8 @@ impl Broker {
             }
         }
         if let Some(from) = from.filter(|_| is_withheld && self.cluster.is_some()) {
-            // A former holder of the session may forward the message, and does not know its publisher.
+            // The publisher does not want its own message. Mark it as seen, in case a former holder of its session
+            // forwards it.
             self.has_had(from, &mut from.state.lock(), message);
         }
         if full_sessions > 0 {
@@ -132,8 +135,9 @@ impl Subscriber {
     }
 }
 
-/// Makes one message of those for several subscriptions of a client, with the highest QoS. A client that has subscribed to a topic by its name expects each
-/// message once. With wildcards alone it gets one for each subscription (MQTT-3.3.4-2).
+/// Makes one message of those for several subscriptions of a client, with the highest QoS. A client that has subscribed
+/// to a topic by its name expects each message once. With wildcards alone it gets one for each subscription
+/// (MQTT-3.3.4-2).
 fn combine(messages: &mut SmallVec<[Queued; 1]>) {
     let others: SmallVec<[Queued; 1]> = messages.drain(1..).collect();
     for other in others {

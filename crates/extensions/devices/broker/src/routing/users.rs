@@ -1,4 +1,5 @@
-//! Messages to users, on `user/NAME`. If the user has no connection and no session, they can wait in a session without a client.
+//! Messages to users, on `user/NAME`. If the user has no connection and no session, they can wait in a session without
+//! a client.
 
 use std::{sync::Arc, time::Duration};
 
@@ -39,7 +40,7 @@ fn user_of(topic: &str) -> &str {
     topic.split('/').nth(1).unwrap_or_default()
 }
 
-/// The session that keeps messages for a user who is not connected. No client can have it, because clients have identifiers.
+/// The session that queues messages for an offline user. Its client id is empty, so no client can connect to it.
 fn session_of_absent(user: &str) -> SessionId {
     SessionId { owner: format!("user:{user}").into(), client_id: "".into() }
 }
@@ -51,8 +52,8 @@ impl Broker {
         self.has_gateways || id.client_id.is_empty()
     }
 
-    /// Sends a message of a client without a session to all connections of a user. If there are none, it is kept if the host says so. The order of the
-    /// calls is the order of the messages.
+    /// Sends a message of a client without a session to all connections of a user. If there are none, it is kept if the
+    /// host says so. The order of the calls is the order of the messages.
     pub fn send_to_user(
         self: &Arc<Self>,
         message: Message,
@@ -61,7 +62,7 @@ impl Broker {
         self.deliver_to_user(message.published_at(published_us), Origin::default())
     }
 
-    /// The same for a client with a session. A message that is kept has one receiver.
+    /// Like [`send_to_user`](Self::send_to_user), for a client with a session. A queued message counts as one receiver.
     pub(crate) fn publish_to_user(self: &Arc<Self>, message: Message, origin: Origin<'_>) -> Published {
         let sending = self.deliver_to_user(message, origin);
         Published::Later(Box::pin(async move { Ok(usize::from(sending.await? != UserDelivery::Offline)) }))
@@ -89,7 +90,8 @@ impl Broker {
         }
     }
 
-    /// Counts the copies of a message that full sessions of a user have refused. The sender learns nothing of them, because the user has another copy.
+    /// Counts the copies that full sessions of a user have refused. The sender is not told, because another session has
+    /// the message.
     pub(super) fn count_copies_of_user(&self, refused: usize, message: &Message) {
         if !mutated(BrokerMutation::FullUserUncounted) {
             self.dropped(DropReason::QueueFull, refused, &message.topic);
@@ -99,7 +101,7 @@ impl Broker {
     async fn keep_for_user(self: &Arc<Self>, message: Arc<Message>, messages_max: usize) -> Result<(), Refusal> {
         let user = user_of(&message.topic).to_owned();
         let id = session_of_absent(&user);
-        // The node that already keeps some knows how many there are.
+        // Prefer the node that already has the user's queue, because only it can enforce the limit.
         let is_here = self.session(&id).is_some_and(|session| session.state.lock().is_held());
         let cluster = self.cluster.as_ref().filter(|_| !is_here);
         if let Some(node) = cluster.and_then(|cluster| cluster.directory.followers(DirectoryKey::session(&id)).pop()) {
@@ -112,7 +114,7 @@ impl Broker {
             }
         }
         let saved = self.keep_here(&user, message, messages_max)?;
-        // The user may look for it at another node as soon as the sender has the answer.
+        // The user may look for it at another node as soon as the sender has the response.
         done(self.session(&id).and_then(|session| self.session_confirmation(&session))).await;
         done(saved).await;
         Ok(())
@@ -180,7 +182,8 @@ impl Broker {
         self.take_kept_for(user_of(filter.prefix()), |topic| filter.matches(topic)).await
     }
 
-    /// The same for one topic. No filter names the topic of a user such as `ann+x@example.com`.
+    /// Like [`take_kept_messages`](Self::take_kept_messages), for one topic. A filter cannot name the topic of a user
+    /// such as `ann+x@example.com`.
     pub async fn take_kept_on(self: &Arc<Self>, topic: &str) -> Vec<Arc<Message>> {
         if !is_user_topic(topic) || self.host.offline_messages(topic) == 0 {
             return Vec::new();

@@ -9,9 +9,9 @@ fn queued(text: &'static str, qos: Qos) -> Queued {
     Queued { message: Arc::new(message), qos, retain: false, subscription_ids: SmallVec::new() }
 }
 
-/// What the session delivers now, as text: the payload, the packet identifier, and `!` if it is a repetition.
+/// What the session delivers now, as text: the payload, the packet identifier, and `!` if it is a retry.
 fn deliver(session: &mut Session, receive_maximum: u16) -> Vec<String> {
-    let next = || session.next(receive_maximum, 0);
+    let next = || session.next(receive_maximum, 0, |_| true);
     std::iter::from_fn(next)
         .map(|delivery| match delivery {
             Delivery::Publish { queued, packet_id, dup } => {
@@ -58,7 +58,7 @@ fn acknowledgement_during_the_repetition_skips_nothing() {
     }
     assert_eq!(deliver(&mut session, 3), ["a1", "b2", "c3"]);
     session.connected();
-    assert!(matches!(session.next(3, 0), Some(Delivery::Publish { packet_id: Some(1), .. })));
+    assert!(matches!(session.next(3, 0, |_| true), Some(Delivery::Publish { packet_id: Some(1), .. })));
     assert!(session.finish(1).is_some());
     assert_eq!(deliver(&mut session, 3), ["b2!", "c3!"]);
     session.connected();

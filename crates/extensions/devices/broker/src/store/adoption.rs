@@ -1,4 +1,5 @@
-//! Continues sessions from the store: after a restart its own, after the loss of another node some of that node's, and those of clients that return.
+//! Restores sessions from the store: the node's own after a restart, its part of a lost node's, and those of clients
+//! that reconnect.
 
 use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},
@@ -22,7 +23,7 @@ use crate::{
     wait::Pending,
 };
 
-/// If fewer sessions are read, their messages are read one by one, and otherwise all messages at once.
+/// For fewer sessions, the messages of each are read separately. For more, one scan of all messages is cheaper.
 const FEW_SESSIONS: usize = 1_000;
 /// How many of them are read at the same time.
 const AT_ONCE: usize = 16;
@@ -76,7 +77,8 @@ impl Broker {
         let (own, others): (SavedClients, SavedClients) =
             sessions.into_iter().partition(|(_, saved)| self.is_own(&saved.node));
         if let Some(cluster) = &self.cluster {
-            // If their nodes are lost too, another node continues their sessions later, and then asks for these messages.
+            // Keep messages for the nodes of these sessions. If those are lost too, whoever takes the sessions over
+            // will ask.
             let others: BTreeSet<_> = others.into_values().map(|saved| saved.node).collect();
             let linked = cluster.directory.nodes();
             others.iter().filter(|node| !linked.contains(node)).for_each(|node| cluster.missed.left(node, self.now()));
@@ -95,8 +97,8 @@ impl Broker {
         !self.has_shared_store() || self.cluster.is_none() || node.name == self.peers.local().name
     }
 
-    /// Continues the sessions of lost nodes that fall to this node, and sessions that could not be read when their clients connected. It reads the store
-    /// only if a node has left or joined, or if a client needs it.
+    /// Continues the sessions of lost nodes that fall to this node, and sessions that could not be read when their
+    /// clients connected. It reads the store only if a node has left or joined, or if a client needs it.
     pub(crate) async fn adopt_lost_sessions(self: &Arc<Self>) {
         let (Some(saver), Some(cluster)) = (&self.saver, &self.cluster) else { return };
         let Some(store) = saver.store().filter(|_| self.has_shared_store()) else { return };
@@ -154,8 +156,8 @@ impl Broker {
         self.save_session(session, &mut state, &mut Pending::default());
     }
 
-    /// Adds the copy in the store to the session of a client that connects, if its node is lost. `silent` are the nodes that have not answered. Returns
-    /// `false` if the store has not answered.
+    /// Adds the copy in the store to the session of a client that connects, if its node is lost. `silent` are the nodes
+    /// that have not answered. Returns `false` if the store has not answered.
     pub(crate) async fn find_in_store(self: &Arc<Self>, session: &Arc<ClientSession>, silent: &[NodeId]) -> bool {
         let (Some(cluster), Some(key)) = (&self.cluster, session.row_key.as_deref()) else { return true };
         let is_needed = {
@@ -176,7 +178,7 @@ impl Broker {
                 return false;
             }
         };
-        // If all nodes have answered and that of the row can be reached, the row is old.
+        // The row is outdated if all nodes have responded and the node that wrote it is reachable.
         if let Some(saved) = saved.filter(|saved| !silent.is_empty() || !self.peers.reaches(&saved.node)) {
             self.adopt_one(saved);
         }
@@ -184,7 +186,7 @@ impl Broker {
         true
     }
 
-    /// Reads one session. A slow read is not cancelled, because some databases then close the connection.
+    /// Queues the read of one session. A slow read is not cancelled, because some databases then close the connection.
     fn read_in_turn(self: &Arc<Self>, key: SessionKey) -> oneshot::Receiver<Result<Option<SavedClient>, StorageError>> {
         let (answer, read) = oneshot::channel();
         let Some((saver, store)) = self.saver.as_ref().and_then(|saver| Some((saver, saver.store()?))) else {

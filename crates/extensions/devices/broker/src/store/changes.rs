@@ -9,7 +9,7 @@ use super::{StoreKind, rows::RowKey, saver::Content, wire};
 use crate::{
     Broker, Message, MessageId, Qos, Queued,
     clients::{ClientSession, SessionCopy, SessionState},
-    wait::{Hold, Pending},
+    wait::{Pending, WaitGuard},
 };
 
 /// How many retained messages are saved again while others wait.
@@ -20,7 +20,7 @@ impl Broker {
         self.saver.as_ref().is_some_and(|saver| saver.kind == StoreKind::Shared)
     }
 
-    /// The row of a session with its clock. The node with the newest connection of a client has the newest row.
+    /// The row of a session, with the clock that orders its versions. The newest connection of a client wins.
     pub(super) fn session_row(&self, session: &ClientSession, state: &SessionState) -> Option<(u64, Bytes)> {
         let copy = state.is_kept().then(|| self.copy_of(session, state))?;
         let clock = state.lineage.connected_us.unsigned_abs();
@@ -127,12 +127,14 @@ impl Broker {
         }
     }
 
-    /// A session is about to leave. Returns the acknowledgements that wait for rows which only its next holder will save.
-    pub(crate) fn leave_rows(&self, session: &ClientSession, state: &SessionState) -> Vec<Arc<Hold>> {
+    /// A session is about to leave. Returns the acknowledgements that wait for rows which only its next holder will
+    /// save.
+    pub(crate) fn leave_rows(&self, session: &ClientSession, state: &SessionState) -> Vec<Arc<WaitGuard>> {
         let (Some(saver), Some(key)) = (&self.saver, &session.row_key) else { return Vec::new() };
         let row = RowKey::Session(**key);
         if saver.kind == StoreKind::Own {
-            // The rows stay until the next holder has confirmed, and the session is empty by the time that they are saved.
+            // The rows must stay until the next holder has confirmed. Encode the session now, because it will be empty
+            // by the time that the row is saved.
             if let Some((clock, value)) = self.session_row(session, state) {
                 saver.put(row, Content::LeavingSession(clock, value), true, &mut Pending::default());
             }

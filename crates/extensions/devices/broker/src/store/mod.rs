@@ -1,4 +1,4 @@
-//! Sessions, their messages and retained messages in a store.
+//! Saves sessions, their messages and retained messages in a store.
 
 mod adoption;
 mod changes;
@@ -20,7 +20,7 @@ pub(crate) use self::{
 /// Which nodes can read the rows of a store.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum StoreKind {
-    /// Only this one.
+    /// Only this node, as with a data directory.
     Own,
     /// All nodes have the same store.
     Shared,
@@ -34,7 +34,8 @@ pub trait Storage: Send + Sync + Debug {
     /// The rows whose keys begin with `prefix`, in the order of their keys, page by page.
     fn scan(&self, prefix: &[u8]) -> BoxStream<'_, Result<Vec<Row>, StorageError>>;
 
-    /// Applies changes durably, and in order for each key. Returns the keys that are not saved because one of several databases does not work.
+    /// Applies changes durably, and in order for each key. Returns the keys that are not saved because one of several
+    /// databases does not work.
     fn commit(&self, changes: Vec<RowChange>) -> BoxFuture<'_, Result<BTreeSet<Bytes>, StorageError>>;
 }
 

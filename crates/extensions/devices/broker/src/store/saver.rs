@@ -1,7 +1,7 @@
-//! Gathers changed rows, and saves them in the store.
+//! Collects changed rows, and saves them in batches.
 //!
-//! A message with QoS 1 or 2 is acknowledged when every session that keeps it has it in the store, or its client has it. Most clients are faster than the
-//! store, so most messages are never written.
+//! A message with QoS 1 or 2 is acknowledged once each session that queues it has either saved or delivered it. Most
+//! clients are faster than the store, so most messages are never written.
 
 use std::{
     collections::VecDeque,
@@ -30,18 +30,19 @@ use crate::{
     Broker, BrokerMutation, Event, Host, Message, Queued,
     broker::millis,
     clients::ClientSession,
-    wait::{Hold, Pending, Wakeup},
+    wait::{Pending, WaitGuard, Wakeup},
 };
 
 /// How long changes are gathered. In this time most clients acknowledge a message, which then needs no row.
 const GATHER_TIME: Duration = Duration::from_millis(2);
-/// The same for changes that nobody waits for.
+/// How long changes are collected if no acknowledgement waits for them.
 const LAZY_GATHER_TIME: Duration = Duration::from_millis(100);
 /// The most rows in one transaction.
 const BATCH: usize = 5_000;
 /// How long the store may take for a transaction. Then messages are acknowledged without it, until it works again.
 const COMMIT_TIMEOUT: Duration = Duration::from_secs(2);
-/// The most rows that wait to be deleted. If the store does not work for long, some messages arrive again after the next crash.
+/// The most rows that may wait to be deleted. Further ones stay in the store, so their messages are delivered again
+/// after the next crash.
 const DELETED_MAX: usize = 1_000_000;
 /// The pause after an error.
 const RETRY: Duration = Duration::from_secs(1);
@@ -64,12 +65,13 @@ pub(super) enum Content {
 #[derive(Debug)]
 struct UnsavedRow {
     content: Content,
-    /// The clock of an earlier session whose row must be deleted first. Clocks of nodes differ, so the next session can have an earlier one.
+    /// The clock of an ended session whose row must be deleted first. The clocks of nodes differ, so the new session's
+    /// row could otherwise lose against it.
     ended_clock: Option<u64>,
     /// Whether the store may have the row already.
     may_exist: bool,
     /// The acknowledgements that wait for the row.
-    waiting: SmallVec<[Arc<Hold>; 1]>,
+    waiting: SmallVec<[Arc<WaitGuard>; 1]>,
 }
 
 impl UnsavedRow {
@@ -94,7 +96,8 @@ struct UnsavedRows {
     rows: HashMap<RowKey, UnsavedRow>,
     /// Rows that a message waits for. They are saved first. Some may be gone.
     awaited: VecDeque<RowKey>,
-    /// Rows that were left to another node since the last transaction began.
+    /// The rows of sessions that were handed to another node since the last transaction began. They must not be
+    /// retried.
     left: HashSet<RowKey>,
 }
 
@@ -143,10 +146,11 @@ impl Saver {
         self.rows.lock().rows.len()
     }
 
-    /// Changes a row. `may_exist` is false if the store cannot have it yet. Nothing waits for a store that does not work.
+    /// Changes a row. `may_exist` is false if the store cannot have it yet. Nothing waits for a store that does not
+    /// work.
     pub(super) fn put(&self, key: RowKey, content: Content, may_exist: bool, pending: &mut Pending) {
-        let hold = if self.is_working.load(Ordering::Relaxed) { pending.hold() } else { None };
-        let is_awaited = hold.is_some();
+        let wait = if self.is_working.load(Ordering::Relaxed) { pending.guard() } else { None };
+        let is_awaited = wait.is_some();
         let mut guard = self.rows.lock();
         let UnsavedRows { rows, awaited, left } = &mut *guard;
         let row = rows
@@ -155,7 +159,7 @@ impl Saver {
             .or_insert_with(|| UnsavedRow::deleted(u64::MAX, may_exist));
         row.content = content;
         row.may_exist |= may_exist;
-        row.waiting.extend(hold);
+        row.waiting.extend(wait);
         awaited.extend(is_awaited.then_some(key));
         left.remove(&key);
         drop(guard);
@@ -183,12 +187,12 @@ impl Saver {
     }
 
     /// Does not save a row any more, because another node will. Returns the acknowledgements that wait for it.
-    pub(super) fn leave(&self, key: RowKey) -> SmallVec<[Arc<Hold>; 1]> {
+    pub(super) fn leave(&self, key: RowKey) -> SmallVec<[Arc<WaitGuard>; 1]> {
         let mut rows = self.rows.lock();
         rows.left.insert(key);
         let waiting = rows.rows.remove(&key).map(|row| row.waiting).unwrap_or_default();
         drop(rows);
-        // The next round forgets the key.
+        // Wake the saver, because only its next batch clears `left`.
         self.changed.wake();
         waiting
     }

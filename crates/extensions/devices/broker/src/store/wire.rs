@@ -14,8 +14,8 @@ use crate::{
     cluster::wire::{from_kept, from_message, from_node, from_queued, to_copy, to_message, to_node, to_queued},
 };
 
-/// The time of this node: in milliseconds since it started, and in microseconds since the Unix epoch. In the store, the expiry of a message counts from
-/// its publication, because the first time begins with the node.
+/// The current time on both clocks: milliseconds since the node started, and microseconds since the Unix epoch. The
+/// first is meaningless after a restart, so a stored expiry counts from the message's publication.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Now {
     pub(super) ms: u64,

@@ -54,7 +54,8 @@ impl From<Error> for Failure {
 }
 
 impl Failure {
-    /// The datagram with the fatal alert. It is shorter than any handshake message. `None` if the client does not wait for an answer.
+    /// The datagram with the fatal alert. It is shorter than any handshake message. `None` if the client does not wait
+    /// for a response.
     pub(super) fn alert(&self) -> Option<Vec<u8>> {
         let description = match self {
             Self::ClientAlert(_) | Self::Timeout => return None,

@@ -1,5 +1,5 @@
-//! Reads a ClientHello before the library does (RFC 6347, section 4.2). So a client that cannot be served takes no memory, and the log names
-//! everything that it lacks.
+//! Reads a ClientHello before the library does (RFC 6347, section 4.2). So a client that cannot be served takes no
+//! memory, and the log names everything that it lacks.
 
 use super::failure::Failure;
 
@@ -14,7 +14,7 @@ const EXTENDED_MASTER_SECRET: [u8; 2] = [0, 23];
 
 /// A ClientHello, or its first fragment.
 pub(super) struct ClientHello<'a> {
-    /// Tells a repeated ClientHello from a new one.
+    /// Tells a retransmitted ClientHello from a new one.
     pub(super) random: [u8; 32],
     /// Whether it answers a HelloVerifyRequest.
     pub(super) is_answer: bool,

@@ -1,7 +1,7 @@
 //! DTLS 1.2 with pre-shared keys, for all clients of one port. No other module knows the library.
 //!
-//! A handshake and a connection of the same address exist side by side. So a forged or late ClientHello does not end a connection, and a client that
-//! has restarted gets a new one (RFC 6347, section 4.2.8).
+//! A handshake and a connection of the same address exist side by side. So a forged or late ClientHello does not end a
+//! connection, and a client that has restarted gets a new one (RFC 6347, section 4.2.8).
 
 mod failure;
 mod hello;
@@ -27,10 +27,12 @@ use tickwire_broker::Credential;
 use self::{failure::Failure, hello::ClientHello};
 use crate::{AMPLIFICATION_MAX, Peer, Refusal, RefusalKind, Transport, metrics};
 
-/// How long a client may take for its handshake. That needs two round trips, and each can take a minute in a narrowband network.
+/// How long a client may take for its handshake. That needs two round trips, and each can take a minute in a narrowband
+/// network.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(300);
 
-/// How often a flight is repeated. The pauses double from one second, so the repeats outlast [`HANDSHAKE_TIMEOUT`].
+/// How often a flight is retransmitted. The pauses double from one second, so the retransmissions outlast
+/// [`HANDSHAKE_TIMEOUT`].
 const FLIGHT_RETRIES: usize = 10;
 
 /// The longest record with its header.
@@ -90,7 +92,7 @@ struct Handshake {
     number: u64,
     began_at: Instant,
     client_random: [u8; 32],
-    /// How many bytes the address may still get.
+    /// How many more bytes may be sent to the address, which the handshake has not verified yet.
     credit: usize,
     claim: Option<Claim>,
 }
@@ -102,7 +104,8 @@ struct Claim {
     credential: Option<Credential>,
 }
 
-/// The library asks for a secret, but does not say later which one it has used.
+/// Looks up pre-shared keys, and remembers the last one, because the library does not report which key a handshake
+/// used.
 struct Keys {
     find: AssertUnwindSafe<FindKey>,
     last_claim: AssertUnwindSafe<Mutex<Option<Claim>>>,
@@ -192,7 +195,7 @@ impl DtlsListener {
             let detail = "the datagram is not a ClientHello, and its address has no DTLS connection";
             return self.outputs.refuse(address, RefusalKind::Malformed.because(detail));
         }
-        // Each of them ignores the records of the other one, which it cannot decrypt.
+        // The address can have both a connection and a handshake. Each ignores the records that it cannot decrypt.
         self.drive_connection(address, now, |dtls| dtls.handle_packet(datagram));
         self.continue_handshake(address, Some(datagram), now);
     }
@@ -254,7 +257,8 @@ impl DtlsListener {
         }
         hello.check()?;
         if hello.is_answer {
-            // With a connection, this is a late repeat. An alert would end a client that still waits for the last flight.
+            // With a connection, this is a late retransmission. An alert would end a client that still waits for the
+            // last flight.
             return if self.connections.contains_key(&address) { Ok(()) } else { Err(Failure::UnknownHandshake) };
         }
         self.begin_handshake(sender, hello.random, now);
@@ -354,7 +358,8 @@ impl DtlsListener {
 }
 
 impl Outputs {
-    /// Takes everything that an association has for the client and for the gateway. Datagrams beyond `credit` are dropped.
+    /// Takes everything that an association has for the client and for the gateway. Datagrams beyond `credit` are
+    /// dropped.
     fn take(&mut self, association: &mut Association, credit: &mut usize, now: Instant) -> Progress {
         let mut progress = Progress::None;
         loop {

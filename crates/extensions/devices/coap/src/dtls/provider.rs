@@ -1,5 +1,5 @@
-//! Gives the DTLS library the algorithms of `ring`, and AES-CCM, which `ring` lacks. The library's own providers would add the elliptic
-//! curves of 30 further crates, which pre-shared keys do not need.
+//! Gives the DTLS library the algorithms of `ring`, and AES-CCM, which `ring` lacks. The library's own providers would
+//! add the elliptic curves of 30 further crates, which pre-shared keys do not need.
 
 use std::fmt;
 
@@ -130,7 +130,8 @@ impl Cipher for CcmCipher {
     }
 }
 
-/// `TLS_AES_128_GCM_SHA256`. It is never negotiated, but the library accepts no provider without a working suite of DTLS 1.3.
+/// `TLS_AES_128_GCM_SHA256`. It is never negotiated, but the library accepts no provider without a working suite of
+/// DTLS 1.3.
 #[derive(Debug)]
 struct Gcm;
 
@@ -186,7 +187,7 @@ impl Cipher for GcmCipher {
     }
 }
 
-/// Refuses keys and signatures. The library cannot check a certificate against an authority.
+/// Refuses certificates and signatures, because the library cannot check a certificate against a CA.
 #[derive(Debug)]
 struct NoCertificates;
 

@@ -103,7 +103,7 @@ impl Port {
         }
     }
 
-    /// Sends a datagram from port 1. Returns the description of the alert, if there is an answer.
+    /// Sends a datagram from port 1. Returns the description of the alert, if there is a response.
     fn alert_for(&mut self, datagram: &[u8]) -> Option<u8> {
         self.listener.receive(address(1), 0, datagram, self.now);
         let answer = self.take_events().concat();
@@ -112,7 +112,7 @@ impl Port {
         answer.last().copied()
     }
 
-    /// Sends the next flight of a client from port 1, and gives it the answers. Returns the flight.
+    /// Sends the next flight of a client from port 1, and gives it the responses. Returns the flight.
     fn round_trip(&mut self, client: &mut Dtls) -> Vec<u8> {
         let flight = datagrams(client).concat();
         self.listener.receive(address(1), 0, &flight, self.now);
@@ -215,7 +215,8 @@ fn handshake_succeeds_with_a_long_delay_in_each_direction() {
         let mut to_client = to_node.clone();
         for _ in 0..10 * delay_seconds {
             client.handle_timeout(port.now).unwrap();
-            // The library expects that its output is taken after each input. Otherwise it appends new records to a repeated flight.
+            // The library expects that its output is taken after each input. Otherwise it appends new records to a
+            // retransmitted flight.
             let mut sent = datagrams(&mut client);
             for datagram in to_client.pop_front().unwrap() {
                 client.handle_packet(&datagram).unwrap();

@@ -7,7 +7,8 @@ pub struct Block {
     pub number: u32,
     /// Whether more blocks follow.
     pub has_more: bool,
-    /// A block has `16 << exponent` bytes. 7 stands for any multiple of 1,024 bytes, on connections only (RFC 8323, section 6).
+    /// A block has `16 << exponent` bytes. 7 stands for any multiple of 1,024 bytes, on connections only (RFC 8323,
+    /// section 6).
     pub exponent: u8,
 }
 

@@ -17,7 +17,7 @@ const PAYLOAD_MARKER: u8 = 0xff;
 pub enum Kind {
     /// The receiver must acknowledge or reject it.
     Confirmable,
-    /// It is not repeated.
+    /// It is not retransmitted.
     NonConfirmable,
     /// A confirmable message has arrived.
     Acknowledgement,
@@ -30,7 +30,7 @@ pub enum Kind {
 pub struct Header {
     /// The type.
     pub kind: Kind,
-    /// Tells repeats from new messages, and ties an acknowledgement to its message.
+    /// Tells retransmissions from new messages, and ties an acknowledgement to its message.
     pub message_id: u16,
 }
 

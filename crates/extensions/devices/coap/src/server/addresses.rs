@@ -1,8 +1,9 @@
-//! The endpoints that exchange datagrams with the node: their next message id, and whether they are real.
+//! Tracks the UDP endpoints of clients: their next message id, and whether their address is verified.
 //!
-//! Anybody can send a datagram with the address of a victim. So an address gets at most three times the bytes that it has sent, until it has returned
-//! something that only it could know: the id of a confirmable message, or the value of an Echo option. An id has only 16 bits, so it takes two of
-//! them before the address gets messages that it need not confirm, and an id does not count after wrong guesses.
+//! Anybody can send a datagram with a victim's address. So an address gets at most three times the bytes that it has
+//! sent, until it returns something that only its owner could know: the id of a confirmable message, or the value of an
+//! Echo option. An id has only 16 bits, so full trust takes two of them, and an id does not count after many wrong
+//! guesses.
 
 use std::{
     hash::{DefaultHasher, Hash, Hasher as _},
@@ -14,7 +15,7 @@ use tickwire_faults::mutated;
 use super::recent::Recent;
 use crate::{CoapMutation, Host, Peer, Transport};
 
-/// How many endpoints are remembered at least. So many fill a table of 2^18 entries.
+/// How many endpoints are remembered at least. This many just fit into a hash table of 2^18 entries.
 const REMEMBERED: usize = 225_000;
 
 /// After so many acknowledgements of unknown messages, an address that is not verified is guessing.
@@ -35,7 +36,7 @@ pub(super) enum Trust {
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Endpoint {
     pub(super) trust: Trust,
-    /// How many bytes it may get without trust.
+    /// How many more bytes it may get while it is not trusted.
     pub(super) credit: u16,
     /// It has rejected a message that was not confirmable, and may no longer observe.
     pub(super) has_reset: bool,
@@ -49,7 +50,7 @@ pub(super) struct Endpoint {
 pub(super) struct Addresses {
     host: Arc<dyn Host>,
     endpoints: Recent<Endpoint>,
-    /// Keeps others from making digests collide.
+    /// A random key, so that clients cannot make digests collide.
     seed: [u8; 16],
 }
 
@@ -74,13 +75,13 @@ impl Endpoint {
         self.skip_ids(1)
     }
 
-    /// Takes the id that is so far after the last one.
+    /// Advances the message id by `step`, and returns it.
     pub(super) fn skip_ids(&mut self, step: u16) -> u16 {
         self.next_id = self.next_id.wrapping_add(step);
         self.next_id
     }
 
-    /// Whether it may get so many bytes now, and still `reserve` bytes later.
+    /// Takes `bytes` from its credit, if that leaves at least `reserve`. Returns whether it may get them.
     pub(super) fn spend(&mut self, bytes: usize, reserve: usize) -> bool {
         if self.trust > Trust::None {
             return true;
@@ -110,7 +111,7 @@ impl Addresses {
         self.endpoints.renew(self.digest(peer), now)
     }
 
-    /// An endpoint, which the node knows from now on. The caller may remember more `trust` than the table.
+    /// Finds or adds an endpoint, and raises its trust to at least `trust`, which the caller may remember for longer.
     pub(super) fn endpoint(&mut self, peer: Peer, trust: Trust, now: u64) -> &mut Endpoint {
         let digest = self.digest(peer);
         if self.endpoints.get(digest, now).is_none() {
@@ -124,7 +125,8 @@ impl Addresses {
 
     /// An endpoint has returned the id of a confirmable message.
     pub(super) fn prove(&mut self, peer: Peer, trust: Trust, now: u64) -> Trust {
-        // The next id must not follow from a lucky guess. A quarter of all ids is skipped at most, so that none returns soon.
+        // Skip a random number of ids, so that one lucky guess does not reveal the next. Skipping at most a quarter
+        // keeps ids from being reused too soon.
         let jump = if trust < Trust::Verified { self.random() >> 2 } else { 0 };
         let endpoint = self.endpoint(peer, trust, now);
         let has_guessed = std::mem::take(&mut endpoint.strays) > STRAYS_MAX;

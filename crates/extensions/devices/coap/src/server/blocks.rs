@@ -1,6 +1,7 @@
-//! Notifications in blocks (RFC 7959, section 2.6). The client gets the first block, and asks for the others.
+//! Notifications in blocks (RFC 7959, section 2.6). The client gets the first block, and requests the others.
 //!
-//! The answer to a request is not acknowledged. So the last block is a separate, confirmable response, and only its acknowledgement ends the message.
+//! An ordinary response is not acknowledged, so the server would not know whether the last block arrived. It therefore
+//! sends that block as a separate, confirmable response, whose acknowledgement completes the delivery.
 
 use tickwire_broker::Filter;
 
@@ -31,11 +32,13 @@ impl Server {
         filter: &Filter,
     ) -> Result<bool, Refusal> {
         let Some(index) = caller.client.or_else(|| self.anonymous.get(&reply.peer).copied()) else { return Ok(false) };
-        // The address of a client may change between two blocks. But another program with its login may also read the topic.
+        // The request may come from the observer at a new address, or from another program with the same login. The
+        // latter has its own download.
         let may_have_moved = !self.has_download(reply.peer, filter);
         let found = self.clients[index].observers.iter().enumerate().find_map(|(position, observer)| {
             let notification = observer.delivery.as_ref()?.notification.as_ref()?;
-            // The last block is repeated to the observer, in the format of the request.
+            // The transports must match, because the last block is retransmitted to the observer in this request's
+            // format.
             let may_be_same = may_have_moved && observer.peer.transport == reply.peer.transport;
             let is_reader = observer.peer == reply.peer || may_be_same && notification.packet_id.is_some();
             (is_reader && notification.observation.filter == *filter).then_some((position, observer, notification))
@@ -47,7 +50,7 @@ impl Server {
         }
         if notification.has_expired(self.sender.now) {
             self.abandon_delivery(index, position);
-            self.pump(index);
+            self.send_waiting(index);
             return Err(RefusalKind::NotFound.because("the command has expired"));
         }
         reply.is_verified = observer.peer == reply.peer && observer.trust > Trust::None;
@@ -55,7 +58,7 @@ impl Server {
         let number = (request.observe == Some(0)).then_some(notification.number);
         let needs_ack = reply.header.is_some() && (notification.packet_id.is_some() || notification.topic.is_some());
         let mut content = notification.content.clone();
-        // A repeat must not be taken for a request for the next notification.
+        // A retransmission of this request must not be mistaken for a request for the next notification.
         self.remember_response(request, reply);
         if needs_ack && (block.offset()..block.offset() + block.size()).contains(&content.body.len().wrapping_sub(1)) {
             self.acknowledge(reply);
@@ -70,11 +73,12 @@ impl Server {
             delivery.stage = Stage::Reading { has_begun: true };
             delivery.due_at = self.sender.now + NEXT_BLOCK_WAIT_MS;
         }
-        self.pump(index);
+        self.send_waiting(index);
         Ok(true)
     }
 
-    /// A client has not asked for the second block. Its request may be lost, so a message of the session is sent again a few times.
+    /// Handles a client that has not requested the second block. Its request may have been lost, so a message from the
+    /// session is sent again a few times.
     pub(super) fn blocks_unread(&mut self, index: usize, position: usize) {
         let observer = &mut self.clients[index].observers[position];
         let Some(unread) = observer.delivery.as_ref().and_then(|delivery| delivery.notification.as_ref()) else {

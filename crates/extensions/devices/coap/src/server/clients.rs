@@ -1,7 +1,8 @@
-//! The clients that the node knows, and their connections to their sessions.
+//! The clients that this node knows, and their connections to their broker sessions.
 //!
-//! Any node serves the requests of a client. One node, its holder, has connected it to its session, and sends its notifications. The session moves
-//! when the client logs in or observes at another node, or when a node hears a client that has no holder.
+//! Any node serves a client's requests, but only one, its *holder*, has its session and sends its notifications. The
+//! session moves when the client logs in or observes at another node, or when a node hears from a client that has no
+//! holder.
 
 use std::{net::SocketAddr, num::NonZeroU64, time::Duration};
 
@@ -16,20 +17,22 @@ use super::{
     observer::Observer,
     progress::Progress,
     publish::Publisher,
-    record::{Login, LoginKey, Record, SessionToken},
+    record::{Login, LoginKey, LoginRecord, SessionToken},
 };
 use crate::{Peer, Permit, Refusal, RefusalKind, Transport};
 
 /// How many requests of a client may wait for its session.
 const WAITING_MAX: usize = 1_024;
 
-/// After another node has taken a session, the record may still name this one. So it does not take the session back at once.
+/// How long a node waits before it takes back a session that another node has taken. Until then, the login record may
+/// still name this node.
 const TAKEN_PAUSE_MS: u64 = 5_000;
 
 /// How long changes of the observations are gathered before the record is written.
 const RECORD_DELAY_MS: u64 = 100;
 
-/// The record of a client with so many observations is written at once. With more, changes are gathered, because each write has all of them.
+/// With up to this many observations, a login record is written at once. With more, changes are batched, because each
+/// write contains all of them.
 const SAVED_AT_ONCE: usize = 8;
 
 /// How long after the release of a client its record is looked at again.
@@ -46,14 +49,14 @@ pub(super) struct Client {
     attachment: Attachment,
     /// The endpoints that observe. Most clients have one or none.
     pub(super) observers: Vec<Observer>,
-    /// The observations that it may renew or continue, the oldest first.
+    /// The progress of ended observations, which the client may still renew or continue. The oldest is first.
     pub(super) ended: Vec<Progress>,
     pub(super) heard_from: Peer,
     pub(super) heard_at: u64,
     began_at: u64,
     /// When its credential expires.
     pub(super) expires_at: u64,
-    /// When the node looks whether the holder has given it up.
+    /// When to check whether the client's holder has given it up.
     pub(super) check_holder_at: u64,
     /// The time of its entry in the timers.
     pub(super) timer_at: u64,
@@ -61,7 +64,7 @@ pub(super) struct Client {
     pub(super) publisher: Publisher,
     /// Counts an anonymous client until its address is verified.
     pub(super) unverified: Option<Counted>,
-    /// Counts a client that operators see at this node.
+    /// Counts the client in `tickwire observe` and the metrics, while its session is here.
     listed: Option<Counted>,
 }
 
@@ -74,18 +77,18 @@ pub(super) struct ClientLogin {
     pub(super) recorded_at: u64,
     /// When the record must be written, because the observations have changed.
     pub(super) write_at: u64,
-    /// The node's own digest of the secret, after a request has had the right one.
+    /// A cheap digest of the secret, cached after a request has proved it.
     known_secret: Option<NonZeroU64>,
 }
 
 enum Attachment {
-    /// Its session is elsewhere, or has no connection. The node does not take it on its own before this time.
+    /// The session is at another node, or has no connection. Before this time, the node takes it only on request.
     Detached(u64),
     Connecting(Vec<Waiter>),
     Open(Connection, Option<Permit>),
 }
 
-/// Names a client for work that takes time. Its index may belong to another client by then.
+/// Refers to a client across an await. Unlike a plain index, it notices if the slot was reused.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct ClientRef {
     index: usize,
@@ -180,7 +183,8 @@ impl Server {
         Some((index, client.connection().and(client.login)?.login))
     }
 
-    /// The same, if the token has its secret. Only the first request needs SHA-256, which costs a tenth of the instructions of a message.
+    /// Like [`attached_client`](Self::attached_client), but also checks the token's secret. Only the first request pays
+    /// for SHA-256, which would be a tenth of the instructions for a message.
     pub(super) fn attached_client_with(&mut self, token: SessionToken) -> Option<(usize, Login)> {
         let (index, login) = self.attached_client(token.key)?;
         let secret = NonZeroU64::MIN | self.sender.addresses.digest(token.secret);
@@ -200,7 +204,12 @@ impl Server {
     }
 
     /// The client of a valid record.
-    pub(super) fn client_of_record(&mut self, key: LoginKey, record: &Record, peer: Peer) -> Result<usize, Refusal> {
+    pub(super) fn client_of_record(
+        &mut self,
+        key: LoginKey,
+        record: &LoginRecord,
+        peer: Peer,
+    ) -> Result<usize, Refusal> {
         match self.by_login.get(&key) {
             Some(&index) if self.clients[index].login.is_some_and(|it| it.login == record.login) => {
                 self.sender.restore_ids(index, record);
@@ -218,7 +227,7 @@ impl Server {
     /// Adds a client. It replaces one with an earlier login of the same session.
     pub(super) fn insert_client(
         &mut self,
-        login: Option<(LoginKey, &Record)>,
+        login: Option<(LoginKey, &LoginRecord)>,
         credential: Credential,
         peer: Peer,
     ) -> usize {
@@ -256,7 +265,7 @@ impl Server {
             None => self.anonymous.insert(peer, index),
         };
         self.note_link(peer, index);
-        self.arm(index);
+        self.update_timer(index);
         index
     }
 
@@ -291,7 +300,7 @@ impl Server {
             if observer.peer == peer {
                 observer.heard_at = now;
             } else {
-                // Its address may have changed. Only a confirmable notification shows that.
+                // The client's address may have changed, and only a confirmable notification can show that.
                 observer.must_confirm |= has_moved;
             }
         }
@@ -307,14 +316,15 @@ impl Server {
         true
     }
 
-    /// Writes the record of a client: when it was heard, and if it has its session here, its observations. `false`: its login has ended.
-    pub(super) fn update_record(&mut self, index: usize, change: impl FnOnce(&mut Record)) -> bool {
+    /// Writes the record of a client: when it was heard, and if it has its session here, its observations. `false`: its
+    /// login has ended.
+    pub(super) fn update_record(&mut self, index: usize, change: impl FnOnce(&mut LoginRecord)) -> bool {
         let client = &self.clients[index];
         let Some(own) = client.login else { return true };
         let Some(mut record) = self.read_record(own.key).filter(|record| record.login == own.login) else {
             return false;
         };
-        // The settings may have changed the rights of its key.
+        // The settings may have changed the permissions of its key.
         let Some(credential) = self.host.restore(&record.credential) else { return false };
         record.heard_at = record.heard_at.max(client.heard_at);
         if client.connection().is_some() {
@@ -339,11 +349,11 @@ impl Server {
         self.write_record_soon(index);
     }
 
-    /// Writes the records that lack something for the next holder.
+    /// Writes the login records that lack something that a client's next holder would need.
     pub(super) fn save_records(&mut self) {
         while let Some(index) = self.sender.unsaved.pop_first() {
             let count: usize = self.clients[index].observers.iter().map(|it| it.observations.len()).sum();
-            // If the login has ended, the timer finds that.
+            // If the login has ended, the client's timer will notice and remove it.
             if count > SAVED_AT_ONCE || count > 0 && !self.update_record(index, |_| {}) {
                 self.write_record_soon(index);
             }
@@ -355,10 +365,11 @@ impl Server {
         if let Some(login) = &mut self.clients[index].login {
             login.write_at = login.write_at.min(due_at);
         }
-        self.arm(index);
+        self.update_timer(index);
     }
 
-    /// Takes the session of a client that has no holder, and continues its observations at the address where it was heard.
+    /// Takes the session of a client that has no holder, and continues its observations at the address where it was
+    /// heard.
     pub(super) fn attach_and_resume(&mut self, client: ClientRef) {
         let Some(index) = self.index_of(client) else { return };
         let Client { attachment: Attachment::Detached(paused_until), login: Some(_), heard_from: peer, .. } =
@@ -427,7 +438,7 @@ impl Server {
             waiter(self, index);
         }
         let Some(index) = self.index_of(client) else { return };
-        self.arm(index);
+        self.update_timer(index);
         let peer = self.clients[index].heard_from;
         if peer.transport != Transport::Udp && !self.sender.links.contains_key(&peer) {
             // The connection has ended while the session was on its way.
@@ -449,24 +460,26 @@ impl Server {
         client.attachment = Attachment::Open(connection, permit);
         client.listed = Some(self.counts.clients.clone());
         earlier.iter().for_each(|filter| self.stop_commands(index, filter));
-        self.arm(index);
+        self.update_timer(index);
         Ok(())
     }
 
-    /// Nobody observes a filter any more. Its messages wait in the session, but the sender of a command must learn that the device is not there.
+    /// Unsubscribes from commands that nobody observes any more. Other messages can wait in the session, but the sender
+    /// of a command must learn that the device is offline.
     pub(super) fn stop_commands(&self, index: usize, filter: &Filter) {
         let mut levels = filter.levels().split('/');
         let is_for_commands = levels.next() == Some("device") && levels.nth(1) == Some("commands");
         if let Some(connection) = self.clients[index].connection().filter(|_| is_for_commands) {
-            // It does not matter whether there was one.
+            // The result only says whether the subscription existed.
             let _ = connection.unsubscribe(filter);
         }
     }
 
-    /// A client has vanished. Its session waits without a connection, and the next node that hears the client continues with these observations.
+    /// Gives up a client that has vanished. Its session waits without a connection. With `keeps_observations`, the next
+    /// node that hears from the client continues them.
     pub(super) fn release(&mut self, index: usize, keeps_observations: bool) {
         let is_logged_in = self.clients[index].login.is_some();
-        let give_up = |record: &mut Record| {
+        let give_up = |record: &mut LoginRecord| {
             record.holder = None;
             record.observations.retain(|_| keeps_observations);
         };
@@ -477,7 +490,7 @@ impl Server {
         self.detach(index, None, 0);
         let check_at = self.now() + RELEASE_CHECK_MS;
         self.clients[index].login.iter_mut().for_each(|login| login.write_at = check_at);
-        self.arm(index);
+        self.update_timer(index);
     }
 
     /// Writes a record whose time has come. `false`: the login has ended.
@@ -494,7 +507,7 @@ impl Server {
         !names_this_node || self.update_record(index, |record| record.holder = None)
     }
 
-    /// Closes the connection of a client. The node still knows it for a while, to recognise its repeats.
+    /// Disconnects a client from its session. The node remembers it for a while, to recognise its retransmissions.
     fn detach(&mut self, index: usize, refusal: Option<&Refusal>, paused_until: u64) {
         self.end_observers(index, refusal);
         let now = self.now();
@@ -507,7 +520,7 @@ impl Server {
         client.login.iter_mut().for_each(|login| login.write_at = u64::MAX);
         client.attachment = Attachment::Detached(paused_until);
         client.listed = None;
-        self.arm(index);
+        self.update_timer(index);
     }
 
     /// A connection that a client has used has ended.
@@ -525,7 +538,7 @@ impl Server {
 
     pub(super) fn wake(&mut self, wake: Wake) {
         let (address, signal) = match wake {
-            Wake::Live(index) if self.clients.contains(index) => return self.pump(index),
+            Wake::Live(index) if self.clients.contains(index) => return self.send_waiting(index),
             Wake::Live(_) => return,
             Wake::Signal(address, signal) => (address, signal),
         };
@@ -534,7 +547,7 @@ impl Server {
             return;
         }
         match (signal, self.clients[index].login) {
-            (Signal::Flush, _) => self.pump(index),
+            (Signal::Flush, _) => self.send_waiting(index),
             (Signal::Close(CloseCause::TakenOver), Some(_)) => {
                 self.detach(index, Some(&replaced()), self.now() + TAKEN_PAUSE_MS);
             }

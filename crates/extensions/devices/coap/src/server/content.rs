@@ -27,9 +27,9 @@ pub(super) enum Written {
     Part,
 }
 
-/// The limits of one message.
+/// The size limits for one outgoing message.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Room {
+pub(super) struct SizeLimits {
     /// The block that the client has asked for.
     pub(super) block: Option<Block>,
     /// A larger payload needs blocks.
@@ -55,7 +55,7 @@ impl Content {
     }
 
     /// Writes the content, or the largest block that fits. `None` if not even the smallest one does.
-    pub(super) fn write(&mut self, head: &Outgoing<'_>, room: Room, out: &mut Vec<u8>) -> Option<Written> {
+    pub(super) fn write(&mut self, head: &Outgoing<'_>, limits: SizeLimits, out: &mut Vec<u8>) -> Option<Written> {
         let with_format = |format: Format| {
             let mut message = head.clone();
             if let Some(format) = format.number() {
@@ -63,23 +63,23 @@ impl Content {
             }
             message
         };
-        let offset = room.block.map_or(0, Block::offset);
-        if offset == 0 && self.body.len() <= room.block.map_or(room.payload, Block::size) {
+        let offset = limits.block.map_or(0, Block::offset);
+        if offset == 0 && self.body.len() <= limits.block.map_or(limits.payload, Block::size) {
             let mut message: Outgoing<'_> = with_format(self.format);
             if let Some(etag) = &self.etag {
                 message.bytes(option::ETAG, etag);
             }
             message.write(&self.body, out);
-            if out.len() > room.message {
-                // The ETag is not worth a transfer in blocks.
+            if out.len() > limits.message {
+                // Leave the ETag out, if that avoids a transfer in blocks.
                 with_format(self.format).write(&self.body, out);
             }
-            if out.len() <= room.message {
+            if out.len() <= limits.message {
                 return Some(Written::End);
             }
         }
         let etag = self.etag();
-        let largest = room.block.map_or(Block::EXPONENT_MAX, |block| block.exponent.min(Block::EXPONENT_MAX));
+        let largest = limits.block.map_or(Block::EXPONENT_MAX, |block| block.exponent.min(Block::EXPONENT_MAX));
         (0..=largest).rev().find_map(|exponent| {
             let size = 16 << exponent;
             let end = self.body.len().min(offset + size);
@@ -90,7 +90,7 @@ impl Content {
                 message.number(option::SIZE2, self.body.len().try_into().ok()?);
             }
             message.write(self.body.get(offset..end)?, out);
-            (out.len() <= room.message).then_some(if block.has_more { Written::Part } else { Written::End })
+            (out.len() <= limits.message).then_some(if block.has_more { Written::Part } else { Written::End })
         })
     }
 }

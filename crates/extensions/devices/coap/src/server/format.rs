@@ -1,4 +1,5 @@
-//! The formats of payloads. A message keeps its Content-Format as the content type of MQTT 5, which nodes, stores and sites pass on.
+//! The formats of payloads. A message keeps its Content-Format as the content type of MQTT 5, which nodes, stores and
+//! edge locations pass on.
 
 use bytes::{BufMut as _, Bytes, BytesMut};
 use tickwire_broker::{Message, frame::put_text};

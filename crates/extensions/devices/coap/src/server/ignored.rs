@@ -1,7 +1,8 @@
-//! Keeps an ignored notification from blocking the other observations of its endpoint.
+//! Keeps an unanswered notification from blocking the other observations of its endpoint.
 //!
-//! A device that restarts often keeps its address, and some stacks ignore their old tokens instead of rejecting them. That looks like sleep or loss.
-//! So the notification is not dropped. It gives way to other notifications, and is repeated between them with the same message id.
+//! A device that restarts often keeps its address, and some stacks ignore their old tokens instead of rejecting them.
+//! The server cannot tell that from sleep or packet loss, so it does not drop the notification. Instead, the
+//! notification *gives way*: others are sent, and it is retransmitted between them with the same message id.
 
 use tickwire_broker::Connection;
 
@@ -13,13 +14,13 @@ use super::{
 };
 use crate::{Peer, RefusalKind};
 
-/// With this repeat, a notification gives way if its token may be forgotten.
+/// From this retransmission on, a notification gives way if its client may have forgotten its token.
 const GIVES_WAY_AT_REPEAT: u8 = 2;
 
-/// An observation ends after so many rounds of repeats in which its client has answered only other messages.
+/// An observation ends after so many rounds of retransmissions in which its client has answered only other messages.
 const ROUNDS_MAX: u8 = 3;
 
-/// The repeats of the ping after a round without any answer.
+/// The retransmissions of the ping after a round without any answer.
 const PROBE_REPEATS: u8 = 2;
 
 /// The state of a notification that gives way.
@@ -79,7 +80,8 @@ impl Observer {
         }
     }
 
-    /// The client knows the token of the present notification. If that needed repeats, it may have slept through the paused ones.
+    /// Notes that the client has answered the current notification. If that took retransmissions, the client may have
+    /// slept through the paused ones, so they are sent again now.
     pub(super) fn note_answer(&mut self, sender: &Sender) {
         if let Some(number) = self.delivering() {
             self.observations[number].may_be_forgotten = false;
@@ -101,7 +103,7 @@ impl Observer {
 }
 
 impl Server {
-    /// A notification has been repeated. It gives way from now on, if its client may have restarted.
+    /// A notification has been retransmitted. It gives way from now on, if its client may have restarted.
     pub(super) fn note_repeat(&mut self, index: usize, position: usize) {
         let now = self.now();
         let observer = &mut self.clients[index].observers[position];
@@ -116,7 +118,8 @@ impl Server {
         }
     }
 
-    /// Gives each ignored message to a newer observation of its topic, or else lets it wait for its next repeat.
+    /// Gives each ignored message to a newer observation of its topic, or else lets it wait for its next
+    /// retransmission.
     pub(super) fn redirect_ignored(&mut self, index: usize) {
         for position in 0..self.clients[index].observers.len() {
             self.clients[index].observers[position].pause_delivery();
@@ -135,7 +138,8 @@ impl Server {
         self.close_delivery(index, paused, Connection::put_back);
     }
 
-    /// Takes the answer to a paused notification, and returns whether there is one. Its next repeat does not give way, and gets the answer again.
+    /// Handles an acknowledgement or a reset for a paused notification, and returns whether it was for one. The
+    /// notification is then retransmitted without giving way, so that the client's next response takes the normal path.
     pub(super) fn answer_paused(&mut self, peer: Peer, message_id: u16) -> bool {
         let Some(&index) = self.sender.awaited.get(&(peer, message_id)) else { return false };
         let Some(client) = self.clients.get_mut(index) else { return false };
@@ -149,11 +153,11 @@ impl Server {
             paused.ignored = None;
             paused.repeat_now(&self.sender);
         }
-        self.pump(index);
+        self.send_waiting(index);
         true
     }
 
-    /// A notification that gives way has had all its repeats.
+    /// A notification that gives way has had all its retransmissions.
     pub(super) fn round_ended(&mut self, index: usize, position: usize) {
         let observer = &mut self.clients[index].observers[position];
         let Some(delivery) = observer.delivery.as_deref_mut() else { return };
@@ -169,7 +173,7 @@ impl Server {
         self.refuse_observation(index, position, number, &refusal);
     }
 
-    /// Sends a ping. Without an answer, the whole observer is lost.
+    /// Sends a ping. Without a response, the whole observer is lost.
     fn probe(&mut self, index: usize, position: usize) {
         let observer = &mut self.clients[index].observers[position];
         observer.pause_delivery();
@@ -182,7 +186,8 @@ impl Server {
         }
     }
 
-    /// A client wakes during that ping, perhaps at a new address. Only notifications follow it there.
+    /// Abandons the ping of [`probe`](Self::probe) because the client has woken up. It may have a new address, to which
+    /// only notifications are retransmitted, so the paused ones are sent again.
     pub(super) fn interrupt_probe(&mut self, index: usize, position: usize) {
         let observer = &mut self.clients[index].observers[position];
         let is_ping = observer.delivery.as_ref().is_some_and(|delivery| delivery.notification.is_none());
@@ -195,6 +200,6 @@ impl Server {
         }
         self.abandon_delivery(index, position);
         self.clients[index].observers[position].resume_delivery();
-        self.arm(index);
+        self.update_timer(index);
     }
 }

@@ -45,7 +45,8 @@ impl Inbox {
         std::mem::take(&mut self.wakes.lock())
     }
 
-    /// The task runs and will look at the inbox. To wake it for its own publications would cost a system call.
+    /// Called while the task runs. It will check the inbox anyway, so waking it for its own publications would waste a
+    /// system call.
     pub(super) fn forget_waker(&self) {
         drop(self.waker.take());
     }

@@ -31,7 +31,7 @@ const UNREAD_FRAMES_MAX: usize = 8;
 pub(super) struct Link {
     /// The owner of its certificate or pre-shared key.
     pub(super) identity: Option<Credential>,
-    /// The token of its last login. Its requests need none.
+    /// The token of the last login on this connection, which later requests may omit.
     pub(super) login: Option<SessionToken>,
     /// The clients that have sent requests on it, by their indexes.
     clients: BTreeMap<usize, ClientRef>,
@@ -77,9 +77,9 @@ impl Server {
         let Some(link) = self.sender.links.get_mut(&peer) else { return };
         let before = link.unwritten;
         link.unwritten = before.saturating_sub(bytes);
-        // With fewer bytes, nothing has waited for the connection.
+        // Below this limit, no message was held back for the connection.
         if before >= UNWRITTEN_QUOTES_MAX {
-            self.clients_of(peer).into_iter().for_each(|index| self.pump(index));
+            self.clients_of(peer).into_iter().for_each(|index| self.send_waiting(index));
         }
     }
 
@@ -144,7 +144,7 @@ impl Server {
     pub(super) fn receive_frame(&mut self, peer: Peer, frame: &[u8]) {
         let Some(&Link { unwritten, .. }) = self.sender.links.get(&peer) else { return };
         let problem = match Packet::read_frame(frame) {
-            // Responses wait in memory, and a short request can have a long one.
+            // Responses wait in memory, so a client that does not read them could fill it with short requests.
             Ok(_) if unwritten > UNREAD_FRAMES_MAX * self.settings.frame_max() => {
                 let refusal = RefusalKind::TooManyRequests.because("the client does not read its responses");
                 return self.abort_link(peer, &refusal);

@@ -10,7 +10,7 @@ use super::{
     Server,
     clients::ClientRef,
     publish::check_size,
-    record::{Login, LoginKey, Record, SessionToken},
+    record::{Login, LoginKey, LoginRecord, SessionToken},
     request::Request,
     respond::Reply,
     uploads::UploadBlock,
@@ -29,7 +29,7 @@ const TOKEN_RESPONSE_BYTES: usize = 4 + 4 + 1 + 32;
 /// The client identifier of a device that has a certificate or a pre-shared key, and does not log in.
 const IMPLICIT_CLIENT_ID: &str = "coap";
 
-/// How many messages a client can have on their way. Each of its endpoints has one.
+/// How many unacknowledged messages a client can have. Each of its endpoints has at most one.
 const WINDOW: u16 = 100;
 
 /// The sender of a request.
@@ -38,11 +38,11 @@ pub(super) struct Caller {
     pub(super) credential: Credential,
     /// The index of the client. `None` if it has not logged in.
     pub(super) client: Option<usize>,
-    /// The client, if no node has connected it to its session.
+    /// The client, if no node holds its session.
     pub(super) unheld: Option<ClientRef>,
 }
 
-/// A login between the check of its credential and its answer.
+/// A login between the check of its credential and its response.
 struct NewLogin {
     reply: Reply,
     client_id: String,
@@ -50,7 +50,7 @@ struct NewLogin {
 }
 
 impl Caller {
-    /// A client that has no right because it has not logged in learns that.
+    /// Tells an anonymous client to log in, instead of only refusing the permission.
     pub(super) fn explain(&self, refusal: Refusal) -> Refusal {
         Self::explain_to(self.client.is_none(), refusal)
     }
@@ -72,7 +72,8 @@ pub(super) fn login_ended() -> Refusal {
     RefusalKind::Unauthorized.because("the token is unknown or has expired; log in again")
 }
 
-/// The credential in the payload of a login: as it is, and without the additions of a file, a shell or a C string.
+/// The credential in the payload of a login, twice: without its line ending, and also without the quotes, `Bearer`
+/// prefix and padding that a file, a shell or a C string may have added.
 fn secret_of(payload: &[u8]) -> Result<(&str, &str), Refusal> {
     let text =
         std::str::from_utf8(payload).map_err(|_| RefusalKind::Unauthorized.because("the payload is not UTF-8"))?;
@@ -110,8 +111,9 @@ impl Server {
         Ok(Caller { credential: Arc::clone(&self.clients[index].credential), client: Some(index), unheld })
     }
 
-    /// The client of a token, and its record unless the client has its session here. Then a newer login or a logout would have closed that.
-    fn client_of_token(&mut self, token: SessionToken, peer: Peer) -> Result<(usize, Option<Record>), Refusal> {
+    /// Finds the client of a token, and its login record. The record is not read if the session is here, because a
+    /// newer login or a logout would have closed that session.
+    fn client_of_token(&mut self, token: SessionToken, peer: Peer) -> Result<(usize, Option<LoginRecord>), Refusal> {
         self.check_encryption(peer)?;
         let check = |login: Login| match login {
             Login { is_secure: true, .. } if !peer.transport.is_secure() => {
@@ -135,14 +137,19 @@ impl Server {
         Ok((self.client_of_record(token.key, &record, peer)?, Some(record)))
     }
 
-    /// The client of a certificate or a pre-shared key. Its first request is its login, and all its connections share it.
-    fn client_of_identity(&mut self, identity: Credential, peer: Peer) -> Result<(usize, Option<Record>), Refusal> {
+    /// The client of a certificate or a pre-shared key. Its first request is its login, and all its connections share
+    /// it.
+    fn client_of_identity(
+        &mut self,
+        identity: Credential,
+        peer: Peer,
+    ) -> Result<(usize, Option<LoginRecord>), Refusal> {
         let session = self.host.session_id(&identity, IMPLICIT_CLIENT_ID);
         let key = LoginKey::of(&session);
         if let Some((index, _)) = self.attached_client(key) {
             return Ok((index, None));
         }
-        self.with_present_rights(&identity)?;
+        self.with_current_permissions(&identity)?;
         let record = match self.read_record(key).filter(|record| self.host.restore(&record.credential).is_some()) {
             Some(record) => record,
             None => {
@@ -158,8 +165,8 @@ impl Server {
         Ok((self.client_of_record(key, &record, peer)?, Some(record)))
     }
 
-    /// A connection can outlive the key with which it has begun.
-    fn with_present_rights(&self, identity: &Credential) -> Result<Credential, Refusal> {
+    /// Looks a credential up again, because a connection can outlive the key with which it began.
+    fn with_current_permissions(&self, identity: &Credential) -> Result<Credential, Refusal> {
         self.host.restore(&self.host.save(identity)).ok_or_else(login_ended)
     }
 
@@ -170,8 +177,8 @@ impl Server {
         Err(RefusalKind::Insecure.because("others could read the credential; use coaps, or set coap.insecure"))
     }
 
-    /// Counts a request for the rate of its client.
-    pub(super) fn take_turn(&mut self, caller: &Caller) -> Result<(), Refusal> {
+    /// Counts a request towards its client's rate limit.
+    pub(super) fn check_request_rate(&mut self, caller: &Caller) -> Result<(), Refusal> {
         let (Some(index), Some(rate)) = (caller.client, self.host.requests_per_second()) else { return Ok(()) };
         let now = Duration::from_millis(self.now());
         let client = &mut self.clients[index];
@@ -202,7 +209,7 @@ impl Server {
         self.host.pace_login(peer.address)?;
         let identified =
             match (secret_of(&payload.body)?, self.sender.links.get(&peer).and_then(|it| it.identity.as_ref())) {
-                ((_, ""), Some(identity)) => Box::pin(std::future::ready(self.with_present_rights(identity))),
+                ((_, ""), Some(identity)) => Box::pin(std::future::ready(self.with_current_permissions(identity))),
                 ((_, ""), None) => return Err(RefusalKind::Unauthorized.because("send an API key or a token")),
                 ((line, bare), _) if line == bare => self.host.identify(line, peer.address),
                 ((line, bare), _) => {
@@ -275,14 +282,14 @@ impl Server {
         let key = LoginKey::of(connection.id());
         let token = self.new_token(key);
         let record = self.new_record(token, connection.id().clone(), &credential, reply.peer, *expiry);
-        let record = Record { holder: Some(self.host.node()), ..record };
+        let record = LoginRecord { holder: Some(self.host.node()), ..record };
         let index = self.insert_client(Some((key, &record)), credential, reply.peer);
         let client = self.client_ref(index);
         self.open(index, connection, permit).inspect_err(|_| self.remove_client(index, None))?;
         // A client that logs in may have restarted, and then needs all retained messages.
         self.clients[index].ended.iter_mut().for_each(|progress| progress.superseded.clear());
         let progress = self.clients[index].ended.clone();
-        let record = Record { progress, id_ranges: self.sender.saved_ids(index), ..record };
+        let record = LoginRecord { progress, id_ranges: self.sender.saved_ids(index), ..record };
         let reply = Reply { client: Some(client), ..*reply };
         self.replace_record(key, Some(record), move |server, written| {
             if let Some(link) = server.sender.links.get_mut(&reply.peer).filter(|_| written.is_ok()) {
@@ -318,8 +325,8 @@ impl Server {
         owner: &Credential,
         peer: Peer,
         expiry: u32,
-    ) -> Record {
-        Record {
+    ) -> LoginRecord {
+        LoginRecord {
             login: Login { secret_digest: token.secret_digest(), is_secure: peer.transport.is_secure(), expiry },
             session,
             credential: self.host.save(owner),
@@ -331,7 +338,7 @@ impl Server {
         }
     }
 
-    /// Serves `GET /login`, with which a device keeps its login, its observations and its way through a NAT alive.
+    /// Serves `GET /login`, with which a device keeps its login, its observations and its NAT mapping alive.
     pub(super) fn check_login(&mut self, request: &Request<'_>, reply: &mut Reply) -> Result<(), Refusal> {
         self.check_capacity()?;
         let caller = self.authenticate(request, reply)?;

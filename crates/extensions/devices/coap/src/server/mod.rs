@@ -1,8 +1,10 @@
-//! The gateway: takes the messages of all clients of a node, calls the broker, and returns the messages to send.
+//! The CoAP gateway. It takes the messages of all clients of a node, calls the broker, and returns the messages to
+//! send.
 //!
-//! [`request`] reads a request, [`resources`] and [`publish`] serve it, and [`respond`] answers. [`login`] knows whose request it is, by the
-//! [`record`] that all nodes have. [`clients`] holds their sessions, [`observe`] their observations, and [`notify`] sends to them. [`addresses`]
-//! limits the bytes to an address that is not verified.
+//! [`request`] reads a request, [`resources`] and [`publish`] serve it, and [`respond`] writes the response. [`login`]
+//! finds the client by its login [`record`], which all nodes have. [`clients`] connects clients to their sessions,
+//! [`observe`] manages their observations, and [`notify`] sends the notifications. [`addresses`] limits the bytes for
+//! unverified addresses.
 
 mod addresses;
 mod blocks;
@@ -60,7 +62,7 @@ use crate::{
 /// How many requests may wait for other nodes or the store.
 const PENDING_MAX: usize = 16_384;
 
-/// How many publications are remembered at least. So many fill a table of 2^20 entries.
+/// How many publications are remembered at least. This many just fit into a hash table of 2^20 entries.
 const PUBLICATIONS_REMEMBERED: usize = 900_000;
 /// How many whole responses are remembered at least.
 const RESPONSES_REMEMBERED: usize = 16_384;
@@ -73,7 +75,7 @@ const SWEEP_MS: u64 = 1_000;
 pub struct Settings {
     /// Whether credentials may travel without encryption outside of loopback.
     pub is_insecure: bool,
-    /// A client loses its place at this node after so much silence.
+    /// How long a client may be silent before it counts as disconnected.
     pub silent_after: Duration,
     /// The first wait for an acknowledgement.
     pub ack_timeout: Duration,
@@ -81,9 +83,9 @@ pub struct Settings {
     pub payload_bytes: usize,
     /// The memory of all uploads. Downloads may have as much again.
     pub transfer_bytes: usize,
-    /// The clients that the node knows.
+    /// The most clients that a node knows.
     pub clients: usize,
-    /// The anonymous observers whose addresses are not verified yet, and their tickers and rooms, together.
+    /// The limit for anonymous observers with unverified addresses and their tickers and rooms, counted together.
     pub unverified_observations: usize,
     /// The longest silence for which a login can be kept, in seconds.
     pub expiry_max: u32,
@@ -101,7 +103,8 @@ pub enum Output<'a> {
 /// The rest of a request, which runs when its work has ended.
 type Step = Box<dyn FnOnce(&mut Server) + Send>;
 
-/// The CoAP clients of a node. Give it their messages, then [`poll`](Self::poll) it and [take its output](Self::take_output).
+/// The CoAP clients of a node. Give it their messages, then [`poll`](Self::poll) it and [take its
+/// output](Self::take_output).
 pub struct Server {
     broker: Arc<Broker>,
     host: Arc<dyn Host>,
@@ -115,12 +118,13 @@ pub struct Server {
     /// When each client has something to do, with its index. A timer may be early.
     timers: BTreeSet<(u64, usize)>,
     last_number: u64,
-    /// The results of recent publications, for their repeats.
+    /// The results of recent publications, for their retransmissions.
     publications: Recent<Outcome>,
-    /// Responses that cannot be made again, for the repeats of their requests. They are empty while the request runs.
+    /// The responses to requests that must not run twice, for their retransmissions. An empty one means that the
+    /// request is still running.
     responses: Recent<Bytes>,
     uploads: Uploads,
-    /// Anybody can begin these, so they must not replace other uploads.
+    /// Anybody can start a login, so these uploads have their own limit and cannot displace the others.
     login_uploads: Uploads,
     downloads: Transfers<Content>,
     echo_key: hmac::Key,
@@ -130,7 +134,7 @@ pub struct Server {
     is_draining: bool,
 }
 
-/// Counts the things that hold a clone of a field.
+/// Counters that work by reference counting: each counted thing holds a clone of a field.
 #[derive(Debug, Default)]
 struct Counts {
     clients: Counted,
@@ -214,7 +218,8 @@ impl Server {
         Ok(())
     }
 
-    /// Does everything that is due. Returns when to call it again. The waker is woken if there is work before that time.
+    /// Does everything that is due. Returns when to call it again. The waker is woken if there is work before that
+    /// time.
     pub fn poll(&mut self, context: &mut Context<'_>) -> Duration {
         self.begin_turn();
         self.run_timers();
@@ -224,7 +229,7 @@ impl Server {
         }
         loop {
             self.save_records();
-            // The newest steps have not seen the waker yet.
+            // Saving records may have added steps, which must be polled once to register the waker.
             self.run_steps(context);
             if self.sender.unsaved.is_empty() {
                 break;
@@ -243,7 +248,8 @@ impl Server {
         self.sender.take_output(each);
     }
 
-    /// Refuses further requests, and ends up to `count` clients. Their observers are told to try again. Returns whether all work has ended.
+    /// Refuses further requests, and ends up to `count` clients. Their observers are told to try again. Returns whether
+    /// all work has ended.
     pub fn drain(&mut self, count: usize) -> bool {
         self.begin_turn();
         self.is_draining = true;

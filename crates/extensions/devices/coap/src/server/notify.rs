@@ -11,7 +11,7 @@ use super::{
     addresses::Trust,
     content::Content,
     format::Format,
-    observer::{Delivery, FIRST_BLOCK_WAIT_MS, Live, Notification, Observation, Observer, SentId, Stage},
+    observer::{Delivery, FIRST_BLOCK_WAIT_MS, LiveObservation, Notification, Observation, Observer, SentId, Stage},
     request::TOPIC_BYTES_MAX,
     respond::Sender,
 };
@@ -125,7 +125,7 @@ impl Outlet for ObserverOutlet<'_> {
         true
     }
 
-    /// An MQTT client has begun this delivery with QoS 2, and has the message.
+    /// The session has a QoS 2 delivery that an MQTT client began. That client has the message, so it is complete.
     fn release(&mut self, packet_id: u16) {
         self.finished.push(packet_id);
     }
@@ -133,7 +133,7 @@ impl Outlet for ObserverOutlet<'_> {
 
 impl Server {
     /// Sends the waiting messages of a client to its idle observers.
-    pub(super) fn pump(&mut self, index: usize) {
+    pub(super) fn send_waiting(&mut self, index: usize) {
         self.redirect_ignored(index);
         self.send_live(index, |observer| observer.is_lives_turn);
         while let Some((position, number, refusal)) = self.send_messages(index) {
@@ -141,7 +141,7 @@ impl Server {
         }
         self.send_live(index, |_| true);
         self.clients[index].observers.iter_mut().for_each(Observer::resume_delivery);
-        self.arm(index);
+        self.update_timer(index);
     }
 
     /// Stops at an observation that must end, and returns it.
@@ -160,7 +160,7 @@ impl Server {
             refused: None,
         };
         loop {
-            // If the outlet is full, the end of a delivery or a write comes next.
+            // A full outlet needs no handling: the next finished delivery or write flushes again.
             let _ = connection.flush(&mut outlet);
             outlet.note_superseded(&self.broker);
             if outlet.finished.is_empty() {
@@ -181,7 +181,7 @@ impl Server {
                 Some((number, Ok(body))) => {
                     let observation = &observer.observations[number];
                     let is_ticker = observation.live.as_ref().is_some_and(|live| live.is_ticker);
-                    let is_json = observation.live.as_deref().is_some_and(Live::has_first_value);
+                    let is_json = observation.live.as_deref().is_some_and(LiveObservation::has_first_value);
                     let content = Content::new(body, Format::json_if(is_json));
                     if let Err(refusal) = content.format.check(observation.saved.accept) {
                         self.refuse_observation(index, position, number, &refusal);
@@ -222,7 +222,7 @@ impl Server {
         if !observer.peer.transport.is_reliable() {
             return self.sender.begin_delivery(index, observer, None);
         }
-        // Without an answer, the connection is closed for its silence.
+        // If the client does not respond, `coap.silent_after` closes the connection.
         observer.heard_at = self.sender.now;
         Outgoing::new(None, Code::PING, Token::default()).write(&[], &mut self.sender.buffer);
         self.sender.send(observer.peer);
@@ -254,22 +254,22 @@ impl Server {
         match observer.delivery.as_deref_mut().filter(|delivery| delivery.notification.is_some()) {
             // The address is guessing, and gets no more than its credit.
             _ if sent.is_ping && trust == Trust::None => return,
-            // A ping has its answer.
+            // A ping has its response.
             None => self.abandon_delivery(index, position),
-            // The session drops the command.
+            // The command has expired, and the session drops it when it is put back.
             Some(delivery) if sent.is_ping && delivery.notification.iter().any(|it| it.has_expired(now)) => {
                 self.abandon_delivery(index, position);
             }
-            // The address may get the notification now.
+            // The ping has verified the address, so it may get the notification now.
             Some(_) if sent.is_ping => self.sender.transmit(index, observer, peer),
-            // A late request has asked for this block, and the client has forgotten its token.
+            // A delayed request had asked for this block, and the client has since forgotten its token.
             Some(delivery) if is_reset && delivery.last_block.is_some() => self.abandon_delivery(index, position),
             Some(delivery) if is_reset && !is_own => delivery.rejected_by = Some(peer),
             Some(_) if is_reset => self.notification_rejected(index, position),
             Some(_) => self.notification_arrived(index, position, peer, trust),
         }
         if self.hear(index, peer) {
-            self.pump(index);
+            self.send_waiting(index);
         }
     }
 
@@ -350,7 +350,7 @@ impl Server {
     ) {
         let connection = self.clients[index].connection();
         if delivery.as_ref().is_some_and(|delivery| delivery.has_given_way) {
-            // The session has skipped the later messages of its observation.
+            // The session skipped this observation's later messages while the notification gave way.
             connection.into_iter().for_each(Connection::offer_again);
         }
         self.sender.forget_ids(delivery.as_deref_mut());

@@ -1,7 +1,7 @@
 //! Begins and ends observations (RFC 7641).
 //!
-//! An observation of the kind `topic` is a subscription of the session. It outlives a lost observer, so the messages wait until the client observes
-//! again. A client has one observation for each such filter.
+//! Observing a topic of the kind `topic` adds a subscription to the client's session. That outlives a lost observer, so
+//! messages are queued until the client observes again. A client has one observation for each such filter.
 
 use std::sync::{Arc, atomic::AtomicBool};
 
@@ -17,7 +17,7 @@ use super::{
     format::Format,
     inbox::LiveWaker,
     login::Caller,
-    observer::{Delivery, Live, Notification, Observation, Observer},
+    observer::{Delivery, LiveObservation, Notification, Observation, Observer},
     record::SavedObservation,
     request::Request,
     respond::{Reply, unverified},
@@ -33,16 +33,16 @@ const OBSERVATIONS_MAX: usize = 1_000;
 /// How long notifications wait for a client to ask for the second block of the first response.
 const FIRST_RESPONSE_WAIT_MS: u64 = 2_000;
 
-/// An observation that has not begun.
-struct Wish {
+/// An observation that is requested, but has not begun.
+struct PendingObservation {
     saved: SavedObservation,
     peer: Peer,
     route: Route,
-    /// `None` if it continues one of another node or time.
+    /// `None` if no request waits, because the observation is resumed after a move or a pause.
     reply: Option<Reply>,
 }
 
-impl Wish {
+impl PendingObservation {
     fn refuse(&self, server: &mut Server, refusal: &Refusal) {
         match &self.reply {
             Some(reply) => server.refuse(reply, refusal),
@@ -70,33 +70,34 @@ impl Server {
         self.remember_response(request, reply);
         let block_exponent = reply.block2.map_or(Block::EXPONENT_MAX, |it| it.exponent.min(Block::EXPONENT_MAX));
         let saved = SavedObservation { token: reply.token, filter, block_exponent, accept: reply.accept };
-        let wish = Wish { saved, peer: reply.peer, route, reply: Some(*reply) };
+        let wanted = PendingObservation { saved, peer: reply.peer, route, reply: Some(*reply) };
         if caller.client.is_none() && route == Route::Gateway {
-            self.begin(index, wish);
+            self.begin(index, wanted);
             return Ok(());
         }
-        let others = self.renewed_with(index, &wish);
+        let others = self.renewed_with(index, &wanted);
         let client = self.client_ref(index);
-        let peer = wish.peer;
+        let peer = wanted.peer;
         self.when_attached(
             index,
             Box::new(move |server, attached| match attached {
                 Ok(index) => {
-                    server.begin(index, wish);
+                    server.begin(index, wanted);
                     server.resume(client, peer, others);
                 }
-                Err(refusal) => wish.refuse(server, &refusal),
+                Err(refusal) => wanted.refuse(server, &refusal),
             }),
         );
         Ok(())
     }
 
-    /// The other observations of a client that renews one or keeps its connection. It still knows its tokens, unlike a client that has restarted.
-    fn renewed_with(&self, index: usize, wish: &Wish) -> Vec<SavedObservation> {
-        let paused = self.paused_observations(index, wish.peer).unwrap_or_default();
-        let (renewed, others): (Vec<_>, Vec<_>) = paused.into_iter().partition(|it| it.filter == wish.saved.filter);
-        let knows_tokens = wish.peer.transport == Transport::Dtls
-            || renewed.iter().any(|it| it.token == wish.saved.token && it.has_distinct_token());
+    /// The paused observations to resume along with a new one. They are resumed only if the client evidently still
+    /// knows their tokens, because it renews one of them or has kept its DTLS connection.
+    fn renewed_with(&self, index: usize, wanted: &PendingObservation) -> Vec<SavedObservation> {
+        let paused = self.paused_observations(index, wanted.peer).unwrap_or_default();
+        let (renewed, others): (Vec<_>, Vec<_>) = paused.into_iter().partition(|it| it.filter == wanted.saved.filter);
+        let knows_tokens = wanted.peer.transport == Transport::Dtls
+            || renewed.iter().any(|it| it.token == wanted.saved.token && it.has_distinct_token());
         if knows_tokens && !mutated(CoapMutation::RenewalEndsOthers) { others } else { Vec::new() }
     }
 
@@ -127,40 +128,41 @@ impl Server {
             if let Some(index) = self.index_of(client)
                 && let Ok(route) = self.host.route(&self.clients[index].credential, &saved.filter)
             {
-                self.begin(index, Wish { saved, peer, route, reply: None });
+                self.begin(index, PendingObservation { saved, peer, route, reply: None });
             }
         }
     }
 
-    fn begin(&mut self, index: usize, wish: Wish) {
+    fn begin(&mut self, index: usize, wanted: PendingObservation) {
         let observers = &self.clients[index].observers;
-        let mut own = observers.iter().filter(|it| it.peer == wish.peer).flat_map(|it| &it.observations);
-        let same = own.find(|it| it.saved.token == wish.saved.token && it.saved.filter == wish.saved.filter);
-        match same.map(|observation| observation.live.as_deref().is_some_and(Live::has_first_value)) {
+        let mut own = observers.iter().filter(|it| it.peer == wanted.peer).flat_map(|it| &it.observations);
+        let same = own.find(|it| it.saved.token == wanted.saved.token && it.saved.filter == wanted.saved.filter);
+        match same.map(|observation| observation.live.as_deref().is_some_and(LiveObservation::has_first_value)) {
             // The client renews its observation. Nothing that waits for it may be lost.
-            Some(false) => return self.confirm_observation(index, &wish, None, false),
+            Some(false) => return self.confirm_observation(index, &wanted, None, false),
             None if observers.iter().map(|it| it.observations.len()).sum::<usize>() >= OBSERVATIONS_MAX => {
                 let detail = format!("a client can observe {OBSERVATIONS_MAX} topics and filters");
-                return wish.refuse(self, &RefusalKind::TooManyRequests.because(detail));
+                return wanted.refuse(self, &RefusalKind::TooManyRequests.because(detail));
             }
             Some(true) | None => {}
         }
-        if wish.route != Route::Gateway {
-            return self.subscribe(index, wish);
+        if wanted.route != Route::Gateway {
+            return self.subscribe(index, wanted);
         }
         let client = self.client_ref(index);
-        self.later(self.host.follow(&self.clients[index].credential, &wish.saved.filter), move |server, followed| {
+        self.later(self.host.follow(&self.clients[index].credential, &wanted.saved.filter), move |server, followed| {
             match followed.and_then(|followed| Ok((server.holder_of(client)?, followed))) {
                 Ok((index, Followed { first, is_ticker, topic })) => {
                     let waker =
                         LiveWaker { inbox: Arc::clone(&server.inbox), client: index, is_ready: AtomicBool::new(true) };
                     let unverified = server.clients[index].unverified.clone();
                     let has_snapshot = !is_ticker && first.is_some();
-                    let unsent = first.clone().filter(|_| has_snapshot && wish.reply.is_none());
-                    let live = Live { topic, waker: Arc::new(waker), is_ticker, has_snapshot, unsent, unverified };
-                    server.add(index, &wish, Some(Box::new(live)), first);
+                    let unsent = first.clone().filter(|_| has_snapshot && wanted.reply.is_none());
+                    let live =
+                        LiveObservation { topic, waker: Arc::new(waker), is_ticker, has_snapshot, unsent, unverified };
+                    server.add(index, &wanted, Some(Box::new(live)), first);
                 }
-                Err(refusal) => wish.refuse(server, &refusal),
+                Err(refusal) => wanted.refuse(server, &refusal),
             }
         });
     }
@@ -172,28 +174,28 @@ impl Server {
         if client.login.is_some() && client.connection().is_none() { Err(session_moved()) } else { Ok(index) }
     }
 
-    fn subscribe(&mut self, index: usize, wish: Wish) {
-        let filter = &wish.saved.filter;
+    fn subscribe(&mut self, index: usize, wanted: PendingObservation) {
+        let filter = &wanted.saved.filter;
         let subscribed = Subscribed {
             filter: filter.clone(),
-            // A connection has no acknowledgements.
-            qos: if wish.peer.transport.is_reliable() { Qos::AtMostOnce } else { Qos::AtLeastOnce },
+            // CoAP over TCP has no acknowledgements.
+            qos: if wanted.peer.transport.is_reliable() { Qos::AtMostOnce } else { Qos::AtLeastOnce },
             no_local: false,
             retain_as_published: false,
-            // The retained message of one topic is the first response.
-            retain_handling: if filter.has_wildcard() && wish.reply.is_some() {
+            // Without a wildcard, the retained message is sent in the first response instead.
+            retain_handling: if filter.has_wildcard() && wanted.reply.is_some() {
                 RetainHandling::Always
             } else {
                 RetainHandling::Never
             },
             number: None,
         };
-        let Some(connection) = self.clients[index].connection() else { return wish.refuse(self, &session_moved()) };
-        let added = match connection.subscribe(subscribed.clone(), wish.route) {
+        let Some(connection) = self.clients[index].connection() else { return wanted.refuse(self, &session_moved()) };
+        let added = match connection.subscribe(subscribed.clone(), wanted.route) {
             Ok(added) => added,
-            Err(SubscribeRefusal::Closed) => return wish.refuse(self, &session_moved()),
+            Err(SubscribeRefusal::Closed) => return wanted.refuse(self, &session_moved()),
             Err(refusal @ SubscribeRefusal::TooMany) => {
-                return wish
+                return wanted
                     .refuse(self, &RefusalKind::TooManyRequests.because(format!("{refusal}; see mqtt.filters")));
             }
         };
@@ -209,15 +211,15 @@ impl Server {
             let index = server.index_of(client);
             let connection = index.and_then(|index| server.clients[index].connection());
             let (Some(index), Some(connection)) = (index, connection.filter(|it| it.number() == number)) else {
-                return wish.refuse(server, &session_moved());
+                return wanted.refuse(server, &session_moved());
             };
             // An observation that has ended in the meantime may have removed the subscription.
-            let is_subscribed = connection.subscribe(subscribed.clone(), wish.route).is_ok();
+            let is_subscribed = connection.subscribe(subscribed.clone(), wanted.route).is_ok();
             if !is_subscribed {
-                return wish.refuse(server, &session_moved());
+                return wanted.refuse(server, &session_moved());
             }
             connection.start(subscribed, added.is_new);
-            server.add(index, &wish, None, None);
+            server.add(index, &wanted, None, None);
         });
     }
 
@@ -231,21 +233,27 @@ impl Server {
     }
 
     /// Adds an observation whose messages are ready. It replaces those with the same token or the same subscription.
-    fn add(&mut self, index: usize, wish: &Wish, live: Option<Box<Live>>, first: Option<Bytes>) {
-        if wish.peer.transport != Transport::Udp && !self.sender.links.contains_key(&wish.peer) {
-            return self.unobserved(index, &wish.saved.filter, wish.peer);
+    fn add(
+        &mut self,
+        index: usize,
+        wanted: &PendingObservation,
+        live: Option<Box<LiveObservation>>,
+        first: Option<Bytes>,
+    ) {
+        if wanted.peer.transport != Transport::Udp && !self.sender.links.contains_key(&wanted.peer) {
+            return self.unobserved(index, &wanted.saved.filter, wanted.peer);
         }
         let is_ticker = live.as_ref().is_some_and(|live| live.is_ticker);
         let replaces = |peer: Peer, saved: &SavedObservation| {
-            let is_same_filter = saved.filter == wish.saved.filter;
-            if peer == wish.peer {
-                is_same_filter || saved.token == wish.saved.token
+            let is_same_filter = saved.filter == wanted.saved.filter;
+            if peer == wanted.peer {
+                is_same_filter || saved.token == wanted.saved.token
             } else {
                 is_same_filter && live.is_none()
             }
         };
         while let Some((position, number)) = self.find_observation(index, replaces) {
-            if wish.reply.is_none() {
+            if wanted.reply.is_none() {
                 // The client has registered again, which is newer than the record.
                 return;
             }
@@ -253,26 +261,26 @@ impl Server {
             let replaced = &observer.observations[number].saved;
             let peer = observer.peer;
             let filter = replaced.filter.clone();
-            let is_other_program = peer != wish.peer && replaced.token != wish.saved.token;
+            let is_other_program = peer != wanted.peer && replaced.token != wanted.saved.token;
             let refusal = RefusalKind::Replaced.because("the client observes this at another address");
             self.remove_observation(index, position, number, Some(&refusal).filter(|_| is_other_program));
-            if filter != wish.saved.filter {
+            if filter != wanted.saved.filter {
                 self.unobserved(index, &filter, peer);
             }
         }
-        let trust = self.trust_of(wish.peer);
-        let mut progress = self.clients[index].take_progress(&wish.saved, self.sender.unix_us);
-        if wish.reply.is_some() && (!wish.saved.has_distinct_token() || wish.peer.transport.is_reliable()) {
+        let trust = self.trust_of(wanted.peer);
+        let mut progress = self.clients[index].take_progress(&wanted.saved, self.sender.unix_us);
+        if wanted.reply.is_some() && (!wanted.saved.has_distinct_token() || wanted.peer.transport.is_reliable()) {
             progress.superseded.clear();
         }
         let observers = &mut self.clients[index].observers;
-        let position = observers.iter().position(|observer| observer.peer == wish.peer).unwrap_or_else(|| {
+        let position = observers.iter().position(|observer| observer.peer == wanted.peer).unwrap_or_else(|| {
             observers.reserve_exact(1);
-            observers.push(Observer::new(wish.peer, trust, self.sender.now));
+            observers.push(Observer::new(wanted.peer, trust, self.sender.now));
             observers.len() - 1
         });
         let observation = Observation {
-            saved: wish.saved.clone(),
+            saved: wanted.saved.clone(),
             progress,
             live,
             may_be_forgotten: false,
@@ -280,29 +288,35 @@ impl Server {
             _counted: self.counts.observations.clone(),
         };
         observers[position].observations.push(observation);
-        self.confirm_observation(index, wish, first, is_ticker);
+        self.confirm_observation(index, wanted, first, is_ticker);
         self.drop_empty_observers(index);
         self.observations_changed(index);
-        if wish.reply.is_some() && wish.peer.transport == Transport::Udp {
-            // The client could not know that a crash has lost it.
+        if wanted.reply.is_some() && wanted.peer.transport == Transport::Udp {
+            // Save the observation at once, because a UDP client would not notice if a crash lost it.
             self.sender.unsaved.insert(index);
         }
-        self.pump(index);
+        self.send_waiting(index);
     }
 
     /// Sends the first response of an observation. If that is not possible, the observation ends.
-    fn confirm_observation(&mut self, index: usize, wish: &Wish, first: Option<Bytes>, is_ticker: bool) {
-        let is_own = |peer: Peer, saved: &SavedObservation| peer == wish.peer && saved.token == wish.saved.token;
+    fn confirm_observation(
+        &mut self,
+        index: usize,
+        wanted: &PendingObservation,
+        first: Option<Bytes>,
+        is_ticker: bool,
+    ) {
+        let is_own = |peer: Peer, saved: &SavedObservation| peer == wanted.peer && saved.token == wanted.saved.token;
         let Some((position, number)) = self.find_observation(index, is_own) else { return };
         let mut content = self.first_content(&self.clients[index].observers[position].observations[number], first);
         let observer = &mut self.clients[index].observers[position];
         for (other, observation) in observer.observations.iter_mut().enumerate() {
-            observation.may_be_forgotten = other != number || wish.reply.is_none();
+            observation.may_be_forgotten = other != number || wanted.reply.is_none();
         }
         // A renewal may ask for another format or block size.
-        observer.observations[number].saved = wish.saved.clone();
+        observer.observations[number].saved = wanted.saved.clone();
         let notification = |content, number| Notification {
-            observation: wish.saved.clone(),
+            observation: wanted.saved.clone(),
             topic: None,
             content,
             packet_id: None,
@@ -311,7 +325,7 @@ impl Server {
             number,
         };
         let is_idle = observer.delivery.as_ref().is_none_or(|it| it.notification.is_none());
-        let Some(reply) = wish.reply else {
+        let Some(reply) = wanted.reply else {
             // The price may have changed since the client got its last quote.
             if is_ticker && is_idle && !content.body.is_empty() {
                 let order = self.sender.next_number(index, observer, number);
@@ -331,12 +345,12 @@ impl Server {
             Ok(Written::Part) if !is_busy && self.clients[index].observers[position].delivery.is_none() => {
                 let delivery = Delivery::reading(notification(content, order), self.now() + FIRST_RESPONSE_WAIT_MS);
                 self.clients[index].observers[position].delivery = Some(delivery);
-                self.arm(index);
+                self.update_timer(index);
             }
-            Ok(Written::Part) => self.keep_download(wish.peer, &wish.saved.filter, content),
+            Ok(Written::Part) => self.keep_download(wanted.peer, &wanted.saved.filter, content),
             Err(refusal) => {
                 self.remove_observation(index, position, number, None);
-                self.unobserved(index, &wish.saved.filter, wish.peer);
+                self.unobserved(index, &wanted.saved.filter, wanted.peer);
                 self.drop_empty_observers(index);
                 self.refuse(&reply, &refusal);
             }
@@ -368,13 +382,13 @@ impl Server {
             }
             let is_observed = server.find_observation(index, |_, saved| saved.filter == filter).is_some();
             if let Some(connection) = server.clients[index].connection().filter(|_| !is_observed) {
-                // It does not matter whether there was one.
+                // The result only says whether the subscription existed.
                 let _ = connection.unsubscribe(&filter);
             }
             server.drop_empty_observers(index);
             server.observations_changed(index);
             server.answer(&reply, Code::CONTENT);
-            server.pump(index);
+            server.send_waiting(index);
         };
         match caller.client {
             Some(index) if route != Route::Gateway => self.when_attached(index, Box::new(cancel)),
@@ -398,7 +412,8 @@ impl Server {
         })
     }
 
-    /// Removes an observation. Its message that is on its way returns to the session. The observer stays, even without observations.
+    /// Removes an observation. Its message that is on its way returns to the session. The observer stays, even without
+    /// observations.
     pub(super) fn remove_observation(&mut self, index: usize, position: usize, number: usize, tell: Option<&Refusal>) {
         self.abandon_paused(index, position, number);
         let client = &mut self.clients[index];
@@ -418,7 +433,8 @@ impl Server {
     pub(super) fn unobserved(&self, index: usize, filter: &Filter, peer: Peer) {
         match self.clients[index].connection() {
             _ if self.find_observation(index, |_, saved| saved.filter == *filter).is_some() => {}
-            // The session would drop these messages, and their senders would take them for delivered.
+            // Over TCP the subscription has QoS 0, so the session would drop these messages while their senders count
+            // them as delivered.
             Some(connection) if peer.transport.is_reliable() => drop(connection.unsubscribe(filter)),
             _ => self.stop_commands(index, filter),
         }
@@ -438,7 +454,8 @@ impl Server {
         }
         let observer = self.clients[index].observers.remove(position);
         for Observation { saved, .. } in &observer.observations {
-            // The same program may use the token again at its new address or node, and would take this for the end of that request.
+            // The program may be reusing the token at its new address or node, and would take this for the end of that
+            // observation.
             let is_ambiguous =
                 |refusal: &Refusal| refusal.kind == RefusalKind::Replaced && observer.peer.transport == Transport::Udp;
             if let Some(refusal) = tell.filter(|refusal| !is_ambiguous(refusal)) {

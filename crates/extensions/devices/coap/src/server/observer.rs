@@ -1,4 +1,4 @@
-//! An endpoint that observes: its observations, and the one message that it has on its way.
+//! An endpoint that observes: its observations, and the one notification that it has in flight.
 
 use std::{
     sync::{Arc, atomic::Ordering},
@@ -11,7 +11,7 @@ use smallvec::SmallVec;
 use super::{
     Counted,
     addresses::Trust,
-    content::{Content, Room, Written},
+    content::{Content, SizeLimits, Written},
     ignored::Ignored,
     inbox::LiveWaker,
     progress::Progress,
@@ -23,22 +23,26 @@ use crate::{
     packet::{Block, Code, Header, Kind, Outgoing, Token, option},
 };
 
-/// After so many messages without a confirmation, the next one is confirmable. So a slow client or path slows the sender down.
+/// After so many messages without a confirmation, the next one is confirmable. So a slow client or path slows the
+/// sender down.
 const UNCONFIRMED_MAX: u8 = 128;
 /// The same after this time.
 const CONFIRM_AFTER_MS: u64 = 60_000;
 
-/// The shortest pause between two quotes. With more than 265 messages a second, ids would return within their lifetime.
+/// The shortest pause between two quotes. Above 265 messages a second, message ids would be reused within their
+/// lifetime.
 const PACE_MIN_MS: u64 = 5;
 
-/// How many bytes may wait for a connection before its messages wait in their session, and before its quotes are merged.
+/// While a connection has this many unwritten bytes, messages stay in the session. Quotes are conflated from the lower
+/// limit on.
 const UNWRITTEN_MAX: usize = 64 * 1024;
 pub(super) const UNWRITTEN_QUOTES_MAX: usize = 2 * 1024;
 
 /// How long the next message waits for a client to ask for the second block of a notification.
 pub(super) const FIRST_BLOCK_WAIT_MS: u64 = 5_000;
 
-/// A message has other ids at each address of its client. Only so many of the newest ones can be acknowledged.
+/// A notification has a different message id at each address of its client. Only this many of the newest can be
+/// acknowledged.
 const SENT_IDS_MAX: usize = 16;
 
 /// One endpoint of a client.
@@ -61,7 +65,7 @@ pub(super) struct Observer {
     pub(super) must_confirm: bool,
     /// It has missed several transmissions over UDP, and has answered nothing since.
     pub(super) is_overdue: bool,
-    /// Tickers and rooms take turns with the session.
+    /// Whether tickers and rooms come before the session next time. They alternate, so that neither starves.
     pub(super) is_lives_turn: bool,
     /// The position of the observation that is asked first for a message of a ticker or a room.
     pub(super) next_live: u16,
@@ -71,8 +75,9 @@ pub(super) struct Observation {
     pub(super) saved: SavedObservation,
     pub(super) progress: Progress,
     /// `None` if its messages come from the session.
-    pub(super) live: Option<Box<Live>>,
-    /// Since the client has last used this token, it has sent another registration, or was lost. So it may have restarted.
+    pub(super) live: Option<Box<LiveObservation>>,
+    /// Whether the client may have restarted since it last used this token, because it has sent another registration or
+    /// was lost.
     pub(super) may_be_forgotten: bool,
     /// Its unanswered notification, while another one is on its way.
     pub(super) paused: Option<Box<Delivery>>,
@@ -80,7 +85,7 @@ pub(super) struct Observation {
 }
 
 /// An observed topic whose messages do not come from the session.
-pub(super) struct Live {
+pub(super) struct LiveObservation {
     pub(super) topic: Box<dyn LiveTopic>,
     pub(super) waker: Arc<LiveWaker>,
     pub(super) is_ticker: bool,
@@ -92,7 +97,7 @@ pub(super) struct Live {
     pub(super) unverified: Option<Counted>,
 }
 
-impl Live {
+impl LiveObservation {
     /// Such topics have only JSON.
     pub(super) fn has_first_value(&self) -> bool {
         self.is_ticker || self.has_snapshot
@@ -111,7 +116,7 @@ pub(super) struct Notification {
     pub(super) is_confirmable: bool,
     /// When a command must no longer be sent.
     pub(super) ends_at: Option<u64>,
-    /// The value of the option Observe. Repeats keep it, because some clients recognise them only by it.
+    /// The value of the option Observe. Retransmissions keep it, because some clients recognise them only by it.
     pub(super) number: u32,
 }
 
@@ -139,7 +144,7 @@ pub(super) struct Delivery {
     pub(super) sent: SmallVec<[SentId; 1]>,
     /// This other address of the client has rejected it, so the address belongs to another program.
     pub(super) rejected_by: Option<Peer>,
-    /// How often a request has made its repeats begin again.
+    /// How often a request from the client has restarted its retransmissions.
     pub(super) restarts: u8,
     /// `None` unless it gives way to other notifications.
     pub(super) ignored: Option<Ignored>,
@@ -148,7 +153,8 @@ pub(super) struct Delivery {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Stage {
-    /// It waits for an acknowledgement. After a repeat, `sent_at` is gone, because it would not give the round trip.
+    /// It waits for an acknowledgement. A retransmission clears `sent_at`, because the round trip time is then
+    /// ambiguous.
     Unacknowledged { sent_at: Option<u64>, retransmissions: u8, timeout: u64 },
     /// The client has the first block, and fetches the others.
     Reading { has_begun: bool },
@@ -209,7 +215,7 @@ impl Observer {
         }
     }
 
-    /// Whether it takes another message. A notification replaces a ping, and passes an ignored one between its repeats.
+    /// Whether it can take another notification. One can replace a ping, and can pass one that gives way.
     pub(super) fn is_idle(&self, sender: &Sender) -> bool {
         self.delivery.as_ref().is_none_or(|it| it.notification.is_none() || it.gives_way() && sender.now < it.due_at)
             && self.unwritten(sender) < UNWRITTEN_MAX
@@ -256,7 +262,8 @@ impl Observer {
             let Poll::Ready(next) = polled else { return None };
             live.waker.is_ready.store(true, Ordering::Release);
             if live.is_ticker && !self.peer.transport.is_reliable() {
-                // One in a round trip (RFC 7641, section 4.5.1). While that time is unknown, each is confirmable.
+                // Send one quote per round trip (RFC 7641, section 4.5.1). Until that time is known, each one is
+                // confirmable.
                 self.paced_until = sender.now + PACE_MIN_MS.max(self.round_trip.map_or(0, u64::from));
             }
             self.next_live = u16::try_from(position + 1).unwrap_or(0);
@@ -275,7 +282,7 @@ impl Sender {
         progress.number
     }
 
-    /// Sends a notification to an idle observer of the client with this index. Returns it if nothing more is to be done for it.
+    /// Sends a notification to an idle observer. Returns it if its delivery is already complete.
     pub(super) fn notify(
         &mut self,
         index: usize,
@@ -332,13 +339,14 @@ impl Sender {
         self.transmit(index, observer, peer);
     }
 
-    /// The stage of a confirmable message that is sent now, and when it is repeated (RFC 7252, section 4.2).
+    /// The stage of a confirmable message that is sent now, and when it is retransmitted (RFC 7252, section 4.2).
     fn first_transmission(&mut self) -> (Stage, u64) {
         let timeout = self.ack_timeout + self.random.u64(..=self.ack_timeout / 2);
         (Stage::Unacknowledged { sent_at: Some(self.now), retransmissions: 0, timeout }, self.now + timeout)
     }
 
-    /// Sends the delivery of an observer to one address of its client. If that may not get so many bytes yet, or if a command has expired, it gets a ping.
+    /// Transmits an observer's delivery to one address of its client. It sends a ping instead if the address may not
+    /// get this many bytes yet, or if the command has expired.
     pub(super) fn transmit(&mut self, index: usize, observer: &mut Observer, peer: Peer) {
         let trust = if peer == observer.peer { observer.trust } else { Trust::of(peer) };
         let Some(delivery) = observer.delivery.as_deref_mut() else { return };
@@ -384,24 +392,27 @@ impl Sender {
 
     fn write_notification(&mut self, peer: Peer, header: Option<Header>, it: &mut Notification) -> Written {
         let block = Some(first_block(it)).filter(|block| block.exponent < Block::EXPONENT_MAX);
-        let room = self.room(peer, block);
+        let limits = self.size_limits(peer, block);
         let head =
             with_options(Outgoing::new(header, Code::CONTENT, it.observation.token), it.number, it.topic.as_deref());
-        let written = it.content.write(&head, room, &mut self.buffer);
+        let written = it.content.write(&head, limits, &mut self.buffer);
         // A topic can be longer than the frames of a client. The smallest block is all that the server can do then.
-        let smallest =
-            Room { block: Some(Block { number: 0, has_more: false, exponent: 0 }), message: usize::MAX, ..room };
+        let smallest = SizeLimits {
+            block: Some(Block { number: 0, has_more: false, exponent: 0 }),
+            message: usize::MAX,
+            ..limits
+        };
         written.or_else(|| it.content.write(&head, smallest, &mut self.buffer)).unwrap_or(Written::End)
     }
 
     fn write_last_block(&mut self, header: Option<Header>, last: LastBlock, it: &mut Notification) -> Written {
         let head = Outgoing::new(header, Code::CONTENT, last.token);
         let head = if last.has_options { with_options(head, it.number, it.topic.as_deref()) } else { head };
-        let room = Room { block: Some(last.block), payload: 0, message: usize::MAX };
-        it.content.write(&head, room, &mut self.buffer).unwrap_or(Written::End)
+        let limits = SizeLimits { block: Some(last.block), payload: 0, message: usize::MAX };
+        it.content.write(&head, limits, &mut self.buffer).unwrap_or(Written::End)
     }
 
-    /// Tells a client that an observation has ended, if its address may get that. It is not repeated.
+    /// Tells a client that an observation has ended, if its address may get that. It is not retransmitted.
     pub(super) fn send_end(&mut self, index: usize, observer: &Observer, token: Token, refusal: &Refusal) {
         let peer = observer.peer;
         let header = Header { kind: Kind::NonConfirmable, message_id: self.take_id(index, peer, observer.trust) };

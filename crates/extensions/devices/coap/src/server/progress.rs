@@ -1,7 +1,8 @@
-//! How far an observation has come. It continues from there after a renewal, at a new address, and at another node.
+//! The progress of an observation, which survives a renewal, a new address and a move to another node.
 //!
-//! A client drops a notification unless its number is ahead of the last one by less than 2^23 (RFC 7641, section 3.4). Zephyr does so after any
-//! pause, and compares the first number with -1. So each observation counts its own notifications, and a registration gets a number below 2^23.
+//! A client drops a notification unless its Observe number is ahead of the last one by less than 2^23 (RFC 7641,
+//! section 3.4). Zephyr applies this rule even after a long pause, and compares the first number with -1. So each
+//! observation counts its own notifications, and a registration gets a number below 2^23.
 
 use tickwire_broker::{Message, fingerprint};
 use tickwire_faults::mutated;
@@ -9,7 +10,7 @@ use tickwire_faults::mutated;
 use super::{
     Server,
     clients::Client,
-    record::{Record, SavedObservation},
+    record::{LoginRecord, SavedObservation},
 };
 use crate::CoapMutation;
 
@@ -19,17 +20,18 @@ const NUMBERS: u32 = 1 << 24;
 /// The record is written after so many notifications of an observation.
 const SAVE_EVERY: u32 = 1 << 12;
 
-/// The numbers that a former holder may have used after its last record.
+/// How many numbers a former holder may have used after it last wrote the record.
 const UNSAVED_MAX: u32 = 4 * SAVE_EVERY;
 
 /// The numbers of so many former holders are skipped. Without a limit, a quiet observation would get too far ahead.
 const HOLDERS_MAX: u32 = 8;
 
-/// The first number rises faster than a ticker sends. So it is usually also newer for a client that renews at a node that knows nothing of it.
+/// An observation's first number comes from the clock, in steps faster than a ticker sends. So it is usually also new
+/// enough for a client that renews at a node that does not know it.
 const FIRST_NUMBER_STEP_US: i64 = 4_000;
 
-/// Nodes of 0.4.0 save no numbers, and take them from the clock in these steps.
-const FORMER_STEP_US: i64 = 32;
+/// Login records stored by 0.4.0 have no Observe numbers, because that release took them from the clock in these steps.
+const STORED_BY_0_4_0_STEP_US: i64 = 32;
 
 /// For how many topics an observation remembers a superseded message.
 const SUPERSEDED_MAX: usize = 256;
@@ -46,7 +48,8 @@ pub(super) struct Progress {
     pub(super) number: u32,
     /// How often a node has taken the session since then.
     pub(super) holders: u32,
-    /// The retained messages after which the client has got a newer message: a fingerprint of each topic, and the time of the publication.
+    /// The retained messages that the client must not get again, because it has had a newer message on their topic.
+    /// Each is the fingerprint of its topic and its time.
     pub(super) superseded: Vec<(u64, i64)>,
 }
 
@@ -73,12 +76,13 @@ impl Progress {
         let skipped = if mutated(CoapMutation::NumbersNotSkipped) { 0 } else { holders * UNSAVED_MAX };
         self.number = self.number.wrapping_add(skipped + 1) % NUMBERS;
         if mutated(CoapMutation::NumbersFollowClock) {
-            self.number = wrapped(unix_us / FORMER_STEP_US);
+            self.number = wrapped(unix_us / STORED_BY_0_4_0_STEP_US);
         }
         holders > 0 || self.number.is_multiple_of(SAVE_EVERY)
     }
 
-    /// The same for the response to a registration. The client may have kept its last number or not, and 1 is newer in both cases.
+    /// Like [`advance`](Self::advance), for the response to a registration. A high number wraps to 1, which is newer
+    /// both for a client that has kept its last number and for one that has not.
     pub(super) fn advance_for_registration(&mut self, unix_us: i64) -> bool {
         let was_high = self.number > NUMBERS / 2 + SAVE_EVERY;
         let must_save = self.advance(unix_us);
@@ -88,7 +92,7 @@ impl Progress {
         must_save || was_high
     }
 
-    /// A number for a response that must not make the notification on its way look old.
+    /// A number for a response that must not make the notification in flight look outdated.
     pub(super) fn earlier_number(&self) -> u32 {
         self.number.wrapping_sub(1) % NUMBERS
     }
@@ -130,11 +134,11 @@ impl Client {
 
 impl Server {
     /// Takes the numbers and message ids of a client's former holders.
-    pub(super) fn restore_progress(&mut self, index: usize, record: Record) {
+    pub(super) fn restore_progress(&mut self, index: usize, record: LoginRecord) {
         self.sender.restore_ids(index, &record);
         let mut all = record.progress;
         if all.is_empty() {
-            let number = wrapped(self.sender.unix_us / FORMER_STEP_US);
+            let number = wrapped(self.sender.unix_us / STORED_BY_0_4_0_STEP_US);
             all.extend(record.observations.iter().map(|saved| Progress::new(key_of(saved), number)));
         }
         for progress in &mut all {

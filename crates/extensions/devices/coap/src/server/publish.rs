@@ -1,4 +1,4 @@
-//! Publishes the messages of clients, once for all repeats of a request.
+//! Publishes the messages of clients, once for all retransmissions of a request.
 
 use tickwire_broker::{Message, Qos, is_valid_topic};
 use tickwire_faults::mutated;
@@ -16,10 +16,11 @@ use crate::{
     packet::{Block, Code, Kind},
 };
 
-/// A client that sends fast uses its message ids again within their lifetime. So a message is only a repeat within so many requests.
+/// A fast client reuses its message ids within their lifetime, so a datagram only counts as a retransmission within
+/// this many requests.
 const REPEATS_WITHIN: u32 = 32_768;
 
-/// A token of so many bytes makes two equal datagrams the same request, from whichever addresses they come.
+/// With a token of this many bytes, two equal datagrams are the same request even if their addresses differ.
 const UNIQUE_TOKEN_BYTES: usize = 4;
 
 /// The result of a request.
@@ -33,7 +34,7 @@ pub(super) struct Outcome {
 /// How far the publications of a client have come.
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct Publisher {
-    /// Counts its requests that were not repeats.
+    /// Counts its requests that were not retransmissions.
     requests: u32,
     /// A digest of the endpoint of the last one.
     endpoint: u16,
@@ -48,11 +49,12 @@ impl Publisher {
         Self { requests: self.requests.wrapping_add(1), endpoint, moves }
     }
 
-    /// Whether a datagram is a repeat of an equal one, which led to the state `earlier`.
+    /// Whether a datagram is a retransmission of an equal one, which led to the state `earlier`.
     fn repeats(self, earlier: Self, endpoint: u16, has_unique_token: bool) -> bool {
         // The counters begin again if the node has forgotten the client.
         let is_recent = self.requests.checked_sub(earlier.requests).is_none_or(|since| since < REPEATS_WITHIN);
-        // A program that is started for each message has a new port and the same token each time, so only its message id is random.
+        // A program that is started for each message has a new port and the same token each time. Only its random
+        // message id differs, so an equal datagram after many new ports is a coincidence.
         let is_same_program =
             has_unique_token || endpoint == earlier.endpoint || self.moves.saturating_sub(earlier.moves) <= 1;
         is_recent && is_same_program
@@ -78,7 +80,7 @@ impl Server {
         topic: &str,
     ) -> Result<(), Refusal> {
         let now = self.now();
-        // The token names the client, so a repeat may come from another address.
+        // The token names the client, so a retransmission may come from another address.
         let is_by_token = reply.peer.transport == Transport::Udp && caller.client.is_some();
         let endpoint = (!is_by_token).then_some(reply.peer);
         let digest = reply.header.map(|_| self.sender.addresses.digest((endpoint, request.bytes)));
@@ -155,7 +157,7 @@ impl Server {
         }
         check_size(request, reply.block1, self.settings.payload_bytes, "; see mqtt.packet_bytes")?;
         if reply.block1.is_none_or(|block| block.number == 0) {
-            self.take_turn(caller)?;
+            self.check_request_rate(caller)?;
         }
         let Some(block) = reply.block1.filter(|_| request.method != Code::DELETE) else {
             return Ok(Some(if request.method == Code::DELETE { Payload::default() } else { request.whole_payload() }));

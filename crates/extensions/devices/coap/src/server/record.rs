@@ -1,7 +1,8 @@
-//! Session tokens, and the records by which each node knows them.
+//! Session tokens, and the login records by which every node recognises them.
 //!
-//! A record is a retained message on a topic that no client can name. So the broker gives it to all nodes, saves it, and repairs it after a split. A
-//! forged token costs one look into memory. The record expires when no node has heard its client for too long.
+//! A record is a retained message on a topic that no client can name. So the broker copies it to all nodes, saves it,
+//! and repairs it after a network partition. Rejecting a forged token costs one lookup in memory. A record expires when
+//! no node has heard from its client for too long.
 
 use std::sync::Arc;
 
@@ -19,10 +20,10 @@ const TOPIC_PREFIX: &str = "$coap:#/";
 
 const PART_BYTES: usize = 12;
 
-/// How often a login or a logout is written again, because a renewal of the login before has crossed it.
+/// How often a login or a logout is written again after a concurrent renewal of the old login has overwritten it.
 const REWRITES_MAX: u8 = 3;
 
-/// Stands for a session. A session has one login at a time.
+/// A hash of the session id. A session has one login at a time.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub(super) struct LoginKey([u8; PART_BYTES]);
 
@@ -45,7 +46,7 @@ pub(super) struct Login {
 
 /// A login, as all nodes know it.
 #[derive(Debug, Clone)]
-pub(super) struct Record {
+pub(super) struct LoginRecord {
     pub(super) login: Login,
     pub(super) session: SessionId,
     pub(super) credential: Vec<u8>,
@@ -79,7 +80,8 @@ fn short_digest(parts: &[&[u8]]) -> [u8; PART_BYTES] {
 }
 
 impl SavedObservation {
-    /// Whether its token can tell a renewal from the registration of another program. Each run of `coap-client` begins with the same byte.
+    /// Whether its token can tell a renewal from the registration of another program. Each run of `coap-client` begins
+    /// with the same byte.
     pub(super) fn has_distinct_token(&self) -> bool {
         self.token.as_bytes().len() > 1
     }
@@ -120,7 +122,8 @@ fn removal(topic: Arc<str>) -> Message {
     Message::new(topic, Bytes::new(), Bytes::new(), Qos::AtLeastOnce, true)
 }
 
-/// Ends the logins of the sessions that an operator has selected, also of those without a connection. All nodes know it with the results.
+/// Ends the logins of the sessions that an operator has selected, also of those without a connection. All nodes know it
+/// with the results.
 pub fn end_logins(broker: &Arc<Broker>, is_selected: impl Fn(&SessionId) -> bool) -> Vec<Published> {
     let records = broker.retained_below(TOPIC_PREFIX).into_iter();
     let selected = records.filter(|message| wire::decode(&message.payload).is_some_and(|it| is_selected(&it.session)));
@@ -128,7 +131,7 @@ pub fn end_logins(broker: &Arc<Broker>, is_selected: impl Fn(&SessionId) -> bool
 }
 
 impl Server {
-    /// After how much silence a client loses its place at a node.
+    /// How long a client may be silent before it counts as disconnected.
     pub(super) fn silence_max(&self, login: Option<Login>) -> u64 {
         let silent_after = millis(self.settings.silent_after);
         login.map_or(silent_after, |login| silent_after.min(1_000 * u64::from(login.expiry)))
@@ -139,21 +142,22 @@ impl Server {
         self.silence_max(Some(login)) / 8
     }
 
-    /// A record outlives its last renewal by so much. The client may have been heard until the next one was due.
+    /// How long a record lasts after its renewal, in milliseconds. It is an eighth longer than the expiry, because the
+    /// client may have been active until the next renewal was due.
     fn record_lifetime(login: Login) -> u64 {
         1_125 * u64::from(login.expiry)
     }
 
-    pub(super) fn read_record(&self, key: LoginKey) -> Option<Record> {
+    pub(super) fn read_record(&self, key: LoginKey) -> Option<LoginRecord> {
         let message = self.broker.retained_on(&key.topic()).filter(|message| !message.is_expired(self.now()))?;
         let record = wire::decode(&message.payload)?;
-        // Between nodes, the broker passes on the time that is left, so their clocks do not matter.
+        // The time is derived from the expiry, which the broker converts between nodes, so their clocks do not matter.
         let heard_at = message.expires_at?.saturating_sub(Self::record_lifetime(record.login));
-        Some(Record { heard_at, ..record })
+        Some(LoginRecord { heard_at, ..record })
     }
 
     /// This node has the record at once, and all nodes with the result.
-    pub(super) fn write_record(&self, key: LoginKey, record: &Record) -> Published {
+    pub(super) fn write_record(&self, key: LoginKey, record: &LoginRecord) -> Published {
         let message = Message::new(key.topic().into(), wire::encode(record), Bytes::new(), Qos::AtLeastOnce, true);
         self.broker.publish(message.expiring(Some(record.heard_at + Self::record_lifetime(record.login))))
     }
@@ -169,19 +173,20 @@ impl Server {
     pub(super) fn replace_record(
         &mut self,
         key: LoginKey,
-        next: Option<Record>,
+        next: Option<LoginRecord>,
         then: impl FnOnce(&mut Self, Result<(), Refusal>) + Send + 'static,
     ) {
         let ended = self.read_record(key).map(|record| record.login);
         self.rewrite_record(key, ended, next, REWRITES_MAX, then);
     }
 
-    /// A node may renew the ended login before the change reaches it. That renewal is newer, and arrives before the answer of its node.
+    /// Writes a record, and does so again if the ended login has come back. A node may renew that login before the
+    /// change reaches it, and its renewal arrives here before its acknowledgement.
     fn rewrite_record(
         &mut self,
         key: LoginKey,
         ended: Option<Login>,
-        next: Option<Record>,
+        next: Option<LoginRecord>,
         rewrites: u8,
         then: impl FnOnce(&mut Self, Result<(), Refusal>) + Send + 'static,
     ) {
@@ -203,7 +208,7 @@ impl Server {
     }
 
     /// Whether another node serves a client. If not, the node that hears the client does.
-    pub(super) fn is_held_elsewhere(&self, record: &Record) -> bool {
+    pub(super) fn is_held_elsewhere(&self, record: &LoginRecord) -> bool {
         let is_serving = |node| self.host.is_serving(node) || mutated(CoapMutation::LostHolderTrusted);
         !mutated(CoapMutation::RequestMovesSession)
             && record.holder.is_some_and(|node| node != self.host.node() && is_serving(node))

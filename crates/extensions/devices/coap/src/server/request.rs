@@ -88,7 +88,8 @@ impl<'a> Request<'a> {
         Ok(request)
     }
 
-    /// Returns whether the option is understood. One with a wrong length or too many values is not (RFC 7252, sections 5.4.3 and 5.4.5).
+    /// Returns whether the option is understood. One with a wrong length or too many values is not (RFC 7252, sections
+    /// 5.4.3 and 5.4.5).
     fn read_option(
         &mut self,
         number: u16,

@@ -100,7 +100,7 @@ impl Server {
             Code::GET => self.get(&caller, request, reply, topic),
             _ => self.publish(&caller, request, reply, topic),
         };
-        // A registration takes the session itself, and decides which observations continue.
+        // A registration takes the session by itself, and decides which observations are resumed.
         if let Some(client) = caller.unheld.filter(|_| !is_registration || served.is_err()) {
             self.attach_and_resume(client);
         }
@@ -120,7 +120,7 @@ impl Server {
         self.sender.addresses.digest((reply.peer, request.bytes))
     }
 
-    /// Sends the remembered response to a repeated request. Returns whether it is one.
+    /// Sends the remembered response to a retransmitted request. Returns whether it is one.
     fn repeat_response(&mut self, request: &Request<'_>, reply: &Reply) -> bool {
         let digest = self.request_digest(request, reply);
         let Some(response) = self.responses.get(digest, self.now()).filter(|_| reply.header.is_some()) else {
@@ -135,7 +135,7 @@ impl Server {
         true
     }
 
-    /// Has the response to a datagram kept for its repeats. Until it is there, they are ignored.
+    /// Remembers the response to a datagram for its retransmissions. They are ignored until the response exists.
     pub(super) fn remember_response(&mut self, request: &Request<'_>, reply: &mut Reply) {
         if reply.header.is_some() {
             let digest = self.request_digest(request, reply);
@@ -160,7 +160,7 @@ impl Server {
             }
         }
         self.check_capacity()?;
-        self.take_turn(caller)?;
+        self.check_request_rate(caller)?;
         match request.observe.filter(|_| !is_further_block) {
             Some(0) => self.observe(caller, request, reply, filter, route),
             Some(1) => self.cancel(caller, reply, filter, route),
@@ -192,7 +192,7 @@ impl Server {
 
     fn send_value(&mut self, reply: &Reply, filter: &Filter, content: Option<Content>) -> Result<(), Refusal> {
         let Some(content) = content else {
-            // This is a result, so it is not logged.
+            // A topic without a value is a normal result, so it is not logged as a refusal.
             self.explain(reply, &RefusalKind::NotFound.because("the topic has no value"));
             return Ok(());
         };
@@ -206,7 +206,8 @@ impl Server {
             .filter(|message| !filter.has_wildcard() && !message.is_expired(self.now()))
     }
 
-    /// Sends a content or one of its blocks. The topic may change before the client has all blocks, so the content is kept.
+    /// Sends a content or one of its blocks. The topic may change before the client has all blocks, so the content is
+    /// kept.
     fn send_download(&mut self, reply: &Reply, filter: &Filter, mut content: Content) -> Result<(), Refusal> {
         let written = self.send_content(reply, &mut content, None);
         if written == Ok(Written::Part) || reply.block2.is_some_and(|block| block.number > 0) {

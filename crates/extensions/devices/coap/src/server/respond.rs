@@ -10,7 +10,7 @@ use super::{
     Output, Server,
     addresses::{Addresses, Trust},
     clients::ClientRef,
-    content::{Content, Etag, Room, Written},
+    content::{Content, Etag, SizeLimits, Written},
     links::Link,
     millis,
     used_ids::UsedIds,
@@ -21,7 +21,8 @@ use crate::{
     packet::{Block, Code, Header, Kind, Outgoing, Token, option},
 };
 
-/// The bytes that an observer must be able to get after any other message: a ping and its four repeats.
+/// The credit that must remain after any message to an observer, so that it can still get a ping and four
+/// retransmissions.
 pub(super) const PING_RESERVE: usize = 5 * 4;
 
 /// An Echo value is valid in its own period and in the next one.
@@ -44,7 +45,7 @@ pub(super) struct Reply {
     pub(super) etags: [Option<Etag>; ETAGS_MAX],
     /// The value of the option No-Response.
     pub(super) unwanted: u32,
-    /// The digest under which the response is kept for repeats.
+    /// The digest under which the response is kept for retransmissions.
     pub(super) remembered_as: Option<u64>,
     /// The client of the request, if it may get notifications. Its unused credit is kept then.
     pub(super) client: Option<ClientRef>,
@@ -66,7 +67,7 @@ pub(super) struct Sender {
     pub(super) awaited: HashMap<(Peer, u16), usize>,
     /// By the index of the client.
     pub(super) used_ids: HashMap<usize, UsedIds>,
-    /// The clients whose records lack something that their next holder needs.
+    /// The clients whose login records lack something that their next holder would need.
     pub(super) unsaved: BTreeSet<usize>,
     pub(super) counters: Counters,
     /// Spreads retransmissions.
@@ -82,7 +83,7 @@ pub(super) fn unverified() -> Refusal {
     RefusalKind::Unverified.because("repeat the request with this Echo option")
 }
 
-/// A text within so many bytes. It ends after a word, and dots show that more is in the log.
+/// Shortens a text to this many bytes, at the end of a word. The log has the whole text.
 fn shortened(text: String, bytes: usize) -> String {
     const DOTS: &str = "...";
     if text.len() <= bytes {
@@ -143,11 +144,12 @@ impl Sender {
     }
 
     /// The limits of a message to an endpoint that may get anything.
-    pub(super) fn room(&self, peer: Peer, block: Option<Block>) -> Room {
+    pub(super) fn size_limits(&self, peer: Peer, block: Option<Block>) -> SizeLimits {
         match self.links.get(&peer).filter(|_| peer.transport.is_reliable()) {
-            Some(link) => Room { block, payload: link.frame_max, message: link.frame_max },
-            // More would need fragments on usual paths (RFC 7252, section 4.6). Only a long topic makes a message longer.
-            None => Room { block, payload: 1_024, message: 1_152 },
+            Some(link) => SizeLimits { block, payload: link.frame_max, message: link.frame_max },
+            // More would need fragments on usual paths (RFC 7252, section 4.6). Only a long topic makes a message
+            // longer.
+            None => SizeLimits { block, payload: 1_024, message: 1_152 },
         }
     }
 }
@@ -168,7 +170,11 @@ impl Server {
 
     /// Checks that an address may get a response of so many bytes and its token.
     pub(super) fn check_room_for(&mut self, reply: &Reply, bytes: usize) -> Result<(), Refusal> {
-        if self.room_of(reply, 0).message < bytes + reply.token.as_bytes().len() { Err(unverified()) } else { Ok(()) }
+        if self.size_limits_of(reply, 0).message < bytes + reply.token.as_bytes().len() {
+            Err(unverified())
+        } else {
+            Ok(())
+        }
     }
 
     /// Counts and logs a refusal, and tells the client.
@@ -190,9 +196,9 @@ impl Server {
         if let Some(echo) = &echo {
             head.bytes(option::ECHO, echo);
         }
-        let room = self.room_of(reply, 0).message;
+        let limits = self.size_limits_of(reply, 0).message;
         head.write(&[], &mut self.sender.buffer);
-        let Some(left) = room.checked_sub(self.sender.buffer.len()) else { return };
+        let Some(left) = limits.checked_sub(self.sender.buffer.len()) else { return };
         let text = shortened(refusal.to_string(), left.saturating_sub(1));
         head.write(text.as_bytes(), &mut self.sender.buffer);
         self.finish_response(reply);
@@ -228,15 +234,15 @@ impl Server {
             self.finish_response(reply);
             return Ok(Written::End);
         }
-        let room = self.room_of(reply, if observe.is_some() { PING_RESERVE } else { 0 });
-        let mut written = content.write(&head, room, &mut self.sender.buffer);
-        let is_limited = room.message < self.sender.room(reply.peer, None).message;
+        let limits = self.size_limits_of(reply, if observe.is_some() { PING_RESERVE } else { 0 });
+        let mut written = content.write(&head, limits, &mut self.sender.buffer);
+        let is_limited = limits.message < self.sender.size_limits(reply.peer, None).message;
         if written == Some(Written::Part) && is_limited && is_first {
             let echo = self.echo_value(reply.peer, self.now());
             let mut offer: Outgoing<'_> = head.clone();
             offer.bytes(option::ECHO, &echo);
-            written = content.write(&offer, room, &mut self.sender.buffer);
-            written = written.or_else(|| content.write(&head, room, &mut self.sender.buffer));
+            written = content.write(&offer, limits, &mut self.sender.buffer);
+            written = written.or_else(|| content.write(&head, limits, &mut self.sender.buffer));
         }
         let written = written.ok_or_else(unverified)?;
         self.finish_response(reply);
@@ -284,7 +290,8 @@ impl Server {
         Some(head)
     }
 
-    /// The id of a response that is not an acknowledgement. An endpoint that gets no notifications needs none: its own ids do not return too soon.
+    /// The message id for a non-confirmable response. `None` if the endpoint gets no notifications, because echoing the
+    /// request's id then cannot collide.
     fn response_id(&mut self, reply: &Reply) -> Option<u16> {
         match reply.client.and_then(|client| self.index_of(client)) {
             Some(index) => Some(self.sender.take_id(index, reply.peer, Trust::of(reply.peer))),
@@ -297,7 +304,7 @@ impl Server {
         let now = self.now();
         let allowed = AMPLIFICATION_MAX * reply.request_len;
         let len = self.sender.buffer.len();
-        if len > allowed && self.room_of(reply, 0).message < len {
+        if len > allowed && self.size_limits_of(reply, 0).message < len {
             return;
         }
         self.sender.send(reply.peer);
@@ -307,7 +314,7 @@ impl Server {
         self.request_ended(reply, allowed.saturating_sub(len));
     }
 
-    /// Lets notifications use the bytes that the response to a client has left.
+    /// Adds the bytes that a response has left unused to the credit of its address, for later notifications.
     fn request_ended(&mut self, reply: &Reply, credit: usize) {
         let Some(client) = reply.client else { return };
         if reply.peer.transport == Transport::Udp {
@@ -319,12 +326,15 @@ impl Server {
         }
     }
 
-    fn room_of(&mut self, reply: &Reply, reserve: usize) -> Room {
-        let room = self.sender.room(reply.peer, reply.block2);
+    fn size_limits_of(&mut self, reply: &Reply, reserve: usize) -> SizeLimits {
+        let limits = self.sender.size_limits(reply.peer, reply.block2);
         if reply.is_verified || self.trust_of(reply.peer) == Trust::Verified {
-            return room;
+            return limits;
         }
-        Room { message: room.message.min((AMPLIFICATION_MAX * reply.request_len).saturating_sub(reserve)), ..room }
+        SizeLimits {
+            message: limits.message.min((AMPLIFICATION_MAX * reply.request_len).saturating_sub(reserve)),
+            ..limits
+        }
     }
 
     pub(super) fn trust_of(&mut self, peer: Peer) -> Trust {
@@ -338,7 +348,8 @@ impl Server {
         *tag.as_ref().first_chunk().expect("a tag has 32 bytes")
     }
 
-    /// Verifies an address that has returned its Echo value. Other values are ignored: they may be old, or of another node.
+    /// Verifies an address that has returned its Echo value. Other values are ignored: they may be old, or of another
+    /// node.
     pub(super) fn check_echo(&mut self, peer: Peer, echo: &[u8]) {
         let now = self.now();
         // Digests are compared, so that the time of the comparison says nothing about the value.

@@ -1,6 +1,6 @@
-//! Repeats unanswered notifications, and finds a device again that has slept through them.
+//! Retransmits unanswered notifications, and finds a device again that has slept through them.
 //!
-//! Such a device wakes with a request, often from a new address or at another node, and listens only for a short time.
+//! Such a device wakes with a request, often from a new address or at another node, and then listens only briefly.
 
 use tickwire_faults::mutated;
 
@@ -15,17 +15,18 @@ use crate::{CoapMutation, Peer, Transport, metrics};
 /// `MAX_RETRANSMIT` of RFC 7252.
 pub(super) const RETRANSMISSIONS_MAX: u8 = 4;
 
-/// How often the repeats of one message begin again. A client that only sends must count as lost in the end.
+/// How often the retransmissions of one message may restart. A client that only sends must count as lost eventually.
 pub(super) const RESTARTS_MAX: u8 = 8;
 
-/// With this repeat, an observer is overdue.
+/// With this retransmission, an observer is overdue.
 const OVERDUE_AT_REPEAT: u8 = 2;
 
-/// All nodes know that within so many times the first wait for an acknowledgement.
+/// All nodes know that an observer is overdue within this many times `coap.ack_timeout`.
 const OVERDUE_WITHIN_TIMEOUTS: u64 = 5;
 
 impl Client {
-    /// Whether its holder cannot reach it. Its record then names no holder, so any node that hears the client takes the session.
+    /// Whether its holder cannot reach it. Its record then names no holder, so any node that hears the client takes the
+    /// session.
     pub(super) fn is_overdue(&self) -> bool {
         !self.observers.is_empty()
             && self.observers.iter().all(|it| it.is_overdue)
@@ -98,14 +99,16 @@ impl Server {
         self.end_observer(index, position, None);
     }
 
-    /// A request shows that its client listens. The repeats of an unanswered message begin again, without their long pauses.
+    /// A request shows that its client listens. The retransmissions of an unanswered message begin again, without their
+    /// long pauses.
     pub(super) fn repeat_soon(&mut self, index: usize, reply: &Reply) {
         for position in 0..self.clients[index].observers.len() {
             self.interrupt_probe(index, position);
             let may_have_moved = self.other_address(index, position) == Some(reply.peer);
             let observer = &mut self.clients[index].observers[position];
             let Some(delivery) = observer.delivery.as_deref_mut() else { continue };
-            // Only another program can use the token of the observation for its request.
+            // A request with the observation's own token must come from another program, not from the observer at a new
+            // address.
             let has_same_token = delivery.notification.iter().any(|it| it.observation.token == reply.token);
             if let Stage::Unacknowledged { retransmissions: 1.., timeout: waiting, .. } = delivery.stage
                 && (observer.peer == reply.peer || may_have_moved && !has_same_token)
@@ -117,16 +120,16 @@ impl Server {
                 let repeated_at = delivery.due_at - waiting;
                 delivery.due_at = repeated_at + timeout;
                 delivery.stage = Stage::Unacknowledged { sent_at: None, retransmissions: 0, timeout };
-                self.arm(index);
+                self.update_timer(index);
             }
         }
     }
 
-    /// This node has heard an observer of another node. That node may be about to find it overdue.
+    /// Schedules a check of a client that another node holds. That node may be about to give it up as overdue.
     pub(super) fn check_holder_later(&mut self, index: usize) {
         let due_at = self.now() + OVERDUE_WITHIN_TIMEOUTS * self.sender.ack_timeout;
         self.clients[index].check_holder_at = due_at;
-        self.arm(index);
+        self.update_timer(index);
     }
 
     pub(super) fn check_holder(&mut self, index: usize) {

@@ -5,7 +5,7 @@ use tickwire_faults::mutated;
 use super::{Server, addresses::Trust, clients::Client, login::login_ended, observer::Observer, recent::LIFETIME_MS};
 use crate::{CoapMutation, metrics};
 
-/// An observer that has not proved its address gets a ping after this time. Its credit is still known then.
+/// An unverified observer is pinged after this time, while the node still remembers its credit.
 const VERIFY_AFTER_MS: u64 = 60_000;
 
 /// How long the first request of an anonymous client may wait for the owner of a ticker.
@@ -15,8 +15,9 @@ const FIRST_OBSERVATION_MS: u64 = 10_000;
 const TIMERS_PER_TURN: usize = 512;
 
 impl Server {
-    /// Sets the timer of a client, if it has something to do earlier than before. Most messages only delay things, and cost nothing here.
-    pub(super) fn arm(&mut self, index: usize) {
+    /// Moves a client's timer forward if something is due earlier. Most messages only postpone things, so they cost
+    /// nothing here.
+    pub(super) fn update_timer(&mut self, index: usize) {
         let due_at = self.due_at(&self.clients[index]);
         let client = &mut self.clients[index];
         if due_at < client.timer_at {
@@ -93,7 +94,7 @@ impl Server {
             }
         }
         if let Some(index) = self.index_of(client) {
-            self.pump(index);
+            self.send_waiting(index);
         }
     }
 

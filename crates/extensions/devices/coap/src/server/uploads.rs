@@ -1,7 +1,8 @@
-//! Puts the blocks of a payload together (RFC 7959, section 2.5).
+//! Reassembles a payload from its blocks (RFC 7959, section 2.5).
 //!
-//! A block without a Request-Tag does not name its payload, and one endpoint may send two payloads at once. So a block is accepted only if it agrees
-//! with the bytes that are there. A sender that was never refused has then sent each of these bytes itself.
+//! Without a Request-Tag, a block does not say which payload it belongs to, and one endpoint may upload two at once. So
+//! a block is accepted only if it agrees with the bytes already received. This guarantees that a sender which was never
+//! refused has sent every byte of its payload itself.
 
 use bytes::Bytes;
 use tickwire_faults::mutated;
@@ -20,7 +21,8 @@ use crate::{
 /// A client repeats a block for so many times the first wait for an acknowledgement (`MAX_TRANSMIT_SPAN` of RFC 7252).
 const REPEAT_SPAN_TIMEOUTS: u64 = 23;
 
-/// A block from a new address continues an upload if its message id is at most so far ahead, or if its Request-Tag has so many bytes.
+/// A block from a new address continues an upload if its message id is at most so far ahead, or if its Request-Tag has
+/// so many bytes.
 const ID_DISTANCE_MAX: u16 = 16;
 const UNIQUE_TAG_BYTES: usize = 4;
 
@@ -32,7 +34,7 @@ const MOVABLE_REMEMBERED: usize = 57_000;
 pub(super) struct Uploads {
     /// By the digest of the target and the endpoint.
     unfinished: Transfers<Upload>,
-    /// That digest for the newest upload of each target.
+    /// For each target, the key of its newest upload in `unfinished`.
     newest: Recent<u64>,
 }
 
@@ -151,7 +153,7 @@ impl Upload {
         let (repeated, further) = request.payload.split_at(known.len().min(request.payload.len()));
         let agrees = known.starts_with(repeated);
         if !agrees && block.number > 0 && !self.was_shared {
-            // A refused sender continues, and its next block could pass for a block of this payload.
+            // A refused sender keeps sending, so its next block could be mistaken for one of this payload.
             self.senders = 0;
             return Err(incomplete());
         }
@@ -168,7 +170,8 @@ impl Upload {
         self.senders = self.senders.saturating_add((block.number == 0).into());
         self.was_shared |= self.senders > 1;
         self.last_id = new.message_id();
-        // The attempts of a payload that only begins with the same bytes must not hold it for ever.
+        // Only progress extends the time. Otherwise, retries of another payload with the same beginning would block the
+        // target for ever.
         if !further.is_empty() {
             self.held_until = sender.now + REPEAT_SPAN_TIMEOUTS * sender.ack_timeout;
         }

@@ -1,13 +1,13 @@
-//! The message ids that a client has got lately, at any of its addresses and from any node.
+//! The message ids that a client has recently got, at any of its addresses and from any node.
 //!
-//! The ids of each address begin at a random number. A client behind a NAT does not know that its address or its node has changed. If it gets an id
-//! again, it takes the message for a repeat: it acknowledges it and drops it.
+//! The ids for each address begin at a random number. But a client behind a NAT does not know that its address or its
+//! node has changed. If it got an id again, it would acknowledge the message and drop it as a duplicate.
 
 use tickwire_faults::mutated;
 
 use super::{
     addresses::{Endpoint, Trust},
-    record::Record,
+    record::LoginRecord,
     respond::Sender,
 };
 use crate::{CoapMutation, Peer};
@@ -26,7 +26,8 @@ const UNSAVED_MAX: usize = 4;
 pub(super) struct UsedIds([u8; RANGES_MAX]);
 
 impl UsedIds {
-    /// The next id of an endpoint that the client has not had. `secret` is a number that the client cannot know. A verified endpoint needs none.
+    /// The next id of an endpoint that the client has not had. `secret` is a number that the client cannot know. A
+    /// verified endpoint needs none.
     fn take(&mut self, endpoint: &mut Endpoint, secret: u16) -> u16 {
         let mut id = endpoint.take_id();
         if range_of(id) != endpoint.id_range {
@@ -52,8 +53,9 @@ impl UsedIds {
         self.0 = merged;
     }
 
-    /// The own ranges that follow the past which this list shares with a record. A list without such a past is from an
-    /// earlier visit of the client. Single ranges can be equal by chance, so this compares pairs.
+    /// The ranges that this node has begun since a record was written, found by the older ranges that both lists share.
+    /// A list that shares none is from an earlier visit of the client. Single ranges can match by chance, so this
+    /// compares pairs.
     fn begun_after(&self, saved: &[u8]) -> &[u8] {
         let is_shared = |own: &[u8]| saved.windows(2).any(|pair| pair == own);
         let count = self.0.windows(2).take(UNSAVED_MAX + 1).position(is_shared);
@@ -88,7 +90,7 @@ impl Sender {
         used.into_iter().flat_map(|used| used.0).filter(|range| *range != 0).collect()
     }
 
-    pub(super) fn restore_ids(&mut self, index: usize, record: &Record) {
+    pub(super) fn restore_ids(&mut self, index: usize, record: &LoginRecord) {
         if !record.id_ranges.is_empty() {
             self.used_ids.entry(index).or_default().restore(&record.id_ranges);
         }

@@ -6,7 +6,7 @@ use tickwire_broker::{Filter, SessionId};
 
 use super::{
     progress::Progress,
-    record::{Login, Record, SavedObservation},
+    record::{Login, LoginRecord, SavedObservation},
 };
 use crate::packet::Token;
 
@@ -71,7 +71,7 @@ fn decode_progress(progress: WireProgress) -> Progress {
     Progress { key, number, holders, superseded: superseded_topics.into_iter().zip(superseded_us).collect() }
 }
 
-pub(super) fn encode(record: &Record) -> Bytes {
+pub(super) fn encode(record: &LoginRecord) -> Bytes {
     let observations = record.observations.iter().map(|saved| WireObservation {
         token: saved.token.as_bytes().to_vec(),
         filter: saved.filter.as_str().to_owned(),
@@ -94,7 +94,7 @@ pub(super) fn encode(record: &Record) -> Bytes {
 }
 
 /// The time at which the client was heard is not part of the bytes, and is 0.
-pub(super) fn decode(bytes: &[u8]) -> Option<Record> {
+pub(super) fn decode(bytes: &[u8]) -> Option<LoginRecord> {
     let record = WireRecord::decode(bytes).ok()?;
     let observations = record.observations.iter().filter_map(|saved| {
         let block_exponent = saved.block_exponent.try_into().ok()?;
@@ -106,7 +106,7 @@ pub(super) fn decode(bytes: &[u8]) -> Option<Record> {
         })
     });
     let secret_digest = record.secret_digest.as_slice().try_into().ok()?;
-    Some(Record {
+    Some(LoginRecord {
         login: Login { secret_digest, is_secure: record.is_secure, expiry: record.expiry },
         holder: Some(record.holder).filter(|node| *node != 0),
         heard_at: 0,

@@ -1,4 +1,4 @@
-//! A node that follows the home of a topic.
+//! A node that follows the leader of a topic.
 
 use std::collections::VecDeque;
 
@@ -12,27 +12,27 @@ use super::{
 };
 use crate::{fold::Fold, mutation::StateMutation};
 
-/// The number and size of the changes in one request to the home. A larger change is sent alone.
+/// The number and size of the changes in one request to the leader. A larger change is sent alone.
 const BATCH_MAX: usize = 1_000;
 const BATCH_BYTES_MAX: usize = 1 << 20;
 
-/// The open requests of a node that is not the home.
+/// The open requests of a node that is not the leader.
 #[derive(Debug)]
 pub(super) struct Following<F: Fold> {
-    /// The changes of clients. The first ones were sent to the home. The others wait for its answer, so that all changes of a node keep their order, also
-    /// when some have to be sent again.
+    /// The changes of this node's clients. The first `sent` are with the leader. The others wait for its response, so
+    /// that the changes keep their order even if some must be sent again.
     pub(super) queue: VecDeque<(Submission<F>, Ticket)>,
     sent: usize,
     /// Changes whose clients have stopped waiting after they were sent. They are not sent again.
     cancelled: HashSet<Ticket>,
     apply_request: Option<u64>,
     follow_request: Option<u64>,
-    /// Whether the home includes the content of this node, and sends it new changes.
+    /// Whether this node is in sync: the leader has all that it has, and sends it new changes.
     is_up: bool,
     /// Clients that wait for the content.
     pub(super) joins: Vec<Ticket>,
-    /// Replies that name positions which this node has not reached yet. A client that reads here after the reply must find its change, or the record
-    /// of its conflict.
+    /// Replies that wait until this node's copy has reached their position. A client that reads here after its reply
+    /// must find its change, or the record that caused its conflict.
     pub(super) replies: Vec<(Ticket, Outcome<F>)>,
 }
 
@@ -64,13 +64,13 @@ impl<F: Fold> Following<F> {
         self.is_up
     }
 
-    /// The content is up to date. Returns the answers for the clients that have waited.
+    /// Notes that the content is up to date. Returns the outputs for the clients that have waited to join.
     pub(super) fn set_up(&mut self) -> impl Iterator<Item = Output<F>> {
         self.is_up = true;
         self.joins.drain(..).map(Output::Ready)
     }
 
-    /// Forgets the last request to follow, and its answer.
+    /// Abandons the request to follow, so that a late response to it does not count.
     pub(super) fn restart(&mut self) {
         (self.is_up, self.follow_request) = (false, None);
     }
@@ -91,8 +91,8 @@ impl<F: Fold> Following<F> {
 }
 
 impl<F: Fold> Log<F> {
-    /// Offers the copy of this node to the home, and sends it the changes that the last one has not answered.
-    pub(super) fn follow_new_home(&mut self) {
+    /// Offers this node's copy to a new leader, and resends the changes that the former one has not answered.
+    pub(super) fn follow_new_leader(&mut self) {
         let Role::Follower(following) = &mut self.role else { return };
         following.restart();
         (following.apply_request, following.sent) = (None, 0);
@@ -111,7 +111,7 @@ impl<F: Fold> Log<F> {
             return;
         }
         let request = Request::Follow { have: self.numbering.last, has_clients: self.has_clients };
-        let number = self.ask(&self.placement.home.clone(), request);
+        let number = self.ask(&self.placement.leader.clone(), request);
         if let Role::Follower(following) = &mut self.role {
             following.follow_request = Some(number);
         }
@@ -142,7 +142,7 @@ impl<F: Fold> Log<F> {
         let waiting = following.queue.iter().take(BATCH_MAX).map(|(submission, _)| submission);
         let batch: Vec<_> = waiting.take_while(fits).cloned().collect();
         following.sent = batch.len();
-        let number = self.ask(&self.placement.home.clone(), Request::Apply(batch));
+        let number = self.ask(&self.placement.leader.clone(), Request::Apply(batch));
         if let Role::Follower(following) = &mut self.role {
             following.apply_request = Some(number);
         }
@@ -159,8 +159,9 @@ impl<F: Fold> Log<F> {
                 let Role::Follower(following) = &mut self.role else { return };
                 self.outputs.extend(following.set_up());
             }
-            // This node has replaced the request. The home may have handled it last, and then counts these changes as sent.
-            Answer::Missed(update) if *node == self.placement.home && !mutated(StateMutation::LateAnswerIgnored) => {
+            // This responds to a request that was since replaced. The leader may have handled it last, and then counts
+            // these changes as sent, so they must not be ignored.
+            Answer::Missed(update) if *node == self.placement.leader && !mutated(StateMutation::LateAnswerIgnored) => {
                 if !self.receive(*update, clock) {
                     self.follow();
                 }
@@ -178,7 +179,8 @@ impl<F: Fold> Log<F> {
         }
     }
 
-    /// Replies to the clients whose positions this copy has reached. A node without clients gets no updates, so it does not wait for them.
+    /// Replies to the clients whose positions this copy has reached. A node without clients gets no updates, so it does
+    /// not wait for them.
     fn send_replies(&mut self) {
         let Role::Follower(following) = &mut self.role else { return };
         let is_reached = |outcome: &Outcome<F>| {
@@ -204,9 +206,9 @@ impl<F: Fold> Log<F> {
         }
     }
 
-    /// Takes an update of the home.
+    /// Takes an update of the leader.
     pub(super) fn take_update(&mut self, from: &NodeId, update: Update<F>, ticket: Ticket, clock: Clock<'_>) {
-        let answer = if self.is_home() || *from != self.placement.home {
+        let answer = if self.is_leader() || *from != self.placement.leader {
             Answer::NotNow
         } else {
             let is_current = self.receive(update, clock);
@@ -220,7 +222,7 @@ impl<F: Fold> Log<F> {
         self.outputs.push(Output::Answer(ticket, answer));
     }
 
-    /// Continues with an update of the home. Returns `false` if it does not follow the content of this node.
+    /// Continues with an update of the leader. Returns `false` if it does not follow the content of this node.
     pub(super) fn receive(&mut self, update: Update<F>, clock: Clock<'_>) -> bool {
         let (current, theirs) = (self.numbering.last, update.numbering());
         if update.last.epoch == current.epoch && update.last.seq <= current.seq {
@@ -243,15 +245,15 @@ impl<F: Fold> Log<F> {
         true
     }
 
-    /// Continues with saved content that the home may not have.
+    /// Continues with saved content that the leader may not have.
     pub(super) fn restore_follower(&mut self, saved: Update<F>, clock: Clock<'_>) {
         if self.numbering.includes(saved.last) {
             return;
         }
-        // The home has everything that it has sent to this node, so only the saved content can be unknown to it.
+        // The leader already has everything that it sent to this node, so only the saved content can be new to it.
         self.numbering = crate::Numbering::default();
         self.content = F::default();
         self.receive(saved, clock);
-        self.follow_new_home();
+        self.follow_new_leader();
     }
 }

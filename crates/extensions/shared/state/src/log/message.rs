@@ -14,31 +14,32 @@ use crate::{
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Placement {
     /// The node that gives changes their order.
-    pub home: NodeId,
-    /// The nodes that take over if the home fails.
+    pub leader: NodeId,
+    /// The nodes that take over if the leader fails.
     pub backups: Vec<NodeId>,
     /// All other nodes that can have a copy.
     pub others: Vec<NodeId>,
 }
 
 impl Placement {
-    /// The nodes of a topic. `view` has only nodes that can keep copies. While no node is ready, each one decides alone.
+    /// The nodes of a topic. `view` has only nodes that can keep copies. While no node is ready, each one decides
+    /// alone.
     #[must_use]
     pub fn new(view: &View, topic: &str) -> Self {
-        let home = view.preferred_owner(topic).unwrap_or(view.local()).clone();
-        let backups = view.replica_nodes(topic, &home).cloned().collect();
+        let leader = view.preferred_owner(topic).unwrap_or(view.local()).clone();
+        let backups = view.replica_nodes(topic, &leader).cloned().collect();
         let others = view.members().iter().map(|member| &member.node).filter(|node| *node != view.local());
-        Self { others: others.cloned().collect(), backups, home }
+        Self { others: others.cloned().collect(), backups, leader }
     }
 }
 
 impl Default for Placement {
     fn default() -> Self {
-        Self { home: NodeId::new("", 0), backups: Vec::new(), others: Vec::new() }
+        Self { leader: NodeId::new("", 0), backups: Vec::new(), others: Vec::new() }
     }
 }
 
-/// Identifies a request that waits for an answer.
+/// Identifies a request that waits for a response.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct Ticket(pub u64);
 
@@ -68,7 +69,7 @@ pub struct Update<F: Fold> {
     pub past: Option<Vec<Stamp>>,
     /// The content.
     pub part: F::Part,
-    /// The ids and positions of recent changes. An entry that belongs to no change can name the ids that the sender lacks.
+    /// The ids and positions of recent changes. One entry can be a marker for the ids that the sender lacks.
     pub recent: Vec<(ChangeId, u64)>,
     /// The time of the newest change.
     pub last_at_us: i64,
@@ -80,12 +81,13 @@ impl<F: Fold> Update<F> {
         Numbering { last: self.last, past: self.past.iter().flatten().copied().collect() }
     }
 
-    /// The ids that the sender lacks. `None` if the update has only its newest ids.
+    /// The ids that the sender lacks. `None` if the update does not list all ids that the sender has.
     pub(super) fn gap(&self) -> Option<Gap> {
-        Gap::of(&self.recent).or(self.after.is_none().then(Gap::default))
+        Gap::of(&self.recent)
     }
 
-    /// Prepares content that was read from a store. The rows of version 0.3.0 have no ids, and do not say so.
+    /// Prepares content that was read from a store. Rows written by 0.3.0 have neither change ids nor a marker for
+    /// them, so all their ids count as missing.
     pub(super) fn restored(mut self) -> Self {
         if Gap::of(&self.recent).is_none() {
             self.recent.push(Gap::whole(self.last.seq, self.last_at_us).to_entry());
@@ -101,52 +103,52 @@ pub enum Confirmation {
     Confirmed,
     /// A backup lacks some of them.
     Pending,
-    /// Some of them may have been taken back, because another home had continued without them.
+    /// Some of them may have been withdrawn, because another leader had continued without them.
     Withdrawn,
 }
 
 /// A request to another node with the same topic.
 #[derive(Debug)]
 pub enum Request<F: Fold> {
-    /// To the home: apply these changes in their order.
+    /// To the leader: apply these changes in their order.
     Apply(Vec<Submission<F>>),
-    /// To the home: answer with the missing changes, and send all later ones if clients need them.
+    /// To the leader: answer with the missing changes, and send all later ones if clients need them.
     Follow {
         /// The position of the asking node.
         have: Stamp,
         /// Whether it has clients on the topic.
         has_clients: bool,
     },
-    /// From the home: continue with this.
+    /// From the leader: continue with this.
     Update(Box<Update<F>>),
-    /// From the home: answer with the whole content, unless these positions include it.
+    /// From the leader: answer with the whole content, unless these positions include it.
     Read(Numbering),
 }
 
-/// The answer to a [`Request`].
+/// The response to a [`Request`].
 #[derive(Debug)]
 pub enum Answer<F: Fold> {
     /// The positions of the changes, or why they were refused.
     Applied(Vec<Result<u64, F::Refusal>>),
     /// The changes that the follower has missed.
     Missed(Box<Update<F>>),
-    /// To the home: the position of the node.
+    /// To the leader: the position of the node.
     Have {
         /// The position of its content.
         position: Stamp,
         /// Whether clients need later updates.
         has_clients: bool,
-        /// The whole content, if the home asked for it and does not include it.
+        /// The whole content, if the leader asked for it and does not include it.
         copy: Option<Box<Update<F>>>,
     },
-    /// The nodes do not agree about the home yet. Ask again after a moment.
+    /// The nodes do not agree about the leader yet. Ask again after a moment.
     NotNow,
 }
 
-/// A task for the caller of a log.
+/// Something that the caller of a log must do.
 #[derive(Debug)]
 pub enum Output<F: Fold> {
-    /// Send a request, and return the answer with this number.
+    /// Send a request, and return the response with this number.
     Ask {
         /// The receiver.
         node: NodeId,

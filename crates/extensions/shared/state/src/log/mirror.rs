@@ -1,4 +1,4 @@
-//! The copy of a topic at an edge node. It takes what the core sends, asks nobody, and accepts no changes.
+//! The read-only copy of a topic at an edge node. It applies what the core cluster sends, and makes no requests.
 
 use tickwire_pubsub::{NodeId, Stamp};
 
@@ -31,12 +31,12 @@ impl<F: Fold> Log<F> {
         }
     }
 
-    /// Takes an update of the core. Returns `false` if earlier ones are missing.
+    /// Takes an update of the core cluster. Returns `false` if earlier ones are missing.
     pub fn copy(&mut self, update: Update<F>, clock: Clock<'_>) -> bool {
         let current = self.numbering.last;
         let continues = update.last.epoch == current.epoch || update.numbering().includes(current);
         if update.after.is_none() && !continues {
-            // The core has lost changes that this copy has.
+            // The core cluster has lost changes that this copy has.
             (self.content, self.numbering) = (F::default(), Numbering::default());
             self.replacements += 1;
         }
@@ -49,14 +49,14 @@ impl<F: Fold> Log<F> {
         true
     }
 
-    /// The core sends no more updates, so later clients wait for the next one.
+    /// The core cluster sends no more updates, so later clients wait for the next one.
     pub fn pause_mirror(&mut self) {
         if let Role::Follower(following) = &mut self.role {
             following.restart();
         }
     }
 
-    /// How often a copy has begun again. Its positions before that mean nothing.
+    /// How often the copy was replaced as a whole. Positions from before a replacement are meaningless.
     #[must_use]
     pub fn replacements(&self) -> u64 {
         self.replacements

@@ -1,15 +1,16 @@
 //! One topic on one node: its content, and the messages that keep the copies of all nodes equal.
 //!
-//! One node is the home of a topic. It gives each change its position. All other nodes with clients on the topic follow the home, and so do the *backups*,
-//! the nodes that become the home if it fails. A client gets its reply when the backups have the change.
+//! One node is the leader of a topic. It gives each change its position. All other nodes with clients on the topic
+//! follow the leader, and so do the *backups*, the nodes that become the leader if it fails. A client gets its reply
+//! when the backups have the change.
 //!
-//! When the nodes change, another one can become the home. It reads the copies of all nodes before it accepts changes. Copies that were changed on the
-//! other side of a split are merged, whenever their nodes appear.
+//! When the nodes change, another one can become the leader. It reads the copies of all nodes before it accepts
+//! changes. Copies that were changed on the other side of a network partition are merged, whenever their nodes appear.
 //!
 //! A log does no I/O. It returns [`Output`]s, and gets answers through [`Log::answered`] and [`Log::failed`].
 
 mod follower;
-mod home;
+mod leader;
 mod message;
 mod mirror;
 
@@ -19,7 +20,7 @@ use tickwire_faults::mutated;
 use tickwire_pubsub::{EpochClock, NodeId, Stamp};
 
 pub use self::message::{Answer, Confirmation, Output, Placement, Request, Submission, Ticket, Update};
-use self::{follower::Following, home::Home};
+use self::{follower::Following, leader::Leader};
 use crate::{
     fold::{Accepted, Fold},
     mutation::StateMutation,
@@ -27,7 +28,7 @@ use crate::{
     recent::{ChangeId, RecentChanges},
 };
 
-/// How many changes may wait for the home. It has to answer once for all that wait at the same time.
+/// How many changes may wait for the leader or the backups.
 const WAITING_MAX: usize = 10_000;
 
 /// A topic on one node.
@@ -53,7 +54,7 @@ pub struct Log<F: Fold> {
     has_gathered: bool,
     /// Whether this node may have sent one of its waiting changes more than once.
     has_repeated: bool,
-    /// The position at which this node has last taken back changes without a reply.
+    /// The position at which this node last withdrew changes that had no reply.
     withdrawn_at: u64,
     /// Whether this is the copy of an edge node.
     is_mirror: bool,
@@ -65,7 +66,7 @@ type Outcome<F> = Result<u64, <F as Fold>::Refusal>;
 
 #[derive(Debug)]
 enum Role<F: Fold> {
-    Home(Home<F>),
+    Leader(Leader<F>),
     Follower(Following<F>),
 }
 
@@ -79,7 +80,7 @@ impl<F: Fold> Log<F> {
             numbering: Numbering::default(),
             recent: RecentChanges::default(),
             last_at_us: 0,
-            placement: Placement { home: placement.home.clone(), ..Placement::default() },
+            placement: Placement { leader: placement.leader.clone(), ..Placement::default() },
             role: Role::Follower(Following::default()),
             has_clients: false,
             used_at: clock.now,
@@ -117,8 +118,8 @@ impl<F: Fold> Log<F> {
 
     /// Whether this node gives changes their order.
     #[must_use]
-    pub fn is_home(&self) -> bool {
-        matches!(self.role, Role::Home(_))
+    pub fn is_leader(&self) -> bool {
+        matches!(self.role, Role::Leader(_))
     }
 
     /// The time since the content has changed last, or since clients have come or gone.
@@ -127,11 +128,11 @@ impl<F: Fold> Log<F> {
         now.saturating_duration_since(self.used_at)
     }
 
-    /// How long no node has had clients or changes. `None` if the topic is in use, or if this node is not the home.
+    /// How long no node has had clients or changes. `None` if the topic is in use, or if this node is not the leader.
     #[must_use]
     pub fn unused_for(&self, now: Instant) -> Option<Duration> {
-        let Role::Home(home) = &self.role else { return None };
-        let is_unused = !self.has_clients && home.is_unused();
+        let Role::Leader(leader) = &self.role else { return None };
+        let is_unused = !self.has_clients && leader.is_unused();
         is_unused.then(|| now.saturating_duration_since(self.used_at))
     }
 
@@ -141,24 +142,26 @@ impl<F: Fold> Log<F> {
         std::mem::take(&mut self.outputs)
     }
 
-    /// Lets changes for other nodes wait for [`send_gathered`](Self::send_gathered), so that one request carries several. To the other nodes, this
-    /// looks like a slower link. Answers, and requests to follow or to read a copy, never wait.
+    /// Lets changes for other nodes wait for [`send_gathered`](Self::send_gathered), so that one request carries
+    /// several. To the other nodes, this looks like a slower link. Answers, and requests to follow or to read a copy,
+    /// never wait.
     pub fn set_gathering(&mut self, is_gathering: bool) {
         self.is_gathering = is_gathering;
     }
 
-    /// Whether changes wait for [`send_gathered`](Self::send_gathered). Each call that can have outputs can make this true.
+    /// Whether changes wait for [`send_gathered`](Self::send_gathered). Each call that can have outputs can make this
+    /// true.
     #[must_use]
     pub fn has_gathered(&self) -> bool {
         self.has_gathered
     }
 
-    /// Sends the changes that have waited, to the home or to the followers.
+    /// Sends the changes that have waited, to the leader or to the followers.
     pub fn send_gathered(&mut self) {
         let is_gathering = std::mem::replace(&mut self.is_gathering, false);
         self.has_gathered = false;
         match self.role {
-            Role::Home(_) => self.update_followers(),
+            Role::Leader(_) => self.update_followers(),
             Role::Follower(_) => self.forward(),
         }
         self.is_gathering = is_gathering;
@@ -168,8 +171,9 @@ impl<F: Fold> Log<F> {
     #[must_use]
     pub fn is_handed_over(&self) -> bool {
         match &self.role {
-            Role::Home(home) => {
-                home.is_settled() && home.is_confirmed(&self.placement, self.numbering.last, self.numbering.last.seq)
+            Role::Leader(leader) => {
+                leader.is_settled()
+                    && leader.is_confirmed(&self.placement, self.numbering.last, self.numbering.last.seq)
             }
             Role::Follower(following) => self.is_mirror || (following.is_up() && following.queue.is_empty()),
         }
@@ -179,7 +183,7 @@ impl<F: Fold> Log<F> {
     #[must_use]
     pub fn is_removable(&self) -> bool {
         match &self.role {
-            Role::Home(home) => self.content.is_empty() && home.is_unused(),
+            Role::Leader(leader) => self.content.is_empty() && leader.is_unused(),
             Role::Follower(following) if self.is_mirror => !following.is_up() && !self.has_clients,
             Role::Follower(following) => {
                 let is_needed = self.placement.backups.contains(&self.local) && !self.content.is_empty();
@@ -197,15 +201,15 @@ impl<F: Fold> Log<F> {
     /// Notes that the nodes have changed.
     pub fn place(&mut self, placement: Placement, clock: Clock<'_>) {
         let before = std::mem::replace(&mut self.placement, placement);
-        self.has_repeated |= before.home != self.placement.home;
-        match (&self.role, self.placement.home == self.local) {
-            (Role::Home(_), true) => self.nodes_changed(&before, clock),
-            (Role::Home(_), false) => self.resign(),
+        self.has_repeated |= before.leader != self.placement.leader;
+        match (&self.role, self.placement.leader == self.local) {
+            (Role::Leader(_), true) => self.nodes_changed(&before, clock),
+            (Role::Leader(_), false) => self.resign(),
             (Role::Follower(_), true) => self.take_over(clock),
             (Role::Follower(following), false) => {
-                if before.home != self.placement.home || !following.is_up() {
+                if before.leader != self.placement.leader || !following.is_up() {
                     self.has_repeated = true;
-                    self.follow_new_home();
+                    self.follow_new_leader();
                 }
             }
         }
@@ -218,7 +222,7 @@ impl<F: Fold> Log<F> {
         if let Role::Follower(following) = &mut self.role
             && is_first
         {
-            // Until now, the home may not have sent its changes to this node.
+            // Until now, the leader may not have sent its changes to this node.
             following.restart();
             self.follow();
         }
@@ -227,8 +231,8 @@ impl<F: Fold> Log<F> {
     /// Answers with [`Output::Ready`] as soon as the content can be shown to a client.
     pub fn wait_until_ready(&mut self, ticket: Ticket) {
         match &mut self.role {
-            Role::Home(home) if home.is_settled() => self.outputs.push(Output::Ready(ticket)),
-            Role::Home(home) => home.park(home::Parked::Join(ticket)),
+            Role::Leader(leader) if leader.is_settled() => self.outputs.push(Output::Ready(ticket)),
+            Role::Leader(leader) => leader.park(leader::Parked::Join(ticket)),
             Role::Follower(following) if following.is_up() => self.outputs.push(Output::Ready(ticket)),
             Role::Follower(following) => {
                 following.joins.push(ticket);
@@ -240,13 +244,13 @@ impl<F: Fold> Log<F> {
     /// Takes a change of a client of this node. Returns `false` if too many are waiting; nothing happens then.
     pub fn submit(&mut self, submission: Submission<F>, ticket: Ticket, clock: Clock<'_>) -> bool {
         self.has_repeated &= match &self.role {
-            Role::Home(home) => home.waiting() > 0,
+            Role::Leader(leader) => leader.waiting() > 0,
             Role::Follower(following) => !following.is_unused(),
         };
         match &mut self.role {
-            Role::Home(home) if home.waiting() >= WAITING_MAX => return false,
-            Role::Home(home) if !home.is_settled() => home.park(home::Parked::Change(submission, ticket)),
-            Role::Home(_) => {
+            Role::Leader(leader) if leader.waiting() >= WAITING_MAX => return false,
+            Role::Leader(leader) if !leader.is_settled() => leader.park(leader::Parked::Change(submission, ticket)),
+            Role::Leader(_) => {
                 self.take_change(submission, ticket, clock);
                 self.update_followers();
             }
@@ -262,7 +266,7 @@ impl<F: Fold> Log<F> {
     /// Nobody waits for this change any more. It is not sent if it has not left this node.
     pub fn cancel(&mut self, ticket: Ticket) {
         match &mut self.role {
-            Role::Home(home) => home.cancel(ticket),
+            Role::Leader(leader) => leader.cancel(ticket),
             Role::Follower(following) => following.cancel(ticket),
         }
     }
@@ -270,7 +274,7 @@ impl<F: Fold> Log<F> {
     /// Forgets the clients that no longer wait until the content is ready.
     pub fn cancel_joins(&mut self, is_cancelled: impl Fn(Ticket) -> bool) {
         match &mut self.role {
-            Role::Home(home) => home.cancel_joins(is_cancelled),
+            Role::Leader(leader) => leader.cancel_joins(is_cancelled),
             Role::Follower(following) => following.joins.retain(|ticket| !is_cancelled(*ticket)),
         }
     }
@@ -281,8 +285,8 @@ impl<F: Fold> Log<F> {
         self.recent.find(id)
     }
 
-    /// Whether a conflict in an [`Output::Reply`] proves nothing, because an earlier attempt of the same change may have been applied. Ask before the
-    /// next call of [`submit`](Self::submit).
+    /// Whether a conflict in an [`Output::Reply`] may have been caused by an earlier attempt of the same change. Call
+    /// it before the next [`submit`](Self::submit).
     #[must_use]
     pub fn is_outcome_unknown(&self, submission: &Submission<F>, refusal: &F::Refusal, now_us: i64) -> bool {
         let Submission { id, change } = submission;
@@ -290,7 +294,7 @@ impl<F: Fold> Log<F> {
             return false;
         }
         let lacks_ids = self.recent.has_gap_after(F::seen_position(change), now_us);
-        // The home that has given the client its position can return, and then the condition may hold.
+        // The leader that has given the client its position can return, and then the condition may hold.
         let is_known = |epoch: &str, seq| self.numbering.find(epoch, seq).is_some();
         let has_lost_position = self.content.check_positions(change, is_known).is_err();
         self.recent.find(*id).is_some()
@@ -298,23 +302,28 @@ impl<F: Fold> Log<F> {
             || (has_lost_position && !mutated(StateMutation::LostPositionIsConflict))
     }
 
-    /// Whether the store may get the content that this node had at a position. A change that only the home and its store have would return with them
-    /// after a crash, although the next home has refused it in the meantime.
+    /// Whether the content up to `seq` may be saved.
+    ///
+    /// If the leader saved a change that no backup has and then crashed, the change would come back with its store,
+    /// although the next leader may have refused it in the meantime.
     #[must_use]
     pub fn confirmation(&self, seq: u64) -> Confirmation {
         match &self.role {
             _ if mutated(StateMutation::UnconfirmedSaved) => Confirmation::Confirmed,
             _ if seq < self.withdrawn_at => Confirmation::Withdrawn,
-            Role::Home(home) if !home.is_confirmed(&self.placement, self.numbering.last, seq) => Confirmation::Pending,
-            Role::Home(_) | Role::Follower(_) => Confirmation::Confirmed,
+            Role::Leader(leader) if !leader.is_confirmed(&self.placement, self.numbering.last, seq) => {
+                Confirmation::Pending
+            }
+            Role::Leader(_) | Role::Follower(_) => Confirmation::Confirmed,
         }
     }
 
-    /// Changes the content as the home, without a client. `change` returns whether there was something to do. Other nodes than the home do nothing.
-    /// Returns `false` if the home has to try again later, because it does not know all copies yet.
+    /// Changes the content as the leader, without a client. `change` returns whether there was something to do. Other
+    /// nodes than the leader do nothing. Returns `false` if the leader has to try again later, because it does not know
+    /// all copies yet.
     pub fn change(&mut self, clock: Clock<'_>, change: impl FnOnce(&mut F, Accepted) -> bool) -> bool {
-        let Role::Home(home) = &self.role else { return true };
-        if !home.is_settled() {
+        let Role::Leader(leader) = &self.role else { return true };
+        if !leader.is_settled() {
             return false;
         }
         let accepted = self.next(clock);
@@ -325,12 +334,12 @@ impl<F: Fold> Log<F> {
         true
     }
 
-    /// Handles a request of another node. The answer follows as [`Output::Answer`].
+    /// Handles a request of another node. The response follows as [`Output::Answer`].
     pub fn request(&mut self, from: &NodeId, request: Request<F>, ticket: Ticket, clock: Clock<'_>) {
         match request {
             Request::Read(known) => self.add_successor(from, known, ticket, clock),
             Request::Update(update) => self.take_update(from, *update, ticket, clock),
-            Request::Apply(_) | Request::Follow { .. } if !self.is_home() => {
+            Request::Apply(_) | Request::Follow { .. } if !self.is_leader() => {
                 self.outputs.push(Output::Answer(ticket, Answer::NotNow));
             }
             Request::Apply(changes) => self.take_changes(from, changes, ticket, clock),
@@ -338,10 +347,10 @@ impl<F: Fold> Log<F> {
         }
     }
 
-    /// Handles the answer to a request of this node.
+    /// Handles the response to a request of this node.
     pub fn answered(&mut self, node: &NodeId, number: u64, answer: Answer<F>, clock: Clock<'_>) {
         match self.role {
-            Role::Home(_) => self.answered_home(node, number, answer, clock),
+            Role::Leader(_) => self.answered_leader(node, number, answer, clock),
             Role::Follower(_) => self.answered_follower(node, number, answer, clock),
         }
     }
@@ -349,16 +358,16 @@ impl<F: Fold> Log<F> {
     /// A request was not answered in time, or the node could not handle it now. The caller has waited for a moment.
     pub fn failed(&mut self, node: &NodeId, number: u64, clock: Clock<'_>) {
         match self.role {
-            Role::Home(_) => self.failed_home(node, number, clock),
+            Role::Leader(_) => self.failed_leader(node, number, clock),
             Role::Follower(_) => self.failed_follower(number),
         }
     }
 
-    /// Forgets old changes, and makes sure that the home still sends new ones to this node.
+    /// Forgets old changes, and makes sure that the leader still sends new ones to this node.
     pub fn refresh(&mut self, clock: Clock<'_>) {
         self.recent.expire(clock.now_us);
         match self.role {
-            Role::Home(_) => self.refresh_followers(clock),
+            Role::Leader(_) => self.refresh_followers(clock),
             Role::Follower(_) if self.has_clients => self.follow(),
             Role::Follower(_) => {}
         }
@@ -367,7 +376,7 @@ impl<F: Fold> Log<F> {
     /// This node did not run for a while. The others may have continued without it.
     pub fn resumed(&mut self, clock: Clock<'_>) {
         match &mut self.role {
-            Role::Home(_) => self.read_again(clock),
+            Role::Leader(_) => self.read_again(clock),
             Role::Follower(_) if self.is_mirror => {}
             Role::Follower(following) => {
                 following.restart();
@@ -376,7 +385,8 @@ impl<F: Fold> Log<F> {
         }
     }
 
-    /// Whether this home has added another copy since the last call. It can contain records and cursors of lost clients.
+    /// Whether this leader has merged another copy since the last call. That copy can contain records and cursors of
+    /// clients that are gone.
     pub fn take_new_copy(&mut self) -> bool {
         std::mem::take(&mut self.has_new_copy)
     }
@@ -384,14 +394,14 @@ impl<F: Fold> Log<F> {
     /// Whether clients wait until the copies of other nodes are read.
     #[must_use]
     pub fn is_reading_copies(&self) -> bool {
-        matches!(&self.role, Role::Home(home) if !home.is_settled())
+        matches!(&self.role, Role::Leader(leader) if !leader.is_settled())
     }
 
     /// Continues with saved content.
     pub fn restore(&mut self, update: Update<F>, clock: Clock<'_>) {
         let update = update.restored();
         match self.role {
-            Role::Home(_) => {
+            Role::Leader(_) => {
                 self.absorb(update, clock);
                 self.update_followers();
             }
@@ -416,7 +426,7 @@ impl<F: Fold> Log<F> {
         }
     }
 
-    /// The answer to a request of the home.
+    /// The response to a request of the leader.
     fn have(&self, copy: Option<Box<Update<F>>>) -> Answer<F> {
         Answer::Have { position: self.numbering.last, has_clients: self.has_clients, copy }
     }
@@ -427,7 +437,7 @@ impl<F: Fold> Log<F> {
         self.last_request
     }
 
-    /// Changes how the content is kept, but not the content itself.
+    /// Gives access to the content for work that does not change its meaning, such as compaction.
     pub fn maintain<R>(&mut self, maintain: impl FnOnce(&mut F) -> R) -> R {
         maintain(&mut self.content)
     }

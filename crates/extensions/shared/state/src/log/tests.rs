@@ -27,7 +27,7 @@ fn id(name: &str) -> NodeId {
 /// The nodes of a topic as one of them sees them. The second name is the backup.
 fn placement(local: &str, names: &[&str]) -> Placement {
     let others = names.iter().filter(|name| **name != local).map(|name| id(name)).collect();
-    Placement { home: id(names[0]), backups: names.get(1).map(|name| id(name)).into_iter().collect(), others }
+    Placement { leader: id(names[0]), backups: names.get(1).map(|name| id(name)).into_iter().collect(), others }
 }
 
 fn change(json: &str) -> Change {
@@ -67,7 +67,7 @@ impl Nodes {
         assert!(self.with(node, |log, clock| log.submit(submission, ticket, clock)));
     }
 
-    /// Delivers all messages until none is left. Nodes that disagree about the home ask each other again and again.
+    /// Delivers all messages until none is left. Nodes that disagree about the leader ask each other again and again.
     fn exchange(&mut self) {
         for _ in 0..100 {
             if !(0..self.nodes.len()).any(|node| self.deliver(node, |_| true)) {
@@ -102,7 +102,7 @@ impl Nodes {
 
 #[test]
 fn topic_is_forgotten_after_its_last_client() {
-    let mut nodes = Nodes::new(&["home", "backup", "other"]);
+    let mut nodes = Nodes::new(&["leader", "backup", "other"]);
     nodes.with(2, |log, clock| log.set_clients(true, clock.now));
     nodes.exchange();
     nodes.submit(2, r#"{"put":{"a":1}}"#);
@@ -118,7 +118,7 @@ fn topic_is_forgotten_after_its_last_client() {
 }
 
 #[test]
-fn topic_that_nobody_has_changed_does_not_delay_the_end_of_its_home() {
+fn topic_that_nobody_has_changed_does_not_delay_the_end_of_its_leader() {
     let mut nodes = Nodes::new(&["first", "second"]);
     for (node, name) in ["first", "second"].into_iter().enumerate() {
         nodes.with(node, |log, clock| log.place(placement(name, &["second", "first"]), clock));
@@ -129,7 +129,7 @@ fn topic_that_nobody_has_changed_does_not_delay_the_end_of_its_home() {
 
 #[test]
 fn client_finds_its_change_after_the_reply() {
-    let mut nodes = Nodes::new(&["home", "backup", "other"]);
+    let mut nodes = Nodes::new(&["leader", "backup", "other"]);
     nodes.with(2, |log, clock| log.set_clients(true, clock.now));
     nodes.exchange();
     nodes.submit(2, r#"{"put":{"a":1}}"#);
@@ -148,7 +148,7 @@ fn client_finds_its_change_after_the_reply() {
 
 #[test]
 fn gathered_changes_leave_together_and_are_confirmed_after_the_backup_has_them() {
-    let mut nodes = Nodes::new(&["home", "backup", "other"]);
+    let mut nodes = Nodes::new(&["leader", "backup", "other"]);
     (0..3).for_each(|node| nodes.with(node, |log, _| log.set_gathering(true)));
     // Joins do not wait.
     nodes.with(2, |log, clock| log.set_clients(true, clock.now));
@@ -173,8 +173,8 @@ fn gathered_changes_leave_together_and_are_confirmed_after_the_backup_has_them()
 }
 
 #[test]
-fn home_without_other_nodes_gathers_nothing() {
-    let mut nodes = Nodes::new(&["home"]);
+fn leader_without_other_nodes_gathers_nothing() {
+    let mut nodes = Nodes::new(&["leader"]);
     nodes.nodes[0].log.set_gathering(true);
     nodes.submit(0, r#"{"put":{"a":1}}"#);
     nodes.exchange();
@@ -184,21 +184,21 @@ fn home_without_other_nodes_gathers_nothing() {
 
 #[test]
 fn change_is_confirmed_when_a_backup_returns_with_it() {
-    let mut nodes = Nodes::new(&["home", "backup"]);
+    let mut nodes = Nodes::new(&["leader", "backup"]);
     nodes.submit(0, r#"{"put":{"a":1}}"#);
     nodes.deliver(0, |_| true);
-    // The backup has the change, and its answer is lost with the link.
+    // The backup has the change, and its response is lost with the link.
     drop(nodes.nodes[1].log.take_outputs());
-    nodes.with(0, |log, clock| log.place(placement("home", &["home"]), clock));
+    nodes.with(0, |log, clock| log.place(placement("leader", &["leader"]), clock));
     nodes.nodes[0].replies.clear();
     nodes.submit(0, r#"{"put":{"b":1}}"#);
-    nodes.with(0, |log, clock| log.place(placement("home", &["home", "backup"]), clock));
+    nodes.with(0, |log, clock| log.place(placement("leader", &["leader", "backup"]), clock));
     nodes.exchange();
     assert_eq!(nodes.nodes[0].replies, [Ok(1), Ok(2)]);
 }
 
 #[test]
-fn next_home_waits_until_the_former_one_takes_no_more_changes() {
+fn next_leader_waits_until_the_former_one_takes_no_more_changes() {
     let mut nodes = Nodes::new(&["old", "new"]);
     nodes.submit(0, r#"{"put":{"a":1},"if":{"a":0}}"#);
     nodes.exchange();
@@ -215,7 +215,7 @@ fn next_home_waits_until_the_former_one_takes_no_more_changes() {
 }
 
 #[test]
-fn nodes_that_disagree_about_the_home_continue_after_a_while() {
+fn nodes_that_disagree_about_the_leader_continue_after_a_while() {
     let mut nodes = Nodes::new(&["one", "other"]);
     nodes.submit(0, r#"{"put":{"a":1}}"#);
     nodes.exchange();
@@ -231,7 +231,7 @@ fn nodes_that_disagree_about_the_home_continue_after_a_while() {
 }
 
 #[test]
-fn paused_home_reads_the_changes_of_its_successor_first() {
+fn paused_leader_reads_the_changes_of_its_successor_first() {
     let mut nodes = Nodes::new(&["paused", "next"]);
     nodes.submit(0, r#"{"put":{"a":1}}"#);
     nodes.exchange();
@@ -250,7 +250,7 @@ fn change_that_is_answered_after_a_pause_keeps_its_position() {
     let mut nodes = Nodes::new(&["paused", "next"]);
     nodes.submit(0, r#"{"put":{"a":1}}"#);
     nodes.exchange();
-    // The backup gets the second change, and the pause begins before its answer and the third change.
+    // The backup gets the second change, and the pause begins before its response and the third change.
     nodes.submit(0, r#"{"put":{"a":2}}"#);
     nodes.deliver(0, |_| true);
     drop(nodes.nodes[1].log.take_outputs());
@@ -269,7 +269,7 @@ fn change_that_is_answered_after_a_pause_keeps_its_position() {
 
 #[test]
 fn position_of_a_lost_change_is_a_conflict() {
-    let mut nodes = Nodes::new(&["home", "backup"]);
+    let mut nodes = Nodes::new(&["leader", "backup"]);
     nodes.submit(0, r#"{"put":{"a":1}}"#);
     nodes.exchange();
     let epoch = nodes.with(0, |log, _| log.position().epoch.tag().to_string());
@@ -286,20 +286,20 @@ fn position_of_a_lost_change_is_a_conflict() {
 
 #[test]
 fn changes_that_nobody_waits_for_do_not_pile_up_behind_a_silent_backup() {
-    let mut nodes = Nodes::new(&["home", "backup", "other"]);
+    let mut nodes = Nodes::new(&["leader", "backup", "other"]);
     nodes.submit(0, r#"{"put":{"a":1}}"#);
     nodes.nodes[0].log.cancel(Ticket(1));
     nodes.submit(2, r#"{"put":{"b":1}}"#);
     for _ in 0..5 {
         nodes.deliver(2, |_| true);
-        nodes.with(2, |log, clock| log.failed(&id("home"), log.last_request, clock));
+        nodes.with(2, |log, clock| log.failed(&id("leader"), log.last_request, clock));
     }
-    assert!(matches!(&nodes.nodes[0].log.role, Role::Home(home) if home.waiting() == 1));
+    assert!(matches!(&nodes.nodes[0].log.role, Role::Leader(leader) if leader.waiting() == 1));
 }
 
 #[test]
 fn cancelled_join_gets_no_answer() {
-    let mut nodes = Nodes::new(&["home", "backup"]);
+    let mut nodes = Nodes::new(&["leader", "backup"]);
     for node in 0..2 {
         nodes.with(node, |log, clock| {
             log.resumed(clock);
@@ -308,18 +308,18 @@ fn cancelled_join_gets_no_answer() {
             log.cancel_joins(|ticket| ticket == Ticket(1));
         });
     }
-    assert!(matches!(&nodes.nodes[0].log.role, Role::Home(home) if home.waiting() == 1));
+    assert!(matches!(&nodes.nodes[0].log.role, Role::Leader(leader) if leader.waiting() == 1));
     assert!(matches!(&nodes.nodes[1].log.role, Role::Follower(following) if following.joins == [Ticket(2)]));
 }
 
 #[test]
 fn conflict_is_unclear_only_while_an_earlier_attempt_is_possible() {
-    let mut before = Nodes::new(&["home"]);
+    let mut before = Nodes::new(&["leader"]);
     before.submit(0, r#"{"put":{"a":1}}"#);
     before.submit(0, r#"{"put":{"a":2}}"#);
     // Version 0.3.0 saves no ids.
     let saved = Update { recent: Vec::new(), ..before.nodes[0].log.everything() };
-    let mut nodes = Nodes::new(&["home"]);
+    let mut nodes = Nodes::new(&["leader"]);
     nodes.with(0, |log, clock| log.restore(saved, clock));
     nodes.submit(0, r#"{"put":{"a":3}}"#);
     let is_unknown = |id: ChangeId, seen: u64, now_us: i64| {

@@ -129,7 +129,7 @@ fn records_end_with_their_time_and_with_lost_nodes() {
     assert!(!records.expire(accepted(14)) && records.expire(accepted(15)));
     let rule = KeyRule { ends_with_writer: true, ..KeyRule::default() };
     records.apply(&change(&json!({"put": {"b": 1}}), Some(writer(1, None)), rule), accepted(16)).unwrap();
-    // The other side of a split may have dropped it, so this copy has to be merged.
+    // The other side of a network partition may have dropped it, so this copy has to be merged.
     assert!(records.drop_lost(|_| true, accepted(17)) && records.len() == 1);
     assert!(records.drop_lost(|_| false, accepted(18)) && !records.drop_lost(|_| false, accepted(19)));
     assert_eq!((state(&records), records.bytes()), (json!({}), 0));
@@ -159,13 +159,13 @@ fn long_forgotten_records_need_the_whole_state() {
     let mut copy = Records::default();
     apply(&mut copy, 1, &[json!({"put": {"0": 1}})]);
     copy.receive(records.everything(), true, 2 * churn, Instant::now());
-    // The copy does not know the forgotten ones either, for example as the next home.
+    // The copy does not know the forgotten ones either, for example as the next leader.
     assert_eq!((state(&copy), changes_since(&copy, 3)), (json!({}), None));
     assert!(changes_since(&copy, 30).is_some());
 }
 
 #[test]
-fn record_that_the_home_lacks_removes_no_earlier_one_in_a_merge() {
+fn record_that_the_leader_lacks_removes_no_earlier_one_in_a_merge() {
     let (mut copy, mut other_side) = (Records::default(), Records::default());
     apply(&mut other_side, 1, &[json!({"put": {"a": 1}})]);
     apply(&mut copy, 2, &[json!({"put": {"a": 2}})]);
@@ -244,7 +244,8 @@ proptest! {
         }
     }
 
-    /// Two sides of a split end equal, whichever of them is the home. Clients of both get the missing changes.
+    /// Two sides of a network partition end equal, whichever of them is the leader. Clients of both get the missing
+    /// changes.
     #[test]
     fn sides_of_a_split_end_equal(
         before in prop::collection::vec(random_change(), 0..4),
@@ -263,9 +264,9 @@ proptest! {
         };
         let ((mut seen_left, left_records), (mut seen_right, right_records)) = (side(&left, 0), side(&right, 1));
         let last = first + left.len().max(right.len()) as u64;
-        let merge = |mut home: Records, other: &Records| {
-            home.merge(other.everything(), last, Instant::now());
-            home
+        let merge = |mut leader: Records, other: &Records| {
+            leader.merge(other.everything(), last, Instant::now());
+            leader
         };
         let (merged, other) = (merge(side(&left, 0).1, &right_records), merge(side(&right, 1).1, &left_records));
         prop_assert_eq!(state(&merged), state(&other));
@@ -289,9 +290,9 @@ fn record_with_two_positions_gets_a_new_one_in_a_merge() {
         records.merge(written().everything(), 10, Instant::now());
         records
     };
-    let sent_after_merge = |mut home: Records, other: Records| {
-        home.merge(other.everything(), 13, Instant::now());
-        changes_since(&home, 12).unwrap()["put"].clone()
+    let sent_after_merge = |mut leader: Records, other: Records| {
+        leader.merge(other.everything(), 13, Instant::now());
+        changes_since(&leader, 12).unwrap()["put"].clone()
     };
     assert_eq!(sent_after_merge(written(), merged_later()), json!({"r": {"x": 1}}));
     assert_eq!(sent_after_merge(merged_later(), written()), json!({"r": {"x": 1}}));

@@ -15,12 +15,12 @@ pub(super) struct Entry<'a> {
 
 /// How often a client has changed its state, as all others know it.
 ///
-/// A client that reconnects after its removal sends the same clock again, and others would ignore it. So the number that they get is increased from
-/// then on.
+/// A client that reconnects after its removal sends the same clock again, and others would ignore it. So the number
+/// that they get is increased from then on.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Clock {
     pub(super) number: u64,
-    /// How much `number` is higher than in messages of the client.
+    /// How much higher `number` is than the clock in the client's own messages.
     pub(super) ahead: u64,
 }
 

@@ -194,8 +194,8 @@ fn write_id(to: &mut Vec<u8>, id: Id) {
     write::var_uint(to, id.clock.into());
 }
 
-/// Whether a block continues another one. If something was inserted between them later, clients split the joined block there, and get the same two
-/// blocks again.
+/// Whether a block continues another one. If something was inserted between them later, clients split the joined block
+/// there, and get the same two blocks again.
 fn can_join(open: &Block<'_>, next: &Block<'_>) -> bool {
     let (Body::Item(open_item), Body::Item(item)) = (open.body, next.body) else {
         return open.body == Body::Collected && next.body == Body::Collected;

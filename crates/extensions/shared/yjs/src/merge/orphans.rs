@@ -1,7 +1,7 @@
 //! Finds insertions into types that were deleted.
 //!
-//! Nothing can refer to them in a way that matters, so clients keep only their number. This makes documents smaller in which paragraphs or objects
-//! come and go.
+//! Nothing can refer to them in a way that matters, so clients keep only their number. This makes documents smaller in
+//! which paragraphs or objects come and go.
 
 use std::cmp::Reverse;
 
@@ -16,7 +16,8 @@ use crate::{
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Fate {
     Unknown,
-    /// The search is on its way through this block. If it comes back, the blocks refer to each other, and no client can integrate them.
+    /// The search is on its way through this block. If it comes back, the blocks refer to each other, and no client can
+    /// integrate them.
     Visited,
     Kept,
     Collected,
@@ -29,7 +30,8 @@ enum Reason {
     SameAs(usize),
 }
 
-/// Replaces insertions into deleted types by their number. Returns whether there were any. The blocks are sorted, and `deleted` is normalized.
+/// Replaces insertions into deleted types by their number. Returns whether there were any. The blocks are sorted, and
+/// `deleted` is normalized.
 pub(super) fn collect(blocks: &mut [Layered<'_>], deleted: &[ClockRange]) -> bool {
     let may_be_orphan = |next: &Layered<'_>| match next.block.body {
         Body::Item(item) => matches!(item.place, Place::Within(Parent::Nested(_), _)),

@@ -20,7 +20,8 @@ pub(super) fn remove(mut blocks: Vec<Layered<'_>>) -> Vec<Layered<'_>> {
     kept
 }
 
-/// Goes through the clocks once. `open` has the blocks that contain the current clock or a later one, with the first update on top.
+/// Goes through the clocks once. `open` has the blocks that contain the current clock or a later one, with the first
+/// update on top.
 fn remove_of_client<'a>(blocks: &mut [Layered<'a>], kept: &mut Vec<Layered<'a>>) {
     let (mut open, mut next, mut clock) = (BinaryHeap::new(), 0, 0);
     loop {

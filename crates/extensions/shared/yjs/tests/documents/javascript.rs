@@ -3,8 +3,9 @@
 use bytes::Bytes;
 use tickwire_yjs::{ClockRange, Document, StateVector, Update};
 
-/// Text with formats, an embedded image and a deleted letter; a map with every kind of value, an overwritten key, binary data and a subdocument; an
-/// array with a deleted map, a text, an array and an XML fragment; XML with an element, an attribute, a text and a hook.
+/// Text with formats, an embedded image and a deleted letter; a map with every kind of value, an overwritten key,
+/// binary data and a subdocument; an array with a deleted map, a text, an array and an XML fragment; XML with an
+/// element, an attribute, a text and a hook.
 const ALL_TYPES: &str = concat!(
     "011601000601017404626f6c6404747275658101000184010109c3a4e282acf09f988086010504626f6c64046e756c6c8501061a7b2269",
     "6d616765223a5b2278222c6e756c6c2c2d313530305d7d2801016d03616e7901750c7f7e7d077dec047c3fc000007b3fb999999999999a",

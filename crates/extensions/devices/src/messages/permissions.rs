@@ -1,4 +1,4 @@
-//! The kinds of topics, and the rights of clients to use them.
+//! Maps MQTT topics to the names of the other protocols, and checks the permissions of devices for them.
 
 use std::{borrow::Cow, fmt, sync::Arc};
 
@@ -8,18 +8,19 @@ use tickwire_access::{
     settings::{ActiveSettings, ChannelSetting, RoomRule},
 };
 use tickwire_auth::Principal;
-use tickwire_broker::Route;
+use tickwire_broker::{Filter, LEVELS_MAX, Route, has_too_many_levels};
 use tickwire_config::ChannelKind;
 use tickwire_market::{Symbol, TICKER_PREFIX};
-use tickwire_mqtt::{Filter, LEVELS_MAX, Reason, has_too_many_levels};
+use tickwire_mqtt::Reason;
 use tickwire_topics::reading::{Catalog, ReadError, ReadPermit};
 
-/// The node does not have the guard of a room yet. Of the codes that SUBACK and PUBACK allow, only this one asks the client to try again.
+/// The refusal while the node has not loaded a room's guard. Of the codes that SUBACK and PUBACK allow, only this one
+/// asks the client to try again.
 pub const GUARD_MISSING: Reason = Reason::QuotaExceeded;
 
-/// The kind of a topic that devices use by its plain name, from its `[[channel]]`.
+/// The kinds of topics that devices can use without the prefix `$`.
 #[derive(Debug, Clone)]
-pub enum Place {
+pub enum TopicKind {
     /// The quotes of a symbol.
     Ticker,
     /// A room, whose messages have events.
@@ -28,7 +29,8 @@ pub enum Place {
     Messages,
 }
 
-/// The name of a topic in all other protocols. `None` if the topic could be mistaken for another one.
+/// The name that the other protocols use for an MQTT topic, with a colon for the first slash. `None` if the first level
+/// has a colon, because that name would belong to another MQTT topic.
 pub fn name_of(topic: &str) -> Option<Cow<'_, str>> {
     let Some(end) = topic.bytes().position(|byte| matches!(byte, b':' | b'/')) else {
         return Some(Cow::Borrowed(topic));
@@ -37,7 +39,8 @@ pub fn name_of(topic: &str) -> Option<Cow<'_, str>> {
     Some(Cow::Owned([first, ":", rest.strip_prefix('/')?].concat()))
 }
 
-/// Whether a text is the name of a topic. Others, such as `device/7`, would have the same MQTT topic as the name `device:7`, but not its owner.
+/// Whether a name has no slash before its first colon. Otherwise, `device/7` would map to the same MQTT topic as
+/// `device:7`, but escape the check of its owner.
 pub(super) fn is_name(text: &str) -> bool {
     text.find([':', '/']).is_none_or(|first| text[first..].starts_with(':'))
 }
@@ -47,7 +50,8 @@ pub fn topic_of(name: &str) -> String {
     name.replacen(':', "/", 1)
 }
 
-/// A refused topic or filter in the log: its beginning, and the limit if it has too many levels.
+/// Formats a refused topic or filter for the log. It shortens a long one, and names the limit if it has too many
+/// levels.
 pub struct ShownTopic<'a>(pub &'a str);
 
 impl fmt::Display for ShownTopic<'_> {
@@ -63,14 +67,17 @@ impl fmt::Display for ShownTopic<'_> {
     }
 }
 
-/// The rules for topics at one time.
+/// Decides what devices may do with topics, under one version of the settings.
 #[derive(Debug, Clone, Copy)]
-pub struct Topics<'a>(pub &'a ActiveSettings);
+pub struct TopicRules<'a>(pub &'a ActiveSettings);
 
-impl<'a> Topics<'a> {
-    /// The name by which the rights to a topic are checked. Other protocols have no name for a topic with a colon in its first level, such as a MAC
-    /// address. It gets one with `%3A` instead, unless it looks like a name with its own rules: `ticker:EURUSD` is a mistake for `ticker/EURUSD`.
-    pub(crate) fn name_for_rights(self, topic: &str) -> Option<Cow<'_, str>> {
+impl<'a> TopicRules<'a> {
+    /// The name against which the permissions for an MQTT topic are checked.
+    ///
+    /// A topic with a colon in its first level, such as a MAC address, has no name in the other protocols, so the colon
+    /// becomes `%3A`. The result is `None` if such a topic matches a rule of its own, because `ticker:EURUSD` is surely
+    /// a mistake for `ticker/EURUSD`.
+    pub(crate) fn name_for_permissions(self, topic: &str) -> Option<Cow<'_, str>> {
         if let Some(name) = name_of(topic) {
             return Some(name);
         }
@@ -78,7 +85,7 @@ impl<'a> Topics<'a> {
         let name = first.replace(':', "%3A") + &rest.replacen('/', ":", 1);
         let is_ordinary = TopicOwner::of(topic).is_none()
             && std::ptr::eq(self.0.mqtt_channel_of(topic)?, self.0.mqtt_channel_of(&name)?)
-            && matches!(self.find(&name), Ok((Place::Messages, _)));
+            && matches!(self.find(&name), Ok((TopicKind::Messages, _)));
         is_ordinary.then_some(Cow::Owned(name))
     }
 
@@ -95,7 +102,7 @@ impl<'a> Topics<'a> {
         let (route, name) = match self.0.device_route(name) {
             Some(found) => found,
             None if let Some(route @ settings::Route::CoreRoom(_)) = self.0.route_of(name) => (route, name),
-            None if matches!(self.find(name)?.0, Place::Messages) => {
+            None if matches!(self.find(name)?.0, TopicKind::Messages) => {
                 return self.may_receive(principal, name).map(|()| None);
             }
             None => (self.0.route_of(name).ok_or(Reason::NotAuthorized)?, name),
@@ -119,18 +126,18 @@ impl<'a> Topics<'a> {
     ///
     /// # Errors
     /// If it may not, or if the topic does not exist.
-    pub fn may_send(self, principal: &Principal, name: &str) -> Result<Place, Reason> {
+    pub fn may_send(self, principal: &Principal, name: &str) -> Result<TopicKind, Reason> {
         self.may_use(principal, Action::Send, name)
     }
 
-    fn may_use(self, principal: &Principal, action: Action, name: &str) -> Result<Place, Reason> {
+    fn may_use(self, principal: &Principal, action: Action, name: &str) -> Result<TopicKind, Reason> {
         let (place, entry) = self.find(name)?;
         let gate = self.0.entry_gate(entry, name);
         self.0.authorize_at(gate, Actor::Client(principal), action, name).map_err(|_| Reason::NotAuthorized)?;
         self.check_guard(principal, name).map(|()| place)
     }
 
-    /// Checks whether a device may publish on an MQTT topic. Returns its name for rights, and its room if it is one.
+    /// Checks whether a device may publish on an MQTT topic. Returns the topic's name, and its rule if it is a room.
     ///
     /// # Errors
     /// If it may not, or if the topic does not exist. No device may publish on a ticker.
@@ -139,12 +146,12 @@ impl<'a> Topics<'a> {
         principal: &Principal,
         topic: &'t str,
     ) -> Result<(Cow<'t, str>, Option<Arc<RoomRule>>), Reason> {
-        let name = self.name_for_rights(topic).filter(|_| !topic.starts_with('$') && !has_too_many_levels(topic));
+        let name = self.name_for_permissions(topic).filter(|_| !topic.starts_with('$') && !has_too_many_levels(topic));
         let name = name.ok_or(Reason::InvalidTopic)?;
         match self.may_send(principal, &name)? {
-            Place::Ticker => Err(Reason::NotAuthorized),
-            Place::Room(rule) => Ok((name, Some(rule))),
-            Place::Messages => Ok((name, None)),
+            TopicKind::Ticker => Err(Reason::NotAuthorized),
+            TopicKind::Room(rule) => Ok((name, Some(rule))),
+            TopicKind::Messages => Ok((name, None)),
         }
     }
 
@@ -162,18 +169,19 @@ impl<'a> Topics<'a> {
             let owned_by_another = owned_below(filter.prefix(), |owner| !owner.admits(principal));
             return if owned_by_another { Err(Reason::NotAuthorized) } else { Ok(None) };
         }
-        self.may_read(catalog, principal, &self.name_for_rights(filter.levels()).ok_or(Reason::InvalidFilter)?)
+        self.may_read(catalog, principal, &self.name_for_permissions(filter.levels()).ok_or(Reason::InvalidFilter)?)
     }
 
-    /// Whether a filter has a wildcard among the names of a topic type, as `$trades/#`. It selects nothing.
+    /// Whether a filter has a wildcard below a prefix with `$`, such as `$trades/#`. Such a filter selects nothing.
     pub fn is_topic_type_wildcard(self, filter: &Filter) -> bool {
         filter.has_wildcard() && name_of(filter.levels()).is_some_and(|name| self.0.device_route(&name).is_some())
     }
 
-    /// Subscriptions of devices cannot wait for `join`, and their messages need no subscription.
+    /// Refuses a topic whose guard has the hook `join`. A device's subscription cannot wait for that hook, and a device
+    /// can publish without subscribing, so it would bypass the hook.
     ///
     /// # Errors
-    /// If the guard of the topic has that hook, or [`GUARD_MISSING`].
+    /// If the guard has that hook, or [`GUARD_MISSING`] if the guard is not loaded.
     pub(crate) fn check_guard(self, principal: &Principal, name: &str) -> Result<(), Reason> {
         let Some(guard) = self.0.mqtt_channel_of(name).and_then(|setting| setting.guard.as_ref()) else {
             return Ok(());
@@ -182,18 +190,18 @@ impl<'a> Topics<'a> {
         if admits { Ok(()) } else { Err(Reason::NotAuthorized) }
     }
 
-    /// Finds the kind of a topic and its entry.
-    fn find(self, name: &str) -> Result<(Place, &'a ChannelSetting), Reason> {
+    /// Finds the kind of a topic and its channel rule.
+    fn find(self, name: &str) -> Result<(TopicKind, &'a ChannelSetting), Reason> {
         if !is_name(name) {
             return Err(Reason::InvalidTopic);
         }
         let setting = self.0.mqtt_channel_of(name).ok_or(Reason::NotAuthorized)?;
         let place = match (&setting.room, &setting.rule.kind) {
-            (Some(rule), _) => Place::Room(Arc::clone(rule)),
-            (None, ChannelKind::Topic { .. }) => Place::Messages,
+            (Some(rule), _) => TopicKind::Room(Arc::clone(rule)),
+            (None, ChannelKind::Topic { .. }) => TopicKind::Messages,
             (None, ChannelKind::Ticker) => {
                 let symbol = name.strip_prefix(TICKER_PREFIX).and_then(|symbol| Symbol::new(symbol).ok());
-                symbol.map(|_| Place::Ticker).ok_or(Reason::InvalidTopic)?
+                symbol.map(|_| TopicKind::Ticker).ok_or(Reason::InvalidTopic)?
             }
             (None, _) => return Err(Reason::NotAuthorized),
         };
@@ -201,7 +209,7 @@ impl<'a> Topics<'a> {
     }
 }
 
-/// How the messages of a subscription reach a client that may have it.
+/// How the messages of an authorized subscription reach its client.
 pub fn route_of(principal: &Principal, filter: &Filter, permit: Option<&ReadPermit>) -> Route {
     let has_all = |owner: TopicOwner<'_>| owner.admits(principal) && !principal.is_limited();
     match permit {
@@ -211,7 +219,7 @@ pub fn route_of(principal: &Principal, filter: &Filter, permit: Option<&ReadPerm
     }
 }
 
-/// Whether all topics that begin with these levels have one owner, and it is such an owner.
+/// Whether all topics below `prefix` belong to one device or user, and that owner satisfies `is_such`.
 fn owned_below(prefix: &str, is_such: impl Fn(TopicOwner<'_>) -> bool) -> bool {
     name_of(prefix).is_some_and(|name| TopicOwner::of(&name).is_some_and(is_such))
 }

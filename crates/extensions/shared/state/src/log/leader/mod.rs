@@ -21,29 +21,31 @@ mod succession;
 
 use self::succession::{Reading, Successor};
 
-/// After this time without a message, a follower counts as without clients. Followers with clients send one every ten seconds.
+/// After this time without a message, a follower counts as without clients. Followers with clients send one every ten
+/// seconds.
 const SILENCE_MAX: Duration = Duration::from_secs(60);
 
-/// The state of the other nodes, and the requests that wait.
+/// The leader's view of the other nodes, and the requests that wait.
 #[derive(Debug)]
-pub(super) struct Home<F: Fold> {
-    /// The requests for the copies of other nodes. Everybody waits until they are answered.
+pub(super) struct Leader<F: Fold> {
+    /// The open requests for the copies of other nodes. All clients wait until they are answered.
     reading: BTreeMap<NodeId, Reading>,
     /// The content of the shared store, until the nodes have answered.
     saved: Option<Box<Update<F>>>,
     parked: VecDeque<Parked<F>>,
-    /// The nodes that want to become the home. They get the copy of this one as soon as it has stopped taking changes.
+    /// The nodes that want to become the leader. They get this node's copy as soon as it has stopped taking changes.
     successors: Vec<Successor>,
     followers: BTreeMap<NodeId, Follower>,
-    /// The nodes that have appeared, until their first update. They may come from a store, which has only the newest ids of changes.
+    /// New nodes that have not had an update yet. Their first one has all change ids, because a copy from a store has
+    /// only the newest.
     newcomers: BTreeSet<NodeId>,
     /// Changes that not all backups have.
     unconfirmed: VecDeque<Unconfirmed<F>>,
-    /// The position of the newest change with a reply. Later ones may still get lost.
+    /// The position of the newest change that has a reply. Later changes may still be lost.
     kept: Stamp,
 }
 
-/// A request that waits until the home has read the copies of the other nodes.
+/// A request that waits until the leader has read the copies of the other nodes.
 #[derive(Debug)]
 pub(super) enum Parked<F: Fold> {
     Join(Ticket),
@@ -84,18 +86,19 @@ enum Waiting<F: Fold> {
 /// A node with a copy.
 #[derive(Debug, Default)]
 struct Follower {
-    /// Its position in its last answer.
+    /// Its position in its last response.
     confirmed: Stamp,
     /// Its position after all requests that were sent.
     sent: Stamp,
     exchange: Exchange,
     has_clients: bool,
     heard_at: Option<Instant>,
-    /// Its request to follow, while the home reads its copy.
+    /// Its request to follow, which waits while the leader reads its copy.
     follow: Option<Ticket>,
 }
 
-/// The request to a follower that is not answered yet. There is at most one, so a slow node gets fewer and larger updates.
+/// The request to a follower that is not answered yet. There is at most one, so a slow node gets fewer and larger
+/// updates.
 #[derive(Debug, Default, PartialEq, Eq)]
 enum Exchange {
     #[default]
@@ -110,7 +113,7 @@ impl Exchange {
     }
 }
 
-impl<F: Fold> Default for Home<F> {
+impl<F: Fold> Default for Leader<F> {
     fn default() -> Self {
         Self {
             reading: BTreeMap::new(),
@@ -125,8 +128,8 @@ impl<F: Fold> Default for Home<F> {
     }
 }
 
-impl<F: Fold> Home<F> {
-    /// Whether the home has read the copies of all other nodes.
+impl<F: Fold> Leader<F> {
+    /// Whether the leader has read the copies of all other nodes.
     pub(super) fn is_settled(&self) -> bool {
         self.reading.is_empty()
     }
@@ -143,7 +146,7 @@ impl<F: Fold> Home<F> {
         self.parked.push_back(parked);
     }
 
-    /// Notes that somebody has got a reply about the content up to `seq`.
+    /// Notes that a reply has promised the content up to `seq`.
     fn keep(&mut self, last: Stamp, seq: u64) {
         self.kept = Stamp { epoch: last.epoch, seq: seq.max(self.kept.seq) };
     }
@@ -153,7 +156,8 @@ impl<F: Fold> Home<F> {
             Parked::Join(ticket) | Parked::Change(_, ticket) | Parked::Reply(ticket, _) => *ticket != cancelled,
             Parked::Changes { .. } | Parked::Follow { .. } => true,
         });
-        // The caller no longer counts its size, so it must not wait for a backup that does not answer.
+        // The caller no longer counts this change towards its memory limit, so it must not stay here behind a silent
+        // backup.
         self.unconfirmed.retain(|it| !matches!(it.waiting, Waiting::Client { ticket, .. } if ticket == cancelled));
     }
 
@@ -161,7 +165,8 @@ impl<F: Fold> Home<F> {
         self.parked.retain(|parked| !matches!(parked, Parked::Join(ticket) if is_cancelled(*ticket)));
     }
 
-    /// Removes the request of a node that waits for the backups. A node has one open request, so it has given up the earlier one when it sends another.
+    /// Removes the request of a node that waits for the backups. A node has one open request, so it has given up the
+    /// earlier one when it sends another.
     fn take_request_of(&mut self, sender: &NodeId) -> Option<Ticket> {
         let (index, ticket) = self.unconfirmed.iter().enumerate().find_map(|(index, it)| match &it.waiting {
             Waiting::Node { node, ticket, .. } if node == sender => Some((index, *ticket)),
@@ -171,7 +176,7 @@ impl<F: Fold> Home<F> {
         Some(ticket)
     }
 
-    /// Whether all backups have a change. `last` is the position of the home.
+    /// Whether all backups have a change. `last` is the position of the leader.
     pub(super) fn is_confirmed(&self, placement: &Placement, last: Stamp, seq: u64) -> bool {
         let has = |follower: &Follower| follower.confirmed.epoch == last.epoch && follower.confirmed.seq >= seq;
         mutated(Mutation::ConfirmedEarly)
@@ -183,18 +188,18 @@ impl<F: Fold> Home<F> {
 impl<F: Fold> Log<F> {
     /// Serves everybody who has waited, as soon as all copies are read.
     fn settle(&mut self, clock: Clock<'_>) {
-        let Role::Home(home) = &mut self.role else { return };
-        if !home.is_settled() {
+        let Role::Leader(leader) = &mut self.role else { return };
+        if !leader.is_settled() {
             return;
         }
-        if let Some(saved) = home.saved.take() {
+        if let Some(saved) = leader.saved.take() {
             self.absorb(*saved, clock);
             return self.settle(clock);
         }
         let last = self.numbering.last.seq;
-        for parked in std::mem::take(&mut home.parked) {
+        for parked in std::mem::take(&mut leader.parked) {
             match parked {
-                // The change is missing if no node with a copy of it has answered.
+                // The reply is capped, because its change is lost if no node with a copy of it has responded.
                 Parked::Reply(ticket, result) => {
                     self.outputs.push(Output::Reply(ticket, result.map(|seq| seq.min(last))));
                 }
@@ -211,29 +216,30 @@ impl<F: Fold> Log<F> {
 
     /// Keeps a request of another node. If the node has sent it before, only the new one stays.
     fn park_request(&mut self, request: Parked<F>) {
-        let Role::Home(home) = &mut self.role else { return };
+        let Role::Leader(leader) = &mut self.role else { return };
         let earlier =
-            home.parked.iter().enumerate().find_map(|(index, parked)| Some((index, request.repeats(parked)?)));
+            leader.parked.iter().enumerate().find_map(|(index, parked)| Some((index, request.repeats(parked)?)));
         if let Some((index, ticket)) = earlier {
-            home.parked.remove(index);
+            leader.parked.remove(index);
             self.outputs.push(Output::Answer(ticket, Answer::NotNow));
         }
-        home.park(request);
+        leader.park(request);
     }
 
     /// Applies a change of a client of this node.
     pub(super) fn take_change(&mut self, submission: Submission<F>, ticket: Ticket, clock: Clock<'_>) {
         let result = self.apply(&submission, clock);
-        let Role::Home(home) = &mut self.role else { return };
-        // The backups must have everything: a refusal can contain a newer record, and a repeated change can have come with a merge.
+        let Role::Leader(leader) = &mut self.role else { return };
+        // Wait until the backups have everything, not just this change: a refusal can show a newer record, and a
+        // duplicate's first attempt can have arrived with a merge.
         let last = self.numbering.last;
         let seq = last.seq;
-        if home.is_confirmed(&self.placement, last, seq) {
-            home.keep(last, seq);
+        if leader.is_confirmed(&self.placement, last, seq) {
+            leader.keep(last, seq);
             self.recent.replied(submission.id);
             self.outputs.push(Output::Reply(ticket, result));
         } else {
-            home.unconfirmed.push_back(Unconfirmed { seq, waiting: Waiting::Client { submission, ticket, result } });
+            leader.unconfirmed.push_back(Unconfirmed { seq, waiting: Waiting::Client { submission, ticket, result } });
         }
     }
 
@@ -245,23 +251,23 @@ impl<F: Fold> Log<F> {
         ticket: Ticket,
         clock: Clock<'_>,
     ) {
-        let Role::Home(home) = &mut self.role else { return };
-        if !home.is_settled() {
+        let Role::Leader(leader) = &mut self.role else { return };
+        if !leader.is_settled() {
             return self.park_request(Parked::Changes { node: node.clone(), changes, ticket });
         }
-        if let Some(earlier) = home.take_request_of(node) {
+        if let Some(earlier) = leader.take_request_of(node) {
             self.outputs.push(Output::Answer(earlier, Answer::NotNow));
         }
         let results: Vec<_> = changes.iter().map(|submission| self.apply(submission, clock)).collect();
-        let Role::Home(home) = &mut self.role else { return };
+        let Role::Leader(leader) = &mut self.role else { return };
         let newest = (!results.is_empty()).then_some(self.numbering.last.seq);
-        match newest.filter(|seq| !home.is_confirmed(&self.placement, self.numbering.last, *seq)) {
+        match newest.filter(|seq| !leader.is_confirmed(&self.placement, self.numbering.last, *seq)) {
             Some(seq) => {
                 let waiting = Waiting::Node { node: node.clone(), results, ticket };
-                home.unconfirmed.push_back(Unconfirmed { seq, waiting });
+                leader.unconfirmed.push_back(Unconfirmed { seq, waiting });
             }
             None => {
-                home.keep(self.numbering.last, newest.unwrap_or_default());
+                leader.keep(self.numbering.last, newest.unwrap_or_default());
                 self.outputs.push(Output::Answer(ticket, Answer::Applied(results)));
             }
         }
@@ -305,7 +311,7 @@ impl<F: Fold> Log<F> {
         }
     }
 
-    /// Adds a node that wants to follow. If it has changes that the home does not know, its copy is merged first.
+    /// Adds a node that wants to follow. If it has changes that the leader does not know, its copy is merged first.
     pub(super) fn add_follower(
         &mut self,
         node: &NodeId,
@@ -314,16 +320,17 @@ impl<F: Fold> Log<F> {
         ticket: Ticket,
         clock: Clock<'_>,
     ) {
-        let Role::Home(home) = &mut self.role else { return };
-        if !home.is_settled() {
+        let Role::Leader(leader) = &mut self.role else { return };
+        if !leader.is_settled() {
             return self.park_request(Parked::Follow { node: node.clone(), have, has_clients, ticket });
         }
-        // A later request may have overtaken this one. If the clients have really left, the answer to the next update says so.
-        let had_clients = home.followers.get(node).is_some_and(|follower| follower.has_clients);
+        // A later request may have overtaken this one. If the clients have really left, the response to the next update
+        // says so.
+        let had_clients = leader.followers.get(node).is_some_and(|follower| follower.has_clients);
         let has_clients = has_clients || (had_clients && !mutated(StateMutation::LateRequestEndsUpdates));
         let (heard_at, follow) = (Some(clock.now), Some(ticket));
         let follower = Follower { confirmed: have, sent: have, has_clients, heard_at, follow, ..Follower::default() };
-        let before = home.followers.insert(node.clone(), follower);
+        let before = leader.followers.insert(node.clone(), follower);
         if let Some(ticket) = before.and_then(|before| before.follow) {
             self.outputs.push(Output::Answer(ticket, Answer::NotNow));
         }
@@ -336,8 +343,8 @@ impl<F: Fold> Log<F> {
 
     /// Answers a node that wants to follow with the missing changes.
     fn answer_follower(&mut self, node: &NodeId) {
-        let Role::Home(home) = &mut self.role else { return };
-        let Some(follower) = home.followers.get_mut(node) else { return };
+        let Role::Leader(leader) = &mut self.role else { return };
+        let Some(follower) = leader.followers.get_mut(node) else { return };
         let Some(ticket) = follower.follow.take() else { return };
         let has = std::mem::replace(&mut follower.sent, self.numbering.last);
         let missed = Answer::Missed(Box::new(self.update_for(node, has)));
@@ -347,8 +354,8 @@ impl<F: Fold> Log<F> {
     /// Asks a node for its copy.
     fn read(&mut self, node: &NodeId) {
         let number = self.ask(node, Request::Read(self.numbering.clone()));
-        if let Role::Home(home) = &mut self.role
-            && let Some(follower) = home.followers.get_mut(node)
+        if let Role::Leader(leader) = &mut self.role
+            && let Some(follower) = leader.followers.get_mut(node)
         {
             follower.exchange = Exchange::Read(number);
         }
@@ -357,7 +364,7 @@ impl<F: Fold> Log<F> {
     /// The changes for a node that has this position.
     fn update_for(&mut self, node: &NodeId, has: Stamp) -> Update<F> {
         let is_new = match &mut self.role {
-            Role::Home(home) => home.newcomers.remove(node),
+            Role::Leader(leader) => leader.newcomers.remove(node),
             Role::Follower(_) => false,
         };
         let missed = if has == Stamp::default() { None } else { self.content.since(has.seq) };
@@ -368,7 +375,7 @@ impl<F: Fold> Log<F> {
             last: self.numbering.last,
             past: (!is_same_epoch).then(|| self.numbering.past.iter().copied().collect()),
             part,
-            // The numbers of two epochs can overlap.
+            // The positions of two epochs can overlap, so a node in another epoch gets all ids.
             recent: if is_same_epoch && !is_new { self.recent.since(has.seq) } else { self.recent.all() },
             last_at_us: self.last_at_us,
         }
@@ -376,22 +383,22 @@ impl<F: Fold> Log<F> {
 
     /// Sends new changes to the nodes that need them.
     pub(super) fn update_followers(&mut self) {
-        let Role::Home(home) = &mut self.role else { return };
-        if !home.is_settled() {
+        let Role::Leader(leader) = &mut self.role else { return };
+        if !leader.is_settled() {
             return;
         }
         let (last, Placement { backups, others, .. }) = (self.numbering.last, &self.placement);
         for backup in backups {
-            home.followers.entry(backup.clone()).or_default();
+            leader.followers.entry(backup.clone()).or_default();
         }
         let is_needed = |node: &NodeId, follower: &Follower| follower.has_clients || backups.contains(node);
-        home.followers.retain(|node, follower| follower.follow.is_some() || is_needed(node, follower));
-        // Clients wait for the answers of the backups, also if nothing is missing there.
+        leader.followers.retain(|node, follower| follower.follow.is_some() || is_needed(node, follower));
+        // A backup is updated until it has confirmed, even if it lacks nothing, because clients wait for its response.
         let is_due = |node: &NodeId, follower: &Follower| {
             let known = if backups.contains(node) { follower.confirmed } else { follower.sent };
             follower.exchange == Exchange::None && follower.follow.is_none() && known != last && others.contains(node)
         };
-        let mut due = home.followers.iter().filter(|(node, follower)| is_due(node, follower));
+        let mut due = leader.followers.iter().filter(|(node, follower)| is_due(node, follower));
         if self.is_gathering {
             self.has_gathered |= due.next().is_some();
             return;
@@ -400,31 +407,33 @@ impl<F: Fold> Log<F> {
         for (node, sent) in due {
             let update = self.update_for(&node, sent);
             let number = self.ask(&node, Request::Update(Box::new(update)));
-            if let Role::Home(home) = &mut self.role
-                && let Some(follower) = home.followers.get_mut(&node)
+            if let Role::Leader(leader) = &mut self.role
+                && let Some(follower) = leader.followers.get_mut(&node)
             {
                 (follower.exchange, follower.sent) = (Exchange::Update(number), last);
             }
         }
     }
 
-    pub(super) fn answered_home(&mut self, node: &NodeId, number: u64, answer: Answer<F>, clock: Clock<'_>) {
-        let Role::Home(home) = &mut self.role else { return };
-        let is_first_read = home.reading.get(node).is_some_and(|reading| reading.number == number);
-        let exchange = home.followers.get(node).map(|follower| &follower.exchange);
+    pub(super) fn answered_leader(&mut self, node: &NodeId, number: u64, answer: Answer<F>, clock: Clock<'_>) {
+        let Role::Leader(leader) = &mut self.role else { return };
+        let is_first_read = leader.reading.get(node).is_some_and(|reading| reading.number == number);
+        let exchange = leader.followers.get(node).map(|follower| &follower.exchange);
         let is_expected = exchange.is_some_and(|exchange| exchange.has(number));
-        let Answer::Have { position, has_clients, copy } = answer else { return self.failed_home(node, number, clock) };
+        let Answer::Have { position, has_clients, copy } = answer else {
+            return self.failed_leader(node, number, clock);
+        };
         if !is_first_read && !is_expected {
             return;
         }
         if let Some(copy) = copy {
             self.absorb(*copy, clock);
         }
-        let Role::Home(home) = &mut self.role else { return };
+        let Role::Leader(leader) = &mut self.role else { return };
         if is_first_read {
-            home.reading.remove(node);
+            leader.reading.remove(node);
         }
-        let follower = home.followers.entry(node.clone()).or_default();
+        let follower = leader.followers.entry(node.clone()).or_default();
         (follower.confirmed, follower.sent, follower.exchange) = (position, position, Exchange::None);
         (follower.has_clients, follower.heard_at) = (has_clients, Some(clock.now));
         self.used_at = clock.now;
@@ -439,22 +448,23 @@ impl<F: Fold> Log<F> {
         self.update_followers();
     }
 
-    /// Forgets the clients of followers that are silent. Without this, a topic would stay forever after the last client of another node.
+    /// Forgets the clients of followers that are silent. Without this, a topic would stay forever after the last client
+    /// of another node.
     pub(super) fn refresh_followers(&mut self, clock: Clock<'_>) {
-        let Role::Home(home) = &mut self.role else { return };
-        for follower in home.followers.values_mut() {
+        let Role::Leader(leader) = &mut self.role else { return };
+        for follower in leader.followers.values_mut() {
             follower.has_clients &=
                 follower.heard_at.is_some_and(|at| clock.now.saturating_duration_since(at) < SILENCE_MAX);
         }
         self.update_followers();
     }
 
-    pub(super) fn failed_home(&mut self, node: &NodeId, number: u64, clock: Clock<'_>) {
-        let Role::Home(home) = &mut self.role else { return };
-        if home.reading.get(node).is_some_and(|reading| reading.number == number) {
+    pub(super) fn failed_leader(&mut self, node: &NodeId, number: u64, clock: Clock<'_>) {
+        let Role::Leader(leader) = &mut self.role else { return };
+        if leader.reading.get(node).is_some_and(|reading| reading.number == number) {
             return self.read_once_more(node, clock);
         }
-        let Some(follower) = home.followers.get_mut(node) else { return };
+        let Some(follower) = leader.followers.get_mut(node) else { return };
         if !follower.exchange.has(number) {
             return;
         }
@@ -467,12 +477,12 @@ impl<F: Fold> Log<F> {
 
     /// Replies to everybody whose changes all backups have.
     pub(super) fn confirm(&mut self) {
-        let Role::Home(home) = &mut self.role else { return };
-        while let Some(Unconfirmed { seq, .. }) = home.unconfirmed.front()
-            && home.is_confirmed(&self.placement, self.numbering.last, *seq)
-            && let Some(Unconfirmed { seq, waiting }) = home.unconfirmed.pop_front()
+        let Role::Leader(leader) = &mut self.role else { return };
+        while let Some(Unconfirmed { seq, .. }) = leader.unconfirmed.front()
+            && leader.is_confirmed(&self.placement, self.numbering.last, *seq)
+            && let Some(Unconfirmed { seq, waiting }) = leader.unconfirmed.pop_front()
         {
-            home.keep(self.numbering.last, seq);
+            leader.keep(self.numbering.last, seq);
             match waiting {
                 Waiting::Client { submission, ticket, result } => {
                     self.recent.replied(submission.id);

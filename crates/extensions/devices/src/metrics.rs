@@ -1,4 +1,4 @@
-//! The metrics of MQTT.
+//! The metrics of MQTT and the broker. Those of CoAP are in `tickwire_coap::metrics`.
 
 use std::sync::LazyLock;
 
@@ -25,7 +25,7 @@ pub(crate) const QUEUED_BYTES: &str = "tickwire_mqtt_queued_bytes";
 pub(crate) const MISSED_BYTES: &str = "tickwire_mqtt_missed_bytes";
 /// The memory of the messages on their way to other nodes.
 pub(crate) const SENDING_BYTES: &str = "tickwire_mqtt_sending_bytes";
-/// The memory of the ids by which sessions recognise repeated messages.
+/// The memory of the ids by which sessions recognise duplicates.
 pub(crate) const KNOWN_BYTES: &str = "tickwire_mqtt_known_ids_bytes";
 /// The keys of all nodes in the directory of sessions and subscriptions.
 pub(crate) const DIRECTORY_KEYS: &str = "tickwire_mqtt_directory_keys";
@@ -107,6 +107,8 @@ pub fn describe() {
     }
     counter!(REFUSED, "reason" => "mqtt_not_authorized").increment(0);
     LazyLock::force(&COUNTERS);
+
+    tickwire_coap::metrics::describe();
 }
 
 pub(crate) fn dropped(reason: &'static str, messages: usize) {
