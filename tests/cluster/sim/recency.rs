@@ -21,7 +21,6 @@ use crate::{
 
 const FOUND: &[Found<RecencyMutation>] = &[
     (RecencyMutation::DelayNotForwarded, late_feed, 0, "with a late feed"),
-    (RecencyMutation::NoticeSentToOlderNode, older_owners, 0, "has got a notice"),
     (RecencyMutation::NoticeNotReplicated, notices, 0, "after a takeover"),
     (RecencyMutation::RecencyOfReplicaLost, late_feed, 0, "after a takeover"),
     (RecencyMutation::NewerUpdateTakenForLive, late_feed, 0, "after a broken link"),
@@ -224,18 +223,6 @@ fn late_books(seed: u64) -> u64 {
     })
 }
 
-/// The simulated nodes could read notices, so each one that is sent shows in the status.
-fn older_owners(seed: u64) -> u64 {
-    World::run(seed, async |world| {
-        world.network.set_trade_support(|node| &*node.name == "a");
-        start(world, |symbol| quote(symbol, 1)).await;
-        offer(world, failure).await;
-        for latest in ["b", "c", "d"].iter().flat_map(|name| world.node(name).unwrap().market.list(None, 100)) {
-            assert_eq!(latest.status.state, State::Ok, "the owner of {} has got a notice", latest.symbol);
-        }
-    })
-}
-
 #[test]
 fn any_seed_late_feed_is_never_live() {
     try_all(late_feed);
@@ -269,11 +256,6 @@ fn any_seed_stale_input_outlives_the_owner() {
 #[test]
 fn any_seed_late_book_is_late_after_a_handover() {
     try_all(late_books);
-}
-
-#[test]
-fn any_seed_older_owner_gets_no_notices() {
-    try_all(older_owners);
 }
 
 #[test]

@@ -15,7 +15,7 @@ use tickwire_market::{
 };
 use tickwire_pubsub::{
     NodeId,
-    requests::{CallError, Handlers, PeerClient},
+    requests::{Handlers, PeerClient},
 };
 use tickwire_store::Store;
 use tokio::{
@@ -273,13 +273,7 @@ impl Acquisition {
 
         // In this time, a peer that has just returned hears of the removals.
         self.await_removals(host, &symbols).await;
-        let count = symbols.len();
-        match self.peers.ask(node, &ReadRecentRows(symbols), DEADLINE).await {
-            Ok(answer) => answer,
-            // Nodes up to 0.6.0 send their bars unasked when they start.
-            Err(CallError::NotUnderstood) => vec![Some(Vec::new()); count],
-            Err(CallError::Request(_)) => Vec::new(),
-        }
+        self.peers.ask(node, &ReadRecentRows(symbols), DEADLINE).await.unwrap_or_default()
     }
 
     async fn read_for_peer(&self, host: &dyn Host, symbols: &[Symbol]) -> Vec<SymbolRows> {

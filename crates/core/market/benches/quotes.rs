@@ -84,7 +84,14 @@ fn decode_protobuf(bencher: Bencher<'_, '_>) {
 fn apply(bencher: Bencher<'_, '_>) {
     let node = Arc::new(LoneNode::new(NodeId::new("bench", 1)));
     let pubsub = PubSub::new(node.clone());
-    let seams = MarketSeams { members: node.clone(), peers: node, pubsub, clock: Clock::system(), taps: Vec::new() };
+    let seams = MarketSeams {
+        members: node.clone(),
+        peers: node,
+        pubsub,
+        clock: Clock::system(),
+        taps: Vec::new(),
+        recorder: None,
+    };
     let market = Market::new(MarketConfig::default(), seams);
     let body = pb::PublishRequest { quotes: quotes() }.encode_to_vec();
     bencher

@@ -49,7 +49,7 @@ mod ownership;
 mod partitions;
 mod punctuality;
 mod reading;
-mod recovery;
+pub(crate) mod recovery;
 mod saved;
 mod stream;
 mod summaries;

@@ -11,39 +11,14 @@ pub struct IngestReport {
     pub accepted: u64,
     /// The number of accepted quotes that were duplicates and changed nothing.
     pub duplicates: u64,
-    /// The rejected quotes in order.
-    pub rejected: Vec<Rejected>,
-}
-
-impl IngestReport {
-    /// Whether a quote was rejected because the node is at capacity. The publisher should slow down.
-    #[must_use]
-    pub fn is_busy(&self) -> bool {
-        self.rejected.iter().any(|rejected| rejected.rejection == Rejection::Busy)
-    }
-}
-
-/// An [`IngestReport`] with the numbers that the released type lacks.
-#[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub struct FullReport {
-    /// The number of accepted quotes, duplicates included.
-    pub accepted: u64,
-    /// The number of accepted quotes that changed nothing.
-    pub duplicates: u64,
     /// The number of accepted quotes that should be in a bar, and are in none.
     pub without_bar: u64,
     /// The rejected quotes in order.
     pub rejected: Vec<Rejected>,
 }
 
-impl From<FullReport> for IngestReport {
-    fn from(FullReport { accepted, duplicates, rejected, .. }: FullReport) -> Self {
-        Self { accepted, duplicates, rejected }
-    }
-}
-
-impl FullReport {
-    /// See [`IngestReport::is_busy`].
+impl IngestReport {
+    /// Whether a quote was rejected because the node is at capacity. The publisher should slow down.
     #[must_use]
     pub fn is_busy(&self) -> bool {
         self.rejected.iter().any(|rejected| rejected.rejection == Rejection::Busy)

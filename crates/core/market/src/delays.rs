@@ -25,7 +25,6 @@ use crate::{
 
 tickwire_faults::mutations! {
     /// A deliberate bug in how a copy follows its original. The simulator must find each of them.
-    #[non_exhaustive]
     CopyMutation:
 
     /// A node logs no checkpoint of a symbol that comes to it.

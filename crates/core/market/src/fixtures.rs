@@ -43,6 +43,7 @@ pub(crate) fn lone_market(config: MarketConfig) -> (Market, PubSub, Clock) {
         pubsub: pubsub.clone(),
         clock: clock.clone(),
         taps: Vec::new(),
+        recorder: None,
     };
     (Market::new(config, seams), pubsub, clock)
 }

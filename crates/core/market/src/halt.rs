@@ -2,20 +2,16 @@
 
 pub(crate) mod wire;
 
-use std::{
-    ops::{Deref, DerefMut},
-    sync::Arc,
-};
+use std::sync::Arc;
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use tickwire_pubsub::json::append_members;
 
-use crate::{JoinSnapshot, Latest, Status, Symbol, dedupe::PublisherMarks};
+use crate::{Status, dedupe::PublisherMarks};
 
 tickwire_faults::mutations! {
     /// A deliberate bug in how a trading halt travels between nodes. The simulator must find each of them.
-    #[non_exhaustive]
     HaltMutation:
 
     /// A halt or a resumption reaches the replica only with the next price.
@@ -68,53 +64,6 @@ pub fn status_json(status: Status, quote: Option<&[u8]>, halt: Option<&Halt>) ->
     let mut out = Vec::new();
     append_members(&mut out, &status.to_json(), |out| out.extend(b"\"quote\":".iter().chain(quote)));
     add_halt(out.into(), halt)
-}
-
-/// A snapshot or a latest value together with the halt of its symbol, for which the released types have no field.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct WithHalt<T> {
-    /// The snapshot or the value.
-    pub inner: T,
-    /// `None` while the symbol is trading.
-    pub halt: Option<Arc<Halt>>,
-}
-
-pub(crate) type FullSnapshot = WithHalt<JoinSnapshot>;
-
-impl WithHalt<JoinSnapshot> {
-    /// The join reply, which is also the payload of `snapshot`.
-    #[must_use]
-    pub fn to_json(&self) -> Bytes {
-        add_halt(self.inner.to_json(), self.halt.as_deref())
-    }
-
-    pub(crate) fn status_json(&self) -> Bytes {
-        status_json(self.status, self.halt.as_ref().and(self.quote.as_deref()), self.halt.as_deref())
-    }
-
-    pub(crate) fn into_latest(self, symbol: Symbol) -> Option<WithHalt<Latest>> {
-        Some(WithHalt { inner: self.inner.into_latest(symbol)?, halt: self.halt })
-    }
-}
-
-impl<T> From<T> for WithHalt<T> {
-    fn from(inner: T) -> Self {
-        Self { inner, halt: None }
-    }
-}
-
-impl<T> Deref for WithHalt<T> {
-    type Target = T;
-
-    fn deref(&self) -> &T {
-        &self.inner
-    }
-}
-
-impl<T> DerefMut for WithHalt<T> {
-    fn deref_mut(&mut self) -> &mut T {
-        &mut self.inner
-    }
 }
 
 /// The result of the last halt or resumption of a symbol. It remains after a resumption, so that no older replica can bring the halt back.

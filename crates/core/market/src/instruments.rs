@@ -1,7 +1,6 @@
 //! The descriptions of symbols: names, tick sizes, markets, splits and the terms of contracts. Pure.
 
 mod cells;
-mod code_page;
 mod columns;
 mod contract;
 mod expiry;

@@ -24,7 +24,6 @@ mod history_share;
 mod instruments;
 mod market;
 pub mod metrics;
-mod older_nodes;
 mod ownership;
 mod packed_rows;
 mod panic_message;
@@ -40,31 +39,80 @@ mod tap;
 pub mod testing;
 mod tick;
 mod trades;
-mod unstable;
-pub use self::unstable::*;
 mod update_ring;
 mod value;
 mod varint;
 mod wire;
 
+pub use acquired::{AcquiredSymbols, ReadAt};
+pub use aggregator::{
+    SymbolSummary,
+    recovery::{RecoveryMutation, STORE_NOT_OPEN},
+};
+#[cfg(feature = "testing")]
+pub use bars::worker::stepped::stepped_bars;
+pub use bars::{
+    acquiring::{HistoryMutation, RowOrigin, StoresRead, saved_second},
+    age::without_expired,
+    imported::{BarImport, ImportCounts, ImportLevel, ImportMutation, ImportedRow, ImportedSeries, RecentImports},
+    prices::BuiltSeries,
+    row_union::ArchivedRow,
+    shortage::{BarsMemory, Shortage, is_overflow_full},
+};
 pub use batch::{Answer, IngestReport};
+pub use books::{
+    BookMutation,
+    follower::BookFollower,
+    reading::{BookAnswer, BookQuery, BookReading, StaleReason},
+};
+pub use calendar::dates::{first_bar_of_day, parse_day, start_of_day};
 pub use clock::{Clock, Moment};
 pub use config::{MarketConfig, OutOfOrder, Symbols};
+pub use delays::{
+    COPY_PREFIX, CopyMutation, Delays,
+    closed_bars::{ClosedBars, OpenBar, Progress, SeriesProgress},
+    names_copies,
+    notes::{NoteReader, Noted},
+};
+pub use halt::{Halt, HaltMutation, add_halt, status_json, wire::halt_from_wire};
+pub use history_share::HistoryShare;
+pub use instruments::{
+    Contract, Expiry, ExpiryError, Instrument, InstrumentColumns, Instruments, InstrumentsError, InstrumentsFile,
+    Right, SplitRatio, Splits,
+};
 pub use market::{
     JoinRefusal, JoinRequest, JoinedTrades, LatestError, Market, MarketSeams, Receivers, SavedSymbol, TradeJoin,
-    TradeReader, UnsavedValues, Upstream, saved_at, saved_to_json,
+    TradeReader, UnsavedValues, Upstream,
+    listing::{CHECK_SYMBOL, is_discoverable},
+    saved_at, saved_to_json,
+    snapshot_window::StormMutation,
+    summaries::ChangeInterest,
+    trade_log::UnloggedTrades,
 };
-pub use older_nodes::OlderNodeError;
-pub use ownership::{AttractionConfig, TakeoverMutation};
+pub use ownership::{AttractionConfig, HomeMutation, OwnerMutation, TakeoverMutation};
 pub use partitions::{PartitionMutation, is_overtaken};
+pub use recency::RecencyMutation;
 pub use snapshot::{JoinSnapshot, Latest, Resume, Since, SinceError, State, Status};
-pub use tap::{TapTrade, TapTrades, TapUpdate, TradeChange, UpdateTap};
+pub use statistics::{
+    day::{TradingDay, TradingDays},
+    session::{SessionState, end_of_bar},
+};
+pub use summary::{DayRules, SummaryMutation, due::DueSummaries};
+pub use tap::{BarsTap, TapTrade, TapTrades, TapUpdate, TradeChange, UpdateTap};
 pub use tick::{Tick, TickKind, TickRecorder, TradeTick};
 pub use tickwire_quotes::{
-    Batch, Decimal, DecimalError, Field, LastTrade, PublisherMark, Quote, QuoteFields, Rejected, Rejection, Sides,
-    Source, Symbol, SymbolError, TICKER_PREFIX, TimeUnit, TradeAction, TradeEffect, TradeSide, TradeTerms, decode,
-    parse_ts, parse_whole, partition_publisher, table, text, unix_us_of,
+    Auction, BarBody, BarCalendar, BarRow, BarTimes, Batch, BodyNotes, Book, BookBudget, BookFields, BookKind,
+    BookRecord, BooksConfig, CUSTOM_CODE_PREFIX, ComputedKind, ComputedTerms, DELAY_MIN, DayFigure, Decimal,
+    DecimalError, Field, FieldNames, FileOptions, InputAge, LastTrade, Level, NamedFields, Notice, PriceRange,
+    PriceStep, PublisherMark, Quote, QuoteFields, Recency, RecordOrigin, Rejected, Rejection, Sides, SignedSymbols,
+    Source, Symbol, SymbolError, TICKER_PREFIX, TableBar, TimeUnit, TradeAction, TradeEffect, TradeSide, TradeTerms,
+    TradingStatus, ViewShape, add_delay, copy_publisher, decode, decode_body, decode_file, decode_signed_publish,
+    describe_file, parse_ts, parse_whole, partition_publisher, read_bar_body, rename_reserved_publishers, table, text,
+    unix_us_of, write_integer,
 };
 pub use trades::{
-    TRADES_EVENT, TRADES_PER_MESSAGE, TRADES_PREFIX, TradeMutation, TradePage, TradesConfig, symbol_of_internal_topic,
+    TRADES_EVENT, TRADES_PER_MESSAGE, TRADES_PREFIX, TradeMutation, TradePage, TradesConfig,
+    prices::{trade_batch_prices, trade_batch_topic},
+    range::{TradeRange, TradeRangeQuery},
+    symbol_of_internal_topic,
 };

@@ -17,8 +17,8 @@ mod recency;
 mod remote;
 mod saved;
 mod settling;
-pub(crate) mod signs;
-mod snapshot_window;
+mod signs;
+pub(crate) mod snapshot_window;
 pub(crate) mod summaries;
 mod takeover;
 pub(crate) mod trade_log;
@@ -37,10 +37,7 @@ use std::{
 
 use futures_util::future::join_all;
 use tickwire_pubsub::{EpochClock, HeldWakeups, Members, Peers, PubSub, ShardBatches};
-use tickwire_quotes::{
-    RecordOrigin,
-    internal::{BatchParts, Indexed},
-};
+use tickwire_quotes::{BatchParts, Indexed, RecordOrigin};
 
 use self::{
     attraction::Attraction,
@@ -51,7 +48,6 @@ use self::{
     publisher_clocks::PublisherClocks,
     recency::{add_notices, without_notices},
     remote::{Asker, SnapshotOutcome},
-    signs::Signs,
     snapshot_window::SnapshotWindows,
     trade_readers::TradeReaders,
 };
@@ -65,9 +61,7 @@ use crate::{
     Answer, Batch, Clock, IngestReport, JoinSnapshot, Latest, MarketConfig, Rejected, Rejection, Since, Symbol,
     TickRecorder, UpdateTap,
     aggregator::{Aggregator, SymbolBudget},
-    batch::FullReport,
     delays::{Delays, clock::ReleaseClock},
-    halt::{FullSnapshot, WithHalt},
     metrics,
     ownership::{Directory, Origin, Owner},
     shard::{Outcome, Shard, ShardPublisher, open_epoch},
@@ -91,6 +85,8 @@ pub struct MarketSeams {
     pub clock: Clock,
     /// Receive every update that this node stamps.
     pub taps: Vec<Arc<dyn UpdateTap>>,
+    /// Receives each accepted quote and trade, for the tick log.
+    pub recorder: Option<Arc<dyn TickRecorder>>,
 }
 
 /// The parameters of a join.
@@ -107,7 +103,7 @@ pub struct JoinRequest {
 /// The reason why a join is refused.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum JoinRefusal {
-    /// The symbol is not in the configured list, or [an older node](Market::check_symbol) does not know its characters.
+    /// The symbol is not in the configured list.
     #[error("unknown symbol")]
     UnknownSymbol,
 }
@@ -167,7 +163,6 @@ struct Inner {
     ready_wait: ReadyWait,
     publisher_clocks: PublisherClocks,
     removals: Removals,
-    signs: Signs,
     snapshot_windows: SnapshotWindows,
     trade_readers: Arc<TradeReaders>,
     upstream: OnceLock<Arc<dyn Upstream>>,
@@ -184,13 +179,7 @@ impl Market {
     /// Creates an empty market.
     #[must_use]
     pub fn new(config: MarketConfig, seams: MarketSeams) -> Self {
-        Self::with_recorder(config, seams, None)
-    }
-
-    /// Creates an empty market that gives each accepted quote and trade to a recorder.
-    #[must_use]
-    pub fn with_recorder(config: MarketConfig, seams: MarketSeams, recorder: Option<Arc<dyn TickRecorder>>) -> Self {
-        let MarketSeams { members, peers, pubsub, clock, taps } = seams;
+        let MarketSeams { members, peers, pubsub, clock, taps, recorder } = seams;
         let config = Arc::new(config);
         let budget = Arc::new(SymbolBudget::new(config.symbols_max));
         let epochs = Arc::new(EpochClock::new(members.local()));
@@ -217,7 +206,6 @@ impl Market {
             ready_wait,
             publisher_clocks: PublisherClocks::default(),
             removals: Removals::default(),
-            signs: Signs::default(),
             snapshot_windows: SnapshotWindows::default(),
             trade_readers: Arc::default(),
             upstream: OnceLock::new(),
@@ -245,13 +233,13 @@ impl Market {
         self.offer_as(batch, Submitter::Program)
     }
 
-    /// Like [`Market::offer`], for records from outside. Also counts those that reach no bar.
+    /// Like [`Market::offer`], for records from outside. Also waits to learn which late trades reach no bar.
     #[inline]
-    pub fn offer_from_client(&self, batch: Batch) -> Answer<FullReport> {
+    pub fn offer_from_client(&self, batch: Batch) -> Answer<IngestReport> {
         self.offer_as(batch, Submitter::Client)
     }
 
-    fn offer_as<R: From<FullReport> + 'static>(&self, batch: Batch, submitter: Submitter) -> Answer<R> {
+    fn offer_as(&self, batch: Batch, submitter: Submitter) -> Answer<IngestReport> {
         let mut parts = BatchParts::from(batch);
         submitter.set_origins(&mut parts.quotes);
         submitter.set_origins(&mut parts.notices);
@@ -261,15 +249,16 @@ impl Market {
                 copies::reject_copies(delays, &mut parts);
             }
         }
-        if self.upstream().is_none() {
-            self.reject_signs(&mut parts, submitter);
+        // The original of a delayed copy has been checked, and an edge node refuses all records anyway.
+        if submitter != Submitter::TickLog && self.upstream().is_none() {
+            self.reject_signs(&mut parts);
         }
 
         self.offer_parts(parts, submitter == Submitter::Client)
     }
 
     /// With `awaits_bars`, the answer waits until the bars have tried to take very late trades.
-    fn offer_parts<R: From<FullReport> + 'static>(&self, parts: BatchParts, awaits_bars: bool) -> Answer<R> {
+    fn offer_parts(&self, parts: BatchParts, awaits_bars: bool) -> Answer<IngestReport> {
         let BatchParts { mut quotes, mut rejected, publisher, notices, .. } = parts;
         if !self.0.members.is_lone() {
             self.0.attraction.count(quotes.len());
@@ -278,13 +267,13 @@ impl Market {
             rejected.extend(quotes.drain(..).map(refused));
         }
         count_rejected(&rejected);
-        let mut report = FullReport { rejected, ..FullReport::default() };
+        let mut report = IngestReport { rejected, ..IngestReport::default() };
         if self.0.publisher.pubsub.admit().is_err() || self.0.peer_state.is_resyncing() {
             let busy = quotes.iter().map(|quote| Rejected { index: quote.index, rejection: Rejection::Busy });
             let turned_away: Vec<_> = busy.collect();
             count_rejected(&turned_away);
             report.rejected.extend(turned_away);
-            return Answer::Ready(sorted(report).into());
+            return Answer::Ready(sorted(report));
         }
         let notices = add_notices(&mut quotes, notices);
         let owner_changes = self.0.forwarding.owner_changes();
@@ -294,7 +283,7 @@ impl Market {
         let Outcome { report: own, remote, ahead, late, receipts, .. } = self.ingest_unless(&quotes, origin, &is_late);
         report.add(own);
         if awaits_bars && !receipts.is_empty() {
-            asked.push(self.with_receipts(FullReport::default(), receipts));
+            asked.push(self.with_receipts(IngestReport::default(), receipts));
         }
         if !late.is_empty() {
             asked.extend(self.hold_back_late(late.iter().map(|&position| quotes[position as usize].clone()).collect()));
@@ -306,11 +295,11 @@ impl Market {
             asked.extend(self.forward(&quotes, remote, owner_changes, origin));
         }
         if asked.is_empty() {
-            return Answer::Ready(sorted(without_notices(report, notices)).into());
+            return Answer::Ready(sorted(without_notices(report, notices)));
         }
         Answer::Waiting(Box::pin(async move {
             join_all(asked).await.into_iter().for_each(|part| report.add(part));
-            sorted(without_notices(report, notices)).into()
+            sorted(without_notices(report, notices))
         }))
     }
 
@@ -330,7 +319,7 @@ impl Market {
             self.0.shards[shard].ingest(quotes, positions, way, is_late, &self.0.publisher, &mut outcome);
         }
         drop(wakeups);
-        let FullReport { accepted, duplicates, without_bar, rejected } = &outcome.report;
+        let IngestReport { accepted, duplicates, without_bar, rejected } = &outcome.report;
         metrics::ingested(&self.0.counters, accepted - duplicates - outcome.notices, *duplicates);
         metrics::without_bar(*without_bar);
         count_rejected(rejected);
@@ -342,11 +331,6 @@ impl Market {
     ///
     /// If the owner does not answer in time, the result is the last value known to this node, marked stale.
     pub fn join(&self, request: JoinRequest) -> Answer<Result<JoinSnapshot, JoinRefusal>> {
-        self.full_snapshot(request).map(|joined| joined.map(|snapshot| snapshot.inner))
-    }
-
-    /// [`Market::join`] with the halt of the symbol.
-    pub fn full_snapshot(&self, request: JoinRequest) -> Answer<Result<FullSnapshot, JoinRefusal>> {
         let JoinRequest { symbol, since, merge_missed } = request;
         if !self.0.config.symbols.take(&symbol) {
             return Answer::Ready(Err(JoinRefusal::UnknownSymbol));
@@ -361,12 +345,8 @@ impl Market {
         let market = self.clone();
         Answer::Waiting(Box::pin(async move {
             match market.request_snapshot(&symbol, resumption, Asker::Client).await {
-                SnapshotOutcome::Snapshot(mut snapshot) => {
+                SnapshotOutcome::Snapshot(snapshot) => {
                     market.begin_stream(&symbol, &snapshot);
-                    if merge_missed {
-                        // An owner of version 0.5.0 sends all missed updates.
-                        snapshot.merge_missed();
-                    }
                     Ok(snapshot)
                 }
                 SnapshotOutcome::UnknownSymbol => Err(JoinRefusal::UnknownSymbol),
@@ -383,11 +363,6 @@ impl Market {
 
     /// The newest value of a symbol.
     pub fn latest(&self, symbol: &Symbol) -> Answer<Result<Latest, LatestError>> {
-        self.full_latest(symbol).map(|read| read.map(|latest| latest.inner))
-    }
-
-    /// [`Market::latest`] with the halt of the symbol.
-    pub fn full_latest(&self, symbol: &Symbol) -> Answer<Result<WithHalt<Latest>, LatestError>> {
         if let Some(upstream) = self.upstream() {
             return Self::latest_of(upstream, symbol);
         }
@@ -395,7 +370,6 @@ impl Market {
             let shard = self.shard(symbol).lock();
             if shard.owner(symbol) == Owner::This && !shard.is_withheld(symbol) {
                 let latest = shard.latest(symbol.as_str(), self.0.publisher.clock.now());
-                let latest = latest.map(|inner| WithHalt { inner, halt: shard.halt_of(symbol) });
                 return Answer::Ready(latest.ok_or(LatestError::UnknownSymbol));
             }
         }
@@ -451,7 +425,7 @@ fn count_rejected(rejected: &[Rejected]) {
     }
 }
 
-fn sorted(mut report: FullReport) -> FullReport {
+fn sorted(mut report: IngestReport) -> IngestReport {
     report.rejected.sort_by_key(|rejected| rejected.index);
     report
 }

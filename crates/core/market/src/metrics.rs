@@ -165,11 +165,10 @@ pub(crate) fn books(live: u32, stale: u32, bytes: usize) {
     gauge!(BOOKS_BYTES).set(bytes as f64);
 }
 
-pub(crate) fn books_dropped(reason: &'static str, books: usize) {
-    if books > 0 {
-        counter!(BOOKS_DROPPED, "reason" => reason).increment(books as u64);
-        tracing::warn!(reason, books, "books cannot move with their symbols, and are dropped");
-    }
+pub(crate) fn book_dropped() {
+    let reason = "books_full";
+    counter!(BOOKS_DROPPED, "reason" => reason).increment(1);
+    tracing::warn!(reason, books = 1, "books cannot move with their symbols, and are dropped");
 }
 
 pub(crate) fn ingest_lag(lag: Duration) {

@@ -11,7 +11,6 @@ use crate::{Decimal, Moment, Quote, Rejection, Tick, TickKind, TradeTick};
 
 tickwire_faults::mutations! {
     /// A deliberate bug in how an owner treats quotes from brokers. The simulator must find each of them.
-    #[non_exhaustive]
     PartitionMutation:
 
     /// An owner does not log a quote that it drops as a duplicate or as late.
@@ -57,6 +56,7 @@ pub(crate) fn unstamped_ticks(quote: &Quote, accepted_us: i64) -> impl Iterator<
         side: terms.side,
         effect: terms.effect.unwrap_or_default(),
         action: terms.action,
+        auction: None,
     });
     let trade = Tick { kind, ts: quote.ts().or(Some(accepted_us)), id: quote.id().cloned(), ..tick() };
     [Some(trade), quote.sides().map(|_| tick())].into_iter().flatten()

@@ -4,13 +4,10 @@ pub(crate) mod wire;
 
 tickwire_faults::mutations! {
     /// A deliberate bug in how the recency of a value travels between nodes. The simulator must find each of them.
-    #[non_exhaustive]
     RecencyMutation:
 
     /// A forwarded record loses its delay.
     DelayNotForwarded,
-    /// A node that cannot read notices gets them.
-    NoticeSentToOlderNode,
     /// A replica changes only with a new update.
     NoticeNotReplicated,
     /// The value that clients have seen replaces a replica together with its recency.

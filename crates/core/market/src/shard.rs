@@ -16,14 +16,13 @@ use tickwire_pubsub::{
     Broadcast, Checkpoint, CrashBudget, EpochClock, Lane, NodeId, Part, Payload, Peers, PubSub, Role, SendError, Stamp,
     Topic,
 };
-use tickwire_quotes::internal::Indexed;
+use tickwire_quotes::Indexed;
 use tokio::sync::Notify;
 
 use crate::{
-    Clock, Moment, Rejection, Symbol, TapUpdate, TickRecorder, UpdateTap,
+    Clock, IngestReport, Moment, Rejection, Symbol, TapUpdate, TickRecorder, UpdateTap,
     aggregator::{Aggregator, Applied, RefusedPrice},
     bars::{BarPrice, Receipt},
-    batch::FullReport,
     clock::clock_lead,
     metrics,
     ownership::{ArrivalNotes, ClaimMessage, Hint, Origin, wire::encode_claims},
@@ -156,7 +155,7 @@ fn offer_with_causes(tap: &dyn UpdateTap, updates: &[TapUpdate], quotes: &[Index
 #[derive(Debug, Default)]
 pub(crate) struct Outcome {
     /// The report on the quotes of this node's symbols.
-    pub(crate) report: FullReport,
+    pub(crate) report: IngestReport,
     /// The other quotes, by the node that owns their symbols.
     pub(crate) remote: BTreeMap<NodeId, RemoteQuotes>,
     /// The positions of quotes from publishers whose clocks are ahead, and by how much.
@@ -261,7 +260,7 @@ impl Shard {
         let mut tap_updates = Vec::with_capacity(if publisher.taps.is_empty() { 0 } else { positions.len() });
         let mut sides_of_trades = Vec::new();
         let mut bar_prices = Vec::new();
-        let mut ticks = publisher.recorder.as_ref().map(|_| (Vec::with_capacity(positions.len()), Vec::new()));
+        let mut ticks = publisher.recorder.as_ref().map(|_| Vec::with_capacity(positions.len()));
         let mut aggregator = self.0.lock();
         if is_late() {
             // A symbol may have come to this node just now. Its earlier quotes are still on their way back from the old owner.
@@ -283,8 +282,8 @@ impl Shard {
                 point(Unit::Shard, || quote.symbol());
                 aggregator.apply_to(slot, quote, now, &mut publications)
             }));
-            if let (Some((ticks, auctions)), Ok(applied)) = (&mut ticks, &applied) {
-                aggregator.add_ticks(quote, applied.as_ref(), now, ticks, auctions);
+            if let (Some(ticks), Ok(applied)) = (&mut ticks, &applied) {
+                aggregator.add_ticks(quote, applied.as_ref(), now, ticks);
             }
             match applied {
                 Ok(Ok(
@@ -342,10 +341,10 @@ impl Shard {
         let by_trades =
             aggregator.has_traded().then(|| publisher.stamp_traded(&mut aggregator, now, &mut publications));
         let claimed = Self::publish(&mut aggregator, publications, publisher, now);
-        if let Some((ticks, auctions)) = ticks
+        if let Some(ticks) = ticks
             && let Some(recorder) = publisher.recorder.as_ref().filter(|_| !ticks.is_empty())
         {
-            recorder.record_with_auctions(ticks, &auctions);
+            recorder.record(ticks);
         }
         if !tap_updates.is_empty() {
             publisher.with_each_tap(|tap| match tap.as_bars() {

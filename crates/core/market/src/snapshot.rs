@@ -1,6 +1,6 @@
 //! Snapshots for joining clients, and the latest values for single requests.
 
-use std::{fmt, time::Duration};
+use std::{fmt, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use serde::{
@@ -8,9 +8,14 @@ use serde::{
     de::{Unexpected, Visitor},
 };
 use tickwire_pubsub::{Epoch, EpochTag, Stamp};
-use tickwire_quotes::internal::write_integer;
+use tickwire_quotes::write_integer;
 
-use crate::{Symbol, parse_whole, value::with_n};
+use crate::{
+    Symbol,
+    halt::{Halt, add_halt, status_json},
+    parse_whole,
+    value::with_n,
+};
 
 /// Whether the value of a symbol is live.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
@@ -214,6 +219,8 @@ pub struct JoinSnapshot {
     pub status: Status,
     /// The time since the newest quote was accepted.
     pub age: Option<Duration>,
+    /// `None` while the symbol is trading.
+    pub halt: Option<Arc<Halt>>,
 }
 
 impl JoinSnapshot {
@@ -232,7 +239,7 @@ impl JoinSnapshot {
     #[must_use]
     pub fn into_latest(self, symbol: Symbol) -> Option<Latest> {
         let (quote, age) = self.quote.zip(self.age)?;
-        Some(Latest { symbol, quote, stamp: self.floor.unwrap_or_default(), status: self.status, age })
+        Some(Latest { symbol, quote, stamp: self.floor.unwrap_or_default(), status: self.status, age, halt: self.halt })
     }
 
     /// Merges the missed updates: keeps the newest one, with the number of merged updates in `n`.
@@ -244,7 +251,7 @@ impl JoinSnapshot {
         }
     }
 
-    /// The join reply, which is also the payload of `snapshot`: `{quote, epoch, seq, recovered, missed, status, age_us}`.
+    /// The join reply, which is also the payload of `snapshot`: `{quote, epoch, seq, recovered, missed, status, age_us, halt}`.
     #[must_use]
     pub fn to_json(&self) -> Bytes {
         let text =
@@ -272,7 +279,12 @@ impl JoinSnapshot {
             write_integer(&mut out, u64::try_from(age.as_micros()).unwrap_or(u64::MAX));
         }
         out.push(b'}');
-        out.into()
+        add_halt(out.into(), self.halt.as_deref())
+    }
+
+    /// The payload of `status`. That of a halt repeats the quote.
+    pub(crate) fn status_json(&self) -> Bytes {
+        status_json(self.status, self.halt.as_ref().and(self.quote.as_deref()), self.halt.as_deref())
     }
 }
 
@@ -289,6 +301,8 @@ pub struct Latest {
     pub status: Status,
     /// The time since the quote was accepted.
     pub age: Duration,
+    /// `None` while the symbol is trading.
+    pub halt: Option<Arc<Halt>>,
 }
 
 impl Latest {
@@ -323,6 +337,7 @@ mod tests {
             missed: vec![Bytes::from_static(b"{\"seq\":2}"), Bytes::from_static(b"{\"seq\":3}")],
             status: Status { state: State::Ok, since_us: 5 },
             age: None,
+            halt: None,
         }
     }
 
@@ -373,6 +388,7 @@ mod tests {
             stamp: Stamp::default(),
             status: Status { state: State::Stale, since_us: 5 },
             age: Duration::from_millis(2),
+            halt: None,
         };
         assert_eq!(latest.to_json(), r#"{"seq":3,"age_us":2000,"status":"stale"}"#);
         assert_eq!(latest.status.to_json(), r#"{"state":"stale","since_us":5}"#);

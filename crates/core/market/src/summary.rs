@@ -39,7 +39,6 @@ use crate::{
 
 tickwire_faults::mutations! {
     /// A deliberate bug in how a summary travels between nodes. The simulator must find each of them.
-    #[non_exhaustive]
     SummaryMutation:
 
     /// A replica node takes a summary only together with a new price.

@@ -4,7 +4,7 @@ use std::{fmt::Debug, ops::Range};
 
 use bytes::Bytes;
 use futures_util::future::{BoxFuture, ready};
-use tickwire_pubsub::{NodeId, Peers, Stamp};
+use tickwire_pubsub::Stamp;
 use tickwire_quotes::Auction;
 
 use crate::{
@@ -96,7 +96,7 @@ pub(crate) struct ChangedAuction {
 /// A trade and its auction.
 pub(crate) type MarkedTrade = (TapTrade, Option<Auction>);
 
-/// The auctions of [`TapTrades`], which is released without them.
+/// The auctions of [`TapTrades`].
 pub(crate) struct TapAuctions<'a> {
     /// The indexes of the changes that have any, in order.
     pub(crate) changes: &'a [(usize, ChangedAuction)],
@@ -172,16 +172,6 @@ pub trait UpdateTap: Send + Sync + Debug {
 
     /// Whether the state of a symbol was not ready for its removal. Then the market prepares and removes it again.
     fn is_state_late(&self, _symbol: &Symbol) -> bool {
-        false
-    }
-
-    /// Whether a linked node has the capability that the state needs. Any other node would ignore it.
-    fn is_state_known_by(&self, _peers: &dyn Peers, _node: &NodeId) -> bool {
-        true
-    }
-
-    /// The new owner of a symbol would ignore its state. Returns whether the tap keeps state for a later owner. Then the market asks again.
-    fn withhold_state(&self, _symbol: &Symbol) -> bool {
         false
     }
 

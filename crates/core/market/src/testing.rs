@@ -1,7 +1,7 @@
 //! Access to private parsers for the fuzz targets.
 
 use bytes::Bytes;
-use tickwire_quotes::internal::BatchParts;
+use tickwire_quotes::BatchParts;
 
 use crate::{
     Moment, bars,
@@ -40,7 +40,6 @@ pub fn mesh_messages(bytes: &Bytes) -> Vec<(String, String)> {
             Message::Replicas(replicas) => encode_replicas(replicas.iter(), now),
             Message::Forgotten(forgotten) => encode_forgotten(forgotten, now),
             Message::Moving { symbols, to } => crate::ownership::wire::encode_moving(symbols.iter(), to),
-            Message::Signs(report) => crate::ownership::wire::encode_sign_report(report.clone()),
             Message::Unknown => Bytes::new(),
         };
         let again = decode_message(&again, now);
@@ -62,10 +61,7 @@ fn show_request(bytes: Bytes, now: Moment) -> Option<(String, Option<Bytes>)> {
             let shown = format!("{:?}", batch.quotes().collect::<Vec<_>>());
             (
                 shown,
-                Some(
-                    wire::EncodedForward::new(BatchParts::from(batch).quotes.iter(), true, now)
-                        .finish(order, room, home),
-                ),
+                Some(wire::EncodedForward::new(BatchParts::from(batch).quotes.iter(), now).finish(order, room, home)),
             )
         }
         Request::Snapshot { symbol, resumption } => {

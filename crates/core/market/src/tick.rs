@@ -68,21 +68,17 @@ pub struct TradeTick {
     pub effect: TradeEffect,
     /// Whether it is new, corrected or cancelled.
     pub action: TradeAction,
+    /// The auction that it belongs to.
+    pub auction: Option<Auction>,
 }
 
 /// Writes the ticks of this node to a disk. A position is the number of ticks before it.
 pub trait TickRecorder: Send + Sync + Debug {
-    /// Receives ticks. The ticks of one symbol arrive in the order in which they were accepted.
+    /// Receives ticks. The ticks of one symbol arrive in the order in which they were accepted. Halts, named
+    /// fields and the notes for delayed copies are ticks [without prices](Tick::is_without_prices).
     ///
     /// The caller holds the lock of a shard, so this must neither block nor panic.
     fn record(&self, ticks: Vec<Tick>);
-
-    /// The same if some ticks are from auctions. `auctions` has their indexes, in order. Only a recorder that overrides
-    /// this gets trading halts, named fields and the notes for delayed copies.
-    fn record_with_auctions(&self, mut ticks: Vec<Tick>, _auctions: &[(usize, Auction)]) {
-        ticks.retain(|tick| !tick.is_without_prices());
-        self.record(ticks);
-    }
 
     /// The position after the last received tick.
     fn recorded(&self) -> u64;

@@ -5,7 +5,7 @@ use std::{num::NonZeroI64, time::Duration};
 use bytes::Bytes;
 use serde::{Deserialize, de::IgnoredAny};
 use tickwire_pubsub::{EpochTag, json::append_members};
-use tickwire_quotes::{PriceRange, internal::write_integer};
+use tickwire_quotes::{PriceRange, write_integer};
 
 use crate::{Decimal, LastTrade, Quote, Sides, Source, Symbol};
 

@@ -10,18 +10,17 @@ use tickwire_pubsub::{
     TraceContext,
     wire::{WireError, stamp_from_wire, stamp_to_wire},
 };
-use tickwire_quotes::internal::Indexed;
+use tickwire_quotes::Indexed;
 
 use crate::{
-    Batch, Decimal, DecimalError, Field, JoinSnapshot, Moment, PublisherMark, Quote, QuoteFields, Rejected, Rejection,
-    Resume, Since, Source, State, Status, Symbol, SymbolError, bars,
-    batch::FullReport,
+    Batch, Decimal, DecimalError, Field, IngestReport, JoinSnapshot, Moment, PublisherMark, Quote, QuoteFields,
+    Rejected, Rejection, Resume, Since, Source, State, Status, Symbol, SymbolError, bars,
     books::{
         reading::BookQuery,
         wire::{decode_record, encode_record, query_from_wire},
     },
     clock::event_us,
-    halt::{FullSnapshot, WithHalt, wire::halt_from_wire},
+    halt::wire::halt_from_wire,
     ownership::{
         ForwardOrder, HandoverState, forward_wire,
         wire::{handover_from_wire, handover_to_wire},
@@ -32,7 +31,6 @@ use crate::{
         TradeQuery,
         wire::{add_terms, queries_from_wire, trade_from_wire},
     },
-    unix_us_of,
 };
 
 /// A request of another node.
@@ -67,15 +65,10 @@ pub(crate) struct EncodedForward(Vec<u8>);
 
 impl EncodedForward {
     /// `now` is the time at which the quotes arrived.
-    pub(crate) fn new<'a>(quotes: impl Iterator<Item = &'a Indexed>, may_pack: bool, now: Moment) -> Self {
+    pub(crate) fn new<'a>(quotes: impl Iterator<Item = &'a Indexed>, now: Moment) -> Self {
         const ORDER_BYTES_MAX: usize = 40;
         let quotes = quotes.map(|indexed| &indexed.quote);
-        let body = pb::request::Body::Forward(match may_pack {
-            true => forward_wire::encode(quotes, now),
-            false => {
-                pb::ForwardRequest { quotes: quotes.map(|it| quote_to_wire(it, now)).collect(), ..Default::default() }
-            }
-        });
+        let body = pb::request::Body::Forward(forward_wire::encode(quotes, now));
         let mut bytes = Vec::with_capacity(body.encoded_len() + ORDER_BYTES_MAX);
         body.encode(&mut bytes);
         Self(bytes)
@@ -111,7 +104,7 @@ pub(crate) fn encode_handover(symbols: &[HandoverState], now: Moment) -> Bytes {
     encode_request(pb::request::Body::Handover(pb::HandoverRequest { symbols }))
 }
 
-/// The bars travel in their own field, where nodes of version 0.2 look for them. Those nodes ignore the states of other taps.
+/// The bars travel in a field of their own, and the states of other taps by name.
 pub(crate) fn encode_derived(states: Vec<DerivedState>) -> Bytes {
     let mut request = pb::DerivedRequest::default();
     for DerivedState { symbol, tap, state } in states {
@@ -193,7 +186,7 @@ pub(crate) fn decode_request(bytes: Bytes, now: Moment) -> Result<Request, WireE
     }
 }
 
-pub(crate) fn encode_report(report: &FullReport) -> Bytes {
+pub(crate) fn encode_report(report: &IngestReport) -> Bytes {
     let rejected = report.rejected.iter().map(|Rejected { index, rejection }| pb::forward_response::Outcome {
         index: *index,
         code: rejection.code().to_owned(),
@@ -209,7 +202,7 @@ pub(crate) fn encode_report(report: &FullReport) -> Bytes {
 }
 
 /// Decodes the owner's report on `quotes` forwarded quotes.
-pub(crate) fn decode_report(bytes: Bytes, quotes: usize) -> Result<FullReport, WireError> {
+pub(crate) fn decode_report(bytes: Bytes, quotes: usize) -> Result<IngestReport, WireError> {
     let Some(pb::response::Body::Forward(response)) = pb::Response::decode(bytes)?.body else {
         return Err(WireError::Field("response.forward"));
     };
@@ -227,7 +220,7 @@ pub(crate) fn decode_report(bytes: Bytes, quotes: usize) -> Result<FullReport, W
             Rejection::Remote { code: outcome.code, message: outcome.error, retryable: outcome.retryable }
         },
     });
-    Ok(FullReport {
+    Ok(IngestReport {
         accepted: response.accepted,
         duplicates: response.duplicates,
         without_bar: response.without_bar,
@@ -236,8 +229,8 @@ pub(crate) fn decode_report(bytes: Bytes, quotes: usize) -> Result<FullReport, W
 }
 
 /// `None` means that the symbol is not in the configured list.
-pub(crate) fn encode_snapshot(snapshot: Option<FullSnapshot>) -> Bytes {
-    let Some(WithHalt { inner: snapshot, halt }) = snapshot else {
+pub(crate) fn encode_snapshot(snapshot: Option<JoinSnapshot>) -> Bytes {
+    let Some(snapshot) = snapshot else {
         return encode_response(pb::response::Body::Snapshot(pb::SnapshotResponse::default()));
     };
     let age_us = snapshot.age.map_or(0, |age| u64::try_from(age.as_micros()).unwrap_or(u64::MAX));
@@ -251,7 +244,7 @@ pub(crate) fn encode_snapshot(snapshot: Option<FullSnapshot>) -> Bytes {
         since_us: snapshot.status.since_us,
         age_us,
         moved: false,
-        halt: halt.as_deref().map(Into::into),
+        halt: snapshot.halt.as_deref().map(Into::into),
     }))
 }
 
@@ -264,7 +257,7 @@ pub(crate) fn encode_not_owner() -> Bytes {
 #[derive(Debug)]
 pub(crate) enum SnapshotResponse {
     /// The snapshot.
-    Snapshot(FullSnapshot),
+    Snapshot(JoinSnapshot),
     /// The symbol is not in the configured list.
     UnknownSymbol,
     /// The node does not own the symbol.
@@ -284,7 +277,7 @@ pub(crate) fn decode_snapshot(bytes: Bytes) -> Result<SnapshotResponse, WireErro
     }
     let floor = stamp_from_wire(&response.stamp.ok_or(WireError::Field("stamp"))?)?;
     let quote = Some(response.quote).filter(|quote| !quote.is_empty());
-    let inner = JoinSnapshot {
+    let snapshot = JoinSnapshot {
         epoch: floor.epoch.tag(),
         seq: floor.seq,
         floor: Some(floor),
@@ -297,8 +290,9 @@ pub(crate) fn decode_snapshot(bytes: Bytes) -> Result<SnapshotResponse, WireErro
         },
         age: quote.as_ref().map(|_| Duration::from_micros(response.age_us)),
         quote,
+        halt: response.halt.map(halt_from_wire),
     };
-    Ok(SnapshotResponse::Snapshot(WithHalt { inner, halt: response.halt.map(halt_from_wire) }))
+    Ok(SnapshotResponse::Snapshot(snapshot))
 }
 
 pub(crate) fn encode_response(body: pb::response::Body) -> Bytes {
@@ -328,6 +322,7 @@ pub(crate) fn quote_to_wire(quote: &Quote, now: Moment) -> pb::Quote {
         has_pseq: mark.is_some(),
         source: quote.source().map(|source| source.as_str().to_owned()).unwrap_or_default(),
         ts_ahead,
+        // Without this flag, a node of 0.7.0 would guess the unit of `ts`.
         ts_checked: true,
         trace: quote.trace().map(|cause| cause.to_bytes().into()).unwrap_or_default(),
         action: 0,
@@ -373,7 +368,7 @@ pub(crate) fn fields_from_wire(quote: &pb::Quote) -> Result<QuoteFields, Rejecti
         ask_size: number(Field::AskSize, quote.ask_size)?,
         last: number(Field::Last, quote.last)?,
         last_size: number(Field::LastSize, quote.last_size)?,
-        ts: ts_from_wire(quote.has_ts, if quote.ts_checked { quote.ts } else { unix_us_of(quote.ts) }, quote.ts_ahead),
+        ts: ts_from_wire(quote.has_ts, quote.ts, quote.ts_ahead),
         id: (!quote.id.is_empty() && !is_trade).then(|| quote.id.as_str().into()),
         mark: has_mark.then(|| PublisherMark { publisher: quote.publisher.as_str().into(), pseq: quote.pseq }),
         source: Source::named(&quote.source),
@@ -404,8 +399,7 @@ pub(crate) fn symbol_from_wire(bytes: &[u8]) -> Result<Symbol, SymbolError> {
     Symbol::new(std::str::from_utf8(bytes).map_err(|_| SymbolError::new(bytes))?)
 }
 
-/// The fields `ts` and `ts_ahead` for the time that a publisher sent with a quote. Nodes up to 0.2 know only the first one, and refuse all
-/// quotes that are older. So it must not be ahead of the clock.
+/// The fields `ts` and `ts_ahead` for the time that a publisher sent with a quote. The first is never ahead of the clock.
 pub(crate) fn ts_to_wire(ts: Option<i64>, accepted: Moment) -> (i64, i64) {
     let ts = ts.unwrap_or_default();
     match event_us(ts, accepted.unix_us) {
@@ -446,8 +440,7 @@ mod tests {
         fields.source = Some(Source::Simulated);
         let sent = Indexed { index: 9, quote: Quote::new(fields).unwrap() };
         let order = ForwardOrder { number: 7, first_unanswered: 5 };
-        let encoded =
-            EncodedForward::new([&sent].into_iter(), false, Moment::now()).finish(order, 3, NonZeroU64::new(4));
+        let encoded = EncodedForward::new([&sent].into_iter(), Moment::now()).finish(order, 3, NonZeroU64::new(4));
         let Request::Forward { batch, order: decoded, room, home } = decode_request(encoded, Moment::now()).unwrap()
         else {
             panic!("a forwarded batch");
@@ -468,17 +461,14 @@ mod tests {
         assert_eq!(forwarded(quote_to_wire(&quote, Moment::now())).sides(), Some(&crate::Sides::default()));
     }
 
-    /// Nodes of version 0.2 refuse all quotes that are older than `ts`, and forward it in the unit of the publisher.
     #[test]
-    fn time_of_a_forwarded_quote_is_right_between_versions() {
+    fn forwarded_quote_keeps_a_time_that_is_ahead_of_the_clock() {
         let now = Moment::now();
         let ahead = now.unix_us + 3_600_000_000;
         let mut fields = QuoteFields::new(Symbol::new("EURUSD").unwrap());
         (fields.bid, fields.ts) = (Some("1".parse().unwrap()), Some(ahead));
         let encoded = quote_to_wire(&Quote::new(fields).unwrap(), now);
         assert_eq!(encoded.ts, now.unix_us);
-        let old = pb::Quote { ts: 1_714_555_800, ts_ahead: 0, ts_checked: false, ..encoded.clone() };
-        assert_eq!(forwarded(old).ts(), Some(1_714_555_800_000_000));
         assert_eq!(forwarded(encoded).ts(), Some(ahead));
     }
 
@@ -494,11 +484,7 @@ mod tests {
         let Some(pb::request::Body::Derived(request)) = pb::Request::decode(encoded.clone()).unwrap().body else {
             panic!("not a request for derived state");
         };
-        assert_eq!(
-            request.symbols.iter().map(|of| &of.state[..]).collect::<Vec<_>>(),
-            [b"1"],
-            "as version 0.2 reads it"
-        );
+        assert_eq!(request.symbols.iter().map(|of| &of.state[..]).collect::<Vec<_>>(), [b"1"]);
         assert!(matches!(decode_request(encoded, Moment::now()), Ok(Request::Derived(read)) if read == states));
     }
 
@@ -509,7 +495,7 @@ mod tests {
             assert!(decode_report(Bytes::copy_from_slice(bytes), 0).is_err());
             assert!(decode_snapshot(Bytes::copy_from_slice(bytes)).is_err());
         }
-        let report = FullReport { accepted: 1, ..FullReport::default() };
+        let report = IngestReport { accepted: 1, ..IngestReport::default() };
         assert!(decode_report(encode_report(&report), 2).is_err(), "the report must cover every quote");
     }
 }

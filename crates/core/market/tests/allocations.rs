@@ -47,7 +47,14 @@ fn bodies() -> [(&'static str, Decode, Vec<u8>); 4] {
 fn market() -> Market {
     let node = Arc::new(LoneNode::new(NodeId::new("lone", 1)));
     let pubsub = PubSub::new(node.clone());
-    let seams = MarketSeams { members: node.clone(), peers: node, pubsub, clock: Clock::manual(), taps: Vec::new() };
+    let seams = MarketSeams {
+        members: node.clone(),
+        peers: node,
+        pubsub,
+        clock: Clock::manual(),
+        taps: Vec::new(),
+        recorder: None,
+    };
     Market::new(MarketConfig { ring: 20, ..MarketConfig::default() }, seams)
 }
 

@@ -26,6 +26,7 @@ fn bindings_match_the_proto_files() {
     let fresh = tempfile::tempdir().unwrap();
     let descriptors = protox::compile(PROTOS, [root.join("../../../proto")]).unwrap();
     fs::write(fresh.path().join("descriptors.bin"), descriptors.encode_to_vec()).unwrap();
+
     // The server routes the public API itself, without a generated trait.
     let (public, mesh): (Vec<_>, Vec<_>) =
         descriptors.file.into_iter().partition(|file| file.package() == "tickwire.v1");
@@ -35,6 +36,7 @@ fn bindings_match_the_proto_files() {
     };
     generate(public, false);
     generate(mesh, true);
+
     for name in GENERATED {
         let generated = fs::read(fresh.path().join(name)).unwrap();
         if std::env::var_os("TICKWIRE_REGENERATE").is_some() {

@@ -16,7 +16,6 @@ pub struct Indexed {
 
 /// The content of a [`Batch`], which the market takes apart without a copy.
 #[derive(Debug)]
-#[non_exhaustive]
 pub struct BatchParts {
     /// The valid quotes in order.
     pub quotes: Vec<Indexed>,

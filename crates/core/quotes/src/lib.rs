@@ -1,4 +1,4 @@
-//! Quotes and the formats that hold them. This crate is for users: `tickwire-market` re-exports it, except for [`internal`].
+//! Quotes and the formats that hold them. This crate works without a node.
 //!
 //! Start with [`Quote`], the input of a publisher, which has a [`Symbol`] and prices that are [`Decimal`]s. [`decode`] reads the bodies of
 //! requests, [`text`] turns files and pipes into lines, and [`table`] reads the layouts of tables.
@@ -26,29 +26,59 @@ pub mod text;
 mod timestamp;
 mod trade;
 mod trade_bar;
-mod unstable;
+
 pub use amount::Amount;
 pub use bar::{Bar, Interval, IntervalError};
-pub use batch::{Batch, Rejected};
-pub use decimal::{Decimal, DecimalError, parse_whole};
-pub use quote::{LastTrade, PublisherMark, Quote, QuoteFields, Sides, Source};
-pub use rejection::{Field, Rejection};
+pub use batch::{Batch, BatchParts, Indexed, Rejected, insert_notices};
+pub use book::{
+    Book, DeltaPlace,
+    budget::{BookBudget, BooksConfig, Reservation},
+    record::{BookFields, BookKind, BookRecord, invalid_book},
+    side::{BookSide, Level},
+    view::{PriceStep, ViewShape},
+};
+pub use decimal::{Decimal, DecimalError, POWERS_OF_TEN, parse_whole, write_integer};
+pub use decode::{
+    csv::{decode_body, decode_file},
+    json::quote_numbers,
+    notes::BodyNotes,
+    protobuf::decode_signed_publish,
+    refused::refusal_notice,
+};
+pub use file_name::{FileName, Likeness, Venue, describe_file, symbol_of_source};
+pub use halt::TradingStatus;
+pub use mapping::{
+    fields::{FieldError, Fields, check_paths},
+    filter::{Filter, match_pattern},
+    message::{JsonMessage, json_elements, json_text},
+};
+pub use named::{DayFigure, FieldNames, NamedFields};
+pub use quote::{
+    LastTrade, PublisherMark, Quote, QuoteFields, RecordKind, RecordOrigin, Sides, Source,
+    computed::{ComputedKind, ComputedTerms, InputAge},
+    identify,
+    label_wire::{
+        CUSTOM_CODE_PREFIX, INPUTS_PREFIX, REFUSED_PREFIX, copy_publisher, partition_publisher,
+        rename_reserved_publishers,
+    },
+};
+pub use recency::{DELAY_MIN, Notice, Recency, UsualOffset, add_delay};
+pub use rejection::{Field, Rejection, excerpt};
+pub use signed::{PriceRange, SignedSymbols};
+pub use spreadsheet::text_cell;
 pub use symbol::{Symbol, SymbolError, TICKER_PREFIX};
-pub use timestamp::{TimeUnit, parse_ts, unix_us_of};
+pub use table::{
+    bars::{
+        BarBody, BarCalendar, BarColumns, BarFile, BarOptions, BarRow, BarTable, BarTableError, BarTimes, NoCalendar,
+        TableBar, read_bar_body,
+    },
+    reader::{FileFacts, FileOptions, TableReader},
+    records::Records,
+    refused::RefusedRows,
+    row_ids::without_copy_marks,
+    verdicts::{Verdict, Verdicts},
+};
+pub use text::json::{JsonScanner, Quoting, ScanStep};
+pub use timestamp::{TimeUnit, days_from_civil, parse_ts, quote_ts, unix_us_of};
 pub use trade::{Auction, TradeAction, TradeEffect, TradeSide, TradeTerms};
 pub use trade_bar::{AcceptedPeriod, TradeBar, TradeTotals};
-
-pub use self::unstable::*;
-
-/// Parts that `tickwire-market`, `tickwire-feeds` and `tickwire-sources` share with this crate. Other programs have no use for them.
-pub mod internal {
-    pub use crate::{
-        batch::{BatchParts, Indexed},
-        decimal::{POWERS_OF_TEN, write_integer},
-        decode::json::quote_numbers,
-        quote::identify,
-        rejection::excerpt,
-        table::row_ids::without_copy_marks,
-        timestamp::{days_from_civil, quote_ts},
-    };
-}

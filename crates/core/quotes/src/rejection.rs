@@ -168,13 +168,10 @@ impl Rejection {
                 b"store_not_loaded" => "store_not_loaded",
                 b"store_not_open" => "store_not_open",
                 b"unknown_trade" => "unknown_trade",
-                b"trades_unsupported" => "trades_unsupported",
                 b"invalid_book" => "invalid_book",
                 b"book_gap" => "book_gap",
                 b"book_taken" => "book_taken",
                 b"books_full" => "books_full",
-                b"books_unsupported" => "books_unsupported",
-                b"signed_unsupported" => "signed_unsupported",
                 _ => "remote",
             },
         }
@@ -249,15 +246,6 @@ impl Rejection {
                 "trade {id:?} was never accepted, is cancelled, or has left the deduplication window because it is old or from before a crash"
             ),
         )
-    }
-
-    /// The rejection of a trade that the owner of its symbol would take for the last price.
-    #[must_use]
-    pub fn trades_unsupported(owner: &str) -> Self {
-        let message = format!(
-            "node {owner} owns the symbol and has version 0.3.0 or older, which knows neither action nor effect; upgrade all nodes"
-        );
-        Self::of_trade("trades_unsupported", message)
     }
 
     /// The rejection of a record with an invalid named field.

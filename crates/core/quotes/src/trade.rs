@@ -39,7 +39,6 @@ pub enum TradeAction {
 
 /// The auction of which a trade is the result.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-#[non_exhaustive]
 pub enum Auction {
     /// The auction that opens a session.
     Open,
@@ -87,7 +86,6 @@ fn unknown_name(field: &str, expected: &str, seen: &[u8]) -> Rejection {
 
 /// The terms of a trade as its publisher has written them.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-#[non_exhaustive]
 pub struct TradeTerms {
     /// Whether the record adds, corrects or cancels the trade.
     pub action: TradeAction,

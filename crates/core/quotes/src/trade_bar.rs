@@ -16,7 +16,6 @@ pub struct TradeBar {
 
 /// The sums of all trades that count for the volume.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct TradeTotals {
     /// The sum of the sizes.
     pub volume: Amount,

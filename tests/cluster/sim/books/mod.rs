@@ -33,7 +33,6 @@ const FOUND: &[Found<BookMutation>] = &[
     (BookMutation::BookNotHandedOver, rolling_restart, 0, "book_gap"),
     (BookMutation::PublishersMixed, silent_publisher, 0, "a second publisher"),
     (BookMutation::LiveInSilence, silent_publisher, 0, "in silence"),
-    (BookMutation::BookLeftToOlderNode, older_node, 0, "beside an older node"),
     (BookMutation::LiveWithoutOwner, split, 0, "without its owner"),
     (BookMutation::OlderBookShown, split, 0, "after the split"),
 ];
@@ -164,19 +163,6 @@ fn silent_publisher(seed: u64) -> u64 {
     })
 }
 
-/// The preferred owner comes back with a version that has no books.
-fn older_node(seed: u64) -> u64 {
-    World::run(seed, async |world| {
-        let case = Case::start(world).await;
-        case.publish(snapshot(10)).await;
-        world.drain("a").await;
-        world.network.set_trade_support(|node| &*node.name != "a");
-        start_nodes(world, &["a"]).await;
-        assert_eq!(case.publish(delta(11)).await, "ok", "beside an older node");
-        assert_eq!(case.shown(world).await, (11, None));
-    })
-}
-
 /// The side of the former owner has the newer book, but the other side has the higher claim.
 fn split(seed: u64) -> u64 {
     World::run(seed, async |world| {
@@ -277,11 +263,6 @@ fn any_seed_wrong_checksum_makes_a_book_stale() {
 #[test]
 fn any_seed_second_publisher_gets_only_a_silent_book() {
     try_all(silent_publisher);
-}
-
-#[test]
-fn any_seed_book_stays_away_from_an_older_node() {
-    try_all(older_node);
 }
 
 #[test]

@@ -100,17 +100,6 @@ fn restart(seed: u64) -> u64 {
     })
 }
 
-fn older_owners(seed: u64) -> u64 {
-    World::run(seed, async |world| {
-        world.network.set_trade_support(|node| &*node.name == "a");
-        start(world, |symbol| quote(symbol, 1)).await;
-        let market = &world.node("a").unwrap().market;
-        let report = market.ingest(World::symbols().iter().map(status(Some("T1"), 1)).collect()).await;
-        let codes: Vec<_> = report.rejected.iter().map(|rejected| rejected.rejection.code()).collect();
-        assert_eq!(codes, vec!["halts_unsupported"; World::symbols().len() - market.symbols()]);
-    })
-}
-
 #[test]
 fn any_seed_halt_outlives_links_and_owners() {
     try_all(changing_owners);
@@ -124,11 +113,6 @@ fn any_seed_later_status_wins_after_a_partition() {
 #[test]
 fn any_seed_later_status_wins_after_a_restart() {
     try_all(restart);
-}
-
-#[test]
-fn any_seed_halt_for_an_older_owner_is_refused() {
-    try_all(older_owners);
 }
 
 #[test]

@@ -40,7 +40,7 @@ impl Aggregator {
     pub(super) fn resume_book(&self, handed: &HandedBook) -> Option<Box<OwnedBook>> {
         let book = OwnedBook::resume(handed, &self.config, &self.budget.books);
         if book.is_none() {
-            metrics::books_dropped("books_full", 1);
+            metrics::book_dropped();
         }
         book.map(Box::new)
     }

@@ -15,9 +15,8 @@ use super::{
 };
 use crate::{
     Moment, TakeoverMutation, TradeMutation,
-    books::BookMutation,
     dedupe::HandedId,
-    ownership::{Arrivals, Claim, Directory, HandoverState, SymbolReplica},
+    ownership::{Arrivals, Claim, HandoverState, SymbolReplica},
     publication::Publications,
     recency::RecencyMutation,
     summary::SummaryMutation,
@@ -34,12 +33,8 @@ const LEVELS_PER_UPDATE: usize = 6;
 
 impl Aggregator {
     /// Removes symbols that another node should own, grouped by that node, and stops stamping them. The number is
-    /// limited, so that clients notice no pause. A symbol with a book stays if that node keeps no books.
-    pub(crate) fn release_misplaced(
-        &mut self,
-        now: Moment,
-        knows_books: impl Fn(&NodeId) -> bool,
-    ) -> BTreeMap<NodeId, Vec<HandoverState>> {
+    /// limited, so that clients notice no pause.
+    pub(crate) fn release_misplaced(&mut self, now: Moment) -> BTreeMap<NodeId, Vec<HandoverState>> {
         let mut leaving = Vec::new();
         let mut serials = HashSet::new();
         let mut updates = 0;
@@ -60,11 +55,9 @@ impl Aggregator {
             let Some(destination) = self.take_destination(slot) else { continue };
             let state = &self.symbols[slot as usize];
             let trades = self.trades.get(&symbol).map(Ledger::len);
-            let is_draining = self.directory.as_ref().and_then(Directory::state) == Some(MemberState::Draining);
             let levels = state.book.as_ref().map(|book| book.level_count());
-            let needs_books = levels.is_some() && !is_draining && !mutated(BookMutation::BookLeftToOlderNode);
             // A symbol that left and came back can be in the list twice.
-            if (!needs_books || knows_books(&destination.node)) && serials.insert(state.publishers.serial) {
+            if serials.insert(state.publishers.serial) {
                 updates += state.stream.ring().kept().len() + trades.unwrap_or_default();
                 updates += levels.unwrap_or_default() / LEVELS_PER_UPDATE;
                 leaving.push((destination, slot));

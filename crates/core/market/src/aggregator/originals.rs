@@ -250,7 +250,7 @@ impl Aggregator {
         let summary = &state.day.summary;
         let is_recent = |time_us: Option<i64>| time_us > Some(shown_us);
         let has_recent_value = is_recent(Some(state.liveness.accepted().unix_us));
-        // An owner of release 0.6.0 leaves a day without times, and a symbol that is withheld may get a later one.
+        // A day that release 0.6.0 has saved has no times, and a symbol that is withheld may get a later one.
         let is_quiet = |series| match summary.accepted_us_of(series).filter(|time_us| *time_us > i64::MIN) {
             _ if self.is_withheld(symbol) => false,
             Some(time_us) if !summary.awaits_bars() => time_us <= shown_us,

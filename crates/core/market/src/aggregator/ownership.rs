@@ -135,34 +135,29 @@ impl Aggregator {
 
     /// The values that changed since the last call, each with a replica node that must receive it. With `repeats_trades`, each has the
     /// newest trades of its symbol, even if they were sent before.
-    pub(crate) fn take_due_replicas(&mut self, repeats_trades: bool) -> Vec<(NodeId, SymbolReplica)> {
+    pub(crate) fn take_due_replicas(&mut self) -> Vec<(NodeId, SymbolReplica)> {
         self.trades.copy_pause = self.trades.copy_pause.saturating_sub(1);
         let budget = if self.trades.copy_pause > 0 { 0 } else { COPIED_TRADES_MAX / self.config.shards.max(1) };
 
         let next_round = Vec::with_capacity(self.replicas_due.len());
         let due = std::mem::replace(&mut self.replicas_due, next_round);
-        self.take_replicas(due, repeats_trades, budget)
+        self.take_replicas(due, budget)
     }
 
     /// The same between two rounds, for the symbols with new trades.
-    pub(crate) fn take_replicas_with_trades(&mut self, repeats_trades: bool) -> Vec<(NodeId, SymbolReplica)> {
+    pub(crate) fn take_replicas_with_trades(&mut self) -> Vec<(NodeId, SymbolReplica)> {
         let has_new_trades = |symbol: &mut Symbol| self.trades.get(symbol).is_some_and(Ledger::has_unreplicated);
         let due = self.replicas_due.extract_if(.., has_new_trades).collect();
-        self.take_replicas(due, repeats_trades, 0)
+        self.take_replicas(due, 0)
     }
 
     /// `budget` is the number of earlier trades that new replica nodes may get.
-    fn take_replicas(
-        &mut self,
-        due: Vec<Symbol>,
-        repeats_trades: bool,
-        mut budget: usize,
-    ) -> Vec<(NodeId, SymbolReplica)> {
+    fn take_replicas(&mut self, due: Vec<Symbol>, mut budget: usize) -> Vec<(NodeId, SymbolReplica)> {
         let mut replicas = Vec::with_capacity(due.len());
         self.preload_values(&due);
         for symbol in due {
             let Some(&slot) = self.index.get(&symbol) else { continue };
-            let mut trades = self.take_unreplicated(slot, repeats_trades);
+            let mut trades = self.take_unreplicated(slot);
             let state = &mut self.symbols[slot as usize];
             state.replica_due.leave();
             let Some(directory) = self.directory.as_ref().filter(|_| !mutated(Mutation::NoCopies)) else { continue };

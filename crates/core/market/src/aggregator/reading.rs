@@ -8,7 +8,6 @@ use tickwire_pubsub::{Epoch, Stamp};
 use super::{Aggregator, Slot, SymbolState};
 use crate::{
     JoinSnapshot, Latest, Moment, Resume, Since, State, Status, Symbol, TapUpdate,
-    halt::{FullSnapshot, WithHalt},
     snapshot::Resumption,
     value::{Value, with_n},
 };
@@ -19,8 +18,8 @@ impl SymbolState {
         value.to_json(&self.symbol, seq, &self.stream.tag())
     }
 
-    pub(super) fn snapshot(&self, now: Moment) -> FullSnapshot {
-        let inner = JoinSnapshot {
+    pub(super) fn snapshot(&self, now: Moment) -> JoinSnapshot {
+        JoinSnapshot {
             quote: self.payload(),
             epoch: self.stream.tag(),
             seq: self.stream.stamp().seq,
@@ -29,8 +28,8 @@ impl SymbolState {
             missed: Vec::new(),
             status: self.liveness.status(),
             age: self.value.is_known.then(|| self.liveness.age(now)),
-        };
-        WithHalt { inner, halt: self.halt().cloned() }
+            halt: self.halt().cloned(),
+        }
     }
 
     /// The updates after `since`, if all of them are still in the ring.
@@ -52,8 +51,8 @@ impl SymbolState {
 
 impl Aggregator {
     /// The snapshot for a joining client: the newest value and, if possible, all updates that the client missed.
-    pub(crate) fn snapshot(&self, symbol: &Symbol, resumption: Option<&Resumption>, now: Moment) -> FullSnapshot {
-        let Some(state) = self.state(symbol) else { return self.empty_snapshot(resumption.map(|it| &it.since)).into() };
+    pub(crate) fn snapshot(&self, symbol: &Symbol, resumption: Option<&Resumption>, now: Moment) -> JoinSnapshot {
+        let Some(state) = self.state(symbol) else { return self.empty_snapshot(resumption.map(|it| &it.since)) };
         let mut snapshot = state.snapshot(now);
         if let Some(resumption) = resumption {
             match state.missed(resumption, self.config.resume_max) {
@@ -83,6 +82,7 @@ impl Aggregator {
             missed: Vec::new(),
             status: Status { state: State::Stale, since_us: self.opened.unix_us },
             age: None,
+            halt: None,
         }
     }
 
@@ -99,6 +99,7 @@ impl Aggregator {
                 state.liveness.status()
             },
             age: state.liveness.age(now),
+            halt: state.halt().cloned(),
         })
     }
 

@@ -7,12 +7,43 @@ use tickwire_pubsub::View;
 
 use super::{Aggregator, SymbolState};
 use crate::{
-    Moment, Quote, RecoveryMutation, Rejection, STORE_NOT_OPEN, Sides, Symbol, TradeTerms,
+    Moment, Quote, Rejection, Sides, Symbol, TradeTerms,
     ownership::SymbolReplica,
     publication::Publications,
     trades::{Ledger, Tenure},
     value::Value,
 };
+
+/// The code for a trade whose owner has not opened its store.
+pub const STORE_NOT_OPEN: &str = "store_not_open";
+
+tickwire_faults::mutations! {
+    /// A deliberate bug of a node that has only a part of what was saved. The simulator must find each of them.
+    RecoveryMutation:
+
+    /// A node without a replica takes a symbol over without its row in the shared store.
+    RowsOfLostOwnerUnread,
+    /// A trade counts although it may be among saved ones that are not here yet.
+    UncheckedTradeCounts,
+    /// The first node of a cluster shows the values of its own folder at once.
+    FirstFolderShown,
+    /// A node does not send its saved trades to an owner with a newer value.
+    TradesOfOlderValueKept,
+    /// A last price at the first node hides the bid and ask of the other folders.
+    SavedSidesDropped,
+    /// A value from an owner that knew no trades erases the last price.
+    LastPriceErased,
+    /// A node that drains or hands a symbol over leaves it to the owner to tell the next heir of the counted trades.
+    NextHeirUntold,
+    /// A joining node offers the saved values of its own symbols to a node that is ready a moment sooner.
+    OwnValuesOffered,
+    /// A node stops waiting for the other folders while their nodes are still joining.
+    JoiningNodeNotAwaited,
+    /// A value that has got its saved parts competes with its earlier version by their ages.
+    CompletedValueSeemsOlder,
+    /// A joining node keeps its saved values from a node with a new folder, which does not wait for them.
+    ValuesKeptFromNewNode,
+}
 
 /// How long a symbol waits for a shared store. If its trades are read later, and some were repeated, its bars get a gap.
 const READ_WAIT: Duration = Duration::from_secs(5);

@@ -69,12 +69,12 @@ impl Bench {
     fn resume(&self, name: &str, clock: u64, seq: u64) -> (Resume, Vec<String>) {
         let since = Since::new(epoch(clock).tag().as_str(), seq).unwrap();
         let snapshot =
-            self.aggregator.snapshot(&symbol(name), Some(&Resumption { since, merge_missed: false }), self.now).inner;
+            self.aggregator.snapshot(&symbol(name), Some(&Resumption { since, merge_missed: false }), self.now);
         (snapshot.resume, snapshot.missed.iter().map(|update| json_field(update, "bid")).collect())
     }
 
     fn quote_of(&self, name: &str) -> Option<Bytes> {
-        self.aggregator.snapshot(&symbol(name), None, self.now).inner.quote
+        self.aggregator.snapshot(&symbol(name), None, self.now).quote
     }
 }
 
@@ -237,7 +237,7 @@ fn resume_returns_all_missed_updates_or_a_reason() {
     bench.wait(Duration::from_secs(61));
     assert_eq!(bench.resume("A", 1, 19), (Resume::RingExceeded, vec![]));
     assert_eq!(bench.resume("A", 1, 20), (Resume::Recovered, vec![]));
-    let fresh = bench.aggregator.snapshot(&symbol("A"), None, bench.now).inner;
+    let fresh = bench.aggregator.snapshot(&symbol("A"), None, bench.now);
     assert_eq!((fresh.resume, fresh.seq, fresh.missed.len()), (Resume::NotAsked, 20, 0));
 }
 
@@ -251,7 +251,7 @@ fn silent_symbol_turns_stale_and_the_next_update_precedes_status_ok() {
     assert_eq!(bench.published(), []);
     bench.wait(Duration::from_secs(1));
     assert_eq!(bench.published(), [(Role::Status, 1, "stale".to_owned())]);
-    let snapshot = bench.aggregator.snapshot(&symbol("A"), None, bench.now).inner;
+    let snapshot = bench.aggregator.snapshot(&symbol("A"), None, bench.now);
     assert_eq!(snapshot.status, Status { state: State::Stale, since_us: accepted });
     assert_eq!((snapshot.age, bench.aggregator.live_symbols()), (Some(Duration::from_secs(10)), 0));
     bench.wait(Duration::from_secs(1));
@@ -297,7 +297,7 @@ fn reopened_shard_keeps_its_values_in_a_new_epoch() {
 #[test]
 fn first_quote_after_a_reopening_publishes_a_snapshot() {
     let mut bench = Bench::new(MarketConfig::default());
-    let before = bench.aggregator.snapshot(&symbol("A"), None, bench.now).inner;
+    let before = bench.aggregator.snapshot(&symbol("A"), None, bench.now);
     assert_eq!((before.quote.clone(), before.seq, before.status.state), (None, 0, State::Stale));
     bench.reopen(2);
     bench.apply(&quote("A", 1));

@@ -1,6 +1,6 @@
 //! The ticks of a quote or trade.
 
-use tickwire_quotes::{Auction, RecordKind};
+use tickwire_quotes::RecordKind;
 
 use super::{Aggregator, Applied};
 use crate::{
@@ -18,11 +18,10 @@ impl Aggregator {
         result: Result<&Applied, &Rejection>,
         now: Moment,
         ticks: &mut Vec<Tick>,
-        auctions: &mut Vec<(usize, Auction)>,
     ) {
         match result {
             Ok(applied @ (Applied::Stamped(_) | Applied::StampedWithoutBar(_) | Applied::Traded(_))) => {
-                self.add_accepted(quote, applied, now, ticks, auctions)
+                self.add_accepted(quote, applied, now, ticks)
             }
             Ok(Applied::Noted | Applied::Duplicate) if self.copying.is_some() && is_about_recency(quote) => {
                 self.add_notice(quote, now, ticks);
@@ -53,20 +52,12 @@ impl Aggregator {
         }
     }
 
-    fn add_accepted(
-        &self,
-        quote: &Quote,
-        applied: &Applied,
-        now: Moment,
-        ticks: &mut Vec<Tick>,
-        auctions: &mut Vec<(usize, Auction)>,
-    ) {
+    fn add_accepted(&self, quote: &Quote, applied: &Applied, now: Moment, ticks: &mut Vec<Tick>) {
         if quote.trade().is_some()
             && let Some(ledger) = self.trades.get(quote.symbol())
-            && let Some((tick, auction)) = ledger.newest_tick(quote, now.unix_us)
+            && let Some(tick) = ledger.newest_tick(quote, now.unix_us)
         {
             self.add_preface(quote, now, ticks);
-            auctions.extend(auction.map(|auction| (ticks.len(), auction)));
             ticks.push(tick);
         }
         let (Applied::Stamped(slot) | Applied::StampedWithoutBar(slot)) = applied else {

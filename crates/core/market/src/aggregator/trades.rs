@@ -232,12 +232,12 @@ impl Aggregator {
     }
 
     /// The trades that the replica nodes of a symbol have not got yet. `None` if only quotes have changed it, as is usual.
-    pub(super) fn take_unreplicated(&mut self, slot: u32, repeats_trades: bool) -> Option<Box<TradeRun>> {
+    pub(super) fn take_unreplicated(&mut self, slot: u32) -> Option<Box<TradeRun>> {
         let state = &self.symbols[slot as usize];
         let key = self.trades.key_of(&state.symbol).filter(|_| !mutated(TradeMutation::TradesNotReplicated))?;
         let ledger = &mut enter(self.trades.at(key), state).ledger;
         let nodes = self.directory.as_ref()?.replica_nodes(&state.symbol);
-        (repeats_trades || !ledger.is_replicated_to(nodes)).then(|| Box::new(ledger.take_unreplicated()))
+        (!ledger.is_replicated_to(nodes)).then(|| Box::new(ledger.take_unreplicated()))
     }
 
     /// The value of a symbol with its newest trades.

@@ -5,6 +5,22 @@ use bytes::Bytes;
 use super::{Bars, BarsQuery, Interval, SeriesBar, UnsavedBars, row_wire::decode_row, symbol::newest_second};
 use crate::Symbol;
 
+tickwire_faults::mutations! {
+    /// A deliberate bug in how bars are saved and loaded. The simulator must find each of them.
+    HistoryMutation:
+
+    /// A new owner reads only its own store.
+    OtherStoresUnread,
+    /// A save replaces a row without reading it.
+    UnreadRowReplaced,
+    /// A bar of quotes is added to its own saved copy.
+    SavedCopyAdded,
+    /// An owner takes its restored bars for complete although a store is absent.
+    PartialPastTrusted,
+    /// A long bar that was continued from an outdated copy stays smaller than its shorter bars.
+    LongBarNotRebuilt,
+}
+
 /// The store from which rows are restored.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum RowOrigin {

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, ops::Range};
 
-use tickwire_quotes::internal::POWERS_OF_TEN;
+use tickwire_quotes::POWERS_OF_TEN;
 
 use super::{AcceptedPeriod, Amount, AnyBar, Bar, Interval, SeriesBar, TradeTotals};
 use crate::{

@@ -2,7 +2,7 @@
 
 use std::{fmt::Debug, str::FromStr};
 
-use tickwire_quotes::internal::excerpt;
+use tickwire_quotes::excerpt;
 
 use super::{Bar, Bars, TradeBar, TradeTotals, queue::BarInput, timed::TimedBar, trade_input::TradeInput};
 use crate::{Symbol, TapTrades, TapUpdate, TradeChange, tap::TapAuctions};

@@ -694,6 +694,7 @@ fn market_with(bars: &Bars, clock: Clock) -> Market {
         pubsub: PubSub::new(node),
         clock,
         taps: vec![std::sync::Arc::new(bars.clone())],
+        recorder: None,
     };
     Market::new(MarketConfig::default(), seams)
 }

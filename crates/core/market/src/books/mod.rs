@@ -12,7 +12,6 @@ pub(crate) mod wire;
 
 tickwire_faults::mutations! {
     /// A deliberate bug in the rules for books. The simulator must find each of them.
-    #[non_exhaustive]
     BookMutation:
 
     /// An owner applies a delta after a gap.
@@ -33,8 +32,6 @@ tickwire_faults::mutations! {
     BookNotHandedOver,
     /// A stale book is live after a move.
     StalenessNotHandedOver,
-    /// A symbol with a book moves to a node that keeps none, although it could stay.
-    BookLeftToOlderNode,
     /// A view stays live while its owner does not answer.
     LiveWithoutOwner,
     /// After a split, a follower shows the older book of the other side.

@@ -22,10 +22,3 @@ pub(super) fn full() -> Rejection {
             .to_owned(),
     )
 }
-
-pub(crate) fn unsupported(owner: &str) -> Rejection {
-    refusal(
-        "books_unsupported",
-        format!("node {owner} owns the symbol, and its version has no books; upgrade all nodes"),
-    )
-}

@@ -1,7 +1,7 @@
 //! Dates that users write, and the times at which these trading days begin. A day is midnight UTC of its date, in microseconds.
 
 use jiff::{Timestamp, civil::Date, tz::TimeZone};
-use tickwire_quotes::internal::days_from_civil;
+use tickwire_quotes::days_from_civil;
 
 use super::{MarketHours, hours::DAY_US};
 use crate::bars::Interval;

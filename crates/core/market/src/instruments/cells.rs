@@ -4,12 +4,11 @@ use std::{borrow::Cow, time::Duration};
 
 use csv::ByteRecord;
 use smol_str::SmolStr;
-use tickwire_quotes::{Verdict, internal::excerpt};
+use tickwire_quotes::{Verdict, excerpt};
 use tickwire_timing::parse_duration;
 
 use super::{
     Instrument,
-    code_page::from_windows_1252,
     columns::Column,
     contract::{self, Contract, Right},
     expiry::{DateOrder, Expiry},
@@ -110,7 +109,7 @@ impl<'a> Cells<'a> {
 
     /// The text of a cell in one line, without spaces around it.
     pub(super) fn text(&mut self, column: Column) -> Result<SmolStr, String> {
-        let text = self.decoded(self.bytes(column))?;
+        let text = Self::decoded(self.bytes(column))?;
         // The reader keeps quotes that follow a space.
         let quoted = text.strip_prefix(' ').and_then(|text| text.trim().strip_prefix('"')?.strip_suffix('"'));
         let mut text = Cow::Borrowed(quoted.unwrap_or(&text).trim());
@@ -128,15 +127,11 @@ impl<'a> Cells<'a> {
         Ok(SmolStr::new(text))
     }
 
-    fn decoded(&mut self, bytes: &'a [u8]) -> Result<Cow<'a, str>, String> {
+    fn decoded(bytes: &'a [u8]) -> Result<Cow<'a, str>, String> {
         if bytes.len() > CELL_BYTES_MAX {
             return Err(format!("the cell {:?} has more than {CELL_BYTES_MAX} bytes", excerpt(bytes)));
         }
-        std::str::from_utf8(bytes).map(Cow::Borrowed).or_else(|_| {
-            self.verdict = Verdict::Repaired("by reading Windows-1252; save the file as UTF-8 if names look wrong");
-            let unknown = || format!("{:?} has an unknown encoding; save the file as UTF-8", excerpt(bytes));
-            from_windows_1252(bytes).map(Cow::Owned).ok_or_else(unknown)
-        })
+        Ok(String::from_utf8_lossy(bytes))
     }
 
     fn value(&mut self, column: Column) -> Result<SmolStr, String> {

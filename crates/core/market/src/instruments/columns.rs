@@ -1,9 +1,5 @@
 //! Decides which column of a table holds which field of an instrument.
 
-use std::borrow::Cow;
-
-use super::code_page::from_windows_1252;
-
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Column {
     Symbol,
@@ -102,8 +98,7 @@ pub(super) struct ColumnName {
 
 impl ColumnName {
     pub(super) fn new(cell: &[u8]) -> Self {
-        let legacy = || from_windows_1252(cell).map_or_else(|| String::from_utf8_lossy(cell), Cow::Owned);
-        let text = std::str::from_utf8(cell).map_or_else(|_| legacy(), Cow::Borrowed);
+        let text = String::from_utf8_lossy(cell);
         let whole: String = text.chars().filter(|it| it.is_alphanumeric()).flat_map(char::to_lowercase).collect();
         Self { ascii: whole.chars().filter(char::is_ascii).collect(), whole }
     }

@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, sync::Arc};
 use csv::ByteRecord;
 use hashbrown::{HashMap, HashSet};
 use smol_str::SmolStr;
-use tickwire_quotes::{Verdict, Verdicts, internal::excerpt};
+use tickwire_quotes::{Verdict, Verdicts, excerpt};
 
 use super::{
     Instrument, Instruments,
@@ -17,7 +17,7 @@ use super::{
 };
 use crate::{
     Symbol,
-    text::{split_lines, without_padding},
+    text::{bare_line, split_lines},
 };
 
 /// With more further listings per symbol on average, the column probably holds something else, such as the underlyings of options.
@@ -51,15 +51,12 @@ impl InstrumentsFile {
     ///
     /// # Errors
     /// The first line that is wrong or ambiguous.
-    pub fn parse(text: &[u8]) -> Result<Self, InstrumentsError> {
-        Self::parse_with(text, &InstrumentColumns::default())
-    }
+    pub fn parse(text: &[u8], columns: &InstrumentColumns) -> Result<Self, InstrumentsError> {
+        if let Some(index) = split_lines(text).position(|line| std::str::from_utf8(line).is_err()) {
+            let message = "the line is not UTF-8 text; save the file as UTF-8".to_owned();
+            return Err(InstrumentsError { line: index + 1, message });
+        }
 
-    /// The same with columns that the operator has chosen.
-    ///
-    /// # Errors
-    /// The first line that is wrong or ambiguous.
-    pub fn parse_with(text: &[u8], columns: &InstrumentColumns) -> Result<Self, InstrumentsError> {
         let header = Header::find(text, columns)?;
         let body = rows_below(text, header.line);
         let mut records = reader(&body, header.delimiter);
@@ -87,7 +84,7 @@ impl InstrumentsFile {
 fn rows_below(text: &[u8], header_line: usize) -> Vec<u8> {
     let mut rows = Vec::with_capacity(text.len());
     for line in split_lines(text).skip(header_line) {
-        let line = without_padding(line.strip_prefix("\u{feff}".as_bytes()).unwrap_or(line));
+        let line = bare_line(line);
         let is_comment = line == b"#" || line.starts_with(b"# ");
         rows.extend_from_slice(if line.is_empty() || is_comment { b" " } else { line });
         rows.push(b'\n');

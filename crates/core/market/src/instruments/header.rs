@@ -1,7 +1,7 @@
 //! Finds the header of a table of instruments, with its delimiter and its columns.
 
 use csv::{ByteRecord, Reader, ReaderBuilder};
-use tickwire_quotes::internal::excerpt;
+use tickwire_quotes::excerpt;
 
 use super::{
     InstrumentsError,
@@ -152,8 +152,6 @@ fn why_no_header(first: &[u8], columns: &InstrumentColumns) -> String {
     let seen = excerpt(first);
     if is_json(first) {
         format!("the file is JSON, so convert it to CSV; {EXPECTED}")
-    } else if std::str::from_utf8(first).is_err() {
-        format!("{seen:?} has no column symbol, and an unknown encoding; save the file as CSV in UTF-8")
     } else if columns.is_chosen(Column::Symbol) {
         format!("{seen:?} lacks the column that {SETTING} names for symbol")
     } else {

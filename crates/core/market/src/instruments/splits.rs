@@ -3,7 +3,7 @@
 use std::{fmt, str::FromStr};
 
 use serde::{Serialize, Serializer};
-use tickwire_quotes::internal::excerpt;
+use tickwire_quotes::excerpt;
 
 use super::{as_text, positive_number, without_zeros};
 use crate::{

@@ -13,7 +13,7 @@ use crate::{
 };
 
 fn read(text: &[u8]) -> Value {
-    let file = InstrumentsFile::parse(text).unwrap();
+    let file = InstrumentsFile::parse(text, &InstrumentColumns::default()).unwrap();
     file.instruments.iter().map(|(symbol, instrument)| (symbol.as_str(), json!(instrument))).collect()
 }
 
@@ -22,7 +22,7 @@ fn spellings_of_a_table_give_the_same_instruments() {
     let expected = json!({"NESN": {"name": "Nestlé, SA", "tick_size": "0.005"}, "NULL": {}});
     for text in [
         "symbol,name,tick_size\nNESN,\"Nestlé, SA\",0.005\nNULL,,\n".as_bytes(),
-        b"sep=;\r\nTicker;Company Name;Tick Size\r\nNESN;Nestl\xe9, SA;0,005\r\n;;\r\nNULL;N/A;-\r\nTotal;;1\r\n\x1a",
+        b"sep=;\r\nTicker;Company Name;Tick Size\r\nNESN;Nestl\xc3\xa9, SA;0,005\r\n;;\r\nNULL;N/A;-\r\nTotal;;1\r\n\x1a",
         "Our list\r\rMIN_TICK\tdescription\tSYMBOL\tname\r5E-3\tFood\t NESN \t\"Nestlé,\nSA\"\r\t\tNULL".as_bytes(),
         "symbol|name|tick\n# a \"comment\nNULL|||\n\u{feff}symbol|name|tick\nNULL|||\nNESN| \"Nestlé, SA\"|0.0050|"
             .as_bytes(),
@@ -41,14 +41,14 @@ fn errors_name_their_line_and_cause() {
         (b"symbol,name\nA,a\nA,b", "3: an earlier row has other values for A"),
         (b"symbol,name,type\nA,a,\nB,b, Inc.,", "3: the row has 4 cells"),
         (b"symbol,name\nA,\"a\nB,b", "2: a cell begins with a quote"),
-        (b"symbol,name\nA,\xc6\xbd\xb0\xb2", "unknown encoding"),
+        (b"symbol,name\nA,Nestl\xe9", "2: the line is not UTF-8 text; save the file as UTF-8"),
         (b"symbol;tick\nA;1,000", "2: tick_size is \"1,000\""),
         (b"symbol,splits\nA,06/09/2014 7:1", "is not a split"),
         (b"symbol,splits\nA,2014-06-09 7", "is not a split"),
         (b"symbol,splits\nA,2014-06-09 7:0", "is not a split"),
         (b"symbol,splits\nA,2014-06-09 7:1;20140609 7:1", "two splits have the date 2014-06-09"),
     ] {
-        let error = InstrumentsFile::parse(text).unwrap_err().to_string();
+        let error = InstrumentsFile::parse(text, &InstrumentColumns::default()).unwrap_err().to_string();
         assert!(error.contains(expected), "{error}");
     }
 }
@@ -116,7 +116,12 @@ fn placeholders_are_no_terms_and_a_wrong_term_costs_only_itself() {
     });
     assert_eq!(read(text), expected);
 
-    let warnings = InstrumentsFile::parse(text).unwrap().verdicts.warnings().collect::<Vec<_>>().join("\n");
+    let warnings = InstrumentsFile::parse(text, &InstrumentColumns::default())
+        .unwrap()
+        .verdicts
+        .warnings()
+        .collect::<Vec<_>>()
+        .join("\n");
     assert!(warnings.contains("1 row by leaving out an expiry") && warnings.contains("line 5"), "{warnings}");
     assert!(warnings.contains("1 row by leaving out the contract"), "{warnings}");
 }
@@ -150,7 +155,7 @@ fn conventions_of_vendors_give_no_wrong_terms() {
 fn chain_is_ordered_by_expiry_strike_and_right() {
     let text = "symbol,expiry,strike,right\nA,20270319,,\nB,20270319,-10,P\nC,20270319,-2,C\nD,20270319,0,C\n\
         E,20270319,9.5,C\nF,20270319,9.50,P\nG,20270319,10,C\nH,20270416,1,C";
-    let instruments = InstrumentsFile::parse(text.as_bytes()).unwrap().instruments;
+    let instruments = InstrumentsFile::parse(text.as_bytes(), &InstrumentColumns::default()).unwrap().instruments;
     let mut chain: Vec<_> =
         instruments.iter().map(|(symbol, it)| (symbol.as_str(), it.contract.as_ref().unwrap())).collect();
     chain.sort_by(|(_, one), (_, other)| one.chain_order(other));
@@ -220,7 +225,7 @@ proptest! {
     #[test]
     fn error_of_any_rows_has_a_line_of_the_file(rows in "(A|é|,|;|\"|\n|\r| |#|2020-01-0[1-9] |[0-9.]{1,20}|:){0,30}") {
         let text = format!("symbol,splits,tick\n{rows}");
-        if let Err(error) = InstrumentsFile::parse(text.as_bytes()) {
+        if let Err(error) = InstrumentsFile::parse(text.as_bytes(), &InstrumentColumns::default()) {
             prop_assert!((2..=crate::text::split_lines(text.as_bytes()).count()).contains(&error.line));
         }
     }

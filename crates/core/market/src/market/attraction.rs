@@ -14,7 +14,7 @@ use std::{
 use parking_lot::Mutex;
 use tickwire_faults::{AttractionMutation, mutated};
 use tickwire_pubsub::{Lane, MemberState, NodeId, Topic};
-use tickwire_quotes::internal::Indexed;
+use tickwire_quotes::Indexed;
 
 use super::Market;
 use crate::{
@@ -119,8 +119,7 @@ impl Market {
         let is_settled = || {
             view.members().iter().all(|member| {
                 member.state == MemberState::Ready
-                    && (member.node == *view.local()
-                        || (self.0.publisher.peers.attracts_symbols(&member.node) && !self.is_congested(&member.node)))
+                    && (member.node == *view.local() || (member.linked && !self.is_congested(&member.node)))
             })
         };
         if room > 0 && is_settled() { room } else { 0 }

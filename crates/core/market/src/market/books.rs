@@ -1,22 +1,21 @@
-//! Reads books from the owners of their symbols, and keeps book records away from owners without books.
+//! Reads books from the owners of their symbols.
 
 use std::sync::Arc;
 
 use bytes::Bytes;
 use tickwire_pubsub::{Lane, NodeId, Part, RequestError};
-use tickwire_quotes::{BookBudget, ViewShape, internal::Indexed};
+use tickwire_quotes::{BookBudget, ViewShape};
 
-use super::{Market, count_rejected, trades::RETRY_PAUSE};
+use super::{Market, trades::RETRY_PAUSE};
 use crate::{
-    LatestError, Rejected, Rejection, Symbol,
+    LatestError, Symbol,
     aggregator::books::BookCounts,
     books::{
         follower::{ANSWER_TIMEOUT, BookFollower},
         reading::{BookAnswer, BookQuery},
-        refusal, wire,
+        wire,
     },
     metrics,
-    ownership::HandoverState,
 };
 
 /// The most rows in the answer to one request, about 1 MiB.
@@ -26,9 +25,6 @@ impl Market {
     /// The error is the answer to all queries.
     async fn request_books(&self, owner: &NodeId, queries: &[BookQuery]) -> Result<Vec<BookAnswer>, BookAnswer> {
         let peers = &self.0.publisher.peers;
-        if !peers.knows_books(owner).ok_or(BookAnswer::Unreachable)? {
-            return Err(BookAnswer::NoBook);
-        }
         match peers.request(owner, Lane::Bulk, Part::Market, wire::encode_queries(queries), ANSWER_TIMEOUT).await {
             Ok(answer) => wire::decode_answers(answer, queries.len()).map_err(|error| {
                 tracing::warn!(%owner, %error, "malformed books from the owner of a symbol");
@@ -46,29 +42,6 @@ impl Market {
         }
         let now = self.0.publisher.clock.now();
         queries.iter().map(|query| self.shard(&query.symbol).lock().read_book(query, now)).collect()
-    }
-
-    /// Removes the book records if their owner keeps no books, and returns their rejections.
-    pub(super) fn reject_unsupported_books(&self, owner: &NodeId, quotes: &mut Vec<Indexed>) -> Vec<Rejected> {
-        let rejection = match self.0.publisher.peers.knows_books(owner) {
-            Some(true) => return Vec::new(),
-            Some(false) => refusal::unsupported(&owner.name),
-            None => Rejection::OwnerUnreachable,
-        };
-        let books = quotes.extract_if(.., |indexed| indexed.quote.book().is_some());
-        let rejected: Vec<_> = books.map(|book| Rejected { index: book.index, rejection: rejection.clone() }).collect();
-        count_rejected(&rejected);
-        rejected
-    }
-
-    /// A draining node must give its symbols away, also to a node that keeps no books.
-    pub(super) fn drop_unsupported_books(&self, to: &NodeId, symbols: &mut [HandoverState]) {
-        if self.0.publisher.peers.knows_books(to) == Some(false) {
-            metrics::books_dropped(
-                "books_unsupported",
-                symbols.iter_mut().filter_map(|state| state.book.take()).count(),
-            );
-        }
     }
 
     pub(super) fn report_books(&self) {

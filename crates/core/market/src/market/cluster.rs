@@ -17,22 +17,21 @@ use tickwire_pubsub::{
     Epoch, Lane, MemberState, NodeId, Part, RequestError, Role, SendError, Stamp, Topic, View,
     metrics::skipped_message, wire::WireError,
 };
-use tickwire_quotes::{add_delay, insert_notices, internal::BatchParts};
+use tickwire_quotes::{BatchParts, add_delay, insert_notices};
 use tokio::sync::Notify;
 
 use super::{Market, derived::DerivedTransfer, listing::MovedSymbols};
 use crate::{
-    Batch, OwnerMutation, Quote, Rejection, State, Status, Symbol,
+    Batch, IngestReport, JoinSnapshot, OwnerMutation, Rejection, State, Status, Symbol,
     aggregator::Aggregator,
     bars::Receipt,
-    batch::FullReport,
     books::wire::encode_answers,
-    halt::{FullSnapshot, status_json},
+    halt::status_json,
     metrics,
     ownership::{
         ClaimMessage, ClaimOutcome, Entrance, ForwardOrder, HandoverState, Origin, Owner, Refusals, SymbolReplica,
         packed_wire,
-        wire::{Message, SignReport, decode_message, encode_claims, encode_replicas},
+        wire::{Message, decode_message, encode_claims, encode_replicas},
     },
     publication::Publications,
     shard::Outcome,
@@ -146,7 +145,6 @@ impl Market {
     /// Handles a new link to a peer: sends it all claims of this node.
     pub fn linked(&self, peer: &NodeId) {
         self.0.peer_state.awaiting_claims.lock().entry(peer.clone()).or_default();
-        self.introduce_signs(peer);
         let mut claims = Vec::new();
         for shard in &self.0.shards {
             let mut shard = shard.lock();
@@ -186,7 +184,6 @@ impl Market {
         self.claims_complete(peer);
         self.0.peer_state.refusals.lock().remove_peer(peer);
         self.0.attraction.remove_peer(peer);
-        self.apply_sign_report(peer, SignReport::default());
         let (now, pubsub) = (self.0.publisher.clock.now(), &self.0.publisher.pubsub);
         let owners = BTreeSet::from([peer.clone()]);
         for shard in &self.0.shards {
@@ -299,7 +296,6 @@ impl Market {
                     self.apply_forgotten(&forgotten);
                 }
                 Message::Moving { symbols, to } => self.tell_next_owner(&to, symbols.iter()),
-                Message::Signs(report) => self.apply_sign_report(from, report),
                 Message::Unknown => {}
             }
         }
@@ -496,9 +492,7 @@ impl Market {
                 };
                 let (some, later) = rest.split_at(rest.iter().take_while(has_room).count());
                 rest = later;
-                let packed =
-                    self.0.publisher.pubsub.reads_packed_replicas(&node).then(|| packed_wire::encode(some, now));
-                let message = packed.flatten().unwrap_or_else(|| encode_replicas(some.iter(), now));
+                let message = packed_wire::encode(some, now).unwrap_or_else(|| encode_replicas(some.iter(), now));
                 if self.0.publisher.send(&node, Lane::Bulk, message) == Err(SendError::Full) {
                     // This node's own symbols are sent again with the next replicas.
                     some.iter().for_each(|replica| {
@@ -627,10 +621,6 @@ impl Market {
     pub fn handle_request(&self, from: &NodeId, request: Bytes) -> BoxFuture<'static, Bytes> {
         let answer = match wire::decode_request(request, self.0.publisher.clock.now()) {
             Ok(Request::Forward { batch, order, room, home }) => {
-                // These quotes can overtake the report of their sender.
-                if batch.quotes().any(Quote::has_sign) {
-                    self.note_signs();
-                }
                 let origin = Origin { entrance: Entrance::Peer(from.fingerprint()), home };
                 let (report, receipts) = self.ingest_forwarded(from, batch, order, room, origin);
                 if !receipts.is_empty() {
@@ -681,11 +671,11 @@ impl Market {
         order: ForwardOrder,
         room: u32,
         origin: Origin,
-    ) -> (FullReport, Vec<Receipt>) {
+    ) -> (IngestReport, Vec<Receipt>) {
         let BatchParts { mut quotes, rejected, notices, .. } = batch.into();
         insert_notices(&mut quotes, notices);
         add_delay(quotes.iter_mut().map(|it| &mut it.quote), self.0.publisher.peers.delay_from(from));
-        let mut report = FullReport { rejected, ..FullReport::default() };
+        let mut report = IngestReport { rejected, ..IngestReport::default() };
         if self.0.publisher.pubsub.admit().is_err() || self.0.peer_state.is_resyncing() {
             quotes.iter().for_each(|quote| report.reject(quote.index, Rejection::Busy));
             return (report, Vec::new());
@@ -786,7 +776,7 @@ impl Market {
     }
 
     /// Sends both to the clients of this node. Clients that already got updates of this epoch ignore its snapshot, and need the status.
-    pub(super) fn send_snapshot_and_status(&self, symbol: &Symbol, snapshot: &FullSnapshot, now: crate::Moment) {
+    pub(super) fn send_snapshot_and_status(&self, symbol: &Symbol, snapshot: &JoinSnapshot, now: crate::Moment) {
         let (topic, at) = (symbol.ticker_topic(), snapshot.floor.unwrap_or_default());
         let contents = [(Role::Snapshot, snapshot.to_json()), (Role::Status, snapshot.status_json())];
         let message = |(role, payload)| self.0.publisher.message(topic.clone(), role, payload, at, now);
@@ -824,10 +814,8 @@ impl Market {
         aggregator: &mut Aggregator,
         now: crate::Moment,
     ) -> Vec<(impl Future<Output = Option<Vec<u32>>> + use<>, NodeId, Vec<HandoverState>)> {
-        let peers = &*self.0.publisher.peers;
-        let released = aggregator.release_misplaced(now, |node| peers.knows_books(node) == Some(true)).into_iter();
-        let send = |(to, mut symbols): (NodeId, Vec<HandoverState>)| {
-            self.drop_unsupported_books(&to, &mut symbols);
+        let released = aggregator.release_misplaced(now).into_iter();
+        let send = |(to, symbols): (NodeId, Vec<HandoverState>)| {
             self.0.peer_state.moved_symbols.note(&symbols, now);
             self.0.peer_state.derived_transfer.started(symbols.iter().map(|state| state.newest.symbol.clone()));
             for HandoverState { newest, .. } in &symbols {

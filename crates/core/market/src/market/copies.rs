@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use tickwire_quotes::internal::BatchParts;
+use tickwire_quotes::BatchParts;
 
 use super::{Market, Submitter};
 use crate::{
@@ -99,7 +99,7 @@ impl Market {
             let count = CHECKPOINTS_MAX.div_ceil(self.0.shards.len());
             let ticks = shard.take_checkpoints(count, self.0.publisher.clock.now());
             if !ticks.is_empty() {
-                recorder.record_with_auctions(ticks, &[]);
+                recorder.record(ticks);
             }
         }
     }

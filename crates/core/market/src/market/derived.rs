@@ -69,8 +69,6 @@ struct Expected {
 struct Attempts {
     /// The number of messages without a confirmation.
     unconfirmed: u32,
-    /// Whether only state is left that its owner is too old for. A drain does not wait until that node is replaced.
-    is_withheld: bool,
 }
 
 impl DerivedTransfer {
@@ -111,14 +109,14 @@ impl DerivedTransfer {
 
     pub(super) fn is_idle(&self) -> bool {
         let state = self.state.lock();
-        state.offered.is_empty() && !state.is_sending && state.due.values().all(|attempts| attempts.is_withheld)
+        state.offered.is_empty() && !state.is_sending && state.due.is_empty()
     }
 
     /// A symbol that has moved again meanwhile keeps its new start.
     fn send_later(&self, symbols: impl IntoIterator<Item = (Symbol, Attempts)>) {
         let mut state = self.state.lock();
         for (symbol, attempts) in symbols {
-            state.due.entry(symbol).or_insert(attempts).is_withheld &= attempts.is_withheld;
+            state.due.entry(symbol).or_insert(attempts);
         }
     }
 }
@@ -244,7 +242,7 @@ impl Market {
         let mut by_owner = BTreeMap::<NodeId, Vec<_>>::new();
         for (symbol, attempts) in symbols {
             if let Some(owner) = self.owner_elsewhere(&symbol) {
-                by_owner.entry(owner).or_default().push((symbol, Attempts { is_withheld: false, ..attempts }));
+                by_owner.entry(owner).or_default().push((symbol, attempts));
             }
         }
         for (owner, symbols) in by_owner {
@@ -265,7 +263,7 @@ impl Market {
             while bytes < MESSAGE_BYTES
                 && let Some((symbol, attempts)) = symbols.next()
             {
-                let removed = self.remove_states(&symbol, to);
+                let removed = self.remove_states(&symbol);
                 bytes += removed.iter().map(|derived| derived.state.len()).sum::<usize>();
                 sent.extend((!removed.is_empty()).then_some((symbol, attempts)));
                 states.extend(removed);
@@ -289,9 +287,8 @@ impl Market {
     }
 
     /// The states of a symbol that can be sent now. The others wait for the next round.
-    fn remove_states(&self, symbol: &Symbol, to: &NodeId) -> Vec<DerivedState> {
+    fn remove_states(&self, symbol: &Symbol) -> Vec<DerivedState> {
         let transfer = &self.0.peer_state.derived_transfer;
-        let later = |is_withheld| (symbol.clone(), Attempts { unconfirmed: 0, is_withheld });
         // A handover begins under the shard's lock, so both facts belong to one moment.
         let shard = self.shard(symbol).lock();
         let has_moved =
@@ -299,12 +296,10 @@ impl Market {
         drop(shard);
         let mut states = Vec::new();
         for (name, tap) in self.stateful_taps().filter(|_| has_moved) {
-            if !tap.is_state_known_by(&*self.0.publisher.peers, to) {
-                transfer.send_later(tap.withhold_state(symbol).then(|| later(true)));
-            } else if let Some(state) = tap.remove_state(symbol) {
+            if let Some(state) = tap.remove_state(symbol) {
                 states.push(DerivedState { symbol: symbol.clone(), tap: name.into(), state });
             } else if tap.is_state_late(symbol) {
-                transfer.send_later([later(false)]);
+                transfer.send_later([(symbol.clone(), Attempts::default())]);
             }
         }
         states

@@ -43,7 +43,7 @@ impl ReadyWait {
     }
 }
 
-pub(super) fn is_joining(view: &View) -> bool {
+fn is_joining(view: &View) -> bool {
     view.member(view.local()).is_some_and(|member| member.state == MemberState::Joining)
 }
 
@@ -62,7 +62,7 @@ impl Market {
         }
         let Progress { ready_since, seen_by } = &mut *self.0.ready_wait.progress.lock();
         let is_seen = view.members().iter().all(|it| it.node == *view.local() || seen_by.contains(&it.node));
-        // Nodes up to 0.4.0 do not answer. The waiting quotes need the rest of their time to reach an owner.
+        // A peer may never answer. The waiting quotes need the rest of their time to reach an owner.
         let is_over = now >= *ready_since.get_or_insert(now) + self.0.config.owner_timeout / 2;
         let has_ended = is_seen || is_over || mutated(OwnerMutation::OpenedBeforePeersKnow);
         self.0.ready_wait.has_ended.fetch_or(has_ended, Ordering::Release);

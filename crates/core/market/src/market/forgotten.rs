@@ -180,6 +180,7 @@ impl Market {
             missed: Vec::new(),
             status: Status { state: State::Stale, since_us: now.unix_us },
             age: None,
+            halt: None,
         };
         self.0.publisher.message(symbol.ticker_topic(), Role::Snapshot, snapshot.to_json(), stamp, now)
     }

@@ -11,16 +11,15 @@ use futures_util::{StreamExt as _, future::BoxFuture, stream::FuturesUnordered};
 use parking_lot::Mutex;
 use tickwire_faults::{Mutation, mutated};
 use tickwire_pubsub::{Lane, NodeId, Part, RequestError, View};
-use tickwire_quotes::internal::Indexed;
+use tickwire_quotes::Indexed;
 use tokio::sync::{Notify, oneshot};
 use tokio_util::sync::CancellationToken;
 
 use super::{Market, count_rejected, partitions::OpenBatches, recency::is_notice, sorted};
 use crate::{
-    Moment, OwnerMutation, Rejected, Rejection, Symbol,
+    IngestReport, Moment, OwnerMutation, Rejected, Rejection, Symbol,
     aggregator::Aggregator,
     bars::Receipt,
-    batch::FullReport,
     metrics,
     ownership::{BufferedQuote, ForwardBuffer, InFlight, Origin, Owner},
     publication::Publications,
@@ -94,12 +93,12 @@ struct Group {
 }
 
 /// The report on a part of a batch.
-type PartialReport = BoxFuture<'static, FullReport>;
+type PartialReport = BoxFuture<'static, IngestReport>;
 
 impl Market {
     /// Adds the late trades that the bars could not take. If the bars are far behind, only the metric counts them.
     #[cold]
-    pub(super) fn with_receipts(&self, mut report: FullReport, receipts: Vec<Receipt>) -> PartialReport {
+    pub(super) fn with_receipts(&self, mut report: IngestReport, receipts: Vec<Receipt>) -> PartialReport {
         let timeout = self.0.config.owner_timeout / 2;
         Box::pin(async move {
             let add = async {
@@ -163,7 +162,7 @@ impl Market {
     ) -> Vec<PartialReport> {
         let now = self.0.publisher.clock.now();
         let encode = |(owner, RemoteQuotes { positions, unclaimed })| {
-            (self.group(&owner, quotes, &positions, origin, now), owner, unclaimed)
+            (Self::group(quotes, &positions, origin, now), owner, unclaimed)
         };
         let groups: Vec<_> = remote.into_iter().map(encode).collect();
         let forwarding = &self.0.forwarding;
@@ -188,9 +187,9 @@ impl Market {
         reports
     }
 
-    fn group(&self, owner: &NodeId, batch: &[Indexed], positions: &[u32], origin: Origin, now: Moment) -> Group {
+    fn group(batch: &[Indexed], positions: &[u32], origin: Origin, now: Moment) -> Group {
         let quotes: Vec<_> = positions.iter().map(|&position| batch[position as usize].clone()).collect();
-        let encoded = EncodedForward::new(quotes.iter(), self.0.publisher.peers.reads_compact_requests(owner), now);
+        let encoded = EncodedForward::new(quotes.iter(), now);
         Group { encoded, encoded_quotes: quotes.len(), quotes, origin }
     }
 
@@ -199,17 +198,13 @@ impl Market {
         &self,
         buffer: &mut ForwardBuffer,
         owner: &NodeId,
-        Group { mut quotes, encoded, encoded_quotes, origin }: Group,
+        Group { quotes, encoded, encoded_quotes, origin }: Group,
         unclaimed: Vec<Symbol>,
         since: Instant,
     ) -> PartialReport {
-        let mut unsupported = self.reject_unsupported_notices(owner, &mut quotes);
-        unsupported.extend(self.reject_unsupported_books(owner, &mut quotes));
-        unsupported.extend(self.reject_unsupported_fields(owner, &mut quotes));
         let in_flight = buffer.start_request(owner);
         let now = self.0.publisher.clock.now();
-        let encoded =
-            if quotes.len() == encoded_quotes { encoded } else { EncodedForward::new(quotes.iter(), false, now) };
+        let encoded = if quotes.len() == encoded_quotes { encoded } else { EncodedForward::new(quotes.iter(), now) };
         let request = encoded.finish(buffer.order_of(&in_flight), self.room(now.instant), origin.home);
         let answer =
             self.0.publisher.peers.request(owner, Lane::Ingest, Part::Market, request, self.0.config.owner_timeout);
@@ -220,7 +215,6 @@ impl Market {
             let answer = answer.await;
             let (mut report, returned) = pending.read_response(quotes, answer, since);
             drop(pending);
-            report.rejected.extend(unsupported);
             for late in returned {
                 report.add(late.await);
             }
@@ -306,8 +300,8 @@ impl Market {
         for BufferedQuote { quote, answer, since } in buffer.take_ready(now) {
             if now.saturating_duration_since(since) >= self.0.config.owner_timeout {
                 let rejection = Rejection::OwnerUnreachable;
-                let _ =
-                    answer.send(FullReport { rejected: vec![Rejected { index: 0, rejection }], ..Default::default() });
+                let _ = answer
+                    .send(IngestReport { rejected: vec![Rejected { index: 0, rejection }], ..Default::default() });
                 continue;
             }
             if !may_open && self.would_open(quote.symbol()) {
@@ -323,7 +317,7 @@ impl Market {
         let mut answers: Vec<_> = answers.into_iter().map(Some).collect();
         let mut in_progress: Vec<BoxFuture<'static, ()>> = Vec::new();
         for (owner, RemoteQuotes { positions, unclaimed }) in remote {
-            let group = self.group(&owner, &quotes, &positions, Origin::HERE, self.0.publisher.clock.now());
+            let group = Self::group(&quotes, &positions, Origin::HERE, self.0.publisher.clock.now());
             let waiting: Vec<_> =
                 positions.iter().filter_map(|&position| Some((position, answers[position as usize].take()?))).collect();
             let since = waiting.iter().map(|(_, (_, since))| *since).min().unwrap_or(now);
@@ -363,7 +357,7 @@ impl PendingForward {
         quotes: Vec<Indexed>,
         answer: Result<Bytes, RequestError>,
         since: Instant,
-    ) -> (FullReport, Vec<PartialReport>) {
+    ) -> (IngestReport, Vec<PartialReport>) {
         let reason = match answer.map(|bytes| wire::decode_report(bytes, quotes.len())) {
             Ok(Ok(report)) => return self.retry_moved(quotes, report, since),
             Ok(Err(error)) => {
@@ -377,15 +371,15 @@ impl PendingForward {
         let mut rejected: Vec<_> = quotes.iter().filter(|record| !is_notice(record)).map(reject).collect();
         count_rejected(&rejected);
         rejected.extend(quotes.iter().filter(|record| is_notice(record)).map(reject));
-        (FullReport { rejected, ..FullReport::default() }, Vec::new())
+        (IngestReport { rejected, ..IngestReport::default() }, Vec::new())
     }
 
     fn retry_moved(
         &self,
         quotes: Vec<Indexed>,
-        mut report: FullReport,
+        mut report: IngestReport,
         since: Instant,
-    ) -> (FullReport, Vec<PartialReport>) {
+    ) -> (IngestReport, Vec<PartialReport>) {
         let Market(market) = &self.market;
         market.forwarding.open_batches.answered(self.in_flight.owner(), &quotes, &report.rejected);
         let now = market.publisher.clock.now().instant;
@@ -417,12 +411,12 @@ impl PendingForward {
 }
 
 /// The report on one quote, with its index in the publisher's batch.
-fn with_index(index: u32, report: oneshot::Receiver<FullReport>) -> PartialReport {
+fn with_index(index: u32, report: oneshot::Receiver<IngestReport>) -> PartialReport {
     Box::pin(async move {
         // The node is shutting down, so the quote will not be sent again.
-        let gone = || FullReport {
+        let gone = || IngestReport {
             rejected: vec![Rejected { index, rejection: Rejection::OwnerUnreachable }],
-            ..FullReport::default()
+            ..IngestReport::default()
         };
         let mut report = report.await.unwrap_or_else(|_| gone());
         report.rejected.iter_mut().for_each(|rejected| rejected.index = index);
@@ -431,10 +425,10 @@ fn with_index(index: u32, report: oneshot::Receiver<FullReport>) -> PartialRepor
 }
 
 /// Extracts the report on the quote at one position from a sorted report. That does not name the quotes without a bar, so the first ones stand for them.
-fn answer_one(answer: oneshot::Sender<FullReport>, position: u32, report: &mut FullReport, is_duplicate: bool) {
+fn answer_one(answer: oneshot::Sender<IngestReport>, position: u32, report: &mut IngestReport, is_duplicate: bool) {
     let own = match report.rejected.binary_search_by_key(&position, |rejected| rejected.index) {
-        Ok(found) => FullReport { rejected: vec![report.rejected[found].clone()], ..FullReport::default() },
-        Err(_) => FullReport {
+        Ok(found) => IngestReport { rejected: vec![report.rejected[found].clone()], ..IngestReport::default() },
+        Err(_) => IngestReport {
             accepted: 1,
             duplicates: u64::from(is_duplicate),
             without_bar: report.without_bar.min(1),

@@ -1,14 +1,13 @@
-//! Reads trading halts, and keeps them away from owners that would ignore them.
+//! Reads trading halts, and remembers those that the clients of this node have been shown.
 
 use std::sync::Arc;
 
 use tickwire_faults::mutated;
-use tickwire_pubsub::{NodeId, Stamp, Topic};
-use tickwire_quotes::{TradingStatus, internal::Indexed};
+use tickwire_pubsub::{Stamp, Topic};
 
-use super::{Market, count_rejected};
+use super::Market;
 use crate::{
-    Rejected, Rejection, Symbol,
+    Symbol,
     halt::{Halt, HaltMutation, add_halt},
 };
 
@@ -26,29 +25,6 @@ impl Market {
                 last.note_halt(&add_halt("{}".into(), halt));
             }
         });
-    }
-
-    /// Removes the halts and resumptions if their owner cannot read them, and returns their rejections. Prices with the status `trading` pass,
-    /// because nothing is halted at such an owner.
-    pub(super) fn reject_unsupported_halts(&self, owner: &NodeId, quotes: &mut Vec<Indexed>) -> Vec<Rejected> {
-        let is_linked = self.0.publisher.peers.knows_books(owner).is_some();
-        let rejection = || match is_linked {
-            true => Rejection::Remote {
-                code: "halts_unsupported".to_owned(),
-                message: format!(
-                    "node {} owns the symbol, and its version has no trading halts; upgrade all nodes",
-                    owner.name
-                ),
-                retryable: false,
-            },
-            false => Rejection::OwnerUnreachable,
-        };
-        let halts = quotes.extract_if(.., |Indexed { quote, .. }| {
-            quote.is_only_status() || matches!(quote.trading_status(), Some(TradingStatus::Halted(_)))
-        });
-        let rejected: Vec<_> = halts.map(|halt| Rejected { index: halt.index, rejection: rejection() }).collect();
-        count_rejected(&rejected);
-        rejected
     }
 
     /// The halt of a symbol that this node owns, or follows as an edge node.

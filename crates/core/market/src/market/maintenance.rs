@@ -127,18 +127,14 @@ impl Market {
         self.confirm_followers();
     }
 
-    pub(super) fn send_replicas_from(&self, take: fn(&mut Aggregator, bool) -> Vec<(NodeId, SymbolReplica)>) {
+    pub(super) fn send_replicas_from(&self, take: fn(&mut Aggregator) -> Vec<(NodeId, SymbolReplica)>) {
         let _round = self.0.peer_state.replica_round.lock();
 
         // Only a message without trades can have the cheap, packed layout.
         let mut plain = BTreeMap::<NodeId, Vec<SymbolReplica>>::new();
         let mut with_trades = BTreeMap::new();
-        // On a new link, a node of 0.5.0 drops the trades of a replica if the next one has none.
-        let view = self.0.members.view();
-        let is_older = |node: &NodeId| node != view.local() && !self.0.publisher.peers.reads_compact_requests(node);
-        let has_older_node = view.members().iter().any(|member| is_older(&member.node));
         for shard in &self.0.shards {
-            for (replica_node, replica) in take(&mut shard.lock(), has_older_node) {
+            for (replica_node, replica) in take(&mut shard.lock()) {
                 let replicas = if replica.trades.is_some() { &mut with_trades } else { &mut plain };
                 replicas.entry(replica_node).or_default().push(replica);
             }

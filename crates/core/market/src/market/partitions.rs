@@ -9,7 +9,7 @@ use parking_lot::Mutex;
 use slab::Slab;
 use smol_str::SmolStr;
 use tickwire_pubsub::NodeId;
-use tickwire_quotes::internal::Indexed;
+use tickwire_quotes::Indexed;
 
 use super::Market;
 use crate::{Batch, IngestReport, Quote, Rejected, is_overtaken, partitions::unstamped_ticks};

@@ -7,7 +7,7 @@ use std::{
 
 use parking_lot::Mutex;
 use smol_str::SmolStr;
-use tickwire_quotes::internal::Indexed;
+use tickwire_quotes::Indexed;
 use tickwire_timing::Throttle;
 
 use crate::metrics;

@@ -3,12 +3,8 @@
 //! A notice travels among the quotes of its batch, so it keeps its place in their order. On that way it counts like any record, and in the end it is
 //! removed from the publisher's report.
 
-use tickwire_faults::mutated;
-use tickwire_pubsub::NodeId;
-use tickwire_quotes::{insert_notices, internal::Indexed};
-
-use super::Market;
-use crate::{Rejected, Rejection, batch::FullReport, recency::RecencyMutation};
+use crate::IngestReport;
+use tickwire_quotes::{Indexed, insert_notices};
 
 /// No record of a publisher has this index.
 const NOTICE_INDEX: u32 = u32::MAX;
@@ -30,25 +26,10 @@ pub(super) fn add_notices(quotes: &mut Vec<Indexed>, notices: Vec<Indexed>) -> u
 
 /// Removes the results of so many notices from a report.
 #[inline]
-pub(super) fn without_notices(mut report: FullReport, count: usize) -> FullReport {
+pub(super) fn without_notices(mut report: IngestReport, count: usize) -> IngestReport {
     if count > 0 {
         let rejected = report.rejected.extract_if(.., |rejected| rejected.index == NOTICE_INDEX).count();
         report.accepted = report.accepted.saturating_sub(count.saturating_sub(rejected) as u64);
     }
     report
-}
-
-impl Market {
-    /// Removes the notices and trading halts if their owner cannot read them, and returns their rejections.
-    pub(super) fn reject_unsupported_notices(&self, owner: &NodeId, quotes: &mut Vec<Indexed>) -> Vec<Rejected> {
-        if self.0.publisher.peers.reads_notices(owner) || mutated(RecencyMutation::NoticeSentToOlderNode) {
-            return Vec::new();
-        }
-        let halts = self.reject_unsupported_halts(owner, quotes);
-        let notices = quotes.extract_if(.., |record| is_notice(record));
-        notices
-            .map(|notice| Rejected { index: notice.index, rejection: Rejection::OwnerUnreachable })
-            .chain(halts)
-            .collect()
-    }
 }

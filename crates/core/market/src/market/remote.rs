@@ -9,7 +9,7 @@ use tokio::time::{Instant, timeout_at};
 use super::Market;
 use crate::{
     JoinSnapshot, OwnerMutation, RecencyMutation, Resume, Since, State, Status, Symbol,
-    halt::{FullSnapshot, Halt, WithHalt},
+    halt::Halt,
     metrics,
     ownership::{Owner, SymbolReplica, wire::encode_replicas},
     snapshot::Resumption,
@@ -36,7 +36,7 @@ pub(super) enum Asker {
 #[derive(Debug)]
 pub(super) enum SnapshotOutcome {
     /// The snapshot of the owner.
-    Snapshot(FullSnapshot),
+    Snapshot(JoinSnapshot),
     /// The symbol is not in the configured list.
     UnknownSymbol,
     /// No owner answered in time.
@@ -49,7 +49,7 @@ impl Market {
         &self,
         symbol: &Symbol,
         resumption: Option<&Resumption>,
-    ) -> Result<FullSnapshot, Option<NodeId>> {
+    ) -> Result<JoinSnapshot, Option<NodeId>> {
         let shard = self.shard(symbol).lock();
         match shard.owner(symbol) {
             Owner::This if shard.is_withheld(symbol) => Err(None),
@@ -91,7 +91,7 @@ impl Market {
                 Err(owner) => owner,
             };
             if let Some(owner) = owner {
-                let replays = resumption.is_some_and(|it| !it.merge_missed || !peers.reads_compact_requests(&owner));
+                let replays = resumption.is_some_and(|it| !it.merge_missed);
                 let window = self.0.snapshot_windows.to(&owner);
                 let turn = match asker {
                     Asker::CatchUp => None,
@@ -151,14 +151,14 @@ impl Market {
 
     /// Whether the sender of a snapshot has handed the symbol over since. The updates of the next owner may have overtaken its last ones, and
     /// only a snapshot of that owner contains them.
-    fn has_moved_on(&self, symbol: &Symbol, snapshot: &FullSnapshot, sender: &NodeId) -> bool {
+    fn has_moved_on(&self, symbol: &Symbol, snapshot: &JoinSnapshot, sender: &NodeId) -> bool {
         let shard = self.shard(symbol).lock();
         let last = shard.last_claim(symbol).filter(|last| last.claim.owner != *sender && shard.is_claimed(symbol));
         last.zip(snapshot.floor).is_some_and(|(last, floor)| last.claim.epoch == floor.epoch)
     }
 
     /// A client has joined with a snapshot from another node. The updates of that node continue from there.
-    pub(super) fn begin_stream(&self, symbol: &Symbol, snapshot: &FullSnapshot) {
+    pub(super) fn begin_stream(&self, symbol: &Symbol, snapshot: &JoinSnapshot) {
         let (topic, publisher) = (symbol.ticker_topic(), &self.0.publisher);
         let Some(floor) = snapshot.floor else { return };
         if snapshot.has_no_owner() {
@@ -170,8 +170,7 @@ impl Market {
         }
         if publisher.pubsub.position(&topic).is_some_and(|at| at.epoch < floor.epoch) {
             // The answer to this join has overtaken the start of a new epoch. The other clients of this node need the snapshot too.
-            let inner = JoinSnapshot { resume: Resume::NotAsked, missed: Vec::new(), ..snapshot.inner.clone() };
-            let for_others = WithHalt { inner, halt: snapshot.halt.clone() };
+            let for_others = JoinSnapshot { resume: Resume::NotAsked, missed: Vec::new(), ..snapshot.clone() };
             let now = publisher.clock.now();
             let message = publisher.message(topic.clone(), Role::Snapshot, for_others.to_json(), floor, now);
             publisher.pubsub.fill(&topic, vec![message], false);
@@ -200,13 +199,13 @@ impl Market {
     }
 
     /// The last value that this node sent to its own clients. It is used if the owner does not answer.
-    pub(super) fn stale_snapshot(&self, symbol: &Symbol) -> FullSnapshot {
+    pub(super) fn stale_snapshot(&self, symbol: &Symbol) -> JoinSnapshot {
         let now = self.0.publisher.clock.now();
         let last = self.0.publisher.pubsub.last_before(&symbol.ticker_topic(), Epoch::LAST);
         let last = last.filter(|message| message.class == tickwire_pubsub::Class::Latest(Role::Update));
         let stamp = last.as_ref().and_then(|message| message.stamp);
         metrics::snapshot(&self.0.counters, Resume::OwnerUnreachable);
-        let inner = JoinSnapshot {
+        JoinSnapshot {
             epoch: stamp.unwrap_or_default().epoch.tag(),
             seq: stamp.unwrap_or_default().seq,
             // Without a floor, every update from the owner is new.
@@ -216,8 +215,8 @@ impl Market {
             status: Status { state: State::Stale, since_us: now.unix_us },
             age: last.as_ref().map(|message| now.since(now.at(message.accepted_at))),
             quote: last.map(|message| message.payload.bytes().clone()),
-        };
-        WithHalt { inner, halt: self.shown_halt(&symbol.ticker_topic()) }
+            halt: self.shown_halt(&symbol.ticker_topic()),
+        }
     }
 
     /// Requests the updates of a symbol that the clients of this node miss. `with_status` sends the current status even if they miss none.
@@ -262,7 +261,7 @@ impl Market {
         }
         let known_status = with_status.then(|| pubsub.with_last_status(&topic, |last| last.clone()));
         let (mut at, mut asked) = self.request_missing(symbol).await;
-        if let SnapshotOutcome::Snapshot(WithHalt { inner: JoinSnapshot { floor: Some(floor), .. }, .. }) = asked
+        if let SnapshotOutcome::Snapshot(JoinSnapshot { floor: Some(floor), .. }) = asked
             && at.is_none_or(|at| at.epoch != floor.epoch)
             && pubsub.position(&topic).is_some_and(|now| now.epoch == floor.epoch && now < floor)
         {
@@ -288,7 +287,7 @@ impl Market {
         &self,
         symbol: &Symbol,
         at: Option<Stamp>,
-        mut snapshot: FullSnapshot,
+        mut snapshot: JoinSnapshot,
         known_status: Option<LastStatus>,
     ) {
         let (topic, pubsub) = (symbol.ticker_topic(), &self.0.publisher.pubsub);
@@ -326,7 +325,7 @@ impl Market {
     }
 
     /// Delivers the status that the owner had at `stamp`, because one may have been lost with the updates before it.
-    fn deliver_status_of_gap(&self, symbol: &Symbol, snapshot: &FullSnapshot, stamp: Stamp) {
+    fn deliver_status_of_gap(&self, symbol: &Symbol, snapshot: &JoinSnapshot, stamp: Stamp) {
         let (topic, publisher) = (symbol.ticker_topic(), &self.0.publisher);
         // The link may have broken since the answer. Its symbols are marked under this lock.
         let _shard = self.shard(symbol).lock();
@@ -348,7 +347,7 @@ impl Market {
 
     /// Whether this node knows a later epoch than the owner had when it sent a snapshot. Clients that followed the later one would ignore the updates of
     /// this owner. So it gets the later claim, and starts a new epoch.
-    fn report_later_epoch(&self, symbol: &Symbol, snapshot: &FullSnapshot, owner: &NodeId) -> bool {
+    fn report_later_epoch(&self, symbol: &Symbol, snapshot: &JoinSnapshot, owner: &NodeId) -> bool {
         let Some(floor) = snapshot.floor.filter(|_| !snapshot.has_no_owner()) else { return false };
         let last = self.shard(symbol).lock().last_claim(symbol);
         let is_later = last.is_some_and(|last| last.claim.epoch > floor.epoch);
@@ -363,7 +362,7 @@ impl Market {
         &self,
         symbol: &Symbol,
         at: Option<Stamp>,
-        snapshot: &FullSnapshot,
+        snapshot: &JoinSnapshot,
     ) -> (Vec<Arc<Broadcast>>, bool) {
         let Some(floor) = snapshot.floor else { return (Vec::new(), false) };
         let now = self.0.publisher.clock.now();

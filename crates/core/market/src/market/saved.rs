@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 use tickwire_faults::{Mutation, mutated};
 use tickwire_pubsub::{NodeId, Stamp};
-use tickwire_quotes::internal::write_integer;
+use tickwire_quotes::write_integer;
 
 use super::Market;
 use crate::{

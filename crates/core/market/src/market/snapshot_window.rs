@@ -14,7 +14,15 @@ use tokio::{
     time::{Instant, timeout_at},
 };
 
-use crate::StormMutation;
+tickwire_faults::mutations! {
+    /// A deliberate bug in how a node asks an owner for the snapshots of very many joins. The simulator must find each of them.
+    StormMutation:
+
+    /// All requests are sent at once.
+    JoinsFillTheLane,
+    /// The time that a request waits behind others counts as silence of the owner.
+    BusyOwnerTakenForDead,
+}
 
 /// The most requests without an answer. This is an eighth of the lane, which also carries the interest for them and the answers to the peer.
 const REQUESTS_MAX: usize = 2_048;

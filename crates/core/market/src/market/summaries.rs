@@ -3,15 +3,11 @@
 use std::{sync::Arc, time::Duration};
 
 use futures_util::future::join;
-use tickwire_pubsub::NodeId;
-use tickwire_quotes::{
-    FieldNames, RecordKind,
-    internal::{BatchParts, Indexed},
-};
+use tickwire_quotes::{BatchParts, FieldNames, Indexed};
 
-use super::{Market, count_rejected};
+use super::Market;
 use crate::{
-    Batch, Rejected, Rejection, Symbol,
+    Rejected, Symbol,
     aggregator::SymbolSummary,
     bars::{Bars, TradeBar, metrics::QUEUE_DEPTH},
     instruments::Splits,
@@ -186,40 +182,5 @@ impl Market {
             notices.extend(quote.refusal().map(|quote| Indexed { index: *index, quote }));
             false
         });
-    }
-
-    /// Removes checkpoints and the records that have only named fields if their owner cannot read them, and returns
-    /// their rejections. Such an owner takes the prices of the other records.
-    pub(super) fn reject_unsupported_fields(&self, owner: &NodeId, quotes: &mut Vec<Indexed>) -> Vec<Rejected> {
-        let is_unread =
-            |record: &Indexed| matches!(record.quote.kind(), RecordKind::Fields(_) | RecordKind::Checkpoint(_));
-        if !quotes.iter().any(is_unread) {
-            return Vec::new();
-        }
-
-        let rejection = match self.0.publisher.peers.keeps_days(owner) {
-            Some(true) => return Vec::new(),
-            Some(false) => Rejection::Remote {
-                code: "fields_unsupported".to_owned(),
-                message: format!(
-                    "node {} owns the symbol, and its version has no named fields; upgrade all nodes",
-                    owner.name
-                ),
-                retryable: false,
-            },
-            None => Rejection::OwnerUnreachable,
-        };
-        let unread = quotes.extract_if(.., |record| is_unread(record));
-        let rejected: Vec<_> = unread.map(|it| Rejected { index: it.index, rejection: rejection.clone() }).collect();
-        count_rejected(&rejected);
-        rejected
-    }
-
-    /// Whether a batch has named fields, and a linked node would take its prices without them.
-    #[must_use]
-    pub fn may_drop_fields(&self, batch: &Batch) -> bool {
-        let peers = &self.0.publisher.peers;
-        batch.quotes().any(|quote| quote.named_fields().is_some())
-            && peers.nodes().iter().any(|node| peers.keeps_days(node) == Some(false))
     }
 }

@@ -304,7 +304,14 @@ fn tap_gets_every_update_and_its_panic_affects_no_quote() {
     let recorder = Arc::new(Recorder::default());
     let tap: Arc<dyn UpdateTap> = Arc::clone(&recorder) as _;
     let pubsub = PubSub::new(node.clone());
-    let seams = MarketSeams { members: node.clone(), peers: node, pubsub, clock: Clock::system(), taps: vec![tap] };
+    let seams = MarketSeams {
+        members: node.clone(),
+        peers: node,
+        pubsub,
+        clock: Clock::system(),
+        taps: vec![tap],
+        recorder: None,
+    };
     let market = Market::new(MarketConfig { shards: 1, ..MarketConfig::default() }, seams);
     for bid in 1..=4 {
         assert_eq!(take(&market, vec![quote("A", bid)]).accepted, 1);

@@ -5,11 +5,7 @@ use std::{fmt::Debug, sync::Arc, time::Duration};
 use tickwire_pubsub::{Broadcast, Class, NodeId, Role, Topic};
 
 use super::{JoinRefusal, JoinRequest, LatestError, Market};
-use crate::{
-    Answer, JoinSnapshot, Latest, Resume, Sides, State, Symbol, TapUpdate,
-    halt::{FullSnapshot, Halt, WithHalt},
-    value::Value,
-};
+use crate::{Answer, JoinSnapshot, Latest, Resume, Sides, State, Symbol, TapUpdate, halt::Halt, value::Value};
 
 /// The core, as the market of an edge node sees it. It publishes the messages of followed topics to the subscribers of this node.
 pub trait Upstream: Send + Sync + Debug {
@@ -61,20 +57,17 @@ impl Market {
     pub(super) fn join_upstream(
         upstream: &Arc<dyn Upstream>,
         request: JoinRequest,
-    ) -> Answer<Result<FullSnapshot, JoinRefusal>> {
+    ) -> Answer<Result<JoinSnapshot, JoinRefusal>> {
         let symbol = request.symbol.clone();
         let upstream = Arc::clone(upstream);
         upstream.join(request).map(move |joined| {
-            let inner = joined?;
-            let halt = if inner.status.state == State::Stale { upstream.halt(&symbol) } else { None };
-            Ok(WithHalt { inner, halt })
+            let snapshot = joined?;
+            let halt = if snapshot.status.state == State::Stale { upstream.halt(&symbol) } else { None };
+            Ok(JoinSnapshot { halt, ..snapshot })
         })
     }
 
-    pub(super) fn latest_of(
-        upstream: &Arc<dyn Upstream>,
-        symbol: &Symbol,
-    ) -> Answer<Result<WithHalt<Latest>, LatestError>> {
+    pub(super) fn latest_of(upstream: &Arc<dyn Upstream>, symbol: &Symbol) -> Answer<Result<Latest, LatestError>> {
         let request = JoinRequest { symbol: symbol.clone(), since: None, merge_missed: false };
         let symbol = symbol.clone();
         Self::join_upstream(upstream, request).map(move |joined| match joined {

@@ -7,7 +7,21 @@ use std::{
 
 use tickwire_faults::{AttractionMutation, mutated};
 
-use crate::HomeMutation;
+tickwire_faults::mutations! {
+    /// A deliberate bug in how one node gathers the symbols of a publisher behind a load balancer. The simulator must find each of them.
+    HomeMutation:
+
+    /// A symbol moves to any node that gets some of its quotes.
+    GatheredByAnyNode,
+    /// The home also takes the symbols of a feed that has the same key and keeps its node.
+    PinnedSymbolsGathered,
+    /// Gathered symbols scatter while the load balancer leaves their home out.
+    SpreadSymbolsExpire,
+    /// The node that has gathered symbols while their home was down keeps them for good.
+    FormerHomeKeepsSymbols,
+    /// A symbol with two publishers moves between their homes again and again.
+    HomesTakeTurns,
+}
 
 /// In a larger cluster one node would have too many times its share of the symbols, and too many nodes to send their updates to.
 const NODES_MAX: usize = 8;
@@ -23,7 +37,6 @@ const STREAK_OF_PINNED: u8 = 4;
 
 /// When a node takes the symbols whose quotes arrive at it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct AttractionConfig {
     /// The node takes further symbols until it owns this many. 0: it takes none.
     pub symbols_max: usize,

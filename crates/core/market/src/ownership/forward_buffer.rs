@@ -15,14 +15,14 @@ use tickwire_pubsub::NodeId;
 use tokio::sync::oneshot;
 
 use super::ForwardOrder;
-use crate::{Quote, Symbol, batch::FullReport};
+use crate::{IngestReport, Quote, Symbol};
 
 /// A buffered quote and the receiver of its result.
 #[derive(Debug)]
 pub(crate) struct BufferedQuote {
     pub(crate) quote: Quote,
     /// Gets the report on this quote.
-    pub(crate) answer: oneshot::Sender<FullReport>,
+    pub(crate) answer: oneshot::Sender<IngestReport>,
     /// When the quote was buffered first.
     pub(crate) since: Instant,
 }

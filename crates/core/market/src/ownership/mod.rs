@@ -18,13 +18,13 @@ mod replica;
 pub(crate) mod wire;
 mod withheld;
 
-pub use attraction::AttractionConfig;
 pub(crate) use attraction::{ArrivalNotes, Arrivals, Entrance, Hint, Origin, Pattern, QuoteRate, Steadiness};
+pub use attraction::{AttractionConfig, HomeMutation};
 pub(crate) use claim::{Claim, ClaimMessage};
 pub(crate) use directory::{ClaimOutcome, Directory, Owner};
 pub(crate) use forgotten::{Forgotten, ForgottenSymbols, RemovalCause};
 pub(crate) use forward_buffer::{BufferedQuote, ForwardBuffer, InFlight};
-pub use mutation::TakeoverMutation;
+pub use mutation::{OwnerMutation, TakeoverMutation};
 pub(crate) use refusals::{ForwardOrder, Refusals};
 pub(crate) use replica::{Freshness, HandoverState, SymbolReplica};
 pub(crate) use withheld::Withheld;

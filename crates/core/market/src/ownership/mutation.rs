@@ -1,8 +1,7 @@
-//! Deliberate bugs that let clients see an older value after a newer one.
+//! Deliberate bugs in how a symbol changes its owner.
 
 tickwire_faults::mutations! {
     /// A deliberate bug in how a new epoch continues from the values that clients have seen. The simulator must find each of them.
-    #[non_exhaustive]
     TakeoverMutation:
 
     /// A new owner shows its replica at once.
@@ -17,4 +16,26 @@ tickwire_faults::mutations! {
     WithheldSymbolHandedOver,
     /// A node accepts the snapshot of an owner that does not know its newer value yet.
     OlderSnapshotAccepted,
+}
+
+tickwire_faults::mutations! {
+    /// A deliberate bug of the owner of a symbol. The simulator must find each of them.
+    OwnerMutation:
+
+    /// An owner fills the room of another node again while its earlier symbols are still on their way there.
+    MovingSymbolsUncounted,
+    /// The time limit of a handover begins only when the handover to the node before has ended.
+    HandoverTimeoutsAddUp,
+    /// A new node opens symbols before its peers know that it is ready.
+    OpenedBeforePeersKnow,
+    /// A former owner does not tell a peer that a node which is dead now had taken the symbol.
+    ClaimOfDeadOwnerUntold,
+    /// The clients of a new owner miss a status that the handover has overtaken.
+    StatusInFlightLost,
+    /// A node that gets a symbol does not wait for the quotes that it has forwarded before.
+    NewOwnerOvertakesItsQuotes,
+    /// A node fetches missed updates without the status that has followed them.
+    StatusOfGapLost,
+    /// A node takes the snapshot of a node that was replaced during the request.
+    GoneOwnerFollowed,
 }

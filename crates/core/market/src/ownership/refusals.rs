@@ -14,7 +14,7 @@ use crate::Symbol;
 /// The position of a forwarded request among the requests of its sender.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct ForwardOrder {
-    /// Rises with each request. 0 for nodes of version 0.2, which do not number them.
+    /// Rises with each request.
     pub(crate) number: u64,
     /// The first request to the same node for which the sender has no answer yet.
     pub(crate) first_unanswered: u64,
@@ -42,7 +42,7 @@ impl Refusals {
         if let Some(known) = self.0.get_mut(from) {
             known.retain(|_, refused| order.first_unanswered <= *refused);
         }
-        for symbol in symbols.filter(|_| order.number > 0) {
+        for symbol in symbols {
             self.0.entry(from.clone()).or_default().insert(symbol.clone(), order.number);
         }
     }
@@ -72,13 +72,5 @@ mod tests {
         assert!(!refusals.is_overtaking(&peer, order(4, 4), &x));
         refusals.refused(&peer, order(4, 4), std::iter::empty());
         assert!(refusals.0[&peer].is_empty());
-    }
-
-    #[test]
-    fn nodes_that_do_not_number_their_requests_are_not_held_up() {
-        let (peer, x, mut refusals) = (NodeId::new("a", 1), symbol("X"), Refusals::default());
-        let order = ForwardOrder { number: 0, first_unanswered: 0 };
-        refusals.refused(&peer, order, [&x].into_iter());
-        assert!(!refusals.is_overtaking(&peer, order, &x));
     }
 }

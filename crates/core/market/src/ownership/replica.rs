@@ -52,7 +52,7 @@ pub(crate) struct SymbolReplica {
     pub(crate) marks: PublisherMarks,
     /// A halt, a late record or a failed source.
     pub(crate) caveats: Caveats,
-    /// The day and the named fields. `None` from nodes up to 0.6.0, and for what clients have seen.
+    /// The day and the named fields. `None` in values that releases up to 0.6.0 have saved, and for what clients have seen.
     pub(crate) summary: Option<EncodedSummary>,
     /// The newest trades, if the symbol has any.
     pub(crate) trades: Option<Box<TradeRun>>,
@@ -159,7 +159,7 @@ pub(crate) struct HandoverState {
     /// The ids of the last records.
     pub(crate) ids: Vec<HandedId>,
     pub(crate) status: Status,
-    /// When bid and ask were accepted, if only last prices have followed them. Nodes up to 0.6.0 do not say.
+    /// When bid and ask were accepted, if only last prices have followed them.
     pub(crate) sides_us: Option<i64>,
     /// Whether the symbol moves because its quotes arrive at the next owner.
     pub(crate) is_attracted: bool,
@@ -178,6 +178,7 @@ impl HandoverState {
             stamp: *stamp,
             status: self.status,
             age: now.since(*accepted) + caveats.recency().unwrap_or_default().delay,
+            halt: caveats.halt().cloned(),
         })
     }
 }

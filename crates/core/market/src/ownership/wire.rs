@@ -43,22 +43,8 @@ pub(crate) enum Message {
     Forgotten(Vec<Forgotten>),
     /// Symbols that another node will own in a moment.
     Moving { symbols: Vec<Symbol>, to: NodeId },
-    /// What the sender knows about signed prices and their readers.
-    Signs(SignReport),
-    /// A message of a later version.
+    /// A message that this version has no use for.
     Unknown,
-}
-
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(crate) struct SignReport {
-    /// Whether the cluster has had a price that is zero or negative.
-    pub(crate) is_used: bool,
-    /// An edge node that is linked to the sender, and cannot read such prices.
-    pub(crate) older_edge: Option<String>,
-}
-
-pub(crate) fn encode_sign_report(SignReport { is_used, older_edge }: SignReport) -> Bytes {
-    encode(pb::market_message::Body::Signs(pb::Signs { used: is_used, older_edge }))
 }
 
 pub(crate) fn encode_claims(claims: &[ClaimMessage], complete: bool, now: Moment) -> Bytes {
@@ -66,7 +52,7 @@ pub(crate) fn encode_claims(claims: &[ClaimMessage], complete: bool, now: Moment
     encode(pb::market_message::Body::Claims(pb::Claims { claims, complete }))
 }
 
-/// An empty list of claims, which has no effect on nodes up to 0.4.0.
+/// [`Message::ReadySeen`] travels as an empty list of claims.
 pub(crate) fn encode_ready_seen() -> Bytes {
     encode(pb::market_message::Body::Claims(pb::Claims::default()))
 }
@@ -116,9 +102,8 @@ pub(crate) fn decode_message(bytes: &Bytes, now: Moment) -> Result<Message, Wire
             let claims = claims.into_iter().map(|claim| claim_from_wire(&claim, now)).collect::<Result<_, _>>()?;
             Message::Claims { claims, complete }
         }
-        Some(pb::market_message::Body::Signs(pb::Signs { used, older_edge })) => {
-            Message::Signs(SignReport { is_used: used, older_edge })
-        }
+        // Nodes of 0.7.0 report that they have had a signed price. They expect no such report in return.
+        Some(pb::market_message::Body::Signs(_)) => Message::Unknown,
         Some(pb::market_message::Body::Copies(pb::Copies { copies: replicas })) => Message::Replicas(
             replicas.into_iter().map(|replica| replica_from_wire(replica, now)).collect::<Result<_, _>>()?,
         ),

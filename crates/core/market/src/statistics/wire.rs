@@ -35,7 +35,7 @@ pub fn decode_statistics(bytes: Bytes) -> Result<Option<Statistics>, WireError> 
     Ok(decode_active_statistics(bytes)?.0)
 }
 
-/// The same with the activity of the symbol. Nodes up to 0.3.0 send none.
+/// The same with the activity of the symbol.
 ///
 /// # Errors
 /// If the message is malformed.

@@ -1,6 +1,6 @@
 //! What a summary takes from the daily bars of its symbol.
 //!
-//! Only the bars know imports, the days before a symbol was removed or owned by an older node, and the prices that
+//! Only the bars know imports, the days before a symbol was removed, and the prices that
 //! remain after a cancellation if some trades have left the deduplication window. They can also lack data that the
 //! summary has, so a live bar replaces a day only if it has more prices.
 

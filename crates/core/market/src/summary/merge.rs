@@ -43,7 +43,7 @@ impl Summary {
         }
     }
 
-    /// Takes a price of a value that has come without its summary, from an older node or from what clients have seen.
+    /// Takes a price of a value that has come without its summary, from an old store or from what clients have seen.
     /// The prices before it can only come from the daily bars.
     pub(crate) fn cover(&mut self, series: BarPrice, shown: &Addition) {
         self.note_closed_market();

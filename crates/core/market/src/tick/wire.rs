@@ -1,4 +1,4 @@
-//! Facts for which neither the released [`Tick`] nor the format of the tick log has a field.
+//! Facts for which the format of the tick log has no field.
 
 use smol_str::SmolStr;
 use tickwire_pubsub::Stamp;

@@ -4,7 +4,6 @@ use std::time::Duration;
 
 /// How many trades the owner of a symbol remembers. Repetitions, corrections and resuming clients reach back this far.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct TradesConfig {
     /// This many trades of a symbol are remembered, however old they are.
     pub remembered_min: usize,

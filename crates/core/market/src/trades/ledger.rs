@@ -132,7 +132,7 @@ impl Ledger {
         self.inherited = self.last;
         self.copied_to.clear();
         if self.last.seq == 0 || !mutated(TradeMutation::EpochContinuedAfterCrash) {
-            // The epoch of the symbol continues if an older node had it in between, so the handovers tell the two periods apart.
+            // A node can own a symbol twice within one epoch, so the handovers tell the two periods apart.
             self.last.epoch = Epoch { node: tenure.epoch.node.wrapping_add(tenure.handovers.into()), ..tenure.epoch };
             self.epoch_start = self.last.seq;
         }

@@ -2,7 +2,6 @@
 
 tickwire_faults::mutations! {
     /// A deliberate bug in how trades move between nodes. The simulator must find each of them.
-    #[non_exhaustive]
     TradeMutation:
 
     /// A symbol moves without its remembered trades.

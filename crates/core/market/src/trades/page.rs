@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use tickwire_pubsub::{Stamp, Topic};
-use tickwire_quotes::internal::write_integer;
+use tickwire_quotes::write_integer;
 
 use super::{TradeRecord, TradeRun};
 use crate::{Since, Symbol};

@@ -2,7 +2,7 @@
 
 use smol_str::SmolStr;
 use tickwire_pubsub::{Epoch, Stamp};
-use tickwire_quotes::{Auction, internal::write_integer};
+use tickwire_quotes::{Auction, write_integer};
 
 use super::Horizon;
 use crate::{Decimal, TapTrade, TradeAction, TradeEffect, TradeSide, bars::Interval, clock::event_us};

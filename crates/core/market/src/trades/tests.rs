@@ -59,8 +59,14 @@ impl Bench {
         let clock = Clock::manual();
         let totals = Arc::new(Totals::default());
         let taps = vec![totals.clone() as Arc<dyn UpdateTap>];
-        let seams =
-            MarketSeams { members: node.clone(), peers: node, pubsub: pubsub.clone(), clock: clock.clone(), taps };
+        let seams = MarketSeams {
+            members: node.clone(),
+            peers: node,
+            pubsub: pubsub.clone(),
+            clock: clock.clone(),
+            taps,
+            recorder: None,
+        };
         let market = Market::new(MarketConfig { shards: 1, ..MarketConfig::default() }, seams);
         market.remember_trades(TradesConfig { remembered_min: min, remembered_max: max, ..TradesConfig::default() });
         Self { market, pubsub, clock, totals }

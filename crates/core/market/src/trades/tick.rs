@@ -1,7 +1,5 @@
 //! An accepted trade as a tick.
 
-use tickwire_quotes::Auction;
-
 use super::Ledger;
 use crate::{Quote, Tick, TickKind, TradeTick};
 
@@ -11,11 +9,11 @@ impl Ledger {
         Some(self.get(self.seq_of(record.id()?, record, record.trade()?)?)?.ts)
     }
 
-    /// The newest record, which `cause` has added, and its auction.
-    pub(crate) fn newest_tick(&self, cause: &Quote, accepted_us: i64) -> Option<(Tick, Option<Auction>)> {
+    /// The newest record, which `cause` has added.
+    pub(crate) fn newest_tick(&self, cause: &Quote, accepted_us: i64) -> Option<Tick> {
         let mut run = self.run(self.seq().checked_sub(1)?, self.seq());
         let record = run.records.pop()?;
-        let tick = Tick {
+        Some(Tick {
             symbol: cause.symbol().clone(),
             stamp: run.last,
             accepted_us,
@@ -29,8 +27,8 @@ impl Ledger {
                 side: record.side,
                 effect: record.effect,
                 action: record.action,
+                auction: record.auction,
             }),
-        };
-        Some((tick, record.auction))
+        })
     }
 }

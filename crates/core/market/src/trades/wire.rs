@@ -13,7 +13,7 @@ use crate::{
     wire::{decimal_from_wire, decimal_to_wire, symbol_from_wire},
 };
 
-/// An older owner has one list for the ids of trades and quotes. Without this prefix, it would drop trade 7 after quote 7.
+/// Precedes the id of a forwarded trade. The owner ignores an id without it.
 const ID_PREFIX: &str = "trade:";
 
 /// Numbers above this are invalid, so that further trades cannot overflow them.
@@ -41,12 +41,13 @@ pub(crate) fn trade_from_wire(
 ) -> Result<Quote, Rejection> {
     let [action, side, effect, auction] = names;
     let unknown = || Rejection::invalid_trade("the owner does not know the action or the effect; upgrade all nodes");
-    let mut terms = TradeTerms::default();
-    terms.action = action_from_wire(action).ok_or_else(unknown)?;
-    terms.follows_gap = follows_gap;
-    terms.auction = auction_from_wire(auction);
-    terms.side = side_from_wire(side);
-    terms.effect = (effect != 0).then(|| effect_from_wire(effect).ok_or_else(unknown)).transpose()?;
+    let terms = TradeTerms {
+        action: action_from_wire(action).ok_or_else(unknown)?,
+        follows_gap,
+        auction: auction_from_wire(auction),
+        side: side_from_wire(side),
+        effect: (effect != 0).then(|| effect_from_wire(effect).ok_or_else(unknown)).transpose()?,
+    };
     Quote::new_trade(fields, id.strip_prefix(ID_PREFIX).map(SmolStr::new), terms)
 }
 
@@ -90,7 +91,7 @@ fn auction_to_wire(auction: Option<Auction>) -> i32 {
     i32::from(match auction {
         Some(Auction::Open) => pb::Auction::Open,
         Some(Auction::Close) => pb::Auction::Close,
-        _ => pb::Auction::Unspecified,
+        None => pb::Auction::Unspecified,
     })
 }
 

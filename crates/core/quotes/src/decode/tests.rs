@@ -40,7 +40,7 @@ fn json_may_be_utf_16_and_have_bare_carriage_returns() {
     ] {
         let both = [one.clone(), one.clone()].concat();
         assert_eq!(outcomes(&decode_ndjson(text.as_bytes(), 100).unwrap()), both, "{text:?}");
-        assert_eq!(outcomes(&decode_ndjson(&utf16(text), 100).unwrap()), both, "{text:?}");
+        assert_eq!(outcomes(&decode_ndjson(&utf16(&format!("\u{feff}{text}")), 100).unwrap()), both, "{text:?}");
     }
 }
 

@@ -19,7 +19,6 @@ pub(crate) struct TradeTexts<'a> {
 
 /// The fields of a trade other than price, size and time.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
-#[non_exhaustive]
 pub struct TradeFields {
     /// The venue's id.
     pub id: Option<SmolStr>,

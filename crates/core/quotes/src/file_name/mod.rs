@@ -48,7 +48,7 @@ pub(crate) enum Convention {
 pub struct FileName {
     /// In lower case.
     source: String,
-    /// The name that version 0.2.0 gave the source.
+    /// The name without a date of eight digits at its end. Mappings of users can have it as their key.
     former_source: String,
     instrument: Instrument,
     start: Option<Stamp>,

@@ -82,6 +82,7 @@ impl Fields {
         Ok(Self { each, ..self })
     }
 
+    /// Whether the records are at a path within each message.
     pub fn has_each(&self) -> bool {
         self.each.is_some()
     }
@@ -91,6 +92,7 @@ impl Fields {
         self.paths.iter().filter(|(_, path)| !path.is_empty())
     }
 
+    /// Whether messages are read as they are.
     pub fn is_empty(&self) -> bool {
         self.paths.is_empty() && self.each.is_none()
     }

@@ -32,12 +32,11 @@ impl RowTime {
 /// The header for rows of [`TableRow::write_csv`].
 pub const CSV_HEADER: &str = "symbol,bid,ask,bid_size,ask_size,last,last_size,ts,id,publisher,pseq";
 
-/// The further columns for trades of [`TableRecord::write_csv`]. Versions up to 0.3.0 ignore `id` in a table with them, so only trades should get them.
+/// The further columns for trades of [`TableRecord::write_csv`].
 pub const CSV_TRADE_COLUMNS: &str = ",trade,side,effect,action";
 
 /// A row, which can be a trade.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
-#[non_exhaustive]
 pub struct TableRecord {
     /// The values. Those of a trade are `last`, `last_size` and the time.
     pub row: TableRow,
@@ -127,13 +126,13 @@ impl TableRow {
             && self.pseq.is_none()
     }
 
-    /// Appends the row of a table with [`CSV_HEADER`], without a line end. Every released server understands it: numbers are in plain notation,
+    /// Appends the row of a table with [`CSV_HEADER`], without a line end. Numbers are in plain notation,
     /// and the time is in microseconds. A time in an unknown time zone is left out.
     ///
     /// A side without orders is left out too, unless the row has no other price.
     pub fn write_csv(&self, symbol: &str, out: &mut Vec<u8>) {
         write_text(symbol, out);
-        let numbers = self.released_numbers();
+        let numbers = self.numbers_to_write();
         for number in numbers {
             out.push(b',');
             if let Some(number) = number {
@@ -154,8 +153,8 @@ impl TableRow {
         }
     }
 
-    /// The numbers as version 0.2.0 accepts them. It refuses a price of zero, and a size without its price.
-    fn released_numbers(&self) -> [Option<Decimal>; Field::ALL.len()] {
+    /// The numbers without the sides that have no orders.
+    fn numbers_to_write(&self) -> [Option<Decimal>; Field::ALL.len()] {
         let is_price = |number: Option<Decimal>| number.is_some_and(Decimal::is_price);
         let prices = Field::PRICES;
         if !prices.iter().any(|&field| is_price(self.number(field))) {

@@ -5,7 +5,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 
-use super::encoding::{UTF8_MARK, without_padding};
+use super::encoding::bare_line;
 use super::{ReadError, Text};
 
 /// The longest line. The longest recorded lines are order book snapshots with about 60 kB.
@@ -109,8 +109,7 @@ impl Lines {
         if !ended && self.buffer.is_empty() {
             return Ok(None);
         }
-        let bytes = self.buffer.strip_prefix(UTF8_MARK).unwrap_or(&self.buffer);
-        let bytes = if too_long { bytes } else { without_padding(bytes) };
+        let bytes = if too_long { &self.buffer } else { bare_line(&self.buffer) };
         Ok(Some(Line { number: self.number, bytes, ended, too_long }))
     }
 }

@@ -6,13 +6,14 @@
 //! | input | result |
 //! | --- | --- |
 //! | a byte order mark | removed, also at the start of later lines, because joined files have several |
-//! | UTF-16, with or without a mark | converted |
+//! | UTF-16 with a byte order mark | converted. A damaged character becomes U+FFFD |
+//! | UTF-16 without a mark | [`ReadError::Unsupported`] |
 //! | line ends `\n`, `\r\n`, `\r` | each ends a line, also mixed in one file |
 //! | zero bytes or Ctrl-Z at the end of a line | removed |
 //! | gzip, with one or several members | unpacked |
 //! | zip with one data file | unpacked, if it is a file. A zip archive cannot be read from a pipe, because its table of contents is at its end |
 //! | bzip2, zstd, xz, 7z, rar, tar, Excel, Parquet | [`ReadError::Unsupported`], which says what to do |
-//! | truncated compressed data or UTF-16 | [`ReadError::Truncated`] after the last complete part |
+//! | truncated compressed data | [`ReadError::Truncated`] after the last complete part |
 //! | another code page, such as Windows-1252 | unchanged. ASCII is the same in all of them, so numbers and symbols can be read |
 //!
 //! # Memory
@@ -32,7 +33,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 
-pub use encoding::{is_padding, to_utf8, without_padding};
+pub use encoding::{bare_line, is_padding, to_utf8, without_padding};
 use file::CountedFile;
 pub use file::Usage;
 pub use lines::{LINE_MAX, Line, Lines, split_lines};
@@ -41,8 +42,8 @@ pub use unpack::unsupported_format;
 /// The reason why a text cannot be read, or not to its end.
 #[derive(Debug, thiserror::Error)]
 pub enum ReadError {
-    /// The end of the compressed data or of the last character is missing.
-    #[error("the compressed data or its last character is truncated")]
+    /// The end of the compressed data is missing.
+    #[error("the compressed data is truncated")]
     Truncated,
     /// The data is in a format that this module does not read. The text says which, and what to do.
     #[error("{0}")]
@@ -116,7 +117,9 @@ impl Text {
     }
 
     fn decoded(source: impl Read + Send + 'static, usage: Usage) -> Result<Self, ReadError> {
-        Ok(Self { reader: encoding::decode(unpack::unpack(source, usage)?, usage)?, member: None })
+        // The decoder returns only three bytes at first, which are too few for callers that look at the start of the text.
+        let (_, text) = unpack::peek(encoding::stream_to_utf8(unpack::unpack(source, usage)?))?;
+        Ok(Self { reader: Box::new(usage.buffered(text)), member: None })
     }
 
     /// The name of the file in a zip archive.

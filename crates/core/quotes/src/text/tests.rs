@@ -6,9 +6,9 @@ use std::io::{Cursor, Write};
 use flate2::{Compression, write::GzEncoder};
 use proptest::prelude::*;
 
-use super::encoding::UTF8_MARK;
 use super::*;
 
+const UTF8_MARK: &[u8] = "\u{feff}".as_bytes();
 const TEXT: &str = "time,symbol,bid\n\n1,A€,2.5\n2,🙂,3";
 
 fn gzip(content: &[u8]) -> Vec<u8> {
@@ -95,8 +95,6 @@ fn every_form_of_a_text_has_the_same_lines() {
         ("mixed line ends", TEXT.replacen('\n', "\r\n", 2).into()),
         ("utf-16 little endian with a mark", marked(&[0xff, 0xfe], utf16(TEXT, false))),
         ("utf-16 big endian with a mark", marked(&[0xfe, 0xff], utf16(TEXT, true))),
-        ("utf-16 little endian", utf16(TEXT, false)),
-        ("utf-16 big endian", utf16(TEXT, true)),
         ("gzip", gzip(TEXT.as_bytes())),
         ("two gzip members", [gzip(first), gzip(second)].concat()),
         ("gzip twice", gzip(&gzip(TEXT.as_bytes()))),
@@ -118,6 +116,21 @@ fn every_form_of_a_text_has_the_same_lines() {
 }
 
 #[test]
+fn utf16_without_a_mark_is_refused_with_advice() {
+    for big_endian in [false, true] {
+        let error = lines_of(&utf16(TEXT, big_endian)).1.unwrap();
+        assert!(error.to_string().contains("save it as UTF-8"), "{error}");
+    }
+}
+
+#[test]
+fn truncated_utf16_does_not_pass_as_a_shorter_number() {
+    let wide = utf16("\u{feff}1,2\n3,45", false);
+    let lines: Vec<_> = lines_of(&wide[..wide.len() - 1]).0.into_iter().map(|(_, text, _)| text).collect();
+    assert_eq!(lines, ["1,2", "3,4\u{fffd}"]);
+}
+
+#[test]
 fn mark_in_the_middle_of_joined_files_is_removed() {
     let joined = [marked(UTF8_MARK, b"1,2\n".to_vec()), marked(UTF8_MARK, b"3,4\n".to_vec())].concat();
     let lines: Vec<_> = lines_of(&joined).0.into_iter().map(|(_, text, _)| text).collect();
@@ -129,7 +142,7 @@ fn body_in_memory_is_copied_only_if_it_must_be_converted() {
     assert!(matches!(to_utf8(TEXT.as_bytes()), Cow::Borrowed(text) if text == TEXT.as_bytes()));
     assert!(matches!(to_utf8(&marked(UTF8_MARK, TEXT.into())), Cow::Borrowed(text) if text == TEXT.as_bytes()));
     assert_eq!(*to_utf8(&marked(&[0xff, 0xfe], utf16(TEXT, false))), *TEXT.as_bytes());
-    assert_eq!(*to_utf8(&utf16("{\"bid\":1}", true)), *b"{\"bid\":1}");
+    assert_eq!(*to_utf8(&utf16("\u{feff}{\"bid\":1}", true)), *b"{\"bid\":1}");
     assert_eq!(*to_utf8(b""), *b"");
     assert_eq!(*to_utf8(b"1"), *b"1");
 }
@@ -148,10 +161,6 @@ fn truncated_input_is_an_error_after_its_complete_lines() {
     let packed = gzip(content.as_bytes());
     let (lines, error) = lines_of(&packed[..packed.len() / 2]);
     assert!(lines.len() > 1000, "only {} lines before the break", lines.len());
-    assert!(matches!(error, Some(ReadError::Truncated)), "{error:?}");
-    let wide = utf16("1,2\n3,4\n5", false);
-    let (lines, error) = lines_of(&wide[..wide.len() - 1]);
-    assert_eq!(lines.len(), 2);
     assert!(matches!(error, Some(ReadError::Truncated)), "{error:?}");
     let archive = zip(&[("ticks.csv", content.as_bytes())]);
     assert!(matches!(lines_of_file(&archive[..archive.len() / 2]).1, Some(ReadError::Truncated)));

@@ -39,7 +39,14 @@ const UNSUPPORTED: [(usize, &[u8], &str, &str); 13] = [
 #[must_use]
 pub fn unsupported_format(head: &[u8]) -> Option<String> {
     let known = UNSUPPORTED.iter().find(|(at, mark, ..)| head.get(*at..).is_some_and(|rest| rest.starts_with(mark)));
-    known.map(|(_, _, name, advice)| format!("it is {name}; {advice}"))
+    match (known, head) {
+        (Some((_, _, name, advice)), _) => Some(format!("it is {name}; {advice}")),
+        // UTF-16 without a byte order mark would pass as UTF-8 with a zero beside each character.
+        (None, [0, 1..=127, 0, ..] | [1..=127, 0, 1..=127, 0, ..]) => {
+            Some("it is not UTF-8 text; save it as UTF-8".to_owned())
+        }
+        (None, _) => None,
+    }
 }
 
 /// Unpacks a source until it is text.

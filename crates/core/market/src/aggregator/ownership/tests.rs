@@ -97,7 +97,7 @@ fn previous_owner_restores_a_symbol_if_the_new_owner_dies_at_once() {
     see(&mut shard, &["a"]);
     publish(&mut shard, "B3", 1);
     see(&mut shard, &["a", "b"]);
-    assert_eq!(shard.release_misplaced(Moment::now(), |_| true).len(), 1);
+    assert_eq!(shard.release_misplaced(Moment::now()).len(), 1);
     see(&mut shard, &["a"]);
     assert!(shard.latest("B3", Moment::now()).is_some());
 }
@@ -109,7 +109,7 @@ fn owner_opens_an_epoch_above_a_later_epoch_whose_owner_is_gone() {
     let far = u64::MAX / 2;
     let mut shard = shard();
     assert!(publish(&mut shard, "A3", 1).epoch < later(far));
-    assert_eq!(shard.take_due_replicas(false).len(), 1);
+    assert_eq!(shard.take_due_replicas().len(), 1);
     let ((), published) = published(&["A3"], |out| {
         let now = Moment::now();
         shard.merge_replica(replica("A3", 2, far), now, out);
@@ -118,7 +118,7 @@ fn owner_opens_an_epoch_above_a_later_epoch_whose_owner_is_gone() {
     assert!(shard.stamp_of(&symbol("A3")).unwrap().epoch > later(far));
     let texts: Vec<_> = published.iter().map(|message| String::from_utf8_lossy(&message.payload)).collect();
     assert!(texts[0].contains(r#""bid":"2""#), "clients must not get the old value again: {texts:?}");
-    assert_eq!(shard.take_due_replicas(false).len(), 1, "the replica node has not received this value");
+    assert_eq!(shard.take_due_replicas().len(), 1, "the replica node has not received this value");
 
     let mut shard = self::shard();
     see(&mut shard, &["a", "b", "c"]);
@@ -317,34 +317,33 @@ fn replica_has_trades_only_if_its_node_may_lack_them() {
         let trade = Quote::new_trade(fields, None, TradeTerms::default()).unwrap();
         act(shard, |shard, now, out| shard.apply(&trade, now, out).unwrap());
     };
-    let after_quote = |shard: &mut Aggregator, repeats_trades| {
+    let after_quote = |shard: &mut Aggregator| {
         publish(shard, "A3", 1);
-        shard.take_due_replicas(repeats_trades).remove(0).1
+        shard.take_due_replicas().remove(0).1
     };
     let mut shard = shard();
     trade(&mut shard);
-    let first = after_quote(&mut shard, false);
-    let mut second = after_quote(&mut shard, false);
+    let first = after_quote(&mut shard);
+    let mut second = after_quote(&mut shard);
     assert!(second.trades.is_none());
     second.keep_trades_of(first);
     assert_eq!(second.trades.unwrap().records.len(), 1);
 
-    assert!(after_quote(&mut shard, true).trades.is_some(), "for an older node");
     trade(&mut shard);
-    assert!(after_quote(&mut shard, false).trades.is_some(), "after another trade");
+    assert!(after_quote(&mut shard).trades.is_some(), "after another trade");
     shard.mark_replicas_due_for(&node("b"));
-    assert!(after_quote(&mut shard, false).trades.is_some(), "after a broken link");
+    assert!(after_quote(&mut shard).trades.is_some(), "after a broken link");
     see(&mut shard, &["a", "c"]);
-    assert!(after_quote(&mut shard, false).trades.is_some(), "for another replica node");
+    assert!(after_quote(&mut shard).trades.is_some(), "for another replica node");
 }
 
 #[test]
 fn only_new_trades_are_replicated_between_two_rounds() {
     let mut shard = shard();
     trade_resumes(&mut shard, 1);
-    assert_eq!(shard.take_replicas_with_trades(false).len(), 1);
+    assert_eq!(shard.take_replicas_with_trades().len(), 1);
 
     publish(&mut shard, "A3", 1);
-    assert!(shard.take_replicas_with_trades(false).is_empty());
-    assert_eq!(shard.take_due_replicas(false).len(), 1);
+    assert!(shard.take_replicas_with_trades().is_empty());
+    assert_eq!(shard.take_due_replicas().len(), 1);
 }

@@ -16,3 +16,13 @@ pub use import::{BarImport, ImportCounts, ImportLevel};
 pub(crate) use longer::merged;
 pub use recent::RecentImports;
 pub use series::{ImportedRow, ImportedSeries};
+
+tickwire_faults::mutations! {
+    /// A deliberate bug in the copies of imported bars. The simulator must find each of them.
+    ImportMutation:
+
+    /// A reader takes the copy of a row that arrives last.
+    LastCopyWins,
+    /// An owner whose clock is behind does not raise the version of a row.
+    VersionFromClock,
+}

@@ -53,7 +53,7 @@ async fn played(data: &Path, recording: &Recording, speed: Speed, now: i64) -> V
     let paths = vec![data.join(recording.file)];
     let config = ReplayConfig { speed, keep_times: true, csv_start: None, ..ReplayConfig::new(paths) };
     let (tracker, cancel) = (TaskTracker::new(), CancellationToken::new());
-    let play = Replay::open(config).unwrap().play("replay", &sink, &(), &tracker, &cancel);
+    let play = Replay::open(config, Default::default()).unwrap().play("replay", &sink, &(), &tracker, &cancel);
     // The thread that reads the files keeps the clock from advancing on its own.
     let run_clock = async {
         loop {

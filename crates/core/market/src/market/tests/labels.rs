@@ -116,9 +116,16 @@ fn effects_of(steps: &[Step], labels: &[String], out_of_order: OutOfOrder) -> Ve
     let start = || {
         let node = Arc::new(LoneNode::new(NodeId::new("lone", 1)));
         let pubsub = PubSub::new(node.clone());
-        let seams = MarketSeams { members: node.clone(), peers: node, pubsub, clock: clock.clone(), taps: Vec::new() };
+        let seams = MarketSeams {
+            members: node.clone(),
+            peers: node,
+            pubsub,
+            clock: clock.clone(),
+            taps: Vec::new(),
+            recorder: Some(effects.clone()),
+        };
         let config = MarketConfig { out_of_order, shards: 1, ..MarketConfig::default() };
-        Market::with_recorder(config, seams, Some(effects.clone()))
+        Market::new(config, seams)
     };
 
     let mut market = start();

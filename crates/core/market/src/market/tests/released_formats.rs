@@ -1,4 +1,4 @@
-//! Facts that released formats carry in the names of publishers and in ids. Stores and older nodes depend on each text.
+//! Facts that released formats carry in the names of publishers and in ids. Stores and other nodes depend on each text.
 
 use std::{sync::Arc, time::Duration};
 
@@ -150,7 +150,7 @@ fn handover_has_the_ids_of_refused_records_behind_a_prefix() {
         shard.set_view(&view(vec![member("a"), member("b")]), now, out);
     });
 
-    let handover = &shard.release_misplaced(now, |_| true)[&node("b")][0];
+    let handover = &shard.release_misplaced(now)[&node("b")][0];
     let encoded = handover_to_wire(handover, now);
     assert_eq!(Vec::from_iter(encoded.ids.iter().map(|it| &it.id)), ["good", "tickwire-refused/bad"]);
     assert_eq!(handover_from_wire(encoded, now).unwrap().ids, handover.ids);

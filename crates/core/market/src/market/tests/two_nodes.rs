@@ -39,7 +39,10 @@ impl Inbound for Node {
     fn messages(&self, from: &NodeId, lane: Lane, part: Part, batch: &[Bytes]) -> Result<(), ProtocolViolation> {
         let received = match part {
             Part::Market => self.market.receive(from, batch),
-            _ => self.pubsub.receive(from, lane, batch),
+            _ => {
+                self.pubsub.receive_messages(from, lane, batch);
+                Ok(())
+            }
         };
         received.map_err(|error| ProtocolViolation(error.to_string()))
     }
@@ -87,9 +90,15 @@ fn start(network: &Arc<Network>, id: &NodeId) -> Arc<Node> {
 
 fn start_with(network: &Arc<Network>, id: &NodeId, taps: Vec<Arc<dyn UpdateTap>>) -> Arc<Node> {
     let view = network.endpoint(id);
-    let pubsub = PubSub::with_batches(view.clone(), 2);
-    let seams =
-        MarketSeams { members: view.clone(), peers: view, pubsub: pubsub.clone(), clock: Clock::system(), taps };
+    let pubsub = PubSub::with_shards(view.clone(), 2);
+    let seams = MarketSeams {
+        members: view.clone(),
+        peers: view,
+        pubsub: pubsub.clone(),
+        clock: Clock::system(),
+        taps,
+        recorder: None,
+    };
     let node = Arc::new(Node { pubsub, market: Market::new(MarketConfig::default(), seams) });
     network.add_node(id, node.clone(), MemberState::Ready);
     node
@@ -337,7 +346,7 @@ async fn forwarded_quote_is_not_forwarded_again() {
     let (_network, a, _b) = pair();
     let sent = [Indexed { index: 0, quote: quote("B3", 1) }];
     let order = ForwardOrder { number: 1, first_unanswered: 1 };
-    let request = wire::EncodedForward::new(sent.iter(), true, crate::Moment::now()).finish(order, 0, None);
+    let request = wire::EncodedForward::new(sent.iter(), crate::Moment::now()).finish(order, 0, None);
     let answer = a.market.handle_request(&NodeId::new("b", 1), request).await;
     let report: IngestReport = wire::decode_report(answer, 1).unwrap().into();
     assert_eq!((report.accepted, codes(&report)), (0, vec![(0, "not_owner")]));
@@ -608,7 +617,6 @@ async fn state_waits_for_a_link_to_its_owner() {
     assert_eq!(taps[1].merged(), [("B3".to_owned(), "bars 7".to_owned())]);
 }
 
-/// Nodes of version 0.2 send only bars, without a name.
 #[tokio::test]
 async fn derived_state_without_a_tap_name_reaches_the_bars() {
     use prost::Message as _;
@@ -633,7 +641,7 @@ async fn new_symbol_waits_one_second_for_a_peer_that_never_confirms() {
     network.add_node(&b, Arc::new(StubNode::default()), MemberState::Ready);
     let view = network.endpoint(&a);
     let (pubsub, clock) = (PubSub::new(view.clone()), Clock::of_runtime(1));
-    let seams = MarketSeams { members: view.clone(), peers: view, pubsub, clock, taps: Vec::new() };
+    let seams = MarketSeams { members: view.clone(), peers: view, pubsub, clock, taps: Vec::new(), recorder: None };
     let market = Market::new(MarketConfig::default(), seams);
     network.set_state(&a, MemberState::Ready);
     market.view_changed(&market.0.members.view());

@@ -8,7 +8,7 @@ use crate::{
         records::{ANY_DELIMITER, split_records},
         verdicts::Verdicts,
     },
-    text::{to_utf8, unsupported_format, without_padding},
+    text::{bare_line, to_utf8, unsupported_format},
 };
 
 /// The table in the body of a request.
@@ -47,10 +47,7 @@ pub fn read_bar_body(
     let columns = columns.map(str::parse).transpose()?.unwrap_or_default();
     let options = BarOptions { interval: Some(interval), columns, times };
     let text = to_utf8(body);
-    let lines = || {
-        split_records(&text, ANY_DELIMITER)
-            .map(|line| without_padding(line.strip_prefix(b"\xef\xbb\xbf").unwrap_or(line)))
-    };
+    let lines = || split_records(&text, ANY_DELIMITER).map(bare_line);
     let first: Vec<&[u8]> = lines().take(BarTable::FIRST_LINES).collect();
     let Some(mut table) = BarTable::detect(&first, BarFile::default(), &options)? else {
         return match lines().skip(first.len()).all(<[u8]>::is_empty) {

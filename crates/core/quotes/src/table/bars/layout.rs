@@ -221,6 +221,14 @@ impl Layout {
         };
         let top = &lines[..dated_row.or(first_row).map_or(lines.len(), |(at, _)| at)];
         let above = &lines[..first_row.map_or(lines.len(), |(at, _)| at)];
+        // A column whose name has another encoding would be ignored.
+        if given.is_empty()
+            && let Some(at) = top.iter().position(|line| std::str::from_utf8(line).is_err())
+        {
+            let message = "the line is not UTF-8 text; save the file as UTF-8, or name its columns with --columns";
+            return Err(BarTableError::at(at as u64 + 1, message.to_owned()));
+        }
+
         // A title above the header can name the prices too.
         let names_prices = |cells: &[&[u8]]| is_header(&without_prefix(cells));
         let headers = (0..top.len()).filter_map(|at| Some((at, find_line(&top[at..=at], names_prices)?.1)));

@@ -92,8 +92,7 @@ impl Role {
     pub(super) fn of(name: &[u8]) -> Option<(Self, usize)> {
         // Alpha Vantage numbers its columns.
         let name = normalized(if begins_like(name, "0. ") { &name[3..] } else { name });
-        let latin1 = |_| name.iter().copied().map(char::from).collect();
-        let name = std::str::from_utf8(&name).map_or_else(latin1, str::to_lowercase);
+        let name = std::str::from_utf8(&name).ok()?.to_lowercase();
         let side = |side: &str| {
             let price = name.strip_prefix(side).or_else(|| name.strip_suffix(side))?;
             PRICES.iter().position(|known| *known == price)
