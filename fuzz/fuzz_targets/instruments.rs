@@ -6,8 +6,8 @@ use tickwire_market::{Decimal, InstrumentColumns, InstrumentsFile};
 
 fuzz_target!(|data: &[u8]| {
     let numbers = [("symbol".into(), "2".into()), ("name".into(), "1".into())];
-    let numbered = |_| InstrumentsFile::parse_with(data, &InstrumentColumns::new(&numbers).expect("valid columns"));
-    let Ok(file) = InstrumentsFile::parse(data).or_else(numbered) else { return };
+    let numbered = |_| InstrumentsFile::parse(data, &InstrumentColumns::new(&numbers).expect("valid columns"));
+    let Ok(file) = InstrumentsFile::parse(data, &InstrumentColumns::default()).or_else(numbered) else { return };
     let [taken, repaired, _] = file.verdicts.totals();
     assert_eq!(taken + repaired, file.instruments.iter().len() as u64);
     for (_, instrument) in file.instruments.iter() {

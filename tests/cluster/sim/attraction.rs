@@ -27,9 +27,7 @@ const FOUND: &[Found<AttractionMutation>] = &[
 
 /// The simulated publishers are slow, and runs are short.
 pub(crate) fn config() -> AttractionConfig {
-    let mut config = AttractionConfig::default();
-    (config.rate_min, config.stay_time) = (10, Duration::from_secs(3));
-    config
+    AttractionConfig { rate_min: 10, stay_time: Duration::from_secs(3), ..AttractionConfig::default() }
 }
 
 pub(crate) async fn start(world: &mut World, names: &[&str], config: AttractionConfig) {

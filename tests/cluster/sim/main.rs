@@ -43,7 +43,6 @@ mod scripts;
 mod seeds;
 mod sessions;
 mod shared_state;
-mod signs;
 mod singletons;
 mod sinks;
 mod site_queue;

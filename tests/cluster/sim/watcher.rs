@@ -79,7 +79,7 @@ impl Watcher {
             // The order of the branches must not be random, or the seed would not decide the run.
             biased;
             () = node.disconnected.cancelled() => return,
-            joined = node.market.full_snapshot( request).wait() => joined.unwrap(),
+            joined = node.market.join(request).wait() => joined.unwrap(),
         };
         subscription.start(joined.floor);
         let mut presence = self.track_presence(node);

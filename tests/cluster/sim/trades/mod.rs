@@ -50,9 +50,7 @@ fn with_clients(seed: u64, remembered: usize, scenario: impl AsyncFnOnce(&mut Wo
 }
 
 fn start(world: &mut World, name: &str, remembered: usize) {
-    let mut config = TradesConfig::default();
-    config.remembered_min = remembered;
-    config.remembered_max = remembered;
+    let config = TradesConfig { remembered_min: remembered, remembered_max: remembered, ..TradesConfig::default() };
     world.start(name);
     world.shared.running_nodes.lock().unwrap().values().for_each(|node| node.market.remember_trades(config));
 }
@@ -136,8 +134,7 @@ fn crash_after_rolling_restart(seed: u64) -> u64 {
 }
 
 fn cancellation(symbol: &Symbol, id: u64) -> Quote {
-    let mut terms = TradeTerms::default();
-    terms.action = TradeAction::Cancel;
+    let terms = TradeTerms { action: TradeAction::Cancel, ..TradeTerms::default() };
     Quote::new_trade(QuoteFields::new(symbol.clone()), Some(id.to_string().into()), terms).unwrap()
 }
 
