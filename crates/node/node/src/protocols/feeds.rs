@@ -8,7 +8,7 @@ use std::{sync::Arc, time::Duration};
 
 use tickwire_access::settings::ActiveSettings;
 use tickwire_feeds::{
-    BookOptions, FeedConfig, FeedHealth, FeedKind, FeedState, FeedStatus, Feeds, LiveOptions, Offered, QuoteSink,
+    BookOptions, FeedConfig, FeedHealth, FeedKind, FeedState, FeedStatus, Feeds, Offered, QuoteSink,
     Refusal, SinkError, WebSocketFeed, simulated::SimulatedPast,
 };
 use tickwire_market::{BookBudget, Decimal, Quote, SignedSymbols, Symbol};
@@ -33,16 +33,9 @@ pub struct RunningFeeds {
 #[derive(Debug)]
 struct Running {
     config: FeedConfig,
-    options: FeedOptions,
+    books: Option<BookOptions>,
     feed: Feeds,
     tasks: Tasks,
-}
-
-/// The settings that have no field in [`FeedConfig`].
-#[derive(Debug, Clone, PartialEq)]
-struct FeedOptions {
-    books: Option<BookOptions>,
-    live: LiveOptions,
 }
 
 /// The status of a feed on this node.
@@ -99,11 +92,8 @@ impl RunningFeeds {
         /// A feed stops between two quotes. A feed that hangs for longer is abandoned.
         const STOP_TIMEOUT: Duration = Duration::from_secs(5);
         let configs = &settings.config.feeds;
-        let options = |config: &FeedConfig| FeedOptions {
-            books: settings.extra.feed_books.get(&config.name).cloned(),
-            live: settings.extra.live_options.get(&config.name).cloned().unwrap_or_default(),
-        };
-        let stays = |feed: &Running| configs.contains(&feed.config) && options(&feed.config) == feed.options;
+        let books = |config: &FeedConfig| settings.config.feed_books.get(&config.name).cloned();
+        let stays = |feed: &Running| configs.contains(&feed.config) && books(&feed.config) == feed.books;
         let ending: Vec<_> = {
             let mut running = self.running.lock();
             running.extract_if(.., |feed| !stays(feed)).map(|feed| feed.tasks).collect()
@@ -122,12 +112,12 @@ impl RunningFeeds {
         for config in configs {
             running.push(match before.iter().position(|feed| feed.config == *config) {
                 Some(at) => before.swap_remove(at),
-                None => self.start(config, options(config), has_earlier_run),
+                None => self.start(config, books(config), has_earlier_run),
             });
         }
     }
 
-    fn start(&self, config: &FeedConfig, options: FeedOptions, has_earlier_run: bool) -> Running {
+    fn start(&self, config: &FeedConfig, books: Option<BookOptions>, has_earlier_run: bool) -> Running {
         if matches!(&config.kind, FeedKind::Replay(replay) if !replay.keep_times)
             && !self.node.quotes.peers.is_single_node()
         {
@@ -140,11 +130,11 @@ impl RunningFeeds {
         let sink = Arc::new(NodeSink {
             quotes: self.sink.of_feed(&config.name),
             node: Arc::clone(&self.node),
-            options: options.clone(),
+            books: books.clone(),
             has_earlier_run,
         });
         let feed = Feeds::start(vec![config.clone()], &sink, tasks.tracker(), tasks.cancelled());
-        Running { config: config.clone(), options, feed, tasks }
+        Running { config: config.clone(), books, feed, tasks }
     }
 
     /// The status of all feeds.
@@ -168,7 +158,7 @@ impl RunningFeeds {
 #[derive(Debug)]
 struct NodeSink {
     quotes: FeedSink,
-    options: FeedOptions,
+    books: Option<BookOptions>,
     node: Arc<Node>,
     has_earlier_run: bool,
 }
@@ -178,19 +168,12 @@ impl QuoteSink for NodeSink {
         self.quotes.offer(quotes)
     }
 
-    fn offer_with_books(
-        &self,
-        quotes: Vec<Quote>,
-    ) -> impl Future<Output = Result<(Offered, Vec<(Symbol, Refusal)>), SinkError>> + Send {
-        self.quotes.offer_with_books(quotes)
-    }
-
     fn notify(&self, notices: Vec<Quote>) -> impl Future<Output = ()> + Send {
         self.quotes.notify(notices)
     }
 
     fn books(&self) -> Option<&BookOptions> {
-        self.options.books.as_ref()
+        self.books.as_ref()
     }
 
     fn has_earlier_run(&self) -> bool {
@@ -199,10 +182,6 @@ impl QuoteSink for NodeSink {
 
     fn signed_symbols(&self) -> SignedSymbols {
         self.node.market.field_names().signed().clone()
-    }
-
-    fn live_options(&self) -> LiveOptions {
-        self.options.live.clone()
     }
 
     fn book_budget(&self) -> Arc<BookBudget> {

@@ -2,7 +2,7 @@
 
 use http::HeaderMap;
 use tickwire_auth::Principal;
-use tickwire_market::{Batch, FullReport, Market};
+use tickwire_market::{Batch, IngestReport, Market};
 use tickwire_runtime::traces::{TracedRequest, Traces};
 use tracing::Instrument as _;
 
@@ -16,7 +16,7 @@ pub(super) fn publish(
     client: &Principal,
     headers: &HeaderMap,
     mut batch: Batch,
-) -> impl Future<Output = FullReport> + use<> {
+) -> impl Future<Output = IngestReport> + use<> {
     if let Some(name) = client.name() {
         batch = batch.published_by(name);
     }
@@ -30,7 +30,7 @@ pub(super) fn offer(
     market: &Market,
     batch: Batch,
     traced: Option<TracedRequest>,
-) -> impl Future<Output = FullReport> + use<> {
+) -> impl Future<Output = IngestReport> + use<> {
     let quotes = batch.len();
     let answer = match &traced {
         Some(traced) => traced.log().in_scope(|| market.offer_from_client(batch.traced(traced.cause()))),

@@ -5,10 +5,7 @@ use std::time::Duration;
 use serde_json::{Value, json};
 use tickwire_pubsub::MemberState;
 use tickwire_runtime::{memory, metrics, telemetry, telemetry::Counters};
-use tickwire_workers::{
-    TopicLoad,
-    survey::{ClientReport, ClosedSocket, SocketNumber, SocketReport, UserReport},
-};
+use tickwire_workers::survey::{ClientReport, ClosedSocket, SocketNumber, SocketReport, TopicReport, UserReport};
 
 use super::{
     Observer, Row, ViewQuery,
@@ -26,7 +23,7 @@ impl Observer {
         let view = self.views().find(|view| view.name == query.view)?;
         let mut rows = match view.name {
             "sockets" => self.workers.pool().sockets(query.for_sockets()).await.iter().map(socket_row).collect(),
-            "topics" => self.workers.pool().topic_loads(query.for_topics()).await.iter().map(topic_row).collect(),
+            "topics" => self.workers.pool().topics(query.for_topics()).await.iter().map(topic_row).collect(),
             "users" => self.workers.users(query.for_users()).await.into_iter().map(user_row).collect(),
             "memory" => self.memory_parts().into_iter().map(memory_row).collect(),
             "nodes" => vec![self.node_row().await],
@@ -196,14 +193,13 @@ fn closed_row(socket: &ClosedSocket) -> Row {
     columns
 }
 
-fn topic_row(load: &TopicLoad) -> Row {
-    let topic = &load.report;
+fn topic_row(topic: &TopicReport) -> Row {
     row(json!({
         "topic": topic.topic.as_str(),
         "subscribers": topic.subscribers,
         "messages_per_second": topic.messages_per_second,
         "bytes_per_second": topic.bytes_per_second,
-        "deliveries_per_second": load.deliveries_per_second.round(),
+        "deliveries_per_second": topic.deliveries_per_second.round(),
         "quiet_s": topic.quiet.map(seconds),
     }))
 }

@@ -33,7 +33,7 @@ const RETRIES_MAX: usize = 150;
 pub(super) async fn last_prices(node: &Node, symbols: Vec<Symbol>) -> Vec<(Symbol, Decimal)> {
     if node.bars.persistence.is_configured() {
         // A node that never starts must not stop the feed. Owners that still wait for a folder do not answer.
-        let _ = tokio::time::timeout(FORMATION_TIMEOUT, node.formation.formed()).await;
+        let _ = tokio::time::timeout(FORMATION_TIMEOUT, node.formation.completed()).await;
     }
     let market = &node.quotes.market;
     let read = |symbol: Symbol| async move {

@@ -52,10 +52,6 @@ impl FeedSink {
 }
 
 impl QuoteSink for FeedSink {
-    async fn offer(&self, quotes: Vec<Quote>) -> Result<Offered, SinkError> {
-        Ok(self.offer_with_books(quotes).await?.0)
-    }
-
     async fn notify(&self, notices: Vec<Quote>) {
         publish::offer(&self.market, notices.into(), None).await;
     }
@@ -64,14 +60,13 @@ impl QuoteSink for FeedSink {
         self.market.book_budget()
     }
 
-    async fn offer_with_books(&self, quotes: Vec<Quote>) -> Result<(Offered, Vec<(Symbol, Refusal)>), SinkError> {
+    async fn offer(&self, quotes: Vec<Quote>) -> Result<Offered, SinkError> {
         // The copy is needed for retryable rejections, which the feed offers again.
         let batch = Batch::from(quotes.clone()).published_by(&self.feed);
         let traced = self.traces.as_ref().and_then(|traces| traces.feed());
         let report = publish::offer(&self.market, batch, traced).await;
         let mut offered = Offered { accepted: report.accepted, ..Offered::default() };
         let mut quotes: Vec<_> = quotes.into_iter().map(Some).collect();
-        let mut refusals = Vec::new();
         for rejected in report.rejected {
             match quotes.get_mut(rejected.index as usize).and_then(Option::take) {
                 // A store can stay away for hours, and the quotes of the feed must not wait behind its trades.
@@ -85,13 +80,13 @@ impl QuoteSink for FeedSink {
                     if refusal != Some(Refusal::Lost) {
                         self.log_rejection(&quote, code);
                     }
-                    refusals.extend(refusal.map(|refusal| (quote.symbol().clone(), refusal)));
+                    offered.refusals.extend(refusal.map(|refusal| (quote.symbol().clone(), refusal)));
                     offered.rejected += 1;
                 }
                 None => offered.rejected += 1,
             }
         }
-        Ok((offered, refusals))
+        Ok(offered)
     }
 }
 
@@ -111,7 +106,7 @@ mod tests {
         let pubsub = PubSub::new(node.clone());
         let clock = Clock::system();
         let ahead_us = clock.now().unix_us + 30_000_000;
-        let seams = MarketSeams { members: node.clone(), peers: node, pubsub, clock, taps: Vec::new() };
+        let seams = MarketSeams { members: node.clone(), peers: node, pubsub, clock, taps: Vec::new(), recorder: None };
         let market = MarketSink { market: Market::new(MarketConfig::default(), seams), traces: None };
         let fields = QuoteFields::new("EURUSD".parse().unwrap());
         let quote = QuoteFields { bid: Some("1.1".parse().unwrap()), ts: Some(ahead_us), ..fields };

@@ -37,7 +37,7 @@ impl VenueFeeds {
 
     /// A changed feed stays on its node. Otherwise it would move to a node that still has the old settings.
     pub(super) async fn replace(&self, settings: &ActiveSettings) {
-        let venues = &settings.extra.venues;
+        let venues = &settings.config.venues;
         self.end_where(|name| !venues.contains_key(name)).await;
         let mut candidates = self.candidates.lock();
         candidates.retain(|name, _| venues.contains_key(name));

@@ -91,10 +91,6 @@ impl EncodedResponse {
             if let Some(status) = status_in(message) {
                 return status.encode(&message.topic);
             }
-            if let Some(response) = topic_type().to_grpc_response(&message.topic, Some(&message.event), payload.bytes())
-            {
-                return response;
-            }
             let typed = topic_type().to_protobuf(&message.topic, Some(&message.event), payload.bytes());
             encode(&message.topic, typed.ok_or_else(|| event(&message.event, payload, *n)))
         };
@@ -111,9 +107,6 @@ impl EncodedResponse {
 
     /// Encodes the first value of a topic.
     pub(super) fn first(permit: &ReadPermit, json: Bytes) -> Self {
-        if let Some(response) = permit.topic_type().to_grpc_response(permit.name(), None, &json) {
-            return Self::Complete(response);
-        }
         let typed = permit.topic_type().to_protobuf(permit.name(), None, &json);
         Self::Complete(encode(permit.name(), typed.ok_or_else(|| event("snapshot", &Payload::Json(json), 1))))
     }

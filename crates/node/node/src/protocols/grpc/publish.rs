@@ -21,7 +21,7 @@ use http::HeaderMap;
 use metrics::counter;
 use tickwire_access::{gate, revocations::RightsWatch};
 use tickwire_auth::{Identity, Principal};
-use tickwire_market::{Batch, FullReport, Rejected};
+use tickwire_market::{Batch, IngestReport, Rejected};
 use tickwire_proto::v1 as pb;
 use tickwire_runtime::metrics::GRPC_PUBLISH_PAUSES;
 use tickwire_timing::Backoff;
@@ -102,7 +102,7 @@ struct OfferedBatch {
     quotes: u64,
 }
 
-type PendingReport = Either<Ready<Result<FullReport, JoinError>>, JoinHandle<FullReport>>;
+type PendingReport = Either<Ready<Result<IngestReport, JoinError>>, JoinHandle<IngestReport>>;
 
 /// The messages of a publisher. They end with the stream, when the node drains, with the credential, or at the deadline
 /// of the call.
@@ -147,7 +147,7 @@ impl Batches {
     }
 
     /// The report on the next batch, and its number of quotes. A batch is always ingested completely.
-    async fn ingest_next(&mut self) -> Result<Option<(FullReport, u64)>, GrpcError> {
+    async fn ingest_next(&mut self) -> Result<Option<(IngestReport, u64)>, GrpcError> {
         loop {
             let next = if let Some(OfferedBatch { report, quotes }) = self.offered.front_mut() {
                 let has_room = self.window.has_room(Instant::now());
@@ -204,7 +204,7 @@ impl Batches {
 
 /// Lets a task take the answers of the owners, even if the client cancels its call or stops reading. The quotes of a
 /// symbol that moves wait for all earlier answers, also those to other publishers.
-fn detach(node: &Node, mut report: BoxFuture<'static, FullReport>) -> PendingReport {
+fn detach(node: &Node, mut report: BoxFuture<'static, IngestReport>) -> PendingReport {
     match (&mut report).now_or_never() {
         Some(report) => Either::Left(ready(Ok(report))),
         None => Either::Right(node.lifecycle.frontend.tracker().spawn(report)),
@@ -286,7 +286,7 @@ struct Total {
 
 impl Total {
     /// Adds the report of a batch with this number of quotes.
-    fn add(&mut self, report: FullReport, quotes: u64) {
+    fn add(&mut self, report: IngestReport, quotes: u64) {
         self.answer.accepted += report.accepted;
         self.answer.without_bar += report.without_bar;
         self.answer.rejected_total += report.rejected.len() as u64;

@@ -10,17 +10,14 @@ use std::{
 use futures_util::{Stream, stream};
 use hashbrown::HashMap;
 use tickwire_access::{admission::Connection, sessions::SessionOrigin};
-use tickwire_market::{Moment, State, Symbol};
+use tickwire_market::{Moment, State, Symbol, decode::update_from_json};
 use tickwire_proto::v1::{GetQuoteRequest, GetQuoteResponse, SubscribeRequest};
 use tickwire_pubsub::{Delivery, Topic};
-use tickwire_topics::{
-    reading::{
-        Form, Opened, ReadError, ReadPermit, TopicType, Updates, Version,
-        params::MAX_RATE_LONGEST,
-        progress::{Advance, after_greeting},
-        streams::{ReaderEvent, StreamSubscription},
-    },
-    ticker::protobuf,
+use tickwire_topics::reading::{
+    Form, Opened, ReadError, ReadPermit, TopicType, Updates, Version,
+    params::MAX_RATE_LONGEST,
+    progress::{Advance, after_greeting},
+    streams::{ReaderEvent, StreamSubscription},
 };
 use tokio::time::Sleep;
 use tonic::{Code, Request, Status};
@@ -206,10 +203,10 @@ pub(super) async fn get_quote(
     let request = call.with_deadline(only(request.into_inner())).await?;
     let version = Version::of_option(request.allow_delayed);
     let symbol = version.symbol(&settings, &principal, Symbol::new(&request.symbol)?)?;
-    let latest = call.with_deadline(async { Ok(state.market.full_latest(&symbol).wait().await?) }).await?;
+    let latest = call.with_deadline(async { Ok(state.market.latest(&symbol).wait().await?) }).await?;
     state.user_sessions.record_request(&principal, SessionOrigin::connection("grpc_unary", address));
 
-    let quote = protobuf::update(&latest.quote).ok_or_else(GrpcError::internal)?;
+    let quote = update_from_json(&latest.quote).map_err(|_| GrpcError::internal())?;
     let halt = latest.halt.as_deref().map(Into::into);
     let age_us = u64::try_from(latest.age.as_micros()).unwrap_or(u64::MAX);
     let state = latest.status.state.as_str().to_owned();

@@ -99,7 +99,7 @@ pub(super) async fn read(
             None => "quote that has bid and ask or a last price, or its first trade,",
         };
         check_room(&state, &symbol, history.price).await?;
-        let is_left_out = |series| !settings.extra.bar_prices.includes(&symbol, series);
+        let is_left_out = |series| !settings.config.bar_prices.includes(&symbol, series);
         if price.map_or(is_left_out(BarPrice::Mid) && is_left_out(BarPrice::Trade), is_left_out) {
             return Err(HttpProblem::not_found("unknown_symbol", format!("bars.price gives {symbol} no such bars.")));
         }
@@ -209,8 +209,7 @@ async fn is_owner_full(state: &Node, symbol: &Symbol, price: BarPrice) -> bool {
         return false;
     }
     let load = state.peers.ask(&owner, &ReadLoad, DEADLINE).await;
-    let has_usual_room = |symbols| symbols <= BarsConfig::default().symbols as u64;
-    load.is_ok_and(|load| !load.has_room_for_bars.unwrap_or_else(|| has_usual_room(load.symbols)))
+    load.is_ok_and(|load| load.has_room_for_bars == Some(false))
 }
 
 fn query(params: &BarsParams, format: BarsFormat, hours: Option<&MarketHours>) -> Result<BarsQuery, HttpProblem> {

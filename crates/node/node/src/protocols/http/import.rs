@@ -124,10 +124,6 @@ async fn import(state: &Node, symbol: &Symbol, table: CheckedTable, only_checks:
     let interval = import.interval;
     let name = SeriesName::new(symbol, price);
     state.bars.check_import(&name).await?;
-    if import.has_sign() {
-        let allowed = if only_checks { state.market.check_sign_readers() } else { state.market.allow_signs() };
-        allowed.map_err(ImportError::from)?;
-    }
 
     let marked = if only_checks { 0 } else { mark_skipped(state, &name, &mut import, &skipped).await? };
     let for_copy = if only_checks { None } else { delayed_part(state, symbol, &import, &mut warnings) };

@@ -30,7 +30,7 @@ pub(super) struct NamedQuotes<'a> {
 impl<'a> NamedQuotes<'a> {
     pub(super) async fn read(state: &Node, symbols: &'a [Symbol], settings: &ActiveSettings) -> Self {
         let read = |symbol| async move {
-            join(state.market.full_latest(symbol).wait(), state.derived_source.statistics_of(symbol)).await
+            join(state.market.latest(symbol).wait(), state.derived_source.statistics_of(symbol)).await
         };
         let reads: Vec<_> = symbols.iter().map(read).collect();
         let quotes: Vec<_> = stream::iter(reads).buffered(READS_AT_ONCE).collect().await;

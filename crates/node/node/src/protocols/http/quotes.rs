@@ -15,7 +15,7 @@ use serde_json::{Value, json};
 use tickwire_access::settings::ActiveSettings;
 use tickwire_auth::Principal;
 use tickwire_market::{
-    Batch, BodyNotes, FieldNames, FullReport, Latest, LatestError, Market, Rejected, Symbol, add_halt,
+    Batch, BodyNotes, FieldNames, IngestReport, Latest, LatestError, Market, Rejected, Symbol, add_halt,
     decode::BodyError,
 };
 use tickwire_pubsub::{NodeId, json::append_members};
@@ -77,7 +77,7 @@ pub(super) async fn ingest(
     let body = body.await?;
     let quotes_max = state.market.config().batch_max;
     let names = state.market.field_names();
-    let (mut notes, batch) = match decode {
+    let (notes, batch) = match decode {
         Some(decode) => {
             decode(names, &body, quotes_max).map(|batch| (BodyNotes::of_json(&batch), batch)).map_err(refused_body)?
         }
@@ -85,10 +85,6 @@ pub(super) async fn ingest(
     };
     // The owners of the symbols may take a while, so the memory of the body is freed now.
     drop(body);
-    if state.market.may_drop_fields(&batch) {
-        let warning = "a node of this cluster has an older version, which takes prices without their named fields";
-        notes.get_or_insert_default().warnings.push(warning.to_owned());
-    }
     let report = publish::publish(&state.market, state.traces.as_deref(), principal, headers, batch).await;
     if report.is_busy() {
         let detail =
@@ -99,8 +95,8 @@ pub(super) async fn ingest(
     Ok(accepted_answer(&report, notes.as_deref()))
 }
 
-fn accepted_answer(report: &FullReport, notes: Option<&BodyNotes>) -> String {
-    let FullReport { accepted, duplicates, without_bar, rejected } = report;
+fn accepted_answer(report: &IngestReport, notes: Option<&BodyNotes>) -> String {
+    let IngestReport { accepted, duplicates, without_bar, rejected } = report;
     if rejected.is_empty() && *without_bar == 0 && notes.is_none_or(|notes| notes.warnings.is_empty()) {
         return format!(r#"{{"accepted":{accepted},"duplicates":{duplicates},"rejected":[],"rejected_total":0}}"#);
     }
@@ -116,7 +112,7 @@ pub(super) fn refused_body(error: BodyError) -> HttpProblem {
     }
 }
 
-fn members(report: &FullReport, notes: Option<&BodyNotes>) -> impl Iterator<Item = (&'static str, Value)> {
+fn members(report: &IngestReport, notes: Option<&BodyNotes>) -> impl Iterator<Item = (&'static str, Value)> {
     let rejected = report.rejected.iter().take(REJECTIONS_MAX).map(|rejected| rejection(rejected, notes)).collect();
     let warnings = notes.filter(|notes| !notes.warnings.is_empty()).map(|notes| ("warnings", json!(notes.warnings)));
     let always = [
@@ -266,7 +262,7 @@ pub(super) async fn one(
     PathText(text): PathText,
 ) -> Result<Response, HttpProblem> {
     let symbol = version.symbol(&state.settings.load(), &client.principal, symbol(&text)?)?;
-    let latest = state.market.full_latest(&symbol).wait();
+    let latest = state.market.latest(&symbol).wait();
     let statistics = state.derived_source.statistics_of(&symbol).map(Ok);
     match future::try_join(latest, statistics).await {
         Ok((latest, statistics)) => {

@@ -15,7 +15,7 @@ use tickwire_channels::{
 use tickwire_market::{Answer, Moment};
 use tickwire_pubsub::Payload;
 use tickwire_runtime::telemetry;
-use tickwire_topics::reading::{Catalog, Form, Hold, Opened, ReadError, Updates, refuse};
+use tickwire_topics::reading::{Catalog, Form, Opened, ReadError, TopicLease, Updates, refuse};
 
 pub(super) const UNHANDLED: &str = "unhandled event";
 
@@ -115,7 +115,7 @@ fn joined(
     events: Events,
     min_interval: Option<Duration>,
 ) -> Result<Joined, Refusal> {
-    let Opened { first, floor, hold, .. } = opened.map_err(refusal)?;
+    let Opened { first, position: floor, lease: hold, .. } = opened.map_err(refusal)?;
     let mut joined = match events {
         Events::Ping if hold.is_none() => Joined::new(QuotesChannel),
         Events::Ping => Joined::new(ReadChannel { reason: UNHANDLED, _hold: hold }),
@@ -157,7 +157,7 @@ fn refusal(error: ReadError) -> Refusal {
 /// Keeps the messages coming until the client leaves.
 struct ReadChannel {
     reason: &'static str,
-    _hold: Option<Hold>,
+    _hold: Option<TopicLease>,
 }
 
 impl Channel for ReadChannel {
