@@ -1,6 +1,6 @@
 // Saved bars stay, and count once, wherever their symbols move.
 import assert from "node:assert/strict";
-import { existsSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { readFileSync, rmSync, writeFileSync } from "node:fs";
 import { describe, test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import {
@@ -126,29 +126,22 @@ describe("saved bars", { concurrency: 2 }, () => {
     await same("no mark", async () => (await read(3000)).missing ?? [], [], [node]);
   });
 
-  test("a conversion names its store, and reports a wrong path and damage", async (t) => {
+  test("a compaction reports the size, and warns of damage", async (t) => {
     const node = await startNode(t, store);
     await formCluster([node]);
     await publish(node, range(0, 100));
     await node.down();
-    const convert = (format, folder = node.data) =>
-      tickwire(["store", "compact", "--format", format, "-c", fileWith("store.toml", store(folder))]);
+    const compact = () => tickwire(["store", "compact", "-c", fileWith("store.toml", store(node.data))]);
 
-    assert.equal((await convert("2")).code, 2);
-    assert.equal((await convert("1", `${node.data}/typo`)).code, 1);
-    assert.ok(!existsSync(`${node.data}/typo`));
-
-    const intact = await convert("3");
+    const intact = await compact();
     assert.equal(intact.code, 0, intact.stderr);
-    assert.match(intact.stdout, /state has format 3 now/);
+    assert.match(intact.stdout, /MiB before, .* MiB now/);
 
     const file = `${node.data}/state/state.redb`;
     const content = readFileSync(file);
     content[blockRanges(content, "")[0].start + 20] ^= 16;
     writeFileSync(file, content);
-    const damaged = await convert("1");
-    assert.equal(damaged.code, 1);
-    assert.match(damaged.stderr, /was damaged/);
+    assert.match((await compact()).stderr, /was damaged/);
   });
 
   test("a deleted data directory is written again", async (t) => {

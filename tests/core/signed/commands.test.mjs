@@ -60,7 +60,7 @@ fields = { bid = "b", bid_size = "B", ask = "a", ask_size = "A" }
   assert.deepEqual(sizes, ["0", undefined], stderr);
 });
 
-test("a backup keeps signed prices, and its store refuses the format without signs", async (t) => {
+test("a backup keeps signed prices", async (t) => {
   const node = await startNode(t, settings(["WTI"]));
   await node.publish({ symbol: "WTI", last: "-36.98" });
   await node.down();
@@ -70,7 +70,6 @@ test("a backup keeps signed prices, and its store refuses the format without sig
   const config = fileWith("restored.toml", embedded(folder));
   const { code, stderr } = await tickwire(["store", "import", backup, "-c", config]);
   assert.equal(code, 0, stderr);
-  assert.match((await tickwire(["store", "compact", "--format", "1", "-c", config])).stderr, /zero or negative prices/);
 
   const restored = await startNode(t, settings(["WTI"], "", () => embedded(folder)));
   assert.equal((await get(restored, "/v1/quotes/WTI")).last, "-36.98");

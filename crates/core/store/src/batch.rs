@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 
-use crate::{Change, Committed, KEY_BYTES_MAX, StoreError, StoreStamp, format::SIGNED_KEY};
+use crate::{Change, Committed, KEY_BYTES_MAX, StoreError, StoreStamp};
 
 /// A batch in the order of its keys, so that two writers lock rows in the same order.
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -59,11 +59,6 @@ impl Batch {
             }
         }
         Ok(Self { changes: merged.into_iter().collect() })
-    }
-
-    /// Whether it stores [`SIGNED_KEY`].
-    pub(crate) fn needs_signs(&self) -> bool {
-        self.changes.get(SIGNED_KEY.as_bytes()).is_some_and(|change| change.put.is_some())
     }
 
     /// The keys that only disappear, with the newest stamps that may disappear.

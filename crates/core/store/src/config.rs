@@ -119,14 +119,12 @@ pub struct RedisConfig {
     pub url: SecretUrl,
     /// The keys in the server begin with it, in braces. Clusters that share a server need different prefixes.
     pub prefix: String,
-    /// A PEM file with the authorities that sign the certificate of the server. By default, those of the system.
-    pub authorities: Option<PathBuf>,
 }
 
 impl RedisConfig {
-    /// The prefix `tickwire`, and the authorities of the system.
+    /// A server with the prefix `tickwire`.
     pub fn new(url: impl Into<SecretUrl>) -> Self {
-        Self { url: url.into(), prefix: "tickwire".to_owned(), authorities: None }
+        Self { url: url.into(), prefix: "tickwire".to_owned() }
     }
 }
 

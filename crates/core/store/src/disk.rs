@@ -7,7 +7,6 @@ const RESERVE_BYTES_MAX: u64 = 256 << 20;
 
 /// The size of a file system, and the part of it that this user can still fill.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct DiskSpace {
     /// The whole size.
     pub bytes: u64,
@@ -51,7 +50,6 @@ impl DiskSpace {
 
 /// How large a log or a queue on disk may be.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum SizeLimit {
     /// The operator has chosen this size, so it applies to all records.
     Fixed(u64),

@@ -5,6 +5,7 @@ mod engine;
 mod folder;
 mod header;
 mod journal;
+mod last_release;
 mod page;
 mod read_only;
 mod reader;
@@ -41,13 +42,11 @@ use tokio::sync::Semaphore;
 use self::{
     engine::{Engine, Route},
     folder::{Folder, io_error},
-    tree::Layout,
 };
 use crate::{
     Change, Committed, EmbeddedConfig, Entry, Status, Store, StoreError, Warning,
     batch::Batch,
     blocking::{blocking, blocking_in_turn},
-    format::SIGNED_KEY,
     pages::{self, KeyRange, PageRequest},
     store::{Pages, ReadKeys},
 };
@@ -136,13 +135,7 @@ impl Store for EmbeddedStore {
             let batch = Batch::new(changes)?;
             self.file.check_writable()?;
             let file = Arc::clone(&self.file);
-            blocking(move || {
-                if batch.needs_signs() {
-                    file.exclusively(Engine::raise_format)?;
-                }
-                file.run(|engine| engine.commit(&batch, file.route()))
-            })
-            .await
+            blocking(move || file.run(|engine| engine.commit(&batch, file.route()))).await
         }
         .boxed()
     }
@@ -160,11 +153,6 @@ impl Store for EmbeddedStore {
     fn compact(&self) -> BoxFuture<'_, Result<(), StoreError>> {
         let file = Arc::clone(&self.file);
         blocking(move || file.compact()).boxed()
-    }
-
-    fn convert(&self, format: u32) -> BoxFuture<'_, Result<(), StoreError>> {
-        let file = Arc::clone(&self.file);
-        blocking(move || file.convert(format)).boxed()
     }
 
     fn use_journal(&self, is_used: bool) -> BoxFuture<'_, Result<(), StoreError>> {
@@ -264,11 +252,7 @@ impl StateFile {
             self.close();
         }
 
-        let (size, versions) = self.run(|engine| {
-            // What matters for a rollback is the format in which this process leaves the file.
-            let versions = if self.config.is_read_only { &engine.versions_at_open } else { &engine.folded_versions };
-            Ok((engine.size(), versions.clone()))
-        })?;
+        let (size, versions) = self.run(|engine| Ok((engine.size(), engine.versions.clone())))?;
         let files = || Ok((fs::metadata(&self.folder.file)?, self.folder.damaged_files()?));
         let (file, mut damaged) = files().map_err(|error| io_error(&self.folder.file, &error))?;
         if self.reads_copy.load(Ordering::Relaxed) {
@@ -310,21 +294,6 @@ impl StateFile {
     fn compact(&self) -> Result<(), StoreError> {
         self.check_writable()?;
         self.exclusively(Engine::compact)
-    }
-
-    fn convert(&self, format: u32) -> Result<(), StoreError> {
-        let Some(layout) = Layout::ALL.into_iter().find(|layout| layout.versions().format == format) else {
-            return Err(StoreError::Config(format!("a store can be converted to format 1 or 3, but not to {format}")));
-        };
-
-        self.check_writable()?;
-        let marks = self.run(|engine| engine.read_keys(&[SIGNED_KEY.into()].into()))?;
-        if layout == Layout::Plain && marks.values().any(Option::is_some) {
-            return Err(StoreError::Config(
-                "the store has zero or negative prices, which format 1 cannot hold".to_owned(),
-            ));
-        }
-        self.exclusively(|engine| engine.convert(layout))
     }
 
     /// Runs work that no other call may interrupt.

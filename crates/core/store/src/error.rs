@@ -6,7 +6,6 @@ use crate::KEY_BYTES_MAX;
 
 /// Why a store could not be opened, read or changed. No message contains a password.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
 pub enum StoreError {
     /// The settings are wrong. The same settings will always fail.
     #[error("{0}")]

@@ -4,10 +4,6 @@ use std::borrow::Cow;
 
 use crate::StoreError;
 
-/// The key that says that a store has zero or negative prices. Each back end raises its format before it stores this
-/// key, so that releases up to 0.6.0 refuse the store.
-pub const SIGNED_KEY: &str = "signed";
-
 /// Each back end has numbers of its own. The data names its versions, so that an older program can say what it needs.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct FormatVersions {

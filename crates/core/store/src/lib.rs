@@ -49,7 +49,6 @@ mod tls;
 pub use config::{EmbeddedConfig, PostgresConfig, RedisConfig, ShardConfig, StoreConfig, open};
 pub use disk::{DiskSpace, SizeLimit};
 pub use error::StoreError;
-pub use format::SIGNED_KEY;
 pub use pages::KeyRange;
 pub use redis::{CachedValue, RedisCache};
 pub use secret::SecretUrl;

@@ -130,11 +130,6 @@ impl PostgresStore {
         if batch.changes.is_empty() {
             return Ok(batch.committed(0));
         }
-        if batch.needs_signs() {
-            let connect = async || self.server.connect().await;
-            let raise = async |session: &mut Session| self.server.raise_format(session).await;
-            self.session.run(&self.server.place, connect, raise).await?;
-        }
 
         let encoded = |(key, stamp): (_, StoreStamp)| (key, stamp.to_bytes().to_vec());
         let (deleted, deleted_stamps): (Vec<&[u8]>, Vec<_>) = batch.deleted().map(encoded).unzip();

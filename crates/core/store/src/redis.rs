@@ -130,9 +130,6 @@ impl RedisStore {
         if batch.changes.is_empty() {
             return Ok(batch.committed(0));
         }
-        if batch.needs_signs() {
-            self.run(async |session| self.server.raise_format(session).await).await?;
-        }
 
         let changes = batch.changes.iter().map(|(key, change)| PackedChange {
             key,
@@ -142,7 +139,11 @@ impl RedisStore {
         });
         let mut command = self.script(scripts::COMMIT);
         add_changes(&mut command, changes);
-        Ok(batch.committed(self.query(&command).await?))
+        let stored = self.run(async |session| {
+            self.server.raise_format(session).await?;
+            self.server.query(session, &command).await
+        });
+        Ok(batch.committed(stored.await?))
     }
 
     async fn read_status(&self, session: &mut Session) -> Result<Status, StoreError> {

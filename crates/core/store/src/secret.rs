@@ -5,7 +5,7 @@ use std::{
     path::PathBuf,
 };
 
-use tickwire_trust::{ClientTls, read_bounded};
+use tickwire_trust::{ClientTls, read_text};
 
 use crate::blocking::blocking;
 
@@ -46,15 +46,14 @@ impl SecretUrl {
     pub(crate) async fn read_again(&self) -> Vec<Self> {
         let Some(file) = self.file.clone() else { return Vec::new() };
         // A pipe can be read only once, and would block.
-        let read = move || Ok(file.is_file().then(|| read_bounded(&file, FILE_BYTES_MAX).ok()).flatten());
-        let bytes = blocking(read).await.ok().flatten().unwrap_or_default();
-        urls_in(&String::from_utf8_lossy(&bytes)).map(Self::from).collect()
+        let read = move || Ok(file.is_file().then(|| read_text(&file, FILE_BYTES_MAX).ok()).flatten());
+        let text = blocking(read).await.ok().flatten().unwrap_or_default();
+        urls_in(&text).map(Self::from).collect()
     }
 }
 
 /// The file of an environment variable can have quotes or a list, as its value can.
 fn urls_in(text: &str) -> impl Iterator<Item = &str> {
-    let text = text.trim_start_matches('\u{feff}');
     let quote = text.chars().find(|it| !it.is_whitespace() && *it != '[').filter(|it| matches!(it, '"' | '\''));
     let words = text.split(move |it: char| it.is_whitespace() || Some(it) == quote);
     words.filter(|word| word.contains("://")).map(|url| url.trim_end_matches("#leaving"))
@@ -86,7 +85,7 @@ mod tests {
 
     #[test]
     fn urls_are_found_in_lines_quotes_and_lists() {
-        for text in ["a://1\r\nb://2#leaving\n", "\u{feff}'a://1 b://2'", "[\n \"a://1\",\"b://2#leaving\"]\n"] {
+        for text in ["a://1\r\nb://2#leaving\n", "'a://1 b://2'", "[\n \"a://1\",\"b://2#leaving\"]\n"] {
             assert_eq!(Vec::from_iter(urls_in(text)), ["a://1", "b://2"], "{text}");
         }
         assert_eq!(Vec::from_iter(urls_in("a://u:it's@1")), ["a://u:it's@1"]);

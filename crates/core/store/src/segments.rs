@@ -12,8 +12,6 @@ mod reader;
 mod recovery;
 #[cfg(test)]
 mod tests;
-mod unstable;
-pub use self::unstable::*;
 mod writer;
 
 use std::{
@@ -25,7 +23,9 @@ pub use files::segment_start;
 pub use frame::Unreadable;
 pub use reader::{BlockRead, BlockReader, LogExtent};
 pub use recovery::Repairs;
-pub use writer::{Retained, Retention, SegmentWriter};
+pub use writer::{Removal, Retained, Retention, SegmentWriter};
+
+pub use crate::locked_file::LockedFile;
 
 /// The format that this version writes, unless a block needs a later one.
 pub const FORMAT: u16 = 1;

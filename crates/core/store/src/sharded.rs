@@ -28,7 +28,6 @@ use crate::{
     Change, Committed, Entry, KEY_BYTES_MAX, ShardConfig, Status, Store, StoreError, Warning,
     config::create,
     damage,
-    format::SIGNED_KEY,
     pages::{KeyRange, Order},
     store::{ReadKeys, with_entries},
 };
@@ -154,9 +153,9 @@ impl ShardedStore {
                 return Err(StoreError::KeyTooLong(key.len()));
             }
             match &change {
-                Change::Put { key, .. } if key != SIGNED_KEY => batches[self.home(key)].push(change),
-                // Any of the databases can have an old value, and each one has a format of its own.
-                _ => batches.iter_mut().for_each(|batch| batch.push(change.clone())),
+                Change::Put { key, .. } => batches[self.home(key)].push(change),
+                // Any of the databases can have an old value.
+                Change::Delete { .. } => batches.iter_mut().for_each(|batch| batch.push(change.clone())),
             }
         }
         let commits = self.shards.iter().zip(batches).map(|(shard, batch)| self.apply_to(shard, batch));

@@ -112,12 +112,7 @@ pub trait Store: Send + Sync + Debug {
     /// while it is on its way can come back.
     fn compact(&self) -> BoxFuture<'_, Result<(), StoreError>>;
 
-    /// Rewrites an embedded store in another format. Scans and commits wait until this has ended.
-    fn convert(&self, _format: u32) -> BoxFuture<'_, Result<(), StoreError>> {
-        async { Err(StoreError::Config("only an embedded store has several formats".to_owned())) }.boxed()
-    }
-
-    /// Turns the journal of an embedded store on or off. Turning it off folds it, so that older versions can open the file. Dropping the store does too.
+    /// Turns the journal of an embedded store on or off. Turning it off folds it, and so does dropping the store.
     fn use_journal(&self, _is_used: bool) -> BoxFuture<'_, Result<(), StoreError>> {
         async { Ok(()) }.boxed()
     }
@@ -215,7 +210,6 @@ pub struct Status {
 
 /// A reason for an alert. The store works, but data was lost or can be lost.
 #[derive(Debug, Clone, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Warning {
     /// A damaged file was renamed to this path, and the entries that could be rescued are in a new one. Others are
     /// absent or outdated. The warning ends when the damaged file is removed. A read-only store renames nothing.

@@ -20,12 +20,13 @@ use redb::{
 use super::{
     header::{Header, mark_complete},
     journal::{Fold, Journal, Limits},
+    last_release::write_folded_versions,
     read_only::ReadOnlyFile,
     reader::FileReader,
     row::{Effect, Row, Size},
-    tree::{Entries, Layout, Tree, WritableTree, Write, stamp_and_length},
+    tree::{Entries, Layout, ReadOnlyTree, Tree, WritableTree, Write, stamp_and_length},
     verified::VerifiedFile,
-    versions::{CURRENT, FOLDED, WRITTEN, with_journal},
+    versions::{CURRENT, WRITTEN},
 };
 use crate::{
     Committed, EmbeddedConfig, Entry, StoreStamp,
@@ -75,20 +76,18 @@ pub(super) struct Engine {
     layout: Layout,
     /// A commit holds the upgradable lock, so scans continue while it waits for the disk.
     journal: RwLock<Journal>,
-    pub(super) versions_at_open: FormatVersions,
-    /// The versions of the file without its journal.
-    pub(super) folded_versions: FormatVersions,
+    pub(super) versions: FormatVersions,
 }
 
 impl Engine {
     /// Writes an empty store into an empty file.
-    pub(super) fn create(file: File, layout: Layout) -> Result<(), redb::Error> {
+    pub(super) fn create(file: File) -> Result<(), redb::Error> {
         let database = Builder::new().create_with_backend(FileBackend::new(file))?;
         let mut transaction = database.begin_write()?;
         transaction.set_quick_repair(true);
-        WritableTree::open(&transaction, layout)?;
-        write_size(&transaction, layout, Size::default())?;
-        CURRENT.write(&transaction, &layout.versions())?;
+        WritableTree::open(&transaction)?;
+        write_size(&transaction, Size::default())?;
+        CURRENT.write(&transaction, &WRITTEN)?;
         transaction.commit()?;
         Ok(database.close()?)
     }
@@ -120,17 +119,10 @@ impl Engine {
     pub(super) fn load(database: Database, limits: Limits) -> Result<Self, redb::Error> {
         let versions = CURRENT.read(&database.begin_read()?)?;
         let journal = RwLock::new(Journal::new(limits, Size::default()));
-        let mut engine = Self {
-            database,
-            file: None,
-            layout: Layout::Plain,
-            journal,
-            folded_versions: versions.clone(),
-            versions_at_open: versions,
-        };
+        let mut engine = Self { database, file: None, layout: Layout::Plain, journal, versions };
 
         // The caller refuses a newer format, whose tables must not be mistaken for damage.
-        if engine.versions_at_open.oldest_reader <= WRITTEN.format {
+        if engine.versions.oldest_reader <= WRITTEN.format {
             engine.replay()?;
         }
         Ok(engine)
@@ -146,7 +138,6 @@ impl Engine {
             Err(TableError::TableDoesNotExist(_)) => return Ok(()),
             rows => rows?,
         };
-        self.folded_versions = FOLDED.read(&transaction)?;
         let mut buffer = Vec::new();
         while let Some(first) = rows.range((journal.next_row, 0)..)?.next() {
             let (number, _) = first?.0.value();
@@ -207,11 +198,12 @@ impl Engine {
         Ok(entries)
     }
 
+    /// A file of an earlier format must be [converted](Self::convert) first.
     pub(super) fn commit(&self, batch: &Batch, route: Route) -> Result<Committed, redb::Error> {
         let journal = self.journal.upgradable_read();
         let mut transaction = self.database.begin_write()?;
         transaction.set_quick_repair(journal.size.bytes >= QUICK_REPAIR_BYTES_MIN);
-        let mut tree = WritableTree::open(&transaction, self.layout)?;
+        let mut tree = WritableTree::open(&transaction)?;
         let is_folding = journal.has_rows() && (route == Route::Tree || journal.is_fold_due());
         // The step comes first, because it must not overwrite changes of the batch.
         let fold = is_folding.then(|| fold_step(&journal, &mut tree)).transpose()?;
@@ -223,7 +215,8 @@ impl Engine {
 
         let is_folded = !journal.has_rows() || fold.as_ref().is_some_and(|fold| journal.is_covered_by(fold));
         let appended_bytes = if is_folded && (route == Route::Tree || row.effects.is_empty()) {
-            self.remove_journal(&transaction, row.size)?;
+            transaction.delete_table(JOURNAL)?;
+            write_size(&transaction, row.size)?;
             None
         } else {
             Some(self.append(&transaction, &journal, &row, fold.as_ref())?)
@@ -262,8 +255,7 @@ impl Engine {
         fold: Option<&Fold>,
     ) -> Result<usize, redb::Error> {
         if !journal.has_rows() {
-            FOLDED.write(transaction, &self.folded_versions)?;
-            CURRENT.write(transaction, &with_journal(&self.folded_versions))?;
+            write_folded_versions(transaction, &self.versions)?;
         }
         let mut rows = transaction.open_table(JOURNAL)?;
         if let Some(finished) = fold.filter(|fold| fold.next_key.is_none()) {
@@ -274,13 +266,6 @@ impl Engine {
             rows.insert((journal.next_row, position), piece)?;
         }
         Ok(compressed.len())
-    }
-
-    fn remove_journal(&self, transaction: &WriteTransaction, size: Size) -> Result<(), redb::Error> {
-        if transaction.delete_table(JOURNAL)? {
-            CURRENT.write(transaction, &self.folded_versions)?;
-        }
-        write_size(transaction, self.layout, size)
     }
 
     /// Folds the whole journal. Other commits can run between the steps, but must not append.
@@ -321,38 +306,26 @@ impl Engine {
         Ok(())
     }
 
-    /// Names the newest format, whatever the layout is.
-    pub(super) fn raise_format(&mut self) -> Result<(), redb::Error> {
-        if self.folded_versions.oldest_reader >= WRITTEN.oldest_reader {
+    /// Packs the entries of a plain file, in one transaction. A journal is the same in both layouts, so it stays.
+    pub(super) fn convert(&mut self) -> Result<(), redb::Error> {
+        if self.layout == Layout::Packed {
             return Ok(());
         }
 
-        self.fold()?;
         let mut transaction = self.database.begin_write()?;
         transaction.set_quick_repair(true);
+        let snapshot = self.database.begin_read()?;
+        copy_entries(&Tree::read(&snapshot, Layout::Plain)?, &mut WritableTree::open(&transaction)?)?;
+        drop(snapshot);
+
+        transaction.delete_table(Layout::Plain.table())?;
+        write_size(&transaction, self.size())?;
         CURRENT.write(&transaction, &WRITTEN)?;
-        transaction.commit()?;
-        self.folded_versions = WRITTEN;
-        Ok(())
-    }
-
-    /// Moves all entries to the table of another layout, in one transaction.
-    pub(super) fn convert(&mut self, layout: Layout) -> Result<(), redb::Error> {
-        self.fold()?;
-        if layout == self.layout {
-            return Ok(());
-        }
-
-        let mut transaction = self.database.begin_write()?;
-        transaction.set_quick_repair(true);
-        copy_entries(&WritableTree::open(&transaction, self.layout)?, &mut WritableTree::open(&transaction, layout)?)?;
-        transaction.delete_table(self.layout.table())?;
-        write_size(&transaction, layout, self.size())?;
-        CURRENT.write(&transaction, &layout.versions())?;
+        write_folded_versions(&transaction, &WRITTEN)?;
         transaction.commit()?;
 
-        self.layout = layout;
-        self.folded_versions = layout.versions();
+        self.layout = Layout::Packed;
+        self.versions = WRITTEN;
         Ok(())
     }
 }
@@ -393,7 +366,7 @@ fn as_entry(key: Bytes, mut stored: Bytes) -> Result<Entry, redb::Error> {
     Ok(Entry { key, stamp, value: stored })
 }
 
-fn copy_entries(from: &WritableTree<'_>, to: &mut WritableTree<'_>) -> Result<(), redb::Error> {
+fn copy_entries(from: &ReadOnlyTree, to: &mut WritableTree<'_>) -> Result<(), redb::Error> {
     let all = KeyRange::with_prefix(b"");
     let mut entries = from.entries(&all, Order::Ascending)?;
     loop {
@@ -427,12 +400,10 @@ fn read_size(transaction: &ReadTransaction, layout: Layout) -> Result<Size, redb
     Ok(Size { entries, bytes: number(SIZE_BYTES)? })
 }
 
-fn write_size(transaction: &WriteTransaction, layout: Layout, size: Size) -> Result<(), redb::Error> {
+fn write_size(transaction: &WriteTransaction, size: Size) -> Result<(), redb::Error> {
     let mut table = transaction.open_table(SIZE)?;
     table.insert(SIZE_BYTES, size.bytes)?;
-    if layout == Layout::Packed {
-        table.insert(SIZE_COUNT, size.entries)?;
-    }
+    table.insert(SIZE_COUNT, size.entries)?;
     Ok(())
 }
 

@@ -11,7 +11,6 @@ use super::{
     engine::{ENGINE_FORMAT, Engine, newer_engine_format},
     folder::io_error,
     salvage::Salvage,
-    tree::Layout,
     versions::WRITTEN,
 };
 use crate::StoreError;
@@ -52,15 +51,19 @@ impl StateFile {
         let path = &self.folder.file;
         let file = match self.config.is_read_only {
             true => File::open(path).map_err(|error| io_error(path, &error))?,
-            false => self.explained(|| self.folder.open_file(|file| Engine::create(file, Layout::Packed)))?,
+            false => self.explained(|| self.folder.open_file(Engine::create))?,
         };
         if let Some(format) = newer_engine_format(&file).map_err(|error| io_error(path, &error))? {
             let place = format!("{} (a file of redb)", path.display());
             return Err(StoreError::NewerFormat { place, format, oldest_version: None, known: ENGINE_FORMAT });
         }
 
-        let engine = self.explained(|| Engine::open(file, &self.config, is_verified, Arc::clone(&self.is_suspect)))?;
-        engine.versions_at_open.check(&WRITTEN, &path.display().to_string())?;
+        let mut engine =
+            self.explained(|| Engine::open(file, &self.config, is_verified, Arc::clone(&self.is_suspect)))?;
+        engine.versions.check(&WRITTEN, &path.display().to_string())?;
+        if !self.config.is_read_only {
+            self.explained(|| engine.convert())?;
+        }
         Ok(engine)
     }
 
@@ -82,7 +85,7 @@ impl StateFile {
             // damaged file, whereas new ones would be lost for good while the store waits for space.
             // If not even an empty store fits, the file stays, so that a later attempt can still rescue it.
             Err(StoreError::Full { .. }) => {
-                self.explained(|| self.folder.write_successor(|empty| Engine::create(empty, salvage.layout()?)))?;
+                self.explained(|| self.folder.write_successor(Engine::create))?;
             }
             result => result?,
         }

@@ -78,19 +78,9 @@ impl<'a> Salvage<'a> {
         Ok(version)
     }
 
-    /// The successor keeps it, so that damage does not prevent a rollback.
-    pub(super) fn layout(&self) -> Result<Layout, redb::Error> {
-        if let Some(layout) = Layout::ALL.into_iter().find(|layout| self.root(&layout.table()).is_some()) {
-            return Ok(layout);
-        }
-        let is_old = self.version(CURRENT.oldest_reader)?.is_some_and(|format| format < WRITTEN.format);
-        Ok(if is_old { Layout::Plain } else { Layout::Packed })
-    }
-
     /// Writes a store without a journal into an empty file.
     pub(super) fn copy_to(&self, file: File) -> Result<(), redb::Error> {
-        let layout = self.layout()?;
-        Engine::create(file.try_clone()?, layout)?;
+        Engine::create(file.try_clone()?)?;
         let database = Builder::new().set_cache_size(BATCH_BYTES).create_with_backend(FileBackend::new(file))?;
         let engine = Engine::load(database, Limits::DEFAULT)?;
 
@@ -109,12 +99,14 @@ impl<'a> Salvage<'a> {
         };
 
         let unfolded = self.replay_journal()?;
-        self.reader.visit_intact(self.root(&layout.table()), &mut |key, value| {
-            layout.visit(
-                (key, value),
-                |(key, stored)| if unfolded.contains_key(key) { Ok(()) } else { copy(key, stored) },
-            )
-        })?;
+        for layout in Layout::ALL {
+            self.reader.visit_intact(self.root(&layout.table()), &mut |key, value| {
+                layout.visit(
+                    (key, value),
+                    |(key, stored)| if unfolded.contains_key(key) { Ok(()) } else { copy(key, stored) },
+                )
+            })?;
+        }
         for (key, effect) in &unfolded {
             if let Effect::Put(stored) = effect {
                 copy(key, stored)?;

@@ -11,8 +11,9 @@ use super::{
     journal::Limits,
     row::{Effect, Row, Size},
     tree::Layout,
+    versions::{CURRENT, WRITTEN},
 };
-use crate::{Change, Entry, KeyRange, StoreStamp, batch::Batch};
+use crate::{Change, Entry, KeyRange, StoreStamp, batch::Batch, format::FormatVersions};
 
 const SMALL: Limits = Limits { memory_bytes: 4_000, file_bytes: 8_000, rows: 12, batch_bytes: 1_200, step_bytes: 600 };
 
@@ -32,9 +33,9 @@ impl Disk {
         Self(Arc::new(Mutex::new(DiskState { content, writes_left: usize::MAX, written_bytes: 0 })))
     }
 
-    fn new(layout: Layout) -> Self {
+    fn new() -> Self {
         let file = tempfile::NamedTempFile::new().unwrap();
-        Engine::create(file.reopen().unwrap(), layout).unwrap();
+        Engine::create(file.reopen().unwrap()).unwrap();
         Self::with(std::fs::read(file.path()).unwrap())
     }
 
@@ -130,22 +131,16 @@ fn contents(engine: &Engine) -> Model {
     entries.into_iter().map(|entry| (entry.key.clone(), entry)).collect()
 }
 
-/// The contents after a crash. Older programs must refuse a file with unfolded changes.
+/// The contents after a crash.
 fn recovered(disk: &Disk) -> Model {
-    let engine = disk.copy().open(SMALL);
-    assert!(engine.unfolded_bytes() == 0 || engine.versions_at_open.oldest_reader >= 2);
-    contents(&engine)
+    contents(&disk.copy().open(SMALL))
 }
 
 #[test]
 fn engine_and_its_file_agree_with_a_model_after_every_commit() {
-    Layout::ALL.into_iter().for_each(agree_with_a_model);
-}
-
-fn agree_with_a_model(layout: Layout) {
     let mut random = fastrand::Rng::with_seed(1);
     let mut model = Model::new();
-    let mut disk = Disk::new(layout);
+    let mut disk = Disk::new();
     let mut engine = disk.open(SMALL);
     for round in 0..600 {
         let route = if round % 100 < 90 { Route::Journal } else { Route::Tree };
@@ -162,11 +157,7 @@ fn agree_with_a_model(layout: Layout) {
 
 #[test]
 fn kill_or_full_disk_at_any_write_of_a_fold_loses_no_commit() {
-    Layout::ALL.into_iter().for_each(fail_at_any_write);
-}
-
-fn fail_at_any_write(layout: Layout) {
-    let empty = Disk::new(layout);
+    let empty = Disk::new();
     'writes: for writes in 0.. {
         let mut random = fastrand::Rng::with_seed(2);
         let mut model = Model::new();
@@ -183,11 +174,11 @@ fn fail_at_any_write(layout: Layout) {
                 let disk = disk.copy();
                 disk.open(SMALL).fold().unwrap();
                 assert_eq!(recovered(&disk), found, "write {writes}");
-                assert_eq!(disk.open(SMALL).versions_at_open, layout.versions());
+                assert_eq!(disk.open(SMALL).unfolded_bytes(), 0);
                 continue 'writes;
             }
         }
-        assert_eq!(disk.copy().open(SMALL).versions_at_open, layout.versions());
+        assert_eq!(disk.copy().open(SMALL).unfolded_bytes(), 0);
         return;
     }
 }
@@ -211,40 +202,66 @@ fn changes_of_many_blocks(random: &mut fastrand::Rng, round: u64) -> Vec<Change>
 }
 
 #[test]
-fn many_blocks_agree_with_a_model_through_conversions() {
+fn many_blocks_agree_with_a_model() {
     let mut random = fastrand::Rng::with_seed(5);
     let mut model = Model::new();
-    let disk = Disk::new(Layout::Packed);
-    let mut engine = disk.open(Limits { rows: 4, ..Limits::DEFAULT });
+    let disk = Disk::new();
+    let engine = disk.open(Limits { rows: 4, ..Limits::DEFAULT });
     for round in 0..300 {
         let route = if random.bool() { Route::Journal } else { Route::Tree };
         engine.commit(&apply(&mut model, changes_of_many_blocks(&mut random, round)), route).unwrap();
         assert!(contents(&engine) == model, "round {round}");
-
-        for layout in Layout::ALL.into_iter().filter(|_| round % 100 == 99) {
-            engine.convert(layout).unwrap();
-            assert!(recovered(&disk) == model, "round {round}");
-            assert_eq!(disk.copy().open(SMALL).versions_at_open, layout.versions());
-        }
     }
+    assert!(recovered(&disk) == model);
+}
+
+/// A file of format 2: these entries in the plain layout, and a journal with the batch.
+fn plain_disk(folded: &Model, unfolded: &Batch) -> Disk {
+    let disk = Disk::new();
+    let engine = disk.open(Limits::DEFAULT);
+    let put = |Entry { key, stamp, value }| Change::Put { key, stamp, value };
+    engine.commit(&Batch::new(folded.values().cloned().map(put).collect()).unwrap(), Route::Tree).unwrap();
+    engine.commit(unfolded, Route::Journal).unwrap();
+    assert!(engine.unfolded_bytes() > 0);
+
+    let disk = disk.copy();
+    let database = Builder::new().create_with_backend(disk.clone()).unwrap();
+    let transaction = database.begin_write().unwrap();
+    transaction.delete_table(Layout::Packed.table()).unwrap();
+    let mut table = transaction.open_table(Layout::Plain.table()).unwrap();
+    for Entry { key, stamp, value } in folded.values() {
+        table.insert(&**key, &*[&stamp.to_bytes(), &**value].concat()).unwrap();
+    }
+    drop(table);
+
+    let versions = FormatVersions { format: 2, oldest_reader: 2, oldest_version: "0.6.0".into() };
+    CURRENT.write(&transaction, &versions).unwrap();
+    transaction.commit().unwrap();
+    disk.copy()
 }
 
 #[test]
 fn kill_or_full_disk_at_any_write_of_a_conversion_loses_nothing() {
     let mut random = fastrand::Rng::with_seed(6);
     let mut model = Model::new();
-    let plain = Disk::new(Layout::Plain);
-    plain.open(SMALL).commit(&apply(&mut model, changes_of_many_blocks(&mut random, 0)), Route::Tree).unwrap();
-    assert!(!model.is_empty());
+    apply(&mut model, changes_of_many_blocks(&mut random, 0));
+    let folded = model.clone();
+    let late = Change::Put { key: "late".into(), stamp: StoreStamp::default(), value: Bytes::new() };
+    let plain = plain_disk(&folded, &apply(&mut model, vec![late]));
+    assert!(!folded.is_empty());
 
     for writes in 0.. {
         let disk = plain.copy();
         let mut engine = disk.open(SMALL);
         disk.0.lock().writes_left = writes;
-        let is_converted = engine.convert(Layout::Packed).is_ok();
+        let is_converted = engine.convert().is_ok();
 
         assert!(recovered(&disk) == model, "write {writes}");
         if is_converted {
+            let converted = disk.copy().open(SMALL);
+            converted.fold().unwrap();
+            assert!(contents(&converted) == model);
+            assert_eq!(converted.versions, WRITTEN);
             return;
         }
     }
@@ -254,7 +271,7 @@ fn kill_or_full_disk_at_any_write_of_a_conversion_loses_nothing() {
 #[test]
 fn series_that_grow_side_by_side_fill_their_pages() {
     let mut random = fastrand::Rng::with_seed(7);
-    let disk = Disk::new(Layout::Packed);
+    let disk = Disk::new();
     let engine = disk.open(Limits::DEFAULT);
     for time in 0..400 {
         let put = |series| Change::Put {
@@ -277,7 +294,7 @@ fn scattered_changes_cost_few_bytes_and_are_folded_in_small_steps() {
         value: vec![1; 200].into(),
     };
     let mut random = fastrand::Rng::with_seed(3);
-    let disk = Disk::new(Layout::Packed);
+    let disk = Disk::new();
     let engine = disk.open(Limits { rows: 160, ..Limits::DEFAULT });
     engine.commit(&Batch::new((0..10_000).map(put).collect()).unwrap(), Route::Tree).unwrap();
     let mut total = 0;
@@ -300,7 +317,7 @@ fn scattered_changes_cost_few_bytes_and_are_folded_in_small_steps() {
 fn large_rows_are_replayed_and_cost_little_more_than_their_size() {
     let mut random = fastrand::Rng::with_seed(4);
     let mut model = Model::new();
-    let disk = Disk::new(Layout::Packed);
+    let disk = Disk::new();
     let engine = disk.open(Limits::DEFAULT);
     for key in 0..10 {
         let value = (0..140_000).map(|_| random.u8(..)).collect();
@@ -316,7 +333,7 @@ fn large_rows_are_replayed_and_cost_little_more_than_their_size() {
 fn large_batch_bypasses_the_journal_only_if_its_keys_are_new() {
     let put = |key| Change::Put { key: vec![key].into(), stamp: StoreStamp::default(), value: Bytes::new() };
     let batch = Batch::new((0..10).map(put).collect()).unwrap();
-    let engine = Disk::new(Layout::Packed).open(SMALL);
+    let engine = Disk::new().open(SMALL);
     engine.commit(&batch, Route::Journal).unwrap();
     assert_eq!(engine.unfolded_bytes(), 0);
     engine.commit(&batch, Route::Journal).unwrap();

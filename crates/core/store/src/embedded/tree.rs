@@ -5,13 +5,9 @@ use std::{cell::RefCell, collections::VecDeque, iter::Peekable, ops::Bound, sync
 use bytes::Bytes;
 use redb::{ReadOnlyTable, ReadTransaction, ReadableTable, Table, TableDefinition, TableError, WriteTransaction};
 
-use super::{
-    block::{Block, PackedBlock, Packer, Pair},
-    versions::{PLAIN, WRITTEN},
-};
+use super::block::{Block, PackedBlock, Packer, Pair};
 use crate::{
     StoreStamp,
-    format::FormatVersions,
     pages::{KeyRange, Order},
 };
 
@@ -23,7 +19,7 @@ type Raw = &'static [u8];
 /// How a file keeps its entries. It has the table of exactly one layout.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Layout {
-    /// Each entry is a row of the table. Releases up to 0.6.0 know only this.
+    /// Each entry is a row of the table. Formats 1 and 2 have this layout, which is only read.
     Plain,
     /// Each row is a [block](super::block), under its first key.
     Packed,
@@ -45,14 +41,6 @@ impl Layout {
             Self::Plain => "entries",
             Self::Packed => "blocks",
         })
-    }
-
-    /// The format of a file without a journal.
-    pub(super) const fn versions(self) -> FormatVersions {
-        match self {
-            Self::Plain => PLAIN,
-            Self::Packed => WRITTEN,
-        }
     }
 
     /// Visits the entries in a row of the table. An unreadable block has none.
@@ -88,9 +76,12 @@ pub(super) struct Tree<T> {
     last_block: RefCell<Option<Arc<Block>>>,
 }
 
+pub(super) type ReadOnlyTree = Tree<ReadOnlyTable<Raw, Raw>>;
+
+/// It always has the packed layout.
 pub(super) type WritableTree<'a> = Tree<Table<'a, Raw, Raw>>;
 
-impl Tree<ReadOnlyTable<Raw, Raw>> {
+impl ReadOnlyTree {
     pub(super) fn read(transaction: &ReadTransaction, layout: Layout) -> Result<Self, redb::Error> {
         Ok(Self { table: transaction.open_table(layout.table())?, layout, last_block: RefCell::default() })
     }
@@ -197,25 +188,21 @@ fn copy((key, stored): Pair<'_>) -> (Bytes, Bytes) {
 
 impl<'a> WritableTree<'a> {
     /// Creates the table if it is missing.
-    pub(super) fn open(transaction: &'a WriteTransaction, layout: Layout) -> Result<Self, redb::Error> {
+    pub(super) fn open(transaction: &'a WriteTransaction) -> Result<Self, redb::Error> {
+        let layout = Layout::Packed;
         Ok(Self { table: transaction.open_table(layout.table())?, layout, last_block: RefCell::default() })
     }
 
     /// The writes must be in the order of their keys, and have each key once.
     pub(super) fn write(&mut self, mut writes: &[Write<'_>]) -> Result<(), redb::Error> {
-        if self.layout == Layout::Packed && !writes.is_empty() {
-            self.last_block.take();
-            let mut packer = Packer::new();
-            while !writes.is_empty() {
-                writes = self.write_first_block(writes, &mut packer)?;
-            }
+        if writes.is_empty() {
+            return Ok(());
         }
 
-        for (key, stored) in writes {
-            match stored {
-                Some(stored) => self.table.insert(key, stored)?,
-                None => self.table.remove(key)?,
-            };
+        self.last_block.take();
+        let mut packer = Packer::new();
+        while !writes.is_empty() {
+            writes = self.write_first_block(writes, &mut packer)?;
         }
         Ok(())
     }

@@ -1,5 +1,4 @@
-//! The format that the file names. A journal raises it only while it has rows, so that older programs refuse exactly
-//! the files that they would misread.
+//! The format that the file names, so that a program refuses a file that it would misread.
 
 use std::borrow::Cow;
 
@@ -13,44 +12,22 @@ pub(super) const META: TableDefinition<'_, &str, u32> = TableDefinition::new("me
 /// The versions of Tickwire.
 const PROGRAMS: TableDefinition<'_, &str, &str> = TableDefinition::new("programs");
 
-/// The format of a plain file without a journal.
-pub(super) const PLAIN: FormatVersions =
-    FormatVersions { format: 1, oldest_reader: 1, oldest_version: Cow::Borrowed("0.3.0") };
-
-/// The format of a plain file with a journal.
-const JOURNALED: FormatVersions =
-    FormatVersions { format: 2, oldest_reader: 2, oldest_version: Cow::Borrowed("0.6.0") };
-
-/// The format of a new file, which is packed, with or without a journal. Raise it with every change of the tables or
-/// of their contents.
+/// The format that this program writes. Raise it with every change of the tables or of their contents.
+///
+/// Formats 1 and 2 have the [plain layout](super::tree::Layout::Plain), and are converted when the file is opened.
 pub(super) const WRITTEN: FormatVersions =
     FormatVersions { format: 3, oldest_reader: 3, oldest_version: Cow::Borrowed("0.7.0") };
-
-/// The versions of a file while it has a journal.
-pub(super) fn with_journal(folded: &FormatVersions) -> FormatVersions {
-    if folded.oldest_reader >= JOURNALED.oldest_reader {
-        return folded.clone();
-    }
-    FormatVersions { format: JOURNALED.format.max(folded.format), ..JOURNALED }
-}
 
 /// The keys of one set of versions.
 pub(super) struct VersionKeys {
     pub(super) format: &'static str,
     pub(super) oldest_reader: &'static str,
-    oldest_version: &'static str,
+    pub(super) oldest_version: &'static str,
 }
 
 /// The versions that every program checks.
 pub(super) const CURRENT: VersionKeys =
     VersionKeys { format: "format", oldest_reader: "oldest_reader", oldest_version: "oldest_version" };
-
-/// The versions to which the file returns when its journal is removed. They count only while it has one.
-pub(super) const FOLDED: VersionKeys = VersionKeys {
-    format: "folded_format",
-    oldest_reader: "folded_oldest_reader",
-    oldest_version: "folded_oldest_version",
-};
 
 impl VersionKeys {
     pub(super) fn read(&self, transaction: &ReadTransaction) -> Result<FormatVersions, redb::Error> {

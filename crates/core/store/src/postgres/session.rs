@@ -12,7 +12,7 @@ use super::{
     certificate::client_config,
     checksum::Checksums,
     hosts::{ConnectError, HostSearch},
-    table::{Queries, SIGNED, WRITTEN, name_format, read_versions},
+    table::{Queries, WRITTEN, read_versions},
     tls::Tls,
 };
 use crate::{
@@ -86,28 +86,8 @@ impl Server {
                 self.find_table(&client).await?.unwrap_or((WRITTEN, Checksums::Supported))
             }
         };
-        versions.check(&SIGNED, &self.place)?;
+        versions.check(&WRITTEN, &self.place)?;
         Ok(Session { client, versions, checksums, _driver: driver })
-    }
-
-    /// Shuts out the releases that cannot read zero and negative prices.
-    pub(super) async fn raise_format(&self, session: &mut Session) -> Result<(), StoreError> {
-        // Another node or an operator may have done it.
-        let named = self.find_table(&session.client).await?.map(|(versions, _)| versions);
-        if let Some(versions) = named.filter(|versions| versions.oldest_reader >= SIGNED.oldest_reader) {
-            session.versions = versions;
-            return Ok(());
-        }
-
-        let statement = name_format(&self.queries.table, &SIGNED);
-        session.client.batch_execute(&statement).await.map_err(|error| match self.explain(&error) {
-            StoreError::Refused { place, reason } => {
-                StoreError::Refused { place, reason: format!("{reason}. Run as the owner of the table: {statement}") }
-            }
-            error => error,
-        })?;
-        session.versions = SIGNED;
-        Ok(())
     }
 
     /// The settings of the start, with the user and the password that the file of the URL has now.

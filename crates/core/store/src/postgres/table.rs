@@ -8,13 +8,9 @@ use tokio_postgres::Row;
 use super::checksum;
 use crate::{Entry, StoreError, StoreStamp, damage::CheckedRow, format::FormatVersions, pages::BYTES_MAX};
 
-/// The format that this program writes. Raise it with every change of the table or of its contents.
-/// The column with the checksums is optional, and does not count.
+/// The format of a new table. Raise it with every change of the table or of its contents. Format 1 has the same
+/// columns, so such a table needs no conversion. The column with the checksums is optional, and does not count.
 pub(super) const WRITTEN: FormatVersions =
-    FormatVersions { format: 1, oldest_reader: 1, oldest_version: Cow::Borrowed("0.3.0") };
-
-/// The format of a table with zero or negative prices, and the newest one that this program reads.
-pub(super) const SIGNED: FormatVersions =
     FormatVersions { format: 2, oldest_reader: 2, oldest_version: Cow::Borrowed("0.7.0") };
 
 /// The advisory lock under which a table is created: "tickwire" in ASCII.
@@ -102,11 +98,8 @@ impl Queries {
     }
 }
 
-/// The statement that writes the versions. It needs the owner of the table.
-pub(super) fn name_format(
-    table: &str,
-    FormatVersions { format, oldest_reader, oldest_version }: &FormatVersions,
-) -> String {
+/// The statement that writes the versions.
+fn name_format(table: &str, FormatVersions { format, oldest_reader, oldest_version }: &FormatVersions) -> String {
     let versions = format!("format={format} oldest_reader={oldest_reader} oldest_version={oldest_version}");
     format!("COMMENT ON TABLE {table} IS 'Tickwire state, {versions}'")
 }

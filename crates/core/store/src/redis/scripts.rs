@@ -2,8 +2,8 @@
 //!
 //! The hash `PREFIX:values` maps each key to its encoded stamp, followed by its value. The sorted set `PREFIX:keys` has the same keys in their order.
 //!
-//! A write of release 0.6.0 looks exactly like damage, so rows get checksums only while `PREFIX:format` shuts that
-//! release out. They are fields of that same hash: removing it for a rollback leaves no checksum that could go stale.
+//! The checksums are fields of the hash `PREFIX:format`, and count only while that names format 2 or later. A row from
+//! format 1 has none until it is saved again.
 
 /// Stores the versions of the format if the store is new. Returns whether it is, and the stored versions.
 pub(super) const OPEN: &str = "

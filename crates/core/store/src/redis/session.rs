@@ -22,8 +22,8 @@ use crate::{
     tls,
 };
 
-/// The format of new stores, which has checksums. An operator or a signed price switches an older store to it. Raise it
-/// with every change of the keys or of their contents.
+/// The format that this program writes, which has checksums. Raise it with every change of the keys or of their
+/// contents.
 const NEWEST: FormatVersions = FormatVersions { format: 2, oldest_reader: 2, oldest_version: Cow::Borrowed("0.7.0") };
 
 /// The driver does not say whether the server has closed a connection. So a connection that was idle for this long is checked before it is used.
@@ -63,8 +63,7 @@ impl Server {
         let info = parse(&config.url)?;
         let place = format!("Redis at {}", info.addr());
         let name = format!("{}/{}/{}", info.addr(), info.redis_settings().db(), config.prefix);
-        let mut tls = config.url.tls().clone();
-        tls.ca = tls.ca.or_else(|| config.authorities.clone());
+        let tls = config.url.tls().clone();
         let contents = tls.read().map_err(tls::misconfigured)?;
         client(info.clone(), &contents).map_err(|error| explain(&place, &error))?;
 
@@ -158,14 +157,16 @@ impl Server {
         result.map_err(|error| explain(&self.place, &error))
     }
 
-    /// Shuts out the releases that cannot read zero and negative prices.
+    /// Turns on checksums in a store of format 1. Only a commit calls it, because readers must change nothing.
     pub(super) async fn raise_format(&self, session: &mut Session) -> Result<(), StoreError> {
+        if session.versions.format >= NEWEST.format {
+            return Ok(());
+        }
+
         let mut command = redis::cmd("EVAL");
         command.arg(scripts::RAISE).arg(1).arg(&self.format_key).arg(NEWEST.format).arg(NEWEST.oldest_reader);
         self.query::<()>(session, command.arg(&*NEWEST.oldest_version)).await?;
-        if session.versions.oldest_reader < NEWEST.oldest_reader {
-            session.versions = NEWEST;
-        }
+        session.versions = NEWEST;
         Ok(())
     }
 

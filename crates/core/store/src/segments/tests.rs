@@ -7,7 +7,7 @@ use std::{
     time::{Duration, SystemTime},
 };
 
-use super::{files::segment_path, frame::seal, unstable::Removal, *};
+use super::{files::segment_path, frame::seal, *};
 use crate::SizeLimit;
 
 const DAY: Duration = Duration::from_secs(24 * 3600);
@@ -152,7 +152,7 @@ fn size_limit_removes_the_oldest_segments() {
     let retention = Retention { age: DAY, bytes: SizeLimit::Fixed(1_600) };
     let (mut writer, _) = SegmentWriter::open(folder.path(), retention).unwrap();
     append(&mut writer, 60);
-    let retained = writer.remove_old(SystemTime::now()).unwrap();
+    let retained = writer.remove_old(Removal::default(), SystemTime::now()).unwrap();
     assert!((1_300..=1_600).contains(&retained.bytes) && retained.removed_by_size > 0, "{retained:?}");
     let expected = [(0..retained.first, Some(GapCause::Expired)), (retained.first..600, None)];
     assert_eq!(content(folder.path(), 0), expected);
@@ -165,7 +165,7 @@ fn needed_records_exceed_only_a_default_limit() {
         let (mut writer, _) = SegmentWriter::open(folder.path(), Retention { age: DAY, bytes }).unwrap();
         append(&mut writer, 60);
         let mut remove =
-            |needed| Removal { needed, ..Removal::default() }.apply(&mut writer, SystemTime::now()).unwrap();
+            |needed| writer.remove_old(Removal { needed, ..Removal::default() }, SystemTime::now()).unwrap();
 
         let retained = remove(Some(100));
         assert!(retained.first > 0, "delivered records make room first");
@@ -179,8 +179,8 @@ fn log_continues_after_all_segments_have_expired() {
     let folder = tempfile::tempdir().unwrap();
     let (mut writer, _) = open(folder.path());
     append(&mut writer, 2);
-    assert_eq!(writer.remove_old(SystemTime::now() + DAY / 2).unwrap().first, 0);
-    let retained = writer.remove_old(SystemTime::now() + 2 * DAY).unwrap();
+    assert_eq!(writer.remove_old(Removal::default(), SystemTime::now() + DAY / 2).unwrap().first, 0);
+    let retained = writer.remove_old(Removal::default(), SystemTime::now() + 2 * DAY).unwrap();
     assert_eq!(retained, Retained { first: 20, bytes: 0, bytes_max: 1 << 30, removed_by_age: 1, removed_by_size: 0 });
     drop(writer);
     append(&mut open(folder.path()).0, 1);

@@ -11,12 +11,11 @@ use std::{
 use ring::rand::SystemRandom;
 
 use super::{
-    Block, LogError, Repairs,
+    Block, LockedFile, LogError, Repairs,
     files::{open_to_write, segment_path, segment_starts, unless_missing},
     frame::{Frame, FramePositions, write_segment_header},
     head::{HEAD_NAME, Head},
     recovery::recover,
-    unstable::{LockedFile, Removal},
 };
 use crate::{DiskSpace, SizeLimit};
 
@@ -36,6 +35,17 @@ pub struct Retention {
     pub age: Duration,
     /// The oldest segments are removed while all together are larger.
     pub bytes: SizeLimit,
+}
+
+/// What a removal of old segments must consider besides the retention.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct Removal {
+    /// The oldest position that a reader still needs. Age and a full disk remove nothing from there on.
+    pub needed: Option<u64>,
+    /// Whether needed records also stay in a log that is too large.
+    pub keeps_excess: bool,
+    /// The last write has found no room, so the oldest segment goes early.
+    pub is_disk_full: bool,
 }
 
 /// A log after the removal of its old segments.
@@ -122,7 +132,7 @@ impl SegmentWriter {
         Ok((writer, repairs))
     }
 
-    /// Puts further blocks into segments that releases up to 0.6.0 refuse, because they cannot read signed prices.
+    /// Puts further blocks into segments whose header tells readers to expect zero and negative prices.
     pub fn require_signs(&mut self) {
         self.format = super::SIGNED_FORMAT;
     }
@@ -230,11 +240,7 @@ impl SegmentWriter {
     ///
     /// # Errors
     /// If the folder cannot be read, or a segment cannot be removed.
-    pub fn remove_old(&mut self, now: SystemTime) -> Result<Retained, LogError> {
-        self.remove(Removal::default(), now)
-    }
-
-    pub(super) fn remove(&mut self, removal: Removal, now: SystemTime) -> Result<Retained, LogError> {
+    pub fn remove_old(&mut self, removal: Removal, now: SystemTime) -> Result<Retained, LogError> {
         let mut segments = Vec::new();
         for start in segment_starts(&self.folder)? {
             let path = segment_path(&self.folder, start);

@@ -45,7 +45,7 @@ pub(crate) use behaviour_tests;
 pub(crate) trait Fixture {
     /// The format of a new store, and the oldest version that reads it.
     fn format(&self) -> (u32, &'static str) {
-        (1, "0.3.0")
+        (2, "0.7.0")
     }
 
     /// Opens the store once more.

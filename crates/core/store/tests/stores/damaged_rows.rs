@@ -1,36 +1,9 @@
-//! Damaged rows in PostgreSQL and Redis, and rows of release 0.6.0 that must not be mistaken for them.
+//! Damaged rows in PostgreSQL and Redis.
 
 use bytes::Bytes;
 use tickwire_store::{Change, Store, Warning};
 
-use crate::behaviour::{Fixture, put, rows, scan, stamp};
-
-/// A database to which release 0.6.0 writes as well.
-pub(crate) trait OldRelease: Fixture {
-    /// Changes the key `a` with the statement of 0.6.0. `None` deletes it.
-    async fn write_as_0_6_0(&self, seq: u64, value: Option<&str>);
-}
-
-pub(crate) async fn old_release_causes_no_alarm(database: &impl OldRelease) {
-    let store = database.open().await;
-    let expect = async |seq, value: &'static str| {
-        assert_eq!(rows(&*store, b"").await, [("a".into(), seq, value.into())]);
-        assert_eq!(database.open().await.check().await.unwrap(), [""; 0]);
-    };
-
-    for (seq, old_seq) in [(5, 5), (6, 7)] {
-        store.commit(vec![put("a", seq, "price 100")]).await.unwrap();
-        database.write_as_0_6_0(old_seq, Some("price 101")).await;
-        assert_eq!(store.commit(vec![put("a", 1, "outdated")]).await.unwrap().outdated, 1);
-        expect(old_seq, "price 101").await;
-    }
-
-    database.write_as_0_6_0(7, None).await;
-    assert_eq!(scan(&*store, b"").await, []);
-    database.write_as_0_6_0(2, Some("again")).await;
-    expect(2, "again").await;
-    assert_eq!(store.damaged_rows(), 0);
-}
+use crate::behaviour::{put, scan, stamp};
 
 /// The row `a` fills a page of a scan on its own.
 pub(crate) async fn fill(store: &dyn Store) {

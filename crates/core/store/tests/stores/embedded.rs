@@ -227,28 +227,83 @@ async fn newer_format_is_refused_and_kept() {
 }
 
 #[tokio::test]
-async fn copy_of_an_open_plain_file_is_complete_and_needs_0_6_0_until_it_is_folded() {
+async fn copy_of_an_open_file_is_complete_with_and_without_a_journal() {
     let (folder, file) = stored_file().await;
     let backup = async || {
         let copy = tempfile::tempdir().unwrap();
         fs::copy(&file, copy.path().join("state.redb")).unwrap();
         let store = open_read_only(copy.path()).await.unwrap();
-        (scan(&*store, b"").await.len(), store.status().await.unwrap().oldest_version)
+        scan(&*store, b"").await.len()
     };
-    assert_eq!(backup().await, (1, "0.7.0".to_owned()));
     let store = open(folder.path()).await.unwrap();
-    assert!(matches!(store.convert(2).await, Err(StoreError::Config(_))));
-    store.convert(1).await.unwrap();
-    assert_eq!(backup().await, (1, "0.3.0".to_owned()));
+    assert_eq!(backup().await, 1);
 
     // More than one page of a scan.
     store.commit((0..5000).map(|key| put(format!("{key}"), 1, "")).collect()).await.unwrap();
     assert!(store.unfolded_bytes() > 0);
-    assert_eq!(backup().await, (5001, "0.6.0".to_owned()));
+    assert_eq!(backup().await, 5001);
+
     store.use_journal(false).await.unwrap();
     store.commit(vec![put("late", 1, "")]).await.unwrap();
     assert_eq!(store.unfolded_bytes(), 0);
-    assert_eq!(backup().await, (5002, "0.3.0".to_owned()));
+    assert_eq!(backup().await, 5002);
+}
+
+/// A file of format 1 with 100 entries, whose values repeat their keys.
+fn plain_file() -> (TempDir, PathBuf) {
+    let folder = tempfile::tempdir().unwrap();
+    let file = folder.path().join("state.redb");
+    let database = redb::Database::create(&file).unwrap();
+    let transaction = database.begin_write().unwrap();
+
+    let mut bytes = 0;
+    for number in 0..100 {
+        let key = format!("key/{number:03}");
+        let stored = [&behaviour::stamp(1).to_bytes(), key.repeat(50).as_bytes()].concat();
+        let entries = redb::TableDefinition::<&[u8], &[u8]>::new("entries");
+        transaction.open_table(entries).unwrap().insert(key.as_bytes(), &*stored).unwrap();
+        bytes += (key.len() + stored.len()) as u64;
+    }
+
+    let size = redb::TableDefinition::<&str, u64>::new("size");
+    transaction.open_table(size).unwrap().insert("entries", bytes).unwrap();
+    let meta = redb::TableDefinition::<&str, u32>::new("meta");
+    for name in ["format", "oldest_reader"] {
+        transaction.open_table(meta).unwrap().insert(name, 1).unwrap();
+    }
+    let programs = redb::TableDefinition::<&str, &str>::new("programs");
+    transaction.open_table(programs).unwrap().insert("oldest_version", "0.3.0").unwrap();
+    transaction.commit().unwrap();
+    (folder, file)
+}
+
+#[tokio::test]
+async fn plain_file_is_converted_unless_it_is_only_read() {
+    let (folder, _) = plain_file();
+    let reader = open_read_only(folder.path()).await.unwrap();
+    let entries = scan(&*reader, b"").await;
+    let before = reader.status().await.unwrap();
+    assert_eq!((entries.len(), before.format), (100, 1));
+    drop(reader);
+
+    drop(open(folder.path()).await.unwrap());
+    let reader = open_read_only(folder.path()).await.unwrap();
+    let after = reader.status().await.unwrap();
+    assert_eq!(scan(&*reader, b"").await, entries);
+    assert_eq!((after.format, after.entries, after.bytes), (3, 100, before.bytes));
+}
+
+#[tokio::test]
+async fn damage_in_a_plain_file_costs_at_most_a_page_and_is_reported() {
+    let (folder, file) = plain_file();
+    let offset = fs::read(&file).unwrap().windows(14).position(|bytes| bytes == b"key/050key/050").unwrap();
+    overwrite(&file, offset as u64, b"damaged");
+
+    let store = open(folder.path()).await.unwrap();
+    let entries = scan(&*store, b"").await;
+    assert!((88..100).contains(&entries.len()), "{} entries", entries.len());
+    assert!(entries.iter().all(|entry| entry.value == entry.key.repeat(50)));
+    assert!(matches!(store.status().await.unwrap().warnings[..], [Warning::DamagedFile(_)]));
 }
 
 #[tokio::test]

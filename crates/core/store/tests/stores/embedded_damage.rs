@@ -60,16 +60,14 @@ impl Model {
 struct Sample {
     content: Vec<u8>,
     model: Model,
-    format: u32,
     /// Offsets in values, in keys, in the journal and in index pages. A few are in free pages.
     targets: [Vec<usize>; 4],
 }
 
 impl Sample {
-    async fn new(random: &mut Rng, format: u32, filler_entries: u64) -> Self {
+    async fn new(random: &mut Rng, filler_entries: u64) -> Self {
         let folder = tempfile::tempdir().unwrap();
         let store = open(EmbeddedConfig::new(folder.path())).await;
-        store.convert(format).await.unwrap();
         let mut model = Model::default();
         let filler = Bytes::from(noise(random, 530_000));
         let mut change = |key: u64, seq, length| put(format!("key/{key:03}"), seq, noise(random, length));
@@ -83,7 +81,7 @@ impl Sample {
         }
 
         let content = fs::read(folder.path().join(FILE)).unwrap();
-        Self { targets: targets(&content, &model), content, model, format }
+        Self { targets: targets(&content, &model), content, model }
     }
 
     /// Returns whether the store noticed the bit, which it need not in a free page.
@@ -118,9 +116,7 @@ impl Sample {
     async fn assert_small_and_reported_loss(&self, store: &dyn Store, found: &[Entry]) -> bool {
         let status = store.status().await.unwrap();
         let has_warning = !status.warnings.is_empty();
-        let is_packed = self.format == 3;
-        assert!(self.model.lost(found) <= if is_packed { 13 } else { 12 }, "more than one page is lost");
-        assert_eq!(status.format == 3, is_packed, "the rescued file has another layout");
+        assert!(self.model.lost(found) <= 13, "more than one page is lost");
         assert!(has_warning || found.iter().eq(self.model.current.values()), "the loss is silent");
         has_warning
     }
@@ -143,7 +139,7 @@ fn targets(content: &[u8], model: &Model) -> [Vec<usize>; 4] {
                 Some(entry) => journal.extend(at..at + entry.value.len()),
                 None if bytes.starts_with(b"key/") => keys.extend(at..at + 7),
                 // The list of tables.
-                None if bytes == b"entriesj" || bytes == b"blocksjo" => index.extend(start..start + 150),
+                None if bytes == b"blocksjo" => index.extend(start..start + 150),
                 None => {}
             }
         }
@@ -153,17 +149,8 @@ fn targets(content: &[u8], model: &Model) -> [Vec<usize>; 4] {
 
 #[tokio::test]
 async fn flipped_bit_costs_at_most_a_page_and_is_reported() {
-    flip_200_bits(3).await;
-}
-
-#[tokio::test]
-async fn flipped_bit_in_a_plain_file_costs_at_most_a_page_and_is_reported() {
-    flip_200_bits(1).await;
-}
-
-async fn flip_200_bits(format: u32) {
     let mut random = Rng::with_seed(1);
-    let sample = Sample::new(&mut random, format, 0).await;
+    let sample = Sample::new(&mut random, 0).await;
     let mut noticed = 0;
     for round in 0..300 {
         noticed += usize::from(sample.flip_bit(&mut random, round).await);
@@ -178,7 +165,7 @@ async fn flip_200_bits(format: u32) {
 #[ignore = "make test-faults: copies a file of more than 256 MiB many times"]
 async fn flipped_bit_in_a_large_file_costs_at_most_a_page_and_is_reported() {
     let mut random = Rng::with_seed(2);
-    let sample = Sample::new(&mut random, 3, 270).await;
+    let sample = Sample::new(&mut random, 270).await;
     assert!(sample.content.len() > 256 << 20);
 
     let intact = tempfile::tempdir().unwrap();
@@ -301,7 +288,7 @@ async fn interrupted_commit_raises_no_alarm() {
 
 #[tokio::test]
 async fn flipped_bit_in_the_header_costs_no_entry() {
-    let sample = Sample::new(&mut Rng::with_seed(4), 3, 0).await;
+    let sample = Sample::new(&mut Rng::with_seed(4), 0).await;
     // The layout of the file, and in each slot the version, the root with its checksum, and the slot's checksum.
     let slots = [64, 192].into_iter().flat_map(|slot| [0, 8, 16, 112].map(|field| slot + field));
     let mut failures = Vec::new();

@@ -5,7 +5,7 @@ mod checksums;
 use std::{
     io::{self, Write},
     net::TcpStream,
-    path::PathBuf,
+    path::{Path, PathBuf},
     process::Command,
     sync::{
         Arc,
@@ -16,7 +16,8 @@ use std::{
 
 use futures_util::TryStreamExt;
 use tempfile::TempDir;
-use tickwire_store::{CachedValue, Entry, RedisCache, RedisConfig, Store, StoreConfig, StoreError, Warning};
+use tickwire_store::{CachedValue, Entry, RedisCache, RedisConfig, SecretUrl, Store, StoreConfig, StoreError, Warning};
+use tickwire_trust::ClientTls;
 use tokio::sync::Mutex;
 
 use crate::{
@@ -91,23 +92,13 @@ impl Valkey {
     }
 }
 
-const NEW_FORMAT: (u32, &str) = (2, "0.7.0");
-
 impl Fixture for Redis {
-    fn format(&self) -> (u32, &'static str) {
-        NEW_FORMAT
-    }
-
     async fn open(&self) -> Arc<dyn Store> {
         open(self.config()).await.unwrap()
     }
 }
 
 impl Fixture for Valkey {
-    fn format(&self) -> (u32, &'static str) {
-        self.0.format()
-    }
-
     async fn open(&self) -> Arc<dyn Store> {
         self.0.open().await
     }
@@ -208,20 +199,23 @@ async fn idle_store_reconnects_after_a_restart() {
     assert_eq!(scan(&*store, b"").await.len(), 1);
 }
 
+fn trusting_test_ca(url: &str, folder: &Path) -> SecretUrl {
+    SecretUrl::from(url).with_tls(ClientTls { ca: Some(folder.join("ca.pem")), ..ClientTls::default() })
+}
+
 #[tokio::test]
 #[ignore = "needs Redis"]
 async fn tls_needs_a_trusted_certificate() {
     let redis = Redis::start().await;
-    let url = |host| format!("rediss://:open%20sesame@{host}:{}", redis.server.tls_port).into();
-    let authorities = Some(redis.server.folder.path().join("ca.pem"));
-    let store =
-        open(RedisConfig { url: url("localhost"), authorities: authorities.clone(), ..redis.config() }).await.unwrap();
+    let url = |host| format!("rediss://:open%20sesame@{host}:{}", redis.server.tls_port);
+    let trusting = |host| trusting_test_ca(&url(host), redis.server.folder.path());
+    let store = open(RedisConfig { url: trusting("localhost"), ..redis.config() }).await.unwrap();
     store.commit(vec![put("a", 1, "a")]).await.unwrap();
     assert_eq!(scan(&*redis.open().await, b"").await.len(), 1);
 
-    let untrusted = open(RedisConfig { url: url("localhost"), ..redis.config() }).await.unwrap_err();
+    let untrusted = open(RedisConfig { url: url("localhost").into(), ..redis.config() }).await.unwrap_err();
     assert!(untrusted.to_string().contains("UnknownIssuer"), "{untrusted}");
-    let other_name = open(RedisConfig { url: url("127.0.0.1"), authorities, ..redis.config() }).await.unwrap_err();
+    let other_name = open(RedisConfig { url: trusting("127.0.0.1"), ..redis.config() }).await.unwrap_err();
     assert!(other_name.to_string().contains("not valid for name"), "{other_name}");
 }
 
@@ -231,7 +225,7 @@ async fn client_certificate_is_shown_and_renewed() {
     let redis = Redis::start_alone(&["--tls-auth-clients", "yes"]).await;
     let folder = redis.server.folder.path();
     let url = format!("rediss://:open%20sesame@localhost:{}", redis.server.tls_port);
-    let anonymous = RedisConfig { authorities: Some(folder.join("ca.pem")), ..RedisConfig::new(&url) };
+    let anonymous = RedisConfig::new(trusting_test_ca(&url, folder));
     assert!(open(anonymous).await.is_err());
     let store = open(RedisConfig::new(with_certificates(&url, folder))).await.unwrap();
 
@@ -368,10 +362,6 @@ async fn unix_socket_works() {
 struct AtUrl(String);
 
 impl Fixture for AtUrl {
-    fn format(&self) -> (u32, &'static str) {
-        NEW_FORMAT
-    }
-
     async fn open(&self) -> Arc<dyn Store> {
         open(RedisConfig::new(&*self.0)).await.unwrap()
     }

@@ -2,16 +2,10 @@
 
 use tickwire_store::Warning;
 use tokio::task::JoinSet;
-use tokio_postgres::{
-    Client, NoTls,
-    types::{ToSql, Type},
-};
+use tokio_postgres::{Client, NoTls};
 
 use super::*;
-use crate::{
-    behaviour::stamp,
-    damaged_rows::{self, OldRelease},
-};
+use crate::damaged_rows;
 
 impl Postgres {
     async fn client(&self) -> (Client, JoinSet<Result<(), tokio_postgres::Error>>) {
@@ -44,38 +38,6 @@ impl Postgres {
     }
 }
 
-impl OldRelease for Postgres {
-    async fn write_as_0_6_0(&self, seq: u64, value: Option<&str>) {
-        let table = &self.table;
-        let commit = format!(
-            "WITH deleted AS (
-                DELETE FROM {table} AS stored USING unnest($1, $2) AS change (key, stamp)
-                WHERE stored.key = change.key AND stored.stamp <= change.stamp
-            )
-            INSERT INTO {table} AS stored (key, stamp, value) SELECT * FROM unnest($3, $4, $5)
-            ON CONFLICT (key) DO UPDATE SET stamp = excluded.stamp, value = excluded.value
-            WHERE stored.stamp <= excluded.stamp OR stored.stamp <= ($7)[array_position($6, stored.key)]"
-        );
-
-        let stamp = stamp(seq).to_bytes();
-        let lists: [&[&[u8]]; 7] = match value {
-            Some(value) => [&[], &[], &[b"a"], &[&stamp], &[value.as_bytes()], &[], &[]],
-            None => [&[b"a"], &[&stamp], &[], &[], &[], &[], &[]],
-        };
-        let parameters = lists.each_ref().map(|list| (list as &(dyn ToSql + Sync), Type::BYTEA_ARRAY));
-        let (client, _driver) = self.client().await;
-        client.execute_typed(&commit, &parameters).await.unwrap();
-    }
-}
-
-#[tokio::test]
-#[ignore = "needs PostgreSQL"]
-async fn old_release_causes_no_alarm() {
-    let postgres = Postgres::start().await;
-    damaged_rows::old_release_causes_no_alarm(&postgres).await;
-    assert!(postgres.has_checksums().await);
-}
-
 #[tokio::test]
 #[ignore = "needs PostgreSQL"]
 async fn damaged_value_stamp_or_key_costs_only_its_row() {
@@ -102,7 +64,7 @@ async fn first_commit_of_the_owner_protects_old_rows() {
     let url = format!("postgres://clerk:x@127.0.0.1:{}/postgres", postgres.server.port);
     let clerk = expect_saving(postgres, &url).await;
     assert_eq!(clerk.commit(vec![put("a", 0, "")]).await.unwrap().outdated, 1);
-    postgres.write_as_0_6_0(1, Some("old")).await;
+    assert_eq!(clerk.commit(vec![put("a", 1, "old")]).await.unwrap().stored, 1);
 
     let owner = pooler.open().await;
     assert_eq!(scan(&*owner, b"").await.len(), 1);
