@@ -6,13 +6,13 @@ use std::{
 };
 
 use serde_json::json;
-use tickwire_server::StoredData;
+use tickwire_storage::stored_data::verify_export;
 use tickwire_tests::{binary, command, soon};
 
 /// The error for an input that begins with `head` and never ends, and the number of bytes that were read.
 fn refusal(head: &[u8], filling: u8) -> (String, u64) {
     let mut input = head.chain(io::repeat(filling)).take(u64::MAX);
-    let error = StoredData::check_export(BufReader::new(&mut input)).unwrap_err();
+    let error = verify_export(BufReader::new(&mut input)).unwrap_err();
     (error.to_string(), u64::MAX - input.limit())
 }
 
@@ -43,7 +43,7 @@ fn endless_value_is_refused_at_the_limit() {
 fn message_repeats_little_of_the_input_and_no_control_characters() {
     let long = "\x1b[2J".repeat(1000);
     for line in [json!(long), json!({"key": "a", "stamp": long, "value": ""})] {
-        let message = StoredData::check_export(line.to_string().as_bytes()).unwrap_err().to_string();
+        let message = verify_export(line.to_string().as_bytes()).unwrap_err().to_string();
         assert!(message.len() < 400 && !message.contains('\x1b'), "{message}");
     }
 }

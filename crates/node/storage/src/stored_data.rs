@@ -16,7 +16,7 @@ use serde_json::value::RawValue;
 use tickwire_config::StoreSettings;
 use tickwire_history::add_rows;
 use tickwire_market::saved_to_json;
-use tickwire_store::{Entry, KEY_BYTES_MAX, SIGNED_KEY, Store, StoreConfig, StoreError, StoreStamp, Warning};
+use tickwire_store::{Entry, KEY_BYTES_MAX, Store, StoreConfig, StoreError, StoreStamp, Warning};
 use tokio::sync::mpsc;
 
 pub use self::{
@@ -32,7 +32,7 @@ const BATCH: usize = 5_000;
 /// A batch ends earlier when its values reach this size.
 const BATCH_BYTES: usize = 16 << 20;
 
-/// The stamp of [`SIGNED_KEY`] in an export. Older releases refuse the export with a message that quotes it.
+/// Release 0.7.0 wrote this in place of one stamp into exports with zero or negative prices.
 const SIGNED_STAMP: &str = "negative prices need Tickwire 0.7.0";
 
 /// Why a command failed.
@@ -67,7 +67,7 @@ pub enum StoredDataError {
 #[derive(Debug)]
 pub struct StoredData {
     store: Arc<dyn Store>,
-    /// Its place, for people.
+    /// Where it is, for messages.
     place: String,
 }
 
@@ -87,7 +87,7 @@ struct Line {
     /// The value of a symbol for readers. An import ignores it.
     #[serde(skip_serializing_if = "Option::is_none")]
     quote: Option<Box<RawValue>>,
-    /// See [`checks`]. Releases up to 0.5.0 neither write nor read it.
+    /// See [`checks`]. Exports of releases up to 0.5.0 lack it.
     check: Option<String>,
 }
 
@@ -98,11 +98,7 @@ impl Line {
             Err(_) => (String::new(), BASE64_STANDARD.encode(&key)),
         };
         Self {
-            stamp: if key == SIGNED_KEY {
-                SIGNED_STAMP.to_owned()
-            } else {
-                format!("{clock}.{incarnation}.{node}.{seq}")
-            },
+            stamp: format!("{clock}.{incarnation}.{node}.{seq}"),
             quote: key.starts_with(QUOTES).then(|| saved_to_json(value.clone())).flatten().and_then(|json| {
                 let text = String::from_utf8(json.to_vec()).ok()?;
                 RawValue::from_string(text).ok()
@@ -214,7 +210,7 @@ async fn check_complete(store: &dyn Store, past: PastFaults) -> Result<(), Store
 }
 
 impl StoredData {
-    /// Opens the store of the configuration. A folder must not be in use by a node.
+    /// Opens the store of the configuration. An embedded store must not be in use by a node.
     ///
     /// # Errors
     /// If there is none, or it cannot be opened.
@@ -223,13 +219,13 @@ impl StoredData {
         Ok(Self { place: place.to_string(), store: tickwire_store::open(place).await? })
     }
 
-    /// The same for reading. A folder stays as it is, even if its file is damaged.
+    /// Opens the store for reading. An embedded one stays as it is, even if its file is damaged.
     ///
     /// # Errors
     /// If there is none, or it cannot be opened.
     pub async fn open_for_reading(mut settings: StoreSettings) -> Result<Self, StoredDataError> {
-        if let Some(StoreConfig::Embedded(folder)) = &mut settings.place {
-            folder.is_read_only = true;
+        if let Some(StoreConfig::Embedded(embedded)) = &mut settings.place {
+            embedded.is_read_only = true;
         }
         Self::open(settings).await
     }
@@ -279,16 +275,8 @@ impl StoredData {
         complete.map(|()| entries)
     }
 
-    /// Verifies an export without storing it. Exports of releases up to 0.5.0 have no checksums, so only their syntax is checked.
-    ///
-    /// # Errors
-    /// If the export is empty, truncated or damaged, or cannot be read.
-    pub fn check_export(lines: impl BufRead) -> Result<(), StoredDataError> {
-        verify_export(lines).map(drop)
-    }
-
     /// Adds the entries of an export. Newer values in the store stay, and bars are united. Returns how many were stored, and how many were outdated.
-    /// Call [`check_export`](Self::check_export) first, because this function also accepts a part of an export.
+    /// Call [`verify_export`] first, because this function also accepts a part of an export.
     ///
     /// # Errors
     /// If a line is malformed, or the store cannot be written. The lines before may be stored.
@@ -316,13 +304,5 @@ impl StoredData {
     /// If the store does not work.
     pub async fn compact(&self) -> Result<(), StoredDataError> {
         Ok(self.store.compact().await?)
-    }
-
-    /// Rewrites an embedded store in another format.
-    ///
-    /// # Errors
-    /// If the store does not work, or has no such format.
-    pub async fn convert(&self, format: u32) -> Result<(), StoredDataError> {
-        Ok(self.store.convert(format).await?)
     }
 }

@@ -19,7 +19,8 @@ const PREFIX: &[u8] = b"ledger/";
 /// How long a row stays while the node runs. With ten saves a second, the log has about 3,000 rows.
 const KEPT: Duration = Duration::from_mins(5);
 
-/// It must be saved before the bars. Otherwise a cancellation that only the bars have could be applied to them twice.
+/// The log of recent trades. It must be saved before the bars. Otherwise, after a crash, a cancellation that is in the
+/// bars but not in the log could be applied to them twice.
 #[derive(Debug)]
 pub struct TradeLog {
     /// `None` in a cluster, whose nodes only delete the rows of a former single node.

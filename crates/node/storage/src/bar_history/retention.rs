@@ -74,7 +74,7 @@ impl BarArchive {
 
     /// Continues the schedule of the process before.
     async fn await_first_round(&self, interval: Duration) {
-        let Some(folder) = self.persistence.folder() else { return };
+        let Some(folder) = self.persistence.data_directory() else { return };
         let last = LastRound::read(folder).await;
         let Some(left) = last.and_then(|last| last.time_left(&self.ages, interval, Moment::now().unix_us)) else {
             return;
@@ -91,7 +91,7 @@ impl BarArchive {
 
     async fn note_round(&self) {
         let round = LastRound { ended_us: Moment::now().unix_us, ages: self.ages };
-        if let Some(folder) = self.persistence.folder()
+        if let Some(folder) = self.persistence.data_directory()
             && let Err(error) = round.write(folder).await
         {
             tracing::debug!(%error, "the time of the retention cannot be noted");

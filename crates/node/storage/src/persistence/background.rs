@@ -1,4 +1,4 @@
-//! Threads that give way to sockets and quotes.
+//! A thread with a low priority, so that saving does not delay sockets and quotes.
 
 use tickwire_runtime::compute::lower_priority;
 use tokio::runtime::{Builder, Runtime};

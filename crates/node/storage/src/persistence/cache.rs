@@ -26,11 +26,11 @@ const WRITE_INTERVAL: Duration = Duration::from_millis(100);
 /// How long a starting node waits for the first answer. Then it reads the store.
 const FIRST_ANSWER_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// How often a node looks whether the cache has lost values.
+/// How often a node checks whether the cache has lost values.
 const CHECK_INTERVAL: Duration = Duration::from_secs(30);
 
-/// For how long the cache may have a symbol before the store has it.
-const NEW: Duration = Duration::from_secs(60);
+/// How long a new symbol may be in the cache without being in the store.
+const NEW_SYMBOL_AGE: Duration = Duration::from_secs(60);
 
 /// The most values that are written at once.
 const BATCH: usize = 5_000;
@@ -38,7 +38,7 @@ const BATCH: usize = 5_000;
 /// The pauses between attempts while the cache does not work.
 const RETRY: Backoff = Backoff { first: Duration::from_millis(200), cap: Duration::from_secs(10) };
 
-/// The hash that other programs read, behind the prefix.
+/// The name of the Redis hash that other programs read, without the prefix.
 const NAME: &str = "quotes";
 
 /// The cache and its state.
@@ -58,11 +58,12 @@ struct State {
     is_lost: bool,
     /// All values of the store are in the cache or wait for it. When these are written, the cache is complete.
     is_filled: bool,
-    /// The symbols that the store had then. The cache may have others, which were removed while it was absent.
+    /// The symbols that the store had when the cache was filled. The cache may have others, which were removed while it
+    /// was absent.
     in_store: HashSet<Bytes>,
 }
 
-/// The newest value of each symbol that is not in the cache yet. Pure.
+/// The newest value of each symbol that is not in the cache yet.
 #[derive(Debug, Default)]
 struct Waiting {
     values: BTreeMap<Bytes, WaitingValue>,
@@ -154,7 +155,7 @@ impl QuoteCache {
         }
     }
 
-    /// All values of the store were added.
+    /// Notes that all values of the store were added.
     pub(super) fn filled(&self) {
         let mut state = self.state.lock();
         (state.is_filled, state.is_lost) = (true, false);
@@ -218,7 +219,7 @@ impl QuoteCache {
 
     /// Removes the symbols that the store does not have. New ones stay, because their nodes may save them at this moment.
     async fn remove_others(&self, server: &RedisCache) -> Result<(), StoreError> {
-        let latest = Moment::now().unix_us - i64::try_from(NEW.as_micros()).unwrap_or(i64::MAX);
+        let latest = Moment::now().unix_us - i64::try_from(NEW_SYMBOL_AGE.as_micros()).unwrap_or(i64::MAX);
         let mut pages = std::pin::pin!(server.scan());
         while let Some(page) = pages.try_next().await? {
             let others: Vec<_> = {

@@ -7,7 +7,7 @@ use super::Persistence;
 /// How long a node that stops waits for a store that accepts nothing.
 const LAST_SAVE_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The same for steps that may fail without a loss.
+/// How long it waits for steps whose failure loses no data.
 const TIDY_TIMEOUT: Duration = Duration::from_secs(1);
 
 impl Persistence {
@@ -16,15 +16,16 @@ impl Persistence {
         self.state.lock().has_left_unsaved
     }
 
-    /// `is_stuck` means that the store has not answered the save before, so it must not delay the end any further.
+    /// `is_stuck` means that the store did not respond to the previous save, so the shutdown does not wait for it
+    /// again.
     pub(super) async fn close(self: &Arc<Self>, is_stuck: bool) {
         let is_saved = !is_stuck && self.save_last().await;
         self.note_unsaved(is_saved);
 
         if is_saved && let Some(store) = self.store() {
-            // Without a fold, 0.5.0 refuses the file.
+            // Otherwise the next start must replay the journal.
             if let Err(error) = store.use_journal(false).await {
-                tracing::warn!(%error, "the journal of the store could not be folded: run `tickwire store compact` before a rollback");
+                tracing::warn!(%error, "the journal of the store could not be folded; the next start replays it");
             }
             tokio::time::timeout(TIDY_TIMEOUT, store.count_commits(None)).await.ok();
         }
@@ -35,7 +36,7 @@ impl Persistence {
     }
 
     async fn save_last(self: &Arc<Self>) -> bool {
-        // The store may have lost changes or its file since the last look.
+        // The store may have lost changes or its file since its status was last read.
         if let Ok(store) = self.loaded_store() {
             tokio::time::timeout(LAST_SAVE_TIMEOUT / 2, self.read_status(&*store)).await.ok();
         }
@@ -59,7 +60,7 @@ impl Persistence {
         state.has_left_unsaved = has_waiting || has_backlog || (!is_saved && has_symbols);
     }
 
-    /// Waits for a save as long as the store accepts its batches. The drain has the deadline.
+    /// Waits for a save as long as the store accepts its batches. The deadline of the drain limits the total time.
     pub(super) async fn unless_stuck<T>(&self, mut save: impl Future<Output = T> + Unpin) -> Option<T> {
         loop {
             let commits = self.state.lock().commits;

@@ -1,4 +1,4 @@
-//! The stores of all nodes, and the answers to other nodes about this one.
+//! Requests between nodes about their stores.
 
 use std::{sync::Arc, time::Duration};
 
@@ -16,7 +16,7 @@ impl Persistence {
         let persistence = Arc::clone(self);
         handlers.serve(move |_, AwaitSaved { flush }| persistence.saved_here(flush));
         let persistence = Arc::clone(self);
-        handlers.serve(move |_, request: ShareFolders| Arc::clone(&persistence).answer_folders(request));
+        handlers.serve(move |_, request: ShareFolders| Arc::clone(&persistence).answer_directories(request));
     }
 
     /// Waits until each node has all its earlier changes in its store. The deadline applies to each node.

@@ -9,11 +9,11 @@ use super::Persistence;
 /// Damage in rows that nobody reads must be found while there is still a backup with them.
 const VERIFY_INTERVAL: Duration = Duration::from_hours(24);
 
-/// A start has more urgent things to read.
+/// A node that starts needs the disk for loading.
 const FIRST_VERIFY_DELAY: Duration = Duration::from_mins(5);
 
 impl Persistence {
-    /// Verifies the whole file from time to time. It does not return if there is one.
+    /// Verifies the whole file from time to time. It returns only if the store is not embedded.
     pub(super) async fn verify_periodically(&self) {
         if !self.has_folder() {
             return;
@@ -30,7 +30,7 @@ impl Persistence {
         }
     }
 
-    /// Records the latest damage as a loss of this folder.
+    /// Records the latest damage as a loss of this data directory.
     pub(super) async fn note_damage(&self, warnings: &[Warning]) {
         let Some(found_us) = self.new_damage_us(warnings) else { return };
         // The next status tries again.

@@ -8,7 +8,7 @@ use tickwire_store::{Change, Store, StoreError, StoreStamp};
 
 use super::Persistence;
 
-/// The stamp of this row has the time at which a node last met damage.
+/// The stamp of this row has the time at which a node last found damage.
 const KEY: &str = "damage/rows";
 
 /// Stands for the store in the lists of nodes whose bars are missing.
@@ -46,7 +46,7 @@ impl Persistence {
         (met > recorded || found_us >= Some(from_us)).then(|| DATABASE.to_owned())
     }
 
-    /// Ends the mark. Other nodes learn of it with their next status.
+    /// Deletes the record of the damage. Other nodes learn of it with their next status.
     pub(super) async fn forget_damaged_rows(&self) -> Result<(), StoreError> {
         let store = self.loaded_store()?;
         store.commit(vec![Change::Delete { key: KEY.into(), stamp: StoreStamp::MAX }]).await?;

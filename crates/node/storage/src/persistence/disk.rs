@@ -13,7 +13,7 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 impl Persistence {
     pub(super) fn measure_disk(&self) -> Option<DiskSpace> {
-        let disk = DiskSpace::of(self.folder()?)?;
+        let disk = DiskSpace::of(self.data_directory()?)?;
         gauge!(metrics::STORE_DISK).set(disk.bytes as f64);
         gauge!(metrics::STORE_DISK_FREE).set(disk.free_bytes as f64);
         Some(disk)

@@ -1,4 +1,4 @@
-//! Gives the free space of a folder back to the system.
+//! Gives the free space of an embedded store back to the system.
 
 use std::time::Instant;
 
@@ -13,7 +13,8 @@ const FILE_BYTES_MIN: u64 = 32 << 20;
 /// Nothing is saved or read during a compaction, which takes about a second for this much. The last save of a node must not wait much longer.
 const DATA_BYTES_MAX: u64 = 16 << 20;
 
-/// Compacts a folder that is mostly free space. Without that, its file shrinks only if the free space is at its end.
+/// Compacts an embedded store that is mostly free space. Without that, its file shrinks only if the free space is at
+/// its end.
 pub(crate) async fn compact_if_mostly_free(store: &dyn Store) -> Result<(), StoreError> {
     let status = store.status().await?;
     if is_worth_compacting(FileSize { data: status.bytes, file: status.file_bytes }) {

@@ -22,13 +22,13 @@ impl Persistence {
         let store = self.loaded_store()?;
         // The rows of an absent database were not read, and must not be replaced when it returns.
         let lacks_database = self.is_shared() && super::recovery::lacks_database(&*store).await?;
-        self.save_sign_mark(&*store).await?;
         let put = |Entry { key, stamp, value }| Change::Put { key, stamp, value };
         if lacks_database || !store.commit(rows.into_iter().map(put).collect()).await?.unsaved.is_empty() {
             return Err(ImportError::Unavailable("one of the databases does not work".to_owned()));
         }
         if self.has_folder() && !self.peers.is_single_node() {
-            // An earlier copy of the folder lacks these rows. The task that saves the values reports a store that fails.
+            // An earlier copy of the data directory lacks these rows. The task that saves the values reports a store
+            // that fails.
             let _ = self.change_register(FolderRegister::adopt).await;
         }
         Ok(())

@@ -9,9 +9,9 @@ mod closing;
 mod cluster;
 mod damage;
 mod damaged_rows;
+mod directories;
 mod disk;
 mod flush;
-mod folders;
 mod free_space;
 mod history_health;
 pub mod imported;
@@ -23,7 +23,6 @@ mod removed_symbols;
 mod retirement;
 mod rooms;
 mod second_copies;
-mod signs;
 mod start;
 mod status;
 pub mod wire;
@@ -59,7 +58,7 @@ use self::{
     bars::NewestTradeRows,
     cache::QuoteCache,
     damaged_rows::DamagedRows,
-    folders::Folders,
+    directories::Directories,
     pending::{BATCH, PendingChanges, quote_change},
     start::TradeAdmission,
 };
@@ -74,7 +73,8 @@ pub(crate) use self::{free_space::compact_if_mostly_free, pending::QUOTES, reada
 /// How often changed values are saved. After a crash, the changes of this time are missing.
 const SAVE_INTERVAL: Duration = Duration::from_millis(100);
 
-/// How often a node continues from later values that others have saved. Two nodes that both own a symbol would otherwise alternate without a pause.
+/// The shortest time between two reloads of newer values that other nodes have saved. Without it, two nodes that both
+/// believe they own a symbol would overtake each other all the time.
 const RESTORE_INTERVAL: Duration = Duration::from_secs(10);
 
 /// How often the size of the store is read.
@@ -83,7 +83,7 @@ const STATUS_INTERVAL: Duration = Duration::from_secs(30);
 /// The pauses between attempts while the store does not work.
 const RETRY: Backoff = Backoff { first: Duration::from_millis(200), cap: Duration::from_secs(10) };
 
-/// The most rows that wait to be saved. Later changes stay where they are.
+/// The most rows that wait to be saved. Further changes stay in the parts of the node that made them.
 const WAITING_ROWS_MAX: usize = 5_000;
 
 /// How many rows are saved between two saves of the last values.
@@ -102,7 +102,7 @@ type Opening = Shared<BoxFuture<'static, Result<Arc<dyn Store>, StoreError>>>;
 pub struct Persistence {
     settings: StoreSettings,
     market: Market,
-    /// What is saved beside the quotes.
+    /// The parts of the node that save rows besides the last values, such as bars and rooms.
     rows: OnceLock<Vec<Box<dyn SavedRows>>>,
     store: Mutex<Option<Arc<dyn Store>>>,
     opening: Mutex<Option<Opening>>,
@@ -110,19 +110,19 @@ pub struct Persistence {
     state: Mutex<State>,
     /// The number of successful saves.
     saves: watch::Sender<u64>,
-    /// Changes of the register of folders are saved one at a time.
+    /// Changes of the register of data directories are saved one at a time.
     register_turn: tokio::sync::Mutex<()>,
-    /// It is locked between the read of stored bars and the commit that adds to them.
+    /// Locked from reading stored bars until committing their union with new ones, so that no update is lost.
     union_turn: tokio::sync::Mutex<()>,
-    /// There is a sign that the store has lost changes.
+    /// Wakes the task that reads the status, for example when the store may have lost changes.
     status_due: Notify,
-    /// It is locked while rows of another node are saved.
+    /// Also locked while the rows of another node are saved, so that a retirement cannot begin in between.
     is_retiring: tokio::sync::Mutex<bool>,
     /// When the node has started.
     began: Instant,
     /// The nodes of the cluster.
     peers: PeerClient,
-    /// Where values are encoded and saved. `None` without a store.
+    /// The low-priority thread that encodes and saves values. `None` without a store.
     background: Option<Background>,
 }
 
@@ -134,14 +134,12 @@ struct State {
     lacks_database: bool,
     /// Whether the store has accepted a commit since the start and since its last failure.
     is_writable: bool,
-    /// Whether this node has [marked](Persistence::save_sign_mark) the store since it may have lost rows.
-    has_sign_mark: bool,
     /// The number of batches that the store has accepted.
     commits: u64,
     /// Why the last attempt failed.
     problem: Option<String>,
     has_left_unsaved: bool,
-    /// What operators should know although the store works. `None` until the status was read once.
+    /// The warnings of a store that works. `None` until the status was read once.
     warnings: Option<Vec<String>>,
     quotes: PendingChanges,
     /// In the order of [`Persistence::rows`].
@@ -149,22 +147,22 @@ struct State {
     /// Another node has saved values of a later epoch, and this node must continue from there.
     is_outdated: bool,
     restored_at: Option<Instant>,
-    folders: Folders,
+    directories: Directories,
     /// Symbols that were removed and still have rows, with the clocks of their removals.
     removed: VecDeque<(Symbol, u64)>,
     /// Whether the store has reached `store.bytes`, or its disk is nearly full.
     is_full: bool,
-    /// The size of the store at the last look.
+    /// The size of the store when its status was last read.
     bytes: u64,
-    /// The disk of an embedded store at the last look.
+    /// The disk of an embedded store at that time.
     disk: Option<DiskSpace>,
     has_damaged_file: bool,
     damaged_rows: DamagedRows,
-    /// The time of the latest damage that the register of folders has.
+    /// The time of the latest damage that the register of data directories has.
     noted_damage_us: Option<u64>,
-    /// [`tickwire_store::Status::returned_databases`] at the last look.
+    /// [`tickwire_store::Status::returned_databases`] when the status was last read.
     returned_databases: u64,
-    /// [`tickwire_store::Status::resets`] at the last look.
+    /// [`tickwire_store::Status::resets`] when the status was last read.
     resets: Option<u64>,
 }
 
@@ -246,7 +244,6 @@ impl Persistence {
         let Some(place) = &self.settings.place else { return Ok(()) };
         let began = Instant::now();
         let store = self.opened(place).await?;
-        self.load_sign_mark(&*store).await?;
         self.load_nodes(&*store).await?;
         let symbols = self.restore(&*store).await?;
         self.end_loading(&*store).await?;
@@ -255,7 +252,8 @@ impl Persistence {
         }
         {
             let mut state = self.state.lock();
-            (state.is_loaded, state.problem) = (true, None);
+            state.is_loaded = true;
+            state.problem = None;
         }
         gauge!(metrics::STORE_UP).set(1.0);
         tracing::info!(symbols, took = ?began.elapsed(), "loaded the saved values");
@@ -338,7 +336,7 @@ impl Persistence {
         while cancel.run_until_cancelled(ticks.tick()).await.is_some() {
             let mut save = Box::pin(self.save(false));
             let Some(saved) = cancel.run_until_cancelled(&mut save).await else {
-                // This save has values that the last one will not have.
+                // This save has already taken values from the market, which the final save would miss.
                 is_stuck = self.unless_stuck(save).await.is_none();
                 break;
             };
@@ -412,7 +410,7 @@ impl Persistence {
         let save = async move { this.save_values(&*values_store, unsaved, is_last).await };
         let saved = background.run(save).await;
         if saved.transpose()?.unwrap_or(false) {
-            // A counter of commits that has gone back is an outdated change too.
+            // The cause can also be a database that has lost commits, which the status shows.
             self.status_due.notify_one();
             self.restore(&*store).await?;
         }
@@ -434,7 +432,7 @@ impl Persistence {
         }
     }
 
-    /// Returns whether this node has to continue from values that others have saved.
+    /// Returns whether this node must reload the store, because other nodes have saved newer values.
     async fn save_values(&self, store: &dyn Store, unsaved: UnsavedValues, is_last: bool) -> Result<bool, StoreError> {
         let expired = unsaved.expired();
         let changed = unsaved.encode();
@@ -456,7 +454,7 @@ impl Persistence {
 
         let was_down = self.state.lock().problem.is_some();
         if was_down && self.is_shared() {
-            // The database may have lost changes. The hole must be marked before later bars are saved.
+            // The database may have lost changes. The gap in the history must be marked before later bars are saved.
             self.probe(store).await?;
             self.read_status(store).await;
         }
@@ -517,7 +515,8 @@ impl Persistence {
         Ok(())
     }
 
-    /// Saves a batch now, or together with the next ones: in a folder, a transaction costs more than a few hundred changes.
+    /// Saves a batch now, or together with the next ones: in an embedded store, a transaction costs more than a few
+    /// hundred changes.
     async fn gather(
         &self,
         store: &dyn Store,
@@ -531,7 +530,8 @@ impl Persistence {
         gathered.push((part, changes));
         let can_wait = {
             let state = self.state.lock();
-            // Last values must neither fail again together with other rows, nor wait for removals.
+            // After a failure, other rows must not make the last values fail again. Removals must not delay them
+            // either.
             state.is_writable && state.removed.is_empty()
         };
         if !can_wait || !self.has_folder() {
@@ -545,7 +545,6 @@ impl Persistence {
         if batches.is_empty() {
             return Ok(());
         }
-        self.save_sign_mark(store).await?;
 
         let mut unread = BTreeSet::new();
         for (part, changes) in &batches {
@@ -559,7 +558,8 @@ impl Persistence {
         let is_outdated = committed.outdated > 0
             && match &batches[..] {
                 [(Part::Quotes, _)] => true,
-                // Only last values count. Repeating them changes nothing, and shows whether they are among the outdated changes.
+                // Only outdated last values matter. Committing them again changes nothing, and shows whether any of
+                // them is outdated.
                 [(Part::Quotes, values), ..] => store.commit(values.clone()).await?.outdated > 0,
                 _ => false,
             };

@@ -1,4 +1,4 @@
-//! The changes that are not saved yet. Pure.
+//! The changes that are not saved yet. This module does no I/O.
 
 use std::{
     collections::{BTreeMap, BTreeSet, btree_map::Entry},
@@ -17,7 +17,7 @@ pub(crate) const QUOTES: &[u8] = b"quote/";
 /// The most changes in one transaction.
 pub(super) const BATCH: usize = 5_000;
 
-/// How long a change waits that the store could not save although it works: one of several databases is absent.
+/// The pause before a change is tried again whose database is absent, while the other databases work.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The newest change of each key that is not saved yet. A slow store costs no more memory than one value for each symbol.
@@ -64,7 +64,8 @@ impl PendingChanges {
                 let stamp = *stamp;
                 if !matches!(&known.change, Change::Put { stamp: newest, .. } if *newest > stamp) {
                     let earlier = std::mem::replace(&mut known.change, change);
-                    // A removal of any value is not kept. It may be repeated, and would then remove the value of a later owner.
+                    // An unconditional removal is not kept, because a retry of it could remove the value of a later
+                    // owner.
                     let is_higher = |it: &Change| match it {
                         Change::Delete { stamp: removed, .. } => stamp < *removed && *removed < StoreStamp::MAX,
                         Change::Put { .. } => false,
@@ -82,7 +83,7 @@ impl PendingChanges {
         }
     }
 
-    /// Those keys of a batch. Its changes are in the order of their keys.
+    /// The keys of a batch whose stored values must be read first. The batch must be sorted by key.
     pub(super) fn unread_in(&self, batch: &[Change]) -> Vec<Bytes> {
         let Some((first, last)) = batch.first().zip(batch.last()) else { return Vec::new() };
         let range = self.0.range::<Bytes, _>(key_of(first)..=key_of(last));

@@ -29,7 +29,8 @@ impl Persistence {
         self.settings.place.as_ref().is_some_and(StoreConfig::is_shared)
     }
 
-    /// Tells the market that it has all saved values, unless one of several databases was absent. Its return loads them again.
+    /// Tells the market that it has all saved values, unless one of several databases was absent. When that one
+    /// returns, they are loaded again.
     pub(super) async fn end_loading(&self, store: &dyn Store) -> Result<(), StoreError> {
         let lacks_database = self.is_shared() && lacks_database(store).await?;
         let had_lacked = std::mem::replace(&mut self.state.lock().lacks_database, lacks_database);
@@ -42,7 +43,8 @@ impl Persistence {
         Ok(())
     }
 
-    /// Reads the values of lost owners from a shared store. It does not return if there is one.
+    /// Reads the values of lost owners from a shared store. It returns only for a single node, or if the store is not
+    /// shared.
     pub(super) async fn read_for_lost_owners(&self) {
         if self.peers.is_single_node() || !self.is_shared() {
             return;
@@ -68,7 +70,7 @@ impl Persistence {
             let rows = store.read_keys(some.iter().map(key).collect()).await?;
             has_all &= rows.len() == some.len();
 
-            // No other node reads these rows, and a symbol can have moved on.
+            // Only this node reads these rows, so it must pass on the value of a symbol that has a new owner by now.
             let unreadable = self.market.restore(rows.values().flatten().map(|row| row.value.clone()), false);
             counter!(metrics::STORE_UNREADABLE).increment(unreadable as u64);
             some.iter().filter(|symbol| rows.contains_key(&key(symbol))).for_each(|it| self.market.mark_restored(it));

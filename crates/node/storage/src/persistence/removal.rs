@@ -47,7 +47,8 @@ impl Persistence {
     }
 
     /// Removes the values that had no quote for `store.keep`. The market has removed those that it knows.
-    /// The others were saved by this node while it owned them. A database or a node that does not answer can have newer
+    /// The others belong to symbols that this node owned earlier. A database or a node that does not answer can have
+    /// newer
     /// quotes, so nothing is removed until all of them do.
     pub(super) async fn remove_expired(&self, store: &dyn Store) -> Result<(), StoreError> {
         let mut expired = Vec::new();

@@ -1,4 +1,6 @@
-//! Remembers which removals a store has applied. Peers repeat those of the last hour to a node that starts, and its later bars must stay.
+//! Remembers which removals of symbols a store has applied.
+//!
+//! Peers send the removals of the last hour to a node that starts. Applying one again would delete the newer bars.
 
 use std::{
     collections::VecDeque,
@@ -17,7 +19,7 @@ const PREFIX: &[u8] = b"removed/";
 /// Longer than nodes repeat a removal.
 const KEPT: Duration = Duration::from_hours(2);
 
-/// It must come after the rows of symbols, so that it is saved when these are deleted.
+/// The records of removals. Register it after the other rows, so that a removal is recorded only when they are deleted.
 #[derive(Debug)]
 pub struct RemovedSymbols {
     market: Market,

@@ -1,4 +1,4 @@
-//! Moves the bars in the folder of a node that retires to the folders of other nodes.
+//! Moves the bars from the data directory of a node that retires to those of other nodes.
 //!
 //! All other rows mirror the memory of the node, which the drain hands over.
 
@@ -24,7 +24,7 @@ use super::{
     wire::{FolderAnswer, ShareFolders},
 };
 
-/// The receiver commits them at once, and its last values wait for that.
+/// The receiver commits the rows of a request together, which delays the saving of its last values.
 pub(super) const ROWS_PER_REQUEST: usize = 512;
 
 /// How many data directories hold each imported bar.
@@ -40,10 +40,10 @@ impl Persistence {
         let view = self.peers.view();
         let state = self.state.lock();
         let ready = view.members().iter().filter(|member| member.linked && member.state == MemberState::Ready);
-        ready.map(|member| member.node.clone()).filter(|node| state.folders.is_marked(node)).collect()
+        ready.map(|member| member.node.clone()).filter(|node| state.directories.is_kept_by(node)).collect()
     }
 
-    /// The rooms with messages in the folder.
+    /// The rooms with messages in the data directory.
     pub async fn saved_rooms(&self) -> Result<BTreeSet<Topic>, StoreError> {
         let store = self.loaded_store()?;
         let mut pages = store.scan(rooms::PREFIX);
@@ -54,12 +54,13 @@ impl Persistence {
         Ok(topics)
     }
 
-    /// Resolves when other folders have all that this one has, and the peers know it. The node must have handed over its memory.
+    /// Resolves when other data directories have all that this one has, and the peers know it. The node must have
+    /// handed over its memory.
     pub async fn retire_folder(self: &Arc<Self>) {
         // Rows that arrive later would stay here.
         *self.is_retiring.lock().await = true;
         self.all_rows_saved().await;
-        while let Err(error) = self.hand_over_folder().await {
+        while let Err(error) = self.hand_over_directory().await {
             tracing::warn!(%error, "the data directory cannot be handed over; trying again");
             tokio::time::sleep(RETRY_PAUSE).await;
         }
@@ -78,7 +79,7 @@ impl Persistence {
         }
     }
 
-    async fn hand_over_folder(self: &Arc<Self>) -> Result<(), StoreError> {
+    async fn hand_over_directory(self: &Arc<Self>) -> Result<(), StoreError> {
         let store = self.loaded_store()?;
         let mut rows = 0;
         for prefix in [prefix(BarPrice::Mid), prefix(BarPrice::Trade), imported::wire::PREFIX] {
@@ -102,7 +103,7 @@ impl Persistence {
         self.change_register(FolderRegister::retire).await
     }
 
-    /// Sends rows until other folders have them. The first choice is the owner of their symbol.
+    /// Sends rows until other data directories have them. The first choice is the owner of their symbol.
     async fn send_rows(&self, mut rows: Vec<Entry>) -> Result<(), StoreError> {
         let mut heirs = self.heirs();
         while !rows.is_empty() {
@@ -159,7 +160,7 @@ impl Persistence {
         Ok(true)
     }
 
-    /// Saves rows of a node that retires. Returns whether the folder has all of them.
+    /// Saves rows of a node that retires. Returns whether the data directory has all of them.
     pub(super) async fn adopt(&self, rows: Vec<Entry>) -> bool {
         let adopted = self.save_adopted(rows).await;
         let refused =

@@ -71,7 +71,7 @@ impl SavedRows for RoomRows {
 
     fn take_unsaved(&self, is_last: bool) -> Vec<Change> {
         let collected = self.collected.lock().take();
-        // The changes that were collected may be old.
+        // The rooms may have changed again since they were collected.
         let rest = is_last.then(|| self.rooms.rules.take_unsaved());
         collected.into_iter().chain(rest).flat_map(changes).collect()
     }
@@ -105,7 +105,7 @@ fn group(saved: &[Entry]) -> (Vec<(Topic, Vec<RoomEntry>)>, usize) {
     (rooms.collect(), unreadable)
 }
 
-/// Reads single rooms later, when their former home has left the cluster.
+/// Reads single rooms later, when their former leader has left the cluster.
 fn reader(store: Arc<dyn Store>) -> ReadSaved {
     Arc::new(move |topic| {
         let (store, prefix) = (Arc::clone(&store), prefix_of(topic));

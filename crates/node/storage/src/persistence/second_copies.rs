@@ -14,11 +14,12 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
 const RETRY_PAUSE: Duration = Duration::from_secs(10);
 
 impl Persistence {
-    /// Never ends. A node that starts repeats the work for a recent loss, because it may have stopped halfway.
+    /// Copies the imported bars after each loss, forever. A node that starts repeats this for a recent loss, because it
+    /// may have stopped halfway.
     pub(super) async fn keep_second_copies(&self, mut copied_until: u64) {
         loop {
             tokio::time::sleep(POLL_INTERVAL).await;
-            let forgotten = self.state.lock().folders.last_forgotten();
+            let forgotten = self.state.lock().directories.last_forgotten();
             if forgotten <= copied_until || self.heirs().is_empty() {
                 continue;
             }

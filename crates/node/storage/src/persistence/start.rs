@@ -37,7 +37,7 @@ impl Persistence {
     /// If the node must not start, because waiting would not give it this store.
     pub async fn load_at_start(&self) -> Result<(), StoreError> {
         let Some(place) = &self.settings.place else { return Ok(()) };
-        if let Some(directory) = self.folder() {
+        if let Some(directory) = self.data_directory() {
             tracing::info!("data directory: {}", directory.display());
         }
 

@@ -49,14 +49,14 @@ impl Persistence {
             tracing::warn!("the store has lost changes that it had confirmed; saving again what this node still has");
             self.rows().iter().for_each(|rows| rows.mark_losses());
         }
-        // A damaged file may have been replaced. A full store and an absent database have left rows out.
+        // A damaged file may have been replaced. A store that was full, or had an absent database, lacks rows.
         if went_back || have_warnings_changed || has_returned || has_room_again || saved < self.market.symbols() as u64
         {
             self.save_again();
         }
     }
 
-    /// Returns whether they differ from those at the last look.
+    /// Returns whether they differ from those of the previous status.
     fn note_warnings(&self, warnings: &[Warning]) -> bool {
         gauge!(metrics::STORE_WARNINGS).set(warnings.len() as f64);
         let texts: Vec<_> = warnings.iter().map(ToString::to_string).collect();
@@ -96,7 +96,6 @@ impl Persistence {
         let all = self.market.all_values().encode();
         let now = Instant::now();
         let mut state = self.state.lock();
-        state.has_sign_mark = false;
         all.into_iter().map(quote_change).for_each(|change| state.quotes.add(change, now));
         drop(state);
 

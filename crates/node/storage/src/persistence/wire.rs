@@ -73,7 +73,7 @@ impl Request for ReadBarRows {
     }
 }
 
-/// Sends a node the register of folders, or bars for its own folder.
+/// Sends a node the register of data directories, or bars to save in its own.
 #[derive(Debug)]
 pub struct ShareFolders {
     pub(super) records: FolderRecords,
@@ -85,7 +85,7 @@ pub enum FolderAnswer {
     /// With all that the node knows now.
     Saved(FolderRecords),
     Refused,
-    NoFolder,
+    NoDirectory,
 }
 
 impl Request for ShareFolders {
@@ -113,7 +113,7 @@ impl Request for ShareFolders {
                 pb::ServerFolder { register: Some(records_to_wire(records)), refused: false }
             }
             FolderAnswer::Refused => pb::ServerFolder { register: None, refused: true },
-            FolderAnswer::NoFolder => pb::ServerFolder::default(),
+            FolderAnswer::NoDirectory => pb::ServerFolder::default(),
         };
         write_message(&answer, body);
     }
@@ -122,7 +122,7 @@ impl Request for ShareFolders {
         Some(match pb::ServerFolder::decode(body).ok()? {
             pb::ServerFolder { refused: true, .. } => FolderAnswer::Refused,
             pb::ServerFolder { register: Some(register), .. } => FolderAnswer::Saved(records_from_wire(register)),
-            pb::ServerFolder { register: None, .. } => FolderAnswer::NoFolder,
+            pb::ServerFolder { register: None, .. } => FolderAnswer::NoDirectory,
         })
     }
 }

@@ -1,7 +1,7 @@
-//! The field `check`, which proves that an export is whole. Pure.
+//! The field `check`, which proves that an export is whole.
 //!
 //! Each record carries its number and a checksum that covers it and all earlier records, and the last one is marked: `17.5f0c3a9e41d2b786.end`. A
-//! header or a trailer would be simpler, but earlier releases and other programs expect a record in every line.
+//! header or a trailer would be simpler, but other programs expect a record in every line.
 
 use std::collections::BTreeMap;
 

@@ -2,6 +2,7 @@
 
 use std::io::{BufRead, Read as _};
 
+use tickwire_market::text::bare_line;
 use tickwire_store::Entry;
 
 use super::{ExportSummary, Line, StoredDataError, checks::ExportVerifier};
@@ -9,14 +10,12 @@ use super::{ExportSummary, Line, StoredDataError, checks::ExportVerifier};
 /// The beginning of a line that is checked before the rest is read. The longest key and the stamp fit into it.
 const HEAD_BYTES: u64 = 32 << 10;
 
-/// The largest value is a document of 48 MiB, which takes 64 MiB in Base64. Merging the two sides of a split can double it.
+/// The largest value is a document of 48 MiB, which takes 64 MiB in Base64. Merging the two sides of a network
+/// partition can double it.
 const LINE_BYTES_MAX: u64 = 130 << 20;
 
 /// The most characters of a message of the JSON parser, which repeats the input.
 const MESSAGE_CHARS_MAX: usize = 200;
-
-/// Some editors put it at the beginning of a file.
-const BYTE_ORDER_MARK: &[u8] = b"\xef\xbb\xbf";
 
 const EXPECTED: &str = "expected a line of `tickwire store export`";
 
@@ -104,7 +103,7 @@ impl<R: BufRead> Iterator for ExportLines<R> {
 }
 
 fn content(line: &[u8]) -> &[u8] {
-    line.strip_prefix(BYTE_ORDER_MARK).unwrap_or(line).trim_ascii()
+    bare_line(line).trim_ascii()
 }
 
 /// Whether a long line is worth reading: it begins with a field of an entry, and its value has begun.

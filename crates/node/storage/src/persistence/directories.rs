@@ -1,4 +1,8 @@
-//! Saves the [`FolderRegister`], and exchanges it with the peers. A folder stays when its node is gone, and with it the history that only it has.
+//! Tracks the data directories of a cluster, so that readers learn which history is missing.
+//!
+//! Each data directory holds bars that no other one has. A running node regularly *marks* its directory with the time,
+//! and tells its peers. If it returns with an older mark than they know, its directory was lost or restored from a
+//! backup. The [`FolderRegister`] has these rules. This module saves it, and exchanges it with the peers.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -14,7 +18,7 @@ use futures_util::{
 };
 use tickwire_cluster::{FolderRecord, FolderRecords, FolderRegister};
 use tickwire_market::Moment;
-use tickwire_pubsub::{NodeId, View, requests::CallError, ticks_every};
+use tickwire_pubsub::{NodeId, View, ticks_every};
 use tickwire_store::{Change, Entry, Store, StoreError, StoreStamp};
 use tokio_util::sync::CancellationToken;
 
@@ -26,12 +30,13 @@ use super::{
 /// Followed by the name of the node that has written the register.
 const REGISTERS: &[u8] = b"folders/";
 
-/// Followed by the name of a needed node, with the second of its last use as the stamp. Versions up to 0.4.0 have only these rows.
+/// Followed by the name of a node whose data directory is still needed. The stamp has the second of its last use.
+/// A store of a release up to 0.4.0 has these rows, but no register.
 const NODES: &[u8] = b"node/";
 
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// The time that statistics cover, and an hour for versions that note their peers so rarely.
+/// The time that statistics cover, and an hour to spare.
 const LATELY: Duration = Duration::from_hours(25);
 
 /// The longest time that a node should need to copy its imported bars to another.
@@ -40,28 +45,27 @@ const COPY_TIME: Duration = Duration::from_hours(1);
 const SECOND_US: u64 = 1_000_000;
 
 #[derive(Debug, Default)]
-pub(super) struct Folders {
+pub(super) struct Directories {
     register: FolderRegister,
     /// The peers that have answered.
-    peers: BTreeMap<NodeId, PeerFolder>,
+    peers: BTreeMap<NodeId, PeerStorage>,
     /// The peers that know the newest mark of this node, and all losses that it knows.
     told: BTreeSet<NodeId>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum PeerFolder {
-    Marked,
-    Without,
-    /// Versions up to 0.4.0 do not say.
-    Unknown,
+enum PeerStorage {
+    DataDirectory,
+    /// A shared database, or no store.
+    Other,
 }
 
-impl Folders {
-    pub(super) fn is_marked(&self, peer: &NodeId) -> bool {
-        self.peers.get(peer) == Some(&PeerFolder::Marked)
+impl Directories {
+    pub(super) fn is_kept_by(&self, peer: &NodeId) -> bool {
+        self.peers.get(peer) == Some(&PeerStorage::DataDirectory)
     }
 
-    /// When an operator last gave up a folder.
+    /// When an operator last gave up a data directory.
     pub(super) fn last_forgotten(&self) -> u64 {
         self.register.records().values().map(|record| record.forgotten).max().unwrap_or_default()
     }
@@ -82,10 +86,11 @@ impl Folders {
 
 impl Persistence {
     pub fn has_folder(&self) -> bool {
-        self.folder().is_some()
+        self.data_directory().is_some()
     }
 
-    pub fn folder(&self) -> Option<&Path> {
+    /// The directory of an embedded store.
+    pub fn data_directory(&self) -> Option<&Path> {
         self.settings.directory()
     }
 
@@ -104,7 +109,7 @@ impl Persistence {
         for row in store.scan(NODES).try_concat().await? {
             register.see_unmarked(&name(&row, NODES), row.stamp.clock.saturating_mul(SECOND_US));
         }
-        self.state.lock().folders.register = register;
+        self.state.lock().directories.register = register;
         Ok(())
     }
 
@@ -113,7 +118,7 @@ impl Persistence {
         let now = now_us();
         let state = self.state.lock();
         let is_present = |name: &str| view.members().iter().any(|member| &*member.node.name == name);
-        let absent = state.folders.register.needed().filter(|(name, _)| !is_present(name));
+        let absent = state.directories.register.needed().filter(|(name, _)| !is_present(name));
         let absent = absent.map(|(name, used)| (name.to_owned(), now.saturating_sub(used) / SECOND_US));
         absent.filter(|(_, age)| *age < self.settings.keep.as_secs()).collect()
     }
@@ -124,20 +129,20 @@ impl Persistence {
         absent.filter(|(_, age)| *age < LATELY.as_secs()).map(|(name, _)| name).collect()
     }
 
-    /// The same, with the nodes that have lost such bars.
+    /// The nodes that are absent with bars of the last 24 hours, or have lost such bars.
     pub fn lately_missing_nodes(&self) -> Vec<String> {
         let lost = self.nodes_with_losses(i64::try_from(time_before(LATELY)).ok());
         Vec::from_iter(BTreeSet::from_iter(self.lately_absent_nodes().into_iter().chain(lost)))
     }
 
-    /// The nodes that have lost bars from after this time, or that now run without their folder.
+    /// The nodes that have lost bars from after this time, or that now run without their data directory.
     pub fn nodes_with_losses(&self, from_us: Option<i64>) -> Vec<String> {
         let from = from_us.and_then(|from| u64::try_from(from).ok()).unwrap_or_default();
         let from = from.max(time_before(self.settings.keep));
         let database = self.damaged_database(from);
         let state = self.state.lock();
-        let Folders { register, peers, .. } = &state.folders;
-        let without = peers.iter().filter(|(_, folder)| **folder == PeerFolder::Without).filter_map(|(node, _)| {
+        let Directories { register, peers, .. } = &state.directories;
+        let without = peers.iter().filter(|(_, storage)| **storage == PeerStorage::Other).filter_map(|(node, _)| {
             let record = register.records().get(&*node.name).filter(|record| record.is_needed())?;
             Some((&*node.name, record.marks.newest))
         });
@@ -145,18 +150,18 @@ impl Persistence {
         Vec::from_iter(BTreeSet::from_iter(lost.map(|(name, _)| name.to_owned()).chain(database)))
     }
 
-    /// Those of them whose files were damaged. Unlike other losses, that leaves holes among the bars that a node loads.
+    /// The nodes whose files were damaged after this time. Unlike other losses, damage leaves gaps between loaded bars.
     pub(crate) fn damaged_nodes(&self, from_us: i64) -> Vec<String> {
         let from = u64::try_from(from_us).unwrap_or_default().max(time_before(self.settings.keep));
         // Only `note_own_damage` gives a loss the same two times.
         let is_damaged = |record: &FolderRecord| record.losses.range(from..).any(|(found, lacked)| found == lacked);
         let database = self.damaged_database(from);
         let state = self.state.lock();
-        let records = state.folders.register.records().iter();
+        let records = state.directories.register.records().iter();
         records.filter(|(_, record)| is_damaged(record)).map(|(name, _)| name.clone()).chain(database).collect()
     }
 
-    /// Records that this folder may lack any data from before a time.
+    /// Records that this data directory may lack any data from before a time.
     pub(super) async fn note_own_damage(&self, found_us: u64) -> Result<(), StoreError> {
         let record = FolderRecord { losses: [(found_us, found_us)].into(), ..FolderRecord::default() };
         let records = FolderRecords::from([(self.peers.local().name.to_string(), record)]);
@@ -174,12 +179,12 @@ impl Persistence {
         }
         self.change_register(|register, now| register.forget(name, now)).await?;
         tracing::warn!(peer = name, "an operator has given up the missing history of a node");
-        self.state.lock().folders.told.clear();
+        self.state.lock().directories.told.clear();
         self.tell_peers().await;
         Ok(true)
     }
 
-    /// Marks the folder and tells the peers, until cancelled.
+    /// Marks the data directory and tells the peers, until cancelled.
     pub async fn watch_folders(self: Arc<Self>, cancel: CancellationToken) {
         if !self.has_folder() || self.peers.is_single_node() {
             return cancel.cancelled().await;
@@ -198,12 +203,13 @@ impl Persistence {
         cancel.run_until_cancelled(join(watch, self.keep_second_copies(time_before(COPY_TIME)))).await;
     }
 
-    /// Exchanges the register with the linked peers that lack news of this node. Returns whether all of them have answered.
+    /// Exchanges the register with the linked peers that do not know its latest state. Returns whether all of them have
+    /// answered.
     pub(super) async fn tell_peers(&self) -> bool {
         let view = self.peers.view();
         let due: Vec<_> = {
             let mut state = self.state.lock();
-            let Folders { peers, told, .. } = &mut state.folders;
+            let Directories { peers, told, .. } = &mut state.directories;
             peers.retain(|node, _| view.member(node).is_some());
             told.retain(|node| view.member(node).is_some());
             let linked = view.members().iter().filter(|member| member.linked).map(|member| &member.node);
@@ -214,52 +220,50 @@ impl Persistence {
     }
 
     async fn tell_peer(&self, node: &NodeId) -> bool {
-        let sent = self.state.lock().folders.register.clone();
+        let sent = self.state.lock().directories.register.clone();
         let request = ShareFolders { records: sent.records().clone(), rows: Vec::new() };
-        let (folder, records) = match self.peers.ask(node, &request, ANSWER_TIMEOUT).await {
-            Ok(FolderAnswer::Saved(records)) => (PeerFolder::Marked, records),
-            Ok(FolderAnswer::NoFolder) => (PeerFolder::Without, FolderRecords::new()),
-            Err(CallError::NotUnderstood) => (PeerFolder::Unknown, FolderRecords::new()),
+        let (storage, records) = match self.peers.ask(node, &request, ANSWER_TIMEOUT).await {
+            Ok(FolderAnswer::Saved(records)) => (PeerStorage::DataDirectory, records),
+            Ok(FolderAnswer::NoDirectory) => (PeerStorage::Other, FolderRecords::new()),
             Ok(FolderAnswer::Refused) | Err(_) => return false,
         };
-        let saved = self.change_register(|register, now| match folder {
-            PeerFolder::Unknown => register.see_unmarked(&node.name, now),
-            PeerFolder::Marked | PeerFolder::Without => register.merge(&records),
-        });
-        let is_saved = saved.await.is_ok();
+        let is_saved = self.change_register(|register, _| register.merge(&records)).await.is_ok();
         let mut state = self.state.lock();
-        state.folders.peers.insert(node.clone(), folder);
-        if is_saved && state.folders.register.own_mark() == sent.own_mark() {
-            state.folders.told.insert(node.clone());
+        state.directories.peers.insert(node.clone(), storage);
+        if is_saved && state.directories.register.own_mark() == sent.own_mark() {
+            state.directories.told.insert(node.clone());
         }
         is_saved
     }
 
-    pub(super) async fn answer_folders(self: Arc<Self>, ShareFolders { records, rows }: ShareFolders) -> FolderAnswer {
+    pub(super) async fn answer_directories(
+        self: Arc<Self>,
+        ShareFolders { records, rows }: ShareFolders,
+    ) -> FolderAnswer {
         if !self.has_folder() {
-            return FolderAnswer::NoFolder;
+            return FolderAnswer::NoDirectory;
         }
         let is_adopted = rows.is_empty() || self.adopt(rows).await;
         if !is_adopted || self.change_register(|register, _| register.merge(&records)).await.is_err() {
             return FolderAnswer::Refused;
         }
-        FolderAnswer::Saved(self.state.lock().folders.register.records().clone())
+        FolderAnswer::Saved(self.state.lock().directories.register.records().clone())
     }
 
-    /// Changes the register, and marks the folder if that is due. Others see the change when it is saved.
+    /// Changes the register, and marks the data directory if that is due. Others see the change when it is saved.
     pub(super) async fn change_register(
         &self,
         change: impl FnOnce(&mut FolderRegister, u64),
     ) -> Result<(), StoreError> {
         let store = self.loaded_store()?;
         let _turn = self.register_turn.lock().await;
-        let before = self.state.lock().folders.register.clone();
+        let before = self.state.lock().directories.register.clone();
         let mut register = before.clone();
         register.change(now_us(), change);
         register.expire(time_before(self.settings.keep));
         if register != before {
             store.commit(changed_rows(&self.peers.local().name, &before, &register)).await?;
-            self.state.lock().folders.replace(register);
+            self.state.lock().directories.replace(register);
         }
         Ok(())
     }
