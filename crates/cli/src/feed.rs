@@ -5,6 +5,7 @@ mod report;
 
 use std::{collections::BTreeMap, path::PathBuf, sync::Arc, time::Duration};
 
+use tickwire_commands::recordings::signed_symbols;
 use tickwire_feeds::{BUILT_IN, FeedBooks, Profile, Proxy, Reader, Secrets, Venue, listen};
 use tickwire_quotes::Symbol;
 use tokio_util::sync::CancellationToken;
@@ -13,7 +14,6 @@ use self::report::Report;
 use crate::{
     failure::{Failure, Outcome},
     output, remote,
-    replay::signed_symbols,
 };
 
 /// Test or print the profile of a venue's market data feed

@@ -1,21 +1,18 @@
-//! The program `tickwire`. Each command is a module, here or in `tickwire-commands`. This file selects one.
+//! The program `tickwire`. Each command is a module here, in `tickwire-commands` or in the folder of its extension.
+//! This file selects one.
 
 mod bars;
 mod bench;
 mod completions;
-mod device;
-mod export;
 mod feed;
 mod import;
 mod init;
-mod logic;
 mod notices;
 mod observe;
 mod pages;
 mod progress;
 mod publish;
 mod replay;
-mod rewind;
 mod sink;
 mod spreadsheet;
 mod symbols;
@@ -27,11 +24,15 @@ use std::process::ExitCode;
 
 use clap::{Parser, Subcommand};
 use tickwire_commands::{
-    EXIT_CODES, call, check, cluster, config, connection,
+    EXIT_CODES, check, cluster, config, connection,
     failure::{self, Outcome},
     output, plain, remote, run_async, serve, store, token, version,
 };
 use tickwire_custom::Program;
+use tickwire_custom_commands as call;
+use tickwire_device_commands as device;
+use tickwire_pipeline_commands::{export, rewind};
+use tickwire_script_commands as logic;
 
 #[cfg(not(heap_profile))]
 #[global_allocator]

@@ -24,10 +24,9 @@ use self::{
     screen::Screen,
 };
 use crate::{
-    cluster::table,
     connection::AdminPort,
     failure::{Failure, Outcome},
-    output,
+    output::{self, table},
 };
 
 /// How long the screen waits for a node before it asks another one. A node waits 1.4 s for the others.

@@ -128,10 +128,6 @@ impl ServerSink {
 
 impl QuoteSink for ServerSink {
     async fn offer(&self, quotes: Vec<Quote>) -> Result<Offered, SinkError> {
-        Ok(self.offer_with_books(quotes).await?.0)
-    }
-
-    async fn offer_with_books(&self, quotes: Vec<Quote>) -> Result<(Offered, Vec<(Symbol, Refusal)>), SinkError> {
         let sent = match &self.transport {
             Transport::Http(publisher) => {
                 let lines: Vec<String> =
@@ -152,7 +148,7 @@ impl QuoteSink for ServerSink {
             let record = quotes.get(rejected_quote.index).filter(|quote| quote.book().is_some());
             refusals.extend(record.map(|record| (record.symbol().clone(), Refusal::of_code(&rejected_quote.code))));
         }
-        Ok((split_by_retry(quotes, &report), refusals))
+        Ok(Offered { refusals, ..split_by_retry(quotes, &report) })
     }
 
     fn books(&self) -> Option<&BookOptions> {
@@ -173,7 +169,7 @@ fn split_by_retry(quotes: Vec<Quote>, report: &PublishResult) -> Offered {
     let rest: Vec<Quote> =
         quotes.into_iter().enumerate().filter(|(index, _)| is_retryable(*index)).map(|(_, quote)| quote).collect();
     let rejected = report.rejected.iter().filter(|rejected_quote| !rejected_quote.retryable).count() as u64;
-    Offered { accepted: report.accepted, rejected, rest, retry_after: report.retry_after }
+    Offered { accepted: report.accepted, rejected, rest, retry_after: report.retry_after, refusals: Vec::new() }
 }
 
 /// A gRPC stream that acknowledges each batch.

@@ -75,8 +75,6 @@ struct Page {
     unquoted: Vec<Box<RawValue>>,
     next: Option<String>,
     #[serde(default)]
-    more: bool,
-    #[serde(default)]
     missing: Vec<String>,
 }
 
@@ -127,8 +125,7 @@ impl Entry {
 
 pub(crate) async fn run(args: Args) -> Outcome {
     let mut reader = PageReader::new(&args.node.resolve_for_reading()?).await?;
-    let Unquoted { entries, is_complete } = read_unquoted(&mut reader).await?;
-    let mut unquoted = entries.into_iter().peekable();
+    let mut unquoted = read_unquoted(&mut reader).await?.into_iter().peekable();
 
     let mut listing = Listing::new(Layout::of(&args));
     let mut add = |entry: Entry| {
@@ -159,29 +156,19 @@ pub(crate) async fn run(args: Args) -> Outcome {
     if listing.finish()? == 0 {
         output::print_info(if args.patterns.is_empty() { "there are no symbols" } else { "no symbol matches" });
     }
-    if !is_complete {
-        output::print_warning("symbols without a quote may be missing; upgrade the node to list all of them");
-    }
     if missing.is_empty() { Ok(()) } else { Err(Failure::failed(incomplete("the list", &missing))) }
 }
 
 /// The symbols without a quote, in alphabetical order.
-struct Unquoted {
-    entries: Vec<Entry>,
-    /// Nodes up to 0.6.0 send only what fits into one search.
-    is_complete: bool,
-}
-
-async fn read_unquoted(reader: &mut PageReader) -> Result<Unquoted, Failure> {
-    let mut unquoted = Unquoted { entries: Vec::new(), is_complete: false };
+async fn read_unquoted(reader: &mut PageReader) -> Result<Vec<Entry>, Failure> {
+    let mut unquoted = Vec::new();
     let mut position = Some(String::new());
     while let Some(after) = position {
         let query = vec![("limit", UNQUOTED_PER_PAGE.to_string()), ("unquoted_after", after)];
         let page: Page = reader.get("/v1/symbols", &query).await?;
         for entry in page.unquoted {
-            unquoted.entries.push(Entry::read(entry)?);
+            unquoted.push(Entry::read(entry)?);
         }
-        unquoted.is_complete = !page.more;
         position = page.next;
     }
     Ok(unquoted)

@@ -6,7 +6,7 @@ use std::{
 };
 
 use bytes::Bytes;
-use reqwest::{RequestBuilder, StatusCode, header};
+use reqwest::{RequestBuilder, header};
 use serde::{Deserialize, Serialize};
 use tickwire_quotes::{Interval, Symbol, TableBar};
 
@@ -71,8 +71,6 @@ impl std::ops::AddAssign for Changes {
 #[derive(Deserialize)]
 pub(super) struct Answer {
     pub(super) price: Option<Price>,
-    /// The number of marked bars. Nodes up to 0.5.0 do not send it.
-    pub(super) invalid: Option<u64>,
     #[serde(flatten)]
     pub(super) changes: Changes,
     #[serde(default)]
@@ -92,8 +90,6 @@ pub(super) enum RefusalKind {
         reason: String,
     },
     TooLarge,
-    /// The node replaces only one unbroken range at a time.
-    CannotKeep,
     /// The part may be accepted after this pause.
     Temporary(Duration),
     Final,
@@ -106,7 +102,7 @@ struct ProblemBody {
 }
 
 /// The response of `GET /v1/calendar/SYMBOL`.
-#[derive(Default, Deserialize)]
+#[derive(Deserialize)]
 pub(super) struct CalendarPage {
     pub(super) listed: bool,
     pub(super) sessions: Option<Vec<[i64; 3]>>,
@@ -140,10 +136,6 @@ impl Node {
         let response = get_patiently(&self.client, &url, self.key.as_deref()).await.map_err(lost)?;
         let status = response.status();
         let text = response.text().await.map_err(lost)?;
-        // Nodes up to 0.5.0 lack this route.
-        if status == StatusCode::NOT_FOUND {
-            return Ok(CalendarPage::default());
-        }
         serde_json::from_str(&text).map_err(|_| {
             let problem: ProblemBody = serde_json::from_str(&text).unwrap_or_default();
             let detail = problem.detail.unwrap_or_else(|| "the response is not from a node".to_owned());
@@ -190,14 +182,12 @@ impl Node {
         }
         let problem: ProblemBody = serde_json::from_str(&text).unwrap_or_default();
         let detail = match problem.detail {
-            _ if status == StatusCode::METHOD_NOT_ALLOWED => "this server cannot import bars; upgrade it".to_owned(),
             Some(detail) => detail,
             None if needs_tls => NEEDS_TLS.to_owned(),
             None => "the response is not from a node; expected the port of listen.http, by default 4000".to_owned(),
         };
         let kind = match (status.as_u16(), problem.line) {
             (413 | 414, _) => RefusalKind::TooLarge,
-            (400, None) if detail.contains("unknown field `keep`") => RefusalKind::CannotKeep,
             _ if is_temporary(status) => RefusalKind::Temporary(pause),
             (_, Some(line)) => {
                 RefusalKind::Row { line, reason: detail.trim_start_matches(&format!("Line {line}: ")).to_owned() }

@@ -48,8 +48,6 @@ pub(super) struct Upload<'a> {
     context: Context<'a>,
     /// It shrinks if the node or a proxy limits bodies to less.
     part_bars_max: usize,
-    /// 0 for nodes up to 0.5.0.
-    kept_max: usize,
     /// It grows with each answer, and begins again at 1 when the node is busy.
     places: u64,
     conflicts: usize,
@@ -83,7 +81,6 @@ impl<'a> Upload<'a> {
         Self {
             context: Context { node, input, args, progress },
             part_bars_max: WINDOW_BARS.into(),
-            kept_max: KEPT_MAX,
             places: 1,
             conflicts: 0,
             totals: BTreeMap::new(),
@@ -136,7 +133,7 @@ impl<'a> Upload<'a> {
     /// The number of waiting bars that fit into one request. `kept` begins after the first of them.
     fn part_length(&self, waiting: &[SpooledBar], kept: &[Range<i64>], interval: Interval) -> usize {
         let Some(first) = waiting.first().map(|bar| bar.origin) else { return 0 };
-        let end = kept.get(self.kept_max).map_or(i64::MAX, |time| time.start);
+        let end = kept.get(KEPT_MAX).map_or(i64::MAX, |time| time.start);
         let far = first.start.saturating_add(SPAN_MAX * interval.micros());
         let origins = waiting.iter().take(self.part_bars_max).map(|bar| bar.origin);
         origins.take_while(|it| it.start < end && (it.file == first.file || it.start < far)).count()
@@ -151,16 +148,12 @@ impl<'a> Upload<'a> {
 
     /// Counts an accepted request, and the rows that were dropped in favour of its bars.
     fn accept(&mut self, target: &Target, answer: Answer, bars: &[SpooledBar], dropped: u64) {
-        let Answer { price, changes, invalid, warnings } = answer;
+        let Answer { price, changes, warnings } = answer;
         self.unconfirmed.remove(target);
-        // Nodes up to 0.5.0 apply one import at a time.
-        self.places = if invalid.is_some() { PLACES_MAX.min(self.places + 1) } else { 1 };
+        self.places = PLACES_MAX.min(self.places + 1);
         self.warnings.extend(warnings.iter().map(|warning| printable(warning).to_string()));
         let valid = bars.iter().filter(|bar| !bar.row.is_empty()).map(|bar| bar.origin.start);
         let count = valid.clone().count();
-        if invalid.is_none() && count < bars.len() {
-            self.warnings.insert("this server cannot mark skipped bars; upgrade it, and import again".to_owned());
-        }
         self.dropped_rows += dropped;
         self.accepted_bars += count as u64 + dropped;
         let totals = self.totals.entry(Target { price: price.unwrap_or(target.price), ..target.clone() }).or_default();
@@ -269,7 +262,6 @@ impl<'a> Run<'_, 'a> {
         let mut upload = self.upload.borrow_mut();
         match kind {
             RefusalKind::TooLarge if bars.len() > 1 => upload.part_bars_max = upload.part_bars_max.min(bars.len() / 2),
-            RefusalKind::CannotKeep if !part.kept.is_empty() => upload.kept_max = 0,
             RefusalKind::Row { line, reason } => {
                 // The first line of the request is the header.
                 let bar = line.checked_sub(2).and_then(|index| bars.get(index));

@@ -65,9 +65,7 @@ impl AdminPorts {
         let mut choice = self.choice();
         let is_local = choice.current.is_loopback();
         let addresses = nodes.as_array().into_iter().flatten().filter_map(|node| node["admin"].as_str()?.parse().ok());
-        // A node of 0.3.0 passes on the addresses that newer nodes are bound to.
-        let addresses = addresses.filter(|address: &SocketAddr| !address.ip().is_unspecified());
-        let reachable = addresses.filter(|address| is_local || !address.ip().is_loopback());
+        let reachable = addresses.filter(|address: &SocketAddr| is_local || !address.ip().is_loopback());
         choice.learned = reachable.filter_map(|address| Url::parse(&format!("http://{address}")).ok()).collect();
     }
 
@@ -102,7 +100,7 @@ mod tests {
         let cli = crate::Cli::parse_from(["tickwire", "observe"].into_iter().chain(flags));
         let crate::Command::Observe(args) = cli.command else { panic!("another command") };
         let ports = AdminPorts::new(&args.admin).unwrap();
-        ports.learn(&json!([{"admin": "10.0.0.1:4040"}, {"admin": "0.0.0.0:4040"}, {"admin": "127.0.0.1:4041"}]));
+        ports.learn(&json!([{"admin": "10.0.0.1:4040"}, {"admin": "127.0.0.1:4041"}]));
         let next = |_| {
             ports.change();
             ports.current().to_string()

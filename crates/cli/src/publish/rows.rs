@@ -1,10 +1,9 @@
-//! Reads the rows of a table in any known layout, and writes them in the form that every released server understands.
+//! Reads the rows of a table in any known layout, and writes them with the standard names of the columns.
 
 use std::{sync::mpsc, time::Duration};
 
-use tickwire_feeds::describe_file;
 use tickwire_quotes::{
-    Field, FieldNames, FileOptions, Notice, Quote, Records, RefusedRows, Rejection, TableReader,
+    Field, FieldNames, FileOptions, Notice, Quote, Records, RefusedRows, Rejection, TableReader, describe_file,
     table::{FIRST_LINES, Table, TableRecord},
     text::{LINE_MAX, Lines, ReadError, Text},
 };

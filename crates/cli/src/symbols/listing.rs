@@ -7,9 +7,8 @@ use tickwire_quotes::text_cell;
 
 use super::{Args, Entry, Instrument};
 use crate::{
-    cluster::table,
     failure::{Failure, Outcome},
-    output::{self, StdoutWriter, printable},
+    output::{self, StdoutWriter, printable, table},
     spreadsheet::symbol_cell,
 };
 

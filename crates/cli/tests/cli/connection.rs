@@ -78,6 +78,17 @@ fn configuration_gives_each_command_its_port_and_a_key_with_its_scope() {
 }
 
 #[test]
+fn store_commands_take_the_address_and_the_key_from_set_without_a_file() {
+    let (server, _) = locked();
+    let address = format!("--set listen.admin={}", server.admin.trim_start_matches("http://"));
+    let key = "--set auth.key=[{name=\"admin\",secret=\"the-key-of-the-operator\",scopes=[\"admin\"]}]";
+    for command in ["store status", "store export"] {
+        assert_works(&server, &format!("{command} {address} {key}"), &[]);
+    }
+    fails(&["store", "status", "--set", "listen.admin=nonsense"], 2, &["listen.admin"]);
+}
+
+#[test]
 fn address_needs_no_scheme() {
     let server = Server::start();
     let [http, admin] = [&server.http, &server.admin].map(|url| url.trim_start_matches("http://"));

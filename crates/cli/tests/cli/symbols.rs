@@ -78,10 +78,10 @@ fn token_lists_only_the_symbols_that_it_may_read() {
 
 #[test]
 fn incomplete_list_is_printed_with_its_cause() {
-    let url = answering(200, &json!({"quotes": [{"symbol": "A"}], "more": true, "missing": ["node2"]}));
+    let url = answering(200, &json!({"quotes": [{"symbol": "A"}], "missing": ["node2"]}));
     let output = run(&["symbols", "--url", &url]);
     assert_eq!((output.status.code(), stdout(&output).as_str()), (Some(1), "A\n"));
-    assert!(["node2 is missing", "upgrade the node"].iter().all(|part| stderr(&output).contains(part)), "{output:?}");
+    assert!(stderr(&output).contains("node2 is missing"), "{output:?}");
 
     fails(&["symbols", "--url", "127.0.0.1:1"], 3, &["cannot connect"]);
 }

@@ -37,8 +37,6 @@ mod system;
 mod tally;
 mod tickwire;
 mod traffic;
-mod unstable;
-pub use self::unstable::*;
 mod wire;
 
 pub use admin::plain_http_client;
@@ -55,3 +53,4 @@ pub use report::{
 pub use run::{Load, Rate, Stall, Target, run};
 pub use system::AcceptQueue;
 pub use tickwire::Via;
+pub use traffic::Traffic;

@@ -8,7 +8,7 @@ use serde_json::Value;
 use crate::{
     connection::{AdminPort, PublicPort, Scope},
     failure::{Failure, Outcome},
-    output,
+    output::{self, table, text},
 };
 
 /// Show a cluster, refresh a symbol on all nodes, or remove a node
@@ -276,29 +276,6 @@ fn refreshed(nodes: &[Value]) -> String {
         ]
     }));
     table(&rows)
-}
-
-/// Formats a value for people. A missing or empty value is a dash.
-pub fn text(value: &Value) -> String {
-    match value {
-        Value::Null => "-".to_owned(),
-        Value::String(text) if text.is_empty() => "-".to_owned(),
-        Value::String(text) => output::printable(text),
-        other => other.to_string(),
-    }
-}
-
-/// Aligns the columns.
-pub fn table(rows: &[Vec<String>]) -> String {
-    let columns = rows.first().map_or(0, Vec::len);
-    let width = |column: usize| rows.iter().map(|row| row[column].chars().count()).max().unwrap_or(0);
-    let widths: Vec<_> = (0..columns).map(width).collect();
-    let mut out = String::new();
-    for row in rows {
-        let line: String = row.iter().zip(&widths).map(|(cell, width)| format!("{cell:width$}  ")).collect();
-        let _ = writeln!(out, "{}", line.trim_end());
-    }
-    out
 }
 
 #[cfg(test)]

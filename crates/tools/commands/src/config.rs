@@ -72,6 +72,10 @@ impl ConfigArgs {
         self.file.as_deref().filter(|file| !file.as_os_str().is_empty())
     }
 
+    pub(crate) fn has_sets(&self) -> bool {
+        !self.sets.is_empty()
+    }
+
     /// Loads the settings of the node from all sources.
     pub(crate) fn load(self) -> Result<Config, ConfigErrors> {
         Ok(self.load_for(&Program::default())?.0)
@@ -114,7 +118,7 @@ impl ConfigArgs {
             }
         }
         let sources = Sources { file: self.file.as_deref().map(crate::plain::path), env, sets: self.sets };
-        let loaded = program.load(sources.clone()).map(|mut config| {
+        let loaded = program.load(sources.clone(), tickwire_server::EXTENSIONS).map(|mut config| {
             config.warnings.extend(sources.file.as_deref().and_then(warning_if_empty));
             (config, sources)
         });
@@ -171,7 +175,7 @@ fn config_path(path: std::ffi::OsString) -> Result<PathBuf, &'static str> {
 
 pub fn run(args: Args, program: &Program) -> Outcome {
     match args.command {
-        Command::Default => output::print(default_text()),
+        Command::Default => output::print(&default_text(tickwire_server::EXTENSIONS)),
         Command::Check(args) => check(args, program),
         Command::Print(args) => {
             args.layers.warn_about_unused_file();
@@ -184,7 +188,7 @@ pub fn run(args: Args, program: &Program) -> Outcome {
 fn check(args: ConfigAndFormatArgs, program: &Program) -> Outcome {
     args.layers.refuse_unused_file()?;
     let loaded = args.layers.load_for(program).and_then(|(config, sources)| match config.defects.is_empty() {
-        true => Ok((describe_sources(&config, &sources), config.access_summary()?, config.warnings)),
+        true => Ok((describe_sources(&config, &sources), config.access_summary(), config.warnings)),
         false => Err(ConfigErrors(config.defects)),
     });
     if !args.json {

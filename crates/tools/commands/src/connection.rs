@@ -131,8 +131,9 @@ impl ConnectionArgs {
         &self.config
     }
 
-    /// For commands whose `-c` had another purpose in 0.6.0: it counts like `TICKWIRE_CONFIG`, so it changes no address
-    /// that worked.
+    /// For commands in which `-c` and `--set` also have another purpose, such as naming a store. Like
+    /// `TICKWIRE_CONFIG`,
+    /// they then apply only if nothing else names an address.
     pub fn treat_config_as_default(&mut self) {
         self.flags.0.retain(|id| id != "config" && id != "sets");
     }
@@ -169,7 +170,7 @@ impl ConnectionArgs {
 
     /// `TICKWIRE_CONFIG` is often set for a node on this machine, whose keys must not go to any other address.
     fn configured(&self, has_address: bool) -> Result<Option<ConfiguredNode>, Failure> {
-        if self.flags.has_config() {
+        if self.flags.has_config() || (self.config.has_sets() && !has_address) {
             return Ok(Some(ConfiguredNode::of(self.config.clone().load()?)));
         }
         if has_address {

@@ -2,7 +2,6 @@
 //!
 //! This crate is an internal part of both. Its interface can change in any version.
 
-pub mod call;
 pub mod check;
 pub mod cluster;
 pub mod config;
@@ -10,6 +9,7 @@ pub mod connection;
 pub mod failure;
 pub mod output;
 pub mod plain;
+pub mod recordings;
 pub mod remote;
 pub mod serve;
 pub mod store;

@@ -8,7 +8,8 @@ use std::{
 };
 
 use anstyle::{AnsiColor, Style};
-pub use tickwire_server::telemetry::{PrintableJson, printable};
+use serde_json::Value;
+pub use tickwire_runtime::telemetry::{PrintableJson, printable};
 
 use crate::failure::{Failure, Outcome};
 
@@ -118,6 +119,30 @@ pub fn print_json(value: &impl serde::Serialize) -> Outcome {
     let mut writer = StdoutWriter::stdout();
     writer.json(value)?;
     writer.flush()
+}
+
+/// Formats a value for people. A missing or empty value is a dash.
+pub fn text(value: &Value) -> String {
+    match value {
+        Value::Null => "-".to_owned(),
+        Value::String(text) if text.is_empty() => "-".to_owned(),
+        Value::String(text) => printable(text),
+        other => other.to_string(),
+    }
+}
+
+/// Aligns the columns.
+pub fn table(rows: &[Vec<String>]) -> String {
+    let columns = rows.first().map_or(0, Vec::len);
+    let width = |column: usize| rows.iter().map(|row| row[column].chars().count()).max().unwrap_or(0);
+    let widths: Vec<_> = (0..columns).map(width).collect();
+    let mut out = String::new();
+    for row in rows {
+        let line: String = row.iter().zip(&widths).map(|(cell, width)| format!("{cell:width$}  ")).collect();
+        out.push_str(line.trim_end());
+        out.push('\n');
+    }
+    out
 }
 
 #[cfg(test)]

@@ -348,7 +348,7 @@ impl HttpPublisher {
         Ok(Self { client: http_client(url, ca)?, endpoint, key })
     }
 
-    /// Empty if the server is older. The next request reports a wrong address or key.
+    /// Empty if the address or the key is wrong, which the next request reports.
     ///
     /// # Errors
     /// If the server fails, or stays busy, because a guess would change the meaning of zeros.

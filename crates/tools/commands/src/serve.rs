@@ -8,7 +8,12 @@ use std::time::Duration;
 
 use tickwire_config::{Config, Sources};
 use tickwire_custom::Program;
-use tickwire_server::{App, BuildError, Layout, telemetry, telemetry::TelemetryError};
+use tickwire_runtime::{
+    layout::Layout,
+    part_settings::raise_open_files,
+    telemetry::{self, TelemetryError},
+};
+use tickwire_server::{App, BuildError};
 use tokio::runtime::Builder;
 
 use crate::{
@@ -49,7 +54,7 @@ pub fn run(args: Args, program: Program) -> Outcome {
     if program.has_own_code() {
         allocator::check();
     }
-    tickwire_server::raise_open_files();
+    raise_open_files();
     tracing::info!("configuration: {}", describe_sources(&config, &sources));
     for warning in &config.warnings {
         tracing::warn!("{warning}");

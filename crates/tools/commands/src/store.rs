@@ -2,17 +2,16 @@
 
 mod backup;
 
-use clap::builder::{PossibleValuesParser, TypedValueParser as _};
 use reqwest::Method;
 use serde_json::Value;
-use tickwire_server::{StoreError, StoredData, StoredDataError};
+use tickwire_storage::stored_data::{StoredData, StoredDataError};
+use tickwire_store::StoreError;
 
 use crate::{
-    cluster::{table, text},
     config::ConfigArgs,
     connection::{AdminPort, PublicPort, Remote, Scope},
     failure::{Failure, Outcome},
-    output,
+    output::{self, table, text},
 };
 
 /// Show, check, copy or compact the persisted data, or remove a symbol
@@ -65,16 +64,10 @@ struct Direct {
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:
-  tickwire store compact -c tickwire.toml
-  tickwire store compact -c tickwire.toml --format 3    compress the file of an earlier release
-  tickwire store compact -c tickwire.toml --format 1    before a rollback to 0.6.0")]
+  tickwire store compact -c tickwire.toml")]
 struct Compact {
     #[command(flatten)]
     config: ConfigArgs,
-    /// Convert an embedded store: 3 is compressed, and 1 can be read by all releases
-    #[arg(long, value_name = "NUMBER")]
-    #[arg(value_parser = PossibleValuesParser::new(["1", "3"]).try_map(|it| it.parse::<u32>()))]
-    format: Option<u32>,
 }
 
 /// Remove a symbol from all nodes and their stores. Its next quote brings it back
@@ -187,10 +180,9 @@ fn describe(status: &Value) -> String {
     row(
         "format",
         Some(format!(
-            "{}, can be read by Tickwire {} and later{}",
+            "{}, can be read by Tickwire {} and later",
             text(&status["format"]),
-            text(&status["oldest_version"]),
-            if status["kind"] == "embedded" { " after a clean shutdown" } else { "" }
+            text(&status["oldest_version"])
         )),
     );
     row("waiting to be saved", status["lag_s"].as_f64().map(|lag| format!("for {lag:.1} s")));
@@ -225,19 +217,9 @@ async fn check(Direct { config }: Direct) -> Outcome {
     if findings.is_empty() { Ok(()) } else { Err(Failure::Reported) }
 }
 
-async fn compact(Compact { config, format }: Compact) -> Outcome {
-    config.warn_about_unused_file();
-    let settings = config.load()?.store;
-    if format.is_some() {
-        // Otherwise a wrong path would get a new store, and the real one would keep its format.
-        opened(StoredData::open_for_reading(settings.clone()).await)?;
-    }
-
-    let data = opened(StoredData::open(settings).await)?;
+async fn compact(Compact { config }: Compact) -> Outcome {
+    let data = open(config).await?;
     let before = data.status().await?;
-    if let Some(format) = format {
-        data.convert(format).await?;
-    }
     data.compact().await?;
     let after = data.status().await?;
 
@@ -245,10 +227,7 @@ async fn compact(Compact { config, format }: Compact) -> Outcome {
     output::print(format!("{:.1} MiB before, {:.1} MiB now\n", size(&before), size(&after)))?;
     let warnings = after["warnings"].as_array().map(Vec::as_slice).unwrap_or_default();
     warnings.iter().for_each(|warning| output::print_warning(text(warning)));
-
-    let Some(format) = format else { return Ok(()) };
-    output::print(format!("{} has format {format} now\n", text(&after["place"])))?;
-    if warnings.is_empty() { Ok(()) } else { Err(Failure::Reported) }
+    Ok(())
 }
 
 async fn remove(Forget { symbol, port, json }: Forget) -> Outcome {

@@ -126,7 +126,7 @@ impl Snapshot {
         Ok(Self { quote, mark: Mark { epoch, seq }, recovered, missed, status, json: json.clone() })
     }
 
-    /// The time from the acceptance of the quote to this snapshot. `None` if there is no quote, or the server has version 0.3.0 or older.
+    /// The time from the acceptance of the quote to this snapshot. `None` if there is no quote.
     #[must_use]
     pub fn age(&self) -> Option<Duration> {
         #[derive(Deserialize)]

@@ -33,10 +33,6 @@ fn describe_venue(feed: &Value) -> Result<String, String> {
     let name = feed["name"].as_str().unwrap_or_default();
     let runner = feed.get("runner").unwrap_or(feed);
     let state = runner["state"].as_str().ok_or_else(|| format!("no node runs the feed {name}"))?;
-    // Nodes up to 0.5.0 report only the state.
-    if state == "standby" {
-        return Ok(format!("{name} was not checked: it runs elsewhere, and this node is too old to report on it"));
-    }
     let is_down = matches!(state, "reconnecting" | "restarting" | "failed");
     if let Some(problem) = runner["problem"].as_str().or(is_down.then_some(state)) {
         return Err(format!("the feed {name} does not work: {problem}"));
@@ -62,10 +58,4 @@ fn describe_broker(feed: &Value) -> Result<String, String> {
     Ok(format!(
         "{name} reaches its broker ({kind}); this node reads {partitions} of the partitions, {lag:.1} s behind{bad}"
     ))
-}
-
-#[test]
-fn standby_node_of_0_5_0_cannot_vouch_for_a_feed() {
-    let line = describe(&serde_json::json!({"name": "okx", "kind": "websocket", "state": "standby"}));
-    assert!(line.unwrap().starts_with("okx was not checked"));
 }

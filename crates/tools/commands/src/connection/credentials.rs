@@ -8,7 +8,7 @@ use std::{
 use clap::builder::{OsStringValueParser, TypedValueParser as _};
 use reqwest::header::HeaderValue;
 use tickwire_config::{DevKey, Scope};
-use tickwire_trust::{PEM_BYTES_MAX, read_bounded};
+use tickwire_trust::{PEM_BYTES_MAX, read_text};
 
 use super::{GivenFlags, HEADING};
 use crate::{failure::Failure, plain, remote::Url};
@@ -76,9 +76,9 @@ impl fmt::Debug for Credential {
 }
 
 fn read_file(name: &str, file: &Path) -> Result<String, Failure> {
-    let bytes = read_bounded(&plain::path(file), PEM_BYTES_MAX)
+    let text = read_text(&plain::path(file), PEM_BYTES_MAX)
         .map_err(|error| Failure::usage(format!("--{name}-file: cannot read {}: {error}", file.display())))?;
-    Ok(String::from_utf8_lossy(&bytes).trim_start_matches('\u{feff}').trim_ascii().to_owned())
+    Ok(text.trim_ascii().to_owned())
 }
 
 /// The credentials that the options have.

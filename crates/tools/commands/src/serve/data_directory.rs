@@ -43,7 +43,7 @@ pub(super) fn choose(config: &mut Config, sources: &mut Sources, program: &Progr
         // As part of the sources, the choice also holds for a reload.
         sources.env.retain(|(name, _)| name != DIRECTORY_VARIABLE);
         sources.env.push((DIRECTORY_VARIABLE.to_owned(), claim.directory.display().to_string()));
-        *config = program.load(sources.clone())?;
+        *config = program.load(sources.clone(), tickwire_server::EXTENSIONS)?;
     }
     Ok(Some(claim))
 }

@@ -7,7 +7,7 @@ use std::{
 };
 
 use tempfile::SpooledTempFile;
-use tickwire_server::{StoredDataError, check_export_syntax, verify_export};
+use tickwire_storage::stored_data::{StoredDataError, check_export_syntax, verify_export};
 
 use super::{Source, open, open_for_reading};
 use crate::{

@@ -11,14 +11,13 @@ use std::{
 use bytes::Bytes;
 use reqwest::Method;
 use serde_json::Value;
-use tickwire_logic::{FILE_BYTES_MAX, Share, is_name};
-
-use crate::{
-    cluster::{table, text},
+use tickwire_commands::{
     connection::AdminPort,
     failure::{Failure, Outcome},
-    output, plain, run_async,
+    output::{self, table, text},
+    plain, run_async,
 };
+use tickwire_logic::{FILE_BYTES_MAX, Percentage, is_name};
 
 /// Test scripts, and change the versions that a cluster runs
 #[derive(Debug, clap::Args)]
@@ -28,7 +27,7 @@ use crate::{
   tickwire logic use words 3f2a9c1e
   tickwire logic back words
   tickwire observe logic")]
-pub(crate) struct Args {
+pub struct Args {
     #[command(subcommand)]
     command: Command,
 }
@@ -86,7 +85,7 @@ enum Command {
 struct ShareArg {
     /// The canary percentage: how many of the users, symbols or devices use this version. The others keep their current version
     #[arg(long, value_name = "PERCENT", default_value = "100%")]
-    share: Share,
+    share: Percentage,
 }
 
 impl ShareArg {
@@ -114,7 +113,11 @@ fn parse_name(text: &str) -> Result<String, String> {
     }
 }
 
-pub(crate) fn run(args: Args) -> Outcome {
+/// Runs the command.
+///
+/// # Errors
+/// The reason why it failed, which decides the exit code.
+pub fn run(args: Args) -> Outcome {
     match args.command {
         Command::Test(args) => test::run(args),
         Command::Push { file, name, share, target } => {

@@ -12,23 +12,23 @@ use std::{
 
 use serde_json::Value;
 use tickwire_channels::json::canonical as canonical_json;
+use tickwire_commands::{
+    failure::{Failure, Outcome},
+    output::{self, StdoutWriter},
+    plain,
+    recordings::{self, Recordings},
+    remote, run_async,
+};
 use tickwire_config::{parse_duration, parse_size};
 use tickwire_feeds::{
     Offered, QuoteSink, SinkError, Speed,
     replay::{Observer, Problem, Replay},
 };
-use tickwire_logic::{Compiled, Limits, NO_ENGINES, Runner, STACK_BYTES};
+use tickwire_logic::{Compiled, Limits, NO_ENGINES, STACK_BYTES, TestRunner};
 use tickwire_quotes::{Quote, text::Lines};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
-use super::read_script;
-use crate::{
-    failure::{Failure, Outcome},
-    output::{self, StdoutWriter},
-    plain, remote,
-    replay::{self, Recordings},
-    run_async,
-};
+use crate::read_script;
 
 /// The number of differences that are shown.
 const DIFFERENCES_MAX: u64 = 20;
@@ -93,7 +93,7 @@ fn test(args: &Args) -> Outcome {
     let label = args.file.file_name().unwrap_or_default().to_string_lossy();
     let script = Compiled::new(&label, &read_script(&args.file)?, limits, parse_duration).map_err(Failure::failed)?;
     let signed = args.recordings.signed()?;
-    let mut runner = Runner::with_signed(script, signed.clone());
+    let mut runner = TestRunner::new(script, signed.clone());
     let mut results = Results {
         out: StdoutWriter::stdout(),
         expected: args.expect.as_deref().map(JsonLines::open).transpose()?,
@@ -139,14 +139,14 @@ fn as_on_a_node(line: String) -> String {
 }
 
 /// Returns whether all lines of the recordings could be read.
-fn play(replay: Replay, runner: &mut Runner, results: &mut Results) -> Result<bool, Failure> {
+fn play(replay: Replay, runner: &mut TestRunner, results: &mut Results) -> Result<bool, Failure> {
     let (sender, batches) = sync_channel(4);
     let reader = std::thread::spawn(move || {
         let mut problems = 0;
         let played = run_async(async {
             let progress =
                 replay.play("test", &ToRunner(sender), &Problems, &TaskTracker::new(), &CancellationToken::new()).await;
-            let progress = progress.map_err(replay::failure)?;
+            let progress = progress.map_err(recordings::failure)?;
             problems = progress.problems;
             if progress.accepted == 0 { Err(Failure::failed("the recordings contain no quotes")) } else { Ok(()) }
         });

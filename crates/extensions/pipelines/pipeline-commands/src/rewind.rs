@@ -3,12 +3,10 @@
 use std::time::Duration;
 
 use serde_json::{Value, json};
-
-use crate::{
-    cluster::{table, text},
+use tickwire_commands::{
     connection::AdminPort,
     failure::{Failure, Outcome},
-    output,
+    output::{self, table, text},
 };
 
 /// The time that the nodes get.
@@ -22,7 +20,7 @@ const DEADLINE: Duration = Duration::from_secs(20);
 #[command(after_help = "Examples:
   tickwire rewind sink quotes --to oldest
   tickwire rewind feed kafka --to 2027-01-04T09:30:00Z")]
-pub(crate) struct Args {
+pub struct Args {
     /// What to move
     #[arg(value_name = "KIND", value_parser = ["feed", "sink"])]
     kind: String,
@@ -39,7 +37,11 @@ pub(crate) struct Args {
     json: bool,
 }
 
-pub(crate) async fn run(args: Args) -> Outcome {
+/// Runs the command.
+///
+/// # Errors
+/// The reason why it failed, which decides the exit code.
+pub async fn run(args: Args) -> Outcome {
     let order = json!({"kind": args.kind, "name": args.name, "to": args.to});
     let response = args.admin.resolve()?.post("/rewind", order.to_string().into(), DEADLINE).await?;
     let nodes = response["nodes"].as_array().map(Vec::as_slice).unwrap_or_default();

@@ -3,12 +3,11 @@
 use std::time::Duration;
 
 use serde_json::Value;
-
-use crate::{
-    cluster::{table, text},
+use tickwire_commands::{
     connection::AdminPort,
     failure::{Failure, Outcome},
-    output, remote,
+    output::{self, table, text},
+    remote,
 };
 
 /// Run a call defined in your custom code on all nodes, or on one
@@ -39,6 +38,10 @@ pub struct Args {
     json: bool,
 }
 
+/// Runs the command.
+///
+/// # Errors
+/// The reason why it failed, which decides the exit code.
 pub async fn run(args: Args) -> Outcome {
     if let Err(error) = serde_json::from_str::<Value>(&args.arguments) {
         return Err(Failure::usage(format!("the arguments are not JSON: {error}; write for example '{{\"a\": 1}}'")));

@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use crate::failure::{Failure, Outcome};
+use tickwire_commands::failure::{Failure, Outcome};
 
 /// Convert tick logs to Parquet files
 ///
@@ -15,7 +15,7 @@ use crate::failure::{Failure, Outcome};
   duckdb -c \"SELECT symbol, count(*) FROM 'history/quotes/*/*.parquet' GROUP BY symbol\"
 
 The exit code is 1 if a log has a gap. The other ticks are still exported.")]
-pub(crate) struct Args {
+pub struct Args {
     /// Directories of tick logs
     #[arg(required = true, value_name = "LOG")]
     logs: Vec<PathBuf>,
@@ -28,12 +28,16 @@ pub(crate) struct Args {
 }
 
 #[cfg(not(feature = "parquet"))]
-pub(crate) fn run(_: Args) -> Outcome {
+/// Runs the command.
+///
+/// # Errors
+/// The reason why it failed, which decides the exit code.
+pub fn run(_: Args) -> Outcome {
     Err(Failure::usage("this build cannot write Parquet; use a released binary, or build with --features parquet"))
 }
 
 #[cfg(feature = "parquet")]
-pub(crate) use self::parquet::run;
+pub use self::parquet::run;
 
 #[cfg(feature = "parquet")]
 mod parquet {
@@ -41,15 +45,19 @@ mod parquet {
 
     use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
     use serde_json::json;
+    use tickwire_commands::output;
     use tickwire_sinks::{
         export::{Export, Exported},
         log::{Gap, LogFolder},
     };
 
     use super::{Args, Failure, Outcome};
-    use crate::output;
 
-    pub(crate) fn run(args: Args) -> Outcome {
+    /// Runs the command.
+    ///
+    /// # Errors
+    /// The reason why it failed, which decides the exit code.
+    pub fn run(args: Args) -> Outcome {
         if args.to.to_string_lossy().contains("://") {
             let cure = "export to a directory, and copy it to object storage with a tool such as rclone";
             return Err(Failure::usage(format!("--to is a URL; {cure}")));
