@@ -12,7 +12,7 @@ mod books;
 use std::{collections::BTreeMap, time::Duration};
 
 use tickwire_quotes::{
-    Field, JsonMessage, Quote, QuoteFields, Rejection, Symbol, internal::excerpt, json_text, parse_ts, refusal_notice,
+    Field, JsonMessage, Quote, QuoteFields, Rejection, Symbol, excerpt, json_text, parse_ts, refusal_notice,
 };
 use tickwire_timing::{Backoff, Throttle};
 use tokio::{sync::mpsc, time::Instant};
@@ -55,6 +55,8 @@ pub struct BinanceConfig {
     pub settled_after: Duration,
     /// The pauses before reconnecting.
     pub back_off: Backoff,
+    /// The settings that all live feeds have.
+    pub options: LiveOptions,
 }
 
 impl BinanceConfig {
@@ -75,6 +77,7 @@ impl BinanceConfig {
             renew_after: Duration::from_secs(23 * 3_600),
             settled_after: Duration::from_secs(30),
             back_off: FEED_BACK_OFF,
+            options: LiveOptions::default(),
         }
     }
 }

@@ -100,8 +100,6 @@ pub enum Refusal {
     Lost,
     /// Another publisher has the book.
     Taken,
-    /// The owner knows no books.
-    Unsupported,
     /// The owner has no memory for it.
     Full,
     /// Any other reason, such as its time. The owner's book may still look live.
@@ -115,7 +113,6 @@ impl Refusal {
         match code {
             "book_gap" | "busy" => Self::Lost,
             "book_taken" => Self::Taken,
-            "books_unsupported" => Self::Unsupported,
             "books_full" => Self::Full,
             _ => Self::Rejected,
         }

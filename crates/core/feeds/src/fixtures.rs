@@ -45,7 +45,7 @@ impl QuoteSink for TestSink {
         let now = Instant::now();
         let accepted = quotes.len() as u64;
         self.quotes.lock().extend(quotes.into_iter().map(|quote| (now, quote)));
-        Ok(Offered { accepted, rejected: 0, rest, retry_after: None })
+        Ok(Offered { accepted, rest, ..Offered::default() })
     }
 }
 

@@ -6,7 +6,7 @@ use reqwest::{
     Client, Method, Response, StatusCode,
     header::{HeaderMap, RETRY_AFTER},
 };
-use tickwire_quotes::internal::excerpt;
+use tickwire_quotes::excerpt;
 use tickwire_trust::{TlsContents, TlsError};
 
 use crate::{

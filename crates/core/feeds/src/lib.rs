@@ -25,7 +25,7 @@
 //!
 //! async fn replay(server: impl QuoteSink) -> Result<Progress, Box<dyn std::error::Error>> {
 //!     let config = ReplayConfig { speed: "10".parse()?, ..ReplayConfig::new(vec!["ticks/".into()]) };
-//!     let replay = Replay::open(config)?;
+//!     let replay = Replay::open(config, Default::default())?;
 //!     Ok(replay.play("replay", &server, &Bar, &TaskTracker::new(), &CancellationToken::new()).await?)
 //! }
 //! ```
@@ -55,8 +55,6 @@ mod subscriptions;
 mod supervisor;
 #[cfg(feature = "testing")]
 pub mod testing;
-mod unstable;
-pub use self::unstable::*;
 mod venue_depth;
 mod venue_message;
 mod venue_trade;
@@ -67,9 +65,16 @@ use std::{
     time::{Duration, SystemTime, UNIX_EPOCH},
 };
 
+pub use books::{BookFault, BookOptions, FeedBookMutation, FeedBooks, Numbering, Refusal};
+pub use connection::LiveOptions;
+pub use health::FeedHealth;
 pub use pace::{Speed, SpeedError};
+pub use profile::{BUILT_IN, Event, Limits, Ping, Profile, ProfileError, Reader, Scaled, Secrets};
+pub use proxy::{Proxy, ProxyError};
+pub use replay::warnings::Warnings;
 pub use supervisor::{FeedConfig, FeedKind, FeedState, FeedStatus, Feeds, RestartPolicy};
 use tickwire_quotes::{BookBudget, Decimal, Quote, SignedSymbols, Symbol};
+pub use websocket::{Activity, IsOpen, RuleActivity, Venue, VenueError, WebSocketFeed, listen};
 
 use self::simulated::SimulatedPast;
 
@@ -95,6 +100,8 @@ pub struct Offered {
     pub rest: Vec<Quote>,
     /// When to offer them again, if the sink knows.
     pub retry_after: Option<Duration>,
+    /// The symbol of each rejected book record, with the reason.
+    pub refusals: Vec<(Symbol, Refusal)>,
 }
 
 /// The sink is gone and can never accept quotes. A busy sink is not an error.
@@ -122,7 +129,11 @@ pub trait QuoteSink: Send + Sync + 'static {
         &self,
         quotes: Vec<Quote>,
     ) -> impl Future<Output = Result<(Offered, Vec<(Symbol, Refusal)>), SinkError>> + Send {
-        async { Ok((self.offer(quotes).await?, Vec::new())) }
+        async {
+            self.offer(quotes).await.map(|mut offered| {
+                (Offered { refusals: Vec::new(), rest: std::mem::take(&mut offered.rest), ..offered }, offered.refusals)
+            })
+        }
     }
 
     /// Takes notices about the status of tickers, in order with the offers. A lost one only makes a status change later.

@@ -283,8 +283,7 @@ impl<S: QuoteSink> SupervisedFeed<S> {
         match &config.kind {
             FeedKind::Replay(replay) => {
                 let replay = replay.clone();
-                let open =
-                    if replay.repeat && sink.has_earlier_run() { Replay::open_again } else { Replay::open_signed };
+                let open = if replay.repeat && sink.has_earlier_run() { Replay::open_again } else { Replay::open };
                 let signed = sink.signed_symbols();
                 let replay = match tracker.spawn_blocking(move || open(replay, signed)).await {
                     Ok(opened) => opened?,

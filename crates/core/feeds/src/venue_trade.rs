@@ -98,10 +98,10 @@ pub(super) fn parse(message: &[u8]) -> Result<Option<VenueTrade<'_>>, MessageErr
         return Ok(None);
     }
     let id = if stream == TradeStream::Single { data.t } else { data.a };
-    let mut terms = TradeTerms::default();
-    terms.side = data.is_buyer_maker.map(|is_sale| if is_sale { TradeSide::Sell } else { TradeSide::Buy });
+    let side = data.is_buyer_maker.map(|is_sale| if is_sale { TradeSide::Sell } else { TradeSide::Buy });
     // These trades are settled outside the order book, and their prices can be far from it.
-    terms.effect = matches!(data.order_type.as_deref(), Some("INSURANCE_FUND" | "ADL")).then_some(TradeEffect::Volume);
+    let effect = matches!(data.order_type.as_deref(), Some("INSURANCE_FUND" | "ADL")).then_some(TradeEffect::Volume);
+    let terms = TradeTerms { side, effect, ..TradeTerms::default() };
     Ok(Some(VenueTrade {
         instrument: data.s,
         stream,

@@ -181,7 +181,7 @@ impl BookCopy {
             self.repair_at = now + FULL_PAUSE_US;
         }
         (self.owner, self.due_at) = match refusal {
-            Refusal::Taken | Refusal::Unsupported => (OwnerState::Closed, now + HEARTBEAT_EVERY_US),
+            Refusal::Taken => (OwnerState::Closed, now + HEARTBEAT_EVERY_US),
             Refusal::Lost | Refusal::Full if self.owner != OwnerState::Conflicting => {
                 (OwnerState::Unknown, self.repair_at)
             }

@@ -150,15 +150,13 @@ fn snapshot_that_is_out_of_order_follows_stale() {
 
 #[test]
 fn excluded_feed_sends_only_heartbeats_until_the_book_is_free() {
-    for code in ["book_taken", "books_unsupported"] {
-        let mut feed = Feed::live();
-        feed.refuse(code);
-        feed.read(Snapshot, 11).unwrap();
-        feed.read(Delta, 12).unwrap();
-        assert_eq!(feed.poll_after(1_000), ["heartbeat"]);
-        feed.refuse("book_gap");
-        assert_eq!(feed.poll_after(100), ["snapshot 12"]);
-    }
+    let mut feed = Feed::live();
+    feed.refuse("book_taken");
+    feed.read(Snapshot, 11).unwrap();
+    feed.read(Delta, 12).unwrap();
+    assert_eq!(feed.poll_after(1_000), ["heartbeat"]);
+    feed.refuse("book_gap");
+    assert_eq!(feed.poll_after(100), ["snapshot 12"]);
 }
 
 #[test]

@@ -3,8 +3,8 @@
 use std::collections::HashMap;
 
 use tickwire_quotes::{
-    Book, BookFields, BookKind, JsonMessage, Quote, QuoteFields, Rejection, Symbol, internal::excerpt, invalid_book,
-    parse_ts, parse_whole,
+    Book, BookFields, BookKind, JsonMessage, Quote, QuoteFields, Rejection, Symbol, excerpt, invalid_book, parse_ts,
+    parse_whole,
 };
 
 use super::{

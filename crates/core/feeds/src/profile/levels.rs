@@ -4,8 +4,8 @@ use std::{borrow::Cow, collections::HashMap};
 
 use smol_str::SmolStr;
 use tickwire_quotes::{
-    BookFields, BookKind, BookRecord, Decimal, JsonMessage, Level, PriceRange, Rejection, internal::excerpt,
-    invalid_book, json_elements, json_text,
+    BookFields, BookKind, BookRecord, Decimal, JsonMessage, Level, PriceRange, Rejection, excerpt, invalid_book,
+    json_elements, json_text,
 };
 
 use super::{

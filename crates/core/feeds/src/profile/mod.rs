@@ -274,9 +274,10 @@ impl Profile {
     }
 }
 
-/// A file in any usual encoding, with any line ends.
+/// Reads a text file with any line ends.
 pub(crate) fn read_file(path: &Path) -> Result<String, ReadError> {
     let bytes = Text::open(path)?.read_all(FILE_BYTES_MAX)?;
-    let lines: Vec<_> = split_lines(without_padding(&bytes)).map(String::from_utf8_lossy).collect();
+    let lines: Result<Vec<_>, _> = split_lines(without_padding(&bytes)).map(str::from_utf8).collect();
+    let lines = lines.map_err(|_| ReadError::Unsupported("it is not UTF-8 text; save it as UTF-8".to_owned()))?;
     Ok(lines.join("\n"))
 }

@@ -7,7 +7,7 @@ mod snapshots;
 use std::{collections::HashMap, io::Cursor, sync::Arc};
 
 use serde::de::IgnoredAny;
-use tickwire_quotes::{JsonMessage, Rejection, Symbol, internal::quote_numbers, json_elements, json_text, text::Text};
+use tickwire_quotes::{JsonMessage, Rejection, Symbol, json_elements, json_text, quote_numbers, text::Text};
 
 use self::instrument::Instrument;
 use super::{Profile, books::Books, event::Event, order::TradeOrder, record::Record, rule::Rule};

@@ -3,9 +3,8 @@
 use std::{borrow::Cow, collections::BTreeMap};
 
 use tickwire_quotes::{
-    DayFigure, Decimal, Field, FieldNames, JsonMessage, PriceRange, Quote, Rejection, Sides, Symbol, TradeEffect,
-    internal::{BatchParts, excerpt},
-    json_elements, json_text, match_pattern, parse_ts, refusal_notice,
+    BatchParts, DayFigure, Decimal, Field, FieldNames, JsonMessage, PriceRange, Quote, Rejection, Sides, Symbol,
+    TradeEffect, excerpt, json_elements, json_text, match_pattern, parse_ts, refusal_notice,
 };
 
 use super::{

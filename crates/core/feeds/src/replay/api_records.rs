@@ -2,8 +2,7 @@
 
 use smol_str::SmolStr;
 use tickwire_quotes::{
-    FieldNames, PriceRange, Quote, QuoteFields, Rejection, SignedSymbols, Symbol, internal::BatchParts,
-    text::without_padding,
+    BatchParts, FieldNames, PriceRange, Quote, QuoteFields, Rejection, SignedSymbols, Symbol, text::without_padding,
 };
 
 /// Parses one record with its signs, because its symbol can still change. `None` for a blank line.

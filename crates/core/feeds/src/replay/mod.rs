@@ -273,21 +273,14 @@ impl std::fmt::Debug for Replay {
 }
 
 impl Replay {
-    /// Finds the recordings and detects their layouts. This blocks on the file system.
+    /// Finds the recordings and detects their layouts. This blocks on the file system. The `signed` symbols can have
+    /// zero and negative prices.
     ///
     /// # Errors
     /// If a path cannot be opened or has no recordings, if a file that is given directly has an unknown layout, if no
     /// name is a valid symbol, or if two files whose names give the same symbol contradict each other. A single file
     /// without a valid name is skipped and reported as a [`Problem`].
-    pub fn open(config: ReplayConfig) -> Result<Self, ReplayError> {
-        Self::open_signed(config, SignedSymbols::default())
-    }
-
-    /// The same if these symbols can have zero and negative prices.
-    ///
-    /// # Errors
-    /// As [`open`](Self::open).
-    pub fn open_signed(config: ReplayConfig, signed: SignedSymbols) -> Result<Self, ReplayError> {
+    pub fn open(config: ReplayConfig, signed: SignedSymbols) -> Result<Self, ReplayError> {
         Self::open_at_pass(config, signed, 0)
     }
 
@@ -373,7 +366,7 @@ impl Replay {
         self.tracks.iter().map(Track::source).collect()
     }
 
-    /// Whether a mapping of this source applies. Sources that version 0.2.0 named in another way keep their mappings.
+    /// Whether a mapping of this source applies. A file can be mapped under several names.
     #[must_use]
     pub fn has_source(&self, source: &str) -> bool {
         self.tracks.iter().any(|track| track.source().is_none_or(|known| known == source) || track.was_named(source))

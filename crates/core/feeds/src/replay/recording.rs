@@ -10,8 +10,7 @@ use std::{
 use tickwire_quotes::{
     FileName, FileOptions, Records, TableReader,
     decode::{decode_json, decode_ndjson},
-    describe_file,
-    internal::excerpt,
+    describe_file, excerpt,
     table::{Columns, FIRST_LINES},
     text::{Lines, ReadError, Text},
 };

@@ -11,11 +11,7 @@ use std::collections::BTreeMap;
 
 use memchr::memmem;
 use serde_json::value::RawValue;
-use tickwire_quotes::{
-    TimeUnit,
-    internal::{excerpt, quote_ts},
-    parse_ts,
-};
+use tickwire_quotes::{TimeUnit, excerpt, parse_ts, quote_ts};
 
 use super::message::{Content, Message};
 use crate::book_ticker::{self, MessageError};

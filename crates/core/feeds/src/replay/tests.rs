@@ -51,7 +51,7 @@ impl Played {
 
 async fn play_into(sink: TestSink, config: ReplayConfig) -> Played {
     let observer = RecordingObserver::default();
-    let replay = Replay::open(config).unwrap();
+    let replay = open(config).unwrap();
     let progress = replay
         .play("test", &sink, &observer, &TaskTracker::new(), &CancellationToken::new())
         .await
@@ -64,13 +64,17 @@ async fn play(config: ReplayConfig) -> Played {
     play_into(TestSink::default(), config).await
 }
 
+fn open(config: ReplayConfig) -> Result<Replay, ReplayError> {
+    Replay::open(config, SignedSymbols::default())
+}
+
 fn at_once(paths: Vec<PathBuf>) -> ReplayConfig {
     ReplayConfig { speed: Speed::MAX, ..ReplayConfig::new(paths) }
 }
 
 /// All ticks of a playback, without waiting for their times.
 fn ticks(config: &ReplayConfig, most: usize) -> Vec<Tick> {
-    let mut timeline = Timeline::new(Replay::open(config.clone()).unwrap().tracks);
+    let mut timeline = Timeline::new(open(config.clone()).unwrap().tracks);
     std::iter::from_fn(|| timeline.next_tick()).take(most).collect()
 }
 
@@ -256,7 +260,7 @@ async fn contracts_with_one_guessed_symbol_are_refused_until_they_are_mapped() {
     let june = ("ES_202406.csv", "ts,bid,ask\n1709560807,60,61\n");
     let config = at_once(vec![written(&folder, &[march, june])]);
 
-    let error = Replay::open(config.clone()).unwrap_err().to_string();
+    let error = open(config.clone()).unwrap_err().to_string();
     assert!(error.contains("ES_202406.csv have different prices") && error.contains("= \"ES_202406\""), "{error}");
 
     let symbols = SymbolMap::new([("es_202406".to_owned(), "ESM24".parse().unwrap())]);
@@ -270,7 +274,7 @@ fn files_that_agree_or_follow_each_other_share_a_symbol() {
     for rows in ["1709560800,50,51", "1709560807,51,52", "1709560901,60,61"] {
         let folder = tempfile::tempdir().unwrap();
         let path = written(&folder, &[first, ("ES_202406.csv", &format!("ts,bid,ask\n{rows}\n"))]);
-        assert_eq!(Replay::open(at_once(vec![path])).unwrap().files(), 2, "{rows}");
+        assert_eq!(open(at_once(vec![path])).unwrap().files(), 2, "{rows}");
     }
 }
 
@@ -298,7 +302,7 @@ async fn odd_file_name_does_not_stop_a_folder() {
     assert_eq!(played.count_by_symbol().into_keys().collect::<Vec<_>>(), ["EURUSD"]);
     assert!(played.problems[0].to_string().contains("my prices!.csv: skipped: no symbol"), "{:?}", played.problems);
     std::fs::remove_file(folder.path().join("eurusd (1).csv")).unwrap();
-    let error = Replay::open(at_once(vec![folder.path().to_owned()])).unwrap_err().to_string();
+    let error = open(at_once(vec![folder.path().to_owned()])).unwrap_err().to_string();
     assert!(error.contains("\"my prices!\""), "{error}");
 }
 
@@ -350,13 +354,12 @@ fn columns_of_the_configuration_name_those_of_a_table() {
     let folder = tempfile::tempdir().unwrap();
     let path = written(&folder, &[("eurusd.txt", "1704153601000;5;1.2;x;1.1\n")]);
     let config = |columns| ReplayConfig { columns, ..ReplayConfig::new(vec![path.clone()]) };
-    let error = Replay::open(config(None)).unwrap_err().to_string();
+    let error = open(config(None)).unwrap_err().to_string();
     assert!(!error.contains("--columns"), "{error}");
     let ticks = ticks(&config(Some("time,-,ask,-,bid".parse().unwrap())), usize::MAX);
     assert_eq!(ticks[0].quote.sides().unwrap().bid.unwrap().to_string(), "1.1");
 }
 
-/// Version 0.2.0 took all receive times for nanoseconds.
 #[test]
 fn nanoseconds_since_the_start_of_a_recording_keep_their_pace() {
     let folder = tempfile::tempdir().unwrap();
@@ -413,7 +416,7 @@ async fn busy_sink_loses_and_reorders_nothing() {
 #[tokio::test]
 async fn sink_error_ends_the_replay() {
     let sink = TestSink { errors: 1.into(), ..TestSink::default() };
-    let replay = Replay::open(at_once(vec![fixture("")])).unwrap();
+    let replay = open(at_once(vec![fixture("")])).unwrap();
     let error = replay.play("test", &sink, &(), &TaskTracker::new(), &CancellationToken::new()).await.unwrap_err();
     assert_eq!(error.to_string(), "the server is gone");
 }
@@ -423,7 +426,7 @@ async fn cancellation_ends_a_repeated_replay() {
     let tracker = TaskTracker::new();
     let cancel = CancellationToken::new();
     let config = ReplayConfig { repeat: true, ..ReplayConfig::new(vec![fixture("")]) };
-    let replay = Replay::open(config).unwrap();
+    let replay = open(config).unwrap();
     cancel.cancel();
     replay.play("test", &TestSink::default(), &(), &tracker, &cancel).await.unwrap();
     tracker.close();
@@ -461,7 +464,7 @@ fn recorded_files_play_every_quote_in_order() {
     let Some(data) = recorded_data() else { return };
     for (file, count) in RECORDED {
         let config = ReplayConfig { csv_start: None, ..ReplayConfig::new(vec![data.join(file)]) };
-        let mut timeline = Timeline::new(Replay::open(config).unwrap().tracks);
+        let mut timeline = Timeline::new(open(config).unwrap().tracks);
         let (mut seen, mut previous) = (0, Duration::ZERO);
         while let Some(tick) = timeline.next_tick() {
             assert!(tick.at >= previous, "{file} goes back");

@@ -37,8 +37,7 @@ impl Instrument {
             source: Some(Source::Simulated),
             ..QuoteFields::new(self.symbol.clone())
         };
-        let mut terms = TradeTerms::default();
-        terms.side = Some(side);
+        let terms = TradeTerms { side: Some(side), ..TradeTerms::default() };
         Quote::new_trade(fields, Some(quote.ts()?.to_smolstr()), terms).ok()
     }
 }

@@ -7,7 +7,7 @@ use tickwire_quotes::{Book, BookKind};
 use super::*;
 
 fn with_depth(config: ReplayConfig) -> Timeline {
-    let mut tracks = Replay::open(config).unwrap().tracks;
+    let mut tracks = open(config).unwrap().tracks;
     tracks.iter_mut().for_each(Track::read_depth);
     Timeline::new(tracks)
 }
