@@ -12,7 +12,7 @@ use tickwire_market::Answer;
 use tickwire_mqtt::{Message, Qos, Reason, write};
 use tickwire_pubsub::OriginId;
 use tickwire_runtime::telemetry;
-use tickwire_topics::reading::{Form, Hold, Interrupt, Opened, ReadError, ReadParams, ReadPermit, wait_for};
+use tickwire_topics::reading::{Form, Interrupt, Opened, ReadError, ReadParams, ReadPermit, TopicLease, wait_for};
 
 use super::{all_tickers::SymbolQueue, client::MqttClient, command::Command, encoding, protocol::Turn};
 use crate::{messages::GUARD_MISSING, metrics::dropped};
@@ -67,7 +67,7 @@ struct Slots {
     free: Vec<u32>,
     symbols: SymbolQueue,
     /// Keeps the topic in each slot published.
-    holds: HashMap<u32, Hold>,
+    leases: HashMap<u32, TopicLease>,
 }
 
 impl FollowedTopics {
@@ -107,15 +107,15 @@ impl FollowedTopics {
         (slot, known.is_some())
     }
 
-    fn hold(&mut self, slot: u32, hold: Hold) {
-        self.0.get_or_insert_default().holds.insert(slot, hold);
+    fn keep_lease(&mut self, slot: u32, lease: TopicLease) {
+        self.0.get_or_insert_default().leases.insert(slot, lease);
     }
 
     fn remove(&mut self, filter: &Filter) -> Option<u32> {
         let slots = self.0.as_mut()?;
         let slot = slots.by_filter.remove(filter)?;
         slots.filters[slot as usize] = None;
-        slots.holds.remove(&slot);
+        slots.leases.remove(&slot);
         slots.free.push(slot);
         Some(slot)
     }
@@ -237,11 +237,11 @@ impl Turn<'_> {
         key: usize,
         slot: u32,
         subscription: &LiveSubscription,
-        Opened { first, floor, hold, .. }: Opened,
+        Opened { first, position, lease, .. }: Opened,
     ) {
         let Some(socket) = self.mqtt.socket(key) else { return };
-        if let Some(hold) = hold {
-            socket.followed.hold(slot, hold);
+        if let Some(lease) = lease {
+            socket.followed.keep_lease(slot, lease);
         }
         let client = &socket.client;
         if let Some(first) = first.filter(|_| subscription.wants_retained) {
@@ -255,7 +255,7 @@ impl Turn<'_> {
                 self.worker.push(key, client.frame(packet));
             }
         }
-        self.worker.start(key, slot, floor, None);
+        self.worker.start(key, slot, position, None);
     }
 
     /// Ends the subscriptions that the worker delivers.

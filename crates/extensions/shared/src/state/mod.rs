@@ -67,9 +67,9 @@ impl Kind for StateKind {
         let rule = Arc::clone(&self.rule);
         let authorizer = Arc::clone(&self.authorizer);
         let gate = self.gate;
-        let joined = move |guard, StateSnapshot { reply, floor, .. }| {
+        let joined = move |guard, StateSnapshot { reply, position, .. }| {
             let channel = StateChannel { guard, rule, gate, authorizer, writer, ending: EndingRecords::default() };
-            let joined = Joined::new(channel).reply(Payload::Json(reply)).floor(floor);
+            let joined = Joined::new(channel).reply(Payload::Json(reply)).floor(position);
             Ok(match min_interval {
                 Some(interval) => joined.min_interval(interval),
                 None => joined,

@@ -201,7 +201,7 @@ pub struct StateSnapshot {
     /// The reply to the join.
     pub reply: Bytes,
     /// The position of the newest message that the reply already includes.
-    pub floor: Stamp,
+    pub position: Stamp,
     /// The status of a stale copy.
     pub stale: Option<CopyStatus>,
 }
@@ -229,8 +229,8 @@ impl StateSnapshot {
             reply.extend_from_slice(format!(",\"recovered\":{is_recovered},\"missed\":[").as_bytes());
             reply.extend_from_slice(&missed);
             reply.extend_from_slice(b"]}");
-            let floor = Stamp { epoch: state.sent.epoch, seq: state.sent.number };
-            Self { reply: reply.into(), floor, stale }
+            let position = Stamp { epoch: state.sent.epoch, seq: state.sent.number };
+            Self { reply: reply.into(), position, stale }
         })
     }
 }

@@ -23,8 +23,8 @@ impl TopicType for StateTopicType {
         let Some(tick) = tick.filter(|_| !settings.is_closed_to_site(name)) else {
             return Answer::Ready(Err(ReadError::forbidden(name)));
         };
-        let opened = |guard, StateSnapshot { reply, floor, stale }| {
-            Ok(Opened { status: stale, ..Opened::new(reply, floor, guard) })
+        let opened = |guard, StateSnapshot { reply, position, stale }| {
+            Ok(Opened { status: stale, ..Opened::new(reply, position, guard) })
         };
         self.0.open(name, tick, params.since, opened).unwrap_or(Answer::Ready(Err(ReadError::TooManyStates)))
     }
